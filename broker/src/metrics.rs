@@ -141,7 +141,9 @@ metrics! {
     GROUPS = "millrace_groups", Gauge, Count, "",
         "Groups that this broker coordinates.";
     GROUPS_CONSUMER_PROTOCOL = "millrace_groups_consumer_protocol", Gauge, Count, "",
-        "Groups that this broker coordinates and that use the consumer protocol (KIP-848). The others are classic groups.";
+        "Groups that this broker coordinates and that use the consumer protocol (KIP-848).";
+    GROUPS_SHARE = "millrace_groups_share", Gauge, Count, "",
+        "Share groups that this broker coordinates (KIP-932).";
     HANGING_TRANSACTIONS = "millrace_hanging_transactions_aborted_total", Counter, Count, "",
         "Transactions that a partition has aborted because their marker was lost.";
     IN_SYNC_EXPANSIONS = "millrace_in_sync_expansions_total", Counter, Count, "",
@@ -261,7 +263,9 @@ metrics! {
     REQUESTS_REFUSED = "millrace_requests_refused_total", Counter, Count, "",
         "Connections closed because of a request that is malformed or not supported.";
     ROUTED_CALLS = "millrace_routed_calls", Gauge, Count, "",
-        "Transaction markers and checks between brokers that wait for an answer; at most 65,536.";
+        "Calls of transactions and share groups between brokers that wait for an answer; at most 65,536.";
+    SHARE_SESSIONS = "millrace_share_sessions", Gauge, Count, "",
+        "Share sessions of clients on this broker. At group.share.max.share.sessions, further ones are refused.";
     STORAGE_COMMITS = "millrace_storage_commits_total", Counter, Count, "",
         "Flushes of the write-ahead log.";
     STORAGE_FLUSH_GROUPS_FAILED = "millrace_storage_flush_groups_failed_total", Counter, Count, "",
@@ -335,6 +339,8 @@ pub(crate) struct Meters {
     pub(crate) groups: Gauge,
     /// Groups with the consumer protocol that this broker coordinates ([`GROUPS_CONSUMER_PROTOCOL`]).
     pub(crate) consumer_groups: Gauge,
+    /// Share groups that this broker coordinates ([`GROUPS_SHARE`]).
+    pub(crate) share_groups: Gauge,
     /// Members of the groups that this broker coordinates ([`GROUP_MEMBERS`]).
     pub(crate) group_members: Gauge,
     /// Committed offsets of the groups that this broker coordinates ([`GROUP_OFFSETS`]).
@@ -425,6 +431,7 @@ impl Meters {
             transactions: TransactionMeters::new(),
             groups: metrics::gauge!(GROUPS),
             consumer_groups: metrics::gauge!(GROUPS_CONSUMER_PROTOCOL),
+            share_groups: metrics::gauge!(GROUPS_SHARE),
             group_members: metrics::gauge!(GROUP_MEMBERS),
             group_offsets: metrics::gauge!(GROUP_OFFSETS),
             group_waiting: metrics::gauge!(GROUP_WAITING),

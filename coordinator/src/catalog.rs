@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use millrace_types::TopicId;
 
-use crate::config::ConsumerTiming;
+use crate::config::{ConsumerTiming, ShareSettings};
 
 /// An immutable snapshot of the cluster's topics and of the configuration of single groups.
 pub trait Catalog: Debug + Send + Sync {
@@ -23,6 +23,11 @@ pub trait Catalog: Debug + Send + Sync {
 
     /// The timing of `group`: `defaults`, changed by the group's own configuration.
     fn timing(&self, group: &str, defaults: ConsumerTiming) -> ConsumerTiming;
+
+    /// The settings of the share group `group`: `defaults`, changed by the group's own configuration.
+    fn share_settings(&self, _group: &str, defaults: ShareSettings) -> ShareSettings {
+        defaults
+    }
 }
 
 /// The catalog of a cluster without topics. A shard uses it until it is given another one.

@@ -37,6 +37,25 @@ pub struct GroupConfig {
     pub max_live_bytes: usize,
     /// The settings of groups that use the consumer protocol.
     pub consumer: ConsumerConfig,
+    /// The settings of share groups that have no configuration of their own.
+    pub share: ShareSettings,
+}
+
+/// Kafka's `group.share.*` settings, for share groups (KIP-932).
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct ShareSettings {
+    /// The time without a heartbeat after which a member is removed.
+    pub session_timeout: Duration,
+    /// The time between two heartbeats of a member.
+    pub heartbeat_interval: Duration,
+    /// How long a member has to acknowledge a record before it is delivered again.
+    pub lock_duration: Duration,
+    /// How often a record is delivered at most.
+    pub delivery_limit: i16,
+    /// The most records of one partition that are in flight: delivered, but not finished.
+    pub max_locks: i64,
+    /// The maximum number of members of one group.
+    pub max_size: usize,
 }
 
 /// Kafka's `group.consumer.*` settings, for groups that use the consumer protocol (KIP-848).
@@ -135,6 +154,14 @@ impl Default for GroupConfig {
                 max_size: usize::MAX,
                 assignors: vec![Assignor::Uniform, Assignor::Range],
                 migration: Migration::Bidirectional,
+            },
+            share: ShareSettings {
+                session_timeout: Duration::from_secs(45),
+                heartbeat_interval: Duration::from_secs(5),
+                lock_duration: Duration::from_secs(30),
+                delivery_limit: 5,
+                max_locks: 2_000,
+                max_size: 200,
             },
         }
     }

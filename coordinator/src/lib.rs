@@ -31,18 +31,26 @@ pub mod record;
 mod request;
 mod response;
 mod shard;
+mod share;
 mod state;
 mod timers;
 pub mod transaction;
 mod work;
 
 pub use catalog::Catalog;
-pub use config::{Assignor, ConsumerConfig, ConsumerTiming, GroupConfig, Migration};
+pub use config::{Assignor, ConsumerConfig, ConsumerTiming, GroupConfig, Migration, ShareSettings};
 pub use outcome::{Outcome, Record, TransactionalWrite, Written};
 pub use pattern::Pattern;
+pub use request::share::{
+    Acknowledgement, MAX_SHARE_MEMBER_ID, Offer, PartitionExchange, ShareCall, ShareHeartbeat, ShareRequest,
+    StartOffsets,
+};
 pub use request::{
     CommitInTransaction, CommitOffset, CommitOffsets, CommitTopic, ConsumerHeartbeat, DeleteOffsets, FetchOffsets,
     GroupRequest, Heartbeat, JoinGroup, JoinProtocol, LeaveGroup, LeavingMember, SyncGroup, TopicPartitions,
+};
+pub use response::share::{
+    DescribedShareGroup, DescribedShareMember, PartitionExchanged, ShareAnswer, ShareOffset, ShareResponse, ShareTopic,
 };
 pub use response::{
     AssignedTopic, CommittedTopic, ConsumerBeat, DescribedConsumer, DescribedConsumerGroup, DescribedGroup,
@@ -50,4 +58,4 @@ pub use response::{
     LeftMember, ListedGroup, Refusal, SyncedGroup,
 };
 pub use shard::{CheckpointCursor, GroupShard, ReplayError};
-pub use state::{ConsumerState, GroupState, GroupType};
+pub use state::{ConsumerState, GroupState, GroupType, SharePosition};

@@ -36,6 +36,18 @@ pub enum Mutation {
     ServeOlderConnections,
     /// Transactions T14: each new coordinator gives an open transaction its whole timeout again.
     RestartTimeoutAtLoad,
+    /// Share groups S1: acknowledgements and locks are not written to the log.
+    KeepDeliveryInMemory,
+    /// Share groups S2: a member may acknowledge a record that is not locked for it.
+    AcknowledgeWithoutLock,
+    /// Share groups S3: records are acquired from an offer that begins after undelivered ones.
+    TakeOfferBehindPosition,
+    /// Share groups S4: a record is delivered again although it has reached the delivery limit.
+    DeliverWithoutLimit,
+    /// Share groups S5: a coordinator whose metadata is behind drops the state of a topic that it does not know yet.
+    ForgetUnknownShareTopic,
+    /// Share groups S6: a consumer group is created with the id of a share group.
+    TwoGroupsWithOneId,
 }
 
 millrace_types::mutation_switch!(Mutation);

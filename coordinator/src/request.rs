@@ -1,5 +1,7 @@
 //! The requests to the group coordinator, in types that are the same for every version of the Kafka APIs.
 
+pub(crate) mod share;
+
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
@@ -37,6 +39,8 @@ pub enum GroupRequest {
     ConsumerHeartbeat(Box<ConsumerHeartbeat>),
     /// `ConsumerGroupDescribe`.
     DescribeConsumerGroups(Vec<Arc<str>>),
+    /// A request about share groups.
+    Share(share::ShareRequest),
     /// `ListGroups`.
     List {
         /// Lists only groups in these states, matched case-insensitively; empty lists all groups (KIP-518).

@@ -1,5 +1,7 @@
 //! The responses of the group coordinator.
 
+pub(crate) mod share;
+
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -39,7 +41,9 @@ pub enum GroupResponse {
     ConsumerHeartbeat(Result<ConsumerBeat, Refusal>),
     /// `ConsumerGroupDescribe`: in the order of the request.
     DescribeConsumerGroups(Vec<Result<DescribedConsumerGroup, Refusal>>),
-    /// `ListGroups`: in the order of the group ids.
+    /// The response to a request about share groups.
+    Share(share::ShareResponse),
+    /// `ListGroups`: in the order of the group ids, with share groups last.
     List(Vec<ListedGroup>),
     /// The request failed as a whole. It may or may not have taken effect.
     Failed(ErrorCode),

@@ -2,6 +2,8 @@
 
 use std::fmt;
 
+use millrace_types::Offset;
+
 /// The state of a classic group.
 ///
 /// | from | to | when |
@@ -94,6 +96,8 @@ pub enum GroupType {
     Classic,
     /// `ConsumerGroupHeartbeat`, with the coordinator computing the assignment (KIP-848).
     Consumer,
+    /// `ShareGroupHeartbeat`, with members that share partitions (KIP-932).
+    Share,
 }
 
 impl GroupType {
@@ -103,6 +107,18 @@ impl GroupType {
         match self {
             Self::Classic => "classic",
             Self::Consumer => "consumer",
+            Self::Share => "share",
         }
     }
+}
+
+/// Where a share group's next delivery from a partition begins.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum SharePosition {
+    /// The group has never read the partition, and needs an initial offset from its leader.
+    Unset,
+    /// The next delivery begins at this offset.
+    At(Offset),
+    /// Nothing can be delivered now, usually because too many records are in flight.
+    Blocked,
 }

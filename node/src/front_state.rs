@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::atomic::{AtomicI64, AtomicU64};
+use std::sync::atomic::{AtomicI64, AtomicU64, AtomicUsize};
 
 use millrace_cluster::Directory;
 use millrace_types::Now;
@@ -25,6 +25,8 @@ pub struct FrontState {
     pub settings: Arc<Settings>,
     /// The cache of incremental fetch sessions (KIP-227).
     pub fetch_sessions: FetchSessions,
+    /// The number of share sessions of all connections (KIP-932).
+    pub share_sessions: Arc<AtomicUsize>,
     /// The generator of producer ids (KIP-98).
     pub producer_ids: ProducerIds,
     /// Large responses, cached so that connections that send the same request can share them.
@@ -48,6 +50,7 @@ impl FrontState {
             directory,
             settings,
             fetch_sessions,
+            share_sessions: Arc::default(),
             producer_ids,
             responses,
             loggers: Loggers::default(),

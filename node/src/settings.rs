@@ -3,7 +3,7 @@
 use std::sync::atomic::{AtomicI32, AtomicU64, Ordering};
 use std::time::Duration;
 
-use millrace_coordinator::{Assignor, ConsumerConfig, ConsumerTiming, Migration};
+use millrace_coordinator::{Assignor, ConsumerConfig, ConsumerTiming, Migration, ShareSettings};
 use millrace_metadata::Image;
 use millrace_metadata::config::{BrokerConfig, RACK_AWARE_SELECTOR};
 use millrace_types::{BrokerId, Incarnation};
@@ -59,6 +59,10 @@ pub struct Settings {
     pub group: GroupSettings,
     /// Settings of groups that use the consumer protocol (`group.consumer.*`).
     pub consumer_group: ConsumerConfig,
+    /// Settings of share groups (`group.share.*`).
+    pub share_group: ShareSettings,
+    /// The maximum number of share sessions (`group.share.max.share.sessions`).
+    pub max_share_sessions: usize,
     /// Settings of committed offsets.
     pub offsets: OffsetsSettings,
     /// The longest timeout of a transaction (`transaction.max.timeout.ms`).
@@ -171,6 +175,18 @@ fn consumer_config(config: &BrokerConfig) -> ConsumerConfig {
     }
 }
 
+fn share_settings(config: &BrokerConfig) -> ShareSettings {
+    let millis = |key: &str| Duration::from_millis(u64::try_from(config.number(key)).unwrap_or(0));
+    ShareSettings {
+        session_timeout: millis("group.share.session.timeout.ms"),
+        heartbeat_interval: millis("group.share.heartbeat.interval.ms"),
+        lock_duration: millis("group.share.record.lock.duration.ms"),
+        delivery_limit: i16::try_from(config.number("group.share.delivery.count.limit")).unwrap_or(i16::MAX),
+        max_locks: config.number("group.share.partition.max.record.locks"),
+        max_size: usize::try_from(config.number("group.share.max.size")).unwrap_or(0),
+    }
+}
+
 impl Settings {
     /// The settings of a broker whose process started with `config`.
     #[must_use]
@@ -212,6 +228,8 @@ impl Settings {
                 max_size: size("group.max.size"),
             },
             consumer_group: consumer_config(config),
+            share_group: share_settings(config),
+            max_share_sessions: size("group.share.max.share.sessions"),
             offsets: OffsetsSettings {
                 retention: millis("offsets.retention.minutes") * 60_000,
                 retention_check_interval: millis("offsets.retention.check.interval.ms"),

@@ -255,6 +255,8 @@ pub enum ErrorCode {
     InvalidRegularExpression = 128,
     /// The client must bootstrap again.
     RebootstrapRequired = 129,
+    /// The broker has no room for another share session.
+    ShareSessionLimitReached = 133,
 }
 
 /// Every code with its number and text, in the order of the numbers.
@@ -386,6 +388,7 @@ const CODES: &[(i16, ErrorCode, &str)] = &[
     (127, ErrorCode::VoterNotFound, "The voter is not part of the voter set."),
     (128, ErrorCode::InvalidRegularExpression, "The regular expression is invalid."),
     (129, ErrorCode::RebootstrapRequired, "The client must bootstrap again."),
+    (133, ErrorCode::ShareSessionLimitReached, "The broker has no room for another share session."),
 ];
 
 impl ErrorCode {

@@ -136,6 +136,10 @@ async fn list(connect: &Connect, admin: &Admin) -> Result<(), CliError> {
 
 async fn reset(connect: &Connect, admin: &Admin, args: &ResetArgs) -> Result<(), CliError> {
     let described = admin.describe_groups(&[&args.group]).await?.into_iter().next();
+    if matches!(&described, Some((_, Ok(group))) if group.protocol_type == "share") {
+        let text = format!("group {} is a share group; use kafka-share-groups.sh --reset-offsets", args.group);
+        return Err(CliError::with_code(EXIT_REFUSED, text));
+    }
     if let Some((_, Ok(group))) = &described
         && !group.members.is_empty()
     {

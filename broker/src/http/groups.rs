@@ -27,7 +27,7 @@ pub(crate) struct GroupSummary {
     pub(super) state: String,
     /// The protocol type of its members, `consumer` for consumers.
     pub(super) protocol_type: String,
-    /// The protocol by which the group rebalances: `classic`, or `consumer` (KIP-848).
+    /// The protocol by which the group rebalances: `classic`, `consumer` (KIP-848), or `share` (KIP-932).
     pub(super) group_type: String,
 }
 
@@ -41,7 +41,7 @@ pub(crate) struct GroupDescription {
     assignor: String,
     /// The group's members.
     members: Vec<Member>,
-    /// The group's committed offsets.
+    /// The group's committed offsets. For a share group, these are the lowest offsets that it has not finished with.
     offsets: Vec<CommittedOffset>,
     /// The total lag in records; `null` while the lag of a partition is unknown.
     total_lag: Option<i64>,
@@ -114,7 +114,12 @@ pub(crate) async fn describe(state: Data<State>, id: Path<String>) -> Result<Jso
             id: group.group_id.to_string(),
             state: if is_classic { group.group_state.as_str() } else { consumer_state(&group.group_state) }.to_owned(),
             protocol_type: group.protocol_type.to_string(),
-            group_type: if is_classic { "classic" } else { "consumer" }.to_owned(),
+            group_type: match group.protocol_type.as_str() {
+                _ if is_classic => "classic",
+                "share" => "share",
+                _ => "consumer",
+            }
+            .to_owned(),
         },
         assignor: group.protocol_data.to_string(),
         members: group.members.into_iter().map(member).collect(),
@@ -125,7 +130,7 @@ pub(crate) async fn describe(state: Data<State>, id: Path<String>) -> Result<Jso
 
 /// Whether a group uses the classic protocol. `ask` sends `DescribeGroups` in the given version to its coordinator.
 ///
-/// Version 5 describes every group in classic terms, while version 6 refuses a group with the consumer protocol. Until
+/// Version 5 describes every group in classic terms, while version 6 refuses consumer and share groups. Until
 /// an upgrade is finalized all groups are classic, and the coordinator may be too old for version 6.
 async fn is_classic(
     is_finalized: bool,

@@ -2,12 +2,14 @@
 //! omitted log lines, and check that a majority of the brokers is reachable.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use metrics_exporter_prometheus::PrometheusHandle;
 use millrace_storage::StorageJob;
 
 use super::majority;
+use crate::metrics::{SHARE_SESSIONS, figure};
 use crate::repeated_log;
 use crate::server_state::ServerState;
 
@@ -35,6 +37,7 @@ pub(crate) fn start(shared: &Arc<ServerState>, recorder: PrometheusHandle) {
             recorder.run_upkeep();
             sums.replication.summarise(sums.clock.instant());
             sums.node.sweep_responses();
+            metrics::gauge!(SHARE_SESSIONS).set(figure(sums.node.share_sessions.load(Relaxed)));
             repeated_log::write_counts();
         }
     });

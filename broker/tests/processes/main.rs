@@ -26,5 +26,6 @@ mod orphans;
 mod peers;
 mod reassign;
 mod serve;
+mod share;
 mod wiped;
 mod witness;

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use millrace_types::{ErrorCode, Marker, Producer, ProducerId, TransactionFlow};
 
 /// The time after which a routed call fails with `REQUEST_TIMED_OUT`.
@@ -49,13 +50,22 @@ pub enum RoutedCall {
         /// The partition in which the transaction is open.
         partition: i32,
     },
+    /// Asks the coordinator of a share group to acknowledge or acquire records. The answer is [`RoutedAnswer::Data`].
+    Share {
+        /// The group id, which selects the coordinator.
+        group: Arc<str>,
+        /// The request, in the coordinator's own format.
+        body: Bytes,
+    },
 }
 
 /// The answer to a [`RoutedCall`].
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub enum RoutedAnswer {
     /// The call has succeeded.
     Done,
+    /// The call has succeeded with this result, which is in the receiver's own format.
+    Data(Bytes),
     /// A marker's partition does not exist in the cluster's latest metadata, so it needs no marker. A broker whose
     /// metadata is merely behind never gives this answer.
     TopicDeleted,
@@ -72,7 +82,9 @@ impl RoutedCall {
     pub const fn without_receiver(&self) -> RoutedAnswer {
         RoutedAnswer::Failed(match self {
             Self::WriteMarker { .. } => ErrorCode::NotLeaderOrFollower,
-            Self::Verify { .. } | Self::FindTransaction { .. } => ErrorCode::CoordinatorNotAvailable,
+            Self::Verify { .. } | Self::FindTransaction { .. } | Self::Share { .. } => {
+                ErrorCode::CoordinatorNotAvailable
+            }
         })
     }
 }

@@ -12,6 +12,8 @@ const ANSWER: u8 = 1;
 const WRITE_MARKER: u8 = 2;
 const VERIFY: u8 = 3;
 const FIND_TRANSACTION: u8 = 4;
+const SHARE: u8 = 5;
+const DATA: u8 = 6;
 
 /// The bits of the flags byte of a marker. A verification uses only `FLOW_V2`.
 const FLOW_V2: u8 = 1;
@@ -23,6 +25,7 @@ const DECIDED: u8 = 4;
 pub(super) enum Message {
     Call { token: u64, destination: Destination, call: RoutedCall },
     Answer { token: u64, error: ErrorCode },
+    Data { token: u64, body: Bytes },
 }
 
 impl Message {
@@ -34,11 +37,17 @@ impl Message {
                 out.put_u64(*token);
                 out.put_i16(error.code());
             }
+            Self::Data { token, body } => {
+                out.put_u8(DATA);
+                out.put_u64(*token);
+                put_bytes(&mut out, body);
+            }
             Self::Call { token, destination, call } => {
                 out.put_u8(match call {
                     RoutedCall::WriteMarker { .. } => WRITE_MARKER,
                     RoutedCall::Verify { .. } => VERIFY,
                     RoutedCall::FindTransaction { .. } => FIND_TRANSACTION,
+                    RoutedCall::Share { .. } => SHARE,
                 });
                 out.put_u64(*token);
                 out.put_slice(destination.partition.topic.0.as_bytes());
@@ -56,6 +65,9 @@ impl Message {
         let (kind, token) = (fields.u8("the kind of a routed call")?, fields.u64("token")?);
         if kind == ANSWER {
             return Ok(Self::Answer { token, error: ErrorCode::from_code(fields.u16("error code")?.cast_signed()) });
+        }
+        if kind == DATA {
+            return Ok(Self::Data { token, body: read_bytes(fields, "result")? });
         }
         let partition = TopicPartition::new(TopicId(fields.uuid("topic id")?), fields.i32("partition")?);
         let destination = Destination { partition, leader_epoch: fields.epoch("leader epoch")? };
@@ -86,6 +98,10 @@ fn put_call(out: &mut BytesMut, call: &RoutedCall) {
             put_text(out, topic);
             out.put_i32(*partition);
         }
+        RoutedCall::Share { group, body } => {
+            put_text(out, group);
+            put_bytes(out, body);
+        }
     }
 }
 
@@ -115,6 +131,7 @@ fn read_call(kind: u8, destination: i32, fields: &mut Fields) -> Result<RoutedCa
             topic: read_text(fields, "topic")?,
             partition: fields.i32("partition")?,
         },
+        SHARE => RoutedCall::Share { group: read_text(fields, "group id")?, body: read_bytes(fields, "request")? },
         kind => return Err(PeerWireError::Kind { what: "a routed call", kind }),
     })
 }
@@ -130,12 +147,19 @@ fn read_producer(fields: &mut Fields) -> Result<Producer, PeerWireError> {
 }
 
 fn put_text(out: &mut BytesMut, text: &str) {
-    put_count(out, text.len());
-    out.put_slice(text.as_bytes());
+    put_bytes(out, text.as_bytes());
+}
+
+fn put_bytes(out: &mut BytesMut, bytes: &[u8]) {
+    put_count(out, bytes.len());
+    out.put_slice(bytes);
+}
+
+fn read_bytes(fields: &mut Fields, field: &'static str) -> Result<Bytes, PeerWireError> {
+    let length = fields.count(1, field)?;
+    fields.take(length, field)
 }
 
 fn read_text(fields: &mut Fields, field: &'static str) -> Result<Arc<str>, PeerWireError> {
-    let length = fields.count(1, field)?;
-    let bytes = fields.take(length, field)?;
-    str::from_utf8(&bytes).map(Arc::from).map_err(|_| PeerWireError::Impossible(field))
+    str::from_utf8(&read_bytes(fields, field)?).map(Arc::from).map_err(|_| PeerWireError::Impossible(field))
 }

@@ -116,14 +116,21 @@ impl Calls {
                 let token = self.admit(now, stage, out);
                 out.extend(token.map(|token| CallsEffect::Deliver { token, destination, call }));
             }
-            Ok(Message::Answer { token, error }) => {
-                let stage = self.pending.get(&token).map(|pending| &pending.stage);
-                if matches!(stage, Some(Stage::Sent { broker, .. }) if *broker == from) {
-                    self.answered(now, token, error.into(), out);
-                }
+            Ok(Message::Answer { token, error }) if self.was_sent_to(token, from) => {
+                self.answered(now, token, error.into(), out);
             }
+            Ok(Message::Data { token, body }) if self.was_sent_to(token, from) => {
+                self.answered(now, token, RoutedAnswer::Data(body), out);
+            }
+            Ok(Message::Answer { .. } | Message::Data { .. }) => {}
             Err(error) => tracing::warn!(broker = %from, %error, "dropped a routed call that cannot be decoded"),
         }
+    }
+
+    /// Whether the call `token` waits for an answer of the broker `to`.
+    fn was_sent_to(&self, token: u64, to: BrokerId) -> bool {
+        let stage = self.pending.get(&token).map(|pending| &pending.stage);
+        matches!(stage, Some(Stage::Sent { broker, .. }) if *broker == to)
     }
 
     /// Fails the calls to `ended`, and forgets the calls from it.
@@ -153,13 +160,14 @@ fn finish(stage: Stage, answer: RoutedAnswer, out: &mut Vec<CallsEffect>) {
     out.push(match stage {
         Stage::Sent { from, .. } | Stage::Refreshing { from, .. } => CallsEffect::Answer { to: from, answer },
         Stage::Serving { broker, token } => {
-            let error = match answer {
-                RoutedAnswer::Done => ErrorCode::None,
+            let message = match answer {
+                RoutedAnswer::Done => Message::Answer { token, error: ErrorCode::None },
+                RoutedAnswer::Data(body) => Message::Data { token, body },
                 // Only the caller's own broker decides that a topic is deleted.
-                RoutedAnswer::TopicDeleted => ErrorCode::UnknownTopicOrPartition,
-                RoutedAnswer::Failed(error) => error,
+                RoutedAnswer::TopicDeleted => Message::Answer { token, error: ErrorCode::UnknownTopicOrPartition },
+                RoutedAnswer::Failed(error) => Message::Answer { token, error },
             };
-            CallsEffect::Send { to: broker, message: Message::Answer { token, error }.encode() }
+            CallsEffect::Send { to: broker, message: message.encode() }
         }
     });
 }

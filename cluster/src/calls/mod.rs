@@ -1,7 +1,8 @@
 //! Routed calls: requests that reach the leader of a partition on whichever broker it runs.
 //!
 //! Transactions need them. A coordinator writes markers to partitions on other brokers, and a partition's leader checks
-//! a transaction with its coordinator. `docs/internals/routed_calls.md` has the reasons.
+//! a transaction with its coordinator. The leader of a partition also asks a share group's coordinator which records to
+//! deliver. `docs/internals/routed_calls.md` has the reasons.
 //!
 //! Each call gets exactly one [`RoutedAnswer`]. Nothing here retries a call; that is left to the caller.
 //!

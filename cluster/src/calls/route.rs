@@ -1,6 +1,6 @@
 //! Finds the broker that must handle a routed call.
 
-use millrace_metadata::TRANSACTION_STATE;
+use millrace_metadata::{CONSUMER_OFFSETS, TRANSACTION_STATE};
 use millrace_types::{BrokerId, LeaderEpoch, TopicPartition};
 
 use super::RoutedCall;
@@ -9,7 +9,7 @@ use crate::directory::Directory;
 /// The partition whose leader handles a call, and the leader epoch that the call is meant for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Destination {
-    /// The partition that gets a marker, or the coordinator's partition of `__transaction_state`.
+    /// The partition that gets a marker, or the partition that stores the coordinator's state.
     pub partition: TopicPartition,
     /// The epoch of the leader that the caller's broker knew when it sent the call.
     pub leader_epoch: LeaderEpoch,
@@ -39,6 +39,9 @@ pub fn route(directory: &Directory, call: &RoutedCall) -> Route {
         }
         RoutedCall::Verify { transactional_id, .. } => image.topic(TRANSACTION_STATE).and_then(|topic| {
             Some(TopicPartition::new(topic.id, coordinator_partition(transactional_id, topic.partition_count())?))
+        }),
+        RoutedCall::Share { group, .. } => image.topic(CONSUMER_OFFSETS).and_then(|topic| {
+            Some(TopicPartition::new(topic.id, coordinator_partition(group, topic.partition_count())?))
         }),
         RoutedCall::FindTransaction { coordinator, .. } => {
             image.topic(TRANSACTION_STATE).map(|topic| TopicPartition::new(topic.id, *coordinator))

@@ -6,7 +6,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use millrace_metadata::{
-    Assignment, Broker, BrokerRole, Change, Entry, Image, Local, TRANSACTION_STATE, TopicRecord, apply,
+    Assignment, Broker, BrokerRole, CONSUMER_OFFSETS, Change, Entry, Image, Local, TRANSACTION_STATE, TopicRecord,
+    apply,
 };
 use millrace_replica::testing::at_ms;
 use millrace_replica::{Caller, Core, Leadership, PartitionView, ReplyTo};
@@ -23,6 +24,7 @@ use crate::mutation::{Mutation, assert_noticed};
 
 const DATA: TopicPartition = TopicPartition::new(TopicId::from_u128(7), 0);
 const STATE: TopicPartition = TopicPartition::new(TopicId::from_u128(8), 0);
+const OFFSETS: TopicPartition = TopicPartition::new(TopicId::from_u128(77), 0);
 const PRODUCER: Producer = Producer { id: 5, epoch: 2 };
 const TIMEOUT_MS: u64 = 10_000;
 
@@ -37,7 +39,7 @@ fn marker(topic: &str) -> RoutedCall {
     RoutedCall::WriteMarker { topic: topic.into(), partition: 0, marker }
 }
 
-fn all_calls() -> [RoutedCall; 3] {
+fn all_calls() -> [RoutedCall; 4] {
     let (topic, flow) = (Arc::<str>::from("t"), TransactionFlow::V1);
     [
         marker("t"),
@@ -49,6 +51,7 @@ fn all_calls() -> [RoutedCall; 3] {
             partition: 4,
         },
         RoutedCall::FindTransaction { coordinator: 0, producer_id: 5, topic, partition: 4 },
+        RoutedCall::Share { group: "g".into(), body: Bytes::from_static(b"question") },
     ]
 }
 
@@ -64,7 +67,7 @@ struct Side {
 }
 
 impl Side {
-    /// Creates broker `me` of a cluster in which broker 2 leads both partitions in epoch 1.
+    /// Creates broker `me` of a cluster in which broker 2 leads all partitions in epoch 1.
     fn new(me: i32) -> Self {
         let broker = Broker {
             id: BrokerId(2),
@@ -78,6 +81,7 @@ impl Side {
         };
         let mut changes = vec![Change::Genesis { cluster_id: "test".to_owned(), acceptors: Vec::new() }];
         changes.extend([Change::RegisterBroker(broker), topic("t", DATA.topic), topic(TRANSACTION_STATE, STATE.topic)]);
+        changes.push(topic(CONSUMER_OFFSETS, OFFSETS.topic));
         let mut image = Image::new(Local { broker: Some(BrokerId(me)), ..Local::default() });
         apply(&mut image, &Entry::new(changes)).unwrap();
         let directory = Arc::new(Directory::new(image));
@@ -85,7 +89,7 @@ impl Side {
         let (sent, delivered, refreshes, answers) = Default::default();
         let core = Calls::new(BrokerId(me), Arc::clone(&directory));
         let side = Self { core, directory, timer: Instant::NEVER, sent, delivered, refreshes, answers };
-        [DATA, STATE].into_iter().for_each(|partition| side.learn_epoch(partition, 1));
+        [DATA, STATE, OFFSETS].into_iter().for_each(|partition| side.learn_epoch(partition, 1));
         side
     }
 
@@ -140,13 +144,18 @@ impl Side {
 #[test]
 fn each_kind_of_call_reaches_the_leader_and_brings_its_answer_back() {
     let (mut one, mut two) = (Side::new(1), Side::new(2));
-    let answers = [RoutedAnswer::Done, ErrorCode::ProducerFenced.into(), ErrorCode::TransactionalIdNotFound.into()];
+    let answers = [
+        RoutedAnswer::Done,
+        ErrorCode::ProducerFenced.into(),
+        ErrorCode::TransactionalIdNotFound.into(),
+        RoutedAnswer::Data(Bytes::from_static(b"result")),
+    ];
     for (number, (call, answer)) in (0..).zip(all_calls().into_iter().zip(answers)) {
         one.call(0, number, call.clone());
         two.receive(0, 1, &mut one);
         let (token, delivered) = two.delivered.pop_front().unwrap();
         assert_eq!(delivered, call);
-        two.step(0, CallsEvent::Answer { token, answer });
+        two.step(0, CallsEvent::Answer { token, answer: answer.clone() });
         one.receive(0, 2, &mut two);
         assert_eq!(one.answers[&number], answer);
     }
@@ -162,7 +171,7 @@ fn a_topic_counts_as_deleted_only_after_the_metadata_is_refreshed() {
     apply(&mut image, &Entry::new(vec![topic("new", TopicId::from_u128(9))])).unwrap();
     one.directory.publish_image(Arc::new(image));
     let no_majority = ErrorCode::RequestTimedOut.into();
-    for answer in [RoutedAnswer::Done, RoutedAnswer::Done, no_majority] {
+    for answer in [RoutedAnswer::Done, RoutedAnswer::Done, no_majority.clone()] {
         let token = one.refreshes.pop_front().unwrap();
         one.step(0, CallsEvent::Answer { token, answer });
     }
@@ -263,7 +272,10 @@ fn messages_are_read_back_and_truncated_ones_are_refused() {
         "00000001 74 0000000000000005 0002 00000003 07 0000000000000009",
     ];
     assert_eq!(hex, fields.concat().replace(' ', ""), "the layout of docs/peer_protocol.md");
-    for message in calls.into_iter().chain([Message::Answer { token: 1, error: ErrorCode::UnknownServerError }]) {
+    for message in calls.into_iter().chain([
+        Message::Answer { token: 1, error: ErrorCode::UnknownServerError },
+        Message::Data { token: 1, body: Bytes::from_static(b"result") },
+    ]) {
         let body = message.encode().body;
         assert!((0..body.len()).all(|length| Message::decode(body.slice(..length)).is_err()), "{message:?}");
         assert_eq!(Message::decode(body).unwrap(), message);

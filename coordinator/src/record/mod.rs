@@ -7,7 +7,8 @@
 //! key 0, 1  group: string, topic: string, partition: int32           value: OffsetValue  versions 0 to 4
 //! key 2     group: string                                            value: GroupValue   versions 0 to 4
 //! key 3..8, 16  groups of the consumer protocol (KIP-848)            see `consumer_key.rs`
-//! others    share groups and streams groups                          skipped
+//! key 10, 11, 1000  share groups (KIP-932)                           see `share/record.rs`
+//! others    streams groups                                           skipped
 //! ```
 //!
 //! Key types 1 and 2 are written with values of version 3. The exception is an offset with its own expiry time:

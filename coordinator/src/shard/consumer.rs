@@ -37,6 +37,12 @@ impl GroupShard {
         out: &mut Outcome,
     ) -> Result<ConsumerBeat, Refusal> {
         check_heartbeat(&request, self.groups.get(&request.group).and_then(Group::consumer), &self.config.consumer)?;
+        if self.is_share_group(&request.group) {
+            return Err(Refusal::new(
+                ErrorCode::GroupIdNotFound,
+                &format!("Group {} is a share group.", request.group),
+            ));
+        }
         if request.member_id.is_empty() {
             request.member_id = self.ids.draw(&request.client_id);
         }

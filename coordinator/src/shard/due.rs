@@ -7,6 +7,7 @@ use super::GroupShard;
 use crate::consumer::ConsumerGroup;
 use crate::group::{Group, Timer};
 use crate::outcome::Outcome;
+use crate::share::ShareGroups;
 
 /// The maximum number of groups that one call searches for expired offsets, so that other work is not delayed.
 const EXPIRY_GROUPS_PER_CALL: usize = 64;
@@ -19,11 +20,13 @@ impl GroupShard {
         for id in groups {
             self.with_group(now, &id, out, Group::loaded);
         }
+        self.with_shares(now, out, ShareGroups::loaded);
         self.timers.set(Timer::Expiry, now.instant.after(self.config.offsets_retention_check_interval));
     }
 
     /// Handles the timers that are due at `now`.
     pub fn on_timer(&mut self, now: Now, out: &mut Outcome) {
+        self.with_shares(now, out, ShareGroups::on_timer);
         while let Some(timer) = self.timers.pop(now.instant) {
             match timer {
                 Timer::Session(group, member) => {
@@ -68,6 +71,7 @@ impl GroupShard {
             self.expiry_from = groups.pop();
             now.instant
         } else {
+            self.with_shares(now, out, ShareGroups::forget_deleted_topics);
             now.instant.after(self.config.offsets_retention_check_interval)
         };
         for id in groups {

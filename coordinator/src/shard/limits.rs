@@ -21,6 +21,9 @@ impl GroupShard {
         if request.group.is_empty() {
             return Err(ErrorCode::InvalidGroupId);
         }
+        if self.is_share_group(&request.group) {
+            return Err(ErrorCode::InconsistentGroupProtocol);
+        }
         let sessions = self.config.min_session_timeout..=self.config.max_session_timeout;
         if !sessions.contains(&request.session_timeout) {
             return Err(ErrorCode::InvalidSessionTimeout);
@@ -83,6 +86,9 @@ impl GroupShard {
     ///
     /// Existing groups can therefore keep committing after `max_offsets` or `max_live_bytes` is reached.
     pub(super) fn check_commit(&self, request: &CommitOffsets) -> Result<(), ErrorCode> {
+        if self.is_share_group(&request.group) {
+            return Err(ErrorCode::GroupIdNotFound);
+        }
         let group = self.groups.get(&request.group);
         let mut offsets = self.usage.offsets;
         let mut live_bytes = self.usage.record_bytes;
@@ -131,7 +137,7 @@ pub(super) fn fits_records(request: &GroupRequest) -> bool {
         | GroupRequest::Describe(_)
         | GroupRequest::DescribeConsumerGroups(_)
         | GroupRequest::List { .. } => true,
-        // `check_heartbeat` checks this request, because its response can carry an error message.
-        GroupRequest::ConsumerHeartbeat(_) => true,
+        // Their handlers check these requests, because their responses can carry an error message.
+        GroupRequest::ConsumerHeartbeat(_) | GroupRequest::Share(_) => true,
     }
 }

@@ -8,6 +8,7 @@ mod due;
 mod limits;
 mod replay;
 mod requests;
+mod share;
 #[cfg(test)]
 mod tests;
 mod transactions;
@@ -25,6 +26,7 @@ use crate::config::GroupConfig;
 use crate::group::{Group, Timer, Usage, Work};
 use crate::member_id::MemberIds;
 use crate::outcome::Outcome;
+use crate::share::ShareGroups;
 use crate::state::GroupState;
 use crate::timers::Timers;
 use crate::work::Room;
@@ -37,6 +39,8 @@ pub struct GroupShard {
     catalog: Arc<dyn Catalog>,
     ids: MemberIds,
     groups: BTreeMap<Arc<str>, Group>,
+    /// The share groups. Their ids differ from those in `groups`.
+    shares: ShareGroups,
     timers: Timers<Timer>,
     /// The total resource usage of all groups in the shard.
     usage: Usage,
@@ -55,6 +59,7 @@ impl GroupShard {
             catalog: Arc::new(NoTopics),
             ids: MemberIds::new(seed),
             groups: BTreeMap::new(),
+            shares: ShareGroups::new(),
             timers: Timers::new(),
             usage: Usage::default(),
             expiry_from: None,
@@ -70,25 +75,25 @@ impl GroupShard {
     /// When [`GroupShard::on_timer`] must be called; [`Instant::NEVER`] if no timer is set.
     #[must_use]
     pub fn next_deadline(&self) -> Instant {
-        self.timers.next()
+        self.timers.next().min(self.shares.next_deadline())
     }
 
     /// The number of groups.
     #[must_use]
     pub fn len(&self) -> usize {
-        self.groups.len()
+        self.groups.len() + self.shares.len()
     }
 
     /// Whether there are no groups.
     #[must_use]
     pub fn is_empty(&self) -> bool {
-        self.groups.is_empty()
+        self.len() == 0
     }
 
     /// The number of members across all groups, plus member ids that were handed out but not yet used to join.
     #[must_use]
     pub fn members(&self) -> usize {
-        self.usage.members
+        self.usage.members + self.shares.members()
     }
 
     /// The number of committed offsets of all groups.

@@ -7,6 +7,7 @@ use bytes::Bytes;
 use crate::consumer::Change;
 use crate::group::Group;
 use crate::record::{ConsumerKey, FormatError, GroupValue, Key, OffsetValue};
+use crate::share::ShareKey;
 
 use super::GroupShard;
 
@@ -29,16 +30,20 @@ pub enum ReplayError {
 }
 
 impl GroupShard {
-    /// Applies a record of the log. Records of share groups and streams groups are skipped.
+    /// Applies a record of the log. Records of streams groups are skipped.
     ///
     /// # Errors
     /// When the record is not in Kafka's format. The shard does not change then.
     pub fn replay(&mut self, key: &[u8], value: Option<&[u8]>) -> Result<(), ReplayError> {
         let consumer_key = ConsumerKey::decode(key).map_err(ReplayError::Key)?;
+        let share_key = ShareKey::decode(key).map_err(ReplayError::Key)?;
         let key = Key::decode(key).map_err(ReplayError::Key)?;
         let fail = |source| ReplayError::Value { key: key.clone(), source };
         match &key {
             Key::Other(_) => {
+                if let Some((group, part)) = share_key {
+                    return self.shares.replay(&group, part, value).map_err(fail);
+                }
                 let Some((group, part)) = consumer_key else { return Ok(()) };
                 let change = Change::decode(part, value).map_err(fail)?;
                 let value = value.map(Bytes::copy_from_slice);

@@ -14,6 +14,7 @@ use crate::request::{
     LeavingMember, SyncGroup,
 };
 use crate::response::{CommittedTopic, FetchedOffsets, GroupResponse, LeftGroup, LeftMember, ListedGroup};
+use crate::share::ShareGroups;
 use crate::state::GroupState;
 
 impl GroupShard {
@@ -39,11 +40,14 @@ impl GroupShard {
             GroupRequest::Describe(groups) => {
                 GroupResponse::Describe(groups.into_iter().map(|id| self.describe(id)).collect())
             }
+            GroupRequest::Share(request) => return self.handle_share(now, token, request, out),
             GroupRequest::List { states } => {
                 let asked = |group: &ListedGroup| {
                     states.is_empty() || states.iter().any(|state| state.eq_ignore_ascii_case(group.state))
                 };
-                GroupResponse::List(self.groups.values().map(Group::list).filter(asked).collect())
+                GroupResponse::List(
+                    self.groups.values().map(Group::list).chain(self.shares.list()).filter(asked).collect(),
+                )
             }
             GroupRequest::ConsumerHeartbeat(request) => {
                 GroupResponse::ConsumerHeartbeat(self.consumer_heartbeat(now, *request, out))
@@ -149,6 +153,12 @@ impl GroupShard {
 
     /// Answers an `OffsetFetch`.
     fn fetch(&self, request: FetchOffsets) -> Result<FetchedOffsets, ErrorCode> {
+        if request.topics.is_none() && self.is_share_group(&request.group) {
+            // Consumers always name their partitions. Tools that ask for all offsets get the start offsets, so that they
+            // can show the group's lag.
+            let topics = self.shares.offsets_as_committed(&request.group, &*self.catalog);
+            return Ok(FetchedOffsets { group: request.group, topics });
+        }
         let nothing;
         let group = match self.groups.get(&request.group) {
             Some(group) => group,
@@ -189,7 +199,8 @@ impl GroupShard {
                 group.delete(work);
                 ErrorCode::None
             });
-            results.push((id, error.unwrap_or(ErrorCode::GroupIdNotFound)));
+            let error = error.unwrap_or_else(|| self.with_shares(now, out, |shares, env| shares.delete(&id, env)));
+            results.push((id, error));
         }
         results
     }
@@ -202,6 +213,7 @@ impl GroupShard {
         for id in groups {
             self.with_group(now, &id, out, |group, work| group.forget_topics(topics, work));
         }
+        self.with_shares(now, out, ShareGroups::forget_deleted_topics);
     }
 
     fn describe(&self, id: Arc<str>) -> crate::response::DescribedGroup {
@@ -210,7 +222,7 @@ impl GroupShard {
                 Some(consumer) => consumer.describe_as_classic(&self.config.consumer, &*self.catalog),
                 None => group.describe(),
             },
-            None => Group::describe_missing(id),
+            None => self.shares.describe_as_classic(&id, &*self.catalog).unwrap_or_else(|| Group::describe_missing(id)),
         }
     }
 }

@@ -97,7 +97,9 @@ pub(crate) fn response(response: &GroupResponse, names: &mut Names) -> String {
         }
         GroupResponse::Superseded => "superseded".to_owned(),
         GroupResponse::MarkerWritten => "marker written".to_owned(),
-        GroupResponse::ConsumerHeartbeat(_) | GroupResponse::DescribeConsumerGroups(_) => format!("{response:?}"),
+        GroupResponse::Share(_) | GroupResponse::ConsumerHeartbeat(_) | GroupResponse::DescribeConsumerGroups(_) => {
+            format!("{response:?}")
+        }
         GroupResponse::Failed(error) => format!("failed {error:?}"),
     }
 }

@@ -63,7 +63,7 @@ impl BrokerConfig {
         }
         let config = Self { values: checked };
         errors.extend(config.contradictions());
-        errors.extend(super::check_consumer_timing(&BTreeMap::new(), |name| config.number(name)).err());
+        errors.extend(super::check_group_limits(&BTreeMap::new(), |name| config.number(name)).err());
         (config, errors)
     }
 

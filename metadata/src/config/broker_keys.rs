@@ -199,6 +199,91 @@ pub const BROKER_KEYS: &[Key] = &[
     key("group.min.session.timeout.ms", int(1, 6_000), "The shortest session timeout that a group member may request.")
         .unit(Unit::Millis),
     key(
+        "group.share.delivery.count.limit",
+        Kind::Int(range(5, 2, 10)),
+        "How many times a record may be delivered to a share group.",
+    ),
+    key(
+        "group.share.heartbeat.interval.ms",
+        int(1, 5_000),
+        "The time between heartbeats in a share group.",
+    ).unit(Unit::Millis),
+    key(
+        "group.share.max.delivery.count.limit",
+        Kind::Int(range(10, 5, 25)),
+        "The highest share.delivery.count.limit that a group may be given.",
+    ),
+    key(
+        "group.share.max.heartbeat.interval.ms",
+        int(1, 15_000),
+        "The highest share.heartbeat.interval.ms that a group may be given.",
+    ).unit(Unit::Millis),
+    key(
+        "group.share.max.partition.max.record.locks",
+        Kind::Int(range(10_000, 2_000, 10_000)),
+        "The highest share.partition.max.record.locks that a group may be given.",
+    ),
+    key(
+        "group.share.max.record.lock.duration.ms",
+        Kind::Int(range(60_000, 30_000, 3_600_000)),
+        "The highest share.record.lock.duration.ms that a group may be given.",
+    ).unit(Unit::Millis),
+    key(
+        "group.share.max.session.timeout.ms",
+        int(1, 60_000),
+        "The highest share.session.timeout.ms that a group may be given.",
+    ).unit(Unit::Millis),
+    key(
+        "group.share.max.share.sessions",
+        int(1, 2_000),
+        "The most share sessions on one broker. A share consumer has one with each broker that it reads from.",
+    ),
+    key(
+        "group.share.max.size",
+        Kind::Int(range(200, 1, 1_000)),
+        "The most members of one share group.",
+    ),
+    key(
+        "group.share.min.delivery.count.limit",
+        Kind::Int(range(2, 2, 5)),
+        "The lowest share.delivery.count.limit that a group may be given.",
+    ),
+    key(
+        "group.share.min.heartbeat.interval.ms",
+        int(1, 5_000),
+        "The lowest share.heartbeat.interval.ms that a group may be given.",
+    ).unit(Unit::Millis),
+    key(
+        "group.share.min.partition.max.record.locks",
+        Kind::Int(range(100, 100, 2_000)),
+        "The lowest share.partition.max.record.locks that a group may be given.",
+    ),
+    key(
+        "group.share.min.record.lock.duration.ms",
+        Kind::Int(range(15_000, 1_000, 30_000)),
+        "The lowest share.record.lock.duration.ms that a group may be given.",
+    ).unit(Unit::Millis),
+    key(
+        "group.share.min.session.timeout.ms",
+        int(1, 45_000),
+        "The lowest share.session.timeout.ms that a group may be given.",
+    ).unit(Unit::Millis),
+    key(
+        "group.share.partition.max.record.locks",
+        Kind::Int(range(2_000, 100, 10_000)),
+        "The most records of one partition that a share group has in flight.",
+    ),
+    key(
+        "group.share.record.lock.duration.ms",
+        Kind::Int(range(30_000, 1_000, 3_600_000)),
+        "How long a member of a share group has to acknowledge a record before it is delivered again.",
+    ).unit(Unit::Millis),
+    key(
+        "group.share.session.timeout.ms",
+        int(1, 45_000),
+        "The time without a heartbeat after which a member of a share group is removed.",
+    ).unit(Unit::Millis),
+    key(
         "leader.imbalance.check.interval.seconds",
         Kind::Long(range(60, 1, 86_400)),
         "How long a preferred leader must be in sync before it takes over. Every broker checks this six times in that interval, and at least every 10 s.",

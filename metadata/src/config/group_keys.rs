@@ -1,7 +1,8 @@
 //! Per-group configuration keys (KIP-848, KIP-932, KIP-1071).
 //!
 //! The `consumer.*` keys apply to groups with the consumer protocol. In a classic group, the members choose the
-//! timeouts, as in Kafka. The other keys are only stored, because share groups and streams groups are not supported.
+//! timeouts, as in Kafka. The `share.*` keys apply to share groups. The `streams.*` keys are only stored, because
+//! streams groups are not supported.
 
 use std::collections::BTreeMap;
 
@@ -54,7 +55,7 @@ pub const GROUP_KEYS: &[Key] = &[
         "share.assignment.interval.ms",
         ASSIGNMENT,
         &[of("group.share.assignment.interval.ms")],
-        "Shortest time between two assignments of a share group.",
+        "Has no effect: a share group is assigned as soon as it changes.",
     ),
     key(
         "share.auto.offset.reset",
@@ -63,13 +64,13 @@ pub const GROUP_KEYS: &[Key] = &[
     ),
     count(
         "share.delivery.count.limit",
-        [5, 2, 10],
+        [5, 2, 25],
         &[of("group.share.delivery.count.limit")],
         "How many times a record may be delivered to a share group.",
     ),
     millis(
         "share.heartbeat.interval.ms",
-        HEARTBEAT,
+        [5_000, 1, INT],
         &[of("group.share.heartbeat.interval.ms")],
         "Interval at which members of a share group send heartbeats.",
     ),
@@ -86,18 +87,18 @@ pub const GROUP_KEYS: &[Key] = &[
     ),
     millis(
         "share.record.lock.duration.ms",
-        [30_000, 15_000, 60_000],
+        [30_000, 1_000, 3_600_000],
         &[of("group.share.record.lock.duration.ms")],
         "How long a member of a share group may lock a record.",
     ),
     key(
         "share.renew.acknowledge.enable",
         Kind::Boolean(true),
-        "Whether a member of a share group may extend its lock of a record.",
+        "Has no effect: the versions of ShareFetch and ShareAcknowledge that can extend a lock are not served.",
     ),
     millis(
         "share.session.timeout.ms",
-        SESSION,
+        [45_000, 1, INT],
         &[of("group.share.session.timeout.ms")],
         "Time without a heartbeat after which a member is removed from a share group.",
     ),
@@ -139,30 +140,35 @@ pub fn group_key(name: &str) -> Option<&'static Key> {
     GROUP_KEYS.iter().find(|key| key.name == name)
 }
 
-/// Checks the `consumer.*` keys in `overrides` against the broker's limits for them. Also checks that heartbeats are
-/// more frequent than the session timeout. `broker` returns the value of a numeric broker key.
-pub(crate) fn check_consumer_timing(
+/// Checks the `consumer.*` and `share.*` keys in `overrides` against the broker's limits for them. Also checks that
+/// heartbeats are more frequent than the session timeout. `broker` returns the value of a numeric broker key.
+pub(crate) fn check_group_limits(
     overrides: &BTreeMap<String, String>,
     broker: impl Fn(&str) -> i64,
 ) -> Result<(), ConfigError> {
-    let effective = |name: &str| {
-        let Some(value) = overrides.get(&format!("consumer.{name}")).and_then(|value| value.parse().ok()) else {
-            return Ok(broker(&format!("group.consumer.{name}")));
+    let effective = |kind: &str, name: &str| {
+        let Some(value) = overrides.get(&format!("{kind}.{name}")).and_then(|value| value.parse().ok()) else {
+            return Ok(broker(&format!("group.{kind}.{name}")));
         };
-        let (lowest, highest) = (format!("group.consumer.min.{name}"), format!("group.consumer.max.{name}"));
+        let (lowest, highest) = (format!("group.{kind}.min.{name}"), format!("group.{kind}.max.{name}"));
         let (min, max) = (broker(&lowest), broker(&highest));
         if (min..=max).contains(&value) {
             return Ok(value);
         }
-        Err(ConfigError::Conflict(format!("consumer.{name} must be between {min} ({lowest}) and {max} ({highest})")))
+        Err(ConfigError::Conflict(format!("{kind}.{name} must be between {min} ({lowest}) and {max} ({highest})")))
     };
-    effective("assignment.interval.ms")?;
-    let (heartbeat, session) = (effective("heartbeat.interval.ms")?, effective("session.timeout.ms")?);
-    if heartbeat < session {
-        return Ok(());
+    effective("consumer", "assignment.interval.ms")?;
+    for name in ["delivery.count.limit", "partition.max.record.locks", "record.lock.duration.ms"] {
+        effective("share", name)?;
     }
-    Err(ConfigError::Conflict(format!(
-        "group.consumer.heartbeat.interval.ms ({heartbeat}) must be less than \
-         group.consumer.session.timeout.ms ({session})"
-    )))
+    for kind in ["consumer", "share"] {
+        let (heartbeat, session) = (effective(kind, "heartbeat.interval.ms")?, effective(kind, "session.timeout.ms")?);
+        if heartbeat >= session {
+            return Err(ConfigError::Conflict(format!(
+                "group.{kind}.heartbeat.interval.ms ({heartbeat}) must be less than \
+                 group.{kind}.session.timeout.ms ({session})"
+            )));
+        }
+    }
+    Ok(())
 }

@@ -8,7 +8,7 @@ const CLUSTER: &str = "brokers find each other by `cluster.file` and talk by `pe
 const REPLICATION: &str =
     "replication uses its own protocol; replica.fetch.max.bytes and replica.lag.time.max.ms apply";
 const EXACT_TIMERS: &str = "each transactional id has its own timer, so no periodic check is needed";
-const GROUPS: &str = "classic groups and groups with the consumer protocol are always served, and no other kind";
+const GROUPS: &str = "classic, consumer and share groups are always served, and no other kind";
 const QUOTAS: &str = "there are no quotas";
 const CLASSES: &str = "there is no Java here to load a class";
 const METRICS: &str = "metrics are at /metrics of `admin.listener`";
@@ -53,7 +53,8 @@ const REASONS: &[(&str, &str)] = &[
     ("follower.replication.throttled.rate", THROTTLE),
     ("group.consumer.", GROUPS),
     ("group.coordinator.", GROUPS),
-    ("group.share.", GROUPS),
+    ("group.share.enable", GROUPS),
+    ("group.share.", "a share group has one assignor, and is assigned as soon as it changes"),
     ("group.streams.", GROUPS),
     ("host.name", REMOVED),
     ("initial.broker.registration.timeout.ms", CONTROLLER),
@@ -99,7 +100,8 @@ const REASONS: &[(&str, &str)] = &[
     ("sasl.", SECURITY),
     ("security.inter.broker.protocol", CLUSTER),
     ("security.providers", SECURITY),
-    ("share.", GROUPS),
+    ("share.fetch.purgatory.purge.interval.requests", "waiting requests need no purge"),
+    ("share.", "the group coordinator keeps the state of share groups in __consumer_offsets"),
     ("socket.connection.setup.", CLUSTER),
     ("socket.listen.backlog.size", "the operating system's limit applies (net.core.somaxconn)"),
     ("socket.receive.buffer.bytes", SOCKETS),

@@ -323,7 +323,7 @@ impl Key {
             }
             Valid::Replicas if value == "*" || replica(value).is_some() => Ok(()),
             Valid::Replicas => Err(self.invalid(value, REPLICAS)),
-            Valid::OneOfOrDuration(values) if values.contains(&value) || is_by_duration(value) => Ok(()),
+            Valid::OneOfOrDuration(values) if values.contains(&value) || by_duration(value).is_some() => Ok(()),
             Valid::OneOfOrDuration(values) => {
                 let reason = format!("String must be one of: {}, by_duration:<PnDTnHnMn.nS>", values.join(", "));
                 Err(self.invalid(value, &reason))
@@ -350,27 +350,27 @@ fn replica(text: &str) -> Option<(u32, u32)> {
     Some((partition.trim().parse().ok()?, broker.trim().parse().ok()?))
 }
 
-/// Whether the text is `by_duration:` and an ISO 8601 duration as Java writes it, such as `P1DT2H3M4.5S`.
-fn is_by_duration(text: &str) -> bool {
-    let Some(duration) = text.strip_prefix("by_duration:").and_then(|rest| rest.strip_prefix('P')) else {
-        return false;
-    };
+/// Parses `by_duration:` and an ISO 8601 duration as Java writes it, such as `P1DT2H3M4.5S`. Returns milliseconds.
+#[must_use]
+pub fn by_duration(text: &str) -> Option<i64> {
+    let duration = text.strip_prefix("by_duration:P").filter(|duration| duration.len() > 1)?;
     let (days, time) = duration.split_once('T').map_or((duration, None), |(days, time)| (days, Some(time)));
-    let parts = |mut text: &str, units: &[char]| {
-        for unit in units {
+    let seconds = |mut text: &str, units: &[(char, f64)]| {
+        let mut sum = 0.0;
+        for (unit, length) in units {
             if let Some((number, rest)) = text.split_once(*unit) {
-                let seconds = *unit == 'S' && number.parse::<f64>().is_ok_and(|seconds| seconds >= 0.0);
-                if !seconds && number.parse::<u32>().is_err() {
-                    return false;
-                }
+                let fraction = number.parse::<f64>().ok().filter(|seconds| *unit == 'S' && *seconds >= 0.0);
+                sum += length * fraction.or_else(|| number.parse::<u32>().ok().map(f64::from))?;
                 text = rest;
             }
         }
-        text.is_empty()
+        text.is_empty().then_some(sum)
     };
-    duration.len() > 1
-        && parts(days, &['D'])
-        && time.is_none_or(|time| !time.is_empty() && parts(time, &['H', 'M', 'S']))
+    let time = match time {
+        Some("") => return None,
+        time => seconds(time.unwrap_or_default(), &[('H', 3_600.0), ('M', 60.0), ('S', 1.0)])?,
+    };
+    Some(((seconds(days, &[('D', 86_400.0)])? + time) * 1_000.0) as i64)
 }
 
 /// The elements of a list. Empty elements are dropped.

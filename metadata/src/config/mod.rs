@@ -25,11 +25,11 @@ pub use describe::{
     Described, DescribedSynonym, describe_broker, describe_client_metrics, describe_cluster_default, describe_group,
     describe_topic,
 };
-pub(crate) use group_keys::check_consumer_timing;
+pub(crate) use group_keys::check_group_limits;
 pub use group_keys::{GROUP_KEYS, group_key};
 pub use kafka_keys::why_no_effect;
 pub(crate) use key::list;
-pub use key::{ConfigError, Key, Kind, Number, Only, Scope, Synonym, Unit, Update, Valid};
+pub use key::{ConfigError, Key, Kind, Number, Only, Scope, Synonym, Unit, Update, Valid, by_duration};
 pub use layers::{Candidate, DynamicConfigs, Layers, Source};
 pub use log_keys::LOG_KEYS;
 pub use markdown::markdown;

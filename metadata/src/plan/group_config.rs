@@ -4,7 +4,7 @@ use millrace_types::ErrorCode;
 
 use super::edit::{Configs, changed};
 use crate::command::ConfigOperation;
-use crate::config::{check_consumer_timing, group_key};
+use crate::config::{check_group_limits, group_key};
 use crate::entry::Change;
 use crate::image::Image;
 use crate::outcome::ItemError;
@@ -43,7 +43,7 @@ pub(super) fn plan(
     if overrides == *current {
         return Ok(None);
     }
-    check_consumer_timing(&overrides, |name| image.layers().broker_number(name))
+    check_group_limits(&overrides, |name| image.layers().broker_number(name))
         .map_err(|error| ItemError::new(ErrorCode::InvalidConfig, error.to_string()))?;
     if current.is_empty() {
         if *groups >= MAX_GROUPS {

@@ -23,9 +23,10 @@ const METADATA_VERSION: (&str, i16) = ("metadata.version", 19);
 
 /// The names and levels of the features that a finalized upgrade turns on.
 ///
-/// `group.version` 1 stands for groups with the consumer protocol (KIP-848).
+/// `group.version` 1 stands for groups with the consumer protocol (KIP-848), and `share.version` 1 for share groups
+/// (KIP-932).
 /// With `transaction.version` 2, clients use the new flow of transactions (KIP-890).
-const AFTER_UPGRADE: &[(&str, i16)] = &[("group.version", 1), ("transaction.version", 2)];
+const AFTER_UPGRADE: &[(&str, i16)] = &[("group.version", 1), ("share.version", 1), ("transaction.version", 2)];
 
 /// Adds the features to a response of `version`.
 pub(super) fn tell(response: ApiVersionsResponse, version: i16, image: &Image) -> ApiVersionsResponse {

@@ -21,7 +21,8 @@ fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
     let filter = request.types_filter;
     let is_asked =
         |known: &GroupType| filter.is_empty() || filter.iter().any(|asked| asked.eq_ignore_ascii_case(known.name()));
-    let types: Vec<GroupType> = [GroupType::Classic, GroupType::Consumer].into_iter().filter(is_asked).collect();
+    let types: Vec<GroupType> =
+        [GroupType::Classic, GroupType::Consumer, GroupType::Share].into_iter().filter(is_asked).collect();
     let topic = image.topic(CONSUMER_OFFSETS).filter(|_| !types.is_empty());
     let here = topic.into_iter().flat_map(|topic| topic.partitions_on(cx.settings.broker_id));
     let calls = here.map(|partition| (partition.partition, GroupRequest::List { states: states.clone() })).collect();

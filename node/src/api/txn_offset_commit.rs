@@ -196,7 +196,7 @@ impl Waiting for Committing {
                     Ok(Resume::Wait)
                 }
                 RoutedAnswer::Failed(error) => self.fail(cx, unverified(error)),
-                RoutedAnswer::TopicDeleted => self.fail(cx, ErrorCode::CoordinatorNotAvailable),
+                RoutedAnswer::TopicDeleted | RoutedAnswer::Data(_) => self.fail(cx, ErrorCode::CoordinatorNotAvailable),
             },
             Stage::Writing { token } if token == answered => match answer {
                 Answer::Group(GroupResponse::Commit(topics)) => {

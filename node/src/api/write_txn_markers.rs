@@ -53,7 +53,7 @@ fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
         let results = topics.flat_map(|topic| &mut topic.partitions);
         for (result, answer) in results.filter(|result| result.error_code == ErrorCode::None.code()).zip(answers) {
             result.error_code = match answer.routed() {
-                RoutedAnswer::Done => continue,
+                RoutedAnswer::Done | RoutedAnswer::Data(_) => continue,
                 RoutedAnswer::TopicDeleted => ErrorCode::UnknownTopicOrPartition.code(),
                 RoutedAnswer::Failed(error) => error.code(),
             };

@@ -290,7 +290,7 @@ impl Connection {
         }
     }
 
-    /// Abandons the waiting requests and cancels their watches.
+    /// Abandons the waiting requests, cancels their watches, and ends the share sessions.
     fn shut(&mut self, now: Now, out: &mut Vec<ConnectionEffect>) {
         if std::mem::replace(&mut self.closed, true) {
             return;
@@ -307,6 +307,7 @@ impl Connection {
         self.outbox.checks.clear();
         self.outbox.builds.clear();
         self.outbox.cancelled.extend(self.state.watches.assign(0));
+        api::close_share_sessions(&self.shared.directory, &mut self.state, &mut self.outbox);
         self.dispatch(self.front, out);
         self.tokens.clear();
         self.bytes = 0;

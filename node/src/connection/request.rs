@@ -51,9 +51,9 @@ impl Request {
         }
     }
 
-    /// Whether this is a Fetch that waits for records.
+    /// Whether this is a Fetch or ShareFetch that waits for records.
     pub(super) fn is_waiting_fetch(&self) -> bool {
-        self.api.key == ApiKey::Fetch && matches!(self.state, State::Waiting(_))
+        matches!(self.api.key, ApiKey::Fetch | ApiKey::ShareFetch) && matches!(self.state, State::Waiting(_))
     }
 
     /// Whether this is a Produce request that a later Produce may overlap with. That is allowed once this request has

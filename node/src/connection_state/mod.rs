@@ -1,14 +1,17 @@
 //! The state of a connection between its requests.
 
 mod first_batches;
+mod share_sessions;
 mod watches;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use millrace_replica::ConnectionId;
 
 pub(crate) use first_batches::BatchId;
 use first_batches::FirstBatches;
+pub(crate) use share_sessions::{ShareSession, ShareSessionKey, SharedPartition};
 use watches::Watches;
 
 /// The origin of a connection.
@@ -33,12 +36,21 @@ pub struct ConnectionState {
     pub(crate) watches: Watches,
     /// The first batches of transactions that their partitions have not acknowledged yet.
     pub(crate) first_batches: FirstBatches,
+    /// The share sessions that were opened on this connection.
+    pub(crate) share_sessions: BTreeMap<ShareSessionKey, ShareSession>,
 }
 
 impl ConnectionState {
     /// The state of a new connection.
     #[must_use]
     pub fn new(id: ConnectionId, origin: Origin) -> Self {
-        Self { id, serial: 0, origin, watches: Watches::default(), first_batches: FirstBatches::default() }
+        Self {
+            id,
+            serial: 0,
+            origin,
+            watches: Watches::default(),
+            first_batches: FirstBatches::default(),
+            share_sessions: BTreeMap::new(),
+        }
     }
 }

@@ -1,9 +1,9 @@
-//! Shows the metadata image to the groups whose partitions the coordinator assigns (KIP-848).
+//! Shows the metadata image to the groups whose partitions the coordinator assigns (KIP-848, KIP-932).
 
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use millrace_coordinator::{Catalog, ConsumerTiming};
+use millrace_coordinator::{Catalog, ConsumerTiming, ShareSettings};
 use millrace_metadata::Image;
 use millrace_types::TopicId;
 
@@ -45,6 +45,20 @@ impl Catalog for ImageCatalog {
             session_timeout: millis("consumer.session.timeout.ms").unwrap_or(defaults.session_timeout),
             heartbeat_interval: millis("consumer.heartbeat.interval.ms").unwrap_or(defaults.heartbeat_interval),
             assignment_interval: millis("consumer.assignment.interval.ms").unwrap_or(defaults.assignment_interval),
+        }
+    }
+
+    fn share_settings(&self, group: &str, defaults: ShareSettings) -> ShareSettings {
+        let Some(overrides) = self.image.group_configs().get(group) else { return defaults };
+        let millis = |key: &str| overrides.get(key).and_then(|value| value.parse().ok()).map(Duration::from_millis);
+        let count = |key: &str| overrides.get(key).and_then(|value| value.parse::<i16>().ok());
+        ShareSettings {
+            session_timeout: millis("share.session.timeout.ms").unwrap_or(defaults.session_timeout),
+            heartbeat_interval: millis("share.heartbeat.interval.ms").unwrap_or(defaults.heartbeat_interval),
+            lock_duration: millis("share.record.lock.duration.ms").unwrap_or(defaults.lock_duration),
+            delivery_limit: count("share.delivery.count.limit").unwrap_or(defaults.delivery_limit),
+            max_locks: count("share.partition.max.record.locks").map_or(defaults.max_locks, i64::from),
+            max_size: defaults.max_size,
         }
     }
 }

@@ -10,6 +10,8 @@ pub struct GroupCoordinatorStats {
     pub groups: usize,
     /// The number of groups that use the consumer protocol (KIP-848).
     pub consumer_groups: usize,
+    /// The number of share groups (KIP-932).
+    pub share_groups: usize,
     /// Members of all groups.
     pub members: usize,
     /// Committed offsets of all groups.
@@ -30,6 +32,16 @@ impl GroupCoordinator {
         let (groups, members, offsets) =
             self.shard().map_or((0, 0, 0), |shard| (shard.len(), shard.members(), shard.offsets()));
         let consumer_groups = self.shard().map_or(0, |shard| shard.consumer_groups());
-        GroupCoordinatorStats { groups, consumer_groups, members, offsets, waiting_requests, queued_bytes, loading }
+        let share_groups = self.shard().map_or(0, |shard| shard.share_groups());
+        GroupCoordinatorStats {
+            groups,
+            consumer_groups,
+            share_groups,
+            members,
+            offsets,
+            waiting_requests,
+            queued_bytes,
+            loading,
+        }
     }
 }

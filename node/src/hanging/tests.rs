@@ -91,7 +91,7 @@ fn a_transaction_is_aborted_once_every_coordinator_has_disowned_it() {
     let mut scene = Scene::new();
     assert!(scene.await_questions() > TIMEOUT_MS);
     for first in [RoutedAnswer::Done, ErrorCode::CoordinatorNotAvailable.into()] {
-        scene.answer(first);
+        scene.answer(first.clone());
         assert!(scene.is_open(), "after {first:?}");
         scene.await_questions();
     }

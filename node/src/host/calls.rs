@@ -6,11 +6,11 @@ use millrace_cluster::calls::{
     CALL_TIMEOUT, Calls, CallsEffect, CallsEvent, Destination, Route, RoutedAnswer, RoutedCall, route,
 };
 use millrace_cluster::sessions::SessionsEvent;
-use millrace_coordinator::GroupRequest;
 use millrace_coordinator::transaction::{AddPartitions, TransactionRequest};
+use millrace_coordinator::{GroupRequest, ShareCall, ShareRequest};
 use millrace_metadata::{CONSUMER_OFFSETS, Command, DeleteTopics};
 use millrace_replica::{Caller, Core, PartitionOp, ReplyTo};
-use millrace_types::{Now, TransactionFlow};
+use millrace_types::{ErrorCode, Now, TransactionFlow};
 
 use super::message::reply;
 use super::{Address, Host, Message};
@@ -56,6 +56,10 @@ fn deliver(now: Now, from: ReplyTo, destination: Destination, call: RoutedCall, 
             };
             Call::Transaction(number, request)
         }
+        RoutedCall::Share { group, body } => match ShareCall::decode(&body) {
+            Ok(call) => Call::Group(number, GroupRequest::Share(ShareRequest::Call(group, call))),
+            Err(_) => return reply(from, Answer::Gone(ErrorCode::InvalidRequest), host),
+        },
         RoutedCall::FindTransaction { producer_id: producer, topic, partition, .. } => {
             Call::Transaction(number, TransactionRequest::Find { producer, partition: (topic, partition) })
         }

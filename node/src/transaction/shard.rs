@@ -85,6 +85,7 @@ impl Shard for TransactionShard {
     fn on_answer(&mut self, now: Now, token: u64, answer: Answer, out: &mut Out) {
         let result = match answer.routed() {
             RoutedAnswer::Done | RoutedAnswer::TopicDeleted => Ok(()),
+            RoutedAnswer::Data(_) => Err(ErrorCode::UnknownServerError),
             RoutedAnswer::Failed(error) => Err(error),
         };
         self.on_marker(now, token, result, out);

@@ -94,7 +94,7 @@ impl Broker {
     fn answer_markers(&mut self, answer: RoutedAnswer) -> Vec<(String, Marker)> {
         let markers = std::mem::take(&mut self.markers);
         markers.iter().for_each(|(token, ..)| {
-            self.step(CoordinatorEvent::Answer { token: *token, answer: Answer::Routed(answer) })
+            self.step(CoordinatorEvent::Answer { token: *token, answer: Answer::Routed(answer.clone()) })
         });
         self.settle();
         markers.into_iter().map(|(_, topic, marker)| (topic, marker)).collect()

@@ -22,25 +22,32 @@ const COPY_BELOW: usize = 512;
 /// # Errors
 /// When a field is set that the version does not have, or a part is too long.
 pub fn encode_fetch(response: &FetchResponse, version: i16) -> Result<Frame, WireError> {
-    let mut writer = Writer { frame: Frame::new(), buffer: BytesMut::with_capacity(256), version };
+    let mut writer = Writer::new(version, version >= FLEXIBLE_FROM);
     writer.response(response)?;
-    writer.flush_buffer();
-    Ok(writer.frame)
+    Ok(writer.finish())
 }
 
-struct Writer {
+/// Writes a response as chunks.
+pub(super) struct Writer {
     frame: Frame,
-    buffer: BytesMut,
+    pub(super) buffer: BytesMut,
     version: i16,
+    /// Whether lengths are compact and tagged fields follow.
+    flexible: bool,
 }
 
 impl Writer {
-    fn failed(&self, error: &dyn std::fmt::Display) -> WireError {
-        WireError::Encode { version: self.version, reason: error.to_string() }
+    pub(super) fn new(version: i16, flexible: bool) -> Self {
+        Self { frame: Frame::new(), buffer: BytesMut::with_capacity(256), version, flexible }
     }
 
-    fn flexible(&self) -> bool {
-        self.version >= FLEXIBLE_FROM
+    pub(super) fn finish(mut self) -> Frame {
+        self.flush_buffer();
+        self.frame
+    }
+
+    fn failed(&self, error: &dyn std::fmt::Display) -> WireError {
+        WireError::Encode { version: self.version, reason: error.to_string() }
     }
 
     /// Moves the buffered bytes into the frame.
@@ -60,7 +67,7 @@ impl Writer {
         for topic in &response.responses {
             self.topic(topic)?;
         }
-        if self.flexible() {
+        if self.flexible {
             let endpoints = if self.version >= 16 { &response.node_endpoints[..] } else { &[] };
             self.node_endpoints(endpoints)?;
         }
@@ -70,7 +77,7 @@ impl Writer {
     fn topic(&mut self, topic: &FetchableTopicResponse) -> Result<(), WireError> {
         if self.version <= 12 {
             let name = topic.topic.as_bytes();
-            if self.flexible() {
+            if self.flexible {
                 self.length(Some(name.len()))?;
             } else {
                 let length = i16::try_from(name.len()).map_err(|error| self.failed(&error))?;
@@ -84,7 +91,7 @@ impl Writer {
         for partition in &topic.partitions {
             self.partition(partition)?;
         }
-        if self.flexible() {
+        if self.flexible {
             self.varint(0);
         }
         Ok(())
@@ -107,10 +114,10 @@ impl Writer {
         }
         self.length(partition.records.as_ref().map(Bytes::len))?;
         self.records(partition.records.as_ref());
-        if self.flexible() { self.partition_tags(partition) } else { Ok(()) }
+        if self.flexible { self.partition_tags(partition) } else { Ok(()) }
     }
 
-    fn records(&mut self, records: Option<&Bytes>) {
+    pub(super) fn records(&mut self, records: Option<&Bytes>) {
         match records {
             Some(records) if records.len() >= COPY_BELOW => {
                 self.flush_buffer();
@@ -165,15 +172,15 @@ impl Writer {
         self.put(value)
     }
 
-    fn put<T: Encodable>(&mut self, value: &T) -> Result<(), WireError> {
+    pub(super) fn put<T: Encodable>(&mut self, value: &T) -> Result<(), WireError> {
         let version = self.version;
         value.encode(&mut self.buffer, version).map_err(|error| self.failed(&error))
     }
 
     /// Writes the length of an array, of records or of a compact string; `None` is null.
-    fn length(&mut self, length: Option<usize>) -> Result<(), WireError> {
+    pub(super) fn length(&mut self, length: Option<usize>) -> Result<(), WireError> {
         let length = length.map(i32::try_from).transpose().map_err(|error| self.failed(&error))?;
-        if self.flexible() {
+        if self.flexible {
             self.varint(length.map_or(0, |length| length.unsigned_abs() + 1));
         } else {
             self.buffer.put_i32(length.unwrap_or(-1));
@@ -181,7 +188,7 @@ impl Writer {
         Ok(())
     }
 
-    fn varint(&mut self, mut value: u32) {
+    pub(super) fn varint(&mut self, mut value: u32) {
         while value >= 0x80 {
             self.buffer.put_u8((value & 0x7f) as u8 | 0x80);
             value >>= 7;

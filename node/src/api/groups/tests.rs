@@ -7,6 +7,7 @@ mod find_coordinator;
 mod offsets;
 mod oldest_commit;
 mod repeated;
+mod share;
 mod transactions;
 
 use std::collections::{BTreeMap, VecDeque};

@@ -125,7 +125,7 @@ impl Verifier {
                 return self.admit(cx, batch);
             }
             RoutedAnswer::Done => return Admission::Send(batch, Some(token)),
-            RoutedAnswer::TopicDeleted => ErrorCode::CoordinatorNotAvailable,
+            RoutedAnswer::TopicDeleted | RoutedAnswer::Data(_) => ErrorCode::CoordinatorNotAvailable,
             RoutedAnswer::Failed(error) => error,
         };
         let code = client_code(error, cx.version);

@@ -10,4 +10,5 @@ mod init_producer_id;
 mod leaders;
 mod list_offsets;
 mod produce;
+mod share;
 mod transactions;

@@ -1,0 +1,119 @@
+//! The requests about share groups (KIP-932): those of clients, and the calls of partition leaders.
+
+use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
+use std::sync::Arc;
+use std::time::Duration;
+
+use millrace_types::{BrokerId, LeaderEpoch, Offset, TopicPartition};
+
+use super::TopicPartitions;
+use crate::state::SharePosition;
+
+/// The longest id of a share group's member in bytes. A partition's record names every member that holds a lock, so
+/// longer ids could make it too large for a batch. Kafka's client uses 22 bytes.
+pub const MAX_SHARE_MEMBER_ID: usize = 64;
+
+/// A request about share groups.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum ShareRequest {
+    /// `ShareGroupHeartbeat`.
+    Heartbeat(ShareHeartbeat),
+    /// `ShareGroupDescribe`.
+    Describe(Vec<Arc<str>>),
+    /// `DescribeShareGroupOffsets` of one group; `None` asks for all its partitions.
+    DescribeOffsets(Arc<str>, Option<Vec<TopicPartitions>>),
+    /// `AlterShareGroupOffsets`: the group, and its new start offsets by topic name and partition.
+    AlterOffsets(Arc<str>, Vec<(Arc<str>, StartOffsets)>),
+    /// `DeleteShareGroupOffsets`: the group, and the names of the topics.
+    DeleteOffsets(Arc<str>, Vec<Arc<str>>),
+    /// A call to this group from the leader of some partitions.
+    Call(Arc<str>, ShareCall),
+}
+
+/// Partition numbers of one topic, each with a start offset.
+pub type StartOffsets = Vec<(i32, Offset)>;
+
+/// A member of a share group joins, stays or leaves. An optional field is `None` if it has not changed.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct ShareHeartbeat {
+    /// The group id.
+    pub group: Arc<str>,
+    /// The member id, which the member has chosen.
+    pub member_id: Arc<str>,
+    /// The member epoch: 0 to join, and -1 to leave.
+    pub epoch: i32,
+    /// `client.rack` of the member.
+    pub rack: Option<Arc<str>>,
+    /// `client.id` of the member.
+    pub client_id: Arc<str>,
+    /// Address of the member.
+    pub client_host: Arc<str>,
+    /// The names of the subscribed topics.
+    pub topics: Option<Vec<Arc<str>>>,
+}
+
+/// A call that a broker makes to a share group's coordinator while it serves `ShareFetch` or `ShareAcknowledge`.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum ShareCall {
+    /// Applies a member's acknowledgements, then acquires records for it.
+    Exchange {
+        /// The member id.
+        member: Arc<str>,
+        /// No further batch is acquired once the member has this many records.
+        max_records: i32,
+        /// Whether the member's share session ends. Its remaining locks in `partitions` are then released.
+        closes: bool,
+        /// The partitions, in the order in which records are acquired.
+        partitions: Vec<PartitionExchange>,
+    },
+    /// Waits until a partition has records for the member that the caller does not know of.
+    Wait {
+        /// The member id.
+        member: Arc<str>,
+        /// The calling broker. This call ends that broker's previous wait for the same member.
+        broker: BrokerId,
+        /// The longest wait.
+        timeout: Duration,
+        /// The position that the caller last heard for each partition.
+        seen: BTreeMap<TopicPartition, SharePosition>,
+    },
+}
+
+/// The part of a [`ShareCall::Exchange`] that concerns one partition.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct PartitionExchange {
+    /// The partition.
+    pub partition: TopicPartition,
+    /// The caller's leader epoch.
+    pub leader_epoch: LeaderEpoch,
+    /// The partition's log start offset.
+    pub log_start: Offset,
+    /// The acknowledgements, in ascending order and without overlap.
+    pub acknowledgements: Vec<Acknowledgement>,
+    /// The offset at which the group begins if it has never read the partition (`share.auto.offset.reset`).
+    pub initial: Option<Offset>,
+    /// The records that the caller can deliver.
+    pub offer: Option<Offer>,
+}
+
+/// A member's verdict on consecutive offsets.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Acknowledgement {
+    /// The offsets.
+    pub offsets: RangeInclusive<Offset>,
+    /// Whether the records should be delivered again. If not, they are accepted, rejected, or missing in the log.
+    pub releases: bool,
+}
+
+/// A stretch of a partition's log that its leader has read.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Offer {
+    /// The first offset of the stretch.
+    pub from: Offset,
+    /// The offset after the stretch.
+    pub to: Offset,
+    /// The batches with records for the group, in ascending order. The other offsets of the stretch are never
+    /// delivered: they hold markers or aborted records, or compaction has removed their records.
+    pub batches: Vec<RangeInclusive<Offset>>,
+}

@@ -1,0 +1,74 @@
+//! Dispatches the requests about share groups (KIP-932), and keeps their ids apart from those of other groups.
+
+use millrace_mutation::mutation;
+use millrace_types::{ErrorCode, Now};
+
+use super::GroupShard;
+use crate::outcome::Outcome;
+use crate::request::share::ShareRequest;
+use crate::response::share::ShareResponse;
+use crate::response::{GroupResponse, Refusal};
+use crate::share::{Env, ShareGroups};
+
+impl GroupShard {
+    /// The number of share groups.
+    #[must_use]
+    pub fn share_groups(&self) -> usize {
+        self.shares.len()
+    }
+
+    pub(super) fn with_shares<R>(
+        &mut self,
+        now: Now,
+        out: &mut Outcome,
+        act: impl FnOnce(&mut ShareGroups, &mut Env<'_>) -> R,
+    ) -> R {
+        act(&mut self.shares, &mut Env { now, config: &self.config, catalog: &*self.catalog, out })
+    }
+
+    /// Whether `id` belongs to a share group, so that no other kind of group may use it (share groups S6). Listing,
+    /// describing and deleting a group would otherwise be ambiguous.
+    #[mutation(TwoGroupsWithOneId => false)]
+    pub(super) fn is_share_group(&self, id: &str) -> bool {
+        self.shares.contains(id)
+    }
+
+    /// Checks that `id` may name a share group.
+    fn check_share_id(&self, id: &str) -> Result<(), Refusal> {
+        if self.groups.contains_key(id) {
+            return Err(Refusal::new(ErrorCode::GroupIdNotFound, &format!("Group {id} is not a share group.")));
+        }
+        Ok(())
+    }
+
+    pub(super) fn handle_share(&mut self, now: Now, token: u64, request: ShareRequest, out: &mut Outcome) {
+        let check_named = |id: &str| match id {
+            "" => Err(ErrorCode::InvalidGroupId.into()),
+            id => self.check_share_id(id),
+        };
+        let response = match request {
+            ShareRequest::Call(id, call) => {
+                return self.with_shares(now, out, |shares, env| shares.call(token, &id, call, env));
+            }
+            ShareRequest::Heartbeat(request) => ShareResponse::Heartbeat(
+                self.check_share_id(&request.group)
+                    .and_then(|()| self.with_shares(now, out, |shares, env| shares.heartbeat(&request, env))),
+            ),
+            ShareRequest::Describe(ids) => ShareResponse::Describe(
+                ids.iter().map(|id| check_named(id).and_then(|()| self.shares.describe(id, &*self.catalog))).collect(),
+            ),
+            ShareRequest::DescribeOffsets(id, topics) => {
+                ShareResponse::Offsets(check_named(&id).map(|()| self.shares.offsets(&id, topics, &*self.catalog)))
+            }
+            ShareRequest::AlterOffsets(id, topics) => ShareResponse::Offsets(
+                check_named(&id)
+                    .and_then(|()| self.with_shares(now, out, |shares, env| shares.alter_offsets(&id, topics, env))),
+            ),
+            ShareRequest::DeleteOffsets(id, topics) => ShareResponse::Offsets(
+                check_named(&id)
+                    .and_then(|()| self.with_shares(now, out, |shares, env| shares.delete_offsets(&id, topics, env))),
+            ),
+        };
+        out.reply(token, GroupResponse::Share(response));
+    }
+}

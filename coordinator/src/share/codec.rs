@@ -1,0 +1,175 @@
+//! The bytes of the calls between a partition's leader and a share group's coordinator, as specified in
+//! `docs/peer_protocol.md`.
+
+use std::ops::RangeInclusive;
+use std::time::Duration;
+
+use bytes::Bytes;
+use millrace_types::{BrokerId, ErrorCode, Offset};
+
+use super::record::{decode, encode, read_all, read_partition, write_partition};
+use crate::record::{FormatError, Reader, Writer};
+use crate::request::share::{Acknowledgement, MAX_SHARE_MEMBER_ID, Offer, PartitionExchange, ShareCall};
+use crate::response::share::{PartitionExchanged, ShareAnswer};
+use crate::state::SharePosition;
+
+const EXCHANGE: i8 = 0;
+const CLOSING_EXCHANGE: i8 = 1;
+const WAIT: i8 = 2;
+
+/// The positions that are not offsets.
+const UNSET: i64 = -1;
+const BLOCKED: i64 = -2;
+
+impl ShareCall {
+    /// Encodes the call for another broker.
+    #[must_use]
+    pub fn encode(&self) -> Bytes {
+        encode(|writer| match self {
+            Self::Exchange { member, max_records, closes, partitions } => {
+                writer.int8(if *closes { CLOSING_EXCHANGE } else { EXCHANGE });
+                writer.string(member);
+                writer.int32(*max_records);
+                writer.count(partitions.len());
+                partitions.iter().for_each(|partition| write_exchange(writer, partition));
+            }
+            Self::Wait { member, broker, timeout, seen } => {
+                writer.int8(WAIT);
+                writer.string(member);
+                writer.int32(broker.0);
+                writer.int64(i64::try_from(timeout.as_micros()).unwrap_or(i64::MAX));
+                writer.count(seen.len());
+                for (partition, position) in seen {
+                    write_partition(writer, *partition);
+                    write_position(writer, *position);
+                }
+            }
+        })
+    }
+
+    /// Decodes a call.
+    ///
+    /// # Errors
+    /// When the bytes are not a call, or its offsets are out of order.
+    pub fn decode(bytes: &[u8]) -> Result<Self, FormatError> {
+        decode(bytes, "ShareCall", |reader| {
+            let (kind, member) = (reader.int8("kind")?, reader.string("member")?);
+            match kind {
+                _ if member.len() > MAX_SHARE_MEMBER_ID => Err(FormatError::Truncated { field: "member" }),
+                EXCHANGE | CLOSING_EXCHANGE => Ok(Self::Exchange {
+                    member: member.into(),
+                    max_records: reader.int32("maxRecords")?,
+                    closes: kind == CLOSING_EXCHANGE,
+                    partitions: read_all(reader, (49, "partitions"), read_exchange)?,
+                }),
+                WAIT => Ok(Self::Wait {
+                    member: member.into(),
+                    broker: BrokerId(reader.int32("broker")?),
+                    timeout: Duration::from_micros(u64::try_from(reader.int64("timeout")?).unwrap_or(0)),
+                    seen: read_all(reader, (28, "seen"), |reader| {
+                        Ok((read_partition(reader)?, read_position(reader)?))
+                    })?,
+                }),
+                _ => Err(FormatError::UnknownVersion { schema: "ShareCall", version: kind.into() }),
+            }
+        })
+    }
+}
+
+fn write_exchange(writer: &mut Writer, exchange: &PartitionExchange) {
+    write_partition(writer, exchange.partition);
+    writer.int32(exchange.leader_epoch);
+    writer.int64(exchange.log_start);
+    writer.count(exchange.acknowledgements.len());
+    for acknowledgement in &exchange.acknowledgements {
+        write_offsets(writer, &acknowledgement.offsets);
+        writer.int8(acknowledgement.releases.into());
+    }
+    writer.int64(exchange.initial.unwrap_or(-1));
+    writer.int64(exchange.offer.as_ref().map_or(-1, |offer| offer.from));
+    if let Some(offer) = &exchange.offer {
+        writer.count(offer.batches.len());
+        offer.batches.iter().for_each(|batch| write_offsets(writer, batch));
+        writer.int64(offer.to);
+    }
+}
+
+fn read_exchange(reader: &mut Reader<'_>) -> Result<PartitionExchange, FormatError> {
+    let (partition, leader_epoch) = (read_partition(reader)?, reader.int32("leaderEpoch")?);
+    let (log_start, mut end) = (reader.int64("logStart")?, 0);
+    let acknowledgements = read_all(reader, (17, "acknowledgements"), |reader| {
+        Ok(Acknowledgement { offsets: read_offsets(reader, &mut end)?, releases: reader.int8("releases")? != 0 })
+    })?;
+    let initial = Some(reader.int64("initial")?).filter(|initial| *initial >= 0);
+    let (from, mut end, mut offer) = (reader.int64("from")?, 0, None);
+    if from >= 0 {
+        let batches = read_all(reader, (16, "batches"), |reader| read_offsets(reader, &mut end))?;
+        offer = Some(Offer { from, batches, to: reader.int64("to")?.max(end) });
+    }
+    Ok(PartitionExchange { partition, leader_epoch, log_start, acknowledgements, initial, offer })
+}
+
+impl ShareAnswer {
+    /// Encodes the answer for another broker.
+    #[must_use]
+    pub fn encode(&self) -> Bytes {
+        encode(|writer| {
+            writer.count(self.0.len());
+            for partition in &self.0 {
+                writer.int16(partition.acknowledged.code());
+                writer.count(partition.acquired.len());
+                for (offsets, count) in &partition.acquired {
+                    write_offsets(writer, offsets);
+                    writer.int16(*count);
+                }
+                write_position(writer, partition.position);
+            }
+        })
+    }
+
+    /// Decodes an answer.
+    ///
+    /// # Errors
+    /// When the bytes are not an answer.
+    pub fn decode(bytes: &[u8]) -> Result<Self, FormatError> {
+        let partition = |reader: &mut Reader<'_>| {
+            let mut end = 0;
+            let acquired = |reader: &mut Reader<'_>| Ok((read_offsets(reader, &mut end)?, reader.int16("count")?));
+            Ok(PartitionExchanged {
+                acknowledged: ErrorCode::from_code(reader.int16("error")?),
+                acquired: read_all(reader, (18, "acquired"), acquired)?,
+                position: read_position(reader)?,
+            })
+        };
+        decode(bytes, "ShareAnswer", |reader| read_all(reader, (11, "partitions"), partition).map(Self))
+    }
+}
+
+fn write_offsets(writer: &mut Writer, offsets: &RangeInclusive<Offset>) {
+    writer.int64(*offsets.start());
+    writer.int64(*offsets.end());
+}
+
+/// Reads the next range of an ascending list. `end` is the offset after the previous range, and is advanced.
+fn read_offsets(reader: &mut Reader<'_>, end: &mut Offset) -> Result<RangeInclusive<Offset>, FormatError> {
+    let (first, last) = (reader.int64("first")?, reader.int64("last")?);
+    let after = last.checked_add(1).filter(|_| *end <= first && first <= last);
+    *end = after.ok_or(FormatError::Truncated { field: "offsets" })?;
+    Ok(first..=last)
+}
+
+fn write_position(writer: &mut Writer, position: SharePosition) {
+    writer.int64(match position {
+        SharePosition::Unset => UNSET,
+        SharePosition::Blocked => BLOCKED,
+        SharePosition::At(offset) => offset,
+    });
+}
+
+fn read_position(reader: &mut Reader<'_>) -> Result<SharePosition, FormatError> {
+    Ok(match reader.int64("position")? {
+        UNSET => SharePosition::Unset,
+        ..0 => SharePosition::Blocked,
+        offset => SharePosition::At(offset),
+    })
+}

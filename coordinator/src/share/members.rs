@@ -1,0 +1,147 @@
+//! `ShareGroupHeartbeat`, and the assignment of partitions.
+//!
+//! Several members may read one partition, so nobody has to give a partition up before another member gets it. The
+//! assignment is therefore a function of the members and the topics, and is not stored.
+
+use std::collections::BTreeSet;
+use std::hash::Hasher;
+use std::sync::Arc;
+use std::time::Duration;
+
+use millrace_types::{ErrorCode, TopicId};
+use siphasher::sip::SipHasher13;
+
+use super::record::MemberValue;
+use super::store::member_bytes;
+use super::{Due, Env, ShareGroup, ShareGroups, Work};
+use crate::catalog::Catalog;
+use crate::record::MAX_STRING_BYTES;
+use crate::request::share::{MAX_SHARE_MEMBER_ID, ShareHeartbeat};
+use crate::response::{ConsumerBeat, Refusal};
+
+/// Checks the parts of a request that do not depend on the state of the group.
+fn check(request: &ShareHeartbeat) -> Result<(), Refusal> {
+    let required = [&request.group, &request.client_id, &request.client_host];
+    let mut texts = required.into_iter().chain(&request.rack).chain(request.topics.iter().flatten());
+    let faults = [
+        (request.group.is_empty(), "The group id is empty."),
+        (request.member_id.is_empty(), "The member id is empty."),
+        (request.member_id.len() > MAX_SHARE_MEMBER_ID, "The member id is longer than 64 bytes."),
+        (request.rack.as_deref() == Some(""), "The rack id is empty."),
+        (texts.any(|text| text.len() > MAX_STRING_BYTES), "A string is longer than 32767 bytes."),
+        (request.epoch < -1, "The member epoch is below -1."),
+        (request.epoch == 0 && request.topics.as_ref().is_none_or(Vec::is_empty), "A joining member must subscribe."),
+    ];
+    let fault = faults.into_iter().find(|(is_faulty, _)| *is_faulty);
+    fault.map_or(Ok(()), |(_, text)| Err(Refusal::new(ErrorCode::InvalidRequest, text)))
+}
+
+impl ShareGroups {
+    pub(crate) fn heartbeat(&mut self, request: &ShareHeartbeat, env: &mut Env<'_>) -> Result<ConsumerBeat, Refusal> {
+        check(request)?;
+        if request.epoch == 0 {
+            self.create(&request.group, env)?;
+        }
+        self.with_group(&request.group, env, |group, work| group.heartbeat(request, work))
+            .unwrap_or_else(|| Err(ErrorCode::UnknownMemberId.into()))
+    }
+}
+
+impl ShareGroup {
+    fn heartbeat(&mut self, request: &ShareHeartbeat, work: &mut Work<'_, '_>) -> Result<ConsumerBeat, Refusal> {
+        let id = &request.member_id;
+        let old = self.members.get(id).map(|member| &member.value);
+        if old.is_none() && request.epoch != 0 {
+            return Err(ErrorCode::UnknownMemberId.into());
+        }
+        if request.epoch < 0 {
+            // The member keeps its locks. Clients send their last acknowledgements while they leave, and the end of the
+            // share session releases the rest.
+            self.set_member(id, None, work);
+            return Ok(ConsumerBeat { member_id: id.clone(), epoch: -1, interval: Duration::ZERO, assignment: None });
+        }
+        if request.epoch > self.epoch {
+            let text = format!("The member epoch {} is above the group epoch {}.", request.epoch, self.epoch);
+            return Err(Refusal::new(ErrorCode::FencedMemberEpoch, &text));
+        }
+        let mut value = old.filter(|_| request.epoch > 0).cloned().unwrap_or_default();
+        value.rack = request.rack.clone().or(value.rack);
+        (value.client_id, value.client_host) = (request.client_id.clone(), request.client_host.clone());
+        if let Some(topics) = &request.topics {
+            value.topics = topics.iter().cloned().collect();
+        }
+        if old != Some(&value) {
+            self.check_room(id, &value, work)?;
+            self.set_member(id, Some(value), work);
+        }
+        let catalog = work.env.catalog;
+        let is_new_version = self.compared_version.replace(catalog.version()) != Some(catalog.version());
+        if is_new_version && self.hash_topics(catalog) != self.topics_hash {
+            self.begin_epoch(work);
+        }
+        let session_end = work.env.now.instant.after(work.settings.session_timeout);
+        work.timers.set((self.id.clone(), Due::Session(id.clone())), session_end);
+        self.members.entry(id.clone()).and_modify(|member| member.epoch = self.epoch);
+        // Clients send their subscription again after an error or a timeout, when they may have missed an assignment.
+        let tells = request.epoch != self.epoch || request.topics.is_some();
+        Ok(ConsumerBeat {
+            member_id: id.clone(),
+            epoch: self.epoch,
+            interval: work.settings.heartbeat_interval,
+            assignment: tells.then(|| self.assignment(id, catalog)),
+        })
+    }
+
+    /// Checks that the group and the shard have room for a new or changed member.
+    fn check_room(&self, id: &str, value: &MemberValue, work: &Work<'_, '_>) -> Result<(), Refusal> {
+        let (config, bytes) = (work.env.config, member_bytes(&self.id, id, value));
+        let old_bytes = self.members.get(id).map(|member| member_bytes(&self.id, id, &member.value));
+        let full = |text: &str| Err(Refusal::new(ErrorCode::GroupMaxSizeReached, text));
+        if bytes > config.max_record_bytes {
+            return Err(Refusal::new(ErrorCode::InvalidRequest, "The subscription is too large to be stored."));
+        }
+        if old_bytes.is_none() && self.members.len() >= work.settings.max_size {
+            return full(&format!(
+                "The share group has {} members already (group.share.max.size).",
+                self.members.len()
+            ));
+        }
+        let grows_beyond = bytes > old_bytes.unwrap_or(0) && work.usage.bytes + bytes > config.max_live_bytes;
+        if grows_beyond || (old_bytes.is_none() && work.usage.members >= config.max_members) {
+            return full("The coordinator has no room for more members.");
+        }
+        Ok(())
+    }
+
+    /// Removes a member whose session has ended, and releases its records.
+    pub(super) fn expire_member(&mut self, id: &Arc<str>, work: &mut Work<'_, '_>) {
+        self.set_member(id, None, work);
+        for partition in self.partitions.keys().copied().collect::<Vec<_>>() {
+            self.release(partition, work, |lock| lock.owner == *id);
+        }
+    }
+
+    /// Hashes the ids and partition counts of the subscribed topics.
+    pub(super) fn hash_topics(&self, catalog: &dyn Catalog) -> i64 {
+        let names: BTreeSet<_> = self.members.values().flat_map(|member| &member.value.topics).collect();
+        let mut hasher = SipHasher13::new();
+        for (id, partitions) in names.into_iter().filter_map(|name| catalog.topic(name)) {
+            hasher.write(id.0.as_bytes());
+            hasher.write(&partitions.to_be_bytes());
+        }
+        hasher.finish().cast_signed()
+    }
+
+    /// The partitions of the member `id`. Each topic's partitions are dealt out to its subscribers in turn. If there
+    /// are more subscribers than partitions, the partitions are dealt out again until each subscriber has one.
+    pub(super) fn assignment(&self, id: &str, catalog: &dyn Catalog) -> Vec<(TopicId, Vec<i32>)> {
+        let assign = |name: &Arc<str>| {
+            let (topic, partitions) = catalog.topic(name)?;
+            let subscribers = self.members.iter().filter(|(_, member)| member.value.topics.contains(name));
+            let rank = subscribers.clone().position(|(other, _)| &**other == id)?;
+            let first = i32::try_from(rank).ok()?.checked_rem(partitions)?;
+            Some((topic, (first..partitions).step_by(subscribers.count()).collect()))
+        };
+        self.members.get(id).into_iter().flat_map(|member| &member.value.topics).filter_map(assign).collect()
+    }
+}

@@ -1,0 +1,145 @@
+//! Share groups (KIP-932), whose members consume the same partitions and acknowledge single records.
+//!
+//! The group's coordinator owns the members and the delivery state. A partition's leader only reads the log, and asks
+//! the coordinator which records it may deliver. `docs/internals/share_groups.md` has the reasons.
+//!
+//! - `members` answers heartbeats and assigns partitions.
+//! - `delivery` tracks the records of one partition that are in flight.
+//! - `exchange` answers the calls of partition leaders, whose wire format is in `codec`.
+//! - `admin` describes, resets and deletes groups.
+//! - `record` is the format in the log, and `store` writes and replays it.
+
+mod admin;
+mod codec;
+mod delivery;
+mod exchange;
+mod members;
+mod record;
+mod store;
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use millrace_types::{BrokerId, Instant, Now, TopicPartition};
+
+pub(crate) use record::ShareKey;
+
+use self::delivery::Delivery;
+use self::record::MemberValue;
+use crate::catalog::Catalog;
+use crate::config::{GroupConfig, ShareSettings};
+use crate::outcome::Outcome;
+use crate::state::SharePosition;
+use crate::timers::Timers;
+
+/// The share groups of one shard.
+#[derive(Debug)]
+pub(crate) struct ShareGroups {
+    groups: BTreeMap<Arc<str>, ShareGroup>,
+    timers: Timers<(Arc<str>, Due)>,
+    usage: Usage,
+}
+
+/// A deadline of one group.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+enum Due {
+    /// The session of this member ends.
+    Session(Arc<str>),
+    /// The oldest lock in this partition expires.
+    Locks(TopicPartition),
+    /// This broker's wait for this member ends.
+    Wait(Arc<str>, BrokerId),
+}
+
+/// The resources that all share groups of a shard use. They have the same limits as the shard's other groups, but are
+/// counted apart from them.
+#[derive(Debug, Default, PartialEq, Eq)]
+struct Usage {
+    members: usize,
+    partitions: usize,
+    /// The size of the live records of members and partitions.
+    bytes: usize,
+}
+
+#[derive(Debug, Default)]
+struct ShareGroup {
+    id: Arc<str>,
+    /// The group epoch. It rises whenever the assignment may have changed.
+    epoch: i32,
+    /// The hash of the subscribed topics' ids and partition counts at the start of the epoch.
+    topics_hash: i64,
+    /// The version of the cluster metadata with which `topics_hash` was last compared.
+    compared_version: Option<i64>,
+    members: BTreeMap<Arc<str>, Member>,
+    partitions: BTreeMap<TopicPartition, Delivery>,
+    /// The calls that wait for records, by member and calling broker.
+    waits: BTreeMap<(Arc<str>, BrokerId), Wait>,
+}
+
+#[derive(Debug)]
+struct Member {
+    value: MemberValue,
+    /// The epoch of the member's last response. It is not stored, and only shown to administrators.
+    epoch: i32,
+}
+
+#[derive(Debug)]
+struct Wait {
+    token: u64,
+    seen: BTreeMap<TopicPartition, SharePosition>,
+}
+
+/// The surroundings of one call to [`ShareGroups`].
+pub(crate) struct Env<'a> {
+    pub(crate) now: Now,
+    pub(crate) config: &'a GroupConfig,
+    pub(crate) catalog: &'a dyn Catalog,
+    pub(crate) out: &'a mut Outcome,
+}
+
+/// The context in which one group handles one request or deadline.
+struct Work<'a, 'b> {
+    env: &'a mut Env<'b>,
+    /// The broker's settings, changed by the group's own configuration.
+    settings: ShareSettings,
+    timers: &'a mut Timers<(Arc<str>, Due)>,
+    usage: &'a mut Usage,
+}
+
+impl ShareGroups {
+    pub(crate) fn new() -> Self {
+        Self { groups: BTreeMap::new(), timers: Timers::new(), usage: Usage::default() }
+    }
+
+    pub(crate) fn contains(&self, id: &str) -> bool {
+        self.groups.contains_key(id)
+    }
+
+    /// The number of groups.
+    pub(crate) fn len(&self) -> usize {
+        self.groups.len()
+    }
+
+    /// The number of members of all groups.
+    pub(crate) const fn members(&self) -> usize {
+        self.usage.members
+    }
+
+    pub(crate) fn next_deadline(&self) -> Instant {
+        self.timers.next()
+    }
+
+    /// Calls `act` on the group `id`. Returns `None` if the group does not exist.
+    fn with_group<R>(
+        &mut self,
+        id: &str,
+        env: &mut Env<'_>,
+        act: impl FnOnce(&mut ShareGroup, &mut Work<'_, '_>) -> R,
+    ) -> Option<R> {
+        let group = self.groups.get_mut(id)?;
+        let settings = env.catalog.share_settings(id, env.config.share);
+        Some(act(group, &mut Work { env, settings, timers: &mut self.timers, usage: &mut self.usage }))
+    }
+}

@@ -1,0 +1,189 @@
+//! The records of share groups in `__consumer_offsets`. Groups and members have Kafka's format. The delivery state has
+//! a key type that Kafka does not use, because Kafka keeps that state in another topic.
+//!
+//! ```text
+//! key 11    group                        value: epoch int32, hash of the topics int64
+//! key 10    group, member                value: rack, client id, client host, [topic]
+//! key 1000  group, topic id, partition   value: next int64, leader epoch int32, metadata version int64, [owner],
+//!                                               [first int64, length int32, delivery count int16, owner's index int16]
+//! ```
+//!
+//! All values have version 0 and the flexible encoding. The owner's index is -1 for records without a lock.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use bytes::Bytes;
+use millrace_types::{Instant, TopicId, TopicPartition};
+
+use super::delivery::{Delivery, Lock, Run};
+use crate::record::{FormatError, Reader, Writer};
+
+const MEMBER: i16 = 10;
+const GROUP: i16 = 11;
+const DELIVERY: i16 = 1_000;
+
+/// The size of one run in a value.
+const RUN_BYTES: usize = 16;
+
+/// The part of a share group that one record stores.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum ShareKey {
+    Group,
+    Member(Arc<str>),
+    Delivery(TopicPartition),
+}
+
+impl ShareKey {
+    /// Decodes a key into its group id and the rest. Returns `None` for a record of another type.
+    pub(crate) fn decode(bytes: &[u8]) -> Result<Option<(Arc<str>, Self)>, FormatError> {
+        let mut reader = Reader::new(bytes);
+        let kind = reader.int16("version")?;
+        if !matches!(kind, MEMBER | GROUP | DELIVERY) {
+            return Ok(None);
+        }
+        let group = reader.string("groupId")?.into();
+        let key = match kind {
+            GROUP => Self::Group,
+            MEMBER => Self::Member(reader.string("memberId")?.into()),
+            _ => Self::Delivery(read_partition(&mut reader)?),
+        };
+        reader.finish("key")?;
+        Ok(Some((group, key)))
+    }
+
+    pub(super) fn encode(&self, group: &str) -> Bytes {
+        let kind = match self {
+            Self::Group => GROUP,
+            Self::Member(_) => MEMBER,
+            Self::Delivery(_) => DELIVERY,
+        };
+        let mut writer = Writer::new(kind, group.len() + 32);
+        writer.string(group);
+        match self {
+            Self::Group => {}
+            Self::Member(member) => writer.string(member),
+            Self::Delivery(partition) => write_partition(&mut writer, *partition),
+        }
+        writer.finish()
+    }
+}
+
+pub(super) fn read_partition(reader: &mut Reader<'_>) -> Result<TopicPartition, FormatError> {
+    Ok(TopicPartition::new(TopicId(reader.uuid("topicId")?), reader.int32("partition")?))
+}
+
+pub(super) fn write_partition(writer: &mut Writer, partition: TopicPartition) {
+    writer.uuid(partition.topic.0);
+    writer.int32(partition.partition);
+}
+
+/// Encodes a value of version 0, whose fields `write` adds.
+pub(super) fn encode(write: impl FnOnce(&mut Writer)) -> Bytes {
+    let mut writer = Writer::new(0, 128);
+    writer.set_flexible();
+    write(&mut writer);
+    writer.no_tags();
+    writer.finish()
+}
+
+/// Decodes a value of version 0, whose fields `read` takes.
+pub(super) fn decode<T>(
+    bytes: &[u8],
+    schema: &'static str,
+    read: impl FnOnce(&mut Reader<'_>) -> Result<T, FormatError>,
+) -> Result<T, FormatError> {
+    let mut reader = Reader::new(bytes);
+    let version = reader.int16("version")?;
+    if version != 0 {
+        return Err(FormatError::UnknownVersion { schema, version });
+    }
+    reader.set_flexible();
+    let value = read(&mut reader)?;
+    reader.skip_tagged("tagged fields")?;
+    reader.finish(schema).map(|()| value)
+}
+
+/// Reads an array whose elements have at least `element_min` bytes each.
+pub(super) fn read_all<T, C: FromIterator<T>>(
+    reader: &mut Reader<'_>,
+    (element_min, field): (usize, &'static str),
+    mut read: impl FnMut(&mut Reader<'_>) -> Result<T, FormatError>,
+) -> Result<C, FormatError> {
+    (0..reader.count(element_min, field)?).map(|_| read(reader)).collect()
+}
+
+/// A member's client and subscription.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub(super) struct MemberValue {
+    pub(super) rack: Option<Arc<str>>,
+    pub(super) client_id: Arc<str>,
+    pub(super) client_host: Arc<str>,
+    pub(super) topics: BTreeSet<Arc<str>>,
+}
+
+impl MemberValue {
+    pub(super) fn decode(bytes: &[u8]) -> Result<Self, FormatError> {
+        decode(bytes, "ShareGroupMemberMetadataValue", |reader| {
+            Ok(Self {
+                rack: reader.nullable_string("rackId")?.map(Arc::from),
+                client_id: reader.string("clientId")?.into(),
+                client_host: reader.string("clientHost")?.into(),
+                topics: read_all(reader, (1, "topics"), |reader| reader.string("topic").map(Arc::from))?,
+            })
+        })
+    }
+
+    pub(super) fn encode(&self) -> Bytes {
+        encode(|writer| {
+            writer.nullable_string(self.rack.as_deref());
+            writer.string(&self.client_id);
+            writer.string(&self.client_host);
+            writer.count(self.topics.len());
+            self.topics.iter().for_each(|topic| writer.string(topic));
+        })
+    }
+}
+
+impl Delivery {
+    /// Decodes a state. Deadlines are not stored, so its locks never expire until they are given new ones.
+    pub(super) fn decode(bytes: &[u8]) -> Result<Self, FormatError> {
+        decode(bytes, "ShareDeliveryValue", |reader| {
+            let (next, leader_epoch) = (reader.int64("next")?, reader.int32("leaderEpoch")?);
+            let known_at = reader.int64("metadataVersion")?;
+            let owners: Vec<Arc<str>> =
+                read_all(reader, (1, "owners"), |reader| reader.string("owner").map(Arc::from))?;
+            let mut end = 0;
+            let runs = read_all(reader, (RUN_BYTES, "runs"), |reader| {
+                let (first, length) = (reader.int64("first")?, i64::from(reader.int32("length")?));
+                let (count, owner) = (reader.int16("deliveryCount")?, reader.int16("owner")?);
+                if first < end || length < 1 || count < 0 || length > next.saturating_sub(first) {
+                    return Err(FormatError::Truncated { field: "runs" });
+                }
+                end = first + length;
+                let owner = usize::try_from(owner).ok().and_then(|at| owners.get(at).cloned());
+                Ok(Run { first, last: end - 1, count, lock: owner.map(|owner| Lock { owner, until: Instant::NEVER }) })
+            })?;
+            Ok(Self { next, runs, leader_epoch, known_at, stored_bytes: 0, has_changed: false })
+        })
+    }
+
+    pub(super) fn encode(&self) -> Bytes {
+        let owners: BTreeSet<&str> = self.runs.iter().filter_map(|run| Some(&*run.lock.as_ref()?.owner)).collect();
+        let owners: BTreeMap<&str, i16> = owners.into_iter().zip(0..i16::MAX).collect();
+        encode(|writer| {
+            writer.int64(self.next);
+            writer.int32(self.leader_epoch);
+            writer.int64(self.known_at);
+            writer.count(owners.len());
+            owners.keys().for_each(|owner| writer.string(owner));
+            writer.count(self.runs.len());
+            for run in &self.runs {
+                writer.int64(run.first);
+                writer.int32(i32::try_from(run.last - run.first + 1).unwrap_or(i32::MAX));
+                writer.int16(run.count);
+                writer.int16(run.lock.as_ref().and_then(|lock| owners.get(&*lock.owner).copied()).unwrap_or(-1));
+            }
+        })
+    }
+}

@@ -1,0 +1,217 @@
+//! Writes and replays the records of share groups, and keeps the deadlines and the usage in step with them.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use millrace_mutation::mutation;
+use millrace_types::{ErrorCode, TopicPartition};
+
+use super::delivery::Delivery;
+use super::record::{MemberValue, ShareKey, decode, encode};
+use super::{Due, Env, Member, ShareGroup, ShareGroups, Usage, Work};
+use crate::outcome::Record;
+use crate::record::FormatError;
+use crate::response::Refusal;
+
+impl ShareGroups {
+    /// Applies a record of the log. Each kind of record changes only its own part of the group, so compaction may leave
+    /// them in any order. A group's own tombstone is written after those of its parts.
+    pub(crate) fn replay(&mut self, id: &Arc<str>, key: ShareKey, value: Option<&[u8]>) -> Result<(), FormatError> {
+        let Some(value) = value else {
+            match (key, self.groups.get_mut(id)) {
+                (ShareKey::Member(member), Some(group)) => drop(group.members.remove(&member)),
+                (ShareKey::Delivery(partition), Some(group)) => drop(group.partitions.remove(&partition)),
+                (ShareKey::Group, _) | (_, None) => drop(self.groups.remove(id)),
+            }
+            return Ok(());
+        };
+        match key {
+            ShareKey::Group => {
+                let read = decode(value, "ShareGroupMetadataValue", |reader| {
+                    Ok((reader.int32("epoch")?, reader.int64("metadataHash")?))
+                })?;
+                let group = self.entry(id);
+                (group.epoch, group.topics_hash) = read;
+            }
+            ShareKey::Member(member) => {
+                let value = MemberValue::decode(value)?;
+                self.entry(id).members.insert(member, Member { value, epoch: 0 });
+            }
+            ShareKey::Delivery(partition) => {
+                let delivery = Delivery { stored_bytes: id.len() + value.len(), ..Delivery::decode(value)? };
+                self.entry(id).partitions.insert(partition, delivery);
+            }
+        }
+        Ok(())
+    }
+
+    fn entry(&mut self, id: &Arc<str>) -> &mut ShareGroup {
+        self.groups.entry(id.clone()).or_insert_with(|| ShareGroup { id: id.clone(), ..ShareGroup::default() })
+    }
+
+    /// Creates the group `id` unless it exists.
+    pub(super) fn create(&mut self, id: &Arc<str>, env: &mut Env<'_>) -> Result<(), Refusal> {
+        if self.contains(id) {
+            return Ok(());
+        }
+        if self.groups.len() >= env.config.max_groups || self.usage.bytes >= env.config.max_live_bytes {
+            return Err(Refusal::new(ErrorCode::GroupMaxSizeReached, "The coordinator has no room for more groups."));
+        }
+        self.entry(id);
+        self.usage.bytes += id.len();
+        self.with_group(id, env, ShareGroup::begin_epoch);
+        Ok(())
+    }
+
+    /// Starts the groups after the replay. Every session and every lock gets its full time again.
+    pub(crate) fn loaded(&mut self, env: &mut Env<'_>) {
+        self.usage = Usage::default();
+        for id in self.groups.keys().cloned().collect::<Vec<_>>() {
+            self.with_group(&id, env, ShareGroup::loaded);
+        }
+        self.forget_deleted_topics(env);
+    }
+
+    /// Drops the delivery state of the topics that have been deleted.
+    pub(crate) fn forget_deleted_topics(&mut self, env: &mut Env<'_>) {
+        for id in self.groups.keys().cloned().collect::<Vec<_>>() {
+            self.with_group(&id, env, |group, work| {
+                let catalog = work.env.catalog;
+                group.remove_partitions(work, |partition, delivery| {
+                    catalog.topic_name(partition.topic).is_none() && knows_of_topic(catalog.version(), delivery)
+                })
+            });
+        }
+    }
+}
+
+/// Whether cluster metadata of this `version` would contain the topic of `delivery` unless it was deleted (share groups
+/// S5). A new coordinator's metadata may be behind. Dropping the state then would deliver accepted records again.
+#[mutation(ForgetUnknownShareTopic => true)]
+fn knows_of_topic(version: i64, delivery: &Delivery) -> bool {
+    version >= delivery.known_at
+}
+
+/// Whether a partition's state needs a new record (share groups S1). Replies wait for the records before them, so this
+/// makes an acknowledgement durable before it is answered.
+#[mutation(KeepDeliveryInMemory => delivery.stored_bytes == 0)]
+fn needs_record(delivery: &Delivery) -> bool {
+    delivery.has_changed
+}
+
+impl ShareGroup {
+    fn loaded(&mut self, work: &mut Work<'_, '_>) {
+        let (now, settings) = (work.env.now.instant, work.settings);
+        work.usage.members += self.members.len();
+        work.usage.partitions += self.partitions.len();
+        work.usage.bytes += self.id.len();
+        for (id, member) in &mut self.members {
+            member.epoch = self.epoch;
+            work.usage.bytes += member_bytes(&self.id, id, &member.value);
+            work.timers.set((self.id.clone(), Due::Session(id.clone())), now.after(settings.session_timeout));
+        }
+        let until = now.after(settings.lock_duration);
+        for (partition, delivery) in &mut self.partitions {
+            work.usage.bytes += delivery.stored_bytes;
+            delivery.runs.iter_mut().filter_map(|run| run.lock.as_mut()).for_each(|lock| lock.until = until);
+            work.timers.set((self.id.clone(), Due::Locks(*partition)), until);
+        }
+    }
+
+    pub(super) fn write(&self, key: &ShareKey, value: Option<Bytes>, work: &mut Work<'_, '_>) {
+        work.env.out.records.push(Record { key: key.encode(&self.id), value });
+    }
+
+    /// Raises the group epoch, so that each member gets its assignment with its next heartbeat.
+    pub(super) fn begin_epoch(&mut self, work: &mut Work<'_, '_>) {
+        self.epoch = self.epoch.saturating_add(1);
+        self.topics_hash = self.hash_topics(work.env.catalog);
+        let value = encode(|writer| {
+            writer.int32(self.epoch);
+            writer.int64(self.topics_hash);
+        });
+        self.write(&ShareKey::Group, Some(value), work);
+    }
+
+    /// Adds, changes or removes a member.
+    ///
+    /// The new epoch is written first. If a crash kept only the member's record, the other members would not hear of
+    /// their new assignments.
+    pub(super) fn set_member(&mut self, id: &Arc<str>, value: Option<MemberValue>, work: &mut Work<'_, '_>) {
+        if let Some(old) = self.members.remove(id) {
+            work.usage.members -= 1;
+            work.usage.bytes -= member_bytes(&self.id, id, &old.value);
+            work.timers.cancel(&(self.id.clone(), Due::Session(id.clone())));
+        }
+        let encoded = value.as_ref().map(MemberValue::encode);
+        if let Some(value) = value {
+            work.usage.members += 1;
+            work.usage.bytes += member_bytes(&self.id, id, &value);
+            self.members.insert(id.clone(), Member { value, epoch: 0 });
+        }
+        self.begin_epoch(work);
+        self.write(&ShareKey::Member(id.clone()), encoded, work);
+    }
+
+    /// Sets the start offset of a partition, and forgets its records in flight. Returns false if the shard has no room.
+    pub(super) fn begin_partition(&mut self, partition: TopicPartition, next: i64, work: &mut Work<'_, '_>) -> bool {
+        let (usage, config) = (&mut *work.usage, work.env.config);
+        if !self.partitions.contains_key(&partition) {
+            if usage.partitions >= config.max_offsets || usage.bytes >= config.max_live_bytes {
+                return false;
+            }
+            usage.partitions += 1;
+        }
+        let delivery = self.partitions.entry(partition).or_default();
+        (delivery.next, delivery.runs, delivery.has_changed) = (next, Vec::new(), true);
+        delivery.known_at = work.env.catalog.version();
+        true
+    }
+
+    /// Writes the state of a partition if it has changed, and answers the calls that wait for that change.
+    pub(super) fn store(&mut self, partition: TopicPartition, work: &mut Work<'_, '_>) {
+        let Some(delivery) = self.partitions.get_mut(&partition).filter(|delivery| needs_record(delivery)) else {
+            return;
+        };
+        let value = delivery.encode();
+        let bytes = self.id.len() + value.len();
+        work.usage.bytes = work.usage.bytes - delivery.stored_bytes + bytes;
+        (delivery.stored_bytes, delivery.has_changed) = (bytes, false);
+        self.write(&ShareKey::Delivery(partition), Some(value), work);
+        self.set_lock_timer(partition, work);
+        self.wake(partition, work);
+    }
+
+    pub(super) fn set_lock_timer(&self, partition: TopicPartition, work: &mut Work<'_, '_>) {
+        let timer = (self.id.clone(), Due::Locks(partition));
+        match self.partitions.get(&partition).and_then(Delivery::deadline) {
+            Some(deadline) => work.timers.set(timer, deadline),
+            None => work.timers.cancel(&timer),
+        }
+    }
+
+    /// Deletes the state of the partitions that `is_gone` selects, and returns them.
+    pub(super) fn remove_partitions(
+        &mut self,
+        work: &mut Work<'_, '_>,
+        is_gone: impl Fn(&TopicPartition, &Delivery) -> bool,
+    ) -> Vec<TopicPartition> {
+        let gone: Vec<_> = self.partitions.iter().filter(|(at, state)| is_gone(at, state)).map(|(at, _)| *at).collect();
+        gone.iter().for_each(|partition| self.remove_partition(*partition, work));
+        gone
+    }
+
+    pub(super) fn remove_partition(&mut self, partition: TopicPartition, work: &mut Work<'_, '_>) {
+        let Some(delivery) = self.partitions.remove(&partition) else { return };
+        work.usage.partitions -= 1;
+        work.usage.bytes -= delivery.stored_bytes;
+        self.write(&ShareKey::Delivery(partition), None, work);
+        self.set_lock_timer(partition, work);
+    }
+}
+
+/// The approximate size of a member's record.
+pub(super) fn member_bytes(group: &str, id: &str, value: &MemberValue) -> usize {
+    let texts = [&value.client_id, &value.client_host].into_iter().chain(&value.rack).chain(&value.topics);
+    16 + group.len() + id.len() + texts.map(|text| text.len() + 3).sum::<usize>()
+}

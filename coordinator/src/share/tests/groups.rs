@@ -1,0 +1,79 @@
+//! Stories about members and administrators.
+
+use millrace_types::ErrorCode;
+
+use super::stage::{Metadata, Stage, offer};
+use crate::*;
+
+#[test]
+fn every_partition_has_a_member_and_every_member_a_partition() {
+    let mut stage = Stage::new(|config| config.share.max_size = 4);
+    assert_eq!(stage.beat("a", 2), Ok((3, Some(vec![0, 2]))));
+    assert_eq!(stage.beat("a", 2), Ok((3, Some(vec![0, 2]))), "the response was lost");
+    stage.restart();
+    assert_eq!((stage.beat("a", 3), stage.beat("b", 3)), (Ok((3, None)), Ok((3, None))));
+    assert_eq!((stage.beat("c", 0), stage.beat("d", 0)), (Ok((4, Some(vec![2]))), Ok((5, Some(vec![0])))));
+    assert_eq!(stage.beat("e", 0), Err(ErrorCode::GroupMaxSizeReached));
+    stage.set_metadata(Metadata(6, 5));
+    assert_eq!(stage.beat("a", 5), Ok((6, Some(vec![0, 4]))));
+    assert_eq!(stage.beat("a", 7), Err(ErrorCode::FencedMemberEpoch));
+    assert_eq!(stage.beat(&"x".repeat(65), 0), Err(ErrorCode::InvalidRequest));
+    stage.pass(44_000);
+    assert_eq!(stage.beat("a", 6), Ok((6, None)));
+    stage.pass(1_000);
+    assert_eq!(stage.beat("a", 6), Ok((9, Some(vec![0, 1, 2, 3, 4]))));
+    assert_eq!((stage.beat("b", 3), stage.shard.members()), (Err(ErrorCode::UnknownMemberId), 1));
+}
+
+#[test]
+pub(super) fn a_group_id_has_one_type() {
+    let mut stage = Stage::new(|_| {});
+    let join = |group: &str| {
+        GroupRequest::ConsumerHeartbeat(Box::new(ConsumerHeartbeat {
+            group: group.into(),
+            rebalance_timeout: Some(std::time::Duration::ZERO),
+            topics: Some(vec!["t".into()]),
+            owned: Some(Default::default()),
+            ..Default::default()
+        }))
+    };
+    let GroupResponse::ConsumerHeartbeat(refused) = stage.ask(join("g")) else { panic!() };
+    assert_eq!(refused.map_err(|refusal| refusal.error), Err(ErrorCode::GroupIdNotFound));
+    stage.ask(join("other"));
+    let topics = Some(vec!["t".into()]);
+    let share = ShareHeartbeat { group: "other".into(), member_id: "a".into(), topics, ..Default::default() };
+    let ShareResponse::Heartbeat(refused) = stage.share(ShareRequest::Heartbeat(share)) else { panic!() };
+    assert_eq!(refused.map_err(|refusal| refusal.error), Err(ErrorCode::GroupIdNotFound));
+}
+
+#[test]
+fn only_an_empty_group_is_reset_or_deleted() {
+    let mut stage = Stage::new(|config| config.max_offsets = 2);
+    let alter = |stage: &mut Stage| {
+        let offsets = vec![("t".into(), vec![(0, 7), (1, 8), (2, 9), (3, 0)])];
+        let ShareResponse::Offsets(result) = stage.share(ShareRequest::AlterOffsets("g".into(), offsets)) else {
+            panic!()
+        };
+        let errors =
+            |topics: Vec<ShareTopic>| topics[0].partitions.iter().map(|offset| offset.error).collect::<Vec<_>>();
+        result.map(errors).map_err(|refusal| refusal.error)
+    };
+    let delete = |stage: &mut Stage| stage.ask(GroupRequest::DeleteGroups(vec!["g".into()]));
+    let deleted = |error| GroupResponse::DeleteGroups(vec![("g".into(), error)]);
+    stage.fetch("a", 1, offer(0, 10, &[0..=9]));
+    assert_eq!(
+        (alter(&mut stage), delete(&mut stage)),
+        (Err(ErrorCode::NonEmptyGroup), deleted(ErrorCode::NonEmptyGroup))
+    );
+    assert!(stage.beat("a", -1).is_ok() && stage.beat("b", -1).is_ok());
+    let errors = vec![ErrorCode::None, ErrorCode::None, ErrorCode::PolicyViolation, ErrorCode::UnknownTopicOrPartition];
+    assert_eq!(alter(&mut stage), Ok(errors));
+    stage.restart();
+    assert_eq!(stage.start(), 7);
+    let waiting = stage.wait("a", SharePosition::Blocked);
+    assert_eq!(delete(&mut stage), deleted(ErrorCode::None));
+    assert!(stage.replies.contains_key(&waiting));
+    stage.restart();
+    assert!(stage.shard.is_empty() && stage.log.iter().all(|record| record.value.is_none()));
+    assert_eq!(delete(&mut stage), deleted(ErrorCode::GroupIdNotFound));
+}

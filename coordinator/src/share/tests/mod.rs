@@ -1,0 +1,6 @@
+//! Tests of share groups, through the interface of the shard.
+
+mod groups;
+mod records;
+mod stage;
+mod walk;

@@ -1,0 +1,46 @@
+//! `AlterShareGroupOffsets` (key 91): sets where a share group without members continues, and forgets its records in
+//! flight.
+
+use bytes::Bytes;
+use kafka_protocol::messages::alter_share_group_offsets_response::{
+    AlterShareGroupOffsetsResponsePartition as Partition, AlterShareGroupOffsetsResponseTopic as Topic,
+};
+use kafka_protocol::messages::{AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsResponse, ApiKey, TopicName};
+use millrace_coordinator::{ShareOffset, ShareRequest, ShareTopic};
+
+use super::groups::{self, string};
+use super::share::offsets::{self, Offsets, explain};
+use super::{Api, Context, Step};
+use crate::wire::{self, WireError};
+
+/// The API `AlterShareGroupOffsets`.
+pub(super) const API: Api = Api { key: ApiKey::AlterShareGroupOffsets, min: 0, advertised_min: 0, max: 0, handle };
+
+fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
+    let request: AlterShareGroupOffsetsRequest = wire::decode(body, cx.version)?;
+    let topics = request.topics.iter().map(|topic| {
+        let offsets = topic.partitions.iter().map(|partition| (partition.partition_index, partition.start_offset));
+        (groups::text(&topic.topic_name), offsets.collect())
+    });
+    let alter = ShareRequest::AlterOffsets(groups::text(&request.group_id), topics.collect());
+    offsets::change(cx, &request.group_id, alter, respond)
+}
+
+fn respond(result: Offsets) -> AlterShareGroupOffsetsResponse {
+    let partition = |offset: ShareOffset| {
+        let (code, message) = explain(offset.error);
+        Partition::default().with_partition_index(offset.partition).with_error_code(code).with_error_message(message)
+    };
+    let topic = |topic: ShareTopic| {
+        Topic::default()
+            .with_topic_name(TopicName(string(&topic.name)))
+            .with_topic_id(topic.id.map(|id| id.0).unwrap_or_default())
+            .with_partitions(topic.partitions.into_iter().map(partition).collect())
+    };
+    let mut response = AlterShareGroupOffsetsResponse::default();
+    match result {
+        Ok(topics) => response.responses = topics.into_iter().map(topic).collect(),
+        Err(refusal) => (response.error_code, response.error_message) = explain(refusal),
+    }
+    response
+}

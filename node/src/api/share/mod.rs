@@ -1,0 +1,35 @@
+//! Common code of the APIs of share groups (KIP-932).
+//!
+//! `ShareFetch` and `ShareAcknowledge` go to the leader of a partition, but the group's coordinator decides which
+//! member gets which record. The leader offers it the batches that it has read, and delivers those that were acquired.
+//!
+//! - `session` checks the share session, and collects the partitions of a request.
+//! - `part` is one such partition, and `offer` reads its log.
+//! - `waiting` calls the coordinator until the request can be answered.
+//! - `offsets` is shared by the three APIs about start offsets.
+
+mod offer;
+pub(super) mod offsets;
+mod part;
+mod session;
+mod waiting;
+
+use millrace_coordinator::Refusal;
+use millrace_types::ErrorCode;
+
+pub(super) use part::Part;
+pub(crate) use session::close_share_sessions;
+pub(super) use session::{Named, Request};
+pub(super) use waiting::{Outcome, Wanted, serve};
+
+use super::Context;
+
+/// Refuses share groups until the cluster's upgrade is finalized. A broker of the previous release could not answer
+/// their calls, and would skip their records if it became the coordinator.
+pub(super) fn check_finalized(cx: &Context<'_>) -> Result<(), Refusal> {
+    if cx.directory.image().membership().is_finalized() {
+        return Ok(());
+    }
+    let why = "Share groups need a finished upgrade of the cluster: run `millrace cluster finalize`.";
+    Err(Refusal::new(ErrorCode::UnsupportedVersion, why))
+}

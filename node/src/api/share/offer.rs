@@ -1,0 +1,190 @@
+//! Reads a partition for a share group, and lists the batches that the group's coordinator may hand out.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+
+use bytes::Bytes;
+use millrace_coordinator::{Offer, PartitionExchange, SharePosition};
+use millrace_metadata::Image;
+use millrace_metadata::config::by_duration;
+use millrace_protocol::BatchHeader;
+use millrace_replica::PartitionView;
+use millrace_storage::{AbortedTransaction, ByTime, ReadError, WarmJob};
+use millrace_types::{ErrorCode, Now, Offset, Timestamp};
+
+use super::part::Part;
+use super::waiting::Wanted;
+
+/// The most bytes that are read from one partition, unless a single batch is larger.
+const MAX_PARTITION_BYTES: usize = 1 << 20;
+/// The most batches in the offers of one call.
+const MAX_BATCHES: usize = 4_096;
+/// The most file ranges that are loaded into the page cache at a time.
+const MAX_COLD: usize = 8;
+/// How many times `max_records` a call offers. Other members may have taken the first records since the last call, and
+/// the surplus then saves a second call.
+const SURPLUS: i64 = 4;
+
+/// The group's settings that concern the leader of a partition.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Reading {
+    /// `share.isolation.level` is `read_committed`.
+    committed_only: bool,
+    reset: Reset,
+}
+
+/// `share.auto.offset.reset`.
+#[derive(Debug, Clone, Copy)]
+enum Reset {
+    Earliest,
+    Latest,
+    Since(Timestamp),
+}
+
+impl Reading {
+    pub(super) fn of(image: &Image, group: &str, now: Now) -> Self {
+        let value = |key: &str| image.group_configs().get(group)?.get(key).map(String::as_str);
+        let reset = match value("share.auto.offset.reset") {
+            Some("earliest") => Reset::Earliest,
+            other => {
+                other.and_then(by_duration).map_or(Reset::Latest, |ms| Reset::Since(now.wall.saturating_sub(ms).max(0)))
+            }
+        };
+        Self { committed_only: value("share.isolation.level") == Some("read_committed"), reset }
+    }
+}
+
+/// Collects the offers of one call, within the limits of the request.
+pub(super) struct Offers {
+    reading: Reading,
+    max_bytes: usize,
+    /// The number of records and of batches that may still be offered.
+    records: i64,
+    batches: usize,
+    /// The size of the offered batches.
+    pub(super) bytes: usize,
+    /// Whether a log has more records than were offered.
+    pub(super) has_more: bool,
+    /// The jobs that must load records into the page cache before they can be offered.
+    pub(super) cold: Vec<WarmJob>,
+}
+
+impl Offers {
+    pub(super) fn new(reading: Reading, wanted: &Wanted) -> Self {
+        let (max_bytes, records) = (wanted.max_bytes, SURPLUS * i64::from(wanted.max_records));
+        Self { reading, max_bytes, records, batches: MAX_BATCHES, bytes: 0, has_more: false, cold: Vec::new() }
+    }
+
+    /// Adds the partition's offer to `exchange`, if it has records at the group's position.
+    pub(super) fn add(&mut self, view: &PartitionView, part: &mut Part, exchange: &mut PartitionExchange) {
+        match self.read(view, part, exchange) {
+            // The log start has just moved. The next read begins there.
+            Ok(()) | Err(ReadError::OutOfRange { .. }) => {}
+            Err(error) => part.error = error.error_code(),
+        }
+    }
+
+    fn read(
+        &mut self,
+        view: &PartitionView,
+        part: &mut Part,
+        exchange: &mut PartitionExchange,
+    ) -> Result<(), ReadError> {
+        let (log, committed_only) = (&view.log, self.reading.committed_only);
+        let from = match part.position {
+            Some(SharePosition::At(offset)) => Some(offset),
+            Some(SharePosition::Unset) => {
+                exchange.initial = self.initial(view)?;
+                exchange.initial
+            }
+            Some(SharePosition::Blocked) | None => None,
+        };
+        let end = if committed_only { log.last_stable_offset() } else { log.high_watermark() };
+        let Some(from) = from.map(|from| from.max(exchange.log_start)).filter(|from| *from < end) else {
+            return Ok(());
+        };
+        if from >= view.readable_end() {
+            part.error = ErrorCode::KafkaStorageError;
+            return Ok(());
+        }
+        if self.records <= 0 || self.batches == 0 || self.cold.len() >= MAX_COLD {
+            self.has_more = true;
+            return Ok(());
+        }
+        let (upto, is_first) = (end.min(view.readable_end()), self.bytes == 0);
+        let max_bytes = self.max_bytes.saturating_sub(self.bytes).min(MAX_PARTITION_BYTES);
+        let (slice, aborted) = if committed_only {
+            log.read_committed((from, upto), max_bytes, is_first)?
+        } else {
+            (log.read_records(from, upto, max_bytes, is_first)?, Vec::new())
+        };
+        self.cold.extend(slice.cold);
+        let offer = self.list(from, &slice.bytes, &aborted);
+        self.has_more |= offer.to < upto;
+        (exchange.offer, part.records) = (Some(offer).filter(|offer| offer.to > from), slice.bytes);
+        Ok(())
+    }
+
+    /// Finds the offset at which a group begins that has never read the partition. Returns `None` if it is not known yet.
+    fn initial(&mut self, view: &PartitionView) -> Result<Option<Offset>, ReadError> {
+        // A new leader's high watermark may be below that of its predecessor.
+        let latest = view.reports_latest().then(|| view.log.high_watermark());
+        let (since, end) = match (self.reading.reset, latest) {
+            (Reset::Earliest, _) => return Ok(Some(view.log.log_start())),
+            (Reset::Since(since), Some(end)) if !view.hides(end) && self.cold.len() < MAX_COLD => (since, end),
+            (Reset::Since(_), _) => return Ok(None),
+            (Reset::Latest, _) => return Ok(latest),
+        };
+        Ok(match view.log.offset_for_timestamp(since, end)? {
+            ByTime::Found(found) => Some(found.map_or(end, |(_, offset, _)| offset)),
+            ByTime::Cold(job) => {
+                self.cold.push(job);
+                None
+            }
+        })
+    }
+
+    /// Lists the batches in `bytes` that have records for the group.
+    fn list(&mut self, from: Offset, bytes: &[u8], aborted: &[AbortedTransaction]) -> Offer {
+        let by_marker = |one: &AbortedTransaction| ((one.producer_id, one.marker_offset), one.first_offset);
+        let aborted: BTreeMap<_, _> = aborted.iter().map(by_marker).collect();
+        let is_aborted = |header: &BatchHeader| {
+            let mut later = aborted.range((header.producer_id, header.base_offset)..=(header.producer_id, Offset::MAX));
+            header.is_transactional() && later.next().is_some_and(|(_, first)| *first <= header.base_offset)
+        };
+        let mut offer = Offer { from, to: from, batches: Vec::new() };
+        for (header, place) in batches(bytes) {
+            if self.records <= 0 || self.batches == 0 || header.last_offset() < offer.to {
+                break;
+            }
+            let offsets = header.base_offset.max(offer.to)..=header.last_offset();
+            offer.to = header.last_offset().saturating_add(1);
+            self.bytes += place.len();
+            // A corrupt header could make records look like a marker. The client gets such a batch, and reports it.
+            let is_hidden = header.is_control() || header.records == 0 || is_aborted(&header);
+            if !(is_hidden && bytes.get(place).is_some_and(|batch| header.is_checksum_valid(batch))) {
+                (self.records, self.batches) = (self.records - (offer.to - offsets.start()), self.batches - 1);
+                offer.batches.push(offsets);
+            }
+        }
+        offer
+    }
+}
+
+/// Iterates over the headers of the batches in `bytes`, each with the batch's place in `bytes`.
+fn batches(bytes: &[u8]) -> impl Iterator<Item = (BatchHeader, Range<usize>)> {
+    let mut position = 0;
+    std::iter::from_fn(move || {
+        let header = BatchHeader::parse(bytes.get(position..)?).ok()?;
+        let place = position..position + header.size();
+        position = place.end;
+        (position <= bytes.len()).then_some((header, place))
+    })
+}
+
+/// Returns the batches of `bytes` from the one with offset `first` to the one with offset `last`, without a copy.
+pub(super) fn cut(bytes: &Bytes, first: Offset, last: Offset) -> Bytes {
+    let reached = batches(bytes).take_while(|(header, _)| header.base_offset <= last);
+    let places = reached.filter(|(header, _)| header.last_offset() >= first).map(|(_, place)| place);
+    places.reduce(|all, next| all.start..next.end).map_or_else(Bytes::new, |place| bytes.slice(place))
+}

@@ -1,0 +1,150 @@
+//! One partition of a `ShareFetch` or `ShareAcknowledge`, from the request to the response.
+
+use std::ops::RangeInclusive;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use millrace_cluster::Directory;
+use millrace_coordinator::{Acknowledgement, PartitionExchange, PartitionExchanged, SharePosition};
+use millrace_metadata::Image;
+use millrace_replica::PartitionView;
+use millrace_types::{ErrorCode, Offset, TopicPartition};
+
+use super::offer;
+use crate::api::leaders::Leaders;
+use crate::api::{Context, lookup};
+
+/// The acknowledgement types are 0 for a gap in the log, 1 to accept, 2 to release and 3 to reject.
+const TYPES: RangeInclusive<i8> = 0..=3;
+const RELEASE: i8 = 2;
+
+/// The state of one partition while a request is served.
+#[derive(Debug)]
+pub(in crate::api) struct Part {
+    pub(in crate::api) partition: TopicPartition,
+    /// The result of the acknowledgements.
+    pub(in crate::api) acknowledged: ErrorCode,
+    /// Why the partition cannot be read.
+    pub(in crate::api) error: ErrorCode,
+    /// The offsets that are locked for the member, each with its delivery count.
+    pub(in crate::api) acquired: Vec<(RangeInclusive<Offset>, i16)>,
+    /// The batches of the current offer, and then those with the acquired records.
+    pub(in crate::api) records: Bytes,
+    /// Whether the request names the partition. Its response then has the partition in any case.
+    pub(super) is_named: bool,
+    /// Whether the request fetches from the partition.
+    pub(super) fetches: bool,
+    /// The acknowledgements that the coordinator has not answered yet.
+    pub(super) pending: Vec<Acknowledgement>,
+    /// Where the coordinator last said that delivery continues.
+    pub(super) position: Option<SharePosition>,
+    /// The error of the session's previous response.
+    pub(super) told: ErrorCode,
+    /// The high watermark before the last read.
+    pub(super) seen: Offset,
+}
+
+impl Part {
+    pub(super) const fn new(partition: TopicPartition) -> Self {
+        Self {
+            partition,
+            acknowledged: ErrorCode::None,
+            error: ErrorCode::None,
+            acquired: Vec::new(),
+            records: Bytes::new(),
+            is_named: false,
+            fetches: false,
+            pending: Vec::new(),
+            position: None,
+            told: ErrorCode::None,
+            seen: -1,
+        }
+    }
+
+    /// Creates a partition that the request names, with its batches of acknowledgements.
+    pub(super) fn named(partition: TopicPartition, batches: &[(Offset, Offset, Vec<i8>)]) -> Self {
+        let part = Self { is_named: true, ..Self::new(partition) };
+        match acknowledgements(batches) {
+            Some(pending) => Self { pending, ..part },
+            None => Self { acknowledged: ErrorCode::InvalidRequest, ..part },
+        }
+    }
+
+    /// Returns the partition's replica, and its entry in a call to the coordinator without an offer. If this broker does
+    /// not lead the partition, records the error and returns `None`.
+    pub(super) fn survey(
+        &mut self,
+        directory: &Directory,
+        image: &Image,
+    ) -> Option<(Arc<PartitionView>, PartitionExchange)> {
+        let led = lookup::topic_by_id(image, self.partition.topic.0)
+            .and_then(|topic| lookup::hosted(directory, topic, self.partition.partition))
+            .and_then(|view| Ok((lookup::led(&view, -1)?, view)));
+        self.error = led.as_ref().err().copied().unwrap_or(ErrorCode::None);
+        let Ok((leader_epoch, view)) = led else {
+            self.fail_pending(self.error);
+            return None;
+        };
+        self.seen = view.log.high_watermark();
+        let (partition, log_start, acknowledgements) = (self.partition, view.log.log_start(), self.pending.clone());
+        Some((
+            view,
+            PartitionExchange { partition, leader_epoch, log_start, acknowledgements, initial: None, offer: None },
+        ))
+    }
+
+    /// Ends the acknowledgements that have no answer yet with `error`.
+    pub(super) fn fail_pending(&mut self, error: ErrorCode) {
+        if !std::mem::take(&mut self.pending).is_empty() {
+            self.acknowledged = error;
+        }
+    }
+
+    /// Takes the coordinator's answer.
+    pub(super) fn exchanged(&mut self, answer: PartitionExchanged) {
+        self.fail_pending(answer.acknowledged);
+        let span = answer.acquired.first().zip(answer.acquired.last());
+        self.records =
+            span.map_or_else(Bytes::new, |(first, last)| offer::cut(&self.records, *first.0.start(), *last.0.end()));
+        (self.acquired, self.position) = (answer.acquired, Some(answer.position));
+    }
+
+    /// Whether the response should not wait any longer because of this partition. An error counts only the first time.
+    /// A client needs seconds to drop a deleted topic, and would send its requests in a tight loop meanwhile.
+    pub(super) fn has_result(&self) -> bool {
+        !self.acquired.is_empty() || (self.error != ErrorCode::None && self.error != self.told)
+    }
+
+    /// The id and the epoch of the partition's leader if the client should go there (KIP-951), otherwise -1 for both.
+    pub(in crate::api) fn leader(&self, cx: &Context<'_>, leaders: &mut Leaders) -> (i32, i32) {
+        let moved = ErrorCode::NotLeaderOrFollower;
+        let has_moved = self.error == moved || self.acknowledged == moved;
+        let leader = has_moved.then(|| leaders.current(cx, self.partition, (moved, -1))).flatten();
+        leader.map_or((-1, -1), |(broker, epoch)| (broker.0, epoch))
+    }
+}
+
+/// Converts batches of acknowledgements. Returns `None` unless they ascend, and each has one known type for all of its
+/// offsets or one for each.
+fn acknowledgements(batches: &[(Offset, Offset, Vec<i8>)]) -> Option<Vec<Acknowledgement>> {
+    let mut all: Vec<Acknowledgement> = Vec::new();
+    let mut end = 0;
+    for (first, last, types) in batches {
+        if *first < end || last < first || !types.iter().all(|kind| TYPES.contains(kind)) {
+            return None;
+        }
+        end = last.checked_add(1)?;
+        let each = match i64::try_from(types.len()).ok()? {
+            1 => end - first,
+            count if count == end - first => 1,
+            _ => return None,
+        };
+        for (at, kind) in (0..).zip(types) {
+            let (from, releases) = (first + at * each, *kind == RELEASE);
+            let joined = all.pop_if(|previous| previous.releases == releases && previous.offsets.end() + 1 == from);
+            let start = joined.map_or(from, |previous| *previous.offsets.start());
+            all.push(Acknowledgement { offsets: start..=from + each - 1, releases });
+        }
+    }
+    Some(all)
+}

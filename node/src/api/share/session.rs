@@ -1,0 +1,113 @@
+//! Opens, continues and closes share sessions.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use kafka_protocol::protocol::StrBytes;
+use millrace_cluster::Directory;
+use millrace_cluster::calls::RoutedCall;
+use millrace_coordinator::{MAX_SHARE_MEMBER_ID, Refusal, ShareCall};
+use millrace_types::{ErrorCode, Offset, TopicPartition};
+
+use super::check_finalized;
+use super::part::Part;
+use crate::api::{Context, Outbox, groups};
+use crate::call::Call;
+use crate::connection_state::{ConnectionState, ShareSession, ShareSessionKey};
+
+/// The session epoch that opens a session.
+const OPEN: i32 = 0;
+/// The session epoch that closes a session.
+const CLOSE: i32 = -1;
+
+/// The most partitions of one session, and of one request.
+const MAX_PARTITIONS: usize = 10_000;
+
+/// A partition that a request names, with its acknowledgements as first offset, last offset and types.
+pub(in crate::api) type Named = (TopicPartition, Vec<(Offset, Offset, Vec<i8>)>);
+
+/// The fields that `ShareFetch` and `ShareAcknowledge` have in common.
+pub(in crate::api) struct Request {
+    pub(in crate::api) group: Option<StrBytes>,
+    pub(in crate::api) member: Option<StrBytes>,
+    pub(in crate::api) epoch: i32,
+    pub(in crate::api) named: Vec<Named>,
+    pub(in crate::api) forgotten: Vec<TopicPartition>,
+}
+
+/// A request whose session is in order.
+pub(super) struct Opened {
+    pub(super) key: ShareSessionKey,
+    pub(super) closes: bool,
+    pub(super) parts: Vec<Part>,
+}
+
+/// Applies a request to its session. Only a `ShareFetch` may open a session or change its partitions.
+pub(super) fn open(cx: &mut Context<'_>, request: Request, is_fetch: bool) -> Result<Opened, Refusal> {
+    check_finalized(cx)?;
+    let invalid = |why: &str| Refusal::new(ErrorCode::InvalidRequest, why);
+    let id =
+        |text: Option<StrBytes>, max| text.filter(|text| (1..=max).contains(&text.len())).map(|id| groups::text(&id));
+    let group = id(request.group, i16::MAX as usize).ok_or_else(|| invalid("The group id is empty or too long."))?;
+    let member =
+        id(request.member, MAX_SHARE_MEMBER_ID).ok_or_else(|| invalid("The member id is empty or too long."))?;
+    let (key, closes) = ((group, member), request.epoch == CLOSE);
+    let sessions = &mut cx.connection.share_sessions;
+    if request.epoch == OPEN {
+        if !is_fetch {
+            return Err(ErrorCode::InvalidShareSessionEpoch.into());
+        }
+        if request.named.iter().any(|(_, batches)| !batches.is_empty()) {
+            return Err(invalid("The first request of a share session cannot acknowledge records."));
+        }
+        sessions.remove(&key);
+        sessions.insert(key.clone(), ShareSession::open(&cx.shared.share_sessions, cx.settings.max_share_sessions)?);
+    }
+    let session = sessions.get_mut(&key).ok_or(ErrorCode::ShareSessionNotFound)?;
+    if request.epoch != OPEN && !closes {
+        session.advance(request.epoch)?;
+    }
+    let mut named: BTreeMap<TopicPartition, Vec<_>> = BTreeMap::new();
+    for (partition, batches) in request.named {
+        named.entry(partition).or_default().extend(batches);
+    }
+    let added = named.keys().filter(|partition| !session.partitions.contains_key(partition)).count();
+    if session.partitions.len() + added > MAX_PARTITIONS {
+        return Err(invalid("A share session has at most 10000 partitions."));
+    }
+    if is_fetch && !closes {
+        named.keys().for_each(|partition| _ = session.partitions.entry(*partition).or_default());
+        request.forgotten.iter().for_each(|partition| _ = session.partitions.remove(partition));
+    }
+    let mut parts: BTreeMap<_, _> = named.into_iter().map(|(at, batches)| (at, Part::named(at, &batches))).collect();
+    for (partition, last) in session.partitions.iter().filter(|_| is_fetch || closes) {
+        let part = parts.entry(*partition).or_insert_with(|| Part::new(*partition));
+        (part.fetches, part.position, part.told) = (!closes, last.position, last.error);
+    }
+    // Each request begins with another partition, so that a busy one cannot starve the others.
+    let mut parts: Vec<Part> = parts.into_values().collect();
+    let turn = usize::try_from(request.epoch).ok().and_then(|epoch| epoch.checked_rem(parts.len()));
+    parts.rotate_left(turn.unwrap_or(0));
+    if closes {
+        sessions.remove(&key);
+    }
+    Ok(Opened { key, closes, parts })
+}
+
+/// Wraps a call to the coordinator of `group`.
+pub(super) fn to_coordinator(group: &Arc<str>, call: &ShareCall) -> Call {
+    Call::Routed(RoutedCall::Share { group: Arc::clone(group), body: call.encode() })
+}
+
+/// Ends the share sessions of a closed connection, and releases the records that their members hold. If such a call is
+/// lost, the records are released when their locks expire.
+pub(crate) fn close_share_sessions(directory: &Directory, connection: &mut ConnectionState, out: &mut Outbox) {
+    for ((group, member), session) in std::mem::take(&mut connection.share_sessions) {
+        let image = directory.image();
+        let led = |at: &TopicPartition| Part::new(*at).survey(directory, &image).map(|(_, exchange)| exchange);
+        let partitions = session.partitions.keys().filter_map(led).collect();
+        let call = ShareCall::Exchange { member, max_records: 0, closes: true, partitions };
+        let token = out.token();
+        out.calls.push((token, to_coordinator(&group, &call)));
+    }
+}

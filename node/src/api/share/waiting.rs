@@ -1,0 +1,301 @@
+//! A `ShareFetch` or `ShareAcknowledge` from its session to its response.
+//!
+//! ```text
+//! read at the last known positions -> call the coordinator -> records, an error, or nothing to fetch -> respond
+//!        ^                                                 -> the positions have moved: read again
+//!        +-- a log grows, or the coordinator has records   <- wait
+//! ```
+//!
+//! Clients treat a coordinator's errors in these responses as fatal. So a failed call is repeated here, and a fetch
+//! that never reaches the coordinator returns no records.
+
+use std::time::Duration;
+
+use millrace_cluster::calls::RoutedAnswer;
+use millrace_coordinator::{PartitionExchange, Refusal, ShareAnswer, ShareCall, SharePosition};
+use millrace_types::{ErrorCode, Instant, TopicPartition};
+
+use super::offer::{Offers, Reading};
+use super::part::Part;
+use super::session::{self, Opened, Request, to_coordinator};
+use crate::api::{Context, Resume, Step, Waiting};
+use crate::call::Answer;
+use crate::connection_state::{ShareSessionKey, SharedPartition};
+use crate::fetch_session::NO_SESSION;
+use crate::wire::{Frame, WireError};
+
+/// The pause after a failed call.
+const RETRY: Duration = Duration::from_millis(100);
+/// How long acknowledgements are repeated. It covers the election of a coordinator, and is well below the clients'
+/// request timeout.
+const PATIENCE: Duration = Duration::from_secs(10);
+/// How many calls a fetch may make after its wait has ended. A new group needs two before it gets records.
+const MAX_LATE_CALLS: u32 = 3;
+/// How often records are loaded into the page cache for one call. The pages can be evicted before they are read.
+const MAX_WARM_ROUNDS: u32 = 3;
+
+/// The limits of a fetch.
+#[derive(Debug, Clone, Copy)]
+pub(in crate::api) struct Wanted {
+    pub(in crate::api) max_records: i32,
+    pub(in crate::api) min_bytes: usize,
+    pub(in crate::api) max_bytes: usize,
+    pub(in crate::api) deadline: Instant,
+}
+
+/// The result of a request: its group id and the partitions of its response in order, or an error of the whole.
+pub(in crate::api) type Outcome<'a> = Result<(&'a str, &'a [Part]), Refusal>;
+
+type Respond = fn(&Context<'_>, Outcome<'_>) -> Result<Frame, WireError>;
+
+/// Serves a request. `wanted` is `None` for a `ShareAcknowledge`.
+pub(in crate::api) fn serve(
+    cx: &mut Context<'_>,
+    request: Request,
+    wanted: Option<Wanted>,
+    respond: Respond,
+) -> Result<Step, WireError> {
+    let Opened { key, closes, parts } = match session::open(cx, request, wanted.is_some()) {
+        Ok(opened) => opened,
+        Err(refusal) => return respond(cx, Err(refusal)).map(Step::Reply),
+    };
+    if cx.connection.watches.session() != NO_SESSION {
+        let cancelled = cx.connection.watches.assign(NO_SESSION);
+        cx.out.cancelled.extend(cancelled);
+    }
+    cx.connection.watches.take_fired();
+    let mut sharing = Box::new(Sharing {
+        reading: Reading::of(&cx.directory.image(), &key.0, cx.now),
+        wanted: wanted.filter(|_| parts.iter().any(|part| part.fetches)),
+        key,
+        parts,
+        respond,
+        closes,
+        asks_all: true,
+        patience: cx.now.instant.after(PATIENCE),
+        stage: Stage::Idle,
+        wait: None,
+        late_calls: 0,
+        warm_rounds: 0,
+    });
+    Ok(match sharing.go_on(cx)? {
+        Resume::Reply(frame) => Step::Reply(frame),
+        _ => Step::Wait(sharing),
+    })
+}
+
+struct Sharing {
+    key: ShareSessionKey,
+    parts: Vec<Part>,
+    reading: Reading,
+    /// `None` if the request fetches nothing.
+    wanted: Option<Wanted>,
+    respond: Respond,
+    closes: bool,
+    /// Whether the next call must have all partitions, because the coordinator may have released records of any.
+    asks_all: bool,
+    /// Until when failed acknowledgements are repeated.
+    patience: Instant,
+    stage: Stage,
+    /// The token of the call that waits at the coordinator with the current positions.
+    wait: Option<u64>,
+    late_calls: u32,
+    warm_rounds: u32,
+}
+
+enum Stage {
+    /// The fetch waits for records.
+    Idle,
+    /// This many jobs are loading records into the page cache.
+    Warming(usize),
+    /// The call with this token has the partitions with these indexes.
+    Calling(u64, Vec<usize>),
+    /// A call has failed, and the next one is due at this time.
+    Paused(Instant),
+}
+
+impl Sharing {
+    /// The end of the wait for records; `None` if it has passed, or if the request fetches nothing.
+    fn waits_until(&self, now: Instant) -> Option<Instant> {
+        self.wanted.map(|wanted| wanted.deadline).filter(|deadline| now < *deadline)
+    }
+
+    /// Whether the coordinator has yet to confirm acknowledgements, or the end of the session.
+    fn is_unconfirmed(&self) -> bool {
+        (self.closes && self.asks_all) || self.parts.iter().any(|part| !part.pending.is_empty())
+    }
+
+    /// Reads the partitions, then calls the coordinator, waits or responds.
+    fn go_on(&mut self, cx: &mut Context<'_>) -> Result<Resume, WireError> {
+        let until = self.waits_until(cx.now.instant);
+        let (mut exchanges, offers) = self.read(cx, until.is_some() || self.late_calls < MAX_LATE_CALLS);
+        if let Some(offers) = offers {
+            if !offers.cold.is_empty() && self.warm_rounds < MAX_WARM_ROUNDS {
+                (self.stage, self.warm_rounds) = (Stage::Warming(offers.cold.len()), self.warm_rounds + 1);
+                offers.cold.into_iter().for_each(|job| _ = cx.warm(job));
+                return Ok(Resume::Wait);
+            }
+            let is_too_little = self.wanted.is_some_and(|wanted| offers.bytes < wanted.min_bytes) && !offers.has_more;
+            if is_too_little && until.is_some() {
+                exchanges.iter_mut().for_each(|(_, exchange)| exchange.offer = None);
+            }
+        }
+        exchanges.retain(|(_, one)| {
+            self.asks_all || !one.acknowledgements.is_empty() || one.initial.is_some() || one.offer.is_some()
+        });
+        if !exchanges.is_empty() {
+            let (indexes, partitions) = exchanges.into_iter().unzip();
+            let (member, max_records) = (self.key.1.clone(), self.wanted.map_or(0, |wanted| wanted.max_records));
+            let call = ShareCall::Exchange { member, max_records, closes: self.closes, partitions };
+            self.stage = Stage::Calling(cx.call(to_coordinator(&self.key.0, &call)), indexes);
+            (self.wait, self.warm_rounds) = (None, 0);
+            self.late_calls += u32::from(until.is_none());
+            return Ok(Resume::Wait);
+        }
+        match until {
+            Some(until) if !self.parts.iter().any(Part::has_result) => self.await_records(cx, until),
+            _ => return self.finish(cx),
+        }
+        Ok(Resume::Wait)
+    }
+
+    /// Returns the index and the entry for a call of each partition that this broker leads. The entries have offers if
+    /// the request fetches and `may_offer`.
+    fn read(&mut self, cx: &Context<'_>, may_offer: bool) -> (Vec<(usize, PartitionExchange)>, Option<Offers>) {
+        let image = cx.directory.image();
+        let mut offers = self.wanted.filter(|_| may_offer).map(|wanted| Offers::new(self.reading, &wanted));
+        let mut exchanges = Vec::new();
+        for (at, part) in self.parts.iter_mut().enumerate() {
+            let Some((view, mut exchange)) = part.survey(cx.directory, &image) else { continue };
+            if let Some(offers) = offers.as_mut().filter(|_| part.fetches) {
+                offers.add(&view, part, &mut exchange);
+            }
+            exchanges.push((at, exchange));
+        }
+        (exchanges, offers)
+    }
+
+    /// Watches the logs for new records, and asks the coordinator to report released ones.
+    fn await_records(&mut self, cx: &mut Context<'_>, until: Instant) {
+        self.stage = Stage::Idle;
+        let readable = self.parts.iter().filter(|part| part.fetches && part.error == ErrorCode::None);
+        for part in readable.clone().filter(|part| part.position != Some(SharePosition::Blocked)) {
+            cx.watch(part.partition, part.seen);
+        }
+        if self.wait.is_none() {
+            let seen = readable.filter_map(|part| Some((part.partition, part.position?))).collect();
+            let (member, broker, timeout) = (self.key.1.clone(), cx.settings.broker_id, until.since(cx.now.instant));
+            self.wait = Some(cx.call(to_coordinator(&self.key.0, &ShareCall::Wait { member, broker, timeout, seen })));
+        }
+    }
+
+    fn exchanged(
+        &mut self,
+        cx: &mut Context<'_>,
+        indexes: Vec<usize>,
+        answer: ShareAnswer,
+    ) -> Result<Resume, WireError> {
+        self.asks_all = false;
+        for (at, result) in indexes.into_iter().zip(answer.0) {
+            if let Some(part) = self.parts.get_mut(at) {
+                part.exchanged(result);
+            }
+        }
+        if self.wanted.is_none() || self.parts.iter().any(Part::has_result) { self.finish(cx) } else { self.go_on(cx) }
+    }
+
+    /// Pauses after a failed call, or responds if no time is left for another one.
+    fn failed(&mut self, cx: &mut Context<'_>, error: ErrorCode) -> Result<Resume, WireError> {
+        let (now, is_gone) = (cx.now.instant, error == ErrorCode::GroupIdNotFound);
+        if is_gone || now >= self.patience {
+            let error = if is_gone { ErrorCode::InvalidRecordState } else { ErrorCode::CoordinatorNotAvailable };
+            self.parts.iter_mut().for_each(|part| part.fail_pending(error));
+            self.closes = false;
+        }
+        let next = match self.waits_until(now) {
+            _ if self.is_unconfirmed() => now.after(RETRY),
+            Some(until) if is_gone => until,
+            Some(until) => until.min(now.after(RETRY)),
+            None => return self.finish(cx),
+        };
+        (self.stage, self.asks_all) = (Stage::Paused(next), true);
+        Ok(Resume::Wait)
+    }
+
+    fn finish(&mut self, cx: &mut Context<'_>) -> Result<Resume, WireError> {
+        if let Some(session) = cx.connection.share_sessions.get_mut(&self.key) {
+            for part in self.parts.iter().filter(|part| part.fetches) {
+                session
+                    .partitions
+                    .insert(part.partition, SharedPartition { position: part.position, error: part.error });
+            }
+        }
+        self.parts.retain(|part| {
+            part.is_named || !part.acquired.is_empty() || (part.fetches && part.error != ErrorCode::None)
+        });
+        self.parts.iter_mut().filter(|part| part.acquired.is_empty()).for_each(|part| part.records.clear());
+        self.parts.sort_by_key(|part| part.partition);
+        (self.respond)(cx, Ok((&self.key.0, &self.parts))).map(Resume::Reply)
+    }
+}
+
+/// Reads the answer to a call.
+fn read_answer(answer: Answer) -> Result<ShareAnswer, ErrorCode> {
+    match answer.routed() {
+        RoutedAnswer::Data(body) => ShareAnswer::decode(&body).map_err(|_| ErrorCode::UnknownServerError),
+        RoutedAnswer::Failed(error) => Err(error),
+        RoutedAnswer::Done | RoutedAnswer::TopicDeleted => Err(ErrorCode::UnknownServerError),
+    }
+}
+
+impl Waiting for Sharing {
+    fn resume(&mut self, cx: &mut Context<'_>, token: u64, answer: Answer) -> Result<Resume, WireError> {
+        match &mut self.stage {
+            Stage::Calling(called, indexes) if *called == token => {
+                let indexes = std::mem::take(indexes);
+                match read_answer(answer) {
+                    Ok(answer) if answer.0.len() == indexes.len() => self.exchanged(cx, indexes, answer),
+                    other => self.failed(cx, other.err().unwrap_or(ErrorCode::UnknownServerError)),
+                }
+            }
+            stage if self.wait == Some(token) => {
+                let is_idle = matches!(stage, Stage::Idle);
+                (self.wait, self.asks_all) = (None, self.waits_until(cx.now.instant).is_some());
+                match read_answer(answer) {
+                    _ if !is_idle => Ok(Resume::Wait),
+                    Ok(_) => self.go_on(cx),
+                    Err(error) => self.failed(cx, error),
+                }
+            }
+            _ => Ok(Resume::Wait),
+        }
+    }
+
+    fn advanced(&mut self, cx: &mut Context<'_>, partition: TopicPartition) -> Result<Resume, WireError> {
+        let is_awaited = matches!(self.stage, Stage::Idle) && self.parts.iter().any(|part| part.partition == partition);
+        if is_awaited { self.go_on(cx) } else { Ok(Resume::Wait) }
+    }
+
+    fn warmed(&mut self, cx: &mut Context<'_>, _token: u64) -> Result<Resume, WireError> {
+        match &mut self.stage {
+            Stage::Warming(1) => return self.go_on(cx),
+            Stage::Warming(jobs) => *jobs -= 1,
+            _ => {}
+        }
+        Ok(Resume::Wait)
+    }
+
+    /// An exchange has no deadline here. Its answer may bring records that are locked for the member, and the call has
+    /// a timeout of its own.
+    fn deadline(&self) -> Instant {
+        match self.stage {
+            Stage::Idle => self.wanted.map_or(Instant::NEVER, |wanted| wanted.deadline),
+            Stage::Paused(until) => until,
+            Stage::Warming(_) | Stage::Calling(..) => Instant::NEVER,
+        }
+    }
+
+    fn expire(&mut self, cx: &mut Context<'_>) -> Result<Resume, WireError> {
+        self.go_on(cx)
+    }
+}

@@ -1,0 +1,93 @@
+//! `ShareFetch` (key 78): acknowledges records of a share group, and acquires further ones (KIP-932).
+
+use bytes::Bytes;
+use kafka_protocol::messages::share_fetch_request::{AcknowledgementBatch, FetchTopic, ForgottenTopic};
+use kafka_protocol::messages::share_fetch_response::{
+    AcquiredRecords, LeaderIdAndEpoch, NodeEndpoint, PartitionData, ShareFetchableTopicResponse,
+};
+use kafka_protocol::messages::{ApiKey, ShareFetchRequest, ShareFetchResponse};
+use millrace_coordinator::Catalog;
+use millrace_types::{TopicId, TopicPartition};
+
+use super::leaders::{LeaderEndpoint, Leaders};
+use super::share::offsets::explain;
+use super::share::{self, Named, Outcome, Part, Request, Wanted};
+use super::{Api, Context, Step};
+use crate::deadline;
+use crate::group::catalog::ImageCatalog;
+use crate::wire::{self, Frame, WireError};
+
+/// The API `ShareFetch`.
+pub(super) const API: Api = Api { key: ApiKey::ShareFetch, min: 1, advertised_min: 1, max: 1, handle };
+
+fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
+    let request: ShareFetchRequest = wire::decode(body, cx.version)?;
+    let max_bytes = usize::try_from(request.max_bytes).unwrap_or(0).min(cx.settings.fetch_max_bytes);
+    let wanted = Wanted {
+        max_records: request.max_records.max(1),
+        min_bytes: usize::try_from(request.min_bytes).unwrap_or(0).min(max_bytes),
+        max_bytes,
+        deadline: deadline::after_ms(cx.now, request.max_wait_ms),
+    };
+    let forgotten = |topic: ForgottenTopic| {
+        topic.partitions.into_iter().map(move |partition| TopicPartition::new(TopicId(topic.topic_id), partition))
+    };
+    let request = Request {
+        group: request.group_id.map(|id| id.0),
+        member: request.member_id,
+        epoch: request.share_session_epoch,
+        named: request.topics.into_iter().flat_map(named).collect(),
+        forgotten: request.forgotten_topics_data.into_iter().flat_map(forgotten).collect(),
+    };
+    share::serve(cx, request, Some(wanted), respond)
+}
+
+fn named(topic: FetchTopic) -> impl Iterator<Item = Named> {
+    let batch = |batch: AcknowledgementBatch| (batch.first_offset, batch.last_offset, batch.acknowledge_types);
+    topic.partitions.into_iter().map(move |partition| {
+        let batches = partition.acknowledgement_batches.into_iter().map(batch).collect();
+        (TopicPartition::new(TopicId(topic.topic_id), partition.partition_index), batches)
+    })
+}
+
+fn respond(cx: &Context<'_>, outcome: Outcome<'_>) -> Result<Frame, WireError> {
+    let mut response = ShareFetchResponse::default();
+    match outcome {
+        Err(refusal) => (response.error_code, response.error_message) = explain(refusal),
+        Ok((group, parts)) => {
+            let settings = ImageCatalog::new(cx.directory.image()).share_settings(group, cx.settings.share_group);
+            response.acquisition_lock_timeout_ms =
+                i32::try_from(settings.lock_duration.as_millis()).unwrap_or(i32::MAX);
+            let mut leaders = Leaders::default();
+            for parts in parts.chunk_by(|one, other| one.partition.topic == other.partition.topic) {
+                let partitions = parts.iter().map(|part| partition(part, part.leader(cx, &mut leaders))).collect();
+                let topic = ShareFetchableTopicResponse::default().with_partitions(partitions);
+                response.responses.extend(parts.first().map(|part| topic.with_topic_id(part.partition.topic.0)));
+            }
+            let endpoint = |at: LeaderEndpoint| {
+                NodeEndpoint::default()
+                    .with_node_id(at.id.0.into())
+                    .with_host(at.host)
+                    .with_port(at.port)
+                    .with_rack(at.rack)
+            };
+            response.node_endpoints = leaders.endpoints(cx).into_iter().map(endpoint).collect();
+        }
+    }
+    wire::encode_share_fetch(&response, cx.version)
+}
+
+fn partition(part: &Part, (leader, epoch): (i32, i32)) -> PartitionData {
+    let acquired = part.acquired.iter().map(|(offsets, count)| {
+        let records = AcquiredRecords::default().with_first_offset(*offsets.start());
+        records.with_last_offset(*offsets.end()).with_delivery_count(*count)
+    });
+    let mut data = PartitionData::default()
+        .with_partition_index(part.partition.partition)
+        .with_current_leader(LeaderIdAndEpoch::default().with_leader_id(leader).with_leader_epoch(epoch))
+        .with_records(Some(part.records.clone()))
+        .with_acquired_records(acquired.collect());
+    (data.error_code, data.error_message) = explain(part.error);
+    (data.acknowledge_error_code, data.acknowledge_error_message) = explain(part.acknowledged);
+    data
+}

@@ -1,0 +1,335 @@
+//! Tests of `ShareFetch` and `ShareAcknowledge` over the wire, with real replicas and the real logic of a coordinator.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use kafka_protocol::messages::share_acknowledge_request::{
+    AcknowledgePartition, AcknowledgeTopic, AcknowledgementBatch,
+};
+use kafka_protocol::messages::share_fetch_request::{self, FetchPartition, FetchTopic, ForgottenTopic};
+use kafka_protocol::messages::{GroupId, ShareAcknowledgeRequest, ShareFetchRequest, ShareFetchResponse};
+use millrace_cluster::calls::RoutedCall;
+use millrace_coordinator::{GroupConfig, GroupRequest, GroupShard, Outcome, ShareCall, ShareHeartbeat, ShareRequest};
+use millrace_metadata::{Change, Entry, Image, apply};
+use millrace_protocol::{BatchBuilder, BatchHeader, Codec};
+use millrace_replica::{ConnectionId, PartitionOp, ReplyTo};
+use millrace_types::{
+    ErrorCode, Instant, Marker, Offset, Producer, TopicId, TopicPartition, TransactionFlow, TransactionOutcome,
+};
+
+use crate::call::Answer;
+use crate::group::catalog::ImageCatalog;
+use crate::testing::admin::text;
+use crate::testing::{START_WALL, World, batch, produce};
+
+const EARLIEST: (&str, &str) = ("share.auto.offset.reset", "earliest");
+
+/// A broker with the topic `t` of two partitions, and the share group `g` with the members `a` and `b`.
+struct Scene {
+    world: World,
+    shard: GroupShard,
+    topic: TopicId,
+    /// The connection and the next session epoch of each member.
+    sessions: BTreeMap<&'static str, (ConnectionId, i32)>,
+    /// The callers of the coordinator. The index is the token.
+    callers: Vec<ReplyTo>,
+    /// The error with which calls to the coordinator fail.
+    failure: Option<ErrorCode>,
+}
+
+/// The acquired records of all partitions, as first offset, last offset and delivery count.
+fn acquired(response: &ShareFetchResponse) -> Vec<(Offset, Offset, i16)> {
+    let all = response.responses.iter().flat_map(|topic| &topic.partitions).flat_map(|data| &data.acquired_records);
+    all.map(|records| (records.first_offset, records.last_offset, records.delivery_count)).collect()
+}
+
+impl Scene {
+    fn new(group_config: &[(&str, &str)]) -> Self {
+        let mut world = World::with_config(1, &[("group.share.max.share.sessions", "2")]);
+        world.finalize();
+        let topic = world.topic("t", 2, &[]);
+        let mut image = Image::clone(&world.shared.directory.image());
+        let overrides = group_config.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect();
+        apply(&mut image, &Entry::new(vec![Change::SetGroupConfig { group: "g".to_owned(), overrides }])).unwrap();
+        world.shared.directory.publish_image(image.into());
+        let mut shard = GroupShard::new(GroupConfig::default(), 1);
+        shard.set_catalog(Arc::new(ImageCatalog::new(world.shared.directory.image())));
+        let sessions = ["a", "b", "c"].into_iter().map(|member| (member, (world.connect(), 0))).collect();
+        for member in ["a", "b"] {
+            let topics = Some(vec!["t".into()]);
+            let join = ShareHeartbeat { group: "g".into(), member_id: member.into(), topics, ..Default::default() };
+            shard.handle(world.now, 0, GroupRequest::Share(ShareRequest::Heartbeat(join)), &mut Outcome::default());
+        }
+        Self { world, shard, topic, sessions, callers: Vec::new(), failure: None }
+    }
+
+    /// Lets the coordinator answer its calls and handle its deadlines, until nothing is left to do.
+    fn coordinate(&mut self) {
+        loop {
+            let mut out = Outcome::default();
+            self.shard.on_timer(self.world.now, &mut out);
+            match (self.world.routed.pop_front(), self.failure) {
+                (Some((from, _)), Some(error)) => self.world.answer(from, Answer::Gone(error)),
+                (Some((from, RoutedCall::Share { group, body })), None) => {
+                    let request = GroupRequest::Share(ShareRequest::Call(group, ShareCall::decode(&body).unwrap()));
+                    self.shard.handle(self.world.now, self.callers.len() as u64, request, &mut out);
+                    self.callers.push(from);
+                }
+                _ if out.replies.is_empty() => return,
+                _ => {}
+            }
+            for (token, response) in out.replies {
+                self.world.answer(self.callers[token as usize], Answer::Group(response));
+            }
+            self.world.run();
+        }
+    }
+
+    fn pass(&mut self, ms: u64) {
+        for _ in 0..ms / 100 {
+            self.world.advance(100);
+            self.coordinate();
+        }
+    }
+
+    fn produce(&mut self, partition: i32, values: &[&str]) {
+        self.world.request(self.sessions["c"].0, 9, &produce(-1, "t", &[(partition, batch(values))]));
+        self.coordinate();
+    }
+
+    /// Returns the member's connection and its next session epoch.
+    fn next(&mut self, member: &'static str) -> (ConnectionId, i32) {
+        let (connection, epoch) = self.sessions[member];
+        self.sessions.insert(member, (connection, epoch + 1));
+        (connection, epoch)
+    }
+
+    /// Sends a fetch that waits 500 ms, after `change` has edited it. The first one of a session names both partitions.
+    fn send(&mut self, member: &'static str, change: impl FnOnce(&mut ShareFetchRequest)) {
+        let (connection, epoch) = self.next(member);
+        let partitions = [0, 1].map(|number| FetchPartition::default().with_partition_index(number));
+        let topic = FetchTopic::default().with_topic_id(self.topic.0).with_partitions(partitions.into());
+        let mut request = ShareFetchRequest::default()
+            .with_group_id(Some(GroupId(text("g"))))
+            .with_member_id(Some(text(member)))
+            .with_share_session_epoch(epoch)
+            .with_topics((epoch == 0).then_some(topic).into_iter().collect());
+        (request.max_wait_ms, request.min_bytes, request.max_records) = (500, 1, 100);
+        change(&mut request);
+        self.world.send(connection, 1, 0, &request);
+        self.coordinate();
+    }
+
+    fn received(&mut self, member: &str) -> Option<ShareFetchResponse> {
+        self.world.receive::<ShareFetchRequest>(self.sessions[member].0, 1).map(|(_, response)| response)
+    }
+
+    /// Fetches without waiting.
+    fn fetch(&mut self, member: &'static str, max_records: i32) -> ShareFetchResponse {
+        self.send(member, |request| (request.max_wait_ms, request.max_records) = (0, max_records));
+        self.received(member).expect("a response")
+    }
+
+    fn send_acknowledgement(&mut self, member: &'static str, (first, last): (Offset, Offset), types: &[i8]) {
+        let (connection, epoch) = self.next(member);
+        let batch = AcknowledgementBatch::default().with_first_offset(first).with_last_offset(last);
+        let partition = AcknowledgePartition::default()
+            .with_acknowledgement_batches(vec![batch.with_acknowledge_types(types.to_vec())]);
+        let request = ShareAcknowledgeRequest::default()
+            .with_group_id(Some(GroupId(text("g"))))
+            .with_member_id(Some(text(member)))
+            .with_share_session_epoch(epoch)
+            .with_topics(vec![
+                AcknowledgeTopic::default().with_topic_id(self.topic.0).with_partitions(vec![partition]),
+            ]);
+        self.world.send(connection, 1, 0, &request);
+        self.coordinate();
+    }
+
+    /// The error of the whole response, or else that of its partition.
+    fn acknowledged(&mut self, member: &str) -> Option<ErrorCode> {
+        let (_, response) = self.world.receive::<ShareAcknowledgeRequest>(self.sessions[member].0, 1)?;
+        let partition = response.responses.first().map(|topic| topic.partitions[0].error_code);
+        Some(ErrorCode::from_code(partition.unwrap_or(response.error_code)))
+    }
+
+    /// Acknowledges offsets of partition 0.
+    fn acknowledge(&mut self, member: &'static str, offsets: (Offset, Offset), types: &[i8]) -> ErrorCode {
+        self.send_acknowledgement(member, offsets, types);
+        self.acknowledged(member).expect("a response")
+    }
+
+    /// Writes a transaction with one record to partition 0, and ends it if there is an `outcome`.
+    fn transaction(&mut self, id: i64, outcome: Option<TransactionOutcome>) {
+        let records = BatchBuilder::new(START_WALL, Codec::None).producer(id, 0, 0).transactional();
+        let request = produce(-1, "t", &[(0, records.push(None, Some(b"x")).build().unwrap())]);
+        self.world.send(self.sessions["c"].0, 9, 0, &request.with_transactional_id(Some(text("id").into())));
+        self.world.answer_routed(ErrorCode::None.into());
+        outcome.into_iter().for_each(|outcome| self.end(id, outcome));
+    }
+
+    fn end(&mut self, id: i64, outcome: TransactionOutcome) {
+        let (producer, flow) = (Producer { id, epoch: 0 }, TransactionFlow::V1);
+        let marker = Marker { producer, outcome, flow, coordinator_epoch: 1, decided_at: None };
+        let op = PartitionOp::WriteMarker { marker, token: None, deadline: Instant::NEVER };
+        self.world.call(TopicPartition::new(self.topic, 0), 1, op);
+        self.coordinate();
+    }
+}
+
+#[test]
+fn each_type_of_acknowledgement_takes_effect() {
+    let mut scene = Scene::new(&[EARLIEST, ("share.record.lock.duration.ms", "15000")]);
+    let values = ["x".repeat(600), "y".repeat(600)];
+    scene.produce(0, &["0", "1", "2", "3"]);
+    scene.produce(0, &[&values[0], &values[1]]);
+    assert_eq!(acquired(&scene.fetch("a", 1)), [(0, 3, 1)]);
+    let response = scene.fetch("b", 1);
+    assert_eq!((acquired(&response), response.acquisition_lock_timeout_ms), (vec![(4, 5, 1)], 15_000));
+    let records = response.responses[0].partitions[0].records.clone().unwrap();
+    let header = BatchHeader::parse(&records).unwrap();
+    assert_eq!((header.base_offset, header.size()), (4, records.len()), "only the acquired batch is sent");
+
+    for (offsets, types) in [((0, 3), &[1, 1][..]), ((0, 3), &[4]), ((3, 0), &[1]), ((0, Offset::MAX), &[1])] {
+        assert_eq!(scene.acknowledge("a", offsets, types), ErrorCode::InvalidRequest);
+    }
+    assert_eq!(scene.acknowledge("a", (4, 5), &[1]), ErrorCode::InvalidRecordState);
+    assert_eq!(scene.acknowledge("a", (0, 3), &[0, 1, 2, 3]), ErrorCode::None);
+    let batch = share_fetch_request::AcknowledgementBatch::default().with_first_offset(4).with_last_offset(5);
+    let partition = FetchPartition::default().with_acknowledgement_batches(vec![batch.with_acknowledge_types(vec![1])]);
+    let topic = FetchTopic::default().with_topic_id(scene.topic.0).with_partitions(vec![partition]);
+    scene.send("b", |request| request.topics.push(topic));
+    assert_eq!(acquired(&scene.received("b").unwrap()), [(2, 2, 2)]);
+    scene.pass(15_000);
+    assert_eq!(acquired(&scene.fetch("a", 100)), [(2, 2, 3)]);
+}
+
+#[test]
+fn a_waiting_fetch_wakes_for_new_and_for_released_records() {
+    let mut scene = Scene::new(&[]);
+    scene.produce(0, &["before the group"]);
+    scene.send("a", |_| {});
+    let calls = scene.callers.len();
+    scene.pass(400);
+    assert_eq!((scene.received("a"), scene.callers.len()), (None, calls), "it does not poll");
+    scene.produce(0, &["1", "2"]);
+    assert_eq!(acquired(&scene.received("a").unwrap()), [(1, 2, 1)]);
+    scene.send("b", |_| {});
+    assert_eq!(
+        (scene.acknowledge("a", (1, 1), &[2]), acquired(&scene.received("b").unwrap())),
+        (ErrorCode::None, vec![(1, 1, 2)])
+    );
+    scene.send("b", |_| {});
+    scene.world.disconnect(scene.sessions["a"].0);
+    scene.coordinate();
+    assert_eq!(acquired(&scene.received("b").unwrap()), [(2, 2, 2)]);
+
+    scene.send("b", |request| request.min_bytes = 1_000);
+    scene.produce(1, &["too little"]);
+    assert_eq!(scene.received("b"), None);
+    scene.pass(500);
+    assert_eq!(acquired(&scene.received("b").unwrap()), [(0, 0, 1)]);
+}
+
+#[test]
+fn sessions_have_epochs_and_a_bound() {
+    let mut scene = Scene::new(&[EARLIEST]);
+    let error = |scene: &mut Scene, member, epoch| {
+        scene.sessions.entry(member).and_modify(|session| session.1 = epoch);
+        ErrorCode::from_code(scene.fetch(member, 1).error_code)
+    };
+    assert_eq!(scene.acknowledge("a", (0, 0), &[1]), ErrorCode::InvalidShareSessionEpoch);
+    assert_eq!(error(&mut scene, "a", 1), ErrorCode::ShareSessionNotFound);
+    assert_eq!(["a", "a", "b"].map(|member| error(&mut scene, member, 0)), [ErrorCode::None; 3]);
+    assert_eq!(error(&mut scene, "c", 0), ErrorCode::ShareSessionLimitReached);
+    assert_eq!(
+        [2, 1].map(|epoch| error(&mut scene, "a", epoch)),
+        [ErrorCode::InvalidShareSessionEpoch, ErrorCode::None]
+    );
+
+    scene.produce(0, &["0", "1"]);
+    assert_eq!(acquired(&scene.fetch("a", 1)), [(0, 1, 1)]);
+    scene.sessions.entry("a").and_modify(|session| session.1 = -1);
+    assert_eq!(scene.acknowledge("a", (0, 0), &[1]), ErrorCode::None);
+    assert_eq!(error(&mut scene, "c", 0), ErrorCode::None);
+    scene.produce(1, &["forgotten"]);
+    let forgotten = ForgottenTopic::default().with_topic_id(scene.topic.0).with_partitions(vec![1]);
+    scene.send("b", |request| request.forgotten_topics_data.push(forgotten));
+    assert_eq!(acquired(&scene.received("b").unwrap()), [(1, 1, 2)]);
+}
+
+#[test]
+fn markers_are_never_delivered_and_aborted_records_only_if_uncommitted_ones_are() {
+    for (level, at_once) in
+        [("read_committed", &[(2, 2, 1)][..]), ("read_uncommitted", &[(0, 0, 1), (2, 2, 1), (4, 4, 1)])]
+    {
+        let mut scene = Scene::new(&[EARLIEST, ("share.isolation.level", level)]);
+        scene.transaction(1, Some(TransactionOutcome::Abort));
+        scene.transaction(2, Some(TransactionOutcome::Commit));
+        scene.transaction(3, None);
+        assert_eq!(acquired(&scene.fetch("a", 100)), at_once);
+        scene.send("a", |_| {});
+        scene.end(3, TransactionOutcome::Commit);
+        let later = scene.received("a").map(|response| acquired(&response));
+        assert_eq!(later, (level == "read_committed").then(|| vec![(4, 4, 1)]));
+    }
+}
+
+#[test]
+fn a_new_group_begins_by_duration_and_follows_the_log_start() {
+    let mut scene = Scene::new(&[("share.auto.offset.reset", "by_duration:PT1M")]);
+    for age in [61_000, 59_000, 0, 0] {
+        let records = BatchBuilder::new(START_WALL - age, Codec::None).push(None, Some(b"x")).build().unwrap();
+        scene.world.request(scene.sessions["c"].0, 9, &produce(-1, "t", &[(0, records)]));
+    }
+    assert_eq!(acquired(&scene.fetch("a", 1)), [(1, 1, 1)]);
+    let op = PartitionOp::DeleteRecords { before: 3, deadline: Instant::NEVER };
+    scene.world.call(TopicPartition::new(scene.topic, 0), 1, op);
+    assert_eq!(acquired(&scene.fetch("a", 1)), [(3, 3, 1)]);
+}
+
+#[test]
+fn a_follower_names_the_leader() {
+    let mut scene = Scene::new(&[EARLIEST]);
+    scene.world.neighbour(2, None);
+    scene.world.follow(TopicPartition::new(scene.topic, 0), 7, Some(2));
+    scene.send("a", |_| {});
+    let response = scene.received("a").unwrap();
+    let data = &response.responses[0].partitions[0];
+    let leader = (data.current_leader.leader_id, data.current_leader.leader_epoch, &*response.node_endpoints[0].host);
+    assert_eq!((data.error_code, leader), (ErrorCode::NotLeaderOrFollower.code(), (2, 7, "broker-2.test")));
+    assert_eq!(scene.acknowledge("a", (0, 0), &[1]), ErrorCode::NotLeaderOrFollower);
+}
+
+#[test]
+fn an_error_that_the_client_has_been_told_does_not_end_the_wait() {
+    let mut scene = Scene::new(&[EARLIEST]);
+    let error = |response: ShareFetchResponse| ErrorCode::from_code(response.responses[0].partitions[0].error_code);
+    scene.send("a", |request| request.topics[0].topic_id = uuid::Uuid::from_u128(9));
+    assert_eq!(scene.received("a").map(error), Some(ErrorCode::UnknownTopicId));
+    scene.send("a", |_| {});
+    assert_eq!(scene.received("a"), None);
+    scene.pass(500);
+    assert_eq!(scene.received("a").map(error), Some(ErrorCode::UnknownTopicId));
+}
+
+#[test]
+fn requests_outlast_the_election_of_a_coordinator() {
+    let mut scene = Scene::new(&[EARLIEST]);
+    scene.produce(0, &["0", "1"]);
+    scene.fetch("a", 1);
+    scene.failure = Some(ErrorCode::NotCoordinator);
+    scene.send("b", |_| {});
+    scene.send_acknowledgement("a", (0, 0), &[1]);
+    scene.pass(1_000);
+    let response = scene.received("b").unwrap();
+    assert!(response.error_code == 0 && response.responses[0].partitions.iter().all(|data| data.error_code == 0));
+    assert_eq!(scene.acknowledged("a"), None);
+    scene.failure = None;
+    scene.pass(100);
+    assert_eq!(scene.acknowledged("a"), Some(ErrorCode::None));
+    scene.failure = Some(ErrorCode::NetworkException);
+    scene.send_acknowledgement("a", (1, 1), &[1]);
+    scene.pass(10_000);
+    assert_eq!(scene.acknowledged("a"), Some(ErrorCode::CoordinatorNotAvailable));
+}
