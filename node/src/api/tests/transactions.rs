@@ -189,6 +189,27 @@ fn a_producer_continues_after_it_has_aborted_behind_a_lost_marker() {
 }
 
 #[test]
+fn aborted_transactions_count_against_the_size_of_a_response() {
+    let mut scene = Scene::new(9);
+    scene.begin(0, 0);
+    scene.end(0, TransactionOutcome::Abort);
+    scene.world.topic("u", 1, &[]);
+    scene.world.request(scene.connection, 9, &produce(-1, "u", &[(0, batch(&["plain"]))]));
+    let mut sizes = |max_bytes: usize| {
+        let mut request = fetch("t", &[(0, 0)]).with_isolation_level(1).with_max_wait_ms(0);
+        request.topics.extend(fetch("u", &[(0, 0)]).topics);
+        let response =
+            scene.world.request(scene.connection, 12, &request.with_max_bytes(max_bytes.try_into().unwrap()));
+        let partitions = response.responses.into_iter().flat_map(|topic| topic.partitions);
+        partitions.map(|data| data.records.unwrap_or_default().len()).collect::<Vec<_>>()
+    };
+    let all = sizes(1 << 20);
+    assert!(all[1] > 0);
+    assert_eq!(sizes(all[0] + all[1] + 17), all);
+    assert_eq!(sizes(all[0] + all[1] + 16), [all[0], 0]);
+}
+
+#[test]
 fn a_committed_fetch_waits_for_the_marker_and_lists_aborted_transactions() {
     let mut scene = Scene::new(9);
     scene.begin(0, 0);
