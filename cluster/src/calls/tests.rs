@@ -170,7 +170,7 @@ fn a_topic_counts_as_deleted_only_after_the_metadata_is_refreshed() {
     let mut image = Image::clone(&one.directory.image());
     apply(&mut image, &Entry::new(vec![topic("new", TopicId::from_u128(9))])).unwrap();
     one.directory.publish_image(Arc::new(image));
-    let no_majority = ErrorCode::RequestTimedOut.into();
+    let no_majority = RoutedAnswer::Failed(ErrorCode::RequestTimedOut);
     for answer in [RoutedAnswer::Done, RoutedAnswer::Done, no_majority.clone()] {
         let token = one.refreshes.pop_front().unwrap();
         one.step(0, CallsEvent::Answer { token, answer });

@@ -113,7 +113,7 @@ pub struct Offer {
     pub from: Offset,
     /// The offset after the stretch.
     pub to: Offset,
-    /// The batches with records for the group, in ascending order. The other offsets of the stretch are never
-    /// delivered: they hold markers or aborted records, or compaction has removed their records.
+    /// The batches with records for the group, in ascending order. A batch that compaction has thinned out is listed in
+    /// pieces. The other offsets are never delivered: they hold markers, aborted records, or no records any more.
     pub batches: Vec<RangeInclusive<Offset>>,
 }

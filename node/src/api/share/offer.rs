@@ -1,13 +1,13 @@
 //! Reads a partition for a share group, and lists the batches that the group's coordinator may hand out.
 
 use std::collections::BTreeMap;
-use std::ops::Range;
+use std::ops::{Range, RangeInclusive};
 
 use bytes::Bytes;
 use millrace_coordinator::{Offer, PartitionExchange, SharePosition};
 use millrace_metadata::Image;
 use millrace_metadata::config::by_duration;
-use millrace_protocol::BatchHeader;
+use millrace_protocol::{BatchHeader, RawRecord};
 use millrace_replica::PartitionView;
 use millrace_storage::{AbortedTransaction, ByTime, ReadError, WarmJob};
 use millrace_types::{ErrorCode, Now, Offset, Timestamp};
@@ -19,6 +19,8 @@ use super::waiting::Wanted;
 const MAX_PARTITION_BYTES: usize = 1 << 20;
 /// The most batches in the offers of one call.
 const MAX_BATCHES: usize = 4_096;
+/// No further batch is offered once this many bytes were decompressed for a call. Other requests wait meanwhile.
+const MAX_DECOMPRESSED: usize = 8 << 20;
 /// The most file ranges that are loaded into the page cache at a time.
 const MAX_COLD: usize = 8;
 /// How many times `max_records` a call offers. Other members may have taken the first records since the last call, and
@@ -61,6 +63,8 @@ pub(super) struct Offers {
     /// The number of records and of batches that may still be offered.
     records: i64,
     batches: usize,
+    /// The size of the records that were searched for their offsets.
+    decompressed: usize,
     /// The size of the offered batches.
     pub(super) bytes: usize,
     /// Whether a log has more records than were offered.
@@ -72,7 +76,16 @@ pub(super) struct Offers {
 impl Offers {
     pub(super) fn new(reading: Reading, wanted: &Wanted) -> Self {
         let (max_bytes, records) = (wanted.max_bytes, SURPLUS * i64::from(wanted.max_records));
-        Self { reading, max_bytes, records, batches: MAX_BATCHES, bytes: 0, has_more: false, cold: Vec::new() }
+        Self {
+            reading,
+            max_bytes,
+            records,
+            batches: MAX_BATCHES,
+            decompressed: 0,
+            bytes: 0,
+            has_more: false,
+            cold: Vec::new(),
+        }
     }
 
     /// Adds the partition's offer to `exchange`, if it has records at the group's position.
@@ -107,7 +120,7 @@ impl Offers {
             part.error = ErrorCode::KafkaStorageError;
             return Ok(());
         }
-        if self.records <= 0 || self.batches == 0 || self.cold.len() >= MAX_COLD {
+        if self.is_full() || self.cold.len() >= MAX_COLD {
             self.has_more = true;
             return Ok(());
         }
@@ -154,20 +167,57 @@ impl Offers {
         };
         let mut offer = Offer { from, to: from, batches: Vec::new() };
         for (header, place) in batches(bytes) {
-            if self.records <= 0 || self.batches == 0 || header.last_offset() < offer.to {
+            let Some(batch) = bytes.get(place).filter(|_| !self.is_full() && header.last_offset() >= offer.to) else {
                 break;
-            }
-            let offsets = header.base_offset.max(offer.to)..=header.last_offset();
-            offer.to = header.last_offset().saturating_add(1);
-            self.bytes += place.len();
+            };
+            self.bytes += batch.len();
             // A corrupt header could make records look like a marker. The client gets such a batch, and reports it.
             let is_hidden = header.is_control() || header.records == 0 || is_aborted(&header);
-            if !(is_hidden && bytes.get(place).is_some_and(|batch| header.is_checksum_valid(batch))) {
-                (self.records, self.batches) = (self.records - (offer.to - offsets.start()), self.batches - 1);
-                offer.batches.push(offsets);
+            let spans = if is_hidden && header.is_checksum_valid(batch) {
+                Vec::new()
+            } else {
+                self.remaining(&header, batch).unwrap_or_else(|| vec![header.base_offset..=header.last_offset()])
+            };
+            for span in spans.into_iter().filter(|span| *span.end() >= from) {
+                if self.batches == 0 {
+                    return offer;
+                }
+                let first = offer.to.max(*span.start());
+                offer.to = span.end().saturating_add(1);
+                (self.records, self.batches) = (self.records - (offer.to - first), self.batches - 1);
+                offer.batches.push(first..=*span.end());
             }
+            offer.to = header.last_offset().saturating_add(1);
         }
         offer
+    }
+
+    /// Returns the offsets that still have records in a batch that compaction has thinned out. Returns `None` if the
+    /// batch is complete or cannot be read.
+    ///
+    /// Kafka's client stops fetching for the rest of its poll if it acquires only offsets without records.
+    fn remaining(&mut self, header: &BatchHeader, batch: &[u8]) -> Option<Vec<RangeInclusive<Offset>>> {
+        if header.records > header.last_offset_delta || !header.is_checksum_valid(batch) {
+            return None;
+        }
+        let plain = header.plain_records(batch, MAX_DECOMPRESSED);
+        self.decompressed += plain.as_ref().map_or(MAX_DECOMPRESSED, |plain| plain.len());
+        let plain = plain.ok()?;
+        let (mut rest, mut next, mut spans) = (&*plain, header.base_offset, Vec::<RangeInclusive<Offset>>::new());
+        for _ in 0..header.records {
+            let offset = header.offset_of(&RawRecord::take(&mut rest).ok()?);
+            if !(next..=header.last_offset()).contains(&offset) {
+                return None;
+            }
+            let joined = spans.pop_if(|_| offset == next);
+            spans.push(joined.map_or(offset, |span| *span.start())..=offset);
+            next = offset.checked_add(1)?;
+        }
+        Some(spans)
+    }
+
+    fn is_full(&self) -> bool {
+        self.records <= 0 || self.batches == 0 || self.decompressed >= MAX_DECOMPRESSED
     }
 }
 

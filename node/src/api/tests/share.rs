@@ -45,9 +45,14 @@ fn acquired(response: &ShareFetchResponse) -> Vec<(Offset, Offset, i16)> {
 
 impl Scene {
     fn new(group_config: &[(&str, &str)]) -> Self {
-        let mut world = World::with_config(1, &[("group.share.max.share.sessions", "2")]);
+        Self::with_topic(group_config, &[])
+    }
+
+    fn with_topic(group_config: &[(&str, &str)], topic_config: &[(&str, &str)]) -> Self {
+        let config = [("group.share.max.share.sessions", "2"), ("log.cleaner.backoff.ms", "1000")];
+        let mut world = World::with_config(1, &config);
         world.finalize();
-        let topic = world.topic("t", 2, &[]);
+        let topic = world.topic("t", 2, topic_config);
         let mut image = Image::clone(&world.shared.directory.image());
         let overrides = group_config.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect();
         apply(&mut image, &Entry::new(vec![Change::SetGroupConfig { group: "g".to_owned(), overrides }])).unwrap();
@@ -273,6 +278,20 @@ fn markers_are_never_delivered_and_aborted_records_only_if_uncommitted_ones_are(
         let later = scene.received("a").map(|response| acquired(&response));
         assert_eq!(later, (level == "read_committed").then(|| vec![(4, 4, 1)]));
     }
+}
+
+#[test]
+fn only_offsets_that_compaction_has_left_are_acquired() {
+    let topic_config = [("cleanup.policy", "compact"), ("max.compaction.lag.ms", "1000")];
+    let mut scene = Scene::with_topic(&[EARLIEST], &topic_config);
+    for (codec, keys) in [(Codec::None, "aa"), (Codec::Lz4, "abcaada"), (Codec::None, "efe")] {
+        let add = |builder: BatchBuilder, key: u8| builder.push(Some(&[key]), Some(b"x"));
+        let records = keys.bytes().fold(BatchBuilder::new(START_WALL, codec), add).build().unwrap();
+        scene.world.request(scene.sessions["c"].0, 9, &produce(-1, "t", &[(0, records)]));
+    }
+    scene.pass(30_000);
+    assert_eq!(acquired(&scene.fetch("a", 1)), [(3, 4, 1)]);
+    assert_eq!(acquired(&scene.fetch("a", 100)), [(7, 8, 1), (10, 11, 1)]);
 }
 
 #[test]
