@@ -125,6 +125,11 @@ impl LogConfig {
         self.segment_bytes.clamp(1, Self::SEGMENT_MAX)
     }
 
+    /// Maximum size of a batch. It must respect `max.message.bytes`, and fit into a segment.
+    pub(crate) fn batch_limit(&self) -> usize {
+        self.max_message_bytes.min(usize::try_from(self.segment_limit()).unwrap_or(usize::MAX))
+    }
+
     /// Maximum number of entries of an offset index. A segment is rolled when its index would exceed this number.
     pub(crate) fn index_limit(&self) -> u64 {
         self.segment_index_bytes / Self::INDEX_ENTRY

@@ -21,6 +21,11 @@ use crate::call::{Answer, Call};
 const LEADER_POLL: Duration = Duration::from_millis(10);
 const LEADER_POLL_MAX: Duration = Duration::from_secs(1);
 
+/// The shortest interval between two loads that follow failed appends. A loaded state can have records to append at
+/// once, such as the abort of an overdue transaction. On a full disk, the coordinator would otherwise load and fail in a
+/// busy loop.
+const RELOAD_INTERVAL: Duration = Duration::from_millis(100);
+
 /// The work that a coordinator has not finished, for the metrics.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Backlog {
@@ -46,6 +51,8 @@ pub struct Coordinator<S: Shard> {
     next_token: u64,
     /// The deadline of the most recently requested timer.
     timer: Instant,
+    /// The earliest time for the load after the next failed append.
+    next_reload: Instant,
 }
 
 #[derive(Debug)]
@@ -81,6 +88,7 @@ impl<S: Shard> Coordinator<S> {
             early: Early::new(),
             next_token: 0,
             timer: Instant::NEVER,
+            next_reload: Instant::ZERO,
         }
     }
 
@@ -251,7 +259,13 @@ impl<S: Shard> Coordinator<S> {
     fn fail(&mut self, now: Now, error: ErrorCode, out: &mut Effects<S>) {
         tracing::warn!(partition = %self.view.partition, %error, "cannot append records to {}", S::TOPIC);
         match std::mem::replace(&mut self.phase, Phase::Stopped) {
-            Phase::Serving(_, serve) => self.load_again(now, *serve, error, out),
+            Phase::Serving(_, serve) => {
+                self.load_again(now, *serve, error, out);
+                if let Phase::Loading(_, load) = &mut self.phase {
+                    load.pause_until(self.next_reload);
+                }
+                self.next_reload = self.next_reload.max(now.instant).after(RELOAD_INTERVAL);
+            }
             Phase::Stopping(serve) => {
                 serve.abandon(error, out);
                 out.push(CoordinatorEffect::Stopped);
@@ -330,7 +344,7 @@ impl<S: Shard> Coordinator<S> {
             let op = if let Some(write) = serve.next_transactional(token) {
                 transactional::operation(write, now, deadline)
             } else {
-                let Some(batches) = serve.next_batch(now, self.view.compacts()) else { return };
+                let Some(batches) = serve.next_batch(now, &self.view) else { return };
                 serve.appending = Some(token);
                 batches.map(|batches| PartitionOp::Produce { batches, token: None, acks: Acks::All, deadline })
             };

@@ -118,7 +118,12 @@ impl<S: Shard> Load<S> {
 
     /// Schedules a retry after the awaited call has failed.
     pub(super) fn pause(&mut self, now: Now) {
-        self.retry_at = Some(now.instant.after(RETRY));
+        self.pause_until(now.instant.after(RETRY));
+    }
+
+    /// Replays nothing before the time `at`.
+    pub(super) const fn pause_until(&mut self, at: Instant) {
+        self.retry_at = Some(at);
     }
 
     /// Replays the next part of the log. If the step has to request a page-cache read or a high watermark watch, it

@@ -17,7 +17,7 @@ use std::sync::Arc;
 use millrace_coordinator::{Outcome, Record, TransactionalWrite};
 use millrace_mutation::mutation;
 use millrace_protocol::{BatchBuilder, BatchError, BatchLimits, Codec, RecordError, ValidBatches};
-use millrace_replica::{MAX_BATCH, ReplyTo};
+use millrace_replica::{MAX_BATCH, PartitionView, ReplyTo};
 use millrace_storage::LogView;
 use millrace_types::{ErrorCode, Now, Offset};
 
@@ -28,7 +28,8 @@ use super::transactional::Writes;
 use crate::call::{Answer, Call};
 
 /// Records are combined into one batch up to this size in bytes. The size is chosen so that Kafka's tools can read a
-/// batch with their default fetch size. A batch grows beyond it only to keep the records of one change together.
+/// batch with their default fetch size. The log's own limit applies if it is lower. A batch is larger only if it has
+/// the records of a single change.
 const MAX_BATCH_BYTES: usize = 1 << 20;
 
 /// An upper bound on the bytes that the batch header and record framing add to a record's key and value.
@@ -176,7 +177,7 @@ impl<S: Shard> Serve<S> {
                 group = &*group,
                 needed_bytes = bytes + FRAME_BYTES,
                 "a group cannot finish its rebalance: its members and assignments exceed max.message.bytes of \
-                 __consumer_offsets. Raise that setting"
+                 __consumer_offsets. Raise that setting, and segment.bytes if it is lower"
             );
         }
         let first = self.yielded;
@@ -250,14 +251,14 @@ impl<S: Shard> Serve<S> {
     }
 
     /// Builds the next batch from the queued records, after queueing the next checkpoint piece if one is due. Returns
-    /// `None` if an append is already in flight or nothing is queued. A log that `is_compacted` needs no checkpoints.
-    pub(super) fn next_batch(&mut self, now: Now, is_compacted: bool) -> Option<Result<ValidBatches, AppendFault>> {
+    /// `None` if an append is already in flight or nothing is queued. A compacted log needs no checkpoints.
+    pub(super) fn next_batch(&mut self, now: Now, view: &PartitionView) -> Option<Result<ValidBatches, AppendFault>> {
         if self.is_appending() {
             return None;
         }
         if self.queued_bytes < MAX_BATCH_BYTES {
             let mut records = Vec::new();
-            let live_bytes = self.shard.checkpoint_bytes().filter(|_| !is_compacted);
+            let live_bytes = self.shard.checkpoint_bytes().filter(|_| !view.compacts());
             self.checkpoint.add_piece(&self.shard, live_bytes, self.yielded, &mut records);
             self.enqueue(records);
         }
@@ -265,11 +266,17 @@ impl<S: Shard> Serve<S> {
             return None;
         }
         let mut batch = BatchBuilder::new(now.wall, Codec::None);
+        let limit = MAX_BATCH_BYTES.min(view.log.max_message_bytes());
         while let Some(record) = self.queue.front().filter(|_| !self.is_transactional_due()) {
-            let size = record.size() + FRAME_BYTES;
             while self.atomic.pop_front_if(|range| range.end <= self.appended).is_some() {}
-            let is_inside = self.atomic.front().is_some_and(|range| range.start < self.appended);
-            if batch.records() > 0 && batch.size() + size > if is_inside { MAX_BATCH } else { MAX_BATCH_BYTES } {
+            // A change begins in this batch only if all its records fit.
+            let (records, limit) = match self.atomic.front() {
+                Some(change) if change.start < self.appended => (1, MAX_BATCH),
+                Some(change) if change.start == self.appended => (change.clone().count(), limit),
+                _ => (1, limit),
+            };
+            let size: usize = self.queue.iter().take(records).map(|record| record.size() + FRAME_BYTES).sum();
+            if batch.records() > 0 && batch.size() + size > limit {
                 break;
             }
             batch = batch.push(Some(&record.key), record.value.as_deref());

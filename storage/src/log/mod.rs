@@ -116,7 +116,7 @@ impl Log {
 
     /// Replaces the settings, but keeps `open_segments` and `upkeep`, which all logs share.
     pub fn set_config(&mut self, config: LogConfig) {
-        self.published.set_max_message_bytes(config.max_message_bytes);
+        self.published.set_max_message_bytes(config.batch_limit());
         let (open_segments, upkeep) = (self.config.open_segments.clone(), self.config.upkeep.clone());
         self.config = LogConfig { open_segments, upkeep, ..config };
     }

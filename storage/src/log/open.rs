@@ -48,7 +48,7 @@ impl Log {
         };
         let mut flush = FlushState::new(opened.flushed);
         let published = PublishedLog::new(opened.segments, opened.epochs, opened.start, opened.end);
-        published.set_max_message_bytes(config.max_message_bytes);
+        published.set_max_message_bytes(config.batch_limit());
         if let Some(corruption) = &recovery.corruption {
             published.corruption.store(Some(Arc::new(corruption.clone())));
         } else {

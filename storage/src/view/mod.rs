@@ -67,7 +67,7 @@ impl LogView {
         last.max().unwrap_or(-1)
     }
 
-    /// Maximum size of a batch (`max.message.bytes`).
+    /// Maximum size of a batch: `max.message.bytes`, or `segment.bytes` if that is less.
     #[must_use]
     pub fn max_message_bytes(&self) -> usize {
         self.published.max_message_bytes()

@@ -82,3 +82,17 @@ fn unknown_records_are_skipped() {
     assert!(is_committed(&host.answer(commit(&[(1, 6)], ""))));
     assert_eq!(host.crash(CrashKind::Power).offsets(), BTreeMap::from([(0, 5), (1, 6)]));
 }
+
+#[test]
+fn repeated_failures_of_appends_slow_the_loads_down() {
+    let mut host = Host::new();
+    for offset in [1, 2] {
+        host.fault = Some(Fault::Refused(ErrorCode::KafkaStorageError));
+        assert!(!is_committed(&host.answer(commit(&[(0, offset)], ""))));
+    }
+    let waiting = host.ask(commit(&[(0, 3)], ""));
+    host.advance(99);
+    assert_eq!(host.appends, 2, "the second load has not begun");
+    host.advance(1);
+    assert!(is_committed(&host.responses[&waiting]));
+}
