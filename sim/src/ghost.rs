@@ -148,15 +148,19 @@ impl Ghost {
     pub fn restore_originals(&self, mirror: &mut Mirror, added: Vec<Offset>) -> Vec<Offset> {
         let mut restored = Vec::with_capacity(added.len());
         for base in added {
-            let Some(batch) = mirror.batches.get(&base).copied() else { continue };
-            let originals = self.originals(base, batch).unwrap_or_else(|| vec![(base, batch)]);
+            let Some(batch) = mirror.batches.remove(&base) else { continue };
+            // The first filler of a log can begin inside an original batch, because a log start offset can lie there.
+            let holding = [&self.passed, &self.committed].map(|known| known.range(..=base).next_back());
+            let holding = holding.into_iter().flatten().find(|(_, (original, _))| original.last >= base);
+            let first = holding.filter(|_| base <= mirror.start).map_or(base, |(first, _)| *first);
+            let originals = self.originals(first, batch).unwrap_or_else(|| vec![(base, batch)]);
             restored.extend(originals.iter().map(|(base, _)| *base));
             mirror.batches.extend(originals);
         }
         restored
     }
 
-    /// Returns the batches that were appended at the offsets of `batch` in its epoch, if all of them are committed.
+    /// Returns the batches that were appended from `base` to the end of `batch` in its epoch, if all are committed.
     fn originals(&self, base: Offset, batch: Rec) -> Option<Vec<(Offset, Rec)>> {
         let (mut originals, mut next) = (Vec::new(), base);
         while next <= batch.last {

@@ -1,11 +1,12 @@
 //! Records the clients' requests and the brokers' responses for the invariant checkers.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use millrace_types::{LeaderEpoch, Offset};
 
 use crate::invariant::atomic::Transactions;
 use crate::invariant::owners::Owners;
+use crate::invariant::prepared::States;
 use crate::invariant::recreated::Recreated;
 use crate::invariant::{FinalLog, acked, function, idempotent, order, reads, suffix};
 use crate::ledger::Ledger;
@@ -24,6 +25,10 @@ pub struct History {
     pub recreated: Recreated,
     /// The committed batches of the partitions with compaction or transactions, internal ones included.
     pub ledgers: BTreeMap<Part, Ledger>,
+    /// The partitions whose ledgers were dropped by [`Self::abandon`].
+    pub abandoned: BTreeSet<Part>,
+    /// The committed state of each transactional producer at its coordinator.
+    pub states: States,
     /// The transactions and records that clients have sent to those partitions.
     pub transactions: Transactions,
     /// The members of the group that consumes, transforms and produces.
@@ -109,7 +114,11 @@ impl History {
     pub fn check_reopened(&mut self, part: &Part, end: Offset, may_lose: bool, loss_reported: bool) {
         let Some(partition) = self.parts.get_mut(part) else { return };
         let result = suffix::check_reopened(partition, part, end, may_lose, loss_reported);
+        let is_lossy = may_lose && !partition.durable;
         self.check(result);
+        if is_lossy {
+            self.lost(part, end);
+        }
     }
 
     /// Accepts the reported loss of the records at `end` and above.
@@ -117,6 +126,20 @@ impl History {
         if let Some(partition) = self.parts.get_mut(part) {
             suffix::lost(partition, end);
         }
+        if self.ledgers.get(part).is_some_and(|ledger| ledger.end > end) {
+            self.abandon(part);
+        }
+    }
+
+    /// Stops checking the records of `part`, after an event that voids the guarantees of transactions there.
+    ///
+    /// The other partitions of the same transactions are still checked. Every transaction in `part` must still end, and
+    /// its consumers must still reach its end.
+    pub fn abandon(&mut self, part: &Part) {
+        self.ledgers.remove(part);
+        self.abandoned.insert(part.clone());
+        self.reached.abandoned += 1;
+        self.parts.entry(part.clone()).or_default().losses += 1;
     }
 
     /// Records an offset commit request. Returns its number, to be passed to [`Self::committed`].
@@ -137,6 +160,7 @@ impl History {
             (commit.acked, commit.epoch) = (Some(tick), epoch);
         }
     }
+
     /// Checks each partition's final log against the recorded sends and reads. Skips partitions marked as corrupt.
     pub fn check_final(&mut self, logs: &BTreeMap<Part, FinalLog>) {
         for (part, partition) in self.parts.clone() {

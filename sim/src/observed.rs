@@ -145,6 +145,8 @@ pub struct Churned {
     pub created: bool,
     /// Whether a deletion was acknowledged, and no creation was requested since then.
     pub deleted: bool,
+    /// Whether a group member has been assigned the topic since its last creation was requested.
+    pub assigned: bool,
 }
 
 /// Counts the events of compaction, transactions and groups, to show which cases a sweep has reached.
@@ -168,6 +170,10 @@ pub struct Reached {
     pub removed: u64,
     /// The tombstones among the removed records.
     pub tombstones: u64,
+    /// Records and markers that retention or DeleteRecords has removed from at least one replica.
+    pub deleted: u64,
+    /// Partitions that were not checked to the end, because they lost committed records or forgot a producer.
+    pub abandoned: u64,
 }
 
 impl AddAssign for Reached {
@@ -181,17 +187,21 @@ impl AddAssign for Reached {
         self.conversions += other.conversions;
         self.removed += other.removed;
         self.tombstones += other.tombstones;
+        self.deleted += other.deleted;
+        self.abandoned += other.abandoned;
     }
 }
 
 impl fmt::Display for Reached {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { committed, aborted, fenced, late, unguarded, unseated, conversions, removed, tombstones } = self;
+        let Self { committed, aborted, fenced, late, unguarded, unseated, conversions, removed, .. } = self;
+        let Self { tombstones, deleted, abandoned, .. } = self;
         write!(
             f,
             "{committed} transactions committed, {aborted} aborted, {fenced} producers fenced, {late} late requests, \
              {unguarded} dropped, {unseated} coordinators moved, {conversions} changes of the group protocol, \
-             {removed} records compacted away, {tombstones} of them tombstones"
+             {removed} records compacted away, {tombstones} of them tombstones, {deleted} records deleted, \
+             {abandoned} partitions abandoned"
         )
     }
 }

@@ -81,6 +81,8 @@ pub struct TopicOptions {
     pub index_interval_bytes: u64,
     /// Whether a client deletes records of this topic during the run.
     pub trimmed: bool,
+    /// The key and the value of a retention limit. Without one, retention deletes nothing.
+    pub retention: Option<(&'static str, u64)>,
     /// Number of replicas.
     pub replicas: usize,
     /// `min.insync.replicas`.
@@ -96,6 +98,12 @@ impl TopicOptions {
     #[must_use]
     pub const fn is_durable(&self) -> bool {
         self.flush_messages == 1
+    }
+
+    /// Whether retention or a client deletes old records.
+    #[must_use]
+    pub const fn deletes(&self) -> bool {
+        self.trimmed || self.retention.is_some()
     }
 }
 
@@ -243,6 +251,7 @@ impl Options {
             segment_bytes: segment(dice),
             index_interval_bytes: dice.pick(&[0, 100, 4_096]),
             trimmed,
+            retention: None,
             replicas: 1,
             min_in_sync: 1,
             quorum: false,

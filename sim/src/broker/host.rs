@@ -14,7 +14,7 @@ use millrace_node::host::{
     Network, Observer, Pool, Supervisor, Threads, Timers, WalWrite,
 };
 use millrace_raft::ReplicaInstance;
-use millrace_replica::{Caller, ConnectionId, Part, PartitionAnswer, ReplicaEvent, ReplyTo};
+use millrace_replica::{Caller, ConnectionId, Part, PartitionAnswer, PartitionOp, ReplicaEvent, ReplyTo};
 use millrace_storage::{FlushWork, Log, LogConfig, LogError, OpenSegments, Recovery, StorageJob, Upkeep};
 use millrace_types::{BrokerId, Instant, TopicPartition};
 
@@ -23,6 +23,9 @@ use super::port::{Event, Port};
 use super::{Notice, Sent};
 use crate::invariant::fence;
 use crate::queue::Micros;
+
+/// The longest delay of the copy of a transaction marker, in microseconds.
+const ECHO_WITHIN: Micros = 400_000;
 
 /// The state of a process outside of its cores.
 pub(super) struct Services {
@@ -99,6 +102,20 @@ impl SimHost<'_, '_> {
         let mut supervisor = std::mem::take(&mut self.services.supervisor);
         act(&mut supervisor, self);
         self.services.supervisor = supervisor;
+    }
+
+    /// If `message` is a transaction marker for a replica, sometimes schedules a late copy of it. The copy stands for
+    /// an attempt that its coordinator has given up, and may arrive in the producer's next transaction.
+    fn echo(&mut self, message: &Message) {
+        let Message::Replica(partition, ReplicaEvent::Call { op, .. }) = message else { return };
+        let PartitionOp::WriteMarker { marker, token: None, deadline } = *op else { return };
+        if self.port.echo_percent > 0 && self.port.dice.chance(self.port.echo_percent) {
+            // Answers to the metadata store are dropped, because it makes no calls.
+            let from = ReplyTo { caller: Caller::Metadata, token: 0 };
+            let call = ReplicaEvent::Call { from, op: PartitionOp::WriteMarker { marker, token: None, deadline } };
+            let delay = self.port.dice.below(ECHO_WITHIN);
+            self.port.after(delay, Event::Message(Message::Replica(*partition, call)));
+        }
     }
 
     /// Reports `message` to the invariant checkers or the trace, if it is relevant to them.
@@ -213,6 +230,7 @@ impl Timers for SimHost<'_, '_> {
 impl Threads for SimHost<'_, '_> {
     fn send(&mut self, message: Message) {
         self.observe(&message);
+        self.echo(&message);
         match message {
             Message::Sessions(event) => self.for_sessions.push(event),
             Message::Supervisor(partition, event) => {

@@ -51,7 +51,7 @@ pub enum Net {
         link: u64,
         /// The frame, without its length prefix.
         frame: Bytes,
-        /// For a request of version 1 of the transaction protocol: the number of elections of transaction coordinators
+        /// For a request of version 1 of the transaction protocol: the number of elections of its kind of coordinator
         /// before the client sent it.
         elections: Option<usize>,
     },
@@ -228,6 +228,8 @@ pub struct Port<'a> {
     pub mail_delay: Micros,
     /// Shortest and longest duration of a flush.
     pub flush_delay: (Micros, Micros),
+    /// The percentage of transaction markers that a replica gets a second time, after a delay.
+    pub echo_percent: u64,
 }
 
 impl Port<'_> {

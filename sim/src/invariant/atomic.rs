@@ -3,7 +3,7 @@
 //!
 //! A record is in a log at most once, and an acknowledged record is at the offset of its acknowledgement.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use millrace_types::{Offset, TransactionOutcome};
 
@@ -37,6 +37,8 @@ struct Transaction {
 /// A record or a committed offset that a client has sent.
 #[derive(Debug, Default)]
 struct Write {
+    /// The partition of a record; `None` for an offset.
+    to: Option<Part>,
     attempt: Option<Attempt>,
     acked: Option<Offset>,
     /// The place of the record in a log, once its outcome is known.
@@ -57,9 +59,9 @@ impl Transactions {
         self.transactions.len() - 1
     }
 
-    /// Records that a client has sent the record `id`, in a transaction if `attempt` is set.
-    pub fn sent(&mut self, id: Value, attempt: Option<Attempt>) {
-        self.writes.insert(id, Write { attempt, ..Write::default() });
+    /// Records that a client has sent the record `id` to the partition `to`, in a transaction if `attempt` is set.
+    pub fn sent(&mut self, id: Value, to: Option<Part>, attempt: Option<Attempt>) {
+        self.writes.insert(id, Write { to, attempt, ..Write::default() });
     }
 
     /// Records that the record `id` was acknowledged with `offset`.
@@ -115,16 +117,17 @@ impl Transactions {
         if agrees { Ok(()) } else { violation(NAME, format!("{}, but the application has {told:?}", found())) }
     }
 
-    /// Checks that no record is lost. All transactions must have ended.
+    /// Checks that no record is lost, except in the `abandoned` partitions. All transactions must have ended.
     ///
     /// # Errors
     /// A record of a committed transaction is in no log, or an acknowledged record is not at its offset.
-    pub fn check_final(&self) -> Result<(), Violation> {
+    pub fn check_final(&self, abandoned: &BTreeSet<Part>) -> Result<(), Violation> {
         let is_committed = |transaction: &&Transaction| {
             transaction.told == Told::Ended(TransactionOutcome::Commit)
                 || matches!(transaction.first, Some((_, TransactionOutcome::Commit)))
         };
-        for (id, Write { attempt, acked, place }) in &self.writes {
+        let is_checked = |write: &Write| write.to.as_ref().is_none_or(|part| !abandoned.contains(part));
+        for (id, Write { attempt, acked, place, .. }) in self.writes.iter().filter(|(_, write)| is_checked(write)) {
             let committed = attempt.map(|attempt| &self.transactions[attempt]).filter(is_committed);
             if let Some(transaction) = committed.filter(|_| place.is_none()) {
                 return violation(NAME, format!("record {id} of the committed {transaction:?} is in no log"));
@@ -146,7 +149,7 @@ mod tests {
     fn sent(told: Told) -> Transactions {
         let mut all = Transactions::default();
         let attempt = all.begin("writer".to_owned());
-        [1, 2].into_iter().for_each(|id| all.sent(id, Some(attempt)));
+        [1, 2].into_iter().for_each(|id| all.sent(id, Some(Part::new("payments", 0)), Some(attempt)));
         all.told(attempt, told).unwrap();
         all
     }
@@ -172,11 +175,13 @@ mod tests {
 
     #[test]
     fn a_lost_or_moved_record_is_a_violation() {
-        let mut all = sent(Told::Committing);
-        assert_eq!(all.check_final(), Ok(()), "the transaction may never have reached a broker");
-        assert!(decide(&mut all, 1, Commit) && all.check_final().is_err());
-        assert!(decide(&mut all, 2, Commit) && all.check_final().is_ok());
+        let (mut all, none) = (sent(Told::Committing), BTreeSet::new());
+        assert_eq!(all.check_final(&none), Ok(()), "the transaction may never have reached a broker");
+        assert!(decide(&mut all, 1, Commit) && all.check_final(&none).is_err());
+        assert!(decide(&mut all, 2, Commit) && all.check_final(&none).is_ok());
         all.acked(2, 9);
-        assert!(all.check_final().is_err());
+        assert!(all.check_final(&none).is_err());
+        assert!(all.check_final(&BTreeSet::from([Part::new("table", 0)])).is_err());
+        assert_eq!(all.check_final(&BTreeSet::from([Part::new("payments", 0)])), Ok(()));
     }
 }

@@ -5,22 +5,23 @@
 //! stays for `delete.retention.ms` (compaction K8).
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 
 use millrace_types::{Offset, TransactionOutcome};
 
 use crate::ledger::{Batch, Kind, Ledger, Record};
 use crate::queue::Micros;
 
-/// Checks `held`, the batches below a replica's high watermark. Returns the offsets of the committed records that the
-/// replica has removed. Tombstones that were committed after `young` must still be there.
+/// Checks `held`, the batches from a replica's log start offset `start` to its high watermark. Returns the offsets of
+/// the committed records that compaction has removed. Tombstones that were committed after `young` must still be there.
 ///
 /// # Errors
 /// The replica has a wrong record, or lacks a record, marker or batch header that it must keep.
-pub fn check(ledger: &Ledger, held: &[Batch], young: Micros) -> Result<Vec<Offset>, String> {
+pub fn check(ledger: &Ledger, start: Offset, held: &[Batch], young: Micros) -> Result<Vec<Offset>, String> {
     let end = held.last().map_or(0, |batch| batch.offsets.end);
     let mut replayed: BTreeMap<&[u8], &Record> = BTreeMap::new();
     let mut offsets = BTreeSet::new();
-    for record in held.iter().flat_map(|batch| &batch.records) {
+    for record in held.iter().flat_map(|batch| &batch.records).filter(|record| record.offset >= start) {
         let known = ledger.record(record.offset);
         let Some((entry, _)) = known.filter(|(_, known)| *known == record) else {
             return Err(format!("it has {record:?} instead of {:?}", known.map(|(_, known)| known)));
@@ -30,7 +31,8 @@ pub fn check(ledger: &Ledger, held: &[Batch], young: Micros) -> Result<Vec<Offse
         }
         offsets.insert(record.offset);
     }
-    for (key, offset) in ledger.latest.iter().filter(|(_, offset)| **offset < end && !offsets.contains(*offset)) {
+    let is_missing = |offset: &Offset| (start..end).contains(offset) && !offsets.contains(offset);
+    for (key, offset) in ledger.latest.iter().filter(|(_, offset)| is_missing(offset)) {
         let Some((entry, latest)) = ledger.record(*offset) else { continue };
         let found = replayed.get(&**key).filter(|found| found.value.is_some()).map(|found| found.offset);
         match (&latest.value, found) {
@@ -41,11 +43,11 @@ pub fn check(ledger: &Ledger, held: &[Batch], young: Micros) -> Result<Vec<Offse
         }
     }
     let is_open = |offset: &Offset| ledger.record(*offset).is_some_and(|(entry, _)| entry.outcome.is_none());
-    if let Some(offset) = (ledger.stable()..end).filter(is_open).find(|offset| !offsets.contains(offset)) {
+    if let Some(offset) = (ledger.stable()..end).filter(is_open).find(is_missing) {
         return Err(format!("it lacks offset {offset} of an open transaction"));
     }
-    check_headers(ledger, held, end)?;
-    Ok(ledger.committed(0..end).map(|record| record.offset).filter(|offset| !offsets.contains(offset)).collect())
+    check_headers(ledger, held, start..end)?;
+    Ok(ledger.committed(start..end).map(|record| record.offset).filter(is_missing).collect())
 }
 
 /// Checks the offset `purged`, below which a replica may lack tombstones and markers.
@@ -53,12 +55,12 @@ pub fn check(ledger: &Ledger, held: &[Batch], young: Micros) -> Result<Vec<Offse
 /// # Errors
 /// The offset is above the last stable offset (compaction K1).
 pub fn check_bound(ledger: &Ledger, purged: Offset) -> Result<(), String> {
-    let stable = ledger.stable();
+    let stable = ledger.readable();
     if purged <= stable { Ok(()) } else { Err(format!("it is purged below {purged}, but stable only below {stable}")) }
 }
 
 /// Checks that every batch of a transaction still has its marker (K7), and every producer its last batch (K10).
-fn check_headers(ledger: &Ledger, held: &[Batch], end: Offset) -> Result<(), String> {
+fn check_headers(ledger: &Ledger, held: &[Batch], offsets: Range<Offset>) -> Result<(), String> {
     let has = |base: Offset| {
         let found = held.binary_search_by_key(&base, |batch| batch.offsets.start).ok().map(|at| &held[at]);
         let header = |batch: &Batch| (batch.offsets.clone(), batch.producer, batch.sequence, batch.kind);
@@ -69,11 +71,11 @@ fn check_headers(ledger: &Ledger, held: &[Batch], end: Offset) -> Result<(), Str
         if !has(base) {
             return Err(format!("the header of {batch:?} has changed"));
         }
-        if let Some(marker) = ledger.entries[&base].marker.filter(|marker| *marker < end && !has(*marker)) {
+        if let Some(marker) = ledger.entries[&base].marker.filter(|marker| *marker < offsets.end && !has(*marker)) {
             return Err(format!("it has the batch at {base}, but not its marker at {marker}"));
         }
     }
-    match ledger.producers.iter().find(|(_, base)| **base < end && !has(**base)) {
+    match ledger.producers.iter().find(|(_, base)| offsets.contains(*base) && !has(**base)) {
         Some((producer, base)) => Err(format!("it lacks the last batch of producer {producer}, at {base}")),
         None => Ok(()),
     }
@@ -85,7 +87,7 @@ mod tests {
     use crate::ledger::testing::{batches, ledger};
 
     fn removed(written: &str, held: &str) -> Option<Vec<Offset>> {
-        check(&ledger(written), &batches(held), Micros::MAX).ok()
+        check(&ledger(written), 0, &batches(held), Micros::MAX).ok()
     }
 
     #[test]
@@ -96,6 +98,8 @@ mod tests {
         assert_eq!(removed("a=1", "a=2"), None);
         assert_eq!(removed("a=1 7:a=2 7:abort", "_ 7:a=2 7:abort"), None, "an aborted record replaces nothing");
         assert_eq!(removed("7:a=1 7:b=1", "_ 7:b=1"), None, "the transaction is open");
+        let from = |start| check(&ledger("a=1 b=1 c=1"), start, &batches("_ _ c=1"), Micros::MAX).ok();
+        assert_eq!((from(1), from(2)), (None, Some(vec![])), "only deleted values may be missing");
     }
 
     #[test]
@@ -105,7 +109,7 @@ mod tests {
         assert!(check_bound(&ledger("a= 7:b=1"), 1).is_ok() && check_bound(&ledger("a= 7:b=1"), 2).is_err());
         let mut ledger = Ledger::default();
         ledger.append(batches("a=").remove(0), 100);
-        assert!(check(&ledger, &batches("_"), 99).is_err() && check(&ledger, &batches("_"), 100).is_ok());
+        assert!(check(&ledger, 0, &batches("_"), 99).is_err() && check(&ledger, 0, &batches("_"), 100).is_ok());
     }
 
     #[test]

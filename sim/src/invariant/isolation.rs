@@ -1,5 +1,5 @@
 //! A consumer with `read_committed` receives exactly the committed records, in order. It sees no record of an aborted
-//! or open transaction, and misses only records that compaction may remove.
+//! or open transaction, and misses only records that are deleted or that compaction may remove.
 
 use std::ops::Range;
 
@@ -20,7 +20,8 @@ pub fn check(ledger: &Ledger, is_compacted: bool, next: Offset, record: &Record)
     if entry.outcome != Some(TransactionOutcome::Commit) {
         return Err(format!("a consumer received offset {offset}, whose outcome is {:?}", entry.outcome));
     }
-    if offset < next {
+    // A consumer whose position is deleted returns to the log start offset. Another leader may have a lower one.
+    if offset < next && next >= ledger.start {
         return Err(format!("a consumer went back from {next} to {offset}"));
     }
     check_skipped(ledger, is_compacted, next..offset)
@@ -31,10 +32,14 @@ pub fn check(ledger: &Ledger, is_compacted: bool, next: Offset, record: &Record)
 /// # Errors
 /// The consumer has passed an open transaction, or a committed record that the log must still have.
 pub fn check_skipped(ledger: &Ledger, is_compacted: bool, offsets: Range<Offset>) -> Result<(), String> {
-    if offsets.end > ledger.stable() {
-        return Err(format!("a consumer is at {}, but a transaction is open at {}", offsets.end, ledger.stable()));
+    let readable = ledger.readable();
+    if offsets.end > readable {
+        return Err(format!("a consumer is at {}, but a transaction is open at {readable}", offsets.end));
     }
-    match ledger.committed(offsets.clone()).find(|record| !(is_compacted && ledger.is_removable(record))) {
+    match ledger
+        .committed(offsets.start.max(ledger.start)..offsets.end)
+        .find(|record| !(is_compacted && ledger.is_removable(record)))
+    {
         Some(record) => Err(format!("a consumer skipped {offsets:?}, where {} is committed", record.offset)),
         None => Ok(()),
     }
@@ -55,5 +60,13 @@ mod tests {
         assert!(!read(false, 5, 6), "the record lies behind an open transaction");
         assert!(!read(false, 4, 3), "the consumer goes back");
         assert!(!read(false, 0, 3) && read(true, 0, 3) && !read(true, 0, 4));
+    }
+
+    #[test]
+    fn deleted_records_and_their_open_transaction_may_be_skipped() {
+        let mut ledger = ledger("a=1 7:b=1 c=1 d=1");
+        ledger.start = 2;
+        let read = |offset| check(&ledger, false, 0, ledger.record(offset).unwrap().1).is_ok();
+        assert!(read(2) && !read(3));
     }
 }

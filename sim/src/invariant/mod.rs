@@ -36,6 +36,7 @@ pub mod monotonic;
 pub mod once;
 pub mod order;
 pub mod owners;
+pub mod prepared;
 pub mod progress;
 pub mod reads;
 pub mod reassigned;

@@ -1,28 +1,40 @@
 //! Invariant I23: in a partition, the epoch of a producer never falls. Within an epoch, its sequence numbers have no
 //! gap and no repetition.
+//!
+//! A replica that copies a log learns its producers from the batches. It cannot know the epoch or the sequence number
+//! of a batch that retention or DeleteRecords has removed, and then accepts any, as in Kafka.
 
 use crate::ledger::{Batch, Ledger};
+
+/// The relation of a batch to the earlier batches of its producer.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Order {
+    /// The batch continues them.
+    Kept,
+    /// The batch does not continue them, but the batch that shows this is deleted.
+    Forgotten,
+}
 
 /// Checks the next `batch` of a partition against the earlier batches of its producer.
 ///
 /// # Errors
 /// The batch has an old epoch or the wrong sequence number.
-pub fn check(ledger: &Ledger, batch: &Batch) -> Result<(), String> {
-    let Some(last) = ledger.producers.get(&batch.producer.id) else { return Ok(()) };
+pub fn check(ledger: &Ledger, batch: &Batch) -> Result<Order, String> {
+    let Some(last) = ledger.producers.get(&batch.producer.id) else { return Ok(Order::Kept) };
     let earlier = || ledger.entries.range(..=last).rev().map(|(_, entry)| &entry.batch);
     let (base, producer) = (batch.offsets.start, batch.producer);
+    let broken = |by: &Batch, text| if by.offsets.end <= ledger.start { Ok(Order::Forgotten) } else { Err(text) };
     if let Some(last) = earlier().next().filter(|last| last.producer.epoch > producer.epoch) {
-        return Err(format!("{producer:?} writes {:?} at {base}, after {:?}", batch.kind, last.producer));
+        return broken(last, format!("{producer:?} writes {:?} at {base}, after {:?}", batch.kind, last.producer));
     }
     // Markers and committed offsets have no sequence number.
     let previous = earlier().find(|other| other.producer == producer && other.sequence >= 0);
-    let expected = previous.map(|other| i64::from(other.sequence) + other.offsets.end - other.offsets.start);
-    match expected {
-        Some(expected) if batch.sequence >= 0 && i64::from(batch.sequence) != expected => {
-            Err(format!("{producer:?} has sequence {} at {base} instead of {expected}", batch.sequence))
-        }
-        _ => Ok(()),
+    let Some(previous) = previous.filter(|_| batch.sequence >= 0) else { return Ok(Order::Kept) };
+    let expected = i64::from(previous.sequence) + previous.offsets.end - previous.offsets.start;
+    if i64::from(batch.sequence) == expected {
+        return Ok(Order::Kept);
     }
+    broken(previous, format!("{producer:?} has sequence {} at {base} instead of {expected}", batch.sequence))
 }
 
 #[cfg(test)]
@@ -37,7 +49,7 @@ mod tests {
             (batch.producer.epoch, batch.sequence) = stamp;
             let result = check(&ledger, &batch);
             ledger.append(batch, 0);
-            result.is_ok()
+            result == Ok(Order::Kept)
         })
     }
 
@@ -46,5 +58,16 @@ mod tests {
         assert!(passes([(1, 0), (1, -1), (1, 1)]) && passes([(1, 0), (2, -1), (2, 0)]));
         assert!(!passes([(1, 0), (2, -1), (1, 1)]), "the marker has fenced the epoch");
         assert!(!passes([(1, 0), (1, -1), (1, 2)]) && !passes([(1, 0), (1, -1), (1, 0)]));
+    }
+
+    #[test]
+    fn a_repetition_is_excused_only_if_the_first_batch_is_deleted() {
+        let mut repeated = batches("7:a=1").remove(0);
+        repeated.sequence = 0;
+        let mut ledger = Ledger::default();
+        ledger.append(repeated.clone(), 0);
+        assert!(check(&ledger, &repeated).is_err());
+        ledger.start = 1;
+        assert_eq!(check(&ledger, &repeated), Ok(Order::Forgotten));
     }
 }

@@ -1,5 +1,6 @@
 //! Reads a replica's log into the form in which the checkers compare batches.
 
+use std::fmt;
 use std::ops::Range;
 
 use bytes::Bytes;
@@ -62,6 +63,15 @@ pub enum Unreadable {
     Quarantined,
     /// The log is corrupt, as the text describes.
     Corrupt(String),
+}
+
+impl fmt::Display for Unreadable {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Quarantined => f.write_str("a part of the log is quarantined"),
+            Self::Corrupt(text) => f.write_str(text),
+        }
+    }
 }
 
 /// Returns the text that identifies a record in a log. Clients put it into a record header, because a tombstone has no

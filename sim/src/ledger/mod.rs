@@ -36,6 +36,8 @@ pub struct Entry {
 pub struct Ledger {
     /// The offset after the last batch.
     pub end: Offset,
+    /// The highest log start offset of any replica. Retention or DeleteRecords has removed the records below it there.
+    pub start: Offset,
     /// The batches by base offset.
     pub entries: BTreeMap<Offset, Entry>,
     /// The offset of the last committed record of each key.
@@ -89,6 +91,27 @@ impl Ledger {
         let unended = self.ended.iter().rev().take_while(|(_, marker)| *marker >= high_watermark);
         let open = self.open().map(|entry| entry.batch.offsets.start);
         unended.map(|(first, _)| *first).chain(open).fold(high_watermark, Offset::min)
+    }
+
+    /// As [`Self::stable_at`], for a replica that has never seen the batches below `start`.
+    #[must_use]
+    pub fn stable_between(&self, start: Offset, high_watermark: Offset) -> Offset {
+        let stable = self.stable_at(high_watermark);
+        if start <= stable {
+            return stable;
+        }
+        let is_unended = |entry: &&Entry| {
+            entry.batch.kind == Kind::Transactional && entry.marker.is_none_or(|marker| marker >= high_watermark)
+        };
+        let entries = self.entries.range(stable..high_watermark).map(|(_, entry)| entry);
+        let first = entries.filter(is_unended).find(|entry| entry.batch.offsets.end > start);
+        first.map_or(high_watermark, |entry| entry.batch.offsets.start.max(start)).min(high_watermark)
+    }
+
+    /// The highest last stable offset that any replica may report. It ignores deleted batches (transactions T12).
+    #[must_use]
+    pub fn readable(&self) -> Offset {
+        self.stable_between(self.start, self.end)
     }
 
     /// The offset below which every transaction has ended.

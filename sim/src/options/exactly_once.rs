@@ -13,7 +13,8 @@ pub const COPIES: &str = "copies";
 pub const COPIERS: &str = "copiers";
 /// The longest `transaction.timeout.ms` of a client.
 pub const TRANSACTION_TIMEOUT_MS: u64 = 5_000;
-/// The configured segment sizes are divided by this number. A segment must still hold the largest batch of its topic.
+/// The configured segment sizes are divided by this number. A segment must still hold the largest batch of its topic,
+/// such as the records of all members of a group that changes its protocol.
 const SEGMENT_DIVISOR: u64 = 16;
 
 /// The kind of records that a permanent topic gets. It decides which clients and checkers the topic has.
@@ -46,10 +47,14 @@ pub struct ExactlyOnceOptions {
     pub tombstone_percent: u64,
     /// The percentage of transactions in which the application crashes or hangs.
     pub mishap_percent: u64,
-    /// The percentage of transaction requests that arrive late, after their client has given up the connection.
+    /// The percentage of transaction requests and markers that arrive late and twice.
     pub late_percent: u64,
     /// The percentage of requests to a coordinator during which that coordinator moves to another broker.
     pub unseat_percent: u64,
+    /// The percentage of compaction passes during which the machine loses power.
+    pub interrupt_percent: u64,
+    /// The percentage of KIP-848 members that subscribe to a pattern.
+    pub pattern_percent: u64,
     /// The session timeout of group members.
     pub session_timeout_ms: u64,
     /// `log.cleaner.delete.retention.ms`.
@@ -64,11 +69,12 @@ impl Options {
         let is_calm = self.faults.is_calm();
         let (session_timeout_ms, delete_retention_ms) = (dice.pick(&[1_000, 2_000]), dice.pick(&[0, 100, 1_000]));
         let numbers = [
-            ("offsets.topic.segment.bytes", SEGMENT_DIVISOR * dice.pick(&[2_048, 4_096])),
+            ("offsets.topic.segment.bytes", SEGMENT_DIVISOR * dice.pick(&[4_096, 6_144])),
             ("transaction.state.log.segment.bytes", SEGMENT_DIVISOR * dice.pick(&[1_024, 4_096])),
             ("transaction.state.log.num.partitions", dice.between(1, 2)),
             ("transaction.state.log.replication.factor", self.cluster.offsets_replicas as u64),
             ("transaction.state.log.min.isr", dice.between(1, self.cluster.offsets_replicas.min(2) as u64)),
+            ("transaction.max.timeout.ms", TRANSACTION_TIMEOUT_MS),
             ("log.cleaner.backoff.ms", dice.pick(&[50, 300])),
             ("log.cleaner.dedupe.buffer.size", dice.pick(&[1_024, 65_536])),
             ("log.cleaner.delete.retention.ms", delete_retention_ms),
@@ -91,6 +97,8 @@ impl Options {
             mishap_percent: dice.pick(&[0, 5, 20]),
             late_percent: if is_calm { 0 } else { dice.pick(&[0, 3, 15]) },
             unseat_percent: if is_calm { 0 } else { dice.pick(&[0, 1, 5]) },
+            interrupt_percent: if self.faults.power_ms == 0 { 0 } else { dice.pick(&[0, 3, 10]) },
+            pattern_percent: dice.pick(&[0, 50, 100]),
             session_timeout_ms,
             delete_retention_ms,
             broker,
@@ -114,21 +122,28 @@ impl Options {
 
     /// Keeps the first topic, and adds the topics of the transactional clients with the replicas of the other two.
     ///
-    /// The new topics flush before they acknowledge. A topic that loses acknowledged records cannot keep the promises
-    /// of transactions.
+    /// The copiers' input flushes before it acknowledges and keeps all records, so that the copiers can finish. The
+    /// other two topics may acknowledge from the page cache, and may delete old records.
     fn replace_topics(&mut self, dice: &mut Dice) {
         let others = self.topics.split_off(1);
         let kinds = [(TABLE, 0, TopicKind::Compacted), (PAYMENTS, 1, TopicKind::Transactional)];
         for (name, like, kind) in kinds.into_iter().chain([(COPIES, 1, TopicKind::Transactional)]) {
             let segment_bytes = SEGMENT_DIVISOR * dice.pick(&[400, 1_000]);
-            self.topics.push(TopicOptions {
-                name,
-                kind,
-                segment_bytes,
-                flush_messages: 1,
-                trimmed: false,
-                ..others[like].clone()
-            });
+            let like = others[like].clone();
+            let mut topic = TopicOptions { name, kind, segment_bytes, flush_messages: 1, trimmed: false, ..like };
+            if name != PAYMENTS {
+                // The first of the other topics acknowledges from the page cache, unless the run replaces a disk.
+                if dice.chance(30) {
+                    (topic.flush_messages, topic.manual) = (others[0].flush_messages, others[0].manual);
+                }
+                let limits = [("retention.bytes", 2_000), ("retention.bytes", 5_000), ("retention.ms", 1_500)];
+                topic.retention = dice.chance(25).then(|| dice.pick(&limits));
+                topic.trimmed = dice.chance(25);
+            }
+            if topic.retention.is_some() {
+                self.check_interval_ms = self.check_interval_ms.min(1_000);
+            }
+            self.topics.push(topic);
         }
     }
 }

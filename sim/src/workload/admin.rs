@@ -116,7 +116,8 @@ impl Admin {
         };
         match &doing {
             Doing::Create(name) | Doing::CreatePermanent(name) => {
-                cx.history.churned.entry(name.clone()).or_default().deleted = false;
+                let known = cx.history.churned.entry(name.clone()).or_default();
+                (known.deleted, known.assigned) = (false, false);
                 let partitions = i32::try_from(self.dice.between(1, 2)).unwrap_or(1);
                 let replicas = if self.brokers == 1 { 1 } else { self.dice.between(self.replicas_min, self.brokers) };
                 self.raw.ask(cx.now, CREATE, &create(name, (partitions, replicas), &[]));
@@ -245,11 +246,14 @@ fn configs(topic: &TopicOptions) -> Vec<(&'static str, String)> {
         ("flush.ms", topic.flush_ms.to_string()),
         ("segment.bytes", topic.segment_bytes.to_string()),
         ("index.interval.bytes", topic.index_interval_bytes.to_string()),
-        ("retention.ms", "-1".to_owned()),
         ("file.delete.delay.ms", "100".to_owned()),
     ];
+    configs.extend(topic.retention.map(|(key, limit)| (key, limit.to_string())));
+    if topic.retention.is_none_or(|(key, _)| key != "retention.ms") {
+        configs.push(("retention.ms", "-1".to_owned()));
+    }
     if topic.kind == TopicKind::Compacted {
-        configs.push(("cleanup.policy", "compact".to_owned()));
+        configs.push(("cleanup.policy", if topic.deletes() { "compact,delete" } else { "compact" }.to_owned()));
     }
     if topic.replicas > 1 {
         configs.push(("min.insync.replicas", topic.min_in_sync.to_string()));

@@ -15,11 +15,18 @@ use crate::invariant::reads::Position;
 use crate::observed::Part;
 use crate::options::{Options, TopicOptions};
 
+/// The beginning of the names of the topics that the administrator creates and deletes.
+const TEMPORARY: &str = "churn-";
+
 /// A member of a group.
 #[derive(Debug)]
 pub struct Member {
     core: ConsumerCore,
     group: String,
+    /// Whether the member subscribes to a pattern, which also matches all temporary topics.
+    has_pattern: bool,
+    /// A temporary topic whose creation or deletion the group's assignment has not followed yet.
+    unfollowed: Option<String>,
     positions: BTreeMap<Part, Position>,
     /// The offset commit in progress: its partitions, each with the number that `History::committing` returned.
     committing: Option<Vec<(Part, usize)>>,
@@ -50,11 +57,13 @@ impl Member {
         config.group_id = Some(group.to_owned());
         config.session_timeout = Duration::from_secs(6);
         config.heartbeat_interval = Duration::from_millis(dice.pick(&[100, 1_000]));
-        let mut core = group_consumer(config, options, &mut dice)?;
-        core.subscribe(now, &[topic.name])?;
+        let pattern = format!("{}|{TEMPORARY}.*", topic.name);
+        let (core, has_pattern) = group_consumer(now, config, (topic.name, &pattern), options, &mut dice)?;
         Ok(Self {
             core,
             group: group.to_owned(),
+            has_pattern,
+            unfollowed: None,
             positions: BTreeMap::new(),
             committing: None,
             committed: BTreeMap::new(),
@@ -81,6 +90,19 @@ impl Member {
             Err(error) => {
                 self.committed.clear();
                 self.last_error = Some(error);
+            }
+        }
+    }
+
+    /// Compares the member's assignment with the temporary topics that exist (groups G8).
+    fn follow_topics(&mut self, cx: &mut Context<'_>) {
+        let assignment = self.core.assignment();
+        self.unfollowed = None;
+        for (name, topic) in cx.history.churned.iter_mut().filter(|(name, _)| name.starts_with(TEMPORARY)) {
+            let is_mine = assignment.iter().any(|partition| *partition.topic == **name);
+            topic.assigned |= is_mine;
+            if (topic.created && !topic.assigned) || (topic.deleted && is_mine) {
+                self.unfollowed = Some(name.clone());
             }
         }
     }
@@ -147,6 +169,9 @@ impl Client for Member {
                 }
             }
         }
+        if self.has_pattern {
+            self.follow_topics(cx);
+        }
         self.commit(cx) || busy
     }
 
@@ -155,6 +180,9 @@ impl Client for Member {
     }
 
     fn missing(&mut self, ends: &BTreeMap<Part, Offset>) -> Option<String> {
+        if let Some(topic) = &self.unfollowed {
+            return Some(format!("the pattern of {} has not followed the topic {topic}", self.group));
+        }
         // A member need not commit if all its assigned partitions are corrupt, or if it has none. If the end of a log
         // is corrupt, the broker does not report its end offset. The member may then have no position to commit.
         let is_intact = |partition: &millrace_client::TopicPartition| ends.contains_key(&part(partition));
@@ -170,17 +198,28 @@ impl Client for Member {
     }
 }
 
-/// Creates the consumer of a group member. In runs with KIP-848 groups, its protocol is drawn.
+/// Creates the consumer of a group member, and subscribes it to `topic` or to `pattern`. Returns the consumer, and
+/// whether it uses the pattern. In runs with KIP-848 groups, the protocol and the kind of subscription are drawn.
 pub(super) fn group_consumer(
+    now: Now,
     config: ConsumerConfig,
+    (topic, pattern): (&str, &str),
     options: &Options,
     dice: &mut Dice,
-) -> Result<ConsumerCore, ClientError> {
+) -> Result<(ConsumerCore, bool), ClientError> {
     let random = Random::new(dice.number());
-    if options.exactly_once.as_ref().is_none_or(|own| dice.chance(own.classic_percent)) {
-        return ConsumerCore::new(config, random);
+    let (mut core, has_pattern) = match options.exactly_once.as_ref().filter(|own| !dice.chance(own.classic_percent)) {
+        Some(own) => {
+            (ConsumerCore::with_protocol(config, GroupProtocol::consumer(), random)?, dice.chance(own.pattern_percent))
+        }
+        None => (ConsumerCore::new(config, random)?, false),
+    };
+    if has_pattern {
+        core.subscribe_pattern(now, pattern)?;
+    } else {
+        core.subscribe(now, &[topic])?;
     }
-    ConsumerCore::with_protocol(config, GroupProtocol::consumer(), random)
+    Ok((core, has_pattern))
 }
 
 fn part(partition: &millrace_client::TopicPartition) -> Part {

@@ -1,4 +1,4 @@
-//! A client that keeps requesting latest offsets, and deletes records of the topic `trimmed`.
+//! A client that keeps requesting latest offsets, and deletes records of the topics that are meant for that.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -67,7 +67,8 @@ impl Probe {
         let part = part.clone();
         let trimmed = cx.options.topics.iter().any(|topic| topic.name == part.topic && topic.trimmed);
         let wire = TopicPartition::new(part.topic.as_str(), part.partition);
-        let highest = partition.acked.keys().next_back().copied();
+        let committed = || cx.history.ledgers.get(&part).filter(|ledger| ledger.end > 0).map(|ledger| ledger.end - 1);
+        let highest = partition.acked.keys().next_back().copied().or_else(committed);
         if let Some(highest) = highest.filter(|_| trimmed && self.dice.chance(30)) {
             let before = i64::try_from(self.dice.below(u64::try_from(highest).unwrap_or(0) + 2)).unwrap_or(0);
             partition.trim_asked = partition.trim_asked.max(before);

@@ -151,7 +151,7 @@ impl World {
         at: usize,
         act: impl FnOnce(&mut Process, &mut Port<'_>) -> T,
     ) -> Option<T> {
-        let moment = self.micros();
+        let (moment, echo_percent) = (self.micros(), self.echo_percent());
         let machine = &mut self.brokers[at];
         let mut process = machine.process.take()?;
         let mut port = Port {
@@ -167,6 +167,7 @@ impl World {
             notices: &mut machine.notices,
             mail_delay: self.options.mail_delay,
             flush_delay: self.options.flush_delay,
+            echo_percent,
         };
         let result = act(&mut process, &mut port);
         process.work(&mut port);

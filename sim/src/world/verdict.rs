@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use millrace_client::record::Batches;
 use millrace_metadata::Image;
 use millrace_replica::PartitionView;
 use millrace_types::Offset;
@@ -11,15 +10,12 @@ use millrace_types::Offset;
 use super::{Phase, World};
 use crate::broker::{Happening, Process};
 use crate::invariant::{FinalLog, metadata};
+use crate::ledger::{self, Record};
 use crate::observed::Part;
 use crate::workload::decode;
 
 /// How often to check whether the current phase is over, in microseconds.
 const PHASE_POLL: u64 = 20_000;
-/// The largest uncompressed batch that the checkers read, in bytes.
-const BATCH_MAX: usize = 16 << 20;
-/// The maximum number of page cache misses while reading one log. It only guards against an endless retry loop.
-const WARMED_MAX: usize = 100_000;
 
 impl World {
     /// Advances to the next phase if the current one is over, and restarts brokers after disk failures.
@@ -196,35 +192,13 @@ pub(super) fn read_all(view: &PartitionView) -> Result<FinalLog, String> {
 /// Reads a log from `start` to its high watermark.
 pub(super) fn read_from(view: &PartitionView, start: Offset) -> Result<FinalLog, String> {
     let end = view.log.high_watermark();
-    let mut log = FinalLog { start, end, records: BTreeMap::new() };
-    let (mut next, mut warmed) = (start, 0);
-    while next < end {
-        let slice = view.log.read(next, end, 1 << 20, true).map_err(|error| error.to_string())?;
-        if let Some(job) = slice.cold {
-            // The range is not in the page cache. Load it and retry, up to `WARMED_MAX` times for the whole log.
-            job.run();
-            warmed += 1;
-            if warmed > WARMED_MAX {
-                return Err(format!("the pages at offset {next} cannot be loaded into memory"));
-            }
-            continue;
+    let batches = ledger::read(&view.log, start..end).map_err(|why| why.to_string())?;
+    let mut records = BTreeMap::new();
+    for Record { offset, value, .. } in batches.into_iter().flat_map(|batch| batch.records) {
+        let value = value.as_deref().and_then(decode).ok_or_else(|| format!("corrupt bytes at {offset}"))?;
+        if (start..end).contains(&offset) {
+            records.insert(offset, value);
         }
-        if slice.next <= next {
-            return Err(format!("nothing can be read at {next}, the end is {end}"));
-        }
-        for batch in Batches::new(slice.bytes.clone()) {
-            let batch = batch.map_err(|error| error.to_string())?;
-            batch.verify().map_err(|error| error.to_string())?;
-            for record in batch.records(BATCH_MAX).map_err(|error| error.to_string())? {
-                let record = record.map_err(|error| error.to_string())?;
-                let value = record.value.as_ref().and_then(|value| decode(value));
-                let value = value.ok_or_else(|| format!("corrupt bytes at {}", record.offset))?;
-                if record.offset >= start && record.offset < end {
-                    log.records.insert(record.offset, value);
-                }
-            }
-        }
-        next = slice.next;
     }
-    Ok(log)
+    Ok(FinalLog { start, end, records })
 }

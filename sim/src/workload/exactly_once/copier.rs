@@ -185,8 +185,8 @@ fn start(
     // All classic members of a group need a common assignor, so the choice must be the same in the whole run.
     config.assignors =
         vec![if options.safety_ms.is_multiple_of(2) { Assignor::Range } else { Assignor::CooperativeSticky }];
-    let mut consumer = group_consumer(config, options, dice)?;
-    consumer.subscribe(now, &[PAYMENTS])?;
+    // A pattern must match a whole name, so the second alternative must not select the output topic.
+    let (consumer, _) = group_consumer(now, config, (PAYMENTS, "pay.*|cop"), options, dice)?;
     let session = Session::new(Some(id.to_owned()), options, calm, dice)?;
     Ok(Pair { consumer, session, hangs_until: Instant::ZERO, hangs: false })
 }

@@ -65,11 +65,12 @@ impl Reader {
     }
 }
 
-/// Runs `check` on the ledger of `partition`, unless a replica of the partition was corrupted. No checksum covers the
-/// base offset of a batch, so such a replica can mislead consumers until the broker finds the corruption.
+/// Runs `check` on the ledger of `partition`, unless that is abandoned or a replica was corrupted. No checksum covers
+/// the base offset of a batch, so a corrupt replica can mislead consumers until the broker finds the corruption.
 fn judge(cx: &mut Context<'_>, partition: &TopicPartition, check: impl FnOnce(&Ledger, bool) -> Result<(), String>) {
     let part = Part::new(&partition.topic, partition.partition);
     if !cx.history.parts.get(&part).is_some_and(Partition::has_corruption)
+        && !cx.history.abandoned.contains(&part)
         && let Err(text) = check(cx.history.ledgers.entry(part.clone()).or_default(), part.topic == TABLE)
     {
         cx.history.violated("isolation", format!("{part}: {text}"));

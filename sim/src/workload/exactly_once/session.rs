@@ -11,7 +11,7 @@ use millrace_types::TransactionOutcome;
 use crate::dice::Dice;
 use crate::invariant::atomic::{Attempt, Told};
 use crate::ledger::tag;
-use crate::observed::Value;
+use crate::observed::{Part, Value};
 use crate::options::{Options, TRANSACTION_TIMEOUT_MS};
 use crate::workload::producer::codec;
 use crate::workload::{BOOTSTRAP, Context, client_config, encode};
@@ -111,9 +111,10 @@ impl Session {
     pub(super) fn send(&mut self, cx: &mut Context<'_>, mut record: ProducerRecord, padding: Option<u64>) -> bool {
         let id = cx.history.new_value();
         record.value = padding.map(|padding| encode(id, padding));
+        let to = record.partition.map(|partition| Part::new(&record.topic, partition));
         match self.core.append(cx.now, &record.header("tag", tag(id))) {
             Ok(Some(appended)) => {
-                cx.history.transactions.sent(id, self.attempt.map(|(attempt, _)| attempt));
+                cx.history.transactions.sent(id, to, self.attempt.map(|(attempt, _)| attempt));
                 self.batches.entry(appended.batch).or_default().push((appended.position, id));
                 return true;
             }
@@ -129,7 +130,7 @@ impl Session {
         for committed in offsets.offsets.values_mut() {
             let id = cx.history.new_value();
             committed.metadata = tag(id);
-            cx.history.transactions.sent(id, self.attempt.map(|(attempt, _)| attempt));
+            cx.history.transactions.sent(id, None, self.attempt.map(|(attempt, _)| attempt));
             cx.history.owners.sent(id, &member, generation);
         }
         self.core.send_offsets(offsets).is_ok()

@@ -1,9 +1,9 @@
 //! The faults that aim at transactions and groups: requests that arrive late and twice, and coordinators that move in
-//! the middle of a request.
+//! the middle of a request. Another fault cuts the power while compaction replaces segments.
 
 use bytes::{Buf, Bytes};
 use kafka_protocol::messages::ApiKey;
-use millrace_metadata::TRANSACTION_STATE;
+use millrace_metadata::{CONSUMER_OFFSETS, TRANSACTION_STATE};
 use millrace_types::TopicPartition;
 
 use crate::broker::{Happening, Net, Process};
@@ -28,11 +28,9 @@ impl World {
         };
         // The second value tells whether the request carries an epoch that ends with its transaction (KIP-890).
         let (late_percent, is_fenced) = match key {
-            ApiKey::EndTxn => (own.late_percent, version >= 5),
+            ApiKey::EndTxn | ApiKey::TxnOffsetCommit => (own.late_percent, version >= 5),
             ApiKey::AddPartitionsToTxn | ApiKey::AddOffsetsToTxn => (own.late_percent / 3, false),
             ApiKey::Produce | ApiKey::InitProducerId => (own.late_percent / 3, true),
-            // In version 1 of the protocol, no broker can tell a late offset from one of the next transaction.
-            ApiKey::TxnOffsetCommit => (if version >= 5 { own.late_percent } else { 0 }, true),
             ApiKey::JoinGroup | ApiKey::SyncGroup | ApiKey::ConsumerGroupHeartbeat => (0, true),
             _ => return false,
         };
@@ -45,7 +43,7 @@ impl World {
         }
         if is_late {
             self.trace.line(self.micros(), format_args!("{key:?} {version} on {link} is held for {delay}"));
-            let elections = (!is_fenced).then(|| self.coordinator_elections());
+            let elections = (!is_fenced).then(|| self.coordinator_elections(frame));
             self.send_up_after(link, delay, Net::Late { link, frame: frame.clone(), elections });
             self.after(0, Happening::Net(Net::Lost(link)));
         }
@@ -58,7 +56,7 @@ impl World {
     /// (transactions T9). The broker has seen no such connection if the coordinator was elsewhere in the meantime. The
     /// protocol gives no guarantee in that case, so the frame is dropped and counted apart.
     pub(in crate::world) fn release(&mut self, link: u64, frame: Bytes, elections: Option<usize>) {
-        if elections.is_some_and(|before| before != self.coordinator_elections()) {
+        if elections.is_some_and(|before| before != self.coordinator_elections(&frame)) {
             self.history.reached.unguarded += 1;
         } else {
             self.history.reached.late += 1;
@@ -67,9 +65,28 @@ impl World {
         self.after(LINGER, Happening::Net(Net::HungUp(link)));
     }
 
-    /// The number of leaders that the partitions of `__transaction_state` have had.
-    fn coordinator_elections(&self) -> usize {
-        let topic = self.newest.as_deref().and_then(|image| image.topic(TRANSACTION_STATE)).map(|topic| topic.id);
+    /// In some cases, cuts the power of machine `at` within the next disk operations. One of its replicas is about to
+    /// replace segments (compaction K11).
+    pub(super) fn interrupt_exchange(&mut self, at: usize) {
+        let percent = self.options.exactly_once.as_ref().map_or(0, |own| own.interrupt_percent);
+        let (machine, dice) = (&self.brokers[at], &mut self.exactly_once.dice);
+        if self.phase == Phase::Safety && machine.may_restart() && dice.chance(percent) {
+            let (process, changes) = (machine.number(), dice.below(25));
+            self.arm_power(at, changes);
+            self.after(10 * self.options.flush_delay.1, Happening::Crash { process, power: true });
+        }
+    }
+
+    /// The percentage of transaction markers that a replica gets a second time, after a delay.
+    pub(in crate::world) fn echo_percent(&self) -> u64 {
+        self.options.exactly_once.as_ref().filter(|_| self.phase == Phase::Safety).map_or(0, |own| own.late_percent)
+    }
+
+    /// The number of leaders that the internal topic has had whose coordinators serve the request `frame`.
+    fn coordinator_elections(&self, frame: &Bytes) -> usize {
+        let is_for_group = frame.starts_with(&(ApiKey::TxnOffsetCommit as i16).to_be_bytes());
+        let name = if is_for_group { CONSUMER_OFFSETS } else { TRANSACTION_STATE };
+        let topic = self.newest.as_deref().and_then(|image| image.topic(name)).map(|topic| topic.id);
         let ghosts = self.ghosts.iter().filter(|(partition, _)| Some(partition.topic) == topic);
         ghosts.map(|(_, ghost)| ghost.leaders.len()).sum()
     }

@@ -41,8 +41,16 @@ impl World {
 
     /// Describes an open transaction, or an input record that the copiers have not copied yet.
     pub(in crate::world) fn unfinished_transactions(&self) -> Option<String> {
+        // A partition may have lost a marker. Its leader must then abort the transaction (transactions T15).
+        for part in &self.history.abandoned {
+            if let Some(open) = self.leaders().get(part).and_then(|view| view.log.open_transactions().pop()) {
+                return Some(format!("{part}: {open:?} hangs"));
+            }
+        }
         self.history.ledgers.iter().find_map(|(part, ledger)| {
-            let compared = self.exactly_once.compared.get(&part.partition).filter(|_| part.topic == PAYMENTS);
+            let is_input =
+                part.topic == PAYMENTS && !self.history.abandoned.contains(&Part::new(COPIES, part.partition));
+            let compared = self.exactly_once.compared.get(&part.partition).filter(|_| is_input);
             let waiting = compared.and_then(|compared| compared.waiting(ledger));
             let open = stable::check_ended(ledger, Micros::MAX).err();
             let text = open.or_else(|| waiting.map(|offset| format!("offset {offset} has no copy")))?;
@@ -62,7 +70,7 @@ impl World {
         self.seat_made(CommittedOffsets::new(COPIERS, &topic, &self.options, dice));
     }
 
-    /// Checks every replica's whole log, and that no record of a client is lost.
+    /// Checks every replica's whole log, that no record of a client is lost, and that no deleted record is back.
     pub(in crate::world) fn check_ledgers(&mut self) {
         for at in 0..self.brokers.len() {
             let views = self.brokers[at].process.iter().flat_map(|process| process.views());
@@ -70,7 +78,13 @@ impl World {
                 self.watch_ledger(at, partition, true);
             }
         }
-        self.history.check(self.history.transactions.check_final());
+        self.history.check(self.history.transactions.check_final(&self.history.abandoned));
+        for (part, view) in self.leaders() {
+            let (start, deleted) = (view.log.log_start(), self.history.parts[&part].trim_acked);
+            if start < deleted && self.history.ledgers.contains_key(&part) {
+                self.history.violated("acked", format!("{part} begins at {start}, but was deleted below {deleted}"));
+            }
+        }
     }
 }
 

@@ -1,12 +1,13 @@
 //! Fills the ledgers after each step of a replica, and compares the replica with them.
 
-use millrace_metadata::CONSUMER_OFFSETS;
+use millrace_metadata::{CONSUMER_OFFSETS, TRANSACTION_STATE};
 use millrace_storage::LogView;
 use millrace_types::{Offset, TopicPartition};
 
-use crate::invariant::{aborted, compacted, sequences, stable};
+use crate::invariant::sequences::{self, Order};
+use crate::invariant::{aborted, compacted, stable};
 use crate::ledger::{self, Batch, Kind, Unreadable};
-use crate::observed::Part;
+use crate::observed::{Part, Partition};
 use crate::options::{COPIERS, COPIES, PAYMENTS, TABLE};
 use crate::queue::Micros;
 use crate::world::World;
@@ -21,6 +22,8 @@ pub(super) struct Scan {
     high_watermark: Offset,
     /// The size of the log after the replica's last step. It falls when compaction replaces a segment.
     size: u64,
+    /// The compared offset after the replica's last step. It rises just before a pass begins to replace segments.
+    compared: Offset,
 }
 
 impl World {
@@ -36,19 +39,31 @@ impl World {
             return;
         }
         let (part, is_compacted) = (Part::new(&topic.name, partition.partition), topic.settings.compact);
+        if self.history.abandoned.contains(&part) {
+            return;
+        }
         // A replica with a failed disk or an unrepaired log may be wrong. Its intact batches still enter the ledger.
         let is_intact = view.readable_end() == Offset::MAX && (is_final || !machine.corrupted.contains(&partition));
-        let purged = process.consensus(partition).map_or(0, |raft| raft.compacted().purged);
+        let progress = process.consensus(partition).map(|raft| raft.compacted()).unwrap_or_default();
         let who = machine.broker;
         let mut found = vec![("ledger", self.extend_ledger(&part, &view.log).or_else(excuse(is_intact, is_final)))];
-        let (ledger, high_watermark) = (&self.history.ledgers[&part], view.log.high_watermark());
+        let (start, high_watermark) = (view.log.log_start(), view.log.high_watermark());
+        found.push(("acked", self.raise_start(&part, start)));
+        let scan = self.exactly_once.scans.entry((at, partition)).or_default();
+        if std::mem::replace(&mut scan.compared, progress.compared) < progress.compared {
+            self.interrupt_exchange(at);
+        }
+        let Some(ledger) = self.history.ledgers.get(&part) else { return };
         if is_intact && high_watermark <= ledger.end {
             let is_leader = view.leader_epoch().is_some() && view.reports_latest();
             let kind = (is_compacted, is_leader || high_watermark == view.log.log_end());
-            found.push(("stable", stable::check(ledger, kind, high_watermark, view.log.last_stable_offset())));
-            found.push(("compacted", compacted::check_bound(ledger, purged)));
-            if self.is_scan_due(at, partition, &view.log) || is_final {
-                match ledger::read(&view.log, 0..high_watermark) {
+            found.push(("stable", stable::check(ledger, kind, (start, high_watermark), view.log.last_stable_offset())));
+            found.push(("compacted", compacted::check_bound(ledger, progress.purged)));
+            // A leader that has just started takes its log start offset as its high watermark, and tells its followers.
+            // That offset can lie inside a batch, which cannot be read until the high watermark has passed its end.
+            let is_between_batches = high_watermark > ledger.start;
+            if (is_between_batches && self.is_scan_due(at, partition, &view.log)) || is_final {
+                match ledger::read(&view.log, start..high_watermark) {
                     Ok(held) => found.extend(self.scan(&part, &view.log, &held, is_compacted)),
                     Err(why) => found.push(("compacted", excuse(true, is_final)(why))),
                 }
@@ -59,13 +74,24 @@ impl World {
         }
     }
 
+    /// Records a replica's log start offset. It must have a reason: a retention limit, or a client's request.
+    fn raise_start(&mut self, part: &Part, start: Offset) -> Result<(), String> {
+        let Some(ledger) = self.history.ledgers.get_mut(part).filter(|ledger| start > ledger.start) else {
+            return Ok(());
+        };
+        self.history.reached.deleted += start.abs_diff(std::mem::replace(&mut ledger.start, start));
+        let expires = self.options.topics.iter().any(|topic| topic.name == part.topic && topic.retention.is_some());
+        let limit = if expires { ledger.end } else { self.history.parts.get(part).map_or(0, |known| known.trim_asked) };
+        if start <= limit { Ok(()) } else { Err(format!("it begins at {start}, but may delete only below {limit}")) }
+    }
+
     fn is_scan_due(&mut self, at: usize, partition: TopicPartition, log: &LogView) -> bool {
         let (now, size, high_watermark) = (self.micros(), log.size_bytes(), log.high_watermark());
         let scan = self.exactly_once.scans.entry((at, partition)).or_default();
         let has_shrunk = size < std::mem::replace(&mut scan.size, size);
         let is_due = has_shrunk || (high_watermark != scan.high_watermark && now >= scan.at + SCAN_EVERY);
         if is_due {
-            *scan = Scan { at: now, high_watermark, size };
+            *scan = Scan { at: now, high_watermark, ..*scan };
         }
         is_due
     }
@@ -85,8 +111,8 @@ impl World {
         let delay =
             self.options.exactly_once.as_ref().filter(|_| clocks_agree).map_or(0, |own| own.delete_retention_ms);
         let young = (self.micros() + 1_000).saturating_sub(1_000 * delay);
-        let listed = aborted::check(ledger, held, &log.aborted_transactions(0..log.high_watermark()));
-        let kept = compacted::check(ledger, held, young).and_then(|removed| {
+        let listed = aborted::check(ledger, held, &log.aborted_transactions(log.log_start()..log.high_watermark()));
+        let kept = compacted::check(ledger, log.log_start(), held, young).and_then(|removed| {
             if !is_compacted && !removed.is_empty() {
                 return Err(format!("the topic is not compacted, but lacks the offsets {removed:?}"));
             }
@@ -120,6 +146,9 @@ impl World {
         let ids: Vec<_> = records.iter().filter_map(|record| record.id).collect();
         self.trace.line(now, format_args!("ledger {part} {offsets:?} {kind:?} of {producer:?} at {sequence}: {ids:?}"));
         let history = &mut self.history;
+        if part.topic == TRANSACTION_STATE {
+            history.states.apply(records);
+        }
         if is_offsets {
             let before = history.owners.roster.is_classic();
             let result = history.owners.apply(COPIERS, records);
@@ -129,15 +158,26 @@ impl World {
         }
         let Some(ledger) = history.ledgers.get_mut(part) else { return };
         let ordered = sequences::check(ledger, &batch);
-        let mut results = Vec::new();
-        for base in ledger.append(batch, now) {
+        if ordered == Ok(Order::Forgotten) {
+            return history.abandon(part);
+        }
+        let (producer, kind) = (batch.producer.id, batch.kind);
+        let (decided, mut results) = (ledger.append(batch, now), Vec::new());
+        // The ledger of a corrupted partition may get a marker long after its commit.
+        let is_prompt = !history.parts.get(part).is_some_and(Partition::has_corruption);
+        let prepared = match kind {
+            Kind::Marker(outcome) if is_prompt && !decided.is_empty() => history.states.check(producer, outcome),
+            _ => Ok(()),
+        };
+        for base in decided {
             let entry = &ledger.entries[&base];
             for record in &entry.batch.records {
                 let (Some(id), Some(outcome)) = (record.id, entry.outcome) else { continue };
                 results.push(history.transactions.decided(id, (part.clone(), record.offset), outcome, is_offsets));
             }
         }
-        ordered.unwrap_or_else(|text| history.violated("sequences", format!("{part}: {text}")));
+        ordered.map(drop).unwrap_or_else(|text| history.violated("sequences", format!("{part}: {text}")));
+        prepared.unwrap_or_else(|text| history.violated("prepared", format!("{part}: {text}")));
         results.into_iter().for_each(|result| history.check(result));
     }
 }
@@ -146,7 +186,7 @@ impl World {
 fn excuse(is_intact: bool, is_final: bool) -> impl Fn(Unreadable) -> Result<(), String> {
     move |why| match why {
         Unreadable::Corrupt(text) if is_intact => Err(text),
-        Unreadable::Quarantined if is_intact && is_final => Err("a part of the log is quarantined".to_owned()),
+        Unreadable::Quarantined if is_intact && is_final => Err(why.to_string()),
         Unreadable::Corrupt(_) | Unreadable::Quarantined => Ok(()),
     }
 }

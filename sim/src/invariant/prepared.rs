@@ -1,0 +1,61 @@
+//! Invariant I36: a marker ends a transaction only between the commits of its coordinator's Prepare and Complete
+//! records, and has the outcome of the Prepare record (transactions T2).
+//!
+//! The records are decoded here from Kafka's format, so that a mistake in the broker's own codec cannot hide itself.
+
+use std::collections::BTreeMap;
+
+use bytes::{Buf, Bytes};
+use millrace_types::{ProducerId, TransactionOutcome};
+
+use crate::ledger::Record;
+
+/// The number of the state `PrepareCommit` in a record of `__transaction_state`.
+const PREPARE_COMMIT: i8 = 2;
+/// The number of the state `PrepareAbort`.
+const PREPARE_ABORT: i8 = 3;
+
+/// The state in the last committed record of each producer in `__transaction_state`.
+#[derive(Debug, Default)]
+pub struct States(BTreeMap<ProducerId, i8>);
+
+impl States {
+    /// Applies the `records` of one committed batch of `__transaction_state`.
+    pub fn apply(&mut self, records: &[Record]) {
+        self.0.extend(records.iter().filter_map(|record| decode(record.value.clone()?)));
+    }
+
+    /// Checks a committed marker that ends an open transaction of `producer` with `outcome`.
+    ///
+    /// # Errors
+    /// The coordinator has not committed this outcome, or has already completed the transaction.
+    pub fn check(&self, producer: ProducerId, outcome: TransactionOutcome) -> Result<(), String> {
+        let expected = if outcome == TransactionOutcome::Commit { PREPARE_COMMIT } else { PREPARE_ABORT };
+        match self.0.get(&producer) {
+            Some(state) if *state == expected => Ok(()),
+            state => Err(format!("a marker has {outcome:?} for producer {producer}, whose state is {state:?}")),
+        }
+    }
+}
+
+fn decode(mut value: Bytes) -> Option<(ProducerId, i8)> {
+    let (_version, producer) = (value.try_get_i16().ok()?, value.try_get_i64().ok()?);
+    let (_epoch, _timeout) = (value.try_get_i16().ok()?, value.try_get_i32().ok()?);
+    Some((producer, value.try_get_i8().ok()?))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use TransactionOutcome::{Abort, Commit};
+
+    #[test]
+    fn a_marker_needs_the_prepare_record_of_its_outcome() {
+        let mut states = States::default();
+        for (state, passing) in [(1, None), (2, Some(Commit)), (4, None), (3, Some(Abort))] {
+            let value = [&[0, 1][..], &7_i64.to_be_bytes(), &[0; 6], &[state]].concat();
+            states.apply(&[Record { offset: 0, key: None, value: Some(value.into()), id: None }]);
+            assert_eq!([Commit, Abort].into_iter().find(|outcome| states.check(7, *outcome).is_ok()), passing);
+        }
+    }
+}
