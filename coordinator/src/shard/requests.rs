@@ -154,8 +154,8 @@ impl GroupShard {
     /// Answers an `OffsetFetch`.
     fn fetch(&self, request: FetchOffsets) -> Result<FetchedOffsets, ErrorCode> {
         if request.topics.is_none() && self.is_share_group(&request.group) {
-            // Consumers always name their partitions. Tools that ask for all offsets get the start offsets, so that they
-            // can show the group's lag.
+            // Consumers always name their partitions. Tools that ask for all offsets get the start offsets, so that
+            // they can show the group's lag.
             let topics = self.shares.offsets_as_committed(&request.group, &*self.catalog);
             return Ok(FetchedOffsets { group: request.group, topics });
         }

@@ -138,7 +138,7 @@ impl Walk {
             }
         }
         let unfinished = self.model.iter().position(|state| *state != State::Finished);
-        assert!(self.stage.start() <= unfinished.map_or(self.end(), |at| at as Offset), "a record is skipped");
+        assert!(self.stage.start() <= unfinished.unwrap_or(self.model.len()) as Offset, "a record is skipped");
     }
 }
 

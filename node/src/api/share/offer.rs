@@ -138,7 +138,8 @@ impl Offers {
         Ok(())
     }
 
-    /// Finds the offset at which a group begins that has never read the partition. Returns `None` if it is not known yet.
+    /// Finds the offset at which a group begins that has never read the partition. Returns `None` if that offset is
+    /// not known yet.
     fn initial(&mut self, view: &PartitionView) -> Result<Option<Offset>, ReadError> {
         // A new leader's high watermark may be below that of its predecessor.
         let latest = view.reports_latest().then(|| view.log.high_watermark());

@@ -70,8 +70,8 @@ impl Part {
         }
     }
 
-    /// Returns the partition's replica, and its entry in a call to the coordinator without an offer. If this broker does
-    /// not lead the partition, records the error and returns `None`.
+    /// Returns the partition's replica, and its entry in a call to the coordinator without an offer. If this broker
+    /// does not lead the partition, records the error and returns `None`.
     pub(super) fn survey(
         &mut self,
         directory: &Directory,
