@@ -63,11 +63,11 @@ pub enum BatchError {
     /// The records do not fit the header, or cannot be read.
     #[error("{0}")]
     Records(#[from] RecordError),
-    /// A record has no key, although the topic requires one.
-    #[error("record {at} has no key; the topic is compacted")]
+    /// Records have no key, although the topic requires one.
+    #[error("a record has no key; the topic is compacted")]
     MissingKey {
-        /// The record's index in the batch, from 0.
-        at: i32,
+        /// The indexes of such records in the batch, from 0.
+        records: Vec<i32>,
     },
     /// A timestamp is outside the allowed range.
     #[error("timestamp {timestamp} is outside [{earliest}, {latest}]")]
@@ -78,6 +78,8 @@ pub enum BatchError {
         earliest: Timestamp,
         /// The latest allowed timestamp.
         latest: Timestamp,
+        /// The indexes of all records with such a timestamp, from 0. Empty if only the header was checked.
+        records: Vec<i32>,
     },
     /// A client has set the timestamp type LogAppendTime, which only a leader may set.
     #[error("a producer may not set the timestamp type LogAppendTime")]
@@ -88,6 +90,18 @@ pub enum BatchError {
 }
 
 impl BatchError {
+    /// The most records that one error names. It equals the most records in a batch of librdkafka, by default.
+    pub const RECORDS_MAX: usize = 10_000;
+
+    /// The indexes of the records that caused the error (KIP-467). A client can send the others again.
+    #[must_use]
+    pub fn records(&self) -> &[i32] {
+        match self {
+            Self::MissingKey { records } | Self::Timestamp { records, .. } => records,
+            _ => &[],
+        }
+    }
+
     /// The error code for the client.
     #[must_use]
     pub const fn error_code(&self) -> ErrorCode {

@@ -60,7 +60,7 @@ impl BatchLimits {
         if timestamp == -1 || (earliest..=latest).contains(&timestamp) {
             Ok(())
         } else {
-            Err(BatchError::Timestamp { timestamp, earliest, latest })
+            Err(BatchError::Timestamp { timestamp, earliest, latest, records: Vec::new() })
         }
     }
 }

@@ -74,6 +74,8 @@ pub(super) fn check_records(
     now: Timestamp,
 ) -> Result<Timestamp, BatchError> {
     let is_stamped = limits.timestamp_type == TimestampType::LogAppendTime;
+    // Saturate: an overflowing sum could otherwise wrap around into the allowed range of timestamps.
+    let timestamp_of = |record: &RawRecord<'_>| header.base_timestamp.saturating_add(record.timestamp_delta);
     let mut rest = records;
     let mut max_timestamp = -1;
     for at in 0..header.records {
@@ -81,14 +83,24 @@ pub(super) fn check_records(
         let record = record.filter(|record| record.offset_delta == at && record.has_valid_headers());
         let record = record.ok_or(RecordError::Malformed { at })?;
         if limits.require_key && record.key.is_none() {
-            return Err(BatchError::MissingKey { at });
+            return Err(BatchError::MissingKey { records: offenders(at, rest, |record| record.key.is_none()) });
         }
-        // Saturate: an overflowing sum could otherwise wrap around into the allowed range of timestamps.
-        let timestamp = header.base_timestamp.saturating_add(record.timestamp_delta);
-        if !is_stamped {
-            limits.check_timestamp(timestamp, now)?;
+        let timestamp = timestamp_of(&record);
+        if !is_stamped && let Err(mut error) = limits.check_timestamp(timestamp, now) {
+            if let BatchError::Timestamp { records, .. } = &mut error {
+                *records = offenders(at, rest, |record| limits.check_timestamp(timestamp_of(record), now).is_err());
+            }
+            return Err(error);
         }
         max_timestamp = max_timestamp.max(timestamp);
     }
     if rest.is_empty() { Ok(max_timestamp) } else { Err(RecordError::Trailing { bytes: rest.len() }.into()) }
+}
+
+/// Returns the index `first` of a record that breaks a rule, and the indexes of the records in `rest` that break it too.
+#[cold]
+fn offenders(first: i32, mut rest: &[u8], breaks_rule: impl Fn(&RawRecord<'_>) -> bool) -> Vec<i32> {
+    let later = (first + 1..i32::MAX).zip(std::iter::from_fn(|| RawRecord::take(&mut rest).ok()));
+    let later = later.filter(|(_, record)| breaks_rule(record)).map(|(at, _)| at);
+    std::iter::once(first).chain(later).take(BatchError::RECORDS_MAX).collect()
 }

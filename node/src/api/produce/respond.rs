@@ -29,8 +29,8 @@ pub(super) struct Verdict {
     log_append_time: Timestamp,
     log_start: Offset,
     message: Option<String>,
-    /// The index within the batch of the record that caused the error.
-    record: Option<i32>,
+    /// The indexes within the batch of the records that caused the error.
+    records: Vec<i32>,
     /// The partition, if the client may have to be redirected to its leader.
     partition: Option<TopicPartition>,
 }
@@ -44,7 +44,7 @@ impl Verdict {
             log_append_time: -1,
             log_start: -1,
             message: None,
-            record: None,
+            records: Vec::new(),
             partition: None,
         }
     }
@@ -56,11 +56,11 @@ impl Verdict {
 
     /// The result for an invalid batch.
     pub(super) fn bad_batch(error: &BatchError) -> Self {
-        let record = match error {
-            BatchError::MissingKey { at } => Some(*at),
-            _ => None,
-        };
-        Self { message: Some(error.to_string()), record, ..Self::refused(error.error_code()) }
+        Self {
+            message: Some(error.to_string()),
+            records: error.records().to_vec(),
+            ..Self::refused(error.error_code())
+        }
     }
 
     /// Sets the partition, so that its leader can be looked up if the error is `NOT_LEADER_OR_FOLLOWER`.
@@ -101,7 +101,10 @@ impl Verdict {
     }
 
     /// Builds the response entry for partition `number`. `current_leader` is left for `add_leader` to fill in.
-    pub(super) fn response(self, version: i16, number: i32) -> PartitionProduceResponse {
+    ///
+    /// `named` counts the invalid records that the response names. Above [`BatchError::RECORDS_MAX`] an entry names only
+    /// its first one, because a name takes many times the bytes of a small record.
+    pub(super) fn response(self, version: i16, number: i32, named: &mut usize) -> PartitionProduceResponse {
         let error = match self.error {
             ErrorCode::TransactionAbortable if version < ABORTABLE_FROM => ErrorCode::InvalidTxnState,
             error => error,
@@ -114,7 +117,8 @@ impl Verdict {
             .with_log_start_offset(self.log_start);
         if version >= MESSAGES_FROM {
             let message = self.message.map(StrBytes::from_string);
-            if let Some(record) = self.record {
+            for record in self.records.into_iter().take(BatchError::RECORDS_MAX.saturating_sub(*named).max(1)) {
+                *named += 1;
                 let blamed = BatchIndexAndErrorMessage::default().with_batch_index(record);
                 response.record_errors.push(blamed.with_batch_index_error_message(message.clone()));
             }

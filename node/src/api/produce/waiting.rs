@@ -63,6 +63,8 @@ pub(super) struct Producing {
     verifier: Verifier,
     /// The number of partitions without a result.
     left: usize,
+    /// The number of invalid records that the response names.
+    named: usize,
 }
 
 impl Producing {
@@ -78,6 +80,7 @@ impl Producing {
             checking: None,
             verifier,
             left: 0,
+            named: 0,
         }
     }
 
@@ -139,7 +142,8 @@ impl Producing {
     pub(super) fn record_verdict(&mut self, version: i16, number: i32, verdict: Verdict) {
         self.failed |= verdict.is_error();
         let led_elsewhere = verdict.led_elsewhere();
-        let place = self.push(verdict.response(version, number));
+        let response = verdict.response(version, number, &mut self.named);
+        let place = self.push(response);
         self.led_elsewhere.extend(led_elsewhere.map(|partition| (partition, place)));
     }
 
@@ -200,7 +204,7 @@ impl Producing {
         let verdict = verdict.at(partition);
         self.failed |= verdict.is_error();
         self.led_elsewhere.extend(verdict.led_elsewhere().map(|partition| (partition, place)));
-        let response = verdict.response(version, partition.partition);
+        let response = verdict.response(version, partition.partition, &mut self.named);
         if let Some(entry) = self.entry(place) {
             *entry = response;
         }

@@ -182,6 +182,33 @@ fn refusals_have_kafkas_codes() {
     assert_eq!(code(&missing), ErrorCode::UnknownTopicOrPartition);
 }
 
+#[test]
+fn a_refusal_names_every_invalid_record_up_to_a_limit() {
+    let mut world = World::new(1);
+    world.finalize();
+    world.topic("t", 3, &[("cleanup.policy", "compact")]);
+    let connection = world.connect();
+    let named = |response: &PartitionProduceResponse| -> Vec<i32> {
+        response.record_errors.iter().map(|error| error.batch_index).collect()
+    };
+    let build = |count: i64, record: &dyn Fn(i64) -> (i64, Option<&'static [u8]>)| {
+        let push = |builder: BatchBuilder, (time, key)| builder.push_at(time, key, None);
+        (0..count).map(record).fold(BatchBuilder::new(START_WALL, Codec::None), push).build().expect("a batch")
+    };
+    let keyless = build(7, &|at| (START_WALL, (at % 3 != 1).then_some(b"k")));
+    let response = one(&mut world, connection, 9, &produce(-1, "t", &[(0, keyless)]));
+    assert_eq!((code(&response), named(&response)), (ErrorCode::InvalidRecord, vec![1, 4]));
+    let future = build(5, &|at| (START_WALL + at * 2_000_000, Some(b"k")));
+    let response = one(&mut world, connection, 9, &produce(-1, "t", &[(0, future)]));
+    assert_eq!((code(&response), named(&response)), (ErrorCode::InvalidTimestamp, vec![2, 3, 4]));
+
+    let many = build(6_000, &|_| (START_WALL, None));
+    let request = produce(-1, "t", &[(0, many.clone()), (1, many.clone()), (2, many)]);
+    let response = world.request(connection, 9, &request);
+    let counts: Vec<usize> = response.responses[0].partition_responses.iter().map(|row| named(row).len()).collect();
+    assert_eq!(counts, [6_000, 4_000, 1]);
+}
+
 /// A batch larger than the maximum frame between brokers could never reach a follower, so it is refused even if
 /// `max.message.bytes` allows it.
 #[test]
