@@ -50,6 +50,10 @@ impl Steps {
             let knock = rules.knock();
             let own = rules.answer(&knock);
             rules.note(knock.address, Ok(vec![vague(own, true)]));
+            // A knock can fail at any time, and a failure allows more than a pending knock. So count each pending one
+            // as failed.
+            let pending: Vec<_> = rules.targets().into_iter().filter(|to| !rules.has_result(to)).cloned().collect();
+            pending.into_iter().for_each(|to| rules.note(to, Err(String::new())));
         }
         *self.known.entry(format!("{node:?}")).or_insert_with(|| {
             self.nodes.push(node);
