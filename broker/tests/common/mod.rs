@@ -346,6 +346,14 @@ impl Client {
         Some(frame.into())
     }
 
+    /// Sends a request and reads its response; `None` if the broker has closed the connection.
+    pub fn try_call<R: Request>(&mut self, request: &R, version: i16) -> Option<R::Response> {
+        self.correlation += 1;
+        self.stream.write_all(&frame(request, version, self.correlation)).ok()?;
+        self.stream.peek(&mut [0]).ok().filter(|count| *count > 0)?;
+        Some(self.receive::<R>(version).1)
+    }
+
     /// Sends a request and reads its response.
     pub fn call<R: Request>(&mut self, request: &R, version: i16) -> R::Response {
         let sent = self.send(request, version);

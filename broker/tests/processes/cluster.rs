@@ -8,7 +8,7 @@ use std::sync::Arc;
 use crate::common::cluster::{Cluster, SharedTopic};
 use crate::common::numbers::{Draw, PARTITIONS, Progress, TOPIC, check, consume, finish, produce, runtime, setting};
 use crate::common::transactions::Writer;
-use crate::common::{Client, text, until};
+use crate::common::{Client, produce_request, text, until};
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::messages::{MetadataRequest, TopicName};
 
@@ -125,40 +125,56 @@ fn transactions_stay_atomic_while_brokers_are_killed() {
     });
 }
 
-/// Polls the metadata until the leader differs from `old`. No response may report a missing leader, since clients would
-/// then back off for a long time.
-fn next_leader(client: &mut Client, old: usize) -> usize {
+/// Polls the metadata until the leader differs from `old`; `None` if the broker closes the connection. No response may
+/// report a missing leader, since clients would then back off for a long time.
+fn next_leader(client: &mut Client, old: usize) -> Option<usize> {
     let topic = MetadataRequestTopic::default().with_name(Some(TopicName(text(TOPIC))));
     let request = MetadataRequest::default().with_topics(Some(vec![topic]));
     until("another leader", || {
-        let response = client.call(&request, 12);
+        let Some(response) = client.try_call(&request, 12) else { return Some(None) };
         let row = response.topics[0].partitions.iter().find(|row| row.partition_index == 0).expect("the partition");
         assert_eq!(row.error_code, 0, "{row:?}");
-        usize::try_from(row.leader_id.0).ok().filter(|leader| *leader != old)
+        usize::try_from(row.leader_id.0).ok().filter(|leader| *leader != old).map(Some)
     })
+}
+
+/// Checks that the stopping leader `old` refuses writes, and names the new leader in its own metadata. Returns `None` if
+/// it closes the connection first.
+fn await_redirect(producer: &mut Client, old: usize) -> Option<usize> {
+    let request = produce_request(TOPIC, 0, &["a"], -1);
+    let refused = until("its leadership has ended", || {
+        let Some(response) = producer.try_call(&request, 9) else { return Some(None) };
+        Some(response.responses[0].partition_responses[0].error_code).filter(|code| *code != 0).map(Some)
+    })?;
+    assert_eq!(refused, 6, "NOT_LEADER_OR_FOLLOWER");
+    next_leader(producer, old)
+}
+
+/// Kills or stops the leader of a new cluster, and checks that the other brokers name the same successor. Returns `None`
+/// if the stopping leader was gone before it could be asked.
+fn replace_leader(kill: bool) -> Option<()> {
+    let mut cluster = three();
+    let old = cluster.leader(TOPIC, 0, None);
+    (1..=3).for_each(|id| cluster.await_in_sync(id, TOPIC, 3));
+    let others = (1..=3).filter(|id| *id != old);
+    let mut clients: Vec<Client> = others.map(|id| cluster.broker(id).connect()).collect();
+    let mut producer = cluster.broker(old).connect();
+    if kill {
+        cluster.kill(old);
+    } else {
+        cluster.broker(old).signal();
+        await_redirect(&mut producer, old)?;
+    }
+    let leaders: Vec<_> = clients.iter_mut().map(|client| next_leader(client, old).expect("it runs")).collect();
+    assert_eq!(leaders[0], leaders[1]);
+    Some(())
 }
 
 #[test]
 fn metadata_requests_during_an_election_get_its_outcome() {
-    for kill in [true, false] {
-        let mut cluster = three();
-        let old = cluster.leader(TOPIC, 0, None);
-        (1..=3).for_each(|id| cluster.await_in_sync(id, TOPIC, 3));
-        let others = (1..=3).filter(|id| *id != old);
-        let mut clients: Vec<Client> = others.map(|id| cluster.broker(id).connect()).collect();
-        let mut producer = cluster.broker(old).connect();
-        if kill {
-            cluster.kill(old);
-        } else {
-            cluster.broker(old).signal();
-            // While it stops, the old leader must refuse writes and name the new leader in its own metadata.
-            let refused = until("its leadership has ended", || producer.produce(TOPIC, 0, &["a"]).err());
-            assert_eq!(refused, 6, "NOT_LEADER_OR_FOLLOWER");
-            next_leader(&mut producer, old);
-        }
-        let leaders: Vec<usize> = clients.iter_mut().map(|client| next_leader(client, old)).collect();
-        assert_eq!(leaders[0], leaders[1]);
-    }
+    assert!(replace_leader(true).is_some());
+    // A stopping broker redirects clients for one second. On a busy machine the test can miss that time.
+    until("a stopping leader redirects its producer", || replace_leader(false));
 }
 
 #[test]
