@@ -82,7 +82,12 @@ impl ConsumerCore {
     /// Handles a refused commit.
     pub(super) fn commit_refused(&mut self, now: Instant, error: &ClientError) {
         if matches!(self.selection, Selection::Topics(_)) && error.code().is_some() {
+            let due = self.group.as_ref().map_or(Instant::NEVER, |group| group.next_heartbeat);
             self.membership_error(now, error);
+            // A refused commit must not postpone the heartbeat. Frequent ones would let the session expire.
+            if let Some(group) = &mut self.group {
+                group.next_heartbeat = group.next_heartbeat.min(due);
+            }
         }
     }
 

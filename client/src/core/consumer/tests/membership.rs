@@ -446,3 +446,19 @@ fn processed_records_are_committed_while_a_poll_waits() {
     let (_, request) = commit_request(&mut net).expect("the automatic commit");
     assert_eq!(request.topics[0].partitions[0].committed_offset, 9);
 }
+
+#[test]
+fn refused_commits_do_not_postpone_the_heartbeat() {
+    let mut net = Net::new(&[("t", &[(1, 1)])]);
+    let mut core = member(Assignor::Range, &mut net);
+    // The commits follow each other faster than the retry backoff, for longer than the heartbeat interval.
+    let has_beaten = (0..110).any(|_| {
+        core.commit(net.now, &core.positions()).expect("a member");
+        net.run(&mut core);
+        let (sent, _) = commit_request(&mut net).expect("sent at once");
+        answer_commit(&mut core, &mut net, &sent, ErrorCode::OffsetMetadataTooLarge);
+        net.pass(&mut core, Duration::from_millis(30));
+        net.next_of(ApiKey::Heartbeat).is_some()
+    });
+    assert!(has_beaten);
+}
