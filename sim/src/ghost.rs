@@ -145,7 +145,9 @@ impl Ghost {
     /// Compaction changes the checksum of a batch, and replaces whole batches by one filler. It keeps offsets and
     /// epochs (compaction K3), so the checkers of the consensus can work on the originals. The `compacted` invariant
     /// checks the records.
-    pub fn restore_originals(&self, mirror: &mut Mirror, added: Vec<Offset>) -> Vec<Offset> {
+    ///
+    /// Compaction has changed nothing at or above the replica's `compared` offset.
+    pub fn restore_originals(&self, mirror: &mut Mirror, added: Vec<Offset>, compared: Offset) -> Vec<Offset> {
         let mut restored = Vec::with_capacity(added.len());
         for base in added {
             let Some(batch) = mirror.batches.remove(&base) else { continue };
@@ -153,7 +155,7 @@ impl Ghost {
             let holding = [&self.passed, &self.committed].map(|known| known.range(..=base).next_back());
             let holding = holding.into_iter().flatten().find(|(_, (original, _))| original.last >= base);
             let first = holding.filter(|_| base <= mirror.start).map_or(base, |(first, _)| *first);
-            let originals = self.originals(first, batch).unwrap_or_else(|| vec![(base, batch)]);
+            let originals = self.originals(first, batch, compared).unwrap_or_else(|| vec![(base, batch)]);
             restored.extend(originals.iter().map(|(base, _)| *base));
             mirror.batches.extend(originals);
         }
@@ -161,10 +163,14 @@ impl Ghost {
     }
 
     /// Returns the batches that were appended from `base` to the end of `batch` in its epoch, if all are committed.
-    fn originals(&self, base: Offset, batch: Rec) -> Option<Vec<(Offset, Rec)>> {
+    ///
+    /// The commits of a corrupted leader are not recorded. So any batch below `compared` counts as committed too.
+    fn originals(&self, base: Offset, batch: Rec, compared: Offset) -> Option<Vec<(Offset, Rec)>> {
         let (mut originals, mut next) = (Vec::new(), base);
         while next <= batch.last {
-            let (original, _) = self.passed.get(&next).or_else(|| self.committed.get(&next))?;
+            let committed = self.passed.get(&next).or_else(|| self.committed.get(&next)).map(|(known, _)| known);
+            let seen = || self.batches.get(&(next, batch.epoch)).filter(|_| next < compared).map(|(known, _)| known);
+            let original = committed.or_else(seen)?;
             originals.push((next, *original));
             next = original.last + 1;
         }

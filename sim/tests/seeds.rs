@@ -12,7 +12,7 @@ const SWEPT: u64 = 30;
 const SWEPT_CLUSTERS: u64 = 8;
 const SWEPT_MEMBERSHIPS: u64 = 24;
 /// Most runs with compaction and transactions are long. These are short, and together they reach every counted case.
-const SHORT_EXACTLY_ONCE: [u64; 3] = [293, 294, 386];
+const SHORT_EXACTLY_ONCE: [u64; 3] = [293, 294, 281];
 
 fn run(seed: u64, profile: Profile) -> Report {
     millrace_sim::run(seed, profile, Kinds::All, false)
@@ -103,8 +103,8 @@ fn transactions_and_compaction_work_in_short_runs() {
     for seed in SHORT_EXACTLY_ONCE {
         reached += checked(seed, Profile::ExactlyOnce).counts.reached;
     }
-    let Reached { committed, aborted, fenced, late, unseated, conversions, removed, tombstones, .. } = reached;
-    let cases = [committed, aborted, fenced, late, unseated, conversions, removed, tombstones];
+    let Reached { committed, aborted, fenced, late, unseated, conversions, removed, tombstones, deleted, .. } = reached;
+    let cases = [committed, aborted, fenced, late, unseated, conversions, removed, tombstones, deleted];
     assert!(!cases.contains(&0), "a case is missing: {reached}");
     let seed = SHORT_EXACTLY_ONCE[0];
     assert_eq!(run(seed, Profile::ExactlyOnce), run(seed, Profile::ExactlyOnce), "the runs of one seed differ");

@@ -102,7 +102,7 @@ impl Member {
             let is_mine = assignment.iter().any(|partition| *partition.topic == **name);
             topic.assigned |= is_mine;
             if (topic.created && !topic.assigned) || (topic.deleted && is_mine) {
-                self.unfollowed = Some(name.clone());
+                self.unfollowed = Some(format!("{name}: {topic:?}"));
             }
         }
     }

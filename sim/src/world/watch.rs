@@ -103,7 +103,7 @@ impl World {
         let ghost = self.ghosts.entry(partition).or_default();
         let mut added = mirror.follow(&view);
         if process.image().topic_by_id(partition.topic).is_some_and(|topic| topic.settings.compact) {
-            added = added.map(|added| ghost.restore_originals(mirror, added));
+            added = added.map(|added| ghost.restore_originals(mirror, added, raft.compacted().compared));
         }
         let kept = match &before {
             Some((lossy, before)) if (durable || !lossy) && !is_corrupted => kept::check(before, mirror),
