@@ -99,12 +99,6 @@ impl TopicOptions {
     pub const fn is_durable(&self) -> bool {
         self.flush_messages == 1
     }
-
-    /// Whether retention or a client deletes old records.
-    #[must_use]
-    pub const fn deletes(&self) -> bool {
-        self.trimmed || self.retention.is_some()
-    }
 }
 
 /// The rate of each fault. A field ending in `_ms` is the mean time between two such faults, and 0 disables the fault.

@@ -63,6 +63,14 @@ pub struct ExactlyOnceOptions {
     pub broker: Vec<(&'static str, String)>,
 }
 
+impl TopicOptions {
+    /// Whether retention or a client deletes old records.
+    #[must_use]
+    pub const fn deletes(&self) -> bool {
+        self.trimmed || self.retention.is_some()
+    }
+}
+
 impl Options {
     /// Adds compacted topics and transactional clients to the options of a cluster.
     pub(super) fn draw_exactly_once(&mut self, dice: &mut Dice) {
