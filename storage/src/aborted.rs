@@ -210,6 +210,18 @@ impl FromIterator<AbortedTransaction> for AbortedList {
 }
 
 #[cfg(test)]
+impl AbortedList {
+    /// Returns this mapped list as it reads after a bit of its first producer id has changed on the disk.
+    pub(crate) fn with_flipped_bit(&self) -> Self {
+        let Mapped { file, start, bytes, checksums } = self.mapped.as_deref().expect("the list is mapped");
+        let mut bytes = bytes.to_vec();
+        bytes[7] ^= 1;
+        let changed = Mapped { file: file.clone(), start: *start, bytes: bytes.into(), checksums: checksums.clone() };
+        Self { mapped: Some(Arc::new(changed)), ..self.clone() }
+    }
+}
+
+#[cfg(test)]
 mod tests {
     use std::path::Path;
 
@@ -252,11 +264,8 @@ mod tests {
     #[test]
     fn a_mapped_block_that_changes_is_refused() {
         let mut list: AbortedList = transactions().into_iter().collect();
-        let mut changed = mapped(&list);
-        let mut bytes = changed.bytes.to_vec();
-        bytes[7] ^= 1;
-        changed.bytes = bytes.into();
-        list.use_mapped(changed);
+        list.use_mapped(mapped(&list));
+        let list = list.with_flipped_bit();
         assert!(list.verify(20..21).is_err());
         assert!(list.verify(30..50).is_ok(), "later blocks are intact");
     }

@@ -271,6 +271,9 @@ impl TruncationJob {
             remove_segments_but(&self.home, known)?;
         }
         let last = self.kept.last().filter(|_| !self.has_new_segment);
+        if let Some(last) = last {
+            last.load_all_aborted()?;
+        }
         self.remove_later(snapshots_above, last)?;
         if let Some(last) = last {
             self.truncate_segment(last, to)?;

@@ -63,6 +63,12 @@ impl Segment {
         self.content.read().aborted().verify(offsets)
     }
 
+    /// As [`Segment::load_aborted`], for the whole list. Call this before the list is copied, because a copy gets a new
+    /// checksum that would hide corruption.
+    pub(crate) fn load_all_aborted(&self) -> Result<(), DiskError> {
+        self.load_aborted(0..Offset::MAX)
+    }
+
     /// As [`Segment::load_aborted`], but leaves an error for the next read.
     pub(crate) fn warm_aborted(&self, offsets: Range<Offset>) {
         self.warmed(self.load_aborted(offsets).err());

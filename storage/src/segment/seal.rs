@@ -86,6 +86,7 @@ impl Segment {
     /// # Errors
     /// When the segment cannot be read.
     pub(crate) fn indexed(self: &Arc<Self>) -> Result<Content, DiskError> {
+        self.load_all_aborted()?;
         let _indexing = self.indexing.lock();
         let index = self.find_index()?;
         let mut content = self.content.read().clone();

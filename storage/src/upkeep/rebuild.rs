@@ -61,14 +61,13 @@ pub struct Rebuild {
     own_from: Offset,
     open: BTreeMap<ProducerId, Open>,
     /// The first offsets of the aborted transactions that the log listed before the repair, by their markers' offsets.
-    aborted: BTreeMap<Offset, Offset>,
+    /// The first job reads them, because they may have to come from the disk.
+    aborted: Option<BTreeMap<Offset, Offset>>,
 }
 
 impl Rebuild {
     pub(crate) fn new(exchange: Exchange, published: Arc<PublishedLog>, own_from: Offset) -> Self {
         let (offsets, log_start, epochs) = (exchange.offsets(), published.start(), published.epochs.read().clone());
-        let listed = LogView::new(published.clone()).aborted_transactions(offsets.clone());
-        let aborted = listed.iter().map(|one| (one.marker_offset, one.first_offset)).collect();
         Self {
             exchange,
             published,
@@ -77,7 +76,7 @@ impl Rebuild {
             log_start,
             own_from,
             open: BTreeMap::new(),
-            aborted,
+            aborted: None,
         }
     }
 
@@ -104,6 +103,12 @@ impl Rebuild {
 
     /// Writes the `borrowed` batches, or else about 1 MiB of the log's own batches.
     pub(super) fn advance(&mut self, borrowed: Option<&Bytes>) -> RebuildStep {
+        if self.aborted.is_none() {
+            match LogView::new(self.published.clone()).load_aborted(self.offsets()) {
+                Ok(all) => self.aborted = Some(all.iter().map(|one| (one.marker_offset, one.first_offset)).collect()),
+                Err(error) => return RebuildStep::Failed(error),
+            }
+        }
         let (before, end) = (self.next(), self.offsets().end);
         let outcome = match borrowed {
             Some(records) => self.take(records, true),
@@ -197,7 +202,8 @@ impl Rebuild {
         if header.is_control() {
             let Some(marker) = MarkerRecord::parse(batch.get(HEADER_LEN..).unwrap_or_default()) else { return };
             let seen = self.open.remove(&producer_id).map(|open| open.first_offset);
-            let first = seen.into_iter().chain(self.aborted.get(&offset).copied()).min();
+            let listed = self.aborted.as_ref().and_then(|aborted| aborted.get(&offset).copied());
+            let first = seen.into_iter().chain(listed).min();
             if let Some(first_offset) = first.filter(|_| marker.outcome == TransactionOutcome::Abort) {
                 self.exchange.add_aborted(AbortedTransaction { producer_id, first_offset, marker_offset: offset });
             }
@@ -247,6 +253,7 @@ fn end_transactions(
     if end == due {
         return Ok(None);
     }
+    segment.load_all_aborted()?;
     let mut walk = segment.walk()?;
     while due < end && !open.is_empty() {
         let Some(walked) = walk.next().ok().flatten().filter(|walked| walked.header.base_offset == due) else {

@@ -10,6 +10,7 @@ use crate::check::{Severity, check_log};
 use crate::disk::OverlayDisk;
 use crate::index::{decode_sidecar, encode_sidecar};
 use crate::segment::{read_whole, write_whole};
+use crate::upkeep::{RebuildStep, UpkeepJob, UpkeepResult};
 use TransactionFlow::{V1, V2};
 use TransactionOutcome::{Abort, Commit};
 
@@ -275,4 +276,25 @@ fn a_read_searches_only_the_segments_that_an_aborted_transaction_can_reach() {
     assert_eq!(searched(&log), 1);
     transaction(&mut log, 6, Abort);
     assert_eq!(searched(&log), 3);
+}
+
+#[test]
+fn a_corrupt_mapped_list_is_not_copied_by_a_repair_or_a_truncation() {
+    let config = LogConfig { segment_index_bytes: 60, index_interval_bytes: 1 << 20, ..LogConfig::default() };
+    let mut log = open_log(&sim(), config);
+    for decided_at in 0..20 {
+        verified(&mut log, (7, 0));
+        assert_eq!(end(&mut log, marker((7, 0), Abort, decided_at)), Ok(true));
+    }
+    finish(&mut log);
+    let segment = log.segments()[0].clone();
+    let changed = segment.content().read().aborted().with_flipped_bit();
+    segment.content().write().set_aborted(changed);
+
+    assert!(segment.indexed().is_err(), "a repair writes this content to a new sidecar");
+    let rebuild = log.begin_rebuild(0..1, 0, now(0)).expect("the segment is sealed");
+    let result = UpkeepJob::rebuild(Box::new(rebuild), None).run();
+    assert!(matches!(result, UpkeepResult::Rebuilding { step: RebuildStep::Failed(_), .. }));
+    let truncation = log.truncate_to(4).expect("the offset is in the log");
+    assert!(log.apply_truncation(truncation).is_err());
 }
