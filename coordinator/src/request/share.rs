@@ -71,7 +71,7 @@ pub enum ShareCall {
     Wait {
         /// The member id.
         member: Arc<str>,
-        /// The calling broker. This call ends that broker's previous wait for the same member.
+        /// The calling broker. This call makes that broker's previous wait for the same member fail.
         broker: BrokerId,
         /// The longest wait.
         timeout: Duration,

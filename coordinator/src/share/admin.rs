@@ -1,9 +1,11 @@
 //! The requests of administrators: listing, describing and deleting share groups, and changing their start offsets.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use millrace_types::{ErrorCode, TopicId, TopicPartition};
 
+use super::members::Assignment;
 use super::record::ShareKey;
 use super::{Env, Member, ShareGroup, ShareGroups, Work};
 use crate::catalog::Catalog;
@@ -35,7 +37,7 @@ impl ShareGroups {
 
     pub(crate) fn describe(&self, id: &str, catalog: &dyn Catalog) -> Result<DescribedShareGroup, Refusal> {
         let group = self.groups.get(id).ok_or_else(|| not_found(id))?;
-        let describe = |(id, member): (&Arc<str>, &Member)| {
+        let describe = |((id, member), assignment): ((&Arc<str>, &Member), Assignment)| {
             let named = |(id, partitions)| Some(AssignedTopic { id, name: catalog.topic_name(id)?, partitions });
             DescribedShareMember {
                 member_id: id.clone(),
@@ -44,10 +46,10 @@ impl ShareGroups {
                 client_id: member.value.client_id.clone(),
                 client_host: member.value.client_host.clone(),
                 topics: member.value.topics.iter().cloned().collect(),
-                assignment: group.assignment(id, catalog).into_iter().filter_map(named).collect(),
+                assignment: assignment.into_iter().filter_map(named).collect(),
             }
         };
-        let members = group.members.iter().map(describe).collect();
+        let members = group.members.iter().zip(group.assignments(catalog)).map(describe).collect();
         Ok(DescribedShareGroup { state: group.state(), epoch: group.epoch, members })
     }
 
@@ -116,6 +118,9 @@ impl ShareGroups {
 
     /// Sets start offsets of a group without members, and creates the group if necessary. A negative offset lets
     /// `share.auto.offset.reset` apply again.
+    ///
+    /// A partition that is named again is refused. Each repetition would write a record with the group id, so a small
+    /// request could queue gigabytes.
     pub(crate) fn alter_offsets(
         &mut self,
         id: &Arc<str>,
@@ -127,7 +132,8 @@ impl ShareGroups {
         }
         self.create(id, env)?;
         self.with_empty_group(id, env, |group, work| {
-            topics.into_iter().map(|(name, offsets)| group.alter_topic(name, &offsets, work)).collect()
+            let mut seen = BTreeSet::new();
+            topics.into_iter().map(|(name, offsets)| group.alter_topic(name, &offsets, &mut seen, work)).collect()
         })
     }
 
@@ -182,7 +188,13 @@ impl ShareGroup {
         ShareOffset { partition, start, leader_epoch, error: ErrorCode::None }
     }
 
-    fn alter_topic(&mut self, name: Arc<str>, offsets: &StartOffsets, work: &mut Work<'_, '_>) -> ShareTopic {
+    fn alter_topic(
+        &mut self,
+        name: Arc<str>,
+        offsets: &StartOffsets,
+        seen: &mut BTreeSet<TopicPartition>,
+        work: &mut Work<'_, '_>,
+    ) -> ShareTopic {
         let topic = work.env.catalog.topic(&name);
         let id = topic.map(|(id, _)| id);
         let mut partitions = Vec::with_capacity(offsets.len());
@@ -191,6 +203,7 @@ impl ShareGroup {
             let mut error = ErrorCode::None;
             match known.map(|(id, _)| TopicPartition::new(id, number)) {
                 None => error = ErrorCode::UnknownTopicOrPartition,
+                Some(partition) if !seen.insert(partition) => error = ErrorCode::InvalidRequest,
                 Some(partition) if start < 0 => self.remove_partition(partition, work),
                 Some(partition) if self.begin_partition(partition, start, work) => self.store(partition, work),
                 Some(_) => error = ErrorCode::PolicyViolation,

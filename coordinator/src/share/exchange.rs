@@ -128,7 +128,9 @@ impl ShareGroup {
     }
 
     fn wait(&mut self, key: (Arc<str>, BrokerId), wait: Wait, timeout: Duration, work: &mut Work<'_, '_>) {
-        self.end_wait(key.clone(), work);
+        // The member may fetch on two connections. A leader pauses after a failed wait, but repeats a successful one at
+        // once. With a success, the two fetches would end each other's waits in a busy loop.
+        self.answer_wait(key.clone(), GroupResponse::Failed(ErrorCode::CoordinatorNotAvailable), work);
         if self.waits.len() >= MAX_WAITS {
             return work.env.out.reply(wait.token, GroupResponse::Failed(ErrorCode::CoordinatorNotAvailable));
         }
@@ -143,9 +145,13 @@ impl ShareGroup {
     }
 
     pub(super) fn end_wait(&mut self, key: (Arc<str>, BrokerId), work: &mut Work<'_, '_>) {
+        self.answer_wait(key, GroupResponse::Share(ShareResponse::Call(ShareAnswer::default())), work);
+    }
+
+    fn answer_wait(&mut self, key: (Arc<str>, BrokerId), response: GroupResponse, work: &mut Work<'_, '_>) {
         if let Some(wait) = self.waits.remove(&key) {
             work.timers.cancel(&(self.id.clone(), Due::Wait(key.0, key.1)));
-            work.env.out.reply(wait.token, GroupResponse::Share(ShareResponse::Call(ShareAnswer::default())));
+            work.env.out.reply(wait.token, response);
         }
     }
 

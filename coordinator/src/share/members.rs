@@ -3,7 +3,7 @@
 //! Several members may read one partition, so nobody has to give a partition up before another member gets it. The
 //! assignment is therefore a function of the members and the topics, and is not stored.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::hash::Hasher;
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,6 +18,9 @@ use crate::catalog::Catalog;
 use crate::record::MAX_STRING_BYTES;
 use crate::request::share::{MAX_SHARE_MEMBER_ID, ShareHeartbeat};
 use crate::response::{ConsumerBeat, Refusal};
+
+/// The partitions of one member, by topic.
+pub(super) type Assignment = Vec<(TopicId, Vec<i32>)>;
 
 /// Checks the parts of a request that do not depend on the state of the group.
 fn check(request: &ShareHeartbeat) -> Result<(), Refusal> {
@@ -132,16 +135,38 @@ impl ShareGroup {
         hasher.finish().cast_signed()
     }
 
-    /// The partitions of the member `id`. Each topic's partitions are dealt out to its subscribers in turn. If there
-    /// are more subscribers than partitions, the partitions are dealt out again until each subscriber has one.
-    pub(super) fn assignment(&self, id: &str, catalog: &dyn Catalog) -> Vec<(TopicId, Vec<i32>)> {
+    /// The partitions of the member `id`.
+    fn assignment(&self, id: &str, catalog: &dyn Catalog) -> Assignment {
         let assign = |name: &Arc<str>| {
-            let (topic, partitions) = catalog.topic(name)?;
+            let topic = catalog.topic(name)?;
             let subscribers = self.members.iter().filter(|(_, member)| member.value.topics.contains(name));
-            let rank = subscribers.clone().position(|(other, _)| &**other == id)?;
-            let first = i32::try_from(rank).ok()?.checked_rem(partitions)?;
-            Some((topic, (first..partitions).step_by(subscribers.count()).collect()))
+            deal(topic, subscribers.clone().position(|(other, _)| &**other == id)?, subscribers.count())
         };
         self.members.get(id).into_iter().flat_map(|member| &member.value.topics).filter_map(assign).collect()
     }
+
+    /// The partitions of all members, in the order of their ids. Calling `assignment` for each member would take
+    /// quadratic time.
+    pub(super) fn assignments(&self, catalog: &dyn Catalog) -> Vec<Assignment> {
+        let mut subscribers: BTreeMap<&str, Vec<usize>> = BTreeMap::new();
+        for (at, member) in self.members.values().enumerate() {
+            member.value.topics.iter().for_each(|name| subscribers.entry(name).or_default().push(at));
+        }
+        let mut all = vec![Assignment::new(); self.members.len()];
+        for (topic, members) in subscribers.iter().filter_map(|(name, members)| Some((catalog.topic(name)?, members))) {
+            for (rank, at) in members.iter().enumerate() {
+                if let Some(assignment) = all.get_mut(*at) {
+                    assignment.extend(deal(topic, rank, members.len()));
+                }
+            }
+        }
+        all
+    }
+}
+
+/// Returns the partitions of the subscriber with this `rank`. A topic's partitions are dealt out to its subscribers in
+/// turn. If there are more subscribers than partitions, they are dealt out again until each subscriber has one.
+fn deal((topic, partitions): (TopicId, i32), rank: usize, subscribers: usize) -> Option<(TopicId, Vec<i32>)> {
+    let first = i32::try_from(rank).ok()?.checked_rem(partitions)?;
+    Some((topic, (first..partitions).step_by(subscribers).collect()))
 }

@@ -77,3 +77,30 @@ fn only_an_empty_group_is_reset_or_deleted() {
     assert!(stage.shard.is_empty() && stage.log.iter().all(|record| record.value.is_none()));
     assert_eq!(delete(&mut stage), deleted(ErrorCode::GroupIdNotFound));
 }
+
+#[test]
+fn a_partition_that_a_reset_names_many_times_is_written_once() {
+    let mut stage = Stage::new(|_| {});
+    assert!(stage.beat("a", -1).is_ok() && stage.beat("b", -1).is_ok());
+    let (written, topics) = (stage.log.len(), vec![("t".into(), vec![(0, 7), (0, -1), (0, 8)]); 2]);
+    let ShareResponse::Offsets(Ok(topics)) = stage.share(ShareRequest::AlterOffsets("g".into(), topics)) else {
+        panic!()
+    };
+    let offsets = topics.iter().flat_map(|topic| &topic.partitions);
+    let refused = offsets.filter(|offset| offset.error == ErrorCode::InvalidRequest).count();
+    assert_eq!((refused, stage.log.len() - written, stage.start()), (5, 1, 7));
+}
+
+#[test]
+fn a_description_has_the_assignments_that_the_members_were_told() {
+    let mut stage = Stage::new(|_| {});
+    for members in [&["a", "b"][..], &["a", "b", "c", "d"]] {
+        members.iter().for_each(|member| assert!(stage.beat(member, 0).is_ok()));
+        let told: Vec<_> = members.iter().map(|member| stage.beat(member, 0).unwrap().1.unwrap()).collect();
+        let ShareResponse::Describe(mut groups) = stage.share(ShareRequest::Describe(vec!["g".into()])) else {
+            panic!()
+        };
+        let described = groups.remove(0).unwrap().members;
+        assert!(described.iter().map(|member| &member.assignment[0].partitions).eq(&told));
+    }
+}

@@ -9,7 +9,7 @@ use millrace_metadata::Image;
 use millrace_metadata::config::by_duration;
 use millrace_protocol::{BatchHeader, RawRecord};
 use millrace_replica::PartitionView;
-use millrace_storage::{AbortedTransaction, ByTime, ReadError, WarmJob};
+use millrace_storage::{AbortedTransaction, ByTime, ReadError, Slice, WarmJob};
 use millrace_types::{ErrorCode, Now, Offset, Timestamp};
 
 use super::part::Part;
@@ -131,8 +131,13 @@ impl Offers {
         } else {
             (log.read_records(from, upto, max_bytes, is_first)?, Vec::new())
         };
+        let offer = self.list(from, &slice, &aborted);
+        if offer.to == from && !slice.bytes.is_empty() {
+            // The first batch is corrupt. The group waits here until it is repaired.
+            part.error = ErrorCode::KafkaStorageError;
+            return Ok(());
+        }
         self.cold.extend(slice.cold);
-        let offer = self.list(from, &slice.bytes, &aborted);
         self.has_more |= offer.to < upto;
         (exchange.offer, part.records) = (Some(offer).filter(|offer| offer.to > from), slice.bytes);
         Ok(())
@@ -158,23 +163,26 @@ impl Offers {
         })
     }
 
-    /// Lists the batches in `bytes` that have records for the group.
-    fn list(&mut self, from: Offset, bytes: &[u8], aborted: &[AbortedTransaction]) -> Offer {
+    /// Lists the batches of `slice` that have records for the group, up to the first one with a corrupt header.
+    fn list(&mut self, from: Offset, slice: &Slice, aborted: &[AbortedTransaction]) -> Offer {
         let by_marker = |one: &AbortedTransaction| ((one.producer_id, one.marker_offset), one.first_offset);
         let aborted: BTreeMap<_, _> = aborted.iter().map(by_marker).collect();
         let is_aborted = |header: &BatchHeader| {
             let mut later = aborted.range((header.producer_id, header.base_offset)..=(header.producer_id, Offset::MAX));
             header.is_transactional() && later.next().is_some_and(|(_, first)| *first <= header.base_offset)
         };
+        let (bytes, mut due) = (&*slice.bytes, slice.first);
         let mut offer = Offer { from, to: from, batches: Vec::new() };
         for (header, place) in batches(bytes) {
             let Some(batch) = bytes.get(place).filter(|_| !self.is_full() && header.last_offset() >= offer.to) else {
                 break;
             };
-            self.bytes += batch.len();
-            // A corrupt header could make records look like a marker. The client gets such a batch, and reports it.
             let is_hidden = header.is_control() || header.records == 0 || is_aborted(&header);
-            let spans = if is_hidden && header.is_checksum_valid(batch) {
+            if !has_true_offsets(&header, batch, due, is_hidden) {
+                break;
+            }
+            (self.bytes, due) = (self.bytes + batch.len(), header.last_offset().saturating_add(1));
+            let spans = if is_hidden {
                 Vec::new()
             } else {
                 self.remaining(&header, batch).unwrap_or_else(|| vec![header.base_offset..=header.last_offset()])
@@ -188,7 +196,7 @@ impl Offers {
                 (self.records, self.batches) = (self.records - (offer.to - first), self.batches - 1);
                 offer.batches.push(first..=*span.end());
             }
-            offer.to = header.last_offset().saturating_add(1);
+            offer.to = due;
         }
         offer
     }
@@ -198,7 +206,7 @@ impl Offers {
     ///
     /// Kafka's client stops fetching for the rest of its poll if it acquires only offsets without records.
     fn remaining(&mut self, header: &BatchHeader, batch: &[u8]) -> Option<Vec<RangeInclusive<Offset>>> {
-        if header.records > header.last_offset_delta || !header.is_checksum_valid(batch) {
+        if header.records > header.last_offset_delta {
             return None;
         }
         let plain = header.plain_records(batch, MAX_DECOMPRESSED);
@@ -220,6 +228,16 @@ impl Offers {
     fn is_full(&self) -> bool {
         self.records <= 0 || self.batches == 0 || self.decompressed >= MAX_DECOMPRESSED
     }
+}
+
+/// Whether a batch's header can be trusted to say which offsets have records. The coordinator finishes all other
+/// offsets for good, so a corrupt header would lose records even after the log is repaired.
+///
+/// No checksum covers the base offset. A log has no gaps, so it must be `due`, the end of the previous batch. The
+/// checksum is verified only if the batch `is_hidden` from the group, or lacks a record for some of its offsets.
+fn has_true_offsets(header: &BatchHeader, batch: &[u8], due: Offset, is_hidden: bool) -> bool {
+    let is_complete = header.last_offset_delta.checked_add(1) == Some(header.records);
+    header.base_offset == due && ((is_complete && !is_hidden) || header.is_checksum_valid(batch))
 }
 
 /// Iterates over the headers of the batches in `bytes`, each with the batch's place in `bytes`.

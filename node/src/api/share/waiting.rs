@@ -57,7 +57,13 @@ pub(in crate::api) fn serve(
 ) -> Result<Step, WireError> {
     let Opened { key, closes, parts } = match session::open(cx, request, wanted.is_some()) {
         Ok(opened) => opened,
-        Err(refusal) => return respond(cx, Err(refusal)).map(Step::Reply),
+        Err(refusal) => {
+            let is_full = refusal.error == ErrorCode::ShareSessionLimitReached;
+            return match wanted.filter(|wanted| is_full && cx.now.instant < wanted.deadline) {
+                Some(wanted) => Ok(Step::Wait(Box::new(NoRoom { deadline: wanted.deadline, respond }))),
+                None => respond(cx, Err(refusal)).map(Step::Reply),
+            };
+        }
     };
     if cx.connection.watches.session() != NO_SESSION {
         let cancelled = cx.connection.watches.assign(NO_SESSION);
@@ -82,6 +88,27 @@ pub(in crate::api) fn serve(
         Resume::Reply(frame) => Step::Reply(frame),
         _ => Step::Wait(sharing),
     })
+}
+
+/// A fetch for whose session the broker has no room. Clients repeat such a fetch without a pause, so it is refused only
+/// at the end of its wait, as in Kafka.
+struct NoRoom {
+    deadline: Instant,
+    respond: Respond,
+}
+
+impl Waiting for NoRoom {
+    fn resume(&mut self, _: &mut Context<'_>, _: u64, _: Answer) -> Result<Resume, WireError> {
+        Ok(Resume::Wait)
+    }
+
+    fn deadline(&self) -> Instant {
+        self.deadline
+    }
+
+    fn expire(&mut self, cx: &mut Context<'_>) -> Result<Resume, WireError> {
+        (self.respond)(cx, Err(ErrorCode::ShareSessionLimitReached.into())).map(Resume::Reply)
+    }
 }
 
 struct Sharing {

@@ -13,6 +13,7 @@ use millrace_coordinator::{GroupConfig, GroupRequest, GroupShard, Outcome, Share
 use millrace_metadata::{Change, Entry, Image, apply};
 use millrace_protocol::{BatchBuilder, BatchHeader, Codec};
 use millrace_replica::{ConnectionId, PartitionOp, ReplyTo};
+use millrace_storage::partition_dir;
 use millrace_types::{
     ErrorCode, Instant, Marker, Offset, Producer, TopicId, TopicPartition, TransactionFlow, TransactionOutcome,
 };
@@ -71,6 +72,7 @@ impl Scene {
     /// Lets the coordinator answer its calls and handle its deadlines, until nothing is left to do.
     fn coordinate(&mut self) {
         loop {
+            assert!(self.callers.len() < 1_000, "a fetch calls the coordinator in a busy loop");
             let mut out = Outcome::default();
             self.shard.on_timer(self.world.now, &mut out);
             match (self.world.routed.pop_front(), self.failure) {
@@ -237,6 +239,16 @@ fn a_waiting_fetch_wakes_for_new_and_for_released_records() {
 }
 
 #[test]
+fn two_fetches_of_one_member_do_not_keep_each_other_busy() {
+    let mut scene = Scene::new(&[]);
+    scene.send("a", |_| {});
+    scene.send("b", |request| request.member_id = Some(text("a")));
+    scene.pass(500);
+    assert!(scene.received("a").is_some() && scene.received("b").is_some());
+    assert!(scene.callers.len() < 30, "{} calls", scene.callers.len());
+}
+
+#[test]
 fn sessions_have_epochs_and_a_bound() {
     let mut scene = Scene::new(&[EARLIEST]);
     let error = |scene: &mut Scene, member, epoch| {
@@ -247,6 +259,10 @@ fn sessions_have_epochs_and_a_bound() {
     assert_eq!(error(&mut scene, "a", 1), ErrorCode::ShareSessionNotFound);
     assert_eq!(["a", "a", "b"].map(|member| error(&mut scene, member, 0)), [ErrorCode::None; 3]);
     assert_eq!(error(&mut scene, "c", 0), ErrorCode::ShareSessionLimitReached);
+    scene.send("c", |request| request.share_session_epoch = 0);
+    assert_eq!(scene.received("c"), None, "the client would ask again at once");
+    scene.pass(500);
+    assert_eq!(scene.received("c").unwrap().error_code, ErrorCode::ShareSessionLimitReached.code());
     assert_eq!(
         [2, 1].map(|epoch| error(&mut scene, "a", epoch)),
         [ErrorCode::InvalidShareSessionEpoch, ErrorCode::None]
@@ -292,6 +308,24 @@ fn only_offsets_that_compaction_has_left_are_acquired() {
     scene.pass(30_000);
     assert_eq!(acquired(&scene.fetch("a", 1)), [(3, 4, 1)]);
     assert_eq!(acquired(&scene.fetch("a", 100)), [(7, 8, 1), (10, 11, 1)]);
+}
+
+#[test]
+fn a_corrupt_header_skips_no_record() {
+    // The bits add 4 to the base offset, add 4 to the last offset, and mark the batch as a control batch.
+    for (position, bit) in [(7, 2), (26, 2), (22, 5)] {
+        let mut scene = Scene::new(&[EARLIEST]);
+        (0..8).for_each(|_| scene.produce(0, &["x"]));
+        let file = partition_dir(TopicPartition::new(scene.topic, 0)).join(format!("{:020}.log", 0));
+        let position = batch(&["x"]).len() as u64 + position;
+        scene.world.storage.disk.flip_bit(&file, position, bit).unwrap();
+        assert_eq!(acquired(&scene.fetch("a", 100)), [(0, 0, 1)]);
+        let response = scene.fetch("a", 100);
+        let error = ErrorCode::from_code(response.responses[0].partitions[0].error_code);
+        assert_eq!((acquired(&response), error), (vec![], ErrorCode::KafkaStorageError));
+        scene.world.storage.disk.flip_bit(&file, position, bit).unwrap();
+        assert_eq!(acquired(&scene.fetch("a", 100)), [(1, 7, 1)]);
+    }
 }
 
 #[test]
