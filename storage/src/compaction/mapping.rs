@@ -10,6 +10,7 @@ use super::key_map::{KeyHash, KeyMap};
 use super::plan::Plan;
 use super::reader::{Batch, Reader, Stop};
 use super::transactions::Aborted;
+use crate::exchange::WRITE_BUFFER;
 use crate::segment::Segment;
 
 /// The work that a pass has done in one step.
@@ -21,9 +22,9 @@ pub(super) struct Work {
 }
 
 impl Work {
-    /// Whether the step should end, so that other jobs get the storage thread.
+    /// Whether the step should end, so that other jobs get the storage thread, and flushes get the disk.
     pub(super) const fn is_enough(&self) -> bool {
-        self.read >= 1 << 20 || self.decompressed >= 4 << 20
+        self.read >= 1 << 20 || self.written >= WRITE_BUFFER as u64 || self.decompressed >= 4 << 20
     }
 }
 

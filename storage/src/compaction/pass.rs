@@ -79,8 +79,8 @@ impl Pass {
         Box::new(Self { cleaned: plan.dirty.start, plan, phase: Phase::Planned, ticket })
     }
 
-    /// Reads about 1 MiB, or exchanges the files that are ready. `now` is the wall-clock time. This may block on disk
-    /// I/O.
+    /// Reads up to about 1 MiB, or exchanges the files that are ready. `now` is the wall-clock time. This may block on
+    /// disk I/O.
     #[must_use]
     pub fn step(mut self: Box<Self>, now: Timestamp) -> PassResult {
         let mut work = Work::default();

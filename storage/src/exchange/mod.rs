@@ -22,6 +22,7 @@ use crate::segment::{Content, Segment};
 
 pub(crate) use gate::{ExchangeGate, Permit};
 pub(crate) use note::{NOTE, finish_interrupted, is_staged};
+pub(crate) use writer::WRITE_BUFFER;
 use writer::Writer;
 
 /// The replacement of consecutive sealed segments, while their new files are being written. Its methods may block on

@@ -9,8 +9,9 @@ use crate::disk::{DiskError, FileRef};
 use crate::index::encode_sidecar;
 use crate::segment::{Content, FileKind, Home, remove_if_there};
 
-/// Batches are collected in memory until they have this many bytes.
-const BUFFER: usize = 1 << 20;
+/// Batches are collected in memory until they have this many bytes. A producer's flush can queue behind one such write
+/// at the disk, so it is small.
+pub(crate) const WRITE_BUFFER: usize = 256 << 10;
 /// Maximum number of bytes by which the file grows in one step.
 const GROWTH_MAX: u64 = 32 << 20;
 /// A new file leaves as much space free as it takes itself, up to this many bytes.
@@ -53,7 +54,7 @@ impl Writer {
     pub(super) fn push(&mut self, header: &BatchHeader, batch: &[u8]) -> Result<(), DiskError> {
         self.content.add(header);
         self.buffer.extend_from_slice(batch);
-        if self.buffer.len() >= BUFFER {
+        if self.buffer.len() >= WRITE_BUFFER {
             let end = self.content.used();
             let start = end - self.buffer.len() as u64;
             // Start the write-back now. A flush of a whole segment would delay the flushes that producers wait for.
