@@ -1,13 +1,15 @@
 //! `JoinGroup`: a member joins, or joins again.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use millrace_types::ErrorCode;
 
 use super::membership::refuse_join;
 use super::{Group, Work};
-use crate::consumer::ConsumerGroup;
+use crate::consumer::{CONSUMER, ConsumerGroup};
 use crate::member_id::MemberIds;
+use crate::record::{ClassicSubscription, decode_assignment};
 use crate::request::JoinGroup;
 use crate::response::GroupResponse;
 use crate::state::GroupState;
@@ -93,7 +95,7 @@ impl Group {
     }
 
     /// Replaces a static member whose process has restarted. If the group would still select the same protocol, there
-    /// is no rebalance (KIP-345).
+    /// is no rebalance (KIP-345), unless the old process stopped in the middle of a cooperative rebalance.
     fn rejoin_static(
         &mut self,
         old_id: &Arc<str>,
@@ -103,10 +105,11 @@ impl Group {
         work: &mut Work<'_>,
     ) {
         let old_leader = self.leader.clone().unwrap_or_default();
+        let is_settled = self.state == GroupState::Stable && !self.owes_rejoin(old_id);
         self.replace_static(old_id, new_id.clone(), work);
         self.update_member(&new_id, request, token, work);
         self.restart_session(&new_id, work);
-        let is_unchanged = self.state == GroupState::Stable && self.protocol == self.select_protocol();
+        let is_unchanged = is_settled && self.protocol == self.select_protocol();
         if !is_unchanged || !self.write(work) {
             self.rebalance(work);
             return;
@@ -121,6 +124,34 @@ impl Group {
             joined.leader = old_leader;
         }
         self.answer_join(&new_id, response, work);
+    }
+
+    /// Whether the member joined this generation with a partition that is now assigned to nobody.
+    ///
+    /// A cooperative assignor moves a partition in two rebalances (KIP-429). The first takes it from its owner, and the
+    /// owner starts the second by joining again. A restarted process does not know that it has to, so the partition
+    /// would stay unread.
+    fn owes_rejoin(&self, member_id: &str) -> bool {
+        let is_consumer = self.protocol_type.as_deref() == Some(CONSUMER);
+        let Some(member) = self.members.get(member_id).filter(|_| is_consumer) else { return false };
+        let subscription = ClassicSubscription::decode(&member.metadata(self.protocol.as_deref())).unwrap_or_default();
+        let mut unassigned = BTreeSet::new();
+        for (topic, partitions) in subscription.owned {
+            unassigned.extend(partitions.into_iter().map(|partition| (topic.clone(), partition)));
+        }
+        // The member usually keeps all its partitions, so its own assignment comes first.
+        for owner in std::iter::once(member).chain(self.members.values()) {
+            if unassigned.is_empty() {
+                break;
+            }
+            let Ok((assigned, _)) = decode_assignment(&owner.assignment) else { return false };
+            for (topic, partitions) in assigned {
+                for partition in partitions {
+                    unassigned.remove(&(topic.clone(), partition));
+                }
+            }
+        }
+        !unassigned.is_empty()
     }
 
     fn join_known(&mut self, token: u64, request: &JoinGroup, work: &mut Work<'_>) -> Result<(), ErrorCode> {

@@ -86,6 +86,22 @@ fn a_group_with_a_static_member_is_upgraded_and_downgraded() {
 }
 
 #[test]
+fn a_static_member_that_restarts_before_it_hands_over_a_partition_starts_a_rebalance() {
+    let fixed = |member: &str, owned: &[i32]| JoinGroup { instance_id: Some("i".into()), ..join(member, owned) };
+    for (kept, rebalances) in [(vec![0, 1, 2, 3], 0), (vec![0, 1], 1)] {
+        let mut stage = Stage::new(|_| {});
+        let (id, ..) = rebalance(&mut stage, fixed("", &[]), everything());
+        let assignment = encode_assignment(&vec![("a".into(), kept)]);
+        let (_, generation, _) = rebalance(&mut stage, fixed(&id, &[0, 1, 2, 3]), assignment);
+        stage.restart();
+        for _ in 0..2 {
+            let (_, next, partitions) = rebalance(&mut stage, fixed("", &[]), everything());
+            assert_eq!((next, partitions), (generation + rebalances, vec![0, 1, 2, 3]));
+        }
+    }
+}
+
+#[test]
 fn only_plain_consumers_are_upgraded_and_only_if_the_policy_allows_it() {
     let with_user_data = Bytes::from_static(b"\0\0\0\0\0\0\0\0\0\x01x");
     for (migration, protocol_type, assignment) in [
