@@ -35,7 +35,7 @@ impl Default for CompactionConfig {
             max_lag_ms: i64::MAX,
             min_dirty_ratio: 0.5,
             map_bytes: 128 << 20,
-            bytes_per_second: 256 << 20,
+            bytes_per_second: 128 << 20,
             backoff: Duration::from_secs(15),
         }
     }

@@ -312,7 +312,7 @@ pub const BROKER_KEYS: &[Key] = &[
     key("log.cleaner.enable", Kind::Boolean(true), "Whether this broker compacts its logs. Without compaction, the internal topics grow without limit."),
     key(
         "log.cleaner.io.max.bytes.per.second",
-        Kind::Rate("268435456"),
+        Kind::Rate("134217728"),
         "Maximum rate of the reads and writes of compaction, for all logs together.",
     ),
     key("log.dir", Kind::Text(Some("millrace-data"), Valid::NotEmpty), "The broker's data directory.")
