@@ -12,6 +12,9 @@ use crate::record::{
 use crate::request::JoinProtocol;
 use crate::work::Work;
 
+/// The assignors of Kafka's clients. They work without their user data, which librdkafka copies into assignments.
+const STANDARD_ASSIGNORS: [&str; 4] = ["range", "roundrobin", "sticky", "cooperative-sticky"];
+
 /// A member of a classic group: its stored form, and all the protocols that it supports.
 pub(crate) type ClassicMember = (MemberValue, Vec<JoinProtocol>);
 
@@ -27,7 +30,10 @@ impl ConsumerGroup {
         let mut taken = Partitions::new();
         for (value, protocols) in members {
             let subscription = ClassicSubscription::decode(&protocols.first()?.metadata).ok()?;
-            let (assigned, false) = decode_assignment(&value.assignment).ok()? else { return None };
+            let (assigned, has_user_data) = decode_assignment(&value.assignment).ok()?;
+            if has_user_data && !protocols.iter().all(|protocol| STANDARD_ASSIGNORS.contains(&&*protocol.name)) {
+                return None;
+            }
             let mut target = resolve(&assigned, catalog);
             target.retain(|partition| taken.insert(*partition));
             claims.push((value.member_id.clone(), target, resolve(&subscription.owned, catalog)));

@@ -101,17 +101,33 @@ fn a_static_member_that_restarts_before_it_hands_over_a_partition_starts_a_rebal
     }
 }
 
+fn with_user_data() -> Bytes {
+    Bytes::from_static(b"\0\0\0\0\0\0\0\0\0\x01x")
+}
+
+fn join_with_assignor(name: &str) -> JoinGroup {
+    let mut request = join("", &[]);
+    request.protocols[0].name = name.into();
+    request
+}
+
+#[test]
+fn the_user_data_of_a_standard_assignor_does_not_prevent_an_upgrade() {
+    let mut stage = Stage::new(|_| ());
+    rebalance(&mut stage, join_with_assignor("cooperative-sticky"), with_user_data());
+    assert!(stage.beat(full("new", 0, &[])).is_ok());
+}
+
 #[test]
 fn only_plain_consumers_are_upgraded_and_only_if_the_policy_allows_it() {
-    let with_user_data = Bytes::from_static(b"\0\0\0\0\0\0\0\0\0\x01x");
     for (migration, protocol_type, assignment) in [
         (Migration::Downgrade, "consumer", everything()),
         (Migration::Bidirectional, "connect", everything()),
-        (Migration::Bidirectional, "consumer", with_user_data),
+        (Migration::Bidirectional, "consumer", with_user_data()),
     ] {
         let mut stage = Stage::new(|config| config.consumer.migration = migration);
-        let (id, generation, _) =
-            rebalance(&mut stage, JoinGroup { protocol_type: protocol_type.into(), ..join("", &[]) }, assignment);
+        let request = JoinGroup { protocol_type: protocol_type.into(), ..join_with_assignor("custom") };
+        let (id, generation, _) = rebalance(&mut stage, request, assignment);
         assert_eq!(stage.beat(full("new", 0, &[])), Err(ErrorCode::GroupIdNotFound));
         assert_eq!(heartbeat(&mut stage, &id, generation), ErrorCode::None);
         stage.pass(45_000);
