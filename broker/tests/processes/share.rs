@@ -24,14 +24,15 @@ const ACCEPT: i8 = 1;
 const RELEASE: i8 = 2;
 
 /// Opens a share session on the leader of `partition`, and fetches one batch. Accepts its first offset and releases the
-/// others. Returns that offset if the broker has confirmed it.
-fn accept_one(leader: &mut Client, topic: Uuid, partition: i32) -> Option<i64> {
+/// others. Adds that offset to `sent`, and returns it if the broker has confirmed it.
+fn accept_one(leader: &mut Client, topic: Uuid, partition: i32, sent: &mut BTreeSet<(i32, i64)>) -> Option<i64> {
     let (group, member) = (Some(GroupId(text("g"))), Some(text("m")));
     let wanted = vec![FetchPartition::default().with_partition_index(partition)];
     let fetch = ShareFetchRequest::default().with_group_id(group.clone()).with_member_id(member.clone());
     let fetch = fetch.with_topics(vec![FetchTopic::default().with_topic_id(topic).with_partitions(wanted)]);
     let response = leader.call(&fetch.with_max_records(1).with_max_wait_ms(100), 1);
     let acquired = response.responses.first()?.partitions[0].acquired_records.first()?;
+    sent.insert((partition, acquired.first_offset));
     let types = (acquired.first_offset..=acquired.last_offset)
         .map(|at| if at == acquired.first_offset { ACCEPT } else { RELEASE });
     let batch =
@@ -75,13 +76,15 @@ fn no_accepted_record_returns_and_none_is_skipped_while_brokers_are_killed() {
             until("produced", || leader(&cluster, partition, None).produce("t", partition, &["a", "b", "c"]).ok());
         }
     }
-    let mut accepted = BTreeSet::new();
+    let (mut sent, mut accepted) = (BTreeSet::new(), BTreeSet::new());
     let mut consume = |cluster: &Cluster, not| {
         for partition in 0..PARTITIONS {
             // The leader may change between the fetch and the acknowledgement. The record is then delivered again.
-            let offset = until("accepted", || accept_one(&mut leader(cluster, partition, not), topic, partition));
+            // An acknowledgement that fails may also have taken effect, so its record need not return.
+            let offset =
+                until("accepted", || accept_one(&mut leader(cluster, partition, not), topic, partition, &mut sent));
             assert!(accepted.insert((partition, offset)), "{partition}: {offset} is delivered after it was accepted");
-            assert!(offset == 0 || accepted.contains(&(partition, offset - 1)), "{partition}: a gap before {offset}");
+            assert!(offset == 0 || sent.contains(&(partition, offset - 1)), "{partition}: a gap before {offset}");
         }
     };
     for (_, killed) in (0..rounds).zip((1..=3).cycle()) {
@@ -91,6 +94,7 @@ fn no_accepted_record_returns_and_none_is_skipped_while_brokers_are_killed() {
         cluster.restart(killed);
     }
     consume(&cluster, None);
+    let (_, last) = *accepted.range(..(1, 0)).next_back().expect("partition 0 was consumed");
 
     let group = until("the group is described", || {
         Some(cluster.broker(1).json("GET", "/api/v1/groups/g", "")).filter(|found| found.0 == 200)
@@ -98,7 +102,7 @@ fn no_accepted_record_returns_and_none_is_skipped_while_brokers_are_killed() {
     .1;
     assert_eq!(
         (&group["group_type"], &group["offsets"][0]["offset"]),
-        (&"share".into(), &(2 * rounds + 1).into()),
+        (&"share".into(), &(last + 1).into()),
         "{group}"
     );
     let described =
