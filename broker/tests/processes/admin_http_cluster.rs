@@ -221,7 +221,9 @@ fn a_broker_alone_answers_every_command_of_membership() {
 
 #[test]
 fn a_command_follows_its_operation_through_a_signal_and_the_loss_of_its_broker() {
-    let mut cluster = Cluster::start(4, &[], &[]);
+    // On a busy machine, a slow broker must not count as lost: that would change the placement and the leaders. A
+    // killed broker is still noticed at once, by its closed connections.
+    let mut cluster = Cluster::start(4, &[], &["peer.session.timeout.ms=10000"]);
     await_finalized(&cluster);
     cluster.create(1, &SharedTopic { name: "t", partitions: 4, configs: &[] }, 3);
     await_health(&cluster, 1, "healthy");
@@ -246,6 +248,7 @@ fn a_command_follows_its_operation_through_a_signal_and_the_loss_of_its_broker()
     let (_, operation) = get(&cluster, 2, "cluster/operations/2");
     assert_eq!((&operation["state"], &operation["bytes_per_second"]), (&json!("running"), &json!(50_000_000)));
 
+    until("broker 4 knows the operation", || (get(&cluster, 4, "cluster/operations/2").0 == 200).then_some(()));
     let mut second = Background::start(cluster.broker(4), "cluster decommission 4 --json");
     second.says("operation 2 (decommission broker 4) is already in progress");
     cluster.kill(4);
