@@ -351,15 +351,14 @@ impl Client {
         self.correlation += 1;
         self.stream.write_all(&frame(request, version, self.correlation)).ok()?;
         self.stream.peek(&mut [0]).ok().filter(|count| *count > 0)?;
-        Some(self.receive::<R>(version).1)
+        let (received, response) = self.receive::<R>(version);
+        assert_eq!(received, self.correlation, "responses come in the order of the requests");
+        Some(response)
     }
 
     /// Sends a request and reads its response.
     pub fn call<R: Request>(&mut self, request: &R, version: i16) -> R::Response {
-        let sent = self.send(request, version);
-        let (received, response) = self.receive::<R>(version);
-        assert_eq!(received, sent, "responses come in the order of the requests");
-        response
+        self.try_call(request, version).expect("a response")
     }
 
     /// Waits for the next byte, and returns `true` if the broker closes the connection instead.
