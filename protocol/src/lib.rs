@@ -1,7 +1,8 @@
 //! The parts of the Kafka protocol that the broker and the client of Millrace share:
 //!
 //! - record batches of format v2 (KIP-98), with their header, records, compression and checks;
-//! - [`lengths`], which checks the length fields of requests and responses before `kafka-protocol` decodes them.
+//! - [`lengths`], which checks the length fields of requests and responses before `kafka-protocol` decodes them;
+//! - [`scram`], the arithmetic of logins with a password.
 //!
 //! The crate never trusts a length. It checks every read against the available bytes, and decompression stops at a
 //! limit. The crate has no clock, thread, file or socket.
@@ -18,6 +19,7 @@ pub mod lengths;
 mod raw_record;
 mod record;
 mod rewrite;
+pub mod scram;
 mod varint;
 
 pub use builder::{BatchBuilder, SealedBatch};

@@ -1,20 +1,28 @@
-//! Types that every Millrace crate shares: identifiers, offsets, epochs, time and Kafka's error codes.
+//! Types that every Millrace crate shares: identifiers, offsets, epochs, time, principals, ACLs and Kafka's error codes.
 //!
 //! The crate also has a seeded random number generator, and a macro with which tests switch on deliberate bugs. It has
 //! no clock, no entropy and no I/O. A type that only one crate needs belongs in that crate.
 
 #![forbid(unsafe_code)]
 
+pub mod acl;
 mod error_code;
 mod id;
+mod login;
 mod mutation;
+mod named;
+pub mod quota;
 mod random;
+mod secret;
 mod time;
 mod transaction;
 
 pub use error_code::ErrorCode;
 pub use id::{BrokerId, DirectoryId, Incarnation, LeaderEpoch, Offset, ProducerId, TopicId, TopicPartition};
 pub use id::{NO_PRODUCER_ID, NO_SEQUENCE};
+pub use login::{Principal, SaslMechanism, ScramMechanism, SecurityProtocol};
+pub use named::UnknownName;
 pub use random::Random;
+pub use secret::Secret;
 pub use time::{Instant, Now, Timestamp};
 pub use transaction::{Marker, Producer, TransactionFlow, TransactionOutcome, VerificationToken};
