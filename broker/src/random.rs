@@ -1,5 +1,6 @@
 //! The only place that reads the machine's random source.
 
+use ring::rand::{SecureRandom, SystemRandom};
 use uuid::Uuid;
 
 /// Returns 122 random bits as a UUID of version 4.
@@ -16,13 +17,19 @@ pub(crate) fn seed() -> u64 {
     high ^ low.rotate_left(32)
 }
 
-/// Returns a nonce for sealing a datagram, with more than 180 random bits.
+/// Returns a nonce for sealing a datagram or for a login.
 #[must_use]
 pub(crate) fn nonce() -> [u8; 24] {
-    let mut nonce = [0; 24];
-    let random = uuid().into_bytes().into_iter().chain(seed().to_le_bytes());
-    nonce.iter_mut().zip(random).for_each(|(to, from)| *to = from);
-    nonce
+    bytes()
+}
+
+/// Returns random bytes that are fit for keys and session tokens.
+#[must_use]
+pub(crate) fn bytes<const N: usize>() -> [u8; N] {
+    let mut bytes = [0; N];
+    #[expect(clippy::expect_used, reason = "without a random source, no key or id of the broker would be safe")]
+    SystemRandom::new().fill(&mut bytes).expect("the system has a random source");
+    bytes
 }
 
 #[cfg(test)]

@@ -7,6 +7,7 @@
 #![forbid(unsafe_code)]
 
 pub mod api;
+pub mod audit;
 mod call;
 pub mod connection;
 mod connection_state;

@@ -46,7 +46,7 @@ pub(super) fn serve(local: &Rc<Local>, accepted: Accepted) {
     local.connections.insert(id, Rc::clone(&mail), Some(Rc::clone(&socket)));
     local.shared.load(local.number).fetch_add(1, Ordering::Relaxed);
     tracing::debug!(%client, listener = &*listener, connection = id.0, "a client has connected");
-    let origin = Origin { listener, client_host: client.ip().to_canonical().to_string().into() };
+    let origin = Origin::plaintext(listener, client.ip().to_canonical().to_string().into());
     let hosted = HostedConnection::new(id, origin, Arc::clone(&local.shared.node));
     let client = Client {
         id,

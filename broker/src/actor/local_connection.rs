@@ -16,14 +16,15 @@ use super::counted::Counted;
 use super::host::ArbiterHost;
 use super::mail::Mail;
 use super::turn::{self, After, Behaviour};
-use crate::inbox::parcel::LocalRequest;
+use crate::inbox::parcel::{LocalRequest, Requester};
 
 /// Serves one request that the broker sends to itself.
 pub(super) fn serve(local: &Rc<Local>, request: LocalRequest) {
     let id = local.next_connection();
     let mail = Rc::new(Mail::new(local.timers.slot(), || ConnectionEvent::Timer));
     local.connections.insert(id, Rc::clone(&mail), None);
-    let origin = Origin { listener: Arc::clone(&local.shared.internal_listener), client_host: Arc::from("localhost") };
+    let Requester { principal, host } = request.requester;
+    let origin = Origin { principal, ..Origin::plaintext(Arc::clone(&local.shared.internal_listener), host) };
     let hosted = HostedConnection::new(id, origin, Arc::clone(&local.shared.node));
     let caller = LocalCaller { reply: Some(request.reply), ended: false };
     mail.push(ConnectionEvent::Frame(request.frame));

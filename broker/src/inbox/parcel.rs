@@ -61,10 +61,28 @@ pub(crate) struct Accepted {
 /// A request that the broker sends to itself, with the channel for the response.
 #[derive(Debug)]
 pub(crate) struct LocalRequest {
+    /// The client on whose behalf the request is sent.
+    pub(crate) requester: Requester,
     /// The encoded request header and body.
     pub(crate) frame: Bytes,
     /// The channel for the response. It is dropped if the broker refuses the request instead of answering it.
     pub(crate) reply: oneshot::Sender<Bytes>,
+}
+
+/// The client on whose behalf the broker sends a request. The ACLs of this client apply (security S22, S23).
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Requester {
+    /// The client's identity.
+    pub(crate) principal: millrace_types::Principal,
+    /// The client's IP address.
+    pub(crate) host: Arc<str>,
+}
+
+impl Requester {
+    /// The broker itself, which may do everything.
+    pub(crate) fn broker() -> Self {
+        Self { principal: millrace_types::Principal::broker(), host: Arc::from("127.0.0.1") }
+    }
 }
 
 /// A metadata command that the broker itself has issued, with the channel for its result.

@@ -12,7 +12,7 @@ use kafka_protocol::protocol::Request;
 use thiserror::Error;
 use tokio::sync::{Semaphore, oneshot};
 
-use crate::inbox::parcel::{LocalRequest, Parcel};
+use crate::inbox::parcel::{LocalRequest, Parcel, Requester};
 use crate::own_client::codec::{self, CodecError};
 use crate::server_state::ServerState;
 
@@ -57,11 +57,12 @@ impl LocalClient {
     /// When the broker refuses the request or does not answer in time.
     pub(crate) async fn call<R: Request>(&self, request: &R, version: i16) -> Result<R::Response, LocalError> {
         let frame = codec::encode(request, version)?;
+        let requester = Requester::broker();
         let (reply, response) = oneshot::channel();
         let answered = async {
             let _permit = self.permits.acquire().await.map_err(|_| LocalError::Refused)?;
             let arbiter = self.next.fetch_add(1, Ordering::Relaxed) % self.shared.placement.arbiters();
-            self.shared.inbox(arbiter).send(Parcel::Local(LocalRequest { frame, reply }));
+            self.shared.inbox(arbiter).send(Parcel::Local(LocalRequest { requester, frame, reply }));
             response.await.map_err(|_| LocalError::Refused)
         };
         let mut frame = tokio::time::timeout(TIMEOUT, answered).await.map_err(|_| LocalError::Timeout)??;

@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use super::broker_key;
 use super::key::ConfigError;
 use super::layers::Layers;
+use super::{broker_key, listener_key};
 
 /// The startup configuration of a broker. All keys and values are valid.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -72,8 +72,8 @@ impl BrokerConfig {
     /// # Errors
     /// When the key is unknown or the value invalid.
     pub fn check_value(name: &str, value: &str) -> Result<String, ConfigError> {
-        let key = broker_key(name).ok_or_else(|| ConfigError::Unknown(name.to_owned()))?;
-        key.read(value)
+        let key = broker_key(name).or_else(|| Some(listener_key(name)?.1));
+        key.ok_or_else(|| ConfigError::Unknown(name.to_owned()))?.read(value)
     }
 
     /// The value of a key that holds a rate, rounded down.
@@ -116,6 +116,19 @@ impl BrokerConfig {
     #[must_use]
     pub fn flag(&self, name: &str) -> bool {
         self.layers().broker_flag(name)
+    }
+
+    /// Returns the configuration as the listener `listener` sees it: a key with the prefix `listener.name.NAME.`
+    /// replaces the key without it.
+    #[must_use]
+    pub fn of_listener(&self, listener: &str) -> Self {
+        let mut values = self.values.clone();
+        for (name, value) in &self.values {
+            if let Some((_, key)) = listener_key(name).filter(|(named, _)| named.eq_ignore_ascii_case(listener)) {
+                values.insert(key.name.to_owned(), value.clone());
+            }
+        }
+        Self { values }
     }
 
     /// Every key that is set, with its value.

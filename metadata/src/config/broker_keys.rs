@@ -5,19 +5,19 @@ use super::key::{Key, Kind, Number, Scope, Synonym, Unit, Update, Valid, optiona
 const INT: i64 = i32::MAX as i64;
 const SHORT: i64 = i16::MAX as i64;
 
-const fn key(name: &'static str, kind: Kind, doc: &'static str) -> Key {
+pub(super) const fn key(name: &'static str, kind: Kind, doc: &'static str) -> Key {
     Key::new(name, kind, Scope::Broker(Update::ReadOnly), doc)
 }
 
-const fn dynamic(name: &'static str, kind: Kind, doc: &'static str) -> Key {
+pub(super) const fn dynamic(name: &'static str, kind: Kind, doc: &'static str) -> Key {
     Key::new(name, kind, Scope::Broker(Update::ClusterWide), doc)
 }
 
-const fn int(min: i64, default: i64) -> Kind {
+pub(super) const fn int(min: i64, default: i64) -> Kind {
     Kind::Int(Number { default: Some(default), min, max: INT })
 }
 
-const fn long(min: i64, default: i64) -> Kind {
+pub(super) const fn long(min: i64, default: i64) -> Kind {
     Kind::Long(range(default, min, i64::MAX))
 }
 
@@ -34,7 +34,7 @@ pub const BROKER_KEYS: &[Key] = &[
     key(
         "admin.listener",
         Kind::Text(Some("127.0.0.1:9644"), Valid::Any),
-        "Address of the HTTP admin interface, which must be a loopback address; empty for no interface.",
+        "Address of the HTTP admin interface, empty for no interface. Without a login (see 'admin.security.protocol'), it must be a loopback address.",
     )
     .decided_at_start(),
     key(
@@ -292,7 +292,7 @@ pub const BROKER_KEYS: &[Key] = &[
     key(
         "listener.security.protocol.map",
         Kind::List("PLAINTEXT:PLAINTEXT", Valid::Any),
-        "The protocol of each listener name, as NAME:PROTOCOL; PLAINTEXT is the only protocol.",
+        "The protocol of each listener name, as NAME:PROTOCOL: PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL. A listener that is named after a protocol needs no entry.",
     )
     .decided_at_start(),
     key(

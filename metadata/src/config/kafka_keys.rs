@@ -1,7 +1,7 @@
 //! The Kafka broker keys that have no effect in Millrace, each with the reason. Users see the same reason whether they
 //! set the key in a configuration file or in a request.
 
-use super::broker_key;
+use super::{broker_key, listener_key};
 
 const CONTROLLER: &str = "there is no controller: the brokers decide together";
 const CLUSTER: &str = "brokers find each other by `cluster.file` and talk by `peer.listener`";
@@ -28,18 +28,14 @@ const REASONS: &[(&str, &str)] = &[
     ("add.partitions.to.txn.", "a write waits at the coordinator until the previous transaction is complete"),
     ("advertised.host.name", REMOVED),
     ("advertised.port", REMOVED),
-    ("allow.everyone.if.no.acl.found", "there are no access control lists: every client may do everything"),
     ("alter.config.policy.class.name", CLASSES),
     ("alter.log.dirs.", ONE_DIRECTORY),
-    ("authorizer.class.name", "there are no access control lists: every client may do everything"),
     ("background.threads", THREADS),
     ("broker.heartbeat.interval.ms", CONTROLLER),
     ("broker.id.generation.enable", ZOOKEEPER),
     ("broker.session.timeout.ms", "peer.session.timeout.ms says how long another broker may be silent"),
     ("client.quota.callback.class", CLASSES),
     ("config.providers", "${...} in a value is not expanded"),
-    ("connection.failed.authentication.delay.ms", SECURITY),
-    ("connections.max.reauth.ms", SECURITY),
     ("control.plane.listener.name", CONTROLLER),
     ("controlled.shutdown.", "a broker that stops always hands over its leaderships"),
     ("controller.", CONTROLLER),
@@ -72,7 +68,6 @@ const REASONS: &[(&str, &str)] = &[
     ("log.message.downconversion.enable", REMOVED),
     ("log.message.format.version", REMOVED),
     ("log.message.timestamp.difference.max.ms", REMOVED),
-    ("max.connection.creation.rate", QUOTAS),
     ("max.connections.per.ip.overrides", "max.connections.per.ip applies to every address"),
     ("metadata.", "the metadata are in the data directory and are maintained automatically"),
     ("metric.reporters", METRICS),
@@ -107,7 +102,6 @@ const REASONS: &[(&str, &str)] = &[
     ("socket.receive.buffer.bytes", SOCKETS),
     ("socket.send.buffer.bytes", SOCKETS),
     ("ssl.", SECURITY),
-    ("super.users", "there are no access control lists: every client may do everything"),
     ("telemetry.max.bytes", "clients push no metrics to the broker"),
     ("transaction.abort.timed.out.transaction.cleanup.interval.ms", EXACT_TIMERS),
     ("transaction.partition.verification.enable", "every partition of a transaction is verified"),
@@ -120,7 +114,7 @@ const REASONS: &[(&str, &str)] = &[
 /// Returns why a Kafka key has no effect; `None` if the key is supported, or unknown to Kafka.
 #[must_use]
 pub fn why_no_effect(key: &str) -> Option<&'static str> {
-    if broker_key(key).is_some() {
+    if broker_key(key).is_some() || listener_key(key).is_some() {
         return None;
     }
     let fits = |known: &str| if known.ends_with('.') { key.starts_with(known) } else { key == known };

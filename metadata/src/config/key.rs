@@ -192,6 +192,11 @@ impl Key {
         self
     }
 
+    pub(super) const fn sensitive(mut self) -> Self {
+        self.sensitive = true;
+        self
+    }
+
     pub(super) const fn decided_at_start(mut self) -> Self {
         self.decided_at_start = true;
         self

@@ -1,8 +1,8 @@
 //! The configuration keys, and the layers of configuration from which their values are resolved.
 //!
 //! The keys have Kafka's names, units and defaults, unless the description of a key differs. The tables [`TOPIC_KEYS`],
-//! [`BROKER_KEYS`], [`LOG_KEYS`], [`CLIENT_METRICS_KEYS`] and [`GROUP_KEYS`] are the only source for DescribeConfigs,
-//! for configuration files and for the documentation.
+//! [`BROKER_KEYS`], [`SECURITY_KEYS`], [`LOG_KEYS`], [`CLIENT_METRICS_KEYS`] and [`GROUP_KEYS`] are the only source
+//! for DescribeConfigs, for configuration files and for the documentation.
 
 mod broker_config;
 mod broker_keys;
@@ -15,6 +15,7 @@ mod key;
 mod layers;
 mod log_keys;
 mod markdown;
+mod security_keys;
 mod settings;
 mod topic_keys;
 
@@ -33,6 +34,7 @@ pub use key::{ConfigError, Key, Kind, Number, Only, Scope, Synonym, Unit, Update
 pub use layers::{Candidate, DynamicConfigs, Layers, Source};
 pub use log_keys::LOG_KEYS;
 pub use markdown::markdown;
+pub use security_keys::{SECURITY_KEYS, listener_key};
 pub use settings::{AckPolicy, Compression, Defaults, TimestampType, TopicSettings, UncleanRecovery, WitnessPlacement};
 pub use topic_keys::TOPIC_KEYS;
 
@@ -42,7 +44,7 @@ pub fn topic_key(name: &str) -> Option<&'static Key> {
     TOPIC_KEYS.iter().find(|key| key.name == name)
 }
 
-/// The broker key `name`, from [`BROKER_KEYS`] or [`LOG_KEYS`].
+/// The broker key `name`, from [`BROKER_KEYS`], [`SECURITY_KEYS`] or [`LOG_KEYS`].
 #[must_use]
 pub fn broker_key(name: &str) -> Option<&'static Key> {
     broker_keys().find(|key| key.name == name)
@@ -50,7 +52,7 @@ pub fn broker_key(name: &str) -> Option<&'static Key> {
 
 /// All broker keys: those of the process, and the defaults for topics.
 pub fn broker_keys() -> impl Iterator<Item = &'static Key> {
-    BROKER_KEYS.iter().chain(LOG_KEYS)
+    BROKER_KEYS.iter().chain(SECURITY_KEYS).chain(LOG_KEYS)
 }
 
 #[cfg(test)]

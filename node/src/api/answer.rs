@@ -129,6 +129,7 @@ impl Context<'_> {
             let generation = || (source == Source::Directory).then(|| shared.directory.generation());
             shared.responses.find_or_build(&question, asked, generation, || {
                 let cx = Context {
+                    api_key: 3,
                     now,
                     directory: &shared.directory,
                     settings: &shared.settings,

@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use kafka_protocol::messages::ApiKey;
 use kafka_protocol::protocol::Encodable;
 use millrace_cluster::Directory;
 use millrace_cluster::leaders::LeaderQuery;
@@ -12,6 +13,7 @@ use millrace_storage::WarmJob;
 use millrace_types::{Instant, Now, Offset, TopicPartition};
 
 use super::{Outbox, Step};
+use crate::audit::{AuditEvent, Decision};
 use crate::call::Call;
 use crate::connection_state::ConnectionState;
 use crate::front_state::FrontState;
@@ -28,6 +30,8 @@ pub struct Context<'a> {
     pub settings: &'a Settings,
     /// The state of the connection.
     pub connection: &'a mut ConnectionState,
+    /// The API key of the request being handled.
+    pub api_key: i16,
     /// Version of the request being handled.
     pub version: i16,
     /// The client id of the request's header, empty when it has none.
@@ -45,6 +49,19 @@ impl Context<'_> {
     /// When a field is set that the request's version does not have.
     pub fn reply<R: Encodable>(&self, response: &R) -> Result<Step, WireError> {
         Ok(Step::Reply(wire::encode_body(response, self.version)?))
+    }
+
+    /// Writes a decision about the current request to the audit log.
+    pub fn audit(&mut self, decision: Decision) {
+        let ConnectionState { origin, principal, .. } = &*self.connection;
+        self.out.audits.push(AuditEvent {
+            principal: principal.clone(),
+            host: Arc::clone(&origin.client_host),
+            listener: Arc::clone(&origin.listener),
+            client_id: self.client_id.to_owned(),
+            request: ApiKey::try_from(self.api_key).map(|key| format!("{key:?}")).unwrap_or_default(),
+            decision,
+        });
     }
 
     /// Calls the replica of `partition`; the answer arrives under the returned token.

@@ -5,6 +5,7 @@ use millrace_storage::WarmJob;
 use millrace_types::TopicPartition;
 
 use super::BuildJob;
+use crate::audit::AuditEvent;
 use crate::call::Call;
 
 /// The calls, cancellations and jobs that handlers queued during one step. Each list is in queueing order.
@@ -25,6 +26,8 @@ pub(crate) struct Outbox {
     pub(crate) checks: Vec<(u64, CheckJob)>,
     /// Large responses to build on a worker thread.
     pub(crate) builds: Vec<(u64, BuildJob)>,
+    /// Events for the audit log.
+    pub(crate) audits: Vec<AuditEvent>,
     last_token: u64,
 }
 

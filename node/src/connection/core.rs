@@ -217,6 +217,7 @@ impl Connection {
         for (token, partition) in self.outbox.cancelled.drain(..) {
             out.push(ConnectionEffect::CancelWatch { token, partition });
         }
+        out.extend(self.outbox.audits.drain(..).map(|event| ConnectionEffect::Audit(Box::new(event))));
         for token in self.outbox.given_up.drain(..) {
             self.tokens.remove(&token);
         }
@@ -362,6 +363,7 @@ fn context<'a>(
         directory: &shared.directory,
         settings: &shared.settings,
         connection,
+        api_key: header.api_key,
         version: header.api_version,
         client_id: &header.client_id,
         shared,

@@ -6,6 +6,7 @@ use millrace_storage::WarmJob;
 use millrace_types::{Instant, TopicPartition};
 
 use crate::api::BuildJob;
+use crate::audit::AuditEvent;
 use crate::call::{Answer, Call};
 use crate::wire::{Frame, WireError};
 
@@ -89,6 +90,8 @@ pub enum ConnectionEffect {
     },
     /// Deliver [`ConnectionEvent::Timer`] at this moment; replaces the previous timer.
     Timer(Instant),
+    /// Write an event to the audit log.
+    Audit(Box<AuditEvent>),
     /// Close the socket; the text is the reason.
     Close(&'static str),
 }

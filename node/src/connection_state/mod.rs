@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use millrace_replica::ConnectionId;
+use millrace_types::{Principal, SecurityProtocol};
 
 pub(crate) use first_batches::BatchId;
 use first_batches::FirstBatches;
@@ -21,6 +22,22 @@ pub struct Origin {
     pub listener: Arc<str>,
     /// Address of the client without its port, as `127.0.0.1`.
     pub client_host: Arc<str>,
+    /// The protocol of the listener. With SASL, the client must log in before it is served.
+    pub protocol: SecurityProtocol,
+    /// The identity that the host has established: from a client certificate, or from the login of an HTTP request.
+    /// Otherwise it is anonymous.
+    pub principal: Principal,
+    /// Random bytes from which the nonces of SCRAM logins are made. Only a SASL listener needs them.
+    pub nonce: [u8; 24],
+}
+
+impl Origin {
+    /// The origin of an anonymous client on a PLAINTEXT listener.
+    #[must_use]
+    pub fn plaintext(listener: Arc<str>, client_host: Arc<str>) -> Self {
+        let (protocol, principal) = (SecurityProtocol::Plaintext, Principal::anonymous());
+        Self { listener, client_host, protocol, principal, nonce: [0; 24] }
+    }
 }
 
 /// The state of a connection between its requests.
@@ -32,6 +49,8 @@ pub struct ConnectionState {
     pub serial: u64,
     /// The connection's listener and client address.
     pub origin: Origin,
+    /// The identity whose permissions and quotas apply: that of the SASL login, or else that of `origin`.
+    pub principal: Principal,
     /// The connection's high watermark watches.
     pub(crate) watches: Watches,
     /// The first batches of transactions that their partitions have not acknowledged yet.
@@ -47,6 +66,7 @@ impl ConnectionState {
         Self {
             id,
             serial: 0,
+            principal: origin.principal.clone(),
             origin,
             watches: Watches::default(),
             first_batches: FirstBatches::default(),

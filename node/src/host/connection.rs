@@ -53,6 +53,7 @@ impl HostedConnection {
                 ConnectionEffect::Build { token, job } => {
                     host.compute(Pool::Responses, id, move || ConnectionEvent::Built { token, body: job.run() });
                 }
+                ConnectionEffect::Audit(event) => host.audit(*event),
                 ConnectionEffect::Timer(at) => host.set_timer(Address::Connection(id), at),
             }
         }

@@ -12,6 +12,7 @@ use millrace_storage::{Disk, FlushWork, Log, LogConfig, LogError, Recovery, Stor
 use millrace_types::{BrokerId, Instant, TopicPartition};
 
 use super::{Address, HostedCoordinator, HostedPartition, JournalWrite, LogToOpen, Message, WalWrite};
+use crate::audit::AuditEvent;
 use crate::connection::ConnectionEvent;
 use crate::front_state::FrontState;
 use crate::wire::Frame;
@@ -159,6 +160,9 @@ pub trait Observer {
 
     /// A session with `broker` was refused: by the peer if `by_remote` is true, otherwise by this broker.
     fn session_refused(&mut self, broker: BrokerId, by_remote: bool, reason: Refusal);
+
+    /// A login or a request was refused, or an administrative request was allowed.
+    fn audit(&mut self, _event: AuditEvent) {}
 
     /// A transaction that no coordinator would have ended was aborted.
     fn hanging_transaction_aborted(&mut self) {}

@@ -76,11 +76,12 @@ impl Admin {
         request.encode(&mut body, version).expect("the request is encoded");
         let served = api(R::KEY).expect("the API is served");
         assert!((served.min..=served.max).contains(&version), "version {version} is not served");
-        let origin = Origin { listener: Arc::from(self.listener), client_host: Arc::from("127.0.0.1") };
+        let origin = Origin::plaintext(Arc::from(self.listener), Arc::from("127.0.0.1"));
         let mut connection = ConnectionState::new(ConnectionId(1), origin);
         let mut outbox = Outbox::default();
         let shared = Arc::clone(&self.world.shared);
         let mut cx = Context {
+            api_key: R::KEY,
             now: self.world.now,
             directory: &shared.directory,
             settings: &shared.settings,

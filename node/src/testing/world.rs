@@ -88,6 +88,8 @@ pub(crate) struct World {
     messages: VecDeque<Message>,
     sent: BTreeMap<ConnectionId, VecDeque<Bytes>>,
     closed: BTreeMap<ConnectionId, &'static str>,
+    /// The events of the audit log.
+    pub(crate) audits: Vec<crate::audit::AuditEvent>,
     next_connection: u64,
     /// The connections' pending jobs, keyed by their number in the storage queue.
     jobs: BTreeMap<u64, (ConnectionId, u64, Job)>,
@@ -144,6 +146,7 @@ impl World {
             messages: VecDeque::new(),
             sent: BTreeMap::new(),
             closed: BTreeMap::new(),
+            audits: Vec::new(),
             next_connection: 0,
             jobs: BTreeMap::new(),
             next_job: 0,
@@ -220,7 +223,7 @@ impl World {
     pub(crate) fn connect(&mut self) -> ConnectionId {
         self.next_connection += 1;
         let id = ConnectionId(self.next_connection);
-        let origin = Origin { listener: Arc::from(LISTENER), client_host: Arc::from("127.0.0.1") };
+        let origin = Origin::plaintext(Arc::from(LISTENER), Arc::from("127.0.0.1"));
         self.connections.insert(id, Connection::new(id, origin, Arc::clone(&self.shared)));
         id
     }
@@ -380,6 +383,7 @@ impl World {
                 ConnectionEffect::Check { token, job } => self.ask(id, token, Job::Check(job)),
                 ConnectionEffect::Build { token, job } => self.ask(id, token, Job::Build(job)),
                 ConnectionEffect::Timer(at) => drop(self.timers.insert(Addressee::Connection(id), at)),
+                ConnectionEffect::Audit(event) => self.audits.push(*event),
                 ConnectionEffect::Close(why) => drop(self.closed.insert(id, why)),
             }
         }

@@ -30,7 +30,7 @@ impl Process {
             return false;
         }
         let id = ConnectionId(link);
-        let origin = Origin { listener: Arc::from(LISTENER), client_host: Arc::from("10.0.0.1") };
+        let origin = Origin::plaintext(Arc::from(LISTENER), Arc::from("10.0.0.1"));
         let hosted = HostedConnection::new(id, origin, Arc::clone(&self.services.context.front));
         self.connections.insert(id, Client { hosted, frames: VecDeque::new() });
         true

@@ -15,19 +15,24 @@ struct Rule {
 }
 
 const RULES: &[Rule] = &[
-    Rule { folder: "types", uses: &[], others: Some(&["serde", "uuid"]) },
+    Rule { folder: "types", uses: &[], others: Some(&["serde", "uuid", "zeroize"]) },
     Rule {
         folder: "protocol",
         uses: &["types"],
         others: Some(&[
+            "base64",
             "bolero",
             "bytes",
             "crc-fast",
             "flate2",
+            "hmac",
             "kafka-protocol",
             "lz4_flex",
+            "pbkdf2",
             "proptest",
+            "sha2",
             "snap",
+            "subtle",
             "thiserror",
             "zstd",
         ]),
@@ -38,6 +43,7 @@ const RULES: &[Rule] = &[
         folder: "metadata",
         uses: &["types", "mutation"],
         others: Some(&[
+            "base64",
             "bolero",
             "bytes",
             "foca",
@@ -109,6 +115,7 @@ const RULES: &[Rule] = &[
         folder: "node",
         uses: &["types", "protocol", "mutation", "raft", "metadata", "coordinator", "storage", "replica", "cluster"],
         others: Some(&[
+            "base64",
             "bolero",
             "bytes",
             "crc-fast",

@@ -47,7 +47,7 @@ impl GroupApis {
     fn new() -> Self {
         let mut world = World::new(1);
         world.topic("t", 2, &[]);
-        let origin = Origin { listener: LISTENER.into(), client_host: "127.0.0.1".into() };
+        let origin = Origin::plaintext(LISTENER.into(), "127.0.0.1".into());
         let connection = ConnectionState::new(ConnectionId(1), origin);
         Self { world, connection, out: Outbox::default(), shards: BTreeMap::new(), failure: None }
     }
@@ -70,7 +70,7 @@ impl GroupApis {
     ) -> Context<'a> {
         let shared = &world.shared;
         let (directory, settings) = (&shared.directory, &*shared.settings);
-        Context { now: world.now, directory, settings, connection, version, client_id: "app", shared, out }
+        Context { now: world.now, directory, settings, connection, api_key: 0, version, client_id: "app", shared, out }
     }
 
     /// Sends a request and returns its response.

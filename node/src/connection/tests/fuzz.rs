@@ -28,7 +28,7 @@ enum Fate {
 
 /// Delivers a frame to a new connection. Every call to another core fails with `NOT_COORDINATOR`.
 fn deliver(shared: &Arc<FrontState>, frame: Bytes) -> Fate {
-    let origin = Origin { listener: LISTENER.into(), client_host: "127.0.0.1".into() };
+    let origin = Origin::plaintext(LISTENER.into(), "127.0.0.1".into());
     let mut connection = Connection::new(ConnectionId(9_999), origin, Arc::clone(shared));
     let mut effects = Vec::new();
     let mut events = vec![ConnectionEvent::Frame(frame)];
@@ -53,7 +53,7 @@ fn deliver(shared: &Arc<FrontState>, frame: Bytes) -> Fate {
                 }
                 ConnectionEffect::Warm { token, .. } => events.push(ConnectionEvent::Warmed { token }),
                 ConnectionEffect::Timer(_) => events.insert(0, ConnectionEvent::Timer),
-                ConnectionEffect::CancelWatch { .. } => {}
+                ConnectionEffect::CancelWatch { .. } | ConnectionEffect::Audit(_) => {}
             }
         }
     }

@@ -1,0 +1,167 @@
+//! The keys of TLS, logins, ACLs, quotas and the audit log. None of the first three can be changed by a request, since
+//! they name files and URLs that the broker reads (security S8).
+//!
+//! A value that Kafka knows and Millrace does not, such as `ssl.keystore.type=JKS`, passes this table. It is refused
+//! when a listener needs it, so that a Kafka configuration with unused keys still starts.
+
+use super::broker_keys::{dynamic, int, key, long};
+use super::key::{Key, Kind, Unit, Valid};
+
+const fn text(name: &'static str, doc: &'static str) -> Key {
+    key(name, Kind::Text(None, Valid::Any), doc)
+}
+
+const fn list(name: &'static str, default: &'static str, doc: &'static str) -> Key {
+    key(name, Kind::List(default, Valid::Any), doc)
+}
+
+/// The keys of security, sorted by name.
+pub const SECURITY_KEYS: &[Key] = &[
+    list(
+        "admin.host.names",
+        "",
+        "Names under which the HTTP interface may be reached, besides IP addresses, localhost and the hosts of 'advertised.listeners'.",
+    ),
+    key(
+        "admin.security.protocol",
+        Kind::Text(Some("PLAINTEXT"), Valid::NotEmpty),
+        "The protection of the HTTP interface, with the names of Kafka's protocols: SASL_SSL is HTTPS with a login. Its listener name is 'admin'.",
+    ),
+    key(
+        "allow.everyone.if.no.acl.found",
+        Kind::Boolean(false),
+        "Whether everybody may use a resource to which no ACL applies.",
+    ),
+    text("audit.log.file", "The file for refused and administrative requests, as JSON lines; unset for no audit log."),
+    key(
+        "audit.log.max.bytes",
+        long(4_096, 100 << 20),
+        "The size at which the audit log is renamed with the suffix .1, and a new file begins.",
+    )
+    .unit(Unit::Bytes),
+    text(
+        "authorizer.class.name",
+        "Switches ACLs on: 'standard', or the name of Kafka's StandardAuthorizer or AclAuthorizer class.",
+    ),
+    key(
+        "connection.authentication.timeout.ms",
+        int(1, 10_000),
+        "How long a new connection may take for its TLS handshake and its login together.",
+    )
+    .unit(Unit::Millis),
+    key(
+        "connection.failed.authentication.delay.ms",
+        int(0, 100),
+        "How long the broker waits before it reports a failed login and closes the connection.",
+    )
+    .unit(Unit::Millis),
+    key(
+        "connections.max.reauth.ms",
+        long(0, 0),
+        "The longest time for which a SASL login is valid before the client must log in again (KIP-368); 0 for no limit.",
+    )
+    .unit(Unit::Millis),
+    text(
+        "initial.users.file",
+        "A file of salted credentials, as 'millrace secure' writes it. A broker that starts in a cluster without users creates these users.",
+    ),
+    dynamic(
+        "max.connection.creation.rate",
+        int(0, i32::MAX as i64),
+        "The most client connections per second that the broker accepts. Further ones wait.",
+    ),
+    key(
+        "max.unauthenticated.connections",
+        int(1, 4_096),
+        "The most connections that have not finished their TLS handshake and login.",
+    ),
+    key(
+        "max.unauthenticated.connections.per.ip",
+        int(1, 512),
+        "The most connections from one address that have not finished their TLS handshake and login.",
+    ),
+    key("quota.window.num", int(1, 11), "The number of samples over which the rate of a quota is measured."),
+    key("quota.window.size.seconds", int(1, 1), "The length of each sample of a quota.").unit(Unit::Seconds),
+    list(
+        "sasl.enabled.mechanisms",
+        "SCRAM-SHA-256,SCRAM-SHA-512,PLAIN",
+        "The mechanisms of SASL listeners: any of SCRAM-SHA-256, SCRAM-SHA-512, PLAIN and OAUTHBEARER.",
+    ),
+    key(
+        "sasl.oauthbearer.clock.skew.seconds",
+        int(0, 30),
+        "The difference between the clocks of the broker and of a token's issuer that is tolerated.",
+    )
+    .unit(Unit::Seconds),
+    list("sasl.oauthbearer.expected.audience", "", "A token must have one of these audiences. OAUTHBEARER needs this key."),
+    text("sasl.oauthbearer.expected.issuer", "The issuer that a token must have. OAUTHBEARER needs this key."),
+    key(
+        "sasl.oauthbearer.jwks.endpoint.refresh.ms",
+        long(1, 3_600_000),
+        "How often the keys that sign tokens are read again. A token with an unknown key also causes a read.",
+    )
+    .unit(Unit::Millis),
+    text(
+        "sasl.oauthbearer.jwks.endpoint.url",
+        "The place of the keys that sign tokens, as a JWKS: a path, or a file:, https: or http: URL. OAUTHBEARER needs this key.",
+    ),
+    text(
+        "sasl.oauthbearer.jwks.truststore.location",
+        "A PEM file of the CAs that are trusted for an https: URL of the JWKS; unset for those of the system.",
+    ),
+    key(
+        "sasl.oauthbearer.sub.claim.name",
+        Kind::Text(Some("sub"), Valid::NotEmpty),
+        "The claim of a token that names the user.",
+    ),
+    key("sasl.server.max.receive.size", int(1, 524_288), "The largest request of a client that has not logged in.")
+        .unit(Unit::Bytes),
+    key(
+        "ssl.certificate.expiry.warning.ms",
+        long(0, 30 * 86_400_000),
+        "The broker warns daily of a certificate that expires within this time.",
+    )
+    .unit(Unit::Millis),
+    list("ssl.cipher.suites", "", "The TLS cipher suites, by their IANA names; empty for all that the broker has."),
+    key(
+        "ssl.client.auth",
+        Kind::Text(Some("none"), Valid::Any),
+        "Whether TLS clients show a certificate: required, requested or none. As in Kafka, a SASL_SSL listener asks only if this key is set with the listener's prefix.",
+    ),
+    list("ssl.enabled.protocols", "TLSv1.2,TLSv1.3", "The versions of TLS: TLSv1.2, TLSv1.3 or both."),
+    text("ssl.key.location", "A PEM file with the private key, if 'ssl.keystore.location' does not contain it."),
+    text("ssl.keystore.certificate.chain", "The broker's certificate and its issuers as PEM text, instead of a file.")
+        .sensitive(),
+    text("ssl.keystore.key", "The private key as PEM text, instead of a file.").sensitive(),
+    text(
+        "ssl.keystore.location",
+        "A PEM file with the broker's certificate, its issuers and its private key. New connections use a changed file without a restart.",
+    ),
+    key("ssl.keystore.type", Kind::Text(Some("PEM"), Valid::Any), "The format of the keystore, which must be PEM."),
+    key(
+        "ssl.principal.mapping.rules",
+        Kind::Text(Some("DEFAULT"), Valid::Any),
+        "Rules that turn the subject of a client certificate into a user name, as RULE:pattern/replacement/[LU] (KIP-371). DEFAULT is the whole subject.",
+    ),
+    list(
+        "ssl.sni.keystore.locations",
+        "",
+        "Further PEM files like 'ssl.keystore.location'. A client gets the first certificate that fits the host name it asks for.",
+    ),
+    text("ssl.truststore.certificates", "The CAs of client certificates as PEM text, instead of a file.").sensitive(),
+    text("ssl.truststore.location", "A PEM file with the CAs of client certificates. It is read again when it changes."),
+    key("ssl.truststore.type", Kind::Text(Some("PEM"), Valid::Any), "The format of the truststore, which must be PEM."),
+    text("super.users", "Principals that may do everything, separated by semicolons, as User:admin;User:ops."),
+];
+
+/// Splits `listener.name.NAME.KEY` into the listener's name and the key, if that key can be set for one listener.
+///
+/// Kafka also has the form `listener.name.NAME.MECHANISM.KEY`. The mechanism is dropped.
+#[must_use]
+pub fn listener_key(name: &str) -> Option<(&str, &'static Key)> {
+    let (listener, rest) = name.strip_prefix("listener.name.")?.split_once('.')?;
+    let rest = rest.strip_prefix("oauthbearer.").unwrap_or(rest);
+    let key = SECURITY_KEYS.iter().find(|key| key.name == rest)?;
+    let is_of_listener = rest.starts_with("ssl.") || rest.starts_with("sasl.") || rest == "connections.max.reauth.ms";
+    is_of_listener.then_some((listener, key))
+}
