@@ -85,6 +85,7 @@ mod error;
 mod finding;
 mod model;
 mod net;
+pub mod pem;
 mod producer;
 mod recognise;
 pub mod record;
