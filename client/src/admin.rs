@@ -1,11 +1,13 @@
 //! The admin client on tokio.
 
+mod security;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use kafka_protocol::messages::ResponseKind;
-use millrace_types::{ErrorCode, Offset};
+use kafka_protocol::messages::{RequestKind, ResponseKind};
+use millrace_types::{ErrorCode, Offset, ScramMechanism};
 use tokio::sync::oneshot;
 
 use crate::config::ClientConfig;
@@ -18,10 +20,11 @@ use crate::error::{ClientError, Result};
 use crate::finding::PATIENCE;
 use crate::model::{FoundOffset, OffsetAndMetadata, OffsetSpec, TopicPartition};
 use crate::net::{Front, Host, seed};
+use crate::security::Secured;
 
 pub use crate::model::admin::{
     ClusterDescription, ConfigChange, ConfigEntry, GroupDescription, GroupListing, MemberDescription, NewTopic,
-    Outcomes, Resource, TopicDescription,
+    Outcomes, Quotas, Resource, ScramCredential, TopicDescription,
 };
 
 /// The client's state machine, and the application calls that wait for its results.
@@ -55,14 +58,16 @@ impl Front for AdminFront {
     }
 }
 
-/// An admin client for topics, configuration, groups and offsets. Clones share their connections, which close when the
-/// last clone is dropped.
+/// An admin client for topics, configuration, groups, offsets, users, ACLs and quotas. Clones share their connections,
+/// which close when the last clone is dropped.
 #[derive(Clone)]
 pub struct Admin {
     host: Arc<Host<AdminFront>>,
     timeout: Duration,
     /// Time limit for the first connection to the cluster.
     patience: Duration,
+    /// The SCRAM mechanism with which this client logs in, if any.
+    own_mechanism: Option<ScramMechanism>,
 }
 
 impl std::fmt::Debug for Admin {
@@ -75,11 +80,13 @@ impl Admin {
     /// Creates a client. It connects at the first call, which waits up to 2.5 seconds for a broker that is just
     /// starting. Must be called inside a tokio runtime.
     ///
+    /// For TLS or a login, pass the result of [`Security::secure`](crate::Security::secure) as `config`.
+    ///
     /// # Errors
     /// The configuration is invalid. If the cluster cannot be reached, the first call returns that error.
     #[expect(clippy::unused_async, reason = "an async function cannot be called outside a runtime")]
-    pub async fn connect(config: ClientConfig) -> Result<Self> {
-        Self::start(config)
+    pub async fn connect(config: impl Into<Secured<ClientConfig>>) -> Result<Self> {
+        Self::start(config.into())
     }
 
     /// Creates a client, and waits up to `patience` until it has reached the cluster.
@@ -87,17 +94,23 @@ impl Admin {
     /// # Errors
     /// The configuration is invalid, or the cluster cannot be reached. The error says why, for example that the
     /// connection was refused or that the server does not speak the Kafka protocol.
-    pub async fn connect_within(config: ClientConfig, patience: Duration) -> Result<Self> {
-        let admin = Self::start(config)?;
+    pub async fn connect_within(config: impl Into<Secured<ClientConfig>>, patience: Duration) -> Result<Self> {
+        let admin = Self::start(config.into())?;
         admin.host.find(Goal::Cluster, patience).await?;
         Ok(admin)
     }
 
-    fn start(config: ClientConfig) -> Result<Self> {
+    fn start(Secured { config, security }: Secured<ClientConfig>) -> Result<Self> {
         let core = AdminCore::new(config.clone(), Random::new(seed()))?;
         let front = AdminFront { core, calls: BTreeMap::new(), lookups: BTreeMap::new() };
         let patience = PATIENCE.min(config.api_timeout);
-        Ok(Self { host: Host::start(front, &config), timeout: config.request_timeout, patience })
+        let own_mechanism = security.sasl().and_then(|sasl| sasl.mechanism().scram());
+        Ok(Self {
+            host: Host::start(front, &config, &security)?,
+            timeout: config.request_timeout,
+            patience,
+            own_mechanism,
+        })
     }
 
     /// Creates topics. With `validate_only`, the broker checks the request and changes nothing.
@@ -231,7 +244,8 @@ impl Admin {
         for group in groups {
             let response = self.call(coordinator_of(group), AdminRequest::DescribeGroup(group)).await;
             let coordinator = self.host.peek(|front, _| front.core.coordinator(group)).unwrap_or(-1);
-            outcomes.push(((*group).to_owned(), response.and_then(|response| read::group(response, coordinator))));
+            let outcome = response.and_then(|response| read::group(response, coordinator));
+            outcomes.push(((*group).to_owned(), outcome.map_err(|error| error.on_group(group))));
         }
         Ok(outcomes)
     }
@@ -244,7 +258,10 @@ impl Admin {
         let mut outcomes = Vec::with_capacity(groups.len());
         for group in groups {
             let response = self.call(coordinator_of(group), AdminRequest::DeleteGroup(group)).await;
-            outcomes.push(((*group).to_owned(), response.and_then(read::deleted_group)));
+            outcomes.push((
+                (*group).to_owned(),
+                response.and_then(read::deleted_group).map_err(|error| error.on_group(group)),
+            ));
         }
         Ok(outcomes)
     }
@@ -254,7 +271,8 @@ impl Admin {
     /// # Errors
     /// The coordinator has refused the request, or has not responded in time.
     pub async fn group_offsets(&self, group: &str) -> Result<BTreeMap<TopicPartition, OffsetAndMetadata>> {
-        read::committed(self.call(coordinator_of(group), AdminRequest::GroupOffsets(group)).await?)
+        let response = self.call(coordinator_of(group), AdminRequest::GroupOffsets(group)).await?;
+        read::committed(response).map_err(|error| error.on_group(group))
     }
 
     /// Overwrites the committed offsets of a group. The group must have no members.
@@ -266,7 +284,7 @@ impl Admin {
         group: &str,
         offsets: &BTreeMap<TopicPartition, OffsetAndMetadata>,
     ) -> Result<Outcomes<TopicPartition, ()>> {
-        read::partitions(self.call(coordinator_of(group), AdminRequest::AlterGroupOffsets(group, offsets)).await?)
+        self.change_offsets(group, AdminRequest::AlterGroupOffsets(group, offsets)).await
     }
 
     /// Deletes the group's committed offsets for `partitions`. The coordinator refuses a partition while a member of
@@ -280,8 +298,13 @@ impl Admin {
         group: &str,
         partitions: &[TopicPartition],
     ) -> Result<Outcomes<TopicPartition, ()>> {
-        let request = AdminRequest::DeleteGroupOffsets(group, partitions);
-        read::partitions(self.call(coordinator_of(group), request).await?)
+        self.change_offsets(group, AdminRequest::DeleteGroupOffsets(group, partitions)).await
+    }
+
+    async fn change_offsets(&self, group: &str, request: AdminRequest<'_>) -> Result<Outcomes<TopicPartition, ()>> {
+        let name = |error: ClientError| error.on_group(group);
+        let outcomes = read::partitions(self.call(coordinator_of(group), request).await?).map_err(name)?;
+        Ok(outcomes.into_iter().map(|(partition, outcome)| (partition, outcome.map_err(name))).collect())
     }
 
     /// Looks up one offset per partition. `specs` says which offset, for example the earliest or the latest.
@@ -366,11 +389,14 @@ impl Admin {
     }
 
     async fn call(&self, target: Target, request: AdminRequest<'_>) -> Result<ResponseKind> {
+        self.send(target, build(request, self.timeout)).await
+    }
+
+    async fn send(&self, target: Target, request: RequestKind) -> Result<ResponseKind> {
         // A request to a specific broker needs the address that the cluster advertises for it.
         let goal = if target == Target::Any { Goal::Cluster } else { Goal::Broker };
         self.host.find(goal, self.patience).await?;
         let (send, receive) = oneshot::channel();
-        let request = build(request, self.timeout);
         self.host.with(|front, now| {
             let id = front.core.call(now, target, request);
             front.calls.insert(id, send);

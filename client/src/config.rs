@@ -82,7 +82,7 @@ impl ClientConfig {
         for address in &self.bootstrap {
             if let Some((protocol, rest)) = address.split_once("://") {
                 let text = format!(
-                    "bootstrap address {address:?}: this client does not support the protocol {protocol}; use {rest}"
+                    "bootstrap address {address:?}: use {rest}, and set security.protocol={protocol} separately"
                 );
                 return Err(ClientError::config(text));
             }
@@ -383,7 +383,7 @@ mod tests {
         assert_eq!(ClientConfig::new(" a:1 ,b:2,").bootstrap, ["a:1", "b:2"]);
         assert_eq!(ClientConfig::new("PLAINTEXT://a:1, plaintext://[::1]:2/").bootstrap, ["a:1", "[::1]:2"]);
         let error = ClientConfig::new("SSL://a:1").validate().expect_err("no such protocol").to_string();
-        assert!(error.contains("does not support the protocol SSL"), "{error}");
+        assert!(error.contains("use a:1, and set security.protocol=SSL"), "{error}");
     }
 
     #[test]

@@ -26,6 +26,7 @@ use crate::error::{ClientError, Result};
 use crate::finding::PATIENCE;
 use crate::model::{ConsumerRecord, FoundOffset, OffsetAndMetadata, OffsetSpec, PartitionDescription, TopicPartition};
 use crate::net::{Front, Host};
+use crate::security::{Secured, Security};
 
 /// Upper bound for waits, since the runtime's clock overflows with [`Duration::MAX`].
 const LONGEST_WAIT: Duration = Duration::from_secs(365 * 24 * 60 * 60);
@@ -116,10 +117,12 @@ impl Consumer {
     ///
     /// [`Consumer::connect_within`] takes a custom timeout. [`Consumer::connect_lazy`] does not wait.
     ///
+    /// For TLS or a login, pass the result of [`Security::secure`] as `config`.
+    ///
     /// # Errors
     /// The configuration is invalid, or the cluster cannot be reached. The error says why, for example that the
     /// connection was refused or that the server does not speak the Kafka protocol.
-    pub async fn connect(config: ConsumerConfig) -> Result<Self> {
+    pub async fn connect(config: impl Into<Secured<ConsumerConfig>>) -> Result<Self> {
         Self::connect_within(config, PATIENCE).await
     }
 
@@ -127,7 +130,7 @@ impl Consumer {
     ///
     /// # Errors
     /// The same errors as [`Consumer::connect`].
-    pub async fn connect_within(config: ConsumerConfig, patience: Duration) -> Result<Self> {
+    pub async fn connect_within(config: impl Into<Secured<ConsumerConfig>>, patience: Duration) -> Result<Self> {
         let consumer = Self::connect_lazy(config)?;
         consumer.host.find(Goal::Broker, patience).await?;
         Ok(consumer)
@@ -138,11 +141,11 @@ impl Consumer {
     ///
     /// # Errors
     /// The configuration is invalid.
-    pub fn connect_lazy(config: ConsumerConfig) -> Result<Self> {
+    pub fn connect_lazy(config: impl Into<Secured<ConsumerConfig>>) -> Result<Self> {
         Self::connect_lazy_with(config, GroupProtocol::Classic)
     }
 
-    fn start(core: ConsumerCore, config: &ConsumerConfig) -> Self {
+    fn start(core: ConsumerCore, config: &ConsumerConfig, security: &Security) -> Result<Self> {
         let (max_poll_records, patience) = (config.max_poll_records, (config.max_poll_interval / 3).min(LONGEST_WAIT));
         let changed = Arc::new(Notify::new());
         let front = ConsumerFront {
@@ -153,9 +156,9 @@ impl Consumer {
             leaving: Vec::new(),
             changed: Arc::clone(&changed),
         };
-        let host = Host::start(front, &config.client);
+        let host = Host::start(front, &config.client, security)?;
         let listener = Arc::new(Mutex::new(None));
-        Self { host, changed, listener, max_poll_records, patience, api_timeout: config.client.api_timeout }
+        Ok(Self { host, changed, listener, max_poll_records, patience, api_timeout: config.client.api_timeout })
     }
 
     /// Subscribes to these topics as a member of the group. This replaces an earlier subscription. The consumer joins

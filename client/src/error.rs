@@ -1,8 +1,13 @@
 //! The error type of the client.
 
+mod security;
+
 use std::sync::Arc;
 
 use millrace_types::{ErrorCode, Offset};
+
+pub use self::security::SecurityProblem;
+pub(crate) use self::security::printable;
 
 /// Result of a client operation.
 pub type Result<T> = std::result::Result<T, ClientError>;
@@ -13,10 +18,20 @@ pub type Result<T> = std::result::Result<T, ClientError>;
 pub enum OtherProtocol {
     /// An HTTP server, such as the broker's own admin interface.
     Http,
-    /// A TLS server. This client supports only listeners without TLS.
+    /// A TLS server, such as a listener that needs [`Security::with_tls`](crate::Security::with_tls).
     Tls,
     /// A server whose response does not follow the Kafka protocol.
     Unknown,
+}
+
+impl OtherProtocol {
+    /// Says what the server is, and why the client cannot use it.
+    pub(crate) fn mismatch(self) -> String {
+        match self {
+            Self::Tls => format!("{self}, but the client is not configured for TLS"),
+            Self::Http | Self::Unknown => format!("{self}, not a Kafka broker"),
+        }
+    }
 }
 
 impl std::fmt::Display for OtherProtocol {
@@ -167,7 +182,7 @@ pub enum ClientError {
     #[error("the client is closed")]
     Closed,
     /// None of the servers at the bootstrap addresses is a Kafka broker.
-    #[error("{address} is {protocol}, not a Kafka broker")]
+    #[error("{address} is {}", .protocol.mismatch())]
     NotKafka {
         /// The first bootstrap address.
         address: Arc<str>,
@@ -228,6 +243,16 @@ pub enum ClientError {
         /// The coordinator's error.
         cause: Box<ClientError>,
     },
+    /// A TLS handshake or a login has failed, and will fail again until a setting, certificate or password changes.
+    #[error("{address}: {reason}")]
+    Security {
+        /// The broker's address.
+        address: Arc<str>,
+        /// The kind of failure.
+        problem: SecurityProblem,
+        /// The failure in words.
+        reason: Arc<str>,
+    },
 }
 
 impl ClientError {
@@ -254,6 +279,7 @@ impl ClientError {
             | Self::State { .. }
             | Self::MustAbort { .. }
             | Self::ProducerFailed { .. }
+            | Self::Security { .. }
             | Self::Closed => false,
         }
     }
@@ -274,7 +300,9 @@ impl ClientError {
                     | ErrorCode::UnsupportedSaslMechanism
             ),
             Self::NotDelivered { cause, .. } => cause.is_fatal(),
-            Self::UnsupportedVersion { .. } | Self::ProducerFailed { .. } | Self::Closed => true,
+            Self::UnsupportedVersion { .. } | Self::ProducerFailed { .. } | Self::Security { .. } | Self::Closed => {
+                true
+            }
             _ => false,
         }
     }
@@ -306,6 +334,7 @@ impl ClientError {
                 cause.code()
             }
             Self::Timeout { cause, .. } => cause.as_ref().and_then(|cause| cause.code()),
+            Self::Security { problem, .. } => problem.code(),
             Self::NoLeader { .. } => Some(ErrorCode::LeaderNotAvailable),
             _ => None,
         }

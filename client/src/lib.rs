@@ -52,7 +52,9 @@
 //! - [`Consumer`] reads records with [`Consumer::poll`] or [`Consumer::stream`]. After [`Consumer::subscribe`], the
 //!   members of a group share the partitions of the topics. With [`Consumer::assign`], the application chooses the
 //!   partitions.
-//! - [`Admin`] manages topics, configuration, groups and their offsets.
+//! - [`Admin`] manages topics, configuration, groups and their offsets, and also users, ACLs and quotas.
+//!
+//! The module [`security`] adds TLS and a login to any of them.
 //!
 //! # Transactions, new groups and compacted topics
 //!
@@ -87,20 +89,25 @@ mod model;
 mod net;
 pub mod pem;
 mod producer;
+pub mod properties;
 mod recognise;
 pub mod record;
 mod resolve;
+pub mod security;
 mod wire;
 
 pub use admin::Admin;
 pub use millrace_types::{ErrorCode, LeaderEpoch, Offset, Timestamp};
+pub use millrace_types::{SaslMechanism, ScramMechanism, Secret, SecurityProtocol, acl, quota};
 
 pub use config::{Acks, Assignor, ClientConfig, ConsumerConfig, Isolation, OffsetReset, ProducerConfig};
 pub use config::{GroupProtocol, TransactionConfig};
 pub use consumer::{Consumer, KeyUpdate, LatestValues, RebalanceListener};
-pub use error::{ClientError, OtherProtocol, Result};
+pub use error::{ClientError, OtherProtocol, Result, SecurityProblem};
 pub use model::{Broker, ConsumerRecord, FoundOffset, Header, OffsetAndMetadata, OffsetSpec, PartitionDescription};
 pub use model::{GroupOffsets, ProducerRecord, RecordMetadata, TopicPartition};
+pub use net::explain_tls_error;
 pub use producer::{Delivery, Producer, TransactionalProducer};
 pub use record::Codec;
+pub use security::{Sasl, Secured, Security, Tls};
 pub use wire::FrameReader;

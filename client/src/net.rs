@@ -4,23 +4,29 @@
 //! the connections' writer tasks, and delivers events to the application. A separate task calls the core at its
 //! deadlines. The tasks that read sockets pass their frames directly to the core.
 
+mod diagnose;
+mod login;
+mod socket;
+#[cfg(test)]
+mod tests;
+mod tls;
+
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
 use millrace_types::{Instant, Now};
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpStream;
-use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::sync::{Notify, mpsc};
 use tokio::task::{AbortHandle, JoinHandle};
 
+pub(crate) use self::login::entropy;
+use self::socket::{Endpoint, Socket};
+pub use self::tls::explain_tls_error;
 use crate::config::ClientConfig;
 use crate::core::{ConnectionId, Machine, NetOutput};
-use crate::error::ClientError;
-use crate::recognise;
-use crate::resolve::resolve;
+use crate::error::{ClientError, Result};
+use crate::security::{Sasl, Security, Tls};
 use crate::wire::FrameReader;
 
 /// Capacity of each connection's write queue, in frames. The core keeps fewer requests than this in flight, so a full
@@ -45,6 +51,8 @@ struct Inner<F> {
     connections: BTreeMap<ConnectionId, Link>,
     deadline: Instant,
     closed: bool,
+    tls: Option<Arc<rustls::ClientConfig>>,
+    sasl: Option<Sasl>,
 }
 
 struct Link {
@@ -102,10 +110,18 @@ pub(crate) fn seed() -> u64 {
 
 impl<F: Front> Host<F> {
     /// Starts to drive the state machine in `front` on the current tokio runtime.
-    pub(crate) fn start(mut front: F, config: &ClientConfig) -> Arc<Self> {
+    ///
+    /// # Errors
+    /// The certificates or credentials in `security` cannot be used.
+    pub(crate) fn start(mut front: F, config: &ClientConfig, security: &Security) -> Result<Arc<Self>> {
+        let (tls, sasl) = (security.tls().map(Tls::rustls_config).transpose()?, security.sasl().cloned());
+        if let Some(sasl) = &sasl {
+            sasl.validate()?;
+            front.machine().cluster().log_in_with_tasks(sasl.credentials().cloned(), entropy()?);
+        }
         front.machine().cluster().check_cluster_id();
         let counts_writes = front.machine().counts_writes();
-        let inner = Inner { front, connections: BTreeMap::new(), deadline: Instant::NEVER, closed: false };
+        let inner = Inner { front, connections: BTreeMap::new(), deadline: Instant::NEVER, closed: false, tls, sasl };
         let host = Arc::new(Self {
             inner: Mutex::new(inner),
             clock: Clock::start(),
@@ -117,7 +133,7 @@ impl<F: Front> Host<F> {
         });
         tokio::spawn(keep_time(Arc::downgrade(&host), Arc::clone(&host.timer)));
         host.with(|_, _| ());
-        host
+        Ok(host)
     }
 
     /// Runs `call` with the core locked, then advances the core and carries out its network operations and events.
@@ -159,7 +175,7 @@ impl<F: Front> Host<F> {
             while let Some(output) = inner.front.machine().poll_output() {
                 match output {
                     NetOutput::Open { connection, host, port } => {
-                        let link = self.open(connection, host, port);
+                        let link = self.open(inner, connection, (host, port));
                         inner.connections.insert(connection, link);
                     }
                     NetOutput::Write { connection, frame } => {
@@ -186,6 +202,11 @@ impl<F: Front> Host<F> {
                 }
             }
         }
+        while let Some(sasl) = &inner.sasl
+            && let Some(task) = inner.front.machine().cluster().poll_task()
+        {
+            self.spawn_task(task, sasl.clone());
+        }
         let deadline = inner.front.machine().deadline(now);
         // Only an earlier deadline has to wake the timer. If the deadline has moved later, the timer fires early, finds
         // nothing due and sleeps again.
@@ -196,9 +217,11 @@ impl<F: Front> Host<F> {
         self.moved.notify_waiters();
     }
 
-    fn open(self: &Arc<Self>, connection: ConnectionId, host: Arc<str>, port: u16) -> Link {
+    fn open(self: &Arc<Self>, inner: &Inner<F>, id: ConnectionId, address: (Arc<str>, u16)) -> Link {
         let (frames, queue) = mpsc::channel(WRITE_QUEUE);
-        let task = tokio::spawn(connect(Arc::downgrade(self), connection, (host, port), queue));
+        let name = Arc::from(format!("{}:{}", address.0, address.1));
+        let endpoint = Endpoint { address, name, tls: inner.tls.clone(), logs_in: inner.sasl.is_some() };
+        let task = tokio::spawn(Socket { host: Arc::downgrade(self), id, endpoint }.run(self.connect_timeout, queue));
         Link { frames, tasks: vec![task.abort_handle()] }
     }
 
@@ -261,103 +284,6 @@ async fn keep_time<F: Front>(host: Weak<Host<F>>, timer: Arc<Notify>) {
         tokio::select! {
             () = timer.notified() => {}
             () = tokio::time::sleep_until(at) => {}
-        }
-    }
-}
-
-/// The task of one connection: connects, spawns the writer task, and reads responses until the connection ends.
-async fn connect<F: Front>(
-    host: Weak<Host<F>>,
-    connection: ConnectionId,
-    address: (Arc<str>, u16),
-    queue: mpsc::Receiver<Bytes>,
-) {
-    let Some(timeout) = host.upgrade().map(|host| host.connect_timeout) else { return };
-    let name: Arc<str> = Arc::from(format!("{}:{}", address.0, address.1));
-    let stream = match tokio::time::timeout(timeout, open(&address)).await {
-        Ok(Ok(stream)) => stream,
-        Ok(Err(reason)) => return report(&host, connection, &broken(&name, &reason)),
-        Err(_) => return report(&host, connection, &broken(&name, &"no response in time")),
-    };
-    if let Err(error) = stream.set_nodelay(true) {
-        return report(&host, connection, &broken(&name, &error));
-    }
-    let (reader, writer) = stream.into_split();
-    let writing = tokio::spawn(write(host.clone(), connection, Arc::clone(&name), writer, queue));
-    let Some(frames) = host.upgrade().and_then(|host| host.connected(connection, &writing)) else {
-        return writing.abort();
-    };
-    let reason = read(&host, connection, &name, reader, frames).await;
-    report(&host, connection, &reason);
-}
-
-/// Resolves the host name and tries each IP address until one connects. On failure, returns a message for the user.
-async fn open(address: &(Arc<str>, u16)) -> Result<TcpStream, String> {
-    let found = resolve(address).await.map_err(|error| format!("its name does not resolve: {error}"))?;
-    TcpStream::connect(&found[..]).await.map_err(|error| match error.kind() {
-        std::io::ErrorKind::ConnectionRefused => "connection refused: nothing listens on this port".to_owned(),
-        _ => error.to_string(),
-    })
-}
-
-/// Returns the error for a failed connection.
-fn broken(address: &Arc<str>, reason: &dyn std::fmt::Display) -> ClientError {
-    ClientError::NoBroker { addresses: Arc::clone(address), reason: Arc::from(reason.to_string()) }
-}
-
-fn report<F: Front>(host: &Weak<Host<F>>, connection: ConnectionId, reason: &ClientError) {
-    if let Some(host) = host.upgrade() {
-        host.closed(connection, reason);
-    }
-}
-
-/// Reads frames until the connection ends, and returns the reason.
-async fn read<F: Front>(
-    host: &Weak<Host<F>>,
-    connection: ConnectionId,
-    address: &Arc<str>,
-    mut reader: OwnedReadHalf,
-    mut frames: FrameReader,
-) -> ClientError {
-    let mut is_first = true;
-    loop {
-        match reader.read_buf(frames.buffer()).await {
-            Ok(0) if is_first => return broken(address, &"it accepts the connection and closes it without a response"),
-            Ok(0) => return broken(address, &"closed by the broker"),
-            Ok(_) => {}
-            Err(error) => return broken(address, &error),
-        }
-        if std::mem::take(&mut is_first)
-            && let Some(protocol) = recognise::protocol_of(frames.buffer())
-        {
-            return ClientError::NotKafka { address: Arc::clone(address), protocol };
-        }
-        loop {
-            let frame = match frames.next_frame() {
-                Ok(Some(frame)) => frame,
-                Ok(None) => break,
-                Err(error) => return broken(address, &error),
-            };
-            let Some(host) = host.upgrade() else { return ClientError::Closed };
-            host.with(|front, now| front.machine().frame(now, connection, frame));
-        }
-    }
-}
-
-/// Writes frames until the connection ends.
-async fn write<F: Front>(
-    host: Weak<Host<F>>,
-    connection: ConnectionId,
-    address: Arc<str>,
-    mut writer: OwnedWriteHalf,
-    mut queue: mpsc::Receiver<Bytes>,
-) {
-    while let Some(frame) = queue.recv().await {
-        if let Err(error) = writer.write_all(&frame).await {
-            return report(&host, connection, &broken(&address, &error));
-        }
-        if let Some(host) = host.upgrade().filter(|host| host.counts_writes) {
-            host.with(|front, now| front.machine().written(now, connection, &frame));
         }
     }
 }

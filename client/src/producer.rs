@@ -23,6 +23,7 @@ use crate::error::{ClientError, Result};
 use crate::finding::PATIENCE;
 use crate::model::{PartitionDescription, ProducerRecord, RecordMetadata};
 use crate::net::{Front, Host, seed};
+use crate::security::{Secured, Security};
 
 /// Outcome of a batch.
 #[derive(Debug, Clone)]
@@ -149,10 +150,12 @@ impl Producer {
     ///
     /// [`Producer::connect_within`] takes a custom timeout. [`Producer::connect_lazy`] does not wait.
     ///
+    /// For TLS or a login, pass the result of [`Security::secure`] as `config`.
+    ///
     /// # Errors
     /// The configuration is invalid, or the cluster cannot be reached. The error says why, for example that the
     /// connection was refused or that the server does not speak the Kafka protocol.
-    pub async fn connect(config: ProducerConfig) -> Result<Self> {
+    pub async fn connect(config: impl Into<Secured<ProducerConfig>>) -> Result<Self> {
         Self::connect_within(config, PATIENCE).await
     }
 
@@ -160,7 +163,7 @@ impl Producer {
     ///
     /// # Errors
     /// The same errors as [`Producer::connect`].
-    pub async fn connect_within(config: ProducerConfig, patience: Duration) -> Result<Self> {
+    pub async fn connect_within(config: impl Into<Secured<ProducerConfig>>, patience: Duration) -> Result<Self> {
         let producer = Self::connect_lazy(config)?;
         producer.host.find(Goal::Broker, patience).await?;
         Ok(producer)
@@ -173,15 +176,16 @@ impl Producer {
     ///
     /// # Errors
     /// The configuration is invalid. If no broker can be reached, the first record fails with that error.
-    pub fn connect_lazy(config: ProducerConfig) -> Result<Self> {
-        Ok(Self::start(ProducerCore::new(config.clone(), Random::new(seed()))?, &config))
+    pub fn connect_lazy(config: impl Into<Secured<ProducerConfig>>) -> Result<Self> {
+        let Secured { config, security } = config.into();
+        Self::start(ProducerCore::new(config.clone(), Random::new(seed()))?, &config, &security)
     }
 
-    fn start(core: ProducerCore, config: &ProducerConfig) -> Self {
+    fn start(core: ProducerCore, config: &ProducerConfig, security: &Security) -> Result<Self> {
         let changed = Arc::new(Notify::new());
         let front =
             ProducerFront { core, batches: BTreeMap::new(), flushes: BTreeMap::new(), changed: Arc::clone(&changed) };
-        Self { host: Host::start(front, &config.client), changed, max_block: config.max_block }
+        Ok(Self { host: Host::start(front, &config.client, security)?, changed, max_block: config.max_block })
     }
 
     /// Adds `record` to the buffer, and returns a future for its outcome. Waits if the topic's metadata is not known
@@ -241,7 +245,13 @@ impl Producer {
             let appended = front.core.append(now, record)?;
             Ok(appended.map(|appended| (appended, front.outcome(appended.batch))))
         };
-        let Some((appended, outcome)) = self.host.peek(append)? else { return Ok(None) };
+        // After a missing permission, the state machine has to run in order to refresh the topic's metadata.
+        let appended = self.host.peek(append).inspect_err(|error: &ClientError| {
+            if error.is_unauthorized() {
+                self.host.with(|_, _| ());
+            }
+        });
+        let Some((appended, outcome)) = appended? else { return Ok(None) };
         if appended.wake {
             self.host.with(|_, _| ());
         }

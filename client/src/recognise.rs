@@ -43,6 +43,11 @@ pub(crate) async fn probe(address: &(Arc<str>, u16), limit: Duration) -> Option<
     None
 }
 
+/// Whether the server at `address` responds to a TLS handshake.
+pub(crate) async fn speaks_tls(address: &(Arc<str>, u16)) -> bool {
+    exchange(address, &client_hello()).await.is_ok_and(|first| protocol_of(&first) == Some(OtherProtocol::Tls))
+}
+
 /// Sends a request and returns the first bytes of the response.
 async fn exchange(address: &(Arc<str>, u16), request: &[u8]) -> std::io::Result<Vec<u8>> {
     let mut stream = TcpStream::connect(&resolve(address).await?[..]).await?;

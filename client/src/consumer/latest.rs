@@ -14,6 +14,7 @@ use crate::core::consumer::{ConsumerCore, Polled};
 use crate::core::latest::Snapshot;
 use crate::error::{ClientError, Result};
 use crate::model::{ConsumerRecord, OffsetSpec, TopicPartition};
+use crate::security::Secured;
 
 /// An item of [`LatestValues`].
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -53,10 +54,11 @@ impl LatestValues {
     ///
     /// # Errors
     /// The errors of [`Consumer::connect`], or the topic does not exist, or its end is not known within `api_timeout`.
-    pub async fn connect(mut config: ConsumerConfig, topic: &str, max_bytes: usize) -> Result<Self> {
+    pub async fn connect(config: impl Into<Secured<ConsumerConfig>>, topic: &str, max_bytes: usize) -> Result<Self> {
+        let Secured { mut config, security } = config.into();
         (config.group_id, config.offset_reset, config.allow_auto_create_topics) = (None, OffsetReset::Earliest, false);
         config.isolation = Isolation::ReadCommitted;
-        let (consumer, topic) = (Consumer::connect(config).await?, Arc::from(topic));
+        let (consumer, topic) = (Consumer::connect(security.secure(config)).await?, Arc::from(topic));
         let found = tokio::time::timeout(consumer.api_timeout, find_topic(&consumer, &topic)).await;
         let topic_id =
             found.map_err(|_| ClientError::timeout("waiting for the topic's metadata", consumer.obstacle()))??;

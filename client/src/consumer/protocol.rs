@@ -10,13 +10,14 @@ use crate::core::consumer::ConsumerCore;
 use crate::error::Result;
 use crate::finding::PATIENCE;
 use crate::net::seed;
+use crate::security::Secured;
 
 impl Consumer {
     /// Creates a consumer like [`Consumer::connect`], which uses `protocol` in its group.
     ///
     /// # Errors
     /// The same errors as [`Consumer::connect`]. If the cluster lacks the protocol, a poll returns that error.
-    pub async fn connect_with(config: ConsumerConfig, protocol: GroupProtocol) -> Result<Self> {
+    pub async fn connect_with(config: impl Into<Secured<ConsumerConfig>>, protocol: GroupProtocol) -> Result<Self> {
         let consumer = Self::connect_lazy_with(config, protocol)?;
         consumer.host.find(Goal::Broker, PATIENCE).await?;
         Ok(consumer)
@@ -26,8 +27,9 @@ impl Consumer {
     ///
     /// # Errors
     /// The configuration is invalid.
-    pub fn connect_lazy_with(config: ConsumerConfig, protocol: GroupProtocol) -> Result<Self> {
-        Ok(Self::start(ConsumerCore::with_protocol(config.clone(), protocol, Random::new(seed()))?, &config))
+    pub fn connect_lazy_with(config: impl Into<Secured<ConsumerConfig>>, protocol: GroupProtocol) -> Result<Self> {
+        let Secured { config, security } = config.into();
+        Self::start(ConsumerCore::with_protocol(config.clone(), protocol, Random::new(seed()))?, &config, &security)
     }
 
     /// Subscribes to all present and future topics whose whole name matches `pattern`, such as `orders-.*`. This

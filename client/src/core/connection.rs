@@ -3,6 +3,8 @@
 //! A broker responds to the requests of one connection in order. So the requests in flight are a queue, and a response
 //! whose correlation id does not match the oldest request is an error.
 
+mod session;
+
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,8 +14,9 @@ use kafka_protocol::messages::{ApiKey, ApiVersionsRequest, MetadataRequest, Requ
 use kafka_protocol::protocol::StrBytes;
 use millrace_types::{ErrorCode, Instant, TransactionFlow};
 
+use super::login::Exchange;
 use crate::error::{ClientError, Result};
-use crate::wire::{ApiVersions, api_of, decode_response, encode_request, text};
+use crate::wire::{ApiVersions, api_of, decode_response, encode_request, text, throttle_time_ms};
 
 /// Identity of a request within one client.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -26,6 +29,8 @@ enum State {
     Opening,
     /// An ApiVersions request was sent.
     Negotiating,
+    /// The first login is in progress.
+    LoggingIn(ApiVersions),
     /// A Metadata request for the cluster id was sent.
     Identifying(ApiVersions),
     /// Requests may be sent.
@@ -54,8 +59,14 @@ const REBALANCE_WAIT: Duration = Duration::from_secs(3);
 pub(crate) enum Arrival {
     /// The connection is ready.
     Ready,
-    /// Send these bytes to continue the handshake: ApiVersions in another version, or a request for the cluster id.
+    /// Send these bytes to continue the handshake: another ApiVersions, a login, or a request for the cluster id.
     Renegotiate(Bytes),
+    /// The versions are known, and the login can begin.
+    LoginDue,
+    /// A response that belongs to a login.
+    Login(Box<ResponseKind>),
+    /// The caller has nothing to do.
+    Nothing,
     /// The response to a request.
     Answer(RequestId, Box<Result<ResponseKind>>),
 }
@@ -69,13 +80,21 @@ pub(crate) struct Connection {
     pub(crate) expected_cluster: Option<Arc<str>>,
     /// The version of the transaction protocol. It limits the API versions of transactional requests.
     pub(crate) transaction_flow: TransactionFlow,
+    /// Whether the connection must log in before it is ready.
+    pub(crate) logs_in: bool,
+    /// The login in progress, which is the first one or a renewal.
+    pub(crate) exchange: Option<Exchange>,
+    /// When the last message of a login was sent.
+    login_sent: Instant,
+    /// From this time on, the session must be renewed before the next request.
+    renew_at: Instant,
     client_id: StrBytes,
     state: State,
     in_flight: VecDeque<InFlight>,
     /// Requests that expect no response (acks=0). They count as in flight until they have been written to the socket.
     unwritten: VecDeque<InFlight>,
     next_correlation_id: i32,
-    /// Deadline for connecting and negotiating.
+    /// Deadline for connecting, negotiating and logging in, or for renewing the session.
     setup_deadline: Instant,
     begun: Instant,
     last_used: Instant,
@@ -90,6 +109,10 @@ impl Connection {
             address,
             expected_cluster: None,
             transaction_flow: TransactionFlow::V1,
+            logs_in: false,
+            exchange: None,
+            login_sent: now,
+            renew_at: Instant::NEVER,
             client_id,
             state: State::Opening,
             in_flight: VecDeque::new(),
@@ -119,10 +142,10 @@ impl Connection {
         self.encode(now, RequestKind::ApiVersions(request), version, None, deadline)
     }
 
-    /// Whether another request can be sent: the connection is ready, is not throttled, and has fewer than `limit`
-    /// requests in flight.
+    /// Whether another request can be sent: the connection is ready, is not throttled, needs no new login, and has
+    /// fewer than `limit` requests in flight.
     pub(crate) fn has_room(&self, now: Instant, limit: usize) -> bool {
-        matches!(self.state, State::Ready(_)) && self.in_flight() < limit && self.throttled_until <= now
+        self.is_ready() && self.in_flight() < limit && self.throttled_until <= now && !self.is_session_ending(now)
     }
 
     pub(crate) fn is_ready(&self) -> bool {
@@ -155,7 +178,12 @@ impl Connection {
     }
 
     /// Delays further requests by `pause`, as the broker has demanded.
-    pub(crate) fn throttle(&mut self, now: Instant, pause: Duration) {
+    ///
+    /// The broker reads nothing from the connection during the pause, so the requests in flight get that much more time.
+    fn throttle(&mut self, now: Instant, pause: Duration) {
+        for sent in self.in_flight.iter_mut().chain(&mut self.unwritten) {
+            sent.deadline = sent.deadline.after(pause);
+        }
         self.throttled_until = self.throttled_until.max(now.after(pause));
     }
 
@@ -209,7 +237,10 @@ impl Connection {
         self.next_correlation_id = correlation_id.wrapping_add(1) & i32::MAX;
         let sent = now;
         self.in_flight.push_back(InFlight { correlation_id, api, name, version, request: id, sent, waits, deadline });
-        self.last_used = now;
+        // Renewals of the session must not keep an idle connection open.
+        if id.is_some() || !self.is_ready() {
+            self.last_used = now;
+        }
         Ok(bytes)
     }
 
@@ -224,13 +255,19 @@ impl Connection {
         let Some(expected) = expected.filter(|expected| expected.correlation_id == correlation_id) else {
             return Err(ClientError::protocol("response", format!("unexpected correlation id {correlation_id}")));
         };
-        (self.last_used, self.last_heard) = (now, now);
+        self.last_heard = now;
+        if expected.request.is_some() || !self.is_ready() {
+            self.last_used = now;
+        }
         let body = decode_response(expected.api, expected.name, expected.version, frame);
+        if let Ok(millis @ 1..) = body.as_ref().map(throttle_time_ms) {
+            self.throttle(now, Duration::from_millis(millis.unsigned_abs().into()));
+        }
         match (expected.request, body) {
             (Some(request), body) => Ok(Arrival::Answer(request, Box::new(body))),
             (None, Ok(ResponseKind::ApiVersions(versions))) => self.negotiated(now, expected.version, &versions),
             (None, Ok(ResponseKind::Metadata(metadata))) => self.identified(metadata.cluster_id.as_deref()),
-            (None, Ok(_)) => Err(ClientError::protocol("ApiVersions", "a response to another request")),
+            (None, Ok(response)) => Ok(Arrival::Login(Box::new(response))),
             (None, Err(error)) => Err(error),
         }
     }
@@ -242,21 +279,27 @@ impl Connection {
         versions: &kafka_protocol::messages::ApiVersionsResponse,
     ) -> Result<Arrival> {
         match ErrorCode::from_code(versions.error_code) {
-            ErrorCode::None => {
-                let versions = ApiVersions::read(versions);
-                if self.expected_cluster.is_some()
-                    && let Some(version) = versions.choose(ApiKey::Metadata, i16::MAX)
-                {
-                    self.state = State::Identifying(versions);
-                    let request = RequestKind::Metadata(MetadataRequest::default().with_topics(Some(Vec::new())));
-                    return self.encode(now, request, version, None, self.setup_deadline).map(Arrival::Renegotiate);
-                }
-                self.state = State::Ready(versions);
-                Ok(Arrival::Ready)
+            ErrorCode::None if self.logs_in => {
+                self.state = State::LoggingIn(ApiVersions::read(versions));
+                Ok(Arrival::LoginDue)
             }
+            ErrorCode::None => self.identify(now, ApiVersions::read(versions)),
             ErrorCode::UnsupportedVersion if requested > 0 => Ok(Arrival::Renegotiate(self.request_versions(now, 0)?)),
             code => Err(ClientError::broker("ApiVersions", code)),
         }
+    }
+
+    /// Asks for the broker's cluster id if it must be checked, and otherwise makes the connection ready.
+    fn identify(&mut self, now: Instant, versions: ApiVersions) -> Result<Arrival> {
+        if self.expected_cluster.is_some()
+            && let Some(version) = versions.choose(ApiKey::Metadata, i16::MAX)
+        {
+            self.state = State::Identifying(versions);
+            let request = RequestKind::Metadata(MetadataRequest::default().with_topics(Some(Vec::new())));
+            return self.encode(now, request, version, None, self.setup_deadline).map(Arrival::Renegotiate);
+        }
+        self.state = State::Ready(versions);
+        Ok(Arrival::Ready)
     }
 
     /// Makes the connection ready, unless the broker's cluster id `found` differs from the expected one. A missing or
@@ -284,11 +327,11 @@ impl Connection {
     /// Returns when the broker will count as unresponsive, unless it sends something first.
     ///
     /// On a ready connection, that is `patience` after the oldest request's response is due. Otherwise it is `patience`
-    /// after the connection attempt began.
+    /// after the connection attempt began. No response is due while the broker throttles the connection.
     pub(crate) fn silent_at(&self, patience: Duration) -> Instant {
         match self.first() {
             _ if !self.is_ready() => self.begun.after(patience),
-            Some(first) => first.sent.max(self.last_heard).after(first.waits).after(patience),
+            Some(first) => first.sent.max(self.last_heard).max(self.throttled_until).after(first.waits).after(patience),
             None => Instant::NEVER,
         }
     }
@@ -303,6 +346,9 @@ impl Connection {
         if !self.is_ready() && self.setup_deadline <= now {
             return Some("connecting took too long");
         }
+        if self.exchange.is_some() && self.setup_deadline <= now {
+            return Some("renewing the session");
+        }
         if self.first().is_some_and(|first| first.deadline <= now) {
             return Some("a request was not answered in time");
         }
@@ -314,9 +360,10 @@ impl Connection {
         let expiry = match self.first() {
             _ if !self.is_ready() => self.setup_deadline,
             Some(first) => first.deadline,
+            None if self.exchange.is_some() => self.setup_deadline.min(self.last_used.after(idle)),
             None => self.last_used.after(idle),
         };
-        if self.throttled_until > now { expiry.min(self.throttled_until) } else { expiry }
+        [self.throttled_until, self.renew_at].into_iter().filter(|at| *at > now).fold(expiry, Instant::min)
     }
 }
 

@@ -96,6 +96,14 @@ impl Lookups {
         self.lookups.remove(&id);
     }
 
+    /// Ends all lookups, with `error` for each partition that has no result yet.
+    pub(crate) fn fail(&mut self, error: &ClientError) {
+        for (id, mut lookup) in std::mem::take(&mut self.lookups) {
+            lookup.told.extend(lookup.items.into_keys().map(|partition| (partition, Err(error.clone()))));
+            self.done.push_back((id, lookup.told));
+        }
+    }
+
     /// Returns the next finished lookup.
     pub(crate) fn poll(&mut self) -> Option<(LookupId, Told)> {
         self.done.pop_front()
@@ -193,6 +201,10 @@ impl Lookup {
             }
         }
         for (partition, error) in impossible {
+            if error.is_unauthorized() {
+                // The user may get the permission at any time, and the cache would hide that from the next lookup.
+                cluster.metadata.look_again();
+            }
             self.items.remove(&partition);
             self.told.insert(partition, Err(error));
         }
@@ -282,7 +294,7 @@ impl Lookup {
             }
             row => {
                 self.items.remove(partition);
-                self.told.insert(partition.clone(), row);
+                self.told.insert(partition.clone(), row.map_err(|error| error.on_topic(&partition.topic)));
             }
         }
     }
@@ -310,7 +322,7 @@ pub(crate) fn locate(cluster: &Cluster, partition: &TopicPartition, believe_deni
     match topic.error {
         ErrorCode::None => {}
         code => {
-            let error = ClientError::broker("Metadata", code);
+            let error = ClientError::broker("Metadata", code).on_topic(&partition.topic);
             let retry = error.is_retriable() && !(believe_denial && code == ErrorCode::UnknownTopicOrPartition);
             return if retry { Ok(None) } else { Err(error) };
         }

@@ -21,6 +21,7 @@ pub mod cluster;
 mod connection;
 pub mod consumer;
 pub(crate) mod latest;
+pub mod login;
 pub(crate) mod lookup;
 pub mod producer;
 #[cfg(test)]

@@ -1,12 +1,35 @@
-//! The types of the admin client: topics, configurations and consumer groups.
+//! The types of the admin client: topics, configurations, consumer groups, users and quotas.
 
 use std::collections::BTreeMap;
+
+use millrace_types::ScramMechanism;
+use millrace_types::quota::{QuotaEntity, QuotaKey};
 
 use super::{Broker, PartitionDescription, TopicPartition};
 use crate::error::Result;
 
 /// One result per item of a request, paired with the item's key.
 pub type Outcomes<K, T> = Vec<(K, Result<T>)>;
+
+/// The quotas of each user, client id or address that has any.
+pub type Quotas = BTreeMap<QuotaEntity, BTreeMap<QuotaKey, f64>>;
+
+/// The form in which the brokers store a user's password for one SCRAM mechanism.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct ScramCredential {
+    /// The mechanism with which the user can log in.
+    pub mechanism: ScramMechanism,
+    /// The rounds of PBKDF2, from 4,096 to 16,384. More rounds slow down both guessing and logging in.
+    pub iterations: u32,
+}
+
+impl ScramCredential {
+    /// Both mechanisms, with Kafka's default of 4,096 iterations.
+    pub const BOTH: [Self; 2] = [
+        Self { mechanism: ScramMechanism::Sha256, iterations: ScramMechanism::MIN_ITERATIONS },
+        Self { mechanism: ScramMechanism::Sha512, iterations: ScramMechanism::MIN_ITERATIONS },
+    ];
+}
 
 /// A topic to create.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -11,6 +11,7 @@ use crate::error::{ClientError, Result};
 use crate::finding::PATIENCE;
 use crate::model::{GroupOffsets, ProducerRecord};
 use crate::net::seed;
+use crate::security::Secured;
 
 /// Writes records and consumer offsets in transactions. Consumers with
 /// [`Isolation::ReadCommitted`](crate::Isolation::ReadCommitted) see all records of a transaction or none. It needs
@@ -34,7 +35,7 @@ impl TransactionalProducer {
     ///
     /// # Errors
     /// The errors of [`Producer::connect`] and [`Self::init`].
-    pub async fn connect(config: ProducerConfig, transactions: TransactionConfig) -> Result<Self> {
+    pub async fn connect(config: impl Into<Secured<ProducerConfig>>, transactions: TransactionConfig) -> Result<Self> {
         let this = Self::connect_lazy(config, transactions)?;
         this.producer.host.find(Goal::Broker, PATIENCE).await?;
         this.init().await?;
@@ -45,9 +46,10 @@ impl TransactionalProducer {
     ///
     /// # Errors
     /// The configuration is invalid.
-    pub fn connect_lazy(config: ProducerConfig, transactions: TransactionConfig) -> Result<Self> {
+    pub fn connect_lazy(config: impl Into<Secured<ProducerConfig>>, transactions: TransactionConfig) -> Result<Self> {
+        let Secured { config, security } = config.into();
         let core = ProducerCore::transactional(config.clone(), transactions, Random::new(seed()))?;
-        Ok(Self { producer: Producer::start(core, &config), api_timeout: config.client.api_timeout })
+        Ok(Self { producer: Producer::start(core, &config, &security)?, api_timeout: config.client.api_timeout })
     }
 
     /// Fences earlier producers with the same transactional id, and waits until their last transaction has ended.

@@ -8,7 +8,18 @@ use kafka_protocol::protocol::{Decodable, Encodable};
 const UNUSED: &str = "this client does not use the API";
 
 macro_rules! apis {
-    ($($api:ident),* $(,)?) => {
+    (throttled: $($throttled:ident),*; others: $($other:ident),*) => {
+        apis!($($throttled),*, $($other),*);
+
+        /// Returns the time for which the broker reads no further requests of the connection, in milliseconds.
+        pub(crate) fn throttle_time_ms(response: &ResponseKind) -> i32 {
+            match response {
+                $(ResponseKind::$throttled(body) => body.throttle_time_ms,)*
+                _ => 0,
+            }
+        }
+    };
+    ($($api:ident),*) => {
         /// Returns the API of a request and its name for error messages, or `None` for requests that this client never
         /// sends.
         pub(crate) fn api_of(request: &RequestKind) -> Option<(ApiKey, &'static str)> {
@@ -37,6 +48,7 @@ macro_rules! apis {
 }
 
 apis!(
+    throttled:
     Produce,
     Fetch,
     ListOffsets,
@@ -65,5 +77,15 @@ apis!(
     AddOffsetsToTxn,
     EndTxn,
     TxnOffsetCommit,
-    ConsumerGroupHeartbeat
+    ConsumerGroupHeartbeat,
+    DescribeAcls,
+    CreateAcls,
+    DeleteAcls,
+    DescribeClientQuotas,
+    AlterClientQuotas,
+    DescribeUserScramCredentials,
+    AlterUserScramCredentials;
+    others:
+    SaslHandshake,
+    SaslAuthenticate
 );

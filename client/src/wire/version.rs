@@ -40,6 +40,12 @@ pub(crate) const fn supported(api: ApiKey) -> Option<VersionRange> {
         ApiKey::CreatePartitions => (0, 3),
         ApiKey::DeleteGroups => (0, 2),
         ApiKey::OffsetDelete => (0, 0),
+        // After version 0 of SaslHandshake, a failed login has no error code.
+        ApiKey::SaslHandshake => (1, 1),
+        ApiKey::SaslAuthenticate => (0, 2),
+        ApiKey::DescribeAcls | ApiKey::CreateAcls | ApiKey::DeleteAcls => (1, 3),
+        ApiKey::DescribeClientQuotas | ApiKey::AlterClientQuotas => (0, 1),
+        ApiKey::DescribeUserScramCredentials | ApiKey::AlterUserScramCredentials => (0, 0),
         _ => return None,
     };
     Some(VersionRange { min, max })

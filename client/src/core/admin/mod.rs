@@ -1,8 +1,11 @@
 //! The admin client as a state machine. Its state consists of pending calls (single requests) and lookups
 //! (per-partition requests to the partitions' leaders).
 
+pub(crate) mod acls;
+pub(crate) mod quotas;
 pub(crate) mod read;
 pub(crate) mod request;
+pub(crate) mod users;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -13,7 +16,7 @@ use millrace_types::{Instant, Now, Offset};
 pub(crate) use request::{AdminRequest, build};
 
 use super::call::{CallId, Calls};
-use super::cluster::Target;
+use super::cluster::{Refuser, Target};
 pub use super::lookup::LookupId as LookupKey;
 use super::lookup::{Ask, LookupId, Lookups, Told};
 use super::{Cluster, Machine, Random};
@@ -109,6 +112,9 @@ impl Machine for AdminCore {
     }
 
     fn advance(&mut self, now: Now) {
+        if let Some(error) = self.cluster.take_refusals().get(&Refuser::All) {
+            self.lookups.fail(error);
+        }
         // Handling a response can trigger new requests, and `Cluster` may complete those at once, for example with an
         // error. So loop until no response is left.
         loop {

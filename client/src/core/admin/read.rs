@@ -18,20 +18,25 @@ use crate::model::admin::{
 use crate::model::{Broker, OffsetAndMetadata, PartitionDescription, TopicPartition};
 
 /// Returns `Ok` if the Kafka error code is 0, and a broker error otherwise.
-fn check(api: &'static str, code: i16, message: Option<&str>) -> Result<()> {
+pub(super) fn check(api: &'static str, code: i16, message: Option<&str>) -> Result<()> {
     match ErrorCode::from_code(code) {
         ErrorCode::None => Ok(()),
         code => Err(ClientError::broker_with(api, code, message)),
     }
 }
 
-fn unexpected<T>(api: &'static str) -> Result<T> {
+pub(super) fn unexpected<T>(api: &'static str) -> Result<T> {
     Err(ClientError::protocol(api, "a response to another request"))
+}
+
+/// Adds the name of `topic` to an outcome that denies access to it.
+fn on_topic<T>(topic: &str, outcome: Result<T>) -> Result<T> {
+    outcome.map_err(|error| error.on_topic(topic))
 }
 
 /// Returns the outcome of each topic in CreateTopics, DeleteTopics and CreatePartitions.
 pub(crate) fn topics(response: ResponseKind) -> Result<Outcomes<String, ()>> {
-    Ok(match response {
+    let outcomes: Outcomes<String, ()> = match response {
         ResponseKind::CreateTopics(response) => {
             let row = |topic: m::create_topics_response::CreatableTopicResult| {
                 let result = check("CreateTopics", topic.error_code, topic.error_message.as_deref());
@@ -54,7 +59,8 @@ pub(crate) fn topics(response: ResponseKind) -> Result<Outcomes<String, ()>> {
             response.results.into_iter().map(row).collect()
         }
         _ => return unexpected("topics"),
-    })
+    };
+    Ok(outcomes.into_iter().map(|(topic, outcome)| (topic.clone(), on_topic(&topic, outcome))).collect())
 }
 
 /// Converts a Metadata response into a cluster description and a list of topics. The topics are sorted by name.
@@ -102,7 +108,8 @@ fn topic(topic: m::metadata_response::MetadataResponseTopic) -> (String, Result<
         internal: topic.is_internal,
         partitions,
     };
-    (name, check("Metadata", topic.error_code, None).map(|()| described))
+    let outcome = on_topic(&name, check("Metadata", topic.error_code, None));
+    (name, outcome.map(|()| described))
 }
 
 /// Returns the configuration of each resource, in the order of `requested`.
@@ -143,7 +150,9 @@ fn in_order<T>(
 ) -> Outcomes<Resource, T> {
     let row = |resource: &Resource| {
         let missing = || Err(ClientError::protocol(api, "a resource is missing"));
-        (resource.clone(), rows.remove(&resource_key(resource)).unwrap_or_else(missing))
+        let key = resource_key(resource);
+        let outcome = rows.remove(&key).unwrap_or_else(missing);
+        (resource.clone(), outcome.map_err(|error| error.on_topic(&key.1).on_group(&key.1)))
     };
     requested.iter().map(row).collect()
 }
@@ -200,7 +209,7 @@ pub(crate) fn committed(response: ResponseKind) -> Result<BTreeMap<TopicPartitio
     let ResponseKind::OffsetFetch(response) = response else { return unexpected("OffsetFetch") };
     let mut offsets = BTreeMap::new();
     let mut add = |topic: &Arc<str>, partition: i32, code: i16, found: OffsetAndMetadata| -> Result<()> {
-        check("OffsetFetch", code, None)?;
+        on_topic(topic, check("OffsetFetch", code, None))?;
         if found.offset >= 0 {
             offsets.insert(TopicPartition::new(Arc::clone(topic), partition), found);
         }
@@ -242,7 +251,7 @@ pub(crate) fn partitions(response: ResponseKind) -> Result<Outcomes<TopicPartiti
                 let name: Arc<str> = Arc::from(topic.name.0.as_str());
                 for row in topic.partitions {
                     let partition = TopicPartition::new(Arc::clone(&name), row.partition_index);
-                    rows.push((partition, check("OffsetCommit", row.error_code, None)));
+                    rows.push((partition, on_topic(&name, check("OffsetCommit", row.error_code, None))));
                 }
             }
         }
@@ -252,7 +261,7 @@ pub(crate) fn partitions(response: ResponseKind) -> Result<Outcomes<TopicPartiti
                 let name: Arc<str> = Arc::from(topic.name.0.as_str());
                 for row in topic.partitions {
                     let partition = TopicPartition::new(Arc::clone(&name), row.partition_index);
-                    rows.push((partition, check("OffsetDelete", row.error_code, None)));
+                    rows.push((partition, on_topic(&name, check("OffsetDelete", row.error_code, None))));
                 }
             }
         }

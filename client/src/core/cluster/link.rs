@@ -80,6 +80,7 @@ impl Link {
         if matches!(reason, ClientError::OtherCluster { .. }) && self.error.as_ref() != Some(reason) {
             tracing::warn!(%reason, "ignoring a broker of another cluster: check the advertised address");
         }
+        let is_mute = is_mute && !reason.is_refusal();
         self.mute = is_mute;
         if !is_mute || !matches!(self.error, Some(ClientError::NotKafka { .. })) {
             self.error = Some(reason.clone());
@@ -122,6 +123,7 @@ impl Cluster {
         let address = Arc::from(format!("{host}:{port}"));
         let mut connection = Connection::new(now, address, self.client_id.clone(), self.config.connect_timeout);
         connection.expected_cluster = self.expected_cluster(&host, port);
+        connection.logs_in = self.login.is_some();
         self.connections.insert(id, (key, connection));
         self.outputs.push_back(NetOutput::Open { connection: id, host, port });
     }

@@ -13,10 +13,12 @@ use super::coordinators::{self, Coordinators};
 use super::doubt::Doubt;
 use super::link::{Link, LinkKey, Queued, take_expired};
 use super::reach::Reach;
+use super::refusal::Refusals;
 use super::{Answer, ConnectionId, CoordinatorKey, Metadata, NetOutput, Own, QUEUE_MAX, RequestId, Target};
 use crate::config::ClientConfig;
 use crate::core::backoff::Backoff;
 use crate::core::connection::{Arrival, Connection};
+use crate::core::login::Login;
 use crate::error::{ClientError, Result};
 use crate::wire::text;
 
@@ -44,6 +46,8 @@ pub struct Cluster {
     pub(super) doubt: Doubt,
     pub(super) reach: Reach,
     pub(super) checks_cluster_id: bool,
+    pub(super) login: Option<Login>,
+    pub(super) refusals: Refusals,
 }
 
 impl Cluster {
@@ -74,6 +78,8 @@ impl Cluster {
             doubt: Doubt::default(),
             reach: Reach::default(),
             checks_cluster_id: false,
+            login: None,
+            refusals: Refusals::default(),
         }
     }
 
@@ -165,17 +171,6 @@ impl Cluster {
         self.coordinators.known(&CoordinatorKey::Group(Arc::from(group)))
     }
 
-    /// Throttles the data connection to `broker` for the time that the broker has requested (KIP-219).
-    pub(crate) fn throttle(&mut self, now: Instant, broker: i32, millis: i32) {
-        let pause = Duration::from_millis(u64::try_from(millis).unwrap_or(0)).min(self.config.request_timeout);
-        let connection = self.links.get(&LinkKey::Data(broker)).and_then(|link| link.connection);
-        if let Some((_, connection)) = connection.and_then(|id| self.connections.get_mut(&id))
-            && !pause.is_zero()
-        {
-            connection.throttle(now, pause);
-        }
-    }
-
     /// Whether [`Cluster::poll_answer`] has a response or an error to return.
     pub(crate) fn has_answers(&self) -> bool {
         !self.answers.is_empty()
@@ -200,9 +195,19 @@ impl Cluster {
     }
 
     pub(crate) fn frame(&mut self, now: Instant, id: ConnectionId, frame: Bytes) {
-        let Some((key, connection)) = self.connections.get_mut(&id) else { return };
-        match connection.frame(now, frame) {
+        let Some((_, connection)) = self.connections.get_mut(&id) else { return };
+        let arrival = connection.frame(now, frame);
+        self.arrived(now, id, arrival);
+    }
+
+    pub(super) fn arrived(&mut self, now: Instant, id: ConnectionId, arrival: Result<Arrival>) {
+        match arrival {
+            Ok(Arrival::Nothing) => {}
+            Ok(Arrival::LoginDue) => self.begin_login(now, id),
+            Ok(Arrival::Login(response)) => self.login_answered(now, id, *response),
             Ok(Arrival::Ready) => {
+                let Some((key, _)) = self.connections.get(&id) else { return };
+                self.refusals.admitted();
                 self.reach.broker |= key.broker().is_some();
                 if let Some(link) = self.links.get_mut(key) {
                     (link.failures, link.error, link.mute) = (0, None, false);
@@ -229,13 +234,14 @@ impl Cluster {
         }
     }
 
-    /// Called when a connection has closed or could not be opened. Its pending requests always fail with a retriable
-    /// error, because a broker that is starting or stopping may close connections at any time.
+    /// Called when a connection has closed or could not be opened. Its pending requests fail with a retriable error,
+    /// because a broker that is starting or stopping may close connections at any time. The exception is a failure of
+    /// TLS or of a login.
     pub(crate) fn closed(&mut self, now: Instant, id: ConnectionId, reason: &ClientError) {
         let Some((key, connection)) = self.connections.get(&id) else { return };
         let (key, is_mute, addresses) = (*key, connection.is_negotiating(), Arc::clone(&connection.address));
         let retriable = || ClientError::NoBroker { addresses, reason: Arc::from(reason.to_string()) };
-        let error = if reason.is_retriable() { reason.clone() } else { retriable() };
+        let error = if reason.is_retriable() || reason.is_refusal() { reason.clone() } else { retriable() };
         self.ended(now, id, &error);
         if let Some(link) = self.links.get_mut(&key) {
             link.failed(reason, is_mute && !matches!(reason, ClientError::NotKafka { .. }));
@@ -265,7 +271,7 @@ impl Cluster {
         } else {
             self.metadata.invalidate();
         }
-        let error = if lost.is_empty() && !connection.is_ready() {
+        let error = if reason.is_refusal() || (lost.is_empty() && !connection.is_ready()) {
             reason.clone()
         } else {
             ClientError::Disconnected { address: Arc::clone(&connection.address) }
@@ -273,6 +279,7 @@ impl Cluster {
         for request in lost.into_iter().chain(failed) {
             self.answer(request, Err(error.clone()));
         }
+        self.check_refusal(now, key, reason);
     }
 
     /// Closes a connection.
@@ -307,6 +314,7 @@ impl Cluster {
         }
         self.settle(now);
         self.expire(now);
+        self.renew_sessions(now);
         self.settle(now);
         self.look_for_silence(now);
         self.settle(now);
@@ -435,7 +443,7 @@ impl Cluster {
             self.metadata.add_node(node.id, &node.host, node.port, None);
         }
         let broker = found.as_ref().ok().map(|node| node.id);
-        let error = found.err();
+        let error = found.err().map(|error| group.explain(error));
         self.coordinators.refused(group, error.clone());
         let fatal = error.filter(|error| !error.is_retriable());
         for queued in self.coordinators.found(now, group, broker, pause, fatal.is_some()) {

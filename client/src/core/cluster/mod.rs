@@ -9,20 +9,23 @@ mod coordinators;
 mod doubt;
 mod identity;
 mod link;
+mod login;
 mod machine;
 pub(crate) mod metadata;
 mod reach;
+mod refusal;
 
 use std::sync::Arc;
 
 use bytes::Bytes;
-use kafka_protocol::messages::ResponseKind;
+use kafka_protocol::messages::{ApiKey, ResponseKind};
 
 pub use self::machine::Cluster;
 pub(crate) use self::metadata::Metadata;
 pub(crate) use self::reach::{Finding, Goal};
+pub(crate) use self::refusal::Refuser;
 pub(crate) use crate::core::connection::RequestId;
-use crate::error::Result;
+use crate::error::{ClientError, Result};
 
 /// Maximum number of requests queued for one connection.
 const QUEUE_MAX: usize = 1024;
@@ -32,7 +35,7 @@ const QUEUE_MAX: usize = 1024;
 pub struct ConnectionId(pub u64);
 
 /// A network operation for the host (the code that owns the sockets) to perform.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Clone, PartialEq, Eq)]
 pub enum NetOutput {
     /// Connect, then call [`Machine::opened`](super::Machine::opened) or [`Machine::closed`](super::Machine::closed).
     Open {
@@ -57,6 +60,24 @@ pub enum NetOutput {
     },
 }
 
+impl std::fmt::Debug for NetOutput {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            Self::Open { connection, host, port } => {
+                f.debug_struct("Open").field("connection", connection).field("host", host).field("port", port).finish()
+            }
+            Self::Write { connection, frame } => {
+                // These requests contain passwords, tokens or keys. The API key follows the length of the frame.
+                let secret = [ApiKey::SaslAuthenticate, ApiKey::AlterUserScramCredentials];
+                let is_secret = secret.iter().any(|api| frame.get(4..6) == Some(&(*api as i16).to_be_bytes()));
+                let frame: &dyn std::fmt::Debug = if is_secret { &"[hidden]" } else { frame };
+                f.debug_struct("Write").field("connection", connection).field("frame", frame).finish()
+            }
+            Self::Close { connection } => f.debug_struct("Close").field("connection", connection).finish(),
+        }
+    }
+}
+
 /// The target of a request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Target {
@@ -75,6 +96,16 @@ pub(crate) enum Target {
 enum CoordinatorKey {
     Group(Arc<str>),
     Transaction(Arc<str>),
+}
+
+impl CoordinatorKey {
+    /// Adds this name to `error`, if the error denies access to it.
+    fn explain(&self, error: ClientError) -> ClientError {
+        match self {
+            Self::Group(group) => error.on_group(group),
+            Self::Transaction(id) => error.on_transactional_id(id),
+        }
+    }
 }
 
 /// The response to a request, or an error.

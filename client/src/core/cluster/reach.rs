@@ -13,6 +13,7 @@ use millrace_types::Instant;
 use super::link::LinkKey;
 use super::{Cluster, ConnectionId};
 use crate::core::connection::Connection;
+use crate::core::login::Exchange;
 use crate::error::{ClientError, OtherProtocol};
 use crate::model::TopicPartition;
 
@@ -39,7 +40,7 @@ pub(crate) enum Finding {
     Found,
     /// The client is still trying to connect.
     Looking,
-    /// Retrying is pointless: every bootstrap address speaks a protocol other than Kafka's, or the client is closed.
+    /// Retrying is pointless: no address speaks Kafka's protocol or admits this client, or the client is closed.
     Hopeless(ClientError),
 }
 
@@ -61,6 +62,9 @@ impl Cluster {
         let has_metadata = self.metadata.version > 0;
         if self.reach.broker || (has_metadata && goal == Goal::Cluster) {
             return Finding::Found;
+        }
+        if let Some(refusal) = self.refusal().or_else(|| self.advertised_refusal()) {
+            return Finding::Hopeless(refusal.clone());
         }
         let count = self.config.bootstrap.len();
         let is_other = |at: usize| {
@@ -216,7 +220,7 @@ impl Cluster {
     fn link_error(&self, key: LinkKey) -> Option<ClientError> {
         let link = self.links.get(&key).filter(|_| !self.is_connected(key))?;
         match &link.error {
-            Some(error @ ClientError::OtherCluster { .. }) => Some(error.clone()),
+            Some(error @ (ClientError::OtherCluster { .. } | ClientError::Security { .. })) => Some(error.clone()),
             // A request has timed out on a working connection, so the address is not at fault.
             Some(ClientError::Timeout { .. }) => None,
             None if link.connection.is_none() => None,
@@ -244,7 +248,9 @@ impl Cluster {
     /// Returns the error for a connection that is stuck in connecting or in the handshake, without a socket error.
     pub(super) fn no_answer(&self, key: LinkKey, connection: &Connection) -> ClientError {
         let is_name = self.address(key).is_some_and(|(host, _)| host.parse::<IpAddr>().is_err());
-        let reason = if !connection.is_opening() {
+        let reason = if connection.exchange.as_ref().is_some_and(Exchange::needs_token) {
+            "the token provider has not responded in time"
+        } else if !connection.is_opening() {
             "it accepts the connection, but does not respond"
         } else if is_name {
             "no response: the name is slow to resolve, the host is down, or a firewall drops the packets"
@@ -258,8 +264,8 @@ impl Cluster {
 /// Returns an error's reason without the address.
 fn plain(error: &ClientError) -> String {
     match error {
-        ClientError::NoBroker { reason, .. } => reason.to_string(),
-        ClientError::NotKafka { protocol, .. } => format!("{protocol}, not a Kafka broker"),
+        ClientError::NoBroker { reason, .. } | ClientError::Security { reason, .. } => reason.to_string(),
+        ClientError::NotKafka { protocol, .. } => protocol.mismatch(),
         other => other.to_string(),
     }
 }

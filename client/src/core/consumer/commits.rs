@@ -191,6 +191,7 @@ impl ConsumerCore {
         let Some((_, commit)) = self.commits.under_way.take_if(|(call, _)| *call == id) else { return Some(result) };
         let result = result.and_then(partitions);
         let result = result.and_then(|rows| rows.into_iter().try_for_each(|(_, row)| row));
+        let result = result.map_err(|error| self.on_group(error));
         if let Err(error) = &result {
             let outdated = [ErrorCode::IllegalGeneration, ErrorCode::UnknownMemberId, ErrorCode::StaleMemberEpoch];
             let outdated = error.code().is_some_and(|code| outdated.contains(&code));

@@ -169,7 +169,6 @@ impl ConsumerCore {
     }
 
     fn fetch_rows(&mut self, now: Instant, id: RequestId, fetch: &Fetch, response: FetchResponse) {
-        self.cluster.throttle(now, fetch.broker, response.throttle_time_ms);
         for node in &response.node_endpoints {
             self.cluster.metadata.add_node(node.node_id.0, &node.host, node.port, node.rack.as_deref());
         }
@@ -193,7 +192,7 @@ impl ConsumerCore {
         }
         let code = ErrorCode::from_code(row.error_code);
         if code != ErrorCode::None {
-            self.fetch_failed(now, id, partition, ClientError::broker("Fetch", code));
+            self.fetch_failed(now, id, partition, ClientError::broker("Fetch", code).on_topic(&partition.topic));
             return;
         }
         if row.preferred_read_replica.0 >= 0 {
@@ -255,9 +254,7 @@ impl ConsumerCore {
             reader.wrong_metadata = error.code().map(|_| self.cluster.metadata.version);
             self.cluster.metadata.invalidate();
         } else {
-            self.errors.push_back(error);
-            self.errors.truncate(super::ERRORS_MAX);
-            self.changed = true;
+            self.report_error(error);
         }
     }
 

@@ -110,12 +110,16 @@ impl ConsumerCore {
     /// triggers a rebalance if partition counts have changed since it computed the assignment.
     pub(super) fn check_topics(&mut self) {
         if let Selection::Topics(topics) = &self.selection {
-            let code = |topic: &Arc<str>| self.cluster.metadata.topics.get(topic).map(|topic| topic.error);
-            let denied = |code: &ErrorCode| {
+            let code = |topic: &Arc<str>| Some((Arc::clone(topic), self.cluster.metadata.topics.get(topic)?.error));
+            let denied = |(_, code): &(Arc<str>, ErrorCode)| {
                 matches!(code, ErrorCode::TopicAuthorizationFailed | ErrorCode::InvalidTopicException)
             };
-            if let Some(code) = topics.iter().filter_map(code).find(denied) {
-                self.report_error(ClientError::broker("Metadata", code));
+            if let Some((topic, code)) = topics.iter().filter_map(code).find(denied) {
+                if code == ErrorCode::TopicAuthorizationFailed {
+                    // The user may get the permission at any time, and only new metadata shows that.
+                    self.cluster.metadata.look_again();
+                }
+                self.report_error(ClientError::broker("Metadata", code).on_topic(&topic));
             }
         }
         let Some(group) = &self.group else { return };

@@ -184,7 +184,7 @@ impl ConsumerCore {
             return Ok(Polled::Rebalance(rebalance));
         }
         if let Some(error) = self.group_fatal().or_else(|| self.errors.pop_front()) {
-            return Err(error);
+            return Err(self.on_group(error));
         }
         let failed = self.readers.values().find_map(|reader| match &reader.stage {
             Stage::Failed(error) => Some(error.clone()),
@@ -270,7 +270,7 @@ impl ConsumerCore {
         match &reader.stage {
             Stage::Reading | Stage::Validating(_) => Ok(not_returned.or(Some(reader.position))),
             Stage::Failed(error) => Err(error.clone()),
-            Stage::Committed | Stage::Reset(..) => Ok(None),
+            Stage::Committed | Stage::Reset(..) => self.barrier(partition).map_or(Ok(None), Err),
         }
     }
 
@@ -331,6 +331,7 @@ impl Machine for ConsumerCore {
 
     fn advance(&mut self, now: Now) {
         let instant = now.instant;
+        self.report_refusals();
         loop {
             self.cluster.advance(instant);
             self.lookups.advance(instant, &mut self.cluster);
@@ -357,6 +358,7 @@ impl Machine for ConsumerCore {
             self.metadata_version = self.cluster.metadata.version;
             self.count_partitions();
             self.check_topics();
+            self.report_denied_topics();
         }
         self.abandon_moved();
         self.group_advance(instant);

@@ -15,6 +15,7 @@ mod machine;
 mod offsets;
 mod positions;
 mod reader;
+mod refusals;
 mod seen;
 
 use std::collections::BTreeMap;

@@ -141,7 +141,8 @@ impl ConsumerCore {
     /// Emits the result of call `id` as an event, if the call was the application's lookup of committed offsets.
     pub(super) fn committed_lookup_answered(&mut self, id: CallId, result: Result<ResponseKind>) {
         if self.committed_lookups.remove(&id) {
-            self.events.push_back(ConsumerEvent::Offsets(id, result.and_then(committed)));
+            let result = result.and_then(committed).map_err(|error| self.on_group(error));
+            self.events.push_back(ConsumerEvent::Offsets(id, result));
         }
     }
 }

@@ -291,7 +291,9 @@ impl ConsumerCore {
 
     /// Reports an error to the application at its next poll.
     pub(super) fn report_error(&mut self, error: ClientError) {
-        if self.errors.len() < super::ERRORS_MAX {
+        // Each retry repeats these errors. Copies would keep failing polls after the cause is gone.
+        let is_repeated = (error.is_refusal() || error.is_unauthorized()) && self.errors.contains(&error);
+        if self.errors.len() < super::ERRORS_MAX && !is_repeated {
             self.errors.push_back(error);
         }
         self.changed = true;

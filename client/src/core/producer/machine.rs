@@ -14,7 +14,8 @@ use super::transaction::Transactions;
 use super::{Part, ProducerEvent};
 use crate::config::{Acks, ProducerConfig};
 use crate::core::call::Calls;
-use crate::core::cluster::{RequestId, metadata::Partition};
+use crate::core::cluster::RequestId;
+use crate::core::cluster::metadata::{Partition, Topic};
 use crate::core::{Cluster, Machine, Random};
 use crate::error::{ClientError, Result};
 use crate::model::ProducerRecord;
@@ -29,8 +30,8 @@ pub struct ProducerCore {
     pub(super) identities: Identities,
     /// The state of transactions, if the producer has a transactional id.
     pub(super) transactions: Option<Transactions>,
-    /// Broker and partitions of each request in flight.
-    pub(super) requests: BTreeMap<RequestId, (i32, Vec<Place>)>,
+    /// The partitions of each request in flight.
+    pub(super) requests: BTreeMap<RequestId, Vec<Place>>,
     /// The pending flushes, as `(flush id, limit)`. A flush waits for all batches whose id is below its limit.
     pub(super) flushes: Vec<(u64, BatchId)>,
     pub(super) next_flush: u64,
@@ -95,14 +96,10 @@ impl ProducerCore {
             transactions.check_open()?;
         }
         self.cluster.metadata.want(now.instant, &record.topic);
-        let Some(topic) = self.cluster.metadata.topics.get(&record.topic) else { return Ok(None) };
-        match topic.error {
-            ErrorCode::None if !topic.partitions.is_empty() => {}
-            code => {
-                let error = ClientError::broker("Metadata", code);
-                return if code == ErrorCode::None || error.is_retriable() { Ok(None) } else { Err(error) };
-            }
-        }
+        let is_usable = |topic: &&Topic| topic.error == ErrorCode::None && !topic.partitions.is_empty();
+        let Some(topic) = self.cluster.metadata.topics.get(&record.topic).filter(is_usable) else {
+            return self.check_waiting(&record.topic).map(|()| None);
+        };
         let timestamp = record.timestamp.unwrap_or(now.wall);
         let random = &mut self.cluster.random;
         self.accumulator.append(now.instant, &self.config, random, (record, timestamp), topic).map(Some)
@@ -119,14 +116,24 @@ impl ProducerCore {
     /// Returns the partitions of `topic`, or `None` while they are unknown.
     pub(crate) fn partitions(&mut self, now: Now, topic: &Arc<str>) -> Result<Option<Vec<Partition>>> {
         self.cluster.metadata.want(now.instant, topic);
-        let Some(known) = self.cluster.metadata.topics.get(topic) else { return Ok(None) };
-        match known.error {
-            ErrorCode::None => Ok(Some(known.partitions.clone())),
-            code => {
-                let error = ClientError::broker("Metadata", code);
-                if error.is_retriable() { Ok(None) } else { Err(error) }
-            }
+        match self.cluster.metadata.topic(topic) {
+            Some(known) => Ok(Some(known.partitions.clone())),
+            None => self.check_waiting(topic).map(|()| None),
         }
+    }
+
+    /// Fails if it is pointless to wait for the partitions of `topic`.
+    fn check_waiting(&mut self, topic: &str) -> Result<()> {
+        let code = self.cluster.metadata.topics.get(topic).map_or(ErrorCode::None, |known| known.error);
+        let error = ClientError::broker("Metadata", code).on_topic(topic);
+        if code == ErrorCode::None || error.is_retriable() {
+            return self.cluster.refusal().cloned().map_or(Ok(()), Err);
+        }
+        if error.is_unauthorized() {
+            // The user may get the permission at any time, and the cache would hide that from the next record.
+            self.cluster.metadata.look_again();
+        }
+        Err(error)
     }
 
     /// Makes all buffered records due for sending, regardless of `linger`. Returns a flush id, which
@@ -205,8 +212,10 @@ impl ProducerCore {
         if self.cluster.metadata.version != self.metadata_version {
             self.metadata_version = self.cluster.metadata.version;
             self.accumulator.update_recreated_topics(&self.cluster.metadata);
+            self.fail_denied();
             self.events.push_back(ProducerEvent::Changed);
         }
+        self.fail_refused();
         self.abandon_moved();
         self.expire(instant);
         self.identify(instant);

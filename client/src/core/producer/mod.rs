@@ -5,6 +5,7 @@ mod identity;
 mod machine;
 pub mod partitioner;
 mod queue;
+mod refusals;
 mod sender;
 mod split;
 mod transaction;

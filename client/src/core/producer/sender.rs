@@ -157,18 +157,17 @@ impl ProducerCore {
                 queue.sent(item.batch, id, epoch);
             }
         }
-        self.requests.insert(id, (broker, places));
+        self.requests.insert(id, places);
     }
 
     /// Handles the response to a Produce request.
     pub(super) fn produced(&mut self, now: Instant, id: RequestId, result: Result<ResponseKind>) {
-        let Some((broker, places)) = self.requests.remove(&id) else { return };
+        let Some(places) = self.requests.remove(&id) else { return };
         let mut rows: BTreeMap<(String, i32), PartitionProduceResponse> = BTreeMap::new();
         let written = self.config.acks == Acks::None && result.is_ok();
         let missing = match result {
             Ok(ResponseKind::Produce(mut response)) => {
                 self.name_topics(&places, &mut response);
-                self.cluster.throttle(now, broker, response.throttle_time_ms);
                 self.hints(&response);
                 for topic in response.responses {
                     let name = topic.name.to_string();
@@ -224,7 +223,11 @@ impl ProducerCore {
     fn answered(&mut self, now: Instant, place: Place, mut batch: Batch, row: &PartitionProduceResponse) {
         let code = ErrorCode::from_code(row.error_code);
         let message = row.error_message.as_deref();
-        let error = ClientError::broker_with("Produce", code, message);
+        let mut error = ClientError::broker_with("Produce", code, message);
+        if error.is_unauthorized() {
+            let id = self.transactions.as_ref().map_or("", |transactions| &transactions.id);
+            error = error.on_topic(&self.accumulator.topic(place)).on_transactional_id(id);
+        }
         let idempotent = self.identities.enabled();
         match code {
             ErrorCode::None | ErrorCode::DuplicateSequenceNumber => {

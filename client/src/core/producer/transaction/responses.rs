@@ -23,7 +23,12 @@ impl ProducerCore {
         self.events.push_back(ProducerEvent::Changed);
         match result.and_then(|response| read(&step, &response)) {
             Ok(identity) => self.step_succeeded(step, identity),
-            Err(error) => self.step_failed(now, &step, error),
+            Err(error) => {
+                let offsets = transactions.progress.offsets.front();
+                let error = error.on_group(offsets.map_or("", |offsets| &offsets.group_id));
+                let error = error.on_transactional_id(&transactions.id);
+                self.step_failed(now, &step, error);
+            }
         }
     }
 
@@ -132,6 +137,23 @@ fn read(step: &Step, response: &ResponseKind) -> Result<Option<Identity>> {
             Err(ClientError::protocol(api, "no producer id"))
         }
         ErrorCode::None => Ok(identity),
-        code => Err(ClientError::broker(api, code)),
+        code => Err(ClientError::broker(api, code).on_topic(denied_topic(response).unwrap_or_default())),
+    }
+}
+
+/// Returns the first topic for which `response` reports a missing permission.
+fn denied_topic(response: &ResponseKind) -> Option<&str> {
+    let denied = ErrorCode::TopicAuthorizationFailed.code();
+    match response {
+        ResponseKind::AddPartitionsToTxn(response) => {
+            let mut topics = response.results_by_topic_v3_and_below.iter();
+            let topic = topics.find(|it| it.results_by_partition.iter().any(|row| row.partition_error_code == denied));
+            Some(topic?.name.as_str())
+        }
+        ResponseKind::TxnOffsetCommit(response) => {
+            let topic = response.topics.iter().find(|it| it.partitions.iter().any(|row| row.error_code == denied));
+            Some(topic?.name.as_str())
+        }
+        _ => None,
     }
 }

@@ -1,0 +1,39 @@
+//! Fails buffered records that the brokers will not accept from this client, without waiting for their timeout.
+
+use millrace_types::{ErrorCode, Instant};
+
+use super::{ProducerCore, ProducerEvent};
+use crate::core::cluster::Refuser;
+use crate::error::ClientError;
+
+impl ProducerCore {
+    /// Fails the records for brokers that have just refused a TLS handshake or a login.
+    pub(super) fn fail_refused(&mut self) {
+        for (refuser, error) in self.cluster.take_refusals() {
+            self.fail_where(|this, topic, partition| {
+                let leader = this.cluster.metadata.leader(topic, partition).map(|(id, _)| Refuser::Broker(id));
+                (refuser == Refuser::All || leader == Some(refuser)).then(|| error.clone())
+            });
+            self.events.push_back(ProducerEvent::Changed);
+        }
+    }
+
+    /// Fails the records for topics that the user may no longer see. The client would never learn their leaders.
+    pub(super) fn fail_denied(&mut self) {
+        self.fail_where(|this, topic, _| {
+            let code = this.cluster.metadata.topics.get(topic)?.error;
+            (code == ErrorCode::TopicAuthorizationFailed).then(|| ClientError::broker("Metadata", code).on_topic(topic))
+        });
+    }
+
+    /// Fails all records of each partition for which `error_of` returns an error.
+    fn fail_where(&mut self, error_of: impl Fn(&Self, &str, i32) -> Option<ClientError>) {
+        for place in self.active() {
+            let Some(error) = error_of(self, &self.accumulator.topic(place), place.1) else { continue };
+            let batches = self.accumulator.queue(place).map(|queue| queue.expire(Instant::NEVER));
+            for batch in batches.into_iter().flatten() {
+                self.give_up(batch, error.clone());
+            }
+        }
+    }
+}

@@ -1,0 +1,125 @@
+//! Reads a client's security settings under the names that Kafka's Java client and librdkafka give them.
+
+use std::path::Path;
+
+use millrace_types::{SaslMechanism, Secret, SecurityProtocol};
+
+use super::tls::Source;
+use super::{Sasl, Security, Tls, jaas};
+use crate::error::{ClientError, Result};
+use crate::properties::Properties;
+
+const PROTOCOL: &str = "security.protocol";
+const TOKEN_URL: &str = "sasl.oauthbearer.token.endpoint.url";
+
+impl Security {
+    /// Reads the text of a properties file. Keys that are not in this table are ignored.
+    ///
+    /// | setting | Java | librdkafka |
+    /// | --- | --- | --- |
+    /// | protocol | `security.protocol` | the same |
+    /// | mechanism, by default SCRAM-SHA-256 | `sasl.mechanism` | `sasl.mechanisms` |
+    /// | user and password | `sasl.jaas.config` | `sasl.username`, `sasl.password` |
+    /// | token file | `sasl.oauthbearer.token.endpoint.url=file:PATH` | |
+    /// | authorities | `ssl.truststore.location`, `.certificates` | `ssl.ca.location`, `.pem` |
+    /// | client certificate | `ssl.keystore.location`, `.certificate.chain` | `ssl.certificate.location`, `.pem` |
+    /// | its key | `ssl.keystore.location`, `.key` | `ssl.key.location`, `.pem` |
+    ///
+    /// Stores must be PEM files. Their contents decide that, whatever `ssl.truststore.type` and `ssl.keystore.type` say.
+    ///
+    /// # Errors
+    /// [`ClientError::Config`], with the key that is missing or invalid.
+    pub fn from_properties(text: &str) -> Result<Self> {
+        Self::try_from(&Properties::parse(text)?)
+    }
+
+    /// Reads a properties file like [`Security::from_properties`]. Relative paths in it start at the file's folder.
+    ///
+    /// # Errors
+    /// [`ClientError::Config`] if the file cannot be read, or a key is missing or invalid.
+    pub fn from_file(path: impl AsRef<Path>) -> Result<Self> {
+        Self::try_from(&Properties::read(path.as_ref())?)
+    }
+}
+
+impl TryFrom<&Properties> for Security {
+    type Error = ClientError;
+
+    fn try_from(properties: &Properties) -> Result<Self> {
+        let Some(protocol) = properties.get(PROTOCOL) else {
+            // Kafka's clients would fall back to plaintext here, although the author of the file expects protection.
+            return match properties.keys().find(|key| key.starts_with("ssl.") || key.starts_with("sasl.")) {
+                Some(_) => Err(properties.invalid(PROTOCOL, "is missing: use SSL, SASL_SSL or SASL_PLAINTEXT")),
+                None => Ok(Self::new()),
+            };
+        };
+        let protocol: SecurityProtocol =
+            protocol.parse().map_err(|error| properties.invalid(PROTOCOL, &format!("is invalid: {error}")))?;
+        Ok(Self {
+            tls: protocol.has_tls().then(|| tls(properties)).transpose()?,
+            sasl: protocol.has_sasl().then(|| sasl(properties)).transpose()?,
+        })
+    }
+}
+
+fn tls(properties: &Properties) -> Result<Tls> {
+    let source = |files: [&str; 2], texts: [&str; 2]| {
+        let file = || files.iter().find_map(|key| properties.get(key)).map(|it| Source::File(properties.path(it)));
+        texts.iter().find_map(|key| properties.get(key)).map(|text| Source::Text(text.into())).or_else(file)
+    };
+    let authorities = match properties.get("ssl.ca.location") {
+        // This is librdkafka's word for the authorities of the operating system.
+        Some("probe") => None,
+        _ => source(["ssl.ca.location", "ssl.truststore.location"], ["ssl.ca.pem", "ssl.truststore.certificates"]),
+    };
+    let certificate = source(
+        ["ssl.certificate.location", "ssl.keystore.location"],
+        ["ssl.certificate.pem", "ssl.keystore.certificate.chain"],
+    );
+    let key = source(["ssl.key.location", "ssl.keystore.location"], ["ssl.key.pem", "ssl.keystore.key"]);
+    let identity = match (certificate, key) {
+        (None, None) => None,
+        (None, Some(_)) => return Err(properties.invalid("ssl.certificate.location", "is missing, but a key is set")),
+        (Some(certificate), key) => Some((certificate.clone(), key.unwrap_or(certificate))),
+    };
+    Ok(Tls::of(authorities, identity))
+}
+
+fn sasl(properties: &Properties) -> Result<Sasl> {
+    let named = ["sasl.mechanism", "sasl.mechanisms"].into_iter().find_map(|key| Some((key, properties.get(key)?)));
+    let mechanism = match named {
+        Some((key, name)) => name.parse().map_err(|error| properties.invalid(key, &format!("is invalid: {error}")))?,
+        None => SaslMechanism::ScramSha256,
+    };
+    let with_password: fn(String, Secret) -> Sasl = match mechanism {
+        SaslMechanism::Plain => Sasl::plain,
+        SaslMechanism::ScramSha256 => Sasl::scram_sha_256,
+        SaslMechanism::ScramSha512 => Sasl::scram_sha_512,
+        SaslMechanism::OAuthBearer => return token_file(properties),
+    };
+    let (user, password) = user_and_password(properties)?;
+    Ok(with_password(user, password))
+}
+
+fn token_file(properties: &Properties) -> Result<Sasl> {
+    let path = properties.get(TOKEN_URL).and_then(|url| url.strip_prefix("file:"));
+    let path = path.ok_or_else(|| properties.invalid(TOKEN_URL, "must be file:PATH, a file that holds the token"))?;
+    Ok(Sasl::token_file(properties.path(path.strip_prefix("//").unwrap_or(path))))
+}
+
+fn user_and_password(properties: &Properties) -> Result<(String, Secret)> {
+    const JAAS: &str = "sasl.jaas.config";
+    match (properties.get("sasl.username"), properties.get(JAAS)) {
+        (Some(user), _) => {
+            let password = properties.get_verbatim("sasl.password");
+            Ok((user.to_owned(), password.ok_or_else(|| properties.invalid("sasl.password", "is missing"))?.into()))
+        }
+        (None, Some(text)) => {
+            let found = jaas::options(text)
+                .and_then(|mut options| Some((options.get("username")?.expose().clone(), options.remove("password")?)));
+            let form = r#"must have the form: LoginModule required username="NAME" password="PASSWORD";"#;
+            found.ok_or_else(|| properties.invalid(JAAS, form))
+        }
+        (None, None) => Err(properties.invalid("sasl.username", "is missing, and so is sasl.jaas.config")),
+    }
+}

@@ -1,0 +1,97 @@
+//! Encryption (TLS) and login (SASL) of a client's connections.
+//!
+//! ```no_run
+//! use millrace_client::{Producer, ProducerConfig, Sasl, Security, Tls};
+//!
+//! # async fn example(password: String) -> millrace_client::Result<()> {
+//! let tls = Tls::new().ca_file("ca.pem");
+//! let security = Security::new().with_tls(tls).with_sasl(Sasl::scram_sha_512("alice", password));
+//! let producer = Producer::connect(security.secure(ProducerConfig::new("kafka-1:9093"))).await?;
+//! # Ok(())
+//! # }
+//! ```
+
+mod from_properties;
+mod jaas;
+mod sasl;
+#[cfg(test)]
+mod tests;
+mod tls;
+
+use millrace_types::SecurityProtocol;
+
+pub use self::sasl::Sasl;
+pub use self::tls::Tls;
+
+/// The way in which a client connects. The default is plaintext without a login.
+#[derive(Debug, Clone, Default)]
+pub struct Security {
+    tls: Option<Tls>,
+    sasl: Option<Sasl>,
+}
+
+impl Security {
+    /// Plaintext without a login.
+    #[must_use]
+    pub fn new() -> Self {
+        Self::default()
+    }
+
+    /// Encrypts all connections.
+    #[must_use]
+    pub fn with_tls(self, tls: Tls) -> Self {
+        Self { tls: Some(tls), ..self }
+    }
+
+    /// Logs in on all connections. Without TLS, anybody on the network can read a PLAIN password or a token.
+    #[must_use]
+    pub fn with_sasl(self, sasl: Sasl) -> Self {
+        Self { sasl: Some(sasl), ..self }
+    }
+
+    /// The settings of TLS, if connections are encrypted.
+    #[must_use]
+    pub fn tls(&self) -> Option<&Tls> {
+        self.tls.as_ref()
+    }
+
+    /// The login, if there is one.
+    #[must_use]
+    pub fn sasl(&self) -> Option<&Sasl> {
+        self.sasl.as_ref()
+    }
+
+    /// `security.protocol`: the protocol that the brokers' listener must have.
+    #[must_use]
+    pub fn protocol(&self) -> SecurityProtocol {
+        match (&self.tls, &self.sasl) {
+            (None, None) => SecurityProtocol::Plaintext,
+            (Some(_), None) => SecurityProtocol::Ssl,
+            (None, Some(_)) => SecurityProtocol::SaslPlaintext,
+            (Some(_), Some(_)) => SecurityProtocol::SaslSsl,
+        }
+    }
+
+    /// Combines these settings with the configuration of a producer, consumer or admin client. Every `connect` function
+    /// accepts the result in place of `config`.
+    #[must_use]
+    pub fn secure<C>(&self, config: C) -> Secured<C> {
+        Secured { config, security: self.clone() }
+    }
+}
+
+/// The configuration of a client together with its [`Security`]. A bare configuration converts to one for plaintext.
+#[derive(Debug, Clone)]
+#[non_exhaustive]
+pub struct Secured<C> {
+    /// The configuration of the producer, consumer or admin client.
+    pub config: C,
+    /// The way in which the client connects.
+    pub security: Security,
+}
+
+impl<C> From<C> for Secured<C> {
+    fn from(config: C) -> Self {
+        Self { config, security: Security::new() }
+    }
+}
