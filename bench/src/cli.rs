@@ -9,6 +9,7 @@ use crate::failover::Failover;
 use crate::growth::Growth;
 use crate::history::History;
 use crate::membership::Membership;
+use crate::neighbour::Neighbour;
 use crate::run::{Invocation, Single};
 use crate::scenario::{Commits, Compaction, Copier, ExactlyOnce, Rebalance, Scenario, Transactions};
 use crate::workload::{Consume, EndToEnd, Produce, Workload};
@@ -39,6 +40,8 @@ pub(crate) enum Command {
     History(Box<History>),
     /// Pauses and delays while brokers join, leave and die.
     Membership(Box<Membership>),
+    /// Latency of a small producer beside a greedy one.
+    Neighbour(Box<Neighbour>),
     /// A scenario during which brokers are killed.
     Crash(Box<Crash>),
     /// The application that `exactly-once` starts and kills.
@@ -63,6 +66,8 @@ enum Subcommands {
     Compaction(Invocation<Compaction>),
     /// Copy a topic in transactions while the copiers are killed, and check that each record arrives once.
     ExactlyOnce(Invocation<ExactlyOnce>),
+    /// Measure the latency of a small producer alone, and beside a greedy one with and without a quota.
+    Neighbour(Box<Neighbour>),
     /// Start brokers, and kill them during `rebalance`, `compaction` or `exactly-once`.
     Crash(Box<Crash>),
     #[command(hide = true)]
@@ -94,6 +99,7 @@ impl clap::FromArgMatches for Command {
             Subcommands::Rebalance(invocation) => scenario(invocation, Scenario::Rebalance),
             Subcommands::Compaction(invocation) => scenario(invocation, Scenario::Compaction),
             Subcommands::ExactlyOnce(invocation) => scenario(invocation, Scenario::ExactlyOnce),
+            Subcommands::Neighbour(neighbour) => Self::Neighbour(neighbour),
             Subcommands::Crash(crash) => Self::Crash(crash),
             Subcommands::Copier(copier) => Self::Copier(copier),
             Subcommands::Compare(compare) => Self::Compare(compare),

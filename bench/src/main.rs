@@ -13,6 +13,7 @@ mod history;
 mod load;
 mod machine;
 mod membership;
+mod neighbour;
 mod output;
 mod owned;
 mod parse;
@@ -22,6 +23,7 @@ mod raw;
 mod report;
 mod run;
 mod scenario;
+mod security;
 mod stats;
 mod tally;
 #[cfg(test)]
@@ -51,6 +53,7 @@ fn run(cli: &Cli) -> Result<(), BenchError> {
     let (runs, comparison, output) = match &cli.command {
         Command::Run(single) => {
             single.workload.validate()?;
+            single.configure_security()?;
             (vec![run::run(&single.target(), &single.workload, single.output.quiet)?], None, &single.output)
         }
         Command::Failover(options) => return failover::run(options),
@@ -58,6 +61,7 @@ fn run(cli: &Cli) -> Result<(), BenchError> {
         Command::Growth(options) => return growth::run(options),
         Command::History(options) => return history::run(options),
         Command::Membership(options) => return membership::run(options),
+        Command::Neighbour(options) => return neighbour::run(options),
         Command::Copier(options) => return scenario::run_copier(options),
         Command::Crash(options) => (vec![crash::run(options)?], None, &options.output),
         Command::Compare(compare) => {

@@ -8,8 +8,13 @@ use bytes::{BufMut, Bytes, BytesMut};
 use kafka_protocol::messages::RequestHeader;
 use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion, Request, StrBytes};
 
+use super::login::log_in;
+use super::stream::Stream;
 use crate::error::BenchError;
+use crate::security;
 
+/// The client id of the tool's requests.
+pub(crate) const CLIENT_ID: &str = "millrace-bench";
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Time without a response after which a connection fails.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(60);
@@ -22,14 +27,14 @@ const CORRELATION_AT: usize = 8;
 #[derive(Debug)]
 pub(crate) struct Sender {
     address: String,
-    stream: TcpStream,
+    stream: Stream,
 }
 
 /// The reading half of a connection, with a reusable buffer.
 #[derive(Debug)]
 pub(crate) struct Receiver {
     address: String,
-    stream: TcpStream,
+    stream: Stream,
     buffer: Vec<u8>,
 }
 
@@ -59,7 +64,12 @@ impl Connection {
             stream.set_nodelay(true).map_err(io("set up"))?;
             stream.set_read_timeout(Some(RESPONSE_TIMEOUT)).map_err(io("set up"))?;
             stream.set_write_timeout(Some(RESPONSE_TIMEOUT)).map_err(io("set up"))?;
-            let writer = stream.try_clone().map_err(io("set up"))?;
+            let security = security::settings();
+            let host = address.rsplit_once(':').map_or(address, |(host, _)| host).trim_matches(['[', ']']);
+            let (mut writer, mut stream) = Stream::split(stream, host, security.tls.as_ref()).map_err(io("set up"))?;
+            if let Some(credentials) = &security.credentials {
+                log_in(address, credentials, &mut writer, &mut stream).map_err(io("log in"))?;
+            }
             return Ok(Self {
                 sender: Sender { address: address.to_owned(), stream: writer },
                 receiver: Receiver { address: address.to_owned(), stream, buffer: Vec::new() },
@@ -159,10 +169,15 @@ pub(crate) fn protocol(address: &str, message: impl Into<String>) -> BenchError 
 
 /// Encodes a request as a frame with its length. The correlation id is 0.
 pub(crate) fn encode<R: Request>(request: &R, version: i16) -> Result<BytesMut, BenchError> {
+    encode_as(CLIENT_ID, request, version)
+}
+
+/// Like [`encode`], with another client id.
+pub(crate) fn encode_as<R: Request>(client_id: &str, request: &R, version: i16) -> Result<BytesMut, BenchError> {
     let header = RequestHeader::default()
         .with_request_api_key(R::KEY)
         .with_request_api_version(version)
-        .with_client_id(Some(StrBytes::from_static_str("millrace-bench")));
+        .with_client_id(Some(StrBytes::from_string(client_id.to_owned())));
     let mut frame = BytesMut::new();
     frame.put_i32(0);
     let encoded = header

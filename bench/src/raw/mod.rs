@@ -1,4 +1,4 @@
-//! The Kafka protocol over plain blocking TCP, with minimal work per request.
+//! The Kafka protocol over blocking TCP or TLS, with minimal work per request.
 //!
 //! `kafka-protocol` encodes the requests. Responses on the hot path (Produce, Fetch) are parsed in place. The tool uses
 //! fixed API versions, which identify topics by name and are supported since Kafka 2.4.
@@ -7,9 +7,11 @@ pub(crate) mod cluster;
 pub(crate) mod connection;
 pub(crate) mod fetch;
 pub(crate) mod log_dirs;
+mod login;
 pub(crate) mod payload;
 pub(crate) mod produce;
 mod reader;
+mod stream;
 
 pub(crate) use cluster::{Cluster, Led};
 pub(crate) use connection::{Connection, Receiver, Sender};

@@ -5,7 +5,7 @@ use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProdu
 use kafka_protocol::messages::{ProduceRequest, TopicName};
 
 use super::cluster::text;
-use super::connection::{encode, set_correlation};
+use super::connection::{CLIENT_ID, encode_as, set_correlation};
 use super::reader::{Reader, Truncated};
 use super::{PRODUCE, Sender};
 use crate::error::BenchError;
@@ -32,13 +32,24 @@ pub(crate) struct Head(BytesMut);
 impl Head {
     /// Encodes the part of the request that precedes `batch`. The result is valid for any batch of the same length.
     pub(crate) fn new(topic: &str, partition: i32, acks: Acks, batch: &Bytes) -> Result<Self, BenchError> {
+        Self::of_client(CLIENT_ID, topic, partition, acks, batch)
+    }
+
+    /// Like [`Head::new`], with another client id.
+    pub(crate) fn of_client(
+        id: &str,
+        topic: &str,
+        partition: i32,
+        acks: Acks,
+        batch: &Bytes,
+    ) -> Result<Self, BenchError> {
         let data = PartitionProduceData::default().with_index(partition).with_records(Some(batch.clone()));
         let data = TopicProduceData::default().with_name(TopicName(text(topic))).with_partition_data(vec![data]);
         let request = ProduceRequest::default()
             .with_acks(acks.number())
             .with_timeout_ms(RESPONSE_TIMEOUT_MS)
             .with_topic_data(vec![data]);
-        let mut frame = encode(&request, PRODUCE)?;
+        let mut frame = encode_as(id, &request, PRODUCE)?;
         frame.truncate(frame.len() - batch.len());
         Ok(Self(frame))
     }

@@ -1,7 +1,10 @@
 //! The options of the commands that run one workload against one cluster.
 
+use std::path::PathBuf;
+
 use clap::Args;
 
+use crate::error::BenchError;
 use crate::output::Output;
 use crate::workload::Workload;
 
@@ -16,6 +19,17 @@ pub(crate) struct Single {
 }
 
 impl Single {
+    /// Applies `--client-config` to all later connections.
+    pub(crate) fn configure_security(&self) -> Result<(), BenchError> {
+        let Some(file) = &self.cluster.client_config else { return Ok(()) };
+        if self.workload.load().is_none() {
+            return Err(BenchError::Options(
+                "--client-config works only with produce, consume and end-to-end".to_owned(),
+            ));
+        }
+        crate::security::configure(file, &self.cluster.bootstrap)
+    }
+
     /// The cluster under load.
     pub(crate) fn target(&self) -> Target {
         let label = self.cluster.label.clone().unwrap_or_else(|| self.cluster.bootstrap.clone());
@@ -61,6 +75,9 @@ struct ClusterOptions {
     /// bootstrap port.
     #[arg(long, value_delimiter = ',')]
     pid: Vec<u32>,
+    /// A properties file with the settings of TLS and SASL, in the names of Java or librdkafka.
+    #[arg(long, value_name = "FILE")]
+    client_config: Option<PathBuf>,
     /// Name of the cluster in the results.
     #[arg(long)]
     label: Option<String>,
