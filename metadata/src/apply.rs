@@ -117,6 +117,10 @@ pub(crate) fn apply_change(image: &mut Image, change: &Change) -> Result<(), App
             Ok(())
         }
         Change::Membership(change) => membership::apply(image, change).map_err(ApplyError::Membership),
+        Change::Security(change) => {
+            Arc::make_mut(&mut image.security).apply(change);
+            Ok(())
+        }
         Change::CreateTopic(record) => create_topic(image, record),
         Change::CreatePartitions(added) => create_partitions(image, added),
         Change::SetTarget(targets) => set_target(image, targets),

@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 use crate::broker::Broker;
 use crate::identity::Acceptor;
 use crate::membership::MembershipCommand;
+use crate::security::SecurityCommand;
 
 /// A change requested by a client or by a broker.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -38,6 +39,8 @@ pub enum Command {
     },
     /// Admit or remove a broker, finalize an upgrade, or control a cluster operation such as a drain or a decommission.
     Membership(MembershipCommand),
+    /// Change users, ACLs or quotas.
+    Security(SecurityCommand),
 }
 
 /// Topics to create.

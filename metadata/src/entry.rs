@@ -19,6 +19,7 @@ use crate::broker::Broker;
 use crate::identity::{Acceptor, Proposal};
 use crate::membership::MembershipChange;
 use crate::reassignment::{TargetReached, TopicTargets};
+use crate::security::SecurityChange;
 use crate::topic::Assignment;
 
 /// An entry: the changes of one metadata epoch.
@@ -94,6 +95,8 @@ pub enum Change {
     },
     /// Changes the feature level, the set of brokers, or a cluster operation such as a decommission.
     Membership(MembershipChange),
+    /// Changes users, ACLs or quotas.
+    Security(SecurityChange),
 }
 
 /// A new topic, as stored in a metadata log entry.
@@ -302,6 +305,7 @@ impl Change {
                 ("SetGroupConfig", to_raw_value(&body)?)
             }
             Self::Membership(change) => ("Membership", to_raw_value(change)?),
+            Self::Security(change) => ("Security", to_raw_value(change)?),
         };
         let version = match self {
             Self::Membership(_) => WITH_MEMBERSHIP,
@@ -375,13 +379,14 @@ impl Change {
                 Self::SetGroupConfig { group, overrides }
             }
             "Membership" => Self::Membership(read(&body)?),
+            "Security" => Self::Security(read(&body)?),
             _ => return Err(EntryError::UnknownKind { kind, version }),
         };
         Ok(Some(change))
     }
 }
 
-const KINDS: [&str; 15] = [
+const KINDS: [&str; 16] = [
     "Genesis",
     "Proposed",
     "SetAcceptors",
@@ -397,6 +402,7 @@ const KINDS: [&str; 15] = [
     "SetClientMetrics",
     "SetGroupConfig",
     "Membership",
+    "Security",
 ];
 
 fn read<T: DeserializeOwned>(body: &RawValue) -> Result<T, EntryError> {
@@ -448,6 +454,7 @@ mod tests {
             Change::SetClientMetrics { name: "m".to_owned(), overrides: overrides.clone() },
             Change::SetGroupConfig { group: "g".to_owned(), overrides },
             Change::DeleteTopic { id },
+            Change::Security(SecurityChange::RemoveAcls(Vec::new())),
         ]
     }
 

@@ -11,6 +11,7 @@ use crate::config::{BrokerConfig, Defaults, DynamicConfigs, Layers, TopicSetting
 use crate::identity::{Acceptor, Proposal};
 use crate::membership::Membership;
 use crate::named::{Colliding, Identified, Named};
+use crate::security::Security;
 use crate::shards::Shards;
 use crate::topic::Topic;
 
@@ -35,7 +36,8 @@ pub type GroupConfigs = BTreeMap<String, BTreeMap<String, String>>;
 /// Invariants (I16), checked by [`Image::check`]:
 /// - the maps by name and by id hold the same topics;
 /// - every replica of every partition is on a registered broker;
-/// - every partition has a replica.
+/// - every partition has a replica;
+/// - credentials and quotas are valid, and both lists of ACLs hold the same ones.
 #[derive(Debug, Clone)]
 pub struct Image {
     pub(crate) epoch: u64,
@@ -48,6 +50,7 @@ pub struct Image {
     /// directory.
     pub(crate) starts: Arc<BTreeMap<BrokerId, u64>>,
     pub(crate) membership: Arc<Membership>,
+    pub(crate) security: Arc<Security>,
     by_name: Shards<Named>,
     by_id: Shards<Identified>,
     /// The topic names that contain `.` or `_`, and so could collide with another topic in metric names.
@@ -77,6 +80,7 @@ impl Image {
             brokers: Arc::default(),
             starts: Arc::default(),
             membership: Arc::default(),
+            security: Arc::default(),
             by_name: Shards::new(),
             by_id: Shards::new(),
             collisions: Shards::new(),
@@ -156,6 +160,12 @@ impl Image {
     #[must_use]
     pub fn membership(&self) -> &Membership {
         &self.membership
+    }
+
+    /// The users, ACLs and quotas.
+    #[must_use]
+    pub fn security(&self) -> &Security {
+        &self.security
     }
 
     /// Whether the broker `id` was removed, and its id has not been given to another data directory since.
@@ -346,7 +356,7 @@ impl Image {
                 }
             }
         }
-        Ok(())
+        self.security.check()
     }
 }
 

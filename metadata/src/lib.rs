@@ -1,4 +1,5 @@
-//! The cluster's metadata as a replicated state machine: brokers, topics, their placement and their configuration.
+//! The cluster's metadata as a replicated state machine: brokers, topics, their placement and their configuration, and
+//! users, ACLs and quotas.
 //!
 //! 1. A [`Command`] asks for a change.
 //! 2. [`plan`] checks the command by Kafka's rules against an [`Image`], the current state of the metadata. It returns
@@ -34,6 +35,7 @@ mod placement;
 mod plan;
 mod reassignment;
 mod record;
+pub mod security;
 mod shards;
 mod topic;
 mod topic_ids;

@@ -105,6 +105,20 @@ pub enum Mutation {
     CountOwnPause,
     /// Gossip: brokers that the metadata log has removed are listed and probed.
     GossipOfRemoved,
+    /// Security S10: an ACL that allows wins over one that denies.
+    AllowOverDeny,
+    /// Security S10: `allow.everyone.if.no.acl.found` also opens a resource that has ACLs for other principals.
+    EveryoneDespiteAcls,
+    /// Security S10: of the prefixed ACLs that match a name, only those with the longest prefix apply.
+    LongestPrefixOnly,
+    /// Security S11: an ACL that denies READ also denies DESCRIBE.
+    ImpliedDeny,
+    /// Security S11: IP addresses are compared as they are spelled, so `::ffff:10.0.0.1` differs from `10.0.0.1`.
+    HostAsSpelled,
+    /// Membership U5: users, ACLs or quotas are written to the log while a broker may be unable to read them.
+    SecurityBeforeFinalize,
+    /// Security: the users of `initial.users.file` are created although the cluster has users.
+    InitialUsersAgain,
 }
 
 impl Mutation {

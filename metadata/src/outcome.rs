@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::command::{ConfigResource, TopicRef};
 use crate::membership::MembershipResult;
+use crate::security::SecurityResult;
 
 /// The result of a [`crate::Command`], answered once its entry is durable.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -36,6 +37,8 @@ pub enum CommandResult {
     },
     /// The result of `Membership`.
     Membership(MembershipResult),
+    /// The result of `Security`.
+    Security(SecurityResult),
     /// The whole command has failed, and nothing has changed.
     Failed(ItemError),
 }

@@ -259,7 +259,8 @@ fn snapshot_changes(image: &Image) -> impl Iterator<Item = Change> {
     // stay possible until the upgrade is finalized (membership U5).
     let membership = Some(&*image.membership).filter(|membership| **membership != Membership::default());
     let membership = membership.map(|state| Change::Membership(MembershipChange::Restore(Box::new(state.clone()))));
-    genesis.into_iter().chain(proposed).chain(brokers).chain(membership).chain(configs).chain(topics)
+    let security = image.security.snapshot().map(Change::Security);
+    genesis.into_iter().chain(proposed).chain(brokers).chain(membership).chain(security).chain(configs).chain(topics)
 }
 
 /// The approximate size of a change in bytes, used only to split a snapshot into parts.
@@ -273,6 +274,7 @@ fn approximate_size(change: &Change) -> usize {
         Change::SetClientMetrics { name, overrides } | Change::SetGroupConfig { group: name, overrides } => {
             256 + name.len() + overrides.values().map(|value| 32 + value.len()).sum::<usize>()
         }
+        Change::Security(change) => 256 + change.approximate_size(),
         _ => 256,
     }
 }

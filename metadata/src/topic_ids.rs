@@ -1,13 +1,13 @@
 //! Topic ids derived from a seed.
 
-use millrace_types::TopicId;
+use millrace_types::{Secret, TopicId};
 use sha2::{Digest as _, Sha256};
 use uuid::{Builder, Uuid};
 
 /// Generates topic ids. The same seed gives the same ids, and without the seed they are unpredictable.
 ///
 /// The host draws a new 128-bit random seed at each start, so that ids do not repeat after a restart.
-#[derive(Debug, Clone)]
+#[derive(Clone)]
 pub struct TopicIds {
     seed: u128,
     drawn: u64,
@@ -18,6 +18,11 @@ impl TopicIds {
     #[must_use]
     pub const fn new(seed: u128) -> Self {
         Self { seed, drawn: 0 }
+    }
+
+    /// Returns 32 bytes that cannot be guessed without the seed, even with all topic ids.
+    pub(crate) fn secret(&self) -> Secret<Vec<u8>> {
+        Sha256::new().chain_update(self.seed.to_be_bytes()).chain_update(b"decoy secret").finalize().to_vec().into()
     }
 
     /// Returns the next topic id, a version 4 UUID. Skips ids whose base64url form (Kafka's notation) begins with a
@@ -36,6 +41,13 @@ impl TopicIds {
                 return TopicId(id);
             }
         }
+    }
+}
+
+// The seed is left out, because a secret is derived from it.
+impl std::fmt::Debug for TopicIds {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("TopicIds").field("drawn", &self.drawn).finish_non_exhaustive()
     }
 }
 

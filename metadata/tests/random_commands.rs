@@ -1,6 +1,8 @@
 //! Applies random commands, and checks that the image's invariants hold after each, and that replaying the journal
 //! restores the same image.
 
+use millrace_metadata::membership::MembershipCommand;
+use millrace_metadata::security::{Credential, QuotaChange, Rate, SecurityCommand, SecurityResult, UserChange};
 use millrace_metadata::{
     AlterReassignments, Broker, BrokerRole, Command, CommandResult, ConfigOperation, ConfigOperationKind,
     ConfigResource, CreatePartitions, CreateTopics, DeleteTopics, Endpoint, Entry, FinishReassignment, Image, Local,
@@ -8,9 +10,12 @@ use millrace_metadata::{
     entry_record, plan, snapshot_records,
 };
 use millrace_metadata::{CONSUMER_OFFSETS, Change};
-use millrace_types::{BrokerId, DirectoryId};
+use millrace_types::acl::{Acl, AclFilter, Operation, PatternFilter, PatternType, Permission, ResourceType};
+use millrace_types::quota::{EntityName, QuotaEntity, QuotaKey};
+use millrace_types::{BrokerId, DirectoryId, ScramMechanism};
 use proptest::collection::vec;
 use proptest::prelude::*;
+use proptest::sample::select;
 use uuid::Uuid;
 
 fn name() -> impl Strategy<Value = String> {
@@ -78,8 +83,43 @@ fn broker(id: i32, incarnation: u64) -> Broker {
         incarnation,
         role: if id == 3 { BrokerRole::Witness } else { BrokerRole::Data },
         peer: None,
-        feature_level: 0,
+        feature_level: 1,
     }
+}
+
+fn security() -> impl Strategy<Value = SecurityCommand> {
+    let hosts = select(vec!["*", "::1", "0::1"]);
+    let acl = (name(), select(PatternType::EVERY), hosts, select(Permission::EVERY)).prop_map(
+        |(resource_name, pattern_type, host, permission)| Acl {
+            resource_type: ResourceType::Topic,
+            resource_name,
+            pattern_type,
+            principal: "User:a".to_owned(),
+            host: host.to_owned(),
+            operation: Operation::Read,
+            permission,
+        },
+    );
+    let filter = (proptest::option::of(name()), select(PatternFilter::EVERY))
+        .prop_map(|(resource_name, pattern)| AclFilter { resource_name, pattern, ..AclFilter::default() });
+    let credential = (vec(any::<u8>(), 0..4), select(vec![32, 64])).prop_map(|(salt, len)| Credential {
+        salt,
+        iterations: 4_096,
+        stored_key: vec![1; len].into(),
+        server_key: vec![2; len].into(),
+    });
+    let user = (name(), vec((select(ScramMechanism::EVERY), proptest::option::of(credential)), 0..3))
+        .prop_map(|(name, credentials)| UserChange { name, credentials });
+    let part = || proptest::option::of(prop_oneof![Just(EntityName::Default), name().prop_map(EntityName::Named)]);
+    let rate = proptest::option::of(prop_oneof![Just(1.0), proptest::num::f64::ANY].prop_map(Rate));
+    let quota = (part(), part(), vec((select(QuotaKey::EVERY), rate), 0..3))
+        .prop_map(|(user, client_id, rates)| QuotaChange { entity: QuotaEntity { user, client_id, ip: None }, rates });
+    prop_oneof![
+        vec(acl, 0..6).prop_map(SecurityCommand::CreateAcls),
+        vec(filter, 0..3).prop_map(SecurityCommand::DeleteAcls),
+        vec(user, 0..4).prop_map(SecurityCommand::AlterUsers),
+        vec(quota, 0..4).prop_map(|entities| SecurityCommand::AlterQuotas { entities, validate_only: false }),
+    ]
 }
 
 fn command() -> impl Strategy<Value = Command> {
@@ -104,6 +144,8 @@ fn command() -> impl Strategy<Value = Command> {
             Command::SetConfigs(SetConfigs { resources, validate_only: false })
         }),
         1 => (1..4_i32, 1..3_u64).prop_map(|(id, incarnation)| Command::RegisterBroker(broker(id, incarnation))),
+        1 => Just(Command::Membership(MembershipCommand::Finalize)),
+        6 => security().prop_map(Command::Security),
         1 => name().prop_map(|name| Command::EnsureInternalTopic { name }),
         3 => (vec(reassign, 0..3), any::<bool>()).prop_map(|(partitions, allow_factor_change)| {
             Command::AlterReassignments(AlterReassignments { partitions, allow_factor_change })
@@ -133,10 +175,13 @@ fn answered(result: &CommandResult, items: usize) -> bool {
         CommandResult::CreatedPartitions(results) => results.len(),
         CommandResult::SetConfigs(results) => return results.len() == items,
         CommandResult::AlteredReassignments(results) => return results.len() == items,
+        CommandResult::Security(SecurityResult::Altered(results)) => return results.len() == items,
+        CommandResult::Security(SecurityResult::DeletedAcls(results)) => return results.len() == items,
         CommandResult::Registered
         | CommandResult::FinishedReassignment
         | CommandResult::AcceptorsSet
         | CommandResult::Membership(_)
+        | CommandResult::Security(_)
         | CommandResult::InternalTopic { .. }
         | CommandResult::Failed(_) => return true,
     };
@@ -164,10 +209,15 @@ proptest! {
                 Command::CreatePartitions(request) => request.topics.len(),
                 Command::SetConfigs(request) => request.resources.len(),
                 Command::AlterReassignments(request) => request.partitions.len(),
+                Command::Security(SecurityCommand::CreateAcls(acls)) => acls.len(),
+                Command::Security(SecurityCommand::DeleteAcls(filters)) => filters.len(),
+                Command::Security(SecurityCommand::AlterUsers(users)) => users.len(),
+                Command::Security(SecurityCommand::AlterQuotas { entities, .. }) => entities.len(),
                 Command::RegisterBroker(_)
                 | Command::EnsureInternalTopic { .. }
                 | Command::FinishReassignment(_)
                 | Command::Membership(_)
+                | Command::Security(_)
                 | Command::SetAcceptors { .. } => 1,
             };
             // Replace every second command with the completion of a reassignment, if one is in progress.
@@ -180,7 +230,7 @@ proptest! {
                 journal.push(entry_record(&entry, &image).unwrap());
             }
             prop_assert_eq!(image.check(), Ok(()));
-            for topic in image.topics() {
+            for topic in image.topics().filter(|_| !image.membership().is_finalized()) {
                 prop_assert!(!topic.settings.compact || topic.internal, "{}", topic.name);
             }
             if number == snapshot_at {

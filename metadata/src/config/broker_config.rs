@@ -5,12 +5,22 @@ use std::fmt;
 
 use super::key::ConfigError;
 use super::layers::Layers;
-use super::{broker_key, listener_key};
+use super::{listener_key, startup_key};
 
 /// The startup configuration of a broker. All keys and values are valid.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[derive(Clone, Default, PartialEq, Eq)]
 pub struct BrokerConfig {
     values: BTreeMap<String, String>,
+}
+
+// The values of sensitive keys, such as a private key, are left out (security S25).
+impl fmt::Debug for BrokerConfig {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let is_sensitive = |name| startup_key(name).is_none_or(|key| key.sensitive);
+        f.debug_map()
+            .entries(self.iter().map(|(name, value)| (name, if is_sensitive(name) { "[hidden]" } else { value })))
+            .finish()
+    }
 }
 
 /// All errors in a startup configuration.
@@ -72,8 +82,7 @@ impl BrokerConfig {
     /// # Errors
     /// When the key is unknown or the value invalid.
     pub fn check_value(name: &str, value: &str) -> Result<String, ConfigError> {
-        let key = broker_key(name).or_else(|| Some(listener_key(name)?.1));
-        key.ok_or_else(|| ConfigError::Unknown(name.to_owned()))?.read(value)
+        startup_key(name).ok_or_else(|| ConfigError::Unknown(name.to_owned()))?.read(value)
     }
 
     /// The value of a key that holds a rate, rounded down.

@@ -1,7 +1,8 @@
 //! The Kafka broker keys that have no effect in Millrace, each with the reason. Users see the same reason whether they
 //! set the key in a configuration file or in a request.
 
-use super::{broker_key, listener_key};
+use super::security_keys::split_listener;
+use super::startup_key;
 
 const CONTROLLER: &str = "there is no controller: the brokers decide together";
 const CLUSTER: &str = "brokers find each other by `cluster.file` and talk by `peer.listener`";
@@ -9,11 +10,14 @@ const REPLICATION: &str =
     "replication uses its own protocol; replica.fetch.max.bytes and replica.lag.time.max.ms apply";
 const EXACT_TIMERS: &str = "each transactional id has its own timer, so no periodic check is needed";
 const GROUPS: &str = "classic, consumer and share groups are always served, and no other kind";
-const QUOTAS: &str = "there are no quotas";
 const CLASSES: &str = "there is no Java here to load a class";
 const METRICS: &str = "metrics are at /metrics of `admin.listener`";
 const THREADS: &str = "num.network.threads and storage.flush.threads set the numbers of threads";
-const SECURITY: &str = "no listener speaks SSL or SASL";
+const USERS: &str = "users are in the metadata log: create them with `millrace user` or `initial.users.file`";
+const PASSWORDS: &str = "keys and certificates are PEM files without a password";
+const PEERS: &str = "brokers do not log in to each other with SASL: `peer.tls` protects their connections";
+const TLS: &str = "TLS is not Java's here, and has only the `ssl.` keys that `millrace config` lists";
+const ONE_LISTENER: &str = "only `ssl.` and `sasl.` keys and connections.max.reauth.ms can be set for one listener";
 const COMPACTION: &str = "one log is compacted at a time, on the storage threads and with buffers of a fixed size";
 const CHECKPOINTS: &str = "the write-ahead log always has the offsets of Kafka's checkpoint files";
 const SOCKETS: &str = "the operating system chooses the sizes of sockets' buffers";
@@ -38,10 +42,11 @@ const REASONS: &[(&str, &str)] = &[
     ("config.providers", "${...} in a value is not expanded"),
     ("control.plane.listener.name", CONTROLLER),
     ("controlled.shutdown.", "a broker that stops always hands over its leaderships"),
+    ("controller.quota.", "quota.window.num and quota.window.size.seconds apply to all quotas"),
     ("controller.", CONTROLLER),
     ("cordoned.log.dirs", ONE_DIRECTORY),
     ("create.topic.policy.class.name", CLASSES),
-    ("delegation.token.", SECURITY),
+    ("delegation.token.", "there are no delegation tokens"),
     ("delete.records.purgatory.purge.interval.requests", "waiting requests need no purge"),
     ("early.start.listeners", "listeners open when the broker can serve"),
     ("fetch.purgatory.purge.interval.requests", "waiting requests need no purge"),
@@ -59,7 +64,7 @@ const REASONS: &[(&str, &str)] = &[
     ("kafka.metrics.", METRICS),
     ("leader.imbalance.per.broker.percentage", "a preferred leader requests the leadership of each of its partitions"),
     ("leader.replication.throttled.rate", THROTTLE),
-    ("listener.name.", SECURITY),
+    ("listener.name.", ONE_LISTENER),
     ("log.cleaner.", COMPACTION),
     ("log.dir.failure.timeout.ms", ONE_DIRECTORY),
     ("log.flush.offset.checkpoint.interval.ms", CHECKPOINTS),
@@ -79,29 +84,43 @@ const REASONS: &[(&str, &str)] = &[
     ("offsets.load.buffer.size", "a coordinator loads its log in slices of a fixed size"),
     ("offsets.topic.compression.codec", "__consumer_offsets is not compressed"),
     ("port", REMOVED),
-    ("principal.builder.class", CLASSES),
+    ("principal.builder.class", "a principal is the SASL user, or follows from ssl.principal.mapping.rules"),
     ("process.roles", CONTROLLER),
     ("producer.purgatory.purge.interval.requests", "waiting requests need no purge"),
     ("queued.max.", "connection.max.in.flight.requests limits the waiting requests"),
-    ("quota.", QUOTAS),
+    ("quota.", "quotas are in the metadata log: set them with `millrace quota`"),
     ("remote.", TIERED),
     ("replica.alter.log.dirs.io.max.bytes.per.second", ONE_DIRECTORY),
     ("replica.fetch.", REPLICATION),
     ("replica.high.watermark.checkpoint.interval.ms", CHECKPOINTS),
     ("replica.socket.", REPLICATION),
-    ("replication.quota.", QUOTAS),
+    ("replication.quota.", THROTTLE),
     ("request.timeout.ms", REPLICATION),
     ("reserved.broker.max.id", ZOOKEEPER),
-    ("sasl.", SECURITY),
-    ("security.inter.broker.protocol", CLUSTER),
-    ("security.providers", SECURITY),
+    ("sasl.client.callback.handler.class", CLASSES),
+    ("sasl.jaas.config", USERS),
+    ("sasl.kerberos.", "there is no Kerberos (GSSAPI)"),
+    ("sasl.login.", PEERS),
+    ("sasl.mechanism.", PEERS),
+    ("sasl.oauthbearer.jwks.", "a JWKS that cannot be read is tried again at fixed intervals"),
+    (
+        "sasl.oauthbearer.",
+        "the broker fetches no token, and checks those of clients by their JWKS, issuer and audience",
+    ),
+    ("sasl.server.callback.handler.class", "passwords are checked against the metadata log, and tokens against a JWKS"),
+    ("sasl.", "SASL has only the `sasl.` keys that `millrace config` lists"),
+    ("security.inter.broker.protocol", "`peer.tls` and `cluster.key.file` protect the connections between brokers"),
+    ("security.providers", CLASSES),
     ("share.fetch.purgatory.purge.interval.requests", "waiting requests need no purge"),
     ("share.", "the group coordinator keeps the state of share groups in __consumer_offsets"),
     ("socket.connection.setup.", CLUSTER),
     ("socket.listen.backlog.size", "the operating system's limit applies (net.core.somaxconn)"),
     ("socket.receive.buffer.bytes", SOCKETS),
     ("socket.send.buffer.bytes", SOCKETS),
-    ("ssl.", SECURITY),
+    ("ssl.key.password", PASSWORDS),
+    ("ssl.keystore.password", PASSWORDS),
+    ("ssl.truststore.password", PASSWORDS),
+    ("ssl.", TLS),
     ("telemetry.max.bytes", "clients push no metrics to the broker"),
     ("transaction.abort.timed.out.transaction.cleanup.interval.ms", EXACT_TIMERS),
     ("transaction.partition.verification.enable", "every partition of a transaction is verified"),
@@ -114,9 +133,11 @@ const REASONS: &[(&str, &str)] = &[
 /// Returns why a Kafka key has no effect; `None` if the key is supported, or unknown to Kafka.
 #[must_use]
 pub fn why_no_effect(key: &str) -> Option<&'static str> {
-    if broker_key(key).is_some() || listener_key(key).is_some() {
+    if startup_key(key).is_some() {
         return None;
     }
+    let of_listener = split_listener(key).map(|(_, rest)| rest);
+    let key = of_listener.filter(|rest| rest.starts_with("ssl.") || rest.starts_with("sasl.")).unwrap_or(key);
     let fits = |known: &str| if known.ends_with('.') { key.starts_with(known) } else { key == known };
     REASONS.iter().find(|(known, _)| fits(known)).map(|(_, reason)| *reason)
 }
@@ -124,6 +145,7 @@ pub fn why_no_effect(key: &str) -> Option<&'static str> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::config::broker_key;
 
     /// Every key of a broker of Kafka 4.3, as its DescribeConfigs lists them.
     const KEYS: &str = include_str!("kafka_keys.txt");

@@ -50,6 +50,12 @@ pub fn broker_key(name: &str) -> Option<&'static Key> {
     broker_keys().find(|key| key.name == name)
 }
 
+/// The key that `name` sets in a broker's startup configuration: a broker key, or one for a single listener.
+#[must_use]
+pub fn startup_key(name: &str) -> Option<&'static Key> {
+    broker_key(name).or_else(|| Some(listener_key(name)?.1))
+}
+
 /// All broker keys: those of the process, and the defaults for topics.
 pub fn broker_keys() -> impl Iterator<Item = &'static Key> {
     BROKER_KEYS.iter().chain(SECURITY_KEYS).chain(LOG_KEYS)

@@ -80,6 +80,27 @@ pub const SECURITY_KEYS: &[Key] = &[
         int(1, 512),
         "The most connections from one address that have not finished their TLS handshake and login.",
     ),
+    text("peer.ssl.key.location", "A PEM file with the private key, if 'peer.ssl.keystore.location' does not contain it."),
+    text(
+        "peer.ssl.keystore.location",
+        "A PEM file with the certificate, its issuers and the private key that this broker shows to other brokers; unset for a certificate that it derives from 'cluster.key.file'. It is read again when it changes.",
+    ),
+    text(
+        "peer.ssl.truststore.location",
+        "A PEM file with the CAs of other brokers' certificates; unset for the CAs that are derived from 'cluster.key.file'. It is read again when it changes.",
+    ),
+    key(
+        "peer.tls",
+        Kind::Text(None, Valid::OneOf(&["off", "accept", "prefer", "require"])),
+        "Mutual TLS between brokers. 'accept' and 'prefer' also accept brokers without TLS or key, and only 'prefer' connects with TLS; they serve to secure a running cluster. The default is 'require' with 'cluster.key.file', and else 'off'.",
+    )
+    .decided_at_start(),
+    key(
+        "principal.max.in.flight.bytes",
+        int(0, 32 << 20),
+        "The most bytes of unanswered Produce requests of one user, over all its connections; 0 for no limit. Anonymous clients have no such limit.",
+    )
+    .unit(Unit::Bytes),
     key("quota.window.num", int(1, 11), "The number of samples over which the rate of a quota is measured."),
     key("quota.window.size.seconds", int(1, 1), "The length of each sample of a quota.").unit(Unit::Seconds),
     list(
@@ -116,6 +137,11 @@ pub const SECURITY_KEYS: &[Key] = &[
     ),
     key("sasl.server.max.receive.size", int(1, 524_288), "The largest request of a client that has not logged in.")
         .unit(Unit::Bytes),
+    key(
+        "security.dir",
+        Kind::Text(None, Valid::NotEmpty),
+        "A broker's folder from 'millrace secure'. It switches on TLS, logins, ACLs and the audit log for every interface, except where another key says otherwise.",
+    ),
     key(
         "ssl.certificate.expiry.warning.ms",
         long(0, 30 * 86_400_000),
@@ -159,9 +185,15 @@ pub const SECURITY_KEYS: &[Key] = &[
 /// Kafka also has the form `listener.name.NAME.MECHANISM.KEY`. The mechanism is dropped.
 #[must_use]
 pub fn listener_key(name: &str) -> Option<(&str, &'static Key)> {
-    let (listener, rest) = name.strip_prefix("listener.name.")?.split_once('.')?;
-    let rest = rest.strip_prefix("oauthbearer.").unwrap_or(rest);
+    let (listener, rest) = split_listener(name)?;
     let key = SECURITY_KEYS.iter().find(|key| key.name == rest)?;
     let is_of_listener = rest.starts_with("ssl.") || rest.starts_with("sasl.") || rest == "connections.max.reauth.ms";
     is_of_listener.then_some((listener, key))
+}
+
+/// Splits `listener.name.NAME.KEY` into the listener's name and the rest, without the name of a mechanism.
+pub(super) fn split_listener(name: &str) -> Option<(&str, &str)> {
+    const MECHANISMS: [&str; 5] = ["gssapi.", "oauthbearer.", "plain.", "scram-sha-256.", "scram-sha-512."];
+    let (listener, rest) = name.strip_prefix("listener.name.")?.split_once('.')?;
+    Some((listener, MECHANISMS.iter().find_map(|mechanism| rest.strip_prefix(mechanism)).unwrap_or(rest)))
 }

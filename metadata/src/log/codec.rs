@@ -7,6 +7,7 @@ use crate::ballot::{Ballot, Value};
 use crate::chain::ChainHash;
 use crate::command::Command;
 use crate::identity::Proposer;
+use crate::security::SecurityCommand;
 
 use super::message::Message;
 
@@ -46,9 +47,12 @@ pub enum DecodeError {
     Field,
 }
 
-/// Whether commands are small enough to be forwarded.
+/// Whether commands and their results are small enough to be forwarded. One short filter of ACLs can have a result of
+/// megabytes, so such a command is never forwarded.
 pub(super) fn forward_fits(commands: &[Command]) -> bool {
-    serde_json::to_vec(commands).is_ok_and(|bytes| bytes.len() <= MAX_FORWARD_BYTES)
+    let has_filters = |command: &Command| matches!(command, Command::Security(SecurityCommand::DeleteAcls(_)));
+    !commands.iter().any(has_filters)
+        && serde_json::to_vec(commands).is_ok_and(|bytes| bytes.len() <= MAX_FORWARD_BYTES)
 }
 
 impl Message {

@@ -42,10 +42,11 @@ impl Log {
     /// Whether every broker can decode the commands. Until the upgrade is finalized, the receiver may run release
     /// 0.1.0.
     ///
-    /// That release cannot decode membership commands, and would drop the whole batch (membership U2).
+    /// That release cannot decode commands of membership or security, and would drop the whole batch (membership U2).
     #[mutation(ForwardUnknownCommand => true)]
     fn all_can_read(&self, commands: &[Command]) -> bool {
-        self.head.membership().is_finalized() || !commands.iter().any(|one| matches!(one, Command::Membership(_)))
+        let is_new = |command: &Command| matches!(command, Command::Membership(_) | Command::Security(_));
+        self.head.membership().is_finalized() || !commands.iter().any(is_new)
     }
 
     pub(super) fn on_forward(&mut self, from: Proposer, id: u64, (slot, number): (u64, u64), commands: Vec<Command>) {

@@ -2,6 +2,7 @@
 
 mod fleet;
 mod membership;
+mod security;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -15,6 +15,7 @@ mod internal_topic;
 mod manual;
 mod operations;
 mod reassignments;
+mod security;
 mod set_configs;
 mod topic_config;
 
@@ -68,6 +69,7 @@ pub fn plan(image: &Image, ids: &mut TopicIds, command: Command) -> Planned {
         Command::SetConfigs(request) => set_configs::plan(image, request),
         Command::RegisterBroker(broker) => brokers::register(image, broker),
         Command::Membership(command) => brokers::plan(image, command),
+        Command::Security(command) => security::plan(image, ids, command),
         Command::AlterReassignments(request) => reassignments::alter(image, &request),
         Command::FinishReassignment(request) => reassignments::finish(image, &request),
         Command::SetAcceptors { acceptors } => acceptors::plan(image, acceptors),

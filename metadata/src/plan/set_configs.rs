@@ -5,7 +5,7 @@ use millrace_types::{BrokerId, ErrorCode};
 use super::edit::{Configs, changed};
 use super::{Planned, client_metrics, duplicates, group_config, topic_config};
 use crate::command::{ConfigOperation, ConfigOperationKind, ConfigResource, ResourceChange, SetConfigs};
-use crate::config::{broker_key, topic_key, why_no_effect};
+use crate::config::{broker_key, startup_key, topic_key, why_no_effect};
 use crate::entry::Change;
 use crate::image::Image;
 use crate::outcome::{CommandResult, ItemError};
@@ -113,7 +113,7 @@ fn refuse_keys_without_effect(operation: &ConfigOperation) -> Result<(), ItemErr
 /// Validates and normalizes a dynamic broker setting. As in Kafka, an invalid value gets `INVALID_REQUEST` rather than
 /// `INVALID_CONFIG` (KAFKA-13609).
 fn broker_value(key: &str, value: &str, image: &Image) -> Result<String, ItemError> {
-    let Some(row) = broker_key(key) else {
+    let Some(row) = startup_key(key) else {
         return Err(ItemError::new(ErrorCode::InvalidConfig, format!("Unknown broker config name: {key}")));
     };
     if !row.is_dynamic() {

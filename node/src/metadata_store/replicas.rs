@@ -40,6 +40,7 @@ pub(super) fn follow(
             | Change::SetAcceptors { .. }
             | Change::BrokerStarts(_)
             | Change::Membership(_)
+            | Change::Security(_)
             | Change::SetClientMetrics { .. }
             | Change::SetGroupConfig { .. } => {}
             Change::CreateTopic(topic) => {

@@ -1,0 +1,79 @@
+//! Plans changes of users, ACLs and quotas, with the error codes of Kafka's controller.
+//!
+//! Kafka does not limit their number or size. Millrace does, because every broker holds them in memory and writes them
+//! into each snapshot. No error message repeats a client's text, so a result is never much larger than its command.
+
+mod acls;
+mod quotas;
+mod users;
+
+use millrace_mutation::mutation;
+use millrace_types::ErrorCode;
+
+use super::Planned;
+use crate::entry::Change;
+use crate::image::Image;
+use crate::outcome::{CommandResult, ItemError, Outcome};
+use crate::security::{MAX_ITEMS, SecurityChange, SecurityCommand, SecurityResult};
+use crate::topic_ids::TopicIds;
+
+/// The longest resource name, principal, host, or name of a quota entity, in bytes.
+const MAX_TEXT_LEN: usize = 1_024;
+
+pub(super) fn plan(image: &Image, ids: &TopicIds, command: SecurityCommand) -> Planned {
+    if !all_can_read(image) {
+        let text = "Users, ACLs and quotas need a finalized upgrade. Upgrade all brokers, then run `millrace cluster \
+                    finalize`.";
+        return Planned::refused(ErrorCode::UnsupportedVersion, text);
+    }
+    if items(&command) > MAX_ITEMS {
+        let text = format!("A request can have at most {MAX_ITEMS} items; split the request.");
+        return Planned::refused(ErrorCode::PolicyViolation, &text);
+    }
+    let security = image.security();
+    let (changes, result) = match command {
+        SecurityCommand::CreateAcls(created) => acls::create(security.acls(), created),
+        SecurityCommand::DeleteAcls(filters) => acls::delete(security.acls(), filters),
+        SecurityCommand::AlterUsers(changed) => users::alter(security, ids, &changed),
+        SecurityCommand::AlterQuotas { entities, validate_only } => quotas::alter(security, entities, validate_only),
+        SecurityCommand::CreateInitialUsers(initial) => match initial.check() {
+            Ok(()) => users::create_initial(security, ids, initial),
+            Err(error) => return Planned::refused(error.code, &error.message),
+        },
+    };
+    Planned::new(changes.into_iter().map(Change::Security).collect(), CommandResult::Security(result))
+}
+
+/// The changes to log, and the result of the command.
+type Plan = (Vec<SecurityChange>, SecurityResult);
+
+/// Whether every broker can read a change of security. Until the upgrade is finalized, a broker may run release 0.1.0,
+/// which would stop at such an entry (membership U5).
+#[mutation(SecurityBeforeFinalize => true)]
+fn all_can_read(image: &Image) -> bool {
+    image.membership().is_finalized()
+}
+
+fn items(command: &SecurityCommand) -> usize {
+    match command {
+        SecurityCommand::CreateAcls(acls) => acls.len(),
+        SecurityCommand::DeleteAcls(filters) => filters.len(),
+        SecurityCommand::AlterUsers(users) => users.len(),
+        SecurityCommand::AlterQuotas { entities, .. } => entities.len(),
+        SecurityCommand::CreateInitialUsers(initial) => initial.users.len(),
+    }
+}
+
+/// Returns the change for `items`, or `None` if there are no items.
+fn change<T>(items: impl IntoIterator<Item = T>, kind: fn(Vec<T>) -> SecurityChange) -> Option<SecurityChange> {
+    let items: Vec<T> = items.into_iter().collect();
+    (!items.is_empty()).then(|| kind(items))
+}
+
+fn invalid<T>(text: impl Into<String>) -> Outcome<T> {
+    Err(ItemError::new(ErrorCode::InvalidRequest, text))
+}
+
+fn over_limit<T>(text: String) -> Outcome<T> {
+    Err(ItemError::new(ErrorCode::PolicyViolation, text))
+}

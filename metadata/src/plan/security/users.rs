@@ -1,0 +1,87 @@
+//! `AlterUserScramCredentials` (KIP-554), and the first users of a cluster.
+
+use millrace_mutation::mutation;
+use millrace_types::ErrorCode;
+
+use super::{Plan, change, over_limit};
+use crate::outcome::{ItemError, Outcome};
+use crate::plan::duplicates;
+use crate::security::{
+    DecoySecret, InitialUsers, Security, SecurityChange, SecurityResult, UserChange, UserCredential, check_user_name,
+};
+use crate::topic_ids::TopicIds;
+
+/// The most credentials of a cluster.
+const MAX_CREDENTIALS: usize = 50_000;
+
+pub(super) fn alter(security: &Security, ids: &TopicIds, users: &[UserChange]) -> Plan {
+    let twice = duplicates(users.iter().map(|user| &user.name));
+    let (mut set, mut removed) = (Vec::new(), Vec::new());
+    let mut count = security.credential_count();
+    let mut alter_one = |user: &UserChange| {
+        let UserChange { name, credentials } = user;
+        if twice.contains(name) || !duplicates(credentials.iter().map(|(mechanism, _)| mechanism)).is_empty() {
+            let text = "A user credential cannot be altered twice in the same request";
+            return Err(ItemError::new(ErrorCode::DuplicateResource, text));
+        }
+        count = check(security, user, count)?;
+        let before = set.len() + removed.len();
+        for (mechanism, credential) in credentials {
+            let (name, mechanism) = (name.clone(), *mechanism);
+            match credential {
+                // Setting an equal credential changes nothing, so it ends no session of this user.
+                Some(credential) if security.credential(&name, mechanism) == Some(credential) => {}
+                Some(credential) => set.push(UserCredential { name, mechanism, credential: credential.clone() }),
+                None => removed.push((name, mechanism)),
+            }
+        }
+        Ok(set.len() + removed.len() > before)
+    };
+    let outcomes = users.iter().map(&mut alter_one).collect();
+    let mut changes = set_credentials(security, ids, set);
+    changes.extend(change(removed, SecurityChange::RemoveCredentials));
+    (changes, SecurityResult::Altered(outcomes))
+}
+
+/// Checks the changes of one user in a cluster with `count` credentials, and returns the count after them.
+fn check(security: &Security, UserChange { name, credentials }: &UserChange, mut count: usize) -> Outcome<usize> {
+    check_user_name(name)?;
+    for (mechanism, credential) in credentials {
+        let exists = security.credential(name, *mechanism).is_some();
+        match credential {
+            Some(credential) => {
+                credential.check(*mechanism)?;
+                count += usize::from(!exists);
+            }
+            None if exists => count -= 1,
+            None => {
+                let text = "Attempt to delete a user credential that does not exist";
+                return Err(ItemError::new(ErrorCode::ResourceNotFound, text));
+            }
+        }
+    }
+    if count > MAX_CREDENTIALS {
+        return over_limit(format!("A cluster can have at most {MAX_CREDENTIALS} credentials"));
+    }
+    Ok(count)
+}
+
+pub(super) fn create_initial(security: &Security, ids: &TopicIds, initial: InitialUsers) -> Plan {
+    let created = needs_initial_users(security);
+    let changes = if created { set_credentials(security, ids, initial.users) } else { Vec::new() };
+    (changes, SecurityResult::InitialUsers { created })
+}
+
+/// Whether the users of a broker's file are created. A cluster with any user ignores the file, so that a broker's
+/// start does not restore an old password or a deleted user.
+#[mutation(InitialUsersAgain => true)]
+fn needs_initial_users(security: &Security) -> bool {
+    !security.has_users()
+}
+
+/// Returns the changes that store `users`. The cluster's first user brings the secret for the salts of unknown users.
+fn set_credentials(security: &Security, ids: &TopicIds, users: Vec<UserCredential>) -> Vec<SecurityChange> {
+    let is_first = !users.is_empty() && security.decoy_secret().is_empty();
+    let decoy = is_first.then(|| SecurityChange::SetDecoySecret(DecoySecret(ids.secret())));
+    decoy.into_iter().chain(change(users, SecurityChange::SetCredentials)).collect()
+}

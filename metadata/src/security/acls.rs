@@ -1,0 +1,171 @@
+//! The ACLs of a cluster, sorted in two ways so that no decision has to scan them.
+
+use std::sync::Arc;
+
+use millrace_mutation::mutation;
+use millrace_types::acl::{Acl, AclFilter, Operation, PatternFilter, PatternType, Permission, ResourceType, WILDCARD};
+
+use super::sorted::Sorted;
+
+/// The resources to which an ACL applies. The name is in bytes, because the search for prefixes may cut a character.
+pub(super) type Pattern<'a> = (ResourceType, PatternType, &'a [u8]);
+
+/// A principal and a host as an ACL names them. Either can be a wildcard.
+pub(super) type Subject<'a> = (&'a str, &'a str);
+
+/// The ACLs of a cluster. Their hosts are spelled as by [`super::canonical_host`].
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Acls {
+    by_resource: Sorted<Acl>,
+    /// The same ACLs, for the question whether a principal may use any resource of a type.
+    by_principal: Sorted<Acl>,
+    text_bytes: usize,
+}
+
+pub(super) fn pattern(acl: &Acl) -> Pattern<'_> {
+    (acl.resource_type, acl.pattern_type, acl.resource_name.as_bytes())
+}
+
+fn subject(acl: &Acl) -> Subject<'_> {
+    (&acl.principal, &acl.host)
+}
+
+fn resource_order(acl: &Acl) -> (Pattern<'_>, Subject<'_>, Operation, Permission) {
+    (pattern(acl), subject(acl), acl.operation, acl.permission)
+}
+
+fn principal_order(acl: &Acl) -> (Subject<'_>, Permission, Operation, Pattern<'_>) {
+    (subject(acl), acl.permission, acl.operation, pattern(acl))
+}
+
+impl Acls {
+    /// The number of ACLs.
+    #[must_use]
+    pub const fn count(&self) -> usize {
+        self.by_resource.len()
+    }
+
+    /// All ACLs. Those with the same resource pattern follow each other.
+    pub fn iter(&self) -> impl Iterator<Item = &Acl> {
+        self.by_resource.iter()
+    }
+
+    /// Whether exactly this ACL exists.
+    #[must_use]
+    pub fn contains(&self, acl: &Acl) -> bool {
+        self.by_resource.get(|known| resource_order(known).cmp(&resource_order(acl))).is_some()
+    }
+
+    /// Returns the ACLs that `filter` selects.
+    pub fn matching<'a>(&'a self, filter: &'a AclFilter) -> impl Iterator<Item = &'a Acl> {
+        self.candidates(filter).filter(|acl| filter.matches(acl))
+    }
+
+    /// Returns a superset of the ACLs that `filter` selects. It is small if the filter names a resource or a principal.
+    pub(crate) fn candidates<'a>(&'a self, filter: &'a AclFilter) -> Box<dyn Iterator<Item = &'a Acl> + 'a> {
+        let of_pattern = |wanted: Pattern<'a>| self.by_resource.range(move |acl| pattern(acl).cmp(&wanted));
+        match (filter.resource_type, &filter.resource_name, &filter.principal, &filter.host) {
+            (Some(kind), Some(name), ..) if filter.pattern == PatternFilter::Match => {
+                Box::new(self.patterns(kind, name).flat_map(of_pattern))
+            }
+            (Some(kind), Some(name), principal, host) => {
+                let patterns =
+                    PatternType::EVERY.iter().map(move |pattern_type| (kind, *pattern_type, name.as_bytes()));
+                match principal.as_deref().zip(host.as_deref()) {
+                    Some(named) => Box::new(patterns.flat_map(move |wanted| self.rules(wanted, named))),
+                    None => Box::new(patterns.flat_map(of_pattern)),
+                }
+            }
+            (_, _, Some(principal), _) => Box::new(self.by_principal.range(|acl| acl.principal.cmp(principal))),
+            _ => Box::new(self.iter()),
+        }
+    }
+
+    /// Returns each pattern that has an ACL and applies to the resource `name`.
+    pub(super) fn patterns<'a>(&'a self, kind: ResourceType, name: &'a str) -> impl Iterator<Item = Pattern<'a>> {
+        let literals = [Some(name).filter(|name| *name != WILDCARD), Some(WILDCARD)].into_iter().flatten();
+        let literals = literals.map(move |name| (kind, PatternType::Literal, name.as_bytes()));
+        literals.filter(|literal| self.has_pattern(*literal)).chain(self.prefixes(kind, name.as_bytes()))
+    }
+
+    pub(super) fn has_pattern(&self, wanted: Pattern<'_>) -> bool {
+        self.by_resource.get(|acl| pattern(acl).cmp(&wanted)).is_some()
+    }
+
+    /// Returns each prefixed pattern that has an ACL and with which `name` begins, the longest first.
+    pub(super) fn prefixes<'a>(&'a self, kind: ResourceType, name: &'a [u8]) -> impl Iterator<Item = Pattern<'a>> {
+        let mut rest = name;
+        std::iter::from_fn(move || {
+            while !rest.is_empty() {
+                let nearest = self.by_resource.floor(|acl| pattern(acl).cmp(&(kind, PatternType::Prefixed, rest)));
+                let found = nearest.map(pattern).filter(|found| (found.0, found.1) == (kind, PatternType::Prefixed))?;
+                if rest.starts_with(found.2) {
+                    rest = remaining_after(found.2);
+                    return Some(found);
+                }
+                // A prefix that is longer than the common part would sort between `found` and `rest`, so there is none.
+                let common = rest.iter().zip(found.2).take_while(|(one, other)| one == other).count();
+                rest = &rest[..common];
+            }
+            None
+        })
+    }
+
+    /// Returns the ACLs with exactly this pattern, principal and host.
+    pub(super) fn rules<'a>(&'a self, wanted: Pattern<'a>, named: Subject<'a>) -> impl Iterator<Item = &'a Acl> {
+        self.by_resource.range(move |acl| (pattern(acl), subject(acl)).cmp(&(wanted, named)))
+    }
+
+    /// Returns the ACLs that allow exactly `operation` on resources of one type, to exactly this principal and host.
+    pub(super) fn grants<'a>(
+        &'a self,
+        named: Subject<'a>,
+        operation: Operation,
+        kind: ResourceType,
+    ) -> impl Iterator<Item = &'a Acl> {
+        let wanted = (named, Permission::Allow, operation, kind);
+        self.by_principal
+            .range(move |acl| (subject(acl), acl.permission, acl.operation, acl.resource_type).cmp(&wanted))
+    }
+
+    /// The total length of the names, principals and hosts of all ACLs.
+    pub(crate) const fn text_bytes(&self) -> usize {
+        self.text_bytes
+    }
+
+    /// The length of the name, the principal and the host of `acl`.
+    pub(crate) const fn text_bytes_of(acl: &Acl) -> usize {
+        acl.resource_name.len() + acl.principal.len() + acl.host.len()
+    }
+
+    pub(super) fn insert(&mut self, acl: &Acl) {
+        let shared = Arc::new(acl.clone());
+        self.by_principal.put(Arc::clone(&shared), |known| principal_order(known).cmp(&principal_order(acl)));
+        if self.by_resource.put(shared, |known| resource_order(known).cmp(&resource_order(acl))) {
+            self.text_bytes += Self::text_bytes_of(acl);
+        }
+    }
+
+    pub(super) fn remove(&mut self, acl: &Acl) {
+        self.by_principal.remove(|known| principal_order(known).cmp(&principal_order(acl)));
+        if self.by_resource.remove(|known| resource_order(known).cmp(&resource_order(acl))) {
+            self.text_bytes -= Self::text_bytes_of(acl);
+        }
+    }
+
+    /// Whether both lists are sorted and hold the same ACLs.
+    pub(super) fn is_consistent(&self) -> bool {
+        self.by_resource.iter().map(resource_order).is_sorted_by(|one, next| one < next)
+            && self.by_principal.iter().map(principal_order).is_sorted_by(|one, next| one < next)
+            && self.by_principal.len() == self.count()
+            && self.by_principal.iter().all(|acl| self.contains(acl))
+            && self.iter().map(Self::text_bytes_of).sum::<usize>() == self.text_bytes
+    }
+}
+
+/// Returns the part of a name that is still searched after `prefix` has matched. Shorter prefixes apply too, so a
+/// DENY on `pay` holds beside an ALLOW on `payroll` (security S10).
+#[mutation(LongestPrefixOnly => &[])]
+fn remaining_after(prefix: &[u8]) -> &[u8] {
+    &prefix[..prefix.len().saturating_sub(1)]
+}

@@ -1,0 +1,214 @@
+//! Decides whether a principal may perform an operation, by the rules of Kafka's standard authorizer.
+
+use std::collections::BTreeSet;
+
+use millrace_mutation::mutation;
+use millrace_types::Principal;
+use millrace_types::acl::{ANY_USER, Acl, Operation, PatternType, Permission, ResourceType, WILDCARD};
+
+use super::acls::{Acls, Pattern, Subject, pattern};
+use super::host::canonical_host;
+use super::state::Security;
+use crate::config::BrokerConfig;
+
+/// The values of `authorizer.class.name` that switch ACLs on.
+const STANDARD_CLASSES: [&str; 5] = [
+    "standard",
+    "StandardAuthorizer",
+    "AclAuthorizer",
+    "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+    "kafka.security.authorizer.AclAuthorizer",
+];
+
+/// The meaning of a broker's `authorizer.class.name`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum AuthorizerClass {
+    /// The key is unset or empty, so ACLs are off.
+    None,
+    /// ACLs are on.
+    Standard,
+    /// The key names a Java class whose rules Millrace does not have. ACLs are off if the broker starts at all.
+    Unknown,
+}
+
+impl AuthorizerClass {
+    /// Reads `authorizer.class.name`.
+    #[must_use]
+    pub fn of(config: &BrokerConfig) -> Self {
+        match config.get("authorizer.class.name").unwrap_or_default() {
+            "" => Self::None,
+            name if STANDARD_CLASSES.iter().any(|known| known.eq_ignore_ascii_case(name)) => Self::Standard,
+            _ => Self::Unknown,
+        }
+    }
+}
+
+/// Returns the principals of `super.users`.
+///
+/// Semicolons separate them, because the subject of a certificate contains commas. A comma separates only in front of
+/// `User:`. A name without a colon is a user.
+#[must_use]
+pub fn super_users(config: &BrokerConfig) -> BTreeSet<String> {
+    fn user_name(text: &str) -> Option<&str> {
+        text.split_once(':').filter(|(kind, _)| kind.trim().eq_ignore_ascii_case("User")).map(|(_, name)| name)
+    }
+    let mut entries: Vec<String> = Vec::new();
+    for entry in config.get("super.users").unwrap_or_default().split([';', '\n']) {
+        for (at, part) in entry.split(',').enumerate() {
+            match entries.last_mut() {
+                Some(last) if at > 0 && user_name(part).is_none() => last.extend([",", part]),
+                _ => entries.push(part.to_owned()),
+            }
+        }
+    }
+    let principal = |entry: &str| match user_name(entry) {
+        None if entry.contains(':') => entry.to_owned(),
+        name => format!("User:{}", name.unwrap_or(entry).trim()),
+    };
+    entries.iter().map(|entry| principal(entry.trim())).filter(|principal| principal != "User:").collect()
+}
+
+/// The settings of a broker that decide about access together with the ACLs. The default allows everything.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Authorizer {
+    is_enabled: bool,
+    super_users: BTreeSet<String>,
+    /// `allow.everyone.if.no.acl.found`.
+    allows_everyone: bool,
+}
+
+impl Authorizer {
+    /// The authorizer of a broker that has started with `config`.
+    #[must_use]
+    pub fn of(config: &BrokerConfig) -> Self {
+        Self {
+            is_enabled: AuthorizerClass::of(config) == AuthorizerClass::Standard,
+            super_users: super_users(config),
+            allows_everyone: config.flag("allow.everyone.if.no.acl.found"),
+        }
+    }
+
+    /// Whether ACLs are on.
+    #[must_use]
+    pub const fn is_enabled(&self) -> bool {
+        self.is_enabled
+    }
+
+    /// Whether `principal` may do everything, whatever the ACLs are: ACLs are off, or it is a broker or a super user.
+    #[must_use]
+    pub fn allows_everything(&self, principal: &Principal) -> bool {
+        !self.is_enabled || principal.is_broker() || self.super_users.contains(principal.as_str())
+    }
+
+    /// Whether `principal`, connected from the IP address `host`, may perform `operation` on the resource `name`.
+    #[must_use]
+    #[expect(clippy::too_many_arguments, reason = "an ACL has as many parts")]
+    pub fn allows(
+        &self,
+        security: &Security,
+        principal: &Principal,
+        host: &str,
+        operation: Operation,
+        resource_type: ResourceType,
+        name: &str,
+    ) -> bool {
+        if self.allows_everything(principal) {
+            return true;
+        }
+        let (acls, host) = (security.acls(), canonical_host(host));
+        self.verdict(Findings::of(acls, acls.patterns(resource_type, name), &subjects(principal, &host), operation))
+    }
+
+    /// Whether `principal` may perform `operation` on at least one name of `resource_type`. No resource needs to have
+    /// that name. An idempotent producer needs this for WRITE on topics (KIP-679).
+    #[must_use]
+    pub fn allows_any(
+        &self,
+        security: &Security,
+        principal: &Principal,
+        host: &str,
+        operation: Operation,
+        resource_type: ResourceType,
+    ) -> bool {
+        if self.allows_everything(principal) {
+            return true;
+        }
+        let (acls, host) = (security.acls(), canonical_host(host));
+        let subjects = subjects(principal, &host);
+        // Only wildcard ACLs apply to all names, so they alone decide about a name that no other ACL mentions.
+        let wildcard = (resource_type, PatternType::Literal, WILDCARD.as_bytes());
+        let wildcard = acls.has_pattern(wildcard).then_some(wildcard);
+        let unmentioned = Findings::of(acls, wildcard.into_iter(), &subjects, operation);
+        if unmentioned.is_denied || self.verdict(unmentioned) {
+            return !unmentioned.is_denied;
+        }
+        let survives = |grant: &Acl| {
+            let name = grant.resource_name.as_bytes();
+            let literal = (grant.pattern_type == PatternType::Literal).then_some(pattern(grant));
+            let patterns = literal.into_iter().chain(acls.prefixes(resource_type, name));
+            !Findings::of(acls, patterns, &subjects, operation).is_denied
+        };
+        let mut sufficient = Operation::EVERY.iter().filter(|granted| implies(**granted, operation));
+        sufficient
+            .any(|granted| subjects.iter().any(|named| acls.grants(*named, *granted, resource_type).any(survives)))
+    }
+
+    /// A DENY wins over any ALLOW. With neither, the resource is open only if it has no ACL at all (security S10).
+    #[mutation(AllowOverDeny => found.is_allowed || (self.allows_everyone && !found.has_acls))]
+    #[mutation(EveryoneDespiteAcls => !found.is_denied && (found.is_allowed || self.allows_everyone))]
+    fn verdict(&self, found: Findings) -> bool {
+        !found.is_denied && (found.is_allowed || (self.allows_everyone && !found.has_acls))
+    }
+}
+
+/// The effect of the ACLs of one resource on one request.
+#[derive(Debug, Clone, Copy, Default)]
+struct Findings {
+    /// Whether the resource has an ACL, for any principal and operation.
+    has_acls: bool,
+    is_allowed: bool,
+    is_denied: bool,
+}
+
+impl Findings {
+    fn of<'a>(
+        acls: &'a Acls,
+        patterns: impl Iterator<Item = Pattern<'a>>,
+        subjects: &[Subject<'a>],
+        operation: Operation,
+    ) -> Self {
+        let mut found = Self::default();
+        for matching in patterns {
+            found.has_acls = true;
+            for acl in subjects.iter().flat_map(|named| acls.rules(matching, *named)) {
+                match acl.permission {
+                    Permission::Allow => found.is_allowed |= implies(acl.operation, operation),
+                    Permission::Deny => found.is_denied |= forbids(acl.operation, operation),
+                }
+            }
+        }
+        found
+    }
+}
+
+/// Returns the four ways in which an ACL can name a client.
+fn subjects<'a>(principal: &'a Principal, host: &'a str) -> [Subject<'a>; 4] {
+    let name = principal.as_str();
+    [(name, host), (name, WILDCARD), (ANY_USER, host), (ANY_USER, WILDCARD)]
+}
+
+/// Whether an ALLOW of `granted` allows `wanted`. A client that may use a resource may also see it (security S11).
+fn implies(granted: Operation, wanted: Operation) -> bool {
+    use Operation::{All, Alter, AlterConfigs, Delete, Describe, DescribeConfigs, Read, Write};
+    granted == wanted
+        || matches!(
+            (granted, wanted),
+            (All, _) | (Read | Write | Delete | Alter, Describe) | (AlterConfigs, DescribeConfigs)
+        )
+}
+
+/// Whether a DENY of `denied` forbids `wanted`. A DENY implies nothing: DENY READ leaves DESCRIBE (security S11).
+#[mutation(ImpliedDeny => implies(denied, wanted))]
+fn forbids(denied: Operation, wanted: Operation) -> bool {
+    denied == wanted || denied == Operation::All
+}

@@ -1,0 +1,30 @@
+//! One spelling for each IP address, so that ACLs and quotas can compare addresses as text (security S11).
+
+use std::borrow::Cow;
+use std::net::IpAddr;
+
+use millrace_mutation::mutation;
+
+/// Parses an IP address. It may have brackets, an IPv6 zone, or the leading slash with which Java prints addresses.
+/// An IPv4 address that is mapped into IPv6 becomes that IPv4 address.
+#[must_use]
+pub fn ip_address(text: &str) -> Option<IpAddr> {
+    let text = text.trim();
+    let text = text.strip_prefix('/').unwrap_or(text);
+    let text = text.strip_prefix('[').and_then(|text| text.strip_suffix(']')).unwrap_or(text);
+    let text = text.split_once('%').map_or(text, |(address, _zone)| address);
+    text.parse::<IpAddr>().ok().map(|address| address.to_canonical())
+}
+
+/// Returns the usual spelling of the IP address `host`. Any other text, such as `*`, only loses surrounding spaces.
+#[must_use]
+#[mutation(HostAsSpelled => Cow::Borrowed(host))]
+pub fn canonical_host(host: &str) -> Cow<'_, str> {
+    let host = host.trim();
+    // An IPv4 address has only one spelling, so the requests of most clients need no allocation.
+    let bare = host.strip_prefix('/').unwrap_or(host);
+    if bare.bytes().all(|byte| byte.is_ascii_digit() || byte == b'.') {
+        return Cow::Borrowed(bare);
+    }
+    ip_address(host).map_or(Cow::Borrowed(host), |address| Cow::Owned(address.to_string()))
+}

@@ -1,0 +1,27 @@
+//! Users, ACLs and quotas: their state in the image, the commands and changes for it, and the decision whether a
+//! request is allowed. `docs/internals/security_metadata.md` has the reasons.
+
+mod acls;
+mod authorizer;
+mod change;
+mod command;
+mod credential;
+mod host;
+mod quotas;
+mod sorted;
+mod state;
+
+pub use self::acls::Acls;
+pub use self::authorizer::{Authorizer, AuthorizerClass, super_users};
+pub use self::change::{DecoySecret, SecurityChange};
+pub use self::command::{QuotaChange, SecurityCommand, SecurityResult, UserChange};
+pub use self::credential::{Credential, InitialUsers, UserCredential, check_user_name};
+pub use self::host::{canonical_host, ip_address};
+pub use self::quotas::{Quota, Rate};
+pub use self::state::Security;
+
+/// The most ACLs, filters, users or quota entities in one request. Kafka has the same limit.
+pub const MAX_ITEMS: usize = 10_000;
+
+#[cfg(test)]
+pub(crate) mod tests;
