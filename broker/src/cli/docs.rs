@@ -6,7 +6,6 @@ use clap::{Args, ValueEnum};
 use millrace_node::api::APIS;
 
 use super::CliResult;
-use crate::metrics::METRICS;
 
 /// Arguments of `docs`.
 #[derive(Debug, Args)]
@@ -40,7 +39,7 @@ pub(super) fn run(args: &DocsArgs) -> CliResult {
 
 fn metrics() -> String {
     let mut text = String::from("| metric | kind | unit | labels | meaning |\n| --- | --- | --- | --- | --- |\n");
-    for metric in METRICS {
+    for metric in crate::metrics::all() {
         let unit = metric.unit.as_str();
         let labels = if metric.labels.is_empty() { "-" } else { metric.labels };
         text += &format!("| `{}` | {:?} | {unit} | {labels} | {} |\n", metric.name, metric.kind, metric.doc);
