@@ -162,10 +162,10 @@ pub enum StartError {
     /// Settings contradict each other.
     #[error("{0}")]
     Contradiction(String),
-    /// `admin.listener` is not a loopback address. That is refused, since the admin interface has no authentication.
+    /// `admin.listener` is not a loopback address. That is refused unless the admin interface demands a login.
     #[error(
-        "`admin.listener` is {0}: the admin interface has no authentication yet, so it listens on loopback addresses \
-         only (127.0.0.1 or [::1]); put a proxy that authenticates in front of it to reach it from elsewhere"
+        "`admin.listener` is {0}: without a login, the admin interface listens on loopback addresses only \
+         (127.0.0.1 or [::1]); set admin.security.protocol=SASL_SSL, or SSL with ssl.client.auth=required"
     )]
     AdminNotLoopback(SocketAddr),
     /// An address cannot be bound.

@@ -1,14 +1,14 @@
 //! The cluster and its brokers.
 
 use actix_web::get;
-use actix_web::web::{Data, Json};
+use actix_web::web::Json;
 use kafka_protocol::messages::describe_cluster_response::DescribeClusterBroker;
 use kafka_protocol::messages::{DescribeClusterRequest, DescribeClusterResponse};
 use millrace_cluster::sessions::PeerStatus;
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use super::State;
+use super::caller::Caller;
 use super::error::{ApiError, ErrorBody};
 
 /// The cluster.
@@ -84,15 +84,15 @@ impl From<&PeerStatus> for Session {
 #[utoipa::path(context_path = "/api/v1", tag = "cluster",
     responses((status = 200, body = Cluster), (status = "default", body = ErrorBody)))]
 #[get("/cluster")]
-pub(crate) async fn cluster(state: Data<State>) -> Result<Json<Cluster>, ApiError> {
-    let described = describe(&state).await?;
-    let image = state.shared.node.directory.image();
+pub(crate) async fn cluster(caller: Caller) -> Result<Json<Cluster>, ApiError> {
+    let described = describe(&caller).await?;
+    let image = caller.shared.node.directory.image();
     Ok(Json(Cluster {
         cluster_id: described.cluster_id.to_string(),
-        broker_id: state.shared.node.settings.broker_id.0,
+        broker_id: caller.shared.node.settings.broker_id.0,
         metadata_epoch: image.epoch(),
         topics: image.topic_count(),
-        brokers: brokers(&state, described),
+        brokers: brokers(&caller, described),
     }))
 }
 
@@ -100,21 +100,21 @@ pub(crate) async fn cluster(state: Data<State>) -> Result<Json<Cluster>, ApiErro
 #[utoipa::path(context_path = "/api/v1", tag = "cluster",
     responses((status = 200, body = [Broker]), (status = "default", body = ErrorBody)))]
 #[get("/brokers")]
-pub(crate) async fn list(state: Data<State>) -> Result<Json<Vec<Broker>>, ApiError> {
-    let described = describe(&state).await?;
-    Ok(Json(brokers(&state, described)))
+pub(crate) async fn list(caller: Caller) -> Result<Json<Vec<Broker>>, ApiError> {
+    let described = describe(&caller).await?;
+    Ok(Json(brokers(&caller, described)))
 }
 
-async fn describe(state: &State) -> Result<DescribeClusterResponse, ApiError> {
+async fn describe(caller: &Caller) -> Result<DescribeClusterResponse, ApiError> {
     // Ask for fenced brokers too, so that the response includes unreachable brokers with their addresses.
-    let response = state.client.call(&DescribeClusterRequest::default().with_include_fenced_brokers(true), 2).await?;
+    let response = caller.call(&DescribeClusterRequest::default().with_include_fenced_brokers(true), 2).await?;
     ApiError::check(response.error_code, response.error_message.as_deref())?;
     Ok(response)
 }
 
 /// Returns the registered brokers, plus any broker in the cluster file that has not registered.
-fn brokers(state: &State, described: DescribeClusterResponse) -> Vec<Broker> {
-    let report = state.shared.peer_report();
+fn brokers(caller: &Caller, described: DescribeClusterResponse) -> Vec<Broker> {
+    let report = caller.shared.peer_report();
     let session = |id: i32| {
         let status = report.sessions.iter().find(|(broker, _)| broker.0 == id);
         status.map(|(_, status)| Session::from(status))

@@ -7,10 +7,11 @@ use kafka_protocol::messages::incremental_alter_configs_request::{AlterConfigsRe
 use kafka_protocol::messages::{DescribeConfigsRequest, IncrementalAlterConfigsRequest};
 use kafka_protocol::protocol::StrBytes;
 use millrace_metadata::config::topic_key;
+use millrace_types::acl::{Operation, ResourceType};
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use super::State;
+use super::caller::Caller;
 use super::error::ApiError;
 
 /// The resource type "topic" in Kafka's protocol.
@@ -32,14 +33,17 @@ pub(crate) struct ConfigValue {
     read_only: bool,
 }
 
-/// Returns every setting of a topic.
-pub(super) async fn of_topic(state: &State, name: &str) -> Result<Vec<ConfigValue>, ApiError> {
+/// Returns every setting of a topic, or none if the caller may not read them.
+pub(super) async fn of_topic(caller: &Caller, name: &str) -> Result<Vec<ConfigValue>, ApiError> {
+    if !caller.may(Operation::DescribeConfigs, ResourceType::Topic, name) {
+        return Ok(Vec::new());
+    }
     let resource = DescribeConfigsResource::default()
         .with_resource_type(TOPIC)
         .with_resource_name(StrBytes::from_string(name.to_owned()))
         .with_configuration_keys(None);
     let request = DescribeConfigsRequest::default().with_resources(vec![resource]);
-    let response = state.client.call(&request, 4).await?;
+    let response = caller.call(&request, 4).await?;
     let mut values = Vec::new();
     for result in response.results {
         ApiError::check(result.error_code, result.error_message.as_deref())?;
@@ -56,7 +60,7 @@ pub(super) async fn of_topic(state: &State, name: &str) -> Result<Vec<ConfigValu
 
 /// Sets and removes settings of a topic.
 pub(super) async fn alter_topic(
-    state: &State,
+    caller: &Caller,
     name: &str,
     changes: BTreeMap<String, Option<String>>,
 ) -> Result<(), ApiError> {
@@ -71,7 +75,7 @@ pub(super) async fn alter_topic(
         .with_resource_name(StrBytes::from_string(name.to_owned()))
         .with_configs(changes.into_iter().map(change).collect());
     let request = IncrementalAlterConfigsRequest::default().with_resources(vec![resource]);
-    let response = state.client.call(&request, 1).await?;
+    let response = caller.call(&request, 1).await?;
     for result in &response.responses {
         ApiError::check(result.error_code, result.error_message.as_deref())?;
     }

@@ -43,18 +43,6 @@ impl ApiError {
         Self::new(StatusCode::BAD_REQUEST, "INVALID_REQUEST", error.to_string())
     }
 
-    /// The error for a request without a `Host` header.
-    pub(super) fn no_host() -> Self {
-        let message = "a request needs one Host field that names this machine: a loopback address or localhost";
-        Self::bad(&message)
-    }
-
-    /// The error for a request whose `Host` header does not name this machine.
-    pub(super) fn foreign(host: &str) -> Self {
-        let message = format!("`{host}` is not this machine; send a loopback address or localhost as Host");
-        Self::new(StatusCode::FORBIDDEN, "FORBIDDEN_HOST", message)
-    }
-
     /// The error for a missing resource.
     pub(crate) fn missing(code: ErrorCode, message: String) -> Self {
         Self::new(StatusCode::NOT_FOUND, &name(code), message)
@@ -91,9 +79,15 @@ fn status(code: ErrorCode) -> StatusCode {
         | ErrorCode::UnknownTopicId
         | ErrorCode::GroupIdNotFound
         | ErrorCode::ResourceNotFound => StatusCode::NOT_FOUND,
-        ErrorCode::TopicAlreadyExists | ErrorCode::NonEmptyGroup | ErrorCode::RebalanceInProgress => {
-            StatusCode::CONFLICT
-        }
+        ErrorCode::TopicAuthorizationFailed
+        | ErrorCode::GroupAuthorizationFailed
+        | ErrorCode::ClusterAuthorizationFailed => StatusCode::FORBIDDEN,
+        ErrorCode::TopicAlreadyExists
+        | ErrorCode::NonEmptyGroup
+        | ErrorCode::RebalanceInProgress
+        | ErrorCode::SecurityDisabled
+        | ErrorCode::UnsupportedVersion => StatusCode::CONFLICT,
+        ErrorCode::ThrottlingQuotaExceeded => StatusCode::TOO_MANY_REQUESTS,
         ErrorCode::InvalidTopicException
         | ErrorCode::InvalidPartitions
         | ErrorCode::InvalidReplicationFactor
@@ -102,6 +96,7 @@ fn status(code: ErrorCode) -> StatusCode {
         | ErrorCode::InvalidRequest
         | ErrorCode::InvalidGroupId
         | ErrorCode::PolicyViolation
+        | ErrorCode::UnacceptableCredential
         | ErrorCode::TopicDeletionDisabled => StatusCode::BAD_REQUEST,
         ErrorCode::RequestTimedOut => StatusCode::GATEWAY_TIMEOUT,
         ErrorCode::CoordinatorNotAvailable

@@ -4,14 +4,14 @@ use std::time::Duration;
 
 use actix_web::http::StatusCode;
 use actix_web::post;
-use actix_web::web::{Data, Json, Path};
+use actix_web::web::{Json, Path};
 use millrace_replica::{ForceRefusal, Forced};
 use millrace_types::{BrokerId, ErrorCode, TopicPartition};
 use serde::{Deserialize, Serialize};
 use tokio::sync::oneshot;
 use utoipa::ToSchema;
 
-use super::State;
+use super::caller::Caller;
 use super::error::{ApiError, ErrorBody};
 use crate::inbox::parcel::{ForceRequest, Parcel};
 
@@ -61,7 +61,7 @@ pub(crate) struct ForcedConfiguration {
     responses((status = 200, body = ForcedConfiguration), (status = 409, body = ErrorBody), (status = "default", body = ErrorBody)))]
 #[post("/topics/{name}/partitions/{partition}/force-configuration")]
 pub(crate) async fn force(
-    state: Data<State>,
+    caller: Caller,
     path: Path<(String, i32)>,
     wanted: Json<ForcedVoters>,
 ) -> Result<Json<ForcedConfiguration>, ApiError> {
@@ -70,19 +70,20 @@ pub(crate) async fn force(
         let message = "records that only the lost replicas have are given up for good; confirm this with accept_loss";
         return Err(conflict("LOSS_NOT_ACCEPTED", message));
     }
-    let image = state.shared.node.directory.image();
+    let image = caller.shared.node.directory.image();
     let found = image.topic(&topic).filter(|topic| (0..topic.partition_count()).contains(&partition));
     let Some(found) = found else {
         let code = ErrorCode::UnknownTopicOrPartition;
         return Err(ApiError::missing(code, format!("there is no partition {partition} of a topic {topic}")));
     };
     let named = TopicPartition::new(found.id, partition);
-    match ask(&state, named, &wanted.voters).await {
+    match ask(&caller, named, &wanted.voters).await {
         Ok(forced) => {
             tracing::warn!(
                 %topic, partition, generation = forced.generation, voters = ?forced.voters, log_end = forced.log_end,
                 log_epoch = forced.log_epoch, "an operator has forced a new configuration on a partition"
             );
+            caller.changed(format!("forced the voters {:?} on partition {topic}-{partition}", wanted.voters));
             Ok(Json(answer(topic, partition, forced)))
         }
         Err(error) => {
@@ -92,11 +93,11 @@ pub(crate) async fn force(
     }
 }
 
-async fn ask(state: &State, partition: TopicPartition, voters: &[i32]) -> Result<Forced, ApiError> {
+async fn ask(caller: &Caller, partition: TopicPartition, voters: &[i32]) -> Result<Forced, ApiError> {
     let (reply, answer) = oneshot::channel();
     let voters = voters.iter().copied().map(BrokerId).collect();
-    let arbiter = state.shared.placement.partition(&partition);
-    state.shared.inbox(arbiter).send(Parcel::Force(ForceRequest { partition, voters, reply }));
+    let arbiter = caller.shared.placement.partition(&partition);
+    caller.shared.inbox(arbiter).send(Parcel::Force(ForceRequest { partition, voters, reply }));
     match tokio::time::timeout(TIMEOUT, answer).await {
         Ok(Ok(Ok(forced))) => Ok(forced),
         Ok(Ok(Err(refusal))) => Err(conflict(name(&refusal), &refusal.to_string())),

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use actix_web::get;
-use actix_web::web::{Data, Json};
+use actix_web::web::Json;
 use futures_util::future::join_all;
 use kafka_protocol::messages::ListGroupsRequest;
 use kafka_protocol::messages::list_groups_response::ListedGroup;
@@ -12,7 +12,7 @@ use millrace_types::{BrokerId, TopicPartition};
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use super::State;
+use super::caller::Caller;
 use super::error::{ApiError, ErrorBody};
 use super::groups::GroupSummary;
 
@@ -40,11 +40,11 @@ pub(crate) struct UnknownGroups {
 #[utoipa::path(context_path = "/api/v1", tag = "groups",
     responses((status = 200, body = GroupList), (status = "default", body = ErrorBody)))]
 #[get("/groups")]
-pub(crate) async fn list(state: Data<State>) -> Json<GroupList> {
-    let state = &state;
-    let asked = coordinators(state).into_iter().map(|(coordinator, partitions)| async move {
+pub(crate) async fn list(caller: Caller) -> Json<GroupList> {
+    let caller = &caller;
+    let asked = coordinators(caller).into_iter().map(|(coordinator, partitions)| async move {
         let listed = match coordinator {
-            Some(broker) => listed(state, broker).await.map_err(|error| error.to_string()),
+            Some(broker) => listed(caller, broker).await.map_err(|error| error.to_string()),
             None => Err("these partitions have no reachable leader".to_owned()),
         };
         let coordinator = coordinator.map(|broker| broker.0);
@@ -63,8 +63,8 @@ pub(crate) async fn list(state: Data<State>) -> Json<GroupList> {
 
 /// Groups the partitions of `__consumer_offsets` by leader, that is, by group coordinator. Leaderless partitions are
 /// listed under `None`.
-fn coordinators(state: &State) -> BTreeMap<Option<BrokerId>, Vec<i32>> {
-    let directory = &state.shared.node.directory;
+fn coordinators(caller: &Caller) -> BTreeMap<Option<BrokerId>, Vec<i32>> {
+    let directory = &caller.shared.node.directory;
     let mut coordinators: BTreeMap<Option<BrokerId>, Vec<i32>> = BTreeMap::new();
     if let Some(topic) = directory.image().topic(CONSUMER_OFFSETS) {
         for partition in 0..topic.partition_count() {
@@ -76,8 +76,8 @@ fn coordinators(state: &State) -> BTreeMap<Option<BrokerId>, Vec<i32>> {
 }
 
 /// Returns the groups of one coordinator.
-async fn listed(state: &State, broker: BrokerId) -> Result<Vec<GroupSummary>, ApiError> {
-    let response = state.ask(broker, &ListGroupsRequest::default(), 5).await?;
+async fn listed(caller: &Caller, broker: BrokerId) -> Result<Vec<GroupSummary>, ApiError> {
+    let response = caller.ask(broker, &ListGroupsRequest::default(), 5).await?;
     ApiError::check(response.error_code, None)?;
     let summary = |group: ListedGroup| GroupSummary {
         id: group.group_id.to_string(),

@@ -3,18 +3,19 @@
 use std::collections::BTreeMap;
 
 use actix_web::get;
-use actix_web::web::{Data, Json, Path};
+use actix_web::web::{Json, Path};
 use kafka_protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
 use kafka_protocol::messages::{
     DescribeGroupsRequest, DescribeGroupsResponse, FindCoordinatorRequest, GroupId, OffsetFetchRequest,
 };
 use kafka_protocol::protocol::StrBytes;
 use millrace_metadata::CONSUMER_OFFSETS;
+use millrace_types::acl::{Operation, ResourceType};
 use millrace_types::{BrokerId, ErrorCode};
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use super::State;
+use super::caller::Caller;
 use super::error::{ApiError, ErrorBody};
 use super::offsets::{LATEST, Partitions, offsets};
 
@@ -81,28 +82,29 @@ pub(crate) struct CommittedOffset {
 #[utoipa::path(context_path = "/api/v1", tag = "groups", params(("id", description = "The group's id")),
     responses((status = 200, body = GroupDescription), (status = "default", body = ErrorBody)))]
 #[get("/groups/{id}")]
-pub(crate) async fn describe(state: Data<State>, id: Path<String>) -> Result<Json<GroupDescription>, ApiError> {
+pub(crate) async fn describe(caller: Caller, id: Path<String>) -> Result<Json<GroupDescription>, ApiError> {
+    caller.require(Operation::Describe, ResourceType::Group, &id)?;
     let group_id = GroupId(StrBytes::from_string(id.into_inner()));
     let missing = || {
         let message = format!("there is no group {}", group_id.as_str());
         ApiError::missing(ErrorCode::GroupIdNotFound, message)
     };
-    if state.shared.node.directory.image().topic(CONSUMER_OFFSETS).is_none() {
+    if caller.shared.node.directory.image().topic(CONSUMER_OFFSETS).is_none() {
         // No coordinator exists until the cluster's first group is created.
         return Err(missing());
     }
-    let coordinator = coordinator(&state, &group_id).await?;
+    let coordinator = coordinator(&caller, &group_id).await?;
     let request = DescribeGroupsRequest::default().with_groups(vec![group_id.clone()]);
-    let response = state.ask(coordinator, &request, 5).await?;
+    let response = caller.ask(coordinator, &request, 5).await?;
     let group = response.groups.into_iter().next();
     let group = group.ok_or_else(|| ApiError::bad(&"the broker's response has no group"))?;
     ApiError::check(group.error_code, None)?;
-    let offsets = committed(&state, coordinator, group_id.clone()).await?;
+    let offsets = committed(&caller, coordinator, group_id.clone()).await?;
     if group.group_state.as_str() == "Dead" && offsets.is_empty() {
         return Err(missing());
     }
-    let is_finalized = state.shared.node.directory.image().membership().is_finalized();
-    let is_classic = is_classic(is_finalized, async |version| state.ask(coordinator, &request, version).await).await?;
+    let is_finalized = caller.shared.node.directory.image().membership().is_finalized();
+    let is_classic = is_classic(is_finalized, async |version| caller.ask(coordinator, &request, version).await).await?;
     let member = |member: kafka_protocol::messages::describe_groups_response::DescribedGroupMember| Member {
         id: member.member_id.to_string(),
         instance_id: member.group_instance_id.map(|id| id.to_string()),
@@ -149,9 +151,9 @@ fn consumer_state(classic: &str) -> &str {
 }
 
 /// Returns the coordinator of a group.
-async fn coordinator(state: &State, group: &GroupId) -> Result<BrokerId, ApiError> {
+async fn coordinator(caller: &Caller, group: &GroupId) -> Result<BrokerId, ApiError> {
     let request = FindCoordinatorRequest::default().with_coordinator_keys(vec![group.0.clone()]);
-    let response = state.client.call(&request, 4).await?;
+    let response = caller.call(&request, 4).await?;
     let found = response.coordinators.into_iter().next();
     let found = found.ok_or_else(|| ApiError::bad(&"the broker's response has no group"))?;
     ApiError::check(found.error_code, found.error_message.as_deref())?;
@@ -159,9 +161,9 @@ async fn coordinator(state: &State, group: &GroupId) -> Result<BrokerId, ApiErro
 }
 
 /// Returns every committed offset of the group, by topic and partition.
-async fn committed(state: &State, coordinator: BrokerId, group: GroupId) -> Result<Vec<CommittedOffset>, ApiError> {
+async fn committed(caller: &Caller, coordinator: BrokerId, group: GroupId) -> Result<Vec<CommittedOffset>, ApiError> {
     let group = OffsetFetchRequestGroup::default().with_group_id(group).with_topics(None);
-    let response = state.ask(coordinator, &OffsetFetchRequest::default().with_groups(vec![group]), 8).await?;
+    let response = caller.ask(coordinator, &OffsetFetchRequest::default().with_groups(vec![group]), 8).await?;
     let mut found: BTreeMap<(String, i32), (i64, Option<String>)> = BTreeMap::new();
     for group in response.groups {
         ApiError::check(group.error_code, None)?;
@@ -177,7 +179,7 @@ async fn committed(state: &State, coordinator: BrokerId, group: GroupId) -> Resu
     for (topic, partition) in found.keys() {
         wanted.entry(topic.clone()).or_default().push(*partition);
     }
-    let ends = offsets(state, &wanted, LATEST).await;
+    let ends = offsets(caller, &wanted, LATEST).await;
     let committed = |((topic, partition), (offset, metadata)): ((String, i32), _)| {
         let high_watermark = ends.get(&(topic.clone(), partition)).copied();
         let lag = high_watermark.map(|end| end.saturating_sub(offset).max(0));

@@ -1,18 +1,18 @@
 //! Liveness and readiness.
 
-use actix_web::web::Data;
 use actix_web::{HttpResponse, get};
+use millrace_types::acl::{CLUSTER, Operation, ResourceType};
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use super::State;
+use super::caller::Caller;
 
 /// The state of the broker.
 #[derive(Debug, Serialize, ToSchema)]
 pub(crate) struct Health {
     /// `alive`, `ready` or `not ready`.
     status: &'static str,
-    /// The reason why the broker is not ready.
+    /// The reason why the broker is not ready. Only a user with DESCRIBE on the cluster gets it.
     #[serde(skip_serializing_if = "Option::is_none")]
     reason: Option<String>,
 }
@@ -30,14 +30,14 @@ pub(crate) async fn live() -> HttpResponse {
 /// Leaderless partitions do not affect readiness, since the other partitions are still served.
 #[utoipa::path(tag = "health", responses((status = 200, body = Health), (status = 503, body = Health)))]
 #[get("/health/ready")]
-pub(crate) async fn ready(state: Data<State>) -> HttpResponse {
-    let starting = (!state.shared.is_ready()).then(|| "starting or stopping".to_owned());
-    match starting.or_else(|| state.shared.without_majority()) {
+pub(crate) async fn ready(caller: Caller) -> HttpResponse {
+    let starting = (!caller.shared.is_ready()).then(|| "starting or stopping".to_owned());
+    match starting.or_else(|| caller.shared.without_majority()) {
         None => HttpResponse::Ok().json(Health { status: "ready", reason: None }),
-        Some(reason) => not_ready(reason),
+        Some(reason) => not_ready(caller.may(Operation::Describe, ResourceType::Cluster, CLUSTER).then_some(reason)),
     }
 }
 
-pub(super) fn not_ready(reason: String) -> HttpResponse {
-    HttpResponse::ServiceUnavailable().json(Health { status: "not ready", reason: Some(reason) })
+pub(super) fn not_ready(reason: Option<String>) -> HttpResponse {
+    HttpResponse::ServiceUnavailable().json(Health { status: "not ready", reason })
 }

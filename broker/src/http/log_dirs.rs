@@ -1,12 +1,12 @@
 //! The HTTP endpoint for the sizes of the data directory and its partitions. Sizes exclude preallocated space.
 
 use actix_web::get;
-use actix_web::web::{Data, Json};
+use actix_web::web::Json;
 use kafka_protocol::messages::DescribeLogDirsRequest;
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use super::State;
+use super::caller::Caller;
 use super::error::{ApiError, ErrorBody};
 
 /// A data directory.
@@ -39,8 +39,8 @@ pub(crate) struct PartitionSize {
 #[utoipa::path(context_path = "/api/v1", tag = "cluster",
     responses((status = 200, body = [LogDir]), (status = "default", body = ErrorBody)))]
 #[get("/log-dirs")]
-pub(crate) async fn list(state: Data<State>) -> Result<Json<Vec<LogDir>>, ApiError> {
-    let response = state.client.call(&DescribeLogDirsRequest::default().with_topics(None), 4).await?;
+pub(crate) async fn list(caller: Caller) -> Result<Json<Vec<LogDir>>, ApiError> {
+    let response = caller.call(&DescribeLogDirsRequest::default().with_topics(None), 4).await?;
     ApiError::check(response.error_code, None)?;
     let mut directories = Vec::new();
     for result in response.results {

@@ -2,7 +2,7 @@
 
 use actix_web::http::StatusCode;
 use actix_web::http::header::ORIGIN;
-use actix_web::web::{Data, Json, Path, ServiceConfig};
+use actix_web::web::{Json, Path, ServiceConfig};
 use actix_web::{HttpMessage, HttpRequest, HttpResponse, ResponseError, delete, get, post};
 use millrace_metadata::membership::{MembershipCommand, MembershipResult};
 use millrace_metadata::{Command, CommandResult, ItemError};
@@ -10,7 +10,7 @@ use millrace_types::{BrokerId, ErrorCode};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use super::State;
+use super::caller::Caller;
 use super::error::{ApiError, ErrorBody};
 use super::operation::{NewOperation, Operation};
 use crate::own_client::metadata::submit;
@@ -32,10 +32,10 @@ pub(super) fn routes(config: &mut ServiceConfig) {
     responses((status = 202, body = Operation), (status = 409, body = ErrorBody),
         (status = "default", body = ErrorBody)))]
 #[post("/cluster/operations")]
-pub(crate) async fn begin(state: Data<State>, wanted: Json<NewOperation>) -> Result<HttpResponse, ApiError> {
+pub(crate) async fn begin(caller: Caller, wanted: Json<NewOperation>) -> Result<HttpResponse, ApiError> {
     let kind = wanted.aim().map_err(|fault| ApiError::bad(&fault))?;
-    match change(&state, MembershipCommand::Begin { kind, bytes_per_second: wanted.bytes_per_second }).await? {
-        MembershipResult::Begun(number) => Ok(HttpResponse::Accepted().json(find(&state, number)?)),
+    match change(&caller, MembershipCommand::Begin { kind, bytes_per_second: wanted.bytes_per_second }).await? {
+        MembershipResult::Begun(number) => Ok(HttpResponse::Accepted().json(find(&caller, number)?)),
         MembershipResult::Done | MembershipResult::Admitted(_) | MembershipResult::Reserved(_) => Err(unexpected()),
     }
 }
@@ -43,16 +43,16 @@ pub(crate) async fn begin(state: Data<State>, wanted: Json<NewOperation>) -> Res
 /// The operations in progress and those that have recently ended, by number.
 #[utoipa::path(context_path = "/api/v1", tag = "cluster", responses((status = 200, body = [Operation])))]
 #[get("/cluster/operations")]
-pub(crate) async fn list_operations(state: Data<State>) -> Json<Vec<Operation>> {
-    Json(operations(&state))
+pub(crate) async fn list_operations(caller: Caller) -> Json<Vec<Operation>> {
+    Json(operations(&caller))
 }
 
 /// One operation with its progress.
 #[utoipa::path(context_path = "/api/v1", tag = "cluster", params(("number", description = "The operation's number")),
     responses((status = 200, body = Operation), (status = "default", body = ErrorBody)))]
 #[get("/cluster/operations/{number}")]
-pub(crate) async fn describe_operation(state: Data<State>, number: Path<u64>) -> Result<Json<Operation>, ApiError> {
-    find(&state, *number).map(Json)
+pub(crate) async fn describe_operation(caller: Caller, number: Path<u64>) -> Result<Json<Operation>, ApiError> {
+    find(&caller, *number).map(Json)
 }
 
 /// Cancels an operation. Partitions that have finished moving stay where they are; those still moving return to their
@@ -60,9 +60,9 @@ pub(crate) async fn describe_operation(state: Data<State>, number: Path<u64>) ->
 #[utoipa::path(context_path = "/api/v1", tag = "cluster", params(("number", description = "The operation's number")),
     responses((status = 200, body = Operation), (status = "default", body = ErrorBody)))]
 #[delete("/cluster/operations/{number}")]
-pub(crate) async fn cancel(state: Data<State>, number: Path<u64>) -> Result<Json<Operation>, ApiError> {
-    let cancelled = change(&state, MembershipCommand::Cancel(*number)).await;
-    match (cancelled, find(&state, *number)) {
+pub(crate) async fn cancel(caller: Caller, number: Path<u64>) -> Result<Json<Operation>, ApiError> {
+    let cancelled = change(&caller, MembershipCommand::Cancel(*number)).await;
+    match (cancelled, find(&caller, *number)) {
         (Err(refusal), Err(missing)) if refusal.status_code() == StatusCode::CONFLICT => Err(missing),
         (cancelled, found) => cancelled.and(found).map(Json),
     }
@@ -73,15 +73,15 @@ pub(crate) async fn cancel(state: Data<State>, number: Path<u64>) -> Result<Json
     responses((status = 200, body = Finalized), (status = 409, body = ErrorBody),
         (status = "default", body = ErrorBody)))]
 #[post("/cluster/finalize")]
-pub(crate) async fn finalize(state: Data<State>, request: HttpRequest) -> Result<Json<Finalized>, ApiError> {
+pub(crate) async fn finalize(caller: Caller, request: HttpRequest) -> Result<Json<Finalized>, ApiError> {
     // Protect against cross-site requests. A browser lets any web page send a POST to another site, but with a JSON
     // content type it first asks that site for permission (a CORS preflight). So require JSON if the request comes from
     // a browser, which the `Origin` header shows.
     if request.headers().contains_key(ORIGIN) && request.content_type() != "application/json" {
         return Err(ApiError::bad(&"a request from a web page needs the content type application/json"));
     }
-    change(&state, MembershipCommand::Finalize).await?;
-    Ok(Json(Finalized { feature_level: state.shared.node.directory.image().membership().feature_level }))
+    change(&caller, MembershipCommand::Finalize).await?;
+    Ok(Json(Finalized { feature_level: caller.shared.node.directory.image().membership().feature_level }))
 }
 
 /// Removes a broker at once. Refused while it hosts a replica or a witness, or is an acceptor (votes on metadata
@@ -89,14 +89,18 @@ pub(crate) async fn finalize(state: Data<State>, request: HttpRequest) -> Result
 #[utoipa::path(context_path = "/api/v1", tag = "cluster", params(("id", description = "The broker's id")),
     responses((status = 204), (status = 409, body = ErrorBody), (status = "default", body = ErrorBody)))]
 #[delete("/brokers/{id}")]
-pub(crate) async fn forget(state: Data<State>, id: Path<i32>) -> Result<HttpResponse, ApiError> {
-    change(&state, MembershipCommand::Forget(BrokerId(*id))).await?;
+pub(crate) async fn forget(caller: Caller, id: Path<i32>) -> Result<HttpResponse, ApiError> {
+    change(&caller, MembershipCommand::Forget(BrokerId(*id))).await?;
     Ok(HttpResponse::NoContent().finish())
 }
 
-async fn change(state: &State, command: MembershipCommand) -> Result<MembershipResult, ApiError> {
-    match submit(&state.shared, Command::Membership(command)).await {
-        CommandResult::Membership(result) => Ok(result),
+async fn change(caller: &Caller, command: MembershipCommand) -> Result<MembershipResult, ApiError> {
+    let described = format!("membership change {command:?}");
+    match submit(&caller.shared, Command::Membership(command)).await {
+        CommandResult::Membership(result) => {
+            caller.changed(described);
+            Ok(result)
+        }
         CommandResult::Failed(error) => Err(ApiError::of_membership(error)),
         _ => Err(unexpected()),
     }
@@ -107,8 +111,8 @@ fn unexpected() -> ApiError {
     ApiError::of_membership(ItemError::new(ErrorCode::UnknownServerError, message))
 }
 
-fn operations(state: &State) -> Vec<Operation> {
-    let directory = &state.shared.node.directory;
+fn operations(caller: &Caller) -> Vec<Operation> {
+    let directory = &caller.shared.node.directory;
     let image = directory.image();
     let mut operations: Vec<Operation> =
         Operation::running(&image, directory).chain(Operation::ended(&image)).collect();
@@ -116,9 +120,9 @@ fn operations(state: &State) -> Vec<Operation> {
     operations
 }
 
-fn find(state: &State, number: u64) -> Result<Operation, ApiError> {
-    operations(state).into_iter().find(|operation| operation.number == number).ok_or_else(|| {
-        let message = if (1..=state.shared.node.directory.image().membership().last_operation).contains(&number) {
+fn find(caller: &Caller, number: u64) -> Result<Operation, ApiError> {
+    operations(caller).into_iter().find(|operation| operation.number == number).ok_or_else(|| {
+        let message = if (1..=caller.shared.node.directory.image().membership().last_operation).contains(&number) {
             format!("operation {number} has ended, and the cluster keeps only more recent ones")
         } else {
             format!("there is no operation {number}")

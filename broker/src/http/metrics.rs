@@ -5,7 +5,6 @@ use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-use actix_web::web::Data;
 use actix_web::{HttpResponse, get};
 use metrics::{counter, gauge};
 use millrace_node::Standing;
@@ -13,7 +12,7 @@ use millrace_node::metadata_store::MAX_QUEUED;
 use millrace_storage::{DetectedBy, mapped_count};
 use millrace_types::TopicPartition;
 
-use super::State;
+use super::caller::Caller;
 use crate::actor::arbiter::CALL_BOUND;
 use crate::inbox::countdown::countdown;
 use crate::inbox::parcel::Parcel;
@@ -31,24 +30,26 @@ const SAMPLE_TIMEOUT: Duration = Duration::from_millis(500);
 /// Prometheus metrics.
 #[utoipa::path(tag = "health", responses((status = 200, content_type = "text/plain", body = String)))]
 #[get("/metrics")]
-pub(crate) async fn render(state: Data<State>) -> HttpResponse {
+pub(crate) async fn render(caller: Caller) -> HttpResponse {
     // Ask each arbiter thread to publish its queue lengths. If one does not answer in time, its values from the
     // previous scrape are shown.
     let (pending, done) = countdown();
-    for arbiter in 0..state.shared.placement.arbiters() {
-        state.shared.inbox(arbiter).send(Parcel::Sample(pending.clone()));
+    for arbiter in 0..caller.shared.placement.arbiters() {
+        caller.shared.inbox(arbiter).send(Parcel::Sample(pending.clone()));
     }
     drop(pending);
     let _late = tokio::time::timeout(SAMPLE_TIMEOUT, done.wait()).await;
-    sample(&state.shared);
-    sample_storage(&state.shared);
-    sample_upkeep(&state.shared);
-    sample_compaction(&state.shared);
-    sample_peers(&state.shared);
-    sample_replication(&state.shared);
-    let mut text = state.recorder.render();
+    sample(&caller.shared);
+    sample_storage(&caller.shared);
+    sample_upkeep(&caller.shared);
+    sample_compaction(&caller.shared);
+    sample_peers(&caller.shared);
+    names::quotas::sample(&caller.shared.node.quotas);
+    sample_replication(&caller.shared);
+    gauge!(names::audit::HTTP_SESSIONS).set(figure(caller.logins.session_count(caller.shared.clock.instant())));
+    let mut text = caller.recorder.render();
     // Topic sizes bypass the metrics recorder, since a registered gauge would remain after its topic is deleted.
-    topic_sizes(&state.shared, &mut text);
+    topic_sizes(&caller.shared, &mut text);
     HttpResponse::Ok().content_type("text/plain; version=0.0.4; charset=utf-8").body(text)
 }
 
@@ -77,6 +78,9 @@ fn sample(shared: &ServerState) {
     gauge!(names::BROKER_READY).set(if shared.is_ready() { 1.0 } else { 0.0 });
     gauge!(names::CONNECTIONS).set(figure(shared.limits.total()));
     gauge!(names::CONNECTIONS_BOUND).set(figure(settings.limits.max_connections()));
+    let (strangers, stranger_bytes) = shared.strangers.load();
+    gauge!(names::tls::UNAUTHENTICATED_CONNECTIONS).set(figure(strangers));
+    gauge!(names::tls::UNAUTHENTICATED_BYTES).set(figure(stranger_bytes));
     gauge!(names::MAPPED_FILES).set(figure(mapped_count()));
     gauge!(names::METADATA_COMMANDS_BOUND).set(figure(MAX_QUEUED));
     gauge!(names::METADATA_EPOCH).set(figure(usize::try_from(image.epoch()).unwrap_or(usize::MAX)));

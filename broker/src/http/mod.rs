@@ -1,58 +1,61 @@
 //! The HTTP admin interface: health, metrics, the cluster as JSON, and a web console that shows it.
 //!
-//! The interface has no authentication, so [`crate::config`] allows only a loopback address. Handlers translate HTTP
-//! into Kafka requests to this broker ([`crate::own_client::local`]), or to the broker that holds the requested state
-//! ([`crate::own_client::remote`]). So any broker can answer for the whole cluster. Changes of membership have no
+//! [`gate`] finds the user of each request and checks its permission. Handlers translate HTTP into Kafka requests in
+//! that user's name. These go to this broker ([`crate::own_client::local`]), or to the broker that holds the requested
+//! state ([`crate::own_client::remote`]). So any broker can answer for the whole cluster. Changes of membership have no
 //! Kafka request, and go to the metadata store directly ([`crate::own_client::metadata`]).
 
 mod brokers;
+mod caller;
 mod configs;
 mod console;
 mod error;
 pub(crate) mod explain;
 mod fallback;
 mod force;
+mod gate;
 mod group_list;
 mod groups;
-mod guard;
 mod head;
 mod health;
 mod log_dirs;
+mod login;
 pub(crate) mod membership;
 mod metrics;
 mod offsets;
 mod openapi;
 pub(crate) mod operation;
 mod partitions;
+mod port;
+mod refusals;
+mod rights;
 mod routes;
+mod security;
+mod server;
+mod session;
+mod site;
 pub(crate) mod status;
 #[cfg(test)]
 mod tests;
 pub(crate) mod topics;
 pub(crate) mod waiting;
 
-use std::net::{SocketAddr, TcpListener};
 use std::sync::Arc;
 
-use actix_web::dev::ServerHandle;
 use actix_web::web::Data;
-use actix_web::{App, HttpServer};
-use kafka_protocol::protocol::Request;
 use metrics_exporter_prometheus::PrometheusHandle;
-use millrace_types::BrokerId;
 
 use crate::error::StartError;
 use crate::own_client::local::LocalClient;
 use crate::own_client::remote::RemoteClient;
 use crate::server_state::ServerState;
-use error::ApiError;
+use login::Logins;
+pub(crate) use port::Port;
 use routes::configure;
+pub(crate) use server::Server;
 
 /// The maximum number of connections of the HTTP interface.
 const CONNECTIONS_MAX: usize = 256;
-
-/// The time limit for pending HTTP requests when the broker stops, in seconds.
-const SHUTDOWN_SECONDS: u64 = 1;
 
 /// The state that all handlers share.
 pub(crate) struct State {
@@ -64,55 +67,17 @@ pub(crate) struct State {
     others: RemoteClient,
     /// The Prometheus recorder that renders `/metrics`.
     recorder: PrometheusHandle,
+    /// The sessions of the console, and the passwords that were checked recently.
+    logins: Logins,
 }
 
-impl State {
-    /// Creates the handlers' state from the broker's shared state.
-    pub(crate) fn new(shared: &Arc<ServerState>, recorder: PrometheusHandle) -> Self {
-        let (client, others) = (LocalClient::new(Arc::clone(shared)), RemoteClient::new(Arc::clone(shared)));
-        Self { shared: Arc::clone(shared), client, others, recorder }
-    }
-
-    /// Sends a request to one of the cluster's brokers, which may be this one.
-    async fn ask<R: Request>(&self, broker: BrokerId, request: &R, version: i16) -> Result<R::Response, ApiError> {
-        if broker == self.shared.node.settings.broker_id {
-            return Ok(self.client.call(request, version).await?);
-        }
-        Ok(self.others.call(broker, request, version).await?)
-    }
-}
-
-/// Starts the HTTP admin server on a bound socket, with one thread of its own.
+/// Starts the HTTP interface, with one thread of its own.
 ///
 /// # Errors
-/// When its threads cannot be started.
-pub(crate) fn start(listener: TcpListener, state: State) -> Result<ServerHandle, StartError> {
-    let connections = CONNECTIONS_MAX.min(state.shared.descriptors.http);
-    let state = Data::new(state);
-    let server = HttpServer::new(move || App::new().app_data(state.clone()).configure(configure))
-        .workers(1)
-        .max_connections(connections)
-        .disable_signals()
-        .shutdown_timeout(SHUTDOWN_SECONDS)
-        .listen(listener)
-        .map_err(StartError::Thread)?
-        .run();
-    let handle = server.handle();
-    actix_rt::spawn(async move {
-        if let Err(error) = server.await {
-            tracing::error!(%error, "the admin interface has stopped");
-        }
-    });
-    Ok(handle)
-}
-
-/// Binds the interface's address; port 0 chooses any free one.
-///
-/// # Errors
-/// When the address cannot be bound.
-pub(crate) fn bind(address: SocketAddr) -> Result<(TcpListener, SocketAddr), StartError> {
-    let bound = TcpListener::bind(address).and_then(|listener| Ok((listener.local_addr()?, listener)));
-    let (chosen, listener) =
-        bound.map_err(|source| StartError::Bind { address: format!("http://{address}"), source })?;
-    Ok((listener, chosen))
+/// When that thread cannot be started.
+pub(crate) fn start(port: &Port, shared: &Arc<ServerState>, recorder: PrometheusHandle) -> Result<Server, StartError> {
+    let (client, others) = (LocalClient::new(Arc::clone(shared)), RemoteClient::new(Arc::clone(shared)));
+    let state = Data::new(State { shared: Arc::clone(shared), client, others, recorder, logins: Logins::new() });
+    let connections = CONNECTIONS_MAX.min(shared.descriptors.http);
+    port.serve(connections, Some(Arc::clone(shared)), move |config| configure(config.app_data(state)))
 }

@@ -7,7 +7,7 @@ use kafka_protocol::messages::ListOffsetsRequest;
 use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use millrace_types::{BrokerId, TopicPartition};
 
-use super::State;
+use super::caller::Caller;
 use super::error::ApiError;
 use super::topics::topic_name;
 
@@ -23,9 +23,9 @@ pub(super) type Offsets = BTreeMap<(String, i32), i64>;
 
 /// Returns the offsets at `timestamp`. Partitions without a leader, or whose leader does not answer in time, are left
 /// out.
-pub(super) async fn offsets(state: &State, wanted: &Partitions, timestamp: i64) -> Offsets {
-    let asked = by_leader(state, wanted).into_iter().map(|(leader, partitions)| async move {
-        let found = ask(state, leader, partitions, timestamp).await;
+pub(super) async fn offsets(caller: &Caller, wanted: &Partitions, timestamp: i64) -> Offsets {
+    let asked = by_leader(caller, wanted).into_iter().map(|(leader, partitions)| async move {
+        let found = ask(caller, leader, partitions, timestamp).await;
         found.unwrap_or_else(|error| {
             tracing::debug!(%leader, %error, "ListOffsets request to a partition leader failed");
             Offsets::new()
@@ -35,8 +35,8 @@ pub(super) async fn offsets(state: &State, wanted: &Partitions, timestamp: i64) 
 }
 
 /// Groups the partitions by their leader; those without one are left out.
-fn by_leader(state: &State, wanted: &Partitions) -> BTreeMap<BrokerId, Partitions> {
-    let directory = &state.shared.node.directory;
+fn by_leader(caller: &Caller, wanted: &Partitions) -> BTreeMap<BrokerId, Partitions> {
+    let directory = &caller.shared.node.directory;
     let image = directory.image();
     let mut leaders: BTreeMap<BrokerId, Partitions> = BTreeMap::new();
     for (name, partitions) in wanted {
@@ -50,7 +50,7 @@ fn by_leader(state: &State, wanted: &Partitions) -> BTreeMap<BrokerId, Partition
     leaders
 }
 
-async fn ask(state: &State, leader: BrokerId, partitions: Partitions, timestamp: i64) -> Result<Offsets, ApiError> {
+async fn ask(caller: &Caller, leader: BrokerId, partitions: Partitions, timestamp: i64) -> Result<Offsets, ApiError> {
     let wanted =
         |partition: i32| ListOffsetsPartition::default().with_partition_index(partition).with_timestamp(timestamp);
     let topic = |(name, partitions): (String, Vec<i32>)| {
@@ -59,7 +59,7 @@ async fn ask(state: &State, leader: BrokerId, partitions: Partitions, timestamp:
     };
     let topics = partitions.into_iter().map(topic).collect();
     let request = ListOffsetsRequest::default().with_replica_id((-1).into()).with_topics(topics);
-    let response = state.ask(leader, &request, 7).await?;
+    let response = caller.ask(leader, &request, 7).await?;
     let mut offsets = Offsets::new();
     for topic in response.topics {
         let known = topic.partitions.iter().filter(|partition| partition.error_code == 0);

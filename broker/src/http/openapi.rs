@@ -8,16 +8,16 @@ use utoipa::OpenApi;
 use utoipa::openapi::PathItem;
 
 use super::{
-    brokers, console, explain, force, group_list, groups, health, log_dirs, membership, metrics, partitions, status,
-    topics,
+    brokers, console, explain, force, group_list, groups, health, log_dirs, membership, metrics, partitions, security,
+    session, status, topics,
 };
 
 #[derive(OpenApi)]
 #[openapi(
     info(
         title = "Millrace admin",
-        description = "Health, metrics and administration of a Millrace broker. Loopback only, without authentication. \
-                       HEAD is supported wherever GET is.",
+        description = "Health, metrics and administration of a Millrace broker. With a login, send HTTP Basic or \
+                       Bearer. HEAD is supported wherever GET is.",
         license(name = "Apache-2.0", identifier = "Apache-2.0")
     ),
     paths(
@@ -49,6 +49,17 @@ use super::{
         group_list::list,
         groups::describe,
         log_dirs::list,
+        session::describe,
+        session::begin,
+        session::end,
+        security::users::list,
+        security::users::set,
+        security::users::delete,
+        security::acls::list,
+        security::acls::create,
+        security::acls::delete,
+        security::quotas::list,
+        security::quotas::alter,
     ),
     components(schemas(super::error::ErrorBody))
 )]
@@ -86,7 +97,7 @@ pub(super) fn methods(path: &str) -> &'static [&'static str] {
 }
 
 /// Whether a path matches a template such as `/api/v1/topics/{name}`.
-fn matches(template: &str, path: &str) -> bool {
+pub(super) fn matches(template: &str, path: &str) -> bool {
     let (mut template, mut path) = (template.split('/'), path.split('/'));
     loop {
         match (template.next(), path.next()) {

@@ -1,13 +1,13 @@
 //! The partitions of a topic, with their offsets.
 
 use actix_web::get;
-use actix_web::web::{Data, Json, Path};
+use actix_web::web::{Json, Path};
 use futures_util::future::join;
 use millrace_types::TopicPartition;
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use super::State;
+use super::caller::Caller;
 use super::error::{ApiError, ErrorBody};
 use super::offsets::{EARLIEST, LATEST, Offsets, Partitions, offsets};
 use super::topics::metadata;
@@ -57,12 +57,12 @@ pub(crate) struct LocalReplica {
 #[utoipa::path(context_path = "/api/v1", tag = "topics", params(("name", description = "The topic's name")),
     responses((status = 200, body = [Partition]), (status = "default", body = ErrorBody)))]
 #[get("/topics/{name}/partitions")]
-pub(crate) async fn list(state: Data<State>, name: Path<String>) -> Result<Json<Vec<Partition>>, ApiError> {
+pub(crate) async fn list(caller: Caller, name: Path<String>) -> Result<Json<Vec<Partition>>, ApiError> {
     let name = name.into_inner();
-    let topic = metadata(&state, &name).await?;
+    let topic = metadata(&caller, &name).await?;
     let numbers = topic.partitions.iter().map(|partition| partition.partition_index).collect();
     let wanted = Partitions::from([(name.clone(), numbers)]);
-    let (earliest, latest) = join(offsets(&state, &wanted, EARLIEST), offsets(&state, &wanted, LATEST)).await;
+    let (earliest, latest) = join(offsets(&caller, &wanted, EARLIEST), offsets(&caller, &wanted, LATEST)).await;
     let offset_of = |offsets: &Offsets, partition: i32| offsets.get(&(name.clone(), partition)).copied();
     let mut partitions: Vec<Partition> = topic
         .partitions
@@ -72,12 +72,12 @@ pub(crate) async fn list(state: Data<State>, name: Path<String>) -> Result<Json<
             leader: partition.leader_id.0,
             leader_epoch: partition.leader_epoch,
             replicas: partition.replica_nodes.iter().map(|broker| broker.0).collect(),
-            witness: witness(&state, &name, partition.partition_index),
+            witness: witness(&caller, &name, partition.partition_index),
             in_sync_replicas: partition.isr_nodes.iter().map(|broker| broker.0).collect(),
             log_start_offset: offset_of(&earliest, partition.partition_index),
             high_watermark: offset_of(&latest, partition.partition_index),
-            replica: replica(&state, &name, partition.partition_index),
-            damaged: damaged(&state, &name, partition.partition_index),
+            replica: replica(&caller, &name, partition.partition_index),
+            damaged: damaged(&caller, &name, partition.partition_index),
         })
         .collect();
     partitions.sort_by_key(|partition| partition.partition);
@@ -85,15 +85,15 @@ pub(crate) async fn list(state: Data<State>, name: Path<String>) -> Result<Json<
 }
 
 /// Returns the broker with the witness of a partition.
-fn witness(state: &State, topic: &str, partition: i32) -> Option<i32> {
-    let image = state.shared.node.directory.image();
+fn witness(caller: &Caller, topic: &str, partition: i32) -> Option<i32> {
+    let image = caller.shared.node.directory.image();
     let witness = image.topic(topic)?.assignment(partition)?.witness?;
     Some(witness.0)
 }
 
 /// Returns the state of this broker's replica, if it has one.
-fn replica(state: &State, topic: &str, partition: i32) -> Option<LocalReplica> {
-    let directory = &state.shared.node.directory;
+fn replica(caller: &Caller, topic: &str, partition: i32) -> Option<LocalReplica> {
+    let directory = &caller.shared.node.directory;
     let image = directory.image();
     let view = directory.partition(&TopicPartition::new(image.topic(topic)?.id, partition))?;
     Some(LocalReplica {
@@ -105,8 +105,8 @@ fn replica(state: &State, topic: &str, partition: i32) -> Option<LocalReplica> {
 }
 
 /// Returns the corrupt ranges of this broker's replica.
-fn damaged(state: &State, topic: &str, partition: i32) -> Vec<[i64; 2]> {
-    let directory = &state.shared.node.directory;
+fn damaged(caller: &Caller, topic: &str, partition: i32) -> Vec<[i64; 2]> {
+    let directory = &caller.shared.node.directory;
     let image = directory.image();
     let view = image.topic(topic).and_then(|topic| directory.partition(&TopicPartition::new(topic.id, partition)));
     view.map_or_else(Vec::new, |view| {

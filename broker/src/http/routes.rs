@@ -1,18 +1,29 @@
 //! The table of routes.
 
-use actix_web::middleware::from_fn;
-use actix_web::web::{self, JsonConfig, PathConfig, QueryConfig, ServiceConfig};
+use actix_web::middleware::{DefaultHeaders, from_fn};
+use actix_web::web::{self, JsonConfig, PathConfig, PayloadConfig, QueryConfig, ServiceConfig};
 
 use super::error::ApiError;
 use super::{
-    brokers, console, explain, fallback, force, group_list, groups, guard, head, health, log_dirs, membership, metrics,
-    openapi, partitions, status, topics,
+    brokers, console, explain, fallback, force, gate, group_list, groups, head, health, log_dirs, membership, metrics,
+    openapi, partitions, security, session, status, topics,
 };
 
 /// The maximum size of a request body, in bytes.
 const BODY_MAX: usize = 1 << 20;
 
-/// Configures the routes, behind the check of the `Host` header.
+/// The headers of every response that does not set them itself. They keep a browser from storing a response, from
+/// running it as a page or a script, and from showing it inside a foreign page.
+const HEADERS: [(&str, &str); 6] = [
+    ("cache-control", "no-store"),
+    ("content-security-policy", "default-src 'none'; frame-ancestors 'none'"),
+    ("cross-origin-resource-policy", "same-origin"),
+    ("referrer-policy", "same-origin"),
+    ("x-content-type-options", "nosniff"),
+    ("x-frame-options", "DENY"),
+];
+
+/// Configures the routes, behind the checks of [`gate`]. A new route also needs a row in `rights.rs`.
 pub(super) fn configure(config: &mut ServiceConfig) {
     let api = web::scope("/api/v1")
         .service(brokers::cluster)
@@ -30,10 +41,14 @@ pub(super) fn configure(config: &mut ServiceConfig) {
         .service(group_list::list)
         .service(groups::describe)
         .service(log_dirs::list)
+        .service((session::describe, session::begin, session::end))
+        .configure(security::routes)
         .default_service(web::to(fallback::not_served));
     let all = web::scope("")
+        .wrap(from_fn(gate::admit))
         .wrap(from_fn(head::as_get))
-        .wrap(from_fn(guard::own_host))
+        .wrap(HEADERS.into_iter().fold(DefaultHeaders::new(), DefaultHeaders::add))
+        .app_data(PayloadConfig::new(session::LOGIN_MAX))
         .app_data(JsonConfig::default().limit(BODY_MAX).error_handler(|error, _| ApiError::bad(&error).into()))
         .app_data(PathConfig::default().error_handler(|error, _| ApiError::bad(&error).into()))
         .app_data(QueryConfig::default().error_handler(|error, _| ApiError::bad(&error).into()))

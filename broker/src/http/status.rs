@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use actix_web::get;
-use actix_web::web::{Data, Json};
+use actix_web::web::Json;
 use millrace_cluster::{Directory, GossipedLoad, Liveness};
 use millrace_metadata::membership::OperationKind;
 use millrace_metadata::{Acceptor, Image, PeerAddress, outdated_brokers};
@@ -13,7 +13,7 @@ use millrace_types::{BrokerId, TopicPartition};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use super::State;
+use super::caller::Caller;
 use super::operation::Operation;
 use crate::server_state::ServerState;
 
@@ -102,8 +102,8 @@ struct Counts {
 /// The brokers, the acceptors, the feature level and the operations.
 #[utoipa::path(context_path = "/api/v1", tag = "cluster", responses((status = 200, body = ClusterStatus)))]
 #[get("/cluster/status")]
-pub(crate) async fn cluster_status(state: Data<State>) -> Json<ClusterStatus> {
-    let (shared, directory) = (&state.shared, &state.shared.node.directory);
+pub(crate) async fn cluster_status(caller: Caller) -> Json<ClusterStatus> {
+    let (shared, directory) = (&caller.shared, &caller.shared.node.directory);
     let image = directory.image();
     let (membership, acceptors) = (image.membership(), image.acceptors());
     let outdated = if membership.is_finalized() { Vec::new() } else { outdated_brokers(&image) };

@@ -5,8 +5,10 @@
 
 use std::collections::BTreeSet;
 
+use actix_web::App;
 use actix_web::http::{Method, StatusCode};
 use actix_web::test::{TestRequest, call_service, init_service, read_body_json};
+use millrace_types::SecurityProtocol;
 use serde_json::Value;
 
 use super::*;
@@ -20,6 +22,10 @@ fn documented() -> BTreeSet<(String, String)> {
         methods.into_iter().map(move |method| (method.to_uppercase(), path.clone()))
     };
     paths.into_iter().flat_map(operations).collect()
+}
+
+fn site() -> Data<site::Site> {
+    Data::new(site::Site { protocol: SecurityProtocol::Plaintext, demands_login: false, names: Vec::new() })
 }
 
 fn request(method: &str, path: &str) -> TestRequest {
@@ -36,7 +42,7 @@ async fn routes_document_and_manual_agree() {
     };
     let manual = include_str!("../../../docs/operating/http.md");
     assert_eq!(documented(), manual.lines().filter_map(row).collect());
-    let app = init_service(App::new().configure(configure)).await;
+    let app = init_service(App::new().app_data(site()).configure(configure)).await;
     for (method, path) in documented() {
         let response = call_service(&app, request(&method, &path).to_request()).await;
         assert_ne!(response.status(), StatusCode::NOT_FOUND, "{method} {path}");
@@ -52,7 +58,7 @@ async fn routes_document_and_manual_agree() {
 
 #[actix_web::test]
 async fn a_missing_path_has_an_error_body() {
-    let app = init_service(App::new().configure(configure)).await;
+    let app = init_service(App::new().app_data(site()).configure(configure)).await;
     for path in ["/nothing", "/health/live/", "/api/v1", "/api/v1/", "/api/v1/nothing", "/api/v1/topics/", "*"] {
         for method in ["GET", "POST", "HEAD"] {
             let response = call_service(&app, request(method, path).to_request()).await;
@@ -65,8 +71,8 @@ async fn a_missing_path_has_an_error_body() {
 
 #[actix_web::test]
 async fn head_is_supported_where_get_is() {
-    let app = init_service(App::new().configure(configure)).await;
-    for path in ["/health/live", "/openapi.json"] {
+    let app = init_service(App::new().app_data(site()).configure(configure)).await;
+    for path in ["/health/live", "/console.js"] {
         let response = call_service(&app, request("HEAD", path).to_request()).await;
         assert_eq!(response.status(), StatusCode::OK, "{path}");
     }
@@ -74,7 +80,7 @@ async fn head_is_supported_where_get_is() {
 
 #[actix_web::test]
 async fn a_request_to_another_host_is_rejected() {
-    let app = init_service(App::new().configure(configure)).await;
+    let app = init_service(App::new().app_data(site()).configure(configure)).await;
     let asked = [
         (Some("127.0.0.1:9644"), StatusCode::OK, Value::Null),
         (Some("evil.example:9644"), StatusCode::FORBIDDEN, "FORBIDDEN_HOST".into()),
@@ -89,4 +95,22 @@ async fn a_request_to_another_host_is_rejected() {
         let body: Value = read_body_json(response).await;
         assert_eq!(body["error"], error, "{body}");
     }
+}
+
+#[test]
+fn every_route_declares_its_permission() {
+    let declared = rights::ROUTES.iter().map(|(method, path, _)| ((*method).to_owned(), (*path).to_owned()));
+    assert_eq!(documented(), declared.collect());
+    for (method, path, need) in rights::ROUTES {
+        assert_eq!(rights::need(method, path), Some(*need), "an earlier row hides {method} {path}");
+        assert!(!matches!(need, rights::Need::Topic(_)) || rights::topic(path) == "{name}", "{path}");
+    }
+}
+
+#[actix_web::test]
+async fn a_route_without_a_declared_permission_is_not_reached() {
+    let forgotten = actix_web::web::scope("").route("/forgotten", actix_web::web::get().to(async || "reached"));
+    let app = App::new().app_data(site()).service(forgotten.wrap(actix_web::middleware::from_fn(gate::admit)));
+    let response = call_service(&init_service(app).await, request("GET", "/forgotten").to_request()).await;
+    assert_eq!(response.status(), StatusCode::NOT_FOUND);
 }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use actix_web::web::{Data, Json, Path, Query};
+use actix_web::web::{Json, Path, Query};
 use actix_web::{HttpResponse, delete, get, patch, post};
 use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use kafka_protocol::messages::delete_topics_request::DeleteTopicState;
@@ -11,11 +11,12 @@ use kafka_protocol::messages::metadata_response::MetadataResponseTopic;
 use kafka_protocol::messages::{CreateTopicsRequest, DeleteTopicsRequest, MetadataRequest, TopicName};
 use kafka_protocol::protocol::StrBytes;
 use millrace_types::ErrorCode;
+use millrace_types::acl::{Operation, ResourceType};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 use uuid::Uuid;
 
-use super::State;
+use super::caller::Caller;
 use super::configs::{self, ConfigValue};
 use super::error::{ApiError, ErrorBody};
 
@@ -54,7 +55,7 @@ pub(crate) struct TopicDescription {
     /// The fields that also appear in the list of topics.
     #[serde(flatten)]
     summary: TopicSummary,
-    /// Every setting, with the value in effect.
+    /// Every setting, with the value in effect. Empty for a user without DESCRIBE_CONFIGS on the topic.
     configs: Vec<ConfigValue>,
 }
 
@@ -93,15 +94,17 @@ pub(crate) struct ListOptions {
     internal: bool,
 }
 
-/// The topics, in the order of their names.
+/// The topics that the user may describe, in the order of their names.
 #[utoipa::path(context_path = "/api/v1", tag = "topics", params(ListOptions),
     responses((status = 200, body = [TopicSummary]), (status = "default", body = ErrorBody)))]
 #[get("/topics")]
-pub(crate) async fn list(state: Data<State>, options: Query<ListOptions>) -> Result<Json<Vec<TopicSummary>>, ApiError> {
+pub(crate) async fn list(caller: Caller, options: Query<ListOptions>) -> Result<Json<Vec<TopicSummary>>, ApiError> {
     // Read the metadata image directly: the list needs no leaders, and a Metadata request would encode and decode
     // thousands of partitions.
-    let image = state.shared.node.directory.image();
-    let topics = image.topics().filter(|topic| options.internal || !topic.internal).map(|topic| TopicSummary {
+    let image = caller.shared.node.directory.image();
+    let wanted = image.topics().filter(|topic| options.internal || !topic.internal);
+    let visible = wanted.filter(|topic| caller.may(Operation::Describe, ResourceType::Topic, &topic.name));
+    let topics = visible.map(|topic| TopicSummary {
         name: topic.name.to_string(),
         id: topic.id.0,
         internal: topic.internal,
@@ -116,7 +119,7 @@ pub(crate) async fn list(state: Data<State>, options: Query<ListOptions>) -> Res
     responses((status = 201, description = "The topic is created", body = TopicSummary),
         (status = 200, description = "The topic is valid, and was not created", body = CheckedTopic), (status = "default", body = ErrorBody)))]
 #[post("/topics")]
-pub(crate) async fn create(state: Data<State>, topic: Json<NewTopic>) -> Result<HttpResponse, ApiError> {
+pub(crate) async fn create(caller: Caller, topic: Json<NewTopic>) -> Result<HttpResponse, ApiError> {
     let topic = topic.into_inner();
     let config = |(key, value): (String, String)| {
         CreatableTopicConfig::default()
@@ -132,7 +135,7 @@ pub(crate) async fn create(state: Data<State>, topic: Json<NewTopic>) -> Result<
         .with_topics(vec![wanted])
         .with_timeout_ms(TIMEOUT_MS)
         .with_validate_only(topic.validate_only);
-    let response = state.client.call(&request, 7).await?;
+    let response = caller.call(&request, 7).await?;
     let created = response.topics.first().ok_or_else(|| ApiError::bad(&"the broker's response has no topic"))?;
     ApiError::check(created.error_code, created.error_message.as_deref())?;
     let name = topic.name;
@@ -141,6 +144,7 @@ pub(crate) async fn create(state: Data<State>, topic: Json<NewTopic>) -> Result<
     Ok(if topic.validate_only {
         HttpResponse::Ok().json(CheckedTopic { name, partitions, replication_factor })
     } else {
+        caller.changed(format!("created topic {name}"));
         let internal = false;
         let id = created.topic_id;
         HttpResponse::Created().json(TopicSummary { name, id, internal, partitions, replication_factor })
@@ -151,9 +155,9 @@ pub(crate) async fn create(state: Data<State>, topic: Json<NewTopic>) -> Result<
 #[utoipa::path(context_path = "/api/v1", tag = "topics", params(("name", description = "The topic's name")),
     responses((status = 200, body = TopicDescription), (status = "default", body = ErrorBody)))]
 #[get("/topics/{name}")]
-pub(crate) async fn describe(state: Data<State>, name: Path<String>) -> Result<Json<TopicDescription>, ApiError> {
-    let topic = metadata(&state, &name).await?;
-    let configs = configs::of_topic(&state, &name).await?;
+pub(crate) async fn describe(caller: Caller, name: Path<String>) -> Result<Json<TopicDescription>, ApiError> {
+    let topic = metadata(&caller, &name).await?;
+    let configs = configs::of_topic(&caller, &name).await?;
     Ok(Json(TopicDescription { summary: summary(&topic), configs }))
 }
 
@@ -163,33 +167,36 @@ pub(crate) async fn describe(state: Data<State>, name: Path<String>) -> Result<J
     responses((status = 200, body = [ConfigValue]), (status = "default", body = ErrorBody)))]
 #[patch("/topics/{name}")]
 pub(crate) async fn alter(
-    state: Data<State>,
+    caller: Caller,
     name: Path<String>,
     change: Json<TopicChange>,
 ) -> Result<Json<Vec<ConfigValue>>, ApiError> {
-    configs::alter_topic(&state, &name, change.into_inner().configs).await?;
-    Ok(Json(configs::of_topic(&state, &name).await?))
+    let keys = change.configs.keys().map(String::as_str).collect::<Vec<_>>().join(", ");
+    configs::alter_topic(&caller, &name, change.into_inner().configs).await?;
+    caller.changed(format!("changed settings of topic {name}: {keys}"));
+    Ok(Json(configs::of_topic(&caller, &name).await?))
 }
 
 /// Deletes a topic with its data.
 #[utoipa::path(context_path = "/api/v1", tag = "topics", params(("name", description = "The topic's name")),
     responses((status = 204), (status = "default", body = ErrorBody)))]
 #[delete("/topics/{name}")]
-pub(crate) async fn delete(state: Data<State>, name: Path<String>) -> Result<HttpResponse, ApiError> {
+pub(crate) async fn delete(caller: Caller, name: Path<String>) -> Result<HttpResponse, ApiError> {
     let topic = DeleteTopicState::default().with_name(Some(topic_name(&name)));
     let request = DeleteTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(TIMEOUT_MS);
-    let response = state.client.call(&request, 6).await?;
+    let response = caller.call(&request, 6).await?;
     for deleted in &response.responses {
         ApiError::check(deleted.error_code, deleted.error_message.as_deref())?;
     }
+    caller.changed(format!("deleted topic {name}"));
     Ok(HttpResponse::NoContent().finish())
 }
 
 /// Returns the metadata of one topic. A missing topic is an error, and is not auto-created.
-pub(super) async fn metadata(state: &State, name: &str) -> Result<MetadataResponseTopic, ApiError> {
+pub(super) async fn metadata(caller: &Caller, name: &str) -> Result<MetadataResponseTopic, ApiError> {
     let topic = MetadataRequestTopic::default().with_name(Some(topic_name(name)));
     let request = MetadataRequest::default().with_topics(Some(vec![topic])).with_allow_auto_topic_creation(false);
-    let response = state.client.call(&request, 12).await?;
+    let response = caller.call(&request, 12).await?;
     let Some(topic) = response.topics.into_iter().next() else {
         return Err(ApiError::missing(ErrorCode::UnknownTopicOrPartition, format!("there is no topic {name}")));
     };

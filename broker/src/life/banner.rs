@@ -1,22 +1,22 @@
 //! The text that a broker prints when it is ready, and the default names of cluster and host.
 
 use std::fmt::Write;
-use std::net::SocketAddr;
 
 use millrace_metadata::PeerAddress;
 use millrace_storage::Identity;
+use millrace_types::SecurityProtocol;
 use uuid::Uuid;
 
 use crate::config::Config;
 use crate::net::address::ListenerAddress;
-use crate::peer::knock::is_loopback;
+use crate::net::address::is_loopback;
 
 /// Returns the startup banner: the broker's addresses with their actual ports, and example commands.
 pub(crate) fn text(
     config: &Config,
     identity: &Identity,
     bound: &[ListenerAddress],
-    admin: Option<SocketAddr>,
+    admin: Option<&str>,
     peer: Option<&PeerAddress>,
 ) -> String {
     let version = env!("CARGO_PKG_VERSION");
@@ -27,7 +27,7 @@ pub(crate) fn text(
         let _ = writeln!(text, "listening on {address}");
     }
     if let Some(admin) = admin {
-        let _ = writeln!(text, "admin on http://{admin}");
+        let _ = writeln!(text, "admin on {admin}");
     }
     if let Some(peer) = peer {
         let _ = writeln!(text, "peers on {peer}");
@@ -40,19 +40,49 @@ pub(crate) fn text(
             host => host.to_owned(),
         };
         let at = format!("{host}:{}", first.port);
-        let _ = write!(
-            text,
-            "\nTry next:\n  echo hello | kcat -b {at} -t greetings -P\n  kcat -b {at} -t greetings -C -e\n  \
-             millrace produce --bootstrap {at} greetings\n  millrace consume --bootstrap {at} greetings"
-        );
+        text.push_str(&client_commands(config, first, &at));
     }
     if let Some(admin) = admin {
-        let _ = write!(text, "\n  curl http://{admin}/api/v1/topics\n  http://{admin} in a browser");
+        let url = admin.replace("//0.0.0.0:", "//localhost:").replace("//[::]:", "//localhost:");
+        let ca = if config.admin_protocol.has_tls() { "--cacert CA_FILE " } else { "" };
+        let user = if config.admin_protocol.has_sasl() { "--user NAME " } else { "" };
+        let _ = write!(text, "\n  curl {ca}{user}{url}/api/v1/topics\n  {url} in a browser");
     }
     if let Some(peer) = peer {
         let _ = write!(text, "\n\n{}", join_command(config, broker, peer));
     }
     text
+}
+
+/// Returns a heading and example commands for a client of `listener`, which it reaches at `at`.
+fn client_commands(config: &Config, listener: &ListenerAddress, at: &str) -> String {
+    let (protocol, keys) = (config.protocol(&listener.name), config.broker.of_listener(&listener.name));
+    let mut settings = vec![format!("security.protocol={protocol}")];
+    if protocol.has_tls() {
+        settings.push("ssl.ca.location=CA_FILE".to_owned());
+    }
+    if protocol.has_sasl() {
+        let enabled = keys.value("sasl.enabled.mechanisms").unwrap_or_default();
+        let mechanism = enabled.split(',').next().unwrap_or_default().trim().to_ascii_uppercase();
+        let login = if mechanism == "OAUTHBEARER" { "" } else { "\n  sasl.username=USER\n  sasl.password=PASSWORD" };
+        settings.push(format!("sasl.mechanism={mechanism}{login}"));
+    }
+    if config.security_of(&listener.name).tls.is_some_and(|tls| tls.needs_client_certificate()) {
+        settings.extend(["ssl.certificate.location=CERTIFICATE_FILE", "ssl.key.location=KEY_FILE"].map(str::to_owned));
+    }
+    let (mut heading, mut kcat, mut own) = (String::new(), "", "");
+    if protocol != SecurityProtocol::Plaintext {
+        heading = format!(
+            "\nClients of {} need these settings, here in client.conf:\n  {}\n",
+            listener.name,
+            settings.join("\n  ")
+        );
+        (kcat, own) = (" -F client.conf", " --client-config client.conf");
+    }
+    format!(
+        "{heading}\nTry next:\n  echo hello | kcat{kcat} -b {at} -t greetings -P\n  kcat{kcat} -b {at} -t greetings -C -e\n  \
+         millrace produce{own} --bootstrap {at} greetings\n  millrace consume{own} --bootstrap {at} greetings"
+    )
 }
 
 /// Returns a heading and an example command line that adds another broker to this cluster.

@@ -14,7 +14,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use actix_rt::task::JoinHandle;
-use actix_web::dev::ServerHandle;
 use millrace_node::host::Stage;
 use millrace_storage::{DataDir, StorageThreads};
 
@@ -56,7 +55,7 @@ pub(crate) struct Running {
     /// The tasks that accept connections.
     pub(crate) accepting: Vec<JoinHandle<()>>,
     /// The HTTP interface, if there is one.
-    pub(crate) http: Option<ServerHandle>,
+    pub(crate) http: Option<crate::http::Server>,
     /// The arbiters.
     pub(crate) arbiters: Arbiters,
     /// The storage threads.
@@ -83,7 +82,7 @@ impl Running {
             task.abort();
         }
         if let Some(http) = &self.http {
-            http.stop(true).await;
+            http.stop().await;
         }
         let drained = everywhere(&self.shared, DRAIN, Parcel::StopConnections).await;
         if !drained {
@@ -101,6 +100,7 @@ impl Running {
         let clean = durable && marked(&self.data_dir);
         self.shared.pulse.stop();
         self.arbiters.stop();
+        self.shared.audit.close();
         repeated_log::write_counts();
         clean
     }

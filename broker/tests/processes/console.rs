@@ -56,3 +56,18 @@ fn the_console_shows_topics_and_groups() {
     let missing = page(&broker, "#/groups/none");
     assert!(missing.contains("there is no group none"), "{missing}");
 }
+
+#[test]
+#[ignore = "needs Chromium"]
+fn the_console_shows_only_a_login_or_what_the_acls_allow() {
+    let directory = tempdir().expect("a directory");
+    let closed = Broker::start(&directory.path().join("closed"), &["admin.security.protocol=SASL_PLAINTEXT"]);
+    let login = page(&closed, "#/cluster");
+    assert!(login.contains("<h1>Log in</h1>") && !login.contains("<table>"), "{login}");
+
+    let limited = Broker::start(&directory.path().join("limited"), &["authorizer.class.name=standard"]);
+    let overview = page(&limited, "");
+    assert!(overview.contains("no topic that ANONYMOUS may see") && !overview.contains("New topic"), "{overview}");
+    let refused = page(&limited, "#/security");
+    assert!(refused.contains("<h1>Not allowed</h1>") && refused.contains("DESCRIBE on the cluster"), "{refused}");
+}

@@ -10,6 +10,12 @@ const dialog = document.getElementById("dialog");
 const filters = {};
 /** Whether the user has opened or closed an explanation, by its id. A refresh keeps that. */
 const opened = {};
+/** The user and its permissions, as the broker has last reported them; null before a login. */
+let session = null;
+
+// The console hides actions for which the user has no permission. The broker checks each request anyway.
+const mayOnCluster = (operation) => session?.cluster_operations.includes(operation) ?? false;
+const mayOnTopic = (operation) => session?.topic_operations?.includes(operation) ?? false;
 
 /** Creates an element. Children are elements or text, never markup; `on` has its event listeners. */
 function el(name, { on = {}, ...attributes } = {}, ...children) {
@@ -22,9 +28,11 @@ function el(name, { on = {}, ...attributes } = {}, ...children) {
   return element;
 }
 
-/** Sends a request to the interface. An error has the broker's message. */
+/** Sends a request to the interface. An error has the broker's message and the HTTP status. */
 async function ask(path, { method = "GET", body, signal } = {}) {
-  const headers = body === undefined ? {} : { "content-type": "application/json" };
+  // This header is sent even without a token. It tells the broker not to make the browser ask for a password.
+  const headers = { "x-csrf-token": session?.csrf_token ?? "none" };
+  if (body !== undefined) headers["content-type"] = "application/json";
   const response = await fetch(`api/v1/${path}`, { method, headers, signal, body: body && JSON.stringify(body) });
   const text = await response.text();
   if (response.ok) return text ? JSON.parse(text) : null;
@@ -34,7 +42,7 @@ async function ask(path, { method = "GET", body, signal } = {}) {
   } catch {
     // The response does not come from the broker itself, so only its status is shown.
   }
-  throw new Error(message);
+  throw Object.assign(new Error(message), { status: response.status });
 }
 
 const count = (number) => (number === null || number === undefined ? "unknown" : number.toLocaleString("en"));
@@ -81,8 +89,8 @@ const groupLink = (id) => el("a", { id: `group-${id}`, href: `#/groups/${encodeU
 const overview = {
   title: () => "Overview",
   load: async (_, signal) => {
-    const paths = ["topics?internal=true", "groups", "log-dirs"];
-    const [topics, groups, logDirs] = await Promise.all(paths.map((path) => ask(path, { signal })));
+    const paths = ["topics?internal=true", "groups", ...(mayOnCluster("DESCRIBE") ? ["log-dirs"] : [])];
+    const [topics, groups, logDirs = []] = await Promise.all(paths.map((path) => ask(path, { signal })));
     topics.sort((a, b) => a.internal - b.internal);
     return { topics, groups, logDirs };
   },
@@ -92,19 +100,20 @@ const overview = {
       return broker.session?.up ? el("span", { class: "good" }, "reachable") : el("span", { class: "bad" }, "unreachable");
     };
     const address = (broker) => (broker.host === null ? "unknown" : `${broker.host}:${broker.port}`);
-    const brokers = cluster.brokers.map((broker) => [String(broker.id), address(broker), broker.rack ?? "", state(broker)]);
+    const brokers = cluster?.brokers.map((broker) => [String(broker.id), address(broker), broker.rack ?? "", state(broker)]);
     const disk = logDirs.map((dir) => {
       const room = dir.total_bytes === null ? "" : `, ${bytes(dir.usable_bytes)} of ${bytes(dir.total_bytes)} free on the disk`;
       return el("p", { class: "quiet" }, `Broker ${cluster.broker_id} stores ${bytes(dir.used_bytes)} of records in ${dir.path}${room}.`);
     });
-    const create = el("button", { id: "create", type: "button", on: { click: createTopic } }, "New topic");
+    const create = session.may_create_topics ? el("button", { id: "create", type: "button", on: { click: createTopic } }, "New topic") : null;
+    const none = (kind, text) => (session.acls_enabled ? `There is no ${kind} that ${userName()} may see.` : text);
     const topic = (topic) => [topicLink(topic.name), count(topic.partitions), count(topic.replication_factor), topic.internal ? "internal" : ""];
     const group = (group) => [groupLink(group.id), group.state, group.protocol_type, group.group_type];
     const unknown = groups.unknown.length > 0 ? el("p", { class: "bad" }, `Some groups are unknown: ${groups.unknown[0].reason}`) : null;
     return [
-      section("Brokers", null, table([["Broker"], ["Address"], ["Rack"], ["State"]], brokers, "There is none."), disk),
-      filtered("topics", "Topics", create, [["Name"], ["Partitions", "number"], ["Replicas", "number"], [""]], topics, (topic) => topic.name, topic, "There is no topic yet."),
-      filtered("groups", "Consumer groups", null, [["Group"], ["State"], ["Kind"], ["Protocol"]], groups.groups, (group) => group.id, group, "No consumer has joined a group yet."),
+      brokers ? section("Brokers", null, table([["Broker"], ["Address"], ["Rack"], ["State"]], brokers, "There is none."), disk) : null,
+      filtered("topics", "Topics", create, [["Name"], ["Partitions", "number"], ["Replicas", "number"], [""]], topics, (topic) => topic.name, topic, none("topic", "There is no topic yet.")),
+      filtered("groups", "Consumer groups", null, [["Group"], ["State"], ["Kind"], ["Protocol"]], groups.groups, (group) => group.id, group, none("group", "No consumer has joined a group yet.")),
       unknown,
     ];
   },
@@ -141,7 +150,7 @@ const clusterView = {
     ];
     const columns = [["Broker"], ["Address"], ["Peer address"], ["Rack"], ["Role"], ["State"], ["Reachable"], ["Gossip"], ["Leads", "number"], ["Replicas", "number"], ["Stored", "number"], ["Writes", "number"]];
     const cancel = (operation) => el("button", { id: `cancel-${operation.number}`, class: "plain", type: "button", "aria-label": `Cancel operation ${operation.number}`, on: { click: () => cancelOperation(operation) } }, "cancel");
-    const operation = (operation) => [String(operation.number), aim(operation), progress(operation), operation.state === "running" ? cancel(operation) : ""];
+    const operation = (operation) => [String(operation.number), aim(operation), progress(operation), operation.state === "running" && mayOnCluster("ALTER") ? cancel(operation) : ""];
     const operations = [...status.operations, ...[...status.ended_operations].reverse()];
     const upgrade = status.outdated_brokers.length > 0 ? `these brokers are not upgraded: ${status.outdated_brokers.join(", ")}` : "`millrace cluster finalize` ends the upgrade";
     return [
@@ -177,7 +186,8 @@ const topicView = {
   title: (name) => name,
   load: async (name, signal) => {
     const path = `topics/${encodeURIComponent(name)}`;
-    const [topic, partitions, explanation] = await Promise.all(["", "/partitions", "/explain"].map((part) => ask(path + part, { signal })));
+    const parts = ["", "/partitions", ...(mayOnCluster("DESCRIBE") ? ["/explain"] : [])];
+    const [topic, partitions, explanation] = await Promise.all(parts.map((part) => ask(path + part, { signal })));
     return { topic, partitions, explanation };
   },
   show: ({ topic, partitions, explanation }) => {
@@ -194,14 +204,14 @@ const topicView = {
       partition.damaged.length > 0 ? el("span", { class: "bad" }, "corrupt, waits for repair") : "",
     ];
     const change = (config) => el("button", { id: `set-${config.key}`, class: "plain", type: "button", "aria-label": `Change ${config.key}`, on: { click: () => changeSetting(topic.name, config) } }, "change");
-    const setting = (config) => [config.key, config.value ?? "", config.source, config.read_only ? "" : change(config)];
+    const setting = (config) => [config.key, config.value ?? "", config.source, config.read_only || !mayOnTopic("ALTER_CONFIGS") ? "" : change(config)];
     const remove = el("button", { id: "delete", class: "danger", type: "button", on: { click: () => deleteTopic(topic.name) } }, "Delete topic");
     return [
-      el("div", { class: "bar" }, el("h1", {}, topic.name), topic.internal ? null : remove),
+      el("div", { class: "bar" }, el("h1", {}, topic.name), topic.internal || !mayOnTopic("DELETE") ? null : remove),
       el("p", { class: "quiet" }, `${plural(topic.partitions, "partition")}, ${plural(topic.replication_factor, "replica")} of each, ${records === null ? "an unknown number of records" : plural(records, "record")}`),
-      health(explanation),
+      explanation ? health(explanation) : null,
       section("Partitions", null, table([["Partition"], ["Leader"], ["Replicas"], ["First offset", "number"], ["End", "number"], [""]], partitions.map(row), "There is none.")),
-      filtered("settings", "Settings", null, [["Setting"], ["Value"], ["Set by"], [""]], topic.configs, (config) => config.key, setting, "There is none."),
+      filtered("settings", "Settings", null, [["Setting"], ["Value"], ["Set by"], [""]], topic.configs, (config) => config.key, setting, "The settings need the permission DESCRIBE_CONFIGS on this topic."),
     ];
   },
 };
@@ -221,12 +231,48 @@ const groupView = {
   },
 };
 
+/** Names the clients of a quota. A name that is null stands for each client without a quota of its own. */
+const clients = (entity) => Object.entries(entity).map(([kind, name]) => (name === null ? `each ${kind}` : `${kind} ${name}`)).join(", ");
+
+const securityView = {
+  title: () => "Security",
+  load: async (_, signal) => {
+    // A user who may read neither list asks for the users anyway, and so gets the broker's refusal.
+    const [withUsers, withQuotas] = [mayOnCluster("DESCRIBE") || !mayOnCluster("DESCRIBE_CONFIGS"), mayOnCluster("DESCRIBE_CONFIGS")];
+    const wanted = [["users", withUsers], ["acls", withUsers && session.acls_enabled], ["quotas", withQuotas]];
+    const [users, acls, quotas] = await Promise.all(wanted.map(([path, is]) => (is ? ask(path, { signal }) : null)));
+    return { users, acls, quotas };
+  },
+  show: ({ users, acls, quotas }) => {
+    const button = (operation, id, text, click, attributes) => (mayOnCluster(operation) ? el("button", { id, type: "button", ...attributes, on: { click } }, text) : null);
+    const remove = (operation, what, click) => button(operation, `delete-${what}`, "delete", click, { class: "plain", "aria-label": `Delete ${what}` });
+    const user = ({ name, mechanisms }) => [name, mechanisms.join(", "), remove("ALTER", `user ${name}`, () => deleteUser(name))];
+    const acl = (acl) => [acl.principal, acl.host, acl.permission, acl.operation, resource(acl), remove("ALTER", `ACL ${rule(acl)}`, () => deleteAcl(acl))];
+    const limits = quotas?.flatMap(({ entity, quotas }) => Object.entries(quotas).map(([key, limit]) => ({ entity, key, limit })));
+    const limit = ({ entity, key, limit }) => [clients(entity), key, count(limit), remove("ALTER_CONFIGS", `${key} of ${clients(entity)}`, () => deleteQuota(entity, key))];
+    return [
+      el("h1", {}, "Security"),
+      session.acls_enabled ? null : el("p", { class: "bad" }, sentence("ACLs are off, so everybody who gets in may do everything. `authorizer.class.name=standard` switches them on.")),
+      users && filtered("users", "Users", button("ALTER", "set-user", "New user or password", setUser), [["Name"], ["Mechanisms"], [""]], users, (user) => user.name, user, "There is no user yet."),
+      acls && filtered("acls", "ACLs", button("ALTER", "add-acl", "New ACL", createAcl), [["Principal"], ["Host"], ["Permission"], ["Operation"], ["Resource"], [""]], acls, rule, acl, "There is no ACL yet."),
+      quotas && filtered("quotas", "Quotas", button("ALTER_CONFIGS", "set-quota", "New quota", setQuota), [["Clients"], ["Quota"], ["Limit on each broker", "number"], [""]], limits, ({ entity }) => clients(entity), limit, "There is no quota yet."),
+    ];
+  },
+};
+
+const resource = (acl) => `${acl.resource_type} ${acl.pattern_type === "PREFIXED" ? "beginning with " : ""}${acl.resource_name}`;
+const rule = (acl) => `${acl.permission} ${acl.principal} from ${acl.host} to ${acl.operation} ${resource(acl)}`;
+
 // Dialogs. Each requests a change, and shows the broker's error if the change fails.
+
+/** Creates the input of a form. With `options` it offers only these values. */
+const field = (name, { options, ...attributes }) =>
+  (options ? el("select", { name }, options.map((option) => el("option", {}, option))) : el("input", { name, autocomplete: "off", ...attributes }));
 
 /** Shows a form; `submit` receives its values, and throws an error to show. */
 function form(title, text, fields, action, submit, danger = false) {
   const why = el("p", { class: "bad", role: "alert" });
-  const inputs = fields.map(([name, label, attributes]) => [name, el("input", { name, autocomplete: "off", ...attributes }), label]);
+  const inputs = fields.map(([name, label, attributes]) => [name, field(name, attributes), label]);
   const button = el("button", { type: "submit", class: danger ? "danger" : undefined }, action);
   const send = async (event) => {
     event.preventDefault();
@@ -277,6 +323,117 @@ function cancelOperation(operation) {
   form(`End operation ${operation.number} (${aim(operation)})?`, text, [], "End it", () => ask(`cluster/operations/${operation.number}`, { method: "DELETE" }), true);
 }
 
+function setUser() {
+  const password = { type: "password", required: true, autocomplete: "new-password" };
+  const fields = [["name", "Name", { required: true }], ["password", "Password", password], ["again", "Password again", password]];
+  form("New user or password", "A new password ends the user's sessions.", fields, "Save", ({ name, password, again }) => {
+    if (password !== again) throw new Error("The two passwords differ.");
+    return ask("users", { method: "POST", body: { name, password } });
+  });
+}
+
+function deleteUser(name) {
+  const text = `${name === userName() ? "This is you. " : ""}The user's sessions end. Its ACLs and quotas stay.`;
+  form(`Delete the user ${name}?`, text, [], "Delete", () => ask(`users/${encodeURIComponent(name)}`, { method: "DELETE" }), true);
+}
+
+function createAcl() {
+  const operations = ["READ", "WRITE", "CREATE", "DELETE", "ALTER", "DESCRIBE", "DESCRIBE_CONFIGS", "ALTER_CONFIGS", "IDEMPOTENT_WRITE", "CLUSTER_ACTION", "ALL"];
+  const fields = [
+    ["permission", "Permission", { options: ["ALLOW", "DENY"] }],
+    ["principal", "User, or * for all", { required: true }],
+    ["host", "From the address", { required: true, value: "*" }],
+    ["operation", "Operation", { options: operations }],
+    ["resource_type", "Kind of resource", { options: ["TOPIC", "GROUP", "TRANSACTIONAL_ID", "CLUSTER"] }],
+    ["resource_name", "Its name, or * for all", { placeholder: "empty for the cluster" }],
+    ["pattern_type", "The name is", { options: ["LITERAL", "PREFIXED"] }],
+  ];
+  form("New ACL", null, fields, "Create", (body) => {
+    if (!body.principal.startsWith("User:")) body.principal = `User:${body.principal}`;
+    if (body.resource_type === "CLUSTER") body.resource_name ||= "kafka-cluster";
+    return ask("acls", { method: "POST", body });
+  });
+}
+
+function deleteAcl(acl) {
+  form("Delete this ACL?", rule(acl), [], "Delete", () => ask(`acls?${new URLSearchParams(acl)}`, { method: "DELETE" }), true);
+}
+
+function setQuota() {
+  const keys = ["producer_byte_rate", "consumer_byte_rate", "request_percentage", "controller_mutation_rate", "connection_creation_rate"];
+  const fields = [["user", "User", {}], ["client-id", "Client id", {}], ["ip", "IP address", {}], ["key", "Quota", { options: keys }], ["limit", "Limit on each broker", { type: "number", min: 0, step: "any", required: true }]];
+  const text = "Name a user, a client id, both, or else an address. * stands for each one without a quota of its own.";
+  form("New quota", text, fields, "Save", ({ key, limit, ...names }) => {
+    const entity = Object.fromEntries(Object.entries(names).filter(([, name]) => name).map(([kind, name]) => [kind, name === "*" ? null : name]));
+    return ask("quotas", { method: "PATCH", body: { entity, quotas: { [key]: Number(limit) } } });
+  });
+}
+
+function deleteQuota(entity, key) {
+  form("Delete this quota?", `${key} of ${clients(entity)}`, [], "Delete", () => ask("quotas", { method: "PATCH", body: { entity, quotas: { [key]: null } } }), true);
+}
+
+// Logging in and out.
+
+const userName = () => session.principal.replace(/^User:/, "");
+
+/** Shows who is logged in, and the links that this user may follow. */
+function showSession() {
+  const isNamed = session !== null && (session.acls_enabled || userName() !== "ANONYMOUS");
+  document.getElementById("user").textContent = isNamed ? `${userName()} (${session.role})` : "";
+  document.getElementById("logout").hidden = !session?.csrf_token;
+  document.getElementById("to-cluster").hidden = !mayOnCluster("DESCRIBE");
+  document.getElementById("to-security").hidden = !mayOnCluster("DESCRIBE") && !mayOnCluster("DESCRIBE_CONFIGS");
+}
+
+/** Removes everything that the previous user has seen, and shows the login page. A form that is being filled in stays. */
+function showLogin() {
+  const why = el("p", { class: "bad", role: "alert" }, session ? "The session has ended." : "");
+  session = null;
+  Object.assign(shown, { cluster: null, data: null, text: null });
+  showSession();
+  showState("", "");
+  document.getElementById("cluster").textContent = "";
+  view.classList.remove("stale");
+  dialog.close();
+  dialog.replaceChildren();
+  if (document.getElementById("login")) return;
+  if (!isSecureContext) {
+    view.replaceChildren(el("p", { class: "bad" }, "A login needs HTTPS. Open the console through the proxy that terminates TLS."));
+    return;
+  }
+  const user = field("user", { required: true, autocomplete: "username", autocapitalize: "none" });
+  const password = field("password", { type: "password", required: true, autocomplete: "current-password" });
+  const button = el("button", { type: "submit" }, "Log in");
+  const send = async (event) => {
+    event.preventDefault();
+    [button.disabled, why.textContent] = [true, ""];
+    try {
+      session = await ask("session", { method: "POST", body: { user: user.value, password: password.value } });
+      navigate();
+    } catch (error) {
+      why.textContent = error.status === 401 ? "The user or the password is wrong." : error.status ? error.message : "The broker does not answer.";
+      [button.disabled, password.value] = [false, ""];
+      password.focus();
+    }
+  };
+  const labels = [["User", user], ["Password", password]].map(([label, input]) => el("label", {}, el("span", {}, label), input));
+  view.replaceChildren(el("form", { id: "login", method: "post", on: { submit: send } }, el("h1", {}, "Log in"), labels, why, el("div", { class: "choices" }, button)));
+  user.focus();
+}
+
+async function logOut() {
+  try {
+    await ask("session", { method: "DELETE" });
+  } catch (error) {
+    if (error.status !== 401) return showState(`not logged out: ${error.message}`, "bad");
+  }
+  pending.abort();
+  clearTimeout(timer);
+  session = null;
+  showLogin();
+}
+
 // The current view, and its refresh.
 
 let shown = { view: overview, name: null, cluster: null, data: null, text: null };
@@ -307,9 +464,11 @@ async function refresh() {
   clearTimeout(timer);
   const { signal } = pending;
   try {
-    const [cluster, data] = await Promise.all([ask("cluster", { signal }), shown.view.load(shown.name, signal)]);
-    document.getElementById("cluster").textContent = `cluster ${cluster.cluster_id}, by broker ${cluster.broker_id}`;
-    const text = JSON.stringify([cluster, data]);
+    session = await ask(shown.view === topicView ? `session?topic=${encodeURIComponent(shown.name)}` : "session", { signal });
+    showSession();
+    const [cluster, data] = await Promise.all([mayOnCluster("DESCRIBE") ? ask("cluster", { signal }) : null, shown.view.load(shown.name, signal)]);
+    document.getElementById("cluster").textContent = cluster ? `cluster ${cluster.cluster_id}, by broker ${cluster.broker_id}` : "";
+    const text = JSON.stringify([session, cluster, data]);
     if (text !== shown.text) {
       Object.assign(shown, { cluster, data, text });
       draw();
@@ -318,17 +477,23 @@ async function refresh() {
     showState("up to date", "good");
   } catch (error) {
     if (signal.aborted) return;
-    const lost = error instanceof TypeError;
-    if (shown.data === null) view.replaceChildren(el("p", { class: "bad" }, lost ? "The broker does not answer." : error.message));
+    if (error.status === 401) return showLogin();
+    const [lost, denied] = [error instanceof TypeError, error.status === 403];
+    if (denied) {
+      Object.assign(shown, { cluster: null, data: null, text: null });
+      view.replaceChildren(el("h1", {}, "Not allowed"), el("p", {}, `${error.message}.`), el("p", {}, el("a", { href: "#/" }, "Back to the overview")));
+    } else if (shown.data === null) view.replaceChildren(el("p", { class: "bad" }, lost ? "The broker does not answer." : error.message));
     view.classList.toggle("stale", shown.data !== null);
-    showState(lost ? "the broker does not answer; trying again" : error.message, "bad");
+    showState(lost ? "the broker does not answer; trying again" : denied ? "not allowed" : error.message, "bad");
+    // Asking again would only add refusals to the audit log.
+    if (denied) return;
   }
   if (!document.hidden) timer = setTimeout(refresh, REFRESH_MS);
 }
 
 function navigate() {
   const [, kind, name] = location.hash.match(/^#\/(topics|groups)\/(.+)$/) ?? [];
-  const chosen = { topics: topicView, groups: groupView }[kind] ?? (location.hash === "#/cluster" ? clusterView : overview);
+  const chosen = { topics: topicView, groups: groupView }[kind] ?? { "#/cluster": clusterView, "#/security": securityView }[location.hash] ?? overview;
   shown = { view: chosen, name: name ? decodeURIComponent(name) : null, cluster: null, data: null, text: null };
   document.title = `${chosen.title(shown.name)} · Millrace`;
   view.replaceChildren(el("p", { class: "quiet" }, "Loading"));
@@ -337,6 +502,7 @@ function navigate() {
   refresh();
 }
 
+document.getElementById("logout").addEventListener("click", logOut);
 addEventListener("hashchange", navigate);
 document.addEventListener("visibilitychange", () => (document.hidden ? clearTimeout(timer) : refresh()));
 navigate();

@@ -13,7 +13,8 @@ use millrace_node::api::reports::{self, ReplicaReport};
 use millrace_types::{BrokerId, TopicPartition};
 
 use super::facts::{BrokerFacts, PartitionFacts, TopicFacts};
-use crate::http::State;
+use crate::http::caller::Caller;
+use crate::http::error::ApiError;
 use crate::http::status::has_majority;
 use crate::http::topics::topic_name;
 
@@ -32,8 +33,8 @@ pub(super) struct Gathered {
 }
 
 /// Gathers the facts about the partitions `numbers`. Each of their brokers gets one request, all at the same time.
-pub(super) async fn gather(state: &State, image: &Image, topic: &Topic, numbers: Range<i32>) -> Gathered {
-    let (directory, me) = (&state.shared.node.directory, state.shared.node.settings.broker_id);
+pub(super) async fn gather(caller: &Caller, image: &Image, topic: &Topic, numbers: Range<i32>) -> Gathered {
+    let (directory, me) = (&caller.shared.node.directory, caller.shared.node.settings.broker_id);
     let assignments = || numbers.clone().filter_map(|number| Some((number, topic.assignment(number)?)));
     let ids: BTreeSet<BrokerId> = assignments().flat_map(|(_, one)| one.involved()).chain([me]).collect();
     let gossip = |id: BrokerId| directory.observed().gossip(id).map(|gossip| gossip.liveness);
@@ -42,7 +43,7 @@ pub(super) async fn gather(state: &State, image: &Image, topic: &Topic, numbers:
     let asked = ids.iter().copied().filter(|id| directory.is_reachable(*id) || gossip(*id) != Some(Liveness::Down));
     let answers = asked.map(|id| {
         let numbers = assignments().filter(|(_, one)| one.has_replica(id)).map(|(number, _)| number).collect();
-        async move { (id, ask(state, id, &topic.name, numbers).await) }
+        async move { (id, ask(caller, id, &topic.name, numbers).await) }
     });
     let mut answers: BTreeMap<BrokerId, Result<Reported, String>> = join_all(answers).await.into_iter().collect();
     let broker = |id: &BrokerId| BrokerFacts {
@@ -58,7 +59,7 @@ pub(super) async fn gather(state: &State, image: &Image, topic: &Topic, numbers:
         me,
         brokers: ids.iter().map(|id| (*id, broker(id))).collect(),
         operations: image.membership().operations.values().map(|one| (one.number, one.kind.name())).collect(),
-        has_acceptors: has_majority(&state.shared, image),
+        has_acceptors: has_majority(&caller.shared, image),
     };
     let failed = answers.iter().filter_map(|(id, answer)| Some((*id, answer.as_ref().err()?)));
     let note = |(id, cause)| format!("Broker {id} runs, but the state of its logs and its disk is unknown: {cause}.");
@@ -84,11 +85,12 @@ fn wiped(image: &Image, assignment: &Assignment) -> Vec<BrokerId> {
     changed.map(|(id, _)| id).collect()
 }
 
-async fn ask(state: &State, broker: BrokerId, topic: &str, numbers: Vec<i32>) -> Result<Reported, String> {
+async fn ask(caller: &Caller, broker: BrokerId, topic: &str, numbers: Vec<i32>) -> Result<Reported, String> {
     let wanted = DescribableLogDirTopic::default().with_topic(topic_name(topic)).with_partitions(numbers);
     let request = DescribeLogDirsRequest::default().with_topics(Some(vec![wanted]));
     let request = request.with_unknown_tagged_fields(reports::asking());
-    let response = state.ask(broker, &request, 4).await.map_err(|error| error.message().to_owned())?;
+    let response = caller.ask(broker, &request, 4).await.map_err(|error| error.message().to_owned())?;
+    ApiError::check(response.error_code, None).map_err(|error| error.message().to_owned())?;
     let unreachable = reports::read_unreachable(&response.unknown_tagged_fields).ok_or("it has an older release")?;
     let partitions = response.results.iter().flat_map(|result| &result.topics).flat_map(|topic| &topic.partitions);
     let replicas =

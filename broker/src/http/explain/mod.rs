@@ -15,8 +15,9 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use actix_web::get;
-use actix_web::web::{Data, Json, Path};
+use actix_web::web::{Json, Path};
 use millrace_types::ErrorCode;
+use millrace_types::acl::Operation;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -24,7 +25,7 @@ use self::facts::{PartitionFacts, TopicFacts};
 use self::findings::Findings;
 pub(crate) use self::findings::{Health, PartitionExplanation};
 use self::gather::{Gathered, gather};
-use super::State;
+use super::caller::Caller;
 use super::error::{ApiError, ErrorBody};
 
 /// The most partitions that one response explains. The others are only counted.
@@ -51,8 +52,8 @@ pub(crate) struct Explanation {
 #[utoipa::path(context_path = "/api/v1", tag = "topics", params(("name", description = "The topic's name")),
     responses((status = 200, body = Explanation), (status = "default", body = ErrorBody)))]
 #[get("/topics/{name}/explain")]
-pub(crate) async fn explain_topic(state: Data<State>, name: Path<String>) -> Result<Json<Explanation>, ApiError> {
-    answer(&state, &name, None).await.map(Json)
+pub(crate) async fn explain_topic(caller: Caller, name: Path<String>) -> Result<Json<Explanation>, ApiError> {
+    answer(&caller, &name, None).await.map(Json)
 }
 
 /// Why one partition is unavailable, under-replicated or slow.
@@ -61,15 +62,17 @@ pub(crate) async fn explain_topic(state: Data<State>, name: Path<String>) -> Res
     responses((status = 200, body = Explanation), (status = "default", body = ErrorBody)))]
 #[get("/topics/{name}/partitions/{partition}/explain")]
 pub(crate) async fn explain_partition(
-    state: Data<State>,
+    caller: Caller,
     path: Path<(String, i32)>,
 ) -> Result<Json<Explanation>, ApiError> {
-    answer(&state, &path.0, Some(path.1)).await.map(Json)
+    answer(&caller, &path.0, Some(path.1)).await.map(Json)
 }
 
-async fn answer(state: &State, name: &str, partition: Option<i32>) -> Result<Explanation, ApiError> {
+async fn answer(caller: &Caller, name: &str, partition: Option<i32>) -> Result<Explanation, ApiError> {
+    // An explanation shows the disks of brokers and the sessions between them.
+    caller.require_on_cluster(Operation::Describe)?;
     let missing = |message| ApiError::missing(ErrorCode::UnknownTopicOrPartition, message);
-    let image = state.shared.node.directory.image();
+    let image = caller.shared.node.directory.image();
     let topic = image.topic(name).ok_or_else(|| missing(format!("there is no topic {name}")))?;
     let count = topic.partition_count();
     let numbers = match partition {
@@ -77,7 +80,7 @@ async fn answer(state: &State, name: &str, partition: Option<i32>) -> Result<Exp
         Some(number) if (0..count).contains(&number) => number..number + 1,
         Some(number) => return Err(missing(format!("topic {name} has no partition {number}, only {count}"))),
     };
-    Ok(explain_all(gather(state, &image, topic, numbers).await))
+    Ok(explain_all(gather(caller, &image, topic, numbers).await))
 }
 
 fn explain_all(Gathered { topic, partitions, notes }: Gathered) -> Explanation {

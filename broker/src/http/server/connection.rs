@@ -1,0 +1,108 @@
+//! A connection of the HTTP interface, and the choice of the connection that must make room for a new one.
+
+use std::cell::{Cell, OnceCell};
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+use std::io;
+use std::net::{IpAddr, Ipv6Addr};
+use std::pin::Pin;
+use std::rc::Rc;
+use std::task::{Context, Poll};
+
+use millrace_types::Principal;
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+
+/// The facts about a connection that its requests need.
+#[derive(Debug)]
+pub(in crate::http) struct Connection {
+    /// The client's address.
+    pub(in crate::http) ip: IpAddr,
+    /// The user that the client's certificate names, or the reason why it names none. Empty without a certificate.
+    pub(in crate::http) certified: OnceCell<Result<Principal, String>>,
+    /// Whether a request on this connection has had a valid login.
+    pub(in crate::http) is_known: Cell<bool>,
+}
+
+impl Connection {
+    pub(in crate::http) fn new(ip: IpAddr) -> Self {
+        Self { ip: ip.to_canonical(), certified: OnceCell::new(), is_known: Cell::new(false) }
+    }
+
+    /// Returns the address by which connections are counted. One IPv6 client usually has a whole /64 network.
+    fn network(&self) -> IpAddr {
+        match self.ip {
+            IpAddr::V6(ip) => Ipv6Addr::from_bits(ip.to_bits() >> 64 << 64).into(),
+            v4 @ IpAddr::V4(_) => v4,
+        }
+    }
+}
+
+/// Chooses the connection to close when there are too many. `open` has them with their numbers, oldest first.
+///
+/// The choice is the oldest connection of the address that has the most, so a flood displaces its own connections.
+/// Connections that have logged in are spared while strangers hold more than a quarter of all.
+pub(super) fn to_evict(open: &[(u64, &Connection)]) -> Option<u64> {
+    let is_stranger = |connection: &Connection| !connection.is_known.get();
+    let spares_known = 4 * open.iter().filter(|(_, connection)| is_stranger(connection)).count() > open.len();
+    let mut networks: BTreeMap<IpAddr, (usize, Reverse<u64>)> = BTreeMap::new();
+    for (number, connection) in open.iter().filter(|(_, connection)| !spares_known || is_stranger(connection)) {
+        networks.entry(connection.network()).or_insert((0, Reverse(*number))).0 += 1;
+    }
+    networks.into_values().max().map(|(_, Reverse(oldest))| oldest)
+}
+
+/// A byte stream, with or without TLS.
+pub(super) trait Stream: AsyncRead + AsyncWrite + Unpin {}
+
+impl<T: AsyncRead + AsyncWrite + Unpin> Stream for T {}
+
+/// A stream with its [`Connection`], which the HTTP library passes on to each request.
+pub(super) struct Wire {
+    pub(super) stream: Box<dyn Stream>,
+    pub(super) connection: Rc<Connection>,
+}
+
+impl AsyncRead for Wire {
+    fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_read(cx, buffer)
+    }
+}
+
+impl AsyncWrite for Wire {
+    fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+        Pin::new(&mut self.stream).poll_write(cx, bytes)
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_flush(cx)
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_shutdown(cx)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Returns the position of the evicted connection. An address with a `+` has logged in.
+    fn evicted(addresses: &str) -> Option<u64> {
+        let connection = |address: &str| {
+            let connection = Connection::new(address.trim_matches('+').parse().unwrap());
+            connection.is_known.set(address.starts_with('+'));
+            connection
+        };
+        let connections: Vec<_> = addresses.split(' ').map(connection).collect();
+        to_evict(&(0..).zip(&connections).collect::<Vec<_>>())
+    }
+
+    #[test]
+    fn a_flood_displaces_its_own_oldest_connection() {
+        assert_eq!(evicted("10.0.0.1 10.0.0.9 ::ffff:10.0.0.9 10.0.0.2"), Some(1));
+        assert_eq!(evicted("10.0.0.1 fd00::1 fd00::2"), Some(1), "one /64 network");
+        assert_eq!(evicted("10.0.0.1 10.0.0.2 10.0.0.3"), Some(0));
+        assert_eq!(evicted("+10.0.0.1 +10.0.0.1 +10.0.0.1 10.0.0.2 10.0.0.3"), Some(3), "users are spared");
+        assert_eq!(evicted("+10.0.0.1 +10.0.0.1 +10.0.0.1 10.0.0.2"), Some(0), "but they cannot take every place");
+    }
+}
