@@ -9,7 +9,9 @@ use millrace_types::Now;
 
 use crate::fetch_session::FetchSessions;
 use crate::loggers::Loggers;
+use crate::login::TokenVerifier;
 use crate::producer_ids::ProducerIds;
+use crate::quota::Quotas;
 use crate::responses::Responses;
 use crate::settings::Settings;
 
@@ -29,10 +31,14 @@ pub struct FrontState {
     pub share_sessions: Arc<AtomicUsize>,
     /// The generator of producer ids (KIP-98).
     pub producer_ids: ProducerIds,
+    /// The rates of the clients that have a quota.
+    pub quotas: Quotas,
     /// Large responses, cached so that connections that send the same request can share them.
     pub(crate) responses: Responses,
     /// The process's log levels.
     pub loggers: Loggers,
+    /// Checks the signatures of OAUTHBEARER tokens. The host sets it; without it, no token is accepted.
+    pub tokens: Option<Arc<dyn TokenVerifier>>,
     /// The time of the last warning of [`FrontState::warn_of_internal_topic`], in milliseconds since the Unix epoch.
     warned: AtomicI64,
     /// The number of client connections since the start.
@@ -47,6 +53,7 @@ impl FrontState {
         let producer_ids = ProducerIds::new(settings.broker_id);
         let (responses, warned) = (Responses::default(), AtomicI64::new(i64::MIN));
         Self {
+            quotas: Quotas::new(Arc::clone(&directory), &settings),
             directory,
             settings,
             fetch_sessions,
@@ -54,6 +61,7 @@ impl FrontState {
             producer_ids,
             responses,
             loggers: Loggers::default(),
+            tokens: None,
             warned,
             connections: AtomicU64::new(0),
         }

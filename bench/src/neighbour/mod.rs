@@ -22,6 +22,9 @@ pub(crate) struct Neighbour {
     /// Addresses of brokers, separated by commas.
     #[arg(long, short, default_value = "127.0.0.1:9092")]
     bootstrap: String,
+    /// A properties file with the settings of TLS and the login. Both producers are then the same user.
+    #[arg(long, value_name = "FILE")]
+    client_config: Option<PathBuf>,
     /// The number of rounds.
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u16).range(1..=100))]
     rounds: u16,
@@ -79,6 +82,7 @@ pub(crate) fn run(options: &Neighbour) -> Result<(), BenchError> {
     if options.duration.is_zero() {
         return Err(BenchError::Options("--duration must be above 0".to_owned()));
     }
+    options.client_config.iter().try_for_each(|file| crate::security::configure(file, &options.bootstrap))?;
     let mut figures = Vec::new();
     for round in 0..options.rounds {
         for (beside, _) in PHASES.into_iter().cycle().skip(round.into()).take(PHASES.len()) {

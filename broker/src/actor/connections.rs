@@ -7,9 +7,13 @@ use std::time::Duration;
 
 use millrace_node::connection::{ConnectionEvent, ConnectionLoad};
 use millrace_replica::ConnectionId;
+use millrace_types::Instant;
 
+use super::login_check;
 use super::mail::Mail;
+use crate::clock::Clock;
 use crate::inbox::countdown::Countdown;
+use crate::login_workers::LoginWorkers;
 use crate::net::socket::Socket;
 use crate::workers::{Jobs, Workers};
 
@@ -77,16 +81,36 @@ impl Connections {
         self.drop_countdown_if_empty();
     }
 
-    /// Runs `job` on a worker thread and delivers its result, unless the connection ends first.
+    /// Runs `job` on a worker thread and delivers its result, unless the connection ends first. If `is_timed`, the
+    /// connection is also told how long the job took.
     pub(crate) fn compute(
         &self,
         id: ConnectionId,
-        workers: &Workers,
+        (workers, is_timed): (&Workers, bool),
         job: impl FnOnce() -> ConnectionEvent + Send + 'static,
     ) {
         if let Some(entry) = self.entries.borrow_mut().get_mut(&id) {
             let mail = Rc::clone(&entry.mail);
-            entry.jobs.add(workers.run(job, move |event| mail.push(event)));
+            let job = move || {
+                let stopwatch = is_timed.then(Clock::start);
+                let event = job();
+                (event, stopwatch.map(|clock| clock.instant().since(Instant::ZERO)))
+            };
+            entry.jobs.add(workers.run(job, move |(event, took)| {
+                took.map(ConnectionEvent::Worked).into_iter().chain([event]).for_each(|event| mail.push(event));
+            }));
+        }
+    }
+
+    /// Like [`Connections::compute`], for the check of a login. Only a connection with a socket logs in.
+    pub(crate) fn check_login(
+        &self,
+        id: ConnectionId,
+        workers: &LoginWorkers,
+        job: impl FnOnce() -> ConnectionEvent + Send + 'static,
+    ) {
+        if let Some(Entry { mail, socket: Some(socket), jobs, .. }) = self.entries.borrow_mut().get_mut(&id) {
+            jobs.add(login_check::start(workers, Rc::clone(socket), Rc::clone(mail), job));
         }
     }
 

@@ -37,6 +37,7 @@ pub(crate) fn start(shared: &Arc<ServerState>, recorder: PrometheusHandle) {
             recorder.run_upkeep();
             sums.replication.summarise(sums.clock.instant());
             sums.node.sweep_responses();
+            sums.node.quotas.sweep(sums.clock.instant());
             metrics::gauge!(SHARE_SESSIONS).set(figure(sums.node.share_sessions.load(Relaxed)));
             repeated_log::write_counts();
         }

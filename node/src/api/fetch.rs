@@ -18,11 +18,14 @@ mod waiting;
 use bytes::Bytes;
 use kafka_protocol::messages::{ApiKey, FetchRequest};
 use millrace_types::ErrorCode;
+use millrace_types::acl::Operation;
 
 use self::open::{Opened, Target};
 use self::read::Outcome;
 use self::waiting::Fetching;
+use super::access::Resource;
 use super::{Api, Context, Resume, Step};
+use crate::fetch_session::{FINAL_EPOCH, INITIAL_EPOCH, NO_SESSION};
 use crate::wire::{self, WireError};
 
 /// The API `Fetch`.
@@ -43,10 +46,14 @@ const LEADER_FROM: i16 = 16;
 const READ_COMMITTED: i8 = 1;
 
 fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
-    let request: FetchRequest = wire::decode(body, cx.version)?;
+    let mut request: FetchRequest = wire::decode(body, cx.version)?;
     if is_follower(&request, cx.version) {
         return refuse_follower(cx, &request);
     }
+    let Some(allowed) = cx.connection.throttle.fetch_bytes(&cx.shared.quotas, cx.now.instant) else {
+        return answer_over_quota(cx, request);
+    };
+    request.max_bytes = request.max_bytes.min(i32::try_from(allowed).unwrap_or(i32::MAX));
     let opened = match open::open(cx, &request) {
         Ok(opened) => opened,
         Err(error) => return Ok(Step::Reply(respond::refusal(cx, error)?)),
@@ -62,6 +69,23 @@ fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
     }
 }
 
+/// Answers a client that is over its quota, without any partition. The request's changes to its session still apply.
+///
+/// No new session is created. Clients ignore the session id in such a response, so the session would stay unused.
+fn answer_over_quota(cx: &mut Context<'_>, mut request: FetchRequest) -> Result<Step, WireError> {
+    if request.session_epoch == INITIAL_EPOCH {
+        request.session_epoch = FINAL_EPOCH;
+    }
+    let frame = match open::open(cx, &request) {
+        Ok(opened) => {
+            let session = if opened.session.is_some() { request.session_id } else { NO_SESSION };
+            respond::response(cx, session, std::iter::empty(), false)
+        }
+        Err(error) => respond::refusal(cx, error),
+    };
+    frame.map(Step::Reply)
+}
+
 /// Whether the fetch comes from an Apache Kafka follower, which is the only sender of a non-negative replica id.
 /// Consumers send a negative id, and Millrace's followers use their own protocol.
 fn is_follower(request: &FetchRequest, version: i16) -> bool {
@@ -69,10 +93,13 @@ fn is_follower(request: &FetchRequest, version: i16) -> bool {
     replica.0 >= 0
 }
 
-/// Rejects a Kafka follower's fetch with `INVALID_REQUEST` for every partition.
+/// Rejects a Kafka follower's fetch with `INVALID_REQUEST` for every partition. A client that may not act as a broker
+/// gets `TOPIC_AUTHORIZATION_FAILED` instead, as in Kafka.
 fn refuse_follower(cx: &mut Context<'_>, request: &FetchRequest) -> Result<Step, WireError> {
+    let is_broker = cx.may(Operation::ClusterAction, Resource::Cluster);
+    let error = if is_broker { ErrorCode::InvalidRequest } else { ErrorCode::TopicAuthorizationFailed };
     let targets = Target::of_request(request, cx.version);
-    let outcomes = targets.iter().map(|_| Outcome::failed(None, ErrorCode::InvalidRequest)).collect::<Vec<_>>();
+    let outcomes = targets.iter().map(|_| Outcome::failed(None, error)).collect::<Vec<_>>();
     let answers = targets.iter().zip(&outcomes).map(|(target, outcome)| (&target.key, outcome));
-    Ok(Step::Reply(respond::response(cx, crate::fetch_session::NO_SESSION, answers, false)?))
+    Ok(Step::Reply(respond::response(cx, NO_SESSION, answers, false)?))
 }

@@ -3,6 +3,7 @@
 use millrace_metadata::{Command, CommandResult, ItemError};
 use millrace_types::{ErrorCode, Instant};
 
+use super::mutation_quota::Charges;
 use super::{Context, Resume, Step, Waiting};
 use crate::call::{Answer, Call};
 use crate::deadline;
@@ -21,10 +22,11 @@ pub(super) fn send(cx: &mut Context<'_>, command: Command, timeout_ms: i32, fini
 pub(super) type Continue = Box<dyn FnOnce(&mut Context<'_>, CommandResult) -> Result<Step, WireError> + Send>;
 
 /// Like [`send`], for a request that has further steps after the command.
-pub(super) fn then(cx: &mut Context<'_>, command: Command, timeout_ms: i32, finish: Continue) -> Step {
+pub(super) fn then(cx: &mut Context<'_>, mut command: Command, timeout_ms: i32, finish: Continue) -> Step {
+    let charges = Charges::of(cx, &mut command);
     let token = cx.call(Call::Metadata(command));
     let deadline = deadline::after_ms(cx.now, timeout_ms);
-    Step::Wait(Box::new(Commanding { token, deadline, finish: Some(finish) }))
+    Step::Wait(Box::new(Commanding { token, deadline, charges, finish: Some(finish) }))
 }
 
 /// Extracts the metadata command's result from `answer`. Any other kind of answer becomes a failure.
@@ -57,6 +59,7 @@ pub(super) fn error_of(result: CommandResult) -> ItemError {
         | CommandResult::Registered
         | CommandResult::AcceptorsSet
         | CommandResult::Membership(_)
+        | CommandResult::Security(_)
         | CommandResult::InternalTopic { .. } => {
             ItemError::new(ErrorCode::UnknownServerError, ErrorCode::UnknownServerError.message())
         }
@@ -66,11 +69,15 @@ pub(super) fn error_of(result: CommandResult) -> ItemError {
 struct Commanding {
     token: u64,
     deadline: Instant,
+    charges: Option<Charges>,
     finish: Option<Continue>,
 }
 
 impl Commanding {
-    fn finish(&mut self, cx: &mut Context<'_>, result: CommandResult) -> Result<Resume, WireError> {
+    fn finish(&mut self, cx: &mut Context<'_>, mut result: CommandResult) -> Result<Resume, WireError> {
+        if let Some(charges) = self.charges.take() {
+            charges.settle(cx, &mut result);
+        }
         match self.finish.take() {
             Some(finish) => finish(cx, result).map(Resume::from),
             None => Ok(Resume::Wait),

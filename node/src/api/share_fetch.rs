@@ -23,8 +23,10 @@ pub(super) const API: Api = Api { key: ApiKey::ShareFetch, min: 1, advertised_mi
 fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
     let request: ShareFetchRequest = wire::decode(body, cx.version)?;
     let max_bytes = usize::try_from(request.max_bytes).unwrap_or(0).min(cx.settings.fetch_max_bytes);
+    let allowed = cx.connection.throttle.fetch_bytes(&cx.shared.quotas, cx.now.instant);
+    let max_bytes = max_bytes.min(allowed.unwrap_or(0));
     let wanted = Wanted {
-        max_records: request.max_records.max(1),
+        max_records: allowed.map_or(0, |_| request.max_records.max(1)),
         min_bytes: usize::try_from(request.min_bytes).unwrap_or(0).min(max_bytes),
         max_bytes,
         deadline: deadline::after_ms(cx.now, request.max_wait_ms),
@@ -55,7 +57,7 @@ fn respond(cx: &Context<'_>, outcome: Outcome<'_>) -> Result<Frame, WireError> {
     match outcome {
         Err(refusal) => (response.error_code, response.error_message) = explain(refusal),
         Ok((group, parts)) => {
-            let settings = ImageCatalog::new(cx.directory.image()).share_settings(group, cx.settings.share_group);
+            let settings = ImageCatalog::new(cx.image()).share_settings(group, cx.settings.share_group);
             response.acquisition_lock_timeout_ms =
                 i32::try_from(settings.lock_duration.as_millis()).unwrap_or(i32::MAX);
             let mut leaders = Leaders::default();

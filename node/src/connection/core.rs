@@ -9,6 +9,8 @@
 //! - A request that only waits for an election changes nothing. So later requests may begin while it waits. Their
 //!   responses are still sent after its response.
 
+mod quotas;
+
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
 
@@ -17,6 +19,7 @@ use kafka_protocol::messages::ApiKey;
 use millrace_replica::{ConnectionId, Core, PartitionAnswer, PartitionOp};
 use millrace_types::{Instant, Now};
 
+use super::gate::{Gate, Turn};
 use super::request::{Request, State};
 use super::{ConnectionEffect, ConnectionEvent, ConnectionLoad};
 use crate::api::{self, Context, Outbox, Resume, Step, Waiting};
@@ -33,6 +36,7 @@ const MAX_BYTES_IN_FLIGHT: usize = 32 << 20;
 pub struct Connection {
     shared: Arc<FrontState>,
     state: ConnectionState,
+    gate: Gate,
     /// Requests in the order of arrival. Invariant: the requests that have not begun (`State::Held`) come after all
     /// others.
     requests: VecDeque<Request>,
@@ -65,6 +69,7 @@ impl Connection {
     #[must_use]
     pub fn new(id: ConnectionId, origin: Origin, shared: Arc<FrontState>) -> Self {
         Self {
+            gate: Gate::new(&origin, &shared),
             state: ConnectionState { serial: shared.count_connection(), ..ConnectionState::new(id, origin) },
             shared,
             requests: VecDeque::new(),
@@ -87,20 +92,35 @@ impl Connection {
     /// step.
     #[must_use]
     pub fn wants_frames(&self) -> bool {
-        !self.closed && self.requests.len() < self.max_in_flight() && self.bytes < MAX_BYTES_IN_FLIGHT
+        let has_room = self.requests.len() < self.max_in_flight() && self.bytes < MAX_BYTES_IN_FLIGHT;
+        has_room && !self.closed && !self.is_muted() && !self.gate.is_busy()
     }
 
     /// Whether no request is in flight: an idle connection may be closed without harm.
     #[must_use]
     pub fn is_idle(&self) -> bool {
-        self.requests.is_empty()
+        self.requests.is_empty() && !self.gate.is_busy()
+    }
+
+    /// Whether the client has finished its first SASL login. Always true on a listener without SASL.
+    #[must_use]
+    pub fn is_authenticated(&self) -> bool {
+        self.gate.is_authenticated()
+    }
+
+    /// Whether the next frame is a bare SASL token, which has no request header.
+    #[must_use]
+    pub fn expects_bare_token(&self) -> bool {
+        self.gate.expects_bare_token()
     }
 
     /// Whether the connection has only Produce requests in flight, and still holds some of their records. Records are
     /// held back from the replicas while a worker thread validates a batch, or a coordinator verifies a transaction.
+    /// They are also held back while the connection is muted.
     #[must_use]
     pub fn holds_records(&self) -> bool {
-        self.requests.iter().all(Request::is_produce) && !self.requests.iter().all(Request::lets_produce_follow)
+        let holds = |request: &Request| request.is_held() || !request.lets_produce_follow();
+        self.requests.iter().all(Request::is_produce) && self.requests.iter().any(holds)
     }
 
     /// Returns statistics about the requests in flight.
@@ -109,7 +129,8 @@ impl Connection {
         ConnectionLoad::of(&self.requests)
     }
 
-    fn arrived(&mut self, mut frame: Bytes) -> Result<(), Closing> {
+    fn arrived(&mut self, frame: Bytes) -> Result<(), Closing> {
+        let Some(mut frame) = self.gate.pass(frame) else { return Ok(()) };
         let size = frame.len();
         let header = RequestHeader::decode(&mut frame).map_err(|_| "the request header is malformed")?;
         let api = api::api(header.api_key).ok_or("the API key is not served")?;
@@ -125,22 +146,28 @@ impl Connection {
     /// Sends finished responses and starts held requests until no more progress is possible.
     fn proceed(&mut self, now: Now, out: &mut Vec<ConnectionEffect>) -> Result<(), Closing> {
         loop {
-            self.send_done(out);
+            self.send_done(now, out);
             let Some(next) = self.next_to_begin() else {
                 self.hurry_first(now);
-                return Ok(());
+                let turn = Turn { now, state: &mut self.state, out };
+                return if self.requests.is_empty() { self.gate.proceed(turn) } else { Ok(()) };
             };
+            if !self.gate.admits(next == 0, Turn { now, state: &mut self.state, out })? {
+                return Ok(());
+            }
             self.begin(now, next, out)?;
         }
     }
 
-    fn send_done(&mut self, out: &mut Vec<ConnectionEffect>) {
+    fn send_done(&mut self, now: Now, out: &mut Vec<ConnectionEffect>) {
         while let Some(Request { state: State::Done(_), .. }) = self.requests.front() {
             let Some(request) = self.requests.pop_front() else { return };
             self.front += 1;
             self.bytes -= request.size;
-            if let State::Done(Some(frame)) = request.state {
-                out.push(ConnectionEffect::Send(frame));
+            if let State::Done(mut response) = request.state {
+                let api = (request.api.key, request.header.api_version);
+                self.state.throttle.finish(&self.shared.quotas, now.instant, api, &mut response);
+                out.extend(response.map(ConnectionEffect::Send));
             }
         }
     }
@@ -148,7 +175,7 @@ impl Connection {
     /// Returns the position of the first request that has not begun, if the requests before it allow it to begin.
     fn next_to_begin(&self) -> Option<usize> {
         let next = self.requests.partition_point(|request| !request.is_held());
-        let request = self.requests.get(next)?;
+        let request = self.requests.get(next).filter(|_| !self.is_muted())?;
         self.requests.range(..next).all(|before| before.lets_follow(request)).then_some(next)
     }
 
@@ -167,6 +194,11 @@ impl Connection {
         let State::Held(body) = &mut request.state else { return Ok(()) };
         let body = std::mem::take(body);
         let handle = request.api.handle;
+        // Before a login no quota applies, so strangers cannot use up the rates of others.
+        if self.gate.is_authenticated() {
+            let ConnectionState { throttle, principal, .. } = &mut self.state;
+            throttle.begin(&self.shared.quotas, now.instant, principal, (&request.header, request.size));
+        }
         let mut cx = context(&self.shared, &mut self.state, &mut self.outbox, &request.header, now);
         let step = handle(&mut cx, body).map_err(|error| refused(&request.header, &error))?;
         request.state = match step {
@@ -274,6 +306,7 @@ impl Connection {
 
     fn expired(&mut self, now: Now, out: &mut Vec<ConnectionEffect>) -> Result<(), Closing> {
         self.timer = Instant::NEVER;
+        self.state.throttle.wake(&self.shared.quotas, now.instant);
         for at in 0..self.requests.len() {
             if self.requests.get(at).is_some_and(|request| request.deadline() <= now.instant) {
                 self.resume(now, self.front + at as u64, out, |waiting, cx| waiting.expire(cx))?;
@@ -284,7 +317,8 @@ impl Connection {
 
     /// Requests a new timer if the earliest request deadline is before the timer that is already set.
     fn schedule(&mut self, out: &mut Vec<ConnectionEffect>) {
-        let earliest = self.requests.iter().map(Request::deadline).min().unwrap_or(Instant::NEVER);
+        let earliest = self.requests.iter().map(Request::deadline).fold(self.gate.deadline(), Instant::min);
+        let earliest = earliest.min(self.state.throttle.deadline());
         if earliest < self.timer {
             self.timer = earliest;
             out.push(ConnectionEffect::Timer(earliest));
@@ -335,13 +369,18 @@ impl Core for Connection {
                 None => Ok(()),
             },
             ConnectionEvent::Built { token, body } => self.built(token, body),
+            ConnectionEvent::Verified(verdict) => {
+                self.gate.verified(verdict);
+                Ok(())
+            }
+            ConnectionEvent::Worked(time) => return self.state.throttle.worked(now.instant, time),
             ConnectionEvent::Timer => self.expired(now, out),
             ConnectionEvent::Closed => return self.shut(now, out),
         };
         match outcome.and_then(|()| self.proceed(now, out)) {
             Ok(()) => self.schedule(out),
             Err(why) => {
-                self.send_done(out);
+                self.send_done(now, out);
                 self.shut(now, out);
                 out.push(ConnectionEffect::Close(why));
             }
@@ -368,6 +407,7 @@ fn context<'a>(
         client_id: &header.client_id,
         shared,
         out,
+        checks: api::Checks::default(),
     }
 }
 

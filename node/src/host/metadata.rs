@@ -149,6 +149,7 @@ impl HostedMetadata {
             MetadataEffect::Expect(partitions) => front.directory.expect_leaders(now.instant, partitions),
             MetadataEffect::Publish(image) => {
                 front.settings.refresh(&image);
+                front.quotas.refresh(&image);
                 front.directory.publish_image(image);
                 self.published = true;
             }

@@ -6,11 +6,14 @@ use kafka_protocol::protocol::StrBytes;
 use millrace_metadata::{
     Command, CommandResult, CreateTopics, ItemError, NewTopic, check_topic_name, is_internal, is_reserved,
 };
+use millrace_types::acl::Operation;
 use millrace_types::{ErrorCode, Instant};
 
 use super::response::{self, Item, Options};
+use crate::api::access::Resource;
+use crate::api::answer::Answered;
 use crate::api::groups::distinct;
-use crate::api::{Context, Resume, Waiting, metadata_call};
+use crate::api::{Context, Resume, Step, Waiting, metadata_call, mutation_quota};
 use crate::call::{Answer, Call};
 use crate::deadline;
 use crate::wire::WireError;
@@ -33,15 +36,20 @@ pub(super) struct Creating {
 }
 
 impl Creating {
-    /// Starts to create the missing topics among `names`. `None` if there is nothing to create.
-    pub(super) fn begin(cx: &mut Context<'_>, names: &[StrBytes], may_create: bool, options: Options) -> Option<Self> {
-        if !may_create {
-            return None;
-        }
-        let image = cx.directory.image();
-        let creatable =
-            |name: &&StrBytes| image.topic(name).is_none() && check_topic_name(name).is_ok() && !is_reserved(name);
-        let missing: Vec<&StrBytes> = distinct(names.iter().filter(creatable));
+    /// Starts to create the missing topics among `names`, or responds at once if there is nothing to create.
+    pub(super) fn begin(cx: &mut Context<'_>, names: Vec<StrBytes>, options: Options) -> Result<Step, WireError> {
+        let image = cx.image();
+        let mut missing: Vec<&StrBytes> = distinct(names.iter().filter(|name| image.topic(name).is_none()));
+        let mut refused = BTreeMap::new();
+        missing.retain(|name| {
+            let is_valid = check_topic_name(name).is_ok() && !is_reserved(name);
+            if !is_valid || !cx.allows(Operation::Describe, Resource::Topic(name)) {
+                return false;
+            }
+            let is_allowed = cx.may_administer(Operation::Create, name);
+            refused.extend((!is_allowed).then(|| (name.to_string(), ErrorCode::TopicAuthorizationFailed)));
+            is_allowed && (is_internal(name) || mutation_quota::admits_default_topic(cx, &image))
+        });
         let (internal, ordinary): (Vec<&StrBytes>, Vec<&StrBytes>) =
             missing.into_iter().partition(|name| is_internal(name));
         let mut calls = BTreeMap::new();
@@ -54,11 +62,8 @@ impl Creating {
             let command = Command::CreateTopics(CreateTopics { topics, validate_only: false });
             calls.insert(cx.call(Call::Metadata(command)), None);
         }
-        if calls.is_empty() {
-            return None;
-        }
-        let deadline = deadline::after_ms(cx.now, WAIT_MS);
-        Some(Self { names: names.to_vec(), options, calls, refused: BTreeMap::new(), deadline })
+        let mut creating = Self { names, options, calls, refused, deadline: deadline::after_ms(cx.now, WAIT_MS) };
+        if creating.calls.is_empty() { creating.answer(cx).map(Step::from) } else { Ok(Step::Wait(Box::new(creating))) }
     }
 
     fn refuse(&mut self, name: String, code: ErrorCode) {
@@ -69,17 +74,17 @@ impl Creating {
             ErrorCode::KafkaStorageError | ErrorCode::RequestTimedOut => ErrorCode::LeaderNotAvailable,
             other => other,
         };
-        self.refused.insert(name, shown);
+        self.refused.entry(name).or_insert(shown);
     }
 
-    fn reply(&mut self, cx: &Context<'_>) -> Result<Resume, WireError> {
+    fn answer(&mut self, cx: &Context<'_>) -> Result<Answered, WireError> {
         let refused = std::mem::take(&mut self.refused);
         let item = |name: StrBytes| match refused.get(name.as_str()) {
             Some(error) => Item::Error { name, error: *error },
             None => Item::Name(name),
         };
         let items = std::mem::take(&mut self.names).into_iter().map(item).collect();
-        response::answer(cx, Some(items), self.options).map(Resume::from)
+        response::answer(cx, Some(items), self.options)
     }
 }
 
@@ -102,13 +107,13 @@ impl Waiting for Creating {
                 let code = metadata_call::error_of(other).code;
                 let names: Vec<String> =
                     self.names.iter().filter(|name| !is_internal(name)).map(ToString::to_string).collect();
-                let image = cx.directory.image();
+                let image = cx.image();
                 for name in names.into_iter().filter(|name| image.topic(name).is_none()) {
                     self.refuse(name, code);
                 }
             }
         }
-        if self.calls.is_empty() { self.reply(cx) } else { Ok(Resume::Wait) }
+        if self.calls.is_empty() { self.answer(cx).map(Resume::from) } else { Ok(Resume::Wait) }
     }
 
     fn deadline(&self) -> Instant {
@@ -116,12 +121,12 @@ impl Waiting for Creating {
     }
 
     fn expire(&mut self, cx: &mut Context<'_>) -> Result<Resume, WireError> {
-        let image = cx.directory.image();
+        let image = cx.image();
         let missing: Vec<String> =
             self.names.iter().filter(|name| image.topic(name).is_none()).map(ToString::to_string).collect();
         for name in missing {
             self.refused.entry(name).or_insert(ErrorCode::LeaderNotAvailable);
         }
-        self.reply(cx)
+        self.answer(cx).map(Resume::from)
     }
 }

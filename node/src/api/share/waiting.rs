@@ -37,6 +37,7 @@ const MAX_WARM_ROUNDS: u32 = 3;
 /// The limits of a fetch.
 #[derive(Debug, Clone, Copy)]
 pub(in crate::api) struct Wanted {
+    /// This is 0 if the client is over its quota. The request then only acknowledges records.
     pub(in crate::api) max_records: i32,
     pub(in crate::api) min_bytes: usize,
     pub(in crate::api) max_bytes: usize,
@@ -71,8 +72,8 @@ pub(in crate::api) fn serve(
     }
     cx.connection.watches.take_fired();
     let mut sharing = Box::new(Sharing {
-        reading: Reading::of(&cx.directory.image(), &key.0, cx.now),
-        wanted: wanted.filter(|_| parts.iter().any(|part| part.fetches)),
+        reading: Reading::of(&cx.image(), &key.0, cx.now),
+        wanted: wanted.filter(|wanted| wanted.max_records > 0 && parts.iter().any(|part| part.fetches)),
         key,
         parts,
         respond,
@@ -188,11 +189,14 @@ impl Sharing {
 
     /// Returns the index and the entry for a call of each partition that this broker leads. The entries have offers if
     /// the request fetches and `may_offer`.
-    fn read(&mut self, cx: &Context<'_>, may_offer: bool) -> (Vec<(usize, PartitionExchange)>, Option<Offers>) {
-        let image = cx.directory.image();
+    fn read(&mut self, cx: &mut Context<'_>, may_offer: bool) -> (Vec<(usize, PartitionExchange)>, Option<Offers>) {
+        let image = cx.image();
         let mut offers = self.wanted.filter(|_| may_offer).map(|wanted| Offers::new(self.reading, &wanted));
         let mut exchanges = Vec::new();
         for (at, part) in self.parts.iter_mut().enumerate() {
+            if !part.is_permitted(cx, &image) {
+                continue;
+            }
             let Some((view, mut exchange)) = part.survey(cx.directory, &image) else { continue };
             if let Some(offers) = offers.as_mut().filter(|_| part.fetches) {
                 offers.add(&view, part, &mut exchange);

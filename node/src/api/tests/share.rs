@@ -14,6 +14,7 @@ use millrace_metadata::{Change, Entry, Image, apply};
 use millrace_protocol::{BatchBuilder, BatchHeader, Codec};
 use millrace_replica::{ConnectionId, PartitionOp, ReplyTo};
 use millrace_storage::partition_dir;
+use millrace_types::acl::{Operation, Permission, ResourceType};
 use millrace_types::{
     ErrorCode, Instant, Marker, Offset, Producer, TopicId, TopicPartition, TransactionFlow, TransactionOutcome,
 };
@@ -50,7 +51,12 @@ impl Scene {
     }
 
     fn with_topic(group_config: &[(&str, &str)], topic_config: &[(&str, &str)]) -> Self {
-        let config = [("group.share.max.share.sessions", "2"), ("log.cleaner.backoff.ms", "1000")];
+        let config = [
+            ("group.share.max.share.sessions", "2"),
+            ("log.cleaner.backoff.ms", "1000"),
+            ("authorizer.class.name", "standard"),
+            ("allow.everyone.if.no.acl.found", "true"),
+        ];
         let mut world = World::with_config(1, &config);
         world.finalize();
         let topic = world.topic("t", 2, topic_config);
@@ -385,4 +391,41 @@ fn requests_outlast_the_election_of_a_coordinator() {
     scene.send_acknowledgement("a", (1, 1), &[1]);
     scene.pass(10_000);
     assert_eq!(scene.acknowledged("a"), Some(ErrorCode::CoordinatorNotAvailable));
+}
+
+#[test]
+fn a_fetch_over_the_quota_acknowledges_but_acquires_nothing() {
+    let mut scene = Scene::new(&[EARLIEST]);
+    scene.produce(0, &["small"]);
+    assert_eq!(acquired(&scene.fetch("b", 10)), [(0, 0, 1)]);
+    (0..2).for_each(|_| scene.produce(0, &[&"x".repeat(20_000)]));
+    scene.world.limit_client(&[(millrace_types::quota::QuotaKey::ConsumerByteRate, 1_000.0)]);
+    let first = scene.fetch("a", 10);
+    assert_eq!(acquired(&first), [(1, 1, 1)], "one batch is above the quota of a window");
+    let release = share_fetch_request::AcknowledgementBatch::default().with_acknowledge_types(vec![2]);
+    let partition = FetchPartition::default().with_acknowledgement_batches(vec![release]);
+    let topic = FetchTopic::default().with_topic_id(scene.topic.0).with_partitions(vec![partition]);
+    scene.send("b", |request| request.topics.push(topic));
+    let empty = scene.received("b").unwrap();
+    assert_eq!((acquired(&empty), empty.error_code, empty.throttle_time_ms), (vec![], 0, first.throttle_time_ms));
+    scene.pass(11_000);
+    assert_eq!(acquired(&scene.fetch("b", 10)), [(0, 0, 2)], "the record was released, and the session goes on");
+}
+
+#[test]
+fn an_open_session_notices_a_revoked_permission() {
+    let mut scene = Scene::new(&[EARLIEST]);
+    scene.produce(0, &["x"]);
+    assert_eq!(acquired(&scene.fetch("a", 1)), [(0, 0, 1)]);
+    scene.send("a", |_| {});
+    scene.world.acl(Permission::Allow, "ANONYMOUS", Operation::Write, (ResourceType::Topic, "t"));
+    scene.produce(0, &["y"]);
+    let refused = ErrorCode::TopicAuthorizationFailed;
+    for response in [scene.received("a").expect("the waiting fetch ends"), scene.fetch("a", 1)] {
+        assert!(response.responses[0].partitions.iter().all(|data| data.error_code == refused.code()));
+        assert_eq!(acquired(&response), []);
+    }
+    assert_eq!(scene.acknowledge("a", (0, 0), &[1]), refused);
+    scene.world.acl(Permission::Deny, "ANONYMOUS", Operation::Read, (ResourceType::Group, "g"));
+    assert_eq!(scene.fetch("a", 1).error_code, ErrorCode::GroupAuthorizationFailed.code());
 }

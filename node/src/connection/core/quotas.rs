@@ -1,0 +1,42 @@
+//! The state of a connection's quotas, as its host needs it.
+
+use millrace_types::Principal;
+
+use super::Connection;
+use crate::connection::request::Request;
+
+impl Connection {
+    /// Returns the identity whose permissions and quotas apply.
+    #[must_use]
+    pub const fn principal(&self) -> &Principal {
+        &self.state.principal
+    }
+
+    /// Whether the client has exceeded a quota, so that the connection neither accepts nor begins requests for a while.
+    /// The client is silent because it was told to wait, so the connection must not be closed as idle.
+    #[must_use]
+    pub fn is_muted(&self) -> bool {
+        self.state.throttle.is_muted()
+    }
+
+    /// Whether the connection is muted, and none of its requests has begun. A shutdown need not wait for such requests.
+    #[must_use]
+    pub fn is_only_muted(&self) -> bool {
+        self.is_muted() && self.requests.iter().all(Request::is_held)
+    }
+
+    /// Whether the client has a quota of thread time. If so, the host reports the time that it spends on the connection
+    /// as [`Worked`](crate::connection::ConnectionEvent::Worked).
+    #[must_use]
+    pub fn is_timed(&self) -> bool {
+        self.state.throttle.is_timed()
+    }
+
+    /// Returns the size of the Produce requests that only wait for their own work. Requests that wait for the end of a
+    /// mute or for another kind of request are left out, since that can take minutes.
+    #[must_use]
+    pub fn produce_bytes(&self) -> usize {
+        let produces = self.requests.iter().take_while(|request| request.is_produce());
+        produces.filter(|request| !(request.is_held() && self.is_muted())).map(|request| request.size).sum()
+    }
+}

@@ -1,0 +1,84 @@
+//! Writes `throttle_time_ms` into an encoded response, so that no request handler has to know the field.
+
+use bytes::Bytes;
+use kafka_protocol::messages::{ApiKey, ApiVersionsResponse, ProduceResponse};
+use kafka_protocol::protocol::{Decodable, Encodable};
+
+use crate::wire::{self, Frame};
+
+/// The place of `throttle_time_ms` in the body of a response.
+enum Place {
+    /// The field begins at this byte.
+    At(usize),
+    /// The field is the last one.
+    Last,
+    /// Fields of variable length surround it. The function decodes the body, sets the field, and encodes it again.
+    Inside(fn(Bytes, i16, i32) -> Option<Frame>),
+}
+
+/// Returns `None` if this version of the response does not have the field.
+fn place(key: ApiKey, version: i16) -> Option<Place> {
+    let first_version = match key {
+        ApiKey::SaslHandshake | ApiKey::SaslAuthenticate | ApiKey::WriteTxnMarkers | ApiKey::DescribeQuorum => {
+            return None;
+        }
+        // An unknown version of ApiVersions is answered with version 0.
+        ApiKey::ApiVersions if version > key.valid_versions().max => return None,
+        ApiKey::Produce | ApiKey::ApiVersions | ApiKey::FindCoordinator | ApiKey::Heartbeat => 1,
+        ApiKey::LeaveGroup | ApiKey::SyncGroup | ApiKey::DescribeGroups | ApiKey::ListGroups => 1,
+        ApiKey::ListOffsets | ApiKey::JoinGroup | ApiKey::OffsetForLeaderEpoch => 2,
+        ApiKey::Metadata | ApiKey::OffsetCommit | ApiKey::OffsetFetch => 3,
+        _ => 0,
+    };
+    (version >= first_version).then_some(match (key, version) {
+        (ApiKey::Produce, ..=8) | (ApiKey::ApiVersions, ..=2) => Place::Last,
+        (ApiKey::Produce, _) => Place::Inside(|body, version, millis| {
+            recode(body, version, |response: ProduceResponse| response.with_throttle_time_ms(millis))
+        }),
+        (ApiKey::ApiVersions, _) => Place::Inside(|body, version, millis| {
+            recode(body, version, |response: ApiVersionsResponse| response.with_throttle_time_ms(millis))
+        }),
+        (ApiKey::OffsetDelete, _) => Place::At(2),
+        _ => Place::At(0),
+    })
+}
+
+/// Sets `throttle_time_ms` in a response, if its version has the field. The first chunk of `response` must be its
+/// length and header.
+///
+/// The chunks themselves are not changed, since they may belong to a cached response or to a mapped segment.
+pub(super) fn stamp(key: ApiKey, version: i16, response: &mut Frame, millis: i32) {
+    let (Some(place), Some(head)) = (place(key, version), response.chunks().first()) else { return };
+    let field = || Bytes::copy_from_slice(&millis.to_be_bytes());
+    let (at, bytes) = match place {
+        Place::At(at) => (head.len() + at, field()),
+        Place::Last => (response.len().saturating_sub(4), field()),
+        Place::Inside(recode) => match recode(response.to_bytes().slice(head.len()..), version, millis) {
+            Some(body) => (head.len(), body.to_bytes()),
+            None => return,
+        },
+    };
+    if at >= head.len() && at + bytes.len() <= response.len() {
+        let mut stamped = Frame::new();
+        let end = at + bytes.len();
+        slices(response, 0, at)
+            .chain([bytes])
+            .chain(slices(response, end, response.len()))
+            .for_each(|chunk| stamped.push(chunk));
+        *response = stamped;
+    }
+}
+
+/// Returns the bytes of `frame` from `from` up to `to`, without a copy.
+fn slices(frame: &Frame, from: usize, to: usize) -> impl Iterator<Item = Bytes> {
+    let mut next = 0;
+    frame.chunks().iter().map(move |chunk| {
+        let start = next;
+        next += chunk.len();
+        chunk.slice(from.clamp(start, next) - start..to.clamp(start, next) - start)
+    })
+}
+
+fn recode<R: Decodable + Encodable>(mut body: Bytes, version: i16, change: impl FnOnce(R) -> R) -> Option<Frame> {
+    wire::encode_body(&change(R::decode(&mut body, version).ok()?), version).ok()
+}
