@@ -16,7 +16,7 @@ pub struct ServeArgs {
     /// Address that clients connect to, one per listener name [default: the bound address].
     #[arg(long, value_name = "ADDRESS")]
     pub advertise: Vec<String>,
-    /// Address of the HTTP admin interface, loopback only; empty turns it off [default: 127.0.0.1:9644].
+    /// Address of the HTTP admin interface, loopback only unless it has a login; empty turns it off [default: 127.0.0.1:9644].
     #[arg(long, value_name = "ADDRESS")]
     pub admin: Option<String>,
     /// The data directory [default: ./millrace-data].
@@ -36,6 +36,9 @@ pub struct ServeArgs {
     /// file, or the host of --listen with port 9792 or a free one].
     #[arg(long, value_name = "ADDRESS")]
     pub peer: Option<String>,
+    /// This broker's folder from `millrace secure`: switches on TLS, logins and ACLs for every interface.
+    #[arg(long, value_name = "DIRECTORY")]
+    pub secure: Option<String>,
     /// A file with configuration keys: TOML, or the server.properties of a Kafka broker.
     #[arg(long, value_name = "FILE", env = "MILLRACE_CONFIG")]
     pub config: Option<String>,
@@ -63,6 +66,7 @@ impl ServeArgs {
             ("--broker-id", "node.id", &self.broker_id),
             ("--cluster-file", "cluster.file", &self.cluster_file),
             ("--peer", "peer.listener", &self.peer),
+            ("--secure", "security.dir", &self.secure),
         ];
         for (flag, key, value) in single {
             if let Some(value) = value {
@@ -70,7 +74,10 @@ impl ServeArgs {
             }
         }
         for pair in &self.set {
-            let (key, value) = pair.split_once('=').ok_or_else(|| format!("flag --set: `{pair}` is not KEY=VALUE"))?;
+            // The text after a mistyped separator may be a password, so the error quotes only the key.
+            let quoted = pair.split([':', ' ']).next().unwrap_or_default();
+            let (key, value) =
+                pair.split_once('=').ok_or_else(|| format!("flag --set: `{quoted}` is not KEY=VALUE"))?;
             values.push(("--set", key.trim().to_owned(), value.trim().to_owned()));
         }
         // Treat an empty file name as not given, since Docker Compose passes unset variables as empty ones.

@@ -7,7 +7,7 @@ use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use millrace_client::{Consumer, ConsumerConfig, Delivery, OffsetReset, OffsetSpec, Producer, ProducerConfig};
-use millrace_client::{ProducerRecord, TopicPartition};
+use millrace_client::{ProducerRecord, Security, TopicPartition};
 
 use super::DEADLINE;
 
@@ -82,6 +82,11 @@ pub fn runtime() -> tokio::runtime::Runtime {
 /// Starts a producer thread that sends as fast as possible until it is stopped, and then waits for all
 /// acknowledgements. Joining the thread yields the number of records sent.
 pub fn produce(bootstrap: &str, progress: &Arc<Progress>) -> JoinHandle<u64> {
+    produce_with(bootstrap, &Security::new(), progress)
+}
+
+/// Like [`produce`], for a secured listener.
+pub fn produce_with(bootstrap: &str, security: &Security, progress: &Arc<Progress>) -> JoinHandle<u64> {
     let mut config = ProducerConfig::new(bootstrap);
     config.linger = Duration::from_millis(1);
     config.batch_size = 8 << 10;
@@ -94,7 +99,7 @@ pub fn produce(bootstrap: &str, progress: &Arc<Progress>) -> JoinHandle<u64> {
     config.client.request_timeout = Duration::from_secs(2);
     config.client.retry_backoff = Duration::from_millis(10);
     config.client.retry_backoff_max = Duration::from_millis(50);
-    let progress = Arc::clone(progress);
+    let (config, progress) = (security.secure(config), Arc::clone(progress));
     std::thread::spawn(move || {
         let sent = runtime().block_on(async {
             let producer = Producer::connect(config).await.expect("a valid configuration");
@@ -145,10 +150,15 @@ async fn collect(mut outcomes: tokio::sync::mpsc::Receiver<(u64, Delivery)>, pro
 
 /// Consumes every partition from the beginning to the end, and returns each partition's (offset, number) pairs.
 pub fn consume(bootstrap: &str) -> BTreeMap<i32, Vec<(i64, u64)>> {
+    consume_with(bootstrap, &Security::new())
+}
+
+/// Like [`consume`], for a secured listener.
+pub fn consume_with(bootstrap: &str, security: &Security) -> BTreeMap<i32, Vec<(i64, u64)>> {
     let mut config = ConsumerConfig::new(bootstrap);
     config.offset_reset = OffsetReset::Earliest;
     runtime().block_on(async {
-        let consumer = Consumer::connect(config).await.expect("a valid configuration");
+        let consumer = Consumer::connect(security.secure(config)).await.expect("a valid configuration");
         let partitions: Vec<_> = (0..PARTITIONS).map(|partition| TopicPartition::new(TOPIC, partition)).collect();
         let latest = partitions.iter().map(|partition| (partition.clone(), OffsetSpec::Latest)).collect();
         let ends = consumer.offsets(&latest).await.expect("the end offsets");
