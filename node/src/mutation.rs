@@ -25,6 +25,64 @@ pub enum Mutation {
     AbortWithoutAllCoordinators,
     /// A producer's later batch is appended although its earlier one was refused.
     OvertakeRefusedBatch,
+    /// Security S2: requests are served although the client has not logged in.
+    ServeWithoutLogin,
+    /// Security S4: a broker that has not loaded its users refuses a password, instead of closing the connection.
+    RefuseBeforeReady,
+    /// Security S6: a client may ask to act as another user.
+    AnyAuthorizationId,
+    /// Security S6: the last SCRAM message need not repeat the header of the first.
+    AnyScramHeader,
+    /// Security S6: the last SCRAM message may have any nonce.
+    AnyScramNonce,
+    /// Security S6: every SCRAM proof is accepted.
+    AnyScramProof,
+    /// Security S6: all logins of a connection have the same SCRAM nonce.
+    RepeatScramNonce,
+    /// Security S7: an unknown user is refused at the first SCRAM message.
+    RefuseUnknownUserEarly,
+    /// Security S7: all unknown users get the same salt.
+    OneDecoyForAll,
+    /// A credential or a token may name the user ANONYMOUS, or no user.
+    LogInAsAnonymous,
+    /// Security S8: a token of any issuer is accepted.
+    AnyTokenIssuer,
+    /// Security S8: a token for any audience is accepted.
+    AnyTokenAudience,
+    /// Security S8: a token is accepted after its expiry.
+    AcceptExpiredToken,
+    /// Security S8: a token is accepted before the time in its claim `nbf`.
+    AcceptEarlyToken,
+    /// Security S9: a session lasts longer than its token.
+    OutliveToken,
+    /// Security S9: requests are served after the session has expired.
+    KeepExpiredSession,
+    /// Security S9: a session goes on although its credential was changed or removed.
+    KeepSessionOfOldCredential,
+    /// Security S9: a re-authentication may change the user or the mechanism.
+    RenewAsOtherUser,
+    /// Security S12: every operation is allowed although ACLs are on.
+    AllowEverything,
+    /// Security S14: a connection keeps its ACL decisions although the ACLs or its principal have changed.
+    KeepOldDecisions,
+    /// Security S14: a fetch session does not check its idle partitions again after the ACLs have changed.
+    TrustIdlePartitions,
+    /// Security S12: cached responses and fetch sessions are shared between principals.
+    ShareAcrossPrincipals,
+    /// Security S16: a connection over its quota goes on reading requests.
+    NeverMute,
+    /// Security S16: a fetch that has waited as it was told can again get no records.
+    FetchWithoutTurns,
+    /// Security S15: bytes are forgotten with their sample, although the client has not waited for them.
+    ForgetQuotaDebt,
+    /// Security S15: a greedy client repeats its first burst in every window.
+    BurstEveryWindow,
+    /// Security S15: each client id of a user gets the whole quota of that user.
+    RatePerClientId,
+    /// Security S15: every client id that a client invents gets a rate of its own.
+    UnboundedRates,
+    /// Security S15: topics are created and deleted although `controller_mutation_rate` is exceeded.
+    IgnoreMutationQuota,
 }
 
 millrace_types::mutation_switch!(Mutation);

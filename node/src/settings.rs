@@ -6,7 +6,10 @@ use std::time::Duration;
 use millrace_coordinator::{Assignor, ConsumerConfig, ConsumerTiming, Migration, ShareSettings};
 use millrace_metadata::Image;
 use millrace_metadata::config::{BrokerConfig, RACK_AWARE_SELECTOR};
+use millrace_metadata::security::Authorizer;
 use millrace_types::{BrokerId, Incarnation};
+
+use crate::login::Logins;
 
 /// The configuration and the environment of a broker, as its cores need them.
 ///
@@ -28,6 +31,12 @@ pub struct Settings {
     pub queued_max_request_bytes: usize,
     /// The maximum number of requests of one connection without a response (`connection.max.in.flight.requests`).
     pub max_in_flight_requests: usize,
+    /// The most bytes of unanswered Produce requests of one user (`principal.max.in.flight.bytes`); 0 for no limit.
+    pub principal_max_in_flight_bytes: u32,
+    /// The number of samples over which the rate of a quota is measured (`quota.window.num`).
+    pub quota_samples: u32,
+    /// The length of one sample of a quota (`quota.window.size.seconds`).
+    pub quota_sample: Duration,
     /// How long a connection may be idle (`connections.max.idle.ms`); `None` for no limit.
     pub connections_max_idle: Option<Duration>,
     /// The maximum bytes in one Fetch response (`fetch.max.bytes`).
@@ -69,6 +78,10 @@ pub struct Settings {
     pub transaction_max_timeout: Duration,
     /// How long an idle transactional id is kept (`transactional.id.expiration.ms`).
     pub transactional_id_expiration: Duration,
+    /// Whether ACLs are on, and the settings that apply beside them.
+    pub authorizer: Authorizer,
+    /// Settings of SASL logins, for each listener.
+    pub logins: Logins,
     /// Limits that can change while the broker runs.
     pub limits: Limits,
     /// Total and free space of the disk that holds the data directory.
@@ -212,6 +225,9 @@ impl Settings {
             // A negative value means no bound, as in Kafka.
             queued_max_request_bytes: usize::try_from(config.number("queued.max.request.bytes")).unwrap_or(usize::MAX),
             max_in_flight_requests: size("connection.max.in.flight.requests"),
+            principal_max_in_flight_bytes: int(config.number("principal.max.in.flight.bytes")).unsigned_abs(),
+            quota_samples: int(config.number("quota.window.num")).unsigned_abs(),
+            quota_sample: millis("quota.window.size.seconds") * 1_000,
             connections_max_idle: u64::try_from(config.number("connections.max.idle.ms"))
                 .ok()
                 .map(Duration::from_millis),
@@ -238,6 +254,8 @@ impl Settings {
             },
             transaction_max_timeout: millis("transaction.max.timeout.ms"),
             transactional_id_expiration: millis("transactional.id.expiration.ms"),
+            authorizer: Authorizer::of(config),
+            logins: Logins::new(config),
             limits: Limits {
                 max_connections: limit("max.connections"),
                 max_connections_per_ip: limit("max.connections.per.ip"),

@@ -4,6 +4,7 @@
 mod exactly_once;
 #[cfg(feature = "mutations")]
 mod membership;
+mod security;
 
 use std::fmt;
 
@@ -124,12 +125,12 @@ mod table {
     use millrace_storage::mutation::Mutation as Storage;
 
     use super::Catcher::{self, Simulator, Test};
-    use super::{Profile, Rule, exactly_once, membership};
+    use super::{Profile, Rule, exactly_once, membership, security};
 
     pub(super) fn all() -> Vec<Rule> {
         let storage = STORAGE.iter().map(|(mutation, catcher)| single(mutation, *catcher));
         let replica = REPLICA.iter().map(|(mutation, catcher)| single(mutation, *catcher));
-        let groups = GROUPS.iter().map(|(mutation, catcher)| single(mutation, *catcher));
+        let groups = GROUPS.iter().chain(security::NODE).map(|(mutation, catcher)| single(mutation, *catcher));
         let peer = PEER.iter().map(|(mutation, catcher)| cluster(mutation, *catcher));
         let members = MEMBERS.iter().map(|(mutation, catcher)| cluster(mutation, *catcher));
         let targets = TARGETS.iter().map(|(mutation, catcher)| cluster(mutation, *catcher));
@@ -223,7 +224,7 @@ mod table {
 
     /// The mutations of the metadata store and the group coordinators.
     pub(super) fn node() -> impl Iterator<Item = (Node, Catcher)> {
-        GROUPS.iter().chain(TARGETS).copied()
+        GROUPS.iter().chain(TARGETS).chain(security::NODE).copied()
     }
 
     /// Mutations that answer a request before its change is durable.

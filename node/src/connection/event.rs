@@ -1,20 +1,23 @@
 //! The events and effects of a connection.
 
+use std::time::Duration;
+
 use bytes::Bytes;
 use millrace_protocol::{BatchError, CheckJob, ValidBatches};
 use millrace_storage::WarmJob;
-use millrace_types::{Instant, TopicPartition};
+use millrace_types::{Instant, SaslMechanism, TopicPartition};
 
 use crate::api::BuildJob;
 use crate::audit::AuditEvent;
 use crate::call::{Answer, Call};
+use crate::login::{LoginJob, LoginResult, Verdict};
 use crate::wire::{Frame, WireError};
 
 /// An input of a connection.
 #[derive(Debug)]
 pub enum ConnectionEvent {
     /// A whole frame arrived: the bytes after the length prefix. The host delivers frames only while
-    /// [`super::Connection::wants_frames`] returns true.
+    /// [`super::Connection::wants_frames`] returns true, or did so when the frame was read.
     Frame(Bytes),
     /// The answer to a call.
     Answer {
@@ -42,6 +45,11 @@ pub enum ConnectionEvent {
         /// The response's body.
         body: Result<Frame, WireError>,
     },
+    /// A worker thread has checked the password or the token of a login.
+    Verified(Verdict),
+    /// A thread has spent this time on the connection. It counts against the client's `request_percentage`, and causes
+    /// no effect.
+    Worked(Duration),
     /// The timer set by the latest `Timer` effect has fired.
     Timer,
     /// The socket is closed: abandon the waiting requests.
@@ -88,6 +96,10 @@ pub enum ConnectionEffect {
         /// The job that builds the response.
         job: BuildJob,
     },
+    /// Check a password or a token on a worker thread. Completes as [`ConnectionEvent::Verified`].
+    Verify(LoginJob),
+    /// Count the end of a login in the metrics. The mechanism is `None` if the client has named no enabled one.
+    LoginEnded(Option<SaslMechanism>, LoginResult),
     /// Deliver [`ConnectionEvent::Timer`] at this moment; replaces the previous timer.
     Timer(Instant),
     /// Write an event to the audit log.

@@ -3,6 +3,7 @@
 
 mod core;
 mod event;
+mod gate;
 mod load;
 mod request;
 #[cfg(test)]

@@ -53,6 +53,10 @@ impl HostedConnection {
                 ConnectionEffect::Build { token, job } => {
                     host.compute(Pool::Responses, id, move || ConnectionEvent::Built { token, body: job.run() });
                 }
+                ConnectionEffect::Verify(job) => {
+                    host.compute(Pool::Logins, id, move || ConnectionEvent::Verified(job.run()));
+                }
+                ConnectionEffect::LoginEnded(mechanism, result) => host.login_ended(mechanism, result),
                 ConnectionEffect::Audit(event) => host.audit(*event),
                 ConnectionEffect::Timer(at) => host.set_timer(Address::Connection(id), at),
             }

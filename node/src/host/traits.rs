@@ -9,12 +9,13 @@ use millrace_cluster::sessions::{Refusal, SocketEffect};
 use millrace_raft::{ReplicaInstance, Settings};
 use millrace_replica::{ConnectionId, ForceRefusal, Forced, Part, Room};
 use millrace_storage::{Disk, FlushWork, Log, LogConfig, LogError, Recovery, StorageJob};
-use millrace_types::{BrokerId, Instant, TopicPartition};
+use millrace_types::{BrokerId, Instant, SaslMechanism, TopicPartition};
 
 use super::{Address, HostedCoordinator, HostedPartition, JournalWrite, LogToOpen, Message, WalWrite};
 use crate::audit::AuditEvent;
 use crate::connection::ConnectionEvent;
 use crate::front_state::FrontState;
+use crate::login::LoginResult;
 use crate::wire::Frame;
 
 /// The environment in which cores run: an actor thread in the real broker, or a simulated process in the simulator.
@@ -110,6 +111,9 @@ pub enum Pool {
     Checks,
     /// Builds large responses.
     Responses,
+    /// Checks passwords and tokens. Strangers can fill this pool, so it may refuse a job. The host then delivers
+    /// [`Verdict::Undecided`](crate::login::Verdict::Undecided) in place of the job's result.
+    Logins,
 }
 
 /// The threads on which cores run, and the messages between them.
@@ -163,6 +167,9 @@ pub trait Observer {
 
     /// A login or a request was refused, or an administrative request was allowed.
     fn audit(&mut self, _event: AuditEvent) {}
+
+    /// A SASL login or its session has ended. `mechanism` is `None` if the client has named no enabled one.
+    fn login_ended(&mut self, _mechanism: Option<SaslMechanism>, _result: LoginResult) {}
 
     /// A transaction that no coordinator would have ended was aborted.
     fn hanging_transaction_aborted(&mut self) {}

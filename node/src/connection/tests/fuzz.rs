@@ -52,6 +52,7 @@ fn deliver(shared: &Arc<FrontState>, frame: Bytes) -> Fate {
                     events.push(ConnectionEvent::Built { token, body: job.run() });
                 }
                 ConnectionEffect::Warm { token, .. } => events.push(ConnectionEvent::Warmed { token }),
+                ConnectionEffect::Verify(_) | ConnectionEffect::LoginEnded(..) => panic!("the listener has no SASL"),
                 ConnectionEffect::Timer(_) => events.insert(0, ConnectionEvent::Timer),
                 ConnectionEffect::CancelWatch { .. } | ConnectionEffect::Audit(_) => {}
             }

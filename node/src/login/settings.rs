@@ -1,0 +1,101 @@
+//! The settings of logins, for each listener.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use millrace_metadata::config::{BrokerConfig, listener_key};
+use millrace_types::SaslMechanism;
+
+/// The login settings of all listeners.
+#[derive(Debug)]
+pub struct Logins {
+    common: Arc<LoginSettings>,
+    /// The listeners that have keys of their own, by their names in upper case.
+    own: BTreeMap<String, Arc<LoginSettings>>,
+}
+
+impl Logins {
+    /// Reads the settings from a broker's configuration.
+    #[must_use]
+    pub fn new(config: &BrokerConfig) -> Self {
+        let named = config.iter().filter_map(|(key, _)| listener_key(key)).map(|(listener, _)| listener);
+        let own =
+            named.map(|name| (name.to_ascii_uppercase(), Arc::new(LoginSettings::new(&config.of_listener(name)))));
+        Self { common: Arc::new(LoginSettings::new(config)), own: own.collect() }
+    }
+
+    /// Returns the settings of the listener with this name.
+    #[must_use]
+    pub fn of(&self, listener: &str) -> &Arc<LoginSettings> {
+        self.own.get(&listener.to_ascii_uppercase()).unwrap_or(&self.common)
+    }
+}
+
+/// The login settings of one listener.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct LoginSettings {
+    /// The mechanisms that clients may use (`sasl.enabled.mechanisms`).
+    pub mechanisms: Vec<SaslMechanism>,
+    /// How long the answer to a failed login is held back (`connection.failed.authentication.delay.ms`).
+    pub failure_delay: Duration,
+    /// The longest time for which a login is valid (`connections.max.reauth.ms`); `None` for no limit.
+    pub max_lifetime: Option<Duration>,
+    /// The requirements of OAUTHBEARER tokens.
+    pub tokens: TokenRules,
+}
+
+/// The claims that an OAUTHBEARER token must have.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct TokenRules {
+    /// The only accepted issuer (`sasl.oauthbearer.expected.issuer`). Without one, no token is accepted.
+    pub issuer: Option<String>,
+    /// A token must name one of these audiences (`sasl.oauthbearer.expected.audience`).
+    pub audiences: Vec<String>,
+    /// The tolerated difference between the clocks of broker and issuer, in milliseconds
+    /// (`sasl.oauthbearer.clock.skew.seconds`).
+    pub skew_ms: i64,
+}
+
+impl LoginSettings {
+    /// Reads the settings from the configuration as one listener sees it. Unknown mechanisms are left out here, since
+    /// the broker refuses to start if a SASL listener has one.
+    #[must_use]
+    pub fn new(config: &BrokerConfig) -> Self {
+        let millis = |key: &str| Duration::from_millis(u64::try_from(config.number(key)).unwrap_or(0));
+        let list = |key: &str| -> Vec<String> {
+            let text = config.value(key).unwrap_or_default();
+            text.split(',').map(str::trim).filter(|item| !item.is_empty()).map(str::to_owned).collect()
+        };
+        Self {
+            mechanisms: list("sasl.enabled.mechanisms").iter().filter_map(|name| name.parse().ok()).collect(),
+            failure_delay: millis("connection.failed.authentication.delay.ms"),
+            max_lifetime: Some(millis("connections.max.reauth.ms")).filter(|lifetime| !lifetime.is_zero()),
+            tokens: TokenRules {
+                issuer: config.value("sasl.oauthbearer.expected.issuer").filter(|issuer| !issuer.is_empty()),
+                audiences: list("sasl.oauthbearer.expected.audience"),
+                skew_ms: config.number("sasl.oauthbearer.clock.skew.seconds").saturating_mul(1_000),
+            },
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_listener_overrides_the_common_keys() {
+        let config = BrokerConfig::new([
+            ("connections.max.reauth.ms", "5000"),
+            ("listener.name.outside.sasl.enabled.mechanisms", "OAUTHBEARER"),
+            ("listener.name.outside.oauthbearer.sasl.oauthbearer.expected.audience", "a, b"),
+        ]);
+        let logins = Logins::new(&config.unwrap());
+        let (outside, other) = (logins.of("OUTSIDE"), logins.of("INSIDE"));
+        assert_eq!(outside.mechanisms, [SaslMechanism::OAuthBearer]);
+        assert_eq!(outside.tokens.audiences, ["a", "b"]);
+        assert_eq!(outside.max_lifetime, Some(Duration::from_secs(5)));
+        assert_eq!((other.mechanisms.len(), other.tokens.audiences.len()), (3, 0));
+    }
+}
