@@ -13,6 +13,13 @@ use tokio::sync::Semaphore;
 #[derive(Debug)]
 pub(crate) struct Job(JoinHandle<()>);
 
+impl Job {
+    /// Runs `task` on the caller's arbiter.
+    pub(crate) fn spawn(task: impl Future<Output = ()> + 'static) -> Self {
+        Self(actix_rt::spawn(task))
+    }
+}
+
 impl Drop for Job {
     fn drop(&mut self) {
         self.0.abort();

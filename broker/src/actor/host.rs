@@ -7,15 +7,17 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use millrace_cluster::sessions::{Refusal, SocketEffect};
+use millrace_node::audit::AuditEvent;
 use millrace_node::connection::ConnectionEvent;
 use millrace_node::host::{
     Address, Completer, Context, DiskIo, Host, HostedCoordinator, HostedPartition, JournalWrite, LogToOpen, Message,
     Network, Observer, Pool, Threads, Timers, WalWrite,
 };
+use millrace_node::login::LoginResult;
 use millrace_raft::ReplicaInstance;
 use millrace_replica::{ConnectionId, ForceRefusal, Forced};
 use millrace_storage::{FlushWork, Log, LogConfig, LogError, Recovery, StorageJob};
-use millrace_types::{BrokerId, Instant, TopicPartition};
+use millrace_types::{BrokerId, Instant, SaslMechanism, TopicPartition};
 
 use super::arbiter::Local;
 use super::storage_queue::Work;
@@ -129,8 +131,9 @@ impl Threads for ArbiterHost<'_> {
         let workers = match pool {
             Pool::Checks => &self.0.shared.checks,
             Pool::Responses => &self.0.shared.builds,
+            Pool::Logins => return self.0.connections.check_login(id, &self.0.shared.logins, job),
         };
-        self.0.connections.compute(id, workers, job);
+        self.0.connections.compute(id, (workers, self.0.shared.node.quotas.exist()), job);
     }
 }
 
@@ -188,6 +191,14 @@ impl Observer for ArbiterHost<'_> {
             sessions.log_refusal(broker, by_remote, reason);
             sessions.report_now();
         }
+    }
+
+    fn audit(&mut self, event: AuditEvent) {
+        self.0.shared.audit.record(event);
+    }
+
+    fn login_ended(&mut self, mechanism: Option<SaslMechanism>, result: LoginResult) {
+        crate::metrics::logins::count(mechanism, result);
     }
 
     fn hanging_transaction_aborted(&mut self) {

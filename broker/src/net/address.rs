@@ -95,6 +95,12 @@ impl ListenerAddress {
     }
 }
 
+/// Whether `host` names this machine's loopback interface. An IPv6 address may have brackets.
+pub(crate) fn is_loopback(host: &str) -> bool {
+    let address = host.trim_matches(['[', ']']).parse::<IpAddr>();
+    host.eq_ignore_ascii_case("localhost") || address.is_ok_and(|ip| ip.to_canonical().is_loopback())
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -1,0 +1,139 @@
+//! The current keys of one listener, and the thread that reads them again.
+//!
+//! A token may name a key that the issuer has published since the last read. Its check does not wait for a new read,
+//! because all logins share the worker threads. The connection is closed instead, and the client tries again. The token
+//! is refused only once a later read has not found the key either.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::sync::mpsc::{self, Receiver, RecvTimeoutError, SyncSender};
+use std::time::Duration;
+
+use millrace_node::login::TokenError;
+use parking_lot::Mutex;
+
+use super::jwk::Key;
+use super::source::{JwksError, Source};
+use crate::metrics::figure;
+use crate::metrics::logins::{JWKS_KEYS, JWKS_READS};
+
+/// The pause after a failed read, and after a read that a token has caused. Strangers can send such tokens, and must
+/// not make the broker flood the issuer.
+const PAUSE: Duration = Duration::from_secs(5);
+
+/// The most unknown ids of keys that are remembered.
+const MAX_UNKNOWN: usize = 256;
+
+/// The keys of one listener. Dropping it ends its thread.
+#[derive(Debug)]
+pub(super) struct KeyRing {
+    known: Arc<Mutex<Known>>,
+    /// Asks the thread for a read.
+    wanted: SyncSender<()>,
+    /// Nothing is sent here. Its end interrupts a pause of the thread.
+    _alive: SyncSender<()>,
+}
+
+/// The result of the reads so far. They are numbered from 1.
+#[derive(Debug, Default)]
+pub(super) struct Known {
+    keys: Vec<Key>,
+    /// The number of the latest read that has begun.
+    begun: u64,
+    /// The number of the read that `keys` are from.
+    succeeded: u64,
+    /// Ids that tokens have named and `keys` lacked, each with the value of `begun` at its first sight.
+    unknown: VecDeque<(String, u64)>,
+}
+
+impl Known {
+    pub(super) fn begin_read(&mut self) {
+        self.begun += 1;
+    }
+
+    pub(super) fn finish_read(&mut self, keys: Vec<Key>) {
+        (self.keys, self.succeeded) = (keys, self.begun);
+    }
+
+    pub(super) fn with_id(&mut self, id: &str) -> Result<Vec<Key>, TokenError> {
+        let keys: Vec<Key> = self.keys.iter().filter(|key| key.id == id).cloned().collect();
+        if !keys.is_empty() {
+            return Ok(keys);
+        }
+        match self.unknown.iter().find(|(unknown, _)| unknown == id) {
+            Some((_, seen)) if *seen < self.succeeded => {
+                return Err(TokenError::Invalid("the JWKS has no key with the id that the token names"));
+            }
+            Some(_) => {}
+            None => {
+                if self.unknown.len() == MAX_UNKNOWN {
+                    self.unknown.pop_front();
+                }
+                self.unknown.push_back((id.to_owned(), self.begun));
+            }
+        }
+        Err(TokenError::KeyUnavailable)
+    }
+}
+
+impl KeyRing {
+    /// Reads the keys now and after each `refresh`. A file is read before this returns, and a URL in the background.
+    pub(super) fn start(listener: &str, source: Source, refresh: Duration) -> Result<Self, JwksError> {
+        let reader = Reader { listener: listener.to_owned(), source, known: Arc::default() };
+        let is_file = matches!(reader.source, Source::File(_));
+        if is_file {
+            reader.read()?;
+        }
+        let ((wanted, requests), (alive, ended)) = (mpsc::sync_channel(1), mpsc::sync_channel(0));
+        let ring = Self { known: Arc::clone(&reader.known), wanted, _alive: alive };
+        let first = if is_file { refresh } else { Duration::ZERO };
+        let follow = move || reader.follow(first, refresh, &requests, &ended);
+        std::thread::Builder::new().name("jwks".to_owned()).spawn(follow).map_err(JwksError::Thread)?;
+        Ok(ring)
+    }
+
+    /// Returns the keys with this id. If there is none, asks for another read.
+    pub(super) fn with_id(&self, id: &str) -> Result<Vec<Key>, TokenError> {
+        let keys = self.known.lock().with_id(id);
+        if keys.is_err() {
+            let _asked_already = self.wanted.try_send(());
+        }
+        keys
+    }
+}
+
+struct Reader {
+    listener: String,
+    source: Source,
+    known: Arc<Mutex<Known>>,
+}
+
+impl Reader {
+    fn follow(&self, mut wait: Duration, refresh: Duration, requests: &Receiver<()>, ended: &Receiver<()>) {
+        loop {
+            let is_requested = match requests.recv_timeout(wait) {
+                Ok(()) => true,
+                Err(RecvTimeoutError::Timeout) => false,
+                Err(RecvTimeoutError::Disconnected) => return,
+            };
+            wait = refresh;
+            if let Err(error) = self.read() {
+                let listener = &self.listener;
+                tracing::warn!(listener, %error, "cannot read the JWKS; earlier keys stay in use, and the broker retries");
+                wait = if is_requested { Duration::ZERO } else { PAUSE.min(refresh) };
+            }
+            if is_requested && ended.recv_timeout(PAUSE.min(refresh)) != Err(RecvTimeoutError::Timeout) {
+                return;
+            }
+        }
+    }
+
+    fn read(&self) -> Result<(), JwksError> {
+        self.known.lock().begin_read();
+        let read = self.source.read().map(|keys| self.known.lock().finish_read(keys));
+        let result = if read.is_ok() { "ok" } else { "failed" };
+        metrics::counter!(JWKS_READS, "listener" => self.listener.clone(), "result" => result).increment(1);
+        metrics::gauge!(JWKS_KEYS, "listener" => self.listener.clone()).set(figure(self.known.lock().keys.len()));
+        read
+    }
+}

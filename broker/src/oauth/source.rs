@@ -1,0 +1,122 @@
+//! The place of a JWKS: a file or a URL.
+//!
+//! Only the broker's own configuration names that place. So the broker follows no redirect, and uses no proxy from its
+//! environment.
+
+use std::fs::File;
+use std::io::{self, Read};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use millrace_client::pem::{self, PemError};
+use millrace_metadata::config::BrokerConfig;
+use thiserror::Error;
+use ureq::Agent;
+use ureq::http::{StatusCode, Uri};
+use ureq::tls::{Certificate, RootCerts, TlsConfig};
+
+use super::jwk::{self, Key};
+
+/// The largest JWKS, in bytes.
+const MAX_BYTES: u64 = 1 << 20;
+
+/// The longest time for one request, from resolving the host to the last byte.
+const TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The reason why the keys of tokens cannot be read. It does not repeat a URL, which may contain a password.
+#[derive(Debug, Error)]
+pub(super) enum JwksError {
+    #[error("write a path, or a URL that begins with file:, https:// or http://")]
+    Place,
+    #[error("`sasl.oauthbearer.jwks.truststore.location`: {0}")]
+    Truststore(#[from] PemError),
+    #[error("this machine has no trusted CAs: install them, or set `sasl.oauthbearer.jwks.truststore.location`")]
+    NoRoots,
+    #[error("cannot read {}: {error}", path.display())]
+    File { path: PathBuf, error: io::Error },
+    #[error("the request has failed: {0}")]
+    Request(#[from] ureq::Error),
+    #[error("the server has answered {0}; redirects are not followed")]
+    Status(StatusCode),
+    #[error("{0}")]
+    Content(&'static str),
+    #[error("cannot start a thread: {0}")]
+    Thread(io::Error),
+}
+
+/// The place of a JWKS.
+pub(super) enum Source {
+    File(PathBuf),
+    Url(Uri, Agent),
+}
+
+impl Source {
+    /// Returns the place that a listener's configuration names.
+    pub(super) fn of(config: &BrokerConfig) -> Result<Self, JwksError> {
+        let place = config.value("sasl.oauthbearer.jwks.endpoint.url").unwrap_or_default();
+        if let Some(path) = place.strip_prefix("file://").or_else(|| place.strip_prefix("file:")) {
+            return Ok(Self::File(path.into()));
+        }
+        if !place.contains("://") {
+            return Ok(Self::File(place.into()));
+        }
+        let url: Uri = place.parse().map_err(|_| JwksError::Place)?;
+        let roots = match url.scheme_str() {
+            Some("https") => roots(config.get("sasl.oauthbearer.jwks.truststore.location"))?,
+            Some("http") => {
+                if !url.host().is_some_and(crate::net::address::is_loopback) {
+                    tracing::warn!("the JWKS is read without TLS, so anybody on its network path can forge tokens");
+                }
+                RootCerts::new_with_certs(&[])
+            }
+            _ => return Err(JwksError::Place),
+        };
+        let provider = Arc::new(crate::tls::provider());
+        let tls = TlsConfig::builder().unversioned_rustls_crypto_provider(provider).root_certs(roots).build();
+        let agent = Agent::config_builder()
+            .tls_config(tls)
+            .proxy(None)
+            .max_redirects(0)
+            .max_idle_connections(0)
+            .http_status_as_error(false)
+            .timeout_global(Some(TIMEOUT))
+            .user_agent("millrace");
+        Ok(Self::Url(url, agent.build().new_agent()))
+    }
+
+    /// Reads the keys. This blocks, for a URL up to [`TIMEOUT`].
+    pub(super) fn read(&self) -> Result<Vec<Key>, JwksError> {
+        let mut jwks = Vec::new();
+        match self {
+            Self::File(path) => {
+                let read = File::open(path).and_then(|file| file.take(MAX_BYTES + 1).read_to_end(&mut jwks));
+                read.map_err(|error| JwksError::File { path: path.clone(), error })?;
+            }
+            Self::Url(url, agent) => {
+                let response = agent.get(url.clone()).call()?;
+                if response.status() != StatusCode::OK {
+                    return Err(JwksError::Status(response.status()));
+                }
+                let mut body = response.into_body().into_reader().take(MAX_BYTES + 1);
+                body.read_to_end(&mut jwks).map_err(ureq::Error::from)?;
+            }
+        }
+        if jwks.len() as u64 > MAX_BYTES {
+            return Err(JwksError::Content("the content is larger than 1 MiB"));
+        }
+        jwk::keys_of(&jwks).map_err(JwksError::Content)
+    }
+}
+
+/// Returns the CAs in the file `truststore`, or else those of the machine.
+fn roots(truststore: Option<&str>) -> Result<RootCerts, JwksError> {
+    let certificates = match truststore.filter(|path| !path.is_empty()).map(Path::new) {
+        Some(path) => pem::certificates(pem::read(path)?.expose()).map_err(|error| error.in_file(path))?,
+        None => rustls_native_certs::load_native_certs().certs,
+    };
+    if certificates.is_empty() {
+        return Err(JwksError::NoRoots);
+    }
+    Ok(certificates.iter().map(|der| Certificate::from_der(der).to_owned()).into())
+}
