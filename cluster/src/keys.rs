@@ -1,5 +1,6 @@
 //! The cluster keys. A broker proves with them that it may join or contact the cluster, and encrypts its gossip
-//! datagrams with them (membership J10, G3, G4).
+//! datagrams with them (membership J10, G3, G4). Each key is also the seed of a CA for TLS between brokers (security
+//! S23).
 //!
 //! A broker sends with the first key of its key ring, and accepts any key of the ring. So a key can be replaced without
 //! downtime in three rounds: add the new key everywhere, make it the first everywhere, remove the old one.
@@ -11,6 +12,7 @@ use std::fmt;
 
 use hmac::{Hmac, Mac};
 use millrace_mutation::mutation;
+use millrace_types::Secret;
 use sha2::Sha256;
 
 pub use datagram::{ClusterTag, MAX_DATAGRAM, NONCE_LENGTH, SEAL_LENGTH, Unopened};
@@ -19,12 +21,13 @@ pub use text::{KeyFileError, MAX_KEYS};
 /// The length of a key and of a proof, in bytes.
 const KEY_LENGTH: usize = 32;
 
-/// The secrets that are derived from one key. Proofs and datagrams use separate secrets, so that a proof reveals
-/// nothing about the datagrams.
+/// The secrets that are derived from one key. Each use has a secret of its own, so that one use reveals nothing
+/// about another.
 #[derive(Clone, PartialEq, Eq)]
 struct Key {
     proofs: [u8; KEY_LENGTH],
     datagrams: [u8; KEY_LENGTH],
+    authority: Secret<[u8; KEY_LENGTH]>,
     /// Identifies the key in logs and datagrams, whatever its position in the file. It is no secret.
     fingerprint: [u8; 4],
 }
@@ -34,7 +37,12 @@ impl Key {
         let derive =
             |purpose: &str| -> [u8; KEY_LENGTH] { mac(secret, purpose.as_bytes()).finalize().into_bytes().into() };
         let [a, b, c, d, ..] = derive("millrace fingerprint 1");
-        Self { proofs: derive("millrace proof 1"), datagrams: derive("millrace datagram 1"), fingerprint: [a, b, c, d] }
+        Self {
+            proofs: derive("millrace proof 1"),
+            datagrams: derive("millrace datagram 1"),
+            authority: Secret::new(derive("millrace authority 1")),
+            fingerprint: [a, b, c, d],
+        }
     }
 }
 
@@ -81,6 +89,17 @@ impl KeyRing {
     #[must_use]
     pub fn verify(&self, challenge: &[u8], proof: &[u8; 32]) -> bool {
         self.accepted().iter().any(|key| mac(&key.proofs, challenge).verify_slice(proof).is_ok())
+    }
+
+    /// Returns the Ed25519 seed of the CA that signs this broker's certificate.
+    #[must_use]
+    pub const fn issuing_seed(&self) -> &Secret<[u8; 32]> {
+        &self.first.authority
+    }
+
+    /// Returns the Ed25519 seeds of the CAs whose certificates this broker accepts.
+    pub fn trusted_seeds(&self) -> impl Iterator<Item = &Secret<[u8; 32]>> {
+        self.accepted().into_iter().map(|key| &key.authority)
     }
 
     /// The keys to accept: all keys of the ring, since brokers switch to a new key one by one (membership G4).

@@ -15,6 +15,7 @@ pub mod leaders;
 pub mod mutation;
 pub mod operations;
 pub mod sessions;
+pub mod trust;
 
 pub use directory::{Contact, Contacts, Directory, Gossiped, GossipedLoad, Leader, Liveness, Observed, Progress};
 pub use frame::Frame;

@@ -68,6 +68,14 @@ pub enum Mutation {
     CallOfAnyEpoch,
     /// A routed call is answered in a later session than the one in which it arrived.
     AnswerInNextSession,
+    /// Security S23: a broker that requires TLS accepts a plain connection from another broker.
+    PlainDespiteRequire,
+    /// Security S23: the certificate of one broker is accepted for any broker id and any cluster.
+    CertificateOfAnyBroker,
+    /// Security S23: the peer port serves any Kafka request, including those that read records or change the cluster.
+    RelayAnyRequest,
+    /// Security S24: a new peer connection is closed when too many others stall in their handshake.
+    DisplaceNewest,
 }
 
 impl Mutation {

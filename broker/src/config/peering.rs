@@ -2,11 +2,12 @@
 //! seeds (the addresses in `cluster.join`).
 
 use millrace_cluster::join::MAX_SEEDS;
+use millrace_cluster::trust::PeerTlsMode;
 use millrace_metadata::config::BrokerConfig;
 
 use super::layers::Values;
 use super::members::{Member, MemberRole, Members, PeerAddress};
-use super::own_id;
+use super::{own_id, peer_tls};
 use crate::error::StartError;
 
 /// The default port for connections from other brokers. If it is in use, a free port is chosen instead.
@@ -42,6 +43,8 @@ pub struct Peering {
     pub seeds: Vec<millrace_metadata::PeerAddress>,
     /// `broker.role`, or the role from the cluster file.
     pub role: Option<MemberRole>,
+    /// `peer.tls`.
+    pub tls: PeerTlsMode,
 }
 
 impl PeerListener {
@@ -64,7 +67,8 @@ impl Peering {
         let advertised = values.noted(ADVERTISED, advertised(config, own));
         let seeds = values.noted("cluster.join", seeds(&config.value("cluster.join").unwrap_or_default()));
         let role = values.noted("broker.role", role(config, own));
-        Some(Self { listener: listener?, advertised: advertised?, seeds: seeds?, role: role? })
+        let tls = values.noted("peer.tls", peer_tls::mode(config));
+        Some(Self { listener: listener?, advertised: advertised?, seeds: seeds?, role: role?, tls: tls? })
     }
 }
 

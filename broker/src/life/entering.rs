@@ -77,6 +77,9 @@ pub(super) async fn enter(
     }
     let data_dir = open(config, locked)?;
     settle_id(config, data_dir.identity(), registered)?;
+    if let Some(port) = &port {
+        port.tls.become_member(own_id(&config.broker), &data_dir.identity().cluster_id)?;
+    }
     let role = config.peering.role.map(MemberRole::of_log).or_else(|| registered.map(|own| own.role));
     Ok(Entered { data_dir, port, role: role.unwrap_or_default(), contacts })
 }
@@ -146,8 +149,7 @@ async fn join(config: &Config, disk: &dyn Disk, blank: Blank, port: &PeerPort) -
         new_cluster_id: banner::cluster_id(random::uuid()),
     };
     tracing::info!(address = %port.address, "looking for the cluster of the seeds");
-    let Binding { cluster_id, broker, founder, founders, contacts } =
-        knocking::join(config, disk, port, options).await?;
+    let Binding { cluster_id, broker, founder, founders, contacts } = knocking::join(disk, port, options).await?;
     let is_founder = !founders.is_empty();
     let stored = |one: Founder| CoFounder { directory_id: one.directory, host: one.peer.host, port: one.peer.port };
     let joined = Joined { broker_id: broker, founder, founders: founders.into_iter().map(stored).collect() };

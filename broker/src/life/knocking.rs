@@ -26,19 +26,17 @@ use super::reminder::Reminder;
 use crate::clock::Clock;
 use crate::config::Config;
 use crate::error::StartError;
+use crate::peer::handshakes::Handshakes;
 use crate::peer::knock::{self, MAX_KNOCKS};
+use crate::peer::reception::Reception;
+use crate::peer::tls::PeerTls;
 
 /// The pause between two rounds of [`ask_seeds`], and after a failed accept.
 const PAUSE: Duration = Duration::from_millis(100);
 
 /// Runs the `Joiner` of a broker without a cluster until it has founded or joined one. Returns the cluster id and
 /// broker id, which the caller must store.
-pub(super) async fn join(
-    config: &Config,
-    disk: &dyn Disk,
-    port: &PeerPort,
-    options: JoinOptions,
-) -> Result<Binding, StartError> {
+pub(super) async fn join(disk: &dyn Disk, port: &PeerPort, options: JoinOptions) -> Result<Binding, StartError> {
     let directory_id = options.directory;
     let joiner = RefCell::new(Joiner::new(options));
     let drive = async {
@@ -54,7 +52,7 @@ pub(super) async fn join(
             for effect in effects {
                 match effect {
                     JoinEffect::Knock { token, to, knock } => knocks.push(async move {
-                        JoinEvent::Answered { token, answers: knock::knock(&config.keys, &to, &knock).await }
+                        JoinEvent::Answered { token, answers: knock::knock(&port.tls, &to, &knock).await }
                     }),
                     JoinEffect::Name(founder) => {
                         joining::store_blank(disk, Blank { directory_id, names: Some(founder) })?
@@ -71,7 +69,7 @@ pub(super) async fn join(
             };
         }
     };
-    answering(config, port, |knock| joiner.borrow_mut().answer(knock), drive).await?
+    answering(port, |knock| joiner.borrow_mut().answer(knock), drive).await?
 }
 
 /// Queries the seeds until `loner`, a broker that has founded a cluster alone, has decided whether to keep that
@@ -81,7 +79,7 @@ pub(super) async fn ask_seeds(config: &Config, port: &PeerPort, loner: &Loner) -
         let (clock, knock, seeds) = (Clock::start(), loner.knock(), &config.peering.seeds);
         let mut reminder = Reminder::new(clock.instant());
         loop {
-            let answers = join_all(seeds.iter().map(|seed| knock::knock(&config.keys, seed, &knock))).await;
+            let answers = join_all(seeds.iter().map(|seed| knock::knock(&port.tls, seed, &knock))).await;
             match loner.decide(&seeds.iter().cloned().zip(answers).collect::<Vec<_>>()) {
                 LonerDecision::Wait(why) if reminder.is_due(clock.instant()) => {
                     tracing::warn!(%why, "waiting to join a cluster");
@@ -92,7 +90,7 @@ pub(super) async fn ask_seeds(config: &Config, port: &PeerPort, loner: &Loner) -
             sleep(PAUSE).await;
         }
     };
-    answering(config, port, |_| Some(loner.answer()), ask).await
+    answering(port, |_| Some(loner.answer()), ask).await
 }
 
 /// Runs `work`, and meanwhile uses `answer` to answer other brokers' knocks (join requests).
@@ -100,7 +98,6 @@ pub(super) async fn ask_seeds(config: &Config, port: &PeerPort, loner: &Loner) -
 /// Connections that arrive after `work` has ended wait in the socket's backlog until the broker has started and accepts
 /// them.
 async fn answering<T>(
-    config: &Config,
     port: &PeerPort,
     answer: impl Fn(&Knock) -> Option<Answer>,
     work: impl Future<Output = T>,
@@ -112,17 +109,25 @@ async fn answering<T>(
     let listener = listener.map_err(|source| StartError::Bind { address: port.address.to_string(), source })?;
     tokio::select! {
         result = work => Ok(result),
-        never = accept(config, &listener, &answer) => match never {},
+        never = accept(&port.tls, &listener, &answer) => match never {},
     }
 }
 
-async fn accept(config: &Config, listener: &TcpListener, answer: &impl Fn(&Knock) -> Option<Answer>) -> Infallible {
-    let mut serving = FuturesUnordered::new();
+async fn accept(tls: &PeerTls, listener: &TcpListener, answer: &impl Fn(&Knock) -> Option<Answer>) -> Infallible {
+    // There are no sessions yet whose keepalives a handshake could delay, so the handshakes need no thread.
+    let reception = Reception::new(tls.clone(), Handshakes::default());
+    let (mut receiving, mut serving) = (FuturesUnordered::new(), FuturesUnordered::new());
     loop {
         tokio::select! {
+            biased;
             Some(()) = serving.next() => {}
-            accepted = listener.accept(), if serving.len() < MAX_KNOCKS => match accepted {
-                Ok((stream, _)) => serving.push(knock::serve(&config.keys, stream, None, async |knock| answer(&knock))),
+            Some(visitor) = receiving.next() => {
+                if let Some(visitor) = Option::filter(visitor, |_| serving.len() < MAX_KNOCKS) {
+                    serving.push(knock::serve(tls, visitor, async |knock| answer(&knock)));
+                }
+            }
+            accepted = listener.accept() => match accepted {
+                Ok((stream, from)) => receiving.push(reception.receive(stream, from)),
                 Err(error) => {
                     tracing::warn!(%error, "cannot accept a peer connection; retrying after a pause");
                     sleep(PAUSE).await;

@@ -2,7 +2,7 @@
 //! either to join the cluster or to announce an address (membership J3, G7).
 //!
 //! The broker announces its address to each member that it has no session with. It also detects its own removal from
-//! the cluster.
+//! the cluster, and serves the Kafka requests that other brokers relay for their users.
 
 use std::rc::Rc;
 use std::sync::Arc;
@@ -12,15 +12,18 @@ use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use millrace_cluster::join::{Answer, BoundAnswer, Greeter, Knock, Member, Reply, Verdict};
 use millrace_cluster::sessions::SessionsEvent;
+use millrace_cluster::trust::Relay;
 use millrace_metadata::{CommandResult, ItemError, PeerAddress};
 use millrace_types::ErrorCode;
-use tokio::net::TcpStream;
 use tokio::sync::mpsc;
 use tokio::time::{MissedTickBehavior, interval, timeout};
 
-use crate::config::Keys;
+use crate::own_client::local::LocalClient;
 use crate::own_client::metadata::submit;
-use crate::peer::knock::{self, ADMISSION, Knocking, MAX_KNOCKS};
+use crate::own_client::relayed;
+use crate::peer::knock::{self, ADMISSION, MAX_KNOCKS};
+use crate::peer::reception::Visitor;
+use crate::peer::tls::PeerTls;
 use crate::server_state::{Expulsion, ServerState};
 
 /// How often the broker checks for missing sessions and for its removal.
@@ -30,39 +33,43 @@ const TICK: Duration = Duration::from_millis(100);
 /// announcements (`greet`).
 struct Door {
     shared: Arc<ServerState>,
-    keys: Keys,
+    tls: PeerTls,
     me: Member,
 }
 
-/// Starts the tasks that answer and send knocks (join requests and address announcements). `knocks` delivers the
-/// incoming ones, which the peer socket thread has accepted.
+/// Starts the tasks that answer and send knocks (join requests and address announcements). `visitors` delivers the
+/// incoming knocks and relayed requests, which the peer socket thread has accepted.
 pub(super) fn start(
     shared: &Arc<ServerState>,
-    keys: Keys,
+    tls: PeerTls,
     me: Member,
     seeds: Vec<PeerAddress>,
-    knocks: mpsc::Receiver<Knocking>,
+    visitors: mpsc::Receiver<Visitor>,
 ) {
-    let door = Rc::new(Door { shared: Arc::clone(shared), keys, me });
+    let door = Rc::new(Door { shared: Arc::clone(shared), tls, me });
     actix_rt::spawn(Rc::clone(&door).greet(seeds));
-    actix_rt::spawn(door.serve(knocks));
+    actix_rt::spawn(door.serve(visitors));
 }
 
 impl Door {
-    async fn serve(self: Rc<Self>, mut knocks: mpsc::Receiver<Knocking>) {
+    async fn serve(self: Rc<Self>, mut visitors: mpsc::Receiver<Visitor>) {
+        let client = LocalClient::new(Arc::clone(&self.shared));
         let mut serving = FuturesUnordered::new();
         loop {
             tokio::select! {
                 Some(()) = serving.next() => {}
-                knocking = knocks.recv(), if serving.len() < MAX_KNOCKS => {
-                    let Some((stream, first)) = knocking else { return };
-                    let answer = async |knock| Some(self.answer(knock).await);
-                    match TcpStream::from_std(stream) {
-                        Ok(stream) => serving.push(knock::serve(&self.keys, stream, Some(first), answer)),
-                        Err(error) => tracing::warn!(%error, "cannot answer another broker's join or address request"),
-                    }
+                visitor = visitors.recv(), if serving.len() < MAX_KNOCKS => match visitor {
+                    Some(visitor) => serving.push(self.serve_one(&client, visitor)),
+                    None => return,
                 }
             }
+        }
+    }
+
+    async fn serve_one(&self, client: &LocalClient, visitor: Visitor) {
+        match Relay::read(&visitor.first) {
+            Some(relay) => relayed::serve(&self.shared, client, visitor, relay).await,
+            None => knock::serve(&self.tls, visitor, async |knock| Some(self.answer(knock).await)).await,
         }
     }
 
@@ -89,7 +96,7 @@ impl Door {
     }
 
     async fn greet(self: Rc<Self>, seeds: Vec<PeerAddress>) {
-        let (shared, keys) = (&self.shared, &self.keys);
+        let (shared, tls) = (&self.shared, &self.tls);
         let directory = &shared.node.directory;
         let mut greeter = Greeter::new(self.me.clone(), seeds);
         let greeting = &greeter.knock();
@@ -103,7 +110,7 @@ impl Door {
                         return shared.expel(Expulsion::Removed);
                     }
                     for to in greeter.due(shared.clock.instant(), directory) {
-                        knocks.push(async move { (knock::knock(keys, &to, greeting).await, to) });
+                        knocks.push(async move { (knock::knock(tls, &to, greeting).await, to) });
                     }
                 }
                 Some((answers, to)) = knocks.next() => {

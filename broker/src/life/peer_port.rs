@@ -3,13 +3,16 @@
 use std::io;
 use std::net::{SocketAddr, TcpListener};
 
+use millrace_cluster::trust::PeerTlsMode;
 use millrace_metadata::PeerAddress;
+use millrace_types::SecurityProtocol;
 
 use super::banner;
 use crate::config::{Config, DEFAULT_PEER_PORT, PeerListener};
 use crate::error::StartError;
 use crate::net::address::ListenerAddress;
-use crate::peer::knock::is_loopback;
+use crate::net::address::is_loopback;
+use crate::peer::tls::PeerTls;
 
 /// The socket that other brokers connect to.
 #[derive(Debug)]
@@ -17,6 +20,8 @@ pub(crate) struct PeerPort {
     pub(crate) listener: TcpListener,
     /// The peer address that this broker advertises to other brokers.
     pub(crate) address: PeerAddress,
+    /// The protection of the connections to and from other brokers.
+    pub(crate) tls: PeerTls,
 }
 
 /// Binds the peer port; `None` if it is turned off. `bound` holds the addresses of the client listeners. `registered`
@@ -46,16 +51,33 @@ pub(super) fn bind(
         None if host.is_empty() || own.is_wildcard() => PeerAddress { host: advertised_host(config, bound), port },
         None => PeerAddress { host, port },
     };
-    config.keys.follow();
+    let tls = PeerTls::new(config);
+    tls.follow();
     let is_local = listener.local_addr().is_ok_and(|local| local.ip().to_canonical().is_loopback());
-    if !is_local && config.keys.current().is_none() {
-        tracing::warn!(
-            %address,
+    let has_secured_clients = bound.iter().any(|one| config.protocol(&one.name) != SecurityProtocol::Plaintext);
+    if let Some(warning) = exposure(tls.mode(), has_secured_clients).filter(|_| !is_local) {
+        tracing::warn!(%address, "{warning}");
+    }
+    Ok(Some(PeerPort { listener, address, tls }))
+}
+
+/// Returns the warning for a peer port that other machines can reach, unless that port refuses strangers.
+const fn exposure(mode: PeerTlsMode, has_secured_clients: bool) -> Option<&'static str> {
+    Some(match mode {
+        PeerTlsMode::Require => return None,
+        PeerTlsMode::Accept | PeerTlsMode::Prefer => {
+            "the peer port still accepts any machine without TLS: take `peer.tls` on all brokers to prefer, and then to \
+             require"
+        }
+        PeerTlsMode::Off if has_secured_clients => {
+            "client listeners are secured, but any machine that reaches the peer port can bypass them and read all \
+             records: set `cluster.key.file`, or `peer.listener=off` for a broker that stays alone"
+        }
+        PeerTlsMode::Off => {
             "any machine that reaches the peer port can join this cluster: set `cluster.key.file`, or \
              `peer.listener=off` for a broker that stays alone"
-        );
-    }
-    Ok(Some(PeerPort { listener, address }))
+        }
+    })
 }
 
 /// Binds the first of `ports` that is free on the host of `own`.

@@ -104,19 +104,19 @@ pub(crate) fn sockets(
     data_dir: &DataDir,
     port: Option<PeerPort>,
 ) -> Result<Option<PeerThread>, StartError> {
-    let (Some((queue, arrivals)), Some(PeerPort { listener, address })) = (&shared.peer_queues, port) else {
+    let (Some((queue, arrivals)), Some(PeerPort { listener, address, tls })) = (&shared.peer_queues, port) else {
         return Ok(None);
     };
     let (me, identity) = (shared.me(), data_dir.identity());
     let contact = Contact { broker: me.key.broker, directory: me.key.directory, incarnation: me.incarnation, address };
     let founder = identity.joined.as_ref().map_or(DirectoryId(uuid::Uuid::nil()), |joined| joined.founder);
-    let (knocks, knocking) = tokio::sync::mpsc::channel(MAX_KNOCKS);
+    let (visitors, visiting) = tokio::sync::mpsc::channel(MAX_KNOCKS);
     let me = Member { cluster_id: identity.cluster_id.clone(), founder, contact };
-    member::start(shared, config.keys.clone(), me, config.peering.seeds.clone(), knocking);
+    member::start(shared, tls.clone(), me, config.peering.seeds.clone(), visiting);
     let parts = Parts {
         listener,
         members: shared.members.clone(),
-        knocks,
+        visitors,
         queue: Arc::clone(queue),
         arrivals: Arc::clone(arrivals),
         meters: shared.meters.peers.clone(),
@@ -124,7 +124,8 @@ pub(crate) fn sockets(
         clock: shared.clock,
         ends: Arc::clone(&shared.peer_ends),
         directory: Arc::clone(&shared.node.directory),
-        keys: config.keys.clone(),
+        tls,
+        cluster_id: identity.cluster_id.clone(),
     };
     PeerThread::start(parts).map(Some).map_err(StartError::Thread)
 }

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use bytes::Buf;
+use bytes::{Buf, Bytes};
 use kafka_protocol::protocol::Request;
 use thiserror::Error;
 use tokio::sync::{Semaphore, oneshot};
@@ -51,23 +51,34 @@ impl LocalClient {
         Self { shared, permits: Arc::new(Semaphore::new(CONCURRENT)), next: Arc::default() }
     }
 
-    /// Sends a request of API version `version` and waits for its response.
+    /// Sends a request of API version `version` in the name of `requester`, and waits for its response.
     ///
     /// # Errors
     /// When the broker refuses the request or does not answer in time.
-    pub(crate) async fn call<R: Request>(&self, request: &R, version: i16) -> Result<R::Response, LocalError> {
-        let frame = codec::encode(request, version)?;
-        let requester = Requester::broker();
-        let (reply, response) = oneshot::channel();
+    pub(crate) async fn call<R: Request>(
+        &self,
+        requester: &Requester,
+        request: &R,
+        version: i16,
+    ) -> Result<R::Response, LocalError> {
+        let mut frame = self.exchange(requester, codec::encode(request, version)?).await?;
+        // Skip the 4-byte length prefix, which in-process responses carry too.
+        frame.advance(frame.remaining().min(4));
+        Ok(codec::decode::<R>(frame, version)?)
+    }
+
+    /// Sends an encoded request without a length prefix, and returns the encoded response with one.
+    ///
+    /// # Errors
+    /// When the broker refuses the request or does not answer in time.
+    pub(crate) async fn exchange(&self, requester: &Requester, frame: Bytes) -> Result<Bytes, LocalError> {
+        let (requester, (reply, response)) = (requester.clone(), oneshot::channel());
         let answered = async {
             let _permit = self.permits.acquire().await.map_err(|_| LocalError::Refused)?;
             let arbiter = self.next.fetch_add(1, Ordering::Relaxed) % self.shared.placement.arbiters();
             self.shared.inbox(arbiter).send(Parcel::Local(LocalRequest { requester, frame, reply }));
             response.await.map_err(|_| LocalError::Refused)
         };
-        let mut frame = tokio::time::timeout(TIMEOUT, answered).await.map_err(|_| LocalError::Timeout)??;
-        // Skip the 4-byte length prefix, which in-process responses carry too.
-        frame.advance(frame.remaining().min(4));
-        Ok(codec::decode::<R>(frame, version)?)
+        tokio::time::timeout(TIMEOUT, answered).await.map_err(|_| LocalError::Timeout)?
     }
 }

@@ -4,4 +4,5 @@
 mod codec;
 pub(crate) mod local;
 pub(crate) mod metadata;
+pub(crate) mod relayed;
 pub(crate) mod remote;

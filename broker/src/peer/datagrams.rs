@@ -21,7 +21,7 @@ use tokio::sync::watch;
 
 use super::names::Known;
 use super::thread::Io;
-use crate::config::{Keys, PeerAddress};
+use crate::config::PeerAddress;
 use crate::metrics::{
     GOSSIP_RECEIVED, GOSSIP_RECEIVED_BYTES, GOSSIP_REFUSED, GOSSIP_SENT, GOSSIP_SENT_BYTES, GOSSIP_UNSENT,
 };
@@ -45,12 +45,11 @@ struct Lookup {
     began: Instant,
 }
 
-/// The socket, with the keys and addresses that it needs.
+/// The socket, with the addresses that it needs.
 pub(super) struct Datagrams {
     socket: UdpSocket,
     local: SocketAddr,
-    keys: Keys,
-    /// A hash of the cluster id, and fallback keys derived from that id for use when there is no key file. Set on first
+    /// A hash of the cluster id, and fallback keys derived from that id for brokers without a key file. Set on first
     /// use, because a new cluster has no id yet when the socket is bound.
     cluster: OnceCell<(ClusterTag, Arc<KeyRing>)>,
     lookups: RefCell<BTreeMap<BrokerId, Lookup>>,
@@ -62,7 +61,7 @@ pub(super) struct Datagrams {
 
 impl Datagrams {
     /// Binds the address of the peer listener. The broker also works without gossip, so a failure is only logged.
-    pub(super) fn bind(listener: io::Result<SocketAddr>, keys: Keys) -> Option<Rc<Self>> {
+    pub(super) fn bind(listener: io::Result<SocketAddr>) -> Option<Rc<Self>> {
         let bound = listener.and_then(|local| {
             let socket = std::net::UdpSocket::bind(local)?;
             socket.set_nonblocking(true)?;
@@ -76,7 +75,6 @@ impl Datagrams {
         Some(Rc::new(Self {
             socket,
             local,
-            keys,
             cluster: OnceCell::new(),
             lookups: RefCell::default(),
             next_warning: Cell::new(Instant::ZERO),
@@ -85,12 +83,11 @@ impl Datagrams {
         }))
     }
 
-    /// Returns the hash of the cluster id and the current keys; `None` while the metadata has no cluster id yet.
-    fn ring(&self, io: &Io) -> Option<(ClusterTag, Arc<KeyRing>)> {
+    /// Returns the hash of the cluster id and the fallback keys; `None` while the metadata has no cluster id yet.
+    fn cluster(&self, io: &Io) -> Option<&(ClusterTag, Arc<KeyRing>)> {
         let image = io.directory.image();
         let id = Some(image.cluster_id()).filter(|id| !id.is_empty())?;
-        let (tag, keyless) = self.cluster.get_or_init(|| (ClusterTag::of(id), Arc::new(KeyRing::of_cluster(id))));
-        Some((*tag, self.keys.current().unwrap_or_else(|| Arc::clone(keyless))))
+        Some(self.cluster.get_or_init(|| (ClusterTag::of(id), Arc::new(KeyRing::of_cluster(id)))))
     }
 
     /// Protects a payload with the cluster key and sends it. If it cannot be sent at once, it is dropped. That is
@@ -99,7 +96,10 @@ impl Datagrams {
         if io.is_mute() {
             return;
         }
-        let datagram = self.ring(io).and_then(|(tag, ring)| ring.seal(tag, random::nonce(), payload));
+        let keys = io.reception.tls.keys().filter(|_| io.reception.tls.mode().sends_secured());
+        let datagram = self
+            .cluster(io)
+            .and_then(|(tag, keyless)| keys.as_ref().unwrap_or(keyless).seal(*tag, random::nonce(), payload));
         let (Some(datagram), Some(target)) = (datagram, self.resolve(io, to)) else {
             return metrics::counter!(GOSSIP_UNSENT, "reason" => "address").increment(1);
         };
@@ -144,14 +144,20 @@ impl Datagrams {
     }
 
     fn deliver(&self, io: &Io, datagram: &[u8], from: SocketAddr) {
-        let Some((tag, ring)) = self.ring(io).filter(|_| !io.is_mute()) else { return };
-        let reason = match ring.open(tag, datagram).map(|payload| io.arrivals.push_datagram(Bytes::from(payload))) {
+        let Some((tag, keyless)) = self.cluster(io).filter(|_| !io.is_mute()) else { return };
+        let (keys, mode) = (io.reception.tls.keys(), io.reception.tls.mode());
+        let ring = keys.as_ref().unwrap_or(keyless);
+        let opened = match ring.open(*tag, datagram) {
+            Err(Unopened::Key) if keys.is_some() && mode.accepts_plain() => keyless.open(*tag, datagram),
+            opened => opened,
+        };
+        let reason = match opened.map(|payload| io.arrivals.push_datagram(Bytes::from(payload))) {
             Ok(true) => return count(&self.received, datagram),
             Ok(false) => "queue",
             Err(Unopened::Format) => "format",
             Err(Unopened::Cluster) => "cluster",
             Err(Unopened::Key) => {
-                self.warn_of_key(io.clock.instant(), from, &ring);
+                self.warn_of_key(io.clock.instant(), from, ring);
                 "key"
             }
         };
@@ -164,7 +170,8 @@ impl Datagrams {
             tracing::warn!(
                 %from,
                 keys = %ring,
-                "refused gossip with an unknown key: `cluster.key.file` must hold the first key of every broker"
+                "refused gossip with an unknown key: `cluster.key.file` must hold the first key of every broker, and \
+                 `peer.tls` may differ between brokers by one step only"
             );
         }
     }

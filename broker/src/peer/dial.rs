@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::rc::Rc;
 use std::time::Duration;
 
-use millrace_cluster::sessions::{MAX_FRAME, PeerEvent, SessionsEvent};
+use millrace_cluster::sessions::{PeerEvent, SessionsEvent};
 use millrace_types::BrokerId;
 use tokio::net::TcpStream;
 use tokio::sync::watch;
@@ -13,10 +13,13 @@ use tokio::time::timeout;
 
 use super::link::prepare;
 use super::names::Known;
+use super::reception::Reception;
+use super::stream::PeerStream;
 use super::thread::Io;
-use crate::net::frame::FrameReader;
+use super::tls::advice::{CLOSED, OTHER_BROKER, advice};
 
-/// The connect timeout. The sessions actor, which requests the connections, gives up on an attempt after the same time.
+/// The time limit for connecting and for the TLS handshake together. The sessions actor, which requests the connections,
+/// gives up on an attempt after the same time.
 const PATIENCE: Duration = Duration::from_secs(2);
 
 /// Connects to a broker, reports the result to the sessions actor, and serves the connection.
@@ -26,8 +29,8 @@ pub(super) async fn dial(io: Rc<Io>, broker: BrokerId, shard: u8, attempt: u64) 
     let address = io.address_of(broker);
     let connected = match &address {
         Some(address) => {
-            let known = io.names.look_up(address);
-            timeout(PATIENCE, reach(known)).await.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()))
+            let secured = async { secure(&io, broker, reach(io.names.look_up(address)).await?).await };
+            timeout(PATIENCE, secured).await.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()))
         }
         None => Err(io::Error::new(io::ErrorKind::NotFound, "its address is not known")),
     };
@@ -36,7 +39,7 @@ pub(super) async fn dial(io: Rc<Io>, broker: BrokerId, shard: u8, attempt: u64) 
             let link = io.open(broker);
             let event = PeerEvent::Connected { shard, attempt, connection: link.id };
             io.arrivals.push(SessionsEvent::Peer { broker, event });
-            link.run(io, stream, FrameReader::new(MAX_FRAME)).await;
+            link.run(io, stream).await;
         }
         Err(error) => {
             tracing::debug!(%broker, shard, %error, "cannot connect to a peer");
@@ -45,6 +48,21 @@ pub(super) async fn dial(io: Rc<Io>, broker: BrokerId, shard: u8, attempt: u64) 
             io.arrivals.push(SessionsEvent::Peer { broker, event });
         }
     }
+}
+
+/// Runs the TLS handshake if `peer.tls` asks for one, and checks that the other end is `broker`.
+async fn secure(io: &Io, broker: BrokerId, stream: TcpStream) -> io::Result<PeerStream> {
+    let Reception { tls, handshakes, .. } = &io.reception;
+    if !tls.mode().sends_secured() {
+        return Ok(PeerStream::Plain(stream));
+    }
+    let why = match handshakes.run(PeerStream::dialed(tls.clone(), stream)).await {
+        Ok(stream) if stream.may_be(broker, &io.cluster_id) => return Ok(stream),
+        Ok(_) => OTHER_BROKER,
+        Err(error) => advice(&error).unwrap_or(CLOSED),
+    };
+    tracing::warn!(%broker, why, "cannot connect to another broker with TLS");
+    Err(io::Error::other(why))
 }
 
 /// Connects to the cached addresses of a host name, and starts over if a DNS lookup returns different addresses.

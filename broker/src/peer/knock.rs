@@ -6,20 +6,25 @@
 
 use std::io;
 use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::join_all;
 use millrace_cluster::join::wire::{Exchange, KnockError, MAX_KNOCK_FRAME, Nonce, is_knock};
 use millrace_cluster::join::{Answer, Answers, Knock};
+use millrace_cluster::keys::KeyRing;
 use millrace_metadata::PeerAddress;
 use thiserror::Error;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpStream, lookup_host};
 use tokio::time::timeout;
 
 use super::dial::is_itself;
-use crate::config::Keys;
+use super::reception::Visitor;
+use super::stream::PeerStream;
+use super::tls::PeerTls;
+use super::tls::advice::{CLOSED, OTHER_BROKER, advice};
+use crate::net::address::is_loopback;
 use crate::random;
 
 /// The time limit for connecting, and for each frame of the exchange. The answer frame gets more time, since the other
@@ -40,9 +45,6 @@ const MAX_ADDRESSES: usize = 16;
 /// The most knocks (join requests and address announcements) that a broker answers at once.
 pub(crate) const MAX_KNOCKS: usize = 128;
 
-/// An accepted connection that carries a join request or address announcement, with the first frame read from it.
-pub(crate) type Knocking = (std::net::TcpStream, Bytes);
-
 /// Why a request to another broker (a knock) got no answer. In the messages, "it" is the other broker.
 #[derive(Debug, Error)]
 enum Failure {
@@ -52,6 +54,8 @@ enum Failure {
     Late(#[from] tokio::time::error::Elapsed),
     #[error(transparent)]
     Exchange(#[from] KnockError),
+    #[error("{0}")]
+    Tls(&'static str),
     #[error("it is an HTTP port; --join needs the peer port, which a broker prints at its start as `peers on`")]
     Http,
     #[error(
@@ -67,12 +71,12 @@ enum Failure {
 }
 
 /// Sends `knock`, a join request or address announcement, to every IP address of `to`, and returns the answers.
-pub(crate) async fn knock(keys: &Keys, to: &PeerAddress, knock: &Knock) -> Answers {
+pub(crate) async fn knock(tls: &PeerTls, to: &PeerAddress, knock: &Knock) -> Answers {
     let found = timeout(LOOKUP, lookup_host((to.host.as_str(), to.port))).await;
     let found = found.map_err(|_late| "the name server has not answered in time".to_owned())?;
     let mut addresses: Vec<SocketAddr> = found.map_err(|error| error.to_string())?.collect();
     addresses.sort_unstable();
-    let results = join_all(addresses.iter().take(MAX_ADDRESSES).map(|address| call(keys, *address, knock))).await;
+    let results = join_all(addresses.iter().take(MAX_ADDRESSES).map(|address| call(tls, *address, knock))).await;
     let (mut answers, mut failure) = (Vec::new(), None);
     for result in results {
         match result {
@@ -83,7 +87,7 @@ pub(crate) async fn knock(keys: &Keys, to: &PeerAddress, knock: &Knock) -> Answe
             Err(error) => failure = Some(error),
         }
     }
-    if let Some(Failure::Exchange(why)) = &failure {
+    if let Some(why @ (Failure::Exchange(_) | Failure::Tls(_))) = &failure {
         tracing::warn!(%to, %why, "a join or address request to another broker has failed");
     }
     if answers.is_empty() {
@@ -92,8 +96,8 @@ pub(crate) async fn knock(keys: &Keys, to: &PeerAddress, knock: &Knock) -> Answe
     Ok(answers)
 }
 
-async fn call(keys: &Keys, address: SocketAddr, knock: &Knock) -> Result<Answer, Failure> {
-    let mut stream = timeout(PATIENCE, TcpStream::connect(address)).await??;
+async fn call(tls: &PeerTls, address: SocketAddr, knock: &Knock) -> Result<Answer, Failure> {
+    let stream = timeout(PATIENCE, TcpStream::connect(address)).await??;
     if is_itself(&stream) {
         return Err(io::Error::from(io::ErrorKind::ConnectionRefused).into());
     }
@@ -101,7 +105,9 @@ async fn call(keys: &Keys, address: SocketAddr, knock: &Knock) -> Result<Answer,
         return Err(Failure::Loopback(knock.address.clone()));
     }
     stream.set_nodelay(true)?;
-    let keys = keys.current();
+    let secured = timeout(PATIENCE, PeerStream::dialed(tls.clone(), stream)).await?;
+    let mut stream = secured.map_err(|error| Failure::Tls(advice(&error).unwrap_or(CLOSED)))?;
+    let keys = keys_for(tls, &stream);
     let (mut exchange, first) = Exchange::call(keys.as_deref(), nonce());
     write(&mut stream, &first).await?;
     let challenge = read(&mut stream, PATIENCE).await?;
@@ -111,83 +117,79 @@ async fn call(keys: &Keys, address: SocketAddr, knock: &Knock) -> Result<Answer,
         Failure::Closed => io::Error::other("it has closed the connection before its answer").into(),
         error => error,
     })?;
-    Ok(exchange.read_answer(answer)?)
+    let answer = exchange.read_answer(answer)?;
+    if stream.name().is_some_and(|name| !name.covers_answer(&answer)) {
+        return Err(Failure::Tls(OTHER_BROKER));
+    }
+    Ok(answer)
 }
 
-/// Answers the join request or address announcement (knock) on an accepted connection.
-///
-/// `first` is its first frame, if that was read already. A connection that begins with any other kind of frame is
-/// closed.
-pub(crate) async fn serve(
-    keys: &Keys,
-    mut stream: TcpStream,
-    first: Option<Bytes>,
-    answer: impl AsyncFnOnce(Knock) -> Option<Answer>,
-) {
-    let from = stream.peer_addr().map(|address| address.ip().to_canonical().to_string()).unwrap_or_default();
+/// Returns the keys that both brokers must prove. A plain connection has none, because `peer.tls` allows such a
+/// connection only for the sake of brokers without a key.
+fn keys_for(tls: &PeerTls, stream: &PeerStream) -> Option<Arc<KeyRing>> {
+    tls.keys().filter(|_| stream.name().is_some())
+}
+
+/// Answers the join request or address announcement (knock) on an accepted connection. A connection that begins with any
+/// other kind of frame is closed.
+pub(crate) async fn serve(tls: &PeerTls, visitor: Visitor, answer: impl AsyncFnOnce(Knock) -> Option<Answer>) {
+    let Visitor { mut stream, from, first } = visitor;
     let served = async {
-        let first = match first {
-            Some(first) => first,
-            None => read(&mut stream, PATIENCE).await?,
-        };
         if !is_knock(&first) {
             return Ok(());
         }
-        let keys = keys.current();
+        let keys = keys_for(tls, &stream);
         let (exchange, challenge) = Exchange::accept(keys.as_deref(), nonce(), first)?;
         write(&mut stream, &challenge).await?;
         let third = read(&mut stream, PATIENCE).await?;
-        match answer(refusing(exchange.read_knock(third), &mut stream).await?).await {
+        let knock = refusing(exchange.read_knock(third), &mut stream).await?;
+        if stream.name().is_some_and(|name| !name.covers_knock(&knock)) {
+            return Err(Failure::Tls(OTHER_BROKER));
+        }
+        match answer(knock).await {
             Some(answer) => write(&mut stream, &exchange.answer(&answer)).await,
             None => Ok(()),
         }
     };
     match served.await {
         Ok(()) => {}
-        Err(Failure::Exchange(why)) => tracing::warn!(from, %why, "refused another broker's join or address request"),
-        Err(error) => tracing::debug!(from, %error, "an incoming join or address request has ended early"),
+        Err(why @ (Failure::Exchange(_) | Failure::Tls(_))) => {
+            tracing::warn!(%from, %why, "refused another broker's join or address request")
+        }
+        Err(error) => tracing::debug!(%from, %error, "an incoming join or address request has ended early"),
     }
 }
 
 /// Returns `result` unchanged. If it is an error about the cluster key, first sends the other broker a refusal frame,
 /// so that both can log the reason.
-async fn refusing<T>(result: Result<T, KnockError>, stream: &mut TcpStream) -> Result<T, KnockError> {
+async fn refusing<T>(result: Result<T, KnockError>, stream: &mut PeerStream) -> Result<T, KnockError> {
     if let Some(refusal) = result.as_ref().err().and_then(Exchange::refusal) {
         let _closed = write(stream, &refusal).await;
     }
     result
 }
 
-async fn write(stream: &mut TcpStream, frame: &[u8]) -> Result<(), Failure> {
-    Ok(timeout(PATIENCE, stream.write_all(frame)).await??)
+async fn write(stream: &mut PeerStream, frame: &[u8]) -> Result<(), Failure> {
+    Ok(timeout(PATIENCE, stream.send(frame)).await??)
 }
 
 /// Reads one frame, and returns it without its length prefix.
-async fn read(stream: &mut TcpStream, patience: Duration) -> Result<Bytes, Failure> {
+async fn read(stream: &mut PeerStream, patience: Duration) -> Result<Bytes, Failure> {
     let frame = async {
-        let mut prefix = [0; 4];
-        stream.read_exact(&mut prefix).await.map_err(|_ended| Failure::Closed)?;
+        let prefix = stream.prefix().await.map_err(|error| advice(&error).map_or(Failure::Closed, Failure::Tls))?;
         let length = u32::from_be_bytes(prefix);
         if &prefix == b"HTTP" {
             return Err(Failure::Http);
         }
-        if !usize::try_from(length).is_ok_and(|length| length <= MAX_KNOCK_FRAME) {
-            return Err(KnockError::Malformed(format!("a length of {length} bytes")).into());
-        }
-        let mut frame = Vec::new();
-        stream.take(length.into()).read_to_end(&mut frame).await?;
-        Ok(frame.into())
+        let fitting = usize::try_from(length).ok().filter(|length| *length <= MAX_KNOCK_FRAME);
+        let length = fitting.ok_or_else(|| KnockError::Malformed(format!("a length of {length} bytes")))?;
+        Ok(stream.body(length).await?)
     };
     timeout(patience, frame).await?
 }
 
 fn nonce() -> Nonce {
     random::uuid().into_bytes()
-}
-
-/// Whether only this machine reaches `host`.
-pub(crate) fn is_loopback(host: &str) -> bool {
-    host.eq_ignore_ascii_case("localhost") || host.parse::<IpAddr>().is_ok_and(|ip| ip.to_canonical().is_loopback())
 }
 
 /// Whether a connection from `local` to `remote` leaves this machine. A connection to one of the machine's own

@@ -16,15 +16,19 @@ use millrace_cluster::sessions::{
 };
 use millrace_node::wire::Frame;
 use millrace_types::BrokerId;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpStream;
-use tokio::net::tcp::{ReadHalf, WriteHalf};
 use tokio::sync::Notify;
+use tokio::task::yield_now;
 use tokio::time::{Interval, MissedTickBehavior, interval};
 
 use super::handoff::{Arrival, Budget};
+use super::stream::PeerStream;
 use super::thread::Io;
+use super::tls::advice::advice;
+use super::tls::{Certified, PeerTls};
 use crate::clock::Clock;
+use crate::metrics::peer_tls::PEER_PLAIN_CONNECTIONS;
 use crate::net::frame::FrameReader;
 
 /// How long a closing connection may take to send its queued frames.
@@ -38,6 +42,10 @@ const UNSENT_BYTES: u32 = 256 << 10;
 
 /// The writer checks for a due keepalive after this many bytes, or after one longer frame.
 const KEEPALIVE_BYTES: usize = 256 << 10;
+
+/// A TLS connection lets the other connections run after it has encrypted or decrypted this many bytes. Otherwise one
+/// long frame could delay their keepalives.
+const TLS_TURN_BYTES: usize = 256 << 10;
 
 /// The maximum number of buffers in one vectored write.
 const CHUNKS_PER_WRITE: usize = 64;
@@ -67,6 +75,8 @@ pub(super) struct Link {
     changed: Notify,
     ended: Notify,
     budget: Arc<Budget>,
+    /// The certificate of the other broker; `None` without TLS.
+    certified: RefCell<Option<Certified>>,
 }
 
 impl Link {
@@ -81,6 +91,7 @@ impl Link {
             changed: Notify::new(),
             ended: Notify::new(),
             budget: Arc::default(),
+            certified: RefCell::default(),
         })
     }
 
@@ -117,17 +128,48 @@ impl Link {
         }
     }
 
+    /// Resets the connection if the key or CA behind the other broker's certificate has been removed. Returns whether
+    /// the certificate had to be verified again, which is the case once after each change of the keys or CAs.
+    pub(super) fn end_if_distrusted(&self, tls: &PeerTls) -> bool {
+        let verdict = self.certified.borrow_mut().as_mut().and_then(|certified| tls.verify_again(certified));
+        if verdict == Some(false) {
+            tracing::info!(peer = %self.broker, "ending a peer connection: its cluster key or CA has been removed");
+            self.give_up();
+        }
+        verdict.is_some()
+    }
+
     /// Serves the connection until it ends.
-    pub(super) async fn run(self: Rc<Self>, io: Rc<Io>, mut stream: TcpStream, reader: FrameReader) {
-        if let Err(error) = io.ends.add(self.id, self.broker, &stream) {
+    pub(super) async fn run(self: Rc<Self>, io: Rc<Io>, stream: PeerStream) {
+        match stream {
+            PeerStream::Plain(mut stream) => {
+                self.watch(&io, &stream);
+                let plain = metrics::gauge!(PEER_PLAIN_CONNECTIONS);
+                plain.increment(1);
+                self.serve(&io, stream.split(), Turn::new(usize::MAX)).await;
+                plain.decrement(1);
+            }
+            PeerStream::Tls(secured) => {
+                let (socket, certified) = *secured;
+                self.watch(&io, socket.get_ref().0.get_ref());
+                self.certified.replace(Some(certified));
+                self.serve(&io, tokio::io::split(socket), Turn::new(TLS_TURN_BYTES)).await;
+            }
+        }
+    }
+
+    fn watch(&self, io: &Io, stream: &TcpStream) {
+        if let Err(error) = io.ends.add(self.id, self.broker, stream) {
             tracing::debug!(broker = %self.broker, %error, "cannot duplicate a peer socket to poll for disconnects");
         }
-        let (read, write) = stream.split();
+    }
+
+    async fn serve(&self, io: &Io, (read, write): (impl AsyncRead + Unpin, impl AsyncWrite + Unpin), turn: Turn) {
         let ended = {
-            let mut writing = pin!(self.writing(&io, write));
+            let mut writing = pin!(self.writing(io, write, turn));
             let (ended, wrote) = tokio::select! {
                 () = self.ended.notified() => (Ok(()), false),
-                ended = self.reading(&io, read, reader) => (ended, false),
+                ended = self.reading(io, read, turn) => (ended, false),
                 ended = &mut writing => (ended, true),
             };
             if self.end.get() == End::Drain && !wrote {
@@ -137,13 +179,17 @@ impl Link {
         };
         if let Err(error) = &ended {
             tracing::debug!(broker = %self.broker, connection = self.id, %error, "a peer connection has ended");
+            // In TLS 1.3 the dialing end learns only after its handshake that its certificate was refused.
+            if let Some(why) = advice(error) {
+                tracing::warn!(broker = %self.broker, why, "a TLS connection with another broker has failed");
+            }
         }
         if self.end.get() != End::Drain {
             io.note_disconnect(self.broker);
         }
         io.forget(self.id);
         if self.end.get() != End::Drain {
-            self.tell(&io, PeerEvent::Closed { connection: self.id });
+            self.tell(io, PeerEvent::Closed { connection: self.id });
         }
     }
 
@@ -164,12 +210,12 @@ impl Link {
     ///
     /// A keepalive is passed on only if it is the connection's first frame. The actor does not need the others: every
     /// read is already reported to it as a sign of life, even in the middle of a long frame.
-    async fn reading(&self, io: &Io, mut read: ReadHalf<'_>, mut reader: FrameReader) -> io::Result<()> {
-        reader.limit(MAX_FRAME);
+    async fn reading(&self, io: &Io, mut read: impl AsyncRead + Unpin, mut turn: Turn) -> io::Result<()> {
+        let mut reader = FrameReader::new(MAX_FRAME);
         reader.trust();
         let mut greeted = false;
         loop {
-            while let Some(frame) = next_frame(&mut reader, true)? {
+            while let Some(frame) = next_frame(&mut reader)? {
                 if greeted && is_keepalive(&frame) {
                     continue;
                 }
@@ -180,15 +226,17 @@ impl Link {
                 io.arrivals.push(Arrival { event: SessionsEvent::Peer { broker: self.broker, event }, charge });
             }
             self.budget.room().await;
-            if read_some(&mut read, &mut reader, io).await? == 0 {
+            let count = read_some(&mut read, &mut reader, io).await?;
+            if count == 0 {
                 return Ok(());
             }
             io.arrivals.progress(self.id, self.broker, io.clock.instant());
+            turn.spend(count).await;
         }
     }
 
     /// Writes frames and keepalives until a close has been requested and all queued frames are sent.
-    async fn writing(&self, io: &Io, mut write: WriteHalf<'_>) -> io::Result<()> {
+    async fn writing(&self, io: &Io, mut write: impl AsyncWrite + Unpin, mut turn: Turn) -> io::Result<()> {
         let mut chunks: VecDeque<Bytes> = VecDeque::new();
         let mut beat: Option<Interval> = None;
         let (mut tick, mut unreported, mut due) = (0, 0, false);
@@ -211,7 +259,10 @@ impl Link {
                 if unreported >= UNREPORTED_BYTES {
                     self.tell(io, PeerEvent::Written { connection: self.id, bytes: std::mem::take(&mut unreported) });
                 }
+                turn.spend(written).await;
             }
+            // TLS keeps encrypted bytes that the kernel has not taken, and sends them only with a later write or flush.
+            write.flush().await?;
             if !self.out.borrow().is_empty() {
                 continue;
             }
@@ -222,6 +273,27 @@ impl Link {
                 () = self.changed.notified() => {}
                 () = next_beat(&mut beat) => due = true,
             }
+        }
+    }
+}
+
+/// Counts the bytes that one direction of a connection has handled since it last let the other connections run.
+#[derive(Clone, Copy)]
+struct Turn {
+    bytes: usize,
+    limit: usize,
+}
+
+impl Turn {
+    const fn new(limit: usize) -> Self {
+        Self { bytes: 0, limit }
+    }
+
+    async fn spend(&mut self, bytes: usize) {
+        self.bytes = self.bytes.saturating_add(bytes);
+        if self.bytes >= self.limit {
+            self.bytes = 0;
+            yield_now().await;
         }
     }
 }
@@ -252,18 +324,16 @@ pub(super) fn prepare(stream: &TcpStream) -> io::Result<()> {
 }
 
 /// Returns the next frame, or `None` if it is incomplete. The length is validated before memory is allocated.
-///
-/// `greeted` is false until the connection's first frame, the hello, has arrived. That frame has a smaller size limit.
-pub(super) fn next_frame(reader: &mut FrameReader, greeted: bool) -> io::Result<Option<Bytes>> {
+fn next_frame(reader: &mut FrameReader) -> io::Result<Option<Bytes>> {
     let invalid = |error: &dyn std::fmt::Display| io::Error::new(io::ErrorKind::InvalidData, error.to_string());
     if let Some(prefix) = reader.prefix() {
-        frame_size(prefix, greeted).map_err(|error| invalid(&error))?;
+        frame_size(prefix, true).map_err(|error| invalid(&error))?;
     }
     reader.next().map_err(|error| invalid(&error))
 }
 
 /// Reads the available bytes; returns 0 when the other end has closed.
-pub(super) async fn read_some(read: &mut ReadHalf<'_>, reader: &mut FrameReader, io: &Io) -> io::Result<usize> {
+async fn read_some(read: &mut (impl AsyncRead + Unpin), reader: &mut FrameReader, io: &Io) -> io::Result<usize> {
     let room = reader.room().map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error.to_string()))?;
     let count = read.read_buf(room).await?;
     io.meters.bytes_in.increment(count as u64);
@@ -271,7 +341,7 @@ pub(super) async fn read_some(read: &mut ReadHalf<'_>, reader: &mut FrameReader,
 }
 
 /// Writes as many bytes as the kernel takes, and removes them from `chunks`.
-async fn write_some(write: &mut WriteHalf<'_>, chunks: &mut VecDeque<Bytes>) -> io::Result<usize> {
+async fn write_some(write: &mut (impl AsyncWrite + Unpin), chunks: &mut VecDeque<Bytes>) -> io::Result<usize> {
     let mut slices = [IoSlice::new(&[]); CHUNKS_PER_WRITE];
     let count = chunks.iter().zip(&mut slices).map(|(chunk, slice)| *slice = IoSlice::new(chunk)).count();
     let written = write.write_vectored(slices.get(..count).unwrap_or(&[])).await?;

@@ -15,18 +15,20 @@ use millrace_cluster::sessions::{LinkId, SocketEffect};
 use millrace_types::BrokerId;
 use tokio::runtime::Runtime;
 use tokio::sync::mpsc;
-use tokio::task::{LocalSet, spawn_local};
+use tokio::task::{LocalSet, spawn_local, yield_now};
 
 use super::datagrams::Datagrams;
 use super::dial::dial;
 use super::ends::Ends;
 use super::handoff::{Arrivals, Batch, SocketQueue};
-use super::knock::Knocking;
+use super::handshakes::Handshakes;
 use super::link::Link;
 use super::listen::listen;
 use super::names::Names;
+use super::reception::{Reception, Visitor};
+use super::tls::PeerTls;
 use crate::clock::Clock;
-use crate::config::{Keys, Members, PeerAddress};
+use crate::config::{Members, PeerAddress};
 use crate::metrics::PeerMeters;
 use crate::pulse::{BEAT, Pulse};
 
@@ -35,6 +37,9 @@ const DRAIN: Duration = Duration::from_secs(1);
 
 /// How often to check whether all connections have ended.
 const POLL: Duration = Duration::from_millis(5);
+
+/// How often to check whether the cluster keys or the trusted CAs have changed.
+const TRUST_INTERVAL: Duration = Duration::from_millis(250);
 
 /// The maximum number of concurrent DNS lookups for brokers that are not in the cluster file. Each lookup needs a
 /// thread, which is started on demand.
@@ -46,8 +51,8 @@ pub(crate) struct Parts {
     pub(crate) listener: TcpListener,
     /// The brokers of the cluster file, if there is one.
     pub(crate) members: Option<Arc<ArcSwap<Members>>>,
-    /// The queue to the task that answers knocks (join requests and address announcements).
-    pub(crate) knocks: mpsc::Sender<Knocking>,
+    /// The queue to the task that answers knocks (join requests and address announcements) and relayed requests.
+    pub(crate) visitors: mpsc::Sender<Visitor>,
     /// Socket effects from the sessions actor.
     pub(crate) queue: Arc<SocketQueue>,
     /// Events for the sessions actor.
@@ -62,20 +67,22 @@ pub(crate) struct Parts {
     pub(crate) ends: Arc<Ends>,
     /// This broker's view of the partition leaders.
     pub(crate) directory: Arc<Directory>,
-    /// The cluster keys.
-    pub(crate) keys: Keys,
+    /// The cluster keys and certificates.
+    pub(crate) tls: PeerTls,
+    /// The id of the cluster, which the metadata of a new broker does not have yet.
+    pub(crate) cluster_id: String,
 }
 
 /// The state that the tasks of the thread share.
 pub(super) struct Io {
     members: Option<Arc<ArcSwap<Members>>>,
-    pub(super) knocks: mpsc::Sender<Knocking>,
+    pub(super) visitors: mpsc::Sender<Visitor>,
     pub(super) names: Names,
     pub(super) arrivals: Arc<Arrivals>,
     pub(super) meters: PeerMeters,
     pulse: Arc<Pulse>,
     /// Accepted connections that have not sent a hello yet.
-    pub(super) greeting: Cell<usize>,
+    pub(super) reception: Reception,
     /// Accepted connections that have sent a hello.
     pub(super) accepted: Cell<usize>,
     links: RefCell<BTreeMap<LinkId, Rc<Link>>>,
@@ -83,6 +90,18 @@ pub(super) struct Io {
     pub(super) clock: Clock,
     pub(super) ends: Arc<Ends>,
     pub(super) directory: Arc<Directory>,
+    pub(super) cluster_id: String,
+}
+
+/// Returns the peer address of `broker`. An address in the cluster file (`members`) overrides the one that the broker
+/// announced, since the file may deliberately name a relay or another interface.
+pub(crate) fn address_of(
+    members: Option<&ArcSwap<Members>>,
+    directory: &Directory,
+    broker: BrokerId,
+) -> Option<PeerAddress> {
+    let listed = members.and_then(|members| members.load().address(broker).cloned());
+    listed.or_else(|| directory.contacts().get(broker)?.address.to_string().parse().ok())
 }
 
 impl Io {
@@ -95,11 +114,8 @@ impl Io {
         link
     }
 
-    /// The peer address of `broker`. An address in the cluster file overrides the one that the broker announced, since
-    /// the file may deliberately name a relay or another interface.
     pub(super) fn address_of(&self, broker: BrokerId) -> Option<PeerAddress> {
-        let listed = self.members.as_ref().and_then(|members| members.load().address(broker).cloned());
-        listed.or_else(|| self.directory.contacts().get(broker)?.address.to_string().parse().ok())
+        address_of(self.members.as_deref(), &self.directory, broker)
     }
 
     /// Called when the other broker has closed a connection. Client requests for partition leaders then wait until the
@@ -128,6 +144,20 @@ impl Io {
             tokio::time::sleep(BEAT).await;
             if self.is_mute() {
                 self.links.borrow().values().for_each(|link| link.give_up());
+            }
+        }
+    }
+
+    /// Ends the connections whose certificates stem from a cluster key or CA that has been removed.
+    async fn end_distrusted(self: Rc<Self>) {
+        while self.reception.tls.mode().accepts_secured() {
+            tokio::time::sleep(TRUST_INTERVAL).await;
+            let links: Vec<Rc<Link>> = self.links.borrow().values().cloned().collect();
+            for link in links {
+                // Verifying the certificates of a large cluster in one go would delay keepalives.
+                if link.end_if_distrusted(&self.reception.tls) {
+                    yield_now().await;
+                }
             }
         }
     }
@@ -181,13 +211,13 @@ impl PeerThread {
     /// The thread cannot be spawned, or the socket cannot be registered with the runtime.
     pub(crate) fn start(parts: Parts) -> io::Result<Self> {
         parts.listener.set_nonblocking(true)?;
-        parts.keys.follow();
+        let handshakes = if parts.tls.mode().accepts_secured() { Handshakes::start()? } else { Handshakes::default() };
         // One blocking thread per broker is enough: only DNS lookups block, and each host name has one lookup at a
         // time.
         let names = parts.members.as_ref().map_or(0, |members| members.load().brokers.len()) + JOINED_NAMES;
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().max_blocking_threads(names).build()?;
         let queue = Arc::clone(&parts.queue);
-        let thread = Builder::new().name("peers".to_owned()).spawn(move || run(runtime, parts))?;
+        let thread = Builder::new().name("peers".to_owned()).spawn(move || run(runtime, parts, handshakes))?;
         Ok(Self { queue, thread })
     }
 
@@ -200,31 +230,34 @@ impl PeerThread {
     }
 }
 
-fn run(runtime: Runtime, parts: Parts) {
-    let Parts { listener, members, knocks, queue, arrivals, meters, pulse, clock, ends, directory, keys } = parts;
+fn run(runtime: Runtime, parts: Parts, handshakes: Handshakes) {
+    let Parts { listener, members, visitors, queue, arrivals, meters, pulse, clock, ends, directory, tls, cluster_id } =
+        parts;
     let io = Rc::new(Io {
         members,
-        knocks,
+        visitors,
         names: Names::of_system(),
         arrivals,
         meters,
         pulse,
-        greeting: Cell::new(0),
+        reception: Reception::new(tls, handshakes),
         accepted: Cell::new(0),
         links: RefCell::default(),
         last: Cell::new(0),
         clock,
         ends,
         directory,
+        cluster_id,
     });
     LocalSet::new().block_on(&runtime, async move {
-        let datagrams = Datagrams::bind(listener.local_addr(), keys);
+        let datagrams = Datagrams::bind(listener.local_addr());
         let receiving = datagrams.clone().map(|datagrams| spawn_local(datagrams.receive(Rc::clone(&io))));
         let listening = match tokio::net::TcpListener::from_std(listener) {
             Ok(listener) => spawn_local(listen(Rc::clone(&io), listener)),
             Err(error) => return tracing::error!(%error, "cannot start the peer listener; no broker can connect"),
         };
         let watching = spawn_local(Rc::clone(&io).fall_silent());
+        let verifying = spawn_local(Rc::clone(&io).end_distrusted());
         let mut batch = Batch::default();
         let mut more = true;
         while more {
@@ -237,6 +270,7 @@ fn run(runtime: Runtime, parts: Parts) {
         }
         receiving.inspect(|receiving| receiving.abort());
         watching.abort();
+        verifying.abort();
         listening.abort();
         let _late = tokio::time::timeout(DRAIN, io.close_all()).await;
     });

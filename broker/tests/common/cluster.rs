@@ -163,6 +163,13 @@ impl Cluster {
         self.brokers[id - 1] = Some(Starting::run(command).within(DEADLINE).unwrap_or_else(|late| late.give_up()));
     }
 
+    /// Starts a broker again, with further settings as `key=value`.
+    pub fn restart_with(&mut self, id: usize, settings: &[&str]) {
+        let mut command = self.command(id);
+        command.args(settings.iter().flat_map(|setting| ["--set", setting]));
+        self.brokers[id - 1] = Some(Starting::run(command).within(DEADLINE).unwrap_or_else(|late| late.give_up()));
+    }
+
     /// Waits until a running broker reports a leader of the partition, and returns that leader. The broker in `not`, if
     /// any, is neither asked nor accepted as the leader.
     pub fn leader(&self, topic: &str, partition: usize, not: Option<usize>) -> usize {

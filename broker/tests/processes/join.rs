@@ -262,10 +262,25 @@ fn only_a_broker_with_the_cluster_key_joins() {
     });
     let mut joined = Joined::places(2, &[]);
     joined.run(1, &[], &["--set", &right]);
-    joined.begin(2, &[1], &["--set", &wrong]).logged("its cluster key is not among the keys of this broker");
-    joined.broker(1).logged("it has refused the cluster key of this broker");
-    joined.begin(2, &[1], &[]).logged("it has a cluster key, and this broker has none");
+    joined.begin(2, &[1], &["--set", &wrong]).logged("its certificate is not from a trusted CA");
+    joined.broker(1).logged("it has refused the certificate of this broker");
+    joined.begin(2, &[1], &[]).logged("it accepts only TLS: give this broker the same `cluster.key.file`");
     joined.run(2, &[1], &["--set", &right]);
+    assert_one_cluster(&joined);
+}
+
+#[test]
+fn brokers_with_and_without_a_key_join_each_other_while_a_cluster_is_being_secured() {
+    let folder = tempfile::tempdir().expect("a directory");
+    let file = folder.path().join("key");
+    std::fs::write(&file, "01".repeat(32)).expect("written");
+    let key = format!("cluster.key.file={}", file.display());
+    let mut joined = Joined::places(3, &[]);
+    joined.run(1, &[], &[]);
+    joined.begin(2, &[1], &["--set", &key]).logged("use `peer.tls=accept` until all brokers have one");
+    joined.broker(1).logged("it uses TLS, and this broker has no cluster key");
+    joined.run(2, &[1], &["--set", &key, "--set", "peer.tls=accept"]);
+    joined.run(3, &[2], &[]);
     assert_one_cluster(&joined);
 }
 

@@ -13,7 +13,7 @@ use crate::common::{DEADLINE, Starting, command, lasting_address, until};
 use millrace_cluster::keys::{ClusterTag, KeyRing};
 use tempfile::tempdir;
 
-fn await_all_sessions(cluster: &Cluster, count: usize) {
+pub(crate) fn await_all_sessions(cluster: &Cluster, count: usize) {
     for (id, other) in (1..=count).flat_map(|id| (1..=count).map(move |other| (id, other))) {
         until("a session", || (id == other || cluster.reaches(id, other)).then_some(()));
     }
@@ -191,7 +191,7 @@ fn no_record_is_lost_when_connections_are_cut() {
 }
 
 /// Waits until broker `id` reports the gossip states `states` for the brokers 1, 2 and 3, and a load for each.
-fn await_gossip(cluster: &Cluster, id: usize, states: [&str; 3]) {
+pub(crate) fn await_gossip(cluster: &Cluster, id: usize, states: [&str; 3]) {
     until("the states of gossip", || {
         let (_, status) = cluster.broker(id).json("GET", "/api/v1/cluster/status", "");
         let brokers = status["brokers"].as_array()?.iter().filter(|broker| broker["load"].is_object());

@@ -18,7 +18,7 @@ mod member;
 mod message;
 mod seeds;
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;
 mod wait;
 pub mod wire;
 

@@ -57,6 +57,11 @@ pub enum KnockError {
     /// The other broker has not accepted this broker's proof.
     #[error("it has refused the cluster key of this broker: `cluster.key.file` must be the same")]
     KeyRefused,
+    /// The other broker accepts only TLS, and this one has connected without it.
+    #[error(
+        "it accepts only TLS: give this broker the same `cluster.key.file`, and set `peer.tls` to prefer or require"
+    )]
+    TlsRequired,
 }
 
 /// The frames that carry a proof of the cluster key. Each value is the frame's number in the exchange.
@@ -108,6 +113,9 @@ impl<'a> Exchange<'a> {
     /// # Errors
     /// The frame is malformed, has another version, or lacks a valid proof. The caller then sends [`Self::refusal`].
     pub fn knock(&mut self, frame: Bytes, knock: &Knock) -> Result<Bytes, KnockError> {
+        if body(frame.clone())?.is_empty() {
+            return Err(KnockError::TlsRequired);
+        }
         let (version, callee, proof) = opening(frame)?;
         if version != VERSION {
             return Err(KnockError::Version(version));
@@ -165,6 +173,12 @@ impl<'a> Exchange<'a> {
     pub fn refusal(error: &KnockError) -> Option<Bytes> {
         let is_key = matches!(error, KnockError::KeyMissing | KnockError::KeyUnexpected | KnockError::KeyWrong);
         is_key.then(|| knock_frame(&[]))
+    }
+
+    /// The frame that a broker sends in place of the second one if it accepts only TLS, and the connection is plain.
+    #[must_use]
+    pub fn demand_for_tls() -> Bytes {
+        knock_frame(&[])
     }
 
     fn covered(&self, step: Step, message: &[u8]) -> BytesMut {

@@ -6,6 +6,8 @@
 //!
 //! The authentication tag also covers the first three fields, which are not encrypted.
 
+use std::fmt;
+
 use chacha20poly1305::aead::{Aead, Payload};
 use chacha20poly1305::{KeyInit, XChaCha20Poly1305};
 use sha2::{Digest, Sha256};
@@ -39,6 +41,12 @@ impl ClusterTag {
         let hash = Sha256::new().chain_update("millrace cluster tag 1").chain_update(cluster_id).finalize();
         let [a, b, c, d, e, f, g, h, ..]: [u8; 32] = hash.into();
         Self([a, b, c, d, e, f, g, h])
+    }
+}
+
+impl fmt::Display for ClusterTag {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{:016x}", u64::from_be_bytes(self.0))
     }
 }
 

@@ -44,6 +44,7 @@ fn an_error_names_the_line_and_nothing_prints_a_key() {
     // refuse each other.
     assert_eq!(format!("{:?}", ring(&[OLD, NEW])), "KeyRing[10ea1763,623d7fe8]");
     assert_eq!(ring(&[OLD]).prove(b"knock")[..4], [48, 105, 246, 190]);
+    assert_eq!(ring(&[OLD]).issuing_seed().expose()[..4], [104, 134, 214, 184]);
 }
 
 fn understand_each_other(one: &KeyRing, other: &KeyRing) -> bool {

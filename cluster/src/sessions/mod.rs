@@ -48,7 +48,7 @@ mod settings;
 mod tests;
 
 pub use self::core::Sessions;
-pub(crate) use codec::{Fields, knock_body, knock_frame, put_count};
+pub(crate) use codec::{Fields, knock_body, knock_frame, put_count, relay_body, relay_frame};
 pub use codec::{
     Hello, LENGTH_LEN, MAX_FIRST_FRAME, MAX_FRAME, MAX_MESSAGES, MAX_STARTS, OLDEST_PROTOCOL, PROTOCOL, PeerFrame,
     PeerMessage, PeerWireError, Plane, PlaneMessage, Refusal, Start, decode, frame_size, hello_frame, is_keepalive,

@@ -8,6 +8,7 @@ use super::Catcher::{self, Simulator, Test};
 
 const JOIN: Catcher = Test("the tests of cluster/src/join/");
 const HEAL: Catcher = Test("the tests of cluster/src/operations/");
+const TRUST: Catcher = Test("the tests of cluster/src/trust/");
 const LOG: Catcher = Test("the tests of metadata/src/log/");
 const PLAN: Catcher = Test("the tests of metadata/src/plan/");
 const GOSSIP: Catcher = Test("the tests of metadata/src/gossip/");
@@ -26,6 +27,10 @@ pub(super) const CLUSTER: &[(Cluster, Catcher)] = &[
     (Cluster::YieldWithTopics, JOIN),
     (Cluster::KnockWithoutKey, JOIN),
     (Cluster::MoveReachable, JOIN),
+    (Cluster::PlainDespiteRequire, TRUST),
+    (Cluster::CertificateOfAnyBroker, TRUST),
+    (Cluster::RelayAnyRequest, TRUST),
+    (Cluster::DisplaceNewest, TRUST),
 ];
 
 pub(super) const METADATA: &[(Metadata, Catcher)] = &[

@@ -1,7 +1,8 @@
 //! Polls cluster operations until they end, even while the broker named by `--admin` is unreachable.
 //!
 //! In that case the command asks the other brokers through their Kafka listeners. It cannot use their admin interfaces,
-//! which listen only on loopback addresses.
+//! whose addresses it does not know. It asks without TLS and without a login, so a secured cluster does not answer. The
+//! error then tells the user to name several admin interfaces.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -59,7 +60,11 @@ impl<'a> Follower<'a> {
             if self.ask_other(operations).await {
                 reported = clock.instant();
             } else if clock.instant().since(reported) >= self.flags.timeout() {
-                let text = format!("no broker has reported for {} s: {cause}", self.flags.timeout().as_secs());
+                let text = format!(
+                    "no broker has reported for {} s: {cause}\nThe operation continues. Brokers with TLS, logins or \
+                     ACLs report only through their admin interfaces: name several in --admin.",
+                    self.flags.timeout().as_secs()
+                );
                 return Err(CliError::with_code(EXIT_UNREACHABLE, text));
             }
         }

@@ -24,7 +24,7 @@ fn address(place: usize) -> PeerAddress {
 }
 
 /// The first process of broker `id` in the cluster "c". Its directory id and its port both equal `id`.
-fn member(id: u16) -> Member {
+pub(crate) fn member(id: u16) -> Member {
     let (broker, address) = (BrokerId(id.into()), address(id.into()));
     let contact = Contact { broker, directory: directory(id.into()), incarnation: 1, address };
     Member { cluster_id: "c".to_owned(), founder: directory(0), contact }
@@ -38,7 +38,7 @@ fn registration(member: &Member) -> Change {
 }
 
 /// The metadata of a cluster that `founder` has founded alone, at the current feature level.
-fn founded(founder: &Member) -> Image {
+pub(crate) fn founded(founder: &Member) -> Image {
     let genesis = Change::Genesis { cluster_id: founder.cluster_id.clone(), acceptors: Vec::new() };
     let level = Change::Membership(MembershipChange::SetFeature(FEATURE_LEVEL));
     let mut image = Image::new(Local::default());

@@ -58,6 +58,8 @@ fn a_proof_fits_only_its_own_place() {
     assert_eq!(called.read_knock(received(longer)), Err(KnockError::KeyWrong), "another message");
     let refusal = Exchange::refusal(&KnockError::KeyWrong).unwrap();
     assert_eq!(called.read_knock(received(refusal)), Err(KnockError::KeyRefused));
+    let demand = received(Exchange::demand_for_tls());
+    assert_eq!(calling.knock(demand, &member(2).greeting()), Err(KnockError::TlsRequired));
 }
 
 #[test]

@@ -237,8 +237,24 @@ pub(crate) fn knock_frame(body: &[&[u8]]) -> Bytes {
 
 /// Returns the body of a frame, given without its length prefix, if it is a valid frame of a knock.
 pub(crate) fn knock_body(frame: Bytes) -> Option<Bytes> {
+    body_of(Kind::KNOCK, frame)
+}
+
+/// Encodes the first frame of a relayed request (a Kafka request on behalf of a user), with its length prefix.
+pub(crate) fn relay_frame(body: &[u8]) -> Bytes {
+    let mut out = begin(Kind::RELAY);
+    out.put_slice(body);
+    finish(out)
+}
+
+/// Returns the body of a frame, given without its length prefix, if it is a valid first frame of a relayed request.
+pub(crate) fn relay_body(frame: Bytes) -> Option<Bytes> {
+    body_of(Kind::RELAY, frame)
+}
+
+fn body_of(kind: u8, frame: Bytes) -> Option<Bytes> {
     let (sum, rest) = frame.split_first_chunk::<4>()?;
-    let is_valid = rest.starts_with(&[LAYOUT, Kind::KNOCK]) && u32::from_be_bytes(*sum) == checksum([rest]);
+    let is_valid = rest.starts_with(&[LAYOUT, kind]) && u32::from_be_bytes(*sum) == checksum([rest]);
     is_valid.then(|| frame.slice(HEADER_LEN..))
 }
 
@@ -252,6 +268,7 @@ impl Kind {
     pub(super) const MESSAGES: u8 = 4;
     const PLANE: u8 = 5;
     const KNOCK: u8 = 6;
+    const RELAY: u8 = 7;
 }
 
 /// Starts a frame of the given kind, leaving room for its length and checksum.

@@ -1,0 +1,40 @@
+//! Serves a Kafka request that another broker relays over the peer port, on behalf of a user of its HTTP interface.
+//!
+//! This broker believes the sender about the user. That is as safe as the peer port: a sender that `peer.tls` admits
+//! could also open a session, and then read every record.
+
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use millrace_cluster::trust::{MAX_RELAYED_REQUEST, Relay, may_relay};
+use tokio::time::timeout;
+
+use super::local::LocalClient;
+use crate::inbox::parcel::Requester;
+use crate::peer::reception::Visitor;
+use crate::server_state::ServerState;
+
+/// The time limit for reading the request, serving it and writing the response. The sender has given up by then.
+const TIMEOUT: Duration = Duration::from_secs(3);
+
+/// Answers the request that follows `relay`, the first frame of the connection. A refused request gets no response.
+pub(crate) async fn serve(shared: &ServerState, client: &LocalClient, visitor: Visitor, relay: Relay) {
+    let Visitor { mut stream, from, .. } = visitor;
+    let principal = match relay.check(&shared.node.directory.image(), shared.node.settings.broker_id, stream.name()) {
+        Ok(principal) => principal,
+        Err(why) => return tracing::warn!(%from, %why, "refused a request that another broker has relayed"),
+    };
+    let requester = Requester { principal, host: Arc::from(relay.host) };
+    let served = async {
+        let request = stream.frame(MAX_RELAYED_REQUEST).await?;
+        if !may_relay(&request) {
+            tracing::warn!(%from, "refused a relayed request of a kind that brokers do not relay");
+            return Ok(());
+        }
+        stream.send(&client.exchange(&requester, request).await.map_err(io::Error::other)?).await
+    };
+    if let Err(error) = timeout(TIMEOUT, served).await.unwrap_or_else(|late| Err(late.into())) {
+        tracing::debug!(%from, %error, "a relayed request has ended early");
+    }
+}

@@ -1,0 +1,137 @@
+//! The keystore and the truststore that an operator supplies for TLS between brokers. They follow their files.
+
+use std::sync::Arc;
+
+use millrace_cluster::trust::CertifiedName;
+use millrace_metadata::config::BrokerConfig;
+use parking_lot::Mutex;
+use rustls::RootCertStore;
+use rustls::pki_types::CertificateDer;
+use rustls::sign::CertifiedKey;
+use x509_parser::extensions::GeneralName;
+
+use super::expiry::Expiry;
+use super::keystore::pair;
+use super::store::{Source, Store, Text};
+use crate::clock::Clock;
+use crate::error::StartError;
+use crate::follower::{Followed, Follower};
+use crate::metrics::tls::TLS_RELOAD_FAILED;
+
+/// The value of the label `listener` in metrics and log lines. The names of client listeners are in upper case.
+const LISTENER: &str = "peer";
+
+/// The CAs of other brokers' certificates.
+#[derive(Debug)]
+pub(crate) struct PeerAuthorities {
+    pub(crate) roots: RootCertStore,
+    certificates: Vec<CertificateDer<'static>>,
+}
+
+/// The files of `peer.ssl.keystore.location` and `peer.ssl.truststore.location`.
+#[derive(Debug)]
+pub(crate) struct PeerStores {
+    keystore: Store<CertifiedKey>,
+    truststore: Option<Store<PeerAuthorities>>,
+    expiry: Mutex<Expiry>,
+    follower: Follower,
+}
+
+impl PeerStores {
+    /// Reads the files. Returns `None` if no keystore is configured.
+    ///
+    /// # Errors
+    /// Names the file that cannot be used.
+    pub(crate) fn load(config: &BrokerConfig) -> Result<Option<Arc<Self>>, StartError> {
+        let source = |key| config.get(key).filter(|path| !path.trim().is_empty()).map(|path| Source::file(key, path));
+        let Some(chain) = source("peer.ssl.keystore.location") else { return Ok(None) };
+        let refused = |reason| StartError::ConfigSyntax { place: "TLS between brokers".to_owned(), reason };
+        let keystore = Store::load(std::iter::once(chain).chain(source("peer.ssl.key.location")).collect(), own_pair);
+        let truststore = source("peer.ssl.truststore.location").map(|file| Store::load(vec![file], authorities));
+        Ok(Some(Arc::new(Self {
+            keystore: keystore.map_err(refused)?,
+            truststore: truststore.transpose().map_err(refused)?,
+            expiry: Mutex::new(Expiry::new(config.number("ssl.certificate.expiry.warning.ms"))),
+            follower: Follower::default(),
+        })))
+    }
+
+    /// Returns this broker's certificate with its key. The result is the same allocation until the files change.
+    pub(crate) fn keystore(&self) -> Arc<CertifiedKey> {
+        self.keystore.current()
+    }
+
+    /// Returns the trusted CAs, if a truststore is configured. The result is the same allocation until it changes.
+    pub(crate) fn truststore(&self) -> Option<Arc<PeerAuthorities>> {
+        self.truststore.as_ref().map(Store::current)
+    }
+
+    /// Reports the expiry of the certificates, and starts the thread that rereads the files.
+    pub(crate) fn follow(self: &Arc<Self>) {
+        if self.follower.start("certificates", self) {
+            self.report(false, false);
+        }
+    }
+
+    fn report(&self, has_changed: bool, has_failed: bool) {
+        metrics::gauge!(TLS_RELOAD_FAILED, "listener" => LISTENER).set(u8::from(has_failed));
+        let (now, mut expiry) = (Clock::start().now().wall, self.expiry.lock());
+        if expiry.begin_report(now, has_changed) {
+            expiry.report(now, LISTENER, "keystore", &self.keystore().cert);
+            if let Some(trusted) = self.truststore() {
+                expiry.report(now, LISTENER, "truststore", &trusted.certificates);
+            }
+        }
+    }
+}
+
+impl Followed for PeerStores {
+    /// Rereads each store on its own, so that a broken keystore does not delay the removal of a CA.
+    fn reread(&self) -> Result<(), String> {
+        let results = [self.keystore.reread(), self.truststore.as_ref().map_or(Ok(false), Store::reread)];
+        let has_changed = results.contains(&Ok(true));
+        if has_changed {
+            tracing::info!("the certificates for TLS between brokers have changed");
+        }
+        let errors: Vec<String> = results.into_iter().filter_map(Result::err).collect();
+        self.report(has_changed, !errors.is_empty());
+        if errors.is_empty() { Ok(()) } else { Err(errors.join("; ")) }
+    }
+
+    fn warn(&self, reason: &str) {
+        tracing::warn!(reason, "cannot use a changed peer certificate file: its previous content stays in use");
+    }
+}
+
+/// Returns the broker that `certificate` names; `None` for any other certificate, such as a client's.
+pub(crate) fn broker_in(certificate: &CertificateDer<'_>) -> Option<CertifiedName> {
+    let (_, parsed) = x509_parser::parse_x509_certificate(certificate).ok()?;
+    let names = parsed.subject_alternative_name().ok()??;
+    CertifiedName::among(names.value.general_names.iter().filter_map(|name| match name {
+        GeneralName::URI(uri) => Some(*uri),
+        _ => None,
+    }))
+}
+
+fn own_pair(texts: &[Text<'_>]) -> Result<CertifiedKey, String> {
+    let own = pair(texts)?;
+    if own.cert.first().and_then(broker_in).is_none() {
+        let file = texts.first().map(|text| text.source.name()).unwrap_or_default();
+        return Err(format!(
+            "{file}: the certificate names no broker. It needs one URI as an alternative name, which OpenSSL adds with \
+             `subjectAltName=URI:urn:millrace:broker:ID`, where ID is `node.id`, or * for any broker"
+        ));
+    }
+    Ok(own)
+}
+
+fn authorities(texts: &[Text<'_>]) -> Result<PeerAuthorities, String> {
+    let (mut roots, mut certificates) = (RootCertStore::empty(), Vec::new());
+    for text in texts {
+        for ca in text.certificates()? {
+            roots.add(ca.clone()).map_err(|error| format!("{}: a CA cannot be used: {error}", text.source.name()))?;
+            certificates.push(ca);
+        }
+    }
+    Ok(PeerAuthorities { roots, certificates })
+}

@@ -1,0 +1,16 @@
+//! Decides whom the peer port accepts (security S23, `docs/internals/peer_security.md`).
+//!
+//! The host runs TLS and verifies signatures. This module has the decisions around it: which connections may be plain,
+//! which statements a certificate covers, and which unidentified connection is closed when there are too many.
+
+mod lobby;
+mod mode;
+mod name;
+mod relay;
+#[cfg(test)]
+mod tests;
+
+pub use lobby::Lobby;
+pub use mode::PeerTlsMode;
+pub use name::CertifiedName;
+pub use relay::{MAX_RELAYED_REQUEST, Relay, RelayRefusal, may_relay};
