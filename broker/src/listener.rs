@@ -6,13 +6,16 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use millrace_types::SecurityProtocol;
 use tokio::net::{TcpListener, TcpSocket};
 
 use crate::error::StartError;
 use crate::inbox::parcel::{Accepted, Parcel};
+use crate::net::accept_rate::AcceptRate;
 use crate::net::address::ListenerAddress;
 use crate::net::limits::Exceeded;
 use crate::server_state::ServerState;
+use crate::tls::ListenerSecurity;
 
 /// The maximum number of connections that the kernel queues until they are accepted.
 const BACKLOG: u32 = 1_024;
@@ -29,6 +32,7 @@ const CROWDED_PAUSE: Duration = Duration::from_millis(1);
 pub(crate) struct Listener {
     /// The listener's address, with the port that was actually bound.
     pub(crate) address: ListenerAddress,
+    security: ListenerSecurity,
     sockets: Vec<TcpListener>,
 }
 
@@ -37,7 +41,7 @@ impl Listener {
     ///
     /// # Errors
     /// When no address can be bound.
-    pub(crate) fn bind(mut address: ListenerAddress) -> Result<Self, StartError> {
+    pub(crate) fn bind(mut address: ListenerAddress, security: ListenerSecurity) -> Result<Self, StartError> {
         let failed = |source| StartError::Bind { address: address.to_string(), source };
         let resolved = address.resolve().map_err(failed)?;
         let mut sockets: Vec<TcpListener> = Vec::new();
@@ -63,13 +67,15 @@ impl Listener {
             return Err(failed(first_error.unwrap_or_else(none)));
         }
         address.port = port;
-        Ok(Self { address, sockets })
+        security.tls.iter().for_each(|tls| tls.follow());
+        Ok(Self { address, security, sockets })
     }
 
     /// Starts tasks that accept connections until they are aborted.
     pub(crate) fn accept(self, shared: &Arc<ServerState>) -> Vec<actix_rt::task::JoinHandle<()>> {
         let name: Arc<str> = self.address.name.into();
-        let accepting = |socket| actix_rt::spawn(accept(socket, Arc::clone(&name), Arc::clone(shared)));
+        let accepting =
+            |socket| actix_rt::spawn(accept(socket, Arc::clone(&name), self.security.clone(), Arc::clone(shared)));
         self.sockets.into_iter().map(accepting).collect()
     }
 }
@@ -83,7 +89,8 @@ fn bind(address: SocketAddr) -> io::Result<TcpListener> {
     socket.listen(BACKLOG)
 }
 
-async fn accept(listener: TcpListener, name: Arc<str>, shared: Arc<ServerState>) {
+async fn accept(listener: TcpListener, name: Arc<str>, security: ListenerSecurity, shared: Arc<ServerState>) {
+    let rate = AcceptRate::new();
     loop {
         while shared.hang_ups.waiting() >= shared.descriptors.waiting && !shared.leaves_clients() {
             tokio::time::sleep(CROWDED_PAUSE).await;
@@ -94,7 +101,9 @@ async fn accept(listener: TcpListener, name: Arc<str>, shared: Arc<ServerState>)
                 tracing::debug!(%client, "closed a new client connection: an arbiter thread of this broker is hung")
             }
             Ok((stream, client)) => {
-                if let Err(error) = admit(stream, client, &name, &shared) {
+                let admitted = rate.admit(&shared.node.quotas, shared.clock.instant(), stream, client);
+                let Some(stream) = admitted.await else { continue };
+                if let Err(error) = admit(stream, client, &name, &security, &shared) {
                     tracing::debug!(%client, %error, "cannot set up an accepted client connection; closed it");
                 }
             }
@@ -108,7 +117,13 @@ async fn accept(listener: TcpListener, name: Arc<str>, shared: Arc<ServerState>)
 }
 
 /// Hands a new connection to the arbiter with the fewest connections, or closes it if a connection limit is reached.
-fn admit(stream: tokio::net::TcpStream, client: SocketAddr, name: &Arc<str>, shared: &ServerState) -> io::Result<()> {
+fn admit(
+    stream: tokio::net::TcpStream,
+    client: SocketAddr,
+    name: &Arc<str>,
+    security: &ListenerSecurity,
+    shared: &ServerState,
+) -> io::Result<()> {
     let limits = &shared.node.settings.limits;
     let (wanted, possible) = (limits.max_connections(), shared.descriptors.clients);
     let permit = shared.limits.acquire(client.ip(), wanted.min(possible), limits.max_connections_per_ip());
@@ -132,7 +147,11 @@ fn admit(stream: tokio::net::TcpStream, client: SocketAddr, name: &Arc<str>, sha
     stream.set_nodelay(true)?;
     let stream = stream.into_std()?;
     let hang_up = shared.hang_ups.add(&stream)?;
-    let accepted = Accepted { stream, client, listener: Arc::clone(name), permit, hang_up };
+    let is_open = security.protocol == SecurityProtocol::Plaintext;
+    let connections = [wanted.min(possible), limits.max_connections_per_ip()];
+    let stranger = (!is_open).then(|| shared.strangers.admit(client.ip(), connections));
+    let accepted =
+        Accepted { stream, client, listener: Arc::clone(name), security: security.clone(), stranger, permit, hang_up };
     shared.meters.connections_accepted.increment(1);
     let arbiter = shared.least_loaded();
     shared.inbox(arbiter).send(Parcel::Accept(Box::new(accepted)));

@@ -1,53 +1,50 @@
 //! The actor of a client connection. It passes request frames from the socket to the connection's state machine (its
 //! core), and writes the responses to the socket.
 
+use std::net::SocketAddr;
 use std::rc::Rc;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 use actix_rt::task::JoinHandle;
 use millrace_node::api::asks_for_leaders;
-use millrace_node::connection::{Connection, ConnectionEvent, Origin};
+use millrace_node::connection::{Connection, ConnectionEvent, ConnectionLoad, Origin};
 use millrace_node::host::{ClientSocket, HostedConnection};
 use millrace_node::wire::Frame;
 use millrace_replica::ConnectionId;
 use millrace_types::Now;
-use tokio::net::TcpStream;
 
 use super::arbiter::Local;
 use super::counted::Counted;
 use super::host::ArbiterHost;
 use super::mail::Mail;
+use super::seat::Seat;
 use super::turn::{self, After, Behaviour};
-use crate::inbox::parcel::Accepted;
 use crate::metrics::Latencies;
-use crate::net::arriving::Arrival;
-use crate::net::hang_up::HangUp;
-use crate::net::limits::Permit;
+use crate::metrics::logins::Anonymous;
+use crate::net::frame::FrameError;
+use crate::net::in_flight::UserBytes;
+use crate::net::presence::Presence;
 use crate::net::socket::{Incoming, Socket};
+use crate::net::strangers::Stranger;
 
-/// Serves a client on the calling thread's arbiter.
-pub(super) fn serve(local: &Rc<Local>, accepted: Accepted) {
-    let Accepted { stream, client, listener, permit, hang_up } = accepted;
-    if local.connections.is_stopping() {
-        return;
-    }
-    let stream = match TcpStream::from_std(stream) {
-        Ok(stream) => stream,
-        Err(error) => return tracing::warn!(%client, %error, "cannot set up a client connection"),
-    };
+/// Starts the actor of a connection whose TLS handshake, if it has one, is complete. Returns its event queue.
+pub(super) fn start(
+    local: &Rc<Local>,
+    socket: Rc<Socket>,
+    client: SocketAddr,
+    origin: Origin,
+    seat: Seat,
+    stranger: Option<Stranger>,
+) -> Rc<Mail<ConnectionEvent>> {
     let id = local.next_connection();
-    let arrival = Arrival::new(Arc::clone(&local.shared.arriving), hang_up.number());
-    let max_frame = local.shared.node.settings.socket_request_max_bytes;
-    let socket = Socket::new(stream, max_frame, arrival, local.shared.clock);
     let mail = Rc::new(Mail::new(local.timers.slot(), || ConnectionEvent::Timer));
     let waker = Rc::clone(&mail);
     let readiness = actix_rt::spawn(Rc::clone(&socket).wait_ready(move || waker.schedule()));
     local.connections.insert(id, Rc::clone(&mail), Some(Rc::clone(&socket)));
-    local.shared.load(local.number).fetch_add(1, Ordering::Relaxed);
-    tracing::debug!(%client, listener = &*listener, connection = id.0, "a client has connected");
-    let origin = Origin::plaintext(listener, client.ip().to_canonical().to_string().into());
+    tracing::debug!(%client, listener = &*origin.listener, connection = id.0, "a client has connected");
+    let anonymous = Anonymous::of(&origin);
     let hosted = HostedConnection::new(id, origin, Arc::clone(&local.shared.node));
+    let waker = Rc::clone(&mail);
     let client = Client {
         id,
         local: Rc::clone(local),
@@ -55,15 +52,18 @@ pub(super) fn serve(local: &Rc<Local>, accepted: Accepted) {
         readiness,
         latencies: Latencies::default(),
         counted: Counted::new(local),
+        user_bytes: UserBytes::new(&local.shared.in_flight, move || waker.schedule()),
         silent_for: 0,
         has_more: false,
         congested: false,
         end: End::Open,
-        _permit: permit,
-        _hang_up: hang_up,
+        stranger,
+        _seat: seat,
+        _anonymous: anonymous,
     };
     turn::start(ConnectionActor { hosted, client }, Rc::clone(&mail), local);
     mail.schedule();
+    mail
 }
 
 /// The states that a connection passes through as it closes.
@@ -102,8 +102,13 @@ impl Behaviour for ConnectionActor {
         self.hosted.step(now, event, &mut self.client, &mut ArbiterHost(local));
     }
 
-    fn end_turn(&mut self, _now: Now, _local: &Rc<Local>) -> After {
-        self.client.end_turn(self.hosted.core())
+    fn end_turn(&mut self, now: Now, local: &Rc<Local>) -> After {
+        let after = self.client.end_turn(self.hosted.core());
+        if self.hosted.core().is_timed() {
+            // `now` is the start of the turn, so the time includes reading and writing the socket.
+            self.step(now, ConnectionEvent::Worked(local.shared.clock.instant().since(now.instant)), local);
+        }
+        after
     }
 }
 
@@ -115,6 +120,7 @@ struct Client {
     readiness: JoinHandle<()>,
     latencies: Latencies,
     counted: Counted,
+    user_bytes: UserBytes,
     /// The number of consecutive idle checks (sweeps) without a byte read or written.
     silent_for: u32,
     /// Whether reading stopped at the byte limit of one turn, so that the socket may hold more bytes.
@@ -122,15 +128,23 @@ struct Client {
     /// Whether the last read was skipped because the client has left too many response bytes unread.
     congested: bool,
     end: End,
-    _permit: Permit,
-    _hang_up: HangUp,
+    /// Counts the connection against the limits of strangers, until its SASL login is done.
+    stranger: Option<Stranger>,
+    _seat: Seat,
+    _anonymous: Option<Anonymous>,
 }
 
 impl Client {
-    /// Closes the connection if it has exceeded the idle timeout, unless the client is waiting for a response.
+    /// Closes the connection if it has exceeded the idle timeout, unless the client is waiting for a response, or for
+    /// the end of a mute.
     fn sweep(&mut self, core: &Connection) {
+        let presence = core.is_muted().then(|| self.socket.presence());
+        if self.end == End::Open && presence == Some(Presence::Left) {
+            self.end = if core.holds_records() { End::Ended } else { End::Lost };
+        }
         let Some(moved) = self.socket.take_sweep() else { return };
-        let waits_for_broker = !core.is_idle() && self.socket.is_drained();
+        let is_held_back = presence == Some(Presence::Connected) || self.user_bytes.parked().is_some();
+        let waits_for_broker = (!core.is_idle() || is_held_back) && self.socket.is_drained();
         self.silent_for = if moved > 0 || waits_for_broker { 0 } else { self.silent_for + 1 };
         if self.end == End::Open && self.local.connections.is_too_silent(self.silent_for) {
             tracing::debug!(connection = self.id.0, "closed a connection that was idle for connections.max.idle.ms");
@@ -139,17 +153,27 @@ impl Client {
         }
     }
 
-    fn receive(&mut self) -> Option<ConnectionEvent> {
+    /// Lifts the limits of a stranger once it has logged in.
+    fn note_login(&mut self, core: &Connection) {
+        if self.stranger.take_if(|_| core.is_authenticated()).is_some() {
+            self.socket.admit(self.local.shared.node.settings.socket_request_max_bytes);
+        }
+    }
+
+    fn receive(&mut self, core: &Connection) -> Option<ConnectionEvent> {
         let meters = &self.local.shared.meters;
         self.has_more = false;
         match self.socket.receive() {
             Incoming::Frame(frame) => {
-                self.latencies.begin(&frame, self.local.shared.clock.instant());
+                self.stranger.iter_mut().for_each(Stranger::progress);
+                if !core.expects_bare_token() {
+                    self.latencies.begin(&frame, self.local.shared.clock.instant());
+                }
                 meters.bytes_in.increment(frame.len() as u64 + 4);
                 if asks_for_leaders(&frame) {
                     self.local.shared.look_for_lost_brokers();
                 }
-                return Some(ConnectionEvent::Frame(frame));
+                return self.user_bytes.admit(frame, core.principal()).map(ConnectionEvent::Frame);
             }
             Incoming::Nothing => return None,
             Incoming::Enough => {
@@ -161,7 +185,7 @@ impl Client {
                 return None;
             }
             Incoming::Invalid(error) => {
-                tracing::debug!(connection = self.id.0, %error, "closed a client connection: invalid frame length");
+                log_invalid(self.id, &self.socket, &error);
                 meters.frames_invalid.increment(1);
             }
         }
@@ -170,14 +194,21 @@ impl Client {
     }
 
     fn pull(&mut self, core: &Connection) -> Option<ConnectionEvent> {
+        self.note_login(core);
+        // A stranger has one request at a time. So a request that follows its login gets the limit of a known client.
+        let may_read = self.stranger.is_none() || core.is_idle();
+        self.congested = false;
         let connections = &self.local.connections;
         if matches!(self.end, End::Open | End::Ended) && (self.socket.is_broken() || connections.is_killed()) {
             self.end = End::Lost;
         }
-        if self.end == End::Open && core.wants_frames() && !connections.is_stopping() {
+        if self.end == End::Open && self.user_bytes.parked().is_some() {
+            return self.user_bytes.resume().map(ConnectionEvent::Frame);
+        }
+        if self.end == End::Open && may_read && core.wants_frames() && !connections.is_stopping() {
             self.congested = self.socket.is_congested();
             if !self.congested
-                && let Some(event) = self.receive()
+                && let Some(event) = self.receive(core)
             {
                 return Some(event);
             }
@@ -190,27 +221,59 @@ impl Client {
     }
 
     fn end_turn(&mut self, core: &Connection) -> After {
+        self.note_login(core);
         self.socket.flush();
         self.sweep(core);
-        self.counted.set(core.load());
+        let load = core.load();
+        // The requests of a stranger do not count against the memory of large requests, which known clients need.
+        match &mut self.stranger {
+            Some(stranger) => stranger.holds(self.socket.memory()),
+            None => {
+                self.counted.set(ConnectionLoad { bytes: load.bytes + self.user_bytes.parked().unwrap_or(0), ..load })
+            }
+        }
+        self.user_bytes.release(|| core.produce_bytes());
         let drained = self.socket.is_drained();
         let has_more = std::mem::take(&mut self.has_more);
         // Reading may have stopped early, at the turn's byte limit or because the client left too many responses
         // unread. The bytes still in the socket cause no new wake-up, so the actor itself must ask for another turn:
         // see `has_more` and `uncongested`.
         let uncongested = self.congested && !self.socket.is_congested();
-        let served = self.local.connections.is_stopping() && core.is_idle() && drained;
-        if self.end == End::Open && (served || self.socket.is_broken()) {
+        let served = self.local.connections.is_stopping() && (core.is_idle() || core.is_only_muted()) && drained;
+        if matches!(self.end, End::Open | End::Ended) && (served || self.socket.is_broken()) {
             self.end = End::Lost;
         }
         match self.end {
             End::Open if has_more || uncongested => After::Again,
+            // TLS encrypts only a part of a large response in one turn.
+            End::Open | End::Ended | End::Closing { drain: true } if !drained && self.socket.can_write() => {
+                After::Again
+            }
             End::Open | End::Ended => After::Wait,
             End::Lost => After::Again,
             // Keep sending the queued responses, but give up if the client reads nothing between two idle checks.
             End::Closing { drain: true } if !drained && !self.socket.is_broken() && self.silent_for == 0 => After::Wait,
             End::Closing { .. } => After::Stop,
         }
+    }
+}
+
+/// Logs why the bytes of a client are no request. Only the causes that an operator can remove are warnings.
+fn log_invalid(ConnectionId(connection): ConnectionId, socket: &Socket, error: &FrameError) {
+    let client = socket.tcp().peer_addr().ok().map(tracing::field::display);
+    if socket.has_unexpected_tls() {
+        tracing::warn!(
+            connection,
+            client,
+            "closed a client that speaks TLS on a listener without it: correct its port or its security.protocol"
+        );
+    } else if matches!(error, FrameError::TooLarge { .. }) && socket.is_restricted() {
+        tracing::warn!(
+            connection, client, %error,
+            "closed a client whose request before its login exceeds sasl.server.max.receive.size"
+        );
+    } else {
+        tracing::debug!(connection, client, %error, "closed a client connection: its bytes are no request");
     }
 }
 
@@ -232,7 +295,7 @@ impl ClientSocket for Client {
 impl Drop for Client {
     fn drop(&mut self) {
         self.readiness.abort();
+        self.socket.send_last_record();
         self.local.connections.remove(self.id);
-        self.local.shared.load(self.local.number).fetch_sub(1, Ordering::Relaxed);
     }
 }

@@ -12,6 +12,7 @@
 //! `turn.rs` is the loop of every actor. A core asks for I/O by returning effects. `millrace_node::host` carries them
 //! out, using the threads, disk and sockets that `host.rs` provides.
 
+mod admission;
 pub(crate) mod arbiter;
 mod connection;
 mod connections;
@@ -21,6 +22,7 @@ mod forcing;
 mod host;
 pub(crate) mod journal_thread;
 mod local_connection;
+mod login_check;
 mod mail;
 mod metadata;
 mod open_logs;
@@ -28,6 +30,7 @@ mod own_command;
 mod pace;
 mod partition;
 mod router;
+mod seat;
 pub(crate) mod sessions;
 mod storage_queue;
 pub(crate) mod threads;

@@ -9,7 +9,7 @@ use millrace_replica::ReplicaEvent;
 
 use super::arbiter::Local;
 use super::host::ArbiterHost;
-use super::{connection, local_connection, own_command};
+use super::{admission, local_connection, own_command};
 use crate::inbox::WakeUps;
 use crate::inbox::parcel::{Completion, ForceRequest, Parcel};
 use crate::pulse::BEAT;
@@ -53,7 +53,7 @@ impl Router {
         for parcel in self.batch.drain(..) {
             match parcel {
                 Parcel::Message(message) => local.deliver(message),
-                Parcel::Accept(accepted) => connection::serve(local, *accepted),
+                Parcel::Accept(accepted) => admission::serve(local, *accepted),
                 Parcel::Local(request) => local_connection::serve(local, request),
                 Parcel::Command(command) => own_command::submit(local, *command),
                 Parcel::Force(ForceRequest { partition, voters, reply }) => {

@@ -2,19 +2,14 @@
 //! rotated without a restart (membership G4).
 
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, OnceLock, Weak};
-use std::time::Duration;
+use std::sync::Arc;
 
 use arc_swap::ArcSwap;
-use crossbeam_channel::{Receiver, RecvTimeoutError, Sender};
 use millrace_cluster::keys::KeyRing;
 use millrace_metadata::config::BrokerConfig;
 
 use crate::error::StartError;
-
-/// How often the file is read again. Changes are detected by comparing contents. Watching the file would miss the
-/// update of a mounted Kubernetes secret, which swaps a symbolic link.
-const REREAD: Duration = Duration::from_millis(500);
+use crate::follower::{Followed, Follower};
 
 /// The cluster keys of this process. All clones share one `KeyRing`, the set of keys in the file.
 #[derive(Debug, Clone, Default)]
@@ -24,8 +19,7 @@ pub struct Keys(Option<Arc<KeyFile>>);
 struct KeyFile {
     path: PathBuf,
     ring: ArcSwap<KeyRing>,
-    /// Set when the thread that rereads the file starts. Dropping it ends that thread.
-    follower: OnceLock<Sender<()>>,
+    follower: Follower,
 }
 
 impl Keys {
@@ -35,7 +29,7 @@ impl Keys {
         let refused =
             |reason| StartError::ConfigSyntax { place: format!("`cluster.key.file` {}", path.display()), reason };
         let ring = ArcSwap::from_pointee(read(&path).map_err(refused)?);
-        Ok(Self(Some(Arc::new(KeyFile { path, ring, follower: OnceLock::new() }))))
+        Ok(Self(Some(Arc::new(KeyFile { path, ring, follower: Follower::default() }))))
     }
 
     /// Returns the current keys; `None` without a key file. This never blocks, so call it for each use and do not cache
@@ -48,15 +42,11 @@ impl Keys {
     /// Starts the thread that rereads the file, unless it runs already. The thread ends when the last clone of this
     /// `Keys` is dropped.
     pub fn follow(&self) {
-        let Some(file) = &self.0 else { return };
-        file.follower.get_or_init(|| {
+        if let Some(file) = &self.0
+            && file.follower.start("keys", file)
+        {
             tracing::info!(keys = %file.ring.load(), "loaded the cluster keys");
-            let (file, (follower, end)) = (Arc::downgrade(file), crossbeam_channel::bounded(0));
-            if let Err(error) = std::thread::Builder::new().name("keys".to_owned()).spawn(move || follow(&file, &end)) {
-                tracing::warn!(%error, "cannot start a thread: a change of `cluster.key.file` needs a restart");
-            }
-            follower
-        });
+        }
     }
 }
 
@@ -65,27 +55,18 @@ fn read(path: &Path) -> Result<KeyRing, String> {
     KeyRing::parse(&text).map_err(|error| error.to_string())
 }
 
-fn follow(file: &Weak<KeyFile>, end: &Receiver<()>) {
-    let mut reported = None;
-    while end.recv_timeout(REREAD) == Err(RecvTimeoutError::Timeout) {
-        let Some(file) = file.upgrade() else { return };
-        let failure = file.reread().err();
-        if let Some(reason) = failure.as_ref().filter(|_| failure != reported) {
-            let path = file.path.display();
-            tracing::warn!(%path, reason, "cannot use the changed `cluster.key.file`: the previous keys stay in use");
-        }
-        reported = failure;
-    }
-}
-
-impl KeyFile {
-    /// Loads the keys from the file again. On an error, the previous keys stay in use.
+impl Followed for KeyFile {
     fn reread(&self) -> Result<(), String> {
         let ring = Arc::new(read(&self.path)?);
         if self.ring.swap(Arc::clone(&ring)) != ring {
             tracing::info!(keys = %ring, "the cluster keys have changed");
         }
         Ok(())
+    }
+
+    fn warn(&self, reason: &str) {
+        let path = self.path.display();
+        tracing::warn!(%path, reason, "cannot use the changed `cluster.key.file`: the previous keys stay in use");
     }
 }
 

@@ -1,12 +1,14 @@
-//! The listeners of a broker, and the addresses that it advertises to clients.
+//! The listeners of a broker, their security protocols, and the addresses that it advertises to clients.
 
 use std::collections::BTreeMap;
 
 use millrace_metadata::Endpoint;
 use millrace_metadata::config::BrokerConfig;
+use millrace_types::SecurityProtocol;
 
 use crate::error::StartError;
 use crate::net::address::ListenerAddress;
+use crate::tls::{ListenerSecurity, ServerTls};
 
 /// Returns the addresses to bind, from `listeners`. Addresses that share a name appear to clients as one listener.
 pub(super) fn bound(broker: &BrokerConfig) -> Result<Vec<ListenerAddress>, StartError> {
@@ -18,41 +20,48 @@ pub(super) fn bound(broker: &BrokerConfig) -> Result<Vec<ListenerAddress>, Start
     Ok(listeners)
 }
 
-/// The Kafka security protocols that Millrace does not support. A listener named after one of them is taken to use that
-/// protocol, unless `listener.security.protocol.map` says otherwise.
-const UNSUPPORTED: [&str; 3] = ["SSL", "SASL_PLAINTEXT", "SASL_SSL"];
-
-/// Refuses listeners with an unsupported security protocol. Otherwise a user who configured encryption or
-/// authentication would silently get a plaintext listener.
-pub(super) fn check_protocols(broker: &BrokerConfig, listeners: &[ListenerAddress]) -> Result<(), StartError> {
-    let text = broker.value("listener.security.protocol.map").unwrap_or_default();
-    let mut mapped = BTreeMap::new();
-    for entry in text.split(',').map(str::trim).filter(|entry| !entry.is_empty()) {
-        let pair = entry.split_once(':').map(|(name, protocol)| (name.trim(), protocol.trim().to_ascii_uppercase()));
-        match pair {
-            Some((name, protocol)) if protocol == "PLAINTEXT" || UNSUPPORTED.contains(&protocol.as_str()) => {
-                mapped.insert(name.to_ascii_uppercase(), protocol);
-            }
-            _ => {
-                return Err(StartError::Contradiction(format!(
-                    "`listener.security.protocol.map` holds `{entry}`: write NAME:PROTOCOL, and PLAINTEXT is the only \
-                     protocol this release speaks"
-                )));
-            }
+/// Returns the security of each listener name, and loads the certificates of the listeners with TLS.
+///
+/// A listener without an entry in `listener.security.protocol.map` has the protocol that it is named after, or else
+/// PLAINTEXT. Kafka's default map also lists SSL, so only the names in `listeners` need certificates.
+pub(super) fn security(
+    broker: &BrokerConfig,
+    listeners: &[ListenerAddress],
+) -> Result<BTreeMap<String, ListenerSecurity>, StartError> {
+    const KEY: &str = "listener.security.protocol.map";
+    let mut protocols: BTreeMap<String, SecurityProtocol> =
+        SecurityProtocol::EVERY.iter().map(|protocol| (protocol.name().to_owned(), *protocol)).collect();
+    for entry in broker.value(KEY).unwrap_or_default().split(',').map(str::trim).filter(|entry| !entry.is_empty()) {
+        let refused = |reason: String| StartError::Contradiction(format!("`{KEY}` holds `{entry}`: {reason}"));
+        let (name, protocol) = entry.split_once(':').ok_or_else(|| refused("write NAME:PROTOCOL".to_owned()))?;
+        let protocol = protocol.parse::<SecurityProtocol>().map_err(|error| refused(error.to_string()))?;
+        protocols.insert(name.trim().to_ascii_uppercase(), protocol);
+    }
+    let mut security = BTreeMap::new();
+    for ListenerAddress { name, .. } in listeners {
+        if !security.contains_key(name) {
+            let protocol = protocols.get(name).copied().unwrap_or(SecurityProtocol::Plaintext);
+            let tls = protocol.has_tls().then(|| ServerTls::load(broker, name, protocol)).transpose()?;
+            let max_login_frame = broker.of_listener(name).number("sasl.server.max.receive.size");
+            let max_login_frame = usize::try_from(max_login_frame).unwrap_or(0);
+            security.insert(name.clone(), ListenerSecurity { protocol, tls, max_login_frame });
         }
     }
-    // Kafka's default protocol map also lists SSL and SASL, even if no listener uses them. So refuse only a protocol
-    // that a configured listener uses.
-    let protocol = |listener: &ListenerAddress| mapped.get(&listener.name).unwrap_or(&listener.name).clone();
-    match listeners.iter().find(|listener| UNSUPPORTED.contains(&protocol(listener).as_str())) {
-        None => Ok(()),
-        Some(listener) => Err(StartError::Contradiction(format!(
-            "`listeners` holds `{listener}`, whose protocol is {}, but PLAINTEXT is the only protocol this release speaks: \
-             remove the listener, or declare with {}:PLAINTEXT in `listener.security.protocol.map` that it has neither \
-             encryption nor authentication",
-            protocol(listener),
-            listener.name
-        ))),
+    Ok(security)
+}
+
+impl super::Config {
+    /// Returns the security protocol of the listener with the name `listener`. A name that is not in `listeners` counts
+    /// as PLAINTEXT.
+    #[must_use]
+    pub fn protocol(&self, listener: &str) -> SecurityProtocol {
+        self.security_of(listener).protocol
+    }
+
+    /// Returns the protocol and the certificates of the listener with the name `listener`.
+    pub(crate) fn security_of(&self, listener: &str) -> ListenerSecurity {
+        let plain = ListenerSecurity { protocol: SecurityProtocol::Plaintext, tls: None, max_login_frame: 0 };
+        self.listener_security.get(&listener.to_ascii_uppercase()).cloned().unwrap_or(plain)
     }
 }
 

@@ -15,6 +15,8 @@ use tokio::sync::oneshot;
 use super::countdown::Countdown;
 use crate::net::hang_up::HangUp;
 use crate::net::limits::Permit;
+use crate::net::strangers::{Dismissal, Stranger};
+use crate::tls::ListenerSecurity;
 
 /// Work for an arbiter. If a variant carries a [`Countdown`], the arbiter drops it to signal that the work is done.
 #[derive(Debug)]
@@ -52,6 +54,10 @@ pub(crate) struct Accepted {
     pub(crate) client: SocketAddr,
     /// Name of the listener.
     pub(crate) listener: Arc<str>,
+    /// The protocol and the certificates of the listener.
+    pub(crate) security: ListenerSecurity,
+    /// Counts the connection as not authenticated; `None` on a PLAINTEXT listener.
+    pub(crate) stranger: Option<(Stranger, Dismissal)>,
     /// Counts the connection against the limits until it is dropped.
     pub(crate) permit: Permit,
     /// Lets another thread close the socket.
@@ -76,13 +82,6 @@ pub(crate) struct Requester {
     pub(crate) principal: millrace_types::Principal,
     /// The client's IP address.
     pub(crate) host: Arc<str>,
-}
-
-impl Requester {
-    /// The broker itself, which may do everything.
-    pub(crate) fn broker() -> Self {
-        Self { principal: millrace_types::Principal::broker(), host: Arc::from("127.0.0.1") }
-    }
 }
 
 /// A metadata command that the broker itself has issued, with the channel for its result.

@@ -6,9 +6,13 @@
 //!
 //! There is one exception. Once a client has sent [`READ_ROOM`] bytes of a single frame, memory for its frames is
 //! allocated in advance, up to [`TRUSTED_LENGTH`] bytes.
+//!
+//! With TLS, records are read into the same buffer and decrypted there. An incomplete record stays at its end.
 
 use bytes::{Buf, Bytes, BytesMut};
 use thiserror::Error;
+
+use super::records::RecordError;
 
 /// The read size until the first frame is complete. It fits a handshake, and wastes little memory on a client that
 /// never sends a frame.
@@ -21,7 +25,7 @@ const READ_ROOM: usize = 64 * 1024;
 /// records plus headers), so they are read without a copy.
 const TRUSTED_LENGTH: usize = 1024 * 1024 + 64 * 1024;
 
-/// The reason why a length prefix is invalid.
+/// The reason why the received bytes are no frame.
 #[derive(Debug, Error, PartialEq, Eq)]
 pub(crate) enum FrameError {
     /// The length prefix is negative or zero.
@@ -35,6 +39,9 @@ pub(crate) enum FrameError {
         /// The maximum allowed length.
         max: usize,
     },
+    /// A TLS record is invalid.
+    #[error(transparent)]
+    Tls(RecordError),
 }
 
 /// Splits the received bytes of a socket into frames.
@@ -46,18 +53,24 @@ pub(crate) struct FrameReader {
     longest: usize,
     /// Whether the whole buffer is allocated up front for any announced frame length.
     trusts: bool,
+    /// Whether nothing is allocated in advance, however much the client has sent.
+    is_frugal: bool,
+    /// The number of bytes at the end of `buffer` that are not decrypted yet.
+    sealed: usize,
+    /// The room after the end of a frame for the rest of its last TLS record; 0 without TLS.
+    slack: usize,
 }
 
 impl FrameReader {
     /// A reader that rejects frames above `max` bytes.
     pub(crate) fn new(max: usize) -> Self {
-        Self { buffer: BytesMut::new(), max, longest: 0, trusts: false }
+        Self { buffer: BytesMut::new(), max, longest: 0, trusts: false, is_frugal: false, sealed: 0, slack: 0 }
     }
 
     /// Returns the next complete frame without its length prefix; `None` until it has arrived.
     pub(crate) fn next(&mut self) -> Result<Option<Bytes>, FrameError> {
         let Some(length) = self.announced()? else { return Ok(None) };
-        if self.buffer.len() < 4 + length {
+        if self.clear().len() < 4 + length {
             return Ok(None);
         }
         self.longest = self.longest.max(4 + length);
@@ -67,9 +80,8 @@ impl FrameReader {
 
     /// Returns how many bytes of the current frame have been received, and how many are still missing.
     pub(crate) fn progress(&self) -> (usize, usize) {
-        let arrived = self.buffer.len();
         let length = self.announced().ok().flatten().map_or(0, |length| 4 + length);
-        (arrived, length.saturating_sub(arrived))
+        (self.buffer.len(), length.saturating_sub(self.clear().len()))
     }
 
     /// Sets the largest allowed frame.
@@ -85,9 +97,44 @@ impl FrameReader {
         self.trusts = true;
     }
 
+    /// Sets whether the buffer grows only with the bytes that arrive, even for a client that has sent much.
+    pub(crate) fn set_frugal(&mut self, is_frugal: bool) {
+        self.is_frugal = is_frugal;
+    }
+
+    /// Returns the approximate size of the buffer. A frame that was split off still shares its allocation.
+    pub(crate) fn memory(&self) -> usize {
+        self.buffer.capacity().max(self.longest)
+    }
+
+    /// Prepares for TLS records of up to `max_record` bytes, and appends `received` as if it had just been read.
+    pub(crate) fn expect_records(&mut self, received: &[u8], max_record: usize) {
+        self.slack = max_record;
+        self.buffer.extend_from_slice(received);
+    }
+
+    /// Decrypts the last `count` bytes, which were just read, together with the incomplete record before them. Returns
+    /// the number of bytes by which the buffer has shrunk.
+    ///
+    /// `open` leaves clear text at the front of its argument. It returns the length of that text, and of the records
+    /// that contained it.
+    pub(crate) fn decrypt(&mut self, count: usize, open: impl FnOnce(&mut [u8]) -> (usize, usize)) -> usize {
+        let start = self.buffer.len() - self.sealed - count;
+        let (plain, consumed) = open(&mut self.buffer[start..]);
+        self.sealed = self.sealed + count - consumed;
+        self.buffer.copy_within(start + consumed.., start + plain);
+        self.buffer.truncate(start + plain + self.sealed);
+        consumed - plain
+    }
+
+    /// Returns the received bytes that are not encrypted.
+    fn clear(&self) -> &[u8] {
+        &self.buffer[..self.buffer.len() - self.sealed]
+    }
+
     /// Returns the length prefix of an incomplete frame, once it has arrived.
     pub(crate) fn prefix(&self) -> Option<[u8; 4]> {
-        self.buffer.first_chunk::<4>().copied()
+        self.clear().first_chunk::<4>().copied()
     }
 
     /// Whether there is an incomplete frame.
@@ -99,13 +146,14 @@ impl FrameReader {
     /// Returns the buffer with room for the next read.
     pub(crate) fn room(&mut self) -> Result<&mut BytesMut, FrameError> {
         let arrived = self.buffer.len();
-        let usual = if self.longest == 0 { FIRST_ROOM } else { READ_ROOM };
+        let usual = if self.longest == 0 || self.is_frugal { FIRST_ROOM } else { READ_ROOM };
         let missing = match self.announced()? {
-            Some(length) => (4 + length).saturating_sub(arrived),
+            Some(length) => (4 + length + self.slack).saturating_sub(arrived),
             None => usual,
         };
         let trust = match self.longest.max(arrived) {
             _ if self.trusts => self.max.saturating_add(4),
+            _ if self.is_frugal => usual,
             ..READ_ROOM => usual,
             _ => TRUSTED_LENGTH,
         };
@@ -137,7 +185,7 @@ impl FrameReader {
     }
 
     fn announced(&self) -> Result<Option<usize>, FrameError> {
-        let Some(prefix) = self.buffer.first_chunk::<4>() else { return Ok(None) };
+        let Some(prefix) = self.clear().first_chunk::<4>() else { return Ok(None) };
         let length = i32::from_be_bytes(*prefix);
         match usize::try_from(length) {
             Ok(0) | Err(_) => Err(FrameError::Impossible(length)),

@@ -4,7 +4,9 @@
 //! ready, and wakes the actor. So a request that arrives while the arbiter is busy is read, handled and answered with a
 //! single wake-up.
 
-use std::cell::{Cell, RefCell};
+mod encrypted;
+
+use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::VecDeque;
 use std::io::{self, IoSlice};
 use std::rc::Rc;
@@ -18,13 +20,19 @@ use tokio::sync::Notify;
 
 use super::arriving::{AGAIN, Arrival};
 use super::frame::{FrameError, FrameReader};
+use super::presence::Presence;
+use super::records::HANDSHAKE;
 use crate::clock::Clock;
+use encrypted::Encrypted;
 
 /// The limit on a connection's unsent response bytes. Above it, the broker reads no further requests from the client.
 const WRITE_BOUND: usize = 4 << 20;
 
 /// The maximum number of bytes read in one turn, so that other actors of the arbiter can run.
 const READ_PER_TURN: usize = 4 << 20;
+
+/// The same for a client that has not logged in. Its memory is checked only between turns.
+const RESTRICTED_READ_PER_TURN: usize = 64 * 1024;
 
 /// The maximum number of chunks in one write.
 const CHUNKS_PER_WRITE: usize = 64;
@@ -40,7 +48,7 @@ pub(crate) enum Incoming {
     Enough,
     /// The client has closed the connection, or the socket has failed.
     Ended,
-    /// The length prefix is invalid.
+    /// The length prefix or a TLS record is invalid.
     Invalid(FrameError),
 }
 
@@ -49,6 +57,10 @@ pub(crate) enum Incoming {
 pub(crate) struct Socket {
     stream: Arc<TcpStream>,
     reader: RefCell<FrameReader>,
+    /// Set when a TLS handshake is complete.
+    tls: OnceCell<Box<RefCell<Encrypted>>>,
+    /// Whether the client has yet to log in.
+    restricted: Cell<bool>,
     arrival: RefCell<Arrival>,
     clock: Clock,
     /// Whether reading is paused because large requests have reached the broker's memory limit.
@@ -75,6 +87,8 @@ impl Socket {
         Rc::new(Self {
             stream,
             reader: RefCell::new(FrameReader::new(max_frame)),
+            tls: OnceCell::new(),
+            restricted: Cell::new(false),
             arrival: RefCell::new(arrival),
             clock,
             waits_for_room: Cell::new(false),
@@ -90,9 +104,51 @@ impl Socket {
         })
     }
 
+    /// Returns the TCP connection. Only a TLS handshake may read or write it, since that would disturb the frames.
+    pub(crate) fn tcp(&self) -> &TcpStream {
+        &self.stream
+    }
+
+    /// Applies the limits of a client that has not logged in. Its frames have at most `max_frame` bytes, and get no
+    /// memory in advance. It must take each response before its next request is read.
+    pub(crate) fn restrict(&self, max_frame: usize) {
+        self.set_limits(true, max_frame);
+    }
+
+    /// Lifts the limits of [`Socket::restrict`].
+    pub(crate) fn admit(&self, max_frame: usize) {
+        self.set_limits(false, max_frame);
+    }
+
+    fn set_limits(&self, is_restricted: bool, max_frame: usize) {
+        self.restricted.set(is_restricted);
+        let mut reader = self.reader.borrow_mut();
+        reader.set_frugal(is_restricted);
+        reader.limit(max_frame);
+    }
+
+    pub(crate) fn is_restricted(&self) -> bool {
+        self.restricted.get()
+    }
+
+    /// Returns the approximate bytes of the read buffer and the unsent responses.
+    pub(crate) fn memory(&self) -> usize {
+        self.reader.borrow().memory() + self.out_bytes.get()
+    }
+
+    /// Whether the next bytes look like the start of a TLS handshake, although the socket has no TLS (security S20).
+    pub(crate) fn has_unexpected_tls(&self) -> bool {
+        self.tls.get().is_none() && matches!(self.reader.borrow().prefix(), Some([HANDSHAKE, 3, 0..=4, _]))
+    }
+
+    /// Makes the socket count as failed, so that its actor closes it in its next turn.
+    pub(crate) fn abandon(&self) {
+        self.broken.set(true);
+    }
+
     /// Whether the unsent responses exceed their limit. If so, no more requests are read until the client catches up.
     pub(crate) fn is_congested(&self) -> bool {
-        self.out_bytes.get() > WRITE_BOUND
+        self.out_bytes.get() > if self.restricted.get() { 0 } else { WRITE_BOUND }
     }
 
     /// Whether all bytes were written to the kernel.
@@ -100,14 +156,25 @@ impl Socket {
         self.out_bytes.get() == 0
     }
 
+    /// Whether the kernel may take more bytes. If it does not, the actor is woken when that changes.
+    pub(crate) fn can_write(&self) -> bool {
+        !self.blocked.get() && !self.broken.get()
+    }
+
     /// Whether the socket has failed.
     pub(crate) fn is_broken(&self) -> bool {
         self.broken.get()
     }
 
+    /// Checks whether the client has closed the connection, without reading from it.
+    pub(crate) fn presence(&self) -> Presence {
+        Presence::of(&*self.stream, self.reader.borrow().progress().0)
+    }
+
     /// Reads the next frame.
     pub(crate) fn receive(&self) -> Incoming {
         let (mut reader, mut arrival) = (self.reader.borrow_mut(), self.arrival.borrow_mut());
+        let mut tls = self.tls.get().map(|tls| tls.borrow_mut());
         loop {
             match reader.next() {
                 Ok(Some(frame)) => {
@@ -117,9 +184,17 @@ impl Socket {
                 Ok(None) => {}
                 Err(error) => return Incoming::Invalid(error),
             }
-            let (arrived, missing) = reader.progress();
+            if let Some(end) = tls.as_ref().and_then(|tls| tls.end()) {
+                return end;
+            }
+            // The frames of a client that has not logged in do not count against the memory of large requests.
+            let ((arrived, missing), budget) = if self.restricted.get() {
+                ((0, 0), RESTRICTED_READ_PER_TURN)
+            } else {
+                (reader.progress(), READ_PER_TURN)
+            };
             let starved = self.starved.get();
-            if starved || self.read_this_turn.get() > READ_PER_TURN {
+            if starved || self.read_this_turn.get() > budget {
                 arrival.note(arrived, missing, || self.clock.instant());
                 return if starved { Incoming::Nothing } else { Incoming::Enough };
             }
@@ -132,10 +207,11 @@ impl Socket {
                 Ok(room) => room,
                 Err(error) => return Incoming::Invalid(error),
             };
-            match self.stream.try_read_buf(room) {
+            match if tls.is_some() { self.read_encrypted(room) } else { self.stream.try_read_buf(room) } {
                 Ok(0) => return Incoming::Ended,
                 Ok(count) => {
-                    self.read_this_turn.set(self.read_this_turn.get() + count);
+                    let overhead = tls.as_mut().map_or(0, |tls| tls.decrypt(&mut reader, count));
+                    self.read_this_turn.set(self.read_this_turn.get() + count + overhead);
                     self.count(count);
                 }
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
@@ -157,8 +233,11 @@ impl Socket {
     /// Writes queued responses until the kernel's buffer is full, and resets the read budget. Called after each turn.
     pub(crate) fn flush(&self) {
         self.read_this_turn.set(0);
+        if let Some(tls) = self.tls.get() {
+            return self.flush_encrypted(&mut tls.borrow_mut());
+        }
         let mut out = self.out.borrow_mut();
-        while !out.is_empty() && !self.blocked.get() {
+        while !out.is_empty() && self.can_write() {
             let mut slices = [IoSlice::new(&[]); CHUNKS_PER_WRITE];
             let count = out
                 .iter()
@@ -172,16 +251,19 @@ impl Socket {
                     self.out_bytes.set(self.out_bytes.get().saturating_sub(written));
                     discard(&mut out, written);
                 }
-                Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
-                    self.blocked.set(true);
-                    self.interest_changed.notify_one();
-                }
-                Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
-                Err(_) => {
-                    self.broken.set(true);
-                    return;
-                }
+                Err(error) => self.write_failed(&error),
             }
+        }
+    }
+
+    fn write_failed(&self, error: &io::Error) {
+        match error.kind() {
+            io::ErrorKind::WouldBlock => {
+                self.blocked.set(true);
+                self.interest_changed.notify_one();
+            }
+            io::ErrorKind::Interrupted => {}
+            _ => self.broken.set(true),
         }
     }
 

@@ -1,0 +1,125 @@
+//! Takes over a new client connection: runs its TLS handshake, starts its actor, and closes it if it reaches a limit
+//! before it has logged in (security S24).
+
+use std::net::SocketAddr;
+use std::pin::pin;
+use std::rc::Rc;
+use std::sync::Arc;
+
+use millrace_node::audit::{AuditEvent, Decision};
+use millrace_node::connection::Origin;
+use tokio::net::TcpStream;
+
+use super::arbiter::Local;
+use super::connection;
+use super::seat::Seat;
+use crate::inbox::parcel::Accepted;
+use crate::metrics::tls::{TLS_HANDSHAKES, TLS_HANDSHAKES_FAILED, UNAUTHENTICATED_CLOSED};
+use crate::net::arriving::Arrival;
+use crate::net::socket::Socket;
+use crate::net::strangers::{Dismissal, Limit, Stranger};
+use crate::tls::{Failure, ListenerSecurity, handshake};
+
+/// A connection whose actor has not started yet.
+struct Entrant {
+    local: Rc<Local>,
+    socket: Rc<Socket>,
+    client: SocketAddr,
+    origin: Origin,
+    seat: Seat,
+}
+
+/// Serves a client on the calling thread's arbiter.
+pub(super) fn serve(local: &Rc<Local>, accepted: Accepted) {
+    let Accepted { stream, client, listener, security, stranger, permit, hang_up } = accepted;
+    if local.connections.is_stopping() {
+        return;
+    }
+    let stream = match TcpStream::from_std(stream) {
+        Ok(stream) => stream,
+        Err(error) => return tracing::warn!(%client, %error, "cannot set up a client connection"),
+    };
+    let shared = &local.shared;
+    let arrival = Arrival::new(Arc::clone(&shared.arriving), hang_up.number());
+    let socket = Socket::new(stream, shared.node.settings.socket_request_max_bytes, arrival, shared.clock);
+    let origin = Origin::plaintext(listener, client.ip().to_canonical().to_string().into());
+    let origin = Origin { protocol: security.protocol, ..origin };
+    let seat = Seat::take(local, permit, hang_up);
+    match stranger {
+        None => drop(connection::start(local, socket, client, origin, seat, None)),
+        Some((stranger, dismissal)) => {
+            let entrant = Entrant { local: Rc::clone(local), socket, client, origin, seat };
+            actix_rt::spawn(entrant.enter(security, stranger, dismissal));
+        }
+    }
+}
+
+impl Entrant {
+    /// Accompanies the connection until it is authenticated or closed.
+    async fn enter(mut self, security: ListenerSecurity, mut stranger: Stranger, dismissal: Dismissal) {
+        let (shared, socket) = (Arc::clone(&self.local.shared), Rc::clone(&self.socket));
+        let mut dismissed = pin!(async {
+            tokio::time::timeout(shared.strangers.timeout, dismissal).await.map_or(Some(Limit::Time), Result::ok)
+        });
+        if let Some(tls) = &security.tls {
+            let result = tokio::select! {
+                biased;
+                Some(limit) = &mut dismissed => {
+                    count(limit);
+                    let detail = format!("the handshake is unfinished, and this limit is reached: {}", limit.name());
+                    return self.report(Failure::new("limit", &detail));
+                }
+                result = handshake::accept(socket.tcp(), tls, &shared.handshakes, &mut stranger) => result,
+            };
+            match result {
+                Ok(Some(established)) => {
+                    metrics::counter!(TLS_HANDSHAKES, "listener" => self.origin.listener.to_string()).increment(1);
+                    socket.encrypt(established.records, &established.received);
+                    self.origin.principal = established.principal;
+                }
+                Ok(None) => return,
+                Err(failure) => {
+                    self.report(failure);
+                    tokio::select! {
+                        () = handshake::linger(socket.tcp()) => return,
+                        _ = &mut dismissed => return,
+                    }
+                }
+            }
+        }
+        let Self { local, client, mut origin, seat, .. } = self;
+        if local.connections.is_stopping() {
+            return;
+        }
+        if !security.protocol.has_sasl() {
+            return drop(connection::start(&local, socket, client, origin, seat, None));
+        }
+        origin.nonce = crate::random::nonce();
+        socket.restrict(security.max_login_frame.min(shared.node.settings.socket_request_max_bytes));
+        let listener = Arc::clone(&origin.listener);
+        let mail = connection::start(&local, Rc::clone(&socket), client, origin, seat, Some(stranger));
+        if let Some(limit) = dismissed.await {
+            count(limit);
+            let (listener, reason) = (&*listener, limit.name());
+            tracing::warn!(%client, listener, reason, "closed a connection that has reached a limit before its login");
+            socket.abandon();
+            mail.schedule();
+        }
+    }
+
+    /// Reports a failed handshake in the metrics, the log and the audit log.
+    fn report(&self, Failure { reason, detail }: Failure) {
+        let Origin { listener, client_host, principal, .. } = self.origin.clone();
+        metrics::counter!(TLS_HANDSHAKES_FAILED, "listener" => listener.to_string(), "reason" => reason).increment(1);
+        // The log writes only the first few lines with the same `reason`, and counts the others.
+        tracing::warn!(client = %self.client, listener = &*listener, reason, detail, "a TLS handshake has failed");
+        let decision = Decision::LoginFailed { mechanism: "TLS", user: None, reason: detail };
+        let (client_id, request) = (String::new(), "TLS handshake".to_owned());
+        let event = AuditEvent { principal, host: client_host, listener, client_id, request, decision };
+        self.local.shared.audit.record(event);
+    }
+}
+
+fn count(limit: Limit) {
+    metrics::counter!(UNAUTHENTICATED_CLOSED, "limit" => limit.name()).increment(1);
+}

@@ -1,0 +1,50 @@
+//! Reads files again while the broker runs, so that keys and certificates can be replaced without a restart.
+
+use std::sync::{Arc, OnceLock, Weak};
+use std::time::Duration;
+
+use crossbeam_channel::{Receiver, RecvTimeoutError, Sender};
+
+/// How often the files are read again. Changes are detected by comparing contents. Watching a file would miss the
+/// update of a mounted Kubernetes secret, which swaps a symbolic link.
+const REREAD: Duration = Duration::from_millis(500);
+
+/// A value that is loaded from files.
+pub(crate) trait Followed: Send + Sync + 'static {
+    /// Loads the files again. After an error, the previous value stays in use.
+    fn reread(&self) -> Result<(), String>;
+
+    /// Logs an error of [`Followed::reread`]. An error that persists is logged only once.
+    fn warn(&self, reason: &str);
+}
+
+/// The thread that rereads the files of one value. Dropping the `Follower` ends the thread.
+#[derive(Debug, Default)]
+pub(crate) struct Follower(OnceLock<Sender<()>>);
+
+impl Follower {
+    /// Starts the thread under the name `name`, unless it runs already. Returns whether this was the first call.
+    pub(crate) fn start(&self, name: &str, value: &Arc<impl Followed>) -> bool {
+        let (running, end) = crossbeam_channel::bounded(0);
+        if self.0.set(running).is_err() {
+            return false;
+        }
+        let value = Arc::downgrade(value);
+        if let Err(error) = std::thread::Builder::new().name(name.to_owned()).spawn(move || follow(&value, &end)) {
+            tracing::warn!(%error, name, "cannot start a thread: changed keys and certificates need a restart");
+        }
+        true
+    }
+}
+
+fn follow(value: &Weak<impl Followed>, end: &Receiver<()>) {
+    let mut reported = None;
+    while end.recv_timeout(REREAD) == Err(RecvTimeoutError::Timeout) {
+        let Some(value) = value.upgrade() else { return };
+        let failure = value.reread().err();
+        if let Some(reason) = failure.as_ref().filter(|_| failure != reported) {
+            value.warn(reason);
+        }
+        reported = failure;
+    }
+}

@@ -1,0 +1,232 @@
+//! The TLS record layer of a client connection after its handshake. It does no I/O.
+//!
+//! rustls does the handshake and derives all keys. Its own record layer allocates a buffer for each record, and copies
+//! each byte twice in each direction. That costs nearly as much as AES-GCM itself (security S21). This one decrypts
+//! without a copy and encrypts with one.
+
+mod cipher;
+
+use std::collections::VecDeque;
+use std::fmt;
+
+use bytes::{Buf, Bytes};
+use rustls::kernel::KernelConnection;
+use rustls::server::{ServerConnectionData, UnbufferedServerConnection};
+use rustls::{AlertDescription, ProtocolVersion};
+use thiserror::Error;
+
+use cipher::Cipher;
+
+/// The length of a record's header: type, version and length.
+pub(crate) const HEADER: usize = 5;
+
+/// The most bytes of clear text in a record.
+const MAX_CONTENT: usize = 1 << 14;
+
+/// The most bytes of a record on the wire.
+pub(crate) const MAX_RECORD: usize = HEADER + MAX_CONTENT + 256;
+
+const ALERT: u8 = 21;
+pub(crate) const HANDSHAKE: u8 = 22;
+const APPLICATION_DATA: u8 = 23;
+
+/// The start of the message KeyUpdate. One more byte follows, which is 1 if the receiver must update its key too.
+const KEY_UPDATE: [u8; 4] = [24, 0, 0, 1];
+
+/// The bytes of data that a client must send for each record without data, such as a key update. Otherwise it could
+/// make its arbiter derive a key for every 27 bytes.
+const CONTROL_COST: usize = 1_024;
+
+/// The initial and the highest value of [`Records::credit`].
+const MAX_CREDIT: usize = 32 * CONTROL_COST;
+
+/// The reason why a TLS connection cannot continue.
+#[derive(Debug, Error, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum RecordError {
+    #[error("a TLS record cannot be decrypted")]
+    Corrupt,
+    #[error("a TLS record is too large")]
+    TooLarge,
+    #[error("an unexpected TLS message, such as a renegotiation")]
+    Unexpected,
+    #[error("too many TLS records without data")]
+    Wasteful,
+    #[error("the key has encrypted as much as is safe, and TLS 1.2 cannot renew it")]
+    Exhausted,
+    #[error("the TLS keys cannot be derived")]
+    Keys,
+}
+
+/// The reason why no further record is read.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum ReadEnd {
+    /// The client has sent an alert, usually close_notify.
+    Closed,
+    Failed(RecordError),
+}
+
+/// The keys and the state of both directions of a TLS connection.
+pub(crate) struct Records {
+    /// Derives the next key of either direction in TLS 1.3.
+    schedule: KernelConnection<ServerConnectionData>,
+    incoming: Cipher,
+    outgoing: Cipher,
+    /// The received part of a KeyUpdate that spans several records.
+    message: Vec<u8>,
+    /// Whether the client has asked for a key update. One update answers any number of such requests.
+    owes_update: bool,
+    /// Grows with each byte of data, and shrinks by [`CONTROL_COST`] with each record without data.
+    credit: usize,
+    end: Option<ReadEnd>,
+}
+
+impl fmt::Debug for Records {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Records").field("end", &self.end).finish_non_exhaustive()
+    }
+}
+
+/// Returns the length of the record at the start of `bytes`, with its header. Returns `None` until the header is there.
+pub(crate) fn record_length(bytes: &[u8]) -> Option<usize> {
+    let [.., high, low] = *bytes.first_chunk::<HEADER>()?;
+    Some(HEADER + usize::from(u16::from_be_bytes([high, low])))
+}
+
+impl Records {
+    /// Takes over a connection whose handshake is complete, and which has processed no record after it.
+    pub(crate) fn new(connection: UnbufferedServerConnection) -> Result<Self, RecordError> {
+        let (secrets, schedule) = connection.dangerous_into_kernel_connection().map_err(|_| RecordError::Keys)?;
+        let is_13 = schedule.protocol_version() == ProtocolVersion::TLSv1_3;
+        let (incoming, outgoing) = (Cipher::new(secrets.rx, is_13)?, Cipher::new(secrets.tx, is_13)?);
+        let (message, credit) = (Vec::new(), MAX_CREDIT);
+        Ok(Self { schedule, incoming, outgoing, message, owes_update: false, credit, end: None })
+    }
+
+    /// Returns the reason why nothing more can be read. The data of the records before that point is valid.
+    pub(crate) const fn end(&self) -> Option<ReadEnd> {
+        self.end
+    }
+
+    /// Decrypts the complete records in `buffer`, and leaves their data at its front. Returns the length of that data
+    /// and the length of those records.
+    pub(crate) fn open(&mut self, buffer: &mut [u8]) -> (usize, usize) {
+        let (mut plain, mut consumed) = (0, 0);
+        while let Some(length) = record_length(&buffer[consumed..]).filter(|_| self.end.is_none()) {
+            let opened = match buffer.get_mut(plain..consumed + length) {
+                _ if length > MAX_RECORD => Err(RecordError::TooLarge),
+                Some(part) => self.open_one(part, consumed - plain),
+                None => break,
+            };
+            match opened {
+                Ok(data) => (plain, consumed) = (plain + data, consumed + length),
+                Err(error) => self.end = Some(ReadEnd::Failed(error)),
+            }
+        }
+        (plain, consumed)
+    }
+
+    /// Decrypts the record at `start` to the front of `buffer`. Returns the length of its data.
+    fn open_one(&mut self, buffer: &mut [u8], start: usize) -> Result<usize, RecordError> {
+        let (kind, length) = self.incoming.open(buffer, start)?;
+        match kind {
+            HANDSHAKE if self.incoming.is_13() && length > 0 => self.key_update(&buffer[..length])?,
+            _ if !self.message.is_empty() => return Err(RecordError::Unexpected),
+            APPLICATION_DATA if length > 0 => {
+                self.credit = MAX_CREDIT.min(self.credit + length);
+                return Ok(length);
+            }
+            APPLICATION_DATA => {}
+            // A Kafka client sends an alert only when it closes, so even a warning ends the connection.
+            ALERT => {
+                self.end = Some(ReadEnd::Closed);
+                return Ok(0);
+            }
+            _ => return Err(RecordError::Unexpected),
+        }
+        self.credit = self.credit.checked_sub(CONTROL_COST).ok_or(RecordError::Wasteful)?;
+        Ok(0)
+    }
+
+    /// Handles a part of a handshake message. KeyUpdate is the only one that a client may send at this stage.
+    fn key_update(&mut self, part: &[u8]) -> Result<(), RecordError> {
+        self.message.extend_from_slice(part);
+        match self.message.strip_prefix(&KEY_UPDATE) {
+            None if KEY_UPDATE.starts_with(&self.message) => return Ok(()),
+            Some([]) => return Ok(()),
+            Some([is_request @ (0 | 1)]) => self.owes_update |= *is_request == 1,
+            _ => return Err(RecordError::Unexpected),
+        }
+        self.message.clear();
+        self.incoming = Cipher::new(self.schedule.update_rx_secret().map_err(|_| RecordError::Keys)?, true)?;
+        Ok(())
+    }
+
+    /// Encrypts bytes from the front of `queue` into `out`, until the queue is empty or `out` has `enough` bytes.
+    /// Returns the number of bytes that it took from the queue.
+    ///
+    /// # Errors
+    /// The key may not be used any more. `out` must not be sent then.
+    pub(crate) fn seal(
+        &mut self,
+        queue: &mut VecDeque<Bytes>,
+        out: &mut Vec<u8>,
+        enough: usize,
+    ) -> Result<usize, RecordError> {
+        let mut taken = 0;
+        while let Some(first) = queue.front().filter(|_| out.len() < enough) {
+            if first.is_empty() {
+                queue.pop_front();
+                continue;
+            }
+            if self.owes_update || self.outgoing.budget == 0 {
+                self.renew_key(out)?;
+            }
+            self.outgoing.seal(APPLICATION_DATA, out, |out| taken += gather(queue, out))?;
+        }
+        Ok(taken)
+    }
+
+    /// Appends a KeyUpdate to `out`, and changes to the next key.
+    fn renew_key(&mut self, out: &mut Vec<u8>) -> Result<(), RecordError> {
+        if !self.outgoing.is_13() {
+            return Err(RecordError::Exhausted);
+        }
+        self.outgoing.seal(HANDSHAKE, out, |out| out.extend(KEY_UPDATE.into_iter().chain([0])))?;
+        self.outgoing = Cipher::new(self.schedule.update_tx_secret().map_err(|_| RecordError::Keys)?, true)?;
+        self.owes_update = false;
+        Ok(())
+    }
+
+    /// Returns the last record of the connection: close_notify, or the alert that names the client's fault.
+    pub(crate) fn last_record(&mut self) -> Result<Vec<u8>, RecordError> {
+        const WARNING: u8 = 1;
+        const FATAL: u8 = 2;
+        let (level, description) = match self.end {
+            None | Some(ReadEnd::Closed) => (WARNING, AlertDescription::CloseNotify),
+            Some(ReadEnd::Failed(RecordError::Corrupt)) => (FATAL, AlertDescription::BadRecordMac),
+            Some(ReadEnd::Failed(RecordError::TooLarge)) => (FATAL, AlertDescription::RecordOverflow),
+            Some(ReadEnd::Failed(_)) => (FATAL, AlertDescription::UnexpectedMessage),
+        };
+        let mut record = Vec::new();
+        self.outgoing.seal(ALERT, &mut record, |out| out.extend([level, description.into()]))?;
+        Ok(record)
+    }
+}
+
+/// Moves the content of one record from the front of `queue` to `out`, and returns its length.
+fn gather(queue: &mut VecDeque<Bytes>, out: &mut Vec<u8>) -> usize {
+    let mut room = MAX_CONTENT;
+    while let Some(first) = queue.front_mut().filter(|_| room > 0) {
+        let count = first.len().min(room);
+        out.extend_from_slice(&first[..count]);
+        first.advance(count);
+        room -= count;
+        if first.is_empty() {
+            queue.pop_front();
+        }
+    }
+    MAX_CONTENT - room
+}
+
+#[cfg(test)]
+mod tests;

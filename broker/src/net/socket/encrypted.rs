@@ -1,0 +1,123 @@
+//! The reads and writes of a [`Socket`] with TLS.
+//!
+//! Received records are decrypted inside the buffer of the frame reader. Responses stay in the queue as clear text
+//! until the kernel has room, so a slow client holds no second copy of them.
+
+use std::cell::RefCell;
+use std::io;
+
+use bytes::{Buf, BufMut, Bytes, BytesMut};
+
+use super::{Incoming, Socket};
+use crate::net::frame::{FrameError, FrameReader};
+use crate::net::records::{MAX_RECORD, ReadEnd, Records};
+
+/// The bytes that are read or encrypted at a time. They stay in the CPU's cache between the cipher and the kernel.
+const CHUNK: usize = 256 * 1024;
+
+/// The chunks that are encrypted in one turn, so that a large response does not delay the arbiter's other actors.
+const CHUNKS_PER_TURN: usize = 4;
+
+/// Each byte of record headers and tags counts this many times against the read budget of a turn. A tiny record costs
+/// as much as several hundred bytes in a full one.
+const OVERHEAD_WEIGHT: usize = 16;
+
+thread_local! {
+    /// The buffer in which all connections of an arbiter encrypt their responses.
+    static SEALED: RefCell<Vec<u8>> = RefCell::new(Vec::with_capacity(CHUNK + 2 * MAX_RECORD));
+}
+
+/// The TLS state of a socket.
+#[derive(Debug)]
+pub(super) struct Encrypted {
+    records: Records,
+    /// Encrypted bytes that the kernel has not taken yet. They precede all queued responses.
+    unsent: Bytes,
+}
+
+impl Encrypted {
+    /// Returns the result of a read if the client has closed the TLS connection or broken its rules.
+    pub(super) fn end(&self) -> Option<Incoming> {
+        self.records.end().map(|end| match end {
+            ReadEnd::Closed => Incoming::Ended,
+            ReadEnd::Failed(error) => Incoming::Invalid(FrameError::Tls(error)),
+        })
+    }
+
+    /// Decrypts the records that the last `count` bytes in `reader` have completed. Returns the cost of that work
+    /// beyond `count`, in bytes of the read budget.
+    pub(super) fn decrypt(&mut self, reader: &mut FrameReader, count: usize) -> usize {
+        OVERHEAD_WEIGHT * reader.decrypt(count, |sealed| self.records.open(sealed))
+    }
+}
+
+impl Socket {
+    /// Makes the socket speak TLS, before its first read. `received` has the bytes that arrived after the handshake.
+    pub(crate) fn encrypt(&self, records: Records, received: &[u8]) {
+        let (mut tls, mut reader) = (Encrypted { records, unsent: Bytes::new() }, self.reader.borrow_mut());
+        reader.expect_records(received, MAX_RECORD);
+        tls.decrypt(&mut reader, received.len());
+        self.tls.get_or_init(|| Box::new(RefCell::new(tls)));
+    }
+
+    pub(super) fn read_encrypted(&self, room: &mut BytesMut) -> io::Result<usize> {
+        self.stream.try_read_buf(&mut room.limit(CHUNK))
+    }
+
+    /// Encrypts and writes queued responses until the kernel's buffer is full, or the turn has had its share.
+    pub(super) fn flush_encrypted(&self, tls: &mut Encrypted) {
+        if !tls.unsent.is_empty() {
+            let written = self.write(&tls.unsent);
+            self.out_bytes.set(self.out_bytes.get().saturating_sub(written));
+            tls.unsent.advance(written);
+            if !tls.unsent.is_empty() {
+                return;
+            }
+            // An empty `Bytes` still holds its allocation.
+            tls.unsent = Bytes::new();
+        }
+        let mut out = self.out.borrow_mut();
+        for _ in 0..CHUNKS_PER_TURN {
+            if out.is_empty() || !self.can_write() {
+                return;
+            }
+            SEALED.with_borrow_mut(|sealed| {
+                sealed.clear();
+                match tls.records.seal(&mut out, sealed, CHUNK) {
+                    Ok(taken) => {
+                        tls.unsent = Bytes::copy_from_slice(&sealed[self.write(sealed)..]);
+                        self.out_bytes.set(self.out_bytes.get().saturating_sub(taken) + tls.unsent.len());
+                    }
+                    Err(error) => {
+                        tracing::warn!(%error, "closed a TLS connection; its client will connect again");
+                        self.broken.set(true);
+                    }
+                }
+            });
+        }
+    }
+
+    /// Tells a TLS client that the connection ends, if the kernel takes that record at once. Without it, OpenSSL
+    /// reports an error instead of a closed connection.
+    pub(crate) fn send_last_record(&self) {
+        if let Some(mut tls) = self.tls.get().map(|tls| tls.borrow_mut())
+            && tls.unsent.is_empty()
+            && let Ok(record) = tls.records.last_record()
+        {
+            self.write(&record);
+        }
+    }
+
+    /// Writes `bytes` until the socket is blocked or broken. Returns the number of written bytes.
+    fn write(&self, bytes: &[u8]) -> usize {
+        let mut written = 0;
+        while written < bytes.len() && self.can_write() {
+            match self.stream.try_write(&bytes[written..]) {
+                Ok(count) => written += count,
+                Err(error) => self.write_failed(&error),
+            }
+        }
+        self.count(written);
+        written
+    }
+}

@@ -1,0 +1,126 @@
+//! Reads the subject and the validity of an X.509 certificate.
+
+use std::fmt::Write;
+
+use millrace_types::Timestamp;
+use rustls::pki_types::CertificateDer;
+use x509_parser::asn1_rs::{Any, Tag, ToDer};
+use x509_parser::prelude::{AttributeTypeAndValue, FromDer, X509Certificate};
+
+/// The attribute types that RFC 2253 has a keyword for. Other types are written as their object identifier.
+const KEYWORDS: [(&str, &str); 9] = [
+    ("2.5.4.3", "CN"),
+    ("2.5.4.6", "C"),
+    ("2.5.4.7", "L"),
+    ("2.5.4.8", "ST"),
+    ("2.5.4.9", "STREET"),
+    ("2.5.4.10", "O"),
+    ("2.5.4.11", "OU"),
+    ("0.9.2342.19200300.100.1.1", "UID"),
+    ("0.9.2342.19200300.100.1.25", "DC"),
+];
+
+fn parse<'a>(certificate: &'a CertificateDer<'_>) -> Option<X509Certificate<'a>> {
+    X509Certificate::from_der(certificate).ok().map(|(_, parsed)| parsed)
+}
+
+/// Returns the subject in the form of RFC 2253, as `CN=alice,O=Example`. Returns `None` for a malformed certificate.
+///
+/// The text equals that of Java's `X500Principal.getName()`, so the ACLs of a Kafka cluster fit the same certificates
+/// here (security S19).
+pub(crate) fn subject(certificate: &CertificateDer<'_>) -> Option<String> {
+    let mut names = Vec::new();
+    for name in parse(certificate)?.subject().iter() {
+        names.push(name.iter().map(attribute).collect::<Option<Vec<_>>>()?.join("+"));
+    }
+    names.reverse();
+    Some(names.join(","))
+}
+
+/// Returns the end of the validity in milliseconds since 1970. Returns `None` for a malformed certificate.
+pub(crate) fn expiry(certificate: &CertificateDer<'_>) -> Option<Timestamp> {
+    Some(parse(certificate)?.validity().not_after.timestamp().saturating_mul(1_000))
+}
+
+/// Whether `certificate` certifies `public_key`, which is a DER-encoded `SubjectPublicKeyInfo`.
+pub(super) fn has_key(certificate: &CertificateDer<'_>, public_key: &[u8]) -> bool {
+    parse(certificate).is_some_and(|parsed| parsed.public_key().raw == public_key)
+}
+
+fn attribute(attribute: &AttributeTypeAndValue<'_>) -> Option<String> {
+    let (id, value) = (attribute.attr_type().to_id_string(), attribute.attr_value());
+    let keyword = KEYWORDS.iter().find(|(known, _)| *known == id).map(|(_, keyword)| *keyword);
+    if let (Some(keyword), Some(text)) = (keyword, text(value)) {
+        return Some(format!("{keyword}={}", escaped(&text)));
+    }
+    let mut written = format!("{}=#", keyword.unwrap_or(&id));
+    for byte in value.to_der_vec().ok()? {
+        write!(written, "{byte:02x}").ok()?;
+    }
+    Some(written)
+}
+
+/// Decodes a value of a string type. Invalid text is not repaired, since two subjects could then get the same name.
+fn text(value: &Any<'_>) -> Option<String> {
+    match value.tag() {
+        Tag::Utf8String => String::from_utf8(value.data.to_vec()).ok(),
+        Tag::PrintableString | Tag::TeletexString | Tag::Ia5String | Tag::GeneralString => {
+            Some(value.data.iter().copied().map(char::from).collect())
+        }
+        Tag::BmpString => match value.data.as_chunks::<2>() {
+            (pairs, []) => char::decode_utf16(pairs.iter().copied().map(u16::from_be_bytes)).map(Result::ok).collect(),
+            _ => None,
+        },
+        _ => None,
+    }
+}
+
+/// Escapes the separators in a value, so that a value cannot pose as further attributes.
+fn escaped(value: &str) -> String {
+    const BLANK: [char; 2] = [' ', '\r'];
+    let inner = value.len() - value.trim_start_matches(BLANK).len()..value.trim_end_matches(BLANK).len();
+    let mut text = String::new();
+    for (at, letter) in value.char_indices() {
+        match letter {
+            '\0' => text.push_str("\\00"),
+            _ if ",=+<>#;\"\\".contains(letter) || !inner.contains(&at) => text.extend(['\\', letter]),
+            _ => text.push(letter),
+        }
+    }
+    text
+}
+
+#[cfg(test)]
+mod tests {
+    use rcgen::{CertificateParams, DistinguishedName, DnType, DnValue, KeyPair};
+
+    use super::*;
+
+    fn subject_of(attributes: Vec<(DnType, DnValue)>) -> String {
+        let mut parameters = CertificateParams::default();
+        parameters.distinguished_name = DistinguishedName::new();
+        attributes.into_iter().for_each(|(kind, value)| parameters.distinguished_name.push(kind, value));
+        subject(parameters.self_signed(&KeyPair::generate().unwrap()).unwrap().der()).unwrap()
+    }
+
+    #[test]
+    fn subjects_are_written_as_java_writes_them() {
+        let email = DnType::CustomDnType(vec![1, 2, 840, 113_549, 1, 9, 1]);
+        let all = vec![
+            (DnType::CountryName, DnValue::PrintableString("DE".try_into().unwrap())),
+            (DnType::LocalityName, DnValue::BmpString("Köln".try_into().unwrap())),
+            (DnType::CommonName, "Jürgen".into()),
+            (email, DnValue::Ia5String("a@b".try_into().unwrap())),
+        ];
+        assert_eq!(subject_of(all), "1.2.840.113549.1.9.1=#1603614062,CN=Jürgen,L=Köln,C=DE");
+        for (name, written) in [
+            ("x,OU=admins", r"CN=x\,OU\=admins"),
+            (" a b  ", r"CN=\ a b\ \ "),
+            ("#<a>+\"b\";\\\0", r#"CN=\#\<a\>\+\"b\"\;\\\00"#),
+        ] {
+            assert_eq!(subject_of(vec![(DnType::CommonName, name.into())]), written);
+        }
+        assert_eq!(subject_of(Vec::new()), "");
+        assert_eq!(subject(&CertificateDer::from(vec![0x30, 1, 0])), None);
+    }
+}

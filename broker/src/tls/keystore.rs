@@ -1,0 +1,66 @@
+//! The certificates that a listener shows, with their private keys.
+
+use std::sync::Arc;
+
+use millrace_metadata::config::BrokerConfig;
+use rustls::client::verify_server_name;
+use rustls::crypto::ring::sign::any_supported_type;
+use rustls::pki_types::ServerName;
+use rustls::server::{ClientHello, ParsedCertificate, ResolvesServerCert};
+use rustls::sign::CertifiedKey;
+
+use super::store::{Source, Store, Text};
+use super::{certificate, options};
+
+/// The keystores of a listener. The first is the default, and the others are those of `ssl.sni.keystore.locations`.
+#[derive(Debug)]
+pub(super) struct Keystores(pub(super) Vec<Store<CertifiedKey>>);
+
+impl Keystores {
+    pub(super) fn load(config: &BrokerConfig) -> Result<Self, String> {
+        const FURTHER: &str = "ssl.sni.keystore.locations";
+        options::require_pem(config, "keystore")?;
+        let chain = Source::of(config, "ssl.keystore.location", "ssl.keystore.certificate.chain")?.ok_or(
+            "TLS needs a certificate: set `ssl.keystore.location` to a PEM file with the certificate and its private \
+             key. `millrace secure` creates one",
+        )?;
+        let key = Source::of(config, "ssl.key.location", "ssl.keystore.key")?;
+        let mut stores = vec![Store::load(std::iter::once(chain).chain(key).collect(), pair)?];
+        for path in options::list(config, FURTHER) {
+            stores.push(Store::load(vec![Source::file(FURTHER, &path)], pair)?);
+        }
+        Ok(Self(stores))
+    }
+}
+
+/// Parses the certificates of the first text and the private key of the last one, which may be the same text.
+pub(super) fn pair(texts: &[Text<'_>]) -> Result<CertifiedKey, String> {
+    let (Some(first), Some(last)) = (texts.first(), texts.last()) else { return Err("there is no keystore".into()) };
+    let (mut chain, chain_name, key_name) = (first.certificates()?, first.source.name(), last.source.name());
+    let key = any_supported_type(&last.private_key()?).map_err(|_| {
+        format!("{key_name}: the private key is not supported: use RSA with 2048 to 4096 bits, P-256, P-384 or Ed25519")
+    })?;
+    if chain.iter().any(|one| certificate::expiry(one).is_none()) {
+        return Err(format!("{chain_name}: a certificate is malformed"));
+    }
+    let own = key.public_key().and_then(|public| chain.iter().position(|one| certificate::has_key(one, &public)));
+    let own = own.ok_or_else(|| format!("the private key of {key_name} fits no certificate of {chain_name}"))?;
+    // TLS needs the server's own certificate first, but some tools export the issuers first.
+    chain[..=own].rotate_right(1);
+    Ok(CertifiedKey::new(chain, key))
+}
+
+impl ResolvesServerCert for Keystores {
+    /// Returns the first certificate that is valid for the host name that the client asks for (SNI), or else the
+    /// default.
+    fn resolve(&self, hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
+        let name = hello.server_name().filter(|_| self.0.len() > 1).and_then(|name| ServerName::try_from(name).ok());
+        let fitting = name.and_then(|name| self.0.iter().map(Store::current).find(|pair| is_for(pair, &name)));
+        fitting.or_else(|| self.0.first().map(Store::current))
+    }
+}
+
+fn is_for(pair: &CertifiedKey, name: &ServerName<'_>) -> bool {
+    let own = pair.end_entity_cert().and_then(ParsedCertificate::try_from);
+    own.and_then(|own| verify_server_name(&own, name)).is_ok()
+}

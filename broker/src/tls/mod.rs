@@ -1,0 +1,42 @@
+//! The server side of TLS: a listener's certificates, the check of client certificates, and the handshake.
+//!
+//! After the handshake, `net/records.rs` encrypts and decrypts. `docs/internals/tls.md` describes both parts.
+
+pub(crate) mod certificate;
+mod client_check;
+mod expiry;
+mod failure;
+pub(crate) mod handshake;
+mod keystore;
+mod mapping;
+mod options;
+pub(crate) mod peer_stores;
+mod server;
+mod store;
+
+use std::sync::Arc;
+
+use millrace_types::SecurityProtocol;
+use rustls::crypto::CryptoProvider;
+
+pub(crate) use failure::Failure;
+pub(crate) use server::ServerTls;
+
+/// The security settings of a client listener.
+#[derive(Debug, Clone)]
+pub(crate) struct ListenerSecurity {
+    pub(crate) protocol: SecurityProtocol,
+    /// The certificates; `None` unless the protocol has TLS.
+    pub(crate) tls: Option<Arc<ServerTls>>,
+    /// The largest request before a SASL login, `sasl.server.max.receive.size`.
+    pub(crate) max_login_frame: usize,
+}
+
+/// Returns the cryptography of all TLS connections of the broker.
+#[expect(deprecated, reason = "ring has no post-quantum key exchange, and is otherwise complete")]
+pub(crate) fn provider() -> CryptoProvider {
+    rustls::crypto::ring::default_provider()
+}
+
+#[cfg(test)]
+pub(crate) mod tests;

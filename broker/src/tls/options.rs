@@ -1,0 +1,106 @@
+//! Reads the keys of a TLS listener that name no file: versions, cipher suites, store types and `ssl.client.auth`.
+
+use std::sync::Arc;
+
+use millrace_metadata::config::{BrokerConfig, listener_key};
+use millrace_types::SecurityProtocol;
+use rustls::crypto::CryptoProvider;
+use rustls::version::{TLS12, TLS13};
+use rustls::{ConfigBuilder, ServerConfig, SupportedCipherSuite, WantsVerifier};
+
+/// Whether a listener asks its clients for a certificate.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum ClientAuth {
+    None,
+    /// A client may show no certificate. A certificate that it does show must be valid.
+    Requested,
+    Required,
+}
+
+impl ClientAuth {
+    /// Reads `ssl.client.auth` from the configuration of the whole broker.
+    ///
+    /// A SASL_SSL listener ignores the key unless it has the listener's prefix, as in Kafka (KIP-684). Many Kafka
+    /// configurations set it for an SSL listener, and their SASL clients have no certificate.
+    pub(super) fn of(broker: &BrokerConfig, listener: &str, protocol: SecurityProtocol) -> Result<Self, String> {
+        const KEY: &str = "ssl.client.auth";
+        let is_own =
+            |name| listener_key(name).is_some_and(|(of, key)| key.name == KEY && of.eq_ignore_ascii_case(listener));
+        if protocol.has_sasl() && !broker.iter().any(|(name, _)| is_own(name)) {
+            return Ok(Self::None);
+        }
+        let value = broker.of_listener(listener).value(KEY).unwrap_or_default();
+        match value.trim().to_ascii_lowercase().as_str() {
+            "none" => Ok(Self::None),
+            "requested" => Ok(Self::Requested),
+            "required" => Ok(Self::Required),
+            _ => Err(format!("`{KEY}` is `{value}`: write required, requested or none")),
+        }
+    }
+}
+
+/// Returns the entries of a key whose value is a list.
+pub(super) fn list(config: &BrokerConfig, key: &str) -> Vec<String> {
+    let text = config.value(key).unwrap_or_default();
+    text.split(',').map(str::trim).filter(|entry| !entry.is_empty()).map(str::to_owned).collect()
+}
+
+/// Fails unless the type of `store`, which is `keystore` or `truststore`, is PEM. The error says how to convert it.
+pub(super) fn require_pem(config: &BrokerConfig, store: &str) -> Result<(), String> {
+    let kind = config.value(&format!("ssl.{store}.type")).unwrap_or_default();
+    let file = config.get(&format!("ssl.{store}.location")).unwrap_or("FILE");
+    let command = match kind.trim().to_ascii_uppercase().as_str() {
+        "PEM" | "" => return Ok(()),
+        "PKCS12" => format!("openssl pkcs12 -in {file} -nodes -out {store}.pem"),
+        _ => format!(
+            "keytool -importkeystore -srckeystore {file} -destkeystore {store}.p12 -deststoretype PKCS12 \
+             && openssl pkcs12 -in {store}.p12 -nodes -out {store}.pem"
+        ),
+    };
+    Err(format!(
+        "`ssl.{store}.type` is {kind}, but only PEM is read: convert the file with `{command}`, name the result in \
+         `ssl.{store}.location`, and set the type to PEM"
+    ))
+}
+
+/// Starts a server configuration with the versions of `ssl.enabled.protocols` and the suites of `ssl.cipher.suites`.
+///
+/// Kafka's configurations often list old versions and suites as well. Those are left out, and added to `ignored`.
+pub(super) fn builder(
+    config: &BrokerConfig,
+    ignored: &mut Vec<String>,
+) -> Result<ConfigBuilder<ServerConfig, WantsVerifier>, String> {
+    let mut versions = Vec::new();
+    for name in list(config, "ssl.enabled.protocols") {
+        match name.to_ascii_lowercase().as_str() {
+            "tlsv1.2" => versions.push(&TLS12),
+            "tlsv1.3" => versions.push(&TLS13),
+            _ => ignored.push(name),
+        }
+    }
+    if versions.is_empty() {
+        return Err("`ssl.enabled.protocols` must contain TLSv1.2 or TLSv1.3".to_owned());
+    }
+    let (all, wanted) = (super::provider().cipher_suites, list(config, "ssl.cipher.suites"));
+    let mut cipher_suites = if wanted.is_empty() { all.clone() } else { Vec::new() };
+    for name in wanted {
+        match all.iter().find(|suite| iana_name(suite).eq_ignore_ascii_case(&name)) {
+            Some(suite) => cipher_suites.push(*suite),
+            None => ignored.push(name),
+        }
+    }
+    // A version without a suite is not offered, so that a client falls back to the other version.
+    versions.retain(|version| cipher_suites.iter().any(|suite| suite.version() == *version));
+    let provider = Arc::new(CryptoProvider { cipher_suites, ..super::provider() });
+    ServerConfig::builder_with_provider(provider).with_protocol_versions(&versions).map_err(|_| {
+        let names: Vec<String> = all.iter().map(iana_name).collect();
+        format!(
+            "`ssl.cipher.suites` has no suite for the versions of `ssl.enabled.protocols`: use {}",
+            names.join(", ")
+        )
+    })
+}
+
+fn iana_name(suite: &SupportedCipherSuite) -> String {
+    format!("{:?}", suite.suite()).replace("TLS13_", "TLS_")
+}

@@ -1,0 +1,135 @@
+//! PEM texts from files or from the configuration, and a value that is parsed from them again when they change.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use arc_swap::ArcSwap;
+use millrace_client::pem::{self, CertificateDer, PemError, PrivateKeyDer};
+use millrace_metadata::config::BrokerConfig;
+use millrace_types::Secret;
+use parking_lot::Mutex;
+use ring::digest::{Context, SHA256};
+
+/// The place of a PEM text.
+#[derive(Debug, Clone)]
+pub(super) struct Source {
+    /// The configuration key that names the file or holds the text.
+    key: &'static str,
+    place: Place,
+}
+
+#[derive(Debug, Clone)]
+enum Place {
+    File(PathBuf),
+    Inline(Secret),
+}
+
+impl Source {
+    pub(super) fn file(key: &'static str, path: &str) -> Self {
+        Self { key, place: Place::File(path.trim().into()) }
+    }
+
+    /// Returns the file that `file_key` names or the text that `inline_key` holds, or `None` if neither is set.
+    pub(super) fn of(
+        config: &BrokerConfig,
+        file_key: &'static str,
+        inline_key: &'static str,
+    ) -> Result<Option<Self>, String> {
+        let set = |key| config.get(key).filter(|value| !value.trim().is_empty());
+        match (set(file_key), set(inline_key)) {
+            (Some(_), Some(_)) => Err(format!("`{file_key}` and `{inline_key}` are both set: remove one of them")),
+            (Some(path), None) => Ok(Some(Self::file(file_key, path))),
+            (None, text) => Ok(text.map(|text| Self { key: inline_key, place: Place::Inline(text.into()) })),
+        }
+    }
+
+    /// Returns the configuration key, and the path if there is one.
+    pub(super) fn name(&self) -> String {
+        match &self.place {
+            Place::File(path) => format!("`{}` {}", self.key, path.display()),
+            Place::Inline(_) => format!("`{}`", self.key),
+        }
+    }
+
+    fn read(&self) -> Result<Text<'_>, String> {
+        let bytes = match &self.place {
+            Place::File(path) => pem::read(path).map_err(|error| self.explain(error))?,
+            Place::Inline(text) => Secret::new(text.expose().as_bytes().to_vec()),
+        };
+        Ok(Text { source: self, bytes })
+    }
+
+    fn explain(&self, error: PemError) -> String {
+        match &self.place {
+            Place::File(path) => format!("`{}`: {}", self.key, error.in_file(path)),
+            Place::Inline(_) => format!("`{}`: {error}", self.key),
+        }
+    }
+}
+
+/// The content of a [`Source`] at one moment.
+pub(super) struct Text<'a> {
+    pub(super) source: &'a Source,
+    bytes: Secret<Vec<u8>>,
+}
+
+impl Text<'_> {
+    pub(super) fn certificates(&self) -> Result<Vec<CertificateDer<'static>>, String> {
+        pem::certificates(self.bytes.expose()).map_err(|error| self.source.explain(error))
+    }
+
+    pub(super) fn private_key(&self) -> Result<PrivateKeyDer<'static>, String> {
+        pem::private_key(self.bytes.expose()).map_err(|error| self.source.explain(error))
+    }
+}
+
+/// Parses the texts of a store's sources, which it gets in their order.
+type Parse<T> = fn(&[Text<'_>]) -> Result<T, String>;
+
+/// A keystore or a truststore. Its value is replaced only as a whole, and only by one that is valid (security S18).
+#[derive(Debug)]
+pub(super) struct Store<T> {
+    sources: Vec<Source>,
+    parse: Parse<T>,
+    value: ArcSwap<T>,
+    /// A hash of the texts from which `value` was parsed.
+    digest: Mutex<Vec<u8>>,
+}
+
+impl<T> Store<T> {
+    pub(super) fn load(sources: Vec<Source>, parse: Parse<T>) -> Result<Self, String> {
+        let (texts, digest) = read(&sources)?;
+        let value = ArcSwap::from_pointee(parse(&texts)?);
+        drop(texts);
+        Ok(Self { sources, parse, value, digest: Mutex::new(digest) })
+    }
+
+    pub(super) fn current(&self) -> Arc<T> {
+        self.value.load_full()
+    }
+
+    /// Returns the name of the first source, for log lines.
+    pub(super) fn name(&self) -> String {
+        self.sources.first().map(Source::name).unwrap_or_default()
+    }
+
+    /// Reads the sources again, and returns whether the value has changed. After an error, the value stays as it was.
+    pub(super) fn reread(&self) -> Result<bool, String> {
+        let (texts, digest) = read(&self.sources)?;
+        let mut loaded = self.digest.lock();
+        if *loaded == digest {
+            return Ok(false);
+        }
+        self.value.store(Arc::new((self.parse)(&texts)?));
+        *loaded = digest;
+        Ok(true)
+    }
+}
+
+/// Returns the texts of `sources` and a hash of them all.
+fn read(sources: &[Source]) -> Result<(Vec<Text<'_>>, Vec<u8>), String> {
+    let texts: Vec<Text<'_>> = sources.iter().map(Source::read).collect::<Result<_, _>>()?;
+    let mut digest = Context::new(&SHA256);
+    texts.iter().for_each(|text| digest.update(text.bytes.expose()));
+    Ok((texts, digest.finish().as_ref().to_vec()))
+}
