@@ -27,6 +27,9 @@ use queue::Queue;
 /// The pause between two writes. Each write flushes the file, so this bounds the load on the disk.
 const PAUSE: Duration = Duration::from_millis(200);
 
+/// The pause after a failed write. Events wait in the queue meanwhile, so a short failure loses few of them.
+const RETRY: Duration = Duration::from_secs(5);
+
 /// How long a stopping broker waits for the last write. A disk that hangs must not keep the process alive.
 const CLOSE: Duration = Duration::from_secs(5);
 
@@ -106,8 +109,9 @@ impl Writer {
         // The number of events that failed writes have lost. The next successful write reports it.
         let mut lost = 0;
         loop {
+            let pause = if lost > 0 { RETRY } else { PAUSE };
             let mut phase = self.phase.lock();
-            self.phase_changed.wait_while_for(&mut phase, |phase| *phase == Phase::Open, PAUSE);
+            self.phase_changed.wait_while_for(&mut phase, |phase| *phase == Phase::Open, pause);
             let is_last = *phase != Phase::Open;
             drop(phase);
             let now = self.clock.now();

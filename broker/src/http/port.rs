@@ -48,7 +48,8 @@ impl Port {
         shared: Option<Arc<ServerState>>,
         routes: impl FnOnce(&mut ServiceConfig) + Send + 'static,
     ) -> Result<Server, StartError> {
-        let options = Options { tls: self.tls.clone(), connections_max, evicts: self.site.demands_login, shared };
+        let options =
+            Options { tls: self.tls.clone(), connections_max, faces_strangers: self.site.demands_login, shared };
         let site = Data::new(self.site.clone());
         Server::start(&self.listener, options, Box::new(move |config| routes(config.app_data(site))))
     }

@@ -106,6 +106,37 @@ mod tests {
         assert_eq!(minutes.find(|minute| sessions.user(at(minute * 60), &id(3), |_| OLD).is_none()), Some(12 * 60));
     }
 
+    /// The model has the times of each session. No user reaches its bound, since each has only ten session ids.
+    #[test]
+    fn a_random_walk_agrees_with_a_model() {
+        let mut state = crate::random::seed() | 1;
+        println!("seed {state}");
+        let mut below = |bound: usize| {
+            state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
+            (state >> 33) as usize % bound
+        };
+        let (mut sessions, mut model, mut passwords, mut now) = (Sessions::default(), BTreeMap::new(), [0; 3], 0);
+        for _ in 0..20_000 {
+            now += below(40);
+            let (number, action) = (below(30), below(300));
+            let (user, password) = ((number % 3).to_string(), id(passwords[number % 3]));
+            if action == 0 {
+                passwords[number % 3] += 1;
+                model.retain(|other, _| other % 3 != number % 3);
+            } else if action < 4 {
+                sessions.end(&id(number));
+                model.remove(&number);
+            } else if action < 20 {
+                sessions.begin(at(now), id(number), &user, password);
+                model.insert(number, (now, now));
+            } else {
+                model.retain(|_, (began, used)| now - *began < 12 * 3_600 && now - *used < 1_800);
+                let expected = model.get_mut(&number).map(|(_, used)| *used = now).map(|()| user);
+                assert_eq!(sessions.user(at(now), &id(number), |_| password), expected);
+            }
+        }
+    }
+
     #[test]
     fn a_user_with_many_sessions_displaces_only_its_own() {
         let mut sessions = Sessions::default();

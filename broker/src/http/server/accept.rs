@@ -35,7 +35,7 @@ pub(super) async fn run(
     let mut open: BTreeMap<u64, (Rc<Connection>, AbortHandle)> = BTreeMap::new();
     for number in 0_u64.. {
         // An evicted connection counts until its task has ended, since it holds its file descriptor until then.
-        let has_room = tasks.len() < options.connections_max + usize::from(options.evicts);
+        let has_room = tasks.len() < options.connections_max + usize::from(options.faces_strangers);
         let accepted = tokio::select! {
             biased;
             () = &mut stopped => break,
@@ -53,7 +53,7 @@ pub(super) async fn run(
         let (options_of_task, answer, own) = (Rc::clone(&options), Rc::clone(&answer), Rc::clone(&connection));
         let task = tasks.spawn_local(async move {
             if let Some(stream) = handshake::open(socket, &own, &options_of_task).await {
-                answer(Wire { stream, connection: own }).await;
+                answer(Wire::new(stream, own, options_of_task.faces_strangers)).await;
             }
             number
         });

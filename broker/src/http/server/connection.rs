@@ -7,10 +7,17 @@ use std::io;
 use std::net::{IpAddr, Ipv6Addr};
 use std::pin::Pin;
 use std::rc::Rc;
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
 
 use millrace_types::Principal;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+
+/// The most requests that a client may send ahead of their turn. The HTTP library parses all that fit into its read
+/// buffer. Without this bound, their headers would take more than 10 MB for each connection.
+const PIPELINED_MAX: usize = 32;
+
+/// Every request contains these bytes in its first line.
+const VERSION: &[u8] = b"HTTP/1.";
 
 /// The facts about a connection that its requests need.
 #[derive(Debug)]
@@ -21,11 +28,18 @@ pub(in crate::http) struct Connection {
     pub(in crate::http) certified: OnceCell<Result<Principal, String>>,
     /// Whether a request on this connection has had a valid login.
     pub(in crate::http) is_known: Cell<bool>,
+    /// An upper bound of the number of requests that have arrived, and whose handling has not begun.
+    pipelined: Cell<usize>,
 }
 
 impl Connection {
     pub(in crate::http) fn new(ip: IpAddr) -> Self {
-        Self { ip: ip.to_canonical(), certified: OnceCell::new(), is_known: Cell::new(false) }
+        Self { ip: ip.to_canonical(), certified: OnceCell::new(), is_known: Cell::new(false), pipelined: Cell::new(0) }
+    }
+
+    /// Notes that the handling of a request begins.
+    pub(super) fn begin_request(&self) {
+        self.pipelined.update(|count| count.saturating_sub(1));
     }
 
     /// Returns the address by which connections are counted. One IPv6 client usually has a whole /64 network.
@@ -58,13 +72,37 @@ impl<T: AsyncRead + AsyncWrite + Unpin> Stream for T {}
 
 /// A stream with its [`Connection`], which the HTTP library passes on to each request.
 pub(super) struct Wire {
-    pub(super) stream: Box<dyn Stream>,
+    stream: Box<dyn Stream>,
     pub(super) connection: Rc<Connection>,
+    /// The length of the start of [`VERSION`] with which the received bytes end. `None` if requests are not counted.
+    matched: Option<usize>,
+}
+
+impl Wire {
+    /// If `is_bounded` is set, reading fails when the client sends too many requests ahead.
+    pub(super) fn new(stream: Box<dyn Stream>, connection: Rc<Connection>, is_bounded: bool) -> Self {
+        Self { stream, connection, matched: is_bounded.then_some(0) }
+    }
+
+    fn count_requests(&mut self, received: &[u8]) -> io::Result<()> {
+        let Some(matched) = &mut self.matched else { return Ok(()) };
+        for byte in received {
+            let continues = VERSION.get(*matched) == Some(byte);
+            *matched = if continues { *matched + 1 } else { usize::from(VERSION.first() == Some(byte)) };
+            self.connection.pipelined.update(|count| count + usize::from(*matched == VERSION.len()));
+        }
+        if self.connection.pipelined.get() > PIPELINED_MAX {
+            return Err(io::Error::other("too many pipelined requests"));
+        }
+        Ok(())
+    }
 }
 
 impl AsyncRead for Wire {
     fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.stream).poll_read(cx, buffer)
+        let before = buffer.filled().len();
+        ready!(Pin::new(&mut self.stream).poll_read(cx, buffer))?;
+        Poll::Ready(self.count_requests(buffer.filled().get(before..).unwrap_or_default()))
     }
 }
 
@@ -95,6 +133,16 @@ mod tests {
         };
         let connections: Vec<_> = addresses.split(' ').map(connection).collect();
         to_evict(&(0..).zip(&connections).collect::<Vec<_>>())
+    }
+
+    #[test]
+    fn requests_are_counted_across_reads_until_they_are_handled() {
+        let connection = Rc::new(Connection::new([127, 0, 0, 1].into()));
+        let mut wire = Wire::new(Box::new(tokio::io::empty()), Rc::clone(&connection), true);
+        let mut send = || b"GET /H HHTTP/1.1\r\n\r\n".chunks(3).all(|bytes| wire.count_requests(bytes).is_ok());
+        assert!((0..PIPELINED_MAX).all(|_| send()));
+        connection.begin_request();
+        assert_eq!([send(), send()], [true, false]);
     }
 
     #[test]

@@ -36,8 +36,8 @@ pub(super) struct Options {
     pub(super) tls: Option<Arc<ServerTls>>,
     /// The most open connections.
     pub(super) connections_max: usize,
-    /// Whether a new connection displaces an old one at the limit. Otherwise it waits.
-    pub(super) evicts: bool,
+    /// If set, pipelining is bounded, and at the limit a new connection displaces an old one instead of waiting.
+    pub(super) faces_strangers: bool,
     /// The broker's state, for its audit log; `None` while the broker waits to join a cluster.
     pub(super) shared: Option<Arc<ServerState>>,
 }
@@ -81,12 +81,16 @@ async fn serve(
     stopping: watch::Receiver<bool>,
 ) -> std::io::Result<()> {
     let signal = stopping.clone();
+    let app = App::new().configure(routes).wrap_fn(|request, routes| {
+        request.conn_data::<Rc<Connection>>().into_iter().for_each(|connection| connection.begin_request());
+        routes.call(request)
+    });
     let factory = HttpService::build()
         .client_request_timeout(FIRST_REQUEST)
         .client_disconnect_timeout(CLOSING)
         .graceful_shutdown_signal(move || stopped(signal.clone()))
         .on_connect_ext(|wire: &Wire, data| drop(data.insert(Rc::clone(&wire.connection))))
-        .finish(map_config(App::new().configure(routes), |()| AppConfig::default()));
+        .finish(map_config(app, |()| AppConfig::default()));
     let service = factory.new_service(()).await.map_err(|()| std::io::Error::other("its routes cannot be built"))?;
     let answer = move |wire: Wire| -> accept::Answering {
         let answering = service.call((wire, actix_http::Protocol::Http1, None));
