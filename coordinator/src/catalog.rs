@@ -3,7 +3,7 @@
 use std::fmt::Debug;
 use std::sync::Arc;
 
-use millrace_types::TopicId;
+use millrace_types::{Principal, TopicId};
 
 use crate::config::{ConsumerTiming, ShareSettings};
 
@@ -20,6 +20,11 @@ pub trait Catalog: Debug + Send + Sync {
 
     /// The names of all topics, sorted.
     fn topic_names(&self) -> Arc<[Arc<str>]>;
+
+    /// Whether the ACLs let `principal`, from the IP address `host`, describe the topic `name`.
+    fn may_describe(&self, _principal: &Principal, _host: &str, _name: &str) -> bool {
+        false
+    }
 
     /// The timing of `group`: `defaults`, changed by the group's own configuration.
     fn timing(&self, group: &str, defaults: ConsumerTiming) -> ConsumerTiming;

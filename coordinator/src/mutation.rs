@@ -48,6 +48,8 @@ pub enum Mutation {
     ForgetUnknownShareTopic,
     /// Share groups S6: a consumer group is created with the id of a share group.
     TwoGroupsWithOneId,
+    /// Security S12: a member that subscribes by pattern receives a topic that it may not describe.
+    AssignHiddenTopic,
 }
 
 millrace_types::mutation_switch!(Mutation);

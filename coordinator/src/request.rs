@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use millrace_types::{LeaderEpoch, Marker, Offset, Producer, Timestamp, TopicPartition, VerificationToken};
+use millrace_types::{LeaderEpoch, Marker, Offset, Principal, Producer, Timestamp, TopicPartition, VerificationToken};
 
 /// A request about groups. Each gets exactly one response.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -135,6 +135,8 @@ pub struct ConsumerHeartbeat {
     pub client_id: Arc<str>,
     /// Address of the member.
     pub client_host: Arc<str>,
+    /// The identity whose permissions limit the matches of the pattern; `None` if it may do everything.
+    pub principal: Option<Principal>,
     /// How long the member may take to give up partitions.
     pub rebalance_timeout: Option<Duration>,
     /// The names of the subscribed topics.

@@ -212,6 +212,15 @@ pub struct Refusal {
     pub message: Option<String>,
 }
 
+impl DescribedMember {
+    /// Returns the topics of a consumer's assignment. Returns none if the assignment has another format.
+    #[must_use]
+    pub fn assigned_topics(&self) -> Vec<Arc<str>> {
+        let (topics, _) = crate::record::decode_assignment(&self.assignment).unwrap_or_default();
+        topics.into_iter().map(|(name, _)| name).collect()
+    }
+}
+
 impl Refusal {
     /// Creates an error with an explanation.
     #[must_use]

@@ -114,18 +114,24 @@ impl ConsumerGroup {
         if has_changed {
             self.put_member(id, member, work);
         }
-        self.update_target(work);
+        self.follow_topics(work);
+        self.follow_permissions(request, work);
+        self.assign_if_due(work);
+        self.withhold_hidden(request, work);
         let has_new_partitions = self.reconcile(id, request.epoch, request.owned.as_ref(), work);
         self.restart_session(id, work);
         let current = self.current.get(id).ok_or(ErrorCode::UnknownMemberId)?;
         // Clients send all fields after an error or a timeout, when they may have missed an assignment.
         let is_full = request.rebalance_timeout.is_some() && request.owned.is_some();
         let tells = is_full || has_new_partitions || request.epoch != current.epoch;
+        let mut assignment = tells.then(|| by_topic(current.assigned.keys()));
+        // After a permission is revoked, the member keeps the topic's partitions until the assignor runs again.
+        assignment.iter_mut().for_each(|all| all.retain(|(topic, _)| self.may_receive(request, work.catalog, *topic)));
         Ok(ConsumerBeat {
             member_id: id.clone(),
             epoch: current.epoch,
             interval: self.interval(current, work),
-            assignment: tells.then(|| by_topic(current.assigned.keys())),
+            assignment,
         })
     }
 

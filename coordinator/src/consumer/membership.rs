@@ -87,6 +87,7 @@ impl ConsumerGroup {
         self.write(Change::Current(id.clone(), None), work);
         self.write(Change::Target(id.clone(), None), work);
         self.write(Change::Member(id.clone(), None), work);
+        self.hidden.remove(id);
         self.sessions.cancel(id);
         self.rebalances.cancel(id);
     }

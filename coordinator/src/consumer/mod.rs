@@ -3,12 +3,14 @@
 //! - `store` writes and replays the records, and keeps the indexes over them.
 //! - `heartbeat` answers `ConsumerGroupHeartbeat`, and `classic` the requests of members with the classic protocol.
 //! - `membership` adds and removes members, and `patterns` resolves their regular expressions.
+//! - `hidden` keeps topics from members that may not describe them.
 //! - `target` decides who is meant to own each partition, and `reconcile` moves one member towards that target.
 //! - `offsets` checks who may commit, and `view` describes the group.
 
 mod assignor;
 mod classic;
 mod heartbeat;
+mod hidden;
 mod membership;
 mod migration;
 mod offsets;
@@ -79,6 +81,8 @@ pub(crate) struct ConsumerGroup {
     /// The group epoch whose assignment was too large for the shard's memory limit, and has been logged as such.
     refused_epoch: Option<i32>,
     searches: patterns::Searches,
+    /// For each member with a pattern: the matches that it may not describe. It is empty while ACLs are off.
+    hidden: BTreeMap<Arc<str>, hidden::Hidden>,
     /// When the session of each member ends.
     sessions: Timers<Arc<str>>,
     /// When a member is removed because it has not done its part of a rebalance.
@@ -105,6 +109,7 @@ impl ConsumerGroup {
             compared_version: None,
             refused_epoch: None,
             searches: patterns::Searches::default(),
+            hidden: BTreeMap::new(),
             sessions: Timers::new(),
             rebalances: Timers::new(),
         }

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use siphasher::sip::SipHasher13;
 
 use super::assignor::{Candidate, Problem};
+use super::hidden::Hidden;
 use super::{Change, ConsumerGroup, millis};
 use crate::catalog::Catalog;
 use crate::config::{Assignor, ConsumerConfig};
@@ -19,10 +20,19 @@ const PARTITION_BYTES: usize = 12;
 /// The bytes that one topic of one member adds to these two records.
 const TOPIC_BYTES: usize = 40;
 
+/// A pattern, and the hash of the matches that are hidden from a member.
+type MatchesKey<'a> = (&'a Arc<str>, Option<u64>);
+
 impl ConsumerGroup {
-    /// Follows changes of the topics, and computes a new target assignment if one is due. Every heartbeat calls this
-    /// function. Members learn of changes only from heartbeats, so nothing is gained by acting sooner.
+    /// Follows changes of the topics, and computes a new target assignment if one is due. Every heartbeat takes these
+    /// steps. Members learn of changes only from heartbeats, so nothing is gained by acting sooner.
     pub(super) fn update_target(&mut self, work: &mut Work<'_>) {
+        self.follow_topics(work);
+        self.assign_if_due(work);
+    }
+
+    /// Raises the group epoch if the subscribed topics have changed.
+    pub(super) fn follow_topics(&mut self, work: &mut Work<'_>) {
         let version = work.catalog.version();
         if self.compared_version.replace(version) != Some(version) {
             let has_new_matches = self.follow_patterns(work);
@@ -30,6 +40,9 @@ impl ConsumerGroup {
                 self.raise_epoch(work);
             }
         }
+    }
+
+    pub(super) fn assign_if_due(&mut self, work: &mut Work<'_>) {
         if self.epoch.epoch > self.target_epoch.epoch && self.is_assignment_due(work) {
             self.assign(work);
         }
@@ -72,6 +85,17 @@ impl ConsumerGroup {
         patterns.filter_map(|pattern| Some((pattern, &self.patterns.get(pattern)?.topics))).collect()
     }
 
+    /// Identifies the topics that a member gets from its pattern. Members with equal keys share one topic list.
+    fn matches_key(&self, id: &str) -> Option<MatchesKey<'_>> {
+        let pattern = self.members.get(id)?.subscription.pattern.as_ref()?;
+        Some((pattern, self.hidden.get(id).map(|hidden| hidden.hash)))
+    }
+
+    /// Returns the distinct keys of the members' patterns, each with its hidden topics.
+    fn matches_keys(&self) -> BTreeMap<MatchesKey<'_>, Option<&Hidden>> {
+        self.members.keys().filter_map(|id| Some((self.matches_key(id)?, self.hidden.get(id)))).collect()
+    }
+
     /// Computes and stores the target assignment for the current group epoch.
     pub(super) fn assign(&mut self, work: &mut Work<'_>) {
         // While a new pattern is being resolved, its member would seem to subscribe to nothing and lose its partitions.
@@ -90,10 +114,10 @@ impl ConsumerGroup {
             return;
         }
         let positions: BTreeMap<&Subscription, usize> = self.subscriptions.keys().zip(0..).collect();
-        let patterns: BTreeMap<&Arc<str>, usize> = self.used_patterns().into_keys().zip(positions.len()..).collect();
+        let patterns: BTreeMap<_, usize> = self.matches_keys().into_keys().zip(positions.len()..).collect();
         for (id, member) in &order {
             let names = positions.get(&member.subscription).copied().unwrap_or_default();
-            let pattern = member.subscription.pattern.as_ref().and_then(|pattern| patterns.get(pattern)).copied();
+            let pattern = self.matches_key(id).and_then(|key| patterns.get(&key).copied());
             problem.members.push(Candidate { names, pattern, previous: self.targets.get(*id) });
         }
         let targets = problem.solve(self.assignor(&work.config.consumer));
@@ -107,10 +131,10 @@ impl ConsumerGroup {
     }
 
     /// Returns the assignor's input without the members. Its topic lists are the names of each subscription, followed
-    /// by the matches of each pattern.
+    /// by the visible matches for each distinct [`MatchesKey`].
     fn subscribed_topics(&self, catalog: &dyn Catalog) -> Problem<'_> {
-        let patterns = self.used_patterns();
-        let mut problem = Problem { lists: self.subscriptions.len() + patterns.len(), ..Problem::default() };
+        let (patterns, keys) = (self.used_patterns(), self.matches_keys());
+        let mut problem = Problem { lists: self.subscriptions.len() + keys.len(), ..Problem::default() };
         let mut add = |list: usize, name: &Arc<str>| {
             let Some((id, partitions)) = catalog.topic(name) else { return };
             let topic = problem.topics.entry(id).or_default();
@@ -122,8 +146,9 @@ impl ConsumerGroup {
             let unmatched = subscription.names.iter().filter(|name| matches.is_none_or(|all| !all.contains(*name)));
             unmatched.for_each(|name| add(list, name));
         }
-        for (list, matches) in (self.subscriptions.len()..).zip(patterns.into_values()) {
-            matches.iter().for_each(|name| add(list, name));
+        for (list, ((pattern, _), hidden)) in (self.subscriptions.len()..).zip(keys) {
+            let is_visible = |name: &&Arc<str>| hidden.is_none_or(|hidden| !hidden.names.contains(*name));
+            patterns.get(pattern).copied().into_iter().flatten().filter(is_visible).for_each(|name| add(list, name));
         }
         problem
     }

@@ -28,6 +28,7 @@ pub(super) const COORDINATOR: &[(Coordinator, Catcher)] = &[
     (Coordinator::FenceAfterLostResponse, COORDINATOR_TESTS),
     (Coordinator::CommitByFormerOwner, COORDINATOR_TESTS),
     (Coordinator::ReplaceLiveStaticMember, COORDINATOR_TESTS),
+    (Coordinator::AssignHiddenTopic, COORDINATOR_TESTS),
     (Coordinator::StagedOffsetWinsByMarker, COORDINATOR_TESTS),
     (Coordinator::MarkerEndsLaterOffsets, COORDINATOR_TESTS),
     (Coordinator::ApplyRepeatedMarker, COORDINATOR_TESTS),

@@ -1,5 +1,6 @@
 //! Tests of groups with the consumer protocol (KIP-848).
 
+mod hidden;
 mod migration;
 mod stage;
 mod stories;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use millrace_types::{ErrorCode, Instant, Now, TopicId, TopicPartition};
+use millrace_types::{ErrorCode, Instant, Now, Principal, TopicId, TopicPartition};
 use uuid::Uuid;
 
 use crate::record::Partitions;
@@ -16,6 +16,8 @@ use crate::*;
 pub(super) struct Topics {
     pub(super) version: i64,
     pub(super) topics: BTreeMap<Arc<str>, (u128, i32)>,
+    /// The pairs of a user and a topic that the user may not describe.
+    pub(super) denied: Vec<(&'static str, &'static str)>,
     /// Counts the lookups by name, in all copies.
     pub(super) lookups: Arc<AtomicUsize>,
 }
@@ -36,6 +38,10 @@ impl Catalog for Topics {
 
     fn topic_names(&self) -> Arc<[Arc<str>]> {
         self.topics.keys().cloned().collect()
+    }
+
+    fn may_describe(&self, principal: &Principal, _host: &str, name: &str) -> bool {
+        !self.denied.iter().any(|denied| *denied == (principal.name(), name))
     }
 
     fn timing(&self, _group: &str, defaults: ConsumerTiming) -> ConsumerTiming {
