@@ -15,6 +15,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use bytes::Bytes;
 use parking_lot::Mutex;
 
+use crate::connection_state::Viewer;
 use crate::wire::{Frame, WireError};
 
 /// The maximum total size of the cached responses, in bytes. The newest response is cached even if it exceeds this
@@ -37,6 +38,8 @@ pub(crate) struct Question {
     pub(crate) version: i16,
     /// The listener, whose advertised addresses are in the response.
     pub(crate) listener: Arc<str>,
+    /// The client whose permissions determine the contents of the response; `None` if it may do everything.
+    pub(crate) viewer: Option<Viewer>,
     /// The request, in a canonical form: requests with the same meaning are equal.
     pub(crate) request: Bytes,
 }
@@ -149,7 +152,7 @@ mod tests {
     use super::*;
 
     fn question(request: usize) -> Question {
-        Question { api: 3, version: 12, listener: "L".into(), request: request.to_string().into() }
+        Question { api: 3, version: 12, listener: "L".into(), viewer: None, request: request.to_string().into() }
     }
 
     fn body(len: usize) -> Frame {

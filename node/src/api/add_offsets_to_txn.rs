@@ -5,8 +5,10 @@ use bytes::Bytes;
 use kafka_protocol::messages::{AddOffsetsToTxnRequest, AddOffsetsToTxnResponse, ApiKey};
 use millrace_coordinator::transaction::{AddPartitions, TransactionRequest};
 use millrace_metadata::{CONSUMER_OFFSETS, Command};
+use millrace_types::acl::Operation;
 use millrace_types::{ErrorCode, Producer, TransactionFlow};
 
+use super::access::Resource;
 use super::find_coordinator::CREATION_TIMEOUT_MS;
 use super::groups::{self, text};
 use super::{Api, Context, Step, metadata_call, transaction_call};
@@ -20,7 +22,11 @@ const FENCED_FROM: i16 = 2;
 
 fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
     let request: AddOffsetsToTxnRequest = wire::decode(body, cx.version)?;
-    let image = cx.directory.image();
+    let allowed = cx.require(Operation::Write, Resource::TransactionalId(&request.transactional_id));
+    if let Err(error) = allowed.and_then(|()| cx.require(Operation::Read, Resource::Group(&request.group_id))) {
+        return cx.reply(&AddOffsetsToTxnResponse::default().with_error_code(error.code()));
+    }
+    let image = cx.image();
     if image.topic(CONSUMER_OFFSETS).is_some() || transaction_call::state_topic(&image).is_none() {
         return add(cx, &request);
     }
@@ -30,7 +36,7 @@ fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
 }
 
 fn add(cx: &mut Context<'_>, request: &AddOffsetsToTxnRequest) -> Result<Step, WireError> {
-    let image = cx.directory.image();
+    let image = cx.image();
     let partition = groups::partition_of(&image, &request.group_id).map_err(|_| ErrorCode::CoordinatorNotAvailable);
     let addressed = partition.and_then(|partition| {
         let add = AddPartitions {

@@ -6,15 +6,17 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use kafka_protocol::messages::add_partitions_to_txn_request::AddPartitionsToTxnTransaction;
+use kafka_protocol::messages::add_partitions_to_txn_request::{AddPartitionsToTxnTopic, AddPartitionsToTxnTransaction};
 use kafka_protocol::messages::add_partitions_to_txn_response::{
     AddPartitionsToTxnPartitionResult, AddPartitionsToTxnResult, AddPartitionsToTxnTopicResult,
 };
 use kafka_protocol::messages::{AddPartitionsToTxnRequest, AddPartitionsToTxnResponse, ApiKey};
 use millrace_coordinator::transaction::{AddPartitions, NamedPartition, TransactionRequest};
 use millrace_metadata::{Image, TRANSACTION_STATE};
+use millrace_types::acl::Operation;
 use millrace_types::{ErrorCode, Producer, TransactionFlow};
 
+use super::access::Resource;
 use super::groups::{distinct, text};
 use super::transaction_call::{self, Addressed, Answered};
 use super::{Api, Context, Step};
@@ -33,6 +35,9 @@ const ABORTABLE_FROM: i16 = 5;
 fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
     let request: AddPartitionsToTxnRequest = wire::decode(body, cx.version)?;
     let (transactions, connection) = if cx.version >= BATCHED_FROM {
+        if let Err(error) = cx.require(Operation::ClusterAction, Resource::Cluster) {
+            return cx.reply(&AddPartitionsToTxnResponse::default().with_error_code(error.code()));
+        }
         (request.transactions, None)
     } else {
         let only = AddPartitionsToTxnTransaction::default()
@@ -40,9 +45,12 @@ fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
             .with_producer_id(request.v3_and_below_producer_id)
             .with_producer_epoch(request.v3_and_below_producer_epoch)
             .with_topics(request.v3_and_below_topics);
+        if let Some(topics) = refusal(cx, &only) {
+            return cx.reply(&AddPartitionsToTxnResponse::default().with_results_by_topic_v3_and_below(topics));
+        }
         (vec![only], Some(cx.connection.serial))
     };
-    let image = cx.directory.image();
+    let image = cx.image();
     let requests = transactions.iter().map(|transaction| address(&image, transaction, connection)).collect();
     let image = Arc::clone(&image);
     transaction_call::ask_all(cx, requests, move |version, answers| {
@@ -56,6 +64,28 @@ fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
         };
         wire::encode_body(&response, version)
     })
+}
+
+/// Returns the results of a client's request if the client lacks a permission. No partition is added then.
+fn refusal(
+    cx: &mut Context<'_>,
+    transaction: &AddPartitionsToTxnTransaction,
+) -> Option<Vec<AddPartitionsToTxnTopicResult>> {
+    let may_use_id = cx.require(Operation::Write, Resource::TransactionalId(&transaction.transactional_id));
+    let topics = transaction.topics.iter();
+    let check = |topic: &AddPartitionsToTxnTopic| {
+        may_use_id.and_then(|()| cx.require(Operation::Write, Resource::Topic(&topic.name)))
+    };
+    let allowed: Vec<_> = topics.clone().map(check).collect();
+    if may_use_id.is_ok() && allowed.iter().all(Result::is_ok) {
+        return None;
+    }
+    let image = cx.image();
+    let results = topics.zip(allowed).map(|(topic, allowed)| {
+        let found = |number| allowed.and_then(|()| find(&image, &topic.name, number));
+        topic_result(topic, |number| found(number).err().unwrap_or(ErrorCode::OperationNotAttempted).code())
+    });
+    Some(results.collect())
 }
 
 /// Returns the partition, if a transaction may include it.
@@ -92,15 +122,21 @@ fn result(
         Err(ErrorCode::TransactionAbortable) if version < ABORTABLE_FROM => ErrorCode::InvalidTxnState.code(),
         answer => transaction_call::error_code(&answer, version >= FENCED_FROM),
     };
-    let topics = transaction.topics.into_iter().map(|topic| {
-        let partitions = topic.partitions.iter().map(|number| {
-            AddPartitionsToTxnPartitionResult::default()
-                .with_partition_index(*number)
-                .with_partition_error_code(find(image, &topic.name, *number).map_or_else(ErrorCode::code, |_| common))
-        });
-        AddPartitionsToTxnTopicResult::default().with_results_by_partition(partitions.collect()).with_name(topic.name)
+    let topics = transaction.topics.iter().map(|topic| {
+        topic_result(topic, |number| find(image, &topic.name, number).map_or_else(ErrorCode::code, |_| common))
     });
     AddPartitionsToTxnResult::default()
         .with_transactional_id(transaction.transactional_id)
         .with_topic_results(topics.collect())
+}
+
+fn topic_result(topic: &AddPartitionsToTxnTopic, code: impl Fn(i32) -> i16) -> AddPartitionsToTxnTopicResult {
+    let partitions = topic.partitions.iter().map(|number| {
+        AddPartitionsToTxnPartitionResult::default()
+            .with_partition_index(*number)
+            .with_partition_error_code(code(*number))
+    });
+    AddPartitionsToTxnTopicResult::default()
+        .with_results_by_partition(partitions.collect())
+        .with_name(topic.name.clone())
 }

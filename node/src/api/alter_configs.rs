@@ -6,7 +6,7 @@ use kafka_protocol::messages::{AlterConfigsRequest, AlterConfigsResponse, ApiKey
 use kafka_protocol::protocol::StrBytes;
 use millrace_metadata::{Command, CommandResult, ConfigOperation, ItemError, Outcome, ResourceChange, SetConfigs};
 
-use super::config_resource::{Named, merge, parse};
+use super::config_resource::{Named, check_alter, merge, parse};
 use super::{Api, Context, Step, metadata_call};
 use crate::wire::{self, WireError};
 
@@ -23,7 +23,8 @@ fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
     let mut resources = Vec::new();
     for resource in request.resources {
         let named = Named { kind: resource.resource_type, name: resource.resource_name };
-        let done = match parse(named.kind, &named.name) {
+        let parsed = parse(named.kind, &named.name);
+        let done = match parsed.and_then(|parsed| check_alter(cx, named.kind, &named.name).map(|()| parsed)) {
             Err(error) => Some(Err(error)),
             Ok(parsed) => {
                 let values = resource

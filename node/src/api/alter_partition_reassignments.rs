@@ -9,9 +9,11 @@ use kafka_protocol::messages::{
     AlterPartitionReassignmentsRequest, AlterPartitionReassignmentsResponse, ApiKey, TopicName,
 };
 use kafka_protocol::protocol::StrBytes;
-use millrace_metadata::{AlterReassignments, Command, CommandResult, Outcome, ReassignPartition};
+use millrace_metadata::{AlterReassignments, Command, CommandResult, ItemError, Outcome, ReassignPartition};
 use millrace_types::BrokerId;
+use millrace_types::acl::Operation;
 
+use super::access::Resource;
 use super::metadata_call::{self, error_of};
 use super::{Api, Context, Step};
 use crate::deadline;
@@ -40,6 +42,14 @@ fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
         .into_iter()
         .map(|topic| (topic.name, topic.partitions.iter().map(|one| one.partition_index).collect()))
         .collect();
+    if let Err(error) = cx.require(Operation::Alter, Resource::Cluster) {
+        let count = asked.iter().map(|(_, numbers)| numbers.len()).sum();
+        let responses = responses(asked, vec![Err(ItemError::new(error, error.message())); count]);
+        let response = AlterPartitionReassignmentsResponse::default().with_error_code(error.code());
+        return cx.reply(
+            &response.with_error_message(Some(StrBytes::from_static_str(error.message()))).with_responses(responses),
+        );
+    }
     let finish = move |cx: &Context<'_>, result| {
         let response =
             AlterPartitionReassignmentsResponse::default().with_allow_replication_factor_change(allow_factor_change);

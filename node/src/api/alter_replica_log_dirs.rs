@@ -12,7 +12,9 @@ use kafka_protocol::messages::alter_replica_log_dirs_response::{
 use kafka_protocol::messages::{AlterReplicaLogDirsRequest, AlterReplicaLogDirsResponse, ApiKey, TopicName};
 use millrace_metadata::Image;
 use millrace_types::ErrorCode;
+use millrace_types::acl::Operation;
 
+use super::access::Resource;
 use super::{Api, Context, Step, lookup};
 use crate::wire::{self, WireError};
 
@@ -21,7 +23,8 @@ pub(super) const API: Api = Api { key: ApiKey::AlterReplicaLogDirs, min: 1, adve
 
 fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
     let request: AlterReplicaLogDirsRequest = wire::decode(body, cx.version)?;
-    let image = cx.directory.image();
+    let allowed = cx.require(Operation::Alter, Resource::Cluster);
+    let image = cx.image();
     // If the request lists a replica under several directories, the replica still gets only one result, as in Kafka.
     // The result is that of the last directory in the request.
     let mut results: BTreeMap<TopicName, BTreeMap<i32, ErrorCode>> = BTreeMap::new();
@@ -30,7 +33,11 @@ fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
         for topic in dir.topics {
             let partitions = results.entry(topic.name.clone()).or_default();
             for partition in topic.partitions {
-                let error = if known { placed(cx, &image, &topic.name, partition) } else { ErrorCode::LogDirNotFound };
+                let error = match allowed {
+                    Err(error) => error,
+                    Ok(()) if known => placed(cx, &image, &topic.name, partition),
+                    Ok(()) => ErrorCode::LogDirNotFound,
+                };
                 partitions.insert(partition, error);
             }
         }

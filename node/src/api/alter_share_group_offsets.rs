@@ -6,10 +6,12 @@ use kafka_protocol::messages::alter_share_group_offsets_response::{
     AlterShareGroupOffsetsResponsePartition as Partition, AlterShareGroupOffsetsResponseTopic as Topic,
 };
 use kafka_protocol::messages::{AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsResponse, ApiKey, TopicName};
-use millrace_coordinator::{ShareOffset, ShareRequest, ShareTopic};
+use millrace_coordinator::{ShareOffset, ShareRequest, ShareTopic, StartOffsets};
+use millrace_types::ErrorCode;
+use millrace_types::acl::Operation;
 
 use super::groups::{self, string};
-use super::share::offsets::{self, Offsets, explain};
+use super::share::offsets::{self, Offsets, Topics, explain};
 use super::{Api, Context, Step};
 use crate::wire::{self, WireError};
 
@@ -22,11 +24,16 @@ fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
         let offsets = topic.partitions.iter().map(|partition| (partition.partition_index, partition.start_offset));
         (groups::text(&topic.topic_name), offsets.collect())
     });
-    let alter = ShareRequest::AlterOffsets(groups::text(&request.group_id), topics.collect());
-    offsets::change(cx, &request.group_id, alter, respond)
+    let alter = |topics| ShareRequest::AlterOffsets(groups::text(&request.group_id), topics);
+    offsets::change(cx, (Operation::Read, &request.group_id), topics.collect(), alter, respond)
 }
 
-fn respond(result: Offsets) -> AlterShareGroupOffsetsResponse {
+fn respond(result: Offsets, refused: Topics<StartOffsets>) -> AlterShareGroupOffsetsResponse {
+    let error = ErrorCode::TopicAuthorizationFailed;
+    let refused = refused.into_iter().map(|(name, offsets)| {
+        let offset = |(partition, _)| ShareOffset { partition, start: -1, leader_epoch: -1, error };
+        ShareTopic { name, id: None, partitions: offsets.into_iter().map(offset).collect() }
+    });
     let partition = |offset: ShareOffset| {
         let (code, message) = explain(offset.error);
         Partition::default().with_partition_index(offset.partition).with_error_code(code).with_error_message(message)
@@ -39,7 +46,7 @@ fn respond(result: Offsets) -> AlterShareGroupOffsetsResponse {
     };
     let mut response = AlterShareGroupOffsetsResponse::default();
     match result {
-        Ok(topics) => response.responses = topics.into_iter().map(topic).collect(),
+        Ok(topics) => response.responses = topics.into_iter().chain(refused).map(topic).collect(),
         Err(refusal) => (response.error_code, response.error_message) = explain(refusal),
     }
     response

@@ -7,8 +7,8 @@ use bytes::Bytes;
 use kafka_protocol::messages::ApiKey;
 use kafka_protocol::protocol::Encodable;
 
-use super::{Context, Outbox, Resume, Step};
-use crate::connection_state::ConnectionState;
+use super::{Checks, Context, Outbox, Resume, Step};
+use crate::connection_state::{ConnectionState, Origin};
 use crate::responses::{Asked, Question};
 use crate::wire::{self, Frame, WireError};
 
@@ -77,7 +77,7 @@ impl Context<'_> {
     /// built at once; otherwise the result is a job for a worker thread.
     ///
     /// Large responses are cached, and `source` determines how long a cached response stays valid. The cache key is the
-    /// API, the version, the listener and the bytes that `request` returns.
+    /// API, the version, the listener, the bytes that `request` returns and, while ACLs are on, the client's identity.
     pub(super) fn answer<R: Encodable>(
         &self,
         (api, size, source): (ApiKey, usize, Source),
@@ -113,7 +113,8 @@ impl Context<'_> {
     }
 
     fn question(&self, api: ApiKey, request: Bytes) -> Question {
-        Question { api: api as i16, version: self.version, listener: self.connection.origin.listener.clone(), request }
+        let listener = self.connection.origin.listener.clone();
+        Question { api: api as i16, version: self.version, listener, viewer: self.viewer(), request }
     }
 
     fn build<R: Encodable, M: FnOnce(&Context<'_>) -> R>(
@@ -122,7 +123,9 @@ impl Context<'_> {
         source: Source,
         prepare: impl FnOnce() -> (Question, M) + Send + 'static,
     ) -> Answered {
-        let (version, origin) = (self.version, self.connection.origin.clone());
+        // The principal of a SASL login is not in the connection's own origin.
+        let origin = Origin { principal: self.connection.principal.clone(), ..self.connection.origin.clone() };
+        let version = self.version;
         let (shared, now, id) = (self.shared.clone(), self.now, self.connection.id);
         Answered::Build(BuildJob(Box::new(move || {
             let (question, make) = prepare();
@@ -138,6 +141,7 @@ impl Context<'_> {
                     client_id: "",
                     shared: &shared,
                     out: &mut Outbox::default(),
+                    checks: Checks::default(),
                 };
                 wire::encode_body(&make(&cx), version)
             })

@@ -2,8 +2,11 @@
 
 use kafka_protocol::protocol::StrBytes;
 use millrace_metadata::{CommandResult, ConfigResource, ItemError, Outcome};
+use millrace_types::acl::Operation;
 use millrace_types::{BrokerId, ErrorCode};
 
+use super::Context;
+use super::access::Resource;
 use super::metadata_call::error_of;
 
 /// Number of the resource type "topic" (KIP-133).
@@ -33,6 +36,22 @@ pub(super) fn parse(kind: i8, name: &str) -> Result<ConfigResource, ItemError> {
         GROUP => Ok(ConfigResource::Group(name.to_owned())),
         other => Err(invalid(format!("Unknown resource type {other}"))),
     }
+}
+
+/// Returns the resource whose ACLs protect a configuration, or `None` if the type is unknown.
+pub(super) const fn protector(kind: i8, name: &str) -> Option<Resource<'_>> {
+    match kind {
+        TOPIC => Some(Resource::Topic(name)),
+        GROUP => Some(Resource::Group(name)),
+        BROKER | BROKER_LOGGER | CLIENT_METRICS => Some(Resource::Cluster),
+        _ => None,
+    }
+}
+
+/// Checks that the client may alter a configuration. An unknown type passes, since [`parse`] refuses it.
+pub(super) fn check_alter(cx: &mut Context<'_>, kind: i8, name: &str) -> Outcome<()> {
+    let allowed = protector(kind, name).map_or(Ok(()), |resource| cx.require(Operation::AlterConfigs, resource));
+    allowed.map_err(|code| ItemError::new(code, code.message()))
 }
 
 /// Returns the error `INVALID_REQUEST`.

@@ -7,9 +7,10 @@ use millrace_coordinator::{
     AssignedTopic, DescribedConsumer, DescribedConsumerGroup, GroupRequest, GroupResponse, Refusal,
 };
 
-use super::describe_groups::Plan;
+use super::access::Rights;
+use super::describe_groups::{Plan, hidden_topic};
 use super::groups::{self, string};
-use super::{Api, Context, Step, authorized};
+use super::{Api, Context, Step};
 use crate::wire::{self, WireError};
 
 /// The API `ConsumerGroupDescribe`.
@@ -17,16 +18,17 @@ pub(super) const API: Api = Api { key: ApiKey::ConsumerGroupDescribe, min: 0, ad
 
 fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
     let request: ConsumerGroupDescribeRequest = wire::decode(body, cx.version)?;
-    let operations = if request.include_authorized_operations { authorized::GROUP } else { authorized::UNKNOWN };
-    let plan = Plan::new(cx, groups::distinct(request.group_ids));
+    let plan = Plan::new(cx, groups::distinct(request.group_ids), request.include_authorized_operations);
+    let rights = cx.rights();
     let calls = plan.calls(GroupRequest::DescribeConsumerGroups);
     groups::gather(cx, calls, move |version, answers| {
         let results = plan.finish(answers, |response| match response {
             GroupResponse::DescribeConsumerGroups(found) => found,
             _ => Vec::new(),
         });
-        let described = results.map(|(id, result)| {
-            let group = match result.unwrap_or_else(|error| Err(error.into())) {
+        let described = results.map(|(id, operations, result)| {
+            let result = result.unwrap_or_else(|error| Err(error.into()));
+            let group = match result.and_then(|group| visible(group, &rights)) {
                 Ok(group) => describe(group, version).with_authorized_operations(operations),
                 Err(Refusal { error, message }) => DescribedGroup::default()
                     .with_error_code(error.code())
@@ -36,6 +38,11 @@ fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
         });
         wire::encode_body(&ConsumerGroupDescribeResponse::default().with_groups(described.collect()), version)
     })
+}
+
+fn visible(group: DescribedConsumerGroup, rights: &Rights) -> Result<DescribedConsumerGroup, Refusal> {
+    let mut topics = group.members.iter().flat_map(|member| member.assignment.iter().chain(&member.target));
+    if topics.all(|topic| rights.sees_topic(&topic.name)) { Ok(group) } else { Err(hidden_topic()) }
 }
 
 fn describe(group: DescribedConsumerGroup, version: i16) -> DescribedGroup {

@@ -7,6 +7,7 @@ use bytes::Bytes;
 use kafka_protocol::messages::consumer_group_heartbeat_response::{Assignment, TopicPartitions};
 use kafka_protocol::messages::{ApiKey, ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse};
 use millrace_coordinator::{ConsumerBeat, ConsumerHeartbeat, GroupRequest, GroupResponse, Refusal};
+use millrace_types::acl::Operation;
 use millrace_types::{ErrorCode, TopicId, TopicPartition};
 
 use super::groups::{self, string};
@@ -21,8 +22,11 @@ const NOT_FINALIZED: &str = "The consumer protocol needs a finished upgrade of t
 
 fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
     let request: ConsumerGroupHeartbeatRequest = wire::decode(body, cx.version)?;
+    if let Err(error) = groups::check_member(cx, &request.group_id, request.subscribed_topic_names.as_deref()) {
+        return cx.reply(&refused(error.into()));
+    }
     // A broker of the previous release would skip the group's records if it became the coordinator.
-    if !cx.directory.image().membership().is_finalized() {
+    if !cx.image().membership().is_finalized() {
         return cx.reply(&refused(Refusal::new(ErrorCode::UnsupportedVersion, NOT_FINALIZED)));
     }
     let owned = request.topic_partitions.map(|topics| {
@@ -41,13 +45,15 @@ fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
         rack: groups::optional(request.rack_id.as_ref()),
         client_id: cx.client_id.into(),
         client_host: format!("/{}", cx.connection.origin.client_host).into(),
+        principal: cx.viewer().map(|viewer| viewer.principal),
         rebalance_timeout: u64::try_from(request.rebalance_timeout_ms).ok().map(Duration::from_millis),
         topics: request.subscribed_topic_names.map(|names| names.iter().map(|name| groups::text(name)).collect()),
         pattern: groups::optional(request.subscribed_topic_regex.as_ref()),
         assignor: groups::optional(request.server_assignor.as_ref()),
         owned,
     };
-    groups::ask(cx, &request.group_id, GroupRequest::ConsumerHeartbeat(Box::new(heartbeat)), |version, answer| {
+    let heartbeat = GroupRequest::ConsumerHeartbeat(Box::new(heartbeat));
+    groups::ask(cx, (Operation::Read, &request.group_id), heartbeat, |version, answer| {
         let response = match answer {
             Ok(GroupResponse::ConsumerHeartbeat(result)) => result.map_or_else(refused, accepted),
             Ok(_) => refused(ErrorCode::UnknownServerError.into()),

@@ -12,13 +12,16 @@ use millrace_replica::{Caller, PartitionOp, ReplyTo};
 use millrace_storage::WarmJob;
 use millrace_types::{Instant, Now, Offset, TopicPartition};
 
-use super::{Outbox, Step};
+use super::{Checks, Outbox, Step};
 use crate::audit::{AuditEvent, Decision};
 use crate::call::Call;
 use crate::connection_state::ConnectionState;
 use crate::front_state::FrontState;
 use crate::settings::Settings;
 use crate::wire::{self, WireError};
+
+/// The audit log cuts client ids to this many characters. One request can cause many events, each with a copy.
+const MAX_AUDITED_CLIENT_ID: usize = 255;
 
 /// The broker and connection state that a request handler can use, and the outbox for the handler's calls.
 pub struct Context<'a> {
@@ -40,6 +43,8 @@ pub struct Context<'a> {
     pub shared: &'a Arc<FrontState>,
     /// The calls and jobs that the handler has queued in this step. The connection hands them to its host afterwards.
     pub(crate) out: &'a mut Outbox,
+    /// The state of the permission checks in this step.
+    pub(crate) checks: Checks,
 }
 
 impl Context<'_> {
@@ -58,7 +63,7 @@ impl Context<'_> {
             principal: principal.clone(),
             host: Arc::clone(&origin.client_host),
             listener: Arc::clone(&origin.listener),
-            client_id: self.client_id.to_owned(),
+            client_id: self.client_id.chars().take(MAX_AUDITED_CLIENT_ID).collect(),
             request: ApiKey::try_from(self.api_key).map(|key| format!("{key:?}")).unwrap_or_default(),
             decision,
         });

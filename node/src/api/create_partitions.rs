@@ -7,8 +7,11 @@ use kafka_protocol::messages::{ApiKey, CreatePartitionsRequest, CreatePartitions
 use kafka_protocol::protocol::StrBytes;
 use millrace_metadata::{Command, CommandResult, CreatePartitions, ItemError, NewPartitions, Outcome};
 use millrace_types::BrokerId;
+use millrace_types::acl::Operation;
 
+use super::access::Resource;
 use super::metadata_call::{self, error_of};
+use super::refused_topics::RefusedTopics;
 use super::{Api, Context, Step};
 use crate::deadline;
 use crate::wire::{self, WireError};
@@ -17,7 +20,10 @@ use crate::wire::{self, WireError};
 pub(super) const API: Api = Api { key: ApiKey::CreatePartitions, min: 0, advertised_min: 0, max: 3, handle };
 
 fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
-    let request: CreatePartitionsRequest = wire::decode(body, cx.version)?;
+    let mut request: CreatePartitionsRequest = wire::decode(body, cx.version)?;
+    let mut refused = RefusedTopics::default();
+    request.topics.retain(|topic| refused.unless(cx.may(Operation::Alter, Resource::Topic(&topic.name)), &topic.name));
+    let is_all_refused = request.topics.is_empty() && !refused.is_empty();
     let names: Vec<String> = request.topics.iter().map(|topic| topic.name.to_string()).collect();
     let command = Command::CreatePartitions(CreatePartitions {
         topics: request.topics.iter().map(new_partitions).collect(),
@@ -31,9 +37,13 @@ fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
                 names.into_iter().map(|name| (name, Err(error.clone()))).collect()
             }
         };
-        let results = outcomes.into_iter().map(|(name, outcome)| result_of(name, outcome)).collect();
+        let outcomes = outcomes.into_iter().chain(refused.outcomes());
+        let results = outcomes.map(|(name, outcome)| result_of(name, outcome)).collect();
         wire::encode_body(&CreatePartitionsResponse::default().with_results(results), cx.version)
     };
+    if is_all_refused {
+        return finish(cx, CommandResult::CreatedPartitions(Vec::new())).map(Step::Reply);
+    }
     Ok(metadata_call::send(cx, command, deadline::of_change(request.timeout_ms), Box::new(finish)))
 }
 

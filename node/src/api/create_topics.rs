@@ -7,9 +7,12 @@ use kafka_protocol::messages::{ApiKey, CreateTopicsRequest, CreateTopicsResponse
 use kafka_protocol::protocol::StrBytes;
 use millrace_metadata::config::describe_topic;
 use millrace_metadata::{Command, CommandResult, CreateTopics, CreatedTopic, Image, ItemError, NewTopic, Outcome};
-use millrace_types::BrokerId;
+use millrace_types::acl::Operation;
+use millrace_types::{BrokerId, ErrorCode};
 
+use super::access::{Resource, Rights};
 use super::metadata_call::{self, error_of};
+use super::refused_topics::RefusedTopics;
 use super::{Api, Context, Step};
 use crate::deadline;
 use crate::wire::{self, WireError};
@@ -18,7 +21,10 @@ use crate::wire::{self, WireError};
 pub(super) const API: Api = Api { key: ApiKey::CreateTopics, min: 2, advertised_min: 2, max: 7, handle };
 
 fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
-    let request: CreateTopicsRequest = wire::decode(body, cx.version)?;
+    let mut request: CreateTopicsRequest = wire::decode(body, cx.version)?;
+    let (mut refused, rights) = (RefusedTopics::default(), cx.rights());
+    request.topics.retain(|topic| refused.unless(cx.may_administer(Operation::Create, &topic.name), &topic.name));
+    let is_all_refused = request.topics.is_empty() && !refused.is_empty();
     let names: Vec<String> = request.topics.iter().map(|topic| topic.name.to_string()).collect();
     let command = Command::CreateTopics(CreateTopics {
         topics: request.topics.iter().map(new_topic).collect(),
@@ -32,10 +38,14 @@ fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
                 names.into_iter().map(|name| (name, Err(error.clone()))).collect()
             }
         };
-        let image = cx.directory.image();
-        let topics = outcomes.into_iter().map(|(name, outcome)| result_of(&image, cx.version, name, outcome)).collect();
+        let image = cx.image();
+        let outcomes = outcomes.into_iter().chain(refused.outcomes());
+        let topics = outcomes.map(|(name, outcome)| result_of((&image, &rights), cx.version, name, outcome)).collect();
         wire::encode_body(&CreateTopicsResponse::default().with_topics(topics), cx.version)
     };
+    if is_all_refused {
+        return finish(cx, CommandResult::CreatedTopics(Vec::new())).map(Step::Reply);
+    }
     Ok(metadata_call::send(cx, command, deadline::of_change(request.timeout_ms), Box::new(finish)))
 }
 
@@ -58,7 +68,13 @@ fn new_topic(topic: &CreatableTopic) -> NewTopic {
     }
 }
 
-fn result_of(image: &Image, version: i16, name: String, outcome: Outcome<CreatedTopic>) -> CreatableTopicResult {
+fn result_of(
+    (image, rights): (&Image, &Rights),
+    version: i16,
+    name: String,
+    outcome: Outcome<CreatedTopic>,
+) -> CreatableTopicResult {
+    let shows_configs = rights.allows(Operation::DescribeConfigs, Resource::Topic(&name));
     let result = CreatableTopicResult::default().with_name(TopicName(StrBytes::from_string(name)));
     let created = match outcome {
         Ok(created) => created,
@@ -67,10 +83,12 @@ fn result_of(image: &Image, version: i16, name: String, outcome: Outcome<Created
         }
     };
     // The response includes the topic's configuration from v5 (KIP-525) and its id from v7 (KIP-516).
+    let result = result.with_error_message(None).with_topic_id(created.id.0);
+    if version >= 5 && !shows_configs {
+        return result.with_topic_config_error_code(ErrorCode::TopicAuthorizationFailed.code());
+    }
     let configs = if version >= 5 { configs(image, &created) } else { Vec::new() };
     result
-        .with_error_message(None)
-        .with_topic_id(created.id.0)
         .with_num_partitions(created.partitions)
         .with_replication_factor(created.replication_factor)
         .with_configs(Some(configs))

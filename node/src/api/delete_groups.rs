@@ -7,6 +7,7 @@ use kafka_protocol::messages::delete_groups_response::DeletableGroupResult;
 use kafka_protocol::messages::{ApiKey, DeleteGroupsRequest, DeleteGroupsResponse, GroupId};
 use millrace_coordinator::{GroupRequest, GroupResponse};
 use millrace_types::ErrorCode;
+use millrace_types::acl::Operation;
 
 use super::groups;
 use super::{Api, Context, Step};
@@ -17,12 +18,11 @@ pub(super) const API: Api = Api { key: ApiKey::DeleteGroups, min: 0, advertised_
 
 fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
     let request: DeleteGroupsRequest = wire::decode(body, cx.version)?;
-    let image = cx.directory.image();
     // A group that is named twice is deleted once and has one result, as in Kafka.
     let mut results = BTreeMap::<GroupId, ErrorCode>::new();
     let mut asked = BTreeMap::<i32, Vec<GroupId>>::new();
     for group in request.groups_names {
-        let partition = groups::partition_of(&image, &group);
+        let partition = groups::partition_for(cx, Operation::Delete, &group);
         let error = partition.err().unwrap_or(ErrorCode::UnknownServerError);
         if results.insert(group.clone(), error).is_none()
             && let Ok(partition) = partition

@@ -8,6 +8,7 @@ use kafka_protocol::messages::delete_records_response::{DeleteRecordsPartitionRe
 use kafka_protocol::messages::{ApiKey, DeleteRecordsRequest, DeleteRecordsResponse};
 use millrace_metadata::Image;
 use millrace_replica::{PartitionAnswer, PartitionOp};
+use millrace_types::acl::Operation;
 use millrace_types::{ErrorCode, Instant, Offset, TopicPartition};
 
 use super::{Api, Context, Resume, Step, Waiting, lookup};
@@ -20,7 +21,7 @@ pub(super) const API: Api = Api { key: ApiKey::DeleteRecords, min: 0, advertised
 
 fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
     let request: DeleteRecordsRequest = wire::decode(body, cx.version)?;
-    let image = cx.directory.image();
+    let image = cx.image();
     let deadline = deadline::after_ms(cx.now, request.timeout_ms);
     let mut waiting = Deleting { response: DeleteRecordsResponse::default(), slots: Vec::new(), first: 0, left: 0 };
     for (at, topic) in request.topics.into_iter().enumerate() {
@@ -47,7 +48,7 @@ fn begin(
     wanted: &DeleteRecordsPartition,
     deadline: Instant,
 ) -> Result<u64, ErrorCode> {
-    let topic = lookup::topic_by_name(image, topic)?;
+    let topic = cx.topic_for(Operation::Delete, image, topic)?;
     if topic.internal {
         return Err(ErrorCode::InvalidTopicException);
     }

@@ -6,9 +6,10 @@ use kafka_protocol::messages::delete_share_group_offsets_response::DeleteShareGr
 use kafka_protocol::messages::{ApiKey, DeleteShareGroupOffsetsRequest, DeleteShareGroupOffsetsResponse, TopicName};
 use millrace_coordinator::{Refusal, ShareRequest, ShareTopic};
 use millrace_types::ErrorCode;
+use millrace_types::acl::Operation;
 
 use super::groups::{self, string};
-use super::share::offsets::{self, Offsets, explain};
+use super::share::offsets::{self, Offsets, Topics, explain};
 use super::{Api, Context, Step};
 use crate::wire::{self, WireError};
 
@@ -17,16 +18,21 @@ pub(super) const API: Api = Api { key: ApiKey::DeleteShareGroupOffsets, min: 0, 
 
 fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
     let request: DeleteShareGroupOffsetsRequest = wire::decode(body, cx.version)?;
-    let topics = groups::distinct(request.topics.iter().map(|topic| groups::text(&topic.topic_name)));
-    offsets::change(
-        cx,
-        &request.group_id,
-        ShareRequest::DeleteOffsets(groups::text(&request.group_id), topics),
-        respond,
-    )
+    let topics = groups::distinct(request.topics.iter().map(|topic| (groups::text(&topic.topic_name), ())));
+    let delete = |topics: Topics<()>| {
+        ShareRequest::DeleteOffsets(
+            groups::text(&request.group_id),
+            topics.into_iter().map(|(name, ())| name).collect(),
+        )
+    };
+    offsets::change(cx, (Operation::Delete, &request.group_id), topics, delete, respond)
 }
 
-fn respond(result: Offsets) -> DeleteShareGroupOffsetsResponse {
+fn respond(result: Offsets, refused: Topics<()>) -> DeleteShareGroupOffsetsResponse {
+    let refused = refused.into_iter().map(|(name, ())| {
+        let (code, message) = explain(ErrorCode::TopicAuthorizationFailed);
+        Topic::default().with_topic_name(TopicName(string(&name))).with_error_code(code).with_error_message(message)
+    });
     let topic = |topic: ShareTopic| {
         let (code, message) = match (topic.id, topic.partitions.is_empty()) {
             (None, _) => explain(ErrorCode::UnknownTopicOrPartition),
@@ -43,7 +49,7 @@ fn respond(result: Offsets) -> DeleteShareGroupOffsetsResponse {
     };
     let mut response = DeleteShareGroupOffsetsResponse::default();
     match result {
-        Ok(topics) => response.responses = topics.into_iter().map(topic).collect(),
+        Ok(topics) => response.responses = topics.into_iter().map(topic).chain(refused).collect(),
         Err(refusal) => (response.error_code, response.error_message) = explain(refusal),
     }
     response

@@ -4,14 +4,20 @@
 //! ([`crate::metadata_store::MetadataEffect::ForgetTopics`]). The broker that serves the request tells its coordinators
 //! before it responds.
 
+use std::collections::BTreeMap;
+
 use bytes::Bytes;
 use kafka_protocol::messages::delete_topics_response::DeletableTopicResult;
 use kafka_protocol::messages::{ApiKey, DeleteTopicsRequest, DeleteTopicsResponse, TopicName};
 use kafka_protocol::protocol::StrBytes;
 use millrace_metadata::{Command, CommandResult, DeleteTopics, DeletedTopic, ItemError, Outcome, TopicRef};
+use millrace_types::acl::Operation;
 use millrace_types::{ErrorCode, TopicId};
 
+use super::access::Resource;
+use super::groups::string;
 use super::metadata_call::{self, error_of};
+use super::refused_topics::RefusedTopics;
 use super::{Api, Context, Step};
 use crate::deadline;
 use crate::wire::{self, WireError};
@@ -21,7 +27,8 @@ pub(super) const API: Api = Api { key: ApiKey::DeleteTopics, min: 1, advertised_
 
 fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
     let request: DeleteTopicsRequest = wire::decode(body, cx.version)?;
-    let (topics, mut results) = wanted(&request);
+    let (mut topics, mut results) = wanted(&request);
+    results.extend(refuse(cx, &mut topics));
     if topics.is_empty() {
         return cx.reply(&DeleteTopicsResponse::default().with_responses(results));
     }
@@ -66,6 +73,42 @@ fn wanted(request: &DeleteTopicsRequest) -> (Vec<TopicRef>, Vec<DeletableTopicRe
         );
     }
     (topics, results)
+}
+
+/// Removes the topics that the client may not delete from `topics`, and returns their results.
+fn refuse(cx: &mut Context<'_>, topics: &mut Vec<TopicRef>) -> Vec<DeletableTopicResult> {
+    let (image, deletes_any) = (cx.image(), cx.allows(Operation::Delete, Resource::Cluster));
+    let (mut by_name, mut by_id) = (RefusedTopics::default(), BTreeMap::new());
+    topics.retain(|topic| match topic {
+        TopicRef::Name(name) => {
+            let is_visible = deletes_any || cx.may(Operation::Describe, Resource::Topic(name));
+            if is_visible && cx.may_administer(Operation::Delete, name) {
+                return true;
+            }
+            let is_missing = is_visible && image.topic(name).is_none();
+            let error =
+                if is_missing { ErrorCode::UnknownTopicOrPartition } else { ErrorCode::TopicAuthorizationFailed };
+            by_name.add(name, error);
+            false
+        }
+        TopicRef::Id(id) => {
+            let (error, name) = match image.topic_by_id(*id).map(|topic| &*topic.name) {
+                Some(name) if cx.may_administer(Operation::Delete, name) => return true,
+                Some(name) => {
+                    let is_visible = cx.allows(Operation::Describe, Resource::Topic(name));
+                    (ErrorCode::TopicAuthorizationFailed, is_visible.then(|| TopicName(string(name))))
+                }
+                None if deletes_any => return true,
+                // The metadata store may know the id although this broker lags, and would delete the topic unchecked.
+                None => (ErrorCode::UnknownTopicId, None),
+            };
+            let result = result_of(TopicRef::Id(*id), Err(ItemError::new(error, error.message())));
+            by_id.insert(*id, result.with_name(name));
+            false
+        }
+    });
+    let by_name = by_name.outcomes().map(|(name, outcome)| result_of(TopicRef::Name(name), outcome));
+    by_name.chain(by_id.into_values()).collect()
 }
 
 /// Replaces `TOPIC_DELETION_DISABLED` with `INVALID_REQUEST` below version 3, because older clients do not know

@@ -6,7 +6,9 @@ use kafka_protocol::messages::describe_cluster_response::DescribeClusterBroker;
 use kafka_protocol::messages::{ApiKey, BrokerId, DescribeClusterRequest, DescribeClusterResponse};
 use kafka_protocol::protocol::StrBytes;
 use millrace_types::ErrorCode;
+use millrace_types::acl::Operation;
 
+use super::access::Resource;
 use super::reports::{self, OperationReport};
 use super::{Api, Context, Step, authorized, lookup};
 use crate::wire::{self, WireError};
@@ -21,7 +23,10 @@ const CONTROLLERS: i8 = 2;
 
 fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
     let request: DescribeClusterRequest = wire::decode(body, cx.version)?;
+    let with_reports = request.unknown_tagged_fields.contains_key(&reports::TAG);
     let error = match request.endpoint_type {
+        // The reports about operations name topics, so they need a permission although the list of brokers does not.
+        BROKERS if with_reports => cx.require(Operation::Describe, Resource::Cluster).err(),
         BROKERS => None,
         CONTROLLERS => Some(ErrorCode::MismatchedEndpointType),
         _ => Some(ErrorCode::UnsupportedEndpointType),
@@ -33,7 +38,7 @@ fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
             .with_controller_id(BrokerId(-1));
         return cx.reply(&response);
     }
-    let image = cx.directory.image();
+    let image = cx.image();
     let listener = &cx.connection.origin.listener;
     let silent = lookup::silent(cx.directory, &image);
     let broker = |broker: &millrace_metadata::Broker| {
@@ -52,7 +57,7 @@ fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
         )
     };
     let operations =
-        if request.include_cluster_authorized_operations { authorized::CLUSTER } else { authorized::UNKNOWN };
+        if request.include_cluster_authorized_operations { authorized::cluster(cx) } else { authorized::UNKNOWN };
     // Any broker serves any admin request, so each broker names itself as the controller.
     let mut response = DescribeClusterResponse::default()
         .with_error_message(None)
@@ -60,7 +65,7 @@ fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
         .with_controller_id(BrokerId(cx.settings.broker_id.0))
         .with_brokers(image.brokers().values().filter_map(broker).collect())
         .with_cluster_authorized_operations(operations);
-    if request.unknown_tagged_fields.contains_key(&reports::TAG) {
+    if with_reports {
         response.unknown_tagged_fields = OperationReport::write_all(&OperationReport::all(cx.directory));
     }
     cx.reply(&response)

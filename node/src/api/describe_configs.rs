@@ -14,10 +14,12 @@ use millrace_metadata::config::{
     describe_topic,
 };
 use millrace_metadata::{ConfigResource, Endpoint, Image, ItemError, check_topic_name};
+use millrace_types::acl::Operation;
 use millrace_types::{BrokerId, ErrorCode};
 
+use super::access::Resource;
 use super::answer::Source;
-use super::config_resource::{BROKER_LOGGER, invalid, parse};
+use super::config_resource::{BROKER_LOGGER, invalid, parse, protector};
 use super::{Api, Context, Step, broker_loggers};
 use crate::wire::{self, WireError};
 
@@ -42,6 +44,8 @@ const KEYS: usize = 32;
 
 fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
     let request: DescribeConfigsRequest = wire::decode(body.clone(), cx.version)?;
+    let resources = request.resources.iter().filter_map(|one| protector(one.resource_type, &one.resource_name));
+    cx.audit_refusals(Operation::DescribeConfigs, resources);
     let size = request.resources.len().saturating_mul(KEYS);
     let has_loggers = request.resources.iter().any(|resource| resource.resource_type == BROKER_LOGGER);
     let source = if has_loggers { Source::Moment } else { Source::Directory };
@@ -56,7 +60,7 @@ fn describe_all(cx: &Context<'_>, request: &DescribeConfigsRequest) -> DescribeC
         synonyms: request.include_synonyms,
         documentation: request.include_documentation,
     };
-    let image = cx.directory.image();
+    let image = cx.image();
     // Describe each resource only once. Otherwise repeating a resource would let a small request cause a huge response.
     let mut seen = BTreeSet::new();
     let mut results = Vec::new();
@@ -78,7 +82,10 @@ fn describe(
         .with_resource_type(resource.resource_type)
         .with_resource_name(resource.resource_name.clone());
     let (me, name) = (cx.settings.broker_id, &resource.resource_name);
-    let rows = if resource.resource_type == BROKER_LOGGER {
+    let refused = protector(resource.resource_type, name).filter(|one| !cx.allows(Operation::DescribeConfigs, *one));
+    let rows = if let Some(code) = refused.map(Resource::refusal) {
+        Err(ItemError::new(code, code.message()))
+    } else if resource.resource_type == BROKER_LOGGER {
         broker_loggers::describe(&cx.shared.loggers, me, name)
     } else {
         let rows = parse(resource.resource_type, name).and_then(|resource| rows(image, me, &resource));

@@ -6,9 +6,11 @@ use std::sync::Arc;
 use bytes::Bytes;
 use kafka_protocol::messages::describe_groups_response::{DescribedGroup, DescribedGroupMember};
 use kafka_protocol::messages::{ApiKey, DescribeGroupsRequest, DescribeGroupsResponse, GroupId};
-use millrace_coordinator::{GroupRequest, GroupResponse, GroupState, GroupType};
+use millrace_coordinator::{GroupRequest, GroupResponse, GroupState, GroupType, Refusal};
 use millrace_types::ErrorCode;
+use millrace_types::acl::Operation;
 
+use super::access::Rights;
 use super::groups::{self, Answered, string};
 use super::{Api, Context, Step, authorized};
 use crate::wire::{self, WireError};
@@ -23,16 +25,19 @@ const MISSING_IS_ERROR_FROM: i16 = 6;
 
 fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
     let request: DescribeGroupsRequest = wire::decode(body, cx.version)?;
-    let operations = if request.include_authorized_operations { authorized::GROUP } else { authorized::UNKNOWN };
-    let plan = Plan::new(cx, groups::distinct(request.groups));
+    let plan = Plan::new(cx, groups::distinct(request.groups), request.include_authorized_operations);
+    let rights = cx.rights();
     let calls = plan.calls(GroupRequest::Describe);
     groups::gather(cx, calls, move |version, answers| {
         let results = plan.finish(answers, |response| match response {
             GroupResponse::Describe(found) => found,
             _ => Vec::new(),
         });
-        let described = results.map(|(id, result)| match result {
+        let described = results.map(|(id, operations, result)| match result {
             Ok(group) if version >= MISSING_IS_ERROR_FROM && !is_classic(&group) => missing(&group),
+            Ok(group) if has_hidden_topic(&group, &rights) => {
+                DescribedGroup::default().with_error_code(ErrorCode::TopicAuthorizationFailed.code()).with_group_id(id)
+            }
             Ok(group) => describe(&group, operations),
             Err(error) => DescribedGroup::default().with_error_code(error.code()).with_group_id(id),
         });
@@ -43,18 +48,22 @@ fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
 /// The requested groups, split up by the coordinator that must be asked about them.
 pub(super) struct Plan {
     groups: Vec<GroupId>,
+    /// The authorized operations of each group.
+    operations: Vec<i32>,
     /// For each partition of `__consumer_offsets`: the indexes in `groups` of the groups that it stores.
     asked: BTreeMap<i32, Vec<usize>>,
-    /// The index in `groups` and the error code of each group that has no coordinator.
+    /// The index in `groups` and the error code of each group that has no coordinator, or that the client may not
+    /// describe.
     refused: Vec<(usize, ErrorCode)>,
 }
 
 impl Plan {
-    pub(super) fn new(cx: &Context<'_>, groups: Vec<GroupId>) -> Self {
-        let image = cx.directory.image();
-        let mut plan = Self { groups: Vec::new(), asked: BTreeMap::new(), refused: Vec::new() };
+    pub(super) fn new(cx: &mut Context<'_>, groups: Vec<GroupId>, with_operations: bool) -> Self {
+        let of = |group: &GroupId| if with_operations { authorized::group(cx, group) } else { authorized::UNKNOWN };
+        let operations = groups.iter().map(of).collect();
+        let mut plan = Self { groups: Vec::new(), operations, asked: BTreeMap::new(), refused: Vec::new() };
         for (at, group) in groups.iter().enumerate() {
-            match groups::partition_of(&image, group) {
+            match groups::partition_for(cx, Operation::Describe, group) {
                 Ok(partition) => plan.asked.entry(partition).or_default().push(at),
                 Err(error) => plan.refused.push((at, error)),
             }
@@ -70,13 +79,13 @@ impl Plan {
         self.asked.iter().map(|(partition, positions)| (*partition, request(ids(positions)))).collect()
     }
 
-    /// Returns each group with its result, in the order of the request. `unpack` splits the response of one coordinator
-    /// into the results for its groups.
+    /// Returns each group with its authorized operations and its result, in the order of the request. `unpack` splits
+    /// the response of one coordinator into the results for its groups.
     pub(super) fn finish<T>(
         self,
         answers: Vec<Answered>,
         unpack: fn(GroupResponse) -> Vec<T>,
-    ) -> impl Iterator<Item = (GroupId, Result<T, ErrorCode>)> {
+    ) -> impl Iterator<Item = (GroupId, i32, Result<T, ErrorCode>)> {
         let mut results: BTreeMap<usize, _> = self.refused.into_iter().map(|(at, error)| (at, Err(error))).collect();
         for (positions, answer) in self.asked.into_values().zip(answers) {
             match answer {
@@ -84,14 +93,29 @@ impl Plan {
                 Err(error) => results.extend(positions.into_iter().map(|at| (at, Err(error)))),
             }
         }
-        let groups = self.groups.into_iter().enumerate();
-        groups.map(move |(at, id)| (id, results.remove(&at).unwrap_or(Err(ErrorCode::UnknownServerError))))
+        let groups = self.groups.into_iter().zip(self.operations).enumerate();
+        groups.map(move |(at, (id, operations))| {
+            (id, operations, results.remove(&at).unwrap_or(Err(ErrorCode::UnknownServerError)))
+        })
     }
 }
 
 /// Whether the group exists and uses the classic protocol. The state `Dead` always means that it does not exist.
 fn is_classic(group: &millrace_coordinator::DescribedGroup) -> bool {
     group.state != GroupState::Dead && group.group_type == GroupType::Classic
+}
+
+/// Whether the broker has assigned a topic to a member that the client may not describe. `ConsumerGroupDescribe` and
+/// `ShareGroupDescribe` refuse such a group, so this API must not reveal it either. As in Kafka, the assignments of a
+/// classic group are not checked, since only its members know their format.
+fn has_hidden_topic(group: &millrace_coordinator::DescribedGroup, rights: &Rights) -> bool {
+    let mut topics = group.members.iter().flat_map(|member| member.assigned_topics());
+    group.group_type != GroupType::Classic && topics.any(|topic| !rights.sees_topic(&topic))
+}
+
+/// The refusal of a group whose members are assigned a topic that the client may not describe (KAFKA-18813).
+pub(super) fn hidden_topic() -> Refusal {
+    Refusal::new(ErrorCode::TopicAuthorizationFailed, "The group consumes a topic that the client may not describe.")
 }
 
 fn missing(group: &millrace_coordinator::DescribedGroup) -> DescribedGroup {

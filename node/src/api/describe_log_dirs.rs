@@ -10,7 +10,9 @@ use kafka_protocol::messages::{ApiKey, DescribeLogDirsRequest, DescribeLogDirsRe
 use kafka_protocol::protocol::StrBytes;
 use millrace_metadata::{Image, Topic};
 use millrace_types::TopicPartition;
+use millrace_types::acl::Operation;
 
+use super::access::Resource;
 use super::answer::Source;
 use super::reports::{self, ReplicaReport, Tags};
 use super::{Api, Context, Step};
@@ -21,6 +23,14 @@ pub(super) const API: Api = Api { key: ApiKey::DescribeLogDirs, min: 1, advertis
 
 fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
     let request: DescribeLogDirsRequest = wire::decode(body.clone(), cx.version)?;
+    if let Err(error) = cx.require(Operation::Describe, Resource::Cluster) {
+        // Versions 1 and 2 have no error code, so their clients take an empty list as a refusal.
+        return cx.reply(&DescribeLogDirsResponse::default().with_error_code(if cx.version >= 3 {
+            error.code()
+        } else {
+            0
+        }));
+    }
     let size = request
         .topics
         .as_ref()
@@ -33,7 +43,7 @@ fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
 }
 
 fn describe(cx: &Context<'_>, request: &DescribeLogDirsRequest) -> DescribeLogDirsResponse {
-    let image = cx.directory.image();
+    let image = cx.image();
     let with_reports = request.unknown_tagged_fields.contains_key(&reports::TAG);
     let topics = match &request.topics {
         None => image.topics().filter_map(|topic| described(cx, topic, None, with_reports)).collect(),

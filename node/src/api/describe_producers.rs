@@ -10,6 +10,7 @@ use kafka_protocol::messages::{ApiKey, DescribeProducersRequest, DescribeProduce
 use millrace_replica::{PartitionAnswer, PartitionOp};
 use millrace_storage::ProducerSummary;
 use millrace_types::ErrorCode;
+use millrace_types::acl::Operation;
 
 use super::{Api, Context, Step, gather, lookup};
 use crate::call::{Answer, Call};
@@ -20,11 +21,11 @@ pub(super) const API: Api = Api { key: ApiKey::DescribeProducers, min: 0, advert
 
 fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
     let request: DescribeProducersRequest = wire::decode(body, cx.version)?;
-    let image = cx.directory.image();
+    let image = cx.image();
     let mut response = DescribeProducersResponse::default();
     let (mut asked, mut calls) = (BTreeSet::new(), Vec::new());
     for topic in request.topics {
-        let found = lookup::topic_by_name(&image, &topic.name);
+        let found = cx.topic_for(Operation::Read, &image, &topic.name);
         let mut partitions = Vec::with_capacity(topic.partition_indexes.len());
         for number in topic.partition_indexes {
             let mut result = PartitionResponse::default().with_partition_index(number).with_error_message(None);

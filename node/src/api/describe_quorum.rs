@@ -14,7 +14,9 @@ use kafka_protocol::messages::{ApiKey, BrokerId, DescribeQuorumRequest, Describe
 use kafka_protocol::protocol::StrBytes;
 use millrace_metadata::{Acceptor, Broker, Image};
 use millrace_types::ErrorCode;
+use millrace_types::acl::Operation;
 
+use super::access::Resource;
 use super::{Api, Context, Step};
 use crate::wire::{self, WireError};
 
@@ -31,10 +33,18 @@ const NODES_FROM: i16 = 2;
 
 fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
     let request: DescribeQuorumRequest = wire::decode(body, cx.version)?;
+    if let Err(error) = cx.require(Operation::Describe, Resource::Cluster) {
+        let response = DescribeQuorumResponse::default().with_error_code(error.code());
+        return cx.reply(&if cx.version >= NODES_FROM {
+            response.with_error_message(Some(StrBytes::from_static_str(error.message())))
+        } else {
+            response
+        });
+    }
     if !asks_for_metadata(&request) {
         return cx.reply(&unknown(request, cx.version));
     }
-    let image = cx.directory.image();
+    let image = cx.image();
     let name = request.topics.into_iter().next().unwrap_or_default().topic_name;
     let topic = TopicData::default().with_topic_name(name).with_partitions(vec![partition(cx, &image)]);
     let mut response = DescribeQuorumResponse::default().with_topics(vec![topic]);

@@ -9,8 +9,10 @@ use kafka_protocol::messages::describe_topic_partitions_response::DescribeTopicP
 use kafka_protocol::messages::{ApiKey, DescribeTopicPartitionsRequest, DescribeTopicPartitionsResponse, TopicName};
 use kafka_protocol::protocol::StrBytes;
 use millrace_types::ErrorCode;
+use millrace_types::acl::Operation;
 
 use self::page::Page;
+use super::access::Resource;
 use super::answer::Source;
 use super::{Api, Context, Step, authorized};
 use crate::wire::{self, WireError};
@@ -26,8 +28,9 @@ struct Start {
 
 fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
     let request: DescribeTopicPartitionsRequest = wire::decode(body.clone(), cx.version)?;
+    cx.audit_refusals(Operation::Describe, request.topics.iter().map(|topic| Resource::Topic(&topic.name)));
     let limit = limit(cx, &request);
-    let size = limit.min(cx.directory.image().partition_count());
+    let size = limit.min(cx.image().partition_count());
     let answered = cx.answer(
         (API.key, size, Source::Directory),
         || Bytes::copy_from_slice(&body),
@@ -56,10 +59,11 @@ fn describe(
     if request.cursor.is_some() && (!among || start.partition < 0) {
         return refused(request);
     }
-    let image = cx.directory.image();
+    let image = cx.image();
     let mut page = Page::new(cx, &image, limit);
+    let is_visible = |name: &str| cx.allows(Operation::Describe, Resource::Topic(name));
     if request.topics.is_empty() {
-        let from = image.topics().filter(|topic| *topic.name >= *start.topic);
+        let from = image.topics().filter(|topic| *topic.name >= *start.topic && is_visible(&topic.name));
         for topic in from {
             if !page.add(&topic.name, start.first_of(&topic.name)) {
                 break;
@@ -67,7 +71,10 @@ fn describe(
         }
     } else {
         let names: BTreeSet<&str> = request.topics.iter().map(|topic| topic.name.as_str()).collect();
-        for name in names.range(start.topic.as_str()..) {
+        let (visible, hidden): (Vec<&str>, Vec<&str>) =
+            names.range(start.topic.as_str()..).copied().partition(|name| is_visible(name));
+        hidden.into_iter().for_each(|name| page.refuse(name));
+        for name in visible {
             if !page.add(name, start.first_of(name)) {
                 break;
             }

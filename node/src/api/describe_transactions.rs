@@ -5,7 +5,9 @@ use kafka_protocol::messages::describe_transactions_response::{TopicData, Transa
 use kafka_protocol::messages::{ApiKey, DescribeTransactionsRequest, DescribeTransactionsResponse, TopicName};
 use millrace_coordinator::transaction::{TransactionRequest, TransactionResponse};
 use millrace_types::ErrorCode;
+use millrace_types::acl::Operation;
 
+use super::access::Rights;
 use super::groups::{distinct, string, text};
 use super::transaction_call::{self, Answered};
 use super::{Api, Context, Step};
@@ -16,20 +18,23 @@ pub(super) const API: Api = Api { key: ApiKey::DescribeTransactions, min: 0, adv
 
 fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
     let request: DescribeTransactionsRequest = wire::decode(body, cx.version)?;
-    let (ids, image) = (distinct(request.transactional_ids), cx.directory.image());
-    let requests = ids.iter().map(|id| transaction_call::address(&image, id, TransactionRequest::Describe(text(id))));
-    transaction_call::ask_all(cx, requests.collect(), move |version, answers| {
-        let states = ids.into_iter().zip(answers).map(|(id, answer)| state(answer).with_transactional_id(id));
+    let (ids, rights) = (distinct(request.transactional_ids), cx.rights());
+    let requests = ids
+        .iter()
+        .map(|id| transaction_call::address_for(cx, Operation::Describe, id, TransactionRequest::Describe(text(id))));
+    let requests = requests.collect();
+    transaction_call::ask_all(cx, requests, move |version, answers| {
+        let states = ids.into_iter().zip(answers).map(|(id, answer)| state(answer, &rights).with_transactional_id(id));
         wire::encode_body(&DescribeTransactionsResponse::default().with_transaction_states(states.collect()), version)
     })
 }
 
-fn state(answer: Answered) -> TransactionState {
+fn state(answer: Answered, rights: &Rights) -> TransactionState {
     let Ok(TransactionResponse::Described(described)) = answer else {
         return TransactionState::default()
             .with_error_code(answer.err().unwrap_or(ErrorCode::UnknownServerError).code());
     };
-    let topics = described.topics.into_iter();
+    let topics = described.topics.into_iter().filter(|(name, _)| rights.sees_topic(name));
     let topics = topics
         .map(|(name, numbers)| TopicData::default().with_topic(TopicName(string(&name))).with_partitions(numbers));
     TransactionState::default()

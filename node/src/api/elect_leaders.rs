@@ -15,9 +15,11 @@ use kafka_protocol::messages::elect_leaders_response::PartitionResult;
 use kafka_protocol::messages::{ApiKey, ElectLeadersRequest, TopicName};
 use kafka_protocol::protocol::StrBytes;
 use millrace_metadata::{Image, Topic};
+use millrace_types::acl::Operation;
 use millrace_types::{ErrorCode, Instant, TopicPartition};
 
 use self::waiting::Electing;
+use super::access::Resource;
 use super::{Api, Context, Step, lookup};
 use crate::call::Call;
 use crate::deadline;
@@ -48,13 +50,14 @@ enum Outcome {
 
 fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
     let request: ElectLeadersRequest = wire::decode(body, cx.version)?;
-    let image = cx.directory.image();
+    let image = cx.image();
     let deadline = deadline::after_ms(cx.now, deadline::of_change(request.timeout_ms));
     let election = match request.election_type {
         0 => Ok(Election::Preferred),
         1 => Ok(Election::Unclean),
         _ => Err(ErrorCode::InvalidRequest),
     };
+    let election = cx.require(Operation::Alter, Resource::Cluster).and(election);
     let mut electing = Electing::new(deadline);
     match request.topic_partitions {
         None => {

@@ -4,6 +4,7 @@
 use bytes::Bytes;
 use kafka_protocol::messages::{ApiKey, EndTxnRequest, EndTxnResponse};
 use millrace_coordinator::transaction::{EndTransaction, TransactionRequest, TransactionResponse};
+use millrace_types::acl::Operation;
 use millrace_types::{Producer, TransactionFlow, TransactionOutcome};
 
 use super::groups::text;
@@ -27,7 +28,8 @@ fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
         flow: if cx.version >= NEW_FLOW_FROM { TransactionFlow::V2 } else { TransactionFlow::V1 },
         connection: cx.connection.serial,
     };
-    let end = transaction_call::address(&cx.directory.image(), &request.transactional_id, TransactionRequest::End(end));
+    let end =
+        transaction_call::address_for(cx, Operation::Write, &request.transactional_id, TransactionRequest::End(end));
     transaction_call::ask(cx, end, |version, answer| {
         let mut response =
             EndTxnResponse::default().with_error_code(transaction_call::error_code(&answer, version >= FENCED_FROM));

@@ -8,8 +8,10 @@ use kafka_protocol::protocol::StrBytes;
 use millrace_cluster::calls::coordinator_partition;
 use millrace_cluster::leaders::LeaderQuery;
 use millrace_metadata::{CONSUMER_OFFSETS, Command, CommandResult, Image, TRANSACTION_STATE, Topic};
+use millrace_types::acl::Operation;
 use millrace_types::{ErrorCode, TopicPartition};
 
+use super::access::Resource;
 use super::elections::{self, Question};
 use super::groups::string;
 use super::{Api, Context, Step, metadata_call, transaction_call};
@@ -49,7 +51,7 @@ fn place(topic: &Topic, key: &str) -> Option<TopicPartition> {
 /// Returns the partitions whose leaders coordinate the requested keys.
 fn question(cx: &Context<'_>, body: Bytes) -> Result<Question, WireError> {
     let request: FindCoordinatorRequest = wire::decode(body, cx.version)?;
-    let image = cx.directory.image();
+    let image = cx.image();
     let topic = topic_of(&image, request.key_type);
     let asked =
         LeaderQuery::Partitions(keys(cx.version, request).iter().filter_map(|key| place(topic?, key)).collect());
@@ -60,11 +62,24 @@ fn keys(version: i16, request: FindCoordinatorRequest) -> Vec<StrBytes> {
     if version >= BATCHED_FROM { request.coordinator_keys } else { vec![request.key] }
 }
 
+/// A requested key, with the result of its permission check.
+type Key = (StrBytes, Result<(), ErrorCode>);
+
+fn check(cx: &mut Context<'_>, key_type: i8, key: StrBytes) -> Key {
+    let allowed = match key_type {
+        GROUP => cx.require(Operation::Describe, Resource::Group(&key)),
+        TRANSACTION => cx.require(Operation::Describe, Resource::TransactionalId(&key)),
+        _ => Ok(()),
+    };
+    (key, allowed)
+}
+
 fn answer(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
     let request: FindCoordinatorRequest = wire::decode(body, cx.version)?;
     let key_type = request.key_type;
     let keys = keys(cx.version, request);
-    let image = cx.directory.image();
+    let image = cx.image();
+    let keys: Vec<Key> = keys.into_iter().map(|key| check(cx, key_type, key)).collect();
     let refuse =
         |keys, error, why: &str| answer_all(cx.version, keys, |_| Err((error, why.to_owned()))).map(Step::Reply);
     let (name, factor_key) = match key_type {
@@ -82,11 +97,12 @@ fn answer(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
             return refuse(keys, ErrorCode::InvalidRequest, why);
         }
     };
-    if topic_of(&image, key_type).is_some() {
+    // A client without any permission must not cause the creation of a topic.
+    if topic_of(&image, key_type).is_some() || keys.iter().all(|(_, allowed)| allowed.is_err()) {
         return Ok(Step::Reply(find_all(cx, &image, key_type, keys)?));
     }
     let finish: metadata_call::Finish = Box::new(move |cx, result| match result {
-        CommandResult::InternalTopic { .. } => find_all(cx, &cx.directory.image(), key_type, keys),
+        CommandResult::InternalTopic { .. } => find_all(cx, &cx.image(), key_type, keys),
         failure => {
             // The topic could not be created. Return a retriable error, since a later attempt may succeed.
             let why = metadata_call::error_of(failure).message;
@@ -108,7 +124,7 @@ fn no_transactions(version: i16) -> ErrorCode {
 /// The broker id, host and port of a coordinator, or the reason why there is none.
 type Found = Result<(i32, StrBytes, i32), (ErrorCode, String)>;
 
-fn find_all(cx: &Context<'_>, image: &Image, key_type: i8, keys: Vec<StrBytes>) -> Result<Frame, WireError> {
+fn find_all(cx: &Context<'_>, image: &Image, key_type: i8, keys: Vec<Key>) -> Result<Frame, WireError> {
     answer_all(cx.version, keys, |key| find(cx, image, key_type, key))
 }
 
@@ -131,9 +147,9 @@ fn find(cx: &Context<'_>, image: &Image, key_type: i8, key: &str) -> Found {
     Ok((leader.0, string(&endpoint.host), i32::from(endpoint.port)))
 }
 
-fn answer_all(version: i16, keys: Vec<StrBytes>, find: impl Fn(&str) -> Found) -> Result<Frame, WireError> {
-    let coordinator = |key: StrBytes| {
-        let found = find(&key);
+fn answer_all(version: i16, keys: Vec<Key>, find: impl Fn(&str) -> Found) -> Result<Frame, WireError> {
+    let coordinator = |(key, allowed): Key| {
+        let found = allowed.map_err(|error| (error, error.message().to_owned())).and_then(|()| find(&key));
         let (error, message) = match &found {
             Ok(_) => (ErrorCode::None, None),
             Err((error, message)) => (*error, Some(string(message))),

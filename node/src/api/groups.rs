@@ -3,12 +3,15 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use kafka_protocol::messages::TopicName;
 use kafka_protocol::protocol::StrBytes;
 use millrace_cluster::calls::coordinator_partition;
 use millrace_coordinator::{GroupRequest, GroupResponse};
 use millrace_metadata::{CONSUMER_OFFSETS, Image};
 use millrace_types::ErrorCode;
+use millrace_types::acl::Operation;
 
+use super::access::Resource;
 use super::{Context, Step, gather};
 use crate::call::{Answer, Call};
 use crate::wire::{Frame, WireError};
@@ -23,18 +26,35 @@ pub(super) fn partition_of(image: &Image, group: &str) -> Result<i32, ErrorCode>
     coordinator_partition(group, partitions).ok_or(ErrorCode::NotCoordinator)
 }
 
-/// Sends `request` to the coordinator of `group`. `finish` gets the API version and the answer, and builds the
-/// response.
-pub(super) fn ask<F>(cx: &mut Context<'_>, group: &str, request: GroupRequest, finish: F) -> Result<Step, WireError>
+/// Like [`partition_of`], for a client that needs the permission for `operation` on the group.
+pub(super) fn partition_for(cx: &mut Context<'_>, operation: Operation, group: &str) -> Result<i32, ErrorCode> {
+    cx.require(operation, Resource::Group(group))?;
+    partition_of(&cx.image(), group)
+}
+
+/// Sends `request` to the coordinator of `group`, if the client may perform `operation` on the group. `finish` gets the
+/// API version and the answer, and builds the response.
+pub(super) fn ask<F>(
+    cx: &mut Context<'_>,
+    (operation, group): (Operation, &str),
+    request: GroupRequest,
+    finish: F,
+) -> Result<Step, WireError>
 where
     F: FnOnce(i16, Answered) -> Result<Frame, WireError> + Send + 'static,
 {
-    match partition_of(&cx.directory.image(), group) {
+    match partition_for(cx, operation, group) {
         Ok(partition) => gather(cx, vec![(partition, request)], move |version, answers| {
             finish(version, answers.into_iter().next().unwrap_or(Err(ErrorCode::UnknownServerError)))
         }),
         Err(error) => Ok(Step::Reply(finish(cx.version, Err(error))?)),
     }
+}
+
+/// Checks that the client may be a member of `group`, and may describe all `topics` to which it subscribes.
+pub(super) fn check_member(cx: &mut Context<'_>, group: &str, topics: Option<&[TopicName]>) -> Result<(), ErrorCode> {
+    cx.require(Operation::Read, Resource::Group(group))?;
+    topics.into_iter().flatten().try_for_each(|topic| cx.require(Operation::Describe, Resource::Topic(topic)))
 }
 
 /// Sends each request in `calls` to the coordinator of the given `__consumer_offsets` partition. `finish` gets the API

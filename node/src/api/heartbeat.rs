@@ -4,6 +4,7 @@ use bytes::Bytes;
 use kafka_protocol::messages::{ApiKey, HeartbeatRequest, HeartbeatResponse};
 use millrace_coordinator::{GroupRequest, GroupResponse, Heartbeat};
 use millrace_types::ErrorCode;
+use millrace_types::acl::Operation;
 
 use super::groups;
 use super::{Api, Context, Step};
@@ -20,14 +21,19 @@ fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
         instance_id: groups::optional(request.group_instance_id.as_ref()),
         generation: request.generation_id,
     };
-    groups::ask(cx, &heartbeat.group.clone(), GroupRequest::Heartbeat(heartbeat), |version, answer| {
-        let error = match answer {
-            // As in Kafka, a heartbeat succeeds while the group is being loaded, since no member is removed during that
-            // time.
-            Err(ErrorCode::CoordinatorLoadInProgress) => ErrorCode::None,
-            Ok(GroupResponse::Heartbeat(error)) | Err(error) => error,
-            Ok(_) => ErrorCode::UnknownServerError,
-        };
-        wire::encode_body(&HeartbeatResponse::default().with_error_code(error.code()), version)
-    })
+    groups::ask(
+        cx,
+        (Operation::Read, &heartbeat.group.clone()),
+        GroupRequest::Heartbeat(heartbeat),
+        |version, answer| {
+            let error = match answer {
+                // As in Kafka, a heartbeat succeeds while the group is being loaded, since no member is removed during that
+                // time.
+                Err(ErrorCode::CoordinatorLoadInProgress) => ErrorCode::None,
+                Ok(GroupResponse::Heartbeat(error)) | Err(error) => error,
+                Ok(_) => ErrorCode::UnknownServerError,
+            };
+            wire::encode_body(&HeartbeatResponse::default().with_error_code(error.code()), version)
+        },
+    )
 }

@@ -10,7 +10,7 @@ use millrace_metadata::{
 };
 
 use super::alter_configs::TIMEOUT_MS;
-use super::config_resource::{BROKER_LOGGER, Named, invalid, merge, parse};
+use super::config_resource::{BROKER_LOGGER, Named, check_alter, invalid, merge, parse};
 use super::{Api, Context, Step, broker_loggers, metadata_call};
 use crate::wire::{self, WireError};
 
@@ -22,7 +22,9 @@ fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
     let mut slots = Vec::with_capacity(request.resources.len());
     let mut resources = Vec::new();
     for resource in request.resources {
-        let done = if resource.resource_type == BROKER_LOGGER {
+        let done = if let Err(error) = check_alter(cx, resource.resource_type, &resource.resource_name) {
+            Some(Err(error))
+        } else if resource.resource_type == BROKER_LOGGER {
             let me = cx.settings.broker_id;
             Some(broker_loggers::alter(&cx.shared.loggers, me, &resource, request.validate_only))
         } else {

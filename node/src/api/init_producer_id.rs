@@ -6,8 +6,10 @@ use kafka_protocol::messages::{ApiKey, InitProducerIdRequest, InitProducerIdResp
 use millrace_coordinator::transaction::{InitProducer, TransactionRequest, TransactionResponse};
 use millrace_metadata::membership::{MembershipCommand, MembershipResult};
 use millrace_metadata::{Command, CommandResult};
+use millrace_types::acl::Operation;
 use millrace_types::{ErrorCode, NO_PRODUCER_ID, Producer};
 
+use super::access::Resource;
 use super::groups::text;
 use super::transaction_call::{self, Answered};
 use super::{Api, Context, Step, metadata_call};
@@ -25,6 +27,9 @@ const RESERVATION_TIMEOUT_MS: i32 = 1_000;
 
 fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
     let request: InitProducerIdRequest = wire::decode(body, cx.version)?;
+    if let Err(error) = check(cx, &request) {
+        return respond(cx.version, Err(error)).map(Step::Reply);
+    }
     if !cx.shared.producer_ids.is_nearly_used_up() {
         return init(cx, &request);
     }
@@ -38,6 +43,15 @@ fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
     Ok(metadata_call::then(cx, reserve, RESERVATION_TIMEOUT_MS, finish))
 }
 
+/// Checks the permission. A producer without transactions needs none of its own if it may write to a topic (KIP-679).
+fn check(cx: &mut Context<'_>, request: &InitProducerIdRequest) -> Result<(), ErrorCode> {
+    match &request.transactional_id {
+        Some(id) => cx.require(Operation::Write, Resource::TransactionalId(id)),
+        None if cx.may_write_somewhere() => Ok(()),
+        None => cx.require(Operation::IdempotentWrite, Resource::Cluster),
+    }
+}
+
 fn init(cx: &mut Context<'_>, request: &InitProducerIdRequest) -> Result<Step, WireError> {
     let current = Producer { id: request.producer_id.0, epoch: request.producer_epoch };
     let has_id = current.id != NO_PRODUCER_ID;
@@ -47,7 +61,7 @@ fn init(cx: &mut Context<'_>, request: &InitProducerIdRequest) -> Result<Step, W
         Some(id) => {
             let (timeout_ms, current) = (request.transaction_timeout_ms, has_id.then_some(current));
             let init = TransactionRequest::Init(InitProducer { id: text(id), timeout_ms, current });
-            return transaction_call::ask(cx, transaction_call::address(&cx.directory.image(), id, init), respond);
+            return transaction_call::ask(cx, transaction_call::address(&cx.image(), id, init), respond);
         }
         // A producer without transactions always gets a fresh producer id, even if it sends its previous one. The broker
         // does not track the epochs of such producers. If it reused the id, new batches could clash with old ones that

@@ -7,6 +7,7 @@ use kafka_protocol::messages::join_group_response::JoinGroupResponseMember;
 use kafka_protocol::messages::{ApiKey, JoinGroupRequest, JoinGroupResponse};
 use millrace_coordinator::{GroupRequest, GroupResponse, JoinGroup, JoinProtocol, JoinedGroup};
 use millrace_types::ErrorCode;
+use millrace_types::acl::Operation;
 
 use super::groups::{self, Answered, string};
 use super::{Api, Context, Step};
@@ -39,7 +40,7 @@ fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
         supports_skipping_assignment: cx.version >= 9,
     };
     let member_id = request.member_id;
-    groups::ask(cx, &join.group.clone(), GroupRequest::Join(join), move |version, answer| {
+    groups::ask(cx, (Operation::Read, &join.group.clone()), GroupRequest::Join(join), move |version, answer| {
         finish(version, answer, member_id)
     })
 }

@@ -8,7 +8,9 @@ use kafka_protocol::messages::{ApiKey, ListConfigResourcesRequest, ListConfigRes
 use kafka_protocol::protocol::StrBytes;
 use millrace_metadata::Image;
 use millrace_types::ErrorCode;
+use millrace_types::acl::Operation;
 
+use super::access::Resource;
 use super::config_resource::{BROKER, BROKER_LOGGER, CLIENT_METRICS, GROUP, TOPIC};
 use super::{Api, Context, Step};
 use crate::wire::{self, WireError};
@@ -23,6 +25,9 @@ const TYPES: [i8; 5] = [TOPIC, BROKER, BROKER_LOGGER, CLIENT_METRICS, GROUP];
 
 fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
     let request: ListConfigResourcesRequest = wire::decode(body, cx.version)?;
+    if let Err(error) = cx.require(Operation::DescribeConfigs, Resource::Cluster) {
+        return cx.reply(&ListConfigResourcesResponse::default().with_error_code(error.code()));
+    }
     let types: BTreeSet<i8> = match &request.resource_types[..] {
         _ if cx.version < TYPES_FROM => BTreeSet::from([CLIENT_METRICS]),
         [] => BTreeSet::from(TYPES),
@@ -32,7 +37,7 @@ fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
         let error = ErrorCode::UnsupportedVersion.code();
         return cx.reply(&ListConfigResourcesResponse::default().with_error_code(error));
     }
-    let image = cx.directory.image();
+    let image = cx.image();
     let listener = &cx.connection.origin.listener;
     let resources = types.into_iter().flat_map(|kind| {
         let names = names(&image, listener, kind).into_iter();

@@ -6,7 +6,9 @@ use kafka_protocol::messages::{ApiKey, GroupId, ListGroupsRequest, ListGroupsRes
 use millrace_coordinator::{GroupRequest, GroupResponse, GroupType};
 use millrace_metadata::CONSUMER_OFFSETS;
 use millrace_types::ErrorCode;
+use millrace_types::acl::Operation;
 
+use super::access::Resource;
 use super::groups::{self, Answered, string};
 use super::{Api, Context, Step};
 use crate::wire::{self, Frame, WireError};
@@ -17,7 +19,7 @@ pub(super) const API: Api = Api { key: ApiKey::ListGroups, min: 0, advertised_mi
 fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
     let request: ListGroupsRequest = wire::decode(body, cx.version)?;
     let states: Vec<String> = request.states_filter.iter().map(|state| state.to_string()).collect();
-    let image = cx.directory.image();
+    let image = cx.image();
     let filter = request.types_filter;
     let is_asked =
         |known: &GroupType| filter.is_empty() || filter.iter().any(|asked| asked.eq_ignore_ascii_case(known.name()));
@@ -26,17 +28,24 @@ fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
     let topic = image.topic(CONSUMER_OFFSETS).filter(|_| !types.is_empty());
     let here = topic.into_iter().flat_map(|topic| topic.partitions_on(cx.settings.broker_id));
     let calls = here.map(|partition| (partition.partition, GroupRequest::List { states: states.clone() })).collect();
-    groups::gather(cx, calls, move |version, answers| finish(version, answers, &types))
+    let (rights, sees_all) = (cx.rights(), cx.allows(Operation::Describe, Resource::Cluster));
+    let is_shown = move |group: &millrace_coordinator::ListedGroup| {
+        types.contains(&group.group_type)
+            && (sees_all || rights.allows(Operation::Describe, Resource::Group(&group.group)))
+    };
+    groups::gather(cx, calls, move |version, answers| finish(version, answers, is_shown))
 }
 
-fn finish(version: i16, answers: Vec<Answered>, types: &[GroupType]) -> Result<Frame, WireError> {
+fn finish(
+    version: i16,
+    answers: Vec<Answered>,
+    is_shown: impl Fn(&millrace_coordinator::ListedGroup) -> bool,
+) -> Result<Frame, WireError> {
     let mut groups = Vec::new();
     let mut error = ErrorCode::None;
     for answer in answers {
         match answer {
-            Ok(GroupResponse::List(listed)) => {
-                groups.extend(listed.into_iter().filter(|group| types.contains(&group.group_type)))
-            }
+            Ok(GroupResponse::List(listed)) => groups.extend(listed.into_iter().filter(&is_shown)),
             Ok(_) => error = ErrorCode::UnknownServerError,
             // Not a failure: another broker coordinates these groups now, and clients send `ListGroups` to every
             // broker.

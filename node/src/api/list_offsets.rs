@@ -11,8 +11,10 @@ use kafka_protocol::messages::list_offsets_response::{ListOffsetsPartitionRespon
 use kafka_protocol::messages::{ApiKey, ListOffsetsRequest, ListOffsetsResponse};
 use millrace_metadata::Image;
 use millrace_storage::{ByTime, WarmJob};
+use millrace_types::acl::Operation;
 use millrace_types::{ErrorCode, LeaderEpoch, Offset, Timestamp};
 
+use super::access::Resource;
 use super::answer::{LARGE, Source};
 use super::{Api, Context, Resume, Step, Waiting, lookup};
 use crate::call::Answer;
@@ -49,6 +51,7 @@ const MAX_WARM_ROUNDS: u32 = 3;
 
 fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
     let request: ListOffsetsRequest = wire::decode(body.clone(), cx.version)?;
+    cx.audit_refusals(Operation::Describe, request.topics.iter().map(|topic| Resource::Topic(&topic.name)));
     let partitions = || request.topics.iter().flat_map(|topic| &topic.partitions);
     let size = partitions().count();
     // A request for only earliest and latest offsets reads no records. So if it is large, a worker thread can build its
@@ -96,16 +99,16 @@ impl Listing {
 
     /// Looks up the requested offset of every partition.
     fn begin(&mut self, cx: &mut Context<'_>) {
-        let image = cx.directory.image();
-        for place in self.refuse_twice(cx.version) {
+        let image = cx.image();
+        for place in self.refuse(cx) {
             self.look(cx, &image, place, 0);
         }
     }
 
     /// Builds the response to a request that asks only for earliest and latest offsets.
     fn ends(mut self, cx: &Context<'_>) -> ListOffsetsResponse {
-        let image = cx.directory.image();
-        for place in self.refuse_twice(cx.version) {
+        let image = cx.image();
+        for place in self.refuse(cx) {
             let answer = self.find(cx, &image, place).map(|found| match found {
                 Ok(ByTime::Found(found)) => Ok(found),
                 Ok(ByTime::Cold(_)) => Err(ErrorCode::OffsetNotAvailable),
@@ -116,20 +119,25 @@ impl Listing {
         self.response
     }
 
-    /// Sets `INVALID_REQUEST` for each partition that the request lists more than once. Returns the positions of the
-    /// remaining partitions.
-    fn refuse_twice(&mut self, version: i16) -> Vec<Place> {
+    /// Refuses the partitions that the client may not describe, and those that the request lists more than once.
+    /// Returns the positions of the remaining partitions.
+    fn refuse(&mut self, cx: &Context<'_>) -> Vec<Place> {
         let twice = named_twice(&self.request);
-        let named = |place: &Place| {
-            let topic = self.request.topics.get(place.0)?;
-            Some((&topic.name[..], topic.partitions.get(place.1)?.partition_index))
-        };
-        let places = self.request.topics.iter().enumerate();
-        let places = places.flat_map(|(topic, wanted)| (0..wanted.partitions.len()).map(move |at| (topic, at)));
-        let (invalid, valid): (Vec<Place>, Vec<Place>) =
-            places.partition(|place| named(place).is_some_and(|key| twice.contains(&key)));
-        for place in invalid {
-            self.put(version, place, Err(ErrorCode::InvalidRequest));
+        let (mut refused, mut valid) = (Vec::new(), Vec::new());
+        for (index, topic) in self.request.topics.iter().enumerate() {
+            let is_allowed = cx.allows(Operation::Describe, Resource::Topic(&topic.name));
+            for (at, wanted) in topic.partitions.iter().enumerate() {
+                if !is_allowed {
+                    refused.push(((index, at), ErrorCode::TopicAuthorizationFailed));
+                } else if twice.contains(&(&topic.name[..], wanted.partition_index)) {
+                    refused.push(((index, at), ErrorCode::InvalidRequest));
+                } else {
+                    valid.push((index, at));
+                }
+            }
+        }
+        for (place, error) in refused {
+            self.put(cx.version, place, Err(error));
         }
         valid
     }
@@ -188,7 +196,7 @@ impl Waiting for Listing {
 
     fn warmed(&mut self, cx: &mut Context<'_>, token: u64) -> Result<Resume, WireError> {
         let Some((place, rounds)) = self.warming.remove(&token) else { return Ok(Resume::Wait) };
-        let image = cx.directory.image();
+        let image = cx.image();
         self.look(cx, &image, place, rounds);
         while self.warming.len() < MAX_COLD
             && let Some(place) = self.cold.pop_front()

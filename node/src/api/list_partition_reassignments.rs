@@ -9,7 +9,9 @@ use kafka_protocol::messages::{
 };
 use kafka_protocol::protocol::StrBytes;
 use millrace_metadata::Topic;
+use millrace_types::acl::Operation;
 
+use super::access::Resource;
 use super::{Api, Context, Step};
 use crate::wire::{self, WireError};
 
@@ -20,7 +22,11 @@ pub(super) const API: Api = Api { key: ApiKey::ListPartitionReassignments, min: 
 /// silently omitted.
 fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
     let request: ListPartitionReassignmentsRequest = wire::decode(body, cx.version)?;
-    let image = cx.directory.image();
+    if let Err(error) = cx.require(Operation::Describe, Resource::Cluster) {
+        let response = ListPartitionReassignmentsResponse::default().with_error_code(error.code());
+        return cx.reply(&response.with_error_message(Some(StrBytes::from_static_str(error.message()))));
+    }
+    let image = cx.image();
     let topics: Vec<_> = match request.topics {
         None => image.topics().filter_map(|topic| in_progress(topic, |_| true)).collect(),
         Some(wanted) => {

@@ -9,7 +9,9 @@ use kafka_protocol::messages::{ApiKey, ListTransactionsRequest, ListTransactions
 use millrace_coordinator::Pattern;
 use millrace_coordinator::transaction::{TransactionFilter, TransactionRequest, TransactionResponse, TransactionState};
 use millrace_types::ErrorCode;
+use millrace_types::acl::Operation;
 
+use super::access::{Resource, Rights};
 use super::groups::{distinct, string};
 use super::transaction_call::{self, Answered};
 use super::{Api, Context, Step};
@@ -34,12 +36,13 @@ fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
         older_than: u64::try_from(request.duration_filter).ok().map(Duration::from_millis),
     });
     let unknown = distinct(request.state_filters.into_iter().filter(|name| !TransactionState::is_known(name)));
-    let image = cx.directory.image();
+    let image = cx.image();
     let topic = transaction_call::state_topic(&image);
     let here = topic.into_iter().flat_map(|topic| topic.partitions_on(cx.settings.broker_id));
     let requests = here.map(|one| Ok((one.partition, TransactionRequest::List(Arc::clone(&filter))))).collect();
+    let rights = cx.rights();
     transaction_call::ask_all(cx, requests, move |version, answers| {
-        let response = merge(answers, pattern.as_ref()).map_or_else(failed, |listed| {
+        let response = merge(answers, pattern.as_ref(), &rights).map_or_else(failed, |listed| {
             ListTransactionsResponse::default().with_unknown_state_filters(unknown).with_transaction_states(listed)
         });
         wire::encode_body(&response, version)
@@ -48,7 +51,7 @@ fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
 
 /// Merges the lists of all coordinators. Fails if one of them has failed, because the client could not tell an
 /// incomplete list from a complete one.
-fn merge(answers: Vec<Answered>, pattern: Option<&Pattern>) -> Result<Vec<Listed>, ErrorCode> {
+fn merge(answers: Vec<Answered>, pattern: Option<&Pattern>, rights: &Rights) -> Result<Vec<Listed>, ErrorCode> {
     let mut all = Vec::new();
     for answer in answers {
         match answer {
@@ -59,6 +62,7 @@ fn merge(answers: Vec<Answered>, pattern: Option<&Pattern>) -> Result<Vec<Listed
             Err(error) => return Err(error),
         }
     }
+    all.retain(|listed| rights.allows(Operation::Describe, Resource::TransactionalId(&listed.id)));
     if let Some(pattern) = pattern {
         if all.iter().map(|listed| pattern.cost(&listed.id)).fold(0, usize::saturating_add) > MAX_MATCH_COST {
             return Err(ErrorCode::InvalidRegularExpression);

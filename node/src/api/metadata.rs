@@ -3,15 +3,20 @@
 mod auto_create;
 mod response;
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::messages::{ApiKey, MetadataRequest};
 use kafka_protocol::protocol::StrBytes;
 use millrace_cluster::leaders::LeaderQuery;
+use millrace_metadata::Topic;
 use millrace_types::TopicId;
+use millrace_types::acl::Operation;
 
 use self::auto_create::Creating;
 use self::response::{Item, Options};
+use super::access::Resource;
 use super::answer::LARGE;
 use super::elections::{self, Question};
 use super::groups::distinct;
@@ -33,12 +38,14 @@ fn question(cx: &Context<'_>, body: Bytes) -> Result<Question, WireError> {
     let request: MetadataRequest = wire::decode(body, cx.version)?;
     let topics = request.topics.filter(|topics| cx.version > 0 || !topics.is_empty());
     let Some(topics) = topics else { return Ok(Question { asked: LeaderQuery::All, changes_nothing: true }) };
-    let image = cx.directory.image();
+    let image = cx.image();
     let find = |topic: &MetadataRequestTopic| match &topic.name {
         Some(name) => image.topic(name),
         None => image.topic_by_id(TopicId(topic.topic_id)),
     };
-    let found: Vec<TopicId> = topics.iter().filter_map(|topic| find(topic).map(|found| found.id)).collect();
+    // Waiting for the election in a hidden topic would reveal that the topic exists.
+    let is_visible = |topic: &&Arc<Topic>| cx.allows(Operation::Describe, Resource::Topic(&topic.name));
+    let found: Vec<TopicId> = topics.iter().filter_map(find).filter(is_visible).map(|found| found.id).collect();
     // If the request names a missing topic, it may auto-create that topic. So the request is read-only only when all of
     // its topics exist.
     let changes_nothing = found.len() == topics.len();
@@ -67,16 +74,20 @@ fn answer(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
         return response::answer(cx, Some(refused), options).map(Step::from);
     }
     if by_id {
+        let image = cx.image();
+        let known = topics.iter().take(LARGE).filter_map(|topic| image.topic_by_id(TopicId(topic.topic_id)));
+        cx.audit_refusals(Operation::Describe, known.map(|topic| Resource::Topic(&topic.name)));
         let items = distinct_if_few(topics.iter().map(|topic| topic.topic_id).collect());
         let items = items.into_iter().map(|id| Item::Id(TopicId(id))).collect();
         return response::answer(cx, Some(items), options).map(Step::from);
     }
     let names = distinct_if_few(topics.into_iter().filter_map(|topic| topic.name.map(|name| name.0)).collect());
+    cx.audit_refusals(Operation::Describe, names.iter().map(|name| Resource::Topic(name)));
     let may_create = cx.settings.auto_create_topics && request.allow_auto_topic_creation;
-    match Creating::begin(cx, &names, may_create, options) {
-        Some(creating) => Ok(Step::Wait(Box::new(creating))),
-        None => response::answer(cx, Some(names.into_iter().map(Item::Name).collect()), options).map(Step::from),
+    if may_create {
+        return Creating::begin(cx, names, options);
     }
+    response::answer(cx, Some(names.into_iter().map(Item::Name).collect()), options).map(Step::from)
 }
 
 /// Deduplicates `values` if the list is short. [`response::answer`] deduplicates long lists on a worker thread.

@@ -10,10 +10,12 @@ use kafka_protocol::messages::offset_commit_response::{OffsetCommitResponseParti
 use kafka_protocol::messages::{ApiKey, OffsetCommitRequest, OffsetCommitResponse};
 use millrace_coordinator::{CommitOffset, CommitOffsets, CommitTopic, GroupRequest, GroupResponse};
 use millrace_metadata::{Image, Topic};
+use millrace_types::acl::Operation;
 use millrace_types::{ErrorCode, Timestamp};
 
+use super::access::Resource;
 use super::groups::{self, Answered};
-use super::{Api, Context, Step, lookup};
+use super::{Api, Context, Step};
 use crate::wire::{self, Frame, WireError};
 
 /// The API `OffsetCommit`. Version 1 is decoded by hand, because Apache Kafka 4 removed it and the codec lacks it.
@@ -27,11 +29,13 @@ fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
         version => (wire::decode::<OffsetCommitRequest>(body, version)?, Vec::new()),
     };
     let mut timestamps = timestamps.into_iter();
-    let image = cx.directory.image();
+    let image = cx.image();
     let mut pending = Pending { response: OffsetCommitResponse::default(), slots: Vec::new() };
     let mut topics = Vec::new();
+    let may_commit = cx.require(Operation::Read, Resource::Group(&request.group_id));
     for topic in request.topics {
-        topics.extend(pending.add(known_topic(&image, &topic, cx.version), topic, &mut timestamps));
+        let known = may_commit.and_then(|()| known_topic(cx, &image, &topic));
+        topics.extend(pending.add(known, topic, &mut timestamps));
     }
     if topics.is_empty() {
         return Ok(Step::Reply(oldest::encode(&pending.response, cx.version)?));
@@ -45,16 +49,20 @@ fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
         knows_missing_group: cx.version >= 9,
         topics,
     };
-    groups::ask(cx, &commit.group.clone(), GroupRequest::Commit(commit), move |version, answer| {
+    groups::ask(cx, (Operation::Read, &commit.group.clone()), GroupRequest::Commit(commit), move |version, answer| {
         pending.finish(version, answer)
     })
 }
 
-fn known_topic<'a>(image: &'a Image, topic: &OffsetCommitRequestTopic, version: i16) -> Result<&'a Topic, ErrorCode> {
-    if version >= wire::OFFSET_TOPIC_IDS_FROM {
-        lookup::topic_by_id(image, topic.topic_id)
+fn known_topic<'a>(
+    cx: &mut Context<'_>,
+    image: &'a Image,
+    topic: &OffsetCommitRequestTopic,
+) -> Result<&'a Topic, ErrorCode> {
+    if cx.version >= wire::OFFSET_TOPIC_IDS_FROM {
+        cx.topic_by_id_for(Operation::Read, image, topic.topic_id)
     } else {
-        lookup::topic_by_name(image, &topic.name)
+        cx.topic_for(Operation::Read, image, &topic.name)
     }
 }
 
@@ -67,8 +75,8 @@ struct Pending {
 }
 
 impl Pending {
-    /// Adds `topic` to the response, with an error for each unknown partition. Returns the offsets of the known
-    /// partitions, to be sent to the coordinator, or `None` if there are none.
+    /// Adds `topic` to the response, with an error for each unknown or refused partition. Returns the offsets of the
+    /// other partitions, to be sent to the coordinator, or `None` if there are none.
     ///
     /// `timestamps` yields one commit timestamp per partition in version 1, and is empty in later versions.
     fn add(

@@ -5,7 +5,9 @@ use kafka_protocol::messages::offset_delete_response::{OffsetDeleteResponseParti
 use kafka_protocol::messages::{ApiKey, OffsetDeleteRequest, OffsetDeleteResponse};
 use millrace_coordinator::{DeleteOffsets, GroupRequest, GroupResponse, TopicPartitions};
 use millrace_types::ErrorCode;
+use millrace_types::acl::Operation;
 
+use super::access::Resource;
 use super::groups::{self, Answered};
 use super::{Api, Context, Step};
 use crate::wire::{self, Frame, WireError};
@@ -15,28 +17,33 @@ pub(super) const API: Api = Api { key: ApiKey::OffsetDelete, min: 0, advertised_
 
 fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
     let request: OffsetDeleteRequest = wire::decode(body, cx.version)?;
-    let image = cx.directory.image();
+    if let Err(error) = cx.require(Operation::Delete, Resource::Group(&request.group_id)) {
+        return failed(cx.version, error).map(Step::Reply);
+    }
+    let image = cx.image();
     let mut response = OffsetDeleteResponse::default();
     let mut topics = Vec::new();
     let mut positions = Vec::new();
     for (at, topic) in request.topics.into_iter().enumerate() {
         let partitions: Vec<_> = topic.partitions.iter().map(|partition| partition.partition_index).collect();
-        let exists = image.topic(&topic.name).is_some();
-        let error = if exists { ErrorCode::None } else { ErrorCode::UnknownTopicOrPartition };
+        let error = cx.topic_for(Operation::Read, &image, &topic.name).err().unwrap_or(ErrorCode::None);
         let results = partitions.iter().map(|partition| {
             OffsetDeleteResponsePartition::default().with_partition_index(*partition).with_error_code(error.code())
         });
         let results = results.collect();
-        if exists {
+        if error == ErrorCode::None {
             topics.push(TopicPartitions { name: groups::text(&topic.name), partitions });
             positions.push(at);
         }
         response.topics.push(OffsetDeleteResponseTopic::default().with_name(topic.name).with_partitions(results));
     }
     let delete = DeleteOffsets { group: groups::text(&request.group_id), topics };
-    groups::ask(cx, &delete.group.clone(), GroupRequest::DeleteOffsets(delete), move |version, answer| {
-        finish(version, answer, response, &positions)
-    })
+    groups::ask(
+        cx,
+        (Operation::Delete, &delete.group.clone()),
+        GroupRequest::DeleteOffsets(delete),
+        move |version, answer| finish(version, answer, response, &positions),
+    )
 }
 
 fn finish(

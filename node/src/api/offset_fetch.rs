@@ -14,7 +14,9 @@ use kafka_protocol::messages::{ApiKey, OffsetFetchRequest, OffsetFetchResponse, 
 use millrace_coordinator::{FetchOffsets, FetchedOffset, FetchedTopic, GroupRequest, GroupResponse, TopicPartitions};
 use millrace_metadata::Image;
 use millrace_types::ErrorCode;
+use millrace_types::acl::Operation;
 
+use super::access::{Resource, Rights};
 use super::groups::{self, Answered, string};
 use super::{Api, Context, Step, lookup};
 use crate::wire::{self, Frame, WireError};
@@ -34,19 +36,20 @@ fn fetch_one(cx: &mut Context<'_>, request: OffsetFetchRequest) -> Result<Step, 
     let of_topic = |topic: OffsetFetchRequestTopic| (topic.name, topic.partition_indexes);
     let topics = request.topics.map(|topics| wanted(topics.into_iter().map(of_topic)));
     let asked = topics.clone();
+    let filter = Filter::new(cx, topics.as_deref());
     let fetch = FetchOffsets {
         group: groups::text(&request.group_id),
         topics,
         require_stable: request.require_stable,
         member: None,
     };
-    groups::ask(cx, &fetch.group.clone(), GroupRequest::Fetch(fetch), move |version, answer| {
-        finish_one(version, answer, asked.unwrap_or_default())
+    groups::ask(cx, (Operation::Describe, &fetch.group.clone()), GroupRequest::Fetch(fetch), move |version, answer| {
+        finish_one(version, filter.fetched(answer), asked.unwrap_or_default())
     })
 }
 
-fn finish_one(version: i16, answer: Answered, asked: Vec<TopicPartitions>) -> Result<Frame, WireError> {
-    let response = match fetched(answer) {
+fn finish_one(version: i16, fetched: Fetched, asked: Vec<TopicPartitions>) -> Result<Frame, WireError> {
+    let response = match fetched {
         Ok(topics) => {
             OffsetFetchResponse::default().with_topics(topics.iter().map(|topic| old_topic(version, topic)).collect())
         }
@@ -64,7 +67,7 @@ fn finish_one(version: i16, answer: Answered, asked: Vec<TopicPartitions>) -> Re
 }
 
 fn fetch_groups(cx: &mut Context<'_>, request: OffsetFetchRequest) -> Result<Step, WireError> {
-    let image = cx.directory.image();
+    let image = cx.image();
     let require_stable = request.require_stable;
     let mut responses = Vec::with_capacity(request.groups.len());
     let mut calls = Vec::new();
@@ -75,27 +78,27 @@ fn fetch_groups(cx: &mut Context<'_>, request: OffsetFetchRequest) -> Result<Ste
             continue;
         }
         let mut response = OffsetFetchResponseGroup::default().with_group_id(group_id.clone());
-        match groups::partition_of(&image, &group_id) {
+        match groups::partition_for(cx, Operation::Describe, &group_id) {
             Ok(partition) => {
                 if let Some(topics) = topics.as_mut().filter(|_| cx.version >= wire::OFFSET_TOPIC_IDS_FROM) {
                     response.topics = name_topics(&image, topics);
                 }
                 let of_topic = |topic: OffsetFetchRequestTopics| (topic.name, topic.partition_indexes);
                 let topics = topics.map(|topics| wanted(topics.into_iter().map(of_topic)));
+                positions.push((responses.len(), Filter::new(cx, topics.as_deref())));
                 let member = member_id.filter(|id| !id.is_empty() || member_epoch >= 0);
                 let member = member.map(|id| (groups::text(&id), member_epoch));
                 let fetch = FetchOffsets { group: groups::text(&group_id), topics, require_stable, member };
                 calls.push((partition, GroupRequest::Fetch(fetch)));
-                positions.push(responses.len());
             }
             Err(error) => response.error_code = error.code(),
         }
         responses.push(response);
     }
     groups::gather(cx, calls, move |version, answers| {
-        for (at, answer) in positions.into_iter().zip(answers) {
+        for ((at, filter), answer) in positions.into_iter().zip(answers) {
             let Some(response) = responses.get_mut(at) else { continue };
-            match fetched(answer) {
+            match filter.fetched(answer) {
                 Ok(topics) if version >= wire::OFFSET_TOPIC_IDS_FROM => {
                     let with_id =
                         |topic: &FetchedTopic| Some(new_topic(topic).with_topic_id(image.topic(&topic.name)?.id.0));
@@ -143,11 +146,34 @@ fn wanted(topics: impl Iterator<Item = (TopicName, Vec<i32>)>) -> Vec<TopicParti
     topics.map(fresh).collect()
 }
 
-fn fetched(answer: Answered) -> Result<Vec<FetchedTopic>, ErrorCode> {
-    match answer {
-        Ok(GroupResponse::Fetch(fetched)) => Ok(fetched.topics),
-        Ok(_) => Err(ErrorCode::UnknownServerError),
-        Err(error) => Err(error),
+/// The offsets of one group, or its error.
+type Fetched = Result<Vec<FetchedTopic>, ErrorCode>;
+
+/// Removes the offsets of the topics that the client may not describe from a coordinator's answer.
+struct Filter {
+    rights: Rights,
+    /// Whether the request names its topics. Such a topic gets an error, and any other is left out.
+    is_named: bool,
+}
+
+impl Filter {
+    fn new(cx: &mut Context<'_>, named: Option<&[TopicPartitions]>) -> Self {
+        cx.audit_refusals(Operation::Describe, named.into_iter().flatten().map(|topic| Resource::Topic(&topic.name)));
+        Self { rights: cx.rights(), is_named: named.is_some() }
+    }
+
+    fn fetched(&self, answer: Answered) -> Fetched {
+        let GroupResponse::Fetch(mut fetched) = answer? else { return Err(ErrorCode::UnknownServerError) };
+        fetched.topics.retain_mut(|topic| {
+            if self.rights.sees_topic(&topic.name) {
+                return true;
+            }
+            for offset in &mut topic.partitions {
+                *offset = refused_offset(offset.partition, ErrorCode::TopicAuthorizationFailed);
+            }
+            self.is_named
+        });
+        Ok(fetched.topics)
     }
 }
 

@@ -6,8 +6,10 @@ use kafka_protocol::messages::offset_for_leader_epoch_request::OffsetForLeaderPa
 use kafka_protocol::messages::offset_for_leader_epoch_response::{EpochEndOffset, OffsetForLeaderTopicResult};
 use kafka_protocol::messages::{ApiKey, OffsetForLeaderEpochRequest, OffsetForLeaderEpochResponse};
 use millrace_metadata::Image;
+use millrace_types::acl::Operation;
 use millrace_types::{ErrorCode, LeaderEpoch, Offset};
 
+use super::access::Resource;
 use super::{Api, Context, Step, lookup};
 use crate::wire::{self, WireError};
 
@@ -16,11 +18,13 @@ pub(super) const API: Api = Api { key: ApiKey::OffsetForLeaderEpoch, min: 2, adv
 
 fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
     let request: OffsetForLeaderEpochRequest = wire::decode(body, cx.version)?;
-    let image = cx.directory.image();
+    let image = cx.image();
+    let is_broker = cx.allows(Operation::ClusterAction, Resource::Cluster);
     let topics = request.topics.into_iter().map(|topic| {
+        let allowed = if is_broker { Ok(()) } else { cx.require(Operation::Describe, Resource::Topic(&topic.topic)) };
         let partitions = topic.partitions.iter().map(|wanted| {
             let response = EpochEndOffset::default().with_partition(wanted.partition);
-            match end_of(cx, &image, &topic.topic, wanted) {
+            match allowed.and_then(|()| end_of(cx, &image, &topic.topic, wanted)) {
                 Ok((epoch, end)) => response.with_leader_epoch(epoch).with_end_offset(end),
                 Err(error) => response.with_error_code(error.code()).with_leader_epoch(-1).with_end_offset(-1),
             }

@@ -15,11 +15,13 @@ use millrace_metadata::Topic;
 use millrace_metadata::config::{Compression, TimestampType as TopicTimestampType};
 use millrace_protocol::{BatchLimits, CheckJob, Codec, Levels, TimestampType};
 use millrace_replica::{Acks, MAX_BATCH};
+use millrace_types::acl::Operation;
 use millrace_types::{ErrorCode, Instant, TopicPartition};
 
 use self::respond::Verdict;
 use self::verify::Verifier;
 use self::waiting::{Append, Producing};
+use super::access::Resource;
 use super::{Api, Context, Step, lookup};
 use crate::deadline;
 use crate::standing::min_in_sync;
@@ -54,18 +56,22 @@ fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
         Ok(Acks::All) => deadline::after_ms(cx.now, request.timeout_ms),
         _ => Instant::NEVER,
     };
-    let image = cx.directory.image();
+    let image = cx.image();
     let verifier = Verifier::new(request.transactional_id.as_ref().map(|id| id.as_str()));
     let mut producing = Producing::new(acks == Ok(Acks::None), verifier);
+    let id = request.transactional_id.as_ref();
+    let may_use_id = id.map_or(Ok(()), |id| cx.require(Operation::Write, Resource::TransactionalId(id)));
     for topic in request.topic_data {
-        let found = if cx.version >= TOPIC_IDS_FROM {
-            lookup::topic_by_id(&image, topic.topic_id)
-        } else {
-            lookup::topic_by_name(&image, &topic.name)
-        };
+        let found = may_use_id.and_then(|()| {
+            if cx.version >= TOPIC_IDS_FROM {
+                cx.topic_by_id_for(Operation::Write, &image, topic.topic_id)
+            } else {
+                cx.topic_for(Operation::Write, &image, &topic.name)
+            }
+        });
         producing.topic(topic.name, topic.topic_id);
         for data in topic.partition_data {
-            // The checks are in Kafka's order: the topic exists, the acks are valid, clients may write to the topic.
+            // The checks are in Kafka's order: permission, the topic exists, the acks are valid, it is not internal.
             let target = found.and_then(|topic| Ok(Target { acks: acks?, deadline, topic: writable(topic)? }));
             match target.map_err(Verdict::refused).and_then(|target| accept(cx, target, data.index, data.records)) {
                 Ok((append, check)) => producing.take(cx, append, check),

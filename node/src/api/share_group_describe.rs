@@ -4,13 +4,15 @@ use bytes::Bytes;
 use kafka_protocol::messages::share_group_describe_response::{Assignment, DescribedGroup, Member, TopicPartitions};
 use kafka_protocol::messages::{ApiKey, ShareGroupDescribeRequest, ShareGroupDescribeResponse, TopicName};
 use millrace_coordinator::{
-    AssignedTopic, DescribedShareGroup, DescribedShareMember, GroupRequest, GroupResponse, ShareRequest, ShareResponse,
+    AssignedTopic, DescribedShareGroup, DescribedShareMember, GroupRequest, GroupResponse, Refusal, ShareRequest,
+    ShareResponse,
 };
 
-use super::describe_groups::Plan;
+use super::access::Rights;
+use super::describe_groups::{Plan, hidden_topic};
 use super::groups::{self, string};
 use super::share::offsets::explain;
-use super::{Api, Context, Step, authorized};
+use super::{Api, Context, Step};
 use crate::wire::{self, WireError};
 
 /// The API `ShareGroupDescribe`.
@@ -18,16 +20,17 @@ pub(super) const API: Api = Api { key: ApiKey::ShareGroupDescribe, min: 1, adver
 
 fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
     let request: ShareGroupDescribeRequest = wire::decode(body, cx.version)?;
-    let operations = if request.include_authorized_operations { authorized::GROUP } else { authorized::UNKNOWN };
-    let plan = Plan::new(cx, groups::distinct(request.group_ids));
+    let plan = Plan::new(cx, groups::distinct(request.group_ids), request.include_authorized_operations);
+    let rights = cx.rights();
     let calls = plan.calls(|ids| GroupRequest::Share(ShareRequest::Describe(ids)));
     groups::gather(cx, calls, move |version, answers| {
         let results = plan.finish(answers, |response| match response {
             GroupResponse::Share(ShareResponse::Describe(found)) => found,
             _ => Vec::new(),
         });
-        let described = results.map(|(id, result)| {
-            let group = match result.unwrap_or_else(|error| Err(error.into())).map_err(explain) {
+        let described = results.map(|(id, operations, result)| {
+            let result = result.unwrap_or_else(|error| Err(error.into()));
+            let group = match result.and_then(|group| visible(group, &rights)).map_err(explain) {
                 Ok(group) => describe(group).with_authorized_operations(operations),
                 Err((code, message)) => DescribedGroup::default().with_error_code(code).with_error_message(message),
             };
@@ -35,6 +38,11 @@ fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
         });
         wire::encode_body(&ShareGroupDescribeResponse::default().with_groups(described.collect()), version)
     })
+}
+
+fn visible(group: DescribedShareGroup, rights: &Rights) -> Result<DescribedShareGroup, Refusal> {
+    let mut topics = group.members.iter().flat_map(|member| &member.assignment);
+    if topics.all(|topic| rights.sees_topic(&topic.name)) { Ok(group) } else { Err(hidden_topic()) }
 }
 
 fn describe(group: DescribedShareGroup) -> DescribedGroup {

@@ -6,6 +6,7 @@ use kafka_protocol::messages::{ApiKey, ShareGroupHeartbeatRequest, ShareGroupHea
 use millrace_coordinator::{
     ConsumerBeat, GroupRequest, GroupResponse, Refusal, ShareHeartbeat, ShareRequest, ShareResponse,
 };
+use millrace_types::acl::Operation;
 use millrace_types::{ErrorCode, TopicId};
 
 use super::groups::{self, string};
@@ -17,6 +18,9 @@ pub(super) const API: Api = Api { key: ApiKey::ShareGroupHeartbeat, min: 1, adve
 
 fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
     let request: ShareGroupHeartbeatRequest = wire::decode(body, cx.version)?;
+    if let Err(error) = groups::check_member(cx, &request.group_id, request.subscribed_topic_names.as_deref()) {
+        return cx.reply(&refused(error.into()));
+    }
     if let Err(refusal) = share::check_finalized(cx) {
         return cx.reply(&refused(refusal));
     }
@@ -29,7 +33,8 @@ fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
         client_host: format!("/{}", cx.connection.origin.client_host).into(),
         topics: request.subscribed_topic_names.map(|names| names.iter().map(|name| groups::text(name)).collect()),
     };
-    groups::ask(cx, &request.group_id, GroupRequest::Share(ShareRequest::Heartbeat(heartbeat)), |version, answer| {
+    let heartbeat = GroupRequest::Share(ShareRequest::Heartbeat(heartbeat));
+    groups::ask(cx, (Operation::Read, &request.group_id), heartbeat, |version, answer| {
         let response = match answer {
             Ok(GroupResponse::Share(ShareResponse::Heartbeat(result))) => result.map_or_else(refused, accepted),
             Ok(_) => refused(ErrorCode::UnknownServerError.into()),

@@ -4,6 +4,7 @@ use bytes::Bytes;
 use kafka_protocol::messages::{ApiKey, SyncGroupRequest, SyncGroupResponse};
 use millrace_coordinator::{GroupRequest, GroupResponse, SyncGroup};
 use millrace_types::ErrorCode;
+use millrace_types::acl::Operation;
 
 use super::groups::{self, Answered, string};
 use super::{Api, Context, Step};
@@ -31,7 +32,7 @@ fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
             .map(|assignment| (groups::text(&assignment.member_id), assignment.assignment))
             .collect(),
     };
-    groups::ask(cx, &sync.group.clone(), GroupRequest::Sync(sync), finish)
+    groups::ask(cx, (Operation::Read, &sync.group.clone()), GroupRequest::Sync(sync), finish)
 }
 
 fn finish(version: i16, answer: Answered) -> Result<Frame, WireError> {

@@ -4,7 +4,9 @@ use millrace_cluster::calls::coordinator_partition;
 use millrace_coordinator::transaction::{TransactionRequest, TransactionResponse};
 use millrace_metadata::{Image, TRANSACTION_STATE, Topic};
 use millrace_types::ErrorCode;
+use millrace_types::acl::Operation;
 
+use super::access::Resource;
 use super::{Context, Step, gather};
 use crate::call::{Answer, Call};
 use crate::wire::{Frame, WireError};
@@ -25,6 +27,17 @@ pub(super) type Addressed = Result<(i32, TransactionRequest), ErrorCode>;
 pub(super) fn state_topic(image: &Image) -> Option<&Topic> {
     let topic = image.topic(TRANSACTION_STATE).filter(|topic| topic.settings.compact);
     topic.filter(|_| image.membership().is_finalized()).map(|topic| &**topic)
+}
+
+/// Like [`address`], for a client that needs the permission for `operation` on the transactional id.
+pub(super) fn address_for(
+    cx: &mut Context<'_>,
+    operation: Operation,
+    id: &str,
+    request: TransactionRequest,
+) -> Addressed {
+    cx.require(operation, Resource::TransactionalId(id))?;
+    address(&cx.image(), id, request)
 }
 
 /// Addresses `request` to the coordinator of the transactional id `id`.

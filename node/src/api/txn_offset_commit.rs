@@ -16,9 +16,11 @@ use millrace_cluster::calls::{RoutedAnswer, RoutedCall};
 use millrace_coordinator::{
     CommitInTransaction, CommitOffset, CommitOffsets, CommitTopic, GroupRequest, GroupResponse,
 };
-use millrace_metadata::{CONSUMER_OFFSETS, Image};
+use millrace_metadata::{CONSUMER_OFFSETS, Topic};
+use millrace_types::acl::Operation;
 use millrace_types::{ErrorCode, Instant, Producer, TransactionFlow, VerificationToken};
 
+use super::access::Resource;
 use super::{Api, Context, Resume, Step, Waiting, groups, lookup, transaction_call};
 use crate::call::{Answer, Call};
 use crate::wire::{self, Frame, WireError};
@@ -39,8 +41,13 @@ const LAST_PAUSE: Duration = Duration::from_millis(256);
 
 fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
     let request: TxnOffsetCommitRequest = wire::decode(body, cx.version)?;
-    let image = cx.directory.image();
-    let (results, topics): (Vec<_>, Vec<_>) = request.topics.into_iter().map(|topic| split(&image, topic)).unzip();
+    let image = cx.image();
+    let allowed = cx.require(Operation::Write, Resource::TransactionalId(&request.transactional_id));
+    let allowed = allowed.and_then(|()| cx.require(Operation::Read, Resource::Group(&request.group_id)));
+    let topics = request.topics.into_iter();
+    let topics =
+        topics.map(|topic| split(allowed.and_then(|()| cx.topic_for(Operation::Read, &image, &topic.name)), topic));
+    let (results, topics): (Vec<_>, Vec<_>) = topics.unzip();
     let mut committing = Committing {
         response: TxnOffsetCommitResponse::default().with_topics(results),
         transactional_id: groups::text(&request.transactional_id),
@@ -71,16 +78,20 @@ fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
     }
 }
 
-/// Returns the part of the response for `topic`, with an error for each unknown partition, and the offsets of the known
-/// partitions.
-fn split(image: &Image, topic: TxnOffsetCommitRequestTopic) -> (TxnOffsetCommitResponseTopic, CommitTopic) {
-    let known = image.topic(&topic.name);
+/// Returns the part of the response for `topic`, with an error for each unknown or refused partition, and the offsets of
+/// the other partitions.
+fn split(
+    known: Result<&Topic, ErrorCode>,
+    topic: TxnOffsetCommitRequestTopic,
+) -> (TxnOffsetCommitResponseTopic, CommitTopic) {
     let (mut results, mut partitions) = (Vec::with_capacity(topic.partitions.len()), Vec::new());
     for offset in topic.partitions {
         let partition = offset.partition_index;
         let result = TxnOffsetCommitResponsePartition::default().with_partition_index(partition);
-        if known.is_none_or(|known| known.assignment(partition).is_none()) {
-            results.push(result.with_error_code(ErrorCode::UnknownTopicOrPartition.code()));
+        if let Err(error) =
+            known.and_then(|known| known.assignment(partition).ok_or(ErrorCode::UnknownTopicOrPartition))
+        {
+            results.push(result.with_error_code(error.code()));
             continue;
         }
         results.push(result);
@@ -123,7 +134,7 @@ enum Stage {
 impl Committing {
     /// Asks the transaction's coordinator.
     fn verify(&mut self, cx: &mut Context<'_>) -> Result<(), ErrorCode> {
-        let image = cx.directory.image();
+        let image = cx.image();
         let partition = groups::partition_of(&image, &self.commit.group)?;
         let view = image.topic(CONSUMER_OFFSETS).and_then(|topic| lookup::hosted(cx.directory, topic, partition).ok());
         // In version 5 the question also changes the transaction, so only the group's coordinator may ask it.

@@ -10,7 +10,9 @@ use kafka_protocol::protocol::StrBytes;
 use millrace_metadata::membership::MembershipCommand;
 use millrace_metadata::{Command, CommandResult};
 use millrace_types::BrokerId;
+use millrace_types::acl::Operation;
 
+use super::access::Resource;
 use super::metadata_call::{self, error_of};
 use super::{Api, Context, Step};
 use crate::deadline;
@@ -21,6 +23,10 @@ pub(super) const API: Api = Api { key: ApiKey::UnregisterBroker, min: 0, adverti
 
 fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
     let request: UnregisterBrokerRequest = wire::decode(body, cx.version)?;
+    if let Err(error) = cx.require(Operation::Alter, Resource::Cluster) {
+        let response = UnregisterBrokerResponse::default().with_error_code(error.code());
+        return cx.reply(&response.with_error_message(Some(StrBytes::from_static_str(error.message()))));
+    }
     let command = Command::Membership(MembershipCommand::Forget(BrokerId(request.broker_id.0)));
     let finish = |cx: &Context<'_>, result| {
         let error = (!matches!(result, CommandResult::Membership(_))).then(|| error_of(result));

@@ -13,8 +13,10 @@ use kafka_protocol::messages::write_txn_markers_response::{
 use kafka_protocol::messages::{ApiKey, WriteTxnMarkersRequest, WriteTxnMarkersResponse};
 use millrace_cluster::calls::{RoutedAnswer, RoutedCall};
 use millrace_metadata::{Image, TRANSACTION_STATE};
+use millrace_types::acl::Operation;
 use millrace_types::{ErrorCode, Marker, Producer, TransactionFlow, TransactionOutcome};
 
+use super::access::Resource;
 use super::{Api, Context, Step, gather, lookup};
 use crate::call::Call;
 use crate::wire::{self, WireError};
@@ -27,7 +29,10 @@ const MAX_MARKERS: usize = 10_000;
 
 fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
     let request: WriteTxnMarkersRequest = wire::decode(body, cx.version)?;
-    let image = cx.directory.image();
+    let image = cx.image();
+    let is_broker = cx.allows(Operation::ClusterAction, Resource::Cluster);
+    let allowed = is_broker || cx.allows(Operation::Alter, Resource::Cluster);
+    cx.record(allowed, Operation::Alter, Resource::Cluster);
     let (mut response, mut calls) = (WriteTxnMarkersResponse::default(), Vec::new());
     for wanted in request.markers {
         let marker = marker(&wanted);
@@ -37,6 +42,7 @@ fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
             for number in topic.partition_indexes {
                 let mut result = WritableTxnMarkerPartitionResult::default().with_partition_index(number);
                 match routed(&image, &topic.name, number, marker) {
+                    _ if !allowed => result.error_code = ErrorCode::ClusterAuthorizationFailed.code(),
                     Ok(_) if calls.len() >= MAX_MARKERS => result.error_code = ErrorCode::RequestTimedOut.code(),
                     Ok(call) => calls.push(Call::Routed(call)),
                     Err(error) => result.error_code = error.code(),

@@ -1,5 +1,6 @@
 //! The state of a connection between its requests.
 
+mod decisions;
 mod first_batches;
 mod share_sessions;
 mod watches;
@@ -10,10 +11,14 @@ use std::sync::Arc;
 use millrace_replica::ConnectionId;
 use millrace_types::{Principal, SecurityProtocol};
 
+use decisions::Decisions;
+pub(crate) use decisions::Viewer;
 pub(crate) use first_batches::BatchId;
 use first_batches::FirstBatches;
 pub(crate) use share_sessions::{ShareSession, ShareSessionKey, SharedPartition};
 use watches::Watches;
+
+use crate::quota::Throttle;
 
 /// The origin of a connection.
 #[derive(Debug, Clone)]
@@ -51,6 +56,10 @@ pub struct ConnectionState {
     pub origin: Origin,
     /// The identity whose permissions and quotas apply: that of the SASL login, or else that of `origin`.
     pub principal: Principal,
+    /// The remembered ACL decisions for `principal`.
+    pub(crate) decisions: Decisions,
+    /// The client's quotas, and the wait that they have imposed.
+    pub(crate) throttle: Throttle,
     /// The connection's high watermark watches.
     pub(crate) watches: Watches,
     /// The first batches of transactions that their partitions have not acknowledged yet.
@@ -68,6 +77,8 @@ impl ConnectionState {
             serial: 0,
             principal: origin.principal.clone(),
             origin,
+            decisions: Decisions::default(),
+            throttle: Throttle::default(),
             watches: Watches::default(),
             first_batches: FirstBatches::default(),
             share_sessions: BTreeMap::new(),

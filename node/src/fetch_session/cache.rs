@@ -9,6 +9,7 @@ use millrace_types::Instant;
 use parking_lot::Mutex;
 
 use super::{FetchSession, NO_SESSION};
+use crate::connection_state::Viewer;
 
 /// The eviction threshold of KIP-227. A session that has been unused for this long can be evicted by any new session. A
 /// session that was created this long ago can be evicted by a larger new session.
@@ -84,7 +85,7 @@ impl FetchSessions {
         &self,
         now: Instant,
         uses_topic_ids: bool,
-        owner: ConnectionId,
+        owner: (ConnectionId, Option<Viewer>),
         partitions: usize,
     ) -> Option<SharedSession> {
         if self.slots == 0 || partitions > MAX_PARTITIONS {
@@ -179,7 +180,7 @@ fn split_mix(state: &mut u64) -> u64 {
 mod tests {
     use super::*;
 
-    const OWNER: ConnectionId = ConnectionId(1);
+    const OWNER: (ConnectionId, Option<Viewer>) = (ConnectionId(1), None);
 
     fn at(seconds: u64) -> Instant {
         Instant::from_micros(seconds * 1_000_000)

@@ -9,6 +9,7 @@ use millrace_types::{Offset, TopicPartition};
 use uuid::Uuid;
 
 use super::{INITIAL_EPOCH, next_epoch};
+use crate::connection_state::Viewer;
 
 /// A topic in a request: by name below Fetch version 13, by id from then on.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -69,6 +70,10 @@ pub(crate) struct FetchSession {
     epoch: i32,
     uses_topic_ids: bool,
     owner: ConnectionId,
+    /// The client that has opened the session; `None` if it may do everything.
+    viewer: Option<Viewer>,
+    /// The metadata epoch in which the permissions for the idle partitions were checked.
+    checked: u64,
     slots: BTreeMap<SlotId, Slot>,
     by_key: HashMap<PartitionKey, SlotId>,
     by_partition: HashMap<TopicPartition, SlotId>,
@@ -81,12 +86,14 @@ pub(crate) struct FetchSession {
 
 impl FetchSession {
     /// A session without partitions.
-    pub(crate) fn new(id: i32, uses_topic_ids: bool, owner: ConnectionId) -> Self {
+    pub(crate) fn new(id: i32, uses_topic_ids: bool, (owner, viewer): (ConnectionId, Option<Viewer>)) -> Self {
         Self {
             id,
             epoch: next_epoch(INITIAL_EPOCH),
             uses_topic_ids,
             owner,
+            viewer,
+            checked: 0,
             slots: BTreeMap::new(),
             by_key: HashMap::new(),
             by_partition: HashMap::new(),
@@ -113,6 +120,10 @@ impl FetchSession {
         self.owner
     }
 
+    pub(crate) const fn viewer(&self) -> Option<&Viewer> {
+        self.viewer.as_ref()
+    }
+
     pub(crate) fn len(&self) -> usize {
         self.slots.len()
     }
@@ -126,6 +137,17 @@ impl FetchSession {
     /// pending.
     pub(crate) fn take_over(&mut self, owner: ConnectionId) {
         self.owner = owner;
+        self.set_all_pending();
+    }
+
+    /// Makes all partitions pending, unless their permissions were checked in the metadata epoch `epoch`.
+    pub(crate) fn check_again_unless(&mut self, epoch: u64) {
+        if std::mem::replace(&mut self.checked, epoch) != epoch {
+            self.set_all_pending();
+        }
+    }
+
+    fn set_all_pending(&mut self) {
         let slots: Vec<SlotId> = self.slots.keys().copied().collect();
         for slot in slots {
             self.set_pending(slot);
@@ -236,7 +258,7 @@ mod tests {
     }
 
     fn session(partitions: i32) -> FetchSession {
-        let mut session = FetchSession::new(9, false, ConnectionId(1));
+        let mut session = FetchSession::new(9, false, (ConnectionId(1), None));
         for partition in 0..partitions {
             session.want(key(partition), WANTED);
         }

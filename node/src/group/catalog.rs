@@ -5,7 +5,9 @@ use std::time::Duration;
 
 use millrace_coordinator::{Catalog, ConsumerTiming, ShareSettings};
 use millrace_metadata::Image;
-use millrace_types::TopicId;
+use millrace_metadata::security::Authorizer;
+use millrace_types::acl::{Operation, ResourceType};
+use millrace_types::{Principal, TopicId};
 
 /// The topics and group configurations of one metadata image.
 #[derive(Debug)]
@@ -13,11 +15,13 @@ pub(crate) struct ImageCatalog {
     image: Arc<Image>,
     /// The sorted topic names. Only subscriptions by pattern need them, so they are collected on first use.
     names: OnceLock<Arc<[Arc<str>]>>,
+    /// Only subscriptions by pattern need the authorizer too.
+    authorizer: OnceLock<Authorizer>,
 }
 
 impl ImageCatalog {
     pub(crate) const fn new(image: Arc<Image>) -> Self {
-        Self { image, names: OnceLock::new() }
+        Self { image, names: OnceLock::new(), authorizer: OnceLock::new() }
     }
 }
 
@@ -36,6 +40,11 @@ impl Catalog for ImageCatalog {
 
     fn topic_names(&self) -> Arc<[Arc<str>]> {
         Arc::clone(self.names.get_or_init(|| self.image.topics().map(|topic| Arc::clone(&topic.name)).collect()))
+    }
+
+    fn may_describe(&self, principal: &Principal, host: &str, name: &str) -> bool {
+        let authorizer = self.authorizer.get_or_init(|| Authorizer::of(&self.image.local().config));
+        authorizer.allows(self.image.security(), principal, host, Operation::Describe, ResourceType::Topic, name)
     }
 
     fn timing(&self, group: &str, defaults: ConsumerTiming) -> ConsumerTiming {

@@ -9,7 +9,8 @@ use millrace_metadata::{Broker, BrokerRole, Command, Endpoint, Entry, Image, Top
 use millrace_replica::ConnectionId;
 use millrace_types::{BrokerId, ErrorCode};
 
-use crate::api::{Context, Outbox, Resume, Step, Waiting, api};
+use crate::api::{Checks, Context, Outbox, Resume, Step, Waiting, api};
+use crate::audit::AuditEvent;
 use crate::call::{Answer, Call};
 use crate::connection_state::{ConnectionState, Origin};
 use crate::testing::{DIRECTORY, LISTENER, World};
@@ -34,13 +35,15 @@ pub(crate) struct Admin {
     pub(crate) listener: &'static str,
     /// The number of commands from the handlers.
     pub(crate) commands: usize,
+    /// The events that the last request has written to the audit log.
+    pub(crate) audits: Vec<AuditEvent>,
     ids: TopicIds,
 }
 
 impl Admin {
     pub(crate) fn new(config: &[(&str, &str)]) -> Self {
         let world = World::with_config(1, config);
-        Self { world, store: Store::Works, listener: LISTENER, commands: 0, ids: TopicIds::new(99) }
+        Self { world, store: Store::Works, listener: LISTENER, commands: 0, audits: Vec::new(), ids: TopicIds::new(99) }
     }
 
     pub(crate) fn image(&self) -> Arc<Image> {
@@ -90,6 +93,7 @@ impl Admin {
             client_id: "test",
             shared: &shared,
             out: &mut outbox,
+            checks: Checks::default(),
         };
         let frame = match (served.handle)(&mut cx, body.freeze()).expect("the request is handled") {
             Step::Reply(frame) => frame,
@@ -97,6 +101,7 @@ impl Admin {
             Step::Wait(waiting) => self.wait(&mut cx, waiting),
             Step::Silent | Step::Close(_) => panic!("an admin request is answered"),
         };
+        self.audits = outbox.audits;
         let mut bytes = frame.to_bytes();
         let response = R::Response::decode(&mut bytes, version).expect("the response is decoded");
         assert!(bytes.is_empty(), "nothing follows the response");
@@ -109,6 +114,7 @@ impl Admin {
             let Call::Metadata(command) = call else { panic!("admin requests call only the metadata store") };
             self.commands += 1;
             let Some(answer) = self.carry_out(command) else { continue };
+            cx.checks = Checks::default();
             let stray = waiting.resume(cx, token + 1_000, Answer::Gone(ErrorCode::UnknownServerError));
             assert!(matches!(stray, Ok(Resume::Wait)), "the answer to another call is ignored");
             match waiting.resume(cx, token, answer).expect("the response is written") {

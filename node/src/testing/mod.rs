@@ -2,6 +2,7 @@
 //!
 //! The replicas and their storage are those of `replica/src/testing/`.
 
+mod acls;
 pub(crate) mod admin;
 mod neighbours;
 mod requests;

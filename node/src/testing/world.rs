@@ -76,6 +76,8 @@ pub(crate) struct World {
     pub(crate) routed: VecDeque<(ReplyTo, RoutedCall)>,
     /// The calls to transaction coordinators that the test has yet to deliver.
     pub(crate) transaction_calls: VecDeque<(ReplyTo, TransactionRequest)>,
+    /// The metadata commands that the test has yet to answer.
+    pub(crate) commands: VecDeque<(ReplyTo, Command)>,
     /// While set, calls to replicas fail as if their queues were full.
     pub(crate) refuse_calls: bool,
     pub(crate) stopped: BTreeSet<TopicPartition>,
@@ -136,6 +138,7 @@ impl World {
             elections: VecDeque::new(),
             transaction_calls: VecDeque::new(),
             routed: VecDeque::new(),
+            commands: VecDeque::new(),
             answers: BTreeMap::new(),
             stopped: BTreeSet::new(),
             log: Vec::new(),
@@ -221,15 +224,23 @@ impl World {
     }
 
     pub(crate) fn connect(&mut self) -> ConnectionId {
+        self.connect_as(millrace_types::Principal::anonymous())
+    }
+
+    pub(crate) fn connect_as(&mut self, principal: millrace_types::Principal) -> ConnectionId {
         self.next_connection += 1;
         let id = ConnectionId(self.next_connection);
-        let origin = Origin::plaintext(Arc::from(LISTENER), Arc::from("127.0.0.1"));
+        let origin = Origin { principal, ..Origin::plaintext(Arc::from(LISTENER), Arc::from("127.0.0.1")) };
         self.connections.insert(id, Connection::new(id, origin, Arc::clone(&self.shared)));
         id
     }
 
     pub(crate) fn connection(&self, id: ConnectionId) -> &Connection {
         &self.connections[&id]
+    }
+
+    pub(crate) fn connection_mut(&mut self, id: ConnectionId) -> &mut Connection {
+        self.connections.get_mut(&id).expect("the connection is open")
     }
 
     pub(crate) fn disconnect(&mut self, id: ConnectionId) {
@@ -383,6 +394,10 @@ impl World {
                 ConnectionEffect::Check { token, job } => self.ask(id, token, Job::Check(job)),
                 ConnectionEffect::Build { token, job } => self.ask(id, token, Job::Build(job)),
                 ConnectionEffect::Timer(at) => drop(self.timers.insert(Addressee::Connection(id), at)),
+                ConnectionEffect::Verify(job) => {
+                    self.messages.push_back(Message::Connection(id, ConnectionEvent::Verified(job.run())));
+                }
+                ConnectionEffect::LoginEnded(..) => {}
                 ConnectionEffect::Audit(event) => self.audits.push(*event),
                 ConnectionEffect::Close(why) => drop(self.closed.insert(id, why)),
             }
@@ -401,9 +416,8 @@ impl World {
             Call::Elect { partition, to, .. } => return self.elections.push_back((from, partition, to)),
             Call::Routed(call) => return self.routed.push_back((from, call)),
             Call::Transaction(_, request) => return self.transaction_calls.push_back((from, request)),
-            Call::Group(..) | Call::Metadata(_) => {
-                panic!("no other core is hosted")
-            }
+            Call::Metadata(command) => return self.commands.push_back((from, command)),
+            Call::Group(..) => panic!("no group coordinator is hosted"),
         };
         let kind = match &op {
             PartitionOp::Produce { .. } => "produce",

@@ -18,7 +18,7 @@ fn every_version_names_the_brokers() {
             .map(|broker| (broker.broker_id.0, broker.host.as_str(), broker.port, broker.rack.as_deref()))
             .collect();
         assert_eq!(brokers, [(1, "broker.test", 9092, None), (2, "broker-2.test", 9092, Some("r"))]);
-        assert_eq!(response.cluster_authorized_operations, authorized::CLUSTER);
+        assert_eq!(response.cluster_authorized_operations, 8096);
         let plain = admin.request(version, &DescribeClusterRequest::default());
         assert_eq!(plain.cluster_authorized_operations, i32::MIN);
     }

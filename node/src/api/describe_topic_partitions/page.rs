@@ -36,7 +36,8 @@ impl<'a> Page<'a> {
         let Some(topic) = self.image.topic(name) else {
             let valid = check_topic_name(name).is_ok();
             let error = if valid { ErrorCode::UnknownTopicOrPartition } else { ErrorCode::InvalidTopicException };
-            self.response.topics.push(failed(topic_name(name), error).with_is_internal(is_internal(name)));
+            let missing = failed(topic_name(name), error).with_is_internal(is_internal(name));
+            self.response.topics.push(missing.with_topic_authorized_operations(authorized::topic(self.cx, name)));
             return true;
         };
         let partitions: Vec<_> = (0..)
@@ -52,7 +53,7 @@ impl<'a> Page<'a> {
             .with_topic_id(topic.id.0)
             .with_is_internal(topic.internal)
             .with_partitions(partitions)
-            .with_topic_authorized_operations(authorized::TOPIC);
+            .with_topic_authorized_operations(authorized::topic(self.cx, name));
         self.response.topics.push(found);
         match next.filter(|next| *next < topic.partition_count()) {
             Some(next) => {
@@ -61,6 +62,11 @@ impl<'a> Page<'a> {
             }
             None => true,
         }
+    }
+
+    /// Adds a topic that the client may not describe. It takes no room, whether it exists or not.
+    pub(super) fn refuse(&mut self, name: &str) {
+        self.response.topics.push(failed(topic_name(name), ErrorCode::TopicAuthorizationFailed));
     }
 
     /// The response.

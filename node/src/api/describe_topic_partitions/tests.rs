@@ -45,7 +45,7 @@ fn a_topic_is_described() {
         assert_eq!((rows(&response), next(&response)), (vec![("a", 0, vec![0, 1, 2])], None));
         let topic = &response.topics[0];
         assert_eq!((topic.topic_id, topic.is_internal), (id, false));
-        assert_eq!(topic.topic_authorized_operations, authorized::TOPIC);
+        assert_eq!(topic.topic_authorized_operations, 3576);
         for partition in &topic.partitions {
             assert_eq!((partition.error_code, partition.leader_id.0), (0, 1));
             assert!(partition.leader_epoch >= 1);

@@ -4,12 +4,13 @@
 use std::sync::Arc;
 
 use kafka_protocol::messages::FetchRequest;
+use millrace_mutation::mutation;
 use millrace_types::ErrorCode;
 
 use super::{SESSION_FROM, TOPIC_ID_FROM};
 use crate::api::Context;
 use crate::fetch_session::{
-    FINAL_EPOCH, INITIAL_EPOCH, NO_SESSION, PartitionKey, SharedSession, SlotId, TopicKey, Wanted,
+    FINAL_EPOCH, FetchSession, INITIAL_EPOCH, NO_SESSION, PartitionKey, SharedSession, SlotId, TopicKey, Wanted,
 };
 
 /// The longest name of a topic, in bytes.
@@ -79,7 +80,7 @@ pub(super) fn open(cx: &mut Context<'_>, request: &FetchRequest) -> Result<Opene
         _ if cx.version < SESSION_FROM => Ok(outside(cx, named)),
         INITIAL_EPOCH if is_too_long => Ok(outside(cx, named)),
         INITIAL_EPOCH | FINAL_EPOCH => {
-            if request.session_id != NO_SESSION {
+            if request.session_id != NO_SESSION && own_session(cx, request.session_id).is_some() {
                 cx.shared.fetch_sessions.remove(request.session_id);
             }
             Ok(if request.session_epoch == INITIAL_EPOCH { first(cx, named) } else { outside(cx, named) })
@@ -87,6 +88,13 @@ pub(super) fn open(cx: &mut Context<'_>, request: &FetchRequest) -> Result<Opene
         _ if is_too_long => Err(ErrorCode::InvalidTopicException),
         _ => further(cx, request, named),
     }
+}
+
+/// Returns the session `id`, unless another client has opened it. Session ids can be guessed, and a session reveals
+/// the partitions that its client reads.
+fn own_session(cx: &Context<'_>, id: i32) -> Option<SharedSession> {
+    let viewer = cx.viewer();
+    cx.shared.fetch_sessions.get(id).filter(|session| viewer.is_none() || session.lock().viewer() == viewer.as_ref())
 }
 
 /// Opens a fetch outside a session.
@@ -99,11 +107,13 @@ fn outside(cx: &mut Context<'_>, targets: Vec<Target>) -> Opened {
 /// Opens a full fetch and creates a session for it. Falls back to a sessionless fetch if the session cache is full.
 fn first(cx: &mut Context<'_>, targets: Vec<Target>) -> Opened {
     let (owner, by_id) = (cx.connection.id, cx.version >= TOPIC_ID_FROM);
-    let Some(session) = cx.shared.fetch_sessions.create(cx.now.instant, by_id, owner, targets.len()) else {
+    let Some(session) = cx.shared.fetch_sessions.create(cx.now.instant, by_id, (owner, cx.viewer()), targets.len())
+    else {
         return outside(cx, targets);
     };
     let mut locked = session.lock();
     belong_to(cx, locked.id());
+    follow_acls(cx, &mut locked);
     for target in targets {
         locked.want(target.key, target.wanted);
     }
@@ -117,7 +127,7 @@ fn first(cx: &mut Context<'_>, targets: Vec<Target>) -> Opened {
 /// need to be read.
 fn further(cx: &mut Context<'_>, request: &FetchRequest, named: Vec<Target>) -> Result<Opened, ErrorCode> {
     let shared = Arc::clone(cx.shared);
-    let session = shared.fetch_sessions.get(request.session_id).ok_or(ErrorCode::FetchSessionIdNotFound)?;
+    let session = own_session(cx, request.session_id).ok_or(ErrorCode::FetchSessionIdNotFound)?;
     let mut locked = session.lock();
     if locked.epoch() != request.session_epoch {
         return Err(ErrorCode::InvalidFetchSessionEpoch);
@@ -129,6 +139,7 @@ fn further(cx: &mut Context<'_>, request: &FetchRequest, named: Vec<Target>) -> 
         belong_to(cx, locked.id());
         locked.take_over(cx.connection.id);
     }
+    follow_acls(cx, &mut locked);
     for partition in cx.connection.watches.take_fired() {
         locked.fired(&partition);
     }
@@ -157,7 +168,16 @@ fn further(cx: &mut Context<'_>, request: &FetchRequest, named: Vec<Target>) -> 
     Ok(Opened { session: Some(InSession { session, next_epoch }), full: false, targets })
 }
 
-fn pending(session: &crate::fetch_session::FetchSession) -> Vec<Target> {
+/// Makes the fetch read all partitions of its session if the metadata have changed. A fetch skips idle partitions, so
+/// its client would not learn otherwise that it has lost the permission to read them.
+#[mutation(TrustIdlePartitions)]
+fn follow_acls(cx: &Context<'_>, session: &mut FetchSession) {
+    if cx.settings.authorizer.is_enabled() {
+        session.check_again_unless(cx.image().epoch());
+    }
+}
+
+fn pending(session: &FetchSession) -> Vec<Target> {
     let target = |(slot, key, wanted)| Target { key, wanted, slot: Some(slot) };
     session.pending().into_iter().map(target).collect()
 }

@@ -5,6 +5,7 @@ use kafka_protocol::protocol::StrBytes;
 use millrace_metadata::Image;
 use millrace_replica::PartitionView;
 use millrace_storage::{AbortedTransaction, ReadError, WarmJob};
+use millrace_types::acl::Operation;
 use millrace_types::{BrokerId, ErrorCode, LeaderEpoch, Offset, TopicPartition};
 
 use super::Target;
@@ -122,16 +123,18 @@ impl Outcome {
 }
 
 /// Reads one partition and subtracts its records from the budget.
+///
+/// Every read checks the permission. So a waiting fetch gets no records that were written after it was revoked.
 pub(super) fn read(
-    cx: &Context<'_>,
+    cx: &mut Context<'_>,
     image: &Image,
     target: &Target,
     consumer: &Consumer,
     budget: &mut Budget,
 ) -> Outcome {
     let topic = match &target.key.topic {
-        TopicKey::Name(name) => lookup::topic_by_name(image, name),
-        TopicKey::Id(id) => lookup::topic_by_id(image, *id),
+        TopicKey::Name(name) => cx.topic_for(Operation::Read, image, name),
+        TopicKey::Id(id) => cx.topic_by_id_for(Operation::Read, image, *id),
     };
     let topic = match topic {
         Ok(topic) => topic,

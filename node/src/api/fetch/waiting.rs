@@ -74,7 +74,7 @@ impl Fetching {
 
     /// Reads every target.
     pub(super) fn begin(&mut self, cx: &mut Context<'_>) -> Result<Resume, WireError> {
-        let image = cx.directory.image();
+        let image = cx.image();
         for (at, target) in self.opened.targets.iter().enumerate() {
             let outcome = read::read(cx, &image, target, &self.consumer, &mut self.budget);
             self.bytes += outcome.records.len();
@@ -166,7 +166,8 @@ impl Fetching {
         self.bytes -= outcome.records.len();
         self.budget.left += outcome.size();
         self.budget.at_least_one = self.bytes == 0;
-        *outcome = read::read(cx, &cx.directory.image(), target, &self.consumer, &mut self.budget);
+        let image = cx.image();
+        *outcome = read::read(cx, &image, target, &self.consumer, &mut self.budget);
         self.bytes += outcome.records.len();
     }
 

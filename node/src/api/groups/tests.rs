@@ -45,7 +45,11 @@ struct GroupApis {
 
 impl GroupApis {
     fn new() -> Self {
-        let mut world = World::new(1);
+        Self::with_config(&[])
+    }
+
+    fn with_config(config: &[(&str, &str)]) -> Self {
+        let mut world = World::with_config(1, config);
         world.topic("t", 2, &[]);
         let origin = Origin::plaintext(LISTENER.into(), "127.0.0.1".into());
         let connection = ConnectionState::new(ConnectionId(1), origin);
@@ -70,7 +74,8 @@ impl GroupApis {
     ) -> Context<'a> {
         let shared = &world.shared;
         let (directory, settings) = (&shared.directory, &*shared.settings);
-        Context { now: world.now, directory, settings, connection, api_key: 0, version, client_id: "app", shared, out }
+        let (now, checks) = (world.now, crate::api::Checks::default());
+        Context { now, directory, settings, connection, api_key: 0, version, client_id: "app", shared, out, checks }
     }
 
     /// Sends a request and returns its response.

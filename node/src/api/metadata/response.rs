@@ -11,8 +11,10 @@ use kafka_protocol::messages::{ApiKey, BrokerId, MetadataResponse, TopicName};
 use kafka_protocol::protocol::StrBytes;
 use millrace_cluster::Leader;
 use millrace_metadata::{Assignment, Image, Topic, check_topic_name, is_internal};
+use millrace_types::acl::Operation;
 use millrace_types::{ErrorCode, TopicId, TopicPartition};
 
+use crate::api::access::Resource;
 use crate::api::answer::{Answered, LARGE, Source};
 use crate::api::{Context, authorized, lookup};
 use crate::wire::WireError;
@@ -52,7 +54,7 @@ struct Told {
 
 impl Told {
     fn now(cx: &Context<'_>) -> Self {
-        let image = cx.directory.image();
+        let image = cx.image();
         let silent = lookup::silent(cx.directory, &image);
         Self { image, silent }
     }
@@ -83,7 +85,7 @@ impl Item {
 
 /// Answers with the topics in `items`, or with all topics if `items` is `None`.
 pub(super) fn answer(cx: &Context<'_>, items: Option<Vec<Item>>, options: Options) -> Result<Answered, WireError> {
-    let image = cx.directory.image();
+    let image = cx.image();
     let Some(mut items) = items else {
         let size = image.partition_count();
         return cx.answer(
@@ -108,8 +110,8 @@ pub(super) fn answer(cx: &Context<'_>, items: Option<Vec<Item>>, options: Option
     cx.answer((ApiKey::Metadata, size, Source::Directory), || request, move |cx| of(cx, items, options))
 }
 
-/// Encodes the requested topics and options, as a part of the key in the response cache. The API version and the
-/// listener are added to the key elsewhere.
+/// Encodes the requested topics and options, as a part of the key in the response cache. The API version, the
+/// listener and the client's identity are added to the key elsewhere.
 fn question(items: Option<&[Item]>, options: Options) -> Bytes {
     let mut bytes = BytesMut::new();
     bytes.extend([options.topic_operations, options.cluster_operations, items.is_some()].map(u8::from));
@@ -123,10 +125,15 @@ fn question(items: Option<&[Item]>, options: Options) -> Bytes {
     bytes.freeze()
 }
 
-/// Builds the response with all topics.
+fn is_visible(cx: &Context<'_>, name: &str) -> bool {
+    cx.allows(Operation::Describe, Resource::Topic(name))
+}
+
+/// Builds the response with all topics that the client may describe.
 fn all(cx: &Context<'_>, options: Options) -> MetadataResponse {
     let told = Told::now(cx);
-    let topics = told.image.topics().map(|topic| found(cx, &told, topic, options)).collect();
+    let visible = told.image.topics().filter(|topic| is_visible(cx, &topic.name));
+    let topics = visible.map(|topic| found(cx, &told, topic, options)).collect();
     response(cx, &told, topics, options)
 }
 
@@ -134,15 +141,22 @@ fn all(cx: &Context<'_>, options: Options) -> MetadataResponse {
 fn of(cx: &Context<'_>, items: Vec<Item>, options: Options) -> MetadataResponse {
     let told = Told::now(cx);
     let topic = |item: Item| match item {
+        Item::Name(name) | Item::Error { name, .. } if !is_visible(cx, &name) => {
+            missing(Some(name), ErrorCode::TopicAuthorizationFailed).with_is_internal(false)
+        }
         Item::Name(name) => match told.image.topic(&name) {
             Some(topic) => found(cx, &told, topic, options),
             None => {
                 let valid = check_topic_name(&name).is_ok();
                 let error = if valid { ErrorCode::UnknownTopicOrPartition } else { ErrorCode::InvalidTopicException };
-                missing(Some(name), error)
+                let operations = topic_operations(cx, &name, options);
+                missing(Some(name), error).with_topic_authorized_operations(operations)
             }
         },
         Item::Id(id) => match told.image.topic_by_id(id) {
+            Some(topic) if !is_visible(cx, &topic.name) => {
+                missing(None, ErrorCode::TopicAuthorizationFailed).with_topic_id(id.0)
+            }
             Some(topic) => found(cx, &told, topic, options),
             None => missing(None, ErrorCode::UnknownTopicId).with_topic_id(id.0),
         },
@@ -165,7 +179,7 @@ fn response(cx: &Context<'_>, told: &Told, topics: Vec<MetadataResponseTopic>, o
                 .with_rack(broker.rack.clone().map(StrBytes::from_string)),
         )
     };
-    let operations = if options.cluster_operations { authorized::CLUSTER } else { authorized::UNKNOWN };
+    let operations = if options.cluster_operations { authorized::cluster(cx) } else { authorized::UNKNOWN };
     let named = told.image.brokers().values().filter(|broker| !told.silent.contains(&broker.id));
     // Millrace has no controller. Clients send admin requests to the broker in `controller_id`. Any broker can serve
     // those requests, so this broker names itself.
@@ -175,6 +189,10 @@ fn response(cx: &Context<'_>, told: &Told, topics: Vec<MetadataResponseTopic>, o
         .with_controller_id(BrokerId(cx.settings.broker_id.0))
         .with_topics(topics)
         .with_cluster_authorized_operations(operations)
+}
+
+fn topic_operations(cx: &Context<'_>, name: &str, options: Options) -> i32 {
+    if options.topic_operations { authorized::topic(cx, name) } else { authorized::UNKNOWN }
 }
 
 fn missing(name: Option<StrBytes>, error: ErrorCode) -> MetadataResponseTopic {
@@ -190,7 +208,7 @@ fn found(cx: &Context<'_>, told: &Told, topic: &Topic, options: Options) -> Meta
         .zip(&topic.partitions)
         .map(|(number, assignment)| partition(cx, told, TopicPartition::new(topic.id, number), assignment))
         .collect();
-    let operations = if options.topic_operations { authorized::TOPIC } else { authorized::UNKNOWN };
+    let operations = topic_operations(cx, &topic.name, options);
     MetadataResponseTopic::default()
         .with_name(Some(TopicName(StrBytes::from_string(topic.name.to_string()))))
         .with_topic_id(topic.id.0)

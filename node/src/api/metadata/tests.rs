@@ -8,7 +8,6 @@ use uuid::Uuid;
 
 use super::*;
 use crate::api::answer::LARGE;
-use crate::api::authorized;
 use crate::testing::World;
 use crate::testing::admin::{Admin, Store, topic};
 
@@ -51,10 +50,9 @@ fn every_version_tells_what_it_has() {
         }
         assert!(version < 1 || response.controller_id.0 == 1, "the broker names itself");
         assert!(version < 10 || topic.topic_id == id.0);
-        let operations = if version >= 8 { authorized::TOPIC } else { i32::MIN };
+        let operations = if version >= 8 { 3576 } else { i32::MIN };
         assert_eq!(topic.topic_authorized_operations, operations);
     }
-    assert_eq!(authorized::TOPIC, 3576, "the figure Kafka answers without ACLs");
 }
 
 #[test]
@@ -76,7 +74,7 @@ fn cluster_operations_are_told_when_asked_for() {
     let mut admin = Admin::new(&[]);
     for version in 8..=10 {
         let asked = request(&[]).with_include_cluster_authorized_operations(true);
-        assert_eq!(admin.request(version, &asked).cluster_authorized_operations, authorized::CLUSTER);
+        assert_eq!(admin.request(version, &asked).cluster_authorized_operations, 8096);
         assert_eq!(admin.request(version, &request(&[])).cluster_authorized_operations, i32::MIN);
     }
 }
@@ -243,7 +241,7 @@ fn a_large_response_tells_each_change_at_once() {
         }
     }
     let asked = request(&["a"]).with_include_topic_authorized_operations(true);
-    assert_eq!(world.request(client, 12, &asked).topics[0].topic_authorized_operations, authorized::TOPIC);
+    assert_eq!(world.request(client, 12, &asked).topics[0].topic_authorized_operations, 3576);
     assert_eq!(world.request(client, 9, &asked).topics[0].topic_id, Uuid::nil(), "each version has its own");
     large_topic(&mut world, "b");
     assert_eq!(world.request(client, 12, &all).topics.len(), 2);

@@ -97,7 +97,7 @@ impl Verifier {
         if follows_first || open.is_some_and(|open| open.producer.epoch >= header.producer_epoch) {
             return Ok(None);
         }
-        let image = cx.directory.image();
+        let image = cx.image();
         if !image.membership().is_finalized() {
             let why = "transactions need a finalized upgrade: run `millrace cluster finalize`";
             return Err(Verdict::explained(ErrorCode::InvalidTxnState, why));

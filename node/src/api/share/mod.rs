@@ -27,7 +27,7 @@ use super::Context;
 /// Refuses share groups until the cluster's upgrade is finalized. A broker of the previous release could not answer
 /// their calls, and would skip their records if it became the coordinator.
 pub(super) fn check_finalized(cx: &Context<'_>) -> Result<(), Refusal> {
-    if cx.directory.image().membership().is_finalized() {
+    if cx.image().membership().is_finalized() {
         return Ok(());
     }
     let why = "Share groups need a finished upgrade of the cluster: run `millrace cluster finalize`.";

@@ -1,10 +1,14 @@
 //! Common code of the APIs that describe, alter and delete the start offsets of a share group.
 
+use std::sync::Arc;
+
 use kafka_protocol::protocol::{Encodable, StrBytes};
 use millrace_coordinator::{GroupRequest, GroupResponse, Refusal, ShareRequest, ShareResponse, ShareTopic};
 use millrace_types::ErrorCode;
+use millrace_types::acl::Operation;
 
 use super::check_finalized;
+use crate::api::access::Resource;
 use crate::api::groups::{self, Answered, string};
 use crate::api::{Context, Step};
 use crate::wire::{self, WireError};
@@ -12,18 +16,27 @@ use crate::wire::{self, WireError};
 /// The coordinator's result for one group.
 pub(in crate::api) type Offsets = Result<Vec<ShareTopic>, Refusal>;
 
-/// Sends `request` to the coordinator of `group`. `respond` builds the response.
-pub(in crate::api) fn change<R: Encodable + 'static>(
+/// Topic names, each with the request's data for that topic.
+pub(in crate::api) type Topics<T> = Vec<(Arc<str>, T)>;
+
+/// Changes the offsets of `group`, if the client may perform `operation` on the group and may read the topics.
+///
+/// `request` builds the request to the coordinator from the permitted `topics`. `respond` builds the response from the
+/// coordinator's result and the refused topics.
+pub(in crate::api) fn change<T: Send + 'static, R: Encodable + 'static>(
     cx: &mut Context<'_>,
-    group: &str,
-    request: ShareRequest,
-    respond: fn(Offsets) -> R,
+    (operation, group): (Operation, &str),
+    topics: Topics<T>,
+    request: impl FnOnce(Topics<T>) -> ShareRequest,
+    respond: fn(Offsets, Topics<T>) -> R,
 ) -> Result<Step, WireError> {
-    if let Err(refusal) = check_finalized(cx) {
-        return cx.reply(&respond(Err(refusal)));
+    let allowed = cx.require(operation, Resource::Group(group)).map_err(Refusal::from);
+    if let Err(refusal) = allowed.and_then(|()| check_finalized(cx)) {
+        return cx.reply(&respond(Err(refusal), Vec::new()));
     }
-    groups::ask(cx, group, GroupRequest::Share(request), move |version, answer| {
-        wire::encode_body(&respond(read(answer)), version)
+    let (permitted, refused) = topics.into_iter().partition(|(name, _)| cx.may(Operation::Read, Resource::Topic(name)));
+    groups::ask(cx, (operation, group), GroupRequest::Share(request(permitted)), move |version, answer| {
+        wire::encode_body(&respond(read(answer), refused), version)
     })
 }
 

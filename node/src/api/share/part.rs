@@ -8,6 +8,7 @@ use millrace_cluster::Directory;
 use millrace_coordinator::{Acknowledgement, PartitionExchange, PartitionExchanged, SharePosition};
 use millrace_metadata::Image;
 use millrace_replica::PartitionView;
+use millrace_types::acl::Operation;
 use millrace_types::{ErrorCode, Offset, TopicPartition};
 
 use super::offer;
@@ -32,6 +33,8 @@ pub(in crate::api) struct Part {
     pub(in crate::api) records: Bytes,
     /// Whether the request names the partition. Its response then has the partition in any case.
     pub(super) is_named: bool,
+    /// Whether the client may not read the topic.
+    is_refused: bool,
     /// Whether the request fetches from the partition.
     pub(super) fetches: bool,
     /// The acknowledgements that the coordinator has not answered yet.
@@ -53,6 +56,7 @@ impl Part {
             acquired: Vec::new(),
             records: Bytes::new(),
             is_named: false,
+            is_refused: false,
             fetches: false,
             pending: Vec::new(),
             position: None,
@@ -68,6 +72,18 @@ impl Part {
             Some(pending) => Self { pending, ..part },
             None => Self { acknowledged: ErrorCode::InvalidRequest, ..part },
         }
+    }
+
+    /// Whether the client may read the topic. If not, records the error for the rest of the request. The permission is
+    /// checked before each read, so a waiting fetch gets no records that were written after it was revoked.
+    pub(super) fn is_permitted(&mut self, cx: &mut Context<'_>, image: &Image) -> bool {
+        let refusal = ErrorCode::TopicAuthorizationFailed;
+        if !self.is_refused && cx.topic_by_id_for(Operation::Read, image, self.partition.topic.0).err() == Some(refusal)
+        {
+            (self.is_refused, self.error) = (true, refusal);
+            self.fail_pending(refusal);
+        }
+        !self.is_refused
     }
 
     /// Returns the partition's replica, and its entry in a call to the coordinator without an offer. If this broker

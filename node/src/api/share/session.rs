@@ -7,10 +7,12 @@ use kafka_protocol::protocol::StrBytes;
 use millrace_cluster::Directory;
 use millrace_cluster::calls::RoutedCall;
 use millrace_coordinator::{MAX_SHARE_MEMBER_ID, Refusal, ShareCall};
+use millrace_types::acl::Operation;
 use millrace_types::{ErrorCode, Offset, TopicPartition};
 
 use super::check_finalized;
 use super::part::Part;
+use crate::api::access::Resource;
 use crate::api::{Context, Outbox, groups};
 use crate::call::Call;
 use crate::connection_state::{ConnectionState, ShareSession, ShareSessionKey};
@@ -51,6 +53,7 @@ pub(super) fn open(cx: &mut Context<'_>, request: Request, is_fetch: bool) -> Re
     let group = id(request.group, i16::MAX as usize).ok_or_else(|| invalid("The group id is empty or too long."))?;
     let member =
         id(request.member, MAX_SHARE_MEMBER_ID).ok_or_else(|| invalid("The member id is empty or too long."))?;
+    cx.require(Operation::Read, Resource::Group(&group))?;
     let (key, closes) = ((group, member), request.epoch == CLOSE);
     let sessions = &mut cx.connection.share_sessions;
     if request.epoch == OPEN {

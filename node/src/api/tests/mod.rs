@@ -1,5 +1,6 @@
 //! Tests of the APIs of the data path over the wire.
 
+mod access;
 mod delete_records;
 mod elections;
 mod fetch;

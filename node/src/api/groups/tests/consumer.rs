@@ -1,6 +1,7 @@
 //! The APIs of groups with the consumer protocol (KIP-848), and the versions of the offset APIs that have topic ids.
 
 use kafka_protocol::protocol::Encodable;
+use millrace_types::acl::{Operation, Permission, ResourceType};
 use uuid::Uuid;
 
 use super::*;
@@ -100,4 +101,35 @@ fn offsets_are_committed_and_fetched_by_topic_id() {
     assert_eq!(fetch(2, Some(vec![wanted; 2])), (0, vec![(ids[0], -1, unknown), (topic, 7, 0)]));
     assert_eq!(fetch(2, None), (0, vec![(topic, 7, 0)]));
     assert_eq!(fetch(1, None), (ErrorCode::StaleMemberEpoch.code(), vec![]));
+}
+
+#[test]
+fn a_member_learns_nothing_of_a_topic_that_it_may_not_describe() {
+    let config = [("authorizer.class.name", "standard"), ("allow.everyone.if.no.acl.found", "true")];
+    let mut apis = GroupApis::with_config(&config);
+    apis.create_offsets_topic();
+    apis.world.finalize();
+    let (hidden, visible) = (apis.world.topic("tx", 1, &[]).0, apis.world.topic("ty", 1, &[]).0);
+    let offsets = OffsetCommitRequestTopic::default().with_name(TopicName(string("#")));
+    let commit = OffsetCommitRequest::default()
+        .with_group_id(GroupId(string("g")))
+        .with_topics(vec![offsets.with_partitions(vec![OffsetCommitRequestPartition::default()])]);
+    assert_eq!(ask_by_id(&mut apis, &commit, &[hidden]).topics[0].partitions[0].error_code, 0);
+    apis.world.acl(Permission::Deny, "ANONYMOUS", Operation::All, (ResourceType::Topic, "tx"));
+
+    let refused = ErrorCode::TopicAuthorizationFailed.code();
+    assert_eq!(ask_by_id(&mut apis, &commit, &[hidden]).topics[0].partitions[0].error_code, refused);
+    let mut fetch = |topics| {
+        let group = OffsetFetchRequestGroup::default().with_group_id(GroupId(string("g"))).with_topics(topics);
+        let mut groups =
+            ask_by_id(&mut apis, &OffsetFetchRequest::default().with_groups(vec![group]), &[hidden]).groups;
+        let partitions = groups.remove(0).topics.into_iter().flat_map(|topic| topic.partitions);
+        partitions.map(|at| (at.committed_offset, at.error_code)).collect::<Vec<_>>()
+    };
+    let wanted = OffsetFetchRequestTopics::default().with_name(TopicName(string("#"))).with_partition_indexes(vec![0]);
+    assert_eq!((fetch(Some(vec![wanted])), fetch(None)), (vec![(-1, refused)], vec![]));
+
+    let by_pattern = join().with_subscribed_topic_names(None).with_subscribed_topic_regex(Some(string("t.")));
+    let assigned = apis.ask(1, &by_pattern).assignment.expect("an assignment").topic_partitions;
+    assert!(assigned.iter().map(|topic| topic.topic_id).eq([visible]));
 }

@@ -1,0 +1,224 @@
+//! Checks the permissions of a request, and writes refusals and administrative operations to the audit log
+//! (`docs/internals/acls.md`).
+//!
+//! A handler checks the permission before it looks for the resource. A refusal is therefore the same whether the
+//! resource exists or not (security S12).
+
+use std::cell::OnceCell;
+use std::sync::Arc;
+
+use millrace_metadata::{Image, Topic};
+use millrace_mutation::mutation;
+use millrace_types::acl::{CLUSTER, Operation, ResourceType};
+use millrace_types::{ErrorCode, Principal};
+use uuid::Uuid;
+
+use super::{Context, lookup};
+use crate::audit::Decision;
+use crate::connection_state::Viewer;
+use crate::settings::Settings;
+
+/// The most refusals that one request writes to the audit log. Any client can cause them, so the limit is low.
+const MAX_REFUSALS: usize = 16;
+/// The most allowed administrative operations that one request writes to the audit log.
+const MAX_CHANGES: usize = 1_000;
+/// The resource name of the event that follows the last one within these limits.
+const FURTHER: &str = "(further resources)";
+/// The audit log cuts resource names to this many characters. Every valid topic name fits.
+const MAX_AUDITED_NAME: usize = 255;
+
+/// The object of an operation.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Resource<'a> {
+    Cluster,
+    Topic(&'a str),
+    Group(&'a str),
+    TransactionalId(&'a str),
+}
+
+impl<'a> Resource<'a> {
+    const fn parts(self) -> (ResourceType, &'a str) {
+        match self {
+            Self::Cluster => (ResourceType::Cluster, CLUSTER),
+            Self::Topic(name) => (ResourceType::Topic, name),
+            Self::Group(name) => (ResourceType::Group, name),
+            Self::TransactionalId(name) => (ResourceType::TransactionalId, name),
+        }
+    }
+
+    /// Returns the error code with which an operation on this resource is refused.
+    pub(super) const fn refusal(self) -> ErrorCode {
+        match self {
+            Self::Cluster => ErrorCode::ClusterAuthorizationFailed,
+            Self::Topic(_) => ErrorCode::TopicAuthorizationFailed,
+            Self::Group(_) => ErrorCode::GroupAuthorizationFailed,
+            Self::TransactionalId(_) => ErrorCode::TransactionalIdAuthorizationFailed,
+        }
+    }
+}
+
+/// The state of the permission checks during one call of a handler.
+#[derive(Debug, Default)]
+pub(crate) struct Checks {
+    /// The metadata from which all decisions are taken.
+    image: OnceCell<Arc<Image>>,
+    refusals: usize,
+    changes: usize,
+}
+
+/// A client's permissions in one metadata image. A handler keeps them to filter the answers of other cores, so that the
+/// whole request is decided by the same ACLs.
+pub(super) struct Rights(Option<(Arc<Settings>, Arc<Image>, Viewer)>);
+
+impl Rights {
+    /// Whether the operation is allowed. Nothing is written to the audit log.
+    pub(super) fn allows(&self, operation: Operation, resource: Resource<'_>) -> bool {
+        self.0.as_ref().is_none_or(|(settings, image, Viewer { principal, host })| {
+            decide(settings, image, (principal, host), operation, resource)
+        })
+    }
+
+    /// Whether the client may learn that the topic `name` exists.
+    pub(super) fn sees_topic(&self, name: &str) -> bool {
+        self.allows(Operation::Describe, Resource::Topic(name))
+    }
+}
+
+#[mutation(AllowEverything => true)]
+fn decide(
+    settings: &Settings,
+    image: &Image,
+    (principal, host): (&Principal, &str),
+    operation: Operation,
+    resource: Resource<'_>,
+) -> bool {
+    let (kind, name) = resource.parts();
+    settings.authorizer.allows(image.security(), principal, host, operation, kind, name)
+}
+
+/// Whether the audit log records an operation even if it is allowed.
+const fn is_administrative(operation: Operation) -> bool {
+    use Operation::{Alter, AlterConfigs, Create, Delete};
+    matches!(operation, Create | Delete | Alter | AlterConfigs)
+}
+
+impl Context<'_> {
+    /// Returns the cluster metadata. While ACLs are on, it is the image from which the permissions are decided. With a
+    /// newer image, a topic could be seen before the DENY that was written ahead of its creation (security S14).
+    pub(super) fn image(&self) -> Arc<Image> {
+        if self.settings.authorizer.is_enabled() { Arc::clone(self.deciding_image()) } else { self.directory.image() }
+    }
+
+    fn deciding_image(&self) -> &Arc<Image> {
+        self.checks.image.get_or_init(|| self.directory.image())
+    }
+
+    /// Whether the client may perform the operation. A refusal is audited, and so is an administrative operation.
+    #[inline]
+    pub(super) fn may(&mut self, operation: Operation, resource: Resource<'_>) -> bool {
+        let allowed = !self.settings.authorizer.is_enabled() || self.decide_cached(operation, resource);
+        if !allowed || is_administrative(operation) {
+            self.record(allowed, operation, resource);
+        }
+        allowed
+    }
+
+    /// Like [`Context::may`], with the error code of the refusal.
+    #[inline]
+    pub(super) fn require(&mut self, operation: Operation, resource: Resource<'_>) -> Result<(), ErrorCode> {
+        if self.may(operation, resource) { Ok(()) } else { Err(resource.refusal()) }
+    }
+
+    /// Whether the client may perform an administrative operation on the cluster, or else on the topic `name`. The
+    /// audit log names the topic in both cases.
+    pub(super) fn may_administer(&mut self, operation: Operation, name: &str) -> bool {
+        let allowed = self.allows(operation, Resource::Cluster) || self.allows(operation, Resource::Topic(name));
+        self.record(allowed, operation, Resource::Topic(name));
+        allowed
+    }
+
+    /// Whether the operation is allowed. Nothing is audited or cached, so this suits the filtering of long lists.
+    pub(super) fn allows(&self, operation: Operation, resource: Resource<'_>) -> bool {
+        let client = (&self.connection.principal, &*self.connection.origin.client_host);
+        !self.settings.authorizer.is_enabled()
+            || decide(self.settings, self.deciding_image(), client, operation, resource)
+    }
+
+    /// Whether the client may write to at least one topic, which need not exist.
+    pub(super) fn may_write_somewhere(&self) -> bool {
+        let (principal, host) = (&self.connection.principal, &self.connection.origin.client_host);
+        let security = self.deciding_image().security();
+        self.settings.authorizer.allows_any(security, principal, host, Operation::Write, ResourceType::Topic)
+    }
+
+    /// Returns the client's permissions, for use after the handler has returned.
+    pub(super) fn rights(&self) -> Rights {
+        Rights(self.viewer().map(|viewer| (Arc::clone(&self.shared.settings), self.image(), viewer)))
+    }
+
+    /// Returns the identity that determines what the client sees, or `None` if it may do everything.
+    #[mutation(ShareAcrossPrincipals => None)]
+    pub(super) fn viewer(&self) -> Option<Viewer> {
+        (!self.settings.authorizer.allows_everything(&self.connection.principal)).then(|| Viewer {
+            principal: self.connection.principal.clone(),
+            host: Arc::clone(&self.connection.origin.client_host),
+        })
+    }
+
+    /// Returns the topic `name`, if the client may perform the operation on it.
+    #[inline]
+    pub(super) fn topic_for<'i>(
+        &mut self,
+        operation: Operation,
+        image: &'i Image,
+        name: &str,
+    ) -> Result<&'i Topic, ErrorCode> {
+        self.require(operation, Resource::Topic(name))?;
+        lookup::topic_by_name(image, name)
+    }
+
+    /// Returns the topic with this id, if the client may perform the operation on it. ACLs match names, so an unknown
+    /// id is `UNKNOWN_TOPIC_ID` for every client. An id is random, and so cannot be guessed from a name.
+    #[inline]
+    pub(super) fn topic_by_id_for<'i>(
+        &mut self,
+        operation: Operation,
+        image: &'i Image,
+        id: Uuid,
+    ) -> Result<&'i Topic, ErrorCode> {
+        let topic = lookup::topic_by_id(image, id)?;
+        self.require(operation, Resource::Topic(&topic.name)).map(|()| topic)
+    }
+
+    /// Audits the refusals among `resources`. It serves handlers whose response may come from a worker thread or from
+    /// the response cache, where nothing can be audited.
+    pub(super) fn audit_refusals<'r>(&mut self, operation: Operation, resources: impl Iterator<Item = Resource<'r>>) {
+        if self.settings.authorizer.is_enabled() {
+            resources.take(super::answer::LARGE).for_each(|resource| _ = self.may(operation, resource));
+        }
+    }
+
+    fn decide_cached(&mut self, operation: Operation, resource: Resource<'_>) -> bool {
+        let image = self.checks.image.get_or_init(|| self.directory.image());
+        let (settings, connection) = (self.settings, &mut *self.connection);
+        let client = (&connection.principal, &*connection.origin.client_host);
+        let decide = || decide(settings, image, client, operation, resource);
+        connection.decisions.get_or_decide((image.epoch(), client.0), operation, resource.parts(), decide)
+    }
+
+    /// Writes a decision to the audit log, unless it repeats an event of this request or exceeds the limits.
+    pub(super) fn record(&mut self, allowed: bool, operation: Operation, resource: Resource<'_>) {
+        let Checks { refusals, changes, .. } = &mut self.checks;
+        let (count, max) = if allowed { (changes, MAX_CHANGES) } else { (refusals, MAX_REFUSALS) };
+        if *count > max || self.connection.principal.is_broker() {
+            return;
+        }
+        let (resource_type, name) = resource.parts();
+        let resource_name = if *count == max { FURTHER } else { name }.chars().take(MAX_AUDITED_NAME).collect();
+        let decision = Decision::Access { allowed, operation, resource_type, resource_name };
+        if !self.out.audits.iter().rev().take(MAX_REFUSALS).any(|event| event.decision == decision) {
+            *count += 1;
+            self.audit(decision);
+        }
+    }
+}

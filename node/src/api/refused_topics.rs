@@ -1,0 +1,37 @@
+//! The topics of an administrative request that are refused before the request reaches the metadata store.
+
+use std::collections::BTreeMap;
+
+use millrace_metadata::{ItemError, Outcome};
+use millrace_types::ErrorCode;
+
+/// The refused topics, by name.
+#[derive(Default)]
+pub(super) struct RefusedTopics(BTreeMap<String, ErrorCode>);
+
+impl RefusedTopics {
+    /// Refuses the topic `name` with `error`. A topic that is named twice gets one `INVALID_REQUEST`, as in Kafka.
+    pub(super) fn add(&mut self, name: &str, error: ErrorCode) {
+        self.0.entry(name.to_owned()).and_modify(|code| *code = ErrorCode::InvalidRequest).or_insert(error);
+    }
+
+    /// Refuses the topic `name` unless `is_allowed`, and returns `is_allowed`.
+    pub(super) fn unless(&mut self, is_allowed: bool, name: &str) -> bool {
+        if !is_allowed {
+            self.add(name, ErrorCode::TopicAuthorizationFailed);
+        }
+        is_allowed
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// Returns each topic with its error.
+    pub(super) fn outcomes<T>(self) -> impl Iterator<Item = (String, Outcome<T>)> {
+        self.0.into_iter().map(|(name, code)| {
+            let text = if code == ErrorCode::InvalidRequest { "The topic is named twice." } else { code.message() };
+            (name, Err(ItemError::new(code, text)))
+        })
+    }
+}
