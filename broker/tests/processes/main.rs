@@ -6,8 +6,10 @@
 #[path = "../common/mod.rs"]
 mod common;
 
+mod access;
 mod admin_http;
 mod admin_http_cluster;
+mod admin_login;
 mod check;
 mod clean_marker;
 mod client_api;
@@ -20,12 +22,19 @@ mod garbage_batches;
 mod garbage_requests;
 mod join;
 mod kill_while_producing;
+mod login;
 mod majority;
 mod operations;
 mod orphans;
+mod peer_tls;
 mod peers;
+mod quotas;
 mod reassign;
+mod secure;
+mod secured_client;
 mod serve;
 mod share;
+mod tls;
+mod users;
 mod wiped;
 mod witness;
