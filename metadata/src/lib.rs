@@ -24,6 +24,7 @@ mod entry;
 pub mod gossip;
 mod identity;
 mod image;
+mod item_error;
 pub mod log;
 pub mod membership;
 pub mod moves;

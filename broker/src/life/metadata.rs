@@ -1,5 +1,7 @@
 //! Opens the metadata store at a start, and refuses a data directory that cannot run with this configuration.
 
+use std::fs::Permissions;
+use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -35,6 +37,7 @@ pub(super) fn open(
     let options = JournalOptions { create, ..JournalOptions::default() };
     disk.create_dir(Path::new(METADATA_DIR))?;
     disk.sync_dir(Path::new(""))?;
+    hide_credentials(config);
     let (journal, records, report) = Journal::open(disk, Path::new(METADATA_DIR), "metadata", options)?;
     tracing::debug!(records = records.len(), ?report, "opened the metadata journal");
     let broker = Broker {
@@ -56,9 +59,26 @@ pub(super) fn open(
         log: Settings { finalize_after: delay.map(Duration::from_millis), ..Settings::default() },
         seed: random::uuid().as_u128(),
     };
-    let store = MetadataStore::new(options, &records)?;
+    let store = MetadataStore::new(options, &records)?.with_initial_users(config.initial_users()?);
     check_reach(config, entered, store.image())?;
     Ok((store, journal))
+}
+
+/// Closes the folder of the journal to users outside its owner and group, if this broker uses logins. The journal holds
+/// salted credentials, with which a reader could guess passwords offline.
+fn hide_credentials(config: &Config) {
+    let has_sasl = config.listeners.iter().any(|listener| config.protocol(&listener.name).has_sasl());
+    if !has_sasl && config.broker.get("initial.users.file").is_none() {
+        return;
+    }
+    let path = config.data_dir.join(METADATA_DIR);
+    let closed = std::fs::metadata(&path).and_then(|folder| match folder.permissions().mode() {
+        mode if mode & 0o007 == 0 => Ok(()),
+        mode => std::fs::set_permissions(&path, Permissions::from_mode(mode & 0o7770)),
+    });
+    if let Err(error) = closed {
+        tracing::warn!(%error, path = %path.display(), "other users of this machine may read the salted credentials");
+    }
 }
 
 /// Returns the cluster's founding brokers. The metadata store uses them only if its journal is empty.

@@ -3,6 +3,7 @@
 pub(crate) mod banner;
 mod duplicate;
 mod entering;
+mod initial_users;
 pub(crate) mod janitor;
 mod knocking;
 pub(crate) mod majority;

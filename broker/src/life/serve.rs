@@ -27,18 +27,20 @@ use millrace_types::{Incarnation, TopicPartition};
 
 use super::entering::{self, Entered};
 use super::shutdown::Running;
-use super::{banner, duplicate, janitor, majority, metadata, orphans, peers};
+use super::{banner, duplicate, initial_users, janitor, majority, metadata, orphans, peers};
 use crate::actor::journal_thread::JournalThread;
 use crate::actor::threads::Arbiters;
+use crate::audit::AuditLog;
 use crate::clock::Clock;
 use crate::config::{Config, own_id};
 use crate::error::StartError;
 use crate::listener::Listener;
 use crate::logging::{self, Filter};
 use crate::net::address::ListenerAddress;
+use crate::net::strangers::Strangers;
 use crate::server_state::{Expulsion, Parts, ServerState};
 use crate::signals::Signals;
-use crate::{descriptors, http, metrics, random};
+use crate::{descriptors, http, metrics, oauth, random};
 
 /// How long a standalone broker waits at startup for all its partitions to have leaders. After that it serves the
 /// partitions that have one.
@@ -54,6 +56,7 @@ const CLUSTER_LEADERS: Duration = Duration::from_secs(5);
 /// When it cannot start, or a copy of its data directory has taken its place.
 pub(crate) fn run(config: Config) -> Result<(), StartError> {
     let filter = logging::start(&config.broker, &config.notices)?;
+    config.warn_of_clear_logins();
     logging::abort_on_panic();
     descriptors::raise_limit();
     let ended = System::new().block_on(serve(config, filter));
@@ -117,12 +120,14 @@ fn print(text: String) {
 async fn start(mut config: Config, filter: Filter) -> Result<(Running, String), StartError> {
     let clock = Clock::start();
     let recorder = metrics::install()?;
+    let tokens = oauth::start(&config)?;
     let locked = entering::lock(&config)?;
-    let listeners = config.listeners.iter().cloned().map(Listener::bind).collect::<Result<Vec<_>, _>>()?;
-    let admin = config.admin.map(http::bind).transpose()?;
+    let bind = |address: &ListenerAddress| Listener::bind(address.clone(), config.security_of(&address.name));
+    let listeners = config.listeners.iter().map(bind).collect::<Result<Vec<_>, _>>()?;
+    let admin = http::Port::bind(&config, &banner::host_name())?;
     let bound: Vec<ListenerAddress> = listeners.iter().map(|listener| listener.address.clone()).collect();
     let entering = entering::enter(&mut config, locked, &bound);
-    let entered = http::waiting::answer_during(admin.as_ref().map(|(listener, _)| listener), entering).await?;
+    let entered = http::waiting::answer_during(admin.as_ref(), entering).await?;
     let (mut wal, mut remembered) = open(&entered.data_dir)?;
     let (store, journal) = metadata::open(&config, &entered, &wal, &bound)?;
     let Entered { data_dir, port, contacts, .. } = entered;
@@ -133,7 +138,9 @@ async fn start(mut config: Config, filter: Filter) -> Result<(Running, String), 
     orphans::forget(&found, &*disk, &mut wal, &mut remembered)?;
     let store = store.with_left_behind(found.left_behind());
     let needs_acceptance = duplicate::needs_acceptance(store.image(), me);
-    let node = front(&config, wal.starts().current.incarnation, store.image(), contacts);
+    let audit = AuditLog::start(&config.broker, me.broker, clock)?;
+    let mut node = front(&config, wal.starts().current.incarnation, store.image(), contacts);
+    node.tokens = Some(tokens);
     filter.serve(&node.loggers);
 
     let identity = peers::Identity::of(&data_dir, &wal);
@@ -146,6 +153,8 @@ async fn start(mut config: Config, filter: Filter) -> Result<(Running, String), 
     let storage = storage.map_err(StartError::Thread)?;
     let shared = ServerState::new(Parts {
         clock,
+        audit,
+        strangers: Strangers::of(&config.broker),
         arbiters: config.arbiters,
         node: Arc::new(node),
         storage: storage.handle(),
@@ -153,7 +162,7 @@ async fn start(mut config: Config, filter: Filter) -> Result<(Running, String), 
         disk,
         directory_id: data_dir.identity().directory_id,
         members: config.members.clone(),
-        has_peer_port: port.is_some(),
+        peer_tls: port.as_ref().map(|port| port.tls.clone()),
         internal_listener: bound.first().map_or("", |address| &address.name).into(),
     });
     let journal = JournalThread::start(journal, Arc::clone(shared.inbox(shared.placement.metadata())));
@@ -165,22 +174,15 @@ async fn start(mut config: Config, filter: Filter) -> Result<(Running, String), 
 
     orphans::remove(&found, &shared.disk, &shared.storage);
     janitor::start(&shared, recorder.clone());
-    let mut admin_address = None;
-    let http = match admin {
-        None => None,
-        Some((listener, address)) => {
-            admin_address = Some(address);
-            Some(http::start(listener, http::State::new(&shared, recorder))?)
-        }
-    };
+    let http = admin.as_ref().map(|port| http::start(port, &shared, recorder)).transpose()?;
     tokio::select! {
-        () = led(&shared, data_dir.identity().joined.is_some(), needs_acceptance) => {}
+        () = led(&shared, &config, &data_dir, needs_acceptance) => {}
         () = shared.until_expelled() => {}
     }
     let may_serve = shared.expulsion().is_none();
     let accepting = listeners.into_iter().filter(|_| may_serve).flat_map(|one| one.accept(&shared)).collect();
     shared.set_ready(may_serve);
-    let banner = banner::text(&config, data_dir.identity(), &bound, admin_address, peer.as_ref());
+    let banner = banner::text(&config, data_dir.identity(), &bound, admin.as_ref().map(|port| &*port.url), peer.as_ref());
     Ok((Running { shared, accepting, http, arbiters, storage, peers, data_dir }, banner))
 }
 
@@ -198,13 +200,13 @@ fn front(config: &Config, incarnation: Incarnation, replayed: &Image, contacts: 
     FrontState::new(directory, settings, random::seed())
 }
 
-/// Waits, for a limited time, until the partitions of this broker have leaders.
+/// Waits, for a limited time, until the partitions of this broker have leaders, and its initial users exist.
 ///
-/// If the broker entered its cluster through seeds (`has_joined`), it first waits, without a time limit, until it has
+/// If the broker entered its cluster through seeds, it first waits, without a time limit, until it has
 /// registered and the cluster is open to clients. With `needs_acceptance` it also waits for a session with another
 /// broker, in case its data directory is a copy.
-async fn led(shared: &Arc<ServerState>, has_joined: bool, needs_acceptance: bool) {
-    if has_joined {
+async fn led(shared: &Arc<ServerState>, config: &Config, data_dir: &DataDir, needs_acceptance: bool) {
+    if data_dir.identity().joined.is_some() {
         majority::until_open(shared).await;
     }
     if needs_acceptance {
@@ -215,6 +217,7 @@ async fn led(shared: &Arc<ServerState>, has_joined: bool, needs_acceptance: bool
         let missing = shared.starting.missing();
         tracing::warn!(missing, "some partitions have no leader yet; the others are served");
     }
+    initial_users::until_created(shared, config, data_dir.is_fresh()).await;
 }
 
 /// Opens the write-ahead log and records this process start in it. Returns the log and each replica's stored state.

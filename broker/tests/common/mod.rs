@@ -5,8 +5,11 @@
 pub mod cluster;
 pub mod joined;
 pub mod numbers;
+pub mod peer_port;
+pub mod pki;
 pub mod proxy;
 pub mod transactions;
+pub mod users;
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpStream};
@@ -58,6 +61,11 @@ impl Broker {
     /// Waits for a log line that contains `text`, and returns it.
     pub fn logged(&self, text: &str) -> String {
         until(text, || self.log.lock().expect("no panic").iter().find(|line| line.contains(text)).cloned())
+    }
+
+    /// Returns the lines that the broker has logged so far.
+    pub fn log(&self) -> Vec<String> {
+        self.log.lock().expect("no panic").clone()
     }
 
     /// Checks that the broker runs, has logged no error or panic, and has never used more than `limit` bytes of memory.

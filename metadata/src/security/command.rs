@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::credential::{Credential, InitialUsers};
 use super::quotas::Rate;
-use crate::outcome::Outcome;
+use crate::item_error::Outcome;
 
 /// A change of users, ACLs or quotas. Each item of a list is accepted or refused on its own.
 ///

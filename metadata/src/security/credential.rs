@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use millrace_types::{ErrorCode, ScramMechanism, Secret};
 use serde::{Deserialize, Serialize};
 
-use crate::outcome::{ItemError, Outcome};
+use crate::item_error::{ItemError, Outcome};
 
 /// The longest name of a user with a password, in bytes.
 const MAX_NAME_LEN: usize = 255;

@@ -4,6 +4,7 @@
 //! [`Waiting`] that is resumed with each answer to its calls. Handlers keep no state between requests; the state of a
 //! connection is in its [`ConnectionState`](crate::connection_state::ConnectionState).
 
+mod access;
 mod acls;
 mod add_offsets_to_txn;
 mod add_partitions_to_txn;
@@ -15,6 +16,7 @@ mod answer;
 mod api_versions;
 mod authorized;
 mod broker_loggers;
+mod client_quotas;
 mod config_resource;
 mod consumer_group_describe;
 mod consumer_group_heartbeat;
@@ -56,13 +58,18 @@ mod list_transactions;
 mod lookup;
 mod metadata;
 mod metadata_call;
+mod mutation_quota;
 mod offset_commit;
 mod offset_delete;
 mod offset_fetch;
 mod offset_for_leader_epoch;
 mod outbox;
 mod produce;
+mod refused_topics;
 pub mod reports;
+mod sasl_authenticate;
+mod sasl_handshake;
+mod security_call;
 mod share;
 mod share_acknowledge;
 mod share_fetch;
@@ -76,8 +83,10 @@ mod tests;
 mod transaction_call;
 mod txn_offset_commit;
 mod unregister_broker;
+mod user_scram_credentials;
 mod write_txn_markers;
 
+pub(crate) use access::Checks;
 pub use answer::BuildJob;
 pub use context::Context;
 pub use elections::asks_for_leaders;

@@ -4,6 +4,7 @@
 //! that log, and starts, reconfigures and stops this broker's replicas as entries are applied.
 
 mod event;
+mod initial_users;
 mod leaders;
 mod news;
 mod orphans;

@@ -10,6 +10,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use millrace_metadata::config::BrokerConfig;
 use millrace_metadata::log::{Effect, Event, Log, LogOptions, Members, Message, Settings};
+use millrace_metadata::security::InitialUsers;
 use millrace_metadata::{
     Broker, Command, CommandResult, Entry, FinishReassignment, Image, Local, Proposer, Replay, ReplayError,
 };
@@ -19,6 +20,7 @@ use millrace_storage::DiskError;
 use millrace_types::{BrokerId, Instant, Now, TopicId, TopicPartition};
 
 use super::event::{MetadataEffect, MetadataEvent};
+use super::initial_users::Proposing;
 use super::leaders::Awaited;
 use super::retiring::Retiring;
 use super::spread::Spread;
@@ -70,6 +72,7 @@ pub struct MetadataStore {
     retiring: Retiring,
     /// The partition of each pending `FinishReassignment` command, by the command's ticket.
     finishing: BTreeMap<u64, TopicPartition>,
+    initial_users: Proposing,
     /// The time of the latest `Timer` effect.
     timer: Instant,
 }
@@ -101,6 +104,7 @@ impl MetadataStore {
             fresh: BTreeSet::new(),
             retiring: Retiring::default(),
             finishing: BTreeMap::new(),
+            initial_users: Proposing::default(),
             timer: Instant::NEVER,
         })
     }
@@ -110,6 +114,13 @@ impl MetadataStore {
     #[must_use]
     pub fn with_left_behind(mut self, left: impl IntoIterator<Item = (TopicPartition, Part)>) -> Self {
         self.retiring = Retiring::left_behind(left);
+        self
+    }
+
+    /// Adds the users that the store creates if the cluster has none.
+    #[must_use]
+    pub fn with_initial_users(mut self, users: Option<InitialUsers>) -> Self {
+        self.initial_users = Proposing::new(users);
         self
     }
 
@@ -277,6 +288,15 @@ impl MetadataStore {
         }
     }
 
+    fn propose_initial_users(&mut self, now: Now, out: &mut Vec<MetadataEffect>) {
+        if self.registered
+            && let Some(command) = self.initial_users.due(now.instant, &self.image, self.next_ticket + 1)
+        {
+            self.next_ticket += 1;
+            self.run(now, Event::Commit { ticket: self.next_ticket, command }, out);
+        }
+    }
+
     fn led(&mut self, partition: TopicPartition, out: &mut Vec<MetadataEffect>) {
         self.fresh.remove(&partition);
         self.awaited.led(partition, out);
@@ -293,6 +313,7 @@ impl MetadataStore {
             // A failure needs no retry here: the partition's leader reports the completed reassignment again.
             tracing::debug!(%partition, ?result, "FinishReassignment command returned");
         }
+        self.initial_users.answered(now.instant, ticket, &result);
         let Some(to) = self.asked.remove(&ticket) else { return };
         if matches!(result, CommandResult::Failed(_)) || epoch <= self.log.applied_everywhere() {
             self.await_leaders(now, to, result, out);
@@ -365,6 +386,7 @@ fn topics(image: &Image, result: &CommandResult) -> Vec<TopicId> {
         | CommandResult::Registered
         | CommandResult::AcceptorsSet
         | CommandResult::Membership(_)
+        | CommandResult::Security(_)
         | CommandResult::Failed(_) => Vec::new(),
     }
 }
@@ -397,6 +419,7 @@ impl Core for MetadataStore {
             MetadataEvent::Timer => self.timer(now, out),
         }
         self.note_registration(out);
+        self.propose_initial_users(now, out);
         for (to, result) in self.spread.release(now, self.log.applied_everywhere()) {
             self.await_leaders(now, to, result, out);
         }
@@ -404,7 +427,7 @@ impl Core for MetadataStore {
             self.retiring.remind(now.instant, &self.image, self.broker, out);
         }
         let waits = self.awaited.deadline().min(self.spread.deadline()).min(self.retiring.deadline());
-        let timer = waits.min(self.log.deadline());
+        let timer = waits.min(self.log.deadline()).min(self.initial_users.deadline());
         if timer != self.timer {
             self.timer = timer;
             out.push(MetadataEffect::Timer(timer));

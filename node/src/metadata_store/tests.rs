@@ -22,6 +22,7 @@ use super::{LEADER_WAIT, MetadataEffect, MetadataEvent, MetadataStore, StoreOpti
 use crate::mutation::{Mutation, assert_noticed, with_broken};
 
 mod cluster;
+mod initial_users;
 mod journal;
 
 /// A host that carries out the effects of a store as far as the test needs it.

@@ -1,0 +1,35 @@
+//! Delays the first client of a new cluster until the users of `initial.users.file` exist.
+
+use std::time::Duration;
+
+use crate::config::Config;
+use crate::server_state::ServerState;
+
+/// How often the metadata is checked for users.
+const INTERVAL: Duration = Duration::from_millis(2);
+
+/// The longest wait. Creating the users takes one entry of the metadata log, unless a majority or the disk is missing.
+const PATIENCE: Duration = Duration::from_secs(10);
+
+/// Waits until the cluster has a user, if this broker has users to create. Otherwise a script that starts a broker and
+/// logs in at once could be refused.
+///
+/// Only a finalized cluster can store users. A new cluster finalizes itself as soon as it is founded, so a broker whose
+/// data directory `is_fresh` waits for that too. An upgraded broker serves its clients without the users.
+pub(super) async fn until_created(shared: &ServerState, config: &Config, is_fresh: bool) {
+    let is_pending = || {
+        let image = shared.node.directory.image();
+        // A cluster without its first entry may be waiting for brokers that are started after this one is ready.
+        let is_new = is_fresh && (image.epoch() > 0 || !shared.has_other_brokers());
+        !image.security().has_users() && (image.membership().is_finalized() || is_new)
+    };
+    let wait = async {
+        while is_pending() {
+            tokio::time::sleep(INTERVAL).await;
+        }
+    };
+    let has_file = config.broker.get("initial.users.file").is_some_and(|path| !path.is_empty());
+    if has_file && tokio::time::timeout(PATIENCE, wait).await.is_err() {
+        tracing::warn!("the users of `initial.users.file` do not exist yet; clients are served without them");
+    }
+}
