@@ -83,7 +83,7 @@ fn text(name: &str, report: &Report, values: bool) -> String {
     if values && report.config.is_some() {
         let mut rows = vec![vec!["KEY".to_owned(), "VALUE".to_owned(), "SOURCE".to_owned()]];
         rows.extend(report.in_force.iter().map(|row| {
-            vec![row.key.to_owned(), row.value.clone().unwrap_or_else(|| "-".to_owned()), source(row).to_owned()]
+            vec![row.key.clone(), row.value.clone().unwrap_or_else(|| "-".to_owned()), source(row).to_owned()]
         }));
         text += &table(&rows);
         text.push('\n');

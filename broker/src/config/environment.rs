@@ -2,15 +2,22 @@
 
 use std::collections::BTreeMap;
 
-use millrace_metadata::config::{broker_keys, why_no_effect};
+use millrace_metadata::config::{broker_keys, listener_key, why_no_effect};
 
+use super::Flags;
 use super::layers::{Origin, Values, similar};
 
 /// The prefix of this program's environment variables.
 const PREFIX: &str = "MILLRACE_";
 
 /// Variables that set command-line flags, not configuration keys.
-const OTHERS: [&str; 3] = ["MILLRACE_CONFIG", "MILLRACE_BOOTSTRAP", "MILLRACE_BOOTSTRAP_SERVER"];
+const OTHERS: [&str; 5] = [
+    "MILLRACE_CONFIG",
+    "MILLRACE_BOOTSTRAP",
+    "MILLRACE_BOOTSTRAP_SERVER",
+    "MILLRACE_CLIENT_CONFIG",
+    "MILLRACE_PASSWORD",
+];
 
 /// Variables named after the flags of `serve`, with the keys that they set. A variable named after the key takes
 /// precedence: `MILLRACE_LOG_DIR` overrides `MILLRACE_DATA_DIR`.
@@ -30,14 +37,22 @@ pub fn variables() -> impl Iterator<Item = (String, String)> {
 
 /// Applies the configuration keys that are set by environment variables. An unknown `MILLRACE_` variable causes only a
 /// warning, since tools such as Kubernetes also add variables.
-pub(super) fn read(environment: impl Iterator<Item = (String, String)>, values: &mut Values) {
-    let flags = FLAGS.map(|(name, key)| (name.to_owned(), key));
+pub(super) fn read(environment: impl Iterator<Item = (String, String)>, flags: &Flags, values: &mut Values) {
+    let of_flags = FLAGS.map(|(name, key)| (name.to_owned(), key));
     let keys: BTreeMap<String, &'static str> =
-        broker_keys().map(|key| (variable(key.name), key.name)).chain(flags).collect();
+        broker_keys().map(|key| (variable(key.name), key.name)).chain(of_flags).collect();
     // Sort by name, so that the messages are deterministic. The order also lets a variable named after a key
     // (`MILLRACE_LOG_DIR`) override the one named after its flag (`MILLRACE_DATA_DIR`).
     let mine: BTreeMap<String, String> =
         environment.filter(|(name, _)| name.starts_with(PREFIX) && !OTHERS.contains(&name.as_str())).collect();
+    let mut listeners: Vec<&str> = ["MILLRACE_LISTEN", "MILLRACE_LISTENERS"]
+        .iter()
+        .filter_map(|name| mine.get(*name))
+        .map(String::as_str)
+        .collect();
+    listeners.extend(values.known.get("listeners").map(|setting| setting.value.as_str()));
+    listeners.extend(flags.values.iter().filter(|(_, key, _)| key == "listeners").map(|(.., value)| value.as_str()));
+    let listeners = listener_names(&listeners.join(","));
     for (name, value) in mine {
         let place = format!("environment variable {name}");
         if let Some(key) = keys.get(&name) {
@@ -45,6 +60,10 @@ pub(super) fn read(environment: impl Iterator<Item = (String, String)>, values: 
             continue;
         }
         if is_of_service(&name, &value) {
+            continue;
+        }
+        if let Some(key) = key_of_listener(&name, &listeners) {
+            values.set(&key, &value, place, Origin::Environment);
             continue;
         }
         let guess = name.trim_start_matches(PREFIX).to_ascii_lowercase().replace('_', ".");
@@ -55,6 +74,37 @@ pub(super) fn read(environment: impl Iterator<Item = (String, String)>, values: 
             values.notices.push(format!("{place}: this variable matches no configuration key{hint}"));
         }
     }
+}
+
+/// Returns the names in a value of `listeners`, in lower case.
+fn listener_names(listeners: &str) -> Vec<String> {
+    let names = listeners.split(',').filter_map(|address| address.split_once("://"));
+    names.map(|(name, _)| name.trim_matches([' ', '"', '\'']).to_ascii_lowercase()).collect()
+}
+
+/// Returns the key `listener.name.NAME.KEY` that the variable `name` sets.
+///
+/// An underscore stands for a dot, but is also part of listener names such as `SASL_SSL`. So the names of the
+/// `listeners` are tried first. For any other listener, the shortest ending that is a key of TLS or SASL counts.
+fn key_of_listener(name: &str, listeners: &[String]) -> Option<String> {
+    let rest = name.strip_prefix("MILLRACE_LISTENER_NAME_")?.replace("__", "_").to_ascii_lowercase();
+    let key = |listener: &str, ending: &str| {
+        format!("listener.name.{listener}.{}", ending.replace("scram_sha_", "scram-sha-").replace('_', "."))
+    };
+    let mut named: Vec<(usize, String)> = listeners
+        .iter()
+        .filter_map(|listener| {
+            let ending = rest.strip_prefix(&listener.replace('-', "_"))?.strip_prefix('_')?;
+            Some((ending.len(), key(listener, ending)))
+        })
+        .collect();
+    named.sort();
+    let splits = rest.rmatch_indices('_').map(|(at, _)| (&rest[..at], &rest[at + 1..]));
+    let endings =
+        splits.filter(|(_, ending)| ["ssl_", "sasl_", "connections_"].iter().any(|kind| ending.starts_with(kind)));
+    let guessed: Vec<String> = endings.map(|(listener, ending)| key(listener, ending)).collect();
+    let supported = named.iter().map(|(_, key)| key).chain(&guessed).find(|key| listener_key(key).is_some());
+    supported.or_else(|| guessed.first()).cloned()
 }
 
 /// Returns the name of the environment variable for a configuration key.

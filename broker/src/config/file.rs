@@ -4,11 +4,12 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
+use millrace_client::properties;
 use toml::de::{DeTable, DeValue};
 
 use super::layers::{Origin, Values};
 use super::place::Source;
-use super::{properties, text};
+use super::text;
 use crate::error::StartError;
 
 /// Reads a configuration file into `values`.
@@ -20,7 +21,9 @@ pub(super) fn read(path: &Path, values: &mut Values) {
             "YAML is not read here; write the keys as TOML, or as in a Kafka broker's server.properties".to_owned();
         return values.fault(StartError::ConfigSyntax { place: name, reason });
     }
-    match text::read(path, |text| is_properties(path, text)) {
+    let text = text::read(path, |text| is_properties(path, text));
+    values.has_pem = text.as_ref().is_ok_and(|text| text.contains("-----BEGIN"));
+    match text {
         Err(source) => values.fault(StartError::ConfigFile { path: path.to_owned(), source }),
         Ok(text) if is_properties(path, &text) => read_properties(&name, &text, values),
         Ok(text) => read_toml(&name, &text, values),
@@ -60,7 +63,9 @@ fn read_properties(name: &str, text: &str, values: &mut Values) {
             values.fault(StartError::ConfigSyntax { place, reason });
             return;
         }
-        if let Some(line) = last.get(&property.key).filter(|line| **line != property.line) {
+        if let Some(line) = last.get(&property.key).filter(|line| **line != property.line)
+            && !values.may_be_pem(&property.key)
+        {
             values.notice(place, &property.key, &format!("line {line} sets it again, and the last value applies"));
             continue;
         }
@@ -93,7 +98,8 @@ fn read_toml(name: &str, text: &str, values: &mut Values) {
     found.sort_by_key(|(_, start, _)| *start);
     for (key, start, value) in found {
         let place = file.place(&(start..start));
-        match plain(value) {
+        // The subject of a certificate contains commas, so semicolons separate the super users.
+        match plain(value, if key == "super.users" { ";" } else { "," }) {
             Some(value) => values.set(&key, &value, place, Origin::Toml),
             None => {
                 let reason = format!("`{key}` is a {}, which no key takes", value.type_str());
@@ -114,9 +120,9 @@ fn flatten<'a, 'i>(prefix: &str, table: &'a DeTable<'i>, found: &mut Vec<(String
     }
 }
 
-/// Converts a TOML value to the text that [`Values::set`] reads. An array becomes a comma-separated list. `None` for a
+/// Converts a TOML value to the text that [`Values::set`] reads. An array is joined with `separator`. `None` for a
 /// TOML type that no configuration key accepts.
-fn plain(value: &DeValue<'_>) -> Option<String> {
+fn plain(value: &DeValue<'_>, separator: &str) -> Option<String> {
     match value {
         DeValue::String(text) => Some(text.to_string()),
         DeValue::Integer(number) => i64::from_str_radix(number.as_str(), number.radix()).ok().map(|n| n.to_string()),
@@ -125,9 +131,9 @@ fn plain(value: &DeValue<'_>) -> Option<String> {
         DeValue::Array(elements) => {
             let elements: Option<Vec<String>> = elements
                 .iter()
-                .map(|element| if element.get_ref().is_array() { None } else { plain(element.get_ref()) })
+                .map(|element| if element.get_ref().is_array() { None } else { plain(element.get_ref(), separator) })
                 .collect();
-            elements.map(|elements| elements.join(","))
+            elements.map(|elements| elements.join(separator))
         }
         DeValue::Datetime(_) | DeValue::Table(_) => None,
     }

@@ -28,19 +28,15 @@ pub(super) fn settle(values: &mut Values) {
                 "`controller.listener.names` does not say which of `listeners` is the controller's, and clients would be served there"
                     .to_owned(),
             ),
-            "authorizer.class.name"
-                if !value(key).is_empty() && !value("allow.everyone.if.no.acl.found").eq_ignore_ascii_case("true") =>
+            "security.inter.broker.protocol"
+                if !matches!(value(key).to_ascii_uppercase().as_str(), "" | "PLAINTEXT")
+                    && values.place("cluster.key.file").is_none() =>
             {
                 Some(
-                    "there is no access control yet, and every client could do everything: remove the key if the \
-                     network admits only trusted clients"
+                    "traffic between brokers is not encrypted without `cluster.key.file`: set that, or remove this key \
+                     if their network is private"
                         .to_owned(),
                 )
-            }
-            "security.inter.broker.protocol"
-                if !matches!(value(key).to_ascii_uppercase().as_str(), "" | "PLAINTEXT") =>
-            {
-                Some("traffic between brokers is not encrypted: remove the key if their network is private".to_owned())
             }
             "controller.quorum.voters" | "controller.quorum.bootstrap.servers" => others(values, value(key)),
             _ => None,

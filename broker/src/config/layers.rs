@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use millrace_metadata::config::{
-    BrokerConfig, BrokerConfigErrors, ConfigError, broker_key, broker_keys, why_no_effect,
+    BrokerConfig, BrokerConfigErrors, ConfigError, broker_keys, listener_key, startup_key, why_no_effect,
 };
 
 use super::path;
@@ -18,27 +18,38 @@ pub(super) enum Origin {
     Flag,
 }
 
-/// A configuration value and where it was set: in a file, an environment variable or a flag.
-#[derive(Debug, Clone)]
+/// A configuration value and where it was set: in a file, an environment variable or a flag. It has no `Debug`, since
+/// the value may be a password.
+#[derive(Clone)]
 pub(super) struct Setting {
     pub(super) value: String,
     pub(super) place: String,
 }
 
 /// The values set so far; a later value overrides an earlier one.
-#[derive(Debug, Default)]
+#[derive(Default)]
 pub(super) struct Values {
-    pub(super) known: BTreeMap<&'static str, Setting>,
+    pub(super) known: BTreeMap<String, Setting>,
     /// Kafka's keys that Millrace does not have.
     pub(super) foreign: BTreeMap<String, Setting>,
     /// The name of the configuration file, if it was written for a Kafka broker.
     pub(super) kafkas: Option<String>,
+    /// Whether the configuration file contains PEM text, whose lines could be mistaken for keys.
+    pub(super) has_pem: bool,
     pub(super) faults: Vec<StartError>,
     pub(super) notices: Vec<String>,
 }
 
-/// The keys whose value is a path.
-const PATHS: [&str; 3] = ["cluster.file", "cluster.key.file", "log.dir"];
+/// The keys whose value is a path, besides those whose name ends in `.location`.
+const PATHS: [&str; 7] = [
+    "audit.log.file",
+    "cluster.file",
+    "cluster.key.file",
+    "initial.users.file",
+    "log.dir",
+    "sasl.oauthbearer.jwks.endpoint.url",
+    "security.dir",
+];
 
 impl Values {
     /// Sets a key, or records why it cannot be set.
@@ -48,15 +59,26 @@ impl Values {
             Origin::Environment | Origin::Properties => unquoted(value.trim()),
             Origin::Toml | Origin::Flag => value,
         };
-        let has_effect = key == "log.dirs" || broker_key(key).is_some();
-        if has_effect && value.contains("${") {
-            let reason = format!("`{key}` holds `{value}`: ${{...}} is not expanded; write the value itself");
-            return self.fault(StartError::ConfigSyntax { place, reason });
+        let known = startup_key(key);
+        if value.contains("${") {
+            const REASON: &str = "${...} is not expanded; write the value itself";
+            match known.map(|known| known.name).or_else(|| (key == "log.dirs").then_some(key)) {
+                // A rule for principals refers to a named group of its pattern in this way.
+                None | Some("ssl.principal.mapping.rules") => {}
+                // A Kafka configuration may have these keys although no listener uses them. Their values can be secret.
+                Some(name) if name.starts_with("ssl.") || name.starts_with("sasl.") || name == "super.users" => {
+                    self.notice(place.clone(), key, REASON);
+                }
+                Some(_) => {
+                    let reason = format!("`{key}` holds `{value}`: {REASON}");
+                    return self.fault(StartError::ConfigSyntax { place, reason });
+                }
+            }
         }
         if key == "log.dirs" {
             return self.set_directories(value, place, origin);
         }
-        let Some(known) = broker_key(key) else { return self.set_foreign(key, value, place, origin) };
+        let Some(known) = known else { return self.set_foreign(key, value, place, origin) };
         if value.is_empty() && is_left_out(known.name, origin) {
             return;
         }
@@ -69,7 +91,10 @@ impl Values {
         };
         match BrokerConfig::check_value(known.name, &value) {
             Ok(_) => {
-                self.known.insert(known.name, Setting { value, place });
+                // One spelling of a listener's key lets a later source override an earlier one.
+                let listener =
+                    listener_key(key).map(|(name, _)| format!("listener.name.{}.", name.to_ascii_lowercase()));
+                self.known.insert(listener.unwrap_or_default() + known.name, Setting { value, place });
             }
             Err(ConfigError::Unsupported { reason, .. }) if origin == Origin::Properties => {
                 self.notice(place, &format!("{key}={value}"), &reason);
@@ -100,6 +125,13 @@ impl Values {
     fn set_foreign(&mut self, key: &str, value: &str, place: String, origin: Origin) {
         if why_no_effect(key).is_some() {
             self.foreign.insert(key.to_owned(), Setting { value: value.to_owned(), place });
+        } else if self.may_be_pem(key) && matches!(origin, Origin::Properties | Origin::Toml) {
+            if origin == Origin::Properties {
+                self.notice(place, "this line", "it has no key; end each line of a PEM text but the last with \\");
+            } else {
+                let reason = "this line has no key; put a PEM text between \"\"\" and \"\"\"".to_owned();
+                self.fault(StartError::ConfigSyntax { place, reason });
+            }
         } else if origin == Origin::Properties {
             // In a file written for Kafka, an unknown key is only a warning: it may belong to a Kafka plugin.
             let hint = similar(key).map(|similar| format!(" (did you mean `{similar}`?)")).unwrap_or_default();
@@ -107,6 +139,11 @@ impl Values {
         } else {
             self.fault(StartError::UnknownKey { place, key: key.to_owned(), similar: similar(key) });
         }
+    }
+
+    /// Whether a supposed key of the file may be a line of a private key. No message quotes such a key.
+    pub(super) fn may_be_pem(&self, key: &str) -> bool {
+        self.has_pem && !key.contains('.') && startup_key(key).is_none()
     }
 
     /// Records an error that prevents the start.
@@ -146,7 +183,7 @@ impl Values {
     /// Builds the configuration from all values. For each contradiction between values, records an error that names
     /// where one of the conflicting values was set.
     pub(super) fn together(&mut self) -> BrokerConfig {
-        let (config, errors) = BrokerConfig::gather(self.known.iter().map(|(key, setting)| (*key, &setting.value)));
+        let (config, errors) = BrokerConfig::gather(self.known.iter().map(|(key, setting)| (key, &setting.value)));
         for error in errors {
             let text = error.to_string();
             let place = text.split(' ').find_map(|word| self.place(word)).unwrap_or("configuration").to_owned();
@@ -158,8 +195,11 @@ impl Values {
 
 /// Returns the key's value, with `~` expanded if it is a path.
 fn spelled(key: &str, value: &str) -> Result<String, String> {
-    if PATHS.contains(&key) {
-        path::expand(value).map_err(|reason| format!("`{key}`: {reason}"))
+    let expand = |value: &str| path::expand(value).map_err(|reason| format!("`{key}`: {reason}"));
+    if PATHS.contains(&key) || key.ends_with(".location") {
+        expand(value)
+    } else if key.ends_with(".locations") {
+        Ok(value.split(',').map(str::trim).map(expand).collect::<Result<Vec<_>, _>>()?.join(","))
     } else {
         Ok(value.to_owned())
     }

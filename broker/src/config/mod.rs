@@ -2,6 +2,8 @@
 //! `server.properties`). One table in the metadata crate defines the keys, their types and their defaults. All errors
 //! are reported together, each with the location of its setting.
 
+mod admin;
+mod access;
 mod cluster_file;
 mod environment;
 mod file;
@@ -10,15 +12,17 @@ mod kafka;
 mod keys;
 mod layers;
 mod listeners;
+mod logins;
 mod members;
 mod path;
+mod peer_tls;
 mod peering;
 mod place;
-mod properties;
 mod report;
-mod text;
+pub(crate) mod security_dir;
+pub(crate) mod text;
 
-use std::net::{SocketAddr, ToSocketAddrs};
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
 use millrace_metadata::config::BrokerConfig;
@@ -26,8 +30,10 @@ use millrace_metadata::config::BrokerConfig;
 use crate::error::StartError;
 use crate::logging;
 use crate::net::address::ListenerAddress;
+use crate::tls::peer_stores::PeerStores;
 use layers::Values;
 
+pub(crate) use admin::{ADMIN_LISTENER, demands_login};
 pub use environment::variables;
 pub(crate) use id::own_id;
 pub use keys::Keys;
@@ -64,10 +70,14 @@ pub struct Config {
     pub broker: BrokerConfig,
     /// The addresses to bind.
     pub listeners: Vec<ListenerAddress>,
+    /// The protocol and the certificates of each listener, by its name.
+    listener_security: std::collections::BTreeMap<String, crate::tls::ListenerSecurity>,
     /// The addresses advertised to clients.
     pub advertised: Advertised,
     /// Address of the HTTP interface; `None` if it is disabled.
     pub admin: Option<SocketAddr>,
+    /// The protection of the HTTP interface.
+    pub admin_protocol: millrace_types::SecurityProtocol,
     /// The data directory.
     pub data_dir: PathBuf,
     /// Threads that serve connections and partitions.
@@ -78,6 +88,8 @@ pub struct Config {
     pub peering: Peering,
     /// The keys of `cluster.key.file`.
     pub keys: Keys,
+    /// The operator's certificate and CAs for TLS between brokers; `None` if they are derived from the keys.
+    pub(crate) peer_stores: Option<std::sync::Arc<PeerStores>>,
     /// Warnings about settings that have no effect. Each says where the setting was made and why it is ignored.
     pub notices: Vec<String>,
 }
@@ -96,13 +108,16 @@ impl Config {
     fn new(values: &mut Values) -> Option<Self> {
         let broker = values.together();
         let members = values.noted("cluster.file", members::of(&broker));
-        let listeners = listeners::bound(&broker)
-            .and_then(|listeners| listeners::check_protocols(&broker, &listeners).map(|()| listeners));
-        let listeners = values.noted("listeners", listeners);
+        let listeners = values.noted("listeners", listeners::bound(&broker));
+        let security = listeners.as_deref().and_then(|all| values.noted("listeners", listeners::security(&broker, all)));
         let advertised = listeners.as_deref().map(|listeners| Advertised::new(&broker, listeners));
         let advertised = advertised.and_then(|advertised| values.noted("advertised.listeners", advertised));
-        let admin = values.noted("admin.listener", admin(&broker));
+        let admin_protocol = values.noted("admin.security.protocol", admin::protocol(&broker));
+        let protocols = security.iter().flatten().map(|(name, one)| (name.as_str(), one.protocol));
+        logins::check_all(values, &broker, protocols.chain(admin_protocol.map(|one| (ADMIN_LISTENER, one))));
+        let admin = admin_protocol.and_then(|one| values.noted("admin.listener", admin::address(&broker, one)));
         let keys = values.noted("cluster.key.file", Keys::of(&broker));
+        let peer_stores = values.noted("peer.ssl.keystore.location", PeerStores::load(&broker));
         let level = logging::check(&broker.value("log.level").unwrap_or_default());
         values.noted("log.level", level);
         let members = members?;
@@ -115,34 +130,20 @@ impl Config {
         };
         Some(Self {
             admin: admin?,
+            admin_protocol: admin_protocol?,
             data_dir: Path::new(&broker.value("log.dir").unwrap_or_default()).to_owned(),
             arbiters,
             members,
             peering: peering?,
             keys: keys?,
+            peer_stores: peer_stores?,
             listeners: listeners?,
+            listener_security: security?,
             advertised: advertised?,
             broker,
             notices: values.notices.clone(),
         })
     }
-}
-
-/// Resolves `admin.listener`. Returns `None` if it is empty, and fails unless it is a loopback address.
-fn admin(broker: &BrokerConfig) -> Result<Option<SocketAddr>, StartError> {
-    let text = broker.value("admin.listener").unwrap_or_default();
-    if text.is_empty() {
-        return Ok(None);
-    }
-    let text = text.strip_prefix("http://").unwrap_or(&text).trim_end_matches('/');
-    // The interface listens on loopback only, so a port without a host is enough.
-    let address = if text.starts_with(':') { format!("127.0.0.1{text}") } else { text.to_owned() };
-    let addresses = address.to_socket_addrs().map_err(|source| StartError::Bind { address, source })?;
-    let addresses: Vec<_> = addresses.collect();
-    if let Some(outside) = addresses.iter().find(|address| !address.ip().to_canonical().is_loopback()) {
-        return Err(StartError::AdminNotLoopback(*outside));
-    }
-    Ok(addresses.first().copied())
 }
 
 #[cfg(test)]

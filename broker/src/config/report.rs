@@ -1,9 +1,9 @@
 //! A configuration with its errors, the settings without effect, and the source of each value.
 
-use millrace_metadata::config::broker_keys;
+use millrace_metadata::config::{Key, broker_keys, listener_key};
 
 use super::layers::{Origin, Values};
-use super::{Config, Flags, environment, file, kafka};
+use super::{Config, Flags, access, environment, file, kafka};
 use crate::error::StartError;
 
 /// The result of reading the configuration.
@@ -23,8 +23,8 @@ pub struct Report {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct InForce {
     /// The key.
-    pub key: &'static str,
-    /// The key's value; `None` for Kafka's null.
+    pub key: String,
+    /// The key's value; `None` for Kafka's null. The value of a sensitive key reads `[hidden]`.
     pub value: Option<String>,
     /// Where the key was set; `None` if it has its default.
     pub place: Option<String>,
@@ -38,24 +38,35 @@ impl Report {
         if let Some(path) = &flags.config {
             file::read(path, &mut values);
         }
-        environment::read(environment, &mut values);
+        environment::read(environment, flags, &mut values);
         for (flag, key, value) in &flags.values {
             values.set(key, value, format!("flag {flag}"), Origin::Flag);
         }
         kafka::settle(&mut values);
-        let config = Config::new(&mut values).filter(|_| values.faults.is_empty());
+        super::security_dir::imply(&mut values);
+        let mut config = Config::new(&mut values);
+        if let Some(config) = &mut config {
+            access::check(&mut values, config);
+        }
+        let config = config.filter(|_| values.faults.is_empty());
         let in_force = config.as_ref().map(|config| in_force(config, &values)).unwrap_or_default();
         Self { config, faults: values.faults, notices: values.notices, in_force }
     }
 }
 
 fn in_force(config: &Config, values: &Values) -> Vec<InForce> {
-    let row = |key: &'static millrace_metadata::config::Key| {
+    let shown = |key: &Key, value: String| if key.sensitive { "[hidden]".to_owned() } else { value };
+    let row = |key: &'static Key| {
         let synonyms = key.synonyms.iter().map(|synonym| synonym.key);
         let place = std::iter::once(key.name).chain(synonyms).find_map(|name| values.place(name));
-        InForce { key: key.name, value: config.broker.value(key.name), place: place.map(str::to_owned) }
+        let value = config.broker.value(key.name).map(|value| shown(key, value));
+        InForce { key: key.name.to_owned(), value, place: place.map(str::to_owned) }
     };
-    let mut rows: Vec<InForce> = broker_keys().map(row).collect();
-    rows.sort_by_key(|row| row.key);
+    let of_listener = |(name, value): (&str, &str)| {
+        let value = Some(shown(listener_key(name)?.1, value.to_owned()));
+        Some(InForce { key: name.to_owned(), value, place: values.place(name).map(str::to_owned) })
+    };
+    let mut rows: Vec<InForce> = broker_keys().map(row).chain(config.broker.iter().filter_map(of_listener)).collect();
+    rows.sort_by(|one, other| one.key.cmp(&other.key));
     rows
 }

@@ -103,11 +103,11 @@ fn listeners_that_contradict_each_other_are_refused() {
     let text = error(None, &[], &[("advertised.listeners", "OTHER://x:1")]);
     assert!(text.contains("names OTHER"), "{text}");
     let text = error(None, &[], &[("listener.security.protocol.map", "A:SSL"), ("listeners", "A://:9092")]);
-    assert!(text.contains("PLAINTEXT is the only"), "{text}");
+    assert!(text.contains("listener A: TLS needs a certificate"), "{text}");
     let text = error(None, &[], &[("listener.security.protocol.map", "A:PLAIN")]);
-    assert!(text.contains("PLAINTEXT is the only"), "{text}");
+    assert!(text.contains("use one of PLAINTEXT, SSL"), "{text}");
     let text = error(None, &[], &[("listener.security.protocol.map", "SSL:SSL"), ("listeners", "SSL://:9092")]);
-    assert!(text.contains("PLAINTEXT is the only"), "{text}");
+    assert!(text.contains("set `ssl.keystore.location`"), "{text}");
     let text = error(None, &[], &[("listeners", "nonsense")]);
     assert!(text.contains("has no port"), "{text}");
 }
@@ -115,11 +115,11 @@ fn listeners_that_contradict_each_other_are_refused() {
 #[test]
 fn a_listener_named_after_a_protocol_is_not_silently_without_it() {
     for name in ["SSL", "sasl_ssl", "SASL_PLAINTEXT"] {
-        let listeners = format!("PLAINTEXT://127.0.0.1:9092,{name}://127.0.0.1:9093");
-        let text = error(None, &[], &[("listeners", &listeners)]);
-        let upper = name.to_uppercase();
-        assert!(text.contains("PLAINTEXT is the only protocol"), "{text}");
-        assert!(text.contains(&format!("{upper}:PLAINTEXT in `listener.security.protocol.map`")), "{text}");
+        let listeners = format!("PLAINTEXT://127.0.0.1:9092,{name}://127.0.0.1:9093,{name}://[::1]:9093");
+        match load(None, &[], &[("listeners", &listeners)]) {
+            Ok(config) => assert_eq!((config.protocol(name).name(), config.protocol("PLAINTEXT").code()), (name, 0)),
+            Err(error) => assert!(name != "SASL_PLAINTEXT" && error.to_string().contains("TLS needs"), "{error}"),
+        }
         let map = format!("PLAINTEXT:PLAINTEXT, {name}:plaintext");
         let knowingly = [("listeners", listeners.as_str()), ("listener.security.protocol.map", &map)];
         assert!(load(None, &[], &knowingly).is_ok(), "{name}");
@@ -232,8 +232,7 @@ fn security_that_cannot_be_had_refuses_the_start() {
     for text in [
         "listeners=SSL://:9092",
         "listeners=A://:9092\nlistener.security.protocol.map=A:SASL_SSL",
-        "listeners=PLAINTEXT://:9092,SASL_PLAINTEXT://:9093",
-        "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+        "authorizer.class.name=com.example.Authorizer",
         "security.inter.broker.protocol=SSL",
         "process.roles=controller\ncontroller.listener.names=C\nlisteners=C://:9093",
         "process.roles=broker,controller\nlisteners=PLAINTEXT://:9092,CONTROLLER://:9093",

@@ -1,0 +1,81 @@
+//! Checks the keys that decide who may use a broker: `authorizer.class.name`, `super.users` and `initial.users.file`.
+
+use std::path::Path;
+
+use millrace_metadata::config::listener_key;
+use millrace_metadata::security::{AuthorizerClass, InitialUsers, super_users};
+use millrace_types::{Secret, SecurityProtocol};
+
+use super::layers::Values;
+use super::{Config, text};
+use crate::error::StartError;
+
+const AUTHORIZER: &str = "authorizer.class.name";
+const USERS: &str = "initial.users.file";
+
+impl Config {
+    /// Reads `initial.users.file`, if that key is set.
+    pub(crate) fn initial_users(&self) -> Result<Option<InitialUsers>, StartError> {
+        let Some(path) = self.broker.get(USERS).filter(|path| !path.is_empty()) else { return Ok(None) };
+        let text = text::read(Path::new(path), |_| false).map_err(|error| format!("cannot read it: {error}"));
+        let users = text.map(Secret::new).and_then(|text| InitialUsers::parse(text.expose()));
+        users.map(Some).map_err(|reason| StartError::ConfigSyntax { place: format!("`{USERS}` {path}"), reason })
+    }
+}
+
+/// Records the errors and warnings about these keys in `values`, and the warnings also in `config`.
+pub(super) fn check(values: &mut Values, config: &mut Config) {
+    values.noted(USERS, config.initial_users());
+    let class = AuthorizerClass::of(&config.broker);
+    if class == AuthorizerClass::Unknown {
+        unknown_authorizer(values, config);
+    }
+    let super_users = super_users(&config.broker);
+    if class != AuthorizerClass::Standard && !super_users.is_empty() {
+        warn(values, "super.users", "ACLs are off, so everybody may do everything: set authorizer.class.name=standard");
+    }
+    for principal in super_users.iter().filter(|principal| !principal.starts_with("User:") || *principal == "User:*") {
+        warn(values, "super.users", &format!("`{principal}` matches no client: name each one, as in User:admin"));
+    }
+    for (key, _) in config.broker.iter() {
+        let is_known =
+            |name: &str| name == "admin" || config.listeners.iter().any(|one| one.name.eq_ignore_ascii_case(name));
+        if listener_key(key).is_some_and(|(name, _)| !is_known(name)) {
+            warn(values, key, "`listeners` has no listener with this name");
+        } else if let Some((name, own)) = listener_key(key).filter(|(name, _)| *name != "admin") {
+            let protocol = config.protocol(name);
+            if !(if own.name.starts_with("ssl.") { protocol.has_tls() } else { protocol.has_sasl() }) {
+                warn(values, key, &format!("this listener is {protocol}: see `listener.security.protocol.map`"));
+            }
+        }
+    }
+    config.notices.clone_from(&values.notices);
+}
+
+/// Refuses an authorizer that Millrace does not have, since ignoring it would let every client do everything.
+///
+/// The exception is a broker that authenticates nobody and also has `allow.everyone.if.no.acl.found=true`. It is open
+/// to everybody by its operator's choice, so it starts with a warning.
+fn unknown_authorizer(values: &mut Values, config: &Config) {
+    let admin = config.broker.value("admin.security.protocol").unwrap_or_default().parse();
+    let mut protocols = config.listeners.iter().map(|listener| config.protocol(&listener.name));
+    let is_plain = admin == Ok(SecurityProtocol::Plaintext) && protocols.all(|one| one == SecurityProtocol::Plaintext);
+    let class = config.broker.get(AUTHORIZER).unwrap_or_default();
+    if is_plain && config.broker.flag("allow.everyone.if.no.acl.found") {
+        warn(values, AUTHORIZER, &format!("there is no Java here to load {class}, so ACLs are off"));
+    } else {
+        let reason = format!(
+            "`{AUTHORIZER}` is {class}, and there is no Java here to load it: write `standard` for Kafka's ACLs, or \
+             remove the key if every client may do everything"
+        );
+        values.noted::<()>(AUTHORIZER, Err(StartError::Contradiction(reason)));
+    }
+}
+
+fn warn(values: &mut Values, key: &str, reason: &str) {
+    let place = values.place(key).unwrap_or("configuration").to_owned();
+    values.notice(place, key, reason);
+}
+
+#[cfg(test)]
+mod tests;
