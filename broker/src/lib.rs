@@ -3,19 +3,23 @@
 #![forbid(unsafe_code)]
 
 mod actor;
+mod audit;
 pub mod cli;
 mod clock;
 pub mod config;
 mod descriptors;
 mod election_log;
 mod error;
+mod follower;
 mod http;
 mod inbox;
 mod life;
 mod listener;
 mod logging;
+mod login_workers;
 pub mod metrics;
 mod net;
+mod oauth;
 mod output;
 mod own_client;
 mod peer;
@@ -24,6 +28,7 @@ mod random;
 mod repeated_log;
 mod server_state;
 mod signals;
+mod tls;
 mod workers;
 
 pub use error::StartError;

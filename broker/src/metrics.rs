@@ -3,63 +3,50 @@
 //! Each handle is looked up once, here, so the request path only has to update it. Values kept elsewhere, such as queue
 //! lengths and sizes, are sampled when the HTTP interface renders `/metrics`.
 
+pub mod audit;
 mod latencies;
+pub mod logins;
+pub mod quotas;
+mod row;
+pub mod peer_tls;
+pub mod tls;
 mod transactions;
 
 use kafka_protocol::messages::ApiKey;
-use metrics::{Counter, Gauge, Histogram, Unit};
+use metrics::{Counter, Gauge, Histogram};
 use metrics_exporter_prometheus::{Matcher, PrometheusBuilder, PrometheusHandle};
 use millrace_cluster::sessions::Refusal;
 
 use crate::error::StartError;
 
 pub(crate) use latencies::Latencies;
+use row::rows;
+pub use row::{Kind, Metric};
 use transactions::TransactionMeters;
-
-/// The kind of a metric.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Kind {
-    /// A number that only grows.
-    Counter,
-    /// A number that rises and falls.
-    Gauge,
-    /// A distribution.
-    Histogram,
-}
-
-/// One metric, as listed in the documentation.
-#[derive(Debug, Clone, Copy)]
-pub struct Metric {
-    /// The metric's name.
-    pub name: &'static str,
-    /// Counter, gauge or histogram.
-    pub kind: Kind,
-    /// The metric's unit.
-    pub unit: Unit,
-    /// The metric's labels, separated by commas.
-    pub labels: &'static str,
-    /// The metric's help text.
-    pub doc: &'static str,
-}
-
-const fn metric(name: &'static str, kind: Kind, unit: Unit, labels: &'static str, doc: &'static str) -> Metric {
-    Metric { name, kind, unit, labels, doc }
-}
 
 /// Upper bounds of the buckets of request times, in seconds.
 const REQUEST_BUCKETS: [f64; 14] =
     [0.000_1, 0.000_25, 0.000_5, 0.001, 0.002_5, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 5.0];
 
-macro_rules! metrics {
-    ($($constant:ident = $name:literal, $kind:ident, $unit:ident, $labels:literal, $doc:literal;)*) => {
-        $(#[doc = $doc] pub const $constant: &str = $name;)*
+/// The rows of this file and of its submodules.
+const TABLES: &[&[Metric]] = &[
+    METRICS,
+    audit::METRICS,
+    logins::METRICS,
+    peer_tls::METRICS,
+    tls::METRICS,
+    quotas::METRICS,
+];
 
-        /// Every metric, in the order of the names.
-        pub const METRICS: &[Metric] = &[$(metric($name, Kind::$kind, Unit::$unit, $labels, $doc)),*];
-    };
+/// Returns every metric, in the order of the names.
+#[must_use]
+pub fn all() -> Vec<Metric> {
+    let mut all = TABLES.concat();
+    all.sort_by_key(|metric| metric.name);
+    all
 }
 
-metrics! {
+rows! {
     ARBITER_EVENTS_BOUND = "millrace_arbiter_actor_calls_bound", Gauge, Count, "",
         "Waiting events of one actor above which calls to it are refused.";
     ARBITER_CALLS_REFUSED = "millrace_arbiter_calls_refused_total", Counter, Count, "",
@@ -205,7 +192,7 @@ metrics! {
     PEER_CONNECTIONS_GIVEN_UP = "millrace_peer_connections_given_up_total", Counter, Count, "",
         "Connections to other brokers closed because the queue to their sockets was full.";
     PEER_CONNECTIONS_REFUSED = "millrace_peer_connections_refused_total", Counter, Count, "",
-        "Connections to the peer listener closed because there were too many, or no hello arrived in time.";
+        "Connections to the peer listener closed because there were too many, TLS refused them, or no hello arrived in time.";
     PEER_DROPPED = "millrace_peer_dropped_messages_total", Counter, Count, "broker",
         "Messages to a broker lost with a connection, or because there was no session. Replicas repeat them.";
     PEER_HELLOS_REFUSED = "millrace_peer_hellos_refused_total", Counter, Count, "reason",
@@ -261,7 +248,7 @@ metrics! {
     REQUESTS_IN_FLIGHT_BYTES = "millrace_requests_in_flight_bytes", Gauge, Bytes, "",
         "Bytes of unanswered requests. A connection with 32 MiB of them is not read.";
     REQUESTS_REFUSED = "millrace_requests_refused_total", Counter, Count, "",
-        "Connections closed because of a request that is malformed or not supported.";
+        "Connections closed because of a request that is malformed or not supported, or for lack of a valid login.";
     ROUTED_CALLS = "millrace_routed_calls", Gauge, Count, "",
         "Calls of transactions and share groups between brokers that wait for an answer; at most 65,536.";
     SHARE_SESSIONS = "millrace_share_sessions", Gauge, Count, "",
@@ -464,11 +451,11 @@ pub(crate) fn install() -> Result<PrometheusHandle, StartError> {
         .set_buckets_for_metric(Matcher::Full(REQUEST_SECONDS.to_owned()), &REQUEST_BUCKETS)
         .and_then(PrometheusBuilder::install_recorder)
         .map_err(|error| StartError::Metrics(error.to_string()))?;
-    for Metric { name, kind, unit, doc, .. } in METRICS {
+    for Metric { name, kind, unit, doc, .. } in all() {
         match kind {
-            Kind::Counter => metrics::describe_counter!(*name, *unit, *doc),
-            Kind::Gauge => metrics::describe_gauge!(*name, *unit, *doc),
-            Kind::Histogram => metrics::describe_histogram!(*name, *unit, *doc),
+            Kind::Counter => metrics::describe_counter!(name, unit, doc),
+            Kind::Gauge => metrics::describe_gauge!(name, unit, doc),
+            Kind::Histogram => metrics::describe_histogram!(name, unit, doc),
         }
     }
     Ok(recorder)
@@ -487,7 +474,8 @@ mod tests {
     #[test]
     fn the_table_is_in_order_and_named_by_kind() {
         assert!(METRICS.is_sorted_by_key(|metric| metric.name), "in the order of the names");
-        for metric in METRICS {
+        assert!(all().windows(2).all(|pair| pair[0].name != pair[1].name), "each name once");
+        for metric in all() {
             assert!(metric.name.starts_with("millrace_"), "{}", metric.name);
             assert_eq!(metric.kind == Kind::Counter, metric.name.ends_with("_total"), "{}", metric.name);
             assert!(metric.doc.ends_with('.'), "{} has no full sentence", metric.name);

@@ -12,18 +12,23 @@ use millrace_storage::{Disk, OpenSegments, StorageHandle, Upkeep};
 use millrace_types::{BrokerId, DirectoryId};
 use tokio::sync::{Notify, watch};
 
+use crate::audit::AuditLog;
 use crate::clock::Clock;
 use crate::config::Members;
 use crate::descriptors::Shares;
 use crate::election_log::Replication;
 use crate::inbox::Inbox;
 use crate::inbox::placement::Placement;
+use crate::login_workers::LoginWorkers;
 use crate::metrics::Meters;
 use crate::net::arriving::Arriving;
 use crate::net::hang_up::HangUps;
+use crate::net::in_flight::InFlight;
 use crate::net::limits::Limits;
+use crate::net::strangers::Strangers;
 use crate::peer::ends::Ends;
 use crate::peer::handoff::{Arrivals, SocketQueue};
+use crate::peer::tls::PeerTls;
 use crate::pulse::Pulse;
 use crate::workers::Workers;
 
@@ -58,6 +63,8 @@ pub(crate) struct ServerState {
     pub(crate) upkeep: Upkeep,
     /// The number of client connections, and its limits.
     pub(crate) limits: Arc<Limits>,
+    /// The connections that have not finished their TLS handshake and login, and their limits.
+    pub(crate) strangers: Arc<Strangers>,
     /// How the process's file descriptors are divided between connections and files. This also limits the connections.
     pub(crate) descriptors: Shares,
     /// Lets another thread close the client connections when their arbiters hang.
@@ -66,6 +73,10 @@ pub(crate) struct ServerState {
     pub(crate) peer_ends: Arc<Ends>,
     /// Limits the total memory that large client requests use.
     pub(crate) arriving: Arc<Arriving>,
+    /// The audit log.
+    pub(crate) audit: AuditLog,
+    /// Limits the bytes of each user's unanswered Produce requests.
+    pub(crate) in_flight: Arc<InFlight>,
     /// The metrics of the serving path.
     pub(crate) meters: Meters,
     /// Metrics and rate-limited logging for elections and changes of in-sync replicas.
@@ -76,12 +87,18 @@ pub(crate) struct ServerState {
     pub(crate) members: Option<Arc<ArcSwap<Members>>>,
     /// The queues to and from the thread of the peer sockets; `None` if `peer.listener` is off.
     pub(crate) peer_queues: Option<(Arc<SocketQueue>, Arc<Arrivals>)>,
+    /// The protection of connections to other brokers; `None` if `peer.listener` is off.
+    pub(crate) peer_tls: Option<PeerTls>,
     /// The memory budget for messages queued for other brokers.
     pub(crate) room: Arc<Room>,
     /// Worker threads that check records which must be decompressed or compressed.
     pub(crate) checks: Workers,
     /// Worker threads that build large responses.
     pub(crate) builds: Workers,
+    /// Worker threads that do the cryptography of TLS handshakes.
+    pub(crate) handshakes: Workers,
+    /// Worker threads that check passwords and tokens.
+    pub(crate) logins: LoginWorkers,
     /// Tracks whether an arbiter or the disk hangs.
     pub(crate) pulse: Arc<Pulse>,
     /// Counts the replicas that are still starting and have no leader epoch yet.
@@ -125,6 +142,10 @@ pub(crate) struct Counted {
 pub(crate) struct Parts {
     /// The monotonic clock and the wall clock.
     pub(crate) clock: Clock,
+    /// The audit log.
+    pub(crate) audit: AuditLog,
+    /// The limits of connections that are not authenticated yet.
+    pub(crate) strangers: Arc<Strangers>,
     /// Number of arbiters.
     pub(crate) arbiters: usize,
     /// The state that all client connections share.
@@ -139,8 +160,8 @@ pub(crate) struct Parts {
     pub(crate) directory_id: DirectoryId,
     /// The brokers of the cluster file; `None` without one.
     pub(crate) members: Option<Members>,
-    /// Whether the broker listens for other brokers.
-    pub(crate) has_peer_port: bool,
+    /// The protection of connections to other brokers; `None` if `peer.listener` is off.
+    pub(crate) peer_tls: Option<PeerTls>,
     /// The listener whose addresses appear in responses to the broker's own requests.
     pub(crate) internal_listener: Arc<str>,
 }
@@ -216,7 +237,7 @@ impl ServerState {
         let inboxes: Vec<Arc<Inbox>> = (0..placement.arbiters()).map(|_| Inbox::new()).collect();
         let peer_queues = inboxes
             .get(placement.sessions())
-            .filter(|_| parts.has_peer_port)
+            .filter(|_| parts.peer_tls.is_some())
             .map(|inbox| (Arc::<SocketQueue>::default(), Arrivals::new(Arc::clone(inbox))));
         let room = Arc::new(Room::new(ROOM_BOUND));
         let hang_ups = Arc::<HangUps>::default();
@@ -225,9 +246,14 @@ impl ServerState {
             room,
             checks: Workers::default(),
             builds: Workers::default(),
+            handshakes: Workers::default(),
+            strangers: parts.strangers,
+            logins: LoginWorkers::default(),
             pulse: Arc::new(Pulse::new(placement.arbiters())),
             clock: parts.clock,
+            audit: parts.audit,
             placement,
+            in_flight: InFlight::new(parts.node.settings.principal_max_in_flight_bytes),
             node: parts.node,
             storage: parts.storage,
             storage_bound: parts.storage_bound,
@@ -246,6 +272,7 @@ impl ServerState {
             internal_listener: parts.internal_listener,
             members: parts.members.map(|members| Arc::new(ArcSwap::from_pointee(members))),
             peer_queues,
+            peer_tls: parts.peer_tls,
             peer_report: ArcSwap::default(),
             inboxes,
             loads: (0..placement.arbiters()).map(|_| AtomicUsize::new(0)).collect(),

@@ -113,8 +113,7 @@ impl Config {
         let advertised = listeners.as_deref().map(|listeners| Advertised::new(&broker, listeners));
         let advertised = advertised.and_then(|advertised| values.noted("advertised.listeners", advertised));
         let admin_protocol = values.noted("admin.security.protocol", admin::protocol(&broker));
-        let protocols = security.iter().flatten().map(|(name, one)| (name.as_str(), one.protocol));
-        logins::check_all(values, &broker, protocols.chain(admin_protocol.map(|one| (ADMIN_LISTENER, one))));
+        logins::check_all(values, &broker, security.iter().flatten().map(|(name, one)| (name.as_str(), one.protocol)));
         let admin = admin_protocol.and_then(|one| values.noted("admin.listener", admin::address(&broker, one)));
         let keys = values.noted("cluster.key.file", Keys::of(&broker));
         let peer_stores = values.noted("peer.ssl.keystore.location", PeerStores::load(&broker));
