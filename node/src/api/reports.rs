@@ -1,10 +1,10 @@
 //! Status reports that Millrace adds to the `DescribeLogDirs` and `DescribeCluster` responses, in a tagged field of its
 //! own (`docs/compatibility.md`).
 //!
-//! The reports travel in the Kafka protocol because the admin interface listens only on loopback: a tool on another
-//! machine can reach only the client port. A request asks for the reports by carrying a field with the tag [`TAG`].
-//! Brokers that do not know the tag ignore it. A reader ignores any bytes after a [`ReplicaReport`], so that a later
-//! release can add fields.
+//! The reports travel in the Kafka protocol because the admin interface listens only on loopback by default: a tool on
+//! another machine can then reach only the client port. A request asks for the reports by carrying a field with the tag
+//! [`TAG`]. Brokers that do not know the tag ignore it. A reader ignores any bytes after a [`ReplicaReport`], so that a
+//! later release can add fields.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
