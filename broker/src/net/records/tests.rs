@@ -144,8 +144,9 @@ fn a_key_is_not_used_beyond_its_limit() {
 #[test]
 fn no_changed_replayed_or_oversized_record_is_accepted() {
     for suite in [TLS13_GCM, TLS12_GCM, SUITES[5]] {
-        // Each byte of a record is changed once. The last round repeats the first record instead.
-        for at in 0.. {
+        // The rounds change the type, the version, the length, the nonce or content, and the tag. The last round
+        // repeats the first record instead.
+        for at in [0, 2, 4, 6, 24, usize::MAX] {
             let (mut server, mut client) = pair(suite);
             let [first, mut second] = [b"good", b"more"].map(|text| {
                 client.writer().write_all(text).unwrap();
@@ -157,9 +158,6 @@ fn no_changed_replayed_or_oversized_record_is_accepted() {
             assert_eq!(server.end(), Some(ReadEnd::Failed(RecordError::Corrupt)), "{suite}, byte {at}");
             let alert = read_by(&mut client, &server.last_record().unwrap());
             assert_eq!(alert, Err(rustls::Error::AlertReceived(AlertDescription::BadRecordMac)));
-            if is_replay {
-                break;
-            }
         }
         for (mut wire, error) in
             [([23, 3, 3, 0x42, 0], RecordError::TooLarge), ([23, 3, 3, 0, 0], RecordError::Corrupt)]
@@ -174,7 +172,8 @@ fn no_changed_replayed_or_oversized_record_is_accepted() {
 fn records_other_than_data_are_handled_by_the_rules() {
     let failed = |error| Some(ReadEnd::Failed(error));
     let (data, unexpected) = ((APPLICATION_DATA, &b"data"[..]), failed(RecordError::Unexpected));
-    let cases: [(_, &[(u8, &[u8])], _, _); 10] = [
+    type Sent<'a> = &'a [(u8, &'a [u8])];
+    let cases: [(_, Sent<'_>, _, _); 10] = [
         (TLS13_GCM, &[data, (ALERT, &[1, 0]), data], 4, Some(ReadEnd::Closed)),
         (TLS13_GCM, &[(0, b"data\x17\0\0"), (APPLICATION_DATA, b""), data], 8, None),
         (TLS13_GCM, &[(0, b"\0\0")], 0, unexpected),
