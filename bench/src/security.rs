@@ -5,7 +5,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use millrace_client::core::login::Credentials;
-use millrace_client::{Admin, ClientConfig, Sasl, Secured, Security, Tls};
+use millrace_client::{ClientConfig, Sasl, Secured, Security, Tls};
 
 use crate::error::BenchError;
 
@@ -31,7 +31,7 @@ pub(crate) fn configure(file: &Path, bootstrap: &str) -> Result<(), BenchError> 
     let credentials = library.sasl().map(Sasl::read_credentials).transpose()?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let runtime = runtime.map_err(|error| BenchError::Options(format!("cannot start a runtime: {error}")))?;
-    runtime.block_on(Admin::connect_within(library.secure(ClientConfig::new(bootstrap)), PATIENCE))?;
+    runtime.block_on(library.secure(ClientConfig::new(bootstrap)).connect_within(PATIENCE))?;
     let late = |_| BenchError::Options("the security settings are already in use".to_owned());
     SETTINGS.set(Settings { library, tls, credentials }).map_err(late)
 }

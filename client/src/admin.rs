@@ -76,17 +76,37 @@ impl std::fmt::Debug for Admin {
     }
 }
 
+impl Secured<ClientConfig> {
+    /// Creates an admin client like [`Admin::connect`].
+    ///
+    /// # Errors
+    /// The configuration is invalid, or a file with certificates or a token cannot be used.
+    #[expect(clippy::unused_async, reason = "an async function cannot be called outside a runtime")]
+    pub async fn connect(self) -> Result<Admin> {
+        Admin::start(self)
+    }
+
+    /// Creates an admin client like [`Admin::connect_within`].
+    ///
+    /// # Errors
+    /// The errors of that function, or a certificate or the login is refused.
+    pub async fn connect_within(self, patience: Duration) -> Result<Admin> {
+        let admin = Admin::start(self)?;
+        admin.host.find(Goal::Cluster, patience).await?;
+        Ok(admin)
+    }
+}
+
 impl Admin {
     /// Creates a client. It connects at the first call, which waits up to 2.5 seconds for a broker that is just
     /// starting. Must be called inside a tokio runtime.
     ///
-    /// For TLS or a login, pass the result of [`Security::secure`](crate::Security::secure) as `config`.
+    /// For TLS or a login, see [`Security::secure`](crate::Security::secure).
     ///
     /// # Errors
     /// The configuration is invalid. If the cluster cannot be reached, the first call returns that error.
-    #[expect(clippy::unused_async, reason = "an async function cannot be called outside a runtime")]
-    pub async fn connect(config: impl Into<Secured<ClientConfig>>) -> Result<Self> {
-        Self::start(config.into())
+    pub async fn connect(config: ClientConfig) -> Result<Self> {
+        Secured::plain(config).connect().await
     }
 
     /// Creates a client, and waits up to `patience` until it has reached the cluster.
@@ -94,10 +114,8 @@ impl Admin {
     /// # Errors
     /// The configuration is invalid, or the cluster cannot be reached. The error says why, for example that the
     /// connection was refused or that the server does not speak the Kafka protocol.
-    pub async fn connect_within(config: impl Into<Secured<ClientConfig>>, patience: Duration) -> Result<Self> {
-        let admin = Self::start(config.into())?;
-        admin.host.find(Goal::Cluster, patience).await?;
-        Ok(admin)
+    pub async fn connect_within(config: ClientConfig, patience: Duration) -> Result<Self> {
+        Secured::plain(config).connect_within(patience).await
     }
 
     fn start(Secured { config, security }: Secured<ClientConfig>) -> Result<Self> {

@@ -3,6 +3,7 @@
 mod commits;
 mod latest;
 mod protocol;
+mod secured;
 mod transactions;
 
 use std::collections::BTreeMap;
@@ -16,17 +17,15 @@ use tokio::sync::{Notify, oneshot};
 use tokio::time::Instant;
 
 pub use self::latest::{KeyUpdate, LatestValues};
-use crate::config::{ConsumerConfig, GroupProtocol};
+use crate::config::ConsumerConfig;
 use crate::core::Machine;
 use crate::core::admin::LookupKey;
 use crate::core::call::CallId;
-use crate::core::cluster::Goal;
 use crate::core::consumer::{ConsumerCore, ConsumerEvent, Polled, Rebalance};
 use crate::error::{ClientError, Result};
-use crate::finding::PATIENCE;
 use crate::model::{ConsumerRecord, FoundOffset, OffsetAndMetadata, OffsetSpec, PartitionDescription, TopicPartition};
 use crate::net::{Front, Host};
-use crate::security::{Secured, Security};
+use crate::security::Secured;
 
 /// Upper bound for waits, since the runtime's clock overflows with [`Duration::MAX`].
 const LONGEST_WAIT: Duration = Duration::from_secs(365 * 24 * 60 * 60);
@@ -117,23 +116,21 @@ impl Consumer {
     ///
     /// [`Consumer::connect_within`] takes a custom timeout. [`Consumer::connect_lazy`] does not wait.
     ///
-    /// For TLS or a login, pass the result of [`Security::secure`] as `config`.
+    /// For TLS or a login, see [`Security::secure`](crate::Security::secure).
     ///
     /// # Errors
     /// The configuration is invalid, or the cluster cannot be reached. The error says why, for example that the
     /// connection was refused or that the server does not speak the Kafka protocol.
-    pub async fn connect(config: impl Into<Secured<ConsumerConfig>>) -> Result<Self> {
-        Self::connect_within(config, PATIENCE).await
+    pub async fn connect(config: ConsumerConfig) -> Result<Self> {
+        Secured::plain(config).connect().await
     }
 
     /// Creates a consumer, and waits up to `patience` until it has reached the cluster.
     ///
     /// # Errors
     /// The same errors as [`Consumer::connect`].
-    pub async fn connect_within(config: impl Into<Secured<ConsumerConfig>>, patience: Duration) -> Result<Self> {
-        let consumer = Self::connect_lazy(config)?;
-        consumer.host.find(Goal::Broker, patience).await?;
-        Ok(consumer)
+    pub async fn connect_within(config: ConsumerConfig, patience: Duration) -> Result<Self> {
+        Secured::plain(config).connect_within(patience).await
     }
 
     /// Creates a consumer that connects in the background. Polls return nothing until it has reached the cluster. Must
@@ -141,11 +138,11 @@ impl Consumer {
     ///
     /// # Errors
     /// The configuration is invalid.
-    pub fn connect_lazy(config: impl Into<Secured<ConsumerConfig>>) -> Result<Self> {
-        Self::connect_lazy_with(config, GroupProtocol::Classic)
+    pub fn connect_lazy(config: ConsumerConfig) -> Result<Self> {
+        Secured::plain(config).connect_lazy()
     }
 
-    fn start(core: ConsumerCore, config: &ConsumerConfig, security: &Security) -> Result<Self> {
+    fn start(core: ConsumerCore, Secured { config, security }: &Secured<ConsumerConfig>) -> Result<Self> {
         let (max_poll_records, patience) = (config.max_poll_records, (config.max_poll_interval / 3).min(LONGEST_WAIT));
         let changed = Arc::new(Notify::new());
         let front = ConsumerFront {

@@ -1,5 +1,6 @@
 //! The producer on tokio.
 
+mod secured;
 mod transactional;
 
 use std::collections::BTreeMap;
@@ -16,14 +17,11 @@ use tokio::sync::{Notify, oneshot};
 
 pub use self::transactional::TransactionalProducer;
 use crate::config::ProducerConfig;
-use crate::core::Random;
-use crate::core::cluster::Goal;
 use crate::core::producer::{Appended, BatchId, Part, ProducerCore, ProducerEvent, Written};
 use crate::error::{ClientError, Result};
-use crate::finding::PATIENCE;
 use crate::model::{PartitionDescription, ProducerRecord, RecordMetadata};
-use crate::net::{Front, Host, seed};
-use crate::security::{Secured, Security};
+use crate::net::{Front, Host};
+use crate::security::Secured;
 
 /// Outcome of a batch.
 #[derive(Debug, Clone)]
@@ -150,23 +148,21 @@ impl Producer {
     ///
     /// [`Producer::connect_within`] takes a custom timeout. [`Producer::connect_lazy`] does not wait.
     ///
-    /// For TLS or a login, pass the result of [`Security::secure`] as `config`.
+    /// For TLS or a login, see [`Security::secure`](crate::Security::secure).
     ///
     /// # Errors
     /// The configuration is invalid, or the cluster cannot be reached. The error says why, for example that the
     /// connection was refused or that the server does not speak the Kafka protocol.
-    pub async fn connect(config: impl Into<Secured<ProducerConfig>>) -> Result<Self> {
-        Self::connect_within(config, PATIENCE).await
+    pub async fn connect(config: ProducerConfig) -> Result<Self> {
+        Secured::plain(config).connect().await
     }
 
     /// Creates a producer, and waits up to `patience` until it has reached the cluster.
     ///
     /// # Errors
     /// The same errors as [`Producer::connect`].
-    pub async fn connect_within(config: impl Into<Secured<ProducerConfig>>, patience: Duration) -> Result<Self> {
-        let producer = Self::connect_lazy(config)?;
-        producer.host.find(Goal::Broker, patience).await?;
-        Ok(producer)
+    pub async fn connect_within(config: ProducerConfig, patience: Duration) -> Result<Self> {
+        Secured::plain(config).connect_within(patience).await
     }
 
     /// Creates a producer that connects in the background.
@@ -176,12 +172,11 @@ impl Producer {
     ///
     /// # Errors
     /// The configuration is invalid. If no broker can be reached, the first record fails with that error.
-    pub fn connect_lazy(config: impl Into<Secured<ProducerConfig>>) -> Result<Self> {
-        let Secured { config, security } = config.into();
-        Self::start(ProducerCore::new(config.clone(), Random::new(seed()))?, &config, &security)
+    pub fn connect_lazy(config: ProducerConfig) -> Result<Self> {
+        Secured::plain(config).connect_lazy()
     }
 
-    fn start(core: ProducerCore, config: &ProducerConfig, security: &Security) -> Result<Self> {
+    fn start(core: ProducerCore, Secured { config, security }: &Secured<ProducerConfig>) -> Result<Self> {
         let changed = Arc::new(Notify::new());
         let front =
             ProducerFront { core, batches: BTreeMap::new(), flushes: BTreeMap::new(), changed: Arc::clone(&changed) };

@@ -32,7 +32,7 @@ const STAMP_BYTES: usize = 16;
 pub(crate) fn run(workload: &Workload, bench_topic: &BenchTopic, tally: &Arc<Tally>) -> Result<Outcome, BenchError> {
     match workload {
         Workload::Produce(it) => runtime(2)?.block_on(async {
-            let producer = Producer::connect(secure(producer_config(&it.load, &bench_topic.bootstrap))).await?;
+            let producer = secure(producer_config(&it.load, &bench_topic.bootstrap)).connect().await?;
             produce(producer, &it.load, it.rate, bench_topic, Arc::clone(tally), Arc::new(Account::default())).await
         }),
         Workload::Consume(_) => runtime(2)?.block_on(consume(bench_topic, tally)),
@@ -157,7 +157,7 @@ async fn consumer(bench_topic: &BenchTopic, start: OffsetSpec) -> Result<(Consum
         // the full `fetch_max_wait`. That fetch blocks the other fetches on its connection, so keep the wait short.
         config.fetch_max_wait = Duration::from_millis(1);
     }
-    let consumer = Consumer::connect(secure(config)).await?;
+    let consumer = secure(config).connect().await?;
     let numbers = bench_topic.leaders.iter().flat_map(|led| &led.partitions);
     let partitions: Vec<TopicPartition> =
         numbers.map(|partition| TopicPartition::new(bench_topic.topic.as_str(), *partition)).collect();
@@ -211,7 +211,7 @@ async fn end_to_end(
 ) -> Result<Outcome, BenchError> {
     let (consumer, ..) = consumer(bench_topic, OffsetSpec::Latest).await?;
     let account = Arc::new(Account::default());
-    let producer = Producer::connect(secure(producer_config(load, &bench_topic.bootstrap))).await?;
+    let producer = secure(producer_config(load, &bench_topic.bootstrap)).connect().await?;
     // Give the producer its own throughput counters, which are never read. The run's throughput then counts only the
     // records that were consumed.
     let sent = Arc::new(Tally::new(tally.window));

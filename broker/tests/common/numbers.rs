@@ -6,7 +6,7 @@ use std::sync::{Arc, Condvar, Mutex};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-use millrace_client::{Consumer, ConsumerConfig, Delivery, OffsetReset, OffsetSpec, Producer, ProducerConfig};
+use millrace_client::{ConsumerConfig, Delivery, OffsetReset, OffsetSpec, Producer, ProducerConfig};
 use millrace_client::{ProducerRecord, Security, TopicPartition};
 
 use super::DEADLINE;
@@ -102,7 +102,7 @@ pub fn produce_with(bootstrap: &str, security: &Security, progress: &Arc<Progres
     let (config, progress) = (security.secure(config), Arc::clone(progress));
     std::thread::spawn(move || {
         let sent = runtime().block_on(async {
-            let producer = Producer::connect(config).await.expect("a valid configuration");
+            let producer = config.connect().await.expect("a valid configuration");
             let (deliveries, outcomes) = tokio::sync::mpsc::channel(1 << 14);
             let (sent, ()) = tokio::join!(send(&producer, deliveries, &progress), collect(outcomes, &progress));
             sent
@@ -158,7 +158,7 @@ pub fn consume_with(bootstrap: &str, security: &Security) -> BTreeMap<i32, Vec<(
     let mut config = ConsumerConfig::new(bootstrap);
     config.offset_reset = OffsetReset::Earliest;
     runtime().block_on(async {
-        let consumer = Consumer::connect(security.secure(config)).await.expect("a valid configuration");
+        let consumer = security.secure(config).connect().await.expect("a valid configuration");
         let partitions: Vec<_> = (0..PARTITIONS).map(|partition| TopicPartition::new(TOPIC, partition)).collect();
         let latest = partitions.iter().map(|partition| (partition.clone(), OffsetSpec::Latest)).collect();
         let ends = consumer.offsets(&latest).await.expect("the end offsets");

@@ -54,11 +54,15 @@ impl LatestValues {
     ///
     /// # Errors
     /// The errors of [`Consumer::connect`], or the topic does not exist, or its end is not known within `api_timeout`.
-    pub async fn connect(config: impl Into<Secured<ConsumerConfig>>, topic: &str, max_bytes: usize) -> Result<Self> {
-        let Secured { mut config, security } = config.into();
+    pub async fn connect(config: ConsumerConfig, topic: &str, max_bytes: usize) -> Result<Self> {
+        Self::start(Secured::plain(config), topic, max_bytes).await
+    }
+
+    pub(super) async fn start(mut client: Secured<ConsumerConfig>, topic: &str, max_bytes: usize) -> Result<Self> {
+        let config = &mut client.config;
         (config.group_id, config.offset_reset, config.allow_auto_create_topics) = (None, OffsetReset::Earliest, false);
         config.isolation = Isolation::ReadCommitted;
-        let (consumer, topic) = (Consumer::connect(security.secure(config)).await?, Arc::from(topic));
+        let (consumer, topic) = (client.connect().await?, Arc::from(topic));
         let found = tokio::time::timeout(consumer.api_timeout, find_topic(&consumer, &topic)).await;
         let topic_id =
             found.map_err(|_| ClientError::timeout("waiting for the topic's metadata", consumer.obstacle()))??;

@@ -4,12 +4,7 @@ use std::sync::{Arc, PoisonError};
 
 use super::{Consumer, RebalanceListener};
 use crate::config::{ConsumerConfig, GroupProtocol};
-use crate::core::Random;
-use crate::core::cluster::Goal;
-use crate::core::consumer::ConsumerCore;
 use crate::error::Result;
-use crate::finding::PATIENCE;
-use crate::net::seed;
 use crate::security::Secured;
 
 impl Consumer {
@@ -17,19 +12,16 @@ impl Consumer {
     ///
     /// # Errors
     /// The same errors as [`Consumer::connect`]. If the cluster lacks the protocol, a poll returns that error.
-    pub async fn connect_with(config: impl Into<Secured<ConsumerConfig>>, protocol: GroupProtocol) -> Result<Self> {
-        let consumer = Self::connect_lazy_with(config, protocol)?;
-        consumer.host.find(Goal::Broker, PATIENCE).await?;
-        Ok(consumer)
+    pub async fn connect_with(config: ConsumerConfig, protocol: GroupProtocol) -> Result<Self> {
+        Secured::plain(config).connect_with(protocol).await
     }
 
     /// Creates a consumer like [`Consumer::connect_lazy`], which uses `protocol` in its group.
     ///
     /// # Errors
     /// The configuration is invalid.
-    pub fn connect_lazy_with(config: impl Into<Secured<ConsumerConfig>>, protocol: GroupProtocol) -> Result<Self> {
-        let Secured { config, security } = config.into();
-        Self::start(ConsumerCore::with_protocol(config.clone(), protocol, Random::new(seed()))?, &config, &security)
+    pub fn connect_lazy_with(config: ConsumerConfig, protocol: GroupProtocol) -> Result<Self> {
+        Secured::plain(config).connect_lazy_with(protocol)
     }
 
     /// Subscribes to all present and future topics whose whole name matches `pattern`, such as `orders-.*`. This

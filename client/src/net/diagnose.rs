@@ -14,7 +14,7 @@ use super::socket::Endpoint;
 use super::tls;
 use crate::error::{ClientError, OtherProtocol, SecurityProblem};
 use crate::recognise;
-use crate::wire::{FrameReader, decode_response, encode_request, mechanism_names, text};
+use crate::wire::{ApiVersions, FrameReader, api_of, decode_response, encode_request, mechanism_names, text};
 
 /// The time limit of a probe. A broker delays its response to a failed login, by default for 100 ms.
 const LIMIT: Duration = Duration::from_secs(1);
@@ -24,8 +24,7 @@ const RESPONSE_BYTES_MAX: usize = 64 << 10;
 
 /// Returns an error if the listener responds to a Kafka request without TLS.
 pub(super) async fn lacks_tls(endpoint: &Endpoint) -> Option<ClientError> {
-    let request = RequestKind::ApiVersions(ApiVersionsRequest::default());
-    let probe = async { ask(endpoint.dial().await.ok()?, request, ApiKey::ApiVersions, 0).await };
+    let probe = async { ask_versions(&mut endpoint.dial().await.ok()?).await };
     tokio::time::timeout(LIMIT, probe).await.ok()??;
     let reason = "the client is configured for TLS, but the listener speaks plaintext";
     Some(ClientError::security(&endpoint.name, SecurityProblem::NoTls, reason))
@@ -39,11 +38,10 @@ pub(super) async fn needs_tls(endpoint: &Endpoint) -> Option<ClientError> {
 
 /// Returns an error if the listener uses SASL. Such a listener responds to an unknown mechanism with the enabled ones.
 pub(super) async fn needs_login(endpoint: &Endpoint) -> Option<ClientError> {
-    let request = RequestKind::SaslHandshake(SaslHandshakeRequest::default().with_mechanism(text("NONE")));
     let probe = async {
-        let stream = endpoint.dial().await.ok()?;
-        let Some(config) = &endpoint.tls else { return ask(stream, request, ApiKey::SaslHandshake, 1).await };
-        ask(tls::handshake(config, &endpoint.address.0, stream).await.ok()?, request, ApiKey::SaslHandshake, 1).await
+        let mut stream = endpoint.dial().await.ok()?;
+        let Some(config) = &endpoint.tls else { return ask_mechanisms(&mut stream).await };
+        ask_mechanisms(&mut tls::handshake(config, &endpoint.address.0, stream).await.ok()?).await
     };
     let ResponseKind::SaslHandshake(response) = tokio::time::timeout(LIMIT, probe).await.ok()?? else { return None };
     let enabled = mechanism_names(&response);
@@ -52,19 +50,31 @@ pub(super) async fn needs_login(endpoint: &Endpoint) -> Option<ClientError> {
         .then(|| ClientError::security(&endpoint.name, SecurityProblem::LoginRequired, reason))
 }
 
+async fn ask_versions(stream: &mut (impl AsyncRead + AsyncWrite + Unpin)) -> Option<ApiVersions> {
+    match ask(stream, RequestKind::ApiVersions(ApiVersionsRequest::default()), 0).await? {
+        ResponseKind::ApiVersions(response) => Some(ApiVersions::read(&response)),
+        _ => None,
+    }
+}
+
+async fn ask_mechanisms(stream: &mut (impl AsyncRead + AsyncWrite + Unpin)) -> Option<ResponseKind> {
+    let version = ask_versions(stream).await?.choose(ApiKey::SaslHandshake, i16::MAX)?;
+    ask(stream, RequestKind::SaslHandshake(SaslHandshakeRequest::default().with_mechanism(text("NONE"))), version).await
+}
+
 async fn ask(
-    mut stream: impl AsyncRead + AsyncWrite + Unpin,
+    stream: &mut (impl AsyncRead + AsyncWrite + Unpin),
     request: RequestKind,
-    api: ApiKey,
     version: i16,
 ) -> Option<ResponseKind> {
+    let (api, name) = api_of(&request)?;
     stream.write_all(&encode_request(request, version, 0, &text("millrace-client-probe")).ok()?).await.ok()?;
     stream.flush().await.ok()?;
     let mut frames = FrameReader::new(RESPONSE_BYTES_MAX);
     loop {
         stream.read_buf(frames.buffer()).await.ok().filter(|read| *read > 0)?;
         if let Some(frame) = frames.next_frame().ok()? {
-            return decode_response(api, "probe", version, frame).ok();
+            return decode_response(api, name, version, frame).ok();
         }
     }
 }

@@ -4,13 +4,9 @@ use std::time::Duration;
 
 use super::{Delivery, Producer};
 use crate::config::{ProducerConfig, TransactionConfig};
-use crate::core::Random;
-use crate::core::cluster::Goal;
 use crate::core::producer::{ProducerCore, TransactionState};
 use crate::error::{ClientError, Result};
-use crate::finding::PATIENCE;
 use crate::model::{GroupOffsets, ProducerRecord};
-use crate::net::seed;
 use crate::security::Secured;
 
 /// Writes records and consumer offsets in transactions. Consumers with
@@ -25,8 +21,8 @@ use crate::security::Secured;
 /// If a future of `init`, `commit` or `abort` is dropped, its work continues.
 #[derive(Debug)]
 pub struct TransactionalProducer {
-    producer: Producer,
-    api_timeout: Duration,
+    pub(super) producer: Producer,
+    pub(super) api_timeout: Duration,
 }
 
 impl TransactionalProducer {
@@ -35,21 +31,16 @@ impl TransactionalProducer {
     ///
     /// # Errors
     /// The errors of [`Producer::connect`] and [`Self::init`].
-    pub async fn connect(config: impl Into<Secured<ProducerConfig>>, transactions: TransactionConfig) -> Result<Self> {
-        let this = Self::connect_lazy(config, transactions)?;
-        this.producer.host.find(Goal::Broker, PATIENCE).await?;
-        this.init().await?;
-        Ok(this)
+    pub async fn connect(config: ProducerConfig, transactions: TransactionConfig) -> Result<Self> {
+        Secured::plain(config).connect_transactional(transactions).await
     }
 
     /// Creates a producer that connects in the background. Call [`Self::init`] before the first transaction.
     ///
     /// # Errors
     /// The configuration is invalid.
-    pub fn connect_lazy(config: impl Into<Secured<ProducerConfig>>, transactions: TransactionConfig) -> Result<Self> {
-        let Secured { config, security } = config.into();
-        let core = ProducerCore::transactional(config.clone(), transactions, Random::new(seed()))?;
-        Ok(Self { producer: Producer::start(core, &config, &security)?, api_timeout: config.client.api_timeout })
+    pub fn connect_lazy(config: ProducerConfig, transactions: TransactionConfig) -> Result<Self> {
+        Secured::plain(config).connect_lazy_transactional(transactions)
     }
 
     /// Fences earlier producers with the same transactional id, and waits until their last transaction has ended.

@@ -1,12 +1,12 @@
 //! Encryption (TLS) and login (SASL) of a client's connections.
 //!
 //! ```no_run
-//! use millrace_client::{Producer, ProducerConfig, Sasl, Security, Tls};
+//! use millrace_client::{ProducerConfig, Sasl, Security, Tls};
 //!
 //! # async fn example(password: String) -> millrace_client::Result<()> {
 //! let tls = Tls::new().ca_file("ca.pem");
 //! let security = Security::new().with_tls(tls).with_sasl(Sasl::scram_sha_512("alice", password));
-//! let producer = Producer::connect(security.secure(ProducerConfig::new("kafka-1:9093"))).await?;
+//! let producer = security.secure(ProducerConfig::new("kafka-1:9093")).connect().await?;
 //! # Ok(())
 //! # }
 //! ```
@@ -72,15 +72,15 @@ impl Security {
         }
     }
 
-    /// Combines these settings with the configuration of a producer, consumer or admin client. Every `connect` function
-    /// accepts the result in place of `config`.
+    /// Combines these settings with the configuration of a producer, consumer or admin client. The result has a method
+    /// for each `connect` function of that client.
     #[must_use]
     pub fn secure<C>(&self, config: C) -> Secured<C> {
         Secured { config, security: self.clone() }
     }
 }
 
-/// The configuration of a client together with its [`Security`]. A bare configuration converts to one for plaintext.
+/// The configuration of a client together with its [`Security`].
 #[derive(Debug, Clone)]
 #[non_exhaustive]
 pub struct Secured<C> {
@@ -90,8 +90,9 @@ pub struct Secured<C> {
     pub security: Security,
 }
 
-impl<C> From<C> for Secured<C> {
-    fn from(config: C) -> Self {
+impl<C> Secured<C> {
+    /// Plaintext without a login.
+    pub(crate) fn plain(config: C) -> Self {
         Self { config, security: Security::new() }
     }
 }

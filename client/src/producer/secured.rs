@@ -1,0 +1,62 @@
+//! Creates producers with TLS or a login. The functions without these are shorthands for the ones here.
+
+use std::time::Duration;
+
+use super::{Producer, TransactionalProducer};
+use crate::config::{ProducerConfig, TransactionConfig};
+use crate::core::Random;
+use crate::core::cluster::Goal;
+use crate::core::producer::ProducerCore;
+use crate::error::Result;
+use crate::finding::PATIENCE;
+use crate::net::seed;
+use crate::security::Secured;
+
+impl Secured<ProducerConfig> {
+    /// Creates a producer like [`Producer::connect`].
+    ///
+    /// # Errors
+    /// The errors of that function, or a certificate or the login is refused.
+    pub async fn connect(self) -> Result<Producer> {
+        self.connect_within(PATIENCE).await
+    }
+
+    /// Creates a producer like [`Producer::connect_within`].
+    ///
+    /// # Errors
+    /// The errors of that function, or a certificate or the login is refused.
+    pub async fn connect_within(self, patience: Duration) -> Result<Producer> {
+        let producer = self.connect_lazy()?;
+        producer.host.find(Goal::Broker, patience).await?;
+        Ok(producer)
+    }
+
+    /// Creates a producer like [`Producer::connect_lazy`].
+    ///
+    /// # Errors
+    /// The configuration is invalid, or a file with certificates or a token cannot be used.
+    pub fn connect_lazy(self) -> Result<Producer> {
+        Producer::start(ProducerCore::new(self.config.clone(), Random::new(seed()))?, &self)
+    }
+
+    /// Creates a producer like [`TransactionalProducer::connect`].
+    ///
+    /// # Errors
+    /// The errors of that function, or a certificate or the login is refused.
+    pub async fn connect_transactional(self, transactions: TransactionConfig) -> Result<TransactionalProducer> {
+        let transactional = self.connect_lazy_transactional(transactions)?;
+        transactional.producer.host.find(Goal::Broker, PATIENCE).await?;
+        transactional.init().await?;
+        Ok(transactional)
+    }
+
+    /// Creates a producer like [`TransactionalProducer::connect_lazy`].
+    ///
+    /// # Errors
+    /// The configuration is invalid, or a file with certificates or a token cannot be used.
+    pub fn connect_lazy_transactional(self, transactions: TransactionConfig) -> Result<TransactionalProducer> {
+        let core = ProducerCore::transactional(self.config.clone(), transactions, Random::new(seed()))?;
+        let api_timeout = self.config.client.api_timeout;
+        Ok(TransactionalProducer { producer: Producer::start(core, &self)?, api_timeout })
+    }
+}
