@@ -7,14 +7,16 @@ use serde::de::DeserializeOwned;
 use serde_json::Value;
 
 use super::connect::{CliError, EXIT_MISSING, EXIT_REFUSED, EXIT_UNREACHABLE};
-use super::http;
+use super::http::{self, Interface};
+use super::security::SecurityFlags;
+use super::security_advice;
 
 /// Flags for the admin interface, the output format and the timeout.
 #[derive(Debug, Clone, Args)]
 pub(super) struct AdminFlags {
-    /// Admin addresses, separated by commas; the first that answers is used. A broker only listens on the loopback
-    /// address of its machine.
-    #[arg(long, value_name = "ADDRESSES", value_delimiter = ',', default_value = "127.0.0.1:9644", global = true)]
+    /// Admin addresses, separated by commas; the first that answers is used [default: admin.url of --client-config, or
+    /// 127.0.0.1:9644].
+    #[arg(long, value_name = "ADDRESSES", value_delimiter = ',', global = true)]
     admin: Vec<String>,
     /// Print JSON, one document per line.
     #[arg(long, global = true)]
@@ -23,6 +25,8 @@ pub(super) struct AdminFlags {
     #[arg(long, value_name = "SECONDS", default_value_t = 60, global = true)]
     #[arg(value_parser = clap::value_parser!(u64).range(1..=86_400))]
     timeout: u64,
+    #[command(flatten)]
+    security: SecurityFlags,
 }
 
 impl AdminFlags {
@@ -50,9 +54,13 @@ impl AdminFlags {
         body: Option<&Value>,
     ) -> Result<T, CliError> {
         let mut failure = CliError::new("--admin names no address");
-        for address in &self.admin {
-            match http::request(address, method, &format!("/api/v1/{path}"), body, self.timeout()) {
-                Ok((status, body)) => return read(address, status, body),
+        let settings = self.security.settings()?;
+        for url in http::addresses(&self.admin, settings) {
+            let interface = Interface::new(&url, settings, self.timeout())?;
+            match interface.request(method, &format!("/api/v1/{path}"), body) {
+                Ok((status, body)) => return read(interface.address, status, body),
+                // All brokers have the same users, so another one would refuse the login too.
+                Err(error) if error.code == EXIT_REFUSED => return Err(error),
                 Err(error) => failure = error,
             }
         }
@@ -69,6 +77,7 @@ fn read<T: DeserializeOwned>(address: &str, status: u16, body: Value) -> Result<
         404 | 405 if body["error"] == "NOT_FOUND" || status == 405 => {
             (EXIT_REFUSED, format!("{address}: the broker has an older release, which lacks this command"))
         }
+        403 => (EXIT_REFUSED, format!("{}\n  {}", message(&body), security_advice::GRANT)),
         404 => (EXIT_MISSING, message(&body)),
         503 | 504 => (EXIT_UNREACHABLE, message(&body)),
         _ => (EXIT_REFUSED, message(&body)),

@@ -6,7 +6,7 @@ use std::time::Duration;
 use clap::{Args, Subcommand};
 use futures_util::{StreamExt, stream};
 use millrace_client::admin::TopicDescription;
-use millrace_client::{Admin, Broker, ClientConfig, ClientError};
+use millrace_client::{Admin, Broker, ClientConfig, ClientError, Secured};
 use serde_json::json;
 
 use super::CliResult;
@@ -64,10 +64,11 @@ async fn list(connect: &Connect, admin: &Admin) -> Result<(), CliError> {
     let rows = rows(cluster.brokers, &admin.list_topics().await?);
     let patience = PATIENCE.min(connect.timeout());
     let cluster_id = cluster.cluster_id.as_deref();
+    let config = &connect.secure(connect.client())?;
     let ask = |(id, row): (i32, Row)| async move {
         let reached = match &row.address {
             Some(address) => {
-                reach(connect.client(), address, cluster_id, patience).await.map_err(|error| error.to_string())
+                reach(config.clone(), address, cluster_id, patience).await.map_err(|error| error.to_string())
             }
             None => Err("the cluster does not reach this broker, which has replicas of partitions".to_owned()),
         };
@@ -122,13 +123,13 @@ fn rows(brokers: Vec<Broker>, topics: &[TopicDescription]) -> BTreeMap<i32, Row>
 
 /// Connects to one broker at its advertised address, as clients do, and checks that it belongs to this cluster.
 async fn reach(
-    config: ClientConfig,
+    mut client: Secured<ClientConfig>,
     address: &str,
     cluster_id: Option<&str>,
     patience: Duration,
 ) -> Result<(), ClientError> {
-    let config = ClientConfig { bootstrap: vec![address.to_owned()], ..config };
-    let admin = Admin::connect_within(config, patience).await?;
+    client.config.bootstrap = vec![address.to_owned()];
+    let admin = client.connect_within(patience).await?;
     let described = tokio::time::timeout(patience, admin.describe_cluster()).await;
     admin.close().await;
     let described =

@@ -6,11 +6,13 @@ use std::io::Write;
 use std::time::Duration;
 
 use clap::Args;
-use millrace_client::{Admin, ClientConfig, ClientError, OtherProtocol, PartitionDescription, TopicPartition};
+use millrace_client::{Admin, ClientConfig, ClientError, OtherProtocol, PartitionDescription, Secured, TopicPartition};
 use millrace_types::ErrorCode;
 
 use super::CliResult;
 use super::missing::{Kind, explain};
+use super::security::SecurityFlags;
+use super::security_advice;
 use crate::signals::{Ending, Signals};
 
 /// Exit code for a cluster that cannot be reached.
@@ -34,18 +36,20 @@ const TIMEOUT: Duration = Duration::from_secs(15);
 /// The default address of a broker's listener.
 const DEFAULT_BOOTSTRAP: &str = "127.0.0.1:9092";
 
-/// Flags for the cluster's address, the output format and the timeout.
+/// Flags for the cluster's address, the output format, the timeout and security.
 #[derive(Debug, Clone, Args)]
 pub(super) struct Connect {
-    /// Addresses of the cluster, separated by commas.
-    #[arg(long, env = "MILLRACE_BOOTSTRAP", default_value = DEFAULT_BOOTSTRAP, global = true)]
-    pub(super) bootstrap: String,
+    /// Addresses of the cluster, separated by commas [default: bootstrap.servers of --client-config, or 127.0.0.1:9092].
+    #[arg(long, env = "MILLRACE_BOOTSTRAP", global = true)]
+    bootstrap: Option<String>,
     /// Print JSON, one document per line.
     #[arg(long, global = true)]
     pub(super) json: bool,
     /// Seconds until a command gives up [default: 15, or at most 3 if the cluster is unreachable].
     #[arg(long, value_name = "SECONDS", value_parser = clap::value_parser!(u64).range(1..=86_400), global = true)]
     timeout: Option<u64>,
+    #[command(flatten)]
+    security: SecurityFlags,
 }
 
 impl Connect {
@@ -53,7 +57,10 @@ impl Connect {
     #[must_use]
     pub(super) fn client(&self) -> ClientConfig {
         // Treat an empty value as not given, since Docker Compose passes unset variables as empty ones.
-        let bootstrap = if self.bootstrap.trim().is_empty() { DEFAULT_BOOTSTRAP } else { &self.bootstrap };
+        let flag = self.bootstrap.as_deref().filter(|addresses| !addresses.trim().is_empty());
+        // An error in the file is not lost here, because `secure` reports it before any connection is made.
+        let bootstrap =
+            flag.or_else(|| self.security.settings().ok()?.bootstrap.as_deref()).unwrap_or(DEFAULT_BOOTSTRAP);
         let mut config = ClientConfig::new(bootstrap);
         config.client_id = "millrace-cli".to_owned();
         config.api_timeout = self.timeout();
@@ -61,14 +68,23 @@ impl Connect {
         config
     }
 
+    /// Adds TLS and the login to the configuration of a client.
+    ///
+    /// # Errors
+    /// The file of `--client-config` is invalid, or there is no password.
+    pub(super) fn secure<C>(&self, config: C) -> Result<Secured<C>, CliError> {
+        Ok(self.security.settings()?.security.secure(config))
+    }
+
     /// Connects an admin client to the cluster.
     ///
     /// # Errors
     /// The bootstrap addresses are invalid, or the cluster cannot be reached.
     pub(super) async fn admin(&self) -> Result<Admin, CliError> {
+        let config = self.secure(self.client())?;
         Ok(match self.patience() {
-            Some(patience) => Admin::connect_within(self.client(), patience).await?,
-            None => Admin::connect(self.client()).await?,
+            Some(patience) => config.connect_within(patience).await?,
+            None => config.connect().await?,
         })
     }
 
@@ -102,7 +118,7 @@ pub(super) fn print(as_json: bool, json: &serde_json::Value, text: impl FnOnce()
 }
 
 /// Why a command failed, with the process's exit code.
-#[derive(Debug, thiserror::Error)]
+#[derive(Debug, Clone, thiserror::Error)]
 #[error("{message}")]
 pub(super) struct CliError {
     /// The exit code: 1 for a local failure, 3 to 5 for a failure of the cluster or the network, above 128 for a
@@ -172,9 +188,8 @@ pub(super) fn advice(error: &ClientError) -> (u8, &'static str) {
             EXIT_UNREACHABLE,
             "--bootstrap names the port for Kafka clients, 9092 by default; the web console and the admin interface have another.",
         ),
-        ClientError::NotKafka { protocol: OtherProtocol::Tls, .. } => {
-            (EXIT_UNREACHABLE, "Name a listener without TLS with --bootstrap: these commands do not support TLS.")
-        }
+        ClientError::NotKafka { protocol: OtherProtocol::Tls, .. } => (EXIT_UNREACHABLE, security_advice::USE_TLS),
+        ClientError::Security { problem, .. } => security_advice::of_problem(*problem),
         ClientError::NotKafka { .. } => (EXIT_UNREACHABLE, "Name a broker's address with --bootstrap."),
         ClientError::AdvertisedUnreachable { .. } | ClientError::OtherCluster { .. } => (
             EXIT_UNREACHABLE,
@@ -210,7 +225,7 @@ pub(super) fn advice(error: &ClientError) -> (u8, &'static str) {
                  __consumer_offsets` shows where its replicas are.",
             ),
             ErrorCode::MessageTooLarge => (EXIT_REFUSED, "The topic's max.message.bytes is the limit."),
-            _ => (EXIT_REFUSED, ""),
+            other => (EXIT_REFUSED, security_advice::of_code(*other)),
         },
         _ => (EXIT_REFUSED, ""),
     }

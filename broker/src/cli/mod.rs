@@ -1,5 +1,6 @@
 //! The command line: one file per command.
 
+mod acl;
 mod admin;
 mod broker;
 mod check;
@@ -18,13 +19,20 @@ mod missing;
 mod offsets;
 mod outage;
 mod partition;
+mod password;
 mod printer;
 mod produce;
 mod progress;
+mod quota;
+mod secure;
+mod security;
+mod security_advice;
 mod serve;
 mod time;
 mod topic;
 mod topic_describe;
+mod user;
+mod values;
 
 use std::io::Write;
 use std::process::ExitCode;
@@ -69,6 +77,14 @@ pub enum Command {
     Produce(produce::ProduceArgs),
     /// Print the records of a topic.
     Consume(consume::ConsumeArgs),
+    /// Create the certificates, the cluster key and the first administrator of a cluster.
+    Secure(secure::SecureArgs),
+    /// Add, list and delete users, and change their passwords.
+    User(user::UserArgs),
+    /// Add, list and delete the rules that say who may do what.
+    Acl(acl::AclArgs),
+    /// Set, list and delete the limits of users, client ids and addresses.
+    Quota(quota::QuotaArgs),
     /// Check a data directory and report what the next start would recover. Changes nothing.
     Check(check::CheckArgs),
     /// Check a configuration file and print the resulting values.
@@ -94,6 +110,10 @@ pub fn run(cli: Cli) -> ExitCode {
         Some(Command::Group(args)) => group::run(&args),
         Some(Command::Produce(args)) => produce::run(&args),
         Some(Command::Consume(args)) => consume::run(&args),
+        Some(Command::Secure(args)) => secure::run(&args),
+        Some(Command::User(args)) => user::run(&args),
+        Some(Command::Acl(args)) => acl::run(&args),
+        Some(Command::Quota(args)) => quota::run(&args),
         Some(Command::Check(args)) => check::run(&args),
         Some(Command::Config(args)) => config::run(&args),
         Some(Command::Completion(args)) => completion::run(&args),

@@ -8,7 +8,8 @@ use serde_json::{Value, json};
 
 use super::CliResult;
 use super::connect::{CliError, EXIT_MISSING, EXIT_REFUSED, print, table};
-use super::http::ask;
+use super::http::{Interface, addresses};
+use super::security::{SecurityFlags, Settings};
 
 /// Flags of `millrace partition`.
 #[derive(Debug, Args)]
@@ -19,6 +20,8 @@ pub struct PartitionArgs {
     /// Seconds until a command gives up.
     #[arg(long, default_value_t = 40, value_parser = clap::value_parser!(u64).range(1..=86_400), global = true)]
     timeout: u64,
+    #[command(flatten)]
+    security: SecurityFlags,
     #[command(subcommand)]
     command: PartitionCommand,
 }
@@ -32,9 +35,9 @@ enum PartitionCommand {
         /// Number of the partition.
         #[arg(value_parser = clap::value_parser!(i32).range(0..))]
         partition: i32,
-        /// Admin addresses of the brokers, separated by commas. A broker only listens on the loopback address of its
-        /// machine.
-        #[arg(long, value_delimiter = ',', default_value = "127.0.0.1:9644")]
+        /// Admin addresses of the brokers, separated by commas [default: admin.url of --client-config, or
+        /// 127.0.0.1:9644].
+        #[arg(long, value_delimiter = ',')]
         admin: Vec<String>,
     },
     /// Continue without the replicas that are permanently lost. Acknowledged records that only they had are lost.
@@ -50,9 +53,9 @@ enum PartitionCommand {
         /// Accept that records are lost.
         #[arg(long)]
         accept_loss: bool,
-        /// Admin address of one of these brokers.
-        #[arg(long, default_value = "127.0.0.1:9644")]
-        admin: String,
+        /// Admin address of one of these brokers [default: admin.url of --client-config, or 127.0.0.1:9644].
+        #[arg(long)]
+        admin: Option<String>,
     },
 }
 
@@ -61,10 +64,10 @@ enum PartitionCommand {
 /// # Errors
 /// The broker refused the request or cannot be reached.
 pub(super) fn run(args: &PartitionArgs) -> CliResult {
-    let timeout = Duration::from_secs(args.timeout);
+    let (timeout, settings) = (Duration::from_secs(args.timeout), args.security.settings()?);
     match &args.command {
         PartitionCommand::Describe { topic, partition, admin } => {
-            describe(args.json, (topic, *partition), admin, timeout)?;
+            describe(args.json, (topic, *partition), &addresses(admin, settings), settings, timeout)?;
         }
         PartitionCommand::Force { topic, partition, voters, accept_loss, admin } => {
             if !accept_loss {
@@ -74,7 +77,8 @@ pub(super) fn run(args: &PartitionArgs) -> CliResult {
             }
             let path = format!("/api/v1/topics/{topic}/partitions/{partition}/force-configuration");
             let body = json!({"voters": voters, "accept_loss": true});
-            let forced = ask(admin, "POST", &path, Some(&body), timeout)?;
+            let url = addresses(admin.as_slice(), settings).into_iter().next().unwrap_or_default();
+            let forced = Interface::new(&url, settings, timeout)?.ask("POST", &path, Some(&body))?;
             print(args.json, &forced, || text_of(&forced))?;
         }
     }
@@ -83,12 +87,18 @@ pub(super) fn run(args: &PartitionArgs) -> CliResult {
 
 /// Prints the partition's state as reported by each broker in `admin`. If a broker fails, prints the error and
 /// continues with the next broker.
-fn describe(json: bool, (topic, number): (&str, i32), admin: &[String], timeout: Duration) -> Result<(), CliError> {
+fn describe(
+    json: bool,
+    (topic, number): (&str, i32),
+    admin: &[String],
+    settings: &Settings,
+    timeout: Duration,
+) -> Result<(), CliError> {
     let heads = ["BROKER", "LEADER", "REPLICAS", "START", "HIGH-WATERMARK", "END", "END-EPOCH"];
     let mut rows: Vec<Vec<String>> = vec![heads.iter().map(ToString::to_string).collect()];
     let mut failed = None;
     for address in admin {
-        match one(address, topic, number, timeout) {
+        match one(&Interface::new(address, settings, timeout)?, topic, number) {
             Ok(document) if json => print(true, &document, String::new)?,
             Ok(document) => rows.push(row(&document)),
             Err(error) => {
@@ -103,9 +113,9 @@ fn describe(json: bool, (topic, number): (&str, i32), admin: &[String], timeout:
     failed.map_or(Ok(()), Err)
 }
 
-fn one(address: &str, topic: &str, number: i32, timeout: Duration) -> Result<Value, CliError> {
-    let cluster = ask(address, "GET", "/api/v1/cluster", None, timeout)?;
-    let partitions = ask(address, "GET", &format!("/api/v1/topics/{topic}/partitions"), None, timeout)?;
+fn one(interface: &Interface<'_>, topic: &str, number: i32) -> Result<Value, CliError> {
+    let cluster = interface.ask("GET", "/api/v1/cluster", None)?;
+    let partitions = interface.ask("GET", &format!("/api/v1/topics/{topic}/partitions"), None)?;
     let found = partitions.as_array().into_iter().flatten().find(|partition| partition["partition"] == number);
     let missing = || CliError::with_code(EXIT_MISSING, format!("{topic} has no partition {number}"));
     let mut document = found.ok_or_else(missing)?.clone();

@@ -1,9 +1,9 @@
 //! The subcommands and flags of `millrace cluster`.
 
 use clap::{Args, Subcommand, value_parser};
-use millrace_metadata::config::broker_key;
 
 use crate::cli::admin::AdminFlags;
+use crate::cli::values::bytes_per_second;
 
 /// Flags of `millrace cluster`.
 #[derive(Debug, Args)]
@@ -81,35 +81,9 @@ pub(super) enum ClusterCommand {
 pub(super) struct Pace {
     /// The most bytes per second that an operation copies, such as 50MB/s or 1GiB [default:
     /// replica.catch.up.bytes.per.second].
-    #[arg(long, value_parser = rate)]
+    #[arg(long, value_parser = bytes_per_second)]
     pub(super) rate: Option<u64>,
     /// Begin the operation, and do not wait for it.
     #[arg(long)]
     pub(super) no_wait: bool,
-}
-
-/// Reads bytes per second, with the units of the configuration file and an optional `/s`.
-fn rate(text: &str) -> Result<u64, &'static str> {
-    let size = text.trim().strip_suffix("/s").unwrap_or(text);
-    // `Mb/s` usually means bits, and would be read as eight times as much.
-    let is_bits = size.ends_with('b') && size.contains(char::is_uppercase);
-    let plain = broker_key("replica.catch.up.bytes.per.second").and_then(|key| key.plain(size).ok());
-    let rate = plain.and_then(|plain| plain.parse().ok()).filter(|rate| *rate > 0 && !is_bits);
-    rate.ok_or("write at least one byte per second, such as 500kB/s, 50MB/s (1000 x 1000) or 1GiB/s; bits are no unit")
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_rate_is_read_as_people_write_it() {
-        let good = [("1000", 1_000), ("50MB/s", 50_000_000), ("1.5 MiB/s", 1_572_864), ("2g", 2_000_000_000)];
-        for (text, expected) in good {
-            assert_eq!(rate(text), Ok(expected), "{text}");
-        }
-        for text in ["", "/s", "0", "0MB", "-1", "fast", "100Mb/s", "100Mbit/s", "100Mbps", "1,5MB", "1MB/h", "99EB"] {
-            assert!(rate(text).is_err(), "{text}");
-        }
-    }
 }

@@ -100,7 +100,7 @@ impl<'a> Run<'a> {
         let admin = args.connect.admin().await?;
         let described = describe_partitions(&admin, &args.topic, &args.partition).await?;
         admin.close().await;
-        let consumer = Consumer::connect(config(args)).await?;
+        let consumer = args.connect.secure(config(args))?.connect().await?;
         let clock = Clock::start();
         let partition = |one: &PartitionDescription| TopicPartition::new(args.topic.as_str(), one.partition);
         let led: Vec<TopicPartition> = described.iter().filter(|one| one.leader >= 0).map(partition).collect();
@@ -399,8 +399,7 @@ fn records_before_end(args: &ConsumeArgs) -> Option<i64> {
 }
 
 fn config(args: &ConsumeArgs) -> ConsumerConfig {
-    let mut config = ConsumerConfig::new(&args.connect.bootstrap);
-    config.client = args.connect.client();
+    let mut config = ConsumerConfig { client: args.connect.client(), ..ConsumerConfig::new("") };
     config.fetch_max_wait = config.fetch_max_wait.min(config.client.request_timeout / 2);
     if !args.exit_at_end {
         config.client.metadata_max_age = METADATA_AGE;

@@ -8,7 +8,7 @@ mod run;
 use std::str::FromStr;
 
 use clap::{Args, ValueEnum};
-use millrace_client::{Acks, Codec, Producer, ProducerConfig};
+use millrace_client::{Acks, Codec, ProducerConfig};
 use run::Run;
 
 use super::CliResult;
@@ -77,9 +77,10 @@ pub(super) fn run(args: &ProduceArgs) -> CliResult {
 /// Sends until the end of the input or a signal. Then waits until all lines read so far are acknowledged.
 async fn produce(args: &ProduceArgs) -> Result<(), CliError> {
     let mut signals = Signals::listen()?;
+    let config = args.connect.secure(config(args))?;
     let producer = match args.connect.patience() {
-        Some(patience) => Producer::connect_within(config(args), patience).await?,
-        None => Producer::connect(config(args)).await?,
+        Some(patience) => config.connect_within(patience).await?,
+        None => config.connect().await?,
     };
     let mut run = Run::start(args, producer)?;
     let signal = tokio::select! {
@@ -96,8 +97,7 @@ async fn produce(args: &ProduceArgs) -> Result<(), CliError> {
 }
 
 fn config(args: &ProduceArgs) -> ProducerConfig {
-    let mut config = ProducerConfig::new(&args.connect.bootstrap);
-    config.client = args.connect.client();
+    let mut config = ProducerConfig { client: args.connect.client(), ..ProducerConfig::new("") };
     config.codec = args.codec;
     config.acks = match args.acks {
         AcksArg::None => Acks::None,

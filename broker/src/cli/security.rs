@@ -1,0 +1,155 @@
+//! The flags for TLS and the login, which every command that connects to a broker has.
+
+use std::ffi::OsString;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, OnceLock};
+
+use clap::Args;
+use millrace_client::Security;
+use millrace_client::properties::Properties;
+use millrace_types::{SaslMechanism, Secret, SecurityProtocol};
+
+use super::connect::CliError;
+use super::password;
+
+const PROTOCOL: &str = "security.protocol";
+
+/// Flags for TLS and the login. They override the settings in the file.
+#[derive(Debug, Clone, Default, Args)]
+pub(super) struct SecurityFlags {
+    /// A properties file with the settings of TLS and SASL, in the names of Java or librdkafka.
+    #[arg(long, visible_alias = "command-config", env = "MILLRACE_CLIENT_CONFIG", value_name = "FILE")]
+    #[arg(global = true, help_heading = "Security")]
+    client_config: Option<OsString>,
+    /// Log in as this user. The password comes from MILLRACE_PASSWORD, or else from a prompt.
+    #[arg(long, value_name = "NAME", global = true, help_heading = "Security")]
+    user: Option<String>,
+    /// Connect with TLS, and trust the certificate authorities in this PEM file.
+    #[arg(long, value_name = "FILE", global = true, help_heading = "Security")]
+    tls_ca: Option<PathBuf>,
+    /// Connect with TLS, and trust the certificate authorities of this machine.
+    #[arg(long, global = true, help_heading = "Security")]
+    tls: bool,
+    /// The result of reading the file and the password. A command may connect many times, but must ask only once.
+    #[arg(skip)]
+    settings: Arc<OnceLock<Result<Settings, CliError>>>,
+}
+
+/// The combination of the flags and the file.
+#[derive(Debug)]
+pub(super) struct Settings {
+    pub(super) security: Security,
+    /// `bootstrap.servers` of the file.
+    pub(super) bootstrap: Option<String>,
+    /// `admin.url` of the file: addresses of the admin interface, separated by commas.
+    pub(super) admin: Option<String>,
+    /// Whether the file says SASL_PLAINTEXT, and so accepts that a password crosses the network unencrypted.
+    pub(super) trusts_network: bool,
+}
+
+impl SecurityFlags {
+    /// Returns the settings. The first call reads the file, and may ask for the password.
+    ///
+    /// # Errors
+    /// The file is invalid, or there is no password.
+    pub(super) fn settings(&self) -> Result<&Settings, CliError> {
+        self.settings.get_or_init(|| self.resolve(password::of_login)).as_ref().map_err(Clone::clone)
+    }
+
+    fn resolve(&self, password_of: impl FnOnce(&str) -> Result<Secret, CliError>) -> Result<Settings, CliError> {
+        // Treat an empty value as not given, since Docker Compose passes unset variables as empty ones.
+        let file = self.client_config.as_deref().filter(|file| !file.is_empty());
+        let mut properties = file.map(|file| Properties::read(Path::new(file))).transpose()?.unwrap_or_default();
+        let of_file = properties.get(PROTOCOL).and_then(|name| name.parse::<SecurityProtocol>().ok());
+        if of_file.is_none() && properties.keys().any(|key| is_about_security(key) && properties.get(key).is_some()) {
+            // The flags must not turn a file with a missing or misspelled protocol into one without TLS.
+            Security::try_from(&properties)?;
+        }
+        let has_tls = self.tls || self.tls_ca.is_some() || of_file.is_some_and(SecurityProtocol::has_tls);
+        let has_sasl = self.user.is_some() || of_file.is_some_and(SecurityProtocol::has_sasl);
+        let mut protocols = SecurityProtocol::EVERY.iter();
+        let protocol = protocols.find(|protocol| (protocol.has_tls(), protocol.has_sasl()) == (has_tls, has_sasl));
+        properties.set(PROTOCOL, protocol.map_or("", |protocol| protocol.name()));
+        if let Some(path) = &self.tls_ca {
+            properties.set("ssl.ca.location", std::path::absolute(path)?.display().to_string());
+            clear(&mut properties, &["ssl.ca.pem", "ssl.truststore.certificates"]);
+        }
+        if let Some(user) = &self.user {
+            properties.set("sasl.username", user.as_str());
+            clear(&mut properties, &["sasl.password"]);
+            if uses_tokens(&properties) {
+                clear(&mut properties, &MECHANISM_KEYS);
+            }
+        }
+        if has_sasl
+            && !uses_tokens(&properties)
+            && let (Some(user), None) = (properties.get("sasl.username"), properties.get("sasl.password"))
+        {
+            let password = password_of(user)?;
+            properties.set("sasl.password", password);
+        }
+        Ok(Settings {
+            security: Security::try_from(&properties)?,
+            bootstrap: properties.get("bootstrap.servers").map(str::to_owned),
+            admin: properties.get("admin.url").map(str::to_owned),
+            trusts_network: of_file == Some(SecurityProtocol::SaslPlaintext),
+        })
+    }
+}
+
+const MECHANISM_KEYS: [&str; 2] = ["sasl.mechanism", "sasl.mechanisms"];
+
+fn is_about_security(key: &str) -> bool {
+    key == PROTOCOL || key.starts_with("ssl.") || key.starts_with("sasl.")
+}
+
+fn uses_tokens(properties: &Properties) -> bool {
+    MECHANISM_KEYS.iter().find_map(|key| properties.get(key)?.parse().ok()) == Some(SaslMechanism::OAuthBearer)
+}
+
+fn clear(properties: &mut Properties, keys: &[&str]) {
+    keys.iter().for_each(|key| properties.set(key, ""));
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn resolve(file: &str, user: Option<&str>, tls: bool) -> Result<Settings, CliError> {
+        let folder = tempfile::tempdir().unwrap();
+        let path = folder.path().join("client.properties");
+        std::fs::write(&path, file).unwrap();
+        let flags =
+            SecurityFlags { client_config: Some(path.into()), user: user.map(Into::into), tls, ..Default::default() };
+        flags.resolve(|user| Ok(format!("typed by {user}").into()))
+    }
+
+    #[test]
+    fn flags_add_to_the_file_and_never_remove_tls() {
+        let full = "security.protocol=SASL_SSL\nsasl.username=a\nsasl.password=stored";
+        for (file, user, tls, protocol, password) in [
+            ("", None, false, "PLAINTEXT", None),
+            ("", None, true, "SSL", None),
+            ("", Some("b"), false, "SASL_PLAINTEXT", Some("typed by b")),
+            ("security.protocol=SSL", Some("b"), false, "SASL_SSL", Some("typed by b")),
+            ("security.protocol=SASL_SSL\nsasl.username=a", None, false, "SASL_SSL", Some("typed by a")),
+            (
+                "security.protocol=SASL_SSL\nsasl.mechanism=OAUTHBEARER",
+                Some("b"),
+                false,
+                "SASL_SSL",
+                Some("typed by b"),
+            ),
+            (full, None, false, "SASL_SSL", Some("stored")),
+            (full, Some("b"), false, "SASL_SSL", Some("typed by b")),
+        ] {
+            let Settings { security, trusts_network, .. } = resolve(file, user, tls).unwrap();
+            let login = security.sasl().and_then(|sasl| sasl.credentials()?.user_and_password());
+            assert_eq!(login.map(|(_, password)| password.expose().as_str()), password, "{file}");
+            assert_eq!((security.protocol().name(), trusts_network), (protocol, false), "{file}");
+        }
+        for file in ["ssl.ca.location=ca.pem", "security.protocol=SASL_TLS"] {
+            assert!(resolve(file, Some("b"), false).unwrap_err().to_string().contains(PROTOCOL), "{file}");
+        }
+    }
+}
