@@ -5,16 +5,27 @@ use millrace_node::login::LoginSettings;
 use millrace_types::{SaslMechanism, SecurityProtocol};
 
 use super::Config;
+use super::layers::Values;
 use crate::error::StartError;
 use crate::net::address::is_loopback;
 
-/// The key whose place a fault names.
-pub(super) const MECHANISMS: &str = "sasl.enabled.mechanisms";
+const MECHANISMS: &str = "sasl.enabled.mechanisms";
 
 /// The keys that OAUTHBEARER needs. Without issuer and audience, a token for any other service of the same identity
 /// provider would be accepted (security S8).
 const TOKEN_KEYS: [&str; 3] =
     ["sasl.oauthbearer.jwks.endpoint.url", "sasl.oauthbearer.expected.issuer", "sasl.oauthbearer.expected.audience"];
+
+/// Records a fault for each SASL listener that has a mechanism with which no client could log in.
+pub(super) fn check_all<'a>(
+    values: &mut Values,
+    broker: &BrokerConfig,
+    listeners: impl Iterator<Item = (&'a str, SecurityProtocol)>,
+) {
+    for (name, _) in listeners.filter(|(_, protocol)| protocol.has_sasl()) {
+        values.noted(MECHANISMS, check(broker, name));
+    }
+}
 
 /// Checks that clients can log in with each mechanism of the SASL listener `listener`.
 pub(super) fn check(broker: &BrokerConfig, listener: &str) -> Result<(), StartError> {
