@@ -44,7 +44,7 @@ pub(crate) async fn render(caller: Caller) -> HttpResponse {
     sample_upkeep(&caller.shared);
     sample_compaction(&caller.shared);
     sample_peers(&caller.shared);
-    names::quotas::sample(&caller.shared.node.quotas);
+    names::quotas::sample(&caller.shared.node.quotas, caller.shared.in_flight.waits());
     sample_replication(&caller.shared);
     gauge!(names::audit::HTTP_SESSIONS).set(figure(caller.logins.session_count(caller.shared.clock.instant())));
     let mut text = caller.recorder.render();

@@ -16,13 +16,10 @@ super::rows! {
         "Requests and new connections on which a kind of quota has imposed a wait.";
 }
 
-/// Counts a request that waits because its user has too many bytes in flight.
-pub(crate) fn count_parked() {
-    counter!(PRINCIPAL_WAITS).increment(1);
-}
-
-/// Copies the current figures of the quotas into the metrics.
-pub(crate) fn sample(quotas: &Quotas) {
+/// Copies the current figures of the quotas into the metrics. `principal_waits` is the number of requests that have
+/// waited because their user had too many bytes in flight.
+pub(crate) fn sample(quotas: &Quotas, principal_waits: u64) {
+    counter!(PRINCIPAL_WAITS).absolute(principal_waits);
     gauge!(QUOTA_RATES).set(figure(quotas.rates()));
     for waits in quotas.throttled() {
         let micros = u64::try_from(waits.time.as_micros()).unwrap_or(u64::MAX);

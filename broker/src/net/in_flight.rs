@@ -10,6 +10,7 @@ use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use actix_rt::task::JoinHandle;
 use bytes::Bytes;
@@ -27,11 +28,17 @@ pub(crate) struct InFlight {
     bound: u32,
     /// One permit of a semaphore is one byte. The number counts the connections that use the semaphore.
     users: Mutex<BTreeMap<Principal, (Arc<Semaphore>, usize)>>,
+    waits: AtomicU64,
 }
 
 impl InFlight {
     pub(crate) fn new(bound: u32) -> Arc<Self> {
-        Arc::new(Self { bound, users: Mutex::default() })
+        Arc::new(Self { bound, users: Mutex::default(), waits: AtomicU64::new(0) })
+    }
+
+    /// Returns the number of requests that have had to wait since the start.
+    pub(crate) fn waits(&self) -> u64 {
+        self.waits.load(Ordering::Relaxed)
     }
 
     fn join(&self, user: &Principal) -> Arc<Semaphore> {
@@ -86,7 +93,7 @@ impl UserBytes {
             self.hold(permit);
             return Some(frame);
         }
-        crate::metrics::quotas::count_parked();
+        self.all.waits.fetch_add(1, Ordering::Relaxed);
         let granted = Rc::new(Cell::new(None));
         let (slot, wake) = (Rc::clone(&granted), Rc::clone(&self.wake));
         let task = actix_rt::spawn(async move {
