@@ -69,6 +69,8 @@ pub enum Mutation {
     TrustIdlePartitions,
     /// Security S12: cached responses and fetch sessions are shared between principals.
     ShareAcrossPrincipals,
+    /// Security S14: a request takes its topics from a newer metadata image than its ACLs.
+    TopicsNewerThanAcls,
     /// Security S16: a connection over its quota goes on reading requests.
     NeverMute,
     /// Security S16: a fetch that has waited as it was told can again get no records.

@@ -105,6 +105,7 @@ const fn is_administrative(operation: Operation) -> bool {
 impl Context<'_> {
     /// Returns the cluster metadata. While ACLs are on, it is the image from which the permissions are decided. With a
     /// newer image, a topic could be seen before the DENY that was written ahead of its creation (security S14).
+    #[mutation(TopicsNewerThanAcls => self.directory.image())]
     pub(super) fn image(&self) -> Arc<Image> {
         if self.settings.authorizer.is_enabled() { Arc::clone(self.deciding_image()) } else { self.directory.image() }
     }

@@ -29,4 +29,5 @@ pub(super) const NODE: &[(Node, Catcher)] = &[
     (Node::KeepOldDecisions, NODE_TESTS),
     (Node::TrustIdlePartitions, NODE_TESTS),
     (Node::ShareAcrossPrincipals, NODE_TESTS),
+    (Node::TopicsNewerThanAcls, NODE_TESTS),
 ];

@@ -14,8 +14,10 @@ use millrace_types::acl::{Operation, Permission, ResourceType};
 use millrace_types::{ErrorCode, Principal, TopicPartition};
 use uuid::Uuid;
 
-use crate::api::reports;
+use crate::api::access::Resource;
+use crate::api::{Checks, Context, Outbox, reports};
 use crate::audit::Decision;
+use crate::connection_state::{ConnectionState, Origin};
 use crate::mutation::{Mutation, assert_noticed};
 use crate::testing::admin::text;
 use crate::testing::{World, batch, fetch, produce, topic_name};
@@ -141,6 +143,35 @@ fn sessions_and_cached_responses_belong_to_one_user() {
     ];
     stories.iter().for_each(|(_, story)| story());
     assert_noticed("sessions_and_cached_responses_belong_to_one_user", &stories);
+}
+
+fn topic_created_during_a_request() {
+    let (mut world, _) = scene();
+    world.acl(Permission::Allow, "ANONYMOUS", Operation::Describe, (ResourceType::Topic, "*"));
+    let (shared, origin) = (world.shared.clone(), Origin::plaintext("L".into(), "127.0.0.1".into()));
+    let cx = Context {
+        now: world.now,
+        directory: &shared.directory,
+        settings: &shared.settings,
+        connection: &mut ConnectionState::new(ConnectionId(9), origin),
+        api_key: 3,
+        version: 12,
+        client_id: "",
+        shared: &shared,
+        out: &mut Outbox::default(),
+        checks: Checks::default(),
+    };
+    assert!(cx.allows(Operation::Describe, Resource::Topic("a")));
+    world.acl(Permission::Deny, "ANONYMOUS", Operation::All, (ResourceType::Topic, "new"));
+    world.topic("new", 1, &[]);
+    assert!(cx.image().topic("new").is_none() || !cx.allows(Operation::Describe, Resource::Topic("new")));
+}
+
+#[test]
+fn a_request_does_not_see_a_topic_before_its_acls() {
+    topic_created_during_a_request();
+    let stories: [(Mutation, fn()); 1] = [(Mutation::TopicsNewerThanAcls, topic_created_during_a_request)];
+    assert_noticed("a_request_does_not_see_a_topic_before_its_acls", &stories);
 }
 
 #[test]
