@@ -127,7 +127,7 @@ impl Values {
             self.foreign.insert(key.to_owned(), Setting { value: value.to_owned(), place });
         } else if self.may_be_pem(key) && matches!(origin, Origin::Properties | Origin::Toml) {
             if origin == Origin::Properties {
-                self.notice(place, "this line", "it has no key; end each line of a PEM text but the last with \\");
+                self.notice(place, "this line", "it has no key; continue each line of a PEM text with \\");
             } else {
                 let reason = "this line has no key; put a PEM text between \"\"\" and \"\"\"".to_owned();
                 self.fault(StartError::ConfigSyntax { place, reason });
