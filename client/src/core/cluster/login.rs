@@ -25,6 +25,16 @@ impl Cluster {
         Ok(())
     }
 
+    /// Spares the SCRAM logins the stretching of their password, if the broker names this `salt` and these `iterations`.
+    ///
+    /// `salted` is the result of PBKDF2 for the password of the preceding [`Cluster::log_in`]. A host with many clients
+    /// of one user can compute it once for all of them.
+    pub fn add_salted_password(&mut self, salt: Vec<u8>, iterations: u32, salted: Secret<Vec<u8>>) {
+        if let Some(login) = &mut self.login {
+            login.add_salted(salt, iterations, salted);
+        }
+    }
+
     /// Like [`Cluster::log_in`], for a host that runs the tasks of [`Cluster::poll_task`]. Without `credentials`, the
     /// host has to fetch a token for each login.
     pub(crate) fn log_in_with_tasks(&mut self, credentials: Option<Credentials>, entropy: [u8; 32]) {

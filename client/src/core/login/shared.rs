@@ -85,6 +85,12 @@ impl Login {
         self.salted.push_front((stretch, salted));
     }
 
+    pub(crate) fn add_salted(&mut self, salt: Vec<u8>, iterations: u32, salted: Secret<Vec<u8>>) {
+        if let Some(Credentials::Scram { mechanism, password, .. }) = self.credentials.clone() {
+            self.stretched(Stretch { mechanism, password, salt, iterations }, salted);
+        }
+    }
+
     pub(super) fn request(&mut self, task: Task) {
         if !self.tasks.iter().any(|(known, _)| *known == task) {
             self.tasks.push((task, false));

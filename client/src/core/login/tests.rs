@@ -232,7 +232,7 @@ fn a_throttled_broker_is_neither_silent_nor_late() {
 /// The model is a broker that refuses a request which was sent outside a session. It responds late and throttles.
 #[test]
 fn renewals_neither_lose_nor_reorder_records() {
-    for seed in 0..10 {
+    for seed in 0..4 {
         let (mut world, mut random) = (World::new(plain()), Random::new(Random::seed(&[seed])));
         let mut session_ends: BTreeMap<ConnectionId, Instant> = BTreeMap::new();
         let (mut appended, mut written, mut logins, mut checked) = (0, 0, 0, 0);

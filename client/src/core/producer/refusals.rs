@@ -2,6 +2,7 @@
 
 use millrace_types::{ErrorCode, Instant};
 
+use super::accumulator::Place;
 use super::{ProducerCore, ProducerEvent};
 use crate::core::cluster::Refuser;
 use crate::error::ClientError;
@@ -24,6 +25,15 @@ impl ProducerCore {
             let code = this.cluster.metadata.topics.get(topic)?.error;
             (code == ErrorCode::TopicAuthorizationFailed).then(|| ClientError::broker("Metadata", code).on_topic(topic))
         });
+    }
+
+    /// Adds the topic of `place` or the transactional id to `error`, if the error denies access to one of them.
+    pub(super) fn naming(&self, place: Place, error: ClientError) -> ClientError {
+        if !error.is_unauthorized() {
+            return error;
+        }
+        let id = self.transactions.as_ref().map_or("", |transactions| &transactions.id);
+        error.on_topic(&self.accumulator.topic(place)).on_transactional_id(id)
     }
 
     /// Fails all records of each partition for which `error_of` returns an error.

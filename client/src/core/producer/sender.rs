@@ -222,12 +222,7 @@ impl ProducerCore {
     /// Handles the result of one partition in a response.
     fn answered(&mut self, now: Instant, place: Place, mut batch: Batch, row: &PartitionProduceResponse) {
         let code = ErrorCode::from_code(row.error_code);
-        let message = row.error_message.as_deref();
-        let mut error = ClientError::broker_with("Produce", code, message);
-        if error.is_unauthorized() {
-            let id = self.transactions.as_ref().map_or("", |transactions| &transactions.id);
-            error = error.on_topic(&self.accumulator.topic(place)).on_transactional_id(id);
-        }
+        let error = self.naming(place, ClientError::broker_with("Produce", code, row.error_message.as_deref()));
         let idempotent = self.identities.enabled();
         match code {
             ErrorCode::None | ErrorCode::DuplicateSequenceNumber => {
