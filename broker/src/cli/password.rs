@@ -63,7 +63,7 @@ impl NewPassword {
 }
 
 /// Returns a random password of 192 bits, whose characters need no quoting in any file.
-pub(super) fn generate() -> Secret {
+fn generate() -> Secret {
     URL_SAFE_NO_PAD.encode(crate::random::bytes::<24>()).into()
 }
 

@@ -6,7 +6,7 @@ use millrace_types::ErrorCode;
 use super::connect::{EXIT_REFUSED, EXIT_UNREACHABLE};
 
 /// The advice for a port with TLS.
-pub(super) const USE_TLS: &str = "Use --client-config FILE or --tls-ca FILE; `millrace secure` has written both files.";
+pub(super) const USE_TLS: &str = "Use --client-config FILE or --tls-ca FILE; `millrace secure` writes such files.";
 
 /// The advice for a broker that wants a login.
 pub(super) const LOG_IN: &str = "Log in with --client-config FILE or --user NAME.";
