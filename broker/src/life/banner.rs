@@ -87,8 +87,15 @@ fn client_commands(config: &Config, listener: &ListenerAddress, at: &str) -> Str
 
 /// Returns a heading and an example command line that adds another broker to this cluster.
 fn join_command(config: &Config, broker: i64, peer: &PeerAddress) -> String {
-    let key = config.broker.value("cluster.key.file").map(|file| format!(" --set cluster.key.file={file}"));
-    let join = format!("millrace serve --join {peer}{}", key.unwrap_or_default());
+    let keys = [
+        "cluster.key.file",
+        "peer.tls",
+        "peer.ssl.keystore.location",
+        "peer.ssl.key.location",
+        "peer.ssl.truststore.location",
+    ];
+    let set = |key: &&str| Some(format!(" --set {key}={}", config.broker.value(key)?));
+    let join = format!("millrace serve --join {peer}{}", keys.iter().filter_map(set).collect::<String>());
     if !is_loopback(&peer.host) {
         return format!("Add a broker on another machine:\n  {join} --listen :9092");
     }

@@ -29,7 +29,7 @@ use crate::metrics::peer_tls::PEER_UNIDENTIFIED;
 const GREETING: Duration = Duration::from_secs(2);
 
 /// The most connections that have not yet sent their first frame.
-pub(crate) const UNIDENTIFIED_MAX: usize = 128;
+const UNIDENTIFIED_MAX: usize = 128;
 
 /// The first byte of a TLS handshake. A plain connection begins with 0, since its first frame is short.
 const TLS_HANDSHAKE: u8 = 0x16;
@@ -39,6 +39,8 @@ const UNEXPECTED_TLS: &str = "it uses TLS, and this broker has no cluster key: g
 
 const UNEXPECTED_PLAIN: &str = "it does not use TLS, which this broker requires: a broker needs the same \
     `cluster.key.file`, and `peer.tls` at prefer or require";
+
+const TOO_MANY: &str = "too many connections to the peer port have not identified themselves";
 
 /// An accepted connection that `peer.tls` allows, with its first frame.
 #[derive(Debug)]
@@ -50,14 +52,14 @@ pub(crate) struct Visitor {
 }
 
 enum Refusal {
-    /// The other end may be a broker with other settings. The text tells the operator what to change.
-    Settings(&'static str),
+    /// The operator should learn of it, since the other end may be a broker. The text has the reason.
+    Reported(&'static str),
     Io(io::Error),
 }
 
 impl From<io::Error> for Refusal {
     fn from(error: io::Error) -> Self {
-        advice(&error).map_or(Self::Io(error), Self::Settings)
+        advice(&error).map_or(Self::Io(error), Self::Reported)
     }
 }
 
@@ -88,14 +90,14 @@ impl Reception {
         let _place = Place::new(self, from, channel);
         let received = tokio::select! {
             biased;
-            _ = displaced => Err(Refusal::Settings("too many connections to the peer port have not identified themselves")),
+            _ = displaced => Err(Refusal::Reported(TOO_MANY)),
             received = timeout(GREETING, self.first_frame(stream)) => {
                 received.unwrap_or_else(|late| Err(Refusal::Io(late.into())))
             }
         };
         match received {
             Ok((stream, first)) => return Some(Visitor { stream, from, first }),
-            Err(Refusal::Settings(why)) => tracing::warn!(%from, why, "refused a peer connection"),
+            Err(Refusal::Reported(why)) => tracing::warn!(%from, why, "refused a peer connection"),
             Err(Refusal::Io(error)) => tracing::debug!(%from, %error, "closed a peer connection: it has sent no hello"),
         }
         self.refused.increment(1);
@@ -107,7 +109,7 @@ impl Reception {
         let (mode, mut first_byte) = (self.tls.mode(), [0]);
         stream.peek(&mut first_byte).await?;
         let mut stream = match first_byte {
-            [TLS_HANDSHAKE] if !mode.accepts_secured() => return Err(Refusal::Settings(UNEXPECTED_TLS)),
+            [TLS_HANDSHAKE] if !mode.accepts_secured() => return Err(Refusal::Reported(UNEXPECTED_TLS)),
             [TLS_HANDSHAKE] => PeerStream::Tls(Box::new(self.handshakes.run(self.tls.clone().accept(stream)).await?)),
             _ => PeerStream::Plain(stream),
         };
@@ -118,7 +120,7 @@ impl Reception {
                 // The caller may be a broker that wants to join. Its operator then finds the reason in its own log.
                 let _closed = stream.send(&Exchange::demand_for_tls()).await;
             }
-            return Err(Refusal::Settings(UNEXPECTED_PLAIN));
+            return Err(Refusal::Reported(UNEXPECTED_PLAIN));
         }
         Ok((stream, first))
     }

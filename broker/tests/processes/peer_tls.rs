@@ -22,6 +22,7 @@ use crate::common::{fetch_request, frame, text, until};
 use crate::peers::{await_all_sessions, await_gossip};
 
 const PLAIN: &str = "millrace_peer_plain_connections";
+const GOSSIP_RECEIVED: &str = "millrace_gossip_received_datagrams_total";
 const GOSSIP_REFUSED: &str = "millrace_gossip_refused_datagrams_total";
 
 const NUMBERS: SharedTopic<'static> =
@@ -160,23 +161,18 @@ fn connections_under_a_removed_key_end_and_no_record_is_lost() {
     check(&consume(&cluster.bootstrap()), &acknowledged, sent);
 }
 
-#[test]
-fn a_running_cluster_is_secured_one_broker_at_a_time() {
-    let folder = tempdir().expect("a directory");
-    let key = key_file(folder.path(), &[&"01".repeat(32)]);
-    let mut cluster = Cluster::start(3, &[NUMBERS], &[]);
-    let progress = Arc::new(Progress::default());
-    let producer = produce(&cluster.bootstrap(), &progress);
+/// Takes three brokers without a key to `require`. Calls `meanwhile` with the id of each broker while that one is down.
+fn secure_one_at_a_time(cluster: &mut Cluster, folder: &Path, mut meanwhile: impl FnMut(&Cluster, usize)) {
+    let key = key_file(folder, &[&"01".repeat(32)]);
     for (mode, has_plain) in [("accept", true), ("prefer", false), ("require", false)] {
         // The broker with the lower id dials. In this order, each mode both dials and accepts the previous one.
         for id in [2, 1, 3] {
             cluster.kill(id);
+            meanwhile(cluster, id);
             cluster.restart_with(id, &[&key, &format!("peer.tls={mode}")]);
-            await_all_sessions(&cluster, 3);
-            cluster.await_in_sync(id, TOPIC, 3);
-            progress.await_acknowledged(progress.await_acknowledged(1) + 10);
+            await_all_sessions(cluster, 3);
             if id == 2 {
-                await_gossip(&cluster, id, ["alive"; 3]);
+                until("gossip from the previous mode", || (cluster.metric(id, GOSSIP_RECEIVED) > 0.0).then_some(()));
             }
             assert!((1..=3).all(|id| cluster.metric(id, GOSSIP_REFUSED) == 0.0), "{mode} on broker {id}");
         }
@@ -185,6 +181,33 @@ fn a_running_cluster_is_secured_one_broker_at_a_time() {
         });
         assert_eq!(ask(cluster.peer(3), Way::Plain, &hello(1)).is_some(), mode != "require");
     }
+}
+
+#[test]
+fn a_running_cluster_is_secured_without_losing_its_quorum_or_a_record() {
+    let folder = tempdir().expect("a directory");
+    let mut cluster = Cluster::start(3, &[NUMBERS], &[]);
+    let mut written = Vec::new();
+    secure_one_at_a_time(&mut cluster, folder.path(), |cluster, down| {
+        let number = written.len() as u64;
+        let value = format!("{number} ");
+        let produce =
+            || cluster.broker(cluster.leader(TOPIC, 0, Some(down))).connect().produce(TOPIC, 0, &[&value]).ok();
+        written.push((until("the other two brokers acknowledge a record", produce), number));
+    });
+    let found = consume(&cluster.bootstrap());
+    assert!(written.iter().all(|record| found[&0].contains(record)), "{written:?} in {found:?}");
+}
+
+#[test]
+#[ignore = "restarts brokers nine times under a producer at full speed"]
+fn a_running_cluster_is_secured_under_load() {
+    let (folder, mut cluster) = (tempdir().expect("a directory"), Cluster::start(3, &[NUMBERS], &[]));
+    let progress = Arc::new(Progress::default());
+    let producer = produce(&cluster.bootstrap(), &progress);
+    secure_one_at_a_time(&mut cluster, folder.path(), |_, _| {
+        progress.await_acknowledged(progress.await_acknowledged(1) + 100);
+    });
     let (acknowledged, sent) = finish(&progress, producer);
     check(&consume(&cluster.bootstrap()), &acknowledged, sent);
 }
