@@ -27,6 +27,10 @@ const PAUSE: Duration = Duration::from_millis(100);
 /// connections stay in the kernel's backlog meanwhile.
 const CROWDED_PAUSE: Duration = Duration::from_millis(1);
 
+/// How often a listener checks whether the broker has loaded its ACLs. Until then, new connections stay in the kernel's
+/// backlog.
+const ACL_PAUSE: Duration = Duration::from_millis(10);
+
 /// A bound listener.
 #[derive(Debug)]
 pub(crate) struct Listener {
@@ -90,6 +94,9 @@ fn bind(address: SocketAddr) -> io::Result<TcpListener> {
 }
 
 async fn accept(listener: TcpListener, name: Arc<str>, security: ListenerSecurity, shared: Arc<ServerState>) {
+    while shared.lacks_acls() {
+        tokio::time::sleep(ACL_PAUSE).await;
+    }
     let rate = AcceptRate::new();
     loop {
         while shared.hang_ups.waiting() >= shared.descriptors.waiting && !shared.leaves_clients() {

@@ -365,6 +365,12 @@ impl ServerState {
         self.ready.load(Ordering::Acquire) && self.pulse.is_well()
     }
 
+    /// Whether ACLs are on, but this broker has not loaded them yet. A broker with a new data directory has no metadata
+    /// until it reaches a majority. Meanwhile, `allow.everyone.if.no.acl.found` would allow everything (security S14).
+    pub(crate) fn lacks_acls(&self) -> bool {
+        self.node.settings.authorizer.is_enabled() && self.node.directory.image().cluster_id().is_empty()
+    }
+
     /// Whether client connections must be closed, because this broker hangs and others may serve the clients.
     pub(crate) fn leaves_clients(&self) -> bool {
         self.pulse.is_silent() && self.has_other_brokers()

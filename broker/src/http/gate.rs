@@ -71,10 +71,17 @@ async fn check(request: &HttpRequest) -> Result<bool, ApiError> {
         Err(_) if need == Need::Nothing => {}
         Err(refusal) => return Err(refusal),
     }
+    let shared = &caller.shared;
+    if shared.lacks_acls() && !shared.node.settings.authorizer.allows_everything(&caller.requester.principal) {
+        if need != Need::Nothing {
+            return Err(ApiError::login_undecided("the broker has not loaded its ACLs yet"));
+        }
+        caller.is_admitted = false;
+    }
     match need {
         Need::Nothing | Need::Login => {}
         Need::Cluster(operation) => caller.require_on_cluster(operation)?,
-        Need::Topic(operation) => caller.require(operation, ResourceType::Topic, rights::topic(path))?,
+        Need::Topic(operation) => caller.require(operation, ResourceType::Topic, &rights::topic(path))?,
     }
     request.extensions_mut().insert(caller);
     Ok(true)

@@ -1,5 +1,8 @@
 //! The permission that each route needs. A request that matches no row never reaches a handler.
 
+use std::sync::LazyLock;
+
+use actix_web::dev::{Path, ResourceDef};
 use millrace_types::acl::Operation::{self, Alter, AlterConfigs, Delete, Describe, DescribeConfigs};
 
 use super::openapi::matches;
@@ -68,7 +71,11 @@ pub(super) fn need(method: &str, path: &str) -> Option<Need> {
 
 /// Returns the topic in the path of a route that needs a permission on a topic.
 ///
-/// The router has decoded the path, except for the characters `%`, `/` and `+`. No topic name contains those.
-pub(super) fn topic(path: &str) -> &str {
-    path.split('/').nth(4).unwrap_or_default()
+/// The router has decoded the path once, and a handler's parameter is decoded a second time. So `%%36%31` names the
+/// topic `a`. The permission must be checked for that name, so this function uses the handlers' decoder.
+pub(super) fn topic(path: &str) -> String {
+    static TOPIC: LazyLock<ResourceDef> = LazyLock::new(|| ResourceDef::prefix("/api/v1/topics/{name}"));
+    let mut parameters = Path::new(path);
+    TOPIC.capture_match_info(&mut parameters);
+    parameters.load().unwrap_or_default()
 }

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use base64::Engine;
 use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
+use kafka_protocol::messages::DescribeLogDirsRequest;
 use ring::signature::{Ed25519KeyPair, KeyPair};
 use rustls::{ClientConfig, ClientConnection, StreamOwned};
 use serde_json::{Value, json};
@@ -222,10 +223,33 @@ fn a_user_sees_on_every_broker_what_its_acls_allow() {
     assert_eq!((&session["role"], &session["topic_operations"]), (&json!("observer"), &json!(["READ", "DESCRIBE"])));
     assert_eq!((alice.get("topics/mine/explain").status, alice.get("/metrics").status), (200, 200));
     assert_eq!(alice.send("POST", "cluster/finalize", &Value::Null).body["error"], "CLUSTER_AUTHORIZATION_FAILED");
+    // `%%36%44` is decoded twice, and becomes `m`.
+    assert_eq!(alice.get("topics/%%36%44ine/explain").status, 200, "the ACLs of the decoded name apply");
 
     cluster.broker(2).send(rustix::process::Signal::KILL);
     until("the majority is lost", || alice.get("/health/ready").body.get("reason").map(drop));
     assert_eq!(stranger.get("/health/ready").body, json!({"status": "not ready"}));
+}
+
+#[test]
+fn a_broker_on_a_new_disk_allows_nothing_before_it_has_the_acls() {
+    let mut cluster =
+        Cluster::start(3, &[], &["authorizer.class.name=standard", "allow.everyone.if.no.acl.found=true"]);
+    until("the cluster is finalized", || {
+        (Http::to(cluster.broker(1)).get("cluster/status").body["finalized"] == true).then_some(())
+    });
+    // The first ACL of the cluster closes it to everybody else.
+    Http::to(cluster.broker(1)).allow("bob", "all", "cluster", "kafka-cluster");
+    cluster.kill(3);
+    std::fs::remove_dir_all(cluster.directory(3)).expect("removed");
+    [1, 2].into_iter().for_each(|id| cluster.broker(id).pause());
+    cluster.restart(3);
+    let (http, mut client) = (Http::to(cluster.broker(3)), cluster.broker(3).connect());
+    client.send(&DescribeLogDirsRequest::default(), 4);
+    assert_eq!(["acls", "topics", "/health/live"].map(|path| http.get(path).status), [503, 503, 200]);
+    [1, 2].into_iter().for_each(|id| cluster.broker(id).resume());
+    let refused = millrace_types::ErrorCode::ClusterAuthorizationFailed.code();
+    assert_eq!((client.receive::<DescribeLogDirsRequest>(4).1.error_code, http.get("acls").status), (refused, 403));
 }
 
 fn coordinator(cluster: &Cluster, group: &str) -> crate::common::Client {

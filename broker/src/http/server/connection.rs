@@ -19,6 +19,20 @@ const PIPELINED_MAX: usize = 32;
 /// Every request contains these bytes in its first line.
 const VERSION: &[u8] = b"HTTP/1.";
 
+/// The progress of the search for the next request in the received bytes.
+///
+/// A request is [`VERSION`] and the next empty line. `VERSION` alone would count too many, since headers may contain
+/// it, as in `Via: HTTP/1.1 proxy`.
+#[derive(Debug, Clone, Copy)]
+enum Search {
+    /// The received bytes end with this many bytes of [`VERSION`].
+    Version(usize),
+    /// The search is within a line of a request's head.
+    InLine,
+    /// The search is at the start of a line of a request's head.
+    LineStart,
+}
+
 /// The facts about a connection that its requests need.
 #[derive(Debug)]
 pub(in crate::http) struct Connection {
@@ -74,22 +88,31 @@ impl<T: AsyncRead + AsyncWrite + Unpin> Stream for T {}
 pub(super) struct Wire {
     stream: Box<dyn Stream>,
     pub(super) connection: Rc<Connection>,
-    /// The length of the start of [`VERSION`] with which the received bytes end. `None` if requests are not counted.
-    matched: Option<usize>,
+    /// `None` if requests are not counted.
+    search: Option<Search>,
 }
 
 impl Wire {
     /// If `is_bounded` is set, reading fails when the client sends too many requests ahead.
     pub(super) fn new(stream: Box<dyn Stream>, connection: Rc<Connection>, is_bounded: bool) -> Self {
-        Self { stream, connection, matched: is_bounded.then_some(0) }
+        Self { stream, connection, search: is_bounded.then_some(Search::Version(0)) }
     }
 
     fn count_requests(&mut self, received: &[u8]) -> io::Result<()> {
-        let Some(matched) = &mut self.matched else { return Ok(()) };
+        let Some(search) = &mut self.search else { return Ok(()) };
         for byte in received {
-            let continues = VERSION.get(*matched) == Some(byte);
-            *matched = if continues { *matched + 1 } else { usize::from(VERSION.first() == Some(byte)) };
-            self.connection.pipelined.update(|count| count + usize::from(*matched == VERSION.len()));
+            *search = match (*search, byte) {
+                (Search::Version(matched), _) if VERSION.get(matched) != Some(byte) => {
+                    Search::Version(usize::from(VERSION.first() == Some(byte)))
+                }
+                (Search::Version(matched), _) if matched + 1 < VERSION.len() => Search::Version(matched + 1),
+                (Search::LineStart, b'\n') => {
+                    self.connection.pipelined.update(|count| count + 1);
+                    Search::Version(0)
+                }
+                (Search::InLine, b'\n') | (Search::LineStart, b'\r') => Search::LineStart,
+                _ => Search::InLine,
+            };
         }
         if self.connection.pipelined.get() > PIPELINED_MAX {
             return Err(io::Error::other("too many pipelined requests"));
@@ -139,7 +162,9 @@ mod tests {
     fn requests_are_counted_across_reads_until_they_are_handled() {
         let connection = Rc::new(Connection::new([127, 0, 0, 1].into()));
         let mut wire = Wire::new(Box::new(tokio::io::empty()), Rc::clone(&connection), true);
-        let mut send = || b"GET /H HHTTP/1.1\r\n\r\n".chunks(3).all(|bytes| wire.count_requests(bytes).is_ok());
+        let with_proxy = "PUT /H HHTTP/1.1\r\nVia: HTTP/1.1 proxy\r\nContent-Length: 4\r\n\r\n{\n\n}";
+        let mut requests = [with_proxy, "GET / HTTP/1.0\n\n"].into_iter().cycle();
+        let mut send = || requests.next().unwrap().as_bytes().chunks(3).all(|bytes| wire.count_requests(bytes).is_ok());
         assert!((0..PIPELINED_MAX).all(|_| send()));
         connection.begin_request();
         assert_eq!([send(), send()], [true, false]);
