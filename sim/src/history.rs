@@ -3,14 +3,29 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use millrace_types::{LeaderEpoch, Offset};
+use uuid::Uuid;
 
+use crate::accounts::Password;
 use crate::invariant::atomic::Transactions;
 use crate::invariant::owners::Owners;
 use crate::invariant::prepared::States;
 use crate::invariant::recreated::Recreated;
 use crate::invariant::{FinalLog, acked, function, idempotent, order, reads, suffix};
 use crate::ledger::Ledger;
-use crate::observed::{Ack, Churned, Commit, Outcome, Part, Partition, Reached, Sent, Tick, Value, Violation};
+use crate::observed::{Ack, Churned, Commit, Guarded, Outcome, Part, Partition, Reached, Sent, Tick, Value, Violation};
+
+/// The knowledge that the clients of a run with security share about the guest.
+#[derive(Debug, Default)]
+pub struct Guest {
+    /// The password that the administrator has requested last; `None` if it has requested to delete the credential.
+    pub password: Option<Password>,
+    /// The ids of the guest's topics that any client has seen.
+    pub topic_ids: BTreeMap<&'static str, Uuid>,
+    /// The id and the next epoch of the guest's latest fetch session.
+    pub fetch_session: (i32, i32),
+    /// The index of the broker that has led the guest's first topic most recently.
+    pub leader: u64,
+}
 
 /// All client operations of a run and their results.
 #[derive(Debug, Default)]
@@ -35,6 +50,10 @@ pub struct History {
     pub owners: Owners,
     /// The cases of compaction, transactions and groups that the run has reached.
     pub reached: Reached,
+    /// The cases of logins, ACLs and quotas that the run has reached.
+    pub guarded: Guarded,
+    /// The guest of a run with security.
+    pub guest: Guest,
     /// The number of acknowledged sends and offset commits.
     pub acks: u64,
     /// The number of records that consumers have received.

@@ -5,6 +5,7 @@
 
 #![forbid(unsafe_code)]
 
+pub mod accounts;
 pub mod broker;
 pub mod dice;
 pub mod ghost;
@@ -20,5 +21,5 @@ pub mod trace;
 pub mod workload;
 pub mod world;
 
-pub use observed::Reached;
+pub use observed::{Guarded, Reached};
 pub use world::{Changes, Counts, Report, run};

@@ -4,6 +4,7 @@
 mod exactly_once;
 #[cfg(feature = "mutations")]
 mod membership;
+#[cfg(feature = "mutations")]
 mod security;
 
 use std::fmt;
@@ -45,7 +46,8 @@ impl Rule {
     /// Whether `--all-mutations` breaks the rule in runs of the kind `profile`.
     #[must_use]
     pub fn belongs_to(&self, profile: Profile) -> bool {
-        self.only_in == matches!(profile, Profile::Membership | Profile::ExactlyOnce).then_some(profile)
+        self.only_in
+            == matches!(profile, Profile::Membership | Profile::ExactlyOnce | Profile::Security).then_some(profile)
     }
 
     /// Returns the test that must detect the mutation, for runs of the kind `profile`. If such runs do not exercise the
@@ -95,7 +97,8 @@ pub fn with_broken<T>(name: Option<&str>, body: impl FnOnce() -> T) -> Result<T,
         let replica = named(name, table::replica().chain(exactly_once::REPLICA.iter().copied()));
         let peer = named(name, table::PEER.iter().chain(membership::CLUSTER).chain(exactly_once::CLUSTER).copied());
         let raft = named(name, table::raft().chain(exactly_once::RAFT.iter().copied()));
-        let metadata = named(name, table::METADATA.iter().chain(membership::METADATA).copied());
+        let metadata =
+            named(name, table::METADATA.iter().chain(membership::METADATA).chain(security::METADATA).copied());
         let coordinator = named(name, exactly_once::COORDINATOR.iter().copied());
         let run = || millrace_storage::mutation::with_broken(storage, body);
         let run = || millrace_cluster::mutation::with_broken(peer, run);
@@ -130,7 +133,7 @@ mod table {
     pub(super) fn all() -> Vec<Rule> {
         let storage = STORAGE.iter().map(|(mutation, catcher)| single(mutation, *catcher));
         let replica = REPLICA.iter().map(|(mutation, catcher)| single(mutation, *catcher));
-        let groups = GROUPS.iter().chain(security::NODE).map(|(mutation, catcher)| single(mutation, *catcher));
+        let groups = GROUPS.iter().map(|(mutation, catcher)| single(mutation, *catcher));
         let peer = PEER.iter().map(|(mutation, catcher)| cluster(mutation, *catcher));
         let members = MEMBERS.iter().map(|(mutation, catcher)| cluster(mutation, *catcher));
         let targets = TARGETS.iter().map(|(mutation, catcher)| cluster(mutation, *catcher));
@@ -151,6 +154,8 @@ mod table {
             .chain(only_in(Profile::ExactlyOnce, exactly_once::COORDINATOR))
             .chain(only_in(Profile::ExactlyOnce, exactly_once::CLUSTER))
             .chain(only_in(Profile::ExactlyOnce, exactly_once::NODE))
+            .chain(only_in(Profile::Security, security::NODE))
+            .chain(only_in(Profile::Security, security::METADATA))
             .collect()
     }
 
@@ -381,7 +386,7 @@ mod tests {
     fn every_rule_has_one_row() {
         let mut listed: Vec<&str> = LISTS.iter().flat_map(|text| listed(text)).collect();
         let all = all();
-        let metadata = table::METADATA.iter().chain(membership::METADATA);
+        let metadata = table::METADATA.iter().chain(membership::METADATA).chain(security::METADATA);
         let mut unlisted: Vec<String> = metadata.map(|(mutation, _)| format!("{mutation:?}")).collect();
         unlisted.extend(exactly_once::COORDINATOR.iter().map(|(mutation, _)| format!("{mutation:?}")));
         let mut rows: Vec<&str> =

@@ -205,3 +205,48 @@ impl fmt::Display for Reached {
         )
     }
 }
+
+/// Counts the events of logins, ACLs and quotas, to show which cases a sweep has reached.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub struct Guarded {
+    /// First logins of connections that have succeeded.
+    pub logins: u64,
+    /// Later logins that have extended a session.
+    pub renewals: u64,
+    /// Logins that were refused.
+    pub failed_logins: u64,
+    /// Connections that a broker has closed after the end of their session.
+    pub ended: u64,
+    /// Topics in responses for which the client had the permission.
+    pub permissions: u64,
+    /// Operations that were refused by the ACLs.
+    pub refusals: u64,
+    /// Permissions and refusals of a broker that lacked a change of the ACLs.
+    pub outdated: u64,
+    /// Responses that announced a wait.
+    pub mutes: u64,
+}
+
+impl AddAssign for Guarded {
+    fn add_assign(&mut self, other: Self) {
+        self.logins += other.logins;
+        self.renewals += other.renewals;
+        self.failed_logins += other.failed_logins;
+        self.ended += other.ended;
+        self.permissions += other.permissions;
+        self.refusals += other.refusals;
+        self.outdated += other.outdated;
+        self.mutes += other.mutes;
+    }
+}
+
+impl fmt::Display for Guarded {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { logins, renewals, failed_logins, ended, permissions, refusals, outdated, mutes } = self;
+        write!(
+            f,
+            "{logins} logins, {renewals} renewals, {failed_logins} logins refused, {ended} sessions ended, \
+             {permissions} operations allowed, {refusals} refused, {outdated} of both by old ACLs, {mutes} mutes"
+        )
+    }
+}

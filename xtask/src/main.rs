@@ -63,6 +63,9 @@ enum Command {
         /// Add compacted topics, transactions and KIP-848 groups; the seed decides the number of brokers.
         #[arg(long, conflicts_with_all = ["brokers", "membership"])]
         exactly_once: bool,
+        /// Add logins, ACLs and quotas; the seed decides the number of brokers.
+        #[arg(long, conflicts_with_all = ["brokers", "membership", "exactly_once"])]
+        security: bool,
         /// Number of threads.
         #[arg(long, default_value_t = 2)]
         threads: usize,
@@ -91,8 +94,8 @@ fn main() -> ExitCode {
         Command::Licences => licences::run(&root),
         Command::Api => api::run(&root),
         Command::Docs { check } => docs::run(&root, check),
-        Command::Sim { seeds, from, brokers, membership, exactly_once, threads, go_on, trained } => {
-            sim::Sweep { from, seeds, brokers, membership, exactly_once, threads, go_on, trained }.run(&root)
+        Command::Sim { seeds, from, brokers, membership, exactly_once, security, threads, go_on, trained } => {
+            sim::Sweep { from, seeds, brokers, membership, exactly_once, security, threads, go_on, trained }.run(&root)
         }
         Command::Mutations => mutations::run(&root),
         Command::Package => package::run(&root),

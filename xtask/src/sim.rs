@@ -21,6 +21,8 @@ pub(crate) struct Sweep {
     pub(crate) membership: bool,
     /// Whether the runs have compacted topics, transactions and KIP-848 groups.
     pub(crate) exactly_once: bool,
+    /// Whether the runs have logins, ACLs and quotas.
+    pub(crate) security: bool,
     /// Number of threads.
     pub(crate) threads: usize,
     /// Whether to list all invariant violations instead of stopping at the first.
@@ -61,9 +63,10 @@ impl Sweep {
 
     fn simulate(&self, root: &Path, environment: &[(&str, String)]) -> Result<(), String> {
         let [from, seeds, threads] = [self.from, self.seeds, self.threads as u64].map(|number| number.to_string());
-        let cluster = match (self.membership, self.exactly_once) {
-            (true, _) => "--membership".to_owned(),
-            (_, true) => "--exactly-once".to_owned(),
+        let cluster = match (self.membership, self.exactly_once, self.security) {
+            (true, _, _) => "--membership".to_owned(),
+            (_, true, _) => "--exactly-once".to_owned(),
+            (_, _, true) => "--security".to_owned(),
             _ => format!("--cluster={}", self.brokers),
         };
         let run = ["run", "--profile", "sim", "--locked", "--quiet", "-p", "millrace-sim", "--"];

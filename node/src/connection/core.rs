@@ -123,6 +123,12 @@ impl Connection {
         self.requests.iter().all(Request::is_produce) && self.requests.iter().any(holds)
     }
 
+    /// Returns the number of requests that have begun, without the frames of logins. The simulator's checkers use it.
+    #[must_use]
+    pub fn begun(&self) -> u64 {
+        self.front + self.requests.partition_point(|request| !request.is_held()) as u64
+    }
+
     /// Returns statistics about the requests in flight.
     #[must_use]
     pub fn load(&self) -> ConnectionLoad {

@@ -30,7 +30,9 @@ use uuid::Uuid;
 use super::disk_work::StorageThreads;
 use super::host::Services;
 use super::process::Process;
+use crate::accounts::initial_users;
 use crate::dice::Dice;
+use crate::options::SecurityOptions;
 
 /// The name of the listener that clients connect to.
 pub(super) const LISTENER: &str = "PLAINTEXT";
@@ -92,6 +94,8 @@ pub struct Start<'a> {
     pub segment_divisor: u64,
     /// If more files than this must be flushed together, one `syncfs` call flushes them all.
     pub sync_all_above: usize,
+    /// The settings of logins and ACLs; `None` for a listener without SASL.
+    pub security: Option<SecurityOptions>,
     /// The random source.
     pub dice: Dice,
 }
@@ -186,7 +190,7 @@ pub fn start(mut start: Start<'_>) -> Result<Process, String> {
     };
     let sessions = context.has_peers.then(|| HostedSessions::new(peers, leaders));
     let storage = StorageThreads::new(Arc::clone(data_dir.disk()), wal, journal, start.sync_all_above);
-    let services = Services::new(context, storage, start.segment_divisor);
+    let services = Services::new(context, storage, start.segment_divisor, start.security);
     Ok(Process::new(start.number, data_dir, orphans, services, HostedMetadata::new(store, remembered), sessions))
 }
 
@@ -283,7 +287,7 @@ fn metadata(
         seed: u128::from(dice.number()) << 64 | u128::from(dice.number()),
     };
     let store = MetadataStore::new(options, &records).map_err(|error| error.to_string())?;
-    Ok((store, journal))
+    Ok((store.with_initial_users(start.security.map(|own| initial_users(own.mechanism))), journal))
 }
 
 fn members(start: &Start<'_>, joined: Option<&Joined>) -> Members {

@@ -3,36 +3,53 @@
 
 use std::collections::VecDeque;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use millrace_node::connection::{ConnectionEvent, Origin};
 use millrace_node::host::{Address, ClientSocket, HostedConnection};
 use millrace_node::wire::Frame;
 use millrace_replica::ConnectionId;
+use millrace_types::SecurityProtocol;
 
-use super::Sent;
 use super::boot::LISTENER;
 use super::port::Port;
 use super::process::Process;
+use super::tap::{Step, Tap};
+use super::{Notice, Sent};
+use crate::observed::Guarded;
 use crate::trace::hash_on;
+
+/// The addresses of clients on a secured listener. The last one is another spelling of the first.
+const HOSTS: [&str; 3] = ["10.0.0.1", "10.0.0.2", "::ffff:10.0.0.1"];
+
+/// The most thread time that a request counts against `request_percentage`, in microseconds.
+const WORK: u64 = 2_000;
 
 /// A client connection, and the received frames that its core has not accepted yet.
 #[derive(Debug)]
 pub(super) struct Client {
     hosted: HostedConnection,
     frames: VecDeque<Bytes>,
+    /// `None` on a listener without SASL.
+    tap: Option<Box<Tap>>,
 }
 
 impl Process {
     /// Accepts a client connection on `link`. Returns `false` if the broker is not listening.
-    pub fn accept(&mut self, link: u64) -> bool {
+    pub fn accept(&mut self, port: &mut Port<'_>, link: u64) -> bool {
         if !self.is_listening() {
             return false;
         }
         let id = ConnectionId(link);
-        let origin = Origin::plaintext(Arc::from(LISTENER), Arc::from("10.0.0.1"));
+        let (mut origin, mut tap) = (Origin::plaintext(Arc::from(LISTENER), Arc::from(HOSTS[0])), None);
+        if let Some(own) = &self.services.security {
+            let (host, nonce) = (port.dice.pick(&HOSTS), std::array::from_fn(|_| port.dice.number().to_be_bytes()[0]));
+            origin = Origin { protocol: SecurityProtocol::SaslPlaintext, client_host: host.into(), nonce, ..origin };
+            tap = Some(Box::new(Tap::new(host, own)));
+        }
         let hosted = HostedConnection::new(id, origin, Arc::clone(&self.services.context.front));
-        self.connections.insert(id, Client { hosted, frames: VecDeque::new() });
+        self.connections.insert(id, Client { hosted, frames: VecDeque::new(), tap });
         true
     }
 
@@ -69,6 +86,10 @@ impl Process {
             }
             let Some(frame) = conn.frames.pop_front() else { break };
             self.step_connection(port, id, ConnectionEvent::Frame(frame));
+            if self.connections.get(&id).is_some_and(|conn| conn.hosted.core().is_timed()) {
+                let time = Duration::from_micros(port.dice.below(WORK));
+                self.step_connection(port, id, ConnectionEvent::Worked(time));
+            }
         }
     }
 
@@ -81,7 +102,26 @@ impl Process {
     fn step_connection(&mut self, port: &mut Port<'_>, id: ConnectionId, event: ConnectionEvent) {
         let Some(conn) = self.connections.get_mut(&id) else { return };
         let (now, mut socket) = (port.now, Socket::default());
+        let frame = match &event {
+            ConnectionEvent::Frame(frame) if conn.tap.is_some() => Some(frame.clone()),
+            _ => None,
+        };
         self.services.turn(port, Address::Connection(id), |host| conn.hosted.step(now, event, &mut socket, host));
+        if let Some(tap) = &mut conn.tap {
+            self.services.keep_image();
+            let checked = tap.check(&Step {
+                now: now.instant,
+                images: &self.services.images,
+                frame,
+                begun: conn.hosted.core().begun(),
+                appends: &std::mem::take(&mut self.services.appends),
+                responses: &socket.responses,
+                is_closed: socket.closed.is_some(),
+            });
+            if checked != Ok(Guarded::default()) {
+                port.notices.push(Notice::Tapped(checked));
+            }
+        }
         for bytes in socket.responses {
             port.note(format_args!("conn {} sends {} {:x}", id.0, bytes.len(), hash_on(0, &bytes)));
             self.services.sent.push(Sent::Frame(id.0, bytes));

@@ -2,10 +2,12 @@
 //! the real cores.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use millrace_cluster::sessions::{Refusal, SessionsEvent, SocketEffect};
+use millrace_metadata::Image;
 use millrace_node::Answer;
 use millrace_node::connection::ConnectionEvent;
 use millrace_node::coordinator::CoordinatorEvent;
@@ -22,6 +24,7 @@ use super::disk_work::{Job, StorageThreads};
 use super::port::{Event, Port};
 use super::{Notice, Sent};
 use crate::invariant::fence;
+use crate::options::SecurityOptions;
 use crate::queue::Micros;
 
 /// The longest delay of the copy of a transaction marker, in microseconds.
@@ -48,6 +51,12 @@ pub(super) struct Services {
     pub(super) is_cloned: bool,
     /// The current process of each peer broker with which this broker has a session.
     pub(super) reachable: BTreeMap<BrokerId, ReplicaInstance>,
+    /// The settings of logins and ACLs; `None` for a listener without SASL.
+    pub(super) security: Option<SecurityOptions>,
+    /// The images that this process has published, oldest first. Only runs with security keep them.
+    pub(super) images: Vec<Arc<Image>>,
+    /// The partitions to whose replicas a secured connection has passed records in the current step.
+    pub(super) appends: Vec<TopicPartition>,
     open_segments: OpenSegments,
     upkeep: Upkeep,
     /// The topics' configured segment sizes are divided by this number, so that even short runs roll segments.
@@ -55,7 +64,12 @@ pub(super) struct Services {
 }
 
 impl Services {
-    pub(super) fn new(context: Context, storage: StorageThreads, segment_divisor: u64) -> Self {
+    pub(super) fn new(
+        context: Context,
+        storage: StorageThreads,
+        segment_divisor: u64,
+        security: Option<SecurityOptions>,
+    ) -> Self {
         Self {
             upkeep: Upkeep::new(context.front.settings.scrub_bytes_per_second),
             context,
@@ -70,8 +84,21 @@ impl Services {
             has_unflushed_log: false,
             is_cloned: false,
             reachable: BTreeMap::new(),
+            security,
+            images: Vec::new(),
+            appends: Vec::new(),
             open_segments: OpenSegments::default(),
             segment_divisor: segment_divisor.max(1),
+        }
+    }
+
+    /// Adds the published image to `images`, if it is new.
+    pub(super) fn keep_image(&mut self) {
+        if self.security.is_some() {
+            let image = self.context.front.directory.image();
+            if self.images.last().is_none_or(|known| !Arc::ptr_eq(known, &image)) {
+                self.images.push(image);
+            }
         }
     }
 
@@ -126,6 +153,11 @@ impl SimHost<'_, '_> {
                 if let Err(what) = fence::check(&envelope.from, me.key.broker, &self.services.reachable) {
                     self.port.notices.push(Notice::Stray { what });
                 }
+            }
+            Message::Replica(partition, ReplicaEvent::Call { op: PartitionOp::Produce { .. }, .. })
+                if self.services.security.is_some() && matches!(self.from, Address::Connection(_)) =>
+            {
+                self.services.appends.push(*partition);
             }
             Message::Sessions(SessionsEvent::Leader(partition))
                 if let Some(view) = front.directory.partition(partition) =>
@@ -257,6 +289,7 @@ impl Threads for SimHost<'_, '_> {
 impl Observer for SimHost<'_, '_> {
     fn image_published(&mut self) {
         self.services.is_registered = true;
+        self.services.keep_image();
     }
 
     fn log_opened(&mut self, partition: TopicPartition, result: Result<(&Log, &Recovery), &LogError>) {

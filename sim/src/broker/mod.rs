@@ -9,6 +9,7 @@ mod disk_work;
 mod host;
 mod port;
 mod process;
+mod tap;
 
 use std::sync::Arc;
 
@@ -22,6 +23,8 @@ use millrace_replica::{Part, PartitionView, ReplyTo};
 use millrace_types::{BrokerId, TopicPartition};
 pub use port::{Event, Happening, Knocker, Knocking, Net, Port, Wire};
 pub use process::Process;
+
+use crate::observed::{Guarded, Violation};
 
 /// The output of a process to the network.
 #[derive(Debug)]
@@ -118,6 +121,8 @@ pub enum Notice {
         /// The answer.
         result: Box<CommandResult>,
     },
+    /// A step of a secured connection was checked.
+    Tapped(Result<Guarded, Violation>),
     /// An orderly stop is complete.
     StoppedCleanly,
 }

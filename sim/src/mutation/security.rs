@@ -1,10 +1,12 @@
 //! The mutations of logins, permissions and quotas.
 
+use millrace_metadata::mutation::Mutation as Metadata;
 use millrace_node::mutation::Mutation as Node;
 
 use super::Catcher::{self, Test};
 
 const NODE_TESTS: Catcher = Test("the tests of node/");
+const METADATA_TESTS: Catcher = Test("the tests of metadata/");
 
 pub(super) const NODE: &[(Node, Catcher)] = &[
     (Node::ServeWithoutLogin, NODE_TESTS),
@@ -30,4 +32,21 @@ pub(super) const NODE: &[(Node, Catcher)] = &[
     (Node::TrustIdlePartitions, NODE_TESTS),
     (Node::ShareAcrossPrincipals, NODE_TESTS),
     (Node::TopicsNewerThanAcls, NODE_TESTS),
+    (Node::NeverMute, NODE_TESTS),
+    (Node::FetchWithoutTurns, NODE_TESTS),
+    (Node::ForgetQuotaDebt, NODE_TESTS),
+    (Node::BurstEveryWindow, NODE_TESTS),
+    (Node::RatePerClientId, NODE_TESTS),
+    (Node::UnboundedRates, NODE_TESTS),
+    (Node::IgnoreMutationQuota, NODE_TESTS),
+];
+
+pub(super) const METADATA: &[(Metadata, Catcher)] = &[
+    (Metadata::AllowOverDeny, METADATA_TESTS),
+    (Metadata::EveryoneDespiteAcls, METADATA_TESTS),
+    (Metadata::LongestPrefixOnly, METADATA_TESTS),
+    (Metadata::ImpliedDeny, METADATA_TESTS),
+    (Metadata::HostAsSpelled, METADATA_TESTS),
+    (Metadata::SecurityBeforeFinalize, METADATA_TESTS),
+    (Metadata::InitialUsersAgain, METADATA_TESTS),
 ];

@@ -119,7 +119,9 @@ impl ClusterOptions {
         let brokers = match profile {
             Profile::Single => return Self::default(),
             Profile::Drawn => usize::try_from(dice.pick(&[1, 2, 3, 3, 3, 4, 5, 5])).unwrap_or(3),
-            Profile::ExactlyOnce => usize::try_from(dice.pick(&[1, 2, 3, 3, 3, 3, 3, 4, 5])).unwrap_or(3),
+            Profile::ExactlyOnce | Profile::Security => {
+                usize::try_from(dice.pick(&[1, 2, 3, 3, 3, 3, 3, 4, 5])).unwrap_or(3)
+            }
             Profile::Membership => {
                 usize::try_from(dice.pick(&[1, 1, 1, 2, 2, 3, 3, 3, 3, 3, 3, 3, 4, 4, 5, 6])).unwrap_or(3)
             }

@@ -16,12 +16,13 @@ use millrace_types::{ErrorCode, Instant, Offset};
 use super::moves::{self, Moves};
 use super::raw::{Raw, Reply};
 use super::{CHURNED, Client, Context, Wire};
+use crate::accounts::ADMIN;
 use crate::dice::Dice;
 use crate::invariant::metadata;
 use crate::observed::Part;
 use crate::options::{Options, TopicKind, TopicOptions};
 
-const CREATE: i16 = 5;
+pub(super) const CREATE: i16 = 5;
 const DELETE: i16 = 4;
 const METADATA: i16 = 9;
 
@@ -65,8 +66,12 @@ impl Admin {
     #[must_use]
     pub fn new(options: &Options, mut dice: Dice) -> Self {
         let every = dice.pick(&[20_000, 200_000, 1_000_000]);
+        let mut raw = Raw::new(options.cluster.brokers);
+        if let Some(own) = options.security {
+            raw.log_in(ADMIN, own.mechanism);
+        }
         Self {
-            raw: Raw::new(options.cluster.brokers),
+            raw,
             to_create: options.topics.clone(),
             brokers: options.data_brokers() as u64,
             replicas_min: options.replicas_min(),
@@ -226,7 +231,11 @@ fn deleted(mut body: Bytes) -> Option<ErrorCode> {
     response.responses.first().map(|topic| ErrorCode::from_code(topic.error_code))
 }
 
-fn create(name: &str, (partitions, replicas): (i32, u64), configs: &[(&'static str, String)]) -> CreateTopicsRequest {
+pub(super) fn create(
+    name: &str,
+    (partitions, replicas): (i32, u64),
+    configs: &[(&'static str, String)],
+) -> CreateTopicsRequest {
     let config = |(key, value): &(&'static str, String)| {
         CreatableTopicConfig::default()
             .with_name(StrBytes::from_static_str(key))

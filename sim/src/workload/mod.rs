@@ -11,6 +11,9 @@ mod offsets;
 mod probe;
 mod producer;
 mod raw;
+mod sasl;
+mod security;
+mod wire;
 
 pub use admin::Admin;
 pub use churned::{CHURNED, ChurnedConsumer, ChurnedProducer};
@@ -21,13 +24,14 @@ pub use member::Member;
 pub use offsets::CommittedOffsets;
 pub use probe::Probe;
 pub use producer::Producer;
+pub use security::{Role, SECURED_TOPICS, SecurityAdmin, Visitor, is_set_up};
+pub use wire::Wire;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
-use millrace_client::core::{ConnectionId, Machine, NetOutput};
-use millrace_client::{ClientConfig, ClientError};
+use millrace_client::ClientConfig;
 use millrace_types::{Instant, LeaderEpoch, Now, Offset};
 
 use crate::dice::Dice;
@@ -37,49 +41,6 @@ use crate::options::Options;
 
 /// Address of the first broker.
 pub const BOOTSTRAP: &str = "b1:9092";
-
-/// The network side of a client.
-pub trait Wire {
-    /// Called when the connection is established.
-    fn opened(&mut self, now: Now, connection: ConnectionId);
-    /// Called when a frame arrives. `frame` has no length prefix.
-    fn frame(&mut self, now: Now, connection: ConnectionId, frame: Bytes);
-    /// Called when the connection ends or cannot be established.
-    fn closed(&mut self, now: Now, connection: ConnectionId);
-    /// Runs the work and timers that are due.
-    fn advance(&mut self, now: Now);
-    /// When `advance` must be called next.
-    fn deadline(&self, now: Now) -> Instant;
-    /// Returns the next network operation to carry out.
-    fn output(&mut self) -> Option<NetOutput>;
-}
-
-impl<M: Machine> Wire for M {
-    fn opened(&mut self, now: Now, connection: ConnectionId) {
-        Machine::opened(self, now, connection);
-    }
-
-    fn frame(&mut self, now: Now, connection: ConnectionId, frame: Bytes) {
-        Machine::frame(self, now, connection, frame);
-    }
-
-    fn closed(&mut self, now: Now, connection: ConnectionId) {
-        let reason = ClientError::Disconnected { address: BOOTSTRAP.into() };
-        Machine::closed(self, now, connection, &reason);
-    }
-
-    fn advance(&mut self, now: Now) {
-        Machine::advance(self, now);
-    }
-
-    fn deadline(&self, now: Now) -> Instant {
-        Machine::deadline(self, now)
-    }
-
-    fn output(&mut self) -> Option<NetOutput> {
-        self.poll_output()
-    }
-}
 
 /// The state of the run that a client can use during its turn.
 #[derive(Debug)]

@@ -3,13 +3,15 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use bytes::{BufMut, Bytes, BytesMut};
-use kafka_protocol::messages::{ApiKey, RequestHeader, ResponseHeader};
-use kafka_protocol::protocol::{Decodable, Request, StrBytes};
+use bytes::Bytes;
+use kafka_protocol::messages::{ApiKey, ResponseHeader};
+use kafka_protocol::protocol::{Decodable, Request};
 use millrace_client::core::{ConnectionId, NetOutput};
-use millrace_types::{Instant, Now};
+use millrace_types::{Instant, Now, ScramMechanism};
 
-use super::Wire;
+use super::sasl::{Next, Sasl};
+use super::wire::{Wire, request_frame};
+use crate::accounts::Account;
 
 /// How long a request may take, connecting included.
 const TIMEOUT: Duration = Duration::from_secs(2);
@@ -38,7 +40,10 @@ struct Pending {
     key: ApiKey,
     version: i16,
     correlation: i32,
-    frame: Option<Bytes>,
+    /// The number of responses that come before the one to this request.
+    copies: i32,
+    /// `None` once the frames are sent.
+    frames: Option<Vec<Bytes>>,
     deadline: Instant,
 }
 
@@ -47,8 +52,11 @@ struct Pending {
 pub(super) struct Raw {
     link: Link,
     connections: u64,
-    /// Number of brokers. Each new connection goes to the next broker in turn.
-    brokers: usize,
+    brokers: u64,
+    /// The index of the broker of the next connection. The brokers take turns.
+    next_broker: u64,
+    /// `None` if the client does not log in.
+    pub(super) sasl: Option<Sasl>,
     correlation: i32,
     pending: Option<Pending>,
     reply: Option<Reply>,
@@ -58,7 +66,9 @@ pub(super) struct Raw {
 impl Raw {
     pub(super) fn new(brokers: usize) -> Self {
         Self {
-            brokers,
+            brokers: brokers as u64,
+            next_broker: 0,
+            sasl: None,
             link: Link::Down { retry: Instant::ZERO },
             connections: 0,
             correlation: 0,
@@ -73,29 +83,44 @@ impl Raw {
         self.pending.is_none() && self.reply.is_none()
     }
 
-    /// Starts a request. `version` must be a version with flexible headers.
+    /// Whether the client has a connection.
+    pub(super) const fn is_connected(&self) -> bool {
+        matches!(self.link, Link::Up(_))
+    }
+
+    /// The index of the broker of the latest connection.
+    pub(super) const fn broker(&self) -> u64 {
+        (self.next_broker + self.brokers - 1) % self.brokers
+    }
+
+    /// Closes the connection, and makes the next one go to the broker with this index. No request may be in progress.
+    pub(super) fn move_to(&mut self, broker: u64) {
+        self.hang_up();
+        (self.link, self.next_broker) = (Link::Down { retry: Instant::ZERO }, broker % self.brokers);
+    }
+
+    /// Makes the client log in as `account`, and renew its sessions in time.
+    pub(super) fn log_in(&mut self, account: Account, mechanism: ScramMechanism) {
+        self.sasl = Some(Sasl::new(account, mechanism));
+    }
+
+    /// Starts a request.
     pub(super) fn ask<R: Request>(&mut self, now: Now, version: i16, request: &R) {
+        self.ask_with_copies(now, version, request, 0);
+    }
+
+    /// Starts a request, and pipelines it behind `copies` equal ones. The responses to the copies are ignored.
+    pub(super) fn ask_with_copies<R: Request>(&mut self, now: Now, version: i16, request: &R, copies: i32) {
         let Ok(key) = ApiKey::try_from(R::KEY) else { return };
-        self.correlation += 1;
-        let header = RequestHeader::default()
-            .with_request_api_key(R::KEY)
-            .with_request_api_version(version)
-            .with_correlation_id(self.correlation)
-            .with_client_id(Some(StrBytes::from_static_str("admin")));
-        let mut body = BytesMut::new();
-        let encoded =
-            kafka_protocol::protocol::Encodable::encode(&header, &mut body, key.request_header_version(version))
-                .and_then(|()| request.encode(&mut body, version));
-        if encoded.is_err() {
+        let correlations = self.correlation + 1..=self.correlation + 1 + copies;
+        self.correlation = *correlations.end();
+        let Some(frames) = correlations.map(|correlation| request_frame(correlation, version, request)).collect()
+        else {
             self.reply = Some(Reply::Unknown);
             return;
-        }
-        let mut frame = BytesMut::with_capacity(body.len() + 4);
-        frame.put_u32(u32::try_from(body.len()).unwrap_or(0));
-        frame.extend_from_slice(&body);
-        let deadline = now.instant.after(TIMEOUT);
-        let (frame, correlation) = (Some(frame.freeze()), self.correlation);
-        self.pending = Some(Pending { key, version, correlation, frame, deadline });
+        };
+        let (deadline, correlation) = (now.instant.after(TIMEOUT), self.correlation);
+        self.pending = Some(Pending { key, version, correlation, copies, frames: Some(frames), deadline });
     }
 
     /// Takes the outcome of the request, if it has finished.
@@ -103,9 +128,26 @@ impl Raw {
         self.reply.take()
     }
 
+    fn hang_up(&mut self) {
+        if let Link::Up(connection) | Link::Connecting(connection) = self.link {
+            self.outputs.push_back(NetOutput::Close { connection });
+        }
+    }
+
+    /// Sends the request in progress, or else the login that has to come before it.
+    fn send(&mut self, now: Now, connection: ConnectionId) {
+        let Some(pending) = self.pending.as_mut().filter(|pending| pending.frames.is_some()) else { return };
+        let write = |frame| NetOutput::Write { connection, frame };
+        self.outputs.extend(self.sasl.as_mut().and_then(|sasl| sasl.begin(now.instant)).map(write));
+        if !self.sasl.as_ref().is_some_and(Sasl::is_exchanging) {
+            pending.deadline = now.instant.after(TIMEOUT);
+            self.outputs.extend(pending.frames.take().into_iter().flatten().map(write));
+        }
+    }
+
     fn give_up(&mut self, now: Now) {
         if let Some(pending) = self.pending.take() {
-            if pending.frame.is_some() {
+            if pending.frames.is_some() {
                 // The request was never sent, so keep it for the next connection.
                 self.pending = Some(pending);
             } else {
@@ -120,14 +162,31 @@ impl Wire for Raw {
     fn opened(&mut self, _now: Now, connection: ConnectionId) {
         if self.link == Link::Connecting(connection) {
             self.link = Link::Up(connection);
+            self.sasl.iter_mut().for_each(Sasl::reset);
         }
     }
 
-    fn frame(&mut self, _now: Now, connection: ConnectionId, mut frame: Bytes) {
+    fn frame(&mut self, now: Now, connection: ConnectionId, mut frame: Bytes) {
         if self.link != Link::Up(connection) {
             return;
         }
-        let Some(pending) = self.pending.take_if(|pending| pending.frame.is_none()) else { return };
+        if let Some(sasl) = self.sasl.as_mut().filter(|sasl| sasl.is_exchanging()) {
+            match sasl.answered(now.instant, &frame) {
+                Next::Send(frame) => self.outputs.push_back(NetOutput::Write { connection, frame }),
+                Next::Done => {}
+                Next::Failed => {
+                    self.reply = self.pending.take().map(|_| Reply::Unknown);
+                    self.hang_up();
+                    self.give_up(now);
+                }
+            }
+            return;
+        }
+        if let Some(pending) = self.pending.as_mut().filter(|pending| pending.copies > 0) {
+            pending.copies -= 1;
+            return;
+        }
+        let Some(pending) = self.pending.take_if(|pending| pending.frames.is_none()) else { return };
         let version = pending.key.response_header_version(pending.version);
         let header = ResponseHeader::decode(&mut frame, version);
         let right = header.is_ok_and(|header| header.correlation_id == pending.correlation);
@@ -143,29 +202,21 @@ impl Wire for Raw {
     fn advance(&mut self, now: Now) {
         if let Some(pending) = &self.pending
             && pending.deadline <= now.instant
-            && pending.frame.is_none()
+            && pending.frames.is_none()
         {
-            if let Link::Up(connection) | Link::Connecting(connection) = self.link {
-                self.outputs.push_back(NetOutput::Close { connection });
-            }
+            self.hang_up();
             self.give_up(now);
         }
         match self.link {
             Link::Down { retry } if retry <= now.instant && self.pending.is_some() => {
-                let host = format!("b{}", self.connections % self.brokers as u64 + 1);
+                let host = format!("b{}", self.next_broker + 1);
+                self.next_broker = (self.next_broker + 1) % self.brokers;
                 self.connections += 1;
                 let connection = ConnectionId(self.connections);
                 self.link = Link::Connecting(connection);
                 self.outputs.push_back(NetOutput::Open { connection, host: host.into(), port: 9092 });
             }
-            Link::Up(connection) => {
-                if let Some(pending) = &mut self.pending
-                    && let Some(frame) = pending.frame.take()
-                {
-                    pending.deadline = now.instant.after(TIMEOUT);
-                    self.outputs.push_back(NetOutput::Write { connection, frame });
-                }
-            }
+            Link::Up(connection) => self.send(now, connection),
             Link::Down { .. } | Link::Connecting(_) => {}
         }
     }
@@ -174,7 +225,7 @@ impl Wire for Raw {
         let Some(pending) = &self.pending else { return Instant::NEVER };
         match self.link {
             Link::Down { retry } => retry,
-            Link::Connecting(_) | Link::Up(_) if pending.frame.is_none() => pending.deadline,
+            Link::Connecting(_) | Link::Up(_) if pending.frames.is_none() => pending.deadline,
             Link::Connecting(_) | Link::Up(_) => Instant::NEVER,
         }
     }

@@ -24,7 +24,8 @@ pub(super) struct Seat {
 }
 
 impl World {
-    fn seat(&mut self, client: Box<dyn Client>) {
+    pub(super) fn seat(&mut self, mut client: Box<dyn Client>) {
+        self.log_in(client.as_mut());
         let seat = self.seats.len();
         self.seats.push(Seat { client: Some(client), wake: Micros::MAX });
         let first = self.dice.below(1_000);
@@ -82,6 +83,7 @@ impl World {
             self.seat_made(ChurnedConsumer::new(self.now, topic, &self.options, dice));
         }
         self.seat_transactional_workers();
+        self.seat_visitors();
     }
 
     /// Adds the clients that read the final records and committed offsets.
@@ -131,6 +133,7 @@ impl World {
             let mut busy = client.work(&mut cx);
             if client.take_remade() {
                 self.hang_up_all(seat);
+                self.log_in(client.as_mut());
             }
             while let Some(output) = client.wire().output() {
                 busy = true;

@@ -107,6 +107,7 @@ impl World {
             journal_room: self.options.journal_room,
             segment_divisor: self.options.segment_divisor,
             sync_all_above: self.options.sync_all_above,
+            security: self.options.security,
             dice,
         });
         let off = machine.power_went_off();
@@ -182,6 +183,8 @@ impl World {
             Notice::Asked { call } => self.command_asked(at, *call),
             Notice::Answered { call, result } => self.command_answered(at, *call, result),
             Notice::Stray { what } => self.history.violated("fence", what.clone()),
+            Notice::Tapped(Ok(counts)) => self.count_guarded(at, *counts),
+            Notice::Tapped(Err(violation)) => self.history.check(Err(violation.clone())),
             Notice::Offline { partition } => {
                 let machine = &mut self.brokers[at];
                 if !machine.is_disk_at_fault() && !machine.disk_is_limited() {

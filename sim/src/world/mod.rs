@@ -13,6 +13,7 @@ mod network;
 mod recreated;
 mod replace;
 mod report;
+mod security;
 mod setup;
 mod step;
 mod verdict;

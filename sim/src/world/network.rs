@@ -124,7 +124,8 @@ impl World {
     pub(super) fn net(&mut self, net: Net) {
         match net {
             Net::Connect(link) => {
-                let accepted = self.with_process(home(link), |process, _| process.accept(link)).unwrap_or(false);
+                let accepted =
+                    self.with_process(home(link), |process, port| process.accept(port, link)).unwrap_or(false);
                 self.send_down(link, if accepted { Net::Accepted(link) } else { Net::Lost(link) });
             }
             Net::Up(link, frame) => {

@@ -11,7 +11,7 @@ use super::World;
 use super::verdict::{read_all, read_from};
 use crate::invariant::recreated::Recreated;
 use crate::observed::Part;
-use crate::workload::CHURNED;
+use crate::workload::{CHURNED, SECURED_TOPICS};
 
 impl World {
     /// Adds a replica's newly committed records to the history, if its topic is a temporary one.
@@ -23,8 +23,10 @@ impl World {
             return;
         }
         let Some(process) = &self.brokers[at].process else { return };
-        let is_offsets = process.image().topic(CONSUMER_OFFSETS).is_some_and(|topic| topic.id == partition.topic);
-        if let Some(log) = read_from(view, known).ok().filter(|_| !is_offsets) {
+        let image = process.image();
+        let mut lasting = SECURED_TOPICS.into_iter().chain([CONSUMER_OFFSETS]).filter_map(|name| image.topic(name));
+        let is_lasting = lasting.any(|topic| topic.id == partition.topic);
+        if let Some(log) = read_from(view, known).ok().filter(|_| !is_lasting) {
             let result = self.history.recreated.committed(partition, log);
             self.history.check(result);
         }

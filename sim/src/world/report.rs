@@ -4,7 +4,7 @@ use std::fmt;
 use std::ops::AddAssign;
 
 use super::{BEGIN, World};
-use crate::observed::{Reached, Violation};
+use crate::observed::{Guarded, Reached, Violation};
 use crate::queue::Micros;
 
 /// The counters of a run.
@@ -30,6 +30,8 @@ pub struct Counts {
     pub changes: Changes,
     /// The events of compaction, transactions and groups.
     pub reached: Reached,
+    /// The events of logins, ACLs and quotas.
+    pub guarded: Guarded,
 }
 
 /// Counts the changes of membership, to show which cases a sweep has reached.
@@ -90,6 +92,7 @@ impl AddAssign for Counts {
         self.moves += other.moves;
         self.changes += other.changes;
         self.reached += other.reached;
+        self.guarded += other.guarded;
     }
 }
 
@@ -130,6 +133,7 @@ impl World {
                 moves: self.retired,
                 changes: self.operator.changes,
                 reached: self.history.reached,
+                guarded: self.history.guarded,
                 commits: self.ghosts.values().map(|ghost| ghost.committed.len() as u64).sum(),
             },
             time: self.now.instant.as_micros() - BEGIN,

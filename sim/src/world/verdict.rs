@@ -75,7 +75,8 @@ impl World {
 
     fn founded(&self) -> bool {
         let topics = &self.options.topics;
-        let has = |image: &Image| topics.iter().all(|topic| image.topic(topic.name).is_some());
+        let has =
+            |image: &Image| topics.iter().all(|topic| image.topic(topic.name).is_some()) && self.admits_workers(image);
         let ready = self.members().all(|machine| {
             machine.is_ready() && machine.process.as_deref().is_some_and(|process| has(&process.image()))
         });

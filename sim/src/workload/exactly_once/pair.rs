@@ -1,11 +1,13 @@
 //! The consumer and the producer of one application, which share the application's place in the simulated network.
 
 use bytes::Bytes;
+use millrace_client::ClientError;
 use millrace_client::core::consumer::ConsumerCore;
 use millrace_client::core::{ConnectionId, NetOutput};
-use millrace_types::{Instant, Now};
+use millrace_types::{Instant, Now, ScramMechanism};
 
 use super::session::Session;
+use crate::accounts::Account;
 use crate::workload::Wire;
 
 /// Two clients as one [`Wire`]. The consumer's connections get the even ids, and the producer's the odd ones.
@@ -65,5 +67,15 @@ impl Wire for Pair {
         | NetOutput::Close { connection }) = &mut output;
         connection.0 = 2 * connection.0 + side;
         Some(output)
+    }
+
+    fn log_in_core(
+        &mut self,
+        account: Account,
+        mechanism: ScramMechanism,
+        entropy: [u8; 32],
+    ) -> Result<(), ClientError> {
+        self.consumer.log_in_core(account, mechanism, entropy)?;
+        self.session.core.log_in_core(account, mechanism, entropy.map(|byte| !byte))
     }
 }

@@ -1,0 +1,66 @@
+//! Options of the runs with logins, ACLs and quotas.
+
+use millrace_types::ScramMechanism;
+
+use super::Options;
+use crate::accounts::ADMIN;
+use crate::dice::Dice;
+
+/// The options of a run whose listener is `SASL_PLAINTEXT`, and whose brokers check ACLs.
+#[derive(Debug, Clone, Copy)]
+pub struct SecurityOptions {
+    /// The mechanism of all credentials.
+    pub mechanism: ScramMechanism,
+    /// `connections.max.reauth.ms`. With 0, sessions do not expire.
+    pub lifetime_ms: u64,
+    /// `connection.failed.authentication.delay.ms`.
+    pub failure_delay_ms: u64,
+    /// `allow.everyone.if.no.acl.found`.
+    pub allows_everyone: bool,
+    /// The longest pause between two changes of ACLs, passwords or quotas, in milliseconds.
+    pub change_ms: u64,
+    /// The lowest quota of the producers and consumers, in bytes per second. `None` if the run has no quotas.
+    pub byte_rate: Option<u32>,
+    /// Whether the producers and consumers keep a quota after the faults.
+    pub keeps_quota: bool,
+    /// `quota.window.num`.
+    pub quota_samples: u64,
+}
+
+impl SecurityOptions {
+    /// Returns the broker settings, as keys and values.
+    #[must_use]
+    pub fn broker(&self) -> [(&'static str, String); 7] {
+        [
+            ("authorizer.class.name", "standard".to_owned()),
+            ("super.users", format!("User:{}", ADMIN.user)),
+            ("allow.everyone.if.no.acl.found", self.allows_everyone.to_string()),
+            // No file is read. The key tells a broker that it has to wait for the first users.
+            ("initial.users.file", "users.json".to_owned()),
+            ("connections.max.reauth.ms", self.lifetime_ms.to_string()),
+            ("connection.failed.authentication.delay.ms", self.failure_delay_ms.to_string()),
+            ("quota.window.num", self.quota_samples.to_string()),
+        ]
+    }
+}
+
+impl Options {
+    /// Secures a cluster. Some of these runs also get compaction, transactions and KIP-848 groups.
+    pub(super) fn draw_security(&mut self, dice: &mut Dice) {
+        if dice.chance(20) {
+            self.draw_exactly_once(dice);
+        }
+        // The quotas grow with the records, so that the waits stay within seconds.
+        let byte_rate = u32::try_from((self.padding + 200) * dice.pick(&[10, 50])).ok().filter(|_| dice.chance(50));
+        self.security = Some(SecurityOptions {
+            mechanism: dice.pick(&[ScramMechanism::Sha256, ScramMechanism::Sha256, ScramMechanism::Sha512]),
+            lifetime_ms: dice.pick(&[0, 300, 300, 1_000, 1_000, 1_000, 3_000, 3_000]),
+            failure_delay_ms: dice.pick(&[0, 10, 100]),
+            allows_everyone: dice.chance(25),
+            change_ms: dice.pick(&[30, 150, 600]),
+            byte_rate,
+            keeps_quota: dice.chance(40),
+            quota_samples: dice.pick(&[2, 2, 11]),
+        });
+    }
+}

@@ -1,0 +1,10 @@
+//! The clients of the runs with security: an administrator, guests whose rights come and go, and a stranger.
+
+mod admin;
+mod requests;
+mod rules;
+mod visitor;
+
+pub use admin::SecurityAdmin;
+pub use rules::{SECURED_TOPICS, is_set_up};
+pub use visitor::{Role, Visitor};
