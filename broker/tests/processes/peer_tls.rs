@@ -19,7 +19,7 @@ use crate::common::numbers::{PARTITIONS, Progress, TOPIC, check, consume, finish
 use crate::common::peer_port::{Way, ask, derived, naming};
 use crate::common::pki::{Ca, parameters};
 use crate::common::{fetch_request, frame, text, until};
-use crate::peers::{await_all_sessions, await_gossip};
+use crate::peers::await_all_sessions;
 
 const PLAIN: &str = "millrace_peer_plain_connections";
 const GOSSIP_RECEIVED: &str = "millrace_gossip_received_datagrams_total";
@@ -67,7 +67,7 @@ fn strangers_get_nothing_from_a_cluster_with_a_key() {
     let acls = ["authorizer.class.name=standard", "super.users=User:ANONYMOUS;User:admin"];
     let cluster = Cluster::start(3, &[NUMBERS], &[&key_file(folder.path(), &[&key]), acls[0], acls[1]]);
     await_all_sessions(&cluster, 3);
-    await_gossip(&cluster, 3, ["alive"; 3]);
+    until("gossip with the key", || (cluster.metric(3, GOSSIP_RECEIVED) > 0.0).then_some(()));
     let (third, first) = (cluster.peer(3), derived(&key, &naming("urn:millrace:broker:1")));
     for (way, logged) in [
         (Way::Plain, "it does not use TLS"),

@@ -191,7 +191,7 @@ fn no_record_is_lost_when_connections_are_cut() {
 }
 
 /// Waits until broker `id` reports the gossip states `states` for the brokers 1, 2 and 3, and a load for each.
-pub(crate) fn await_gossip(cluster: &Cluster, id: usize, states: [&str; 3]) {
+fn await_gossip(cluster: &Cluster, id: usize, states: [&str; 3]) {
     until("the states of gossip", || {
         let (_, status) = cluster.broker(id).json("GET", "/api/v1/cluster/status", "");
         let brokers = status["brokers"].as_array()?.iter().filter(|broker| broker["load"].is_object());
