@@ -50,6 +50,10 @@ pub enum Mutation {
     TwoGroupsWithOneId,
     /// Security S12: a member that subscribes by pattern receives a topic that it may not describe.
     AssignHiddenTopic,
+    /// Security S12: the assignor runs before the hidden matches of a new pattern are known.
+    AssignBeforeHiding,
+    /// Security S12: the coordinator assigns the topics of classic members without a check of their names.
+    TrustClassicSubscription,
 }
 
 millrace_types::mutation_switch!(Mutation);

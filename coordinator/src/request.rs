@@ -61,6 +61,8 @@ pub struct JoinGroup {
     pub client_id: Arc<str>,
     /// Address of the member.
     pub client_host: Arc<str>,
+    /// The identity whose permissions limit the topics that the coordinator assigns; `None` if it may do everything.
+    pub principal: Option<Principal>,
     /// Time without a heartbeat after which the member is removed.
     pub session_timeout: Duration,
     /// How long a rebalance waits for the member.

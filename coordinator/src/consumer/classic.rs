@@ -8,7 +8,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use millrace_types::{ErrorCode, TopicPartition};
 
-use super::{CONSUMER, ConsumerGroup, millis};
+use super::{CONSUMER, ConsumerGroup, may_describe_classic, millis};
 use crate::catalog::Catalog;
 use crate::config::Migration;
 use crate::member_id::MemberIds;
@@ -37,6 +37,10 @@ impl ConsumerGroup {
         let decoded =
             first.and_then(|first| Some((first.name.clone(), ClassicSubscription::decode(&first.metadata).ok()?)));
         let (protocol, subscription) = decoded.ok_or_else(|| refuse(ErrorCode::InconsistentGroupProtocol))?;
+        let client = (request.principal.as_ref(), &*request.client_host);
+        if !may_describe_classic(client, work.catalog, &subscription.topics) {
+            return Err(refuse(ErrorCode::TopicAuthorizationFailed));
+        }
         let (id, predecessor) = self.classic_identity(ids, request)?;
         let owned = resolve(&subscription.owned, work.catalog);
         let member = ConsumerMember {

@@ -111,11 +111,12 @@ impl ConsumerGroup {
         if let Some(old_id) = predecessor.filter(|old_id| old_id != id) {
             self.replace_static(&old_id, id, work);
         }
+        self.note_viewer(request, &member.subscription);
         if has_changed {
             self.put_member(id, member, work);
         }
         self.follow_topics(work);
-        self.follow_permissions(request, work);
+        self.follow_permissions(id, work);
         self.assign_if_due(work);
         self.withhold_hidden(request, work);
         let has_new_partitions = self.reconcile(id, request.epoch, request.owned.as_ref(), work);

@@ -19,10 +19,16 @@ use crate::record::Subscription;
 use crate::request::ConsumerHeartbeat;
 use crate::work::Work;
 
+/// The principal of a member, and its address as in a request.
+type Viewer = (Principal, Arc<str>);
+
 /// The matches of a member's pattern that the member may not describe.
 #[derive(Debug)]
 pub(super) struct Hidden {
-    basis: Basis,
+    /// The sender of the member's last heartbeat.
+    viewer: Viewer,
+    /// `None` until the pattern is resolved.
+    basis: Option<Basis>,
     /// Members with the same hidden topics share this set.
     pub(super) names: Arc<BTreeSet<Arc<str>>>,
     /// A hash of `names`, by which equal sets are found quickly.
@@ -35,47 +41,100 @@ struct Basis {
     metadata_version: i64,
     matches_version: i64,
     subscription: Subscription,
-    principal: Principal,
-    host: Arc<str>,
+    viewer: Viewer,
 }
 
-/// Whether the sender of `request` may describe the topic `name`.
-fn may_describe(request: &ConsumerHeartbeat, catalog: &dyn Catalog, name: &str) -> bool {
-    let host = request.client_host.trim_start_matches('/');
-    request.principal.as_ref().is_none_or(|principal| catalog.may_describe(principal, host, name))
+/// Whether a client may describe the topic `name`. A client without a `principal` may do everything.
+fn may_describe(principal: Option<&Principal>, host: &str, catalog: &dyn Catalog, name: &str) -> bool {
+    principal.is_none_or(|principal| catalog.may_describe(principal, host.trim_start_matches('/'), name))
+}
+
+/// Whether a client may describe all topics that members of the classic protocol have named.
+///
+/// A classic group does not look at these names. The coordinator's own assignments do, and would show which of the
+/// topics exist.
+#[mutation(TrustClassicSubscription => true)]
+pub(crate) fn may_describe_classic<'a>(
+    (principal, host): (Option<&Principal>, &str),
+    catalog: &dyn Catalog,
+    names: impl IntoIterator<Item = &'a Arc<str>>,
+) -> bool {
+    names.into_iter().all(|name| may_describe(principal, host, catalog, name))
 }
 
 impl ConsumerGroup {
-    /// Updates the hidden topics of the sender of `request`. If they have changed, the group needs a new assignment.
-    pub(super) fn follow_permissions(&mut self, request: &ConsumerHeartbeat, work: &mut Work<'_>) {
-        let id = &request.member_id;
+    /// Remembers whose permissions apply to the pattern of the sender of `request`.
+    pub(super) fn note_viewer(&mut self, request: &ConsumerHeartbeat, subscription: &Subscription) {
+        let Some(principal) = request.principal.as_ref().filter(|_| subscription.pattern.is_some()) else {
+            self.hidden.remove(&request.member_id);
+            return;
+        };
+        let viewer = (principal.clone(), request.client_host.clone());
+        match self.hidden.get_mut(&request.member_id) {
+            Some(known) => known.viewer = viewer,
+            None => {
+                let unknown = Hidden { viewer, basis: None, names: Arc::default(), hash: 0 };
+                self.hidden.insert(request.member_id.clone(), unknown);
+            }
+        }
+    }
+
+    /// Updates the hidden topics of the member `id`. If they have changed, the group needs a new assignment.
+    pub(super) fn follow_permissions(&mut self, id: &str, work: &mut Work<'_>) {
+        if self.find_hidden(id, work.catalog) {
+            self.outdate_target(work);
+        }
+    }
+
+    /// Works out the hidden topics of each member whose subscription is new. The assignor must not run before that.
+    ///
+    /// Otherwise a second assignment would be needed exactly if a hidden topic matches. A client could then try out
+    /// patterns, and spell the names of all topics from the group's epochs.
+    #[mutation(AssignBeforeHiding)]
+    pub(super) fn hide_from_new_subscriptions(&mut self, catalog: &dyn Catalog) {
+        let is_new = |(id, hidden): &(&Arc<str>, &Hidden)| {
+            let subscription = self.members.get(*id).map(|member| &member.subscription);
+            hidden.basis.as_ref().map(|basis| &basis.subscription) != subscription
+        };
+        let ids: Vec<Arc<str>> = self.hidden.iter().filter(is_new).map(|(id, _)| id.clone()).collect();
+        for id in ids {
+            self.find_hidden(&id, catalog);
+        }
+    }
+
+    /// Updates the hidden topics of the member `id`. Returns whether they were unknown or have changed.
+    fn find_hidden(&mut self, id: &str, catalog: &dyn Catalog) -> bool {
         let subscription = self.members.get(id).map(|member| &member.subscription);
         let matches = subscription.and_then(|subscription| self.patterns.get(subscription.pattern.as_ref()?));
-        let (Some(principal), Some(subscription), Some(matches)) = (&request.principal, subscription, matches) else {
-            self.hidden.remove(id);
-            return;
+        let Some(known) = self.hidden.get_mut(id) else { return false };
+        let Some((subscription, matches)) = subscription.zip(matches) else {
+            known.basis = None;
+            return false;
         };
         let basis = Basis {
-            metadata_version: work.catalog.version(),
+            metadata_version: catalog.version(),
             matches_version: matches.version,
             subscription: subscription.clone(),
-            principal: principal.clone(),
-            host: request.client_host.clone(),
+            viewer: known.viewer.clone(),
         };
-        if self.hidden.get(id).is_some_and(|known| known.basis == basis) {
-            return;
+        if known.basis.as_ref() == Some(&basis) {
+            return false;
         }
-        let is_hidden =
-            |name: &&Arc<str>| !subscription.names.contains(*name) && !may_describe(request, work.catalog, name);
+        let (principal, host) = &basis.viewer;
+        let is_hidden = |name: &&Arc<str>| {
+            !subscription.names.contains(*name) && !may_describe(Some(principal), host, catalog, name)
+        };
         let names: BTreeSet<Arc<str>> = matches.topics.iter().filter(is_hidden).cloned().collect();
         let mut hasher = SipHasher13::new();
         names.hash(&mut hasher);
         let hash = hasher.finish();
+        let has_changed = known.basis.is_none() || known.hash != hash;
         let equal = self.hidden.values().find(|other| other.hash == hash && *other.names == names);
         let names = equal.map_or_else(|| Arc::new(names), |other| Arc::clone(&other.names));
-        if self.hidden.insert(id.clone(), Hidden { basis, names, hash }).is_none_or(|old| old.hash != hash) {
-            self.outdate_target(work);
+        if let Some(known) = self.hidden.get_mut(id) {
+            (known.basis, known.names, known.hash) = (Some(basis), names, hash);
         }
+        has_changed
     }
 
     /// Removes hidden topics from the target assignment of the sender of `request`. They can be there because the
@@ -98,8 +157,8 @@ impl ConsumerGroup {
         let is_named = |name: &str| {
             self.members.get(&request.member_id).is_some_and(|member| member.subscription.names.contains(name))
         };
-        request.principal.is_none()
-            || catalog.topic_name(topic).is_none_or(|name| is_named(&name) || may_describe(request, catalog, &name))
+        let is_visible = |name: &str| may_describe(request.principal.as_ref(), &request.client_host, catalog, name);
+        request.principal.is_none() || catalog.topic_name(topic).is_none_or(|name| is_named(&name) || is_visible(&name))
     }
 
     fn outdate_target(&mut self, work: &mut Work<'_>) {

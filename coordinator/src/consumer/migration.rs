@@ -18,6 +18,14 @@ const STANDARD_ASSIGNORS: [&str; 4] = ["range", "roundrobin", "sticky", "coopera
 /// A member of a classic group: its stored form, and all the protocols that it supports.
 pub(crate) type ClassicMember = (MemberValue, Vec<JoinProtocol>);
 
+/// Returns the topics that a member of a classic group subscribes to, is assigned, or claims to own.
+pub(crate) fn named_topics((value, protocols): &ClassicMember) -> Vec<Arc<str>> {
+    let subscription = protocols.first().and_then(|first| ClassicSubscription::decode(&first.metadata).ok());
+    let ClassicSubscription { topics, owned, .. } = subscription.unwrap_or_default();
+    let (assigned, _) = decode_assignment(&value.assignment).unwrap_or_default();
+    topics.into_iter().chain(owned.into_iter().chain(assigned).map(|(name, _)| name)).collect()
+}
+
 impl ConsumerGroup {
     /// Returns the records that make a group with the consumer protocol out of the members of a classic group.
     ///

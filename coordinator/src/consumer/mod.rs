@@ -28,6 +28,8 @@ use bytes::Bytes;
 use millrace_types::TopicPartition;
 
 pub(crate) use heartbeat::{check_heartbeat, member_of};
+pub(crate) use hidden::may_describe_classic;
+pub(crate) use migration::named_topics;
 pub(crate) use store::Change;
 
 use crate::record::{ConsumerKey, ConsumerMember, CurrentValue, EpochValue, Partitions, PatternValue, Subscription};

@@ -103,6 +103,7 @@ impl ConsumerGroup {
         if patterns.any(|pattern| !self.patterns.contains_key(pattern)) {
             return;
         }
+        self.hide_from_new_subscriptions(work.catalog);
         // Static members are ordered by instance id, so that they keep their ranges when their member ids change.
         let mut order: Vec<_> = self.members.iter().collect();
         order.sort_by_key(|(_, member)| (member.instance_id.is_none(), member.instance_id.as_ref()));

@@ -5,7 +5,7 @@ use millrace_types::ErrorCode;
 
 use super::membership::{refuse_join, refuse_sync};
 use super::{Group, Member, Timer, Work};
-use crate::consumer::{CONSUMER, ConsumerGroup, member_of};
+use crate::consumer::{CONSUMER, ConsumerGroup, may_describe_classic, member_of, named_topics};
 use crate::record::{ConsumerMember, GroupValue, group_key};
 use crate::request::ConsumerHeartbeat;
 use crate::response::{ConsumerBeat, Refusal};
@@ -64,14 +64,14 @@ impl Group {
             // A member that will be refused must not convert the group.
             let member = member_of(request, ConsumerMember::default());
             ConsumerGroup::new(self.id.clone()).check_room(&request.member_id, &member, None, work)?;
-            self.upgrade(work)?;
+            self.upgrade(request, work)?;
         }
         // Clients join again after `UNKNOWN_MEMBER_ID`. Kafka's `GROUP_ID_NOT_FOUND` would stop the application.
         let unknown = || Err(ErrorCode::UnknownMemberId.into());
         self.with_consumer(work, |consumer, work| consumer.heartbeat(request, work)).unwrap_or_else(unknown)
     }
 
-    fn upgrade(&mut self, work: &mut Work<'_>) -> Result<(), Refusal> {
+    fn upgrade(&mut self, request: &ConsumerHeartbeat, work: &mut Work<'_>) -> Result<(), Refusal> {
         if self.members.is_empty() {
             self.end_classic(work);
             self.consumer = Some(Box::new(ConsumerGroup::new(self.id.clone())));
@@ -87,8 +87,13 @@ impl Group {
             return Err(refuse("another member would exceed group.consumer.max.size"));
         }
         let members = self.members.values().map(|member| (member.to_value(None), member.protocols.clone()));
-        let changes =
-            self.is_consumer().then(|| ConsumerGroup::upgrade(self.generation, members.collect(), work.catalog));
+        let members: Vec<_> = members.collect();
+        let client = (request.principal.as_ref(), &*request.client_host);
+        if !members.iter().all(|member| may_describe_classic(client, work.catalog, &named_topics(member))) {
+            let why = "The group is a classic group whose members name a topic that the client may not describe.";
+            return Err(Refusal::new(ErrorCode::TopicAuthorizationFailed, why));
+        }
+        let changes = self.is_consumer().then(|| ConsumerGroup::upgrade(self.generation, members, work.catalog));
         let changes = changes.flatten().ok_or_else(|| refuse("they are not consumers with a standard assignor"))?;
         self.end_classic(work);
         self.consumer = Some(Box::new(ConsumerGroup::from_changes(self.id.clone(), changes, work)));

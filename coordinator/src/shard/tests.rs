@@ -137,6 +137,7 @@ impl Stage {
             instance_id,
             client_id: "app".into(),
             client_host: "/h".into(),
+            principal: None,
             session_timeout: Duration::from_secs(10 + u64::from(number % 30)),
             rebalance_timeout: Duration::from_secs(u64::from(number % 40)),
             protocol_type: "consumer".into(),

@@ -111,6 +111,7 @@ fn join(words: &Words<'_>, group: Arc<str>, member_id: Arc<str>, instance_id: Op
         instance_id,
         client_id: words.arc("client", "app"),
         client_host: "/127.0.0.1".into(),
+        principal: None,
         session_timeout: words.millis("session", 10_000),
         rebalance_timeout: words.millis("rebalance", 60_000),
         protocol_type: words.arc("type", "consumer"),

@@ -28,6 +28,7 @@ fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
         client_id: cx.client_id.into(),
         // Kafka reports the host as Java prints an address, with a leading slash.
         client_host: format!("/{}", cx.connection.origin.client_host).into(),
+        principal: cx.viewer().map(|viewer| viewer.principal),
         session_timeout: millis(request.session_timeout_ms),
         rebalance_timeout: millis(rebalance_timeout_ms),
         protocol_type: groups::text(&request.protocol_type),

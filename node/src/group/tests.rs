@@ -265,6 +265,7 @@ fn join() -> GroupRequest {
         instance_id: None,
         client_id: "app".into(),
         client_host: "/127.0.0.1".into(),
+        principal: None,
         session_timeout: Duration::from_secs(10),
         rebalance_timeout: Duration::from_secs(60),
         protocol_type: "consumer".into(),

@@ -29,6 +29,8 @@ pub(super) const COORDINATOR: &[(Coordinator, Catcher)] = &[
     (Coordinator::CommitByFormerOwner, COORDINATOR_TESTS),
     (Coordinator::ReplaceLiveStaticMember, COORDINATOR_TESTS),
     (Coordinator::AssignHiddenTopic, COORDINATOR_TESTS),
+    (Coordinator::AssignBeforeHiding, COORDINATOR_TESTS),
+    (Coordinator::TrustClassicSubscription, COORDINATOR_TESTS),
     (Coordinator::StagedOffsetWinsByMarker, COORDINATOR_TESTS),
     (Coordinator::MarkerEndsLaterOffsets, COORDINATOR_TESTS),
     (Coordinator::ApplyRepeatedMarker, COORDINATOR_TESTS),

@@ -1,13 +1,14 @@
-//! Members that subscribe by pattern and have different permissions.
+//! Members that may not describe some topics: with subscriptions by pattern, and with the classic protocol.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use millrace_types::Principal;
+use millrace_types::{ErrorCode, Principal};
 
+use super::migration::{join, sync};
 use super::stage::{Stage, full, partitions};
 use crate::mutation::{Mutation, assert_noticed};
-use crate::record::Partitions;
+use crate::record::{Partitions, encode_assignment, encode_subscription};
 use crate::*;
 
 /// Two members, each named after its user, with their epochs and partitions.
@@ -74,4 +75,80 @@ fn a_pattern_gives_each_member_only_the_topics_that_it_may_describe() {
     permissions_change();
     let name = "a_pattern_gives_each_member_only_the_topics_that_it_may_describe";
     assert_noticed(name, &[(Mutation::AssignHiddenTopic, permissions_change)]);
+}
+
+/// Ann tries out patterns with two members, in a cluster with `others` further topics. Returns all that she is told.
+fn answers_to_patterns(has_secret: bool, others: u32) -> Vec<(ConsumerBeat, Option<DescribedConsumerGroup>)> {
+    let mut stage = Stage::new(|_| {});
+    stage.topics.denied = vec![("ann", "secret")];
+    stage.topics.topics.extend((0..others).map(|at| (format!("t{at}").into(), (u128::from(at) + 100, 1))));
+    stage.set_topic("secret", if has_secret { 4 } else { 0 });
+    let (mut epochs, mut told) = ([0, 0], Vec::new());
+    for pattern in ["q", "s.*", "q", "se.*", "sx.*"] {
+        for at in [0, 1, 0] {
+            let (principal, pattern) = (Some(Principal::user("ann")), (at == 0).then(|| pattern.into()));
+            let request = full(["one", "two"][at], epochs[at], &[]);
+            let beat = stage.beat(ConsumerHeartbeat { principal, pattern, topics: Some(vec![]), ..request }).unwrap();
+            epochs[at] = beat.epoch;
+            told.push((beat, stage.describe()));
+            stage.pass(1);
+        }
+    }
+    told
+}
+
+fn patterns_are_tried_out() {
+    // With many topics, a search ends between two heartbeats. The other member's heartbeat then runs the assignor.
+    for others in [0, 3_000] {
+        assert_eq!(answers_to_patterns(true, others), answers_to_patterns(false, others));
+    }
+}
+
+#[test]
+fn trying_out_patterns_does_not_reveal_hidden_topics() {
+    patterns_are_tried_out();
+    let name = "trying_out_patterns_does_not_reveal_hidden_topics";
+    assert_noticed(name, &[(Mutation::AssignBeforeHiding, patterns_are_tried_out)]);
+}
+
+/// Sends a `JoinGroup` of Ann, who may describe neither the topic `secret` nor the missing topic `absent`.
+fn join_as_ann(stage: &mut Stage, topic: &str) -> JoinedGroup {
+    stage.topics.denied = vec![("ann", "secret"), ("ann", "absent")];
+    stage.set_topic("secret", 4);
+    let mut request = JoinGroup { principal: Some(Principal::user("ann")), ..join("", &[]) };
+    request.protocols[0].metadata = encode_subscription(&[topic.into()].into());
+    let GroupResponse::Join(joined) = stage.ask(GroupRequest::Join(request)) else { panic!("no join") };
+    joined
+}
+
+fn classic_member_joins_consumers() {
+    let refused = ErrorCode::TopicAuthorizationFailed;
+    for (topic, error) in [("secret", refused), ("absent", refused), ("a", ErrorCode::None)] {
+        let mut stage = Stage::new(|_| {});
+        stage.beat(full("new", 0, &[])).unwrap();
+        assert_eq!(join_as_ann(&mut stage, topic).error, error);
+    }
+}
+
+fn classic_group_is_converted() {
+    for (subscribed, assigned) in [("secret", "a"), ("absent", "a"), ("a", "secret"), ("a", "absent"), ("a", "a")] {
+        let mut stage = Stage::new(|_| {});
+        let JoinedGroup { member_id, generation, error, .. } = join_as_ann(&mut stage, subscribed);
+        assert_eq!(error, ErrorCode::None, "a classic group takes any names");
+        let assignment = encode_assignment(&vec![(assigned.into(), vec![0])]);
+        stage.ask(sync(&member_id, generation, vec![(member_id.clone(), assignment)]));
+        let beat = stage.beat(ConsumerHeartbeat { principal: Some(Principal::user("ann")), ..full("new", 0, &[]) });
+        assert_eq!(beat.err(), (subscribed != assigned).then_some(ErrorCode::TopicAuthorizationFailed));
+        assert_eq!(stage.describe().is_some(), subscribed == assigned);
+    }
+}
+
+#[test]
+fn the_classic_protocol_does_not_reveal_hidden_topics() {
+    let stories: [(Mutation, fn()); 2] = [
+        (Mutation::TrustClassicSubscription, classic_member_joins_consumers),
+        (Mutation::TrustClassicSubscription, classic_group_is_converted),
+    ];
+    stories.iter().for_each(|(_, story)| story());
+    assert_noticed("the_classic_protocol_does_not_reveal_hidden_topics", &stories);
 }

@@ -22,6 +22,7 @@ pub(super) fn join(member: &str, owned: &[i32]) -> JoinGroup {
         instance_id: None,
         client_id: "classic".into(),
         client_host: "".into(),
+        principal: None,
         session_timeout: Duration::from_secs(45),
         rebalance_timeout: Duration::from_secs(30),
         protocol_type: "consumer".into(),

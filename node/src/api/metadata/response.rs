@@ -72,14 +72,15 @@ impl Item {
         }
     }
 
-    /// How many partitions this topic adds to the response.
-    fn partitions(&self, image: &Image) -> usize {
+    /// How many partitions this topic adds to the response. A hidden topic adds none. Only large responses are sorted,
+    /// so the order of the topics would otherwise reveal its size.
+    fn partitions(&self, cx: &Context<'_>, image: &Image) -> usize {
         let topic = match self {
             Self::Name(name) => image.topic(name),
             Self::Id(id) => image.topic_by_id(*id),
             Self::Error { .. } | Self::Refused { .. } => None,
         };
-        topic.map_or(0, |topic| topic.partitions.len())
+        topic.filter(|topic| is_visible(cx, &topic.name)).map_or(0, |topic| topic.partitions.len())
     }
 }
 
@@ -101,7 +102,7 @@ pub(super) fn answer(cx: &Context<'_>, items: Option<Vec<Item>>, options: Option
             (question(Some(&items), options), move |cx: &Context<'_>| of(cx, items, options))
         }));
     }
-    let size = items.len() + items.iter().map(|item| item.partitions(&image)).sum::<usize>();
+    let size = items.len() + items.iter().map(|item| item.partitions(cx, &image)).sum::<usize>();
     if size >= LARGE {
         // Sort the topics so that clients that request the same topics in different orders can share a cached response.
         items.sort_unstable_by(|a, b| a.key().cmp(&b.key()));

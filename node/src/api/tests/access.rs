@@ -194,6 +194,16 @@ fn a_refused_partition_names_no_leader() {
 }
 
 #[test]
+fn the_order_of_a_large_response_does_not_reveal_a_hidden_topic() {
+    let (mut world, ann) = scene();
+    let mut first_topic = |last: &str| {
+        let request = named((0..998).rev().map(|at| at.to_string()).chain([last.to_owned()]));
+        world.request(ann, 12, &request).topics[0].name.clone()
+    };
+    assert_eq!(first_topic("b"), first_topic("missing"));
+}
+
+#[test]
 fn the_cursor_of_a_page_names_no_hidden_topic() {
     let (mut world, ann) = scene();
     let page = world.request(ann, 0, &DescribeTopicPartitionsRequest::default().with_response_partition_limit(1));
