@@ -16,7 +16,8 @@ pub struct ServeArgs {
     /// Address that clients connect to, one per listener name [default: the bound address].
     #[arg(long, value_name = "ADDRESS")]
     pub advertise: Vec<String>,
-    /// Address of the HTTP admin interface, loopback only unless it has a login; empty turns it off [default: 127.0.0.1:9644].
+    /// Address of the HTTP admin interface, loopback only unless it has a login; empty turns it off [default:
+    /// 127.0.0.1:9644].
     #[arg(long, value_name = "ADDRESS")]
     pub admin: Option<String>,
     /// The data directory [default: ./millrace-data].

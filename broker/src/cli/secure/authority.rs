@@ -12,6 +12,7 @@ use time::{Date, Duration, OffsetDateTime};
 use super::files;
 use super::hosts::Hosts;
 use crate::cli::connect::CliError;
+use crate::clock::Clock;
 
 /// The file with the certificate and the key of the CA. With both in one file, a crash cannot separate them.
 pub(super) const FILE: &str = "authority.pem";
@@ -97,7 +98,7 @@ fn params(name: &str, hosts: &[String], lifetime: Duration) -> Result<Certificat
     let mut params = CertificateParams::new(hosts)?;
     params.distinguished_name = DistinguishedName::new();
     params.distinguished_name.push(DnType::CommonName, name);
-    let now = OffsetDateTime::from(std::time::SystemTime::now());
+    let now = OffsetDateTime::UNIX_EPOCH + Duration::milliseconds(Clock::start().now().wall);
     (params.not_before, params.not_after) = (now - BACKDATING, now + lifetime);
     Ok(params)
 }

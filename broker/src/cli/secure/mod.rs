@@ -68,10 +68,11 @@ pub(super) fn run(args: &SecureArgs) -> CliResult {
         ([], []) => known.clone(),
         (named, _) => named.to_vec(),
     };
+    let first = known.iter().chain(&brokers).next();
     let authority = Authority::open(&root, !known.is_empty())?;
     files::write(&root.join("clients").join(security_dir::CA), authority.certificate(), Access::Everybody)?;
     let key = files::keep_or_create(&root.join(security_dir::CLUSTER_KEY), || Ok(cluster_key()))?;
-    let users = administrator::ensure(&root, args.administrator.as_deref(), known.first().or(brokers.first()))?;
+    let users = administrator::ensure(&root, args.administrator.as_deref(), first)?;
     let mut lines = Vec::new();
     for hosts in &brokers {
         let folder = root.join("brokers").join(hosts.folder());
@@ -88,7 +89,7 @@ pub(super) fn run(args: &SecureArgs) -> CliResult {
         let file = root.join("clients").join(format!("{name}.client.pem"));
         lines.push(issue(&authority, &file, &Purpose::Client(name), args.days, args.renew || !file.exists())?);
     }
-    let text = instructions::text(&root, &lines, known.first().or(brokers.first()), &administrator::name_in(&root)?);
+    let text = instructions::text(&root, &lines, first, &administrator::name_in(&root)?);
     Ok(std::io::stdout().write_all(text.as_bytes())?)
 }
 
