@@ -298,7 +298,7 @@ pub const BROKER_KEYS: &[Key] = &[
     key(
         "listeners",
         Kind::List("PLAINTEXT://127.0.0.1:9092", Valid::Any),
-        "The addresses on which the broker listens, as NAME://host:port. An empty host selects all interfaces, port 0 any free port. The default accepts connections from this machine only, since there is no authentication.",
+        "The addresses on which the broker listens, as NAME://host:port. An empty host selects all interfaces, port 0 any free port. The default accepts connections from this machine only, since it has no authentication.",
     )
     .decided_at_start(),
     key("log.cleaner.backoff.ms", long(0, 15_000), "Interval at which each compacted log checks whether a pass is due.")
