@@ -5,6 +5,8 @@ use std::net::{SocketAddr, TcpListener};
 
 use millrace_cluster::trust::PeerTlsMode;
 use millrace_metadata::PeerAddress;
+use millrace_metadata::config::BrokerConfig;
+use millrace_metadata::security::Authorizer;
 use millrace_types::SecurityProtocol;
 
 use super::banner;
@@ -29,7 +31,8 @@ pub(crate) struct PeerPort {
 ///
 /// # Errors
 /// A configured address cannot be bound. It is no error if the default port is in use: any free port is bound instead,
-/// since several standalone brokers may share a machine.
+/// since several standalone brokers may share a machine. It is also an error if the port would let strangers bypass the
+/// protection of the client listeners.
 pub(super) fn bind(
     config: &Config,
     bound: &[ListenerAddress],
@@ -51,33 +54,43 @@ pub(super) fn bind(
         None if host.is_empty() || own.is_wildcard() => PeerAddress { host: advertised_host(config, bound), port },
         None => PeerAddress { host, port },
     };
-    let tls = PeerTls::new(config);
-    tls.follow();
     let is_local = listener.local_addr().is_ok_and(|local| local.ip().to_canonical().is_loopback());
     let has_secured_clients = bound.iter().any(|one| config.protocol(&one.name) != SecurityProtocol::Plaintext);
-    if let Some(warning) = exposure(tls.mode(), has_secured_clients).filter(|_| !is_local) {
+    if !is_local && let Some(warning) = exposure(&config.broker, config.peering.tls, has_secured_clients)? {
         tracing::warn!(%address, "{warning}");
     }
+    let tls = PeerTls::new(config);
+    tls.follow();
     Ok(Some(PeerPort { listener, address, tls }))
 }
 
 /// Returns the warning for a peer port that other machines can reach, unless that port refuses strangers.
-const fn exposure(mode: PeerTlsMode, has_secured_clients: bool) -> Option<&'static str> {
-    Some(match mode {
-        PeerTlsMode::Require => return None,
+///
+/// A stranger can join through a port without a key, and then create users and read all records. So a broker that
+/// restricts its clients opens such a port only if the operator has set `peer.tls=off`.
+fn exposure(
+    config: &BrokerConfig,
+    mode: PeerTlsMode,
+    has_secured_clients: bool,
+) -> Result<Option<&'static str>, StartError> {
+    const BYPASS: &str = "clients are restricted, but any machine that reaches the peer port can bypass that and read \
+        all records: set `cluster.key.file`, or `peer.listener=off` for a broker that stays alone";
+    let restricts_clients = has_secured_clients || Authorizer::of(config).is_enabled();
+    Ok(Some(match mode {
+        PeerTlsMode::Require => return Ok(None),
         PeerTlsMode::Accept | PeerTlsMode::Prefer => {
             "the peer port still accepts any machine without TLS: take `peer.tls` on all brokers to prefer, and then to \
              require"
         }
-        PeerTlsMode::Off if has_secured_clients => {
-            "client listeners are secured, but any machine that reaches the peer port can bypass them and read all \
-             records: set `cluster.key.file`, or `peer.listener=off` for a broker that stays alone"
+        PeerTlsMode::Off if restricts_clients && config.get("peer.tls").is_none() => {
+            return Err(StartError::Contradiction(format!("{BYPASS}, or `peer.tls=off` behind a firewall")));
         }
+        PeerTlsMode::Off if restricts_clients => BYPASS,
         PeerTlsMode::Off => {
             "any machine that reaches the peer port can join this cluster: set `cluster.key.file`, or \
              `peer.listener=off` for a broker that stays alone"
         }
-    })
+    }))
 }
 
 /// Binds the first of `ports` that is free on the host of `own`.
@@ -116,4 +129,21 @@ fn advertised_host(config: &Config, bound: &[ListenerAddress]) -> String {
     // cannot use a loopback address of the client listener, so they get the machine's host name instead.
     let is_local_only = bound.first().is_some_and(|first| is_loopback(&first.host));
     first.filter(|host| !(is_local_only && is_loopback(host))).unwrap_or(host_name)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn restricted_clients_need_a_key_or_an_explicit_choice() {
+        let starts = |values: &[(&str, &str)], mode, has_secured_clients| {
+            exposure(&BrokerConfig::new(values.iter().copied()).unwrap(), mode, has_secured_clients).is_ok()
+        };
+        assert!(starts(&[], PeerTlsMode::Off, false));
+        assert!(!starts(&[], PeerTlsMode::Off, true));
+        assert!(!starts(&[("authorizer.class.name", "standard")], PeerTlsMode::Off, false));
+        assert!(starts(&[("peer.tls", "off")], PeerTlsMode::Off, true));
+        assert!(starts(&[], PeerTlsMode::Require, true));
+    }
 }

@@ -65,11 +65,7 @@ enum Material {
 pub(super) fn keys_of(jwks: &[u8]) -> Result<Vec<Key>, &'static str> {
     let set: Value = serde_json::from_slice(jwks).map_err(|_| "the content is not JSON")?;
     let listed = set["keys"].as_array().ok_or("the content is not a JWKS, since it has no list `keys`")?;
-    let keys: Vec<Key> = listed.iter().filter_map(Key::read).take(MAX_KEYS).collect();
-    if keys.is_empty() {
-        return Err("the JWKS has no key for signatures with RSA of at least 2048 bits, P-256, P-384 or Ed25519");
-    }
-    Ok(keys)
+    Ok(listed.iter().filter_map(Key::read).take(MAX_KEYS).collect())
 }
 
 impl Key {

@@ -118,8 +118,8 @@ impl Reader {
             };
             wait = refresh;
             if let Err(error) = self.read() {
-                let listener = &self.listener;
-                tracing::warn!(listener, %error, "cannot read the JWKS; earlier keys stay in use, and the broker retries");
+                let (listener, keys_in_use) = (&self.listener, self.known.lock().keys.len());
+                tracing::warn!(listener, %error, keys_in_use, "cannot read the JWKS; the broker retries");
                 wait = if is_requested { Duration::ZERO } else { PAUSE.min(refresh) };
             }
             if is_requested && ended.recv_timeout(PAUSE.min(refresh)) != Err(RecvTimeoutError::Timeout) {
@@ -131,9 +131,32 @@ impl Reader {
     fn read(&self) -> Result<(), JwksError> {
         self.known.lock().begin_read();
         let read = self.source.read().map(|keys| self.known.lock().finish_read(keys));
+        if matches!(read, Err(JwksError::NoKeys)) {
+            // The issuer has withdrawn the earlier keys. The read still counts as failed, so that clients retry.
+            self.known.lock().keys.clear();
+        }
         let result = if read.is_ok() { "ok" } else { "failed" };
         metrics::counter!(JWKS_READS, "listener" => self.listener.clone(), "result" => result).increment(1);
         metrics::gauge!(JWKS_KEYS, "listener" => self.listener.clone()).set(figure(self.known.lock().keys.len()));
         read
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn keys_outlast_a_damaged_jwks_but_not_an_empty_one() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let reader =
+            Reader { listener: "L".to_owned(), source: Source::File(file.path().into()), known: Arc::default() };
+        let signed = include_str!("signed_tokens.json");
+        let withdrawn = Err(TokenError::KeyUnavailable);
+        for (jwks, expected) in [(signed, Ok(1)), ("{", Ok(1)), (r#"{"keys": []}"#, withdrawn), (signed, Ok(1))] {
+            std::fs::write(file.path(), jwks).unwrap();
+            assert_eq!(reader.read().is_ok(), jwks == signed);
+            assert_eq!(reader.known.lock().with_id("rsa").map(|keys| keys.len()), expected, "{jwks}");
+        }
     }
 }

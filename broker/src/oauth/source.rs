@@ -41,6 +41,8 @@ pub(super) enum JwksError {
     Status(StatusCode),
     #[error("{0}")]
     Content(&'static str),
+    #[error("the JWKS has no key for signatures with RSA of at least 2048 bits, P-256, P-384 or Ed25519")]
+    NoKeys,
     #[error("cannot start a thread: {0}")]
     Thread(io::Error),
 }
@@ -105,7 +107,8 @@ impl Source {
         if jwks.len() as u64 > MAX_BYTES {
             return Err(JwksError::Content("the content is larger than 1 MiB"));
         }
-        jwk::keys_of(&jwks).map_err(JwksError::Content)
+        let keys = jwk::keys_of(&jwks).map_err(JwksError::Content)?;
+        if keys.is_empty() { Err(JwksError::NoKeys) } else { Ok(keys) }
     }
 }
 

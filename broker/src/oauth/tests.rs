@@ -86,7 +86,7 @@ fn a_key_is_used_only_as_the_jwks_allows() {
     }
     let short = json!({"keys": [{"kty": "RSA", "n": URL_SAFE_NO_PAD.encode([255; 128]), "e": "AQAB"}]}).to_string();
     for unusable in ["", "[]", "{}", r#"{"keys": []}"#, r#"{"keys": [1, "a", null, []]}"#, &short] {
-        assert!(keys_of(unusable.as_bytes()).is_err(), "{unusable}");
+        assert!(keys_of(unusable.as_bytes()).unwrap_or_default().is_empty(), "{unusable}");
     }
 }
 

@@ -30,6 +30,17 @@ pub fn is_ready(image: &Image) -> bool {
     !image.cluster_id().is_empty() && !awaits_users
 }
 
+/// Returns the reason why [`is_ready`] is false. Waiting does not help in an upgraded cluster, since the command that
+/// finalizes it needs a login too.
+#[must_use]
+pub fn why_not_ready(image: &Image) -> &'static str {
+    if image.cluster_id().is_empty() || image.membership().is_finalized() {
+        return "the broker has not loaded its users yet";
+    }
+    "the cluster has no users until it is finalized. A new one needs all its brokers for that. For an upgraded one, \
+     start the brokers without logins, and run `millrace cluster finalize`"
+}
+
 /// Whether a login may result in this user. `ANONYMOUS` is the user of all clients without a login, and it is a super
 /// user while a running cluster is being secured.
 #[mutation(LogInAsAnonymous => true)]

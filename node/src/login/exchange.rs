@@ -6,7 +6,7 @@ use millrace_metadata::Image;
 use millrace_types::{SaslMechanism, Timestamp};
 
 use super::bearer::{INVALID_TOKEN, TokenCheck, TokenVerifier};
-use super::credentials::is_ready;
+use super::credentials::{is_ready, why_not_ready};
 use super::plain;
 use super::scram::{self, Challenge};
 use super::settings::LoginSettings;
@@ -67,9 +67,7 @@ impl Exchange {
         let progress = match self {
             Self::Acknowledgement => Ok(Progress::Acknowledged),
             _ if token.len() > limit => Err(Refusal::new("the SASL message is too long")),
-            Self::First if !is_ready(around.image) => {
-                Ok(Progress::Undecided("the broker has not loaded its users yet"))
-            }
+            Self::First if !is_ready(around.image) => Ok(Progress::Undecided(why_not_ready(around.image))),
             Self::First => first(mechanism, token, around),
             Self::Proof(challenge) => {
                 challenge.finish(token).map(|(identity, last)| Progress::Accepted(Box::new(identity), last.into()))

@@ -43,7 +43,7 @@ pub(in crate::http) async fn check_password(
     }
     let (clock, image) = (caller.shared.clock, caller.shared.node.directory.image());
     if !login::is_ready(&image) {
-        return Err(ApiError::login_undecided("the broker has not loaded its users yet"));
+        return Err(ApiError::login_undecided(login::why_not_ready(&image)));
     }
     let digest = caller.logins.of_password(&image, user, &password);
     if !caller.logins.is_remembered(clock.instant(), &digest) {

@@ -18,6 +18,10 @@ use crate::wire::Frame;
 /// first. Without a limit, a stranger could fill the broker's memory with responses by not reading them.
 const GREETINGS: u8 = 8;
 
+/// The most characters of a client id that are kept for the audit log. A stranger can send 32,767, and the limit on the
+/// memory of strangers counts only their socket buffers.
+const KEPT_CLIENT_ID_CHARS: usize = 256;
+
 /// ```text
 /// Greeting -> Exchanging <-> Verifying        Exchanging, Verifying -> Serving -> Exchanging        any -> Failed
 /// ```
@@ -135,9 +139,9 @@ impl Login {
     }
 
     fn read(&mut self, frame: Bytes, turn: &mut Turn<'_>) -> Result<(), &'static str> {
-        let (asked, content) = Asked::read(turn.now.instant, frame, self.expects_bare_token());
-        if let Some(header) = &asked.header {
-            self.client_id.clone_from(&header.client_id);
+        let (mut asked, content) = Asked::read(turn.now.instant, frame, self.expects_bare_token());
+        if let Some(header) = &mut asked.header {
+            self.client_id = std::mem::take(&mut header.client_id).chars().take(KEPT_CLIENT_ID_CHARS).collect();
         }
         self.asked = asked;
         // The phase is `Failed` unless the frame is in order.

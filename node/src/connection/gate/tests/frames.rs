@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use kafka_protocol::messages::{ApiKey, ApiVersionsRequest, MetadataRequest, SaslAuthenticateRequest};
-use millrace_metadata::Image;
+use millrace_metadata::{Change, Entry, Image, apply};
 use millrace_protocol::lengths::sample;
 use millrace_types::SaslMechanism::{self, OAuthBearer, Plain, ScramSha256};
 
@@ -132,6 +132,25 @@ fn a_failure_is_answered_after_the_delay_and_no_frame_is_taken_meanwhile() {
         "{audit}"
     );
     assert!(!audit.contains("hunter2"));
+}
+
+#[test]
+fn a_cluster_that_cannot_store_users_names_the_remedy() {
+    let shared = World::with_config(1, &[("initial.users.file", "users.json")]).shared;
+    let mut image = Image::new(shared.directory.image().local().clone());
+    let genesis = Change::Genesis { cluster_id: "c".to_owned(), acceptors: Vec::new() };
+    apply(&mut image, &Entry::new(vec![genesis])).unwrap();
+    shared.directory.publish_image(Arc::new(image));
+    let mut client = Client::new(&shared);
+    assert_eq!(client.log_in(Plain, "alice", "a"), Err(None));
+    assert!(client.closed.unwrap().contains("millrace cluster finalize"));
+}
+
+#[test]
+fn only_the_start_of_a_long_client_id_is_kept() {
+    let mut client = Client::new(&broker(&[]));
+    client.send([&b"\0\x11\0\x01\0\0\0\x07\x7f\xff"[..], &[0xff; 32_767], b"\0\x06GSSAPI"].concat().into());
+    assert_eq!(client.audits[0].client_id.chars().count(), 256);
 }
 
 #[test]
