@@ -163,6 +163,15 @@ fn logins_share_the_stretched_password_but_no_nonce() {
 }
 
 #[test]
+fn a_salted_password_from_the_host_is_used_only_for_its_salt() {
+    let mut login = Login::new(Some(scram()), [7; 32], true);
+    login.add_salted(vec![1], 1, vec![9].into());
+    let stretch = Stretch { mechanism: SHA, password: "hunter2".into(), salt: vec![1], iterations: 1 };
+    assert_eq!(login.salted(&stretch), Some(vec![9].into()));
+    assert_eq!(login.salted(&Stretch { salt: vec![2], ..stretch }), None);
+}
+
+#[test]
 fn a_close_is_retried_and_a_wrong_password_fails_at_once() {
     let mut world = World::new(plain());
     let sent = world.handshake();
