@@ -5,7 +5,7 @@
 use std::path::Path;
 
 use millrace_sim::options::{Kinds, Profile};
-use millrace_sim::{Changes, Reached, Report};
+use millrace_sim::{Changes, Guarded, Reached, Report};
 
 /// The number of seeds that the tests sweep. For longer sweeps, use `cargo run --profile sim -p millrace-sim`.
 const SWEPT: u64 = 30;
@@ -13,6 +13,8 @@ const SWEPT_CLUSTERS: u64 = 8;
 const SWEPT_MEMBERSHIPS: u64 = 24;
 /// Most runs with compaction and transactions are long. These are short, and together they reach every counted case.
 const SHORT_EXACTLY_ONCE: [u64; 3] = [293, 294, 281];
+/// Short runs with logins, ACLs and quotas that together reach every counted case.
+const SHORT_SECURITY: [u64; 2] = [156, 142];
 
 fn run(seed: u64, profile: Profile) -> Report {
     millrace_sim::run(seed, profile, Kinds::All, false)
@@ -36,8 +38,8 @@ fn checked(seed: u64, profile: Profile) -> Report {
 
 /// Parses a seed file.
 ///
-/// A line is `[moves] [BROKERS] SEED`, `membership SEED` or `exactly-once SEED`, and `#` begins a comment.
-/// `BROKERS` is the size of a cluster (0 lets the seed decide), and `moves` forces reassignments.
+/// A line is `[moves] [BROKERS] SEED`, `membership SEED`, `exactly-once SEED` or `security SEED`, and `#` begins a
+/// comment. `BROKERS` is the size of a cluster (0 lets the seed decide), and `moves` forces reassignments.
 fn seeds(file: &Path) -> Vec<(u64, Profile)> {
     let text = std::fs::read_to_string(file).unwrap();
     let lines = text.lines().map(|line| line.split('#').next().unwrap_or("").trim()).filter(|line| !line.is_empty());
@@ -47,6 +49,9 @@ fn seeds(file: &Path) -> Vec<(u64, Profile)> {
         }
         if let Some(seed) = line.strip_prefix("exactly-once ") {
             return (seed.parse().unwrap(), Profile::ExactlyOnce);
+        }
+        if let Some(seed) = line.strip_prefix("security ") {
+            return (seed.parse().unwrap(), Profile::Security);
         }
         let (moves, line) = line.strip_prefix("moves ").map_or((false, line), |rest| (true, rest));
         let numbers: Option<Vec<u64>> = line.split(' ').map(|number| number.parse().ok()).collect();
@@ -108,6 +113,17 @@ fn transactions_and_compaction_work_in_short_runs() {
     assert!(!cases.contains(&0), "a case is missing: {reached}");
     let seed = SHORT_EXACTLY_ONCE[0];
     assert_eq!(run(seed, Profile::ExactlyOnce), run(seed, Profile::ExactlyOnce), "the runs of one seed differ");
+}
+
+#[test]
+fn logins_acls_and_quotas_work_in_short_runs() {
+    let reports = SHORT_SECURITY.map(|seed| checked(seed, Profile::Security));
+    let mut guarded = Guarded::default();
+    reports.iter().for_each(|report| guarded += report.counts.guarded);
+    let Guarded { logins, renewals, failed_logins, ended, permissions, refusals, outdated, mutes } = guarded;
+    let cases = [logins, renewals, failed_logins, ended, permissions, refusals, outdated, mutes];
+    assert!(!cases.contains(&0), "a case is missing: {guarded}");
+    assert_eq!(run(SHORT_SECURITY[0], Profile::Security), reports[0], "the runs of one seed differ");
 }
 
 #[test]
