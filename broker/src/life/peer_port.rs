@@ -67,7 +67,8 @@ pub(super) fn bind(
 /// Returns the warning for a peer port that other machines can reach, unless that port refuses strangers.
 ///
 /// A stranger can join through a port without a key, and then create users and read all records. So a broker that
-/// restricts its clients opens such a port only if the operator has set `peer.tls=off`.
+/// restricts its clients opens such a port only if the operator has set `peer.tls=off`. ACLs that allow everyone by
+/// default cause only a warning, since release 0.1.0 started with those settings.
 fn exposure(
     config: &BrokerConfig,
     mode: PeerTlsMode,
@@ -75,7 +76,8 @@ fn exposure(
 ) -> Result<Option<&'static str>, StartError> {
     const BYPASS: &str = "clients are restricted, but any machine that reaches the peer port can bypass that and read \
         all records: set `cluster.key.file`, or `peer.listener=off` for a broker that stays alone";
-    let restricts_clients = has_secured_clients || Authorizer::of(config).is_enabled();
+    let has_acls = Authorizer::of(config).is_enabled();
+    let restricts_clients = has_secured_clients || has_acls && !config.flag("allow.everyone.if.no.acl.found");
     Ok(Some(match mode {
         PeerTlsMode::Require => return Ok(None),
         PeerTlsMode::Accept | PeerTlsMode::Prefer => {
@@ -85,7 +87,7 @@ fn exposure(
         PeerTlsMode::Off if restricts_clients && config.get("peer.tls").is_none() => {
             return Err(StartError::Contradiction(format!("{BYPASS}, or `peer.tls=off` behind a firewall")));
         }
-        PeerTlsMode::Off if restricts_clients => BYPASS,
+        PeerTlsMode::Off if restricts_clients || has_acls => BYPASS,
         PeerTlsMode::Off => {
             "any machine that reaches the peer port can join this cluster: set `cluster.key.file`, or \
              `peer.listener=off` for a broker that stays alone"
@@ -143,6 +145,8 @@ mod tests {
         assert!(starts(&[], PeerTlsMode::Off, false));
         assert!(!starts(&[], PeerTlsMode::Off, true));
         assert!(!starts(&[("authorizer.class.name", "standard")], PeerTlsMode::Off, false));
+        let open = [("authorizer.class.name", "standard"), ("allow.everyone.if.no.acl.found", "true")];
+        assert!(starts(&open, PeerTlsMode::Off, false) && !starts(&open, PeerTlsMode::Off, true));
         assert!(starts(&[("peer.tls", "off")], PeerTlsMode::Off, true));
         assert!(starts(&[], PeerTlsMode::Require, true));
     }
