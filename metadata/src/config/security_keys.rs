@@ -124,8 +124,9 @@ pub const SECURITY_KEYS: &[Key] = &[
     .unit(Unit::Millis),
     text(
         "sasl.oauthbearer.jwks.endpoint.url",
-        "The place of the keys that sign tokens, as a JWKS: a path, or a file:, https: or http: URL. OAUTHBEARER needs this key.",
-    ),
+        "The place of the keys that sign tokens, as a JWKS: a path, or a file:, https: or http: URL. OAUTHBEARER needs this key. It is never shown, since a URL may contain a password.",
+    )
+    .sensitive(),
     text(
         "sasl.oauthbearer.jwks.truststore.location",
         "A PEM file of the CAs that are trusted for an https: URL of the JWKS; unset for those of the system.",
