@@ -3,11 +3,13 @@
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::os::unix::process::ExitStatusExt;
-use std::process::{Child, ChildStderr, Command, Stdio};
+use std::process::{Child, Command, Stdio};
+use std::sync::mpsc;
+use std::time::Instant;
 
 use crate::common::cluster::{Cluster, SharedTopic};
 use crate::common::proxy::Proxy;
-use crate::common::{Broker, commit, program, signal, text, until, wait, with_signals};
+use crate::common::{Broker, DEADLINE, commit, program, signal, text, until, wait, with_signals};
 use kafka_protocol::messages::create_topics_request::{CreatableReplicaAssignment, CreatableTopic};
 use kafka_protocol::messages::{
     BrokerId, CreateTopicsRequest, FindCoordinatorRequest, TopicName, UnregisterBrokerRequest,
@@ -146,21 +148,24 @@ fn run(broker: &Broker, line: &str, code: i32, parts: &[&str]) {
 }
 
 /// A command that runs in the background, and is killed if the test fails.
-struct Background(Child, BufReader<ChildStderr>);
+struct Background(Child, mpsc::Receiver<String>);
 
 impl Background {
     fn start(broker: &Broker, line: &str) -> Self {
         let mut command = with_signals("--default-signal=INT", &command(broker, line));
         let mut child = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().expect("the binary runs");
         let errors = BufReader::new(child.stderr.take().expect("piped"));
-        Self(child, errors)
+        let (sender, lines) = mpsc::channel();
+        std::thread::spawn(move || errors.lines().map_while(Result::ok).try_for_each(|line| sender.send(line)));
+        Self(child, lines)
     }
 
     /// Reads standard error up to a line that contains `part`.
-    fn says(&mut self, part: &str) {
-        let mut said = String::new();
+    fn says(&self, part: &str) {
+        let (mut said, end) = (String::new(), Instant::now() + DEADLINE);
         while !said.contains(part) {
-            assert!(self.1.read_line(&mut said).expect("text") > 0, "{part} is not in {said}");
+            let line = self.1.recv_timeout(end.saturating_duration_since(Instant::now()));
+            said += &(line.unwrap_or_else(|error| panic!("{part} is not in {said}: {error}")) + "\n");
         }
     }
 }
