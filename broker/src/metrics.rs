@@ -6,9 +6,9 @@
 pub mod audit;
 mod latencies;
 pub mod logins;
+pub mod peer_tls;
 pub mod quotas;
 mod row;
-pub mod peer_tls;
 pub mod tls;
 mod transactions;
 
@@ -29,14 +29,8 @@ const REQUEST_BUCKETS: [f64; 14] =
     [0.000_1, 0.000_25, 0.000_5, 0.001, 0.002_5, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 5.0];
 
 /// The rows of this file and of its submodules.
-const TABLES: &[&[Metric]] = &[
-    METRICS,
-    audit::METRICS,
-    logins::METRICS,
-    peer_tls::METRICS,
-    tls::METRICS,
-    quotas::METRICS,
-];
+const TABLES: &[&[Metric]] =
+    &[METRICS, audit::METRICS, logins::METRICS, peer_tls::METRICS, tls::METRICS, quotas::METRICS];
 
 /// Returns every metric, in the order of the names.
 #[must_use]

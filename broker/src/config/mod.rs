@@ -2,8 +2,8 @@
 //! `server.properties`). One table in the metadata crate defines the keys, their types and their defaults. All errors
 //! are reported together, each with the location of its setting.
 
-mod admin;
 mod access;
+mod admin;
 mod cluster_file;
 mod environment;
 mod file;
@@ -109,7 +109,8 @@ impl Config {
         let broker = values.together();
         let members = values.noted("cluster.file", members::of(&broker));
         let listeners = values.noted("listeners", listeners::bound(&broker));
-        let security = listeners.as_deref().and_then(|all| values.noted("listeners", listeners::security(&broker, all)));
+        let security =
+            listeners.as_deref().and_then(|all| values.noted("listeners", listeners::security(&broker, all)));
         let advertised = listeners.as_deref().map(|listeners| Advertised::new(&broker, listeners));
         let advertised = advertised.and_then(|advertised| values.noted("advertised.listeners", advertised));
         let admin_protocol = values.noted("admin.security.protocol", admin::protocol(&broker));

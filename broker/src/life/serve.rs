@@ -182,7 +182,8 @@ async fn start(mut config: Config, filter: Filter) -> Result<(Running, String), 
     let may_serve = shared.expulsion().is_none();
     let accepting = listeners.into_iter().filter(|_| may_serve).flat_map(|one| one.accept(&shared)).collect();
     shared.set_ready(may_serve);
-    let banner = banner::text(&config, data_dir.identity(), &bound, admin.as_ref().map(|port| &*port.url), peer.as_ref());
+    let banner =
+        banner::text(&config, data_dir.identity(), &bound, admin.as_ref().map(|port| &*port.url), peer.as_ref());
     Ok((Running { shared, accepting, http, arbiters, storage, peers, data_dir }, banner))
 }
 

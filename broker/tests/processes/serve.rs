@@ -206,7 +206,7 @@ fn an_invalid_configuration_ends_the_start_with_one_line() {
         ("admin.listener=0.0.0.0:0", "loopback addresses only"),
         ("log.level=a=loud", "log.level"),
         ("log.level=bogus", "`bogus` is no level; write one of off, error, warn, info, debug, trace"),
-        ("listeners=SSL://127.0.0.1:0", "PLAINTEXT is the only protocol"),
+        ("listeners=SSL://127.0.0.1:0", "TLS needs a certificate"),
         ("advertised.listeners=0.0.0.0:9092", "every interface"),
     ] {
         let error = refused(command(directory.path(), &[setting]));
