@@ -42,6 +42,8 @@ pub(crate) enum Command {
     Membership(Box<Membership>),
     /// Latency of a small producer beside a greedy one.
     Neighbour(Box<Neighbour>),
+    /// The speed of AES-GCM.
+    Cipher,
     /// A scenario during which brokers are killed.
     Crash(Box<Crash>),
     /// The application that `exactly-once` starts and kills.
@@ -68,6 +70,8 @@ enum Subcommands {
     ExactlyOnce(Invocation<ExactlyOnce>),
     /// Measure the latency of a small producer alone, and beside a greedy one with and without a quota.
     Neighbour(Box<Neighbour>),
+    /// Measure the seconds in which one thread encrypts a GB with AES-GCM.
+    Cipher,
     /// Start brokers, and kill them during `rebalance`, `compaction` or `exactly-once`.
     Crash(Box<Crash>),
     #[command(hide = true)]
@@ -100,6 +104,7 @@ impl clap::FromArgMatches for Command {
             Subcommands::Compaction(invocation) => scenario(invocation, Scenario::Compaction),
             Subcommands::ExactlyOnce(invocation) => scenario(invocation, Scenario::ExactlyOnce),
             Subcommands::Neighbour(neighbour) => Self::Neighbour(neighbour),
+            Subcommands::Cipher => Self::Cipher,
             Subcommands::Crash(crash) => Self::Crash(crash),
             Subcommands::Copier(copier) => Self::Copier(copier),
             Subcommands::Compare(compare) => Self::Compare(compare),

@@ -1,6 +1,7 @@
 //! `millrace-bench`, a load generator and benchmark for clusters that speak the Kafka protocol.
 
 mod child;
+mod cipher;
 mod cli;
 mod clients;
 mod clock;
@@ -62,6 +63,7 @@ fn run(cli: &Cli) -> Result<(), BenchError> {
         Command::History(options) => return history::run(options),
         Command::Membership(options) => return membership::run(options),
         Command::Neighbour(options) => return neighbour::run(options),
+        Command::Cipher => return cipher::run(),
         Command::Copier(options) => return scenario::run_copier(options),
         Command::Crash(options) => (vec![crash::run(options)?], None, &options.output),
         Command::Compare(compare) => {
