@@ -11,6 +11,7 @@ use tokio::net::{TcpListener, TcpSocket};
 
 use crate::error::StartError;
 use crate::inbox::parcel::{Accepted, Parcel};
+use crate::metrics::logins::CONNECTIONS_ANONYMOUS;
 use crate::net::accept_rate::AcceptRate;
 use crate::net::address::ListenerAddress;
 use crate::net::limits::Exceeded;
@@ -78,6 +79,8 @@ impl Listener {
     /// Starts tasks that accept connections until they are aborted.
     pub(crate) fn accept(self, shared: &Arc<ServerState>) -> Vec<actix_rt::task::JoinHandle<()>> {
         let name: Arc<str> = self.address.name.into();
+        // Operators wait for this gauge to be 0, so it must exist before the first anonymous client.
+        metrics::gauge!(CONNECTIONS_ANONYMOUS, "listener" => name.to_string()).increment(0);
         let accepting =
             |socket| actix_rt::spawn(accept(socket, Arc::clone(&name), self.security.clone(), Arc::clone(shared)));
         self.sockets.into_iter().map(accepting).collect()

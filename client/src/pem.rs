@@ -35,6 +35,14 @@ enum Problem {
     NoKey,
 }
 
+/// Returns `text` as one word of a shell, for a command that an error message suggests.
+#[doc(hidden)]
+#[must_use]
+pub fn shell_word(text: &str) -> String {
+    let is_plain = !text.is_empty() && text.chars().all(|c| c.is_alphanumeric() || "/._-@=".contains(c));
+    if is_plain { text.to_owned() } else { format!("'{}'", text.replace('\'', r"'\''")) }
+}
+
 impl PemError {
     /// Makes the message name `path` as the source of the bytes.
     #[must_use]
@@ -44,7 +52,8 @@ impl PemError {
 
     fn text(&self) -> String {
         let path = self.file.as_ref().map(|path| path.display().to_string());
-        let (subject, file) = path.as_deref().map_or(("the PEM text", "FILE"), |path| (path, path));
+        let subject = path.as_deref().unwrap_or("the PEM text");
+        let file = shell_word(path.as_deref().unwrap_or("FILE"));
         let convert = |what: &str, command: String| format!("{subject} is {what}; convert it to PEM with `{command}`");
         match &self.problem {
             Problem::Unreadable(reason) => format!("cannot read {subject}: {reason}"),
@@ -201,6 +210,12 @@ mod tests {
             assert_eq!(certificates(text.as_bytes()).unwrap(), [pair.cert.der().clone(), pair.cert.der().clone()]);
             assert_eq!(private_key(text.as_bytes()).unwrap().secret_der(), pair.signing_key.serialize_der());
         }
+    }
+
+    #[test]
+    fn a_command_keeps_a_path_in_one_word() {
+        let error = PemError { file: Some("it's a.p12".into()), problem: Problem::Pkcs12 }.to_string();
+        assert!(error.contains(r"-in 'it'\''s a.p12' -nodes"), "{error}");
     }
 
     #[test]

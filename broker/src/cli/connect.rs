@@ -180,6 +180,10 @@ impl From<std::io::Error> for CliError {
 /// Returns the exit code of an error, and advice for the user.
 pub(super) fn advice(error: &ClientError) -> (u8, &'static str) {
     match error {
+        ClientError::NoBroker { reason, .. } if reason.contains("closed by the broker") => (
+            EXIT_UNREACHABLE,
+            "The broker runs, but closes the connection. Its log has the reason. Does it need --client-config?",
+        ),
         ClientError::NoBroker { .. } | ClientError::Disconnected { .. } => (
             EXIT_UNREACHABLE,
             "Is a broker running there? Start one with `millrace serve`, or name another with --bootstrap.",

@@ -23,6 +23,7 @@ pub(super) struct SecurityFlags {
     client_config: Option<OsString>,
     /// Log in as this user. The password comes from MILLRACE_PASSWORD, or else from a prompt.
     #[arg(long, value_name = "NAME", global = true, help_heading = "Security")]
+    #[arg(value_parser = clap::builder::NonEmptyStringValueParser::new())]
     user: Option<String>,
     /// Connect with TLS, and trust the certificate authorities in this PEM file.
     #[arg(long, value_name = "FILE", global = true, help_heading = "Security")]

@@ -89,6 +89,14 @@ async fn existing(admin: &Admin, name: &str) -> Result<Vec<ScramCredential>, Cli
 }
 
 async fn add(connect: &Connect, admin: &Admin, args: &SetArgs) -> Result<(), CliError> {
+    let meaning = match args.name.as_str() {
+        "ANONYMOUS" => Some("clients without a login"),
+        "*" => Some("all users"),
+        _ => None,
+    };
+    if let Some(meaning) = meaning {
+        return Err(CliError::with_code(EXIT_REFUSED, format!("{} stands for {meaning}: use another name", args.name)));
+    }
     if !credentials_of(admin, &args.name).await?.is_empty() {
         let text = format!("the user {} exists already\n  `millrace user password` changes its password.", args.name);
         return Err(CliError::with_code(EXIT_REFUSED, text));

@@ -2,6 +2,7 @@
 
 use std::fmt::Write;
 
+use millrace_client::pem::shell_word;
 use millrace_metadata::PeerAddress;
 use millrace_storage::Identity;
 use millrace_types::SecurityProtocol;
@@ -94,9 +95,20 @@ fn join_command(config: &Config, broker: i64, peer: &PeerAddress) -> String {
         "peer.ssl.key.location",
         "peer.ssl.truststore.location",
     ];
-    let set = |key: &&str| Some(format!(" --set {key}={}", config.broker.value(key)?));
-    let join = format!("millrace serve --join {peer}{}", keys.iter().filter_map(set).collect::<String>());
-    if !is_loopback(&peer.host) {
+    let (folder, is_local) = (config.broker.get("security.dir"), is_loopback(&peer.host));
+    let is_implied = |key: &str| folder.is_some() && key == "cluster.key.file";
+    let set = |key: &str| Some(format!(" --set {}", shell_word(&format!("{key}={}", config.broker.value(key)?))));
+    let mut join = format!("millrace serve --join {peer}");
+    join.extend(keys.into_iter().filter(|key| !is_implied(key)).filter_map(set));
+    // Each broker protects only its own listeners, so a new one without these settings would open the whole cluster.
+    let is_restricted = config.broker.get("authorizer.class.name").is_some()
+        || config.listeners.iter().any(|listener| config.protocol(&listener.name) != SecurityProtocol::Plaintext);
+    match folder {
+        Some(folder) => join += &format!(" --secure {}", shell_word(if is_local { folder } else { "ITS_FOLDER" })),
+        None if is_restricted => return format!("Add a broker with the same security settings:\n  {join} ..."),
+        None => {}
+    }
+    if !is_local {
         return format!("Add a broker on another machine:\n  {join} --listen :9092");
     }
     let own = format!("--listen 127.0.0.1:0 --admin 127.0.0.1:0 --data-dir millrace-data-{}", broker + 1);

@@ -1,4 +1,5 @@
-//! Delays the first client of a new cluster until the users of `initial.users.file` exist.
+//! Delays the first client of a new cluster until the users of `initial.users.file` exist, and warns of a broker that
+//! ignores the permissions of its cluster.
 
 use std::time::Duration;
 
@@ -31,5 +32,18 @@ pub(super) async fn until_created(shared: &ServerState, config: &Config, is_fres
     let has_file = config.broker.get("initial.users.file").is_some_and(|path| !path.is_empty());
     if has_file && tokio::time::timeout(PATIENCE, wait).await.is_err() {
         tracing::warn!("the users of `initial.users.file` do not exist yet; clients are served without them");
+    }
+}
+
+/// Warns if the cluster has users or ACLs, but this broker enforces no permissions. Each broker is secured by its own
+/// configuration, so one forgotten flag opens the whole cluster.
+pub(super) fn warn_if_unenforced(shared: &ServerState) {
+    let image = shared.node.directory.image();
+    let is_secured = image.security().has_users() || image.security().acls().count() > 0;
+    if is_secured && !shared.node.settings.authorizer.is_enabled() {
+        tracing::warn!(
+            "the cluster has users or ACLs, but this broker checks no permissions, so each of its clients can read all \
+             records and change all passwords: start it with --secure, or set `authorizer.class.name`"
+        );
     }
 }

@@ -219,6 +219,7 @@ async fn led(shared: &Arc<ServerState>, config: &Config, data_dir: &DataDir, nee
         tracing::warn!(missing, "some partitions have no leader yet; the others are served");
     }
     initial_users::until_created(shared, config, data_dir.is_fresh()).await;
+    initial_users::warn_if_unenforced(shared);
 }
 
 /// Opens the write-ahead log and records this process start in it. Returns the log and each replica's stored state.

@@ -48,7 +48,7 @@ pub(super) fn list(config: &BrokerConfig, key: &str) -> Vec<String> {
 /// Fails unless the type of `store`, which is `keystore` or `truststore`, is PEM. The error says how to convert it.
 pub(super) fn require_pem(config: &BrokerConfig, store: &str) -> Result<(), String> {
     let kind = config.value(&format!("ssl.{store}.type")).unwrap_or_default();
-    let file = config.get(&format!("ssl.{store}.location")).unwrap_or("FILE");
+    let file = millrace_client::pem::shell_word(config.get(&format!("ssl.{store}.location")).unwrap_or("FILE"));
     let command = match kind.trim().to_ascii_uppercase().as_str() {
         "PEM" | "" => return Ok(()),
         "PKCS12" => format!("openssl pkcs12 -in {file} -nodes -out {store}.pem"),

@@ -43,6 +43,7 @@ pub struct Broker {
     pub admin: SocketAddr,
     /// The output of the broker before it was ready.
     pub banner: Vec<String>,
+    output: Mutex<mpsc::Receiver<String>>,
     log: Arc<Mutex<Vec<String>>>,
 }
 
@@ -61,6 +62,11 @@ impl Broker {
     /// Waits for a log line that contains `text`, and returns it.
     pub fn logged(&self, text: &str) -> String {
         until(text, || self.log.lock().expect("no panic").iter().find(|line| line.contains(text)).cloned())
+    }
+
+    /// Returns the lines that the broker has printed since its banner, or since the last call.
+    pub fn later_output(&self) -> Vec<String> {
+        self.output.lock().expect("no panic").try_iter().collect()
     }
 
     /// Returns the lines that the broker has logged so far.
@@ -218,7 +224,14 @@ impl Starting {
             line.rsplit('/').next().expect("an address").parse().expect("an address")
         };
         let (listener, admin) = (address("listening on "), address("admin on "));
-        Ok(Broker { process: self.process, address: listener, admin, banner: self.banner, log: self.log })
+        Ok(Broker {
+            process: self.process,
+            address: listener,
+            admin,
+            banner: self.banner,
+            output: Mutex::new(self.lines),
+            log: self.log,
+        })
     }
 
     /// Fails the test and prints the broker's output.

@@ -10,7 +10,7 @@ use millrace_client::Security;
 
 use crate::common::joined::Joined;
 use crate::common::numbers::{self, PARTITIONS, Progress, TOPIC};
-use crate::common::{DEADLINE, Starting, command, lasting_address, program, until};
+use crate::common::{Broker, DEADLINE, Starting, command, lasting_address, program, until};
 
 /// The directory of `millrace secure`.
 struct Secured(tempfile::TempDir);
@@ -98,6 +98,9 @@ fn one_switch_secures_a_broker_and_no_secret_is_left_in_clear() {
     serve.args(["--secure", &secured.path("brokers/localhost")]);
     let broker = Starting::run(serve).within(DEADLINE).unwrap_or_else(|late| late.give_up());
     let address = broker.address.to_string();
+    for words in ["user add ANONYMOUS --generate", "user add * --generate", "user list --user "] {
+        failed(&secured.as_administrator(&address, words));
+    }
     succeeded(&secured.as_administrator(&address, "topic create orders"));
     let stranger = program().args(["topic", "list", "--bootstrap", &address]).output().expect("it runs");
     assert!(failed(&stranger).contains("TLS"), "{}", failed(&stranger));
@@ -111,7 +114,16 @@ fn one_switch_secures_a_broker_and_no_secret_is_left_in_clear() {
     let (password, cluster_key) = (secured.password(), secured.read("cluster.key"));
     let secrets = [password.as_str(), added["password"].as_str().expect("a password"), cluster_key.trim(), key];
     let mut texts = vec![broker.banner.join("\n"), broker.log().join("\n")];
+    let join = until("the banner ends", || broker.later_output().into_iter().find(|line| line.contains("--join")));
+    assert!(join.contains(&format!("--secure {}", secured.path("brokers/localhost"))), "{join}");
     assert!(broker.stop().success());
+    let forgetful = Broker::start(data.path(), &[]);
+    forgetful.logged("this broker checks no permissions");
+    let (_, metrics) = forgetful.http("GET", "/metrics", "");
+    for zero in ["millrace_peer_plain_connections 0", "millrace_connections_anonymous{listener=\"PLAINTEXT\"} 0"] {
+        assert!(metrics.contains(zero), "{zero}");
+    }
+    forgetful.kill();
     let read = |file: &PathBuf| String::from_utf8_lossy(&std::fs::read(file).expect("readable")).into_owned();
     texts.extend(files_in(data.path()).iter().map(read));
     assert!(texts.iter().filter(|text| text.contains("alice")).count() >= 2, "the journal and the audit log are read");

@@ -86,9 +86,7 @@ fn escaped(text: &str) -> String {
 
 /// Returns `path` as one word of a shell.
 fn quoted(path: &Path) -> String {
-    let text = path.display().to_string();
-    let is_plain = text.chars().all(|c| c.is_alphanumeric() || "/._-@".contains(c));
-    if is_plain { text } else { format!("'{}'", text.replace('\'', r"'\''")) }
+    millrace_client::pem::shell_word(&path.display().to_string())
 }
 
 #[cfg(test)]
