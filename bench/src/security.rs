@@ -22,18 +22,25 @@ pub(crate) struct Settings {
     pub(crate) credentials: Option<Credentials>,
 }
 
-/// Reads the properties in `file`, and tries them at `bootstrap`. Call it before the first connection.
-///
-/// The trial uses the client library, because that explains a failure better than the raw client does.
+impl Settings {
+    /// Reads the properties in `file`, and tries them at `bootstrap`.
+    ///
+    /// The trial uses the client library, because that explains a failure better than the raw client does.
+    pub(crate) fn read(file: &Path, bootstrap: &str) -> Result<Self, BenchError> {
+        let library = Security::from_file(file)?;
+        let tls = library.tls().map(Tls::rustls_config).transpose()?;
+        let credentials = library.sasl().map(Sasl::read_credentials).transpose()?;
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+        let runtime = runtime.map_err(|error| BenchError::Options(format!("cannot start a runtime: {error}")))?;
+        runtime.block_on(library.secure(ClientConfig::new(bootstrap)).connect_within(PATIENCE))?;
+        Ok(Self { library, tls, credentials })
+    }
+}
+
+/// Makes the properties in `file` the settings of the process. Call it before the first connection.
 pub(crate) fn configure(file: &Path, bootstrap: &str) -> Result<(), BenchError> {
-    let library = Security::from_file(file)?;
-    let tls = library.tls().map(Tls::rustls_config).transpose()?;
-    let credentials = library.sasl().map(Sasl::read_credentials).transpose()?;
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    let runtime = runtime.map_err(|error| BenchError::Options(format!("cannot start a runtime: {error}")))?;
-    runtime.block_on(library.secure(ClientConfig::new(bootstrap)).connect_within(PATIENCE))?;
     let late = |_| BenchError::Options("the security settings are already in use".to_owned());
-    SETTINGS.set(Settings { library, tls, credentials }).map_err(late)
+    SETTINGS.set(Settings::read(file, bootstrap)?).map_err(late)
 }
 
 /// Returns the settings, which are plaintext without `--client-config`.

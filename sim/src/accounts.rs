@@ -6,7 +6,8 @@
 use std::sync::OnceLock;
 
 use millrace_metadata::security::{Credential, InitialUsers, UserCredential};
-use millrace_protocol::scram::{Keys, salted_password};
+use millrace_node::login::derive_credential;
+use millrace_protocol::scram::salted_password;
 use millrace_types::{ScramMechanism, Secret};
 
 /// The super user, as whom both administrators log in.
@@ -70,9 +71,8 @@ impl Password {
 #[must_use]
 pub fn initial_users(mechanism: ScramMechanism) -> InitialUsers {
     let user = |Account { user, password }| {
-        let Keys { stored_key, server_key } = Keys::of(mechanism, password.salted(mechanism).expose());
         let (salt, iterations) = (password.salt(), ScramMechanism::MIN_ITERATIONS);
-        let credential = Credential { salt, iterations, stored_key, server_key };
+        let credential = derive_credential(mechanism, password.salted(mechanism).expose(), salt, iterations);
         UserCredential { name: String::from(user), mechanism, credential }
     };
     InitialUsers { users: [ADMIN, WORKER, STRANGER].map(user).into() }

@@ -14,6 +14,7 @@ use serde::Serialize;
 use crate::error::BenchError;
 use crate::parse::{key_value, seconds};
 use crate::report;
+use crate::security::{self, Settings};
 use crate::stats::{LatencySummary, Spread};
 
 /// The options of `neighbour`.
@@ -22,9 +23,12 @@ pub(crate) struct Neighbour {
     /// Addresses of brokers, separated by commas.
     #[arg(long, short, default_value = "127.0.0.1:9092")]
     bootstrap: String,
-    /// A properties file with the settings of TLS and the login. Both producers are then the same user.
+    /// A properties file with the settings of TLS and the login.
     #[arg(long, value_name = "FILE")]
     client_config: Option<PathBuf>,
+    /// The same for the greedy client alone, so that it can be another user.
+    #[arg(long, value_name = "FILE")]
+    greedy_config: Option<PathBuf>,
     /// The number of rounds.
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u16).range(1..=100))]
     rounds: u16,
@@ -82,11 +86,13 @@ pub(crate) fn run(options: &Neighbour) -> Result<(), BenchError> {
     if options.duration.is_zero() {
         return Err(BenchError::Options("--duration must be above 0".to_owned()));
     }
-    options.client_config.iter().try_for_each(|file| crate::security::configure(file, &options.bootstrap))?;
+    options.client_config.iter().try_for_each(|file| security::configure(file, &options.bootstrap))?;
+    let own = options.greedy_config.as_ref().map(|file| Settings::read(file, &options.bootstrap)).transpose()?;
+    let greedy = own.as_ref().unwrap_or_else(|| security::settings());
     let mut figures = Vec::new();
     for round in 0..options.rounds {
         for (beside, _) in PHASES.into_iter().cycle().skip(round.into()).take(PHASES.len()) {
-            figures.push(phase::run(options, round, beside)?);
+            figures.push(phase::run(options, greedy, round, beside)?);
         }
     }
     report::show(&figures, options.json.as_deref(), || {

@@ -17,6 +17,7 @@ use crate::raw::cluster::text;
 use crate::raw::payload::{Values, seal};
 use crate::raw::produce::{Head, error_code};
 use crate::raw::{Cluster, Connection, Led};
+use crate::security::Settings;
 use crate::stats::Latencies;
 
 /// The partitions of the topic. The small producer has one for itself, and the greedy client uses the others.
@@ -27,7 +28,7 @@ const IN_FLIGHT: i32 = 5;
 const WARM_UP: Duration = Duration::from_secs(1);
 
 /// Runs a phase. Its topic and its quota are removed afterwards, even after an error.
-pub(super) fn run(options: &Neighbour, round: u16, beside: Beside) -> Result<Figure, BenchError> {
+pub(super) fn run(options: &Neighbour, greedy: &Settings, round: u16, beside: Beside) -> Result<Figure, BenchError> {
     // The name is also the greedy client's id. It is new in each phase, so the broker has no old rate for it.
     let name = format!("millrace-bench-neighbour-{}", clock::unix_ms());
     let mut cluster = Cluster::open(&options.bootstrap)?;
@@ -35,10 +36,10 @@ pub(super) fn run(options: &Neighbour, round: u16, beside: Beside) -> Result<Fig
     let measured = cluster.leaders(&name).and_then(|leaders| {
         let led = leaders.into_iter().max_by_key(|led| led.partitions.len()).ok_or(BenchError::Worker)?;
         if beside != Beside::GreedyWithQuota {
-            return measure(options, (&name, &led), beside, WARM_UP);
+            return measure(options, greedy, (&name, &led), beside, WARM_UP);
         }
         set_quota(&led.address, &name, Some(options.quota))?;
-        let measured = measure(options, (&name, &led), beside, options.settle);
+        let measured = measure(options, greedy, (&name, &led), beside, options.settle);
         let removed = set_quota(&led.address, &name, None);
         measured.and_then(|measured| removed.map(|()| measured))
     });
@@ -51,6 +52,7 @@ pub(super) fn run(options: &Neighbour, round: u16, beside: Beside) -> Result<Fig
 /// Returns the latencies of the small producer, and the acknowledged bytes of the greedy client.
 fn measure(
     options: &Neighbour,
+    greedy: &Settings,
     (name, led): (&str, &Led),
     beside: Beside,
     warm_up: Duration,
@@ -60,7 +62,7 @@ fn measure(
     let others = led.partitions.get(1..).filter(|others| !others.is_empty()).unwrap_or(&led.partitions);
     let count = if beside == Beside::Nobody { 0 } else { options.connections as usize };
     let open = |partition: &i32| {
-        Ok((Connection::open(&led.address)?, Head::of_client(name, name, *partition, Acks::All, &large)?))
+        Ok((Connection::open_with(&led.address, greedy)?, Head::of_client(name, name, *partition, Acks::All, &large)?))
     };
     let greedy = others.iter().cycle().take(count).map(open).collect::<Result<Vec<_>, BenchError>>()?;
     let producer = (Connection::open(&led.address)?, Head::new(name, own, Acks::All, &small)?);

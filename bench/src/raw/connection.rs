@@ -11,7 +11,7 @@ use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion, Request, Str
 use super::login::log_in;
 use super::stream::Stream;
 use crate::error::BenchError;
-use crate::security;
+use crate::security::{self, Settings};
 
 /// The client id of the tool's requests.
 pub(crate) const CLIENT_ID: &str = "millrace-bench";
@@ -51,6 +51,11 @@ pub(crate) struct Connection {
 impl Connection {
     /// Connects to `address`, a host and port.
     pub(crate) fn open(address: &str) -> Result<Self, BenchError> {
+        Self::open_with(address, security::settings())
+    }
+
+    /// Connects to `address` with other settings than those of `--client-config`.
+    pub(crate) fn open_with(address: &str, security: &Settings) -> Result<Self, BenchError> {
         let io = |operation| move |source| BenchError::Io { address: address.to_owned(), operation, source };
         let mut last = io::Error::new(io::ErrorKind::NotFound, "the host name has no address");
         for socket in address.to_socket_addrs().map_err(io("resolve"))? {
@@ -64,7 +69,6 @@ impl Connection {
             stream.set_nodelay(true).map_err(io("set up"))?;
             stream.set_read_timeout(Some(RESPONSE_TIMEOUT)).map_err(io("set up"))?;
             stream.set_write_timeout(Some(RESPONSE_TIMEOUT)).map_err(io("set up"))?;
-            let security = security::settings();
             let host = address.rsplit_once(':').map_or(address, |(host, _)| host).trim_matches(['[', ']']);
             let (mut writer, mut stream) = Stream::split(stream, host, security.tls.as_ref()).map_err(io("set up"))?;
             if let Some(credentials) = &security.credentials {

@@ -17,10 +17,20 @@ impl Config {
     /// Reads `initial.users.file`, if that key is set.
     pub(crate) fn initial_users(&self) -> Result<Option<InitialUsers>, StartError> {
         let Some(path) = self.broker.get(USERS).filter(|path| !path.is_empty()) else { return Ok(None) };
-        let text = text::read(Path::new(path), |_| false).map_err(|error| format!("cannot read it: {error}"));
-        let users = text.map(Secret::new).and_then(|text| InitialUsers::parse(text.expose()));
+        let users = read_users(Path::new(path));
         users.map(Some).map_err(|reason| StartError::ConfigSyntax { place: format!("`{USERS}` {path}"), reason })
     }
+
+    /// Whether any client listener has TLS or a login.
+    pub(crate) fn has_secured_listener(&self) -> bool {
+        self.listeners.iter().any(|listener| self.protocol(&listener.name) != SecurityProtocol::Plaintext)
+    }
+}
+
+/// Reads a file in the format of `initial.users.file`.
+pub(super) fn read_users(path: &Path) -> Result<InitialUsers, String> {
+    let text = text::read(path, |_| false).map_err(|error| format!("cannot read it: {error}"))?;
+    InitialUsers::parse(Secret::new(text).expose())
 }
 
 /// Records the errors and warnings about these keys in `values`, and the warnings also in `config`.
@@ -58,8 +68,7 @@ pub(super) fn check(values: &mut Values, config: &mut Config) {
 /// to everybody by its operator's choice, so it starts with a warning.
 fn unknown_authorizer(values: &mut Values, config: &Config) {
     let admin = config.broker.value("admin.security.protocol").unwrap_or_default().parse();
-    let mut protocols = config.listeners.iter().map(|listener| config.protocol(&listener.name));
-    let is_plain = admin == Ok(SecurityProtocol::Plaintext) && protocols.all(|one| one == SecurityProtocol::Plaintext);
+    let is_plain = admin == Ok(SecurityProtocol::Plaintext) && !config.has_secured_listener();
     let class = config.broker.get(AUTHORIZER).unwrap_or_default();
     if is_plain && config.broker.flag("allow.everyone.if.no.acl.found") {
         warn(values, AUTHORIZER, &format!("there is no Java here to load {class}, so ACLs are off"));

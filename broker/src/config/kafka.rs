@@ -1,6 +1,6 @@
 //! Reports Kafka's broker keys that have no effect here, and refuses the few that are unsafe to ignore.
 
-use millrace_metadata::config::why_no_effect;
+use millrace_metadata::config::{list, why_no_effect};
 
 use super::layers::{Setting, Values};
 use crate::error::StartError;
@@ -65,7 +65,7 @@ pub(super) fn settle(values: &mut Values) {
 /// A configuration file with several controllers was written for a cluster. Without one of those two keys each broker
 /// would start standalone, and clients would spread their records over unconnected brokers.
 fn others(values: &Values, controllers: &str) -> Option<String> {
-    let controllers: Vec<&str> = controllers.split(',').map(str::trim).filter(|one| !one.is_empty()).collect();
+    let controllers = list(controllers);
     if controllers.len() < 2 || ["cluster.file", "cluster.join"].iter().any(|key| values.known.contains_key(*key)) {
         return None;
     }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use millrace_metadata::config::{
-    BrokerConfig, BrokerConfigErrors, ConfigError, broker_keys, listener_key, startup_key, why_no_effect,
+    BrokerConfig, BrokerConfigErrors, ConfigError, broker_keys, list, listener_key, startup_key, why_no_effect,
 };
 
 use super::path;
@@ -107,7 +107,7 @@ impl Values {
 
     /// Applies Kafka's `log.dirs`. Millrace supports only one directory.
     fn set_directories(&mut self, value: &str, place: String, origin: Origin) {
-        let directories: Vec<&str> = value.split(',').map(str::trim).filter(|one| !one.is_empty()).collect();
+        let directories = list(value);
         match directories[..] {
             [] => {}
             [one] => self.set("log.dir", one, place, origin),

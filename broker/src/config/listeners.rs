@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use millrace_metadata::Endpoint;
-use millrace_metadata::config::BrokerConfig;
+use millrace_metadata::config::{BrokerConfig, list};
 use millrace_types::SecurityProtocol;
 
 use crate::error::StartError;
@@ -31,7 +31,7 @@ pub(super) fn security(
     const KEY: &str = "listener.security.protocol.map";
     let mut protocols: BTreeMap<String, SecurityProtocol> =
         SecurityProtocol::EVERY.iter().map(|protocol| (protocol.name().to_owned(), *protocol)).collect();
-    for entry in broker.value(KEY).unwrap_or_default().split(',').map(str::trim).filter(|entry| !entry.is_empty()) {
+    for entry in list(&broker.value(KEY).unwrap_or_default()) {
         let refused = |reason: String| StartError::Contradiction(format!("`{KEY}` holds `{entry}`: {reason}"));
         let (name, protocol) = entry.split_once(':').ok_or_else(|| refused("write NAME:PROTOCOL".to_owned()))?;
         let protocol = protocol.parse::<SecurityProtocol>().map_err(|error| refused(error.to_string()))?;
@@ -124,9 +124,8 @@ impl Advertised {
 }
 
 fn parse(key: &'static str, text: &str) -> Result<Vec<ListenerAddress>, StartError> {
-    text.split(',')
-        .map(str::trim)
-        .filter(|address| !address.is_empty())
+    list(text)
+        .into_iter()
         .map(|address| address.parse().map_err(|source| StartError::Address { key, source }))
         .collect()
 }

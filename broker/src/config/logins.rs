@@ -1,6 +1,6 @@
 //! Checks the settings of SASL listeners before the broker starts.
 
-use millrace_metadata::config::BrokerConfig;
+use millrace_metadata::config::{BrokerConfig, list};
 use millrace_node::login::LoginSettings;
 use millrace_types::{SaslMechanism, SecurityProtocol};
 
@@ -33,8 +33,7 @@ pub(super) fn check(broker: &BrokerConfig, listener: &str) -> Result<(), StartEr
     let refused =
         |reason: String| StartError::Contradiction(format!("`{MECHANISMS}` of listener {listener}: {reason}"));
     let names = own.value(MECHANISMS).unwrap_or_default();
-    let names = names.split(',').filter(|name| !name.trim().is_empty());
-    let mechanisms: Result<Vec<SaslMechanism>, _> = names.map(str::parse).collect();
+    let mechanisms: Result<Vec<SaslMechanism>, _> = list(&names).into_iter().map(str::parse).collect();
     let mechanisms = mechanisms.map_err(|error| refused(error.to_string()))?;
     if mechanisms.is_empty() {
         return Err(refused("the list is empty, so nobody could log in".to_owned()));

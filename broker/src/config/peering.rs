@@ -3,7 +3,7 @@
 
 use millrace_cluster::join::MAX_SEEDS;
 use millrace_cluster::trust::PeerTlsMode;
-use millrace_metadata::config::BrokerConfig;
+use millrace_metadata::config::{BrokerConfig, list};
 
 use super::layers::Values;
 use super::members::{Member, MemberRole, Members, PeerAddress};
@@ -104,7 +104,7 @@ fn role(config: &BrokerConfig, own: Option<&Member>) -> Result<Option<MemberRole
 fn seeds(text: &str) -> Result<Vec<millrace_metadata::PeerAddress>, StartError> {
     const KEY: &str = "cluster.join";
     let mut seeds = Vec::new();
-    for text in text.split(',').map(str::trim).filter(|text| !text.is_empty()) {
+    for text in list(text) {
         let seed = reachable(KEY, text, DEFAULT_PEER_PORT)?;
         if seed.port() == 0 {
             return Err(StartError::Contradiction(format!("`{KEY}` holds `{text}`, but no broker listens on port 0")));

@@ -3,11 +3,11 @@
 
 use std::path::Path;
 
-use millrace_metadata::security::InitialUsers;
+use millrace_metadata::config::list;
 use millrace_types::{Principal, SecurityProtocol};
 
+use super::access::read_users;
 use super::layers::{Origin, Values};
-use super::text;
 use crate::error::StartError;
 use crate::net::address::ListenerAddress;
 
@@ -60,15 +60,13 @@ fn check(folder: &Path) -> Result<Vec<String>, String> {
     match [CERTIFICATE, CA, CLUSTER_KEY, USERS].into_iter().find(|name| !folder.join(name).exists()) {
         Some(_) if folder.join("brokers").is_dir() => Err("name this broker's own folder in brokers/".to_owned()),
         Some(missing) => Err(format!("it has no {missing}; `millrace secure` writes that file")),
-        None => user_names(&folder.join(USERS)).map_err(|reason| format!("cannot read {USERS}: {reason}")),
+        None => user_names(&folder.join(USERS)).map_err(|reason| format!("{USERS}: {reason}")),
     }
 }
 
 /// Returns the names in an `initial.users.file`, each once.
 pub(crate) fn user_names(path: &Path) -> Result<Vec<String>, String> {
-    let text = text::read(path, |_| false).map_err(|error| error.to_string())?;
-    let file = InitialUsers::parse(&text)?;
-    let mut names: Vec<String> = file.users.into_iter().map(|user| user.name).collect();
+    let mut names: Vec<String> = read_users(path)?.users.into_iter().map(|user| user.name).collect();
     names.sort();
     names.dedup();
     Ok(names)
@@ -84,16 +82,17 @@ fn secure_listeners(values: &mut Values, place: &str) {
             |address: &str| if address.contains("://") { address.to_owned() } else { format!("{secure}://{address}") };
         let named = match values.place(key) {
             // The only advertised address takes the name of the listeners anyway.
-            _ if key != "listeners" && entries(&before).count() < 2 => continue,
-            Some(_) => entries(&before).map(named).collect::<Vec<_>>().join(","),
+            _ if key != "listeners" && list(&before).len() < 2 => continue,
+            Some(_) => list(&before).into_iter().map(named).collect::<Vec<_>>().join(","),
             None => named(before.rsplit("://").next().unwrap_or_default()),
         };
         let place = values.place(key).unwrap_or(place).to_owned();
         values.set(key, &named, place, Origin::Flag);
     }
     let (listeners, mut map) = (value(values, "listeners"), value(values, MAP));
-    for listener in entries(&listeners).filter_map(|address| address.parse::<ListenerAddress>().ok()) {
-        let is_mapped = entries(&map)
+    for listener in list(&listeners).into_iter().filter_map(|address| address.parse::<ListenerAddress>().ok()) {
+        let is_mapped = list(&map)
+            .into_iter()
             .any(|entry| entry.split(':').next().is_some_and(|name| name.trim().eq_ignore_ascii_case(&listener.name)));
         let is_protocol = SecurityProtocol::EVERY.iter().any(|protocol| protocol.name() == listener.name);
         if !is_mapped && !is_protocol {
@@ -108,10 +107,6 @@ fn secure_listeners(values: &mut Values, place: &str) {
 fn value(values: &Values, key: &str) -> String {
     let default = || millrace_metadata::config::broker_key(key)?.default_text();
     values.known.get(key).map(|setting| setting.value.clone()).or_else(default).unwrap_or_default()
-}
-
-fn entries(list: &str) -> impl Iterator<Item = &str> {
-    list.split(',').map(str::trim).filter(|entry| !entry.is_empty())
 }
 
 #[cfg(test)]

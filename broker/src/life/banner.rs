@@ -4,6 +4,7 @@ use std::fmt::Write;
 
 use millrace_client::pem::shell_word;
 use millrace_metadata::PeerAddress;
+use millrace_metadata::security::Authorizer;
 use millrace_storage::Identity;
 use millrace_types::SecurityProtocol;
 use uuid::Uuid;
@@ -63,8 +64,8 @@ fn client_commands(config: &Config, listener: &ListenerAddress, at: &str) -> Str
         settings.push("ssl.ca.location=CA_FILE".to_owned());
     }
     if protocol.has_sasl() {
-        let enabled = keys.value("sasl.enabled.mechanisms").unwrap_or_default();
-        let mechanism = enabled.split(',').next().unwrap_or_default().trim().to_ascii_uppercase();
+        let mechanism =
+            keys.list("sasl.enabled.mechanisms").into_iter().next().unwrap_or_default().to_ascii_uppercase();
         let login = if mechanism == "OAUTHBEARER" { "" } else { "\n  sasl.username=USER\n  sasl.password=PASSWORD" };
         settings.push(format!("sasl.mechanism={mechanism}{login}"));
     }
@@ -101,8 +102,7 @@ fn join_command(config: &Config, broker: i64, peer: &PeerAddress) -> String {
     let mut join = format!("millrace serve --join {peer}");
     join.extend(keys.into_iter().filter(|key| !is_implied(key)).filter_map(set));
     // Each broker protects only its own listeners, so a new one without these settings would open the whole cluster.
-    let is_restricted = config.broker.get("authorizer.class.name").is_some()
-        || config.listeners.iter().any(|listener| config.protocol(&listener.name) != SecurityProtocol::Plaintext);
+    let is_restricted = Authorizer::of(&config.broker).is_enabled() || config.has_secured_listener();
     match folder {
         Some(folder) => join += &format!(" --secure {}", shell_word(if is_local { folder } else { "ITS_FOLDER" })),
         None if is_restricted => return format!("Add a broker with the same security settings:\n  {join} ..."),

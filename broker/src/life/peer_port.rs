@@ -7,7 +7,6 @@ use millrace_cluster::trust::PeerTlsMode;
 use millrace_metadata::PeerAddress;
 use millrace_metadata::config::BrokerConfig;
 use millrace_metadata::security::Authorizer;
-use millrace_types::SecurityProtocol;
 
 use super::banner;
 use crate::config::{Config, DEFAULT_PEER_PORT, PeerListener};
@@ -55,8 +54,7 @@ pub(super) fn bind(
         None => PeerAddress { host, port },
     };
     let is_local = listener.local_addr().is_ok_and(|local| local.ip().to_canonical().is_loopback());
-    let has_secured_clients = bound.iter().any(|one| config.protocol(&one.name) != SecurityProtocol::Plaintext);
-    if !is_local && let Some(warning) = exposure(&config.broker, config.peering.tls, has_secured_clients)? {
+    if !is_local && let Some(warning) = exposure(&config.broker, config.peering.tls, config.has_secured_listener())? {
         tracing::warn!(%address, "{warning}");
     }
     let tls = PeerTls::new(config);

@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use levels::Set;
 use lines::Lines;
-use millrace_metadata::config::BrokerConfig;
+use millrace_metadata::config::{BrokerConfig, list};
 use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{EnvFilter, fmt};
@@ -96,7 +96,7 @@ const ONCE_IN_NODE: [&str; 2] = ["millrace_cluster", "millrace_replica"];
 
 /// Returns the filter for `log.level`.
 fn filter(text: &str) -> Result<EnvFilter, String> {
-    let directives: Vec<&str> = text.split(',').map(str::trim).filter(|directive| !directive.is_empty()).collect();
+    let directives = list(text);
     // Reject unknown levels: `EnvFilter` would take a misspelled level for a target name, and silence all other
     // targets. Filters with a span (`[...]`) are not checked, since a span may contain commas.
     let slip = directives.iter().find_map(|directive| {

@@ -26,7 +26,7 @@ impl Keystores {
         )?;
         let key = Source::of(config, "ssl.key.location", "ssl.keystore.key")?;
         let mut stores = vec![Store::load(std::iter::once(chain).chain(key).collect(), pair)?];
-        for path in options::list(config, FURTHER) {
+        for path in config.list(FURTHER) {
             stores.push(Store::load(vec![Source::file(FURTHER, &path)], pair)?);
         }
         Ok(Self(stores))

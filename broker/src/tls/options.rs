@@ -39,12 +39,6 @@ impl ClientAuth {
     }
 }
 
-/// Returns the entries of a key whose value is a list.
-pub(super) fn list(config: &BrokerConfig, key: &str) -> Vec<String> {
-    let text = config.value(key).unwrap_or_default();
-    text.split(',').map(str::trim).filter(|entry| !entry.is_empty()).map(str::to_owned).collect()
-}
-
 /// Fails unless the type of `store`, which is `keystore` or `truststore`, is PEM. The error says how to convert it.
 pub(super) fn require_pem(config: &BrokerConfig, store: &str) -> Result<(), String> {
     let kind = config.value(&format!("ssl.{store}.type")).unwrap_or_default();
@@ -71,7 +65,7 @@ pub(super) fn builder(
     ignored: &mut Vec<String>,
 ) -> Result<ConfigBuilder<ServerConfig, WantsVerifier>, String> {
     let mut versions = Vec::new();
-    for name in list(config, "ssl.enabled.protocols") {
+    for name in config.list("ssl.enabled.protocols") {
         match name.to_ascii_lowercase().as_str() {
             "tlsv1.2" => versions.push(&TLS12),
             "tlsv1.3" => versions.push(&TLS13),
@@ -81,7 +75,7 @@ pub(super) fn builder(
     if versions.is_empty() {
         return Err("`ssl.enabled.protocols` must contain TLSv1.2 or TLSv1.3".to_owned());
     }
-    let (all, wanted) = (super::provider().cipher_suites, list(config, "ssl.cipher.suites"));
+    let (all, wanted) = (super::provider().cipher_suites, config.list("ssl.cipher.suites"));
     let mut cipher_suites = if wanted.is_empty() { all.clone() } else { Vec::new() };
     for name in wanted {
         match all.iter().find(|suite| iana_name(suite).eq_ignore_ascii_case(&name)) {

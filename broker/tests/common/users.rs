@@ -2,8 +2,9 @@
 
 use std::path::Path;
 
-use millrace_metadata::security::{Credential, InitialUsers, UserCredential};
-use millrace_protocol::scram::{Keys, salted_password};
+use millrace_metadata::security::{InitialUsers, UserCredential};
+use millrace_node::login::derive_credential;
+use millrace_protocol::scram::salted_password;
 use millrace_types::ScramMechanism;
 
 /// Writes `users.json` into `folder`, with both SCRAM mechanisms for each name and password. Returns the setting
@@ -21,7 +22,6 @@ pub fn initial_users(folder: &Path, users: &[(&str, &str)]) -> String {
 fn credential(name: &str, password: &str, mechanism: ScramMechanism) -> UserCredential {
     let (salt, iterations) = (format!("salt of {name}").into_bytes(), ScramMechanism::MIN_ITERATIONS);
     let salted = salted_password(mechanism, password.as_bytes(), &salt, iterations);
-    let Keys { stored_key, server_key } = Keys::of(mechanism, salted.expose());
-    let credential = Credential { salt, iterations, stored_key, server_key };
+    let credential = derive_credential(mechanism, salted.expose(), salt, iterations);
     UserCredential { name: name.to_owned(), mechanism, credential }
 }

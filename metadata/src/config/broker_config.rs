@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use super::key::ConfigError;
+use super::key::{ConfigError, list};
 use super::layers::Layers;
 use super::{listener_key, startup_key};
 
@@ -125,6 +125,12 @@ impl BrokerConfig {
     #[must_use]
     pub fn flag(&self, name: &str) -> bool {
         self.layers().broker_flag(name)
+    }
+
+    /// Returns the elements of a key whose value is a list.
+    #[must_use]
+    pub fn list(&self, name: &str) -> Vec<String> {
+        list(&self.value(name).unwrap_or_default()).into_iter().map(str::to_owned).collect()
     }
 
     /// Returns the configuration as the listener `listener` sees it: a key with the prefix `listener.name.NAME.`

@@ -378,8 +378,9 @@ pub fn by_duration(text: &str) -> Option<i64> {
     Some(((seconds(days, &[('D', 86_400.0)])? + time) * 1_000.0) as i64)
 }
 
-/// The elements of a list. Empty elements are dropped.
-pub(crate) fn list(text: &str) -> Vec<&str> {
+/// The elements of a list with commas, without the spaces around them. Empty elements are dropped.
+#[must_use]
+pub fn list(text: &str) -> Vec<&str> {
     text.split(',').map(str::trim).filter(|element| !element.is_empty()).collect()
 }
 

@@ -29,8 +29,7 @@ pub use describe::{
 pub(crate) use group_keys::check_group_limits;
 pub use group_keys::{GROUP_KEYS, group_key};
 pub use kafka_keys::why_no_effect;
-pub(crate) use key::list;
-pub use key::{ConfigError, Key, Kind, Number, Only, Scope, Synonym, Unit, Update, Valid, by_duration};
+pub use key::{ConfigError, Key, Kind, Number, Only, Scope, Synonym, Unit, Update, Valid, by_duration, list};
 pub use layers::{Candidate, DynamicConfigs, Layers, Source};
 pub use log_keys::LOG_KEYS;
 pub use markdown::markdown;

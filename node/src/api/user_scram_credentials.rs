@@ -17,13 +17,13 @@ use kafka_protocol::messages::{
 };
 use millrace_metadata::security::{Credential, Security, SecurityCommand, UserChange, check_user_name};
 use millrace_metadata::{ItemError, Outcome};
-use millrace_protocol::scram::Keys;
 use millrace_types::acl::Operation;
 use millrace_types::{ErrorCode, ScramMechanism};
 
 use super::answer::Source;
 use super::security_call::{self, admit, code_and_message, text};
 use super::{Api, Context, Step};
+use crate::login::derive_credential;
 use crate::wire::{self, WireError};
 
 /// The API `DescribeUserScramCredentials`.
@@ -126,9 +126,8 @@ fn read(mechanism: i8, upsertion: Option<&ScramCredentialUpsertion>) -> Outcome<
         let text = format!("The salted password of {mechanism} must have {} bytes", mechanism.key_len());
         return Err(ItemError::new(ErrorCode::UnacceptableCredential, text));
     }
-    let Keys { stored_key, server_key } = Keys::of(mechanism, &upsertion.salted_password);
     let iterations = u32::try_from(upsertion.iterations).unwrap_or(0);
-    Ok((mechanism, Some(Credential { salt: upsertion.salt.to_vec(), iterations, stored_key, server_key })))
+    Ok((mechanism, Some(derive_credential(mechanism, &upsertion.salted_password, upsertion.salt.to_vec(), iterations))))
 }
 
 /// Describes the changes of a user for the audit log.

@@ -18,6 +18,14 @@ const SALT_LEN: usize = 32;
 /// Java's client writes its salts with these characters only.
 const JAVA_ALPHABET: &[u8; 36] = b"0123456789abcdefghijklmnopqrstuvwxyz";
 
+/// Returns the credential that the cluster stores for a password. `salted` is that password after PBKDF2 with `salt` and
+/// `iterations` (security S5).
+#[must_use]
+pub fn derive_credential(mechanism: ScramMechanism, salted: &[u8], salt: Vec<u8>, iterations: u32) -> Credential {
+    let scram::Keys { stored_key, server_key } = scram::Keys::of(mechanism, salted);
+    Credential { salt, iterations, stored_key, server_key }
+}
+
 /// Whether `image` has the users of the cluster. Before that, a right password would be refused as wrong.
 ///
 /// A broker has no users until it has loaded the metadata. A new cluster has none until it has created those of

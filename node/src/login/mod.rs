@@ -14,7 +14,7 @@ mod settings;
 mod verdict;
 
 pub use bearer::{Claims, TokenError, TokenVerifier, user_of_token};
-pub use credentials::{is_ready, why_not_ready};
+pub use credentials::{derive_credential, is_ready, why_not_ready};
 pub(crate) use exchange::{Exchange, Progress, Surroundings};
 pub use plain::PasswordCheck;
 pub(crate) use session::Session;

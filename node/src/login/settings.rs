@@ -63,17 +63,13 @@ impl LoginSettings {
     #[must_use]
     pub fn new(config: &BrokerConfig) -> Self {
         let millis = |key: &str| Duration::from_millis(u64::try_from(config.number(key)).unwrap_or(0));
-        let list = |key: &str| -> Vec<String> {
-            let text = config.value(key).unwrap_or_default();
-            text.split(',').map(str::trim).filter(|item| !item.is_empty()).map(str::to_owned).collect()
-        };
         Self {
-            mechanisms: list("sasl.enabled.mechanisms").iter().filter_map(|name| name.parse().ok()).collect(),
+            mechanisms: config.list("sasl.enabled.mechanisms").iter().filter_map(|name| name.parse().ok()).collect(),
             failure_delay: millis("connection.failed.authentication.delay.ms"),
             max_lifetime: Some(millis("connections.max.reauth.ms")).filter(|lifetime| !lifetime.is_zero()),
             tokens: TokenRules {
                 issuer: config.value("sasl.oauthbearer.expected.issuer").filter(|issuer| !issuer.is_empty()),
-                audiences: list("sasl.oauthbearer.expected.audience"),
+                audiences: config.list("sasl.oauthbearer.expected.audience"),
                 skew_ms: config.number("sasl.oauthbearer.clock.skew.seconds").saturating_mul(1_000),
             },
         }

@@ -4,8 +4,9 @@ use std::path::Path;
 
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use millrace_metadata::security::{Credential, InitialUsers, UserCredential};
-use millrace_protocol::scram::{Keys, salted_password};
+use millrace_metadata::security::{InitialUsers, UserCredential};
+use millrace_node::login::derive_credential;
+use millrace_protocol::scram::salted_password;
 use millrace_types::{Principal, ScramMechanism, Secret};
 
 use super::files::{self, Access};
@@ -55,17 +56,16 @@ pub(super) fn ensure(root: &Path, wanted: Option<&str>, broker: Option<&Hosts>) 
 /// Returns the name of the administrator that was created in `root`.
 pub(super) fn name_in(root: &Path) -> Result<String, CliError> {
     let path = root.join(security_dir::USERS);
-    let names = security_dir::user_names(&path).map_err(|reason| files::failed("read", &path, &reason))?;
+    let names = security_dir::user_names(&path).map_err(|reason| files::failed("use", &path, &reason))?;
     names.into_iter().next().ok_or_else(|| files::failed("read", &path, &"it has no user"))
 }
 
 fn credential(name: &str, mechanism: ScramMechanism, password: &Secret) -> UserCredential {
     let (salt, iterations) = (crate::random::bytes::<24>().to_vec(), ScramMechanism::MIN_ITERATIONS);
     let salted = salted_password(mechanism, password.expose().as_bytes(), &salt, iterations);
-    let Keys { stored_key, server_key } = Keys::of(mechanism, salted.expose());
     UserCredential {
         name: name.to_owned(),
         mechanism,
-        credential: Credential { salt, iterations, stored_key, server_key },
+        credential: derive_credential(mechanism, salted.expose(), salt, iterations),
     }
 }

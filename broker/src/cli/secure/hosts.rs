@@ -55,8 +55,7 @@ impl FromStr for Hosts {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        let names = text.split(',').map(str::trim).filter(|name| !name.is_empty());
-        let names = names.map(host).collect::<Result<Vec<_>, _>>()?;
+        let names = millrace_metadata::config::list(text).into_iter().map(host).collect::<Result<Vec<_>, _>>()?;
         if names.is_empty() {
             return Err("it names no host".to_owned());
         }

@@ -10,7 +10,7 @@ use kafka_protocol::messages::{
     MetadataRequest, SaslAuthenticateRequest, SaslAuthenticateResponse, SaslHandshakeRequest,
 };
 use kafka_protocol::protocol::{Decodable, HeaderVersion, Request, StrBytes};
-use millrace_metadata::security::{Credential, DecoySecret, SecurityChange, UserCredential};
+use millrace_metadata::security::{DecoySecret, SecurityChange, UserCredential};
 use millrace_metadata::{Change, Entry, Image, apply};
 use millrace_protocol::scram::{self, Keys};
 use millrace_replica::{ConnectionId, Core};
@@ -75,8 +75,7 @@ pub(super) fn change(shared: &FrontState, change: SecurityChange) {
 pub(super) fn set_password(shared: &FrontState, user: &str, mechanism: ScramMechanism, password: &str) {
     let salt = format!("salt{:022}", shared.directory.image().epoch()).into_bytes();
     let salted = scram::salted_password(mechanism, password.as_bytes(), &salt, ITERATIONS);
-    let Keys { stored_key, server_key } = Keys::of(mechanism, salted.expose());
-    let credential = Credential { salt, iterations: ITERATIONS, stored_key, server_key };
+    let credential = crate::login::derive_credential(mechanism, salted.expose(), salt, ITERATIONS);
     let user = UserCredential { name: user.to_owned(), mechanism, credential };
     change(shared, SecurityChange::SetCredentials(vec![user]));
 }
