@@ -22,7 +22,7 @@ pub(super) async fn until_created(shared: &ServerState, config: &Config, is_fres
         let image = shared.node.directory.image();
         // A cluster without its first entry may be waiting for brokers that are started after this one is ready.
         let is_new = is_fresh && (image.epoch() > 0 || !shared.has_other_brokers());
-        !image.security().has_users() && (image.membership().is_finalized() || is_new)
+        !image.security().has_had_users() && (image.membership().is_finalized() || is_new)
     };
     let wait = async {
         while is_pending() {

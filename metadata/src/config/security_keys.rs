@@ -63,7 +63,7 @@ pub const SECURITY_KEYS: &[Key] = &[
     .unit(Unit::Millis),
     text(
         "initial.users.file",
-        "A file of salted credentials, as 'millrace secure' writes it. A broker that starts in a cluster without users creates these users.",
+        "A file of salted credentials, as 'millrace secure' writes it. A broker creates these users if its cluster has never had one.",
     ),
     dynamic(
         "max.connection.creation.rate",

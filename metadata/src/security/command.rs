@@ -27,7 +27,7 @@ pub enum SecurityCommand {
         /// Whether the command is only checked and changes nothing.
         validate_only: bool,
     },
-    /// Create all of these users, unless the cluster has a user.
+    /// Create all of these users, unless the cluster has ever had a user.
     CreateInitialUsers(InitialUsers),
 }
 

@@ -52,6 +52,12 @@ impl Security {
         self.credentials.len() > 0
     }
 
+    /// Whether the cluster has ever had a user. Its first user brings the decoy secret, which is never removed.
+    #[must_use]
+    pub fn has_had_users(&self) -> bool {
+        !self.decoy_secret().is_empty()
+    }
+
     /// Returns the secret from which a broker makes up the salt of an unknown user (security S7).
     ///
     /// All brokers have the same secret, so comparing their salts does not show which users exist. It is empty until

@@ -45,7 +45,7 @@ fn a_broken_rule_of_security_is_noticed() {
             (Mutation::ImpliedDeny, decisions::decisions_agree_with_a_scan_of_all_acls),
             (Mutation::HostAsSpelled, plans::every_spelling_of_an_address_is_the_same_host),
             (Mutation::SecurityBeforeFinalize, plans::nothing_is_written_before_the_upgrade_is_finalized),
-            (Mutation::InitialUsersAgain, plans::initial_users_are_created_only_in_a_cluster_without_users),
+            (Mutation::InitialUsersAgain, plans::initial_users_are_created_only_once),
         ],
     );
 }

@@ -34,7 +34,7 @@ pub fn derive_credential(mechanism: ScramMechanism, salted: &[u8], salt: Vec<u8>
 #[mutation(RefuseBeforeReady => true)]
 pub fn is_ready(image: &Image) -> bool {
     let expects_users = image.local().config.get("initial.users.file").is_some_and(|file| !file.is_empty());
-    let awaits_users = expects_users && image.security().decoy_secret().is_empty();
+    let awaits_users = expects_users && !image.security().has_had_users();
     !image.cluster_id().is_empty() && !awaits_users
 }
 

@@ -1,7 +1,7 @@
 //! Proposes the users of `initial.users.file` until the cluster has a user.
 //!
-//! Every broker with such a file proposes it. The metadata log creates the users only in a cluster that has none, so
-//! the first proposal wins and the others change nothing.
+//! Every broker with such a file proposes it. The metadata log creates the users only in a cluster that never had one,
+//! so the first proposal wins and the others change nothing.
 
 use std::time::Duration;
 
@@ -15,8 +15,7 @@ const RETRY: Duration = Duration::from_secs(1);
 /// The users that this broker still has to propose.
 #[derive(Debug, Default)]
 pub(super) struct Proposing {
-    /// `None` without a file, and once the cluster has had a user. Users that are deleted later do not come back while
-    /// this process runs.
+    /// `None` without a file, and once the cluster has had a user.
     users: Option<InitialUsers>,
     /// The ticket of the command that waits for its result.
     ticket: Option<u64>,
@@ -32,7 +31,7 @@ impl Proposing {
 
     /// Returns the command to submit under `ticket`, if one is due. The broker is registered in `image`.
     pub(super) fn due(&mut self, now: Instant, image: &Image, ticket: u64) -> Option<Command> {
-        self.users.take_if(|_| image.security().has_users());
+        self.users.take_if(|_| image.security().has_had_users());
         self.retry_at.take_if(|at| *at <= now);
         let users = self.users.as_ref()?;
         if !image.membership().is_finalized() {

@@ -72,16 +72,16 @@ pub(super) fn create_initial(security: &Security, ids: &TopicIds, initial: Initi
     (changes, SecurityResult::InitialUsers { created })
 }
 
-/// Whether the users of a broker's file are created. A cluster with any user ignores the file, so that a broker's
+/// Whether the users of a broker's file are created. A cluster that has had a user ignores the file, so that a broker's
 /// start does not restore an old password or a deleted user.
 #[mutation(InitialUsersAgain => true)]
 fn needs_initial_users(security: &Security) -> bool {
-    !security.has_users()
+    !security.has_had_users()
 }
 
 /// Returns the changes that store `users`. The cluster's first user brings the secret for the salts of unknown users.
 fn set_credentials(security: &Security, ids: &TopicIds, users: Vec<UserCredential>) -> Vec<SecurityChange> {
-    let is_first = !users.is_empty() && security.decoy_secret().is_empty();
+    let is_first = !users.is_empty() && !security.has_had_users();
     let decoy = is_first.then(|| SecurityChange::SetDecoySecret(DecoySecret(ids.secret())));
     decoy.into_iter().chain(change(users, SecurityChange::SetCredentials)).collect()
 }

@@ -73,7 +73,7 @@ pub(super) fn nothing_is_written_before_the_upgrade_is_finalized() {
 }
 
 #[test]
-pub(super) fn initial_users_are_created_only_in_a_cluster_without_users() {
+pub(super) fn initial_users_are_created_only_once() {
     let mut image = finalized();
     let create = |image: &mut Image, key| run(image, SecurityCommand::CreateInitialUsers(initial("a", key)));
     let result = |created| CommandResult::Security(SecurityResult::InitialUsers { created });
@@ -81,7 +81,8 @@ pub(super) fn initial_users_are_created_only_in_a_cluster_without_users() {
     assert_eq!(image.security().credential("a", ScramMechanism::Sha256), Some(&credential(1)));
     let secret = image.security().decoy_secret().to_vec();
     assert_eq!(codes(&mut image, SecurityCommand::AlterUsers(vec![user("a", None)])), [0]);
-    assert_eq!(create(&mut image, 2), result(true));
+    assert_eq!(create(&mut image, 2), result(false), "the deleted administrator stays deleted");
+    assert_eq!(codes(&mut image, SecurityCommand::AlterUsers(vec![user("b", Some(credential(1)))])), [0]);
     assert!(secret.len() == 32 && image.security().decoy_secret() == secret, "the secret never changes");
     let twice = InitialUsers { users: [initial("a", 1).users, initial("a", 2).users].concat() };
     assert_eq!(codes(&mut finalized(), SecurityCommand::CreateInitialUsers(twice)), [93]);

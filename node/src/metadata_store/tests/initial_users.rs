@@ -36,9 +36,8 @@ fn the_users_are_created_once() {
     host.send(Command::Security(SecurityCommand::AlterUsers(vec![deletion])));
     host.write();
     assert_eq!((users(&host), host.pending.len()), (vec![], 0), "a deleted user stays deleted");
-    let mut restarted = start(host.journal, 2, FEATURE_LEVEL, "rescue");
-    restarted.write();
-    assert_eq!(users(&restarted), ["rescue"]);
+    let restarted = start(host.journal, 2, FEATURE_LEVEL, "admin");
+    assert_eq!((users(&restarted), restarted.pending.len()), (vec![], 0), "also after a restart");
 }
 
 #[test]
