@@ -12,11 +12,17 @@ use super::{Incoming, Socket};
 use crate::net::frame::{FrameError, FrameReader};
 use crate::net::records::{MAX_RECORD, ReadEnd, Records};
 
-/// The bytes that are read or encrypted at a time. They stay in the CPU's cache between the cipher and the kernel.
-const CHUNK: usize = 256 * 1024;
+/// The bytes that are read at a time. They stay in the CPU's cache between the kernel and the cipher.
+const READ_SIZE: usize = 256 * 1024;
 
-/// The chunks that are encrypted in one turn, so that a large response does not delay the arbiter's other actors.
-const CHUNKS_PER_TURN: usize = 4;
+/// The fewest bytes that a turn may encrypt.
+const MIN_WRITE: usize = 64 * 1024;
+
+/// The most bytes that a turn encrypts, so that a large response does not delay the arbiter's other actors.
+///
+/// A response with the 1 MiB that clients fetch of a partition by default fits. While the cipher works, the kernel's
+/// queue runs empty, so each further write would have to start the transmission and wake the reader again.
+const MAX_WRITE: usize = 1024 * 1024 + MIN_WRITE;
 
 /// Each byte of record headers and tags counts this many times against the read budget of a turn. A tiny record costs
 /// as much as several hundred bytes in a full one.
@@ -24,7 +30,7 @@ const OVERHEAD_WEIGHT: usize = 16;
 
 thread_local! {
     /// The buffer in which all connections of an arbiter encrypt their responses.
-    static SEALED: RefCell<Vec<u8>> = RefCell::new(Vec::with_capacity(CHUNK + 2 * MAX_RECORD));
+    static SEALED: RefCell<Vec<u8>> = RefCell::new(Vec::with_capacity(MAX_WRITE + 2 * MAX_RECORD));
 }
 
 /// The TLS state of a socket.
@@ -33,6 +39,8 @@ pub(super) struct Encrypted {
     records: Records,
     /// Encrypted bytes that the kernel has not taken yet. They precede all queued responses.
     unsent: Bytes,
+    /// The bytes that the next turn may encrypt.
+    write_size: usize,
 }
 
 impl Encrypted {
@@ -54,17 +62,18 @@ impl Encrypted {
 impl Socket {
     /// Makes the socket speak TLS, before its first read. `received` has the bytes that arrived after the handshake.
     pub(crate) fn encrypt(&self, records: Records, received: &[u8]) {
-        let (mut tls, mut reader) = (Encrypted { records, unsent: Bytes::new() }, self.reader.borrow_mut());
+        let (mut tls, mut reader) =
+            (Encrypted { records, unsent: Bytes::new(), write_size: MIN_WRITE }, self.reader.borrow_mut());
         reader.expect_records(received, MAX_RECORD);
         tls.decrypt(&mut reader, received.len());
         self.tls.get_or_init(|| Box::new(RefCell::new(tls)));
     }
 
     pub(super) fn read_encrypted(&self, room: &mut BytesMut) -> io::Result<usize> {
-        self.stream.try_read_buf(&mut room.limit(CHUNK))
+        self.stream.try_read_buf(&mut room.limit(READ_SIZE))
     }
 
-    /// Encrypts and writes queued responses until the kernel's buffer is full, or the turn has had its share.
+    /// Encrypts one turn's share of the queued responses, and writes it with one system call if the kernel has room.
     pub(super) fn flush_encrypted(&self, tls: &mut Encrypted) {
         if !tls.unsent.is_empty() {
             let written = self.write(&tls.unsent);
@@ -77,24 +86,24 @@ impl Socket {
             tls.unsent = Bytes::new();
         }
         let mut out = self.out.borrow_mut();
-        for _ in 0..CHUNKS_PER_TURN {
-            if out.is_empty() || !self.can_write() {
-                return;
-            }
-            SEALED.with_borrow_mut(|sealed| {
-                sealed.clear();
-                match tls.records.seal(&mut out, sealed, CHUNK) {
-                    Ok(taken) => {
-                        tls.unsent = Bytes::copy_from_slice(&sealed[self.write(sealed)..]);
-                        self.out_bytes.set(self.out_bytes.get().saturating_sub(taken) + tls.unsent.len());
-                    }
-                    Err(error) => {
-                        tracing::warn!(%error, "closed a TLS connection; its client will connect again");
-                        self.broken.set(true);
-                    }
-                }
-            });
+        if out.is_empty() || !self.can_write() {
+            return;
         }
+        SEALED.with_borrow_mut(|sealed| {
+            sealed.clear();
+            match tls.records.seal(&mut out, sealed, tls.write_size) {
+                Ok(taken) => {
+                    let written = self.write(sealed);
+                    tls.unsent = Bytes::copy_from_slice(&sealed[written..]);
+                    tls.write_size = next_write_size(tls.write_size, sealed.len(), written);
+                    self.out_bytes.set(self.out_bytes.get().saturating_sub(taken) + tls.unsent.len());
+                }
+                Err(error) => {
+                    tracing::warn!(%error, "closed a TLS connection; its client will connect again");
+                    self.broken.set(true);
+                }
+            }
+        });
     }
 
     /// Tells a TLS client that the connection ends, if the kernel takes that record at once. Without it, OpenSSL
@@ -119,5 +128,42 @@ impl Socket {
         }
         self.count(written);
         written
+    }
+}
+
+/// Returns the size of the next write, after the kernel has taken `written` of `offered` bytes.
+///
+/// The size follows what the kernel takes, because the rest is copied and stays in memory until the client has read.
+fn next_write_size(size: usize, offered: usize, written: usize) -> usize {
+    let next = if written < offered { written } else { size.max(2 * written) };
+    next.clamp(MIN_WRITE, MAX_WRITE)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Returns the bytes that stay unsent after each turn, if the kernel takes at most `room` bytes per turn.
+    fn unsent(size: &mut usize, room: usize) -> Vec<usize> {
+        let turn = |_| {
+            let (offered, written) = (*size, room.min(*size));
+            *size = next_write_size(*size, offered, written);
+            offered - written
+        };
+        (0..10).map(turn).collect()
+    }
+
+    #[test]
+    fn writes_grow_for_a_fast_client_and_shrink_for_a_slow_one() {
+        let mut size = MIN_WRITE;
+        assert!(unsent(&mut size, 100_000).iter().all(|bytes| *bytes <= 100_000));
+        unsent(&mut size, usize::MAX);
+        assert_eq!(size, MAX_WRITE);
+        assert_eq!(unsent(&mut size, 0)[1..], [MIN_WRITE; 9]);
+    }
+
+    #[test]
+    fn a_small_response_leaves_the_size_as_it_is() {
+        assert_eq!([MIN_WRITE, MAX_WRITE].map(|size| next_write_size(size, 100, 100)), [MIN_WRITE, MAX_WRITE]);
     }
 }
