@@ -3,6 +3,8 @@
 #![expect(clippy::unwrap_used, reason = "a test may fail by a panic")]
 
 use std::path::Path;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::thread;
 
 use millrace_sim::options::{Kinds, Profile};
 use millrace_sim::{Changes, Guarded, Reached, Report};
@@ -15,6 +17,8 @@ const SWEPT_MEMBERSHIPS: u64 = 24;
 const SHORT_EXACTLY_ONCE: [u64; 3] = [293, 294, 281];
 /// Short runs with logins, ACLs and quotas that together reach every counted case.
 const SHORT_SECURITY: [u64; 2] = [156, 142];
+/// The most stored seeds that run at once. Each keeps the disks of its cluster in memory.
+const MAX_THREADS: usize = 4;
 
 fn run(seed: u64, profile: Profile) -> Report {
     millrace_sim::run(seed, profile, Kinds::All, false)
@@ -74,7 +78,18 @@ fn the_committed_seeds_pass() {
     let all: Vec<(u64, Profile)> = files.iter().flat_map(|file| seeds(file)).collect();
     assert!(all.iter().any(|(_, profile)| *profile == Profile::Single));
     assert!(all.iter().any(|(_, profile)| *profile != Profile::Single));
-    all.into_iter().for_each(|(seed, profile)| passes(seed, profile));
+    // This test outlasts the others, so it uses the processors that they leave idle.
+    let next = AtomicUsize::new(0);
+    let replay = || {
+        while let Some((seed, profile)) = all.get(next.fetch_add(1, Ordering::Relaxed)) {
+            passes(*seed, *profile);
+        }
+    };
+    thread::scope(|scope| {
+        for _ in 0..thread::available_parallelism().map_or(1, usize::from).min(MAX_THREADS) {
+            scope.spawn(replay);
+        }
+    });
 }
 
 #[test]
