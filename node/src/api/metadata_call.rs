@@ -24,9 +24,10 @@ pub(super) type Continue = Box<dyn FnOnce(&mut Context<'_>, CommandResult) -> Re
 /// Like [`send`], for a request that has further steps after the command.
 pub(super) fn then(cx: &mut Context<'_>, mut command: Command, timeout_ms: i32, finish: Continue) -> Step {
     let charges = Charges::of(cx, &mut command);
+    let is_audited = matches!(command, Command::Security(_));
     let token = cx.call(Call::Metadata(command));
     let deadline = deadline::after_ms(cx.now, timeout_ms);
-    Step::Wait(Box::new(Commanding { token, deadline, charges, finish: Some(finish) }))
+    Step::Wait(Box::new(Commanding { token, deadline, charges, is_audited, finish: Some(finish) }))
 }
 
 /// Extracts the metadata command's result from `answer`. Any other kind of answer becomes a failure.
@@ -70,6 +71,8 @@ struct Commanding {
     token: u64,
     deadline: Instant,
     charges: Option<Charges>,
+    /// Whether `finish` writes the change to the audit log.
+    is_audited: bool,
     finish: Option<Continue>,
 }
 
@@ -99,5 +102,12 @@ impl Waiting for Commanding {
 
     fn expire(&mut self, cx: &mut Context<'_>) -> Result<Resume, WireError> {
         self.finish(cx, failed(ErrorCode::RequestTimedOut))
+    }
+
+    /// The command takes effect without its client, so closing the connection must not keep it out of the audit log.
+    fn abandon(&mut self, cx: &mut Context<'_>) {
+        if self.is_audited {
+            let _nobody_reads_it = self.expire(cx);
+        }
     }
 }

@@ -271,3 +271,13 @@ fn a_failure_of_the_command_is_the_result_of_each_valid_item() {
     assert_eq!(delete(&mut admin, 3, vec![filter(None)]), [(7, 0)]);
     assert_eq!(changes(&admin), ["may have deleted ACLs"]);
 }
+
+#[test]
+fn a_change_is_audited_if_its_client_leaves_before_the_answer() {
+    let mut admin = finalized(&[ACLS, SUPER_USER]);
+    let connection = admin.world.connect();
+    admin.world.send(connection, 3, 1, &CreateAclsRequest::default().with_creations(vec![acl("a", "*")]));
+    admin.world.disconnect(connection);
+    admin.audits = std::mem::take(&mut admin.world.audits);
+    assert!(matches!(changes(&admin)[..], [change] if change.starts_with("may have created the ACL")));
+}
