@@ -197,6 +197,8 @@ impl Client {
         self.note_login(core);
         // A stranger has one request at a time. So a request that follows its login gets the limit of a known client.
         let may_read = self.stranger.is_none() || core.is_idle();
+        // Records behind a waiting Fetch are outside their user's bound, so they must not pile up there.
+        let may_read = may_read && !(self.user_bytes.is_bounded() && core.has_delayed_produce());
         self.congested = false;
         let connections = &self.local.connections;
         if matches!(self.end, End::Open | End::Ended) && (self.socket.is_broken() || connections.is_killed()) {

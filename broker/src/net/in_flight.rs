@@ -104,6 +104,11 @@ impl UserBytes {
         None
     }
 
+    /// Whether the connection has produced as a user with a bound.
+    pub(crate) const fn is_bounded(&self) -> bool {
+        self.user.is_some()
+    }
+
     /// Returns the size of the request that waits for room, if there is one.
     pub(crate) fn parked(&self) -> Option<usize> {
         self.parked.as_ref().map(|parked| parked.frame.len())

@@ -4,11 +4,11 @@ use std::io::Write;
 use std::path::Path;
 
 use kafka_protocol::messages::alter_client_quotas_request::{EntityData, EntryData, OpData};
-use kafka_protocol::messages::{AlterClientQuotasRequest, MetadataRequest, ProduceRequest};
+use kafka_protocol::messages::{AlterClientQuotasRequest, FetchRequest, MetadataRequest, ProduceRequest};
 use kafka_protocol::messages::{SaslAuthenticateRequest, SaslHandshakeRequest};
 
 use crate::common::users::initial_users;
-use crate::common::{Broker, Client, api_versions, frame, produce_request, text, until};
+use crate::common::{Broker, Client, api_versions, fetch_request, frame, produce_request, text, until};
 
 /// Sets or removes a quota of the default entity of a type.
 fn set_quota(broker: &Broker, entity_type: &str, key: &str, value: Option<f64>) {
@@ -113,4 +113,25 @@ fn the_requests_of_a_user_at_its_bound_wait_and_keep_their_order() {
         assert_eq!((correlation, response.responses[0].partition_responses[0].base_offset), (id, id.into()));
     }
     assert!(metric(&broker, "millrace_principal_in_flight_waits_total") > 0.0);
+}
+
+#[test]
+fn the_records_of_a_user_do_not_pile_up_behind_a_waiting_fetch() {
+    let folder = tempfile::tempdir().expect("a directory");
+    let users = initial_users(folder.path(), &[("alice", "password")]);
+    let settings = ["listener.security.protocol.map=PLAINTEXT:SASL_PLAINTEXT", &users];
+    let broker = Broker::start(&folder.path().join("data"), &settings);
+    let [mut client, mut other] = [(); 2].map(|()| until("alice is logged in", || logged_in(&broker)));
+    assert_eq!(client.create_topic("t", 2, &[]), 0);
+    client.await_leaders("t");
+    let before = metric(&broker, "millrace_network_received_bytes_total");
+    let produce = |id| frame(&produce_request("t", 0, &["x"], -1), 9, id);
+    let read = [frame(&fetch_request("t", 1, 0, 600_000), 12, 0), produce(1)].concat();
+    client.stream.write_all(&[read.clone(), produce(2).to_vec()].concat()).expect("sent");
+    let received = || metric(&broker, "millrace_network_received_bytes_total") as usize - before as usize;
+    until("the first Produce is read", || (received() >= read.len()).then_some(()));
+    assert_eq!(received(), read.len());
+    other.call(&produce_request("t", 1, &["ends the fetch"], -1), 9);
+    let answered = [client.receive::<FetchRequest>(12).0, client.receive::<ProduceRequest>(9).0];
+    assert_eq!((answered, client.receive::<ProduceRequest>(9).0), ([0, 1], 2));
 }

@@ -42,6 +42,11 @@ impl Request {
         self.api.key == ApiKey::Produce
     }
 
+    /// Whether this is an unfinished request of another kind than Produce.
+    pub(super) fn delays_produce(&self) -> bool {
+        !self.is_produce() && !matches!(self.state, State::Done(_))
+    }
+
     /// Whether the later request `next` may start before this request's response is sent.
     pub(super) fn lets_follow(&self, next: &Self) -> bool {
         match &self.state {

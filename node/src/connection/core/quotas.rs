@@ -36,7 +36,15 @@ impl Connection {
     /// mute or for another kind of request are left out, since that can take minutes.
     #[must_use]
     pub fn produce_bytes(&self) -> usize {
-        let produces = self.requests.iter().take_while(|request| request.is_produce());
-        produces.filter(|request| !(request.is_held() && self.is_muted())).map(|request| request.size).sum()
+        let produces = self.requests.iter().take_while(|request| !request.delays_produce());
+        let counts = |request: &&Request| request.is_produce() && !(request.is_held() && self.is_muted());
+        produces.filter(counts).map(|request| request.size).sum()
+    }
+
+    /// Whether a Produce request waits for another kind of request, and so is missing from
+    /// [`produce_bytes`](Self::produce_bytes).
+    #[must_use]
+    pub fn has_delayed_produce(&self) -> bool {
+        self.requests.iter().skip_while(|request| !request.delays_produce()).any(Request::is_produce)
     }
 }

@@ -57,7 +57,9 @@ fn held_requests_without_acknowledgement_begin_one_mute_after_another() {
     world.limit_client(&[(ProducerByteRate, 1_000.0)]);
     world.send(connection, 12, 0, &fetch("t", &[(0, 0)]));
     (1..=2).for_each(|id| world.send(connection, 9, id, &produce(0, "t", &[(0, records(15_000))])));
+    assert!(world.connection(connection).has_delayed_produce());
     world.advance(500);
+    assert!(!world.connection(connection).has_delayed_produce());
     let appends = |world: &mut World| world.take_log().iter().filter(|call| call.starts_with("produce")).count();
     assert_eq!(appends(&mut world), 1);
     let core = world.connection(connection);
