@@ -9,6 +9,8 @@ use super::CliResult;
 use super::connect::{CliError, table};
 use crate::config::{self, Flags, InForce, Report};
 use crate::error::chain;
+use crate::life::peer_port;
+use crate::{http, oauth};
 
 /// Arguments of `millrace config`.
 #[derive(Debug, Args)]
@@ -42,7 +44,8 @@ pub(super) fn run(args: &ConfigArgs) -> CliResult {
     let ConfigCommand::Check { file, values, json } = &args.command;
     let file = file.as_deref().filter(|file| !file.is_empty()).map(config::expand).transpose()?;
     let flags = Flags { config: file.clone().map(Into::into), values: Vec::new() };
-    let report = Report::new(&flags, config::variables());
+    let mut report = Report::new(&flags, config::variables());
+    check_start(&mut report);
     let faults: Vec<String> = report.faults.iter().map(|fault| chain(fault)).collect();
     let name = file.as_deref().unwrap_or("the environment");
     let mut out = std::io::stdout().lock();
@@ -60,6 +63,17 @@ pub(super) fn run(args: &ConfigArgs) -> CliResult {
         count => {
             Err(Box::new(CliError::new(format!("{name}: a broker would not start, for the {count} reasons above"))))
         }
+    }
+}
+
+/// Adds the faults that a broker finds only when it opens its ports.
+fn check_start(report: &mut Report) {
+    let Some(config) = &report.config else { return };
+    let checks = [peer_port::check(config), http::Port::load_tls(config).map(drop), oauth::check(config)];
+    report.faults.extend(checks.into_iter().filter_map(Result::err));
+    if !report.faults.is_empty() {
+        report.config = None;
+        report.in_force.clear();
     }
 }
 

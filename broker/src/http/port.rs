@@ -30,8 +30,7 @@ impl Port {
     /// When the address cannot be bound, or the certificate cannot be used.
     pub(crate) fn bind(config: &Config, host_name: &str) -> Result<Option<Self>, StartError> {
         let Some(address) = config.admin else { return Ok(None) };
-        let (broker, protocol) = (&config.broker, config.admin_protocol);
-        let tls = protocol.has_tls().then(|| ServerTls::load(broker, ADMIN_LISTENER, protocol)).transpose()?;
+        let (protocol, tls) = (config.admin_protocol, Self::load_tls(config)?);
         tls.iter().for_each(ServerTls::follow);
         let url = |address: SocketAddr| format!("{}://{address}", if protocol.has_tls() { "https" } else { "http" });
         let bound = TcpListener::bind(address).and_then(|listener| Ok((listener.local_addr()?, listener)));
@@ -39,6 +38,13 @@ impl Port {
         let site = Site::new(config, host_name);
         warn_of_risks(config, &site, chosen);
         Ok(Some(Self { url: url(chosen), site, listener, tls }))
+    }
+
+    /// Reads the certificate of the HTTP interface, if that is on and has TLS.
+    pub(crate) fn load_tls(config: &Config) -> Result<Option<Arc<ServerTls>>, StartError> {
+        let (broker, protocol) = (&config.broker, config.admin_protocol);
+        let has_tls = config.admin.is_some() && protocol.has_tls();
+        has_tls.then(|| ServerTls::load(broker, ADMIN_LISTENER, protocol)).transpose()
     }
 
     /// Starts a server for `routes`. It has an audit log if `shared` is given.

@@ -10,7 +10,7 @@ pub(crate) mod majority;
 mod member;
 mod metadata;
 pub(crate) mod orphans;
-mod peer_port;
+pub(crate) mod peer_port;
 mod peers;
 mod reminder;
 pub(crate) mod serve;

@@ -62,11 +62,24 @@ pub(super) fn bind(
     Ok(Some(PeerPort { listener, address, tls }))
 }
 
+/// Fails if [`bind`] would refuse to open the peer port to other machines. It binds nothing.
+pub(crate) fn check(config: &Config) -> Result<(), StartError> {
+    let own = match (&config.peering.listener, config.listeners.first()) {
+        (PeerListener::At(address), _) => address.listener(),
+        (PeerListener::Default, Some(first)) => first,
+        (PeerListener::Off, _) | (PeerListener::Default, None) => return Ok(()),
+    };
+    if own.resolve().is_ok_and(|all| all.iter().all(|address| address.ip().to_canonical().is_loopback())) {
+        return Ok(());
+    }
+    exposure(&config.broker, config.peering.tls, config.has_secured_listener()).map(drop)
+}
+
 /// Returns the warning for a peer port that other machines can reach, unless that port refuses strangers.
 ///
 /// A stranger can join through a port without a key, and then create users and read all records. So a broker that
 /// restricts its clients opens such a port only if the operator has set `peer.tls=off`. ACLs that allow everyone by
-/// default cause only a warning, since release 0.1.0 started with those settings.
+/// default cause only a warning, since such a broker is open to strangers by its operator's choice.
 fn exposure(
     config: &BrokerConfig,
     mode: PeerTlsMode,
