@@ -59,7 +59,18 @@ pub(super) fn check(values: &mut Values, config: &mut Config) {
             }
         }
     }
+    check_client_certificates(values, config);
     config.notices.clone_from(&values.notices);
+}
+
+/// Warns if `ssl.client.auth` seems to demand certificates, but no listener obeys it.
+fn check_client_certificates(values: &mut Values, config: &Config) {
+    const KEY: &str = "ssl.client.auth";
+    let is_set = config.broker.get(KEY).is_some_and(|value| !value.trim().eq_ignore_ascii_case("none"));
+    let protocols = config.listeners.iter().map(|listener| config.protocol(&listener.name));
+    if is_set && protocols.chain([config.admin_protocol]).all(|protocol| protocol != SecurityProtocol::Ssl) {
+        warn(values, KEY, "it applies only to SSL listeners; for SASL_SSL, set listener.name.NAME.ssl.client.auth");
+    }
 }
 
 /// Refuses an authorizer that Millrace does not have, since ignoring it would let every client do everything.

@@ -30,7 +30,7 @@ pub(super) fn settle(values: &mut Values) {
             ),
             "security.inter.broker.protocol"
                 if !matches!(value(key).to_ascii_uppercase().as_str(), "" | "PLAINTEXT")
-                    && values.place("cluster.key.file").is_none() =>
+                    && ["cluster.key.file", "security.dir"].iter().all(|key| values.place(key).is_none()) =>
             {
                 Some(
                     "traffic between brokers is not encrypted without `cluster.key.file`: set that, or remove this key \

@@ -1,6 +1,7 @@
 //! The text that a broker prints when it is ready, and the default names of cluster and host.
 
 use std::fmt::Write;
+use std::path::Path;
 
 use millrace_client::pem::shell_word;
 use millrace_metadata::PeerAddress;
@@ -9,7 +10,7 @@ use millrace_storage::Identity;
 use millrace_types::SecurityProtocol;
 use uuid::Uuid;
 
-use crate::config::Config;
+use crate::config::{Config, security_dir};
 use crate::net::address::ListenerAddress;
 use crate::net::address::is_loopback;
 
@@ -97,7 +98,9 @@ fn join_command(config: &Config, broker: i64, peer: &PeerAddress) -> String {
         "peer.ssl.truststore.location",
     ];
     let (folder, is_local) = (config.broker.get("security.dir"), is_loopback(&peer.host));
-    let is_implied = |key: &str| folder.is_some() && key == "cluster.key.file";
+    let implied_key = folder.map(|folder| Path::new(folder).join(security_dir::CLUSTER_KEY));
+    let is_implied =
+        |key: &str| key == "cluster.key.file" && config.broker.get(key).map(Path::new) == implied_key.as_deref();
     let set = |key: &str| Some(format!(" --set {}", shell_word(&format!("{key}={}", config.broker.value(key)?))));
     let mut join = format!("millrace serve --join {peer}");
     join.extend(keys.into_iter().filter(|key| !is_implied(key)).filter_map(set));

@@ -52,7 +52,8 @@ pub(super) fn text(root: &Path, certificates: &[String], broker: Option<&Hosts>,
          millrace --secure {folder}\n\
          A running broker reads a replaced certificate by itself. Keep authority.pem away from the brokers.\n\n\
          The password of {user} is in both files below. This user may do everything, also in the console at \
-         https://{}:9644/.\n\n\
+         https://{}:9644/.\n\
+         Other machines reach a broker and its console only with --listen HOST:9092 and --admin HOST:9644.\n\n\
          Millrace's commands, and `Security::from_file` in its client crate:\n  \
          export MILLRACE_CLIENT_CONFIG={java}\n  \
          millrace user add alice --generate\n  \

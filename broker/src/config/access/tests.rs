@@ -122,3 +122,9 @@ fn the_file_of_initial_users_is_checked() {
     let users = load().config.expect("starts").initial_users().expect("valid").expect("set");
     assert_eq!(users.users[0].name, "a");
 }
+
+#[test]
+fn a_demand_for_client_certificates_without_effect_is_reported() {
+    let is_reported = |value: &str| said(&properties(&format!("ssl.client.auth={value}"))).contains("only to SSL");
+    assert_eq!(["required", "requested", "none"].map(is_reported), [true, true, false]);
+}
