@@ -181,7 +181,9 @@ impl Records {
             if self.owes_update || self.outgoing.budget == 0 {
                 self.renew_key(out)?;
             }
-            self.outgoing.seal(APPLICATION_DATA, out, |out| taken += gather(queue, out))?;
+            // TLS 1.3 also encrypts a byte with the type. A partial block of AES after a full record costs extra calls.
+            let most = MAX_CONTENT - usize::from(self.outgoing.is_13());
+            self.outgoing.seal(APPLICATION_DATA, out, |out| taken += gather(queue, out, most))?;
         }
         Ok(taken)
     }
@@ -213,9 +215,9 @@ impl Records {
     }
 }
 
-/// Moves the content of one record from the front of `queue` to `out`, and returns its length.
-fn gather(queue: &mut VecDeque<Bytes>, out: &mut Vec<u8>) -> usize {
-    let mut room = MAX_CONTENT;
+/// Moves up to `most` bytes from the front of `queue` to `out`, and returns their number.
+fn gather(queue: &mut VecDeque<Bytes>, out: &mut Vec<u8>, most: usize) -> usize {
+    let mut room = most;
     while let Some(first) = queue.front_mut().filter(|_| room > 0) {
         let count = first.len().min(room);
         out.extend_from_slice(&first[..count]);
@@ -225,7 +227,7 @@ fn gather(queue: &mut VecDeque<Bytes>, out: &mut Vec<u8>) -> usize {
             queue.pop_front();
         }
     }
-    MAX_CONTENT - room
+    most - room
 }
 
 #[cfg(test)]
