@@ -9,8 +9,7 @@ use super::CliResult;
 use super::connect::{CliError, table};
 use crate::config::{self, Flags, InForce, Report};
 use crate::error::chain;
-use crate::life::peer_port;
-use crate::{http, oauth};
+use crate::life::preflight;
 
 /// Arguments of `millrace config`.
 #[derive(Debug, Args)]
@@ -66,11 +65,10 @@ pub(super) fn run(args: &ConfigArgs) -> CliResult {
     }
 }
 
-/// Adds the faults that a broker finds only when it opens its ports.
+/// Adds the faults that a broker finds only when it opens its ports and files.
 fn check_start(report: &mut Report) {
     let Some(config) = &report.config else { return };
-    let checks = [peer_port::check(config), http::Port::load_tls(config).map(drop), oauth::check(config)];
-    report.faults.extend(checks.into_iter().filter_map(Result::err));
+    report.faults.extend(preflight::faults(config));
     if !report.faults.is_empty() {
         report.config = None;
         report.in_force.clear();

@@ -21,7 +21,7 @@ pub(super) fn mode(config: &BrokerConfig) -> Result<PeerTlsMode, StartError> {
              rand -hex 32`"
         ),
         None if mode == PeerTlsMode::Off && is_set(KEY_FILE) => format!(
-            "`peer.tls` is off, so `{KEY_FILE}` would protect nothing: remove one of them, or set `peer.tls=accept` to \
+            "`peer.tls` is off, so `{KEY_FILE}` would protect nothing: remove `peer.tls`, or set it to `accept` to \
              secure a running cluster"
         ),
         None if mode != PeerTlsMode::Off && !is_set(KEY_FILE) => {

@@ -1,6 +1,7 @@
 //! `security.dir`, the one switch that secures a broker. It names a folder that `millrace secure` has written, and
 //! supplies the defaults of other keys. A key that is set anywhere else keeps its value.
 
+use std::collections::BTreeSet;
 use std::path::Path;
 
 use millrace_metadata::config::list;
@@ -81,8 +82,10 @@ fn secure_listeners(values: &mut Values, place: &str) {
         let named =
             |address: &str| if address.contains("://") { address.to_owned() } else { format!("{secure}://{address}") };
         let named = match values.place(key) {
-            // The only advertised address takes the name of the listeners anyway.
-            _ if key != "listeners" && list(&before).len() < 2 => continue,
+            _ if key != "listeners" && list(&before).len() < 2 => {
+                check_only_advertised(values, &before);
+                continue;
+            }
             Some(_) => list(&before).into_iter().map(named).collect::<Vec<_>>().join(","),
             None => named(before.rsplit("://").next().unwrap_or_default()),
         };
@@ -100,6 +103,20 @@ fn secure_listeners(values: &mut Values, place: &str) {
             let place = values.place(MAP).unwrap_or(place).to_owned();
             values.set(MAP, map.trim_end_matches(','), place, Origin::Flag);
         }
+    }
+}
+
+/// The only advertised address takes the name of the listeners. If they have several names, it may be meant for the
+/// secured one or for an open one, and a wrong guess would send clients to the other protocol.
+fn check_only_advertised(values: &mut Values, address: &str) {
+    const ADVERTISED: &str = "advertised.listeners";
+    let listeners = value(values, "listeners");
+    let addresses = list(&listeners).into_iter().filter_map(|address| address.parse::<ListenerAddress>().ok());
+    let names: BTreeSet<String> = addresses.map(|address| address.name).collect();
+    if names.len() > 1 && !list(address).is_empty() && !address.contains("://") {
+        let (place, names) = (values.place(ADVERTISED).unwrap_or_default().to_owned(), Vec::from_iter(names));
+        let reason = format!("`{ADVERTISED}`: write NAME://{address}, where NAME is {}", names.join(" or "));
+        values.fault(StartError::ConfigSyntax { place, reason });
     }
 }
 
@@ -130,5 +147,16 @@ mod tests {
         assert_eq!(secured(&two)[..2], ["SASL_SSL://:9093,PLAINTEXT://:9092", "SASL_SSL://a:1,PLAINTEXT://a:2"]);
         let named = [("listeners", "in://:1,OUT://:2,ssl://:3"), ("listener.security.protocol.map", "out:PLAINTEXT")];
         assert_eq!(secured(&named)[2], "IN:SASL_SSL,out:PLAINTEXT");
+    }
+
+    #[test]
+    fn an_advertised_address_needs_a_name_beside_an_open_listener() {
+        assert_eq!(secured(&[("listeners", ":1"), ("advertised.listeners", "a:1")])[1], "a:1");
+        let mut values = Values::default();
+        for (key, value) in [("listeners", ":1,PLAINTEXT://:2"), ("advertised.listeners", "a:1")] {
+            values.set(key, value, "a test".to_owned(), Origin::Flag);
+        }
+        secure_listeners(&mut values, "the switch");
+        assert!(matches!(&values.faults[..], [fault] if fault.to_string().contains("PLAINTEXT or SASL_SSL")));
     }
 }

@@ -63,7 +63,7 @@ pub(super) fn bind(
 }
 
 /// Fails if [`bind`] would refuse to open the peer port to other machines. It binds nothing.
-pub(crate) fn check(config: &Config) -> Result<(), StartError> {
+pub(super) fn check(config: &Config) -> Result<(), StartError> {
     let own = match (&config.peering.listener, config.listeners.first()) {
         (PeerListener::At(address), _) => address.listener(),
         (PeerListener::Default, Some(first)) => first,

@@ -443,4 +443,7 @@ fn config_check_prints_the_values_or_every_fault_of_a_file() {
     );
     let has_all = ["peer port", "ssl.keystore.location", "missing.json"].iter().all(|fault| text.contains(fault));
     assert!(code == Some(1) && has_all, "{text}");
+    let (code, text) = check("admin.listener=127.0.0.1:9092\naudit.log.file=missing/audit.log\n");
+    assert!(code == Some(1) && text.contains("9092 stands twice") && text.contains("audit.log.file"), "{text}");
+    assert_eq!(check("log.dir=new/data\naudit.log.file=new/data/audit.log\n").0, Some(0));
 }
