@@ -3,8 +3,8 @@
 
 One broker has both listeners, and the runs alternate between them.
 
-Over loopback, the kernel does the receiver's work in the sender's time. With two processors, the broker then also pays
-for waiting on the lock of the client's socket. Run the script under `taskset -c 0` to leave that out.
+Over loopback, the kernel does the receiver's work in the sender's time. With two processors, the broker also pays for
+waking the client on the other one. Run the script under `taskset -c 0` to leave that out.
 """
 
 import argparse
