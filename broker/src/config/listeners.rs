@@ -31,7 +31,7 @@ pub(super) fn security(
     const KEY: &str = "listener.security.protocol.map";
     let mut protocols: BTreeMap<String, SecurityProtocol> =
         SecurityProtocol::EVERY.iter().map(|protocol| (protocol.name().to_owned(), *protocol)).collect();
-    for entry in list(&broker.value(KEY).unwrap_or_default()) {
+    for entry in broker.list(KEY) {
         let refused = |reason: String| StartError::Contradiction(format!("`{KEY}` holds `{entry}`: {reason}"));
         let (name, protocol) = entry.split_once(':').ok_or_else(|| refused("write NAME:PROTOCOL".to_owned()))?;
         let protocol = protocol.parse::<SecurityProtocol>().map_err(|error| refused(error.to_string()))?;

@@ -1,6 +1,6 @@
 //! Checks the settings of SASL listeners before the broker starts.
 
-use millrace_metadata::config::{BrokerConfig, list};
+use millrace_metadata::config::BrokerConfig;
 use millrace_node::login::LoginSettings;
 use millrace_types::{SaslMechanism, SecurityProtocol};
 
@@ -32,8 +32,7 @@ pub(super) fn check(broker: &BrokerConfig, listener: &str) -> Result<(), StartEr
     let own = broker.of_listener(listener);
     let refused =
         |reason: String| StartError::Contradiction(format!("`{MECHANISMS}` of listener {listener}: {reason}"));
-    let names = own.value(MECHANISMS).unwrap_or_default();
-    let mechanisms: Result<Vec<SaslMechanism>, _> = list(&names).into_iter().map(str::parse).collect();
+    let mechanisms: Result<Vec<SaslMechanism>, _> = own.list(MECHANISMS).iter().map(|name| name.parse()).collect();
     let mechanisms = mechanisms.map_err(|error| refused(error.to_string()))?;
     if mechanisms.is_empty() {
         return Err(refused("the list is empty, so nobody could log in".to_owned()));

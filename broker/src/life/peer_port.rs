@@ -37,11 +37,7 @@ pub(super) fn bind(
     bound: &[ListenerAddress],
     registered: Option<u16>,
 ) -> Result<Option<PeerPort>, StartError> {
-    let (own, ports) = match (&config.peering.listener, bound.first()) {
-        (PeerListener::At(address), _) => (address.listener(), vec![address.port()]),
-        (PeerListener::Default, Some(first)) => (first, registered.into_iter().chain([DEFAULT_PEER_PORT, 0]).collect()),
-        (PeerListener::Off, _) | (PeerListener::Default, None) => return Ok(None),
-    };
+    let Some((own, ports)) = candidates(config, bound, registered) else { return Ok(None) };
     let host = own.host.clone();
     let (listener, port) = first_free(own, &ports).map_err(|source| {
         let address = PeerAddress { host: host.clone(), port: ports.last().copied().unwrap_or_default() };
@@ -64,15 +60,26 @@ pub(super) fn bind(
 
 /// Fails if [`bind`] would refuse to open the peer port to other machines. It binds nothing.
 pub(super) fn check(config: &Config) -> Result<(), StartError> {
-    let own = match (&config.peering.listener, config.listeners.first()) {
-        (PeerListener::At(address), _) => address.listener(),
-        (PeerListener::Default, Some(first)) => first,
-        (PeerListener::Off, _) | (PeerListener::Default, None) => return Ok(()),
-    };
+    let Some((own, _)) = candidates(config, &config.listeners, None) else { return Ok(()) };
     if own.resolve().is_ok_and(|all| all.iter().all(|address| address.ip().to_canonical().is_loopback())) {
         return Ok(());
     }
     exposure(&config.broker, config.peering.tls, config.has_secured_listener()).map(drop)
+}
+
+/// Returns the address whose host the peer port binds, and the ports to try in their order; `None` if it is turned off.
+fn candidates<'a>(
+    config: &'a Config,
+    listeners: &'a [ListenerAddress],
+    registered: Option<u16>,
+) -> Option<(&'a ListenerAddress, Vec<u16>)> {
+    match &config.peering.listener {
+        PeerListener::At(address) => Some((address.listener(), vec![address.port()])),
+        PeerListener::Default => {
+            Some((listeners.first()?, registered.into_iter().chain([DEFAULT_PEER_PORT, 0]).collect()))
+        }
+        PeerListener::Off => None,
+    }
 }
 
 /// Returns the warning for a peer port that other machines can reach, unless that port refuses strangers.

@@ -1,4 +1,5 @@
-//! Finds the faults of a configuration that a start meets only when it opens its ports and files. It opens none.
+//! Finds the faults of a configuration that a start meets only when it opens its ports and files.
+//! These checks bind no port and write no file.
 
 use std::collections::BTreeSet;
 use std::path::{self, Path};
