@@ -135,8 +135,8 @@ pub struct Options {
     pub mail_delay: u64,
     /// Shortest and longest duration of a flush in microseconds.
     pub flush_delay: (u64, u64),
-    /// If more files than this must be flushed together, one `syncfs` call flushes them all.
-    pub sync_all_above: usize,
+    /// The file with which the flush of a group begins, modulo their number. Real threads flush in any order.
+    pub first_flushed: usize,
     /// Percentage of writes after which the kernel writes a page back by itself.
     pub write_back_percent: u8,
     /// Bytes that a journal allocates for records after its snapshot.
@@ -244,7 +244,7 @@ impl Options {
             delay,
             mail_delay: dice.pick(&[0, 20, 500]),
             flush_delay,
-            sync_all_above: usize::try_from(dice.pick(&[0, 2, 1_000])).unwrap_or(2),
+            first_flushed: usize::try_from(dice.pick(&[0, 2, 1_000])).unwrap_or(2),
             write_back_percent: u8::try_from(dice.pick(&[0, 10, 60])).unwrap_or(10),
             journal_room: dice.pick(&[2_048, 8_192, 65_536]),
             initial_segment_bytes: dice.pick(&[4_096, 65_536]),

@@ -1,9 +1,9 @@
-//! Measures how long a group flush of N dirty files takes, comparing one `fdatasync` per file with a single `syncfs`.
+//! Measures how long a group flush of N dirty files takes with several numbers of threads.
 //!
 //! `cargo run --release -p millrace-storage --example group_flush -- DIRECTORY [ROUNDS]`. Each round dirties 4 KiB in
 //! each of N preallocated files and sends N flush jobs at once; the time runs until the last is done. Prints medians
 //! and 90th percentiles in microseconds. Run it on the filesystem of the future data directory, while other programs
-//! put their usual load on it: `syncfs` writes their dirty pages too.
+//! put their usual load on it.
 
 use std::error::Error;
 use std::path::Path;
@@ -20,30 +20,16 @@ use uuid::Uuid;
 
 const FILE_BYTES: u64 = 1 << 20;
 const COUNTS: [usize; 10] = [1, 2, 4, 8, 16, 32, 64, 128, 256, 1024];
+const THREADS: [usize; 3] = [1, 4, 8];
 
-/// A method to flush many files.
-struct Method {
-    name: &'static str,
-    flush_threads: usize,
-    sync_all_above: usize,
-}
-
-const METHODS: [Method; 4] = [
-    Method { name: "fdatasync, 1 thread", flush_threads: 1, sync_all_above: usize::MAX },
-    Method { name: "fdatasync, 4 threads", flush_threads: 4, sync_all_above: usize::MAX },
-    Method { name: "fdatasync, 8 threads", flush_threads: 8, sync_all_above: usize::MAX },
-    Method { name: "syncfs", flush_threads: 1, sync_all_above: 0 },
-];
-
-fn start(disk: &Arc<dyn Disk>, number: usize) -> Result<Vec<StorageThreads>, Box<dyn Error>> {
+fn start(disk: &Arc<dyn Disk>) -> Result<Vec<StorageThreads>, Box<dyn Error>> {
     let mut started = Vec::new();
-    for (at, method) in METHODS.iter().enumerate() {
+    for flush_threads in THREADS {
         let boot = NewStart { directory: DirectoryId(Uuid::from_u128(1)), boot_id: "bench".into(), nonce: 0 };
-        let dir = format!("qstate-{number}-{at}");
+        let dir = format!("qstate-{flush_threads}");
         let wal = Wal::open(disk, Path::new(&dir), JournalOptions::default(), boot)?;
-        let (flush_threads, sync_all_above) = (method.flush_threads, method.sync_all_above);
-        let options = StorageOptions { flush_threads, sync_all_above, ..StorageOptions::default() };
-        started.push(StorageThreads::start(options, Arc::clone(disk), wal)?);
+        let options = StorageOptions { flush_threads, ..StorageOptions::default() };
+        started.push(StorageThreads::start(options, wal)?);
     }
     Ok(started)
 }
@@ -76,16 +62,16 @@ fn main() -> Result<(), Box<dyn Error>> {
     let root = Path::new(&root).join("group_flush");
     std::fs::create_dir_all(&root)?;
     let disk: Arc<dyn Disk> = Arc::new(RealDisk::open(&root)?);
-    let threads = start(&disk, 0)?;
-    println!("| files | {} |", METHODS.map(|method| method.name).join(" | "));
+    let threads = start(&disk)?;
+    println!("| files | {} |", THREADS.map(|threads| format!("{threads} threads")).join(" | "));
     for count in COUNTS {
         let create = |number| disk.create(Path::new(&format!("{count}-{number}")), FILE_BYTES, FILE_BYTES);
         let files: Vec<FileRef> = (0..count).map(create).collect::<Result<_, _>>()?;
-        let mut times = vec![Vec::new(); METHODS.len()];
-        for number in 0..rounds * METHODS.len() as u64 {
-            // The methods alternate, so that load from other processes affects all of them.
-            let method = number as usize % METHODS.len();
-            times[method].push(round(&threads[method].handle(), &files, number)?.as_micros());
+        let mut times = vec![Vec::new(); THREADS.len()];
+        for number in 0..rounds * THREADS.len() as u64 {
+            // The numbers of threads alternate, so that load from other processes affects all of them.
+            let turn = number as usize % THREADS.len();
+            times[turn].push(round(&threads[turn].handle(), &files, number)?.as_micros());
         }
         let cells = times.iter_mut().map(|times| {
             times.sort_unstable();

@@ -2,6 +2,8 @@
 
 #![allow(clippy::unwrap_used, clippy::expect_used)]
 
+mod filesystems;
+
 use std::path::Path;
 use std::sync::Arc;
 
@@ -218,7 +220,6 @@ fn everything_can_be_made_durable(disk: &dyn Disk) {
     file.flush().unwrap();
     disk.sync_dir(path("d")).unwrap();
     disk.sync_dir(path("")).unwrap();
-    disk.sync_all().unwrap();
 }
 
 fn space_is_reported(disk: &dyn Disk) {

@@ -149,7 +149,7 @@ async fn start(mut config: Config, filter: Filter) -> Result<(Running, String), 
         ..StorageOptions::default()
     };
     let storage_bound = options.queue_capacity;
-    let storage = StorageThreads::start(options, Arc::clone(&disk), wal);
+    let storage = StorageThreads::start(options, wal);
     let storage = storage.map_err(StartError::Thread)?;
     let shared = ServerState::new(Parts {
         clock,

@@ -71,10 +71,6 @@ impl Disk for ColdDisk {
         self.inner.sync_dir(dir)
     }
 
-    fn sync_all(&self) -> Result<(), DiskError> {
-        self.inner.sync_all()
-    }
-
     fn space(&self) -> Result<Space, DiskError> {
         self.inner.space()
     }

@@ -92,8 +92,8 @@ pub struct Start<'a> {
     pub journal_room: u64,
     /// The topics' configured segment sizes are divided by this number, so that even short runs roll segments.
     pub segment_divisor: u64,
-    /// If more files than this must be flushed together, one `syncfs` call flushes them all.
-    pub sync_all_above: usize,
+    /// The file with which the flush of a group begins, modulo their number. Real threads flush in any order.
+    pub first_flushed: usize,
     /// The settings of logins and ACLs; `None` for a listener without SASL.
     pub security: Option<SecurityOptions>,
     /// The random source.
@@ -189,7 +189,7 @@ pub fn start(mut start: Start<'_>) -> Result<Process, String> {
         has_peers: !peers.is_alone() || start.is_upgraded,
     };
     let sessions = context.has_peers.then(|| HostedSessions::new(peers, leaders));
-    let storage = StorageThreads::new(Arc::clone(data_dir.disk()), wal, journal, start.sync_all_above);
+    let storage = StorageThreads::new(Arc::clone(data_dir.disk()), wal, journal, start.first_flushed);
     let services = Services::new(context, storage, start.segment_divisor, start.security);
     Ok(Process::new(start.number, data_dir, orphans, services, HostedMetadata::new(store, remembered), sessions))
 }

@@ -42,7 +42,7 @@ pub(super) struct StorageThreads {
     disk: Arc<dyn Disk>,
     wal: Wal,
     journal: Journal,
-    sync_all_above: usize,
+    first_flushed: usize,
     flushes: Vec<(TopicPartition, FlushWork)>,
     flushing: Option<Running<Vec<(TopicPartition, FlushWork)>, Outcome>>,
     wal_writes: Vec<WalWrite>,
@@ -65,12 +65,12 @@ pub(super) struct StorageThreads {
 }
 
 impl StorageThreads {
-    pub(super) fn new(disk: Arc<dyn Disk>, wal: Wal, journal: Journal, sync_all_above: usize) -> Self {
+    pub(super) fn new(disk: Arc<dyn Disk>, wal: Wal, journal: Journal, first_flushed: usize) -> Self {
         Self {
             disk,
             wal,
             journal,
-            sync_all_above,
+            first_flushed,
             flushes: Vec::new(),
             flushing: None,
             wal_writes: Vec::new(),
@@ -225,17 +225,16 @@ impl StorageThreads {
         results
     }
 
-    fn flush_group(&mut self, group: &[(TopicPartition, FlushWork)]) -> Outcome {
+    fn flush_group(&self, group: &[(TopicPartition, FlushWork)]) -> Outcome {
         let mut files = Vec::new();
         for file in group.iter().flat_map(|(_, work)| &work.files) {
             if !files.iter().any(|known| Arc::ptr_eq(known, file)) {
                 files.push(Arc::clone(file));
             }
         }
-        if files.len() <= self.sync_all_above {
-            return files.iter().map(|file| file.flush()).fold(Ok(()), Result::and);
-        }
-        self.disk.sync_all().inspect_err(|_| self.sync_all_above = usize::MAX)
+        let first = self.first_flushed % files.len().max(1);
+        files.rotate_left(first);
+        files.iter().map(|file| file.flush()).fold(Ok(()), Result::and)
     }
 
     fn commit(&mut self, group: &[WalWrite]) -> Vec<Outcome> {

@@ -106,7 +106,7 @@ impl World {
             config: &config,
             journal_room: self.options.journal_room,
             segment_divisor: self.options.segment_divisor,
-            sync_all_above: self.options.sync_all_above,
+            first_flushed: self.options.first_flushed,
             security: self.options.security,
             dice,
         });

@@ -150,12 +150,16 @@ impl World {
     }
 
     fn fail_a_flush(&mut self, at: usize) {
+        // `None` stands for the kernel's own write-back.
         let operation =
-            self.fault_dice.pick(&[Operation::Flush, Operation::Flush, Operation::SyncAll, Operation::SyncDir]);
+            self.fault_dice.pick(&[Some(Operation::Flush), Some(Operation::Flush), None, Some(Operation::SyncDir)]);
         let nth = self.fault_dice.between(1, 5);
         let path = self.fault_dice.pick(&["topics", "topics", "qstate", "metadata", ""]);
         let machine = &mut self.brokers[at];
-        machine.disk.inject(Fault::new(operation, nth).on(path));
+        match operation {
+            Some(operation) => machine.disk.inject(Fault::new(operation, nth).on(path)),
+            None => machine.disk.fail_write_back(),
+        }
         machine.disk_fault = true;
     }
 

@@ -85,21 +85,6 @@ pub trait Disk: Send + Sync + std::fmt::Debug {
     /// [`DiskError::NotFound`], [`DiskError::Io`].
     fn sync_dir(&self, dir: &Path) -> Result<(), DiskError>;
 
-    /// Makes everything on the filesystem durable (`syncfs`), files and names alike.
-    ///
-    /// On Linux 5.8 and later, it fails if the write-back of any file on the filesystem has failed since the last call.
-    /// A second `sync_all` does not report that error again, but the next flush of each affected file does.
-    ///
-    /// # Errors
-    /// [`DiskError::Io`].
-    fn sync_all(&self) -> Result<(), DiskError>;
-
-    /// Whether [`Disk::sync_all`] reports write-back errors. If not, a successful call does not prove durability, and
-    /// each file must be flushed individually.
-    fn sync_all_reports(&self) -> bool {
-        true
-    }
-
     /// Limits how many [closable](File::allow_closing) files are open at a time. Files over the limit are closed and
     /// reopened on their next use.
     fn set_open_files(&self, _most: usize) {}

@@ -3,7 +3,7 @@
 //! An evicted file is closed, possibly with dirty pages, and reopened on its next use. The kernel reports a failed
 //! write-back once to each open file description that existed at the time, so the reopened file could miss the error.
 //! Before it closes a dirty file, the cache therefore maps one page of it. The mapping needs no descriptor, but keeps
-//! the old description alive. The next flush checks that description for errors.
+//! the old description alive. The next flush goes through that description, and so needs no descriptor either.
 
 use std::collections::VecDeque;
 use std::fs;
@@ -14,7 +14,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
 
 use parking_lot::Mutex;
-use rustix::fs::{fdatasync, syncfs};
+use rustix::fs::{fdatasync, fsync};
 use rustix::io::Errno;
 use rustix::process::{Resource, getrlimit};
 
@@ -42,26 +42,22 @@ pub(super) struct Descriptors {
     open: Mutex<VecDeque<Weak<Descriptor>>>,
     /// Number of open files.
     count: AtomicUsize,
-    /// The disk's root directory, kept open so that `syncfs` works when the process is out of descriptors.
-    ///
-    /// A `syncfs` on this descriptor does not consume write-back errors: the kernel still reports them on the other
-    /// descriptors.
-    root: fs::File,
+    /// A descriptor that is held only to be closed when the sync of a directory finds no other.
+    spare: Mutex<Option<fs::File>>,
     /// Whether the lack of descriptors was logged.
     reported: AtomicBool,
 }
 
 impl Descriptors {
-    /// Creates a cache whose capacity is `1 / PART` of the process's limit of open files. `root` is the disk's root
-    /// directory.
-    pub(super) fn new(root: fs::File) -> Arc<Self> {
+    /// Creates a cache whose capacity is `1 / PART` of the process's limit of open files. `spare` is any open file.
+    pub(super) fn new(spare: fs::File) -> Arc<Self> {
         let limit = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
         let capacity = AtomicUsize::new(usize::try_from(limit / PART).unwrap_or(usize::MAX).max(CAPACITY_MIN));
         Arc::new(Self {
             capacity,
             open: Mutex::default(),
             count: AtomicUsize::new(0),
-            root,
+            spare: Mutex::new(Some(spare)),
             reported: AtomicBool::new(false),
         })
     }
@@ -83,9 +79,20 @@ impl Descriptors {
         open().inspect_err(|error| self.report(error))
     }
 
-    /// Flushes the whole filesystem (`syncfs`). This is the fallback when no descriptor is left to flush a single file.
-    pub(super) fn sync_all(&self) -> io::Result<()> {
-        retry(|| syncfs(&self.root))
+    /// Makes the names in the directory `path` durable.
+    ///
+    /// A lack of descriptors loses no data, so it should not count as a failed flush: that stops all writes to the log
+    /// until a restart. The call then uses the place of the spare descriptor.
+    pub(super) fn sync_dir(&self, path: &Path) -> io::Result<()> {
+        let open = || self.with_room(|| fs::File::open(path));
+        let dir = match open() {
+            Err(error) if lacks_descriptors(&error) && self.spare.lock().take().is_some() => open(),
+            opened => opened,
+        }?;
+        let synced = retry(|| fsync(&dir));
+        // If the spare descriptor is gone, this one replaces it, so that no connection can take its place.
+        self.spare.lock().get_or_insert(dir);
+        synced
     }
 
     /// Logs advice for the operator the first time that `error` shows that the process is out of descriptors.
@@ -162,6 +169,10 @@ pub(super) struct Descriptor {
     touched: AtomicBool,
     /// Whether the file may have dirty bytes that this handle has not flushed.
     changed: AtomicBool,
+    /// The error of a failed flush, which every later flush repeats. Each flush holds this lock.
+    ///
+    /// The kernel reports a failed write-back once. Of two threads that flush the file, one would otherwise succeed.
+    failure: Mutex<Option<Errno>>,
 }
 
 #[derive(Debug)]
@@ -189,6 +200,7 @@ impl Descriptor {
             touched: AtomicBool::new(true),
             // Start as dirty: an earlier process may have written to the file without flushing it.
             changed: AtomicBool::new(true),
+            failure: Mutex::default(),
         })
     }
 
@@ -228,27 +240,21 @@ impl Descriptor {
         result
     }
 
-    /// Makes everything written durable.
-    pub(super) fn flush(self: &Arc<Self>) -> io::Result<()> {
-        if !self.changed.load(Ordering::Acquire) {
-            let slot = self.slot.lock();
-            if slot.file.is_none() && slot.old.is_none() {
-                return Ok(());
-            }
+    /// Makes everything written durable. `len` is the length of the file.
+    pub(super) fn flush(&self, len: u64) -> io::Result<()> {
+        let mut failure = self.failure.lock();
+        if let Some(errno) = *failure {
+            return Err(errno.into());
         }
-        let file = match self.file() {
-            // Running out of descriptors loses no data, so it must not count as a failed flush: that would stop all
-            // writes to the log until a restart. Without a descriptor, the code below uses `syncfs` instead.
-            Err(error) if lacks_descriptors(&error) => None,
-            // A removed file need not be durable.
-            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
-            file => Some(file?),
+        // A dirty file is open or has an old description, since `close_if_idle` decides under the same lock.
+        let (file, old) = {
+            let mut slot = self.slot.lock();
+            self.changed.store(false, Ordering::Release);
+            (slot.file.clone(), slot.old.take())
         };
-        self.changed.store(false, Ordering::Release);
-        let old = self.slot.lock().old.take();
-        let flushed = file.map_or_else(|| self.all.sync_all(), |file| retry(|| fdatasync(&file)));
-        let flushed = flushed.and_then(|()| old.map_or(Ok(()), |old| old.flush()));
-        flushed.inspect_err(|_| self.changed.store(true, Ordering::Release))
+        let flushed = file.map_or(Ok(()), |file| retry(|| fdatasync(&file)));
+        let flushed = flushed.and_then(|()| old.map_or(Ok(()), |old| old.flush(len)));
+        flushed.inspect_err(|error| *failure = Some(Errno::from_io_error(error).unwrap_or(Errno::IO)))
     }
 
     /// Closes the file, unless it was used recently or an operation is under way. Returns whether it was closed.

@@ -20,7 +20,7 @@ use std::sync::atomic::{AtomicPtr, AtomicUsize, Ordering};
 use std::sync::{Arc, Once, OnceLock};
 
 use bytes::Bytes;
-use memmap2::{Advice, MmapOptions, MmapRaw};
+use memmap2::{Advice, MmapOptions, MmapRaw, RemapOptions};
 use parking_lot::Mutex;
 
 /// Number of mappings in the table: more than the default limit of Linux, 65,530 per process.
@@ -173,10 +173,13 @@ impl OldDescription {
         MmapOptions::new().len(1).map_raw_read_only(file).map(Self)
     }
 
-    /// Flushes the file's first page through the old description (`msync`). This reports any write-back error since the
-    /// description was opened or last flushed.
-    pub(super) fn flush(&self) -> io::Result<()> {
-        self.0.flush_range(0, 1)
+    /// Flushes the first `len` bytes of the file through the old description. The kernel runs `msync` as an `fdatasync`
+    /// of the mapped range. It reports any write-back error since the description was opened or last flushed.
+    pub(super) fn flush(mut self, len: u64) -> io::Result<()> {
+        let len = usize::try_from(len.max(1)).map_err(io::Error::other)?;
+        // SAFETY: no code reads this mapping or holds its address, so it may move and reach beyond the file.
+        unsafe { self.0.remap(len, RemapOptions::new().may_move(true)) }?;
+        self.0.flush_range(0, len)
     }
 }
 

@@ -5,12 +5,15 @@
 //!
 //! | operation | is in the page cache and survives `kill -9` | survives a power loss after |
 //! |---|---|---|
-//! | `write_at`, `zero` | at once | `flush` of the file, or `sync_all` |
-//! | `create`, `allocate`, `truncate` (the length) | at once | `flush` of the file, or `sync_all` |
-//! | `create`, `rename`, `remove_file`, `create_dir`, `remove_dir_all` (the name) | at once | `sync_dir` of the parent, or `sync_all` |
+//! | `write_at`, `zero` | at once | `flush` of the file |
+//! | `create`, `allocate`, `truncate` (the length) | at once | `flush` of the file |
+//! | `create`, `rename`, `remove_file`, `create_dir`, `remove_dir_all` (the name) | at once | `sync_dir` of the parent |
 //!
 //! Until a change is durable, a power loss may keep any part of it. Any subset of the 4 KiB pages may reach the disk,
 //! in any order, and a page may be torn at 512-byte boundaries.
+//!
+//! No operation flushes several files at once: `syncfs` neither empties the device's cache nor reports errors on every
+//! filesystem (docs/internals/storage.md).
 //!
 //! After a failed flush, the kernel marks the pages clean although their contents on disk are undefined. A later flush
 //! reports success without rewriting them. It does make the file's length durable, since that is filesystem metadata.
@@ -19,6 +22,7 @@ mod contract;
 mod descriptors;
 mod error;
 mod mmap;
+mod mount;
 mod overlay;
 mod read_ahead;
 mod real;
@@ -28,6 +32,7 @@ mod sim;
 pub use contract::{DirEntry, Disk, File, FileRef, Space};
 pub use error::DiskError;
 pub use mmap::mapped_count;
+pub(crate) use mount::missing_durability;
 pub use overlay::OverlayDisk;
 pub(crate) use read_ahead::ReadAhead;
 pub use real::RealDisk;

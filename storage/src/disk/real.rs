@@ -2,13 +2,12 @@
 
 use std::fs;
 use std::io;
-use std::os::fd::AsFd;
 use std::path::{Component, Path, PathBuf};
 use std::sync::Arc;
 
 use rustix::fs as sys;
 
-use super::descriptors::{self, Descriptor, Descriptors, lacks_descriptors};
+use super::descriptors::{self, Descriptor, Descriptors};
 use super::real_file::RealFile;
 use super::{DirEntry, Disk, DiskError, FileRef, Space, mmap};
 
@@ -16,14 +15,11 @@ use super::{DirEntry, Disk, DiskError, FileRef, Space, mmap};
 #[derive(Debug)]
 pub struct RealDisk {
     root: PathBuf,
-    /// The root directory. It stays open because `syncfs` only reports write-back errors that happened since its
-    /// descriptor was opened or last synced.
+    /// The root directory. It stays open, so that [`Disk::space`] needs no new descriptor.
     root_dir: fs::File,
     descriptors: Arc<Descriptors>,
     /// Whether files are opened read-only.
     read_only: bool,
-    /// Whether `syncfs` reports write-back errors.
-    sync_all_reports: bool,
 }
 
 impl RealDisk {
@@ -36,9 +32,7 @@ impl RealDisk {
         let open = || fs::File::open(root).map_err(|error| DiskError::io(root, "open", error));
         let (root_dir, descriptors) = (open()?, Descriptors::new(open()?));
         mmap::install_fault_handler().map_err(|error| DiskError::io(root, "sigaction", error))?;
-        let release = fs::read_to_string("/proc/sys/kernel/osrelease").unwrap_or_default();
-        let sync_all_reports = syncfs_reports(&release);
-        Ok(Self { root: root.to_owned(), root_dir, descriptors, read_only: false, sync_all_reports })
+        Ok(Self { root: root.to_owned(), root_dir, descriptors, read_only: false })
     }
 
     /// Like [`RealDisk::open`], but opens files read-only, so it needs no write permission and writes fail. Renames and
@@ -58,13 +52,6 @@ impl RealDisk {
         let error = io::Error::new(io::ErrorKind::InvalidInput, "the path leaves the data directory");
         Err(DiskError::io(path, "resolve", error))
     }
-}
-
-/// Whether `syncfs` reports write-back errors on the Linux version `release`. It does since 5.8; older kernels always
-/// report success. An unparsable version is treated as older.
-fn syncfs_reports(release: &str) -> bool {
-    let mut numbers = release.split(|c: char| !c.is_ascii_digit()).map(|number| number.parse::<u32>().unwrap_or(0));
-    (numbers.next().unwrap_or(0), numbers.next().unwrap_or(0)) >= (5, 8)
 }
 
 /// Repeats a system call that was interrupted by a signal.
@@ -142,22 +129,7 @@ impl Disk for RealDisk {
     }
 
     fn sync_dir(&self, dir: &Path) -> Result<(), DiskError> {
-        let full = self.full(dir)?;
-        let synced = match self.descriptors.with_room(|| fs::File::open(&full)) {
-            // Running out of descriptors loses no data, so it must not count as a failed flush: that would stop all
-            // writes to the log until a restart. `syncfs` makes all directory entries durable without a new descriptor.
-            Err(error) if lacks_descriptors(&error) && self.sync_all_reports => self.descriptors.sync_all(),
-            opened => opened.and_then(|handle| retry(|| sys::fsync(&handle))),
-        };
-        synced.map_err(|error| DiskError::io(dir, "fsync", error))
-    }
-
-    fn sync_all(&self) -> Result<(), DiskError> {
-        retry(|| sys::syncfs(self.root_dir.as_fd())).map_err(|error| DiskError::io(Path::new(""), "syncfs", error))
-    }
-
-    fn sync_all_reports(&self) -> bool {
-        self.sync_all_reports
+        self.descriptors.sync_dir(&self.full(dir)?).map_err(|error| DiskError::io(dir, "fsync", error))
     }
 
     fn set_open_files(&self, most: usize) {
@@ -171,20 +143,5 @@ impl Disk for RealDisk {
             total: stat.f_blocks.saturating_mul(stat.f_frsize),
             free: stat.f_bavail.saturating_mul(stat.f_frsize),
         })
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_a_kernel_that_reports_write_back_errors_is_trusted_with_syncfs() {
-        for release in ["5.8.0-1-amd64", "5.10.0", "6.1.0-18-amd64\n", "6.18.5", "10.0"] {
-            assert!(syncfs_reports(release), "{release}");
-        }
-        for release in ["5.7.19", "5.4.0-150-generic", "4.18.0-553.el8", "3.10.0", "", "5", "unknown"] {
-            assert!(!syncfs_reports(release), "{release}");
-        }
     }
 }

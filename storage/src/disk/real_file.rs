@@ -195,7 +195,7 @@ impl File for RealFile {
     }
 
     fn flush(&self) -> Result<(), DiskError> {
-        self.descriptor.flush().map_err(self.failed("fdatasync"))
+        self.descriptor.flush(self.len()).map_err(self.failed("fdatasync"))
     }
 
     fn write_back(&self, range: Range<u64>) {

@@ -1,7 +1,7 @@
 //! The group commit: one thread takes every waiting flush job, makes their files durable together, and answers them.
 //!
 //! While one group is being flushed, jobs queue up for the next. Higher load therefore means larger groups, not more
-//! flushes. Small groups are flushed file by file, spread over the helper threads; large groups use a single `syncfs`.
+//! flushes. A group is flushed file by file, spread over the helper threads.
 
 use std::io;
 use std::sync::Arc;
@@ -13,7 +13,7 @@ use crossbeam_channel::{Receiver, Sender, bounded};
 use super::job::FlushJob;
 use super::stats::StorageStats;
 use super::wal::SharedWal;
-use crate::disk::{Disk, DiskError, FileRef};
+use crate::disk::{DiskError, FileRef};
 
 /// Maximum number of jobs in one group; further ones wait for the next.
 const MAX_GROUP: usize = 16_384;
@@ -38,12 +38,9 @@ pub(super) enum FlushMessage {
 /// The state of the group commit's thread.
 pub(super) struct GroupCommit {
     pub(super) queue: Receiver<FlushMessage>,
-    pub(super) disk: Arc<dyn Disk>,
     pub(super) wal: Arc<SharedWal>,
     pub(super) stats: Arc<StorageStats>,
     pub(super) helpers: Helpers,
-    /// A group with more files than this is flushed by one `syncfs`.
-    pub(super) sync_all_above: usize,
     pub(super) wal_flush: WalFlushTimer,
 }
 
@@ -87,7 +84,7 @@ impl GroupCommit {
         let mut files: Vec<FileRef> = group.iter().flat_map(|(job, _)| job.work.files.iter().cloned()).collect();
         files.sort_unstable_by_key(|file| Arc::as_ptr(file).addr());
         files.dedup_by(|a, b| Arc::ptr_eq(a, b));
-        let result = self.flush(&files);
+        let result = self.helpers.flush(&files);
         StorageStats::add(&self.stats.flush_micros, usize::try_from(start.elapsed().as_micros()).unwrap_or(usize::MAX));
         StorageStats::add(&self.stats.groups, 1);
         StorageStats::add(&self.stats.grouped_jobs, group.len());
@@ -114,18 +111,6 @@ impl GroupCommit {
         // Decrement `flushes_waiting` only after the flushed offsets are recorded. When it is 0, the WAL thread assumes
         // that no flush job is about to record an offset.
         self.stats.flushes_waiting.fetch_sub(jobs, Ordering::Release);
-    }
-
-    fn flush(&mut self, files: &[FileRef]) -> Result<(), DiskError> {
-        if files.len() <= self.sync_all_above {
-            return self.helpers.flush(files);
-        }
-        StorageStats::add(&self.stats.whole_syncs, 1);
-        self.disk.sync_all().inspect_err(|_| {
-            // The failure may concern files outside of this group, and the next `syncfs` would not report it again.
-            // Flushing an affected file does report it, so from now on files are flushed one by one.
-            self.sync_all_above = usize::MAX;
-        })
     }
 }
 

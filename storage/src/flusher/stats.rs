@@ -12,7 +12,6 @@ pub struct StorageStats {
     pub(super) grouped_jobs: AtomicU64,
     pub(super) grouped_files: AtomicU64,
     pub(super) largest_group: AtomicU64,
-    pub(super) whole_syncs: AtomicU64,
     pub(super) failed_groups: AtomicU64,
     pub(super) flush_micros: AtomicU64,
     pub(super) wal_flushes: AtomicU64,
@@ -37,8 +36,6 @@ pub struct StatsSnapshot {
     pub grouped_files: u64,
     /// Maximum number of jobs in one group.
     pub largest_group: u64,
-    /// Groups flushed by one `syncfs` instead of a flush of each file.
-    pub whole_syncs: u64,
     /// Group flushes that failed. Every log in such a group refuses writes until the process restarts.
     pub failed_groups: u64,
     /// Microseconds spent on flushes of groups.
@@ -65,7 +62,6 @@ impl StorageStats {
             grouped_jobs: counter(&self.grouped_jobs),
             grouped_files: counter(&self.grouped_files),
             largest_group: counter(&self.largest_group),
-            whole_syncs: counter(&self.whole_syncs),
             failed_groups: counter(&self.failed_groups),
             flush_micros: counter(&self.flush_micros),
             wal_flushes: counter(&self.wal_flushes),

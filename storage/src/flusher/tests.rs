@@ -85,11 +85,8 @@ struct Stage {
 
 impl Stage {
     fn new(options: StorageOptions) -> Self {
-        Self::on(SimDisk::new(1, FaultPlan::default()), options)
-    }
-
-    fn on(disk: SimDisk, options: StorageOptions) -> Self {
-        let threads = StorageThreads::start(options, Arc::new(disk.clone()), open(&disk)).unwrap();
+        let disk = SimDisk::new(1, FaultPlan::default());
+        let threads = StorageThreads::start(options, open(&disk)).unwrap();
         let ((report, outcomes), (began_tx, began), (go, go_rx)) = (bounded(1000), bounded(1000), bounded(1000));
         Self { disk, handle: threads.handle(), report, outcomes, began, go, gate: (began_tx, go_rx) }
     }
@@ -126,13 +123,9 @@ impl Stage {
     }
 }
 
-fn one_by_one() -> StorageOptions {
-    StorageOptions { sync_all_above: usize::MAX, ..StorageOptions::default() }
-}
-
 #[test]
 fn jobs_that_wait_during_a_flush_are_the_next_group() {
-    let stage = Stage::new(one_by_one());
+    let stage = Stage::new(StorageOptions::default());
     stage.flush(0, 1, stage.gated_file("f"));
     stage.began.recv().unwrap();
     for partition in 1..=5 {
@@ -153,12 +146,12 @@ fn jobs_that_wait_during_a_flush_are_the_next_group() {
     stage.handle.clone().stop().unwrap();
     let stats = handle.stats().snapshot();
     assert_eq!((stats.groups, stats.grouped_jobs, stats.grouped_files, stats.largest_group), (2, 6, 6, 5));
-    assert_eq!((stats.flushes_waiting, stats.whole_syncs, stats.failed_groups), (0, 0, 0));
+    assert_eq!((stats.flushes_waiting, stats.failed_groups), (0, 0));
 }
 
 #[test]
 fn a_file_is_flushed_once_for_all_jobs_of_its_group() {
-    let stage = Stage::new(one_by_one());
+    let stage = Stage::new(StorageOptions::default());
     stage.flush(0, 1, stage.gated_file("gate"));
     stage.began.recv().unwrap();
     let file = stage.gated_file("shared");
@@ -185,33 +178,19 @@ fn data_is_durable_when_the_job_is_done() {
 }
 
 #[test]
-fn many_files_are_flushed_by_one_sync() {
-    let stage = Stage::new(StorageOptions { sync_all_above: 3, ..StorageOptions::default() });
+fn each_file_of_a_large_group_is_flushed() {
+    let stage = Stage::new(StorageOptions::default());
     stage.flush(0, 1, stage.gated_file("gate"));
     stage.began.recv().unwrap();
-    for partition in 1..=4 {
-        stage.flush(partition, 1, stage.dirty_file(&partition.to_string()));
-    }
-    stage.go.send(()).unwrap();
-    (0..5).for_each(|_| stage.outcome().1.unwrap());
-    assert_eq!(stage.disk.calls(Operation::SyncAll), 1);
-    assert_eq!(stage.handle.stats().snapshot().whole_syncs, 1);
-}
-
-#[test]
-fn a_syncfs_that_hides_failures_is_not_used() {
-    let disk = SimDisk::new(1, FaultPlan { silent_sync_all: true, ..FaultPlan::default() });
-    let stage = Stage::on(disk, StorageOptions { sync_all_above: 0, ..StorageOptions::default() });
-    stage.disk.inject(Fault::new(Operation::SyncAll, 1));
-    stage.disk.inject(Fault::new(Operation::Flush, 1).on("bad"));
-    stage.flush(1, 1, stage.dirty_file("bad"));
-    assert!(stage.outcome().1.is_err(), "each file is flushed by itself");
-    assert_eq!(stage.disk.calls(Operation::SyncAll), 0);
+    (1..=100).for_each(|partition| stage.flush(partition, 1, stage.gated_file(&partition.to_string())));
+    (0..=100).for_each(|_| stage.go.send(()).unwrap());
+    (0..=100).for_each(|_| stage.outcome().1.unwrap());
+    assert_eq!(stage.began.len(), 100);
 }
 
 #[test]
 fn a_failed_flush_is_reported_to_its_whole_group_and_to_no_other() {
-    let stage = Stage::new(one_by_one());
+    let stage = Stage::new(StorageOptions::default());
     stage.flush(0, 1, stage.gated_file("gate"));
     stage.began.recv().unwrap();
     stage.disk.inject(Fault::new(Operation::Flush, 1).on("bad"));
@@ -237,7 +216,7 @@ fn a_failed_flush_is_reported_to_its_whole_group_and_to_no_other() {
 
 #[test]
 fn a_failed_flush_of_rewritten_records_makes_no_log_suspect() {
-    let stage = Stage::new(one_by_one());
+    let stage = Stage::new(StorageOptions::default());
     stage.disk.inject(Fault::new(Operation::Flush, 1).on("found"));
     let work = FlushWork { files: smallvec![stage.dirty_file("found")], upto: 1, epoch: 1, rewritten: true };
     stage.handle.flush(FlushJob { tp: tp(0), work, done: stage.done(0) }).unwrap();
@@ -245,20 +224,6 @@ fn a_failed_flush_of_rewritten_records_makes_no_log_suspect() {
     stage.handle.clone().stop().expect_err("such a stop is not clean");
     let wal = open(&stage.disk);
     assert!(wal.partition(tp(0)).is_none_or(|state| !state.suspect && state.flushed.is_none()));
-}
-
-#[test]
-fn after_a_failed_syncfs_files_are_flushed_one_by_one() {
-    // The failed `syncfs` also hits `bystander`, a dirty file outside of the flushed group. A second `syncfs` would
-    // report success, so only a flush of that file itself shows the error.
-    let stage = Stage::new(StorageOptions { sync_all_above: 0, ..StorageOptions::default() });
-    let bystander = stage.dirty_file("bystander");
-    stage.disk.inject(Fault::new(Operation::SyncAll, 1));
-    stage.flush(1, 1, stage.dirty_file("group"));
-    assert!(stage.outcome().1.is_err());
-    stage.flush(2, 1, bystander);
-    assert!(stage.outcome().1.is_err());
-    assert_eq!(stage.disk.calls(Operation::SyncAll), 1);
 }
 
 #[test]
@@ -276,7 +241,7 @@ fn records_are_durable_when_the_write_is_done() {
 
 #[test]
 fn a_flushed_offset_is_durable_with_the_next_flush_of_the_write_ahead_log() {
-    let stage = Stage::new(one_by_one());
+    let stage = Stage::new(StorageOptions::default());
     for upto in 1..=100 {
         stage.flush(0, upto, stage.dirty_file(&upto.to_string()));
         stage.outcome().1.unwrap();
@@ -292,7 +257,7 @@ fn a_flushed_offset_is_durable_with_the_next_flush_of_the_write_ahead_log() {
 
 #[test]
 fn a_truncation_voids_the_offset_of_a_flush_under_way() {
-    let stage = Stage::new(one_by_one());
+    let stage = Stage::new(StorageOptions::default());
     stage.flush(0, 20, stage.gated_file("f"));
     stage.began.recv().unwrap();
     stage.handle.write_wal(vec![wal::Record::Truncated { tp: tp(0), to: 10, epoch: 1 }], stage.done(100)).unwrap();
@@ -308,7 +273,7 @@ fn a_truncation_voids_the_offset_of_a_flush_under_way() {
 
 #[test]
 fn a_truncation_between_two_jobs_of_one_group_lowers_the_offset() {
-    let stage = Stage::new(one_by_one());
+    let stage = Stage::new(StorageOptions::default());
     stage.flush(9, 1, stage.gated_file("gate"));
     stage.began.recv().unwrap();
     stage.flush(0, 20, stage.dirty_file("a"));
@@ -323,7 +288,7 @@ fn a_truncation_between_two_jobs_of_one_group_lowers_the_offset() {
 
 #[test]
 fn a_failed_flush_stays_recorded_after_a_truncation_but_not_after_a_removal() {
-    let stage = Stage::new(one_by_one());
+    let stage = Stage::new(StorageOptions::default());
     stage.flush(9, 1, stage.gated_file("gate"));
     stage.began.recv().unwrap();
     stage.disk.inject(Fault::new(Operation::Flush, 1).on("bad"));
@@ -345,7 +310,7 @@ fn a_failed_flush_stays_recorded_after_a_truncation_but_not_after_a_removal() {
 
 #[test]
 fn a_forgotten_partition_does_not_come_back() {
-    let stage = Stage::new(one_by_one());
+    let stage = Stage::new(StorageOptions::default());
     stage.flush(0, 20, stage.gated_file("f"));
     stage.began.recv().unwrap();
     stage.handle.write_wal(vec![wal::Record::Forget { tp: tp(0) }], stage.done(100)).unwrap();
@@ -358,7 +323,7 @@ fn a_forgotten_partition_does_not_come_back() {
 
 #[test]
 fn a_failed_flush_of_the_write_ahead_log_closes_that_alone() {
-    let stage = Stage::new(one_by_one());
+    let stage = Stage::new(StorageOptions::default());
     stage.disk.inject(Fault::new(Operation::Flush, 1).on("journal"));
     let write = |epoch| {
         stage
@@ -401,7 +366,7 @@ fn a_slow_job_delays_no_flush_and_a_full_queue_refuses() {
 
 #[test]
 fn a_stop_finishes_waiting_jobs_and_refuses_later_ones() {
-    let stage = Stage::new(one_by_one());
+    let stage = Stage::new(StorageOptions::default());
     stage.flush(0, 1, stage.gated_file("gate"));
     stage.began.recv().unwrap();
     for partition in 1..=20 {
@@ -441,7 +406,7 @@ fn the_threads_work_over_a_real_disk() {
         let options = JournalOptions { room: 8 << 10, reserve: 4 << 10, ..JournalOptions::default() };
         Wal::open(&disk, Path::new("qstate"), options, start).unwrap()
     };
-    let threads = StorageThreads::start(StorageOptions::default(), Arc::clone(&disk), open()).unwrap();
+    let threads = StorageThreads::start(StorageOptions::default(), open()).unwrap();
     let files: Vec<_> = (0..6).map(|number| disk.create(Path::new(&number.to_string()), 8192, 8192).unwrap()).collect();
     let (report, outcomes) = bounded(1000);
     for upto in 1..=100 {

@@ -14,7 +14,7 @@ use super::handle::{Gate, JobMessage, Queues, StorageHandle};
 use super::job::StorageJob;
 use super::stats::StorageStats;
 use super::wal::{SharedWal, WalMessage};
-use crate::disk::{Disk, DiskError};
+use crate::disk::DiskError;
 use crate::wal::Wal;
 
 /// Number of threads for background jobs. Shrinking a file can block a thread for seconds on a busy disk. Meanwhile the
@@ -31,14 +31,11 @@ pub struct StorageOptions {
     pub flush_threads: usize,
     /// Threads for slow jobs; at least 1.
     pub disk_threads: usize,
-    /// A group with more files than this is flushed by one `syncfs`; `usize::MAX` means never. `syncfs` also writes the
-    /// dirty pages of other programs, so a data directory should have its own filesystem.
-    pub sync_all_above: usize,
 }
 
 impl Default for StorageOptions {
     fn default() -> Self {
-        Self { queue_capacity: 16_384, flush_threads: 4, disk_threads: 1, sync_all_above: 4 }
+        Self { queue_capacity: 16_384, flush_threads: 4, disk_threads: 1 }
     }
 }
 
@@ -62,11 +59,11 @@ fn spawn(name: &str, work: impl FnOnce() + Send + 'static) -> io::Result<JoinHan
 }
 
 impl StorageThreads {
-    /// Starts the threads over `disk`. They own the write-ahead log from here on.
+    /// Starts the threads. They own the write-ahead log from here on.
     ///
     /// # Errors
     /// A thread cannot be spawned by the operating system.
-    pub fn start(options: StorageOptions, disk: Arc<dyn Disk>, wal: Wal) -> io::Result<Self> {
+    pub fn start(options: StorageOptions, wal: Wal) -> io::Result<Self> {
         let capacity = options.queue_capacity.max(1);
         let (flushes, flush_queue) = bounded(capacity);
         let (wal_writes, wal_queue) = bounded(capacity);
@@ -81,15 +78,11 @@ impl StorageThreads {
         for (number, worker) in workers.into_iter().enumerate() {
             flush.push(spawn(&format!("flush-{}", number + 1), worker)?);
         }
-        // A `syncfs` that does not report failures would acknowledge records that were never written.
-        let sync_all_above = if disk.sync_all_reports() { options.sync_all_above } else { usize::MAX };
         let group = GroupCommit {
             queue: flush_queue,
-            disk,
             wal: Arc::clone(&shared_wal),
             stats: Arc::clone(&stats),
             helpers,
-            sync_all_above,
             wal_flush: WalFlushTimer::default(),
         };
         // Put the group commit's thread first in the join order: the helper threads exit only after it has ended.

@@ -12,7 +12,7 @@ use thiserror::Error;
 use super::identity::{self, Identity, NewIdentity};
 use super::joining::JOINING;
 use super::names;
-use crate::disk::{Disk, DiskError, OverlayDisk, RealDisk};
+use crate::disk::{Disk, DiskError, OverlayDisk, RealDisk, missing_durability};
 
 const LOCK: &str = "LOCK";
 
@@ -118,6 +118,12 @@ impl LockedDir {
         let lock = lock.map_err(failed("open"))?;
         take(&lock, root, FlockOperation::NonBlockingLockExclusive)?;
         let boot_id = boot_id(&lock).map_err(failed("read the boot id of"))?;
+        if let Some(cause) = missing_durability(root) {
+            tracing::warn!(
+                directory = %root.display(), cause,
+                "flushes do not reach a disk, so a power failure can lose acknowledged records"
+            );
+        }
         Ok(Self { disk: Arc::new(RealDisk::open(root)?), boot_id, lock })
     }
 

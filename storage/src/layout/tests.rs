@@ -196,7 +196,7 @@ fn a_crash_on_the_way_into_a_cluster_leaves_the_last_step_or_the_next() {
         let identity = open(&disk, 1).unwrap().identity().clone();
         disk.create_dir(Path::new("metadata")).unwrap();
         disk.create(Path::new("metadata/metadata-1.journal"), 1, 1).unwrap();
-        disk.sync_all().unwrap();
+        disk.write_back_all();
         (disk, Standing::Bound(identity))
     };
     let (disk, first) = false_start(0);

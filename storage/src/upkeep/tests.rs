@@ -60,7 +60,7 @@ fn written() -> (SimDisk, Log) {
     log.flushed(work.upto);
     let view = log.view();
     view.set_high_watermark(40);
-    disk.sync_all().unwrap();
+    disk.write_back_all();
     (disk, log)
 }
 

@@ -184,14 +184,6 @@ impl Disk for OverlayDisk {
         if self.has_dir(&self.names.lock(), dir) { Ok(()) } else { Err(not_found(dir)) }
     }
 
-    fn sync_all(&self) -> Result<(), DiskError> {
-        Ok(())
-    }
-
-    fn sync_all_reports(&self) -> bool {
-        self.base.sync_all_reports()
-    }
-
     fn space(&self) -> Result<Space, DiskError> {
         self.base.space()
     }

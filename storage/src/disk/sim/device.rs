@@ -78,6 +78,21 @@ impl SimDisk {
         Ok(())
     }
 
+    /// Writes all files and names to the disk, as the kernel does in the end.
+    pub fn write_back_all(&self) {
+        self.0.lock().write_back_all();
+    }
+
+    /// Lets the kernel's write-back of every dirty file fail. The next flush of each file reports that, once.
+    pub fn fail_write_back(&self) {
+        self.0.lock().fail_write_back();
+    }
+
+    /// Lets `reads` more reads pass, then drops all clean pages from the page cache.
+    pub fn evict_after(&self, reads: u64) {
+        self.0.lock().evict_after = Some(reads);
+    }
+
     /// How often an operation was called.
     #[must_use]
     pub fn calls(&self, operation: Operation) -> u64 {
@@ -137,24 +152,6 @@ impl Disk for SimDisk {
 
     fn sync_dir(&self, dir: &Path) -> Result<(), DiskError> {
         self.act(Operation::SyncDir, dir, |state| state.sync_dir(dir))
-    }
-
-    fn sync_all(&self) -> Result<(), DiskError> {
-        let mut state = self.0.lock();
-        match state.admit(Operation::SyncAll, Path::new("")) {
-            Ok(late) => {
-                state.sync_all();
-                finish(late)
-            }
-            Err(error) => {
-                state.fail_sync_all();
-                if state.plan.silent_sync_all { Ok(()) } else { Err(error) }
-            }
-        }
-    }
-
-    fn sync_all_reports(&self) -> bool {
-        !self.0.lock().plan.silent_sync_all
     }
 
     fn space(&self) -> Result<Space, DiskError> {

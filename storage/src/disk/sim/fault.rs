@@ -23,8 +23,6 @@ pub enum Operation {
     Remove,
     /// `Disk::sync_dir`.
     SyncDir,
-    /// `Disk::sync_all`.
-    SyncAll,
     /// `File::allocate`.
     Allocate,
     /// `File::write_at`.
@@ -57,7 +55,6 @@ impl Operation {
             Self::Rename => "rename",
             Self::Remove => "remove",
             Self::SyncDir => "fsync",
-            Self::SyncAll => "syncfs",
             Self::Allocate => "fallocate",
             Self::Write => "pwritev",
             Self::Read => "read",
@@ -140,14 +137,12 @@ pub struct FaultPlan {
     /// After this many calls have modified the disk, the power fails during the next one. That call and all later ones
     /// fail.
     pub power_off_after: Option<u64>,
-    /// Percentage of failing flushes, both of single files and of the whole disk.
+    /// Percentage of failing flushes of files.
     pub flush_failure_percent: u8,
     /// Percentage of writes after which the kernel writes back one dirty page of the file.
     pub write_back_percent: u8,
     /// Simulated duration of a flush in microseconds; `SimDisk::busy_micros` returns the sum.
     pub flush_micros: u64,
-    /// Whether a failed sync of the whole disk reports success, as `syncfs` did before Linux 5.8.
-    pub silent_sync_all: bool,
 }
 
 impl Default for FaultPlan {
@@ -159,7 +154,6 @@ impl Default for FaultPlan {
             flush_failure_percent: 0,
             write_back_percent: 10,
             flush_micros: 0,
-            silent_sync_all: false,
         }
     }
 }

@@ -23,7 +23,7 @@ pub(super) struct Inode {
     /// The file's length changes since the last successful flush, oldest first. As on a journalling filesystem, a power
     /// loss keeps only a prefix of this list.
     lengths: Vec<u64>,
-    /// Whether `sync_all` failed to write back this file. The next flush of the file reports that error, once.
+    /// Whether the kernel failed to write back this file. The next flush of the file reports that error, once.
     unreported: bool,
     /// Link count: the number of directory entries for this file that processes can see.
     pub(super) links: u32,
@@ -155,6 +155,17 @@ impl Inode {
             self.dirty.remove(&number);
             self.write_back(number);
         }
+    }
+
+    /// Drops the clean pages from the cache, so that reads show what the disk has. Pending length changes are persisted
+    /// first, as for a write-back.
+    pub(super) fn evict(&mut self) {
+        for len in std::mem::take(&mut self.lengths) {
+            self.apply_length(len);
+        }
+        self.cache.retain(|number, _| self.dirty.contains(number));
+        let clean = self.disk.iter().filter(|(number, _)| !self.dirty.contains(number));
+        self.cache.extend(clean.map(|(number, page)| (*number, page.clone())));
     }
 
     /// Records a write-back error, which the next flush of the file reports.

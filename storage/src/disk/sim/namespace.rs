@@ -122,7 +122,7 @@ impl Namespace {
         });
     }
 
-    pub(super) fn sync_all(&mut self) {
+    pub(super) fn write_back_all(&mut self) {
         for change in std::mem::take(&mut self.pending) {
             apply(&mut self.disk, &change);
         }

@@ -31,6 +31,8 @@ pub(super) struct State {
     /// Number of calls that modified the disk.
     changes: u64,
     pub(super) busy_micros: u64,
+    /// The number of reads after which the kernel drops all clean pages from its cache.
+    pub(super) evict_after: Option<u64>,
 }
 
 impl State {
@@ -46,6 +48,7 @@ impl State {
             calls: BTreeMap::new(),
             changes: 0,
             busy_micros: 0,
+            evict_after: None,
         }
     }
 
@@ -55,8 +58,16 @@ impl State {
     /// error. With `Err` it fails and has no effect.
     pub(super) fn admit(&mut self, operation: Operation, path: &Path) -> Result<Option<DiskError>, DiskError> {
         *self.calls.entry(operation).or_default() += 1;
-        if matches!(operation, Operation::Flush | Operation::SyncAll | Operation::SyncDir) {
+        if matches!(operation, Operation::Flush | Operation::SyncDir) {
             self.busy_micros += self.plan.flush_micros;
+        }
+        if operation == Operation::Read
+            && let Some(reads) = self.evict_after
+        {
+            self.evict_after = reads.checked_sub(1);
+            if reads == 0 {
+                self.inodes.values_mut().for_each(Inode::evict);
+            }
         }
         if let Some(limit) = self.plan.power_off_after {
             let first = self.changes == limit && operation.changes_disk();
@@ -73,8 +84,7 @@ impl State {
                 return Err(error);
             }
         }
-        let flushes = matches!(operation, Operation::Flush | Operation::SyncAll);
-        if flushes && self.random.chance(self.plan.flush_failure_percent) {
+        if operation == Operation::Flush && self.random.chance(self.plan.flush_failure_percent) {
             return Err(failure(operation, path, "injected fault"));
         }
         Ok(None)
@@ -242,15 +252,15 @@ impl State {
         Ok(())
     }
 
-    pub(super) fn sync_all(&mut self) {
+    pub(super) fn write_back_all(&mut self) {
         for inode in self.inodes.values_mut().filter(|inode| inode.has_dirty()) {
             inode.flush();
         }
-        self.names.sync_all();
+        self.names.write_back_all();
         self.collect();
     }
 
-    pub(super) fn fail_sync_all(&mut self) {
+    pub(super) fn fail_write_back(&mut self) {
         for inode in self.inodes.values_mut().filter(|inode| inode.has_dirty()) {
             inode.fail_flush(&mut self.random);
             inode.keep_error();

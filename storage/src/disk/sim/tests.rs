@@ -177,7 +177,7 @@ fn after_a_failed_flush_later_successes_guarantee_nothing() {
         file.write_at(0, &[&vec![2; 40_960]]).unwrap();
         assert!(matches!(file.flush(), Err(DiskError::Io { operation: "fdatasync", .. })));
         file.flush().unwrap();
-        disk.sync_all().unwrap();
+        disk.write_back_all();
         assert_eq!(contents(&disk, F), Some(vec![2; 40_960]), "the page cache still shows the bytes");
         lost |= contents(&disk.crash(CrashKind::Power), F) != Some(vec![2; 40_960]);
     }
@@ -185,13 +185,12 @@ fn after_a_failed_flush_later_successes_guarantee_nothing() {
 }
 
 #[test]
-fn a_failed_sync_of_everything_fails_every_dirty_file() {
+fn a_failed_write_back_fails_the_next_flush_of_every_dirty_file() {
     let disk = disk(3);
     let file = durable_file(&disk, F, 409_600, 1);
     file.write_at(0, &[&vec![2; 409_600]]).unwrap();
-    disk.inject(Fault::new(Operation::SyncAll, 1));
-    assert!(disk.sync_all().is_err());
-    disk.sync_all().unwrap();
+    disk.fail_write_back();
+    disk.write_back_all();
     assert!(file.flush().is_err(), "each file's own flush reports the failure, once");
     file.flush().unwrap();
     assert_ne!(contents(&disk.crash(CrashKind::Power), F), Some(vec![2; 409_600]));
@@ -265,7 +264,7 @@ enum Step {
     Write { sector: usize, sectors: usize },
     Zero { sector: usize, sectors: usize },
     Flush,
-    SyncAll,
+    WriteBackAll,
 }
 
 const SECTORS: usize = 40;
@@ -275,7 +274,7 @@ fn step() -> impl Strategy<Value = Step> {
         6 => (0..SECTORS, 1..12_usize).prop_map(|(sector, sectors)| Step::Write { sector, sectors }),
         1 => (0..SECTORS, 1..12_usize).prop_map(|(sector, sectors)| Step::Zero { sector, sectors }),
         1 => Just(Step::Flush),
-        1 => Just(Step::SyncAll),
+        1 => Just(Step::WriteBackAll),
     ]
 }
 
@@ -300,8 +299,12 @@ fn run(disk: &SimDisk, steps: &[Step]) -> Vec<BTreeSet<u8>> {
                     last[at] = byte;
                 }
             }
-            Step::Flush | Step::SyncAll => {
-                if matches!(step, Step::Flush) { file.flush() } else { disk.sync_all() }.unwrap();
+            Step::Flush | Step::WriteBackAll => {
+                if matches!(step, Step::Flush) {
+                    file.flush().unwrap()
+                } else {
+                    disk.write_back_all()
+                }
                 possible = last.iter().map(|byte| BTreeSet::from([*byte])).collect();
             }
         }

@@ -42,7 +42,7 @@ impl Stage {
 
 #[test]
 fn an_offset_flushed_while_the_disk_was_full_is_recorded_later() {
-    let stage = Stage::new(one_by_one());
+    let stage = Stage::new(StorageOptions::default());
     let file = stage.dirty_file("data");
     stage.fill();
     stage.flush(0, 7, file);
@@ -53,7 +53,7 @@ fn an_offset_flushed_while_the_disk_was_full_is_recorded_later() {
 
 #[test]
 fn a_flush_that_failed_while_the_disk_was_full_is_recorded_later_with_earlier_flushed_offsets() {
-    let stage = Stage::new(one_by_one());
+    let stage = Stage::new(StorageOptions::default());
     let [other, good, bad, late] = ["other", "good", "bad", "late"].map(|name| stage.dirty_file(name));
     stage.fill();
     let flush = |partition, upto, file| {
@@ -73,7 +73,7 @@ fn a_flush_that_failed_while_the_disk_was_full_is_recorded_later_with_earlier_fl
 
 #[test]
 fn a_removal_voids_a_suspect_record_that_waits_for_room() {
-    let stage = Stage::new(one_by_one());
+    let stage = Stage::new(StorageOptions::default());
     let bad = stage.dirty_file("bad");
     stage.fill();
     stage.disk.inject(Fault::new(Operation::Flush, 1).on("bad"));
