@@ -301,6 +301,14 @@ mod table {
             Storage::TrustFlushedNote,
             Test("storage/src/log/tests.rs: a_log_that_counts_as_flushed_after_a_failed_flush_is_noticed"),
         ),
+        (
+            Storage::SkipLargeRewrite,
+            Test("storage/src/log/tests/rewrite.rs: a_start_makes_exactly_the_records_durable_that_it_keeps"),
+        ),
+        (
+            Storage::TrustRewrittenBytes,
+            Test("storage/src/log/tests/rewrite.rs: a_start_makes_exactly_the_records_durable_that_it_keeps"),
+        ),
         (Storage::NoDirectorySync, Simulator),
         (
             Storage::KeepSnapshotsAboveTruncation,

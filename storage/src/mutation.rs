@@ -31,6 +31,10 @@ pub enum Mutation {
     TrustSuspect,
     /// Recovery truncates a log after a failed flush, but does not report that acknowledged records may be lost.
     TrustFlushedNote,
+    /// Recovery does not rewrite many unflushed records, although they may have been acknowledged as flushed.
+    SkipLargeRewrite,
+    /// Recovery does not check the bytes that it has rewritten, although the kernel may have dropped their pages.
+    TrustRewrittenBytes,
     /// The first flush of a new segment does not sync its directory entry.
     NoDirectorySync,
     /// Producer snapshots above a truncation are kept.

@@ -131,9 +131,14 @@ pub(super) fn create(disk: &dyn Disk, names: &Names, options: &JournalOptions) -
 
 /// Reads the file of `generation` and truncates a torn tail, durably.
 pub(super) fn open(disk: &dyn Disk, names: &Names, generation: u64) -> Result<Opened, JournalError> {
-    let found = read(disk, names, generation)?;
-    found.zero_tail()?;
-    found.rewrite()?;
+    // The bytes that fail the second check are dirty, so they stay. Each round therefore ends the journal earlier.
+    let found = loop {
+        let found = read(disk, names, generation)?;
+        found.zero_tail()?;
+        if found.rewrite()? {
+            break found;
+        }
+    };
     let report = found.report(generation);
     let Found { file, header, scan, .. } = found;
     let writer = Writer::new(file, generation, header.snapshot_end, scan.end);
@@ -175,11 +180,20 @@ impl Found {
     ///
     /// If a flush failed in the previous process, their pages may be marked clean in the page cache although they are
     /// missing on the disk. No flush would write them unless they are made dirty again (consensus rules, 2.2).
-    fn rewrite(&self) -> Result<(), DiskError> {
+    ///
+    /// Returns `false` if the kernel has dropped such a page since the scan, so that older bytes were written.
+    fn rewrite(&self) -> Result<bool, DiskError> {
         let from = self.scan.durable.max(self.header.snapshot_end);
-        let Some(len) = self.scan.end.checked_sub(from).filter(|len| *len > 0) else { return Ok(()) };
+        let Some(len) = self.scan.end.checked_sub(from).filter(|len| *len > 0) else { return Ok(true) };
         let bytes = self.file.read(from, usize::try_from(len).unwrap_or(usize::MAX))?.to_vec();
-        self.file.write_at(from, &[&bytes])
+        self.file.write_at(from, &[&bytes])?;
+        let written = self.file.read(0, usize::try_from(self.scan.end).unwrap_or(usize::MAX))?;
+        Ok(self.is_as_scanned(&written))
+    }
+
+    #[mutation(TrustRewrittenBytes => true)]
+    fn is_as_scanned(&self, bytes: &[u8]) -> bool {
+        Scan::run(bytes, &self.header).end == self.scan.end
     }
 }
 

@@ -364,6 +364,27 @@ fn records_left_in_the_page_cache_by_a_failed_flush_are_written_again() {
     }
 }
 
+#[test]
+fn a_page_that_is_dropped_while_the_journal_opens_ends_it() {
+    let mut shortest = usize::MAX;
+    for (seed, reads) in (0..10).flat_map(|seed| (0..4).map(move |reads| (seed, reads))) {
+        let disk = new_disk(seed, FaultPlan::default());
+        let (mut journal, _, _) = open(&disk).unwrap();
+        journal.append(&[&record(1, 3900), &record(2, 3900), &record(3, 3900)]).unwrap();
+        disk.inject(Fault::new(Operation::Flush, 1).on("j/"));
+        journal.flush().unwrap_err();
+        let disk = disk.crash(CrashKind::Process);
+        disk.evict_after(reads);
+        let (mut journal, mut found, _) = open(&disk).unwrap();
+        shortest = shortest.min(found.len());
+        journal.append(&[b"last"]).unwrap();
+        journal.flush().unwrap();
+        found.push(b"last".to_vec());
+        assert_eq!(open(&disk.crash(CrashKind::Power)).unwrap().1, found, "seed {seed}, after {reads} reads");
+    }
+    assert!(shortest < 3, "no page was dropped");
+}
+
 /// The process dies after renaming a snapshot's file but before syncing the directory. The next process must sync it,
 /// or a power loss could undo the rename and lose the records appended since.
 #[test]

@@ -2,6 +2,7 @@
 
 mod corrupt_end;
 mod deletion;
+mod rewrite;
 mod transactions;
 
 use std::path::Path;

@@ -4,6 +4,7 @@
 mod epochs;
 mod files;
 mod open;
+mod rewrite;
 mod scan;
 mod sealed;
 mod truncate;

@@ -1,6 +1,7 @@
 //! Opens a log: loads its segments in order, scans the segments that may hold unflushed records, and truncates whatever
 //! follows the last valid batch.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -9,6 +10,7 @@ use millrace_types::{LeaderEpoch, Now, Offset, TopicPartition};
 
 use super::epochs::{Epochs, merge};
 use super::files::{Files, remove_segment};
+use super::rewrite::Rewrite;
 use super::scan::{Bad, Expected, scan};
 use super::{Known, Recovery, TruncatedTail};
 use crate::config::LogConfig;
@@ -20,11 +22,8 @@ use crate::producer_state::{ProducerState, find_aborted, rebuild};
 use crate::segment::{Content, FileKind, Home, Segment, file_name};
 use crate::wal;
 
-/// Maximum bytes of unflushed records that recovery rewrites in place.
-///
-/// A failed flush may have marked their pages clean without writing them, and rewriting makes the pages dirty again. If
-/// there are more bytes, nothing is rewritten.
-const REWRITE_MAX: u64 = 64 << 20;
+/// How often a log is scanned at most, if pages of it are dropped each time.
+const MAX_SCANS: usize = 8;
 
 /// The reason reported when a valid batch is truncated because a flush failed.
 const UNFLUSHED: &str = "a flush failed: the data in the page cache may not be on the disk";
@@ -60,6 +59,24 @@ pub(crate) fn open(
     known: &Known,
     now: Now,
 ) -> Result<Opened, LogError> {
+    let mut known = Cow::Borrowed(known);
+    for _ in 0..MAX_SCANS {
+        if let Some(opened) = try_open(home, partition, config, &known, now)? {
+            return Ok(opened);
+        }
+        known.to_mut().clean = false;
+    }
+    Err(LogError::Layout(format!("{}: the records change while they are read", home.dir.display())))
+}
+
+/// Returns `None` if the page cache has lost a part of the scanned records.
+fn try_open(
+    home: &Home,
+    partition: TopicPartition,
+    config: &LogConfig,
+    known: &Known,
+    now: Now,
+) -> Result<Option<Opened>, LogError> {
     let start = known.log_start.unwrap_or(0).max(0);
     let files = Files::list(home)?;
     let listed = files.is_some();
@@ -95,10 +112,13 @@ pub(crate) fn open(
     opening.check_end(start)?;
     if opening.corruption.is_none() {
         opening.truncate(&files, &rest, listed)?;
-        opening.rewritten = opening.rewrite()?;
+        match opening.rewrite()? {
+            Rewrite::Stale => return Ok(None),
+            rewrite => opening.rewritten = rewrite == Rewrite::Done,
+        }
     }
     opening.snapshots = opening.useful_snapshots(&files);
-    opening.finish(partition, start)
+    opening.finish(partition, start).map(Some)
 }
 
 /// The bad bytes at the end of a segment.
@@ -298,31 +318,6 @@ impl Opening<'_> {
             (self.next, self.tail) = (start, None);
         }
         Ok(())
-    }
-
-    /// Rewrites the records above the flushed offset, so that the next flush covers them.
-    ///
-    /// The previous process may have died after a failed flush, before it recorded the failure in the WAL. The pages
-    /// are then clean in the cache but missing on disk, and no later flush would write them.
-    ///
-    /// Returns `false` without rewriting if these records exceed `REWRITE_MAX` bytes. Only a topic that acknowledges
-    /// records before flushing them has that many.
-    fn rewrite(&self) -> Result<bool, DiskError> {
-        let is_unflushed = |segment: &&Arc<Segment>| segment.next() > self.flushed() && segment.used() > 0;
-        let mut ranges = Vec::new();
-        for segment in self.segments.iter().filter(is_unflushed) {
-            let start = segment.position_of(self.flushed());
-            ranges.push((segment.clone(), start, segment.used() - start));
-        }
-        if ranges.iter().map(|(_, _, len)| len).sum::<u64>() > REWRITE_MAX {
-            return Ok(false);
-        }
-        for (segment, start, len) in ranges {
-            let file = segment.file()?;
-            let bytes = file.read(start, usize::try_from(len).unwrap_or(usize::MAX))?;
-            file.write_at(start, &[&bytes])?;
-        }
-        Ok(true)
     }
 
     pub(super) fn has(&self, base: Offset) -> bool {
