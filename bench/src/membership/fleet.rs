@@ -22,11 +22,13 @@ const BROKERS: u16 = 6;
 /// How many lines from the end of each broker's log are shown after a failure.
 const LOG_LINES: usize = 15;
 
-/// Brokers on the loopback address. They are started one after the other, so broker `n` gets the id `n`.
+/// Brokers on the loopback address. Broker `n` has the id `n`.
 #[derive(Debug)]
 pub(super) struct Fleet {
     program: PathBuf,
     port: u16,
+    /// Further settings of every broker, each as `KEY=VALUE`.
+    pub(super) settings: &'static [&'static str],
     running: BTreeMap<u16, Process>,
     /// Declared after `running`, so that the brokers are killed before the folder is deleted.
     folder: Folder,
@@ -36,7 +38,7 @@ impl Fleet {
     pub(super) fn new(options: &Membership) -> Result<Self, BenchError> {
         let folder = Folder::make(options.folder.as_deref(), "membership").map_err(failed(1, "make the folder of"))?;
         let program = std::path::absolute(&options.millrace).map_err(failed(1, "find the program of"))?;
-        Ok(Self { program, port: options.port, running: BTreeMap::new(), folder })
+        Ok(Self { program, port: options.port, settings: &[], running: BTreeMap::new(), folder })
     }
 
     /// The address of broker `n` for clients.
@@ -56,7 +58,7 @@ impl Fleet {
     /// Starts broker `n`, which joins a running broker if there is one, and waits until it answers clients.
     pub(super) fn start(&mut self, n: u16) -> Result<(), BenchError> {
         let mut command = Command::new(&self.program);
-        command.args(["serve", "--peer", &self.socket(n, 1)]);
+        command.args(["serve", "--broker-id", &n.to_string(), "--peer", &self.socket(n, 1)]);
         if let Some(seed) = self.running.keys().next() {
             command.args(["--join", &self.socket(*seed, 1)]);
         }
@@ -82,6 +84,7 @@ impl Fleet {
 
     fn spawn(&mut self, n: u16, mut command: Command) -> Result<(), BenchError> {
         command.args(["--listen", &self.address(n), "--admin", &self.socket(n, 2)]);
+        command.args(self.settings.iter().flat_map(|setting| ["--set", setting]));
         command.args(["--set", "group.initial.rebalance.delay.ms=0", "--data-dir"]);
         command.arg(self.folder.path().join(n.to_string()));
         let log = File::options().append(true).create(true).open(self.log(n)).map_err(failed(n, "open the log of"))?;
@@ -101,6 +104,16 @@ impl Fleet {
         let mut process = self.take(n)?;
         process.signal(Signal::KILL).map_err(failed(n, "signal"))?;
         Ok(process)
+    }
+
+    /// Removes the data of broker `n`, which must not be running.
+    pub(super) fn wipe(&self, n: u16) -> Result<(), BenchError> {
+        std::fs::remove_dir_all(self.folder.path().join(n.to_string())).map_err(failed(n, "remove the data of"))
+    }
+
+    /// The running brokers.
+    pub(super) fn running(&self) -> Vec<u16> {
+        self.running.keys().copied().collect()
     }
 
     /// Waits until broker `n` has exited by itself, as a removed broker does.
@@ -127,11 +140,20 @@ impl Fleet {
     /// Waits until broker `n` reports `brokers` reachable brokers and `acceptors` voters of the metadata log.
     pub(super) fn await_size(&self, n: u16, brokers: usize, acceptors: usize) -> Result<(), BenchError> {
         until(&format!("the cluster has not reached {brokers} brokers and {acceptors} acceptors"), || {
-            let status = self.cluster(n, "status --json").ok().and_then(|text| serde_json::from_str(&text).ok());
-            let status: Value = status.unwrap_or_default();
+            let status = self.status(n);
             let reachable = status["brokers"].as_array().into_iter().flatten().filter(|one| one["reachable"] == true);
             reachable.count() == brokers && status["acceptors"].as_array().map(Vec::len) == Some(acceptors)
         })
+    }
+
+    /// Waits until broker `n` reports no operation in progress.
+    pub(super) fn await_operations(&self, n: u16) -> Result<(), BenchError> {
+        until("an operation has not ended", || self.status(n)["operations"].as_array().is_some_and(Vec::is_empty))
+    }
+
+    /// The state of the cluster as broker `n` reports it, or null if it does not answer.
+    fn status(&self, n: u16) -> Value {
+        self.cluster(n, "status --json").ok().and_then(|text| serde_json::from_str(&text).ok()).unwrap_or_default()
     }
 
     /// Runs `millrace` with `line`, split at spaces, as its arguments. Returns the standard output.

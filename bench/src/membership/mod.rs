@@ -1,6 +1,7 @@
 //! Measures what clients notice while brokers join, leave and die. The tool starts the brokers, and drives them by the
 //! command line of `millrace`, as an operator would.
 
+mod churn;
 mod decisions;
 mod fleet;
 mod resize;
@@ -23,6 +24,8 @@ enum Story {
     Replace,
     /// Three brokers of `--previous` are upgraded, set back and upgraded again, under load. Then a fourth joins.
     Upgrade,
+    /// Copiers write transactions, also to a compacted topic, while brokers are killed, wiped, added and removed.
+    Churn,
     /// One of three brokers is killed, and a topic is created through a survivor.
     Kill,
     /// A topic is created, and five brokers are asked for it until all know it.
@@ -50,6 +53,9 @@ pub(crate) struct Membership {
     /// The records per second of each producer.
     #[arg(long, default_value_t = 200, value_parser = clap::value_parser!(u64).range(1..=100_000))]
     rate: u64,
+    /// The seconds of load in `churn`.
+    #[arg(long, default_value_t = 120, value_parser = clap::value_parser!(u32).range(1..=86_400))]
+    seconds: u32,
     /// The kills of each broker in `kill`; `spread` creates twenty times as many topics.
     #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u32).range(1..=1_000))]
     trials: u32,
@@ -81,6 +87,7 @@ pub(crate) fn run(options: &Membership) -> Result<(), BenchError> {
             Story::Resize => resize::grow_and_shrink(options, &mut fleet),
             Story::Replace => resize::replace_all(options, &mut fleet),
             Story::Upgrade => resize::upgrade(options, &mut fleet),
+            Story::Churn => churn::run(options, &mut fleet),
             Story::Kill => decisions::after_kills(options, &mut fleet),
             Story::Spread => decisions::spread(options, &mut fleet),
         };

@@ -71,7 +71,11 @@ pub(crate) fn run(
             with_topic(stage, "probe", &probe, |probe| compaction::run(options, stage, probe, &runtime, brokers))
         }
         Scenario::ExactlyOnce(options) => with_topic(stage, "output", &options.topic, |output| {
-            exactly_once::run(options, stage, output, &runtime, brokers)
+            let run = |table: Option<&str>| exactly_once::run(options, stage, (output, table), &runtime, brokers);
+            if !options.table {
+                return run(None);
+            }
+            with_topic(stage, "table", &exactly_once::table_topic(&options.topic), |table| run(Some(table)))
         }),
     }
 }

@@ -223,6 +223,10 @@ pub(crate) struct ExactlyOnce {
     /// copier wait for the brokers' session timeout.
     #[arg(long, value_enum, default_value_t = Protocol::Classic)]
     pub(super) protocol: Protocol,
+    /// Let the copiers also write each record to a compacted topic, which must end with the last value of each key.
+    /// The brokers need a short `log.cleaner.backoff.ms`.
+    #[arg(long)]
+    pub(super) table: bool,
     /// Average seconds between two kills. With `crash`, copiers and brokers take turns.
     #[arg(long, default_value = "2", value_parser = seconds)]
     pub(super) kill_every: Duration,

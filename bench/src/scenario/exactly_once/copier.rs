@@ -27,6 +27,8 @@ pub(crate) struct Copier {
     pub(super) protocol: Protocol,
     #[arg(value_parser = seconds)]
     pub(super) timeout: Duration,
+    /// A compacted topic that gets every record too.
+    pub(super) table: Option<String>,
 }
 
 impl Copier {
@@ -34,7 +36,8 @@ impl Copier {
     pub(super) fn arguments(&self) -> Vec<String> {
         let protocol = self.protocol.to_possible_value().map(|value| value.get_name().to_owned()).unwrap_or_default();
         let (number, timeout) = (self.number.to_string(), self.timeout.as_secs_f64().to_string());
-        ["copier", &self.bootstrap, &self.input, &self.output, &number, &protocol, &timeout].map(str::to_owned).into()
+        let always = ["copier", &self.bootstrap, &self.input, &self.output, &number, &protocol, &timeout];
+        always.into_iter().chain(self.table.as_deref()).map(str::to_owned).collect()
     }
 }
 
@@ -76,7 +79,7 @@ async fn copy(options: &Copier) -> Result<(), ClientError> {
         }
         count += 1;
         let is_doomed = count % ABORT_EVERY == 0;
-        match write(&mut producer, &consumer, &records, &options.output, is_doomed).await {
+        match write(&mut producer, &consumer, &records, options, is_doomed).await {
             Ok(()) if !is_doomed => {}
             Err(error) if !error.is_abortable() => return Err(error),
             _ => {
@@ -92,14 +95,16 @@ async fn write(
     producer: &mut TransactionalProducer,
     consumer: &Consumer,
     records: &[ConsumerRecord],
-    output: &str,
+    options: &Copier,
     is_doomed: bool,
 ) -> Result<(), ClientError> {
     producer.begin()?;
-    let empty = ProducerRecord::to(output);
-    for record in records {
-        let value = if is_doomed { Some(Bytes::from_static(DOOMED)) } else { record.value.clone() };
-        producer.send(ProducerRecord { key: record.key.clone(), value, ..empty.clone() }).await?;
+    for topic in [&options.output].into_iter().chain(&options.table) {
+        let empty = ProducerRecord::to(topic.as_str());
+        for record in records {
+            let value = if is_doomed { Some(Bytes::from_static(DOOMED)) } else { record.value.clone() };
+            producer.send(ProducerRecord { key: record.key.clone(), value, ..empty.clone() }).await?;
+        }
     }
     producer.send_offsets(consumer.group_offsets()?).await?;
     if is_doomed { producer.flush().await } else { producer.commit().await }

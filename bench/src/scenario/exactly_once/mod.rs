@@ -6,8 +6,10 @@
 mod copier;
 mod copiers;
 mod flow;
+mod kills;
 mod ledger;
 mod stable;
+mod table;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -15,17 +17,17 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use millrace_client::TopicPartition;
-use millrace_types::Random;
 use tokio::runtime::Runtime;
 use tokio::task::JoinHandle;
 
 pub(crate) use self::copier::{Copier, run_copier};
 use self::copiers::Copiers;
+pub(super) use self::table::topic as table_topic;
 use super::{ExactlyOnce, Killable, Measured, Stage, since};
-use crate::clock::{Window, now_ns, unix_ms};
+use crate::clock::{Window, now_ns};
 use crate::error::BenchError;
 use crate::process::Meter;
-use crate::tally::{Outcome, Tally};
+use crate::tally::Tally;
 
 /// Time without new output after which the missing records count as lost.
 const PATIENCE: Duration = Duration::from_secs(90);
@@ -47,7 +49,7 @@ struct Progress {
 pub(super) fn run(
     options: &ExactlyOnce,
     stage: &Stage,
-    output: &str,
+    (output, table): (&str, Option<&str>),
     runtime: &Runtime,
     brokers: Option<&mut dyn Killable>,
 ) -> Result<Measured, BenchError> {
@@ -59,6 +61,7 @@ pub(super) fn run(
         number,
         protocol,
         timeout,
+        table: table.map(str::to_owned),
     };
     let mut copiers = Copiers::start((0..options.copiers).map(copier))?;
     let tally = Tally::new(Window::new(now_ns(), Duration::ZERO, options.duration));
@@ -72,7 +75,7 @@ pub(super) fn run(
     let feeder = runtime.spawn(flow::feed(stage.clone(), options.rate, Arc::clone(&progress)));
     // A restarted broker is another process, so the measured processes would miss a part of the work.
     let meter = brokers.is_none().then(|| Meter::start(&stage.pids));
-    let mut outcome = disturb(options, progress.tally.window.until, &mut copiers, brokers)?;
+    let mut outcome = kills::disturb(options, progress.tally.window.until, &mut copiers, brokers)?;
     let broker = meter.and_then(Meter::stop);
     join(runtime, feeder)?;
     await_output(&progress, &mut copiers, || verifier.is_finished())?;
@@ -92,41 +95,10 @@ pub(super) fn run(
     // The verifier has ended if nobody receives, and the next line returns its error.
     let _ignored = send_ends.send(ends);
     outcome.merge(join(runtime, verifier)?);
-    Ok(Measured { tally: Arc::into_inner(progress).ok_or(BenchError::Worker)?.tally, outcome, broker })
-}
-
-/// Kills copiers, and brokers if allowed, at random moments until the time `until`.
-fn disturb(
-    options: &ExactlyOnce,
-    until: u64,
-    copiers: &mut Copiers,
-    mut brokers: Option<&mut dyn Killable>,
-) -> Result<Outcome, BenchError> {
-    let mut random = Random::new(unix_ms().unsigned_abs());
-    let (mut copier_kills, mut broker_kills) = (0u32, 0u32);
-    loop {
-        let (begun, pause) = (now_ns(), options.kill_every / 2 + random.delay_below(options.kill_every));
-        while since(begun) < pause && now_ns() < until {
-            copiers.revive()?;
-            std::thread::sleep(POLL.min(pause));
-        }
-        if now_ns() >= until {
-            break;
-        }
-        if let Some(brokers) = brokers.as_deref_mut().filter(|_| broker_kills < copier_kills) {
-            let ids = brokers.ids();
-            let id = ids.get(random.below(ids.len())).copied().unwrap_or(1);
-            brokers.crash(id, random.delay_below(options.kill_every))?;
-            broker_kills += 1;
-        } else {
-            copiers.replace(random.below(options.copiers as usize), random.below(4) == 0)?;
-            copier_kills += 1;
-        }
+    if let Some(table) = table {
+        outcome.merge(runtime.block_on(table::verify(stage, table, progress.sent.load(Ordering::SeqCst)))?);
     }
-    let mut outcome = Outcome::default();
-    outcome.higher_is_better("copiers killed or fenced", f64::from(copier_kills));
-    outcome.higher_is_better("brokers killed", f64::from(broker_kills));
-    Ok(outcome)
+    Ok(Measured { tally: Arc::into_inner(progress).ok_or(BenchError::Worker)?.tally, outcome, broker })
 }
 
 /// Waits until all input is in the output, or the output has not grown for a long time.
