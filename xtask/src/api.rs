@@ -1,4 +1,4 @@
-//! Compares the public interface of the client crate with that of the last release, with cargo-semver-checks.
+//! Compares the public interface of the client crate with that of each release, with cargo-semver-checks.
 
 use std::path::Path;
 use std::process::{Command, Stdio};
@@ -25,31 +25,36 @@ struct Metadata {
     release: Release,
 }
 
-/// The last release, from the workspace's Cargo.toml.
+/// The releases, from the workspace's Cargo.toml.
 #[derive(Deserialize)]
 struct Release {
-    commit: String,
+    commits: Vec<String>,
 }
 
-/// Fails if the client's public API has a breaking change since the last release.
+/// Fails if the client's public API has a breaking change since any release.
 pub(crate) fn run(root: &Path) -> Result<(), String> {
     let manifest = std::fs::read_to_string(root.join("Cargo.toml")).map_err(|error| format!("Cargo.toml: {error}"))?;
-    let commit = released(&manifest)?;
+    let commits = released(&manifest)?;
     if cargo::output(root, &["semver-checks", "--version"]).is_err() {
         return Err("cargo-semver-checks is not installed: `cargo install --locked cargo-semver-checks`".to_owned());
     }
-    if !is_known(root, &commit) {
-        return Err(format!("the last release, {commit}, is not in this clone: `git fetch --unshallow`"));
+    for commit in commits {
+        if !is_known(root, &commit) {
+            return Err(format!("the release {commit} is not in this clone: `git fetch --unshallow`"));
+        }
+        println!("comparing {PACKAGE} with {commit}");
+        // Without `--release-type`, a new version number of the crate would permit breaking changes.
+        let check = ["semver-checks", "--package", PACKAGE, "--release-type", "minor", "--baseline-rev", &commit];
+        cargo::run(root, &check, &[])?;
     }
-    println!("comparing {PACKAGE} with {commit}");
-    cargo::run(root, &["semver-checks", "--package", PACKAGE, "--baseline-rev", &commit], &[])
+    Ok(())
 }
 
-/// Returns the commit of the last release.
-fn released(manifest: &str) -> Result<String, String> {
+/// Returns the commits of the releases.
+fn released(manifest: &str) -> Result<Vec<String>, String> {
     let manifest: Manifest =
         toml::from_str(manifest).map_err(|error| format!("Cargo.toml, [workspace.metadata.release]: {error}"))?;
-    Ok(manifest.workspace.metadata.release.commit)
+    Ok(manifest.workspace.metadata.release.commits)
 }
 
 fn is_known(root: &Path, commit: &str) -> bool {
@@ -63,10 +68,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_manifest_names_the_last_release() {
+    fn the_manifest_names_the_releases() {
         let manifest = std::fs::read_to_string(crate::root().join("Cargo.toml")).unwrap();
-        let commit = released(&manifest).unwrap();
-        assert!(commit.len() == 40 && commit.bytes().all(|byte| byte.is_ascii_hexdigit()), "{commit}");
+        let commits = released(&manifest).unwrap();
+        let is_hash = |commit: &String| commit.len() == 40 && commit.bytes().all(|byte| byte.is_ascii_hexdigit());
+        assert!(!commits.is_empty() && commits.iter().all(is_hash), "{commits:?}");
         assert!(released("[workspace]\n").is_err());
     }
 }

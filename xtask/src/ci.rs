@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::time::Instant;
 
-use crate::{cargo, docs, licences, tidy};
+use crate::{cargo, docs, licences, seeds, tidy};
 
 /// Crates that may not depend on any of [`IMPURE_DEPENDENCIES`], directly or indirectly.
 const PURE_CRATES: &[&str] = &[
@@ -35,7 +35,8 @@ pub(crate) fn run(root: &Path, skip_tests: bool) -> Result<(), String> {
         cargo::run(root, &["doc", "--workspace", "--no-deps", "--locked"], &[("RUSTDOCFLAGS", "-D warnings")])
     })?;
     step("licences, bans and sources", || licences::run(root))?;
-    step("generated documents", || docs::run(root, true))
+    step("generated documents", || docs::run(root, true))?;
+    step("fresh seeds", || seeds::few(root))
 }
 
 /// Formats the sources and writes the generated documents.
@@ -44,7 +45,8 @@ pub(crate) fn fix(root: &Path) -> Result<(), String> {
     docs::run(root, false)
 }
 
-fn step(name: &str, work: impl FnOnce() -> Result<(), String>) -> Result<(), String> {
+/// Runs `work` between two lines with its name, and prints its result and duration.
+pub(crate) fn step(name: &str, work: impl FnOnce() -> Result<(), String>) -> Result<(), String> {
     println!("==> {name}");
     let start = Instant::now();
     let result = work().map_err(|message| format!("{name}: {message}"));

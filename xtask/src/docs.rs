@@ -10,10 +10,10 @@
 //! ```
 
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::Command;
 
-use crate::cargo;
+use crate::programs::Programs;
 
 /// Documents with a generated part, and the argument of `millrace docs` that prints it.
 const DOCUMENTS: &[(&str, &str)] =
@@ -23,7 +23,7 @@ const END: &str = "<!-- end of the generated part -->";
 /// Regenerates the generated parts of the documents. If `check` is set, writes nothing and fails if a part is out of
 /// date.
 pub(crate) fn run(root: &Path, check: bool) -> Result<(), String> {
-    let broker = build_broker(root)?;
+    let broker = Programs::build(root)?.binary("millrace")?;
     let mut stale = Vec::new();
     for (path, topic) in DOCUMENTS {
         let file = root.join(path);
@@ -45,20 +45,6 @@ pub(crate) fn run(root: &Path, check: bool) -> Result<(), String> {
     } else {
         Err(format!("out of date: {}; `cargo xtask docs` writes them", stale.join(", ")))
     }
-}
-
-/// Builds the `millrace` binary, and returns its path.
-///
-/// It is built the way `cargo test --workspace` builds it. `cargo build` would select other features of the
-/// dependencies, and so compile all of them a second time.
-fn build_broker(root: &Path) -> Result<PathBuf, String> {
-    // Any integration test of the broker makes cargo build the binary. `garbage` is a small one.
-    let arguments = ["test", "--workspace", "--locked", "--no-run", "--test", "garbage", "--message-format", "json"];
-    let messages = cargo::output(root, &arguments)?;
-    let artifacts = serde_json::Deserializer::from_slice(&messages).into_iter::<serde_json::Value>().flatten();
-    let mut binaries = artifacts.filter(|artifact| artifact["target"]["name"] == "millrace");
-    let path = binaries.find_map(|binary| binary["executable"].as_str().map(PathBuf::from));
-    path.ok_or_else(|| "cargo has not built the binary `millrace`".to_owned())
 }
 
 /// Returns the output of `millrace docs TOPIC`.

@@ -5,9 +5,13 @@ mod api;
 mod cargo;
 mod ci;
 mod docs;
+mod fuzz;
 mod licences;
 mod mutations;
 mod package;
+mod programs;
+mod release;
+mod seeds;
 mod sim;
 mod spdx;
 mod tidy;
@@ -34,6 +38,10 @@ enum Command {
         #[arg(long)]
         skip_tests: bool,
     },
+    /// Run the long checks that `ci` leaves out, or some parts of them. Runs every part even if one fails.
+    ReleaseCheck(release::Options),
+    /// Simulate a few hundred seeds that depend on the commit. `ci` includes this.
+    FreshSeeds,
     /// Check the form of the sources: file heads, sizes, banned calls, dependency lists, paths in documents.
     Tidy,
     /// Check licences, banned crates and sources of all dependencies against deny.toml.
@@ -44,7 +52,7 @@ enum Command {
         #[arg(long)]
         check: bool,
     },
-    /// Compare the public interface of the client crate with that of the last release; needs cargo-semver-checks.
+    /// Compare the public interface of the client crate with that of each release; needs cargo-semver-checks.
     Api,
     /// Simulate clusters, one per seed. Stops at the first violation and prints the command that repeats it.
     Sim {
@@ -90,6 +98,8 @@ fn main() -> ExitCode {
     let root = root();
     let result = match arguments.command {
         Command::Ci { skip_tests } => ci::run(&root, skip_tests),
+        Command::ReleaseCheck(options) => release::run(&root, &options),
+        Command::FreshSeeds => seeds::few(&root),
         Command::Tidy => tidy::run(&root),
         Command::Licences => licences::run(&root),
         Command::Api => api::run(&root),

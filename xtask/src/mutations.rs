@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::Instant;
 
-use crate::cargo;
+use crate::programs::{Job, Programs, run_all};
 
 /// The components with mutations: a label for the output, and the file with the component's `enum Mutation`.
 const RULES: &[(&str, &str)] = &[
@@ -18,19 +18,19 @@ const RULES: &[(&str, &str)] = &[
     ("storage", "storage/src/mutation.rs"),
 ];
 
-/// The test runs that have to catch the mutations. Each is a package, the cargo arguments that select its test target,
-/// and the arguments for the test runner.
-const FINDERS: &[(&str, &[&str], &[&str])] = &[
-    ("millrace-raft", &["--test", "cluster"], &["mutations::", "--include-ignored", "--skip", "print_trace"]),
-    ("millrace-raft", &["--lib"], &[]),
-    ("millrace-metadata", &["--test", "cluster"], &["mutations::", "--include-ignored"]),
-    ("millrace-metadata", &["--lib"], &[]),
-    ("millrace-storage", &["--features", "mutations", "--test", "crash"], &["is_caught"]),
-    ("millrace-storage", &["--features", "mutations", "--lib"], &[]),
-    ("millrace-coordinator", &["--lib"], &[]),
-    ("millrace-replica", &["--lib"], &[]),
-    ("millrace-cluster", &["--lib"], &[]),
-    ("millrace-node", &["--lib"], &[]),
+/// The test runs that have to catch the mutations. Each is the folder of a crate, the name of its test program, and the
+/// arguments for the test runner.
+const FINDERS: &[(&str, &str, &[&str])] = &[
+    ("raft", "cluster", &["mutations::", "--include-ignored", "--skip", "print_trace"]),
+    ("metadata", "cluster", &["mutations::", "--include-ignored"]),
+    ("raft", "millrace_raft", &[]),
+    ("metadata", "millrace_metadata", &[]),
+    ("storage", "crash", &["is_caught"]),
+    ("storage", "millrace_storage", &[]),
+    ("coordinator", "millrace_coordinator", &[]),
+    ("replica", "millrace_replica", &[]),
+    ("cluster", "millrace_cluster", &[]),
+    ("node", "millrace_node", &[]),
 ];
 
 /// Prefix that a test prints before the name of a mutation that it has caught.
@@ -40,14 +40,14 @@ const NOTICED: &str = "noticed ";
 pub(crate) fn run(root: &Path) -> Result<(), String> {
     let begin = Instant::now();
     let mut noticed: BTreeMap<String, String> = BTreeMap::new();
-    for (package, target, filter) in FINDERS {
-        let test = ["test", "--profile", "sim", "--locked", "--quiet", "-p", package];
-        let arguments = [&test[..], target, &["--"], filter, &["--nocapture"]].concat();
-        let start = Instant::now();
-        let printed = String::from_utf8_lossy(&cargo::output(root, &arguments)?).into_owned();
-        eprintln!("{:>5.0} s  cargo {}", start.elapsed().as_secs_f64(), arguments.join(" "));
+    let programs = Programs::build(root)?;
+    let job = |(folder, name, filter): &(&str, &str, &[&str])| {
+        Ok(programs.test(folder, name)?.job(&[filter, &["--nocapture"][..]].concat()))
+    };
+    let jobs = FINDERS.iter().map(job).collect::<Result<Vec<Job>, String>>()?;
+    for (printed, (folder, ..)) in run_all(jobs)?.iter().zip(FINDERS) {
         for (rule, by) in printed.lines().filter_map(row) {
-            noticed.entry(rule.to_owned()).or_insert_with(|| format!("{package}: {by}"));
+            noticed.entry(rule.to_owned()).or_insert_with(|| format!("{folder}: {by}"));
         }
     }
     let mut missed = Vec::new();

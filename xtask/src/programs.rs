@@ -1,0 +1,149 @@
+//! Finds the programs that `cargo test --workspace` builds, and runs them side by side.
+//!
+//! Any other cargo command would select other features of the dependencies, and so compile all of them a second time.
+
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::sync::Mutex;
+use std::time::Instant;
+
+use serde_json::Value;
+
+use crate::cargo;
+
+/// A test program or a binary.
+#[derive(Debug)]
+pub(crate) struct Program {
+    /// The folder of its crate.
+    pub(crate) folder: PathBuf,
+    /// The name of its cargo target.
+    pub(crate) name: String,
+    path: PathBuf,
+    is_test: bool,
+}
+
+/// All programs of the workspace.
+#[derive(Debug)]
+pub(crate) struct Programs(Vec<Program>);
+
+/// A command, and its name in the output.
+#[derive(Debug)]
+pub(crate) struct Job {
+    pub(crate) name: String,
+    pub(crate) command: Command,
+}
+
+impl Programs {
+    /// Builds the programs, unless they are up to date.
+    pub(crate) fn build(root: &Path) -> Result<Self, String> {
+        let messages =
+            cargo::output(root, &["test", "--workspace", "--locked", "--no-run", "--message-format", "json"])?;
+        let artifacts = serde_json::Deserializer::from_slice(&messages).into_iter::<Value>().flatten();
+        let program = |artifact: Value| {
+            Some(Program {
+                folder: Path::new(artifact["manifest_path"].as_str()?).parent()?.to_owned(),
+                name: artifact["target"]["name"].as_str()?.to_owned(),
+                path: artifact["executable"].as_str()?.into(),
+                is_test: artifact["profile"]["test"] == true,
+            })
+        };
+        Ok(Self(artifacts.filter_map(program).collect()))
+    }
+
+    /// The path of the binary `name`.
+    pub(crate) fn binary(&self, name: &str) -> Result<PathBuf, String> {
+        let found = self.0.iter().find(|program| !program.is_test && program.name == name);
+        found.map(|program| program.path.clone()).ok_or_else(|| format!("cargo has not built the binary `{name}`"))
+    }
+
+    /// The test programs.
+    pub(crate) fn tests(&self) -> impl Iterator<Item = &Program> {
+        self.0.iter().filter(|program| program.is_test)
+    }
+
+    /// The test program `name` of the crate in `folder`.
+    pub(crate) fn test(&self, folder: &str, name: &str) -> Result<&Program, String> {
+        let found = self.tests().find(|program| program.folder.ends_with(folder) && program.name == name);
+        found.ok_or_else(|| format!("{folder} has no test program `{name}`"))
+    }
+}
+
+impl Program {
+    /// Returns a job that runs the program as cargo would.
+    pub(crate) fn job(&self, arguments: &[&str]) -> Job {
+        let mut command = Command::new(&self.path);
+        command.args(arguments).current_dir(&self.folder).env("CARGO_MANIFEST_DIR", &self.folder);
+        let folder = self.folder.file_name().unwrap_or_default().display();
+        Job { name: format!("{folder}: {} {}", self.name, arguments.join(" ")), command }
+    }
+
+    /// The names of the tests that `arguments` select.
+    pub(crate) fn list(&self, arguments: &[&str]) -> Result<Vec<String>, String> {
+        let listed = self.job(&[arguments, &["--list"]].concat()).output()?;
+        Ok(listed.lines().filter_map(|line| line.strip_suffix(": test")).map(str::to_owned).collect())
+    }
+}
+
+impl Job {
+    /// Returns a job that runs `program` with the words of `line`.
+    pub(crate) fn new(program: &Path, line: &str) -> Self {
+        let mut command = Command::new(program);
+        command.args(line.split_whitespace());
+        Self { name: format!("{} {line}", program.file_name().unwrap_or_default().display()), command }
+    }
+
+    /// Runs the job, and returns its standard output. The error has all its output.
+    fn output(&mut self) -> Result<String, String> {
+        let output = self.command.output().map_err(|error| format!("cannot start it: {error}"))?;
+        let [out, err] = [&output.stdout, &output.stderr].map(|bytes| String::from_utf8_lossy(bytes).into_owned());
+        if output.status.success() { Ok(out) } else { Err(format!("{out}{err}")) }
+    }
+
+    /// Like [`Job::output`], but prints a line with the result, and the output of a failure. The error is the name.
+    pub(crate) fn run(mut self) -> Result<String, String> {
+        let start = Instant::now();
+        let result = self.output();
+        let (verdict, output) = result.as_ref().map_or_else(|output| ("FAILED", output.as_str()), |_| ("ok", ""));
+        println!("{output}{:>5.0} s  {verdict:<6}  {}", start.elapsed().as_secs_f64(), self.name);
+        result.map_err(|_| self.name)
+    }
+}
+
+/// The number of processors.
+pub(crate) fn processors() -> usize {
+    std::thread::available_parallelism().map_or(1, usize::from)
+}
+
+/// Runs all jobs, one for each processor at a time, and returns their outputs in the same order.
+pub(crate) fn run_all(jobs: Vec<Job>) -> Result<Vec<String>, String> {
+    let waiting = Mutex::new(jobs.into_iter().enumerate());
+    let next = || waiting.lock().ok()?.next();
+    let work = || std::iter::from_fn(next).map(|(at, job)| (at, job.run())).collect::<Vec<_>>();
+    let mut results = std::thread::scope(|scope| {
+        let threads: Vec<_> = (0..processors()).map(|_| scope.spawn(work)).collect();
+        threads.into_iter().map(|thread| thread.join()).collect::<Result<Vec<_>, _>>()
+    })
+    .map_err(|_| "a thread has panicked".to_owned())?
+    .concat();
+    results.sort_by_key(|(at, _)| *at);
+    all_passed(results.into_iter().map(|(_, result)| result))
+}
+
+/// Consumes all `results`, and fails with the list of their errors.
+pub(crate) fn all_passed<T>(results: impl Iterator<Item = Result<T, String>>) -> Result<Vec<T>, String> {
+    let mut failed = Vec::new();
+    let passed = results.filter_map(|result| result.map_err(|error| failed.push(error)).ok()).collect();
+    if failed.is_empty() { Ok(passed) } else { Err(failed.join("; ")) }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn outputs_keep_their_order_and_every_failure_is_named() {
+        let jobs = |lines: &[&str]| lines.iter().map(|line| Job::new(Path::new("expr"), line)).collect();
+        assert_eq!(run_all(jobs(&["1", "2", "3"])), Ok(["1\n", "2\n", "3\n"].map(String::from).into()));
+        assert_eq!(run_all(jobs(&["0", "1", "1 - 1"])), Err("expr 0; expr 1 - 1".to_owned()));
+    }
+}

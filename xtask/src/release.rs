@@ -1,0 +1,115 @@
+//! The checks before a release: everything that is too long for the gate.
+
+use std::path::Path;
+use std::time::Instant;
+
+use clap::{Args, ValueEnum};
+
+use crate::ci::step;
+use crate::programs::{Job, Programs, all_passed, processors, run_all};
+use crate::{api, fuzz, mutations, seeds};
+
+/// The kinds of simulation that have mutations of their own.
+const MUTATED_KINDS: &[&str] = &["", "--membership", "--exactly-once", "--security", "--share"];
+
+/// Parts of the names of ignored tests that the part `ignored` leaves out: tools, programs that other tests start, and
+/// the searches that the part `mutations` runs.
+const NOT_RUN: &[&str] = &["print_trace", "child_", "a_thread_panics", "seeds_notice_their_mutations"];
+
+/// A part of the checks.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+enum Part {
+    /// Compare the client's interface with that of each release.
+    Api,
+    /// Check histories of real processes, also with transactions, compaction and membership together.
+    Histories,
+    /// Break every rule, and check that tests and the simulator notice.
+    Mutations,
+    /// Simulate fresh seeds of each kind.
+    Seeds,
+    /// Run each fuzz target.
+    Fuzz,
+    /// Run the ignored tests.
+    Ignored,
+}
+
+/// The options of `release-check`.
+#[derive(Debug, Args)]
+pub(crate) struct Options {
+    /// The parts to run; by default all.
+    parts: Vec<Part>,
+    /// Number of seeds of each kind of simulation.
+    #[arg(long, default_value_t = 2_000)]
+    seeds: u64,
+    /// Seconds for each fuzz target.
+    #[arg(long, default_value_t = 60)]
+    fuzz_seconds: u64,
+}
+
+/// Runs the selected parts, and prints one line for each at the end.
+pub(crate) fn run(root: &Path, options: &Options) -> Result<(), String> {
+    let parts = if options.parts.is_empty() { Part::value_variants() } else { &options.parts[..] };
+    let mut summary = Vec::new();
+    let outcome = all_passed(parts.iter().map(|part| {
+        let (name, start) = (format!("{part:?}").to_lowercase(), Instant::now());
+        let result = step(&name, || part.run(root, options));
+        let verdict = if result.is_ok() { "ok" } else { "FAILED" };
+        summary.push(format!("{name:<10} {verdict:<6} {:>5} s", start.elapsed().as_secs()));
+        result
+    }));
+    println!("\n{}", summary.join("\n"));
+    outcome.map(drop)
+}
+
+impl Part {
+    fn run(self, root: &Path, options: &Options) -> Result<(), String> {
+        let simulator = || Programs::build(root)?.binary("millrace-sim");
+        match self {
+            Self::Api => api::run(root),
+            Self::Histories => histories(&Programs::build(root)?),
+            Self::Mutations => {
+                all_passed([mutations::run(root), simulated_mutations(&simulator()?)].into_iter()).map(drop)
+            }
+            Self::Seeds => seeds::sweep(root, &simulator()?, Some(options.seeds)),
+            Self::Fuzz => fuzz::run(root, options.fuzz_seconds),
+            Self::Ignored => ignored(&Programs::build(root)?),
+        }
+    }
+}
+
+fn simulated_mutations(simulator: &Path) -> Result<(), String> {
+    let run = |kind: &&str| {
+        let line = format!("{kind} --all-mutations --seeds 400 --threads {}", processors());
+        Job::new(simulator, &line).run().map(|rows| print!("{rows}"))
+    };
+    all_passed(MUTATED_KINDS.iter().map(run)).map(drop)
+}
+
+fn histories(programs: &Programs) -> Result<(), String> {
+    let (bench, broker) = (programs.binary("millrace-bench")?, programs.binary("millrace")?);
+    let faults = "history run --seconds 60 --faults kill,term,stop,partition,one-way,delay,loss,rot,truncate,zero";
+    let run = |line: &str| {
+        let mut job = Job::new(&bench, line);
+        job.command.arg("--millrace").arg(&broker);
+        job.run().map(|printed| print!("{printed}"))
+    };
+    all_passed([faults, "membership --story churn"].into_iter().map(run)).map(drop)
+}
+
+fn ignored(programs: &Programs) -> Result<(), String> {
+    let (mut cores, mut processes) = (Vec::new(), Vec::new());
+    for program in programs.tests() {
+        let names = program.list(&["--ignored"])?;
+        let ignored = names.iter().filter(|name| !NOT_RUN.iter().any(|part| name.contains(part)));
+        // Tests of real processes have timeouts, so they get the machine for themselves.
+        let has_timeouts = ["broker", "bench"].iter().any(|folder| program.folder.ends_with(folder));
+        let jobs = if has_timeouts { &mut processes } else { &mut cores };
+        jobs.extend(ignored.map(|name| program.job(&["--ignored", "--exact", name])));
+    }
+    processes.push(programs.test("storage", "disk_contract")?.job(&["keeps_the_contract"]));
+    let alone = all_passed(processes.into_iter().map(|mut job| {
+        job.command.env("MILLRACE_DISK_FULL", "required").env("MILLRACE_FILESYSTEMS", "required");
+        job.run()
+    }));
+    all_passed([alone, run_all(cores)].into_iter()).map(drop)
+}
