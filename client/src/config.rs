@@ -2,11 +2,13 @@
 //! of Kafka unless stated otherwise.
 
 mod group_protocol;
+mod share;
 mod transaction;
 
 use std::time::Duration;
 
 pub use self::group_protocol::GroupProtocol;
+pub use self::share::{AcknowledgementMode, ShareConfig};
 pub use self::transaction::TransactionConfig;
 use crate::error::{ClientError, Result};
 use crate::record::Codec;

@@ -28,7 +28,7 @@ const PROBE_TIMEOUT: Duration = Duration::from_millis(800);
 const LEADER_CHECK: Duration = Duration::from_millis(5);
 
 /// Upper bound for waits, since the runtime's clock overflows with [`Duration::MAX`].
-const LONGEST: Duration = Duration::from_secs(365 * 24 * 60 * 60);
+pub(crate) const LONGEST: Duration = Duration::from_secs(365 * 24 * 60 * 60);
 
 impl<F: Front> Host<F> {
     /// Waits up to `patience` for a connection to the kind of broker that `goal` requires.

@@ -62,6 +62,8 @@
 //!   each record exactly once.
 //! - [`Consumer::connect_with`] selects the [`GroupProtocol`] of KIP-848, which also has
 //!   [`Consumer::subscribe_pattern`].
+//! - [`ShareConsumer`] is a member of a share group (KIP-932). It uses topics as queues, and accepts, releases or
+//!   rejects single records.
 //! - [`LatestValues`] reads a compacted topic as a table: the latest value of each key, and then every change.
 //!
 //! # Errors
@@ -94,20 +96,23 @@ mod recognise;
 pub mod record;
 mod resolve;
 pub mod security;
+mod share;
 mod wire;
 
 pub use admin::Admin;
 pub use millrace_types::{ErrorCode, LeaderEpoch, Offset, Timestamp};
 pub use millrace_types::{SaslMechanism, ScramMechanism, Secret, SecurityProtocol, acl, quota};
 
+pub use config::{AcknowledgementMode, GroupProtocol, ShareConfig, TransactionConfig};
 pub use config::{Acks, Assignor, ClientConfig, ConsumerConfig, Isolation, OffsetReset, ProducerConfig};
-pub use config::{GroupProtocol, TransactionConfig};
 pub use consumer::{Consumer, KeyUpdate, LatestValues, RebalanceListener};
 pub use error::{ClientError, OtherProtocol, Result, SecurityProblem};
+pub use model::share::{Acknowledgement, AcknowledgementResults, ShareRecord};
 pub use model::{Broker, ConsumerRecord, FoundOffset, Header, OffsetAndMetadata, OffsetSpec, PartitionDescription};
 pub use model::{GroupOffsets, ProducerRecord, RecordMetadata, TopicPartition};
 pub use net::explain_tls_error;
 pub use producer::{Delivery, Producer, TransactionalProducer};
 pub use record::Codec;
 pub use security::{Sasl, Secured, Security, Tls};
+pub use share::ShareConsumer;
 pub use wire::FrameReader;

@@ -34,6 +34,7 @@ mod secure;
 mod secured_client;
 mod serve;
 mod share;
+mod share_client;
 mod tls;
 mod users;
 mod wiped;

@@ -371,6 +371,7 @@ impl Connection {
 fn waits(request: &RequestKind) -> Duration {
     match request {
         RequestKind::Fetch(fetch) => Duration::from_millis(u64::try_from(fetch.max_wait_ms).unwrap_or(0)),
+        RequestKind::ShareFetch(fetch) => Duration::from_millis(u64::try_from(fetch.max_wait_ms).unwrap_or(0)),
         RequestKind::JoinGroup(_) | RequestKind::SyncGroup(_) => REBALANCE_WAIT,
         _ => Duration::ZERO,
     }

@@ -4,7 +4,7 @@
 //! # The loop of a host
 //! 1. Report events: call [`Machine::opened`], [`Machine::frame`] and [`Machine::closed`], and also
 //!    [`Machine::written`] if [`Machine::counts_writes`] is true. Pass the application's requests to the methods of
-//!    `ProducerCore`, `ConsumerCore` or `AdminCore`. All of them take the time as an argument.
+//!    `ProducerCore`, `ConsumerCore`, `ShareCore` or `AdminCore`. They take the time as an argument.
 //! 2. Call [`Machine::advance`]. It does the work that is due, including time-outs.
 //! 3. Perform all network operations from [`Machine::poll_output`] in order, then deliver all events of
 //!    [`Machine::poll_event`].
@@ -24,6 +24,7 @@ pub(crate) mod latest;
 pub mod login;
 pub(crate) mod lookup;
 pub mod producer;
+pub mod share;
 #[cfg(test)]
 pub(crate) mod testing;
 
@@ -35,7 +36,7 @@ pub use millrace_types::Random;
 
 use crate::error::ClientError;
 
-/// The interface between a host and any of the three clients.
+/// The interface between a host and any of the clients.
 pub trait Machine {
     /// An event for the application.
     type Event;

@@ -14,6 +14,7 @@ use uuid::Uuid;
 
 use super::{ConnectionId, Machine, NetOutput};
 use crate::error::ClientError;
+use crate::record::{BatchBuilder, Codec, ProducerStamp, RecordFields};
 use crate::wire::{supported, text};
 
 /// A request that the client under test has sent.
@@ -234,4 +235,17 @@ pub(crate) fn versions() -> m::ApiVersionsResponse {
         Some(row.with_api_key(key).with_min_version(range.min).with_max_version(range.max))
     };
     m::ApiVersionsResponse::default().with_api_keys((0..100).filter_map(row).collect())
+}
+
+/// A batch of these values whose first offset is `base`.
+pub(crate) fn batch(base: i64, values: &[&str]) -> Vec<u8> {
+    let mut builder = BatchBuilder::with_capacity(0);
+    for value in values {
+        builder.append(5, &RecordFields { value: Some(value.as_bytes()), ..RecordFields::default() });
+    }
+    let mut bytes = builder.seal(Codec::None).expect("seal").stamp(ProducerStamp::NONE).to_vec();
+    // The checksum does not cover the base offset and leader epoch, since the broker fills them in.
+    bytes[..8].copy_from_slice(&base.to_be_bytes());
+    bytes[12..16].copy_from_slice(&1i32.to_be_bytes());
+    bytes
 }

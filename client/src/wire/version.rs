@@ -34,6 +34,7 @@ pub(crate) const fn supported(api: ApiKey) -> Option<VersionRange> {
         ApiKey::EndTxn => (0, 5),
         ApiKey::TxnOffsetCommit => (0, 5),
         ApiKey::ConsumerGroupHeartbeat => (0, 1),
+        ApiKey::ShareGroupHeartbeat | ApiKey::ShareFetch | ApiKey::ShareAcknowledge => (1, 1),
         ApiKey::OffsetForLeaderEpoch => (2, 4),
         ApiKey::DescribeConfigs => (1, 4),
         ApiKey::IncrementalAlterConfigs => (0, 1),

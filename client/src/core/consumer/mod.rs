@@ -24,6 +24,7 @@ use std::sync::Arc;
 pub use self::group::Rebalance;
 pub use self::machine::ConsumerCore;
 use self::reader::Reader;
+pub(super) use self::reader::corrupt;
 use super::call::CallId;
 use super::lookup::LookupId;
 use crate::error::Result;

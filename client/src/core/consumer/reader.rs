@@ -423,7 +423,7 @@ fn open(
 }
 
 /// The error for an unreadable batch.
-pub(super) fn corrupt(partition: &TopicPartition, offset: Offset, error: &RecordError) -> ClientError {
+pub(in crate::core) fn corrupt(partition: &TopicPartition, offset: Offset, error: &RecordError) -> ClientError {
     ClientError::Corrupt {
         topic: Arc::clone(&partition.topic),
         partition: partition.partition,

@@ -20,7 +20,7 @@ use millrace_types::ErrorCode;
 
 use super::*;
 use crate::config::{ConsumerConfig, OffsetReset};
-use crate::core::testing::{Net, Sent};
+use crate::core::testing::{Net, Sent, batch};
 use crate::core::{Machine, Random};
 use crate::error::ClientError;
 use crate::record::{BatchBuilder, Codec, ProducerStamp, RecordFields};
@@ -36,19 +36,6 @@ fn config() -> ConsumerConfig {
 
 fn partition(number: i32) -> TopicPartition {
     TopicPartition::new("t", number)
-}
-
-/// A batch of these values whose first offset is `base`.
-fn batch(base: i64, values: &[&str]) -> Vec<u8> {
-    let mut builder = BatchBuilder::with_capacity(0);
-    for value in values {
-        builder.append(5, &RecordFields { value: Some(value.as_bytes()), ..RecordFields::default() });
-    }
-    let mut bytes = builder.seal(Codec::None).expect("seal").stamp(ProducerStamp::NONE).to_vec();
-    // The checksum does not cover the base offset and leader epoch, since the broker fills them in.
-    bytes[..8].copy_from_slice(&base.to_be_bytes());
-    bytes[12..16].copy_from_slice(&1i32.to_be_bytes());
-    bytes
 }
 
 fn fetched(topic_id: u128, number: i32, code: ErrorCode, records: Vec<u8>) -> ResponseKind {

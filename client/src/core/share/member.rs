@@ -1,0 +1,185 @@
+//! Joins the share group, stays in it and leaves it, all by `ShareGroupHeartbeat`.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use base64::Engine;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use kafka_protocol::messages::{
+    RequestKind, ResponseKind, ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse, TopicName,
+};
+use millrace_types::{ErrorCode, Instant, Random};
+use uuid::Uuid;
+
+use super::session::Pause;
+use super::{Key, ShareCore};
+use crate::core::call::coordinator_moved;
+use crate::core::cluster::{RequestId, Target};
+use crate::error::{ClientError, Result};
+use crate::model::TopicPartition;
+use crate::wire::text;
+
+const API: &str = "ShareGroupHeartbeat";
+
+/// The member epoch of a heartbeat that joins the group.
+const JOIN: i32 = 0;
+
+/// The member epoch of a heartbeat that leaves the group.
+const LEAVE: i32 = -1;
+
+/// The time between heartbeats if the coordinator names none: the default of `group.share.heartbeat.interval.ms`.
+const INTERVAL: Duration = Duration::from_secs(5);
+
+/// The consumer's membership in its group.
+#[derive(Debug)]
+pub(super) struct Member {
+    pub(super) group: Arc<str>,
+    /// The member chooses its own id, so that a repeated join does not leave a second member behind (KIP-1082).
+    pub(super) id: String,
+    pub(super) topics: BTreeSet<Arc<str>>,
+    /// The consumer wants to be a member until this time. Each poll extends it.
+    pub(super) polls_until: Instant,
+    /// The heartbeat in flight, and its member epoch.
+    pub(super) in_flight: Option<(RequestId, i32)>,
+    /// The member epoch of the next heartbeat. `None` if the coordinator cannot have this member.
+    epoch: Option<i32>,
+    /// Whether the next heartbeat has the subscription. The response to such a heartbeat has the assignment.
+    needs_full_heartbeat: bool,
+    assignment: BTreeSet<Key>,
+    next: Pause,
+    /// When a member that cannot reach its coordinator stops trying to leave. Its session then ends by itself.
+    gives_up_at: Instant,
+}
+
+impl Member {
+    pub(super) fn new(group: &str, random: &mut Random) -> Self {
+        let id = Uuid::from_u64_pair(random.number(), random.number());
+        Self {
+            group: Arc::from(group),
+            // Kafka's brokers parse the member id of a session as a UUID in this encoding.
+            id: URL_SAFE_NO_PAD.encode(id.as_bytes()),
+            topics: BTreeSet::new(),
+            polls_until: Instant::ZERO,
+            in_flight: None,
+            epoch: None,
+            needs_full_heartbeat: true,
+            assignment: BTreeSet::new(),
+            next: Pause::default(),
+            gives_up_at: Instant::NEVER,
+        }
+    }
+
+    pub(super) fn subscribe(&mut self, now: Instant, topics: BTreeSet<Arc<str>>) {
+        (self.topics, self.needs_full_heartbeat, self.next.until) = (topics, true, now);
+    }
+
+    pub(super) fn unsubscribe(&mut self, now: Instant) {
+        self.topics.clear();
+        self.polls_until = now;
+    }
+
+    pub(super) const fn is_out(&self) -> bool {
+        self.epoch.is_none()
+    }
+
+    pub(super) fn deadlines(&self) -> impl Iterator<Item = Instant> {
+        self.epoch.map(|_| [self.next.until, self.polls_until, self.gives_up_at]).into_iter().flatten()
+    }
+
+    /// Forgets the membership. The next heartbeat has `epoch`.
+    fn begin(&mut self, epoch: Option<i32>) {
+        self.assignment.clear();
+        (self.epoch, self.in_flight, self.needs_full_heartbeat) = (epoch, None, true);
+        self.gives_up_at = Instant::NEVER;
+    }
+}
+
+impl ShareCore {
+    /// The assigned partitions, each with its name if the metadata has the topic's id.
+    pub(super) fn assigned(&self) -> impl Iterator<Item = (Key, Option<TopicPartition>)> {
+        let names: BTreeMap<_, _> = self.cluster.metadata.topics.iter().map(|(name, topic)| (topic.id, name)).collect();
+        let named = move |key: &Key| (*key, names.get(&key.0).map(|name| TopicPartition::new(Arc::clone(name), key.1)));
+        self.member.assignment.iter().map(named)
+    }
+
+    /// Sends the heartbeat that is due, if any.
+    pub(super) fn send_heartbeat(&mut self, now: Instant) {
+        let (member, timeout) = (&mut self.member, self.config.client.request_timeout);
+        match (member.epoch, now < member.polls_until) {
+            _ if self.cluster.is_stopped() || member.gives_up_at <= now => member.begin(None),
+            (Some(JOIN..), false) => {
+                member.begin(Some(LEAVE));
+                (member.next, member.gives_up_at) = (Pause::default(), now.after(timeout));
+            }
+            _ => {}
+        }
+        if now < member.polls_until && member.epoch.is_none_or(|epoch| epoch == LEAVE) {
+            member.begin(Some(JOIN));
+            member.next = Pause::default();
+        }
+        let is_due = member.in_flight.is_none() && member.next.until <= now;
+        let Some(epoch) = member.epoch.filter(|_| is_due) else { return };
+        let mut request = ShareGroupHeartbeatRequest::default()
+            .with_group_id(text(&member.group).into())
+            .with_member_id(text(&member.id))
+            .with_member_epoch(epoch);
+        if epoch != LEAVE && std::mem::take(&mut member.needs_full_heartbeat) {
+            request.rack_id = self.config.client_rack.as_deref().map(text);
+            request.subscribed_topic_names = Some(member.topics.iter().map(|topic| TopicName(text(topic))).collect());
+        }
+        let target = Target::Coordinator(Arc::clone(&member.group));
+        let id = self.cluster.send(now, target, RequestKind::ShareGroupHeartbeat(request), timeout);
+        member.in_flight = Some((id, epoch));
+    }
+
+    pub(super) fn heartbeat_answered(&mut self, now: Instant, result: Result<ResponseKind>) {
+        let Some((_, sent)) = self.member.in_flight.take() else { return };
+        let response = result.and_then(|response| {
+            let ResponseKind::ShareGroupHeartbeat(response) = response else {
+                return Err(ClientError::protocol(API, "a response to another request"));
+            };
+            match ErrorCode::from_code(response.error_code) {
+                ErrorCode::None if sent == LEAVE || response.member_epoch > JOIN => Ok(response),
+                ErrorCode::None => Err(ClientError::protocol(API, "no member epoch")),
+                code => Err(ClientError::broker_with(API, code, response.error_message.as_deref())),
+            }
+        });
+        match response {
+            Err(error) if sent != LEAVE || error.is_retriable() => self.heartbeat_failed(now, sent, error),
+            Ok(response) if sent != LEAVE => self.heartbeat_accepted(now, response),
+            _ => self.member.begin(None),
+        }
+    }
+
+    fn heartbeat_accepted(&mut self, now: Instant, response: ShareGroupHeartbeatResponse) {
+        let member = &mut self.member;
+        let interval = u64::try_from(response.heartbeat_interval_ms).ok().filter(|millis| *millis > 0);
+        (member.epoch, member.next) = (Some(response.member_epoch), Pause::default());
+        // The subscription may have changed while this heartbeat was in flight.
+        if !member.needs_full_heartbeat {
+            member.next.until = now.after(interval.map_or(INTERVAL, Duration::from_millis));
+        }
+        if let Some(assignment) = response.assignment {
+            let topics = assignment.topic_partitions.into_iter();
+            member.assignment =
+                topics.flat_map(|topic| topic.partitions.into_iter().map(move |at| (topic.topic_id, at))).collect();
+            self.pauses.retain(|key, _| member.assignment.contains(key));
+        }
+    }
+
+    fn heartbeat_failed(&mut self, now: Instant, sent: i32, error: ClientError) {
+        // The coordinator may have missed a new subscription, or the member may have missed a new assignment.
+        self.member.needs_full_heartbeat = true;
+        self.member.next.extend(now, &mut self.cluster);
+        if coordinator_moved(&error) {
+            self.cluster.forget_coordinator(&self.member.group);
+        }
+        if sent > JOIN && matches!(error.code(), Some(ErrorCode::FencedMemberEpoch | ErrorCode::UnknownMemberId)) {
+            // The sessions do not depend on the membership, so the records in hand can still be acknowledged.
+            self.member.begin(Some(JOIN));
+        } else if !error.is_retriable() {
+            self.report(error);
+        }
+    }
+}

@@ -1,0 +1,124 @@
+//! The state of the share session with one broker, and the acknowledgements that it carries.
+
+use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
+
+use millrace_types::{ErrorCode, Instant, Offset};
+use uuid::Uuid;
+
+use super::Key;
+use crate::core::Cluster;
+use crate::core::backoff::Backoff;
+use crate::core::cluster::RequestId;
+use crate::error::ClientError;
+use crate::model::TopicPartition;
+use crate::model::share::Acknowledgement;
+
+/// The session epoch that opens a session.
+pub(super) const OPEN: i32 = 0;
+
+/// The session epoch that closes a session.
+pub(super) const CLOSE: i32 = -1;
+
+/// A share session. It has one request in flight at most, and ends with the first request that fails as a whole.
+#[derive(Debug, Default)]
+pub(super) struct Session {
+    /// Tells this session from earlier ones with the same broker.
+    pub(super) number: u64,
+    /// The epoch of the next request.
+    pub(super) epoch: i32,
+    /// The partitions that the broker fetches from for this session.
+    pub(super) partitions: BTreeMap<Key, TopicPartition>,
+    /// The acknowledgements for the next request.
+    pub(super) queued: Vec<Verdict>,
+    pub(super) in_flight: Option<Flight>,
+    /// The count of empty polls at the last fetch.
+    pub(super) fetched_for: u64,
+}
+
+impl Session {
+    /// The outcome of an acknowledgement whose session has ended before it was sent.
+    pub(super) fn ended() -> ClientError {
+        let message = "the session that acquired the records has ended";
+        ClientError::broker_with("ShareAcknowledge", ErrorCode::ShareSessionNotFound, Some(message))
+    }
+
+    /// Returns the epoch of a request, and advances it.
+    pub(super) fn take_epoch(&mut self) -> i32 {
+        let next = self.epoch.checked_add(1).unwrap_or(1);
+        std::mem::replace(&mut self.epoch, next)
+    }
+}
+
+/// A request in flight.
+#[derive(Debug)]
+pub(super) struct Flight {
+    pub(super) id: RequestId,
+    pub(super) closes: bool,
+    pub(super) verdicts: Vec<Verdict>,
+}
+
+/// The session that has acquired a record, and the id of the record's topic.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Origin {
+    pub(super) broker: i32,
+    pub(super) session: u64,
+    pub(super) topic_id: Uuid,
+}
+
+/// The acknowledgement of consecutive offsets.
+#[derive(Debug)]
+pub(super) struct Verdict {
+    pub(super) topic_id: Uuid,
+    pub(super) partition: TopicPartition,
+    pub(super) offsets: RangeInclusive<Offset>,
+    /// `None` says that the offsets have no records.
+    pub(super) decision: Option<Acknowledgement>,
+    /// The commit that reports the outcome. `None` if the consumer has decided, and not the application.
+    pub(super) commit: Option<u64>,
+}
+
+impl Verdict {
+    /// The application's decision about one record.
+    pub(super) const fn decided(
+        topic_id: Uuid,
+        partition: TopicPartition,
+        offset: Offset,
+        decision: Acknowledgement,
+        commit: u64,
+    ) -> Self {
+        Self { topic_id, partition, offsets: offset..=offset, decision: Some(decision), commit: Some(commit) }
+    }
+
+    pub(super) const fn key(&self) -> Key {
+        (self.topic_id, self.partition.partition)
+    }
+
+    /// The acknowledgement type of the protocol.
+    pub(super) const fn wire(&self) -> i8 {
+        match self.decision {
+            None => 0,
+            Some(Acknowledgement::Accept) => 1,
+            Some(Acknowledgement::Release) => 2,
+            Some(Acknowledgement::Reject) => 3,
+        }
+    }
+}
+
+/// The backoff after consecutive failures.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct Pause {
+    pub(super) until: Instant,
+    failures: u32,
+}
+
+impl Pause {
+    /// Counts a failure, and sets the time of the next attempt.
+    pub(super) fn extend(&mut self, now: Instant, cluster: &mut Cluster) {
+        let (first, longest) = (cluster.config.retry_backoff, cluster.config.retry_backoff_max);
+        let pause = cluster.random.backoff(first, longest, self.failures);
+        // A request can fail within the step that sends it. Without any pause, that step would never end.
+        self.until = now.after(pause.max(std::time::Duration::from_micros(1)));
+        self.failures = self.failures.saturating_add(1);
+    }
+}
