@@ -7,6 +7,7 @@ use uuid::Uuid;
 
 use crate::accounts::Password;
 use crate::invariant::atomic::Transactions;
+use crate::invariant::delivered::Deliveries;
 use crate::invariant::owners::Owners;
 use crate::invariant::prepared::States;
 use crate::invariant::recreated::Recreated;
@@ -54,6 +55,8 @@ pub struct History {
     pub guarded: Guarded,
     /// The guest of a run with security.
     pub guest: Guest,
+    /// The deliveries of a run with a share group.
+    pub deliveries: Deliveries,
     /// The number of acknowledged sends and offset commits.
     pub acks: u64,
     /// The number of records that consumers have received.

@@ -21,5 +21,6 @@ pub mod trace;
 pub mod workload;
 pub mod world;
 
+pub use invariant::delivered::Shared;
 pub use observed::{Guarded, Reached};
 pub use world::{Changes, Counts, Report, run};

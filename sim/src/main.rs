@@ -8,7 +8,7 @@ use clap::Parser;
 use millrace_sim::mutation::{self, Catcher};
 use millrace_sim::options::{Kinds, Profile};
 use millrace_sim::sweep::{self, Sweep, Totals};
-use millrace_sim::{Changes, Counts, Guarded, Reached};
+use millrace_sim::{Changes, Counts, Guarded, Reached, Shared};
 
 /// Allocation is the largest cost of a run. Runs take 10% less time with mimalloc than with the system allocator.
 #[global_allocator]
@@ -41,6 +41,9 @@ struct Arguments {
     /// Simulate clusters with logins, ACLs and quotas.
     #[arg(long, conflicts_with_all = ["cluster", "membership", "exactly_once"])]
     security: bool,
+    /// Simulate clusters with a share group.
+    #[arg(long, conflicts_with_all = ["cluster", "membership", "exactly_once", "security"])]
+    share: bool,
     /// How many threads run seeds.
     #[arg(long, default_value_t = 1)]
     threads: usize,
@@ -57,8 +60,8 @@ struct Arguments {
     #[arg(long)]
     mutation: Option<String>,
     /// Break each rule in turn, and fail if the simulator misses one that it is expected to detect. With
-    /// `--membership`, `--exactly-once` or `--security` these are the rules that only such runs exercise, and otherwise
-    /// all others.
+    /// `--membership`, `--exactly-once`, `--security` or `--share` these are the rules that only such runs exercise,
+    /// and otherwise all others.
     #[arg(long)]
     all_mutations: bool,
     /// List the rules that can be broken.
@@ -99,6 +102,7 @@ impl Arguments {
             None if self.membership => Profile::Membership,
             None if self.exactly_once => Profile::ExactlyOnce,
             None if self.security => Profile::Security,
+            None if self.share => Profile::Share,
             None => Profile::Single,
             Some(0) if self.moves => Profile::Moving(5),
             Some(0) => Profile::Drawn,
@@ -205,8 +209,9 @@ fn run(arguments: &Arguments) -> Result<ExitCode, String> {
 fn print(totals: &Totals, begin: Instant) {
     let seconds = begin.elapsed().as_secs_f64().max(1e-9);
     let Totals { seeds, counts, trace, .. } = totals;
-    let Counts { events, acks, reads, starts, power_losses, elections, commits, moves, changes, reached, guarded } =
-        counts;
+    let Counts {
+        events, acks, reads, starts, power_losses, elections, commits, moves, changes, reached, guarded, ..
+    } = counts;
     println!(
         "{seeds} seeds, {:.1} seeds/s, {events} events ({:.0}/s), {acks} acknowledged, {reads} read, {starts} starts, \
          {power_losses} power losses, {elections} epochs led, {commits} batches committed, {moves} replicas moved, trace {trace:016x}",
@@ -221,5 +226,8 @@ fn print(totals: &Totals, begin: Instant) {
     }
     if *guarded != Guarded::default() {
         println!("{guarded}");
+    }
+    if counts.shared != Shared::default() {
+        println!("{}", counts.shared);
     }
 }

@@ -6,6 +6,8 @@ mod exactly_once;
 mod membership;
 #[cfg(feature = "mutations")]
 mod security;
+#[cfg(feature = "mutations")]
+mod share;
 
 use std::fmt;
 
@@ -46,8 +48,9 @@ impl Rule {
     /// Whether `--all-mutations` breaks the rule in runs of the kind `profile`.
     #[must_use]
     pub fn belongs_to(&self, profile: Profile) -> bool {
-        self.only_in
-            == matches!(profile, Profile::Membership | Profile::ExactlyOnce | Profile::Security).then_some(profile)
+        let has_own_rules =
+            matches!(profile, Profile::Membership | Profile::ExactlyOnce | Profile::Security | Profile::Share);
+        self.only_in == has_own_rules.then_some(profile)
     }
 
     /// Returns the test that must detect the mutation, for runs of the kind `profile`. If such runs do not exercise the
@@ -99,7 +102,7 @@ pub fn with_broken<T>(name: Option<&str>, body: impl FnOnce() -> T) -> Result<T,
         let raft = named(name, table::raft().chain(exactly_once::RAFT.iter().copied()));
         let metadata =
             named(name, table::METADATA.iter().chain(membership::METADATA).chain(security::METADATA).copied());
-        let coordinator = named(name, exactly_once::COORDINATOR.iter().copied());
+        let coordinator = named(name, exactly_once::COORDINATOR.iter().chain(share::COORDINATOR).copied());
         let run = || millrace_storage::mutation::with_broken(storage, body);
         let run = || millrace_cluster::mutation::with_broken(peer, run);
         let run = || millrace_coordinator::mutation::with_broken(coordinator, run);
@@ -128,7 +131,7 @@ mod table {
     use millrace_storage::mutation::Mutation as Storage;
 
     use super::Catcher::{self, Simulator, Test};
-    use super::{Profile, Rule, exactly_once, membership, security};
+    use super::{Profile, Rule, exactly_once, membership, security, share};
 
     pub(super) fn all() -> Vec<Rule> {
         let storage = STORAGE.iter().map(|(mutation, catcher)| single(mutation, *catcher));
@@ -156,6 +159,7 @@ mod table {
             .chain(only_in(Profile::ExactlyOnce, exactly_once::NODE))
             .chain(only_in(Profile::Security, security::NODE))
             .chain(only_in(Profile::Security, security::METADATA))
+            .chain(only_in(Profile::Share, share::COORDINATOR))
             .collect()
     }
 
@@ -396,7 +400,9 @@ mod tests {
         let all = all();
         let metadata = table::METADATA.iter().chain(membership::METADATA).chain(security::METADATA);
         let mut unlisted: Vec<String> = metadata.map(|(mutation, _)| format!("{mutation:?}")).collect();
-        unlisted.extend(exactly_once::COORDINATOR.iter().map(|(mutation, _)| format!("{mutation:?}")));
+        unlisted.extend(
+            exactly_once::COORDINATOR.iter().chain(share::COORDINATOR).map(|(mutation, _)| format!("{mutation:?}")),
+        );
         let mut rows: Vec<&str> =
             all.iter().filter(|rule| !unlisted.contains(&rule.name)).map(|rule| rule.name.as_str()).collect();
         listed.sort_unstable();

@@ -105,6 +105,8 @@ pub struct Partition {
     pub trim_acked: Offset,
     /// The number of times that the end of the log was lost.
     pub losses: u64,
+    /// Whether the end of the log may have been lost, even if no client had seen it.
+    pub may_have_lost: bool,
     /// Whether a disk operation of the partition's only replica has failed. That replica then serves only flushed
     /// records.
     pub limited: bool,

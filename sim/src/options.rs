@@ -5,6 +5,7 @@ mod exactly_once;
 mod faults;
 mod membership;
 mod security;
+mod share;
 
 pub(crate) use cluster::rack_name;
 pub use cluster::{ClusterOptions, Drift, Replaced};
@@ -12,6 +13,7 @@ pub use exactly_once::{COPIERS, COPIES, ExactlyOnceOptions, PAYMENTS, TABLE, TRA
 pub use faults::FaultOptions;
 pub use membership::{Action, Ending, MembershipOptions, Origin};
 pub use security::SecurityOptions;
+pub use share::{MAX_LOCKS, ShareOptions, WORKERS};
 
 use std::fmt;
 
@@ -35,6 +37,8 @@ pub enum Profile {
     ExactlyOnce,
     /// A cluster with logins, ACLs and quotas.
     Security,
+    /// A cluster with a share group.
+    Share,
 }
 
 impl Profile {
@@ -49,6 +53,7 @@ impl Profile {
             Self::Membership => " --membership".to_owned(),
             Self::ExactlyOnce => " --exactly-once".to_owned(),
             Self::Security => " --security".to_owned(),
+            Self::Share => " --share".to_owned(),
         }
     }
 }
@@ -163,6 +168,8 @@ pub struct Options {
     pub exactly_once: Option<ExactlyOnceOptions>,
     /// The settings of logins, ACLs and quotas; `None` if the listener is open to everybody.
     pub security: Option<SecurityOptions>,
+    /// The settings of the share group; `None` if the run has none.
+    pub share: Option<ShareOptions>,
 }
 
 impl Options {
@@ -194,6 +201,9 @@ impl Options {
         }
         if profile == Profile::Security {
             options.draw_security(dice);
+        }
+        if profile == Profile::Share {
+            options.draw_share(dice);
         }
         options
     }
@@ -258,6 +268,7 @@ impl Options {
             membership: None,
             exactly_once: None,
             security: None,
+            share: None,
         }
     }
 

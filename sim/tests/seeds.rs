@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
 
 use millrace_sim::options::{Kinds, Profile};
-use millrace_sim::{Changes, Guarded, Reached, Report};
+use millrace_sim::{Changes, Guarded, Reached, Report, Shared};
 
 /// The number of seeds that the tests sweep. For longer sweeps, use `cargo run --profile sim -p millrace-sim`.
 const SWEPT: u64 = 30;
@@ -17,6 +17,8 @@ const SWEPT_MEMBERSHIPS: u64 = 24;
 const SHORT_EXACTLY_ONCE: [u64; 3] = [293, 294, 281];
 /// Short runs with logins, ACLs and quotas that together reach every counted case.
 const SHORT_SECURITY: [u64; 2] = [156, 142];
+/// Short runs with a share group that together reach every counted case.
+const SHORT_SHARE: [u64; 2] = [0, 1];
 /// The most stored seeds that run at once. Each keeps the disks of its cluster in memory.
 const MAX_THREADS: usize = 4;
 
@@ -42,8 +44,8 @@ fn checked(seed: u64, profile: Profile) -> Report {
 
 /// Parses a seed file.
 ///
-/// A line is `[moves] [BROKERS] SEED`, `membership SEED`, `exactly-once SEED` or `security SEED`, and `#` begins a
-/// comment. `BROKERS` is the size of a cluster (0 lets the seed decide), and `moves` forces reassignments.
+/// A line is `[moves] [BROKERS] SEED`, `membership SEED`, `exactly-once SEED`, `security SEED` or `share SEED`, and `#`
+/// begins a comment. `BROKERS` is the size of a cluster (0 lets the seed decide), and `moves` forces reassignments.
 fn seeds(file: &Path) -> Vec<(u64, Profile)> {
     let text = std::fs::read_to_string(file).unwrap();
     let lines = text.lines().map(|line| line.split('#').next().unwrap_or("").trim()).filter(|line| !line.is_empty());
@@ -56,6 +58,9 @@ fn seeds(file: &Path) -> Vec<(u64, Profile)> {
         }
         if let Some(seed) = line.strip_prefix("security ") {
             return (seed.parse().unwrap(), Profile::Security);
+        }
+        if let Some(seed) = line.strip_prefix("share ") {
+            return (seed.parse().unwrap(), Profile::Share);
         }
         let (moves, line) = line.strip_prefix("moves ").map_or((false, line), |rest| (true, rest));
         let numbers: Option<Vec<u64>> = line.split(' ').map(|number| number.parse().ok()).collect();
@@ -139,6 +144,19 @@ fn logins_acls_and_quotas_work_in_short_runs() {
     let cases = [logins, renewals, failed_logins, ended, permissions, refusals, outdated, mutes];
     assert!(!cases.contains(&0), "a case is missing: {guarded}");
     assert_eq!(run(SHORT_SECURITY[0], Profile::Security), reports[0], "the runs of one seed differ");
+}
+
+#[test]
+fn a_share_group_works_in_short_runs() {
+    let reports = SHORT_SHARE.map(|seed| checked(seed, Profile::Share));
+    let mut shared = Shared::default();
+    reports.iter().for_each(|report| shared += report.counts.shared);
+    let Shared { decided, exhausted, redelivered, late, timely, poisoned, added, rewound } = shared;
+    assert!(
+        ![decided, exhausted, redelivered, late, timely, poisoned, added, rewound].contains(&0),
+        "a case is missing: {shared}"
+    );
+    assert_eq!(run(SHORT_SHARE[0], Profile::Share), reports[0], "the runs of one seed differ");
 }
 
 #[test]

@@ -16,6 +16,7 @@ pub mod configurations;
 pub mod consistent;
 pub mod copies;
 pub mod deleted;
+pub mod delivered;
 pub mod election;
 pub mod epochs;
 pub mod fence;

@@ -46,5 +46,6 @@ pub fn lost(partition: &mut Partition, end: Offset) {
     let seen = partition.seen.split_off(&end);
     let lost = partition.acked.split_off(&end);
     partition.losses += u64::from(!seen.is_empty() || !lost.is_empty());
+    partition.may_have_lost = true;
     partition.lost.extend(lost.values().map(|ack| ack.value));
 }

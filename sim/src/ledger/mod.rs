@@ -3,11 +3,13 @@
 //! The ledger works out by itself how each transaction has ended. The checkers compare replicas and consumers with it.
 
 mod batch;
+mod deliveries;
 mod roster;
 #[cfg(test)]
 pub(crate) mod testing;
 
 pub use batch::{Batch, Kind, Record, Unreadable, find_tag, read, tag};
+pub use deliveries::{DeliveryState, InFlight, ShareChange};
 pub use roster::Roster;
 
 use std::collections::BTreeMap;

@@ -54,7 +54,7 @@ impl Roster {
     }
 }
 
-fn string(bytes: &mut Bytes) -> Option<String> {
+pub(super) fn string(bytes: &mut Bytes) -> Option<String> {
     let length = usize::from(bytes.try_get_u16().ok()?);
     let text = String::from_utf8(bytes.get(..length)?.to_vec()).ok()?;
     bytes.advance(length);

@@ -70,9 +70,13 @@ impl Admin {
         if let Some(own) = options.security {
             raw.log_in(ADMIN, own.mechanism);
         }
+        let mut to_create = options.topics.clone();
+        if let Some(own) = options.share {
+            to_create[0].partitions = own.first_partitions;
+        }
         Self {
             raw,
-            to_create: options.topics.clone(),
+            to_create,
             brokers: options.data_brokers() as u64,
             replicas_min: options.replicas_min(),
             doing: None,

@@ -13,6 +13,7 @@ mod producer;
 mod raw;
 mod sasl;
 mod security;
+mod share;
 mod wire;
 
 pub use admin::Admin;
@@ -25,6 +26,7 @@ pub use offsets::CommittedOffsets;
 pub use probe::Probe;
 pub use producer::Producer;
 pub use security::{Role, SECURED_TOPICS, SecurityAdmin, Visitor, is_set_up};
+pub use share::{ShareAdmin, Worker};
 pub use wire::Wire;
 
 use std::collections::BTreeMap;

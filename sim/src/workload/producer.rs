@@ -51,6 +51,10 @@ impl Producer {
     ) -> Result<Self, ClientError> {
         let mut config = ProducerConfig::new(super::BOOTSTRAP);
         config.client = client_config(&mut dice, name, options);
+        if options.share.is_some() {
+            // The producer must find an added partition soon, and sometimes before the share group does.
+            config.client.metadata_max_age = Duration::from_millis(200);
+        }
         config.idempotence = idempotent;
         config.acks = if idempotent || dice.chance(30) { Acks::All } else { Acks::Leader };
         config.linger = Duration::from_micros(dice.pick(&[0, 500, 5_000]));

@@ -84,6 +84,7 @@ impl World {
         }
         self.seat_transactional_workers();
         self.seat_visitors();
+        self.seat_share_workers();
     }
 
     /// Adds the clients that read the final records and committed offsets.

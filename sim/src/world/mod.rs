@@ -15,6 +15,7 @@ mod replace;
 mod report;
 mod security;
 mod setup;
+mod share;
 mod step;
 mod verdict;
 mod watch;

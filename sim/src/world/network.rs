@@ -50,6 +50,7 @@ impl World {
         if let Some(link) = self.link_of(seat, connection)
             && !self.disturb_request(link, &frame)
         {
+            self.disturb_share_request(link, &frame);
             self.send_up(link, Net::Up(link, frame));
         }
     }

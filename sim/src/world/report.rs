@@ -4,6 +4,7 @@ use std::fmt;
 use std::ops::AddAssign;
 
 use super::{BEGIN, World};
+use crate::invariant::delivered::Shared;
 use crate::observed::{Guarded, Reached, Violation};
 use crate::queue::Micros;
 
@@ -32,6 +33,8 @@ pub struct Counts {
     pub reached: Reached,
     /// The events of logins, ACLs and quotas.
     pub guarded: Guarded,
+    /// The events of the share group.
+    pub shared: Shared,
 }
 
 /// Counts the changes of membership, to show which cases a sweep has reached.
@@ -93,6 +96,7 @@ impl AddAssign for Counts {
         self.changes += other.changes;
         self.reached += other.reached;
         self.guarded += other.guarded;
+        self.shared += other.shared;
     }
 }
 
@@ -134,6 +138,7 @@ impl World {
                 changes: self.operator.changes,
                 reached: self.history.reached,
                 guarded: self.history.guarded,
+                shared: self.history.deliveries.counts,
                 commits: self.ghosts.values().map(|ghost| ghost.committed.len() as u64).sum(),
             },
             time: self.now.instant.as_micros() - BEGIN,

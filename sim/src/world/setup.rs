@@ -40,8 +40,9 @@ impl World {
             ids.map(|id| Machine::new(BrokerId(id), SimDisk::new(dice.number(), plan.clone()))).collect();
         for machine in &mut brokers {
             machine.clock.drift = options.cluster.drift.draw(&mut dice);
-            // Compaction, transactions and users need a cluster whose brokers all have the newest feature level.
-            machine.is_upgraded = options.exactly_once.is_some() || options.security.is_some();
+            // Compaction, transactions, users and share groups need brokers that all have the newest feature level.
+            machine.is_upgraded =
+                options.exactly_once.is_some() || options.security.is_some() || options.share.is_some();
         }
         let members = brokers.iter().filter(|_| options.is_cluster()).map(|machine| machine.broker).collect();
         let witnesses = options.cluster.witnesses.iter().map(|at| brokers[*at].broker).collect();
@@ -95,6 +96,7 @@ impl World {
         self.prepare_roster();
         self.seat_admin();
         self.seat_security_admin();
+        self.seat_share_admin();
         for at in 0..self.brokers.len() {
             self.after(0, Happening::Start(at));
         }
@@ -135,6 +137,7 @@ pub(super) fn config(options: &Options, broker: BrokerId) -> BrokerConfig {
     }
     values.extend(options.exactly_once.iter().flat_map(|own| own.broker.clone()));
     values.extend(options.security.iter().flat_map(|own| own.broker()));
+    values.extend(options.share.iter().flat_map(|own| own.broker()));
     let known = values.iter().map(|(key, value)| (*key, value.as_str()));
     BrokerConfig::new(known).unwrap_or_else(|error| panic!("the simulator's own configuration is wrong: {error:?}"))
 }

@@ -75,8 +75,11 @@ impl World {
 
     fn founded(&self) -> bool {
         let topics = &self.options.topics;
-        let has =
-            |image: &Image| topics.iter().all(|topic| image.topic(topic.name).is_some()) && self.admits_workers(image);
+        let has = |image: &Image| {
+            topics.iter().all(|topic| image.topic(topic.name).is_some())
+                && self.admits_workers(image)
+                && self.knows_share_group(image)
+        };
         let ready = self.members().all(|machine| {
             machine.is_ready() && machine.process.as_deref().is_some_and(|process| has(&process.image()))
         });
@@ -121,7 +124,7 @@ impl World {
         };
         let missing =
             missing.or_else(unready).or_else(|| if self.options.copies() > 1 { self.lagging_replicas() } else { None });
-        let missing = missing.or_else(|| self.unfinished_transactions());
+        let missing = missing.or_else(|| self.unfinished_transactions()).or_else(|| self.unfinished_deliveries(&ends));
         missing.or_else(|| self.unrepaired()).or_else(|| self.membership_mismatch()).or_else(|| self.leaderless())
     }
 
@@ -180,6 +183,7 @@ impl World {
             self.history.check(result);
         }
         self.history.check_final(&logs);
+        self.check_deliveries(&logs);
         self.check_recreated();
         self.check_ledgers();
     }

@@ -1,0 +1,15 @@
+//! The mutations of share groups. They take effect only in runs with `--share`.
+
+use millrace_coordinator::mutation::Mutation as Coordinator;
+
+use super::Catcher::{self, Simulator, Test};
+
+const COORDINATOR_TESTS: Catcher = Test("the tests of coordinator/");
+
+pub(super) const COORDINATOR: &[(Coordinator, Catcher)] = &[
+    (Coordinator::KeepDeliveryInMemory, Simulator),
+    (Coordinator::AcknowledgeWithoutLock, Simulator),
+    (Coordinator::TakeOfferBehindPosition, Simulator),
+    (Coordinator::DeliverWithoutLimit, Simulator),
+    (Coordinator::ForgetUnknownShareTopic, COORDINATOR_TESTS),
+];

@@ -1,0 +1,78 @@
+//! Options of the runs with a share group.
+
+use super::Options;
+use crate::dice::Dice;
+
+/// The id of the share group.
+pub const WORKERS: &str = "workers";
+/// `group.share.partition.max.record.locks`, at the lowest value that a broker allows.
+pub const MAX_LOCKS: usize = 100;
+
+/// The options of a run in which a share group works on all permanent topics.
+#[derive(Debug, Clone, Copy)]
+pub struct ShareOptions {
+    /// The number of members.
+    pub workers: u64,
+    /// `group.share.record.lock.duration.ms`.
+    pub lock_ms: u64,
+    /// `group.share.session.timeout.ms`.
+    pub session_timeout_ms: u64,
+    /// `group.share.delivery.count.limit`.
+    pub delivery_limit: i16,
+    /// Whether `share.auto.offset.reset` is `earliest`. Otherwise it has its default, `latest`.
+    pub from_earliest: bool,
+    /// The number of partitions with which the first topic is created. It gets its others during the faults.
+    pub first_partitions: i32,
+    /// The value of the record that ends every worker that gets it. With 0, there is none.
+    pub poison: u64,
+    /// The percentage of records that workers release. They reject a quarter as many.
+    pub release_percent: u64,
+    /// The percentage of polls after which a worker crashes, hangs or leaves.
+    pub mishap_percent: u64,
+    /// The percentage of requests during which their connection is reset, or the coordinator moves.
+    pub disturb_percent: u64,
+}
+
+impl ShareOptions {
+    /// Returns the broker settings, as keys and values.
+    #[must_use]
+    pub fn broker(&self) -> [(&'static str, String); 8] {
+        [
+            ("group.share.min.record.lock.duration.ms", "1000".to_owned()),
+            ("group.share.record.lock.duration.ms", self.lock_ms.to_string()),
+            ("group.share.min.session.timeout.ms", "100".to_owned()),
+            ("group.share.session.timeout.ms", self.session_timeout_ms.to_string()),
+            ("group.share.min.heartbeat.interval.ms", "10".to_owned()),
+            ("group.share.heartbeat.interval.ms", (self.session_timeout_ms / 5).to_string()),
+            ("group.share.delivery.count.limit", self.delivery_limit.to_string()),
+            ("group.share.partition.max.record.locks", MAX_LOCKS.to_string()),
+        ]
+    }
+}
+
+impl Options {
+    /// Adds a share group to the options of a cluster.
+    pub(super) fn draw_share(&mut self, dice: &mut Dice) {
+        let first_partitions = self.topics[0].partitions;
+        self.topics[0].partitions += dice.pick(&[0, 1, 2]);
+        self.share = Some(ShareOptions {
+            workers: dice.between(1, 5),
+            lock_ms: dice.pick(&[1_000, 1_000, 2_000, 8_000]),
+            session_timeout_ms: dice.pick(&[1_000, 3_000]),
+            delivery_limit: dice.pick(&[2, 3, 5, 5]),
+            from_earliest: dice.chance(60),
+            first_partitions,
+            poison: if dice.chance(40) { dice.between(1, 40) } else { 0 },
+            release_percent: dice.pick(&[0, 10, 60]),
+            mishap_percent: dice.pick(&[0, 5, 20]),
+            disturb_percent: if self.faults.is_calm() { 0 } else { dice.pick(&[0, 2, 10]) },
+        });
+        self.safety_ms = self.safety_ms.max(dice.between(2_000, 6_000));
+        self.padding = self.padding.min(400);
+        // The other runs test the remaining clients. Some producers finish before the group begins, so that it has a
+        // backlog.
+        self.clients = [1, dice.pick(&[0, 1]), 0, 0];
+        self.send_gap = dice.pick(&[100, 1_000, 2_000, 2_000]) * self.safety_ms / self.records;
+        self.cluster.churned_clients = false;
+    }
+}
