@@ -2,7 +2,7 @@
 //!
 //! The target comes from the metadata log, and lists brokers with their registered directory ids. A broker whose disk
 //! was wiped has a new directory id, so its replica is not a member. That replica joins as a learner and catches up.
-//! Then the lost replica is removed from the voters, and the learner is promoted. No progress is stored: each leader
+//! Then the learner and the lost replica exchange their votes. No progress is stored: each leader
 //! derives the next step by comparing the members with the target (rule R15).
 
 use std::time::Duration;
@@ -46,6 +46,8 @@ enum Step {
 struct Known<'a> {
     members: &'a Configuration,
     me: ReplicaKey,
+    /// `min.insync.replicas`.
+    min_in_sync: usize,
     /// In-sync replicas that could lead.
     successors: Vec<ReplicaKey>,
     is_reachable: &'a dyn Fn(ReplicaKey) -> bool,
@@ -72,7 +74,13 @@ impl Members {
 
     /// Returns the Raft event for the next step towards the target, or `None` if this replica does not lead or no step
     /// is possible now. Pushes `TargetReached` once the members match the target of a reassignment.
-    pub(crate) fn settle(&mut self, now: Now, state: &State, out: &mut Vec<ReplicaEffect>) -> Option<Event> {
+    pub(crate) fn settle(
+        &mut self,
+        now: Now,
+        state: &State,
+        min_in_sync: usize,
+        out: &mut Vec<ReplicaEffect>,
+    ) -> Option<Event> {
         if !state.leads() || state.lifecycle.phase() != Phase::Running {
             self.retry_at = Instant::NEVER;
             return None;
@@ -81,6 +89,7 @@ impl Members {
         let step = self.step(&Known {
             members,
             me: state.raft.me().key,
+            min_in_sync,
             successors: state.raft.successors(),
             is_reachable: &|key| state.raft.is_reachable(key),
             has_caught_up: &|key| state.raft.has_caught_up(key),
@@ -206,7 +215,7 @@ impl Members {
     /// removed after the promotion. Removing it first could leave only two voters, and two voters lose their majority
     /// if one disk fails.
     fn promote(&self, key: ReplicaKey, leaving: &[Voter], known: &Known<'_>) -> Change {
-        match self.goes_before(key, leaving, known) {
+        match self.goes_before(key, leaving, known).filter(|_| can_spare_voter(known)) {
             Some(voter) => Change::RemoveVoter(voter.key),
             None => Change::AddVoter(Voter { key, role: VoterRole::Data }),
         }
@@ -235,6 +244,13 @@ impl Members {
         let stays = |key: &&ReplicaKey| self.data().any(|voter| voter.key == **key);
         known.successors.iter().find(stays).map_or(Step::Wait, |to| Step::HandOver(*to))
     }
+}
+
+/// Whether records need as many copies with one data voter less. The number is capped at the data voters, so the leader
+/// would otherwise acknowledge records with fewer copies than `min.insync.replicas` until the promotion.
+#[mutation(DipBelowMinimum => true)]
+fn can_spare_voter(known: &Known<'_>) -> bool {
+    known.members.data_voters().count() > known.min_in_sync
 }
 
 /// Returns a learner that has caught up and can be promoted to voter.
@@ -272,6 +288,16 @@ mod tests {
 
     /// Like `steps`, but broker `leader` leads at first, and the brokers in `unreachable` are down.
     fn walk(from: Vec<Voter>, to: Vec<Voter>, leader: i32, unreachable: &[i32]) -> Vec<(Change, usize)> {
+        walk_with(1, from, to, leader, unreachable)
+    }
+
+    fn walk_with(
+        min_in_sync: usize,
+        from: Vec<Voter>,
+        to: Vec<Voter>,
+        leader: i32,
+        unreachable: &[i32],
+    ) -> Vec<(Change, usize)> {
         let mut subject = Members::default();
         subject.set_target(to.into());
         let (mut members, mut steps) = (Configuration::first(from), Vec::new());
@@ -282,6 +308,7 @@ mod tests {
             let known = Known {
                 members: &members,
                 me,
+                min_in_sync,
                 successors,
                 is_reachable: &is_reachable,
                 has_caught_up: &|key| is_reachable(key),
@@ -366,6 +393,17 @@ mod tests {
     }
 
     #[test]
+    fn the_data_voters_never_fall_below_the_minimum_of_copies() {
+        let exchange = |minimum, old: &[(i32, u128)], new: &[(i32, u128)], witness| {
+            shown(&walk_with(minimum, voters(old, witness), voters(new, witness), 1, &[]))
+        };
+        let (old, new) = ([(1, 1), (2, 1), (3, 1)], [(1, 1), (2, 9), (3, 1)]);
+        assert_eq!(exchange(2, &old, &new, None), "+l2 -2 +2");
+        assert_eq!(exchange(3, &old, &new, None), "+l2 +2 -2");
+        assert_eq!(exchange(2, &old[..2], &new[..2], Some((3, 1))), "+l2 +2 -2");
+    }
+
+    #[test]
     fn a_replaced_directory_loses_its_vote_before_an_unreachable_replica() {
         let from = voters(&[(1, 1), (2, 1), (3, 1)], None);
         let to = voters(&[(1, 1), (3, 9), (4, 1)], None);
@@ -389,7 +427,14 @@ mod tests {
         let mut members = Configuration::first(on(&[1]));
         let step = |subject: &Members, members: &Configuration| {
             let (is_reachable, has_caught_up) = (&|_| true, &|_| false);
-            subject.step(&Known { members, me: key(1, 1), successors: Vec::new(), is_reachable, has_caught_up })
+            subject.step(&Known {
+                members,
+                me: key(1, 1),
+                min_in_sync: 1,
+                successors: Vec::new(),
+                is_reachable,
+                has_caught_up,
+            })
         };
         assert_eq!(step(&subject, &members), Step::None, "the target is not known");
         subject.set_target(on(&[1]).into());
@@ -411,6 +456,7 @@ mod tests {
                     Mutation::UnreachableFirst,
                     an_unreachable_voter_keeps_its_vote_until_another_has_one_and_delays_no_other_replica,
                 ),
+                (Mutation::DipBelowMinimum, the_data_voters_never_fall_below_the_minimum_of_copies),
                 (Mutation::TwoWitnesses, there_are_never_two_witnesses_and_never_two_steps_in_one),
             ],
         );

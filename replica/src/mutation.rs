@@ -41,6 +41,8 @@ pub enum Mutation {
     VacateEarly,
     /// The replica on a new data directory becomes a voter before the one on the replaced directory is removed.
     GrowFirst,
+    /// A replaced voter is removed first although records then need fewer copies than `min.insync.replicas`.
+    DipBelowMinimum,
     /// An unreachable voter is removed before its replacement is a voter.
     UnreachableFirst,
     /// A new witness is added before the old one is removed.

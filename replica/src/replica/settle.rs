@@ -25,7 +25,7 @@ impl Replica {
             self.requests.advance(&self.state, out);
             self.publish_leadership(now, out);
         }
-        if let Some(event) = self.members.settle(now, &self.state, out) {
+        if let Some(event) = self.members.settle(now, &self.state, self.replication.min_in_sync, out) {
             self.deliver(now, event, out);
         }
         self.requests.advance(&self.state, out);
