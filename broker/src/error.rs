@@ -133,6 +133,9 @@ pub enum StartError {
         /// The directory.
         path: PathBuf,
     },
+    /// The process cannot replace itself.
+    #[error("the data directory is now marked as restored, and the broker must be started again")]
+    StartAgain(#[source] std::io::Error),
     /// A configuration key is unknown.
     #[error("{place}: there is no configuration key `{key}`{}", hint(.similar.as_deref()))]
     UnknownKey {

@@ -245,6 +245,8 @@ rows! {
         "Connections closed because of a request that is malformed or not supported, or for lack of a valid login.";
     ROUTED_CALLS = "millrace_routed_calls", Gauge, Count, "",
         "Calls of transactions and share groups between brokers that wait for an answer; at most 65,536.";
+    SET_ASIDE_FILES = "millrace_set_aside_files", Gauge, Count, "",
+        "Files with committed records that their partition has lost. `millrace restore` gets them back.";
     SHARE_SESSIONS = "millrace_share_sessions", Gauge, Count, "",
         "Share sessions of clients on this broker. At group.share.max.share.sessions, further ones are refused.";
     STORAGE_COMMITS = "millrace_storage_commits_total", Counter, Count, "",

@@ -9,7 +9,7 @@ use millrace_cluster::sessions::PeerStatus;
 use millrace_raft::{ReplicaInstance, ReplicaKey};
 use millrace_replica::{ROOM_BOUND, Room};
 use millrace_storage::{Disk, OpenSegments, StorageHandle, Upkeep};
-use millrace_types::{BrokerId, DirectoryId};
+use millrace_types::{BrokerId, DirectoryId, Incarnation};
 use tokio::sync::{Notify, watch};
 
 use crate::audit::AuditLog;
@@ -39,6 +39,8 @@ pub(crate) enum Expulsion {
     Removed,
     /// The cluster has accepted another process on a copy of this broker's data directory.
     Superseded,
+    /// Another broker knows a later state of this broker's data directory, from the process with this incarnation.
+    Outdated { known: Incarnation },
 }
 
 /// The state that all threads of one broker process share: arbiters, storage threads, peer sockets and the HTTP

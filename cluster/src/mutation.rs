@@ -9,6 +9,10 @@ pub enum Mutation {
     /// A hello is accepted although it does not list the sender's last known process start, so a copied or restored
     /// disk goes unnoticed.
     IgnoreHistory,
+    /// A restored copy of a data directory ends the session of its running original.
+    CopyDisplacesOriginal,
+    /// A hello is accepted although its data directory lacks beats that the receiver has heard.
+    IgnoreBeats,
     /// A session begins before the peer's incarnation and nonce are stored durably.
     UpBeforeDurable,
     /// A connection from an older attempt may replace the connection from a newer attempt.

@@ -9,7 +9,7 @@ mod membership;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use millrace_types::{BrokerId, TopicId};
+use millrace_types::{BrokerId, START_BITS, TopicId};
 
 use crate::broker::Broker;
 use crate::config::TopicSettings;
@@ -164,7 +164,7 @@ fn register(image: &mut Image, broker: &Broker) {
     let process = |broker: &Broker| (broker.directory, broker.incarnation);
     if image.broker(broker.id).map(process) != Some(process(broker)) {
         let next = image.start_of(broker.id).map_or(1, |last| last + 1);
-        Arc::make_mut(&mut image.starts).insert(broker.id, next.max(broker.incarnation));
+        Arc::make_mut(&mut image.starts).insert(broker.id, next.max(broker.incarnation % (1 << START_BITS)));
         membership::end_drain(image, broker.id);
     }
     if image.membership.admitted.get(&broker.id).is_some_and(|admission| admission.directory == broker.directory) {

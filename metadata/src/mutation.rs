@@ -1,11 +1,15 @@
 //! The rules of this crate that a test can break on purpose, to prove that the tests would notice.
 
-/// A broken rule. M1 to M14 are the rules of `docs/internals/metadata_log.md`.
+/// A broken rule. M1 to M15 are the rules of `docs/internals/metadata_log.md`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Mutation {
     /// M2: a slot is decided by an outdated set of acceptors, the one from before the previous entry.
     AcceptorsOfEarlierState,
+    /// M15: an acceptor on a restored data directory counts for a majority.
+    CountRestoredAcceptor,
+    /// M15: restored acceptors decide without hearing how far the other brokers are.
+    RestoredHearsNobody,
     /// M3: a promise is sent before it is durable.
     PromiseBeforeDurable,
     /// M3: an acceptance is sent before it is durable.

@@ -7,6 +7,8 @@ pub enum Mutation {
     /// A partition's intended voters are identified by each broker's original data directory instead of its current
     /// one.
     TargetOfFirstDirectories,
+    /// A restored broker votes as an intact one in a partition that it got after the copy was taken (rule R22).
+    TrustForgottenPartition,
     /// Replicas are not notified when a broker registers a new data directory.
     RetargetNobody,
     /// A replica is told to retire as soon as a reassignment away from its broker starts, instead of when the

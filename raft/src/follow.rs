@@ -51,6 +51,7 @@ impl Raft {
             FetchBody::Diverging { epoch, end } => self.state.drop_diverging(*epoch, *end, out),
             FetchBody::Reset { start, below } => {
                 self.state.copying.begin(Some((response.epoch, response.compacted)));
+                self.state.log.compare_before_reset(*start, *below);
                 self.state.reset_log(*start, *below, out);
             }
         }

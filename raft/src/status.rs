@@ -241,6 +241,13 @@ impl Raft {
         self.state.copying.own()
     }
 
+    /// The offset from which the latest truncation or reset drops records that the leader does not have. The host sets
+    /// them aside if it knows one of them as committed (rule R23).
+    #[must_use]
+    pub const fn diverged_at(&self) -> Option<Offset> {
+        self.state.log.diverged_at()
+    }
+
     /// Whether the host has reported that records of the log are corrupt.
     #[must_use]
     pub const fn is_corrupt(&self) -> bool {

@@ -1,9 +1,10 @@
 //! The hard state of a replica (its durable state outside the log), and the conversion of Raft records to WAL records.
 
-use millrace_raft::{self as raft, EpochStart, ReplicaKey, Restored};
+use millrace_mutation::mutation;
+use millrace_raft::{self as raft, EpochStart, ReplicaInstance, ReplicaKey, Restored};
 use millrace_storage::wal;
 use millrace_storage::{Log, Recovery};
-use millrace_types::{LeaderEpoch, Offset, TopicPartition};
+use millrace_types::{LeaderEpoch, Offset, TopicPartition, restoration_of};
 
 /// Whether a broker hosts a data replica or the witness of a partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -102,6 +103,17 @@ impl HardState {
         let configuration = self.configuration.clone().map(raft::Record::Configuration);
         let stays = vote.into_iter().chain(configuration).filter_map(|kept| record(tp, &kept));
         std::iter::once(wal::Record::Forget { tp }).chain(stays).collect()
+    }
+
+    /// Drops a restored configuration in which this replica is the only voter, unless `assigned` agrees with it.
+    ///
+    /// The partition may have got other voters since the copy was taken. In any other outdated configuration, a voter
+    /// that knows better denies its vote (rule R22).
+    #[mutation(LeadByRestoredConfiguration)]
+    pub(crate) fn doubt_sole_vote(&mut self, me: ReplicaInstance, assigned: &raft::Configuration) {
+        if self.recovering && restoration_of(me.incarnation) > 0 && !assigned.is_alone(me.key) {
+            self.configuration.take_if(|known| known.is_alone(me.key));
+        }
     }
 
     /// Builds the initial Raft state from this hard state and the result of log recovery. `first` is the configuration

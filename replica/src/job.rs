@@ -6,7 +6,8 @@
 use std::fmt;
 
 use millrace_storage::{
-    Pass, PassResult, PrepareJob, Prepared, StorageJob, TruncationDone, TruncationJob, UpkeepJob, UpkeepResult, WarmJob,
+    DiskError, Pass, PassResult, PrepareJob, Prepared, SetAsideJob, StorageJob, TruncationDone, TruncationJob,
+    UpkeepJob, UpkeepResult, WarmJob,
 };
 use millrace_types::Timestamp;
 
@@ -21,6 +22,8 @@ pub enum JobResult {
     Compacted(PassResult),
     /// A truncation of the log has ended, successfully or not.
     Truncated(TruncationDone),
+    /// Committed records were set aside before a truncation, or could not be.
+    SetAside(Result<(), DiskError>),
     /// Records for a follower were read into the page cache.
     Warmed {
         /// Identifies the fetch response that waits for the records.
@@ -57,6 +60,10 @@ impl DiskJob {
 
     pub(crate) fn truncate(job: TruncationJob) -> Self {
         Self::new("truncate", move || JobResult::Truncated(job.run()))
+    }
+
+    pub(crate) fn set_aside(job: SetAsideJob) -> Self {
+        Self { is_background: true, ..Self::new("set aside", move || JobResult::SetAside(job.run())) }
     }
 
     pub(crate) fn warm(token: u64, job: WarmJob) -> Self {

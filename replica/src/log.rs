@@ -5,6 +5,7 @@
 //! | --- | --- |
 //! | `writes.rs` | writes to the write-ahead log that are not durable yet, and their purposes |
 //! | `truncation.rs` | a truncation and its steps |
+//! | `set_aside.rs` | the copy of committed records that a truncation would destroy |
 //! | `recovery.rs` | the results of opening the log, and the repair of a corrupt end |
 //! | `retention.rs` | the log start offset, and when old records are deleted |
 //! | `compaction.rs` | when the log is compacted, and the steps of a pass |
@@ -18,6 +19,7 @@ mod disk_health;
 mod recovery;
 mod retention;
 mod scrub;
+mod set_aside;
 mod truncation;
 mod writes;
 
@@ -34,6 +36,7 @@ use self::compaction::Compacting;
 use self::disk_health::DiskHealth;
 use self::recovery::Findings;
 use self::retention::Retention;
+use self::set_aside::SettingAside;
 use self::truncation::Truncating;
 use self::writes::Writes;
 pub(crate) use self::writes::Written;
@@ -65,6 +68,7 @@ pub(crate) struct LogWriter {
     writes: Writes,
     flushing: Flushing,
     truncating: Truncating,
+    setting_aside: Option<SettingAside>,
     retention: Retention,
     compacting: Compacting,
     health: DiskHealth,
@@ -87,6 +91,7 @@ impl LogWriter {
             writes: Writes::default(),
             flushing: Flushing::default(),
             truncating: Truncating::default(),
+            setting_aside: None,
             retention: Retention::new(check_interval),
             compacting: Compacting::default(),
             health: DiskHealth::default(),

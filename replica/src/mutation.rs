@@ -43,6 +43,10 @@ pub enum Mutation {
     GrowFirst,
     /// A replaced voter is removed first although records then need fewer copies than `min.insync.replicas`.
     DipBelowMinimum,
+    /// A restored replica elects itself because it was the only voter when the copy was taken (rule R22).
+    LeadByRestoredConfiguration,
+    /// A truncation removes committed records without setting them aside (rule R23).
+    DestroyCommitted,
     /// An unreachable voter is removed before its replacement is a voter.
     UnreachableFirst,
     /// A new witness is added before the old one is removed.

@@ -83,7 +83,8 @@ impl Replica {
     /// The replica of a log that was just opened. It serves nothing before [`ReplicaEvent::Start`].
     #[must_use]
     pub fn new(parts: ReplicaParts) -> Self {
-        let ReplicaParts { partition, log, recovery, me, hard_state, first, replication, timing, .. } = parts;
+        let ReplicaParts { partition, log, recovery, me, mut hard_state, first, replication, timing, .. } = parts;
+        hard_state.doubt_sole_vote(me, &first);
         let view = Arc::new(PartitionView::new(partition, log.view()));
         let restored = hard_state.restored(&log, &recovery, first);
         let settings = consensus::settings(log.config(), replication, &timing);
@@ -235,6 +236,7 @@ impl Replica {
                 Ok(None) => {}
                 Err(failed) => self.give_up(failed, out),
             },
+            JobResult::SetAside(result) => self.state.log.set_aside_done(now, result, out),
             JobResult::Warmed { token } => self.serving.warmed(token, &self.state, &mut self.upkeep, out),
         }
     }

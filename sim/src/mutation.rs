@@ -208,6 +208,7 @@ mod table {
     pub(super) const PEER: &[(Peer, Catcher)] = &[
         (Peer::AcceptStale, SESSIONS),
         (Peer::IgnoreHistory, SESSIONS),
+        (Peer::IgnoreBeats, Test("cluster/src/sessions/peer/known_starts.rs: ignored_beats_are_noticed")),
         (Peer::UpBeforeDurable, SESSIONS),
         (Peer::AcceptOldConnection, SESSIONS),
         (Peer::ForgetQueued, SESSIONS),
@@ -244,6 +245,7 @@ mod table {
     /// retire.
     const TARGETS: &[(Node, Catcher)] = &[
         (Node::TargetOfFirstDirectories, DIRECTORIES),
+        (Node::TrustForgottenPartition, Test("node/src/host/tests.rs")),
         (Node::RetargetNobody, DIRECTORIES),
         (Node::RetireBeforeDone, RETIREMENT),
         (Node::RetireOnce, RETIREMENT),
@@ -264,11 +266,14 @@ mod table {
         (Replica::LeaveWithoutHandingOver, MOVES),
     ];
 
-    /// Mutations of reassignments in the metadata.
-    pub(super) const METADATA: &[(Metadata, Catcher)] = &[(
-        Metadata::BelieveLateTarget,
-        Test("metadata/src/plan/tests/reassignments.rs: a_report_about_an_earlier_target_changes_nothing"),
-    )];
+    /// Mutations of reassignments in the metadata, and of restored acceptors.
+    pub(super) const METADATA: &[(Metadata, Catcher)] = &[
+        (
+            Metadata::BelieveLateTarget,
+            Test("metadata/src/plan/tests/reassignments.rs: a_report_about_an_earlier_target_changes_nothing"),
+        ),
+        (Metadata::CountRestoredAcceptor, Test("metadata/src/log/tests/restored.rs")),
+    ];
 
     const DISKS: Catcher = Test("replica/src/tests/stall.rs: a_broken_rule_of_full_and_hung_disks_is_noticed");
     const MOVES: Catcher = Test("replica/src/tests/moving.rs: broken_rules_of_moves_are_noticed");
@@ -287,6 +292,10 @@ mod table {
             Test("storage/src/log/truncate/tests.rs: a_truncation_that_a_start_forgets_is_noticed"),
         ),
         (Storage::TruncateWithoutZeroing, Test("storage/tests/crash/main.rs: a_truncation_without_zeroing_is_caught")),
+        (
+            Storage::RestoredReplicasCount,
+            Test("storage/src/layout/restored.rs: restored_replicas_that_count_are_noticed"),
+        ),
         (Storage::NoFdatasyncAfterScan, Simulator),
         (Storage::NoTruncRecord, Simulator),
         (Storage::AcceptDecreasingEpoch, Test("storage/tests/crash/main.rs: a_falling_epoch_is_caught")),

@@ -9,6 +9,12 @@
 pub enum Mutation {
     /// A truncation is not flushed before the next append, so a crash can bring removed records back (rule T1).
     NoDurableTruncation,
+    /// The replicas of a restored data directory are not marked as recovering (rule R22).
+    RestoredReplicasCount,
+    /// A restarted replica does not know that any of its records is committed (rule R23).
+    ForgetCommitted,
+    /// The file with the records that are set aside may lose its name in a power loss (rule R23).
+    SetAsideNotDurable,
     /// Recovery does not finish a truncation that was begun.
     ForgetTruncation,
     /// A truncation lowers the log end offset and leaves the bytes after it.

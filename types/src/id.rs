@@ -15,8 +15,19 @@ pub type LeaderEpoch = i32;
 /// Identity of an idempotent producer (KIP-98).
 pub type ProducerId = i64;
 
-/// Counts the broker's process starts on one data directory; it grows by one at each start.
+/// Counts the broker's process starts on one data directory; it grows by one at each start. It leaps when the directory
+/// is restored from a copy: `incarnation = restoration << 20 | starts`.
 pub type Incarnation = u64;
+
+/// The bits of an [`Incarnation`] that count the starts.
+pub const START_BITS: u32 = 20;
+
+/// The restoration that `incarnation` belongs to: 0 if the directory was never restored, and greater after each time.
+/// A process keeps no promise of an earlier restoration.
+#[must_use]
+pub const fn restoration_of(incarnation: Incarnation) -> u64 {
+    incarnation >> START_BITS
+}
 
 /// Producer id of a batch whose producer is not idempotent.
 pub const NO_PRODUCER_ID: ProducerId = -1;

@@ -19,7 +19,7 @@ mod transaction;
 
 pub use error_code::ErrorCode;
 pub use id::{BrokerId, DirectoryId, Incarnation, LeaderEpoch, Offset, ProducerId, TopicId, TopicPartition};
-pub use id::{NO_PRODUCER_ID, NO_SEQUENCE};
+pub use id::{NO_PRODUCER_ID, NO_SEQUENCE, START_BITS, restoration_of};
 pub use login::{Principal, SaslMechanism, ScramMechanism, SecurityProtocol};
 pub use named::UnknownName;
 pub use random::Random;

@@ -177,15 +177,11 @@ impl Observer for ArbiterHost<'_> {
     fn session_refused(&mut self, broker: BrokerId, by_remote: bool, reason: Refusal) {
         self.0.shared.meters.peers.hellos_refused(reason).increment(1);
         let shared = &self.0.shared;
-        match reason {
+        match reason.later_state(shared.me().incarnation) {
             _ if !by_remote => {}
-            Refusal::Removed => return shared.expel(Expulsion::Removed),
-            // Any other broker loses its quorums when it is refused. The only acceptor would go on serving clients.
-            Refusal::Stale { .. } if shared.node.directory.image().is_only_acceptor(shared.directory_id) => {
-                return shared.expel(Expulsion::Superseded);
-            }
-            Refusal::Stale { .. } | Refusal::History { .. } | Refusal::Cloned => shared.set_refused_as_duplicate(),
-            _ => {}
+            Some(known) => shared.expel(Expulsion::Outdated { known }),
+            None if reason == Refusal::Removed => return shared.expel(Expulsion::Removed),
+            None => {}
         }
         if let Some(sessions) = self.0.sessions.get() {
             sessions.log_refusal(broker, by_remote, reason);

@@ -24,6 +24,7 @@ mod printer;
 mod produce;
 mod progress;
 mod quota;
+mod restore;
 mod secure;
 mod security;
 mod security_advice;
@@ -87,6 +88,8 @@ pub enum Command {
     Quota(quota::QuotaArgs),
     /// Check a data directory and report what the next start would recover. Changes nothing.
     Check(check::CheckArgs),
+    /// Declare a data directory as restored from a snapshot, or get back committed records that were set aside.
+    Restore(restore::RestoreArgs),
     /// Check a configuration file and print the resulting values.
     Config(config::ConfigArgs),
     /// Print a completion script for a shell.
@@ -115,6 +118,7 @@ pub fn run(cli: Cli) -> ExitCode {
         Some(Command::Acl(args)) => acl::run(&args),
         Some(Command::Quota(args)) => quota::run(&args),
         Some(Command::Check(args)) => check::run(&args),
+        Some(Command::Restore(args)) => restore::run(&args),
         Some(Command::Config(args)) => config::run(&args),
         Some(Command::Completion(args)) => completion::run(&args),
         Some(Command::Docs(args)) => docs::run(&args),

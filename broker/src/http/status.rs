@@ -76,6 +76,9 @@ pub(crate) struct BrokerStatus {
     pub(crate) replicas: u64,
     /// The number of partitions for which it is a witness: it votes, but stores no records.
     pub(crate) witnesses: u64,
+    /// The partitions of which it has set committed records aside, as `topic-number`.
+    #[serde(default)]
+    pub(crate) set_aside: Vec<String>,
     /// The number of partitions that it leads.
     pub(crate) leaderships: u64,
 }
@@ -179,6 +182,10 @@ fn broker(shared: &ServerState, image: &Image, id: BrokerId, counts: Counts) -> 
         stored_bytes,
         bytes_per_second,
     };
+    let name = |at: TopicPartition| match image.topic_by_id(at.topic) {
+        Some(topic) => format!("{}-{}", topic.name, at.partition),
+        None => at.to_string(),
+    };
     BrokerStatus {
         id: id.0,
         address: endpoint.map(|one| PeerAddress { host: one.host.clone(), port: one.port }.to_string()),
@@ -193,6 +200,7 @@ fn broker(shared: &ServerState, image: &Image, id: BrokerId, counts: Counts) -> 
         feature_level: registered.map(|one| one.feature_level),
         replicas: counts.replicas,
         witnesses: counts.witnesses,
+        set_aside: directory.observed().set_aside(id).into_iter().map(name).collect(),
         leaderships: counts.leaderships,
     }
 }

@@ -24,7 +24,7 @@ use millrace_storage::{
 use millrace_types::DirectoryId;
 
 use super::peer_port::{self, PeerPort};
-use super::{banner, knocking};
+use super::{banner, knocking, restored};
 use crate::config::{Config, MemberRole, own_id};
 use crate::error::StartError;
 use crate::net::address::ListenerAddress;
@@ -77,6 +77,9 @@ pub(super) async fn enter(
     }
     let data_dir = open(config, locked)?;
     settle_id(config, data_dir.identity(), registered)?;
+    let is_founder = data_dir.identity().joined.is_none();
+    let is_alone = image.as_ref().is_some_and(|image| is_founder && image.brokers().len() <= 1);
+    restored::announce(config, &data_dir, is_alone || data_dir.is_fresh())?;
     if let Some(port) = &port {
         port.tls.become_member(own_id(&config.broker), &data_dir.identity().cluster_id)?;
     }
@@ -86,7 +89,7 @@ pub(super) async fn enter(
 
 /// Replays the metadata journal without changing it. Returns `None` after an error, which startup reports later, when
 /// it opens the journal for writing.
-fn preview(disk: &Arc<dyn Disk>) -> Option<Image> {
+pub(crate) fn preview(disk: &Arc<dyn Disk>) -> Option<Image> {
     let has_logs = !disk.list(Path::new(TOPICS_DIR)).map_or_else(|error| error.is_not_found(), |logs| logs.is_empty());
     let overlay: Arc<dyn Disk> = Arc::new(OverlayDisk::new(Arc::clone(disk)));
     overlay.create_dir(Path::new(METADATA_DIR)).ok()?;

@@ -74,7 +74,7 @@ pub(super) async fn until_open(shared: &ServerState) {
 }
 
 /// Lists the brokers without a session, with their addresses.
-fn unreachable(shared: &ServerState) -> String {
+pub(super) fn unreachable(shared: &ServerState) -> String {
     let report = shared.peer_report();
     let unreachable = report.sessions.iter().filter(|(_, status)| status.session.is_none()).map(|(broker, status)| {
         let refused = if status.refused > 0 { ", refused" } else { "" };

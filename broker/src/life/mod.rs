@@ -2,7 +2,7 @@
 
 pub(crate) mod banner;
 mod duplicate;
-mod entering;
+pub(crate) mod entering;
 mod initial_users;
 pub(crate) mod janitor;
 mod knocking;
@@ -14,5 +14,7 @@ mod peer_port;
 mod peers;
 pub(crate) mod preflight;
 mod reminder;
+mod restored;
 pub(crate) mod serve;
-pub(crate) mod shutdown;
+pub(crate) mod set_aside;
+mod shutdown;

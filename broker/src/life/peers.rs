@@ -30,6 +30,9 @@ const GENERATION: u32 = 0;
 /// The number of keepalives per session timeout.
 const KEEPALIVES: u32 = 4;
 
+/// The interval between beats. Peers notice a snapshot that is older than two of them.
+const BEAT: Duration = Duration::from_millis(500);
+
 /// The recorded process starts of this broker and its peers, each as a start counter (incarnation) and a random nonce.
 ///
 /// They are copied out of the write-ahead log before the storage threads take ownership of that log.
@@ -50,6 +53,7 @@ impl Identity {
             broker: seen.broker,
             directory: seen.directory,
             start: Start { incarnation: seen.incarnation, nonce: seen.nonce },
+            beats: wal.beats_of(seen),
         });
         let reported = wal.reported_starts().map(|reported| {
             let start = Start { incarnation: reported.incarnation, nonce: reported.nonce };
@@ -136,6 +140,7 @@ fn tuned(settings: &Settings) -> PeerSettings {
         shards: settings.replica_fetchers,
         session_timeout,
         keepalive: (session_timeout / KEEPALIVES).max(Duration::from_millis(1)),
+        beat: Some(BEAT),
         catch_up_rate: settings.catch_up_bytes_per_second,
         ..PeerSettings::default()
     }

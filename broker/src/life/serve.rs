@@ -11,7 +11,6 @@
 
 use std::collections::BTreeMap;
 use std::io::Write;
-use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -21,13 +20,14 @@ use millrace_metadata::{Image, Local};
 use millrace_node::host::{HostedMetadata, Remembered};
 use millrace_node::{FrontState, Settings};
 use millrace_raft::ReplicaKey;
-use millrace_storage::wal::{NewStart, Wal};
-use millrace_storage::{DataDir, JournalOptions, StorageOptions, StorageThreads, WAL_DIR, joining};
+use millrace_storage::restored::{Evidence, mark};
+use millrace_storage::wal::Wal;
+use millrace_storage::{DataDir, JournalOptions, StorageOptions, StorageThreads, joining};
 use millrace_types::{Incarnation, TopicPartition};
 
 use super::entering::{self, Entered};
 use super::shutdown::Running;
-use super::{banner, duplicate, initial_users, janitor, majority, metadata, orphans, peers};
+use super::{banner, duplicate, initial_users, janitor, majority, metadata, orphans, peers, restored};
 use crate::actor::journal_thread::JournalThread;
 use crate::actor::threads::Arbiters;
 use crate::audit::AuditLog;
@@ -61,10 +61,11 @@ pub(crate) fn run(config: Config) -> Result<(), StartError> {
     descriptors::raise_limit();
     let ended = System::new().block_on(serve(config, filter));
     logging::finish();
-    ended
+    if ended? { Err(restored::start_again()) } else { Ok(()) }
 }
 
-async fn serve(config: Config, filter: Filter) -> Result<(), StartError> {
+/// Returns whether the broker must start again, because its data directory has turned out to be restored.
+async fn serve(config: Config, filter: Filter) -> Result<bool, StartError> {
     let mut signals = Signals::listen().map_err(StartError::Signals)?;
     let path = config.absolute_data_dir();
     let (running, banner) = tokio::select! {
@@ -72,19 +73,26 @@ async fn serve(config: Config, filter: Filter) -> Result<(), StartError> {
         signal = signals.wait() => {
             // It is safe to exit now: nothing was acknowledged yet, and the next start runs recovery.
             tracing::info!(%signal, "received a signal during startup; exiting");
-            return Ok(());
+            return Ok(false);
         }
     };
     if running.shared.expulsion().is_none() {
         print(banner);
     }
-    tokio::select! {
-        signal = signals.wait() => tracing::info!(%signal, "stopping; press Ctrl-C again after a second to end at once"),
-        () = running.shared.until_expelled() => {}
+    let signal = tokio::select! {
+        signal = signals.wait() => Some(signal),
+        () = running.shared.until_expelled() => None,
+    };
+    if let Some(signal) = &signal {
+        tracing::info!(%signal, "stopping; press Ctrl-C again after a second to end at once");
     }
     let expulsion = running.shared.expulsion();
     if expulsion == Some(Expulsion::Removed) {
         note_removal(&running.data_dir);
+    }
+    if let Some(Expulsion::Outdated { known }) = expulsion {
+        tracing::error!("another broker knows a later state of this data directory; starting again as a restored one");
+        mark(&**running.data_dir.disk(), Evidence::Refused(known))?;
     }
     let clean = tokio::select! {
         clean = running.stop() => clean,
@@ -95,7 +103,11 @@ async fn serve(config: Config, filter: Filter) -> Result<(), StartError> {
         }
     };
     tracing::info!(clean, "stopped");
-    if expulsion == Some(Expulsion::Superseded) { Err(StartError::Superseded { path }) } else { Ok(()) }
+    match expulsion {
+        Some(Expulsion::Superseded) => Err(StartError::Superseded { path }),
+        Some(Expulsion::Outdated { .. }) => Ok(signal.is_none()),
+        Some(Expulsion::Removed) | None => Ok(false),
+    }
 }
 
 /// Records in the data directory that the cluster has removed this broker. A later start is then refused even if the
@@ -128,7 +140,7 @@ async fn start(mut config: Config, filter: Filter) -> Result<(Running, String), 
     let bound: Vec<ListenerAddress> = listeners.iter().map(|listener| listener.address.clone()).collect();
     let entering = entering::enter(&mut config, locked, &bound);
     let entered = http::waiting::answer_during(admin.as_ref(), entering).await?;
-    let (mut wal, mut remembered) = open(&entered.data_dir)?;
+    let (mut wal, mut remembered) = open(&entered.data_dir, clock)?;
     let (store, journal) = metadata::open(&config, &entered, &wal, &bound)?;
     let Entered { data_dir, port, contacts, .. } = entered;
     let peer = port.as_ref().map(|port| port.address.clone());
@@ -137,7 +149,7 @@ async fn start(mut config: Config, filter: Filter) -> Result<(Running, String), 
     let found = orphans::find(&*disk, store.image(), &wal, me)?;
     orphans::forget(&found, &*disk, &mut wal, &mut remembered)?;
     let store = store.with_left_behind(found.left_behind());
-    let needs_acceptance = duplicate::needs_acceptance(store.image(), me);
+    let doubts = (store.is_restored(), duplicate::needs_acceptance(store.image(), me));
     let audit = AuditLog::start(&config.broker, me.broker, clock)?;
     let mut node = front(&config, wal.starts().current.incarnation, store.image(), contacts);
     node.tokens = Some(tokens);
@@ -173,10 +185,11 @@ async fn start(mut config: Config, filter: Filter) -> Result<(Running, String), 
     let peers = peers::sockets(&shared, &config, &data_dir, port)?;
 
     orphans::remove(&found, &shared.disk, &shared.storage);
+    super::set_aside::start(&shared);
     janitor::start(&shared, recorder.clone());
     let http = admin.as_ref().map(|port| http::start(port, &shared, recorder)).transpose()?;
     tokio::select! {
-        () = led(&shared, &config, &data_dir, needs_acceptance) => {}
+        () = led(&shared, &config, &data_dir, doubts) => {}
         () = shared.until_expelled() => {}
     }
     let may_serve = shared.expulsion().is_none();
@@ -204,13 +217,21 @@ fn front(config: &Config, incarnation: Incarnation, replayed: &Image, contacts: 
 /// Waits, for a limited time, until the partitions of this broker have leaders, and its initial users exist.
 ///
 /// If the broker entered its cluster through seeds, it first waits, without a time limit, until it has
-/// registered and the cluster is open to clients. With `needs_acceptance` it also waits for a session with another
-/// broker, in case its data directory is a copy.
-async fn led(shared: &Arc<ServerState>, config: &Config, data_dir: &DataDir, needs_acceptance: bool) {
+/// registered and the cluster is open to clients. A broker that `is_restored` waits for its registration too. With
+/// `needs_acceptance` it also waits for a session with another broker, in case its data directory is a copy.
+async fn led(
+    shared: &Arc<ServerState>,
+    config: &Config,
+    data_dir: &DataDir,
+    (is_restored, needs_acceptance): (bool, bool),
+) {
+    if is_restored {
+        restored::until_registered(shared).await;
+    }
     if data_dir.identity().joined.is_some() {
         majority::until_open(shared).await;
     }
-    if needs_acceptance {
+    if needs_acceptance && !is_restored {
         duplicate::until_accepted(shared).await;
     }
     let patience = if shared.has_other_brokers() { CLUSTER_LEADERS } else { LEADERS };
@@ -223,14 +244,9 @@ async fn led(shared: &Arc<ServerState>, config: &Config, data_dir: &DataDir, nee
 }
 
 /// Opens the write-ahead log and records this process start in it. Returns the log and each replica's stored state.
-fn open(data_dir: &DataDir) -> Result<(Wal, BTreeMap<TopicPartition, Remembered>), StartError> {
-    let boot = NewStart {
-        directory: data_dir.identity().directory_id,
-        boot_id: data_dir.boot_id().to_owned(),
-        nonce: random::seed(),
-    };
+fn open(data_dir: &DataDir, clock: Clock) -> Result<(Wal, BTreeMap<TopicPartition, Remembered>), StartError> {
     let options = JournalOptions { create: data_dir.is_fresh(), ..JournalOptions::default() };
-    let wal = Wal::open(data_dir.disk(), Path::new(WAL_DIR), options, boot)?;
+    let wal = data_dir.open_wal(options, random::seed(), clock.now().wall)?;
     // The logs have lost no written data if the last stop flushed them, or if the machine has not rebooted since: the
     // page cache survives even a killed process.
     let clean = data_dir.was_clean() || wal.starts().same_boot();

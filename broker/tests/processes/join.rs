@@ -162,12 +162,10 @@ fn a_copy_of_the_only_acceptor_serves_no_client() {
 }
 
 #[test]
-fn a_copy_of_the_only_acceptor_stops_when_the_other_broker_returns() {
-    let mut joined = with_copy_of_the_acceptor(["1", "2"]);
+fn a_copy_of_the_only_acceptor_serves_no_client_while_the_other_broker_is_away() {
+    let joined = with_copy_of_the_acceptor(["1", "2"]);
     joined.broker(2).pause();
-    joined.run(3, &[], &[]);
-    joined.broker(2).resume();
-    assert_eq!(joined.take(3).end().code(), Some(1));
+    joined.begin(3, &[], &[]).logged("not serving clients");
 }
 
 #[test]

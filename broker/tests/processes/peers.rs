@@ -116,25 +116,23 @@ fn an_invalid_hello_closes_only_its_connection() {
 }
 
 #[test]
-fn a_copy_of_a_data_directory_is_rejected() {
+fn a_data_directory_that_lacks_a_start_is_rejected_and_starts_again_as_restored() {
     let mut cluster = Cluster::start(2, &[], &[]);
     await_all_sessions(&cluster, 2);
     cluster.stop(2);
-    let (data, copy, aside) = (cluster.directory(2), cluster.directory(8), cluster.directory(9));
+    let (data, copy) = (cluster.directory(2), cluster.directory(8));
     let copied = Command::new("cp").arg("-r").arg(&data).arg(&copy).status().expect("cp is there");
     assert!(copied.success());
     cluster.restart(2);
     await_all_sessions(&cluster, 2);
     cluster.stop(2);
-    std::fs::rename(&data, &aside).expect("renamed");
-    std::fs::rename(&copy, &data).expect("renamed");
-    cluster.restart(2);
-    until("the copy is refused", || refused(cluster.broker(1), 2).then_some(()));
-    cluster.stop(2);
     std::fs::remove_dir_all(&data).expect("removed");
-    std::fs::rename(&aside, &data).expect("renamed");
-    cluster.restart(2);
-    await_all_sessions(&cluster, 2);
+    std::fs::rename(&copy, &data).expect("renamed");
+    // As after a snapshot of a block device, the files do not show that they are copies.
+    std::fs::remove_file(data.join("origin.json")).expect("removed");
+    let copy = Starting::run(cluster.command(2));
+    copy.logged("another broker knows a later state of it");
+    until("it is accepted", || cluster.reaches(1, 2).then_some(()));
 }
 
 #[test]

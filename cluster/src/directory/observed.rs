@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use millrace_types::BrokerId;
+use millrace_types::{BrokerId, TopicPartition};
 use parking_lot::RwLock;
 use serde::{Deserialize, Serialize};
 
@@ -58,11 +58,23 @@ pub struct Progress {
 /// The latest gossip and progress reports. Any thread reads them; only the thread of the sessions writes.
 #[derive(Debug, Default)]
 pub struct Observed {
+    set_aside: RwLock<BTreeMap<BrokerId, Vec<TopicPartition>>>,
     gossip: RwLock<BTreeMap<BrokerId, Gossiped>>,
     progress: RwLock<BTreeMap<u64, Progress>>,
 }
 
 impl Observed {
+    /// The partitions of which `broker` has set committed records aside, as it has last reported.
+    #[must_use]
+    pub fn set_aside(&self, broker: BrokerId) -> Vec<TopicPartition> {
+        self.set_aside.read().get(&broker).cloned().unwrap_or_default()
+    }
+
+    /// Replaces the partitions of which `broker` has set committed records aside.
+    pub fn note_set_aside(&self, broker: BrokerId, partitions: Vec<TopicPartition>) {
+        self.set_aside.write().insert(broker, partitions);
+    }
+
     /// The last gossip about `broker`; `None` if gossip has never listed it.
     #[must_use]
     pub fn gossip(&self, broker: BrokerId) -> Option<Gossiped> {

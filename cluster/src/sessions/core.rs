@@ -5,10 +5,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use millrace_raft::{FetchResponse, Message, ReplicaInstance};
+use millrace_raft::{FetchResponse, Message, ReplicaInstance, ReplicaKey};
 use millrace_replica::Core;
 use millrace_types::{BrokerId, Instant, Now, Random};
 
+use super::beats::{self, Beats};
 use super::codec::{PeerFrame, PeerMessage, Refusal, decode, refused_frame};
 use super::event::{LinkId, PeerEvent, Remembered, SessionsEffect, SessionsEvent, SocketEffect};
 use super::peer::{Output, Peer, PeerStatus};
@@ -32,6 +33,7 @@ pub struct Sessions {
     seed: u64,
     directory: Arc<Directory>,
     replicas: LocalReplicas,
+    beats: Beats,
     /// The time of the pending `Timer` effect.
     timer: Instant,
 }
@@ -57,6 +59,7 @@ impl Sessions {
             settings: settings.clone(),
             seed,
             replicas: LocalReplicas::new(Arc::clone(&directory), settings),
+            beats: Beats::new(settings.beat),
             directory,
             timer: Instant::NEVER,
         };
@@ -113,6 +116,38 @@ impl Sessions {
     #[must_use]
     pub fn waiting(&self) -> usize {
         self.replicas.waiting()
+    }
+
+    /// Notes the beat in `body`, which the process `from` has sent.
+    pub fn hear_beat(&mut self, from: ReplicaInstance, body: Bytes) {
+        match (beats::decode(body), self.peers.get_mut(&from.key.broker)) {
+            (Ok((count, set_aside)), Some(peer)) => {
+                peer.hear_beat(from, count);
+                self.directory.observed().note_set_aside(from.key.broker, set_aside);
+            }
+            (Ok(_), None) => {}
+            (Err(error), _) => tracing::warn!(broker = %from.key.broker, %error, "ignoring a malformed beat"),
+        }
+    }
+
+    /// When the next beat is due. Nobody would hear the beats of a broker without a session.
+    fn beat_deadline(&self) -> Instant {
+        if self.peers.values().any(|peer| peer.session().is_some()) { self.beats.deadline() } else { Instant::NEVER }
+    }
+
+    fn beat(&mut self, now: Instant, out: &mut Vec<SessionsEffect>) {
+        let Some(start) = self.local.starts.last().filter(|_| self.beat_deadline() <= now) else { return };
+        let key = ReplicaKey { broker: self.local.broker, directory: self.local.directory };
+        let own =
+            self.beats.take_due(now).map(|count| (ReplicaInstance { key, incarnation: start.incarnation }, count));
+        out.push(SessionsEffect::Beat(self.peers.values().filter_map(Peer::last_beat).chain(own).collect()));
+    }
+
+    fn beat_written(&mut self, now: Instant, is_durable: bool, out: &mut Vec<SessionsEffect>) {
+        let message = beats::encode(self.beats.written(now), &self.directory.observed().set_aside(self.local.broker));
+        if is_durable {
+            self.with_each_peer(now, out, |peer, out| peer.send_beat(now, &message, out));
+        }
     }
 
     /// The only peer in a test with two brokers.
@@ -231,10 +266,12 @@ impl Sessions {
             peer.update(now, out, |peer, out| peer.timer_fired(now, delivered_until, out));
         }
         self.replicas.start_campaigns(now, out);
+        self.beat(now, out);
     }
 
     fn schedule(&mut self, out: &mut Vec<SessionsEffect>) {
         let deadline = self.peers.values().map(Peer::timer).fold(self.replicas.deadline(), Instant::min);
+        let deadline = deadline.min(self.beat_deadline());
         if deadline < self.timer {
             self.timer = deadline;
             out.push(SessionsEffect::Timer(deadline));
@@ -278,6 +315,7 @@ impl Core for Sessions {
             }
             SessionsEvent::TurnEnded => self.with_each_peer(now, out, |peer, out| peer.end_turn(now, out)),
             SessionsEvent::LimitCatchUp(limits) => self.limit_catch_up(now, &limits, out),
+            SessionsEvent::BeatWritten { is_durable } => self.beat_written(now, is_durable, out),
             SessionsEvent::Hosted(partition) => {
                 self.replicas.add(partition, self.peers.values().filter_map(Peer::session), out);
             }

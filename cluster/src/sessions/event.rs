@@ -64,6 +64,11 @@ pub enum SessionsEvent {
     ///
     /// A limit above the configured rate has no effect.
     LimitCatchUp(BTreeMap<BrokerId, u64>),
+    /// The write of a [`SessionsEffect::Beat`] has ended.
+    BeatWritten {
+        /// Whether it has succeeded.
+        is_durable: bool,
+    },
     /// A replica of this partition was created on this broker.
     Hosted(TopicPartition),
     /// The local replica was removed.
@@ -144,6 +149,8 @@ pub struct Remembered {
     pub directory: DirectoryId,
     /// The newest process start seen on this data directory.
     pub start: Start,
+    /// The last beat heard of that process; 0 for none.
+    pub beats: u32,
 }
 
 /// A notification about a session, for local replicas.
@@ -195,6 +202,8 @@ pub enum SessionsEffect {
         /// The start of this process.
         start: Start,
     },
+    /// Store this process's next beat durably, together with the last beats of the reachable peers.
+    Beat(Vec<(ReplicaInstance, u32)>),
     /// Notify local replicas of a change in a session.
     Notify {
         /// The partitions of the replicas.

@@ -5,7 +5,7 @@
 //! the messages of all partitions into frames (`peer/`). It also notifies local replicas when a session begins or ends,
 //! and limits how many of them campaign at once (`campaigns.rs`).
 //!
-//! The frames and the rules P1 to P9 are in `docs/peer_protocol.md`. The reason for not using Kafka's Fetch is in
+//! The frames and the rules P1 to P10 are in `docs/peer_protocol.md`. The reason for not using Kafka's Fetch is in
 //! `docs/adr/0025-sessions-of-our-own-between-brokers.md`.
 //!
 //! # The host's duties
@@ -35,7 +35,10 @@
 //!    [`SessionsEffect::Notify`] and [`SessionsEffect::Deliver`] to each replica in the order of the effects.
 //! 8. *Time.* Send [`SessionsEvent::Timer`] at the requested time, after the frames that arrived before it. If the
 //!    timer is late, first report the delay as [`SessionsEvent::Lag`].
+//! 9. *Beats.* Append [`SessionsEffect::Beat`] to the write-ahead log, and report [`SessionsEvent::BeatWritten`]. Pass
+//!    the messages of [`Plane::Beats`] to [`Sessions::hear_beat`].
 
+mod beats;
 mod campaigns;
 mod codec;
 mod core;

@@ -41,6 +41,8 @@ pub struct PeerSettings {
     pub session_timeout: Duration,
     /// The interval between keepalives on each connection.
     pub keepalive: Duration,
+    /// The interval between beats, each of which is a write to the write-ahead log; `None` for no beats.
+    pub beat: Option<Duration>,
     /// The time limit of a dial or a handshake. A session also ends if one of its shards is disconnected for this long.
     pub handshake_timeout: Duration,
     /// The initial backoff between two dials; it doubles with each failure. The actual pause is random, between half of
@@ -76,6 +78,7 @@ impl Default for PeerSettings {
             shards: 2,
             session_timeout: Duration::from_millis(400),
             keepalive: Duration::from_millis(100),
+            beat: None,
             handshake_timeout: Duration::from_secs(2),
             backoff_min: Duration::from_millis(10),
             backoff_max: Duration::from_millis(250),

@@ -170,6 +170,7 @@ impl Pair {
                 }
                 SessionsEffect::Socket(SocketEffect::Close { .. })
                 | SessionsEffect::Reported { .. }
+                | SessionsEffect::Beat(_)
                 | SessionsEffect::Reachable(_)
                 | SessionsEffect::Unreachable(_) => {}
             }

@@ -42,7 +42,7 @@ impl Log {
 
     pub(super) fn on_head(&mut self, from: Proposer, id: u64, applied: u64, undecided: bool) {
         let (slot, quorum, voter) = (self.head.epoch() + 1, self.quorum(), self.is_voter(from));
-        let voters = self.voters().len();
+        let (voters, needed) = (self.voters().len(), self.needed());
         let Stage::Barrier { id: mine, open, undecided: accepted } = &mut self.round.stage else { return };
         if *mine != id || !voter {
             return;
@@ -65,7 +65,7 @@ impl Log {
             }
         } else {
             open.insert(from.broker);
-            if open.len() >= quorum {
+            if needed.is_reached_by(open.iter()) {
                 self.on_barrier_passed();
             }
         }

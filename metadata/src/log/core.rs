@@ -82,7 +82,7 @@ pub struct Log {
     /// Fetching of missing entries is paused until this time, because the disk was full.
     pub(super) full_until: Instant,
     pub(super) halted: Option<Halt>,
-    started: bool,
+    pub(super) started: Option<Instant>,
     /// Messages between this broker's proposer and its acceptor.
     loopback: VecDeque<Message>,
     pub(super) out: Vec<Effect>,
@@ -130,7 +130,7 @@ impl Log {
             status_at: Instant::NEVER,
             full_until: Instant::ZERO,
             halted: None,
-            started: false,
+            started: None,
             loopback: VecDeque::new(),
             out: Vec::new(),
             now: Instant::ZERO,
@@ -194,8 +194,8 @@ impl Log {
         }
         match event {
             Event::Start => {
-                self.started = true;
-                if !self.members.is_alone() {
+                self.started = Some(self.now);
+                if !self.members.is_alone() || self.is_restored() {
                     self.status_at = self.now.after(self.settings.status);
                 }
             }
@@ -260,11 +260,11 @@ impl Log {
                     self.receive(self.me, message);
                 }
             }
-            if self.halted.is_some() || !self.started || !self.start_next() && self.loopback.is_empty() {
+            if self.halted.is_some() || self.started.is_none() || !self.start_next() && self.loopback.is_empty() {
                 break;
             }
         }
-        if self.halted.is_none() && self.started {
+        if self.halted.is_none() && self.started.is_some() {
             self.note_majority();
             self.catch_up();
             self.start_write();
@@ -282,6 +282,9 @@ impl Log {
         }
         if self.head.epoch() == 0 {
             return self.sessions.ahead_of(0).is_none() && self.found_cluster();
+        }
+        if self.waits_as_restored() {
+            return false;
         }
         self.register();
         self.keep_up();

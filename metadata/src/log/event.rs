@@ -120,7 +120,7 @@ pub enum Halt {
         reason: String,
     },
     /// This broker and another have different hashes for the same epoch, so their metadata has diverged.
-    #[error("the hash of metadata epoch {epoch} is {own} on this broker and {other} on {from}")]
+    #[error("the metadata log is split: the hash of epoch {epoch} is {own} on this broker and {other} on {from}")]
     Hash {
         /// The metadata epoch at which the hashes differ.
         epoch: u64,

@@ -121,10 +121,18 @@ impl Log {
     /// mismatch means that `apply` is not deterministic or that two entries were chosen for one slot. Continuing would
     /// spread the inconsistency (M14).
     pub(super) fn check_hash(&mut self, from: Proposer, epoch: u64, other: ChainHash) {
-        let own = if epoch == self.head.epoch() { Some(self.head.hash()) } else { self.tail.hash(epoch) };
-        if let Some(own) = own.filter(|own| *own != other) {
+        if let Some(own) = self.contradict(from, epoch, other) {
             self.halt(Halt::Hash { epoch, own, other, from });
         }
+    }
+
+    /// Returns this broker's hash for `epoch` if it is not `other`, and then sends it to the peer. A peer that is
+    /// behind cannot compare the hash of this broker's head, and would not learn of the split otherwise.
+    fn contradict(&mut self, from: Proposer, epoch: u64, other: ChainHash) -> Option<ChainHash> {
+        let own = if epoch == self.head.epoch() { Some(self.head.hash()) } else { self.tail.hash(epoch) };
+        let hash = own.filter(|own| *own != other)?;
+        self.send(from.broker, Message::Status { applied: epoch, hash });
+        Some(hash)
     }
 
     /// Records that the peer `from` can serve entries up to `epoch`.
@@ -139,14 +147,20 @@ impl Log {
             session.applied = session.applied.max(Some(applied));
             session.reaches = session.reaches.max(applied);
         }
-        if applied > 0 {
+        if applied == 0 {
+            return;
+        }
+        if !self.has_forgotten(from) || self.is_restored() {
             self.check_hash(from, applied, hash);
+        } else if self.contradict(from, applied, hash).is_some() {
+            // The restored peer has decided entries of its own before it knew. Its log stops, and this one continues.
+            self.sessions.down(from.broker);
         }
     }
 
     /// Sends this broker's durable epoch and its hash to all reachable brokers.
     pub(super) fn broadcast_status(&mut self) {
-        if self.members.is_alone() && self.sessions.brokers().next().is_none() {
+        if self.members.is_alone() && self.sessions.brokers().next().is_none() && !self.is_restored() {
             self.status_at = Instant::NEVER;
             return;
         }

@@ -41,6 +41,7 @@ mod message;
 #[cfg(any(test, feature = "mutations"))]
 mod mutants;
 mod proposer;
+mod restored;
 mod sessions;
 mod settings;
 mod tail;

@@ -149,13 +149,13 @@ impl Log {
         if slot != self.head.epoch() + 1 || !self.is_voter(from) {
             return;
         }
-        let quorum = self.quorum();
+        let quorum = self.needed();
         let Stage::Preparing { ballot: mine, promises } = &mut self.round.stage else { return };
         if *mine != ballot {
             return;
         }
         promises.insert(from.broker, (from, accepted));
-        if promises.len() < quorum {
+        if !quorum.is_reached_by(promises.keys()) {
             return;
         }
         let promises = std::mem::take(promises);
@@ -179,13 +179,13 @@ impl Log {
         if slot != self.head.epoch() + 1 || !self.is_voter(from) {
             return;
         }
-        let quorum = self.quorum();
+        let quorum = self.needed();
         let Stage::Accepting { ballot: mine, value, accepted } = &mut self.round.stage else { return };
         if *mine != ballot {
             return;
         }
         accepted.insert(from.broker);
-        if accepted.len() >= quorum {
+        if quorum.is_reached_by(accepted.iter()) {
             let value = value.clone();
             self.learn_and_broadcast(value);
         }

@@ -76,6 +76,11 @@ impl Sessions {
         self.live.get(&peer.broker).is_some_and(|session| session.peer == peer)
     }
 
+    /// The process of the present session with `broker`, or else of the last one.
+    pub(super) fn last_process(&self, broker: BrokerId) -> Option<Proposer> {
+        self.live.get(&broker).map(|session| session.peer).or_else(|| self.ended.get(&broker).map(|ended| ended.0))
+    }
+
     pub(super) fn get(&self, broker: BrokerId) -> Option<&Session> {
         self.live.get(&broker)
     }

@@ -2,6 +2,7 @@
 
 mod fleet;
 mod membership;
+mod restored;
 mod security;
 
 use std::collections::BTreeMap;

@@ -18,6 +18,7 @@ use millrace_types::{Now, TopicPartition};
 use super::hanging::HostedHanging;
 use super::message::reply;
 use super::opened_log::{OpenedLog, configure};
+use super::remembered::MaybeForgotten;
 use super::{
     Host, HostedPartition, JournalWrite, LogToOpen, Message, OpenResult, Remembered, SupervisorEvent, membership,
 };
@@ -44,6 +45,7 @@ pub struct HostedMetadata {
     /// The hard state (vote, epochs) of partitions that are not running. It was read at startup, or kept when a replica
     /// was removed from this broker.
     remembered: BTreeMap<TopicPartition, Remembered>,
+    maybe_forgotten: MaybeForgotten,
     /// The logs requested since the last `end_turn`. The next `end_turn` opens them together.
     to_open: Vec<LogToOpen>,
     opening: BTreeSet<TopicPartition>,
@@ -69,6 +71,7 @@ impl HostedMetadata {
         Self {
             store,
             remembered,
+            maybe_forgotten: MaybeForgotten::default(),
             to_open: Vec::new(),
             opening,
             deleted,
@@ -148,6 +151,7 @@ impl HostedMetadata {
             }
             MetadataEffect::Expect(partitions) => front.directory.expect_leaders(now.instant, partitions),
             MetadataEffect::Publish(image) => {
+                self.maybe_forgotten.published(&image, host.context().me);
                 front.settings.refresh(&image);
                 front.quotas.refresh(&image);
                 front.directory.publish_image(image);
@@ -161,7 +165,7 @@ impl HostedMetadata {
             }
             MetadataEffect::CreateReplica { partition, config, voters } => {
                 self.opening.insert(partition);
-                let remembered = self.remembered.remove(&partition).unwrap_or_default();
+                let remembered = self.maybe_forgotten.doubt(partition, self.remembered.remove(&partition));
                 self.to_open.push(LogToOpen { partition, config: host.log_config(config), voters, remembered });
             }
             MetadataEffect::CreateWitness { partition, voters } => self.start_witness(partition, voters, host),
@@ -240,7 +244,7 @@ impl HostedMetadata {
         if !context.has_peers {
             return tracing::error!(%partition, "cannot start a witness: `peer.listener` is off");
         }
-        let hard_state = self.remembered.remove(&partition).unwrap_or_default().hard_state;
+        let hard_state = self.maybe_forgotten.doubt(partition, self.remembered.remove(&partition)).hard_state;
         let timeout = context.front.settings.peer_session_timeout;
         let core = Witness::new(partition, context.me, &hard_state, Configuration::first(voters), timeout);
         host.send(Message::Supervisor(partition, SupervisorEvent::Start(Box::new(HostedPartition::witness(core)))));

@@ -1,7 +1,15 @@
 //! The persisted state from which a replica or witness starts, as read from the write-ahead log.
 
+use std::collections::BTreeSet;
+
+use millrace_metadata::Image;
+use millrace_mutation::mutation;
+use millrace_raft::ReplicaInstance;
 use millrace_replica::HardState;
 use millrace_storage::{Known, wal};
+use millrace_types::{TopicPartition, restoration_of};
+
+use crate::metadata_store::parts;
 
 /// The state of a replica or a witness (a voter without a log) in the write-ahead log.
 #[derive(Debug, Clone)]
@@ -33,5 +41,29 @@ impl Remembered {
     #[must_use]
     pub fn of_retired(hard_state: &HardState) -> Self {
         Self { hard_state: hard_state.clone(), ..Self::default() }
+    }
+}
+
+/// The partitions that a restored data directory may have had without a trace, because it got them after the copy was
+/// taken (rule R22).
+///
+/// They are those of the first published image, which follows the registration. Later starts doubt them too, since a
+/// crash may have come between the registration and the first write of a replica.
+#[derive(Debug, Default)]
+pub(super) struct MaybeForgotten(Option<BTreeSet<TopicPartition>>);
+
+impl MaybeForgotten {
+    pub(super) fn published(&mut self, image: &Image, me: ReplicaInstance) {
+        let hosted = parts(image, me.key.broker).take_while(|_| restoration_of(me.incarnation) > 0);
+        self.0.get_or_insert_with(|| hosted.map(|(partition, _)| partition).collect());
+    }
+
+    /// Returns the state from which a replica or witness starts. It is recovering if it may have forgotten its log.
+    #[mutation(TrustForgottenPartition => stored.unwrap_or_default())]
+    pub(super) fn doubt(&self, partition: TopicPartition, stored: Option<Remembered>) -> Remembered {
+        let mut remembered = stored.unwrap_or_default();
+        let is_doubted = self.0.as_ref().is_some_and(|all| all.contains(&partition));
+        remembered.hard_state.recovering |= is_doubted && remembered.hard_state.epochs.is_empty();
+        remembered
     }
 }

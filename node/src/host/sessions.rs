@@ -154,6 +154,7 @@ impl HostedSessions {
             SessionsEffect::Reported { broker, start: Start { incarnation, nonce } } => {
                 host.write_wal(WalWrite::reported_start(ReportedStart { broker, incarnation, nonce }));
             }
+            SessionsEffect::Beat(beats) => host.write_wal(WalWrite::beats(&beats)),
             SessionsEffect::Notify { partitions, news } => {
                 partitions.into_iter().for_each(|partition| host.send(Message::Replica(partition, news.into())));
             }
@@ -174,6 +175,9 @@ impl HostedSessions {
             }
             SessionsEffect::Plane { from, message: PlaneMessage { plane: Plane::Calls, body } } => {
                 self.calls.step(now, CallsEvent::Plane { from: from.key.broker, body }, host);
+            }
+            SessionsEffect::Plane { from, message: PlaneMessage { plane: Plane::Beats, body } } => {
+                self.sessions.hear_beat(from, body);
             }
             SessionsEffect::Reachable(process) => {
                 let directory = &host.context().front.directory;

@@ -49,6 +49,23 @@ fn a_retiring_replica_learns_the_leader_on_another_broker() {
 }
 
 #[test]
+fn a_restored_broker_recovers_the_empty_replicas_that_it_had_before_it_registered() {
+    let recovers = |incarnation| {
+        let (mut world, before) = world("before");
+        let (mut forgotten, me) = (remembered::MaybeForgotten::default(), world.storage.me());
+        forgotten.published(&world.shared.directory.image(), ReplicaInstance { incarnation, ..me });
+        let after = world.placed("after", &[&[1, 2]]);
+        forgotten.published(&world.shared.directory.image(), ReplicaInstance { incarnation, ..me });
+        [before, after].map(|topic| forgotten.doubt(TopicPartition::new(topic, 0), None).hard_state.recovering)
+    };
+    let restored = || recovers(1 << millrace_types::START_BITS);
+    assert_eq!((recovers(2), restored()), ([false, false], [true, false]));
+    let mutation = crate::mutation::Mutation::TrustForgottenPartition;
+    assert_ne!(crate::mutation::with_broken(Some(mutation), restored), restored());
+    println!("noticed {mutation:?}: host/tests.rs");
+}
+
+#[test]
 fn only_a_replica_that_the_metadata_do_not_name_is_retired() {
     let (world, id) = world("t");
     let events = |partition, part| retire_unless(&world.shared, TopicPartition::new(id, partition), part).len();

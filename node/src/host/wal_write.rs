@@ -4,8 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use millrace_cluster::sessions::{PeerEvent, SessionsEvent};
+use millrace_raft::ReplicaInstance;
 use millrace_replica::{HardState, ReplicaEvent};
-use millrace_storage::wal::{Record, ReportedStart, SeenStart};
+use millrace_storage::wal::{Beat, Record, ReportedStart, SeenStart};
 use millrace_storage::{DiskError, PartitionRemoval, StorageJob};
 use millrace_types::{BrokerId, TopicPartition};
 
@@ -31,6 +32,7 @@ enum Purpose {
     Replica { partition: TopicPartition, token: u64 },
     SeenStart { broker: BrokerId, token: u64 },
     ReportedStart,
+    Beats,
     Removal { partition: TopicPartition, retired: Option<Box<HardState>> },
 }
 
@@ -50,6 +52,14 @@ impl WalWrite {
     /// Nothing waits for this write to complete.
     pub(super) fn reported_start(reported: ReportedStart) -> Self {
         Self { records: vec![Record::Reported(reported)], purpose: Purpose::ReportedStart }
+    }
+
+    /// Creates a write of this process's next beat, and of the last beats of its peers.
+    pub(super) fn beats(beats: &[(ReplicaInstance, u32)]) -> Self {
+        let record = |&(process, count): &(ReplicaInstance, u32)| {
+            Record::Beat(Beat { directory: process.key.directory, incarnation: process.incarnation, count })
+        };
+        Self { records: beats.iter().map(record).collect(), purpose: Purpose::Beats }
     }
 
     /// Creates a write that drops a partition's hard state. If the replica was moved away rather than deleted,
@@ -85,6 +95,9 @@ impl WalWrite {
             (Purpose::SeenStart { broker, .. }, Err(error)) => {
                 tracing::error!(%broker, %error, "cannot persist a peer's incarnation; no session with the peer until a retry succeeds");
                 host.retry_after(SEEN_START_PAUSE, self);
+            }
+            (Purpose::Beats, result) => {
+                host.send(Message::Sessions(SessionsEvent::BeatWritten { is_durable: result.is_ok() }));
             }
             (Purpose::ReportedStart, Ok(())) => {}
             (Purpose::ReportedStart, Err(error)) => {

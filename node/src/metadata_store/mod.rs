@@ -19,6 +19,7 @@ use std::time::Duration;
 
 pub use event::{MetadataEffect, MetadataEvent};
 pub use orphans::Orphans;
+pub(crate) use replicas::parts;
 pub use replicas::{part, target};
 pub use store::{MAX_QUEUED, MetadataStore, StoreOptions};
 

@@ -20,6 +20,14 @@ pub(super) fn create_all(image: &Image, broker: BrokerId, out: &mut Vec<Metadata
     }
 }
 
+/// Lists the replicas and witnesses of `broker`.
+pub(crate) fn parts(image: &Image, broker: BrokerId) -> impl Iterator<Item = (TopicPartition, Part)> {
+    image.topics().flat_map(move |topic| {
+        let replicas = topic.partitions_on(broker).map(|partition| (partition, Part::Replica));
+        replicas.chain(topic.witnessed_on(broker).map(|partition| (partition, Part::Witness)))
+    })
+}
+
 /// Emits the effects that bring the replicas of `broker` from image `before` to image `after`. `entries` are the log
 /// entries between the two images, and determine which topics need comparing.
 pub(super) fn follow(

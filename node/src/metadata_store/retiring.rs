@@ -43,6 +43,13 @@ impl Retiring {
         Self { parts: left.into_iter().collect(), ..Self::default() }
     }
 
+    /// Adds replicas and witnesses that retire unless the metadata still assign them when the broker begins to serve.
+    pub(super) fn add(&mut self, parts: impl Iterator<Item = (TopicPartition, Part)>) {
+        for (partition, part) in parts {
+            self.parts.entry(partition).or_insert(part);
+        }
+    }
+
     /// Periodically repeats the request to retire. A replica needs the leader to confirm its removal, and may have
     /// failed to reach the leader. Skips those that `image` assigns to `broker` again.
     #[mutation(RetireOnce)]

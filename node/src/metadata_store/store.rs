@@ -136,6 +136,12 @@ impl MetadataStore {
         self.log.halted().is_some()
     }
 
+    /// Whether the data directory is restored, and the cluster has not registered it since.
+    #[must_use]
+    pub fn is_restored(&self) -> bool {
+        self.log.is_restored()
+    }
+
     /// Returns the number of commands that wait to be decided; [`MAX_QUEUED`] bounds it.
     #[must_use]
     pub fn queued(&self) -> usize {
@@ -188,10 +194,12 @@ impl MetadataStore {
     /// Every start of a broker process is registered in the metadata. In a cluster, that needs a majority, which may be
     /// unavailable. So if the metadata already lists this broker's data directory, the broker starts its replicas
     /// without waiting for the registration. A standalone broker does wait, because its registration takes only one
-    /// local write.
+    /// local write. So does a restored broker, whose replicas may have moved away since the copy was taken.
     fn start(&mut self, now: Now, out: &mut Vec<MetadataEffect>) {
         let known = !self.alone && !self.image.cluster_id().is_empty() && self.is_known_directory();
-        if self.log.is_member() || known {
+        if self.is_restored() {
+            self.retiring.add(replicas::parts(&self.image, self.broker));
+        } else if self.log.is_member() || known {
             self.serve(out);
         }
         self.run(now, Event::Start, out);
@@ -348,7 +356,7 @@ impl MetadataStore {
         tracing::error!(%error, full = error.is_full(), "metadata entries could not be made durable");
         let event = if error.is_full() { Event::Refused { token } } else { Event::Poisoned };
         self.run(now, event, out);
-        if !self.serving && !self.image.cluster_id().is_empty() {
+        if !self.serving && !self.image.cluster_id().is_empty() && !self.is_restored() {
             self.serve(out);
         }
     }

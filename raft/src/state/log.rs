@@ -41,6 +41,8 @@ pub(crate) struct Log {
     epochs: EpochCache,
     pending: Option<Pending>,
     volatile: Volatile,
+    /// The offset from which the latest truncation or reset drops records that the leader does not have.
+    diverged_at: Option<Offset>,
 }
 
 impl Log {
@@ -54,6 +56,7 @@ impl Log {
             high_watermark: found.high_watermark.clamp(start, end),
             epochs: EpochCache::restored(&found.epochs),
             pending: None,
+            diverged_at: None,
             volatile: if found.volatile { Volatile::Set } else { Volatile::Clear },
         }
     }
@@ -242,7 +245,19 @@ impl Log {
         let own = self.epochs.floor(epoch).unwrap_or(0);
         let own_end = self.epochs.end_of(own, self.end);
         self.truncate(common_end(end, own_end), own);
+        self.diverged_at = Some(self.end);
         self.position()
+    }
+
+    /// Notes whether the log diverges from that of a leader who orders a reset to `start`. It does if the leader's
+    /// epoch `below` is missing here, or if the leader takes back deletions. Otherwise this log is only behind.
+    pub(crate) fn compare_before_reset(&mut self, start: Offset, below: Option<EpochStart>) {
+        let later = below.filter(|below| below.epoch > self.epochs.latest()).map(|below| below.start);
+        self.diverged_at = if start < self.start { Some(self.start) } else { later };
+    }
+
+    pub(crate) const fn diverged_at(&self) -> Option<Offset> {
+        self.diverged_at
     }
 
     fn truncate(&mut self, to: Offset, epoch: LeaderEpoch) {

@@ -60,7 +60,7 @@ pub(crate) enum Written {
 pub(super) struct Writes {
     pending: BTreeMap<u64, Purpose>,
     /// Writes that are not sent to the write-ahead log yet. The first is a truncation record that waits for the running
-    /// flush to end. The others wait behind it, to keep the order.
+    /// flush to end, or for records to be set aside. The others wait behind it, to keep the order.
     held: VecDeque<(u64, Vec<wal::Record>)>,
     last_token: u64,
 }
@@ -112,12 +112,13 @@ impl LogWriter {
     /// a flushed offset above the truncation point.
     ///
     /// `is_starting` is set for Raft's first write after startup. A truncation in that write is only recorded, since
-    /// log recovery has already carried it out.
+    /// log recovery has already carried it out. `diverged_at` is [`millrace_raft::Raft::diverged_at`].
     pub(crate) fn write_hard_state(
         &mut self,
         token: u64,
         records: &[Record],
         is_starting: bool,
+        diverged_at: Option<Offset>,
         out: &mut Vec<ReplicaEffect>,
     ) -> Result<(), LogFailed> {
         let tp = self.log.partition();
@@ -127,7 +128,12 @@ impl LogWriter {
                 Record::Truncated { to, epoch } if is_starting => {
                     stored.push(wal::Record::Truncated { tp, to: *to, epoch: *epoch });
                 }
-                Record::Truncated { .. } | Record::Reset { .. } => stored.extend(self.plan_truncation(record)?),
+                Record::Truncated { .. } | Record::Reset { .. } => {
+                    stored.extend(self.plan_truncation(record)?);
+                    if let Some(from) = diverged_at {
+                        self.set_committed_aside(from, out);
+                    }
+                }
                 Record::Epoch(marker) => {
                     self.log.push_epoch(marker.epoch, marker.start);
                     stored.extend(hard_state::record(tp, record));
@@ -135,7 +141,7 @@ impl LogWriter {
                 _ => stored.extend(hard_state::record(tp, record)),
             }
         }
-        let hold = self.is_truncating() && self.flushing.is_running();
+        let hold = self.is_setting_aside() || (self.is_truncating() && self.flushing.is_running());
         let has_epochs = records.iter().any(|record| matches!(record, Record::Epoch(_)));
         self.writes.write(stored, Purpose::Consensus { token, has_epochs }, hold, out);
         Ok(())
@@ -155,9 +161,11 @@ impl LogWriter {
         self.writes.pending.values().any(|purpose| matches!(purpose, Purpose::Exchange))
     }
 
-    /// Sends the WAL writes that were held back until the running flush ended.
+    /// Sends the WAL writes that were held back until the running flush ended, unless records are being set aside.
     pub(crate) fn release_writes(&mut self, out: &mut Vec<ReplicaEffect>) {
-        self.writes.release(out);
+        if !self.is_setting_aside() {
+            self.writes.release(out);
+        }
     }
 
     /// Handles the completion of WAL write `token`, and returns what the write was for. A failure poisons the log.

@@ -44,6 +44,8 @@ impl State {
         let is_forced = raft.configuration().id.generation > 0;
         let is_emptied = raft.status().position.offset == raft.status().log_start;
         let may_fall = is_forced || (is_truncating && (raft.is_volatile() || is_emptied));
+        // Committed records that are set aside have raised an alarm of their own (rule R23).
+        let may_fall = may_fall || self.log.is_setting_aside();
         let before = before.high_watermark;
         debug_assert!(before <= high_watermark || may_fall, "the high watermark falls: {before} <= {high_watermark}");
         debug_assert!(flushed <= end, "flushed <= log end: {flushed} <= {end}");

@@ -55,7 +55,8 @@ impl Replica {
         match effect {
             Effect::Write { token, records } => {
                 let is_starting = self.state.lifecycle.phase() == Phase::Opened;
-                if let Err(failed) = self.state.log.write_hard_state(token, &records, is_starting, out) {
+                let diverged_at = self.state.raft.diverged_at();
+                if let Err(failed) = self.state.log.write_hard_state(token, &records, is_starting, diverged_at, out) {
                     self.give_up(failed, out);
                 }
                 return counts_at_once(&records).then_some(Event::WriteDone { token });
@@ -75,7 +76,13 @@ impl Replica {
             }
             Effect::Truncate { .. } | Effect::Reset { .. } => self.state.log.truncate(out),
             Effect::RaiseLogStart { start } => self.follow_log_start(now, start, out),
-            Effect::HighWatermark(high_watermark) => self.state.log.set_high_watermark(high_watermark),
+            Effect::HighWatermark(high_watermark) => {
+                self.state.log.set_high_watermark(high_watermark);
+                // No leader can tell the only voter to truncate.
+                if !self.state.is_alone() {
+                    self.state.log.note_committed();
+                }
+            }
             Effect::InSync(in_sync) => {
                 self.state.view.set_in_sync(in_sync.iter().map(|replica| replica.broker).collect());
                 if self.state.raft.admission() == Err(Refusal::NotEnoughReplicas) {

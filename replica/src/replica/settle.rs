@@ -57,6 +57,7 @@ impl Replica {
         if self.state.lifecycle.is_running() && self.fetching.take_due(now) {
             self.deliver(now, Event::Refetch, out);
         }
+        self.state.log.retry_set_aside(now, out);
         self.serving.serve_crowded(now, &self.state, &mut self.upkeep, out);
         if self.state.lifecycle.is_running() && self.state.raft.deadline() <= now.instant {
             self.deliver(now, Event::Timer, out);
@@ -113,7 +114,7 @@ impl Replica {
 
     /// Requests a new timer if the next deadline is earlier than the current timer.
     fn schedule(&mut self, now: Now, out: &mut Vec<ReplicaEffect>) {
-        let mut next = self.requests.deadline();
+        let mut next = self.requests.deadline().min(self.state.log.set_aside_deadline());
         if self.state.lifecycle.is_running() {
             let consensus = self.state.raft.deadline().min(self.members.deadline());
             next = next.min(consensus).min(self.fetching.deadline()).min(self.serving.deadline());

@@ -2,7 +2,7 @@
 
 use millrace_raft::{Event, FlushMode, Settings};
 use millrace_storage::{Corruption, FlushWork};
-use millrace_types::{ErrorCode, Now};
+use millrace_types::{ErrorCode, Instant, Now};
 
 use super::Replica;
 use crate::event::ReplicaEffect;
@@ -101,6 +101,11 @@ impl Replica {
         self.hand_over(now, out);
         if let Some(event) = self.fitness.stand_back(&self.state) {
             self.deliver_running(now, event, out);
+        }
+        if self.state.log.set_aside_deadline() != Instant::NEVER {
+            // The records cannot be set aside. The truncation is not written down, so the next start still has them.
+            let failed = self.state.log.abandon_set_aside();
+            self.give_up(failed, out);
         }
         if !self.state.log.is_idle() {
             return;

@@ -19,9 +19,9 @@ use millrace_node::{FrontState, Settings};
 use millrace_raft::{ReplicaInstance, ReplicaKey};
 use millrace_replica::Room;
 use millrace_storage::joining::{CoFounder, Joined};
-use millrace_storage::wal::{NewStart, ProcessStart, ReportedStart, SeenStart, Wal};
+use millrace_storage::wal::{ProcessStart, ReportedStart, SeenStart, Wal};
 use millrace_storage::{
-    DataDir, Disk, DiskError, Journal, JournalOptions, METADATA_DIR, NewIdentity, SimDisk, TOPICS_DIR, WAL_DIR,
+    DataDir, Disk, DiskError, Journal, JournalOptions, METADATA_DIR, NewIdentity, SimDisk, TOPICS_DIR,
     parse_partition_dir, remove_partition_dir,
 };
 use millrace_types::{BrokerId, DirectoryId, Incarnation, TopicPartition};
@@ -151,18 +151,14 @@ pub fn start(mut start: Start<'_>) -> Result<Process, String> {
     let uuid = Uuid::from_u64_pair(dice.number(), dice.number());
     let new = NewIdentity { directory_id: DirectoryId(uuid), cluster_id: "simulated".to_owned() };
     let data_dir = DataDir::open_on(disk, new, start.boot_id.clone()).map_err(|error| error.to_string())?;
-    let boot = NewStart {
-        directory: data_dir.identity().directory_id,
-        boot_id: data_dir.boot_id().to_owned(),
-        nonce: dice.number(),
-    };
     let options = JournalOptions {
         room: start.journal_room,
         reserve: start.journal_room / 4,
         create: data_dir.is_fresh(),
         ..JournalOptions::default()
     };
-    let wal = Wal::open(data_dir.disk(), Path::new(WAL_DIR), options.clone(), boot);
+    // The number of the process grows as a wall clock does.
+    let wal = data_dir.open_wal(options.clone(), dice.number(), start.number.cast_signed());
     let mut wal = wal.map_err(|error| error.to_string())?;
     let mut remembered = remembered(&data_dir, &wal);
     let (store, journal) = metadata(&start, &data_dir, &wal, options)?;
@@ -219,7 +215,7 @@ fn sessions(
     };
     let seen = |seen: SeenStart| {
         let start = PeerStart { incarnation: seen.incarnation, nonce: seen.nonce };
-        SeenPeer { broker: seen.broker, directory: seen.directory, start }
+        SeenPeer { broker: seen.broker, directory: seen.directory, start, beats: wal.beats_of(seen) }
     };
     let seen: Vec<SeenPeer> = wal.seen_starts().map(seen).collect();
     Sessions::new(&local, brokers, &seen, &start.cluster.sessions, Arc::clone(directory), seed)

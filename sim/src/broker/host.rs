@@ -18,7 +18,7 @@ use millrace_node::host::{
 use millrace_raft::ReplicaInstance;
 use millrace_replica::{Caller, ConnectionId, Part, PartitionAnswer, PartitionOp, ReplicaEvent, ReplyTo};
 use millrace_storage::{FlushWork, Log, LogConfig, LogError, OpenSegments, Recovery, StorageJob, Upkeep};
-use millrace_types::{BrokerId, Instant, TopicPartition};
+use millrace_types::{BrokerId, Incarnation, Instant, TopicPartition};
 
 use super::disk_work::{Job, StorageThreads};
 use super::port::{Event, Port};
@@ -49,6 +49,8 @@ pub(super) struct Services {
     /// Whether a peer has refused this process as a clone. That happens if the peer has already seen another process
     /// with the same incarnation number, running on a copy of this disk.
     pub(super) is_cloned: bool,
+    /// The incarnation by which a peer knows a later state of this disk, if it has refused this process for that.
+    pub(super) later_state: Option<Incarnation>,
     /// The current process of each peer broker with which this broker has a session.
     pub(super) reachable: BTreeMap<BrokerId, ReplicaInstance>,
     /// The settings of logins and ACLs; `None` for a listener without SASL.
@@ -83,6 +85,7 @@ impl Services {
             has_offline_log: false,
             has_unflushed_log: false,
             is_cloned: false,
+            later_state: None,
             reachable: BTreeMap::new(),
             security,
             images: Vec::new(),
@@ -336,5 +339,7 @@ impl Observer for SimHost<'_, '_> {
     fn session_refused(&mut self, broker: BrokerId, by_remote: bool, reason: Refusal) {
         self.port.note(format_args!("{broker}: refused, {reason:?} by_remote={by_remote}"));
         self.services.is_cloned |= by_remote && reason == Refusal::Cloned;
+        let known = reason.later_state(self.services.context.me.incarnation).filter(|_| by_remote);
+        self.services.later_state = self.services.later_state.max(known);
     }
 }

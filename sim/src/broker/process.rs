@@ -189,6 +189,12 @@ impl Process {
         self.services.is_cloned
     }
 
+    /// The incarnation by which a peer knows a later state of this disk, if it has refused this process for that.
+    #[must_use]
+    pub const fn later_state(&self) -> Option<u64> {
+        self.services.later_state
+    }
+
     /// Whether this process has a session with `broker`.
     #[must_use]
     pub fn has_session(&self, broker: BrokerId) -> bool {

@@ -79,9 +79,15 @@ pub struct ClusterOptions {
 
 /// How the disk of one machine is replaced.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Replaced {
-    /// Whether the disk is first restored from an old copy, before it is replaced by an empty one.
-    pub restore: bool,
+pub enum Replaced {
+    /// By an empty disk.
+    Wiped,
+    /// By a copy from before a start, which the peers notice. Later that is replaced by an empty disk.
+    Backup,
+    /// By a snapshot of the running broker, which is marked as restored, as copied files or an operator do.
+    MarkedSnapshot,
+    /// By such a snapshot without a mark. The peers notice it by its beats.
+    Snapshot,
 }
 
 impl Default for ClusterOptions {
@@ -200,7 +206,10 @@ impl Options {
     /// The replicas on the replaced disk can no longer vote, so that election would be stuck until the membership
     /// changes. To prevent such losses, topics flush every record, and flush failures are disabled.
     pub(super) fn replace_a_disk(&mut self, dice: &mut Dice) {
-        self.cluster.replaced = Some(Replaced { restore: dice.chance(40) });
+        use Replaced::{Backup, MarkedSnapshot, Snapshot, Wiped};
+        let replaced = dice.pick(&[Wiped, Wiped, Backup, MarkedSnapshot, MarkedSnapshot, Snapshot]);
+        self.cluster.replaced = Some(replaced);
+        self.cluster.sessions.beat = (replaced != Wiped).then_some(Duration::from_millis(100));
         self.faults.replace_ms = dice.pick(&[300, 1_000]);
         self.faults.flush_ms = 0;
         for topic in &mut self.topics {

@@ -31,6 +31,7 @@ impl World {
             Phase::Healing if is_over => {
                 self.phase = Phase::Comparison;
                 self.trace.line(self.micros(), format_args!("healed"));
+                self.check_set_aside();
                 self.seat_readers();
                 self.probe_decisions();
             }
@@ -51,6 +52,7 @@ impl World {
         }
         // Act as the operator: after a failed disk operation, only a restart makes the broker work again.
         for at in 0..self.brokers.len() {
+            self.start_as_restored(at);
             let needs_restart = self.brokers[at].process.as_deref().is_some_and(Process::needs_restart);
             if needs_restart && !self.has_only_corruption(at) && self.fault_dice.chance(10) {
                 self.crash(at, false);

@@ -5,14 +5,17 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use millrace_types::DirectoryId;
+use millrace_types::{DirectoryId, Timestamp, restoration_of};
 use rustix::fs::{FlockOperation, flock, fstatvfs};
 use thiserror::Error;
 
 use super::identity::{self, Identity, NewIdentity};
 use super::joining::JOINING;
 use super::names;
+use super::restored::{self, Evidence};
 use crate::disk::{Disk, DiskError, OverlayDisk, RealDisk, missing_durability};
+use crate::journal::JournalOptions;
+use crate::wal::{NewStart, Wal, WalError};
 
 const LOCK: &str = "LOCK";
 
@@ -91,6 +94,7 @@ pub struct DataDir {
 /// A locked directory that may belong to no cluster yet. The functions of [`super::joining`] work on its disk.
 #[derive(Debug)]
 pub struct LockedDir {
+    root: PathBuf,
     disk: Arc<dyn Disk>,
     boot_id: String,
     lock: fs::File,
@@ -124,7 +128,7 @@ impl LockedDir {
                 "flushes do not reach a disk, so a power failure can lose acknowledged records"
             );
         }
-        Ok(Self { disk: Arc::new(RealDisk::open(root)?), boot_id, lock })
+        Ok(Self { root: root.to_owned(), disk: Arc::new(RealDisk::open(root)?), boot_id, lock })
     }
 
     /// The directory as a disk.
@@ -133,12 +137,15 @@ impl LockedDir {
         &self.disk
     }
 
-    /// Opens the directory. If it belongs to no cluster yet, it gets the identity `new`.
+    /// Opens the directory. If it belongs to no cluster yet, it gets the identity `new`. If its files are copies, it is
+    /// marked as restored.
     ///
     /// # Errors
     /// [`DataDirError`].
     pub fn open(self, new: NewIdentity) -> Result<DataDir, DataDirError> {
-        Ok(DataDir { _lock: Some(self.lock), ..DataDir::open_on(self.disk, new, self.boot_id)? })
+        let opened = DataDir::open_on(self.disk, new, self.boot_id)?;
+        restored::notice_copy(&self.root, &*opened.disk, opened.identity.directory_id)?;
+        Ok(DataDir { _lock: Some(self.lock), ..opened })
     }
 }
 
@@ -217,6 +224,39 @@ impl DataDir {
     #[must_use]
     pub fn is_fresh(&self) -> bool {
         self.fresh
+    }
+
+    /// The reason why the directory is marked as restored, if it is.
+    ///
+    /// # Errors
+    /// [`DiskError`].
+    pub fn restored(&self) -> Result<Option<Evidence>, DiskError> {
+        restored::marked(&*self.disk)
+    }
+
+    /// Opens the write-ahead log, and records this process start in it. `nonce` is a random number.
+    ///
+    /// A directory that is marked as restored begins a new restoration, and loses the mark. The copy cannot know of
+    /// restorations after it was taken, so the new one is numbered by the wall clock, `now`.
+    ///
+    /// # Errors
+    /// [`WalError`].
+    pub fn open_wal(&self, options: JournalOptions, nonce: u64, now: Timestamp) -> Result<Wal, WalError> {
+        let start = NewStart {
+            directory: self.identity.directory_id,
+            boot_id: self.boot_id.clone(),
+            nonce: nonce << u32::BITS,
+        };
+        let dir = Path::new(names::WAL_DIR);
+        let known = match self.restored()? {
+            None => return Wal::open(&self.disk, dir, options, start),
+            Some(Evidence::Refused(known)) => restoration_of(known),
+            Some(Evidence::Copied | Evidence::Declared) => 0,
+        };
+        let least = u64::try_from(now).unwrap_or(0).max(known + 1);
+        let wal = Wal::open_restored(&self.disk, dir, options, start, Some(least))?;
+        restored::unmark(&*self.disk)?;
+        Ok(wal)
     }
 
     /// Records durably that everything is flushed, as the last step of a clean stop.

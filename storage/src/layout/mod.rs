@@ -5,9 +5,12 @@
 //! directory.json   identity and format version
 //! joining.json     in place of directory.json, while the broker looks for its cluster
 //! removed.json     exists after the cluster has removed the broker
+//! origin.json      identifies the files, so that a copy of them is noticed
+//! restored.json    the directory is a copy; removed by the next start
 //! clean            exists after a clean stop only; removed by the next start
 //! qstate/          the write-ahead log
 //! metadata/        the metadata journal
+//! set-aside/       committed records that a leader has told a replica to remove
 //! topics/<topic id>-<partition>/   the log of a partition
 //! ```
 
@@ -15,6 +18,8 @@ mod data_dir;
 mod identity;
 pub mod joining;
 mod names;
+pub mod restored;
+mod set_aside;
 #[cfg(test)]
 mod tests;
 
@@ -22,3 +27,4 @@ pub use data_dir::{DataDir, DataDirError, LockedDir};
 pub use identity::{Identity, NewIdentity};
 pub use names::{METADATA_DIR, PartitionRemoval, TOPICS_DIR, WAL_DIR};
 pub use names::{parse_partition_dir, partition_dir, remove_partition_dir};
+pub use set_aside::{SET_ASIDE_DIR, SetAside};

@@ -6,6 +6,7 @@
 
 mod allocation;
 mod append;
+mod committed;
 mod compaction;
 mod epochs;
 mod exchange;
@@ -15,6 +16,7 @@ mod prepare;
 mod removal;
 mod retention;
 mod roll;
+mod set_aside;
 mod transactions;
 mod truncate;
 mod upkeep;
@@ -40,6 +42,7 @@ use prepare::Ahead;
 pub use prepare::{PrepareJob, Prepared};
 use removal::Removal;
 pub use retention::Maintenance;
+pub use set_aside::SetAsideJob;
 pub use truncate::{Truncation, TruncationDone, TruncationJob};
 pub use upkeep::SegmentCheck;
 
@@ -73,6 +76,7 @@ pub struct Log {
     exchanges: ExchangeGate,
     compacted: CompactionState,
     backlog: Backlog,
+    committed: committed::Committed,
     /// See [`Log::removals`].
     removals: u64,
 }

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use millrace_types::{Now, TopicPartition};
 
 use super::Log;
+use super::committed::Committed;
 use super::flush::FlushState;
 use super::prepare::Ahead;
 use super::removal::Removal;
@@ -71,7 +72,7 @@ impl Log {
         let removal = Removal::new(opened.odd_snapshot);
         let mut compacted = known.compacted;
         compacted.truncate(opened.end);
-        let log = Self {
+        let mut log = Self {
             home,
             partition,
             config,
@@ -88,9 +89,11 @@ impl Log {
             exchanges: ExchangeGate::default(),
             compacted,
             backlog: Backlog::of(&compacted),
+            committed: Committed::default(),
             removals: 0,
         };
         log.restore_transactions();
+        log.restore_committed();
         Ok((log, recovery))
     }
 }

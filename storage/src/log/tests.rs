@@ -3,6 +3,7 @@
 mod corrupt_end;
 mod deletion;
 mod rewrite;
+mod set_aside;
 mod transactions;
 
 use std::path::Path;

@@ -141,6 +141,7 @@ impl Log {
         self.ahead.void();
         self.exchanges.revoke();
         self.compacted.truncate(to);
+        self.committed.upto = self.committed.upto.min(to);
         // If `known` is `Some`, the job removes every segment file that is not in that list. For a corrupt log, the
         // list holds the current segments, so the job removes the files that recovery did not load. For a reset, the
         // list is empty. This also removes leftover files of deleted segments, whose names new segments may reuse.

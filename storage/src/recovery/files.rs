@@ -9,7 +9,7 @@ use millrace_types::Offset;
 
 use crate::disk::{Disk, DiskError};
 use crate::exchange::is_staged;
-use crate::segment::{FileKind, Home, SPARE, file_name, parse_file_name, remove_if_there};
+use crate::segment::{COMMITTED, FileKind, Home, SPARE, file_name, parse_file_name, remove_if_there};
 
 /// The offsets parsed from the directory's file names, by kind of file. Files with other names are left alone.
 #[derive(Debug, Default)]
@@ -39,6 +39,7 @@ impl Files {
                 Some((offset, FileKind::Index)) => drop(files.indexes.insert(offset)),
                 Some((offset, FileKind::Snapshot)) => drop(files.snapshots.insert(offset)),
                 None if is_temporary(&entry.name) => remove_if_there(&home.disk, &home.dir.join(&entry.name))?,
+                None if entry.name == COMMITTED => {}
                 None => {
                     tracing::warn!(dir = %home.dir.display(), name = entry.name, "unknown file in a partition's directory");
                 }

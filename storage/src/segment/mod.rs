@@ -26,7 +26,7 @@ use crate::disk::{Disk, DiskError, FileRef};
 
 pub(crate) use content::Content;
 pub(crate) use durable::DurableName;
-pub(crate) use names::{FileKind, SPARE, file_name, parse_file_name};
+pub(crate) use names::{COMMITTED, FileKind, SPARE, file_name, parse_file_name};
 pub use open::OpenSegments;
 pub(crate) use read::{Found, Range as ReadRange};
 pub(crate) use search::{Pages, Searched, Sought, Stamped};

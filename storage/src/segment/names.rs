@@ -26,6 +26,9 @@ impl FileKind {
 /// Name of the preallocated spare file. When the log rolls, it is renamed and becomes the new segment's file.
 pub(crate) const SPARE: &str = "next.tmp";
 
+/// The file that notes how far the log is committed.
+pub(crate) const COMMITTED: &str = "committed";
+
 /// Builds a file name: `offset` padded to twenty digits, so that names sort by offset, plus the extension for `kind`.
 pub(crate) fn file_name(offset: Offset, kind: FileKind) -> String {
     format!("{offset:020}.{}", kind.extension())

@@ -25,17 +25,22 @@
 //! | 14 WitnessEnd | `WitnessEnd` | tp, end i64 |
 //! | 15 Told | `Reported` | broker i32, incarnation u64, nonce u64 |
 //! | 16 Compacted | `Compacted` | tp, cleaned i64, compared i64, purged i64, optional horizon i64 |
+//! | 129 Beat | `Beat` | directory 16, incarnation u64, count u32 |
 
 use millrace_types::{BrokerId, DirectoryId, Offset, TopicId, TopicPartition};
 use thiserror::Error;
 use uuid::Uuid;
 
-use super::record::{CompactionState, Configuration, ProcessStart, Record, ReportedStart, SeenStart, Voter, VoterRole};
+use super::record::{
+    Beat, CompactionState, Configuration, ProcessStart, Record, ReportedStart, SeenStart, Voter, VoterRole,
+};
 
 const VERSION: u8 = 1;
 const HEAD: usize = 4;
 /// A reader may skip unknown record kinds with this number or a higher one.
 const OPTIONAL: u8 = 128;
+/// Earlier releases skip this kind.
+const BEAT: u8 = 129;
 
 /// Names of the record kinds, as used in the file format and in errors. Kind `n` is at index `n - 1`.
 const NAMES: [&str; 16] = [
@@ -101,6 +106,11 @@ impl Writer<'_> {
     fn offset(&mut self, kind: u8, tp: TopicPartition, offset: Offset) -> u8 {
         self.tp(tp).bytes(&offset.to_le_bytes());
         kind
+    }
+
+    fn beat(&mut self, beat: &Beat) -> u8 {
+        self.bytes(beat.directory.0.as_bytes()).bytes(&beat.incarnation.to_le_bytes()).bytes(&beat.count.to_le_bytes());
+        BEAT
     }
 
     /// Writes the body of a `Compacted` record, and returns its kind.
@@ -192,6 +202,7 @@ fn encode_body(record: &Record, out: &mut Writer<'_>) -> Result<u8, TooLong> {
             out.bytes(&reported.incarnation.to_le_bytes()).bytes(&reported.nonce.to_le_bytes());
             15
         }
+        Record::Beat(beat) => out.beat(beat),
     })
 }
 
@@ -274,6 +285,7 @@ pub(super) fn decode_all(bytes: &[u8]) -> Result<Vec<Record>, DecodeError> {
         let (kind, version, len) = head().ok_or(DecodeError::Truncated)?;
         let body = reader.bytes(usize::from(len)).ok_or(DecodeError::Truncated)?;
         let known = usize::from(kind).checked_sub(1).and_then(|at| NAMES.get(at));
+        let known = known.or((kind == BEAT).then_some(&"Beat"));
         match known {
             None if kind >= OPTIONAL => {}
             None => return Err(DecodeError::UnknownKind(kind)),
@@ -297,6 +309,9 @@ fn decode_body(kind: u8, body: &mut Reader<'_>) -> Option<Record> {
     if kind == 13 {
         let (broker, directory) = (BrokerId(body.i32()?), body.directory()?);
         return Some(Record::Seen(SeenStart { broker, directory, incarnation: body.u64()?, nonce: body.u64()? }));
+    }
+    if kind == BEAT {
+        return Some(Record::Beat(Beat { directory: body.directory()?, incarnation: body.u64()?, count: body.u32()? }));
     }
     if kind == 15 {
         let broker = BrokerId(body.i32()?);

@@ -7,11 +7,11 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use millrace_mutation::mutation;
-use millrace_types::{DirectoryId, Offset, TopicPartition};
+use millrace_types::{DirectoryId, Offset, START_BITS, TopicPartition, restoration_of};
 use thiserror::Error;
 
 use super::codec::{self, DecodeError};
-use super::record::{ProcessStart, Record, ReportedStart, SeenStart};
+use super::record::{Beat, ProcessStart, Record, ReportedStart, SeenStart};
 use super::state::{HardState, ProcessStarts, STARTS_KEPT, State};
 use crate::disk::{Disk, DiskError};
 use crate::journal::{Journal, JournalError, JournalFlush, JournalOptions, JournalReport};
@@ -29,7 +29,7 @@ pub struct NewStart {
     pub directory: DirectoryId,
     /// Identity of the operating system's boot.
     pub boot_id: String,
-    /// A random number drawn for this start.
+    /// A random number drawn for this start. The beats of the previous process are put into its lower half.
     pub nonce: u64,
 }
 
@@ -78,6 +78,8 @@ pub struct WalContents {
     pub partitions: BTreeMap<TopicPartition, HardState>,
     /// The latest known process start of other brokers, per data directory.
     pub seen: Vec<SeenStart>,
+    /// The latest beat per data directory.
+    pub beats: BTreeMap<DirectoryId, Beat>,
     /// Result of reading the journal.
     pub report: JournalReport,
 }
@@ -91,6 +93,12 @@ fn replay(path: &Path, records: &[Bytes]) -> Result<State, WalError> {
         decoded.iter().for_each(|record| state.apply(record));
     }
     Ok(state)
+}
+
+/// The records that mark every partition of a restored directory as recovering.
+#[mutation(RestoredReplicasCount => Vec::new())]
+fn recovering(state: &State) -> Vec<Record> {
+    state.partitions.keys().map(|tp| Record::Recovering { tp: *tp, recovering: true }).collect()
 }
 
 /// The open write-ahead log.
@@ -112,6 +120,18 @@ impl Wal {
     /// # Errors
     /// [`WalError`].
     pub fn open(disk: &Arc<dyn Disk>, dir: &Path, options: JournalOptions, start: NewStart) -> Result<Self, WalError> {
+        Self::open_restored(disk, dir, options, start, None)
+    }
+
+    /// Like [`Wal::open`]. With `restoration`, the start begins that restoration or a later one, and every partition
+    /// is marked as recovering.
+    pub(crate) fn open_restored(
+        disk: &Arc<dyn Disk>,
+        dir: &Path,
+        options: JournalOptions,
+        start: NewStart,
+        restoration: Option<u64>,
+    ) -> Result<Self, WalError> {
         disk.create_dir(dir)?;
         disk.sync_dir(dir.parent().unwrap_or_else(|| Path::new("")))?;
         let (journal, records, report) = Journal::open(disk, dir, NAME, options)?;
@@ -119,13 +139,17 @@ impl Wal {
         if let Some(known) = state.starts.last().filter(|known| known.directory != start.directory) {
             return Err(WalError::WrongDirectory { expected: start.directory, found: known.directory });
         }
-        let incarnation = state.starts.last().map_or(1, |known| known.incarnation + 1);
+        let next = state.starts.last().map_or(1, |known| known.incarnation.saturating_add(1));
+        let incarnation = restoration.map_or(next, |least| least.max(restoration_of(next) + 1) << START_BITS | 1);
+        let mut records = restoration.map_or_else(Vec::new, |_| recovering(&state));
         let NewStart { directory, boot_id, nonce } = start;
+        let nonce = nonce | u64::from(state.beats_of(directory, next - 1));
         let current = ProcessStart { directory, incarnation, boot_id, nonce };
         let earlier = state.starts[state.starts.len().saturating_sub(STARTS_KEPT - 1)..].to_vec();
         let starts = ProcessStarts { current: current.clone(), earlier };
         let mut wal = Self { journal, state, starts, report, unrecorded_suspects: BTreeMap::new() };
-        wal.write(&[Record::ProcessStart(current)])?;
+        records.push(Record::ProcessStart(current));
+        wal.write(&records)?;
         wal.flush_start()?;
         Ok(wal)
     }
@@ -142,8 +166,8 @@ impl Wal {
     /// [`WalError`].
     pub fn inspect(disk: &dyn Disk, dir: &Path) -> Result<WalContents, WalError> {
         let (records, report) = Journal::inspect(disk, dir, NAME)?;
-        let State { starts, partitions, seen, reported: _ } = replay(dir, &records)?;
-        Ok(WalContents { starts, partitions, seen: seen.into_values().collect(), report })
+        let State { starts, partitions, seen, beats, reported: _ } = replay(dir, &records)?;
+        Ok(WalContents { starts, partitions, seen: seen.into_values().collect(), beats, report })
     }
 
     /// Appends `records`; they are durable after the next successful [`Wal::flush`].
@@ -299,6 +323,12 @@ impl Wal {
     /// The latest known process start of other brokers, per data directory.
     pub fn seen_starts(&self) -> impl Iterator<Item = SeenStart> {
         self.state.seen.values().copied()
+    }
+
+    /// The last beat that this broker has heard of a peer's process; 0 for none.
+    #[must_use]
+    pub fn beats_of(&self, seen: SeenStart) -> u32 {
+        self.state.beats_of(seen.directory, seen.incarnation)
     }
 
     /// The current process start and those before it.

@@ -13,5 +13,7 @@ mod tests;
 
 pub use codec::DecodeError;
 pub use log::{NewStart, Wal, WalContents, WalError};
-pub use record::{CompactionState, Configuration, ProcessStart, Record, ReportedStart, SeenStart, Voter, VoterRole};
+pub use record::{
+    Beat, CompactionState, Configuration, ProcessStart, Record, ReportedStart, SeenStart, Voter, VoterRole,
+};
 pub use state::{HardState, ProcessStarts};

@@ -48,7 +48,8 @@ pub struct ProcessStart {
     /// Identifies the boot of the operating system. If two process starts have the same boot id, the page cache
     /// survived between them.
     pub boot_id: String,
-    /// A random number that distinguishes two copies of one data directory (consensus rules, 2.5).
+    /// Distinguishes two copies of one data directory (consensus rules, 2.5). The upper half is random, and the lower
+    /// half is the last [`Beat`] of the previous process.
     pub nonce: u64,
 }
 
@@ -80,6 +81,18 @@ pub struct ReportedStart {
     pub incarnation: Incarnation,
     /// The random number that this broker drew at that process start.
     pub nonce: u64,
+}
+
+/// The latest beat of a process, this broker's or a peer's. A process makes each beat durable before it tells its peers,
+/// so a data directory that lacks a beat which a peer has heard was restored.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Beat {
+    /// The data directory of the process.
+    pub directory: DirectoryId,
+    /// Sequence number of the process start.
+    pub incarnation: Incarnation,
+    /// The number of beats since that start.
+    pub count: u32,
 }
 
 /// How far a replica's log is compacted. All offsets are exclusive ends, and 0 in a log that was never compacted.
@@ -232,6 +245,8 @@ pub enum Record {
     /// 32 starts, and this record preserves an older one. So losing this record matters only if the broker restarts 32
     /// times without connecting to the peer.
     Reported(ReportedStart),
+    /// A beat. It replaces the one of the same data directory.
+    Beat(Beat),
 }
 
 impl Record {
@@ -252,7 +267,7 @@ impl Record {
             | Self::Compacted { tp, .. }
             | Self::Suspect { tp }
             | Self::Forget { tp } => Some(*tp),
-            Self::ProcessStart(_) | Self::Seen(_) | Self::Reported(_) => None,
+            Self::ProcessStart(_) | Self::Seen(_) | Self::Reported(_) | Self::Beat(_) => None,
         }
     }
 }

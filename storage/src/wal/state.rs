@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 
 use millrace_mutation::mutation;
-use millrace_types::{BrokerId, DirectoryId, LeaderEpoch, Offset, TopicPartition};
+use millrace_types::{BrokerId, DirectoryId, Incarnation, LeaderEpoch, Offset, TopicPartition, restoration_of};
 
-use super::record::{CompactionState, Configuration, ProcessStart, Record, ReportedStart, SeenStart};
+use super::record::{Beat, CompactionState, Configuration, ProcessStart, Record, ReportedStart, SeenStart};
 
 /// Number of recent process starts to keep.
 ///
@@ -86,6 +86,8 @@ pub(super) struct State {
     pub(super) seen: BTreeMap<DirectoryId, SeenStart>,
     /// For each peer, the latest process start of this broker that the peer has recorded.
     pub(super) reported: BTreeMap<BrokerId, ReportedStart>,
+    /// The latest beat per data directory.
+    pub(super) beats: BTreeMap<DirectoryId, Beat>,
 }
 
 impl State {
@@ -97,6 +99,9 @@ impl State {
             }
             Record::Seen(seen) => {
                 self.seen.insert(seen.directory, *seen);
+            }
+            Record::Beat(beat) => {
+                self.beats.insert(beat.directory, *beat);
             }
             Record::Reported(reported) => {
                 self.reported.insert(reported.broker, *reported);
@@ -116,6 +121,11 @@ impl State {
         }
     }
 
+    /// The last beat of a process; 0 if none is known.
+    pub(super) fn beats_of(&self, directory: DirectoryId, incarnation: Incarnation) -> u32 {
+        self.beats.get(&directory).filter(|beat| beat.incarnation == incarnation).map_or(0, |beat| beat.count)
+    }
+
     fn add_start(&mut self, start: &ProcessStart) {
         let rebooted = self.starts.last().is_some_and(|last| last.boot_id != start.boot_id);
         for partition in self.partitions.values_mut() {
@@ -123,6 +133,11 @@ impl State {
             partition.lost_cache |= rebooted;
             // A reboot clears the suspect flag: the page cache is empty, so all data that reads back is on the disk.
             partition.suspect &= !rebooted;
+        }
+        let restoration = restoration_of(start.incarnation);
+        if self.starts.last().is_some_and(|last| restoration_of(last.incarnation) < restoration) {
+            // The copy may know a peer by a start so old that the peer no longer lists it, and would refuse the peer.
+            self.seen.clear();
         }
         self.starts.push(start.clone());
         let surplus = self.starts.len().saturating_sub(STARTS_KEPT);
@@ -149,7 +164,7 @@ impl State {
         };
         let seen = self.seen.values().copied().map(Record::Seen);
         let reported = self.reported.values().copied().map(Record::Reported);
-        let brokers = seen.chain(reported);
+        let brokers = seen.chain(reported).chain(self.beats.values().copied().map(Record::Beat));
         starts(before).into_iter().chain(partitions(true)).chain(starts(after)).chain(partitions(false)).chain(brokers)
     }
 }
@@ -197,7 +212,11 @@ impl HardState {
             // An older epoch or configuration than the known one changes nothing.
             Record::Vote { .. } | Record::Configuration { .. } => {}
             // These records do not update a single partition's hard state.
-            Record::Forget { .. } | Record::ProcessStart(_) | Record::Seen(_) | Record::Reported(_) => {}
+            Record::Forget { .. }
+            | Record::ProcessStart(_)
+            | Record::Seen(_)
+            | Record::Reported(_)
+            | Record::Beat(_) => {}
         }
     }
 

@@ -40,6 +40,12 @@ fn text(status: &ClusterStatus) -> String {
     if !status.open {
         lines.push("the cluster serves no client until a majority of its founders has joined".to_owned());
     }
+    for broker in status.brokers.iter().filter(|broker| !broker.set_aside.is_empty()) {
+        let (id, partitions) = (broker.id, broker.set_aside.join(", "));
+        lines.push(format!(
+            "ALARM: broker {id} has set committed records of {partitions} aside; run `millrace restore list` there"
+        ));
+    }
     let heads = "BROKER ADDRESS PEER RACK ROLE STATE REACHABLE GOSSIP LEADERS REPLICAS STORED WRITES";
     let rows = [heads.split(' ').map(str::to_owned).collect()].into_iter().chain(status.brokers.iter().map(row));
     lines.extend([String::new(), table(&rows.collect::<Vec<_>>())]);

@@ -118,7 +118,7 @@ fn put(document: &mut Map<String, Value>, name: &str, bytes: Option<&[u8]>) {
 }
 
 /// The record as JSON.
-pub(super) fn document(record: &ConsumerRecord) -> Value {
+pub(in crate::cli) fn document(record: &ConsumerRecord) -> Value {
     let header = |header: &Header| {
         let mut document = Map::from_iter([("key".to_owned(), json!(&*header.key))]);
         put(&mut document, "value", header.value.as_deref());

@@ -1,6 +1,6 @@
 //! `millrace consume`: the records of a topic on standard output.
 
-mod format;
+pub(super) mod format;
 mod partitions;
 mod run;
 mod start;

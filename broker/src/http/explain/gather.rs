@@ -6,7 +6,7 @@ use std::ops::Range;
 use futures_util::future::join_all;
 use kafka_protocol::messages::DescribeLogDirsRequest;
 use kafka_protocol::messages::describe_log_dirs_request::DescribableLogDirTopic;
-use millrace_cluster::Liveness;
+use millrace_cluster::{Directory, Liveness};
 use millrace_metadata::config::AckPolicy;
 use millrace_metadata::{Assignment, Image, Topic};
 use millrace_node::api::reports::{self, ReplicaReport};
@@ -28,7 +28,7 @@ struct Reported {
 pub(super) struct Gathered {
     pub(super) topic: TopicFacts,
     pub(super) partitions: Vec<PartitionFacts>,
-    /// A sentence for each running broker that has not reported.
+    /// A sentence for each running broker that has not reported, and for records that are set aside.
     pub(super) notes: Vec<String>,
 }
 
@@ -63,7 +63,8 @@ pub(super) async fn gather(caller: &Caller, image: &Image, topic: &Topic, number
     };
     let failed = answers.iter().filter_map(|(id, answer)| Some((*id, answer.as_ref().err()?)));
     let note = |(id, cause)| format!("Broker {id} runs, but the state of its logs and its disk is unknown: {cause}.");
-    let notes = failed.filter(|(id, _)| facts.is_running(*id)).map(note).collect();
+    let alarms = image.brokers().keys().flat_map(|id| set_aside(directory, *id, topic, &numbers));
+    let notes = failed.filter(|(id, _)| facts.is_running(*id)).map(note).chain(alarms).collect();
     let partitions = assignments().map(|(number, assignment)| {
         let at = TopicPartition::new(topic.id, number);
         let report = |id| Some((id, answers.get_mut(&id)?.as_mut().ok()?.replicas.remove(&number)?));
@@ -77,6 +78,18 @@ pub(super) async fn gather(caller: &Caller, image: &Image, topic: &Topic, number
         }
     });
     Gathered { partitions: partitions.collect(), topic: facts, notes }
+}
+
+/// A sentence for each of the partitions `numbers` of which broker `id` has set records aside.
+fn set_aside(directory: &Directory, id: BrokerId, topic: &Topic, numbers: &Range<i32>) -> Vec<String> {
+    let note = |at: TopicPartition| {
+        format!(
+            "Partition {} has lost committed records. Broker {id} has set them aside: run `millrace restore list` there.",
+            at.partition
+        )
+    };
+    let all = directory.observed().set_aside(id).into_iter();
+    all.filter(|at| at.topic == topic.id && numbers.contains(&at.partition)).map(note).collect()
 }
 
 fn wiped(image: &Image, assignment: &Assignment) -> Vec<BrokerId> {

@@ -44,7 +44,7 @@ pub(crate) struct Explanation {
     pub(crate) partitions: Vec<PartitionExplanation>,
     /// The number of partitions that are only counted.
     pub(crate) omitted: usize,
-    /// A sentence for each running broker whose state is unknown.
+    /// A sentence for each running broker whose state is unknown, and for committed records that are set aside.
     pub(crate) notes: Vec<String>,
 }
 

@@ -10,7 +10,7 @@ use super::message::read_messages;
 use super::{Hello, PeerMessage, Refusal};
 
 /// The newest protocol version that this build supports.
-pub const PROTOCOL: u16 = 3;
+pub const PROTOCOL: u16 = 4;
 /// The oldest protocol version that this build supports, which is that of the first release.
 pub const OLDEST_PROTOCOL: u16 = 2;
 /// The size of a frame's length prefix in bytes. The length excludes the prefix itself.
@@ -58,6 +58,8 @@ pub enum Plane {
     Operations,
     /// Routed calls: requests to the leader of a partition, and their answers.
     Calls,
+    /// The beats, by which brokers notice a restored data directory.
+    Beats,
 }
 
 impl Plane {
@@ -67,6 +69,7 @@ impl Plane {
         match self {
             Self::Metadata | Self::Leaders => OLDEST_PROTOCOL,
             Self::Operations | Self::Calls => 3,
+            Self::Beats => 4,
         }
     }
 }
@@ -87,6 +90,7 @@ impl PlaneMessage {
             2 => Plane::Leaders,
             3 => Plane::Operations,
             4 => Plane::Calls,
+            5 => Plane::Beats,
             kind => return Err(PeerWireError::Kind { what: "a plane", kind }),
         };
         let length = fields.rest().len();
@@ -102,6 +106,7 @@ impl PlaneMessage {
             Plane::Leaders => 2,
             Plane::Operations => 3,
             Plane::Calls => 4,
+            Plane::Beats => 5,
         });
         out.put_slice(&self.body);
         finish(out)

@@ -1,7 +1,7 @@
 //! The hello (the first frame of a connection, which identifies its sender), and the reasons to refuse a hello.
 
 use bytes::{BufMut, BytesMut};
-use millrace_types::{BrokerId, DirectoryId, Incarnation};
+use millrace_types::{BrokerId, DirectoryId, Incarnation, restoration_of};
 
 use super::fields::{Fields, put_count};
 use super::{OLDEST_PROTOCOL, PeerWireError};
@@ -76,7 +76,7 @@ pub enum Refusal {
     },
     /// Two processes report the same data directory and incarnation, but different nonces: the disk was copied.
     Cloned,
-    /// The broker id is in use by a process with a different data directory.
+    /// The broker id is in use by a process with a different data directory, or with the original of this copy.
     Taken,
     /// The fields of the hello contradict each other.
     Malformed,
@@ -194,17 +194,25 @@ impl Refusal {
             Self::Protocol => "the brokers' versions have no protocol in common",
             Self::Generation => "the metadata of one broker was recovered without the other broker",
             Self::Stale { .. } => "a newer process has started on the same data directory",
-            Self::History { .. } => {
-                "the data directory was copied or restored to an older state: start on an empty directory"
-            }
-            Self::Cloned => {
-                "two brokers run on copies of one data directory: stop one, and start it on an empty directory"
-            }
-            Self::Taken => "another broker with the same id is connected: give one of them another id",
+            Self::History { .. } => "the data directory was copied or restored to an older state",
+            Self::Cloned => "two processes have started on copies of one data directory",
+            Self::Taken => "another broker with the same id is connected: stop one, or start it on an empty directory",
             Self::Malformed => "the handshake message is malformed",
             Self::Removed => "the broker was removed from the cluster: start it on an empty directory to join again",
             Self::Other(_) => "the other broker runs a newer version and gave an unknown reason",
         }
+    }
+
+    /// If the refusal shows the process `own` that its data directory is outdated, returns the incarnation that the
+    /// other broker knows. Earlier releases also refuse a process that knows of its restoration, which shows nothing.
+    #[must_use]
+    pub fn later_state(self, own: Incarnation) -> Option<Incarnation> {
+        match self {
+            Self::Stale { known } | Self::History { known } => Some(known),
+            Self::Cloned => Some(own),
+            _ => None,
+        }
+        .filter(|known| restoration_of(*known) >= restoration_of(own))
     }
 
     /// Whether the refusal persists until an operator acts, and so deserves an alert.

@@ -3,6 +3,7 @@
 use millrace_mutation::mutation;
 use millrace_types::Instant;
 
+use super::known_starts::is_restored_since;
 use super::link::LinkState;
 use super::output::Output;
 use super::shard::{CONTROL, MAX_SHARDS};
@@ -135,7 +136,7 @@ impl Peer {
         let remote = Remote { directory: hello.directory, start: self.known_starts.verify(hello)? };
         let busy = self.links.iter().any(super::link::Link::is_greeted);
         if let Some(known) = self.remote.filter(|known| *known != remote) {
-            if busy && known.directory != remote.directory {
+            if busy && is_rival(remote, known) {
                 return Err(Refusal::Taken);
             }
             // If this broker dials, it must keep a control connection that is in mid-handshake: the restarted peer's
@@ -154,7 +155,7 @@ impl Peer {
 
     fn remember(&mut self, remote: Remote, out: &mut Output<'_>) {
         if let Some(token) = self.known_starts.note(remote.directory, remote.start) {
-            let seen = Remembered { broker: self.broker, directory: remote.directory, start: remote.start };
+            let seen = Remembered { broker: self.broker, directory: remote.directory, start: remote.start, beats: 0 };
             out.push(SessionsEffect::Remember { token, seen });
         }
     }
@@ -199,4 +200,11 @@ impl Peer {
         };
         self.write(shard, connection, Frame::from(hello_frame(&hello)), out);
     }
+}
+
+/// Whether `remote` may run beside the `known` process, and so must not end its session: it has another data directory,
+/// or a restored copy of the same one.
+#[mutation(CopyDisplacesOriginal => remote.directory != known.directory)]
+fn is_rival(remote: Remote, known: Remote) -> bool {
+    remote.directory != known.directory || is_restored_since(remote.start, known.start)
 }

@@ -7,9 +7,9 @@
 use std::collections::BTreeMap;
 
 use millrace_mutation::mutation;
-use millrace_types::{BrokerId, DirectoryId};
+use millrace_types::{BrokerId, DirectoryId, Incarnation, restoration_of};
 
-use crate::sessions::codec::{Hello, Refusal, Start};
+use crate::sessions::codec::{Hello, Plane, Refusal, Start};
 use crate::sessions::event::Remembered;
 
 #[derive(Debug, Clone, Copy)]
@@ -19,6 +19,8 @@ struct Known {
     pending: Option<u64>,
     /// Whether two processes have presented this incarnation with different nonces, which means a copied disk.
     cloned: bool,
+    /// The last beat heard of this process.
+    beats: u32,
 }
 
 /// The newest process start seen on each data directory of one peer.
@@ -32,26 +34,34 @@ impl KnownStarts {
     /// Loads the process starts of `broker` from `seen`, the starts stored in the write-ahead log.
     pub(crate) fn new(broker: BrokerId, seen: impl IntoIterator<Item = Remembered>) -> Self {
         let mine = seen.into_iter().filter(|seen| seen.broker == broker);
-        let known = mine.map(|seen| (seen.directory, Known { start: seen.start, pending: None, cloned: false }));
+        let known = mine
+            .map(|seen| (seen.directory, Known { start: seen.start, pending: None, cloned: false, beats: seen.beats }));
         Self { known: known.collect(), tokens: 0 }
     }
 
     /// Returns the sender's process start, unless the hello comes from a stale process or from a copied or restored
-    /// disk.
+    /// disk. A sender that knows of its restoration is accepted, since it relies on no earlier promise.
     pub(crate) fn verify(&mut self, hello: &Hello) -> Result<Start, Refusal> {
         let start = hello.start().ok_or(Refusal::Malformed)?;
         let Some(known) = self.known.get_mut(&hello.directory) else { return Ok(start) };
+        if is_restored_since(start, known.start) {
+            return Ok(start);
+        }
         if is_stale(start, known.start) {
             return Err(Refusal::Stale { known: known.start.incarnation });
         }
         let has_known = contains_start(hello, known.start);
         if start.incarnation == known.start.incarnation && !has_known {
+            // A process with beats has been the broker for a while, and the newcomer lacks its promises.
+            if known.beats > 0 {
+                return Err(Refusal::History { known: known.start.incarnation });
+            }
             known.cloned = true;
         }
         if known.cloned && start.incarnation == known.start.incarnation {
             return Err(Refusal::Cloned);
         }
-        if start.incarnation > known.start.incarnation && !has_known {
+        if start.incarnation > known.start.incarnation && (!has_known || lacks_beats(hello, known)) {
             return Err(Refusal::History { known: known.start.incarnation });
         }
         Ok(start)
@@ -63,8 +73,19 @@ impl KnownStarts {
             return None;
         }
         self.tokens += 1;
-        self.known.insert(directory, Known { start, pending: Some(self.tokens), cloned: false });
+        self.known.insert(directory, Known { start, pending: Some(self.tokens), cloned: false, beats: 0 });
         Some(self.tokens)
+    }
+
+    pub(crate) fn hear_beat(&mut self, directory: DirectoryId, incarnation: Incarnation, count: u32) {
+        if let Some(known) = self.known.get_mut(&directory).filter(|known| known.start.incarnation == incarnation) {
+            known.beats = known.beats.max(count);
+        }
+    }
+
+    /// The last beat heard of the newest process on `directory`.
+    pub(crate) fn beats(&self, directory: DirectoryId) -> u32 {
+        self.known.get(&directory).map_or(0, |known| known.beats)
     }
 
     /// Marks the write `token` and all earlier writes as durable.
@@ -85,6 +106,11 @@ impl KnownStarts {
     }
 }
 
+/// Whether `start` belongs to a later restoration of the data directory than the `known` start.
+pub(super) const fn is_restored_since(start: Start, known: Start) -> bool {
+    restoration_of(start.incarnation) > restoration_of(known.incarnation)
+}
+
 /// Whether `start` is older than the known process start of the same data directory.
 #[mutation(AcceptStale => false)]
 fn is_stale(start: Start, known: Start) -> bool {
@@ -96,6 +122,15 @@ fn is_stale(start: Start, known: Start) -> bool {
 #[mutation(IgnoreHistory => true)]
 fn contains_start(hello: &Hello, known: Start) -> bool {
     hello.starts.contains(&known)
+}
+
+/// Whether the start after the `known` one has found fewer beats on the disk than this broker has heard. It names them
+/// in the lower half of its nonce. A release without beats fills that half at random.
+#[mutation(IgnoreBeats => false)]
+fn lacks_beats(hello: &Hello, known: &Known) -> bool {
+    let next = hello.starts.iter().find(|start| start.incarnation.checked_sub(1) == Some(known.start.incarnation));
+    let is_behind = |next: &Start| next.nonce & u64::from(u32::MAX) < u64::from(known.beats);
+    hello.protocol >= Plane::Beats.first_protocol() && next.is_some_and(is_behind)
 }
 
 #[cfg(test)]
@@ -124,7 +159,7 @@ mod tests {
 
     fn known_starts(incarnation: u64, nonce: u64) -> KnownStarts {
         let start = Start { incarnation, nonce };
-        KnownStarts::new(BrokerId(2), [Remembered { broker: BrokerId(2), directory: DIRECTORY, start }])
+        KnownStarts::new(BrokerId(2), [Remembered { broker: BrokerId(2), directory: DIRECTORY, start, beats: 0 }])
     }
 
     #[test]
@@ -156,6 +191,30 @@ mod tests {
         assert_eq!(known_starts.verify(&hello(&[(5, 50)])), Err(Refusal::Cloned));
         assert!(known_starts.verify(&hello(&[(5, 50), (6, 60)])).is_ok(), "the one that was known first");
         assert_eq!(known_starts.verify(&hello(&[(5, 51), (6, 61)])), Err(Refusal::History { known: 5 }));
+    }
+
+    #[test]
+    fn a_snapshot_of_the_running_process_is_refused_until_it_knows_that_it_is_restored() {
+        let mut known_starts = known_starts(5, 50);
+        known_starts.hear_beat(DIRECTORY, 5, 9);
+        known_starts.hear_beat(DIRECTORY, 4, 99);
+        let mut verdict =
+            |protocol, starts: &[(u64, u64)]| known_starts.verify(&Hello { protocol, ..hello(starts) }).err();
+        let (refused, restored) = (Some(Refusal::History { known: 5 }), 7 << millrace_types::START_BITS);
+        assert_eq!(verdict(4, &[(5, 50), (6, 1 << 32 | 8)]), refused);
+        assert_eq!(verdict(4, &[(5, 50), (6, 1 << 32 | 8), (7, 100)]), refused);
+        assert_eq!(verdict(4, &[(5, 50), (6, 1 << 32 | 9), (7, 0)]), None, "the original");
+        assert_eq!((verdict(4, &[(5, 51)]), verdict(4, &[(5, 50)])), (refused, None), "a twin does not displace it");
+        assert_eq!(verdict(3, &[(5, 50), (6, 8)]), None, "a release without beats");
+        assert_eq!(verdict(4, &[(3, 30), (restored, 0)]), None);
+        assert_eq!(refused.and_then(|refused| refused.later_state(6)), Some(5));
+        assert_eq!(refused.and_then(|refused| refused.later_state(restored)), None, "an earlier release says so");
+    }
+
+    #[test]
+    fn ignored_beats_are_noticed() {
+        let test = a_snapshot_of_the_running_process_is_refused_until_it_knows_that_it_is_restored;
+        crate::mutation::assert_noticed("ignored_beats_are_noticed", &[(crate::mutation::Mutation::IgnoreBeats, test)]);
     }
 
     #[test]

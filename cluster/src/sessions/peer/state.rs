@@ -259,6 +259,23 @@ impl Peer {
         }
     }
 
+    /// Sends a beat at once, if the peer is reachable and knows beats.
+    pub(crate) fn send_beat(&mut self, now: Instant, beat: &PlaneMessage, out: &mut Output<'_>) {
+        if self.up && is_known_plane(beat.plane, self.protocol) {
+            self.send_plane(now, beat, out);
+            self.write_queued(now, CONTROL, out);
+        }
+    }
+
+    pub(crate) fn hear_beat(&mut self, from: ReplicaInstance, count: u32) {
+        self.known_starts.hear_beat(from.key.directory, from.incarnation, count);
+    }
+
+    /// The peer's process with its last beat, while a session is up.
+    pub(crate) fn last_beat(&self) -> Option<(ReplicaInstance, u32)> {
+        self.session().map(|peer| (peer, self.known_starts.beats(peer.key.directory)))
+    }
+
     /// Drops all messages of a full queue, and closes a connection so that both brokers notice the loss.
     fn overflow(&mut self, now: Instant, shard: u8, out: &mut Output<'_>) {
         let Some(link) = self.links.get_mut(usize::from(shard)) else { return };

@@ -153,3 +153,22 @@ fn a_new_plane_is_not_sent_to_the_first_release() {
     let scenario: fn() = the_first_release_gets_only_planes_that_it_knows;
     assert_noticed("sessions/tests/membership.rs", &[(Mutation::SendUnknownPlane, scenario)]);
 }
+
+#[test]
+fn a_restored_copy_does_not_end_the_session_of_its_original() {
+    let mut side = greeted(PROTOCOL);
+    let original = side.core.peer().session();
+    let SessionsEvent::Accepted { frame, .. } = hello(1, 2, PROTOCOL) else { unreachable!("a hello") };
+    let Ok(crate::sessions::PeerFrame::Hello(hello)) = crate::sessions::decode(frame) else { unreachable!("a hello") };
+    let copy = Hello { starts: vec![Start { incarnation: 1 << millrace_types::START_BITS, nonce: 2 }], ..hello };
+    step(&mut side, SessionsEvent::Accepted { connection: 10, frame: hello_frame(&copy).slice(LENGTH_LEN..) });
+    assert_eq!(side.core.peer().session(), original);
+}
+
+#[test]
+fn a_copy_that_displaces_its_original_is_noticed() {
+    assert_noticed(
+        "a_copy_that_displaces_its_original_is_noticed",
+        &[(Mutation::CopyDisplacesOriginal, a_restored_copy_does_not_end_the_session_of_its_original)],
+    );
+}

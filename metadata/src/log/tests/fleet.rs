@@ -22,7 +22,9 @@ pub(super) struct Fleet {
     pub(super) sent: Vec<Message>,
     /// Brokers whose journal writes never complete.
     pub(super) stalled: Vec<i32>,
-    journals: BTreeMap<i32, Vec<Vec<u8>>>,
+    /// Whether a log may halt without failing the test.
+    pub(super) may_halt: bool,
+    pub(super) journals: BTreeMap<i32, Vec<Vec<u8>>>,
     incarnations: BTreeMap<i32, u64>,
     events: VecDeque<(i32, Event)>,
     answers: BTreeMap<u64, CommandResult>,
@@ -67,6 +69,11 @@ impl Fleet {
         }
         self.logs.insert(id, log);
         self.settle();
+    }
+
+    /// Makes the next start of broker `id` begin a restoration.
+    pub(super) fn declare_restored(&mut self, id: i32) {
+        *self.incarnations.entry(id).or_default() += 1 << millrace_types::START_BITS;
     }
 
     pub(super) fn stop(&mut self, id: i32) {
@@ -136,7 +143,7 @@ impl Fleet {
                     Effect::Persist { token, records, snapshot } => self.write(id, token, records, snapshot),
                     Effect::Replace { token, snapshot } => self.write(id, token, Vec::new(), Some(snapshot)),
                     Effect::Answer { ticket, result, .. } => drop(self.answers.insert(ticket, result)),
-                    Effect::Halted(why) => panic!("broker {id} halted: {why}"),
+                    Effect::Halted(why) => assert!(self.may_halt, "broker {id} halted: {why}"),
                     Effect::Applied { .. } | Effect::Replaced { .. } => {}
                 }
             }

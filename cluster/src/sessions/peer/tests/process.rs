@@ -142,6 +142,7 @@ impl Process {
             broker: other,
             directory: *directory,
             start: *start,
+            beats: 0,
         });
         let core = new_core(&local, &seen.collect::<Vec<_>>(), &settings, nonce);
         Self {

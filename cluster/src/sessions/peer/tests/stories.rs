@@ -139,6 +139,7 @@ fn names(effects: &[SessionsEffect]) -> Vec<&'static str> {
         SessionsEffect::Timer(_) => "timer",
         SessionsEffect::Plane { .. } => "plane",
         SessionsEffect::Reported { .. } => "reported",
+        SessionsEffect::Beat(_) => "beat",
     };
     effects.iter().map(name).filter(|name| !["timer", "notify"].contains(name)).collect()
 }

@@ -347,6 +347,7 @@ impl World {
                 self.processes[process].wal_write = at;
                 self.after(at - self.now, Action::Store { process, token, seen });
             }
+            SessionsEffect::Beat(_) => unreachable!("these brokers do not beat"),
             SessionsEffect::Reported { start, .. } => {
                 let disk = self.processes[process].disk;
                 self.disks[disk].reported = Some(start);

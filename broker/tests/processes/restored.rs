@@ -1,0 +1,169 @@
+//! Broker processes on data directories that are restored from snapshots or copies (`docs/operating/backup.md`).
+
+use std::path::Path;
+use std::process::{Command, Stdio};
+
+use crate::common::cluster::{Cluster, SharedTopic};
+use crate::common::joined::Joined;
+use crate::common::{Broker, DEADLINE, Starting, program, until};
+
+const TOPIC: SharedTopic<'static> = SharedTopic { name: "t", partitions: 1, configs: &[("min.insync.replicas", "2")] };
+
+/// Runs `script` beside `directory`, with the broker's binary as `$0`.
+fn shell(directory: &Path, script: &str) {
+    let mut command = Command::new("sh");
+    command.args(["-ec", script]).arg(program().get_program()).current_dir(directory.parent().expect("a parent"));
+    assert!(command.status().expect("sh runs").success(), "{script}");
+}
+
+/// Puts the snapshot of broker 2 back so that its files do not give it away, as a snapshot of a block device does.
+const UNNOTICED: &str = "rm -r 2; cp -r snapshot 2; rm 2/origin.json";
+
+fn snapshot(cluster: &Cluster) {
+    cluster.broker(2).pause();
+    shell(&cluster.directory(2), "cp -a 2 snapshot");
+    cluster.broker(2).resume();
+}
+
+fn write(brokers: &[&Broker], topic: &str, value: &str) {
+    until("a leader", || brokers.iter().find_map(|broker| broker.connect().produce(topic, 0, &[value]).ok()));
+}
+
+/// The distinct values of a topic. A write that was refused may have been appended too.
+fn values(broker: &Broker, topic: &str) -> Vec<String> {
+    let arguments = ["consume", topic, "--from-beginning", "--exit-at-end", "--bootstrap", &broker.address.to_string()];
+    let output = program().args(arguments).output().expect("it runs");
+    let mut values: Vec<String> = String::from_utf8_lossy(&output.stdout).lines().map(str::to_owned).collect();
+    values.dedup();
+    values
+}
+
+fn ready(starting: Starting) -> Broker {
+    starting.within(DEADLINE).unwrap_or_else(|late| late.give_up())
+}
+
+/// Returns stopped brokers, of which 3 has missed the record "acknowledged" and what `more` does. The snapshot of
+/// broker 2 lacks both.
+fn after_outage(more: impl FnOnce(&Cluster)) -> Cluster {
+    let mut cluster = Cluster::start(3, &[TOPIC], &[]);
+    write(&[1, 2, 3].map(|id| cluster.broker(id)), "t", "early");
+    cluster.await_in_sync(1, "t", 3);
+    cluster.stop(3);
+    snapshot(&cluster);
+    more(&cluster);
+    write(&[1, 2].map(|id| cluster.broker(id)), "t", "acknowledged");
+    [1, 2].into_iter().for_each(|id| cluster.kill(id));
+    cluster
+}
+
+fn create_late(cluster: &Cluster) {
+    cluster.create(1, &SharedTopic { name: "late", ..TOPIC }, 3);
+    write(&[1, 2].map(|id| cluster.broker(id)), "late", "acknowledged");
+}
+
+#[test]
+fn a_copied_or_declared_snapshot_forms_no_majority_with_a_broker_that_was_away() {
+    for restore in ["rm -r 2; mv snapshot 2".to_owned(), format!("{UNNOTICED}; $0 restore declare 2")] {
+        let cluster = after_outage(create_late);
+        shell(&cluster.directory(2), &restore);
+        let [two, three] = [2, 3].map(|id| Starting::run(cluster.command(id)));
+        two.logged("not serving clients: a restored data directory");
+        let all = [Starting::run(cluster.command(1)), two, three].map(ready);
+        assert_eq!(values(&all[1], "t"), ["early", "acknowledged"]);
+        assert_eq!(values(&all[1], "late"), ["acknowledged"]);
+    }
+}
+
+#[test]
+fn a_peer_notices_a_snapshot_by_its_beats() {
+    let mut cluster = Cluster::start(3, &[TOPIC], &[]);
+    cluster.await_in_sync(1, "t", 3);
+    snapshot(&cluster);
+    // The alarm about set-aside files travels with a beat. So it shows that broker 1 has heard a later one.
+    let file = "00000000-0000-0000-0000-000000000007-0.0.1.1.log";
+    shell(&cluster.directory(2), &format!("mkdir 2/set-aside; touch 2/set-aside/{file}"));
+    let status = || cluster.broker(1).json("GET", "/api/v1/cluster/status", "").1;
+    until("a later beat", || status()["brokers"][1]["set_aside"].get(0).map(drop));
+    write(&[1, 2, 3].map(|id| cluster.broker(id)), "t", "acknowledged");
+    cluster.kill(2);
+    shell(&cluster.directory(2), UNNOTICED);
+    let two = Starting::run(cluster.command(2));
+    two.logged("the data directory is restored");
+    let _two = ready(two);
+    cluster.await_in_sync(1, "t", 3);
+}
+
+#[test]
+fn records_that_an_unnoticed_snapshot_loses_are_set_aside_and_got_back() {
+    let mut cluster = after_outage(|_| {});
+    shell(&cluster.directory(2), UNNOTICED);
+    let [two, three] = [2, 3].map(|id| Starting::run(cluster.command(id))).map(ready);
+    write(&[&two, &three], "t", "late");
+    cluster.restart(1);
+    assert!(cluster.broker(1).logged("they are set aside").contains("ERROR"));
+    let alarm = || three.json("GET", "/api/v1/cluster/status", "").1["brokers"][0]["set_aside"].clone();
+    until("the alarm is on every broker", || (alarm()[0] == "t-0").then_some(()));
+    assert_eq!(cluster.metric(1, "millrace_set_aside_files"), 1.0);
+    assert!(three.http("GET", "/api/v1/topics/t/explain", "").1.contains("Broker 1 has set them aside"));
+
+    let listed = program().args(["restore", "list", "--json"]).arg(cluster.directory(1)).output().expect("it runs");
+    let listed: serde_json::Value = serde_json::from_slice(&listed.stdout).expect("JSON");
+    let file = listed[0]["file"].as_str().expect("a file");
+    assert_eq!(listed[0]["topic"], "t");
+    let mut print = program().args(["restore", "print", file]).stdout(Stdio::piped()).spawn().expect("it runs");
+    let mut produce = program();
+    produce.args(["produce", "t", "--json-input", "--bootstrap", &three.address.to_string()]);
+    assert!(produce.stdin(print.stdout.take().expect("piped")).status().expect("it runs").success());
+    assert!(print.wait().expect("it ends").success());
+    assert_eq!(values(&three, "t"), ["early", "late", "acknowledged"]);
+    std::fs::remove_file(file).expect("removed");
+    until("the alarm ends", || alarm().get(0).is_none().then_some(()));
+}
+
+#[test]
+fn a_metadata_log_that_an_unnoticed_snapshot_splits_stops() {
+    let cluster = after_outage(create_late);
+    shell(&cluster.directory(2), UNNOTICED);
+    let [_two, three] = [2, 3].map(|id| Starting::run(cluster.command(id))).map(ready);
+    assert_eq!(three.connect().create_replicated("other", 1, 1, &[]), 0);
+    let one = Starting::run(cluster.command(1));
+    one.logged("the metadata log is split");
+    three.logged("the metadata log is split");
+}
+
+#[test]
+fn a_whole_cluster_or_its_only_broker_comes_up_on_copies() {
+    for count in [1, 2, 3] {
+        let mut joined = Joined::start(count, &[]);
+        let places = joined.running();
+        for (topic, replicas) in [("one", 1), ("all", count)] {
+            let replicas = i16::try_from(replicas).expect("small");
+            assert_eq!(joined.broker(1).connect().create_replicated(topic, 1, replicas, &[]), 0);
+            write(&places.iter().map(|place| joined.broker(*place)).collect::<Vec<_>>(), topic, "kept");
+        }
+        for place in &places {
+            joined.take(*place).kill();
+            shell(&joined.directory(*place), &format!("mv {place} old; cp -a old {place}; rm -r old"));
+        }
+        let starting: Vec<Starting> = places.iter().map(|place| joined.begin(*place, &[], &[])).collect();
+        let brokers: Vec<Broker> = starting.into_iter().map(ready).collect();
+        for topic in ["one", "all"] {
+            write(&brokers.iter().collect::<Vec<_>>(), topic, "new");
+            assert_eq!(values(&brokers[0], topic), ["kept", "new"], "{topic} on {count} brokers");
+        }
+    }
+}
+
+#[test]
+fn an_operator_lets_restored_brokers_continue_without_one_that_is_lost() {
+    let cluster = after_outage(|_| {});
+    shell(&cluster.directory(2), "$0 restore declare 1; $0 restore declare 2");
+    let start = |id| {
+        let mut command = cluster.command(id);
+        command.args(["--set", "unclean.recovery.strategy=after:200"]);
+        Starting::run(command)
+    };
+    let [one, two] = [1, 2].map(start).map(ready);
+    write(&[&one, &two], "t", "late");
+    assert_eq!(values(&one, "t"), ["early", "acknowledged", "late"]);
+}

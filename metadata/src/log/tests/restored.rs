@@ -1,0 +1,78 @@
+//! Tests of acceptors whose journal is put back to an earlier state (M15).
+
+use millrace_types::BrokerId;
+
+use super::create;
+use super::fleet::{Fleet, broker};
+use crate::log::{Halt, Members};
+use crate::mutation::{Mutation, with_broken};
+
+fn start(fleet: &mut Fleet, ids: &[i32]) {
+    for id in ids {
+        fleet.start(broker(*id), if *id == 1 { Members::alone(BrokerId(1)) } else { Members::joined() });
+        fleet.pass(1);
+    }
+}
+
+/// Returns stopped brokers. The topic "late" was created while `away` were down, and `restored` have forgotten it.
+fn after_outage(count: i32, away: &[i32], restored: &[i32]) -> Fleet {
+    let mut fleet = Fleet::grown(count);
+    fleet.may_halt = true;
+    let snapshots = fleet.journals.clone();
+    away.iter().for_each(|id| fleet.stop(*id));
+    fleet.ask(1, create("late"));
+    (1..=count).for_each(|id| fleet.stop(id));
+    fleet.journals.extend(restored.iter().map(|id| (*id, snapshots[id].clone())));
+    fleet
+}
+
+fn is_whole(fleet: &Fleet) -> bool {
+    fleet.logs.values().all(|log| log.is_member() && log.halted().is_none() && log.image().topic("late").is_some())
+}
+
+/// Whether no entry is lost when the brokers start in this `order`.
+fn survives(away: &[i32], restored: &[i32], order: &[i32]) -> bool {
+    let mut fleet = after_outage(i32::try_from(order.len()).unwrap(), away, restored);
+    restored.iter().for_each(|id| fleet.declare_restored(*id));
+    start(&mut fleet, order);
+    fleet.pass(12);
+    is_whole(&fleet)
+}
+
+#[test]
+fn a_restored_acceptor_forms_no_majority_with_one_that_was_away() {
+    let holds = || survives(&[3], &[2], &[2, 3, 1]);
+    assert!(holds());
+    assert!(!with_broken(Some(Mutation::CountRestoredAcceptor), holds));
+    println!("noticed CountRestoredAcceptor: log/tests/restored.rs");
+}
+
+#[test]
+fn without_an_intact_majority_every_broker_is_heard() {
+    let holds = || survives(&[], &[1], &[1, 2]) && survives(&[], &[1, 2, 3], &[1, 2, 3, 4]);
+    assert!(holds() && survives(&[], &[1, 2], &[1, 2, 3]));
+    assert!(!with_broken(Some(Mutation::RestoredHearsNobody), holds));
+    println!("noticed RestoredHearsNobody: log/tests/restored.rs");
+}
+
+#[test]
+fn a_split_by_an_unnoticed_snapshot_stops_both_sides() {
+    let mut fleet = after_outage(3, &[3], &[2]);
+    start(&mut fleet, &[2, 3, 1]);
+    assert!(fleet.logs.values().all(|log| matches!(log.halted(), Some(Halt::Hash { .. }))));
+}
+
+#[test]
+fn a_restored_broker_with_entries_of_its_own_stops_alone_until_it_gets_the_journal_of_another() {
+    let mut fleet = after_outage(2, &[], &[1]);
+    start(&mut fleet, &[1]);
+    fleet.stop(1);
+    fleet.declare_restored(1);
+    start(&mut fleet, &[2, 1]);
+    assert!(fleet.logs[&1].halted().is_some() && fleet.logs[&2].halted().is_none());
+    fleet.stop(1);
+    fleet.journals.insert(1, fleet.journals[&2].clone());
+    start(&mut fleet, &[1]);
+    fleet.pass(12);
+    assert!(is_whole(&fleet));
+}

@@ -1,0 +1,130 @@
+//! Tests a replica whose disk is put back to a snapshot of its running self (rules R22, R23).
+
+use std::path::Path;
+
+use millrace_protocol::RecordIter;
+use millrace_raft::{Configuration, ReplicaInstance, Voter, VoterRole};
+use millrace_storage::{CrashKind, Disk, LogConfig, SET_ASIDE_DIR, SetAside, SimDisk};
+use millrace_types::{Instant, START_BITS};
+
+use crate::call::Acks;
+use crate::mutation::{Mutation, assert_noticed};
+use crate::testing::{Cluster, batch};
+use crate::{HardState, ReplicaEvent};
+
+const LOST: [&str; 3] = ["acknowledged 0", "acknowledged 1", "acknowledged 2"];
+
+/// Lets the records `LOST` be acknowledged while one replica is away, and then stops all. The other follower forgets
+/// them unnoticed, and the two go on. Returns the former leader, which is still down.
+fn lose_records() -> (Cluster, usize) {
+    let mut cluster = Cluster::led(1, 3, LogConfig { segment_bytes: 200, retention_ms: -1, ..LogConfig::default() }, 2);
+    cluster.write("early");
+    let keeper = cluster.leader().expect("a leader");
+    let (restored, away) = ((keeper + 1) % 3, (keeper + 2) % 3);
+    let snapshot = cluster.nodes[restored].storage.disk.crash(CrashKind::Power);
+    cluster.crash(away, CrashKind::Process);
+    for value in LOST {
+        cluster.write(value);
+    }
+    cluster.crash(keeper, CrashKind::Process);
+    cluster.nodes[restored].storage.disk = snapshot;
+    cluster.crash(restored, CrashKind::Power);
+    [restored, away].into_iter().for_each(|at| cluster.start(at));
+    cluster.run_until("a leader", |cluster| cluster.leader().is_some_and(|at| cluster.view(at).reports_latest()));
+    cluster.write("late");
+    (cluster, keeper)
+}
+
+fn set_aside(disk: &SimDisk) -> Vec<String> {
+    let mut values = Vec::new();
+    for file in SetAside::list(disk).expect("listed") {
+        let file = disk.open(&Path::new(SET_ASIDE_DIR).join(file.file_name()), 0).expect("opens");
+        let mut rest = file.copy(0..file.len()).expect("read");
+        while !rest.is_empty() {
+            let records = RecordIter::new(&rest).expect("a batch");
+            rest = rest.slice(records.header().size()..);
+            let text = |value: Option<bytes::Bytes>| String::from_utf8_lossy(&value.unwrap_or_default()).into_owned();
+            values.extend(records.map(|record| text(record.expect("a record").value)));
+        }
+    }
+    values
+}
+
+#[test]
+fn committed_records_are_set_aside_whenever_the_power_fails() {
+    for steps in 0..8 {
+        let (mut cluster, keeper) = lose_records();
+        cluster.start(keeper);
+        let is_copying = |cluster: &Cluster| format!("{:?}", cluster.nodes[keeper].storage.work).contains("set aside");
+        cluster.run_until("the copy is due", is_copying);
+        while steps > 0 && is_copying(&cluster) {
+            cluster.work_once(keeper);
+        }
+        for _ in 1..steps {
+            cluster.work_once(keeper);
+        }
+        // Without a step, the machine would lose the note of the committed offset, which is in the page cache.
+        cluster.crash(keeper, if steps == 0 { CrashKind::Process } else { CrashKind::Power });
+        cluster.start(keeper);
+        cluster.run_until("agreement", Cluster::agree);
+        assert_eq!(cluster.values(keeper), ["early", "late"]);
+        assert_eq!(set_aside(&cluster.nodes[keeper].storage.disk), LOST, "after {steps} steps");
+    }
+}
+
+#[test]
+fn a_replica_keeps_committed_records_that_it_cannot_set_aside() {
+    let (mut cluster, keeper) = lose_records();
+    cluster.nodes[keeper].storage.disk.set_capacity(Some(0));
+    cluster.start(keeper);
+    cluster.run(5_000);
+    cluster.step(keeper, ReplicaEvent::Stop);
+    cluster.run_until("it has stopped", |cluster| cluster.nodes[keeper].stopped);
+    cluster.crash(keeper, CrashKind::Process);
+    cluster.start(keeper);
+    cluster.run(5_000);
+    assert_eq!(cluster.values(keeper)[1..], LOST);
+    cluster.nodes[keeper].storage.disk.set_capacity(None);
+    cluster.run_until("agreement", Cluster::agree);
+    assert_eq!(set_aside(&cluster.nodes[keeper].storage.disk), LOST);
+}
+
+#[test]
+fn records_that_were_never_committed_are_not_set_aside() {
+    let mut cluster = Cluster::led(2, 3, LogConfig::default(), 2);
+    cluster.write("early");
+    let leader = cluster.leader().expect("a leader");
+    cluster.isolate(leader, false);
+    cluster.produce(leader, batch(&["uncommitted"]), Acks::All, Instant::NEVER);
+    cluster.run(100);
+    cluster.crash(leader, CrashKind::Process);
+    cluster.isolate(leader, true);
+    cluster.run_until("a leader", |cluster| cluster.leader().is_some_and(|at| cluster.view(at).reports_latest()));
+    cluster.start(leader);
+    assert_eq!(cluster.values(leader), ["early", "uncommitted"]);
+    cluster.write("late");
+    cluster.run_until("agreement", Cluster::agree);
+    assert_eq!(set_aside(&cluster.nodes[leader].storage.disk), [""; 0]);
+}
+
+#[test]
+fn a_restored_replica_does_not_believe_that_it_is_still_the_only_voter() {
+    let cluster = Cluster::new(3, 2, LogConfig::default(), 1);
+    let voter = |at: usize| Voter { key: cluster.nodes[at].storage.me().key, role: VoterRole::Data };
+    let (alone, grown) = (Configuration::first(vec![voter(0)]), Configuration::first(vec![voter(0), voter(1)]));
+    let keeps = |incarnation, assigned: &Configuration| {
+        let mut state = HardState { recovering: true, configuration: Some(alone.clone()), ..HardState::default() };
+        state.doubt_sole_vote(ReplicaInstance { key: voter(0).key, incarnation }, assigned);
+        state.configuration.is_some()
+    };
+    let restored = 1 << START_BITS;
+    assert_eq!([keeps(2, &grown), keeps(restored, &alone), keeps(restored, &grown)], [true, true, false]);
+}
+
+#[test]
+fn a_broken_rule_of_restored_replicas_is_noticed() {
+    let name = "a_broken_rule_of_restored_replicas_is_noticed";
+    let set_aside: fn() = committed_records_are_set_aside_whenever_the_power_fails;
+    let sole: fn() = a_restored_replica_does_not_believe_that_it_is_still_the_only_voter;
+    assert_noticed(name, &[(Mutation::DestroyCommitted, set_aside), (Mutation::LeadByRestoredConfiguration, sole)]);
+}

@@ -1,0 +1,51 @@
+//! The names of the files in `set-aside/`. Each holds record batches as a segment does.
+
+use std::path::Path;
+
+use millrace_types::{LeaderEpoch, Offset, TopicPartition};
+
+use super::names::parse_partition_dir;
+use crate::disk::{Disk, DiskError};
+
+/// Directory of the committed records that a leader has told a replica to remove.
+pub const SET_ASIDE_DIR: &str = "set-aside";
+
+/// The records of one file in [`SET_ASIDE_DIR`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct SetAside {
+    /// Their partition.
+    pub partition: TopicPartition,
+    /// The first offset.
+    pub from: Offset,
+    /// The offset after the last record.
+    pub to: Offset,
+    /// The last leader epoch of the log that they were in.
+    pub epoch: LeaderEpoch,
+}
+
+impl SetAside {
+    /// The name of the file.
+    #[must_use]
+    pub fn file_name(&self) -> String {
+        format!("{}.{}.{}.{}.log", self.partition, self.from, self.to, self.epoch)
+    }
+
+    /// Parses the name of a file.
+    #[must_use]
+    pub fn parse(name: &str) -> Option<Self> {
+        let [partition, from, to, epoch, "log"] = name.split('.').collect::<Vec<_>>()[..] else { return None };
+        let partition = parse_partition_dir(partition)?;
+        Some(Self { partition, from: from.parse().ok()?, to: to.parse().ok()?, epoch: epoch.parse().ok()? })
+    }
+
+    /// Lists the files of a data directory.
+    ///
+    /// # Errors
+    /// [`DiskError`].
+    pub fn list(disk: &dyn Disk) -> Result<Vec<Self>, DiskError> {
+        match disk.list(Path::new(SET_ASIDE_DIR)) {
+            Err(error) if error.is_not_found() => Ok(Vec::new()),
+            entries => Ok(entries?.iter().filter_map(|entry| Self::parse(&entry.name)).collect()),
+        }
+    }
+}

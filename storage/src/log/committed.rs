@@ -1,0 +1,79 @@
+//! Remembers across a restart how far the log was known to be committed (rule R23).
+//!
+//! The file `committed` has the offset (8 bytes), the leader epoch of the record before it (4), and their CRC-32C (4).
+//! It is overwritten in the page cache and never flushed. So it is exact after a crash of the process, and at most as
+//! old as the kernel's write-back after a power loss. Consensus never relies on it.
+
+use millrace_mutation::mutation;
+use millrace_protocol::crc32c;
+use millrace_types::{LeaderEpoch, Offset};
+
+use super::Log;
+use crate::disk::{DiskError, FileRef};
+use crate::segment::{COMMITTED, read_whole};
+
+const LEN: u64 = 16;
+
+/// The offset below which the records are known to be committed, and its file once that is open.
+#[derive(Debug, Default)]
+pub(super) struct Committed {
+    pub(super) upto: Offset,
+    file: Option<FileRef>,
+}
+
+impl Log {
+    /// The records below this offset were committed, as this process or an earlier one has noted.
+    #[must_use]
+    pub const fn known_committed(&self) -> Offset {
+        self.committed.upto
+    }
+
+    /// Notes that the records below `upto` are committed. After a failed write, the next start only knows less.
+    pub fn note_committed(&mut self, upto: Offset) {
+        if upto <= self.committed.upto.max(self.log_start()) {
+            return;
+        }
+        self.committed.upto = upto;
+        if let Err(error) = self.write_committed(upto) {
+            tracing::debug!(partition = %self.partition, %error, "cannot note the committed offset");
+        }
+    }
+
+    fn write_committed(&mut self, upto: Offset) -> Result<(), DiskError> {
+        let epoch = self.published.epochs.read().epoch_at(upto - 1).unwrap_or(0);
+        let mut bytes = [0; 12];
+        bytes[..8].copy_from_slice(&upto.to_le_bytes());
+        bytes[8..].copy_from_slice(&epoch.to_le_bytes());
+        let file = self.committed.file.take().map_or_else(|| self.open_committed(), Ok)?;
+        self.committed.file.insert(file).write_at(0, &[&bytes, &crc32c(&bytes).to_le_bytes()])
+    }
+
+    fn open_committed(&self) -> Result<FileRef, DiskError> {
+        let path = self.home.dir.join(COMMITTED);
+        let file = match self.home.disk.open(&path, 0) {
+            Err(error) if error.is_not_found() => self.home.disk.create(&path, LEN, LEN)?,
+            file => file?,
+        };
+        file.allocate(LEN)?;
+        file.allow_closing();
+        Ok(file)
+    }
+
+    /// Reads the offset that an earlier process has noted. It is void if the log has other records there by now.
+    #[mutation(ForgetCommitted)]
+    pub(super) fn restore_committed(&mut self) {
+        let bytes = read_whole(&self.home.disk, &self.home.dir.join(COMMITTED)).unwrap_or_default();
+        let Some((upto, epoch)) = decode(&bytes) else { return };
+        let upto = upto.min(self.log_end());
+        if self.published.epochs.read().epoch_at(upto.saturating_sub(1)) == Some(epoch) {
+            self.committed.upto = upto;
+        }
+    }
+}
+
+fn decode(bytes: &[u8]) -> Option<(Offset, LeaderEpoch)> {
+    let (fields, sum) = bytes.split_first_chunk::<12>()?;
+    let (upto, epoch) =
+        (Offset::from_le_bytes(*fields.first_chunk()?), LeaderEpoch::from_le_bytes(*fields.last_chunk()?));
+    (*sum == crc32c(fields).to_le_bytes()).then_some((upto, epoch))
+}
