@@ -99,12 +99,14 @@ rows! {
         "Fetch requests that wait for records or for the disk; one at most for each connection.";
     FRAMES_INVALID = "millrace_frames_invalid_total", Counter, Count, "",
         "Connections closed because of bytes that are no request, or a request above socket.request.max.bytes.";
+    GOSSIP_CHALLENGES = "millrace_gossip_challenges_total", Counter, Count, "",
+        "Datagrams that were dropped because they did not prove to be new: a few after a broker's start, or replays.";
     GOSSIP_RECEIVED_BYTES = "millrace_gossip_received_bytes_total", Counter, Bytes, "",
         "Bytes of the authentic datagrams received from other brokers.";
     GOSSIP_RECEIVED = "millrace_gossip_received_datagrams_total", Counter, Count, "",
         "Authentic datagrams received from other brokers.";
     GOSSIP_REFUSED = "millrace_gossip_refused_datagrams_total", Counter, Count, "reason",
-        "Received datagrams that were dropped: for their format, cluster or key, or because 1,024 were in the queue.";
+        "Received datagrams that were dropped: for their format, cluster or key, as a replay, or for a full queue.";
     GOSSIP_SENT_BYTES = "millrace_gossip_sent_bytes_total", Counter, Bytes, "",
         "Bytes of the datagrams sent to other brokers.";
     GOSSIP_SENT = "millrace_gossip_sent_datagrams_total", Counter, Count, "",

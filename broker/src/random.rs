@@ -17,7 +17,7 @@ pub(crate) fn seed() -> u64 {
     high ^ low.rotate_left(32)
 }
 
-/// Returns a nonce for sealing a datagram or for a login.
+/// Returns a nonce for a login.
 #[must_use]
 pub(crate) fn nonce() -> [u8; 24] {
     bytes()

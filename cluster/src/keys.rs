@@ -6,6 +6,7 @@
 //! downtime in three rounds: add the new key everywhere, make it the first everywhere, remove the old one.
 
 mod datagram;
+mod replay;
 mod text;
 
 use std::fmt;
@@ -15,7 +16,8 @@ use millrace_mutation::mutation;
 use millrace_types::Secret;
 use sha2::Sha256;
 
-pub use datagram::{ClusterTag, MAX_DATAGRAM, NONCE_LENGTH, SEAL_LENGTH, Unopened};
+pub use datagram::{ClusterTag, MAX_DATAGRAM, NONCE_LENGTH, SEAL_LENGTH, Unopened, nonce_of};
+pub use replay::{Freshness, ReplayGuard};
 pub use text::{KeyFileError, MAX_KEYS};
 
 /// The length of a key and of a proof, in bytes.

@@ -47,6 +47,10 @@ pub enum Mutation {
     HealOnOwnView,
     /// Membership G4: only the first key of the ring is accepted.
     OneKey,
+    /// Membership G9: a datagram is accepted although it was written for an earlier process of the receiver.
+    AnyEcho,
+    /// Membership G9: a datagram is accepted although its serial number has been accepted before.
+    SerialTwice,
     /// Membership J5: a broker whose seeds lead only to itself founds a cluster.
     FoundAsOwnSeed,
     /// Membership J5: brokers found a cluster although one seed address leads each of them to a different broker.

@@ -130,6 +130,7 @@ pub(crate) fn sockets(
         directory: Arc::clone(&shared.node.directory),
         tls,
         cluster_id: identity.cluster_id.clone(),
+        broker: shared.me().key.broker,
     };
     PeerThread::start(parts).map(Some).map_err(StartError::Thread)
 }

@@ -1,7 +1,7 @@
 //! The UDP socket of gossip, on the address of the peer listener.
 //!
 //! Outgoing datagrams are sealed (protected with the cluster key) here, and incoming ones are verified. So the sessions
-//! actor sees only authentic datagrams (`docs/internals/gossip.md`).
+//! actor sees only authentic datagrams, and each only once (`docs/internals/gossip.md`).
 
 use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::BTreeMap;
@@ -13,8 +13,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use metrics::Counter;
-use millrace_cluster::keys::{ClusterTag, KeyRing, MAX_DATAGRAM, SEAL_LENGTH, Unopened};
-use millrace_metadata::gossip::MAX_PAYLOAD;
+use millrace_cluster::keys::{
+    ClusterTag, Freshness, KeyRing, MAX_DATAGRAM, NONCE_LENGTH, ReplayGuard, SEAL_LENGTH, Unopened, nonce_of,
+};
+use millrace_metadata::gossip::{MAX_PAYLOAD, Process, sender_of};
 use millrace_types::{BrokerId, Instant};
 use tokio::net::UdpSocket;
 use tokio::sync::watch;
@@ -23,7 +25,8 @@ use super::names::Known;
 use super::thread::Io;
 use crate::config::PeerAddress;
 use crate::metrics::{
-    GOSSIP_RECEIVED, GOSSIP_RECEIVED_BYTES, GOSSIP_REFUSED, GOSSIP_SENT, GOSSIP_SENT_BYTES, GOSSIP_UNSENT,
+    GOSSIP_CHALLENGES, GOSSIP_RECEIVED, GOSSIP_RECEIVED_BYTES, GOSSIP_REFUSED, GOSSIP_SENT, GOSSIP_SENT_BYTES,
+    GOSSIP_UNSENT,
 };
 use crate::random;
 
@@ -52,6 +55,7 @@ pub(super) struct Datagrams {
     /// A hash of the cluster id, and fallback keys derived from that id for brokers without a key file. Set on first
     /// use, because a new cluster has no id yet when the socket is bound.
     cluster: OnceCell<(ClusterTag, Arc<KeyRing>)>,
+    guard: RefCell<ReplayGuard>,
     lookups: RefCell<BTreeMap<BrokerId, Lookup>>,
     next_warning: Cell<Instant>,
     /// The counters of datagrams and of their bytes.
@@ -61,7 +65,7 @@ pub(super) struct Datagrams {
 
 impl Datagrams {
     /// Binds the address of the peer listener. The broker also works without gossip, so a failure is only logged.
-    pub(super) fn bind(listener: io::Result<SocketAddr>) -> Option<Rc<Self>> {
+    pub(super) fn bind(me: BrokerId, listener: io::Result<SocketAddr>) -> Option<Rc<Self>> {
         let bound = listener.and_then(|local| {
             let socket = std::net::UdpSocket::bind(local)?;
             socket.set_nonblocking(true)?;
@@ -76,6 +80,7 @@ impl Datagrams {
             socket,
             local,
             cluster: OnceCell::new(),
+            guard: RefCell::new(ReplayGuard::new(me, random::seed())),
             lookups: RefCell::default(),
             next_warning: Cell::new(Instant::ZERO),
             sent: (metrics::counter!(GOSSIP_SENT), metrics::counter!(GOSSIP_SENT_BYTES)),
@@ -93,13 +98,17 @@ impl Datagrams {
     /// Protects a payload with the cluster key and sends it. If it cannot be sent at once, it is dropped. That is
     /// harmless, since gossip repeats all important information.
     pub(super) fn send(&self, io: &Io, to: BrokerId, payload: &[u8]) {
+        let nonce = self.guard.borrow_mut().nonce(to);
+        self.send_with(io, to, nonce, payload);
+    }
+
+    fn send_with(&self, io: &Io, to: BrokerId, nonce: [u8; NONCE_LENGTH], payload: &[u8]) {
         if io.is_mute() {
             return;
         }
         let keys = io.reception.tls.keys().filter(|_| io.reception.tls.mode().sends_secured());
-        let datagram = self
-            .cluster(io)
-            .and_then(|(tag, keyless)| keys.as_ref().unwrap_or(keyless).seal(*tag, random::nonce(), payload));
+        let datagram =
+            self.cluster(io).and_then(|(tag, keyless)| keys.as_ref().unwrap_or(keyless).seal(*tag, nonce, payload));
         let (Some(datagram), Some(target)) = (datagram, self.resolve(io, to)) else {
             return metrics::counter!(GOSSIP_UNSENT, "reason" => "address").increment(1);
         };
@@ -151,9 +160,11 @@ impl Datagrams {
             Err(Unopened::Key) if keys.is_some() && mode.accepts_plain() => keyless.open(*tag, datagram),
             opened => opened,
         };
-        let reason = match opened.map(|payload| io.arrivals.push_datagram(Bytes::from(payload))) {
-            Ok(true) => return count(&self.received, datagram),
-            Ok(false) => "queue",
+        let reason = match opened {
+            Ok(payload) => match self.admit(io, datagram, payload) {
+                Ok(()) => return,
+                Err(reason) => reason,
+            },
             Err(Unopened::Format) => "format",
             Err(Unopened::Cluster) => "cluster",
             Err(Unopened::Key) => {
@@ -162,6 +173,31 @@ impl Datagrams {
             }
         };
         metrics::counter!(GOSSIP_REFUSED, "reason" => reason).increment(1);
+    }
+
+    /// Passes on the payload of an authentic datagram if it is new. The error is the reason for the metric.
+    fn admit(&self, io: &Io, datagram: &[u8], payload: Vec<u8>) -> Result<(), &'static str> {
+        let (image, nonce, writer) = (io.directory.image(), nonce_of(datagram).ok_or("format")?, sender_of(&payload));
+        let registered = |broker| {
+            Some(Process { broker, start: image.start_of(broker)?, incarnation: image.broker(broker)?.incarnation })
+        };
+        let freshness = self.guard.borrow_mut().check(nonce, writer, registered);
+        match freshness {
+            Freshness::Fresh => {
+                if !payload.is_empty() && !io.arrivals.push_datagram(Bytes::from(payload)) {
+                    return Err("queue");
+                }
+                count(&self.received, datagram);
+            }
+            Freshness::Replayed => return Err("replay"),
+            Freshness::Unproven(broker, challenge) => {
+                metrics::counter!(GOSSIP_CHALLENGES).increment(1);
+                // It goes to the broker's known address, since the source of a datagram can be forged.
+                self.send_with(io, broker, challenge, &[]);
+            }
+            Freshness::Unknown => {}
+        }
+        Ok(())
     }
 
     fn warn_of_key(&self, now: Instant, from: SocketAddr, ring: &KeyRing) {

@@ -71,6 +71,8 @@ pub(crate) struct Parts {
     pub(crate) tls: PeerTls,
     /// The id of the cluster, which the metadata of a new broker does not have yet.
     pub(crate) cluster_id: String,
+    /// The id of this broker.
+    pub(crate) broker: BrokerId,
 }
 
 /// The state that the tasks of the thread share.
@@ -231,8 +233,21 @@ impl PeerThread {
 }
 
 fn run(runtime: Runtime, parts: Parts, handshakes: Handshakes) {
-    let Parts { listener, members, visitors, queue, arrivals, meters, pulse, clock, ends, directory, tls, cluster_id } =
-        parts;
+    let Parts {
+        listener,
+        members,
+        visitors,
+        queue,
+        arrivals,
+        meters,
+        pulse,
+        clock,
+        ends,
+        directory,
+        tls,
+        cluster_id,
+        broker,
+    } = parts;
     let io = Rc::new(Io {
         members,
         visitors,
@@ -250,7 +265,7 @@ fn run(runtime: Runtime, parts: Parts, handshakes: Handshakes) {
         cluster_id,
     });
     LocalSet::new().block_on(&runtime, async move {
-        let datagrams = Datagrams::bind(listener.local_addr());
+        let datagrams = Datagrams::bind(broker, listener.local_addr());
         let receiving = datagrams.clone().map(|datagrams| spawn_local(datagrams.receive(Rc::clone(&io))));
         let listening = match tokio::net::TcpListener::from_std(listener) {
             Ok(listener) => spawn_local(listen(Rc::clone(&io), listener)),

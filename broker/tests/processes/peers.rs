@@ -10,7 +10,9 @@ use crate::common::cluster::{CLUSTER, Cluster, SharedTopic, cluster_file};
 use crate::common::numbers::{PARTITIONS, Progress, TOPIC, check, consume, finish, produce};
 use crate::common::proxy::Proxy;
 use crate::common::{DEADLINE, Starting, command, lasting_address, until};
-use millrace_cluster::keys::{ClusterTag, KeyRing};
+use millrace_cluster::keys::{ClusterTag, Freshness, KeyRing, MAX_DATAGRAM, ReplayGuard, nonce_of};
+use millrace_metadata::gossip::sender_of;
+use millrace_types::BrokerId;
 use tempfile::tempdir;
 
 pub(crate) fn await_all_sessions(cluster: &Cluster, count: usize) {
@@ -221,4 +223,30 @@ fn gossip_goes_on_while_the_key_rotates_and_finds_a_killed_broker() {
     socket.send_to(&retired.expect("short"), cluster.peer(1)).expect("sent");
     cluster.broker(1).logged("refused gossip with an unknown key");
     until("the datagram is counted", || (cluster.metric(1, REFUSED) == 1.0).then_some(()));
+}
+
+#[test]
+fn a_recorded_datagram_is_not_accepted_again() {
+    let mut cluster = Cluster::start(3, &[], &[]);
+    (1..=3).for_each(|id| await_gossip(&cluster, id, ["alive"; 3]));
+    // The test takes the place of broker 3, and answers a datagram as a new process of that broker would.
+    cluster.kill(3);
+    let (socket, mut buffer) = (UdpSocket::bind(cluster.peer(3)).expect("the port is free"), [0; MAX_DATAGRAM]);
+    socket.set_read_timeout(Some(DEADLINE)).expect("a timeout");
+    let length = socket.recv(&mut buffer).expect("a datagram");
+    let (ring, tag, datagram) = (KeyRing::of_cluster(CLUSTER), ClusterTag::of(CLUSTER), &buffer[..length]);
+    let (nonce, writer) = (nonce_of(datagram).expect("a nonce"), sender_of(&ring.open(tag, datagram).expect("opened")));
+    let Freshness::Unproven(sender, challenge) = ReplayGuard::new(BrokerId(3), 1).check(nonce, writer, |_| writer)
+    else {
+        panic!("a datagram for an earlier process is accepted");
+    };
+    let (id, challenge) = (usize::try_from(sender.0).expect("an id"), ring.seal(tag, challenge, &[]).expect("short"));
+    for _ in 0..3 {
+        socket.send_to(&challenge, cluster.peer(id)).expect("sent");
+    }
+    let refused = || cluster.metric(id, "millrace_gossip_refused_datagrams_total");
+    until("the two replays are counted", || (refused() == 2.0).then_some(()));
+    drop(socket);
+    cluster.restart(3);
+    (1..=3).for_each(|id| await_gossip(&cluster, id, ["alive"; 3]));
 }

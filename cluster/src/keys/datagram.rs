@@ -20,7 +20,7 @@ const FORMAT: u8 = 1;
 /// The length of format, key number and cluster tag.
 const HEAD_LENGTH: usize = 10;
 
-/// The length of a nonce. It is long enough to be chosen at random.
+/// The length of a nonce. [`super::ReplayGuard`] chooses its content.
 pub const NONCE_LENGTH: usize = 24;
 
 /// The bytes that sealing adds to a payload.
@@ -62,6 +62,12 @@ pub enum Unopened {
     /// No key of the ring opens it. It may also have been changed on its way.
     #[error("no key of this broker opens it")]
     Key,
+}
+
+/// Returns the nonce of a datagram. It is authentic if [`KeyRing::open`] accepts the datagram.
+#[must_use]
+pub fn nonce_of(datagram: &[u8]) -> Option<[u8; NONCE_LENGTH]> {
+    datagram.get(HEAD_LENGTH..)?.first_chunk().copied()
 }
 
 impl Key {

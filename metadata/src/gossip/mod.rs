@@ -19,6 +19,6 @@ mod tests;
 pub use self::core::Gossip;
 pub use self::event::{GossipEffect, GossipEvent, Standing};
 pub use self::identity::Process;
-pub use self::packet::MAX_PAYLOAD;
+pub use self::packet::{MAX_PAYLOAD, sender_of};
 pub use self::report::{Digest, Location, Report};
 pub use foca::State;

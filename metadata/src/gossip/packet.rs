@@ -11,7 +11,7 @@ use bytes::{Buf, BufMut, Bytes};
 use foca::{Header, Member, Message, State};
 
 use super::codec::{MAX_REPORT, Malformed, Wire, number};
-use super::identity::Identity;
+use super::identity::{Identity, Process};
 use super::report::Report;
 
 /// The maximum payload size in bytes. With encryption and headers, the datagram then stays within 1,280 bytes, which
@@ -20,6 +20,12 @@ pub const MAX_PAYLOAD: usize = 1_152;
 
 /// The longest message of foca. It leaves room for the longest preface.
 pub(super) const MAX_MESSAGE: usize = MAX_PAYLOAD - MAX_REPORT - 5;
+
+/// Returns the process that has written `payload`, or `None` if that is malformed.
+#[must_use]
+pub fn sender_of(payload: &[u8]) -> Option<Process> {
+    Packet::decode(payload).ok().map(|packet| packet.header.src.process)
+}
 
 /// A decoded payload.
 #[derive(Debug)]

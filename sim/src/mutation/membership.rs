@@ -18,6 +18,8 @@ pub(super) const CLUSTER: &[(Cluster, Catcher)] = &[
     (Cluster::HealInCut, HEAL),
     (Cluster::HealOnOwnView, HEAL),
     (Cluster::OneKey, Test("the tests of cluster/src/keys/")),
+    (Cluster::AnyEcho, Test("the tests of cluster/src/keys/")),
+    (Cluster::SerialTwice, Test("the tests of cluster/src/keys/")),
     (Cluster::FoundAsOwnSeed, Simulator),
     (Cluster::FoundByAnyName, JOIN),
     (Cluster::FoundWithMostSeeds, JOIN),
