@@ -91,7 +91,10 @@ impl SecurityFlags {
         }
         Ok(Settings {
             security: Security::try_from(&properties)?,
-            bootstrap: properties.get("bootstrap.servers").map(str::to_owned),
+            bootstrap: ["bootstrap.servers", "metadata.broker.list"]
+                .iter()
+                .find_map(|key| properties.get(key))
+                .map(str::to_owned),
             admin: properties.get("admin.url").map(str::to_owned),
             trusts_network: of_file == Some(SecurityProtocol::SaslPlaintext),
         })

@@ -1,5 +1,7 @@
 //! Java properties files, the format in which Kafka's tools take the settings of a client.
 
+mod encoding;
+mod librdkafka;
 mod syntax;
 
 use std::collections::BTreeMap;
@@ -7,6 +9,8 @@ use std::path::{Path, PathBuf};
 
 use millrace_types::Secret;
 
+#[doc(hidden)]
+pub use self::encoding::decode;
 pub use self::syntax::{BadEscape, Property, parse};
 use crate::error::{ClientError, Result};
 use crate::pem::read_at_most;
@@ -30,7 +34,7 @@ impl Properties {
         Self::default().with_text(text)
     }
 
-    /// Reads a file in UTF-8.
+    /// Reads a file in UTF-8, ISO-8859-1 or UTF-16.
     ///
     /// # Errors
     /// [`ClientError::Config`] if the file cannot be read, or a line has an invalid escape.
@@ -39,12 +43,12 @@ impl Properties {
             |why: &dyn std::fmt::Display| ClientError::config(format!("cannot read {}: {why}", path.display()));
         let bytes = read_at_most(path, FILE_BYTES_MAX).map_err(|error| failed(&error))?;
         let bytes = bytes.ok_or_else(|| failed(&"it is larger than 1 MiB"))?;
-        let text = std::str::from_utf8(bytes.expose()).map_err(|_| failed(&"it is not text in UTF-8"))?;
-        Self { file: Some(path.to_owned()), values: BTreeMap::new() }.with_text(text)
+        let text = Secret::new(decode(bytes.expose(), |_| true).map_err(|error| failed(&error))?);
+        Self { file: Some(path.to_owned()), values: BTreeMap::new() }.with_text(text.expose())
     }
 
     fn with_text(mut self, text: &str) -> Result<Self> {
-        for property in parse(text) {
+        for property in parse(librdkafka::in_java_syntax(text).expose()) {
             let reason = "has \\u without four hexadecimal digits; a backslash is written as \\\\";
             let property = property.map_err(|bad| self.invalid(&format!("line {}", bad.line), reason))?;
             self.set(&property.key, property.value);

@@ -1,46 +1,83 @@
 //! Reads the options in Java's `sasl.jaas.config`, such as `...ScramLoginModule required username="a" password="b";`.
 
 use std::collections::BTreeMap;
-use std::iter::Peekable;
-use std::str::Chars;
 
 use millrace_types::Secret;
 
 /// Returns the options by their names, or `None` if `text` is malformed. The name of the login module is ignored,
 /// because `sasl.mechanism` already says the same.
 pub(super) fn options(text: &str) -> Option<BTreeMap<String, Secret>> {
-    let mut chars = text.chars().peekable();
-    let (_module, _flag) = (word(&mut chars)?, word(&mut chars)?);
+    let rest = &mut { text };
+    let (_module, _flag) = (word(rest)?, word(rest)?);
     let mut options = BTreeMap::new();
     loop {
-        skip_spaces(&mut chars);
-        if chars.next_if_eq(&';').is_some() || chars.peek().is_none() {
-            return chars.all(char::is_whitespace).then_some(options);
+        if take(rest, ';') || rest.is_empty() {
+            skip_spaces(rest);
+            return rest.is_empty().then_some(options);
         }
-        let name = word(&mut chars)?;
-        skip_spaces(&mut chars);
-        chars.next_if_eq(&'=')?;
-        options.insert(name, word(&mut chars)?.into());
+        let name = word(rest)?;
+        take(rest, '=').then_some(())?;
+        options.insert(name, word(rest)?.into());
     }
 }
 
-fn skip_spaces(chars: &mut Peekable<Chars<'_>>) {
-    while chars.next_if(|c| c.is_whitespace()).is_some() {}
+/// Skips white space, and comments in the two forms of Java.
+fn skip_spaces(rest: &mut &str) {
+    loop {
+        *rest = rest.trim_start();
+        let end = match rest.get(..2) {
+            Some("//") => "\n",
+            Some("/*") => "*/",
+            _ => return,
+        };
+        *rest = rest[2..].split_once(end).map_or("", |(_, after)| after);
+    }
 }
 
-/// Reads a bare word, or a text in single or double quotes. Inside quotes, a backslash escapes the next character.
-fn word(chars: &mut Peekable<Chars<'_>>) -> Option<String> {
-    skip_spaces(chars);
-    let Some(quote) = chars.next_if(|c| matches!(c, '"' | '\'')) else {
-        let is_inside = |c: &char| !c.is_whitespace() && !matches!(c, '=' | ';');
-        return Some(std::iter::from_fn(|| chars.next_if(is_inside)).collect::<String>()).filter(|it| !it.is_empty());
+/// Skips white space, and then `sign` if that comes next. Returns whether it did.
+fn take(rest: &mut &str, sign: char) -> bool {
+    skip_spaces(rest);
+    rest.strip_prefix(sign).map(|after| *rest = after).is_some()
+}
+
+/// Reads a bare word, or a text in single or double quotes with the escapes of Java's `StreamTokenizer`.
+fn word(rest: &mut &str) -> Option<String> {
+    let Some(quote) = ['"', '\''].into_iter().find(|quote| take(rest, *quote)) else {
+        let end = rest.find(|c: char| c.is_whitespace() || matches!(c, '=' | ';')).unwrap_or(rest.len());
+        let bare;
+        (bare, *rest) = rest.split_at(end);
+        return Some(bare.to_owned()).filter(|bare| !bare.is_empty());
     };
     let mut text = String::new();
     loop {
-        match chars.next()? {
-            '\\' => text.push(chars.next()?),
+        match next(rest)? {
+            '\\' => text.push(escape(rest)?),
             c if c == quote => return Some(text),
             c => text.push(c),
         }
     }
+}
+
+fn next(rest: &mut &str) -> Option<char> {
+    rest.chars().next().inspect(|first| *rest = &rest[first.len_utf8()..])
+}
+
+/// Reads the text after a backslash: an octal number below 256, the letter of a control character, or any other one.
+fn escape(rest: &mut &str) -> Option<char> {
+    let digits = rest.bytes().take(3).take_while(|digit| (b'0'..=b'7').contains(digit)).count();
+    if let Some((end, code)) = (1..=digits).rev().find_map(|end| Some((end, u8::from_str_radix(&rest[..end], 8).ok()?)))
+    {
+        *rest = &rest[end..];
+        return Some(code.into());
+    }
+    Some(match next(rest)? {
+        'a' => '\x07',
+        'b' => '\x08',
+        'f' => '\x0c',
+        'n' => '\n',
+        'r' => '\r',
+        't' => '\t',
+        'v' => '\x0b',
+        other => other,
+    })
 }

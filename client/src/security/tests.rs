@@ -27,6 +27,37 @@ fn the_names_of_java_and_librdkafka_mean_the_same() {
     }
 }
 
+/// Returns the password in a file that has `line` after the other settings.
+fn password_in(line: &str, encode: fn(&str) -> Vec<u8>) -> String {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&file, encode(&format!("security.protocol SASL_SSL\r\n# Zürich\r\n{line}\r\n"))).unwrap();
+    let security = Security::from_file(&file).unwrap();
+    security.sasl().unwrap().credentials().unwrap().user_and_password().unwrap().1.expose().clone()
+}
+
+#[test]
+fn a_file_is_read_in_the_encodings_of_java_and_of_windows() {
+    let latin = |text: &str| text.chars().map(|letter| u8::try_from(letter).unwrap()).collect();
+    let wide = |text: &str| format!("\u{feff}{text}").encode_utf16().flat_map(u16::to_le_bytes).collect();
+    for encode in [latin, wide, |text: &str| text.into()] {
+        assert_eq!(password_in(r#"sasl.jaas.config : M required username=a password="\u00e4ö";"#, encode), "äö");
+    }
+}
+
+#[test]
+fn a_password_has_the_value_that_the_client_of_the_file_reads() {
+    for (line, expected) in [
+        ("sasl.password= a b \t", "a b"),
+        (r"sasl.password=C:\users\tom\", r"C:\users\tom\"),
+        (r"sasl.password=a\\b", r"a\b"),
+        (r#"sasl.jaas.config=M required /* ours */ username="a"password='b//c' ; // old"#, "b//c"),
+        (r#"sasl.jaas.config=M required username=a password="\\t\\101\\400\\q\\\\";"#, "\tA 0q\\"),
+    ] {
+        let user = if line.starts_with("sasl.password") { "\nsasl.username=a" } else { "" };
+        assert_eq!(password_in(&format!("{line}{user}"), |text| text.into()), expected, "{line}");
+    }
+}
+
 #[test]
 fn an_error_names_the_key_and_never_the_password() {
     for (text, expected) in [
@@ -38,7 +69,7 @@ fn an_error_names_the_key_and_never_the_password() {
         ("security.protocol=SASL_SSL\nsasl.jaas.config=M required username=a password=\"hunter2", "must have the form"),
         ("security.protocol=SASL_SSL\nsasl.mechanism=OAUTHBEARER", "must be file:PATH"),
         ("security.protocol=SSL\nssl.key.location=k", "ssl.certificate.location is missing"),
-        ("a=1\nsasl.password=hunter2\\u", "line 2"),
+        ("a=1\nsasl.jaas.config=hunter2\\u", "line 2"),
     ] {
         let error = Security::from_properties(text).unwrap_err().to_string();
         assert!(error.contains(expected) && !error.contains("hunter"), "{error}");
