@@ -82,6 +82,8 @@
 #![forbid(unsafe_code)]
 
 pub mod admin;
+#[doc(hidden)]
+pub mod certificates;
 pub mod config;
 mod consumer;
 pub mod core;

@@ -27,9 +27,10 @@ enum Problem {
     TooLarge,
     Jks,
     Pkcs12,
+    Pkcs7 { is_der: bool },
     DerCertificate,
     DerKey,
-    EncryptedKey,
+    EncryptedKey { has_certificates: bool },
     Malformed,
     NoCertificate,
     NoKey,
@@ -43,6 +44,29 @@ pub fn shell_word(text: &str) -> String {
     if is_plain { text.to_owned() } else { format!("'{}'", text.replace('\'', r"'\''")) }
 }
 
+/// Returns the name of a file beside `input` that does not exist yet, so that a suggested command overwrites nothing.
+fn new_file(input: &Path, stem: &str, extension: &str) -> String {
+    let numbers = std::iter::once(String::new()).chain((2..100).map(|number| format!("-{number}")));
+    let mut paths = numbers.map(|number| input.with_file_name(format!("{stem}{number}.{extension}")));
+    shell_word(&paths.find(|path| path != input && !path.exists()).unwrap_or_default().display().to_string())
+}
+
+/// Returns the command that converts a PKCS#12 store, or else one of Java, to a PEM file with the name `stem`.
+#[doc(hidden)]
+#[must_use]
+pub fn store_conversion(path: &Path, stem: &str, is_pkcs12: bool) -> String {
+    let file = shell_word(&path.display().to_string());
+    let (p12, pem) = (new_file(path, stem, "p12"), new_file(path, stem, "pem"));
+    if is_pkcs12 {
+        format!("`openssl pkcs12 -in {file} -nodes -out {pem}` (add -legacy if OpenSSL calls its cipher unsupported)")
+    } else {
+        format!(
+            "`keytool -importkeystore -srckeystore {file} -destkeystore {p12} -deststoretype PKCS12 \
+             && openssl pkcs12 -in {p12} -nodes -out {pem}`"
+        )
+    }
+}
+
 impl PemError {
     /// Makes the message name `path` as the source of the bytes.
     #[must_use]
@@ -51,28 +75,37 @@ impl PemError {
     }
 
     fn text(&self) -> String {
-        let path = self.file.as_ref().map(|path| path.display().to_string());
-        let subject = path.as_deref().unwrap_or("the PEM text");
-        let file = shell_word(path.as_deref().unwrap_or("FILE"));
-        let convert = |what: &str, command: String| format!("{subject} is {what}; convert it to PEM with `{command}`");
+        let subject = self.file.as_ref().map_or_else(|| "the PEM text".to_owned(), |path| path.display().to_string());
+        let path = self.file.as_deref().unwrap_or_else(|| Path::new("FILE"));
+        let (file, out) = (shell_word(&path.display().to_string()), |stem| new_file(path, stem, "pem"));
+        let convert = |what: &str, command: String| {
+            format!("{subject} is {what}; convert it to PEM with {command}, and use the result in its place")
+        };
         match &self.problem {
             Problem::Unreadable(reason) => format!("cannot read {subject}: {reason}"),
             Problem::TooLarge => format!("{subject} is larger than {} MiB", FILE_BYTES_MAX >> 20),
-            Problem::Jks => convert(
-                "a Java key store (JKS)",
-                format!(
-                    "keytool -importkeystore -srckeystore {file} -destkeystore store.p12 -deststoretype PKCS12 \
-                     && openssl pkcs12 -in store.p12 -nodes -out store.pem"
-                ),
-            ),
-            Problem::Pkcs12 => convert("a PKCS#12 store", format!("openssl pkcs12 -in {file} -nodes -out store.pem")),
-            Problem::DerCertificate => {
-                convert("a DER certificate", format!("openssl x509 -inform DER -in {file} -out certificate.pem"))
+            Problem::Jks => convert("a Java key store (JKS)", store_conversion(path, "store", false)),
+            Problem::Pkcs12 => convert("a PKCS#12 store", store_conversion(path, "store", true)),
+            Problem::Pkcs7 { is_der } => {
+                let (form, out) = (if *is_der { "DER" } else { "PEM" }, out("certificate"));
+                convert("a PKCS#7 bundle", format!("`openssl pkcs7 -inform {form} -in {file} -print_certs -out {out}`"))
             }
-            Problem::DerKey => convert("a DER key", format!("openssl pkey -inform DER -in {file} -out key.pem")),
-            Problem::EncryptedKey => format!(
-                "{subject} has an encrypted private key; decrypt it with `openssl pkey -in {file} -out key.pem`"
+            Problem::DerCertificate => convert(
+                "a DER certificate",
+                format!("`openssl x509 -inform DER -in {file} -out {}`", out("certificate")),
             ),
+            Problem::DerKey => {
+                convert("a DER key", format!("`openssl pkey -inform DER -in {file} -out {}`", out("key")))
+            }
+            Problem::EncryptedKey { has_certificates } => {
+                let out = out("key");
+                let copy = format!(" && sed -n '/BEGIN CERTIFICATE/,/END CERTIFICATE/p' {file} >> {out}");
+                format!(
+                    "{subject} has an encrypted private key; decrypt it with `openssl pkey -in {file} -out {out}{}`, \
+                     and use the result in its place",
+                    if *has_certificates { copy.as_str() } else { "" }
+                )
+            }
             Problem::Malformed => format!("{subject} has an incomplete or corrupt PEM section"),
             Problem::NoCertificate => format!("{subject} has no certificate (-----BEGIN CERTIFICATE-----)"),
             Problem::NoKey => format!("{subject} has no private key (-----BEGIN PRIVATE KEY-----)"),
@@ -89,14 +122,20 @@ impl From<Problem> for PemError {
 /// Reads a file of certificates, keys or both.
 ///
 /// # Errors
-/// The file cannot be read, is larger than 4 MiB, has a binary format, or contains an encrypted key.
+/// The file cannot be read, is larger than 4 MiB, or has a binary format.
 pub fn read(path: &Path) -> Result<Secret<Vec<u8>>, PemError> {
     let failed = |problem: Problem| PemError::from(problem).in_file(path);
     let bytes = read_at_most(path, FILE_BYTES_MAX).map_err(|error| failed(Problem::Unreadable(error.to_string())))?;
     let bytes = bytes.ok_or_else(|| failed(Problem::TooLarge))?;
-    match binary_format(bytes.expose()).or_else(|| encrypted_key(bytes.expose())) {
-        Some(problem) => Err(failed(problem)),
-        None => Ok(bytes),
+    match (binary_format(bytes.expose()), bytes.expose().as_slice()) {
+        (Some(problem), _) => Err(failed(problem)),
+        // PowerShell redirects output as UTF-16. PEM is ASCII, so every second byte is zero.
+        (None, [0xff, 0xfe, rest @ ..] | [0xfe, 0xff, rest @ ..]) => {
+            let mut narrow = Vec::with_capacity(rest.len());
+            narrow.extend(rest.iter().filter(|byte| **byte != 0));
+            Ok(narrow.into())
+        }
+        (None, _) => Ok(bytes),
     }
 }
 
@@ -115,8 +154,11 @@ pub(crate) fn read_at_most(path: &Path, limit: u64) -> std::io::Result<Option<Se
 /// # Errors
 /// There is no certificate, or a section is malformed.
 pub fn certificates(pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, PemError> {
-    let found: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(normalize(pem)?.expose()).collect();
+    let found: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(normalize(pem, b"CERTIFICATE")?.expose()).collect();
     match found {
+        Ok(found) if found.is_empty() && find(pem, b"-----BEGIN PKCS7").is_some() => {
+            Err(Problem::Pkcs7 { is_der: false }.into())
+        }
         Ok(found) if found.is_empty() => Err(Problem::NoCertificate.into()),
         Ok(found) => Ok(found),
         Err(_) => Err(Problem::Malformed.into()),
@@ -131,16 +173,17 @@ pub fn private_key(pem: &[u8]) -> Result<PrivateKeyDer<'static>, PemError> {
     if let Some(problem) = encrypted_key(pem) {
         return Err(problem.into());
     }
-    PrivateKeyDer::from_pem_slice(normalize(pem)?.expose()).map_err(|error| match error {
+    PrivateKeyDer::from_pem_slice(normalize(pem, b"PRIVATE KEY")?.expose()).map_err(|error| match error {
         Error::NoItemsFound => Problem::NoKey.into(),
         _ => Problem::Malformed.into(),
     })
 }
 
-/// Puts each `-----BEGIN` and `-----END` marker on a line of its own, and removes other white space between them.
+/// Returns the sections whose label ends with `wanted`, each with its markers and its content on three lines.
 ///
-/// A properties file joins continued lines, so PEM text from such a file has no line breaks left.
-fn normalize(pem: &[u8]) -> Result<Secret<Vec<u8>>, PemError> {
+/// A properties file joins continued lines, so PEM text from such a file has no line breaks left. In a variable of the
+/// environment, they often stand as `\n`.
+fn normalize(pem: &[u8], wanted: &[u8]) -> Result<Secret<Vec<u8>>, PemError> {
     const DASHES: &[u8] = b"-----";
     if let Some(problem) = binary_format(pem) {
         return Err(problem.into());
@@ -158,9 +201,14 @@ fn normalize(pem: &[u8]) -> Result<Secret<Vec<u8>>, PemError> {
             drop(Secret::new(out));
             return Err(Problem::Malformed.into());
         };
-        out.extend([DASHES, label, DASHES, b"\n"].into_iter().flatten());
-        out.extend(body.iter().filter(|byte| !byte.is_ascii_whitespace()));
-        out.extend([b"\n", end, b"\n"].into_iter().flatten());
+        if label.ends_with(wanted) {
+            out.extend([DASHES, label, DASHES, b"\n"].into_iter().flatten());
+            for (at, part) in body.split(|byte| *byte == b'\\').enumerate() {
+                let part = part.get(usize::from(at > 0 && matches!(part, [b'n' | b'r', ..]))..).unwrap_or_default();
+                out.extend(part.iter().filter(|byte| !byte.is_ascii_whitespace()));
+            }
+            out.extend([b"\n", end, b"\n"].into_iter().flatten());
+        }
         rest = after;
     }
     Ok(out.into())
@@ -172,7 +220,8 @@ fn find(bytes: &[u8], wanted: &[u8]) -> Option<usize> {
 
 fn encrypted_key(pem: &[u8]) -> Option<Problem> {
     let markers: [&[u8]; 2] = [b"-----BEGIN ENCRYPTED PRIVATE KEY-----", b"Proc-Type: 4,ENCRYPTED"];
-    markers.iter().any(|marker| find(pem, marker).is_some()).then_some(Problem::EncryptedKey)
+    let has_certificates = find(pem, b"-----BEGIN CERTIFICATE-----").is_some();
+    markers.iter().any(|marker| find(pem, marker).is_some()).then_some(Problem::EncryptedKey { has_certificates })
 }
 
 /// Recognises the binary formats of certificates and keys by their first bytes.
@@ -184,10 +233,12 @@ fn binary_format(bytes: &[u8]) -> Option<Problem> {
         [0x30, 0..0x80, rest @ ..] if rest.starts_with(&[2, 1]) => rest,
         _ => return None,
     };
-    // PKCS#12 starts with its version 3, a key with a lower version, and a certificate with another sequence.
+    // PKCS#12 starts with its version 3, a key with a lower version, and PKCS#7 with an object identifier. An
+    // encrypted key starts with a sequence that has such an identifier first, and a certificate with another one.
     Some(match content {
         [2, 1, 3, ..] => Problem::Pkcs12,
-        [2, 1, ..] => Problem::DerKey,
+        [2, 1, ..] | [0x30, 0..0x80, 6, ..] => Problem::DerKey,
+        [6, ..] => Problem::Pkcs7 { is_der: true },
         _ => Problem::DerCertificate,
     })
 }
@@ -206,9 +257,26 @@ mod tests {
         let text =
             format!("Bag Attributes\n{}{}{}", pair.cert.pem(), pair.signing_key.serialize_pem(), pair.cert.pem());
         let with_bom = format!("\u{feff}{}", text.trim_start_matches("Bag Attributes\n"));
-        for text in [text.replace('\n', "\r\n"), text.replace('\n', " "), text.replace('\n', ""), with_bom, text] {
+        for text in [
+            text.replace('\n', "\r\n"),
+            text.replace('\n', " "),
+            text.replace('\n', ""),
+            text.replace('\n', r"\r\n"),
+            with_bom,
+            text,
+        ] {
             assert_eq!(certificates(text.as_bytes()).unwrap(), [pair.cert.der().clone(), pair.cert.der().clone()]);
             assert_eq!(private_key(text.as_bytes()).unwrap().secret_der(), pair.signing_key.serialize_der());
+        }
+    }
+
+    #[test]
+    fn a_file_in_utf_16_is_read() {
+        let (pair, file) = (pair(), tempfile::NamedTempFile::new().unwrap());
+        let text = format!("\u{feff}{}", pair.cert.pem());
+        for bytes in [u16::to_le_bytes, u16::to_be_bytes] {
+            std::fs::write(&file, text.encode_utf16().flat_map(bytes).collect::<Vec<_>>()).unwrap();
+            assert_eq!(certificates(read(file.path()).unwrap().expose()).unwrap(), [pair.cert.der().clone()]);
         }
     }
 
@@ -227,7 +295,6 @@ mod tests {
             (vec![0x30, 0x82, 9, 9, 2, 1, 3, 0x30], "openssl pkcs12 -in"),
             (pair.cert.der().to_vec(), "openssl x509 -inform DER"),
             (pair.signing_key.serialize_der(), "openssl pkey -inform DER"),
-            (b"-----BEGIN ENCRYPTED PRIVATE KEY-----\n".to_vec(), "decrypt it with `openssl pkey -in"),
             (vec![b' '; (4 << 20) + 1], "larger than 4 MiB"),
         ] {
             std::fs::write(&path, bytes).unwrap();

@@ -2,10 +2,11 @@
 
 use std::fmt::Write;
 
+use millrace_client::certificates::parse;
 use millrace_types::Timestamp;
 use rustls::pki_types::CertificateDer;
 use x509_parser::asn1_rs::{Any, Tag, ToDer};
-use x509_parser::prelude::{AttributeTypeAndValue, FromDer, X509Certificate};
+use x509_parser::prelude::{AttributeTypeAndValue, GeneralName};
 
 /// The attribute types that RFC 2253 has a keyword for. Other types are written as their object identifier.
 const KEYWORDS: [(&str, &str); 9] = [
@@ -20,10 +21,6 @@ const KEYWORDS: [(&str, &str); 9] = [
     ("0.9.2342.19200300.100.1.25", "DC"),
 ];
 
-fn parse<'a>(certificate: &'a CertificateDer<'_>) -> Option<X509Certificate<'a>> {
-    X509Certificate::from_der(certificate).ok().map(|(_, parsed)| parsed)
-}
-
 /// Returns the subject in the form of RFC 2253, as `CN=alice,O=Example`. Returns `None` for a malformed certificate.
 ///
 /// The text equals that of Java's `X500Principal.getName()`, so the ACLs of a Kafka cluster fit the same certificates
@@ -37,14 +34,29 @@ pub(crate) fn subject(certificate: &CertificateDer<'_>) -> Option<String> {
     Some(names.join(","))
 }
 
+/// Returns the name from which the principal of a client is derived. Returns `None` for a malformed certificate.
+///
+/// That is the subject. Without one, it is the first URI, or else DNS name, or else e-mail address among the
+/// alternative names, as `URI:spiffe://example/shop`. Kafka gives all such clients the same empty name. The prefix and
+/// the escapes keep this name from being equal to a subject, or matching a mapping rule for one.
+pub(super) fn client_name(certificate: &CertificateDer<'_>) -> Option<String> {
+    let (subject, fields) = (subject(certificate)?, parse(certificate)?);
+    if !subject.is_empty() {
+        return Some(subject);
+    }
+    let names = fields.subject_alternative_name().ok()?;
+    let ranked = names.iter().flat_map(|names| &names.value.general_names).filter_map(|name| match name {
+        GeneralName::URI(name) => Some((0, "URI", name)),
+        GeneralName::DNSName(name) => Some((1, "DNS", name)),
+        GeneralName::RFC822Name(name) => Some((2, "email", name)),
+        _ => None,
+    });
+    Some(ranked.min_by_key(|(rank, ..)| *rank).map_or(subject, |(_, kind, name)| format!("{kind}:{}", escaped(name))))
+}
+
 /// Returns the end of the validity in milliseconds since 1970. Returns `None` for a malformed certificate.
 pub(crate) fn expiry(certificate: &CertificateDer<'_>) -> Option<Timestamp> {
     Some(parse(certificate)?.validity().not_after.timestamp().saturating_mul(1_000))
-}
-
-/// Whether `certificate` certifies `public_key`, which is a DER-encoded `SubjectPublicKeyInfo`.
-pub(super) fn has_key(certificate: &CertificateDer<'_>, public_key: &[u8]) -> bool {
-    parse(certificate).is_some_and(|parsed| parsed.public_key().raw == public_key)
 }
 
 fn attribute(attribute: &AttributeTypeAndValue<'_>) -> Option<String> {

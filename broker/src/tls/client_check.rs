@@ -2,53 +2,27 @@
 
 use std::sync::Arc;
 
+use millrace_client::certificates::{self, Role, Trust};
 use millrace_metadata::config::BrokerConfig;
 use millrace_types::Principal;
 use rustls::client::danger::HandshakeSignatureValid;
 use rustls::pki_types::{CertificateDer, UnixTime};
-use rustls::server::WebPkiClientVerifier;
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
-use rustls::{
-    CertificateError, DigitallySignedStruct, DistinguishedName, Error, OtherError, RootCertStore, SignatureScheme,
-};
+use rustls::{CertificateError, DigitallySignedStruct, DistinguishedName, Error, OtherError, SignatureScheme};
 
 use super::mapping::{NoPrincipal, Rules};
-use super::store::{Source, Store, Text};
+use super::store::{Source, Store, trusted};
 use super::{certificate, options};
 
 /// The most bytes of CA names that are sent to a client. Java refuses handshake messages above 32 KiB.
 const HINT_BYTES: usize = 16 * 1024;
 
-/// The CAs of a truststore.
-#[derive(Debug)]
-pub(super) struct Trust {
-    pub(super) certificates: Vec<CertificateDer<'static>>,
-    verifier: Arc<dyn ClientCertVerifier>,
-}
-
-impl Trust {
-    /// Loads the truststore. The CAs of the system are no fallback, since everybody can get a certificate from them.
-    pub(super) fn load(config: &BrokerConfig) -> Result<Store<Self>, String> {
-        options::require_pem(config, "truststore")?;
-        let source = Source::of(config, "ssl.truststore.location", "ssl.truststore.certificates")?;
-        let missing = "`ssl.client.auth` needs the CAs of the clients: set `ssl.truststore.location` to a PEM file";
-        Store::load(vec![source.ok_or(missing)?], Self::parse)
-    }
-
-    fn parse(texts: &[Text<'_>]) -> Result<Self, String> {
-        let (mut roots, mut certificates) = (RootCertStore::empty(), Vec::new());
-        for text in texts {
-            for ca in text.certificates()? {
-                roots
-                    .add(ca.clone())
-                    .map_err(|error| format!("{}: a CA cannot be used: {error}", text.source.name()))?;
-                certificates.push(ca);
-            }
-        }
-        let provider = Arc::new(super::provider());
-        let verifier = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider).build();
-        Ok(Self { certificates, verifier: verifier.map_err(|error| error.to_string())? })
-    }
+/// Loads the truststore. The CAs of the system are no fallback, since everybody can get a certificate from them.
+pub(super) fn load_trust(config: &BrokerConfig) -> Result<Store<Trust>, String> {
+    options::require_pem(config, "truststore")?;
+    let source = Source::of(config, "ssl.truststore.location", "ssl.truststore.certificates")?;
+    let missing = "`ssl.client.auth` needs the CAs of the clients: set `ssl.truststore.location` to a PEM file";
+    Store::load(vec![source.ok_or(missing)?], trusted)
 }
 
 /// The check of client certificates on one listener.
@@ -65,7 +39,7 @@ pub(super) struct ClientCheck {
 impl ClientCheck {
     /// Returns a copy that tells clients the names of the CAs that are trusted now.
     pub(super) fn with_hints(&self) -> Self {
-        let hints = self.trust.current().verifier.root_hint_subjects().to_vec();
+        let hints = self.trust.current().issuers().to_vec();
         let fits = hints.iter().map(|name| name.as_ref().len()).sum::<usize>() <= HINT_BYTES;
         Self { hints: if fits { hints } else { Vec::new() }, ..self.clone() }
     }
@@ -73,7 +47,7 @@ impl ClientCheck {
     /// Returns the principal of a client whose certificate `own` is valid.
     pub(super) fn principal(&self, own: &CertificateDer<'_>) -> Result<Principal, NoPrincipal> {
         match &self.rules {
-            Some(rules) => rules.principal(&certificate::subject(own).ok_or(NoPrincipal::Malformed)?),
+            Some(rules) => rules.principal(&certificate::client_name(own).ok_or(NoPrincipal::Malformed)?),
             None => Ok(Principal::anonymous()),
         }
     }
@@ -100,10 +74,10 @@ impl ClientCertVerifier for ClientCheck {
         issuers: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
-        let verified = self.trust.current().verifier.verify_client_cert(own, issuers, now)?;
+        self.trust.current().verify(own, issuers, now, Role::Client)?;
         // A certificate without a user name fails within the handshake, so that the client gets an alert.
         self.principal(own)?;
-        Ok(verified)
+        Ok(ClientCertVerified::assertion())
     }
 
     fn verify_tls12_signature(
@@ -112,7 +86,7 @@ impl ClientCertVerifier for ClientCheck {
         own: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        self.trust.current().verifier.verify_tls12_signature(message, own, signature)
+        certificates::verify_tls12_signature(message, own, signature)
     }
 
     fn verify_tls13_signature(
@@ -121,10 +95,10 @@ impl ClientCertVerifier for ClientCheck {
         own: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        self.trust.current().verifier.verify_tls13_signature(message, own, signature)
+        certificates::verify_tls13_signature(message, own, signature)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.trust.current().verifier.supported_verify_schemes()
+        certificates::schemes()
     }
 }

@@ -1,11 +1,16 @@
 //! The reasons for which a TLS handshake fails, in words for an operator.
 
+use millrace_client::certificates::{Unusable, certificate_fault, in_words, tls_fault};
 use rustls::{AlertDescription, CertificateError, Error, OtherError};
 
 use crate::net::records::RecordError;
 
 /// The most letters of a failure's detail. It may contain the subject of a client's certificate.
 const MAX_DETAIL: usize = 500;
+
+/// A client shows no certificate if none of its own fits the CAs and the algorithms that the broker names.
+const NO_CERTIFICATE: &str = "the client has shown no certificate, but `ssl.client.auth` is required: it needs one \
+    that the truststore trusts, for a key of RSA (not RSA-PSS), P-256, P-384, P-521 or Ed25519";
 
 /// A failed handshake.
 #[derive(Debug, PartialEq, Eq)]
@@ -39,18 +44,17 @@ impl From<RecordError> for Failure {
 impl From<Error> for Failure {
     fn from(error: Error) -> Self {
         let (reason, detail) = match error {
-            Error::NoCertificatesPresented => {
-                ("no_certificate", "the client has shown no certificate, but `ssl.client.auth` is required".to_owned())
-            }
+            Error::NoCertificatesPresented => ("no_certificate", NO_CERTIFICATE.to_owned()),
             Error::InvalidCertificate(error) => ("bad_certificate", certificate(&error)),
             Error::AlertReceived(alert) => ("refused_by_client", refusal(alert)),
             Error::PeerIncompatible(why) => (
                 "incompatible",
                 format!(
-                    "the client's TLS does not fit `ssl.enabled.protocols`, `ssl.cipher.suites` or the key: {why:?}"
+                    "the client's TLS does not fit `ssl.enabled.protocols`, `ssl.cipher.suites` or the key: {}",
+                    in_words(&why)
                 ),
             ),
-            error => ("invalid", error.to_string()),
+            error => ("invalid", tls_fault("the client", &error)),
         };
         Self::new(reason, &detail)
     }
@@ -59,14 +63,10 @@ impl From<Error> for Failure {
 fn certificate(error: &CertificateError) -> String {
     match error {
         CertificateError::UnknownIssuer => "no CA of the truststore has issued the client's certificate".to_owned(),
-        CertificateError::Other(OtherError(error)) => match error.to_string().as_str() {
-            "UnsupportedCertVersion" => {
-                "the client's certificate is not of X.509 version 3: issue it with extensions".into()
-            }
-            "CaUsedAsEndEntity" => "the client's certificate is that of a CA: issue one with CA:FALSE".into(),
-            text => format!("the client's certificate is refused: {text}"),
-        },
-        error => format!("the client's certificate is refused: {error}"),
+        CertificateError::Other(OtherError(other)) if Unusable::within(error).is_none() => {
+            format!("the client's certificate is refused: {other}")
+        }
+        error => certificate_fault("the client's", error),
     }
 }
 
@@ -76,5 +76,5 @@ fn refusal(alert: AlertDescription) -> String {
         AlertDescription::CertificateExpired => "the broker's certificate has expired",
         _ => "check that it trusts the broker's certificate, and that the certificate has the host name it uses",
     };
-    format!("the client has sent the alert {alert:?}: {hint}")
+    format!("the client has sent the alert \"{}\": {hint}", in_words(&alert))
 }

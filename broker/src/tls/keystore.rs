@@ -2,15 +2,15 @@
 
 use std::sync::Arc;
 
+use millrace_client::certificates::{self, PairError};
 use millrace_metadata::config::BrokerConfig;
 use rustls::client::verify_server_name;
-use rustls::crypto::ring::sign::any_supported_type;
 use rustls::pki_types::ServerName;
 use rustls::server::{ClientHello, ParsedCertificate, ResolvesServerCert};
 use rustls::sign::CertifiedKey;
 
+use super::options;
 use super::store::{Source, Store, Text};
-use super::{certificate, options};
 
 /// The keystores of a listener. The first is the default, and the others are those of `ssl.sni.keystore.locations`.
 #[derive(Debug)]
@@ -36,18 +36,12 @@ impl Keystores {
 /// Parses the certificates of the first text and the private key of the last one, which may be the same text.
 pub(super) fn pair(texts: &[Text<'_>]) -> Result<CertifiedKey, String> {
     let (Some(first), Some(last)) = (texts.first(), texts.last()) else { return Err("there is no keystore".into()) };
-    let (mut chain, chain_name, key_name) = (first.certificates()?, first.source.name(), last.source.name());
-    let key = any_supported_type(&last.private_key()?).map_err(|_| {
-        format!("{key_name}: the private key is not supported: use RSA with 2048 to 4096 bits, P-256, P-384 or Ed25519")
-    })?;
-    if chain.iter().any(|one| certificate::expiry(one).is_none()) {
-        return Err(format!("{chain_name}: a certificate is malformed"));
-    }
-    let own = key.public_key().and_then(|public| chain.iter().position(|one| certificate::has_key(one, &public)));
-    let own = own.ok_or_else(|| format!("the private key of {key_name} fits no certificate of {chain_name}"))?;
-    // TLS needs the server's own certificate first, but some tools export the issuers first.
-    chain[..=own].rotate_right(1);
-    Ok(CertifiedKey::new(chain, key))
+    let (chain_name, key_name) = (first.source.name(), last.source.name());
+    certificates::pair(first.certificates()?, &last.private_key()?).map_err(|error| match error {
+        PairError::UnsupportedKey => format!("{key_name}: {error}"),
+        PairError::Malformed => format!("{chain_name}: {error}"),
+        PairError::Mismatch => format!("the private key of {key_name} fits no certificate of {chain_name}"),
+    })
 }
 
 impl ResolvesServerCert for Keystores {

@@ -15,7 +15,7 @@ pub(crate) enum NoPrincipal {
     Malformed,
     #[error("no rule of `ssl.principal.mapping.rules` matches the subject {0:?}")]
     NoRule(String),
-    #[error("the subject {0:?} maps to an empty name or to ANONYMOUS")]
+    #[error("the subject {0:?} maps to an empty name or to ANONYMOUS: change it, or `ssl.principal.mapping.rules`")]
     Reserved(String),
 }
 

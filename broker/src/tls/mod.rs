@@ -17,9 +17,9 @@ mod store;
 use std::sync::Arc;
 
 use millrace_types::SecurityProtocol;
-use rustls::crypto::CryptoProvider;
 
 pub(crate) use failure::Failure;
+pub(crate) use millrace_client::certificates::provider;
 pub(crate) use server::ServerTls;
 
 /// The security settings of a client listener.
@@ -32,11 +32,7 @@ pub(crate) struct ListenerSecurity {
     pub(crate) max_login_frame: usize,
 }
 
-/// Returns the cryptography of all TLS connections of the broker.
-#[expect(deprecated, reason = "ring has no post-quantum key exchange, and is otherwise complete")]
-pub(crate) fn provider() -> CryptoProvider {
-    rustls::crypto::ring::default_provider()
-}
-
+#[cfg(test)]
+mod openssl_tests;
 #[cfg(test)]
 pub(crate) mod tests;

@@ -1,7 +1,9 @@
 //! Reads the keys of a TLS listener that name no file: versions, cipher suites, store types and `ssl.client.auth`.
 
+use std::path::Path;
 use std::sync::Arc;
 
+use millrace_client::pem;
 use millrace_metadata::config::{BrokerConfig, listener_key};
 use millrace_types::SecurityProtocol;
 use rustls::crypto::CryptoProvider;
@@ -42,19 +44,19 @@ impl ClientAuth {
 /// Fails unless the type of `store`, which is `keystore` or `truststore`, is PEM. The error says how to convert it.
 pub(super) fn require_pem(config: &BrokerConfig, store: &str) -> Result<(), String> {
     let kind = config.value(&format!("ssl.{store}.type")).unwrap_or_default();
-    let file = millrace_client::pem::shell_word(config.get(&format!("ssl.{store}.location")).unwrap_or("FILE"));
-    let command = match kind.trim().to_ascii_uppercase().as_str() {
-        "PEM" | "" => return Ok(()),
-        "PKCS12" => format!("openssl pkcs12 -in {file} -nodes -out {store}.pem"),
-        _ => format!(
-            "keytool -importkeystore -srckeystore {file} -destkeystore {store}.p12 -deststoretype PKCS12 \
-             && openssl pkcs12 -in {store}.p12 -nodes -out {store}.pem"
+    let kind = kind.trim().to_ascii_uppercase();
+    if kind == "PEM" || kind.is_empty() {
+        return Ok(());
+    }
+    let file = config.get(&format!("ssl.{store}.location")).map(|path| Path::new(path.trim()));
+    let remedy = match file.filter(|file| !pem::read(file).is_ok_and(|text| pem::certificates(text.expose()).is_ok())) {
+        None => "set it to PEM".to_owned(),
+        Some(file) => format!(
+            "convert the file with {}, name the result in `ssl.{store}.location`, and set the type to PEM",
+            pem::store_conversion(file, store, kind == "PKCS12")
         ),
     };
-    Err(format!(
-        "`ssl.{store}.type` is {kind}, but only PEM is read: convert the file with `{command}`, name the result in \
-         `ssl.{store}.location`, and set the type to PEM"
-    ))
+    Err(format!("`ssl.{store}.type` is {kind}, but only PEM is read: {remedy}"))
 }
 
 /// Starts a server configuration with the versions of `ssl.enabled.protocols` and the suites of `ssl.cipher.suites`.

@@ -2,17 +2,17 @@
 
 use std::sync::Arc;
 
+use millrace_client::certificates::Trust;
 use millrace_cluster::trust::CertifiedName;
 use millrace_metadata::config::BrokerConfig;
 use parking_lot::Mutex;
-use rustls::RootCertStore;
 use rustls::pki_types::CertificateDer;
 use rustls::sign::CertifiedKey;
 use x509_parser::extensions::GeneralName;
 
 use super::expiry::Expiry;
 use super::keystore::pair;
-use super::store::{Source, Store, Text};
+use super::store::{Source, Store, Text, trusted};
 use crate::clock::Clock;
 use crate::error::StartError;
 use crate::follower::{Followed, Follower};
@@ -21,18 +21,11 @@ use crate::metrics::tls::TLS_RELOAD_FAILED;
 /// The value of the label `listener` in metrics and log lines. The names of client listeners are in upper case.
 const LISTENER: &str = "peer";
 
-/// The CAs of other brokers' certificates.
-#[derive(Debug)]
-pub(crate) struct PeerAuthorities {
-    pub(crate) roots: RootCertStore,
-    certificates: Vec<CertificateDer<'static>>,
-}
-
 /// The files of `peer.ssl.keystore.location` and `peer.ssl.truststore.location`.
 #[derive(Debug)]
 pub(crate) struct PeerStores {
     keystore: Store<CertifiedKey>,
-    truststore: Option<Store<PeerAuthorities>>,
+    truststore: Option<Store<Trust>>,
     expiry: Mutex<Expiry>,
     follower: Follower,
 }
@@ -47,7 +40,7 @@ impl PeerStores {
         let Some(chain) = source("peer.ssl.keystore.location") else { return Ok(None) };
         let refused = |reason| StartError::ConfigSyntax { place: "TLS between brokers".to_owned(), reason };
         let keystore = Store::load(std::iter::once(chain).chain(source("peer.ssl.key.location")).collect(), own_pair);
-        let truststore = source("peer.ssl.truststore.location").map(|file| Store::load(vec![file], authorities));
+        let truststore = source("peer.ssl.truststore.location").map(|file| Store::load(vec![file], trusted));
         Ok(Some(Arc::new(Self {
             keystore: keystore.map_err(refused)?,
             truststore: truststore.transpose().map_err(refused)?,
@@ -62,7 +55,7 @@ impl PeerStores {
     }
 
     /// Returns the trusted CAs, if a truststore is configured. The result is the same allocation until it changes.
-    pub(crate) fn truststore(&self) -> Option<Arc<PeerAuthorities>> {
+    pub(crate) fn truststore(&self) -> Option<Arc<Trust>> {
         self.truststore.as_ref().map(Store::current)
     }
 
@@ -79,7 +72,7 @@ impl PeerStores {
         if expiry.begin_report(now, has_changed) {
             expiry.report(now, LISTENER, "keystore", &self.keystore().cert);
             if let Some(trusted) = self.truststore() {
-                expiry.report(now, LISTENER, "truststore", &trusted.certificates);
+                expiry.report(now, LISTENER, "truststore", trusted.certificates());
             }
         }
     }
@@ -123,15 +116,4 @@ fn own_pair(texts: &[Text<'_>]) -> Result<CertifiedKey, String> {
         ));
     }
     Ok(own)
-}
-
-fn authorities(texts: &[Text<'_>]) -> Result<PeerAuthorities, String> {
-    let (mut roots, mut certificates) = (RootCertStore::empty(), Vec::new());
-    for text in texts {
-        for ca in text.certificates()? {
-            roots.add(ca.clone()).map_err(|error| format!("{}: a CA cannot be used: {error}", text.source.name()))?;
-            certificates.push(ca);
-        }
-    }
-    Ok(PeerAuthorities { roots, certificates })
 }

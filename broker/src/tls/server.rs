@@ -10,7 +10,7 @@ use rustls::pki_types::CertificateDer;
 use rustls::server::NoServerSessionStorage;
 use rustls::{ConfigBuilder, ServerConfig, WantsVerifier};
 
-use super::client_check::{ClientCheck, Trust};
+use super::client_check::{ClientCheck, load_trust};
 use super::expiry::Expiry;
 use super::keystore::Keystores;
 use super::mapping::{NoPrincipal, Rules};
@@ -62,7 +62,7 @@ impl ServerTls {
                 let rules = || Rules::parse(&config.value(RULES).unwrap_or_default()).map(Arc::new);
                 let rules =
                     (!protocol.has_sasl()).then(rules).transpose().map_err(|why| format!("`{RULES}`: {why}"))?;
-                let trust = Arc::new(Trust::load(&config)?);
+                let trust = Arc::new(load_trust(&config)?);
                 Some(ClientCheck { trust, is_required: auth == ClientAuth::Required, rules, hints: Vec::new() })
             }
         };
@@ -122,7 +122,7 @@ impl ServerTls {
             let own: Vec<_> = self.keystores.0.iter().flat_map(|store| store.current().cert.clone()).collect();
             expiry.report(now, &self.listener, "keystore", &own);
             if let Some(check) = &self.check {
-                expiry.report(now, &self.listener, "truststore", &check.trust.current().certificates);
+                expiry.report(now, &self.listener, "truststore", check.trust.current().certificates());
             }
         }
     }

@@ -4,6 +4,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use arc_swap::ArcSwap;
+use millrace_client::certificates::Trust;
 use millrace_client::pem::{self, CertificateDer, PemError, PrivateKeyDer};
 use millrace_metadata::config::BrokerConfig;
 use millrace_types::Secret;
@@ -81,6 +82,17 @@ impl Text<'_> {
     pub(super) fn private_key(&self) -> Result<PrivateKeyDer<'static>, String> {
         pem::private_key(self.bytes.expose()).map_err(|error| self.source.explain(error))
     }
+}
+
+/// Parses the texts of a truststore.
+pub(super) fn trusted(texts: &[Text<'_>]) -> Result<Trust, String> {
+    let mut trust = Trust::default();
+    for text in texts {
+        if let Some(at) = text.certificates()?.into_iter().position(|certificate| !trust.add(certificate)) {
+            return Err(format!("{}: certificate {} is malformed: remove it", text.source.name(), at + 1));
+        }
+    }
+    Ok(trust)
 }
 
 /// Parses the texts of a store's sources, which it gets in their order.

@@ -3,13 +3,14 @@
 use std::io;
 use std::sync::Arc;
 
-use rustls::pki_types::{ServerName, UnixTime};
+use rustls::pki_types::ServerName;
 use rustls::{AlertDescription, CertificateError};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
-use crate::error::{ClientError, SecurityProblem, printable};
+use crate::certificates::{in_words, tls_fault};
+use crate::error::{ClientError, SecurityProblem};
 
 /// Performs the handshake, which checks that the broker's certificate is valid for `host`.
 pub(super) async fn handshake(
@@ -26,56 +27,27 @@ pub(super) async fn handshake(
 /// TLS, or if another attempt may succeed.
 #[must_use]
 pub fn explain_tls_error(config: &rustls::ClientConfig, address: &str, error: &io::Error) -> Option<ClientError> {
-    let (problem, reason) = match error.get_ref()?.downcast_ref()? {
-        rustls::Error::InvalidCertificate(error) => broker_certificate(error),
+    let error = error.get_ref()?.downcast_ref()?;
+    let (problem, reason) = match error {
+        rustls::Error::InvalidCertificate(fault) => (problem_of(fault), tls_fault("the broker", error)),
         rustls::Error::AlertReceived(alert) => refusal(*alert, config.client_auth_cert_resolver.has_certs())?,
         rustls::Error::InvalidMessage(rustls::InvalidMessage::InvalidContentType) => {
             (SecurityProblem::NoTls, "the client is configured for TLS, but the port responds without it".to_owned())
         }
-        rustls::Error::PeerIncompatible(why) => {
-            (SecurityProblem::TlsHandshake, format!("the broker's TLS is not compatible with this client: {why:?}"))
-        }
+        rustls::Error::PeerIncompatible(_) => (SecurityProblem::TlsHandshake, tls_fault("the broker", error)),
         _ => return None,
     };
     Some(ClientError::security(&Arc::from(address), problem, reason))
 }
 
-fn broker_certificate(error: &CertificateError) -> (SecurityProblem, String) {
-    let (problem, fault) = match error {
+const fn problem_of(error: &CertificateError) -> SecurityProblem {
+    use CertificateError as E;
+    match error {
         // A signature is also bad if a trusted authority has the issuer's name but another key.
-        CertificateError::UnknownIssuer | CertificateError::BadSignature => {
-            (SecurityProblem::UnknownAuthority, "is signed by an unknown certificate authority (CA)".to_owned())
-        }
-        CertificateError::ExpiredContext { time, not_after } => {
-            (SecurityProblem::CertificateExpired, format!("expired {} ago", span(*not_after, *time)))
-        }
-        CertificateError::Expired => (SecurityProblem::CertificateExpired, "has expired".to_owned()),
-        CertificateError::NotValidYetContext { time, not_before } => (
-            SecurityProblem::CertificateExpired,
-            format!("becomes valid only in {}; check the clocks", span(*time, *not_before)),
-        ),
-        CertificateError::NotValidForNameContext { expected, presented } => {
-            let names: Vec<&str> = presented.iter().map(|name| bare_name(name)).collect();
-            let names =
-                if names.is_empty() { "no host (it has no subjectAltName)".to_owned() } else { names.join(", ") };
-            (SecurityProblem::WrongHostName, format!("is for {}, not for {}", printable(&names), expected.to_str()))
-        }
-        other => (SecurityProblem::BadCertificate, format!("is not valid: {}", printable(&other.to_string()))),
-    };
-    (problem, format!("the broker's certificate {fault}"))
-}
-
-/// Takes the name out of a text such as `DnsName("kafka-1")` or `IpAddress(10.0.0.1)`.
-fn bare_name(name: &str) -> &str {
-    name.split_once('(').map_or(name, |(_, inner)| inner.trim_end_matches(')').trim_matches('"'))
-}
-
-fn span(from: UnixTime, to: UnixTime) -> String {
-    match to.as_secs().saturating_sub(from.as_secs()) {
-        seconds @ ..120 => format!("{seconds} s"),
-        seconds @ ..7_200 => format!("{} minutes", seconds / 60),
-        seconds @ ..172_800 => format!("{} hours", seconds / 3_600),
-        seconds => format!("{} days", seconds / 86_400),
+        E::UnknownIssuer | E::BadSignature => SecurityProblem::UnknownAuthority,
+        E::Expired | E::ExpiredContext { .. } | E::NotValidYetContext { .. } => SecurityProblem::CertificateExpired,
+        E::NotValidForNameContext { .. } => SecurityProblem::WrongHostName,
+        _ => SecurityProblem::BadCertificate,
     }
 }
 
@@ -89,7 +61,7 @@ fn refusal(alert: AlertDescription, has_certificate: bool) -> Option<(SecurityPr
         }
         AlertDescription::UnsupportedCertificate => "it is not meant for client authentication",
         AlertDescription::BadCertificate | AlertDescription::CertificateUnknown | AlertDescription::AccessDenied => {
-            "the broker does not trust its certificate authority (CA) or its name"
+            "the broker does not accept its certificate authority (CA), name, key or signature; its log has the cause"
         }
         AlertDescription::HandshakeFailure
         | AlertDescription::ProtocolVersion
@@ -98,7 +70,7 @@ fn refusal(alert: AlertDescription, has_certificate: bool) -> Option<(SecurityPr
             let causes = "it may need a client certificate, or other TLS versions or cipher suites";
             return Some((
                 SecurityProblem::TlsHandshake,
-                format!("the broker ends the TLS handshake ({alert:?}): {causes}"),
+                format!("the broker ends the TLS handshake ({}): {causes}", in_words(&alert)),
             ));
         }
         _ => return None,

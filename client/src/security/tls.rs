@@ -4,8 +4,9 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use millrace_types::Secret;
-use rustls::RootCertStore;
+use rustls::sign::SingleCertAndKey;
 
+use crate::certificates::{self, Trust};
 use crate::error::{ClientError, Result};
 use crate::pem::{self, PemError};
 
@@ -48,7 +49,8 @@ impl Tls {
         Self { authorities, identity }
     }
 
-    /// Trusts only the certificate authorities in this PEM file.
+    /// Trusts only the certificate authorities in this PEM file, or in the files of this folder. A broker's own
+    /// certificate may stand there too, such as a self-signed one.
     #[must_use]
     pub fn ca_file(self, path: impl Into<PathBuf>) -> Self {
         Self { authorities: Some(Source::File(path.into())), ..self }
@@ -78,31 +80,29 @@ impl Tls {
     /// # Errors
     /// [`ClientError::Config`] if a file cannot be used, or if the key does not belong to the certificate.
     pub fn rustls_config(&self) -> Result<Arc<rustls::ClientConfig>> {
-        // The process-wide default provider belongs to the application, so this library neither reads nor sets it.
-        #[expect(deprecated, reason = "ring lacks post-quantum key exchange, which the brokers do not require")]
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
-        let builder = rustls::ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions();
+        let builder = rustls::ClientConfig::builder_with_provider(Arc::new(certificates::provider()));
+        let builder = builder.with_safe_default_protocol_versions();
         let builder = builder.map_err(|error| ClientError::config(error.to_string()))?;
-        let builder = builder.with_root_certificates(self.roots()?);
+        let builder = builder.dangerous().with_custom_certificate_verifier(Arc::new(self.trust()?));
         let Some((certificate, key)) = &self.identity else { return Ok(Arc::new(builder.with_no_client_auth())) };
-        let config = builder.with_client_auth_cert(certificate.parse(pem::certificates)?, key.parse(pem::private_key)?);
-        config.map(Arc::new).map_err(|error| match error {
-            rustls::Error::InconsistentKeys(_) => {
-                ClientError::config("the private key does not belong to the client certificate")
-            }
-            error => ClientError::config(format!("the client certificate or its key cannot be used: {error}")),
-        })
+        let own = certificates::pair(certificate.parse(pem::certificates)?, &key.parse(pem::private_key)?);
+        let own =
+            own.map_err(|error| ClientError::config(format!("the client certificate cannot be used: {error}")))?;
+        Ok(Arc::new(builder.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(own)))))
     }
 
-    fn roots(&self) -> Result<RootCertStore> {
+    fn trust(&self) -> Result<Trust> {
         let (certificates, lack) = match &self.authorities {
+            Some(Source::File(folder)) if folder.is_dir() => (
+                rustls_native_certs::load_certs_from_paths(None, Some(folder)).certs,
+                "the folder of the CA certificates has none in PEM",
+            ),
             Some(source) => (source.parse(pem::certificates)?, "none of the CA certificates is valid X.509"),
             None => {
                 (rustls_native_certs::load_native_certs().certs, "this system has no CA certificates; name a CA file")
             }
         };
-        let mut roots = RootCertStore::empty();
-        roots.add_parsable_certificates(certificates);
-        if roots.is_empty() { Err(ClientError::config(lack)) } else { Ok(roots) }
+        let trust = Trust::of(certificates);
+        if trust.certificates().is_empty() { Err(ClientError::config(lack)) } else { Ok(trust) }
     }
 }

@@ -12,7 +12,7 @@ use tokio_rustls::TlsAcceptor;
 use super::Options;
 use super::connection::{Connection, Stream};
 use crate::config::ADMIN_LISTENER;
-use crate::tls::ServerTls;
+use crate::tls::{Failure, ServerTls};
 
 /// The time limit for a handshake.
 const TIMEOUT: Duration = Duration::from_secs(5);
@@ -32,6 +32,8 @@ pub(super) async fn open(socket: TcpStream, connection: &Connection, options: &O
         Ok(stream) => return Some(stream),
         Err(error) => error,
     };
+    let of_tls = error.get_ref().and_then(|inner| inner.downcast_ref::<rustls::Error>());
+    let reason = of_tls.map_or_else(|| error.to_string(), |error| Failure::from(error.clone()).detail);
     // A connection that is merely closed, as by a TCP probe, is no failed login.
     options.shared.as_ref().filter(|_| error.kind() == ErrorKind::InvalidData)?.audit.record(AuditEvent {
         principal: Principal::anonymous(),
@@ -39,7 +41,7 @@ pub(super) async fn open(socket: TcpStream, connection: &Connection, options: &O
         listener: ADMIN_LISTENER.into(),
         client_id: String::new(),
         request: String::new(),
-        decision: Decision::LoginFailed { mechanism: "TLS", user: None, reason: error.to_string() },
+        decision: Decision::LoginFailed { mechanism: "TLS", user: None, reason },
     });
     None
 }

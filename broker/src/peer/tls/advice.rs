@@ -5,6 +5,7 @@
 
 use std::io;
 
+use millrace_client::certificates::Unusable;
 use rustls::{CertificateError, Error};
 
 /// The advice if the other end has closed the connection instead of answering this broker's handshake.
@@ -18,7 +19,7 @@ pub(crate) const OTHER_BROKER: &str =
 /// Returns the advice for `error`; `None` if it is an error of the network and not of TLS.
 pub(crate) fn advice(error: &io::Error) -> Option<&'static str> {
     Some(match error.get_ref()?.downcast_ref::<Error>()? {
-        Error::InvalidCertificate(error) => of_certificate(error),
+        Error::InvalidCertificate(error) => Unusable::within(error).map_or_else(|| of_certificate(error), |it| it.0),
         Error::NoCertificatesPresented => "it has shown no certificate, so it is no broker",
         Error::AlertReceived(_) => {
             "it has refused the certificate of this broker: its `cluster.key.file` must hold the first key of this \

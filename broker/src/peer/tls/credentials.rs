@@ -3,6 +3,7 @@
 use std::io;
 use std::sync::Arc;
 
+use millrace_client::certificates::Trust;
 use millrace_cluster::keys::KeyRing;
 use millrace_cluster::trust::CertifiedName;
 use rustls::client::{ResolvesClientCert, Resumption};
@@ -11,18 +12,17 @@ use rustls::crypto::ring::cipher_suite;
 use rustls::server::{ClientHello, NoServerSessionStorage, ResolvesServerCert};
 use rustls::sign::CertifiedKey;
 use rustls::version::TLS13;
-use rustls::{ClientConfig, DistinguishedName, RootCertStore, ServerConfig, SignatureScheme};
+use rustls::{ClientConfig, DistinguishedName, ServerConfig, SignatureScheme};
 
 use super::derived;
 use super::verifier::Verifier;
-use crate::tls::peer_stores::PeerAuthorities;
 
 /// Everything that determines the certificates that this broker shows and accepts.
 #[derive(Debug, Clone)]
 pub(super) struct Sources {
     pub(super) ring: Arc<KeyRing>,
     pub(super) keystore: Option<Arc<CertifiedKey>>,
-    pub(super) truststore: Option<Arc<PeerAuthorities>>,
+    pub(super) truststore: Option<Arc<Trust>>,
     pub(super) name: Arc<CertifiedName>,
 }
 
@@ -47,19 +47,17 @@ impl Credentials {
         // AES-128-GCM is the fastest on processors with AES instructions.
         let cipher_suites = vec![cipher_suite::TLS13_AES_128_GCM_SHA256, cipher_suite::TLS13_AES_256_GCM_SHA384];
         let provider = Arc::new(CryptoProvider { cipher_suites, ..crate::tls::provider() });
-        let mut roots = RootCertStore::empty();
-        roots.add_parsable_certificates(derived::authorities(&sources.ring).map_err(io::Error::other)?);
-        let hints: Vec<DistinguishedName> = roots.subjects().into_iter().take(1).collect();
+        let trust = Arc::new(Trust::of(derived::authorities(&sources.ring).map_err(io::Error::other)?));
+        let hints: Vec<DistinguishedName> = trust.issuers().iter().take(1).cloned().collect();
         let (certificate, key) = derived::issue(&sources.ring, &sources.name).map_err(io::Error::other)?;
         let shown = Arc::new(Shown {
             derived: Arc::new(CertifiedKey::from_der(vec![certificate], key, &provider).map_err(io::Error::other)?),
             derived_issuers: hints.clone(),
             keystore: sources.keystore.clone(),
         });
-        let algorithms = provider.signature_verification_algorithms;
         let verifier = Arc::new(match &sources.truststore {
-            Some(trusted) => Verifier { roots: trusted.roots.clone(), hints: Vec::new(), fixed_time: None, algorithms },
-            None => Verifier { roots, hints, fixed_time: Some(derived::verification_time()), algorithms },
+            Some(trusted) => Verifier { trust: Arc::clone(trusted), hints: Vec::new(), fixed_time: None },
+            None => Verifier { trust, hints, fixed_time: Some(derived::verification_time()) },
         });
         let mut dialing = ClientConfig::builder_with_provider(Arc::clone(&provider))
             .with_protocol_versions(&[&TLS13])

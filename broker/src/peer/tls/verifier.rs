@@ -2,41 +2,37 @@
 //!
 //! Host names play no part, because brokers move between addresses. The certificate must name a broker instead.
 
+use std::sync::Arc;
+
+use millrace_client::certificates::{Role, Trust, schemes, verify_tls13_signature};
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::client::verify_server_cert_signed_by_trust_anchor;
-use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls13_signature};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
-use rustls::server::ParsedCertificate;
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
-use rustls::{
-    CertificateError, DigitallySignedStruct, DistinguishedName, Error, PeerIncompatible, RootCertStore, SignatureScheme,
-};
+use rustls::{CertificateError, DigitallySignedStruct, DistinguishedName, Error, PeerIncompatible, SignatureScheme};
 
 use crate::tls::peer_stores::broker_in;
 
 /// The CAs that this broker trusts.
 #[derive(Debug)]
 pub(super) struct Verifier {
-    pub(super) roots: RootCertStore,
+    pub(super) trust: Arc<Trust>,
     /// The subject of the CAs that are derived from the cluster keys, if those are the trusted ones. The handshake
     /// carries it, so that a broker with a keystore knows which of its two certificates to show.
     pub(super) hints: Vec<DistinguishedName>,
     /// The time that replaces the clock, if any.
     pub(super) fixed_time: Option<UnixTime>,
-    pub(super) algorithms: WebPkiSupportedAlgorithms,
 }
 
 impl Verifier {
-    /// Checks that a trusted CA has signed `certificate`, and that it is a broker's.
+    /// Checks that `certificate` is trusted, and that it is a broker's.
     pub(super) fn verify(
         &self,
         certificate: &CertificateDer<'_>,
         issuers: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<(), Error> {
-        let (parsed, now) = (ParsedCertificate::try_from(certificate)?, self.fixed_time.unwrap_or(now));
         // Every broker also accepts connections, so the dialing one needs a server's certificate too.
-        verify_server_cert_signed_by_trust_anchor(&parsed, &self.roots, issuers, now, self.algorithms.all)?;
+        self.trust.verify(certificate, issuers, self.fixed_time.unwrap_or(now), Role::Server)?;
         broker_in(certificate).map(drop).ok_or_else(|| CertificateError::ApplicationVerificationFailure.into())
     }
 }
@@ -68,11 +64,11 @@ impl ServerCertVerifier for Verifier {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        verify_tls13_signature(message, certificate, signature, &self.algorithms)
+        verify_tls13_signature(message, certificate, signature)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.algorithms.supported_schemes()
+        schemes()
     }
 
     fn root_hint_subjects(&self) -> Option<&[DistinguishedName]> {
@@ -110,10 +106,10 @@ impl ClientCertVerifier for Verifier {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        verify_tls13_signature(message, certificate, signature, &self.algorithms)
+        verify_tls13_signature(message, certificate, signature)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.algorithms.supported_schemes()
+        schemes()
     }
 }
