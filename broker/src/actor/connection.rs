@@ -297,7 +297,7 @@ impl ClientSocket for Client {
 impl Drop for Client {
     fn drop(&mut self) {
         self.readiness.abort();
-        self.socket.send_last_record();
+        self.socket.end_tls();
         self.local.connections.remove(self.id);
     }
 }

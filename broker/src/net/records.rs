@@ -30,6 +30,13 @@ const ALERT: u8 = 21;
 pub(crate) const HANDSHAKE: u8 = 22;
 const APPLICATION_DATA: u8 = 23;
 
+/// The levels of an alert.
+const WARNING: u8 = 1;
+const FATAL: u8 = 2;
+
+/// The type of the handshake message with which a client of TLS 1.2 starts a renegotiation.
+const CLIENT_HELLO: u8 = 1;
+
 /// The start of the message KeyUpdate. One more byte follows, which is 1 if the receiver must update its key too.
 const KEY_UPDATE: [u8; 4] = [24, 0, 0, 1];
 
@@ -47,8 +54,14 @@ pub(crate) enum RecordError {
     Corrupt,
     #[error("a TLS record is too large")]
     TooLarge,
-    #[error("an unexpected TLS message, such as a renegotiation")]
+    #[error("an unexpected TLS message")]
     Unexpected,
+    #[error("a TLS message has the wrong length")]
+    Malformed,
+    #[error("a TLS message has an invalid value")]
+    Illegal,
+    #[error("the client asks for a TLS renegotiation")]
+    Renegotiation,
     #[error("too many TLS records without data")]
     Wasteful,
     #[error("the key has encrypted as much as is safe, and TLS 1.2 cannot renew it")]
@@ -57,11 +70,28 @@ pub(crate) enum RecordError {
     Keys,
 }
 
+impl RecordError {
+    /// Returns the alert for this error (RFC 8446 section 6.2, RFC 5246 section 7.2.2).
+    const fn alert(self) -> AlertDescription {
+        match self {
+            Self::Corrupt => AlertDescription::BadRecordMac,
+            Self::TooLarge => AlertDescription::RecordOverflow,
+            Self::Unexpected | Self::Wasteful => AlertDescription::UnexpectedMessage,
+            Self::Malformed => AlertDescription::DecodeError,
+            Self::Illegal => AlertDescription::IllegalParameter,
+            Self::Renegotiation => AlertDescription::NoRenegotiation,
+            Self::Exhausted | Self::Keys => AlertDescription::InternalError,
+        }
+    }
+}
+
 /// The reason why no further record is read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum ReadEnd {
-    /// The client has sent an alert, usually close_notify.
+    /// The client has sent close_notify.
     Closed,
+    /// The client has sent a fatal alert. No byte may be sent after it.
+    Aborted(AlertDescription),
     Failed(RecordError),
 }
 
@@ -130,21 +160,37 @@ impl Records {
         let (kind, length) = self.incoming.open(buffer, start)?;
         match kind {
             HANDSHAKE if self.incoming.is_13() && length > 0 => self.key_update(&buffer[..length])?,
+            HANDSHAKE if buffer[..length].starts_with(&[CLIENT_HELLO]) => return Err(RecordError::Renegotiation),
             _ if !self.message.is_empty() => return Err(RecordError::Unexpected),
             APPLICATION_DATA if length > 0 => {
                 self.credit = MAX_CREDIT.min(self.credit + length);
                 return Ok(length);
             }
             APPLICATION_DATA => {}
-            // A Kafka client sends an alert only when it closes, so even a warning ends the connection.
-            ALERT => {
-                self.end = Some(ReadEnd::Closed);
-                return Ok(0);
+            ALERT if length > 0 => {
+                self.end = self.alert(&buffer[..length])?;
+                if self.end.is_some() {
+                    return Ok(0);
+                }
             }
             _ => return Err(RecordError::Unexpected),
         }
         self.credit = self.credit.checked_sub(CONTROL_COST).ok_or(RecordError::Wasteful)?;
         Ok(0)
+    }
+
+    /// Returns the end that an alert means, or `None` for a warning.
+    fn alert(&self, content: &[u8]) -> Result<Option<ReadEnd>, RecordError> {
+        let &[level, description] = content else { return Err(RecordError::Malformed) };
+        // TLS 1.3 ignores the level: every alert but the two that announce a close is fatal.
+        match (self.incoming.is_13(), level, AlertDescription::from(description)) {
+            (true, _, AlertDescription::CloseNotify) | (false, WARNING, AlertDescription::CloseNotify) => {
+                Ok(Some(ReadEnd::Closed))
+            }
+            (true, _, AlertDescription::UserCanceled) | (false, WARNING, _) => Ok(None),
+            (true, _, alert) | (false, FATAL, alert) => Ok(Some(ReadEnd::Aborted(alert))),
+            (false, ..) => Err(RecordError::Illegal),
+        }
     }
 
     /// Handles a part of a handshake message. KeyUpdate is the only one that a client may send at this stage.
@@ -154,6 +200,8 @@ impl Records {
             None if KEY_UPDATE.starts_with(&self.message) => return Ok(()),
             Some([]) => return Ok(()),
             Some([is_request @ (0 | 1)]) => self.owes_update |= *is_request == 1,
+            Some([_]) => return Err(RecordError::Illegal),
+            None if self.message.starts_with(&KEY_UPDATE[..1]) => return Err(RecordError::Malformed),
             _ => return Err(RecordError::Unexpected),
         }
         self.message.clear();
@@ -199,19 +247,22 @@ impl Records {
         Ok(())
     }
 
-    /// Returns the last record of the connection: close_notify, or the alert that names the client's fault.
-    pub(crate) fn last_record(&mut self) -> Result<Vec<u8>, RecordError> {
-        const WARNING: u8 = 1;
-        const FATAL: u8 = 2;
-        let (level, description) = match self.end {
-            None | Some(ReadEnd::Closed) => (WARNING, AlertDescription::CloseNotify),
-            Some(ReadEnd::Failed(RecordError::Corrupt)) => (FATAL, AlertDescription::BadRecordMac),
-            Some(ReadEnd::Failed(RecordError::TooLarge)) => (FATAL, AlertDescription::RecordOverflow),
-            Some(ReadEnd::Failed(_)) => (FATAL, AlertDescription::UnexpectedMessage),
+    /// Returns the last bytes of the connection: close_notify, the alert that names the client's fault, or none after a
+    /// fatal alert of the client.
+    pub(crate) fn last_records(&mut self) -> Result<Vec<u8>, RecordError> {
+        let close = (WARNING, AlertDescription::CloseNotify);
+        let alerts = match self.end {
+            None | Some(ReadEnd::Closed) => vec![close],
+            Some(ReadEnd::Aborted(_)) => Vec::new(),
+            // This alert is always a warning, so it does not close the connection by itself.
+            Some(ReadEnd::Failed(error @ RecordError::Renegotiation)) => vec![(WARNING, error.alert()), close],
+            Some(ReadEnd::Failed(error)) => vec![(FATAL, error.alert())],
         };
-        let mut record = Vec::new();
-        self.outgoing.seal(ALERT, &mut record, |out| out.extend([level, description.into()]))?;
-        Ok(record)
+        let mut records = Vec::new();
+        for (level, description) in alerts {
+            self.outgoing.seal(ALERT, &mut records, |out| out.extend([level, description.into()]))?;
+        }
+        Ok(records)
     }
 }
 

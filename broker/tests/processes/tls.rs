@@ -175,6 +175,27 @@ fn each_refusal_reaches_the_client_the_log_the_metrics_and_the_audit_log() {
 }
 
 #[test]
+fn no_byte_follows_a_fatal_alert_of_the_client_and_the_log_names_it() {
+    let (folder, ca) = (tempdir().expect("a folder"), Ca::new("ours"));
+    ca.server().write(&folder.path().join("broker.pem"));
+    let secured = Secured::start(folder.path(), "SSL", &[]);
+    for version in [&TLS12, &TLS13] {
+        let mut client = secured.connect(ca.client_config_with(None, &[version]));
+        client.call(&api_versions(), 3).expect("a response");
+        let (mut tls, mut socket) = client.0.into_parts();
+        // The client answers a corrupt record with an alert. A request goes ahead of it, in the same segment.
+        tls.writer().write_all(&frame(&api_versions(), 3, 2)).expect("buffered");
+        tls.read_tls(&mut [&[23, 3, 3, 0, 40][..], &[0; 40]].concat().as_slice()).expect("buffered");
+        tls.process_new_packets().expect_err("a corrupt record");
+        let mut wire = Vec::new();
+        while tls.write_tls(&mut wire).expect("buffered") > 0 {}
+        socket.write_all(&wire).expect("sent");
+        assert_eq!(rest(socket), [0_u8; 0], "{version:?}");
+    }
+    assert!(secured.broker.logged("with a fatal TLS alert").contains("bad record mac"));
+}
+
+#[test]
 fn an_expired_certificate_is_reported_and_replaced_without_a_restart() {
     let (folder, ca) = (tempdir().expect("a folder"), Ca::new("ours"));
     let keystore = ca.expired("broker").write(&folder.path().join("broker.pem"));

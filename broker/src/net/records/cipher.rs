@@ -3,7 +3,7 @@
 use ring::aead::{AES_128_GCM, AES_256_GCM, Aad, CHACHA20_POLY1305, LessSafeKey, Nonce, UnboundKey};
 use rustls::ConnectionTrafficSecrets;
 
-use super::{APPLICATION_DATA, HEADER, MAX_CONTENT, RecordError};
+use super::{ALERT, APPLICATION_DATA, HEADER, MAX_CONTENT, RecordError};
 
 /// The length of the authentication tag at the end of a record.
 const TAG: usize = 16;
@@ -103,7 +103,14 @@ impl Cipher {
     pub(super) fn open(&mut self, buffer: &mut [u8], start: usize) -> Result<(u8, usize), RecordError> {
         let (sequence, mut nonce) = self.next()?;
         let record = buffer.get(start..).and_then(<[u8]>::split_first_chunk::<HEADER>);
-        let (&header, rest) = record.filter(|(header, _)| header[1..3] == VERSION).ok_or(RecordError::Corrupt)?;
+        let (&header, rest) = record.ok_or(RecordError::Corrupt)?;
+        // TLS 1.3 authenticates the version in the header and ignores its value. TLS 1.2 authenticates `VERSION`.
+        let kinds = if self.is_13() { APPLICATION_DATA..=APPLICATION_DATA } else { ALERT..=APPLICATION_DATA };
+        if !kinds.contains(&header[0]) {
+            return Err(RecordError::Unexpected);
+        } else if !self.is_13() && header[1..3] != VERSION {
+            return Err(RecordError::Corrupt);
+        }
         let mut content = start + HEADER;
         if self.layout == Layout::Tls12Gcm {
             nonce[4..].copy_from_slice(rest.first_chunk::<8>().ok_or(RecordError::Corrupt)?);
@@ -121,7 +128,7 @@ impl Cipher {
             return Ok((header[0], length));
         }
         // In TLS 1.3, the type follows the content, and zeros may pad the record after it.
-        let length = plain.iter().rposition(|byte| *byte != 0).filter(|_| header[0] == APPLICATION_DATA);
+        let length = plain.iter().rposition(|byte| *byte != 0);
         length.map(|length| (plain[length], length)).ok_or(RecordError::Unexpected)
     }
 }

@@ -113,7 +113,7 @@ fn a_random_walk_with_key_updates_moves_every_byte_in_both_directions() {
             let got = read_by(&mut client, &wire).unwrap();
             assert!(got == parts.concat() && taken == got.len(), "{suite}, round {round}");
         }
-        read_by(&mut client, &server.last_record().unwrap()).unwrap();
+        read_by(&mut client, &server.last_records().unwrap()).unwrap();
         assert!(client.process_new_packets().unwrap().peer_has_closed());
     }
 }
@@ -155,9 +155,11 @@ fn no_changed_replayed_or_oversized_record_is_accepted() {
             let is_replay = second.get_mut(at).map(|byte| *byte ^= 1).is_none();
             let mut wire = [&first[..], if is_replay { &first } else { &second }, &[0; 300]].concat();
             assert_eq!((server.open(&mut wire), &wire[..4]), ((4, first.len()), &b"good"[..]), "{suite}, byte {at}");
-            assert_eq!(server.end(), Some(ReadEnd::Failed(RecordError::Corrupt)), "{suite}, byte {at}");
-            let alert = read_by(&mut client, &server.last_record().unwrap());
-            assert_eq!(alert, Err(rustls::Error::AlertReceived(AlertDescription::BadRecordMac)));
+            let is_of_other_type = at == 0 && suite == TLS13_GCM;
+            let expected =
+                if is_of_other_type { AlertDescription::UnexpectedMessage } else { AlertDescription::BadRecordMac };
+            let alert = read_by(&mut client, &server.last_records().unwrap());
+            assert_eq!(alert, Err(rustls::Error::AlertReceived(expected)), "{suite}, byte {at}");
         }
         for (mut wire, error) in
             [([23, 3, 3, 0x42, 0], RecordError::TooLarge), ([23, 3, 3, 0, 0], RecordError::Corrupt)]
@@ -197,5 +199,44 @@ fn records_other_than_data_are_handled_by_the_rules() {
             cipher.seal(*kind, &mut wire, |out| out.extend_from_slice(content)).unwrap();
         }
         assert_eq!((server.open(&mut wire).0, server.end()), (plain, end), "case {number}");
+    }
+}
+
+#[test]
+fn each_alert_and_each_fault_gets_the_answer_of_the_standard() {
+    let close: &[[u8; 2]] = &[[WARNING, 0]];
+    type Sent<'a> = &'a [(u8, &'a [u8])];
+    let cases: [(_, Sent<'_>, &[[u8; 2]]); 14] = [
+        (TLS13_GCM, &[(ALERT, &[FATAL, 20])], &[]),
+        (TLS12_GCM, &[(ALERT, &[FATAL, 20])], &[]),
+        (TLS13_GCM, &[(ALERT, &[WARNING, 42])], &[]),
+        (TLS13_GCM, &[(ALERT, &[FATAL, 255])], &[]),
+        (TLS12_GCM, &[(ALERT, &[WARNING, 42]), (ALERT, &[WARNING, 0])], close),
+        (TLS13_GCM, &[(ALERT, &[WARNING, 90]), (ALERT, &[WARNING, 0])], close),
+        (TLS13_GCM, &[(ALERT, &[])], &[[FATAL, 10]]),
+        (TLS13_GCM, &[(ALERT, &[WARNING, 0, 0])], &[[FATAL, 50]]),
+        (TLS12_GCM, &[(ALERT, &[3, 0])], &[[FATAL, 47]]),
+        (TLS13_GCM, &[(HANDSHAKE, &[24, 0, 0, 1, 2])], &[[FATAL, 47]]),
+        (TLS13_GCM, &[(HANDSHAKE, &[24, 0, 0, 2, 0, 0])], &[[FATAL, 50]]),
+        (TLS13_GCM, &[(HANDSHAKE, &[1, 0, 0, 0])], &[[FATAL, 10]]),
+        (TLS12_GCM, &[(HANDSHAKE, &[1, 0, 0, 0])], &[[WARNING, 100], [WARNING, 0]]),
+        (TLS12_GCM, &[(APPLICATION_DATA, &[1; MAX_CONTENT + 1])], &[[FATAL, 22]]),
+    ];
+    for (number, (suite, records, expected)) in cases.into_iter().enumerate() {
+        let ((mut server, client), mut wire) = (pair(suite), Vec::new());
+        let secrets = client.dangerous_extract_secrets().unwrap();
+        let [mut up, mut down] = [secrets.tx, secrets.rx].map(|keys| Cipher::new(keys, suite == TLS13_GCM).unwrap());
+        for (kind, content) in records {
+            up.seal(*kind, &mut wire, |out| out.extend_from_slice(content)).unwrap();
+        }
+        server.open(&mut wire);
+        assert!(server.end().is_some(), "case {number}");
+        let (mut last, mut alerts) = (server.last_records().unwrap(), Vec::new());
+        while let Some(length) = record_length(&last) {
+            let mut record: Vec<u8> = last.drain(..length).collect();
+            assert_eq!(down.open(&mut record, 0), Ok((ALERT, 2)), "case {number}");
+            alerts.push([record[0], record[1]]);
+        }
+        assert_eq!(alerts, expected, "case {number}");
     }
 }

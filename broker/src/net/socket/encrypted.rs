@@ -7,6 +7,7 @@ use std::cell::RefCell;
 use std::io;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
+use millrace_client::certificates::in_words;
 
 use super::{Incoming, Socket};
 use crate::net::frame::{FrameError, FrameReader};
@@ -47,7 +48,7 @@ impl Encrypted {
     /// Returns the result of a read if the client has closed the TLS connection or broken its rules.
     pub(super) fn end(&self) -> Option<Incoming> {
         self.records.end().map(|end| match end {
-            ReadEnd::Closed => Incoming::Ended,
+            ReadEnd::Closed | ReadEnd::Aborted(_) => Incoming::Ended,
             ReadEnd::Failed(error) => Incoming::Invalid(FrameError::Tls(error)),
         })
     }
@@ -75,6 +76,12 @@ impl Socket {
 
     /// Encrypts one turn's share of the queued responses, and writes it with one system call if the kernel has room.
     pub(super) fn flush_encrypted(&self, tls: &mut Encrypted) {
+        // Requests from before a fatal alert are still handled, but their responses may not be sent.
+        if matches!(tls.records.end(), Some(ReadEnd::Aborted(_))) {
+            tls.unsent = Bytes::new();
+            self.out.borrow_mut().clear();
+            self.out_bytes.set(0);
+        }
         if !tls.unsent.is_empty() {
             let written = self.write(&tls.unsent);
             self.out_bytes.set(self.out_bytes.get().saturating_sub(written));
@@ -107,13 +114,24 @@ impl Socket {
     }
 
     /// Tells a TLS client that the connection ends, if the kernel takes that record at once. Without it, OpenSSL
-    /// reports an error instead of a closed connection.
-    pub(crate) fn send_last_record(&self) {
-        if let Some(mut tls) = self.tls.get().map(|tls| tls.borrow_mut())
-            && tls.unsent.is_empty()
-            && let Ok(record) = tls.records.last_record()
+    /// reports an error instead of a closed connection. Logs a fatal alert of either side.
+    pub(crate) fn end_tls(&self) {
+        let Some(mut tls) = self.tls.get().map(|tls| tls.borrow_mut()) else { return };
+        let client = || self.stream.peer_addr().ok().map(tracing::field::display);
+        match tls.records.end() {
+            Some(ReadEnd::Aborted(alert)) => {
+                let alert = in_words(&alert);
+                tracing::warn!(client = client(), alert, "a client has ended its connection with a fatal TLS alert");
+            }
+            Some(ReadEnd::Failed(error)) => {
+                tracing::warn!(client = client(), %error, "ended the connection of a client with a TLS alert");
+            }
+            None | Some(ReadEnd::Closed) => {}
+        }
+        if tls.unsent.is_empty()
+            && let Ok(records) = tls.records.last_records()
         {
-            self.write(&record);
+            self.write(&records);
         }
     }
 
