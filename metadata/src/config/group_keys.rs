@@ -94,7 +94,7 @@ pub const GROUP_KEYS: &[Key] = &[
     key(
         "share.renew.acknowledge.enable",
         Kind::Boolean(true),
-        "Has no effect: the versions of ShareFetch and ShareAcknowledge that can extend a lock are not served.",
+        "Whether a member of a share group may renew the lock of a record.",
     ),
     millis(
         "share.session.timeout.ms",
