@@ -56,6 +56,8 @@ pub struct ShareSettings {
     pub max_locks: i64,
     /// The maximum number of members of one group.
     pub max_size: usize,
+    /// Whether members may renew their locks (KIP-1222).
+    pub may_renew: bool,
 }
 
 /// Kafka's `group.consumer.*` settings, for groups that use the consumer protocol (KIP-848).
@@ -162,6 +164,7 @@ impl Default for GroupConfig {
                 delivery_limit: 5,
                 max_locks: 2_000,
                 max_size: 200,
+                may_renew: true,
             },
         }
     }

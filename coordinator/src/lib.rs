@@ -42,8 +42,8 @@ pub use config::{Assignor, ConsumerConfig, ConsumerTiming, GroupConfig, Migratio
 pub use outcome::{Outcome, Record, TransactionalWrite, Written};
 pub use pattern::Pattern;
 pub use request::share::{
-    Acknowledgement, MAX_SHARE_MEMBER_ID, Offer, PartitionExchange, ShareCall, ShareHeartbeat, ShareRequest,
-    StartOffsets,
+    Acknowledgement, MAX_SHARE_MEMBER_ID, Offer, PartitionExchange, ShareCall, ShareHeartbeat, ShareOrigin,
+    ShareRequest, StartOffsets, Verdict,
 };
 pub use request::{
     CommitInTransaction, CommitOffset, CommitOffsets, CommitTopic, ConsumerHeartbeat, DeleteOffsets, FetchOffsets,

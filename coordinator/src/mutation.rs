@@ -48,6 +48,20 @@ pub enum Mutation {
     ForgetUnknownShareTopic,
     /// Share groups S6: a consumer group is created with the id of a share group.
     TwoGroupsWithOneId,
+    /// Share groups S7: a record at its last delivery comes together with other records.
+    DeliverSuspectsTogether,
+    /// Share groups S8: a group keeps its position although the new leader's log has other records below it.
+    KeepPositionAfterLoss,
+    /// Share groups S9: a deposed leader acquires and acknowledges records.
+    ServeDeposedLeader,
+    /// Share groups S10: `share.auto.offset.reset` also applies to a partition that was added to the topic later.
+    SkipAddedPartition,
+    /// Share groups S11: a repeated call is refused because its releases have taken effect already.
+    RefuseRepeatedRelease,
+    /// Share groups S11: records whose answer was lost stay locked, and their delivery counts.
+    CountLostDelivery,
+    /// Share groups S12: the end of a connection also releases the locks that its member has taken over another one.
+    CloseReleasesAllLocks,
     /// Security S12: a member that subscribes by pattern receives a topic that it may not describe.
     AssignHiddenTopic,
     /// Security S12: the assignor runs before the hidden matches of a new pattern are known.

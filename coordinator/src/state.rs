@@ -121,4 +121,10 @@ pub enum SharePosition {
     At(Offset),
     /// Nothing can be delivered now, usually because too many records are in flight.
     Blocked,
+    /// The caller is a new leader, whose log may lack records that the group has read. It must send its leader epochs.
+    Unverified,
+    /// The group has heard from a newer leader than the caller.
+    Fenced,
+    /// The member gets the next record only after it has acknowledged others.
+    Withheld,
 }

@@ -29,6 +29,8 @@ pub struct FrontState {
     pub fetch_sessions: FetchSessions,
     /// The number of share sessions of all connections (KIP-932).
     pub share_sessions: Arc<AtomicUsize>,
+    /// A random number by which the coordinators of share groups tell this process from earlier ones.
+    pub(crate) process: u64,
     /// The generator of producer ids (KIP-98).
     pub producer_ids: ProducerIds,
     /// The rates of the clients that have a quota.
@@ -58,6 +60,7 @@ impl FrontState {
             settings,
             fetch_sessions,
             share_sessions: Arc::default(),
+            process: seed >> 1,
             producer_ids,
             responses,
             loggers: Loggers::default(),

@@ -197,6 +197,7 @@ fn share_settings(config: &BrokerConfig) -> ShareSettings {
         delivery_limit: i16::try_from(config.number("group.share.delivery.count.limit")).unwrap_or(i16::MAX),
         max_locks: config.number("group.share.partition.max.record.locks"),
         max_size: usize::try_from(config.number("group.share.max.size")).unwrap_or(0),
+        may_renew: true,
     }
 }
 

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use millrace_types::{ErrorCode, Marker, Producer, ProducerId, TransactionFlow};
+use millrace_types::{ErrorCode, Marker, Producer, ProducerId, TopicPartition, TransactionFlow};
 
 /// The time after which a routed call fails with `REQUEST_TIMED_OUT`.
 pub const CALL_TIMEOUT: Duration = Duration::from_secs(10);
@@ -57,6 +57,8 @@ pub enum RoutedCall {
         /// The request, in the coordinator's own format.
         body: Bytes,
     },
+    /// Asks the leader of a partition for its high watermark. The answer is [`RoutedAnswer::Data`] with an `int64`.
+    HighWatermark(TopicPartition),
 }
 
 /// The answer to a [`RoutedCall`].
@@ -81,7 +83,7 @@ impl RoutedCall {
     #[must_use]
     pub const fn without_receiver(&self) -> RoutedAnswer {
         RoutedAnswer::Failed(match self {
-            Self::WriteMarker { .. } => ErrorCode::NotLeaderOrFollower,
+            Self::WriteMarker { .. } | Self::HighWatermark(_) => ErrorCode::NotLeaderOrFollower,
             Self::Verify { .. } | Self::FindTransaction { .. } | Self::Share { .. } => {
                 ErrorCode::CoordinatorNotAvailable
             }

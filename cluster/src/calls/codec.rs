@@ -14,6 +14,7 @@ const VERIFY: u8 = 3;
 const FIND_TRANSACTION: u8 = 4;
 const SHARE: u8 = 5;
 const DATA: u8 = 6;
+const HIGH_WATERMARK: u8 = 7;
 
 /// The bits of the flags byte of a marker. A verification uses only `FLOW_V2`.
 const FLOW_V2: u8 = 1;
@@ -48,6 +49,7 @@ impl Message {
                     RoutedCall::Verify { .. } => VERIFY,
                     RoutedCall::FindTransaction { .. } => FIND_TRANSACTION,
                     RoutedCall::Share { .. } => SHARE,
+                    RoutedCall::HighWatermark(_) => HIGH_WATERMARK,
                 });
                 out.put_u64(*token);
                 out.put_slice(destination.partition.topic.0.as_bytes());
@@ -71,7 +73,7 @@ impl Message {
         }
         let partition = TopicPartition::new(TopicId(fields.uuid("topic id")?), fields.i32("partition")?);
         let destination = Destination { partition, leader_epoch: fields.epoch("leader epoch")? };
-        Ok(Self::Call { token, destination, call: read_call(kind, partition.partition, fields)? })
+        Ok(Self::Call { token, destination, call: read_call(kind, partition, fields)? })
     }
 }
 
@@ -102,11 +104,12 @@ fn put_call(out: &mut BytesMut, call: &RoutedCall) {
             put_text(out, group);
             put_bytes(out, body);
         }
+        RoutedCall::HighWatermark(_) => {}
     }
 }
 
-/// Reads the fields of a call. `destination` is the number of the partition whose leader receives it.
-fn read_call(kind: u8, destination: i32, fields: &mut Fields) -> Result<RoutedCall, PeerWireError> {
+/// Reads the fields of a call. `destination` is the partition whose leader receives it.
+fn read_call(kind: u8, destination: TopicPartition, fields: &mut Fields) -> Result<RoutedCall, PeerWireError> {
     let flow = |flags: u8| if flags & FLOW_V2 == 0 { TransactionFlow::V1 } else { TransactionFlow::V2 };
     Ok(match kind {
         WRITE_MARKER => {
@@ -116,7 +119,7 @@ fn read_call(kind: u8, destination: i32, fields: &mut Fields) -> Result<RoutedCa
             let decided_at = fields.when(flags & DECIDED != 0, |fields| fields.offset("offset of the decision"))?;
             let outcome = if flags & COMMIT == 0 { TransactionOutcome::Abort } else { TransactionOutcome::Commit };
             let marker = Marker { producer, outcome, flow: flow(flags), coordinator_epoch, decided_at };
-            RoutedCall::WriteMarker { topic, partition: destination, marker }
+            RoutedCall::WriteMarker { topic, partition: destination.partition, marker }
         }
         VERIFY => RoutedCall::Verify {
             transactional_id: read_text(fields, "transactional id")?,
@@ -126,12 +129,13 @@ fn read_call(kind: u8, destination: i32, fields: &mut Fields) -> Result<RoutedCa
             partition: fields.i32("partition")?,
         },
         FIND_TRANSACTION => RoutedCall::FindTransaction {
-            coordinator: destination,
+            coordinator: destination.partition,
             producer_id: fields.u64("producer id")?.cast_signed(),
             topic: read_text(fields, "topic")?,
             partition: fields.i32("partition")?,
         },
         SHARE => RoutedCall::Share { group: read_text(fields, "group id")?, body: read_bytes(fields, "request")? },
+        HIGH_WATERMARK => RoutedCall::HighWatermark(destination),
         kind => return Err(PeerWireError::Kind { what: "a routed call", kind }),
     })
 }

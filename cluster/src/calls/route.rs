@@ -9,7 +9,7 @@ use crate::directory::Directory;
 /// The partition whose leader handles a call, and the leader epoch that the call is meant for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Destination {
-    /// The partition that gets a marker, or the partition that stores the coordinator's state.
+    /// The partition that the call is about, or the partition that stores the coordinator's state.
     pub partition: TopicPartition,
     /// The epoch of the leader that the caller's broker knew when it sent the call.
     pub leader_epoch: LeaderEpoch,
@@ -43,6 +43,7 @@ pub fn route(directory: &Directory, call: &RoutedCall) -> Route {
         RoutedCall::Share { group, .. } => image.topic(CONSUMER_OFFSETS).and_then(|topic| {
             Some(TopicPartition::new(topic.id, coordinator_partition(group, topic.partition_count())?))
         }),
+        RoutedCall::HighWatermark(partition) => Some(*partition),
         RoutedCall::FindTransaction { coordinator, .. } => {
             image.topic(TRANSACTION_STATE).map(|topic| TopicPartition::new(topic.id, *coordinator))
         }

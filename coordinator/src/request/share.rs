@@ -31,8 +31,9 @@ pub enum ShareRequest {
     Call(Arc<str>, ShareCall),
 }
 
-/// Partition numbers of one topic, each with a start offset.
-pub type StartOffsets = Vec<(i32, Offset)>;
+/// Partition numbers of one topic, each with a start offset and the partition's current leader epoch, or 0 if that is
+/// unknown.
+pub type StartOffsets = Vec<(i32, Offset, LeaderEpoch)>;
 
 /// A member of a share group joins, stays or leaves. An optional field is `None` if it has not changed.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -60,9 +61,14 @@ pub enum ShareCall {
     Exchange {
         /// The member id.
         member: Arc<str>,
+        /// The source of the call. Brokers that serve only version 1 of `ShareFetch` name none.
+        origin: Option<ShareOrigin>,
         /// No further batch is acquired once the member has this many records.
         max_records: i32,
-        /// Whether the member's share session ends. Its remaining locks in `partitions` are then released.
+        /// Whether `max_records` also cuts a batch (KIP-1206). It needs an `origin`.
+        is_exact: bool,
+        /// Whether the member's share session ends. The locks that it has taken over this connection in `partitions`
+        /// are then released.
         closes: bool,
         /// The partitions, in the order in which records are acquired.
         partitions: Vec<PartitionExchange>,
@@ -80,6 +86,20 @@ pub enum ShareCall {
     },
 }
 
+/// The source of a [`ShareCall::Exchange`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct ShareOrigin {
+    /// A random number that the calling process has drawn at its start.
+    pub process: u64,
+    /// The member's connection to that process.
+    pub connection: u64,
+    /// Identifies the connection's response that will have the acquired records. It stays the same until such a
+    /// response is sent, so the member has never seen records that an earlier call has acquired with this number.
+    pub response: u64,
+    /// Whether an earlier call with the same acknowledgements has failed. That call may have taken effect.
+    pub is_repeat: bool,
+}
+
 /// The part of a [`ShareCall::Exchange`] that concerns one partition.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PartitionExchange {
@@ -95,6 +115,9 @@ pub struct PartitionExchange {
     pub initial: Option<Offset>,
     /// The records that the caller can deliver.
     pub offer: Option<Offer>,
+    /// The last leader epochs of the caller's log with their first offsets, in ascending order. They come with
+    /// `initial`, and after [`SharePosition::Unverified`]. They need an origin.
+    pub epochs: Vec<(LeaderEpoch, Offset)>,
 }
 
 /// A member's verdict on consecutive offsets.
@@ -102,8 +125,26 @@ pub struct PartitionExchange {
 pub struct Acknowledgement {
     /// The offsets.
     pub offsets: RangeInclusive<Offset>,
-    /// Whether the records should be delivered again. If not, they are accepted, rejected, or missing in the log.
-    pub releases: bool,
+    /// The effect on their records.
+    pub verdict: Verdict,
+}
+
+/// The effect of an [`Acknowledgement`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Verdict {
+    /// The records are accepted, rejected, or missing in the log.
+    Finish,
+    /// The records should be delivered again.
+    Release,
+    /// The member keeps the records, and their locks get the full time again (KIP-1222).
+    Renew,
+}
+
+impl PartitionExchange {
+    /// Whether an acknowledgement renews a lock.
+    pub(crate) fn renews(&self) -> bool {
+        self.acknowledgements.iter().any(|one| one.verdict == Verdict::Renew)
+    }
 }
 
 /// A stretch of a partition's log that its leader has read.

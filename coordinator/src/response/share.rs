@@ -69,10 +69,21 @@ pub struct ShareOffset {
     pub partition: i32,
     /// The lowest offset that the group has not finished with; -1 if the group has not read the partition.
     pub start: Offset,
+    /// The number of offsets that the group has finished with, counted from offset 0. The lag is the high watermark
+    /// minus this number (KIP-1226).
+    pub finished: i64,
     /// The newest leader epoch in which the group has read the partition; -1 if there is none.
     pub leader_epoch: LeaderEpoch,
     /// The error, if the offset could not be altered.
     pub error: ErrorCode,
+}
+
+impl ShareOffset {
+    /// A partition without a start offset.
+    #[must_use]
+    pub const fn none(partition: i32, error: ErrorCode) -> Self {
+        Self { partition, start: -1, finished: 0, leader_epoch: -1, error }
+    }
 }
 
 /// The answer to a [`ShareCall`](crate::ShareCall). It has the partitions of an exchange in the order of the call, and

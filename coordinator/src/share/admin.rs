@@ -184,8 +184,14 @@ impl ShareGroup {
 
     fn offset(&self, topic: Option<TopicId>, partition: i32) -> ShareOffset {
         let delivery = topic.and_then(|topic| self.partitions.get(&TopicPartition::new(topic, partition)));
-        let (start, leader_epoch) = delivery.map_or((-1, -1), |delivery| (delivery.start(), delivery.leader_epoch));
-        ShareOffset { partition, start, leader_epoch, error: ErrorCode::None }
+        let Some(delivery) = delivery else { return ShareOffset::none(partition, ErrorCode::None) };
+        ShareOffset {
+            partition,
+            start: delivery.start(),
+            finished: delivery.next - delivery.in_flight(),
+            leader_epoch: delivery.leader.epoch,
+            error: ErrorCode::None,
+        }
     }
 
     fn alter_topic(
@@ -198,14 +204,14 @@ impl ShareGroup {
         let topic = work.env.catalog.topic(&name);
         let id = topic.map(|(id, _)| id);
         let mut partitions = Vec::with_capacity(offsets.len());
-        for &(number, start) in offsets {
+        for &(number, start, epoch) in offsets {
             let known = topic.filter(|(_, count)| (0..*count).contains(&number));
             let mut error = ErrorCode::None;
             match known.map(|(id, _)| TopicPartition::new(id, number)) {
                 None => error = ErrorCode::UnknownTopicOrPartition,
                 Some(partition) if !seen.insert(partition) => error = ErrorCode::InvalidRequest,
                 Some(partition) if start < 0 => self.remove_partition(partition, work),
-                Some(partition) if self.begin_partition(partition, start, work) => self.store(partition, work),
+                Some(partition) if self.begin_partition(partition, (start, epoch), work) => self.store(partition, work),
                 Some(_) => error = ErrorCode::PolicyViolation,
             }
             partitions.push(ShareOffset { error, ..self.offset(id, number) });

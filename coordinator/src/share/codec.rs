@@ -7,31 +7,59 @@ use std::time::Duration;
 use bytes::Bytes;
 use millrace_types::{BrokerId, ErrorCode, Offset};
 
-use super::record::{decode, encode, read_all, read_partition, write_partition};
+use super::record::{
+    decode, decode_tagged, encode, encode_tagged, read_all, read_epochs, read_partition, write_epochs, write_partition,
+};
 use crate::record::{FormatError, Reader, Writer};
-use crate::request::share::{Acknowledgement, MAX_SHARE_MEMBER_ID, Offer, PartitionExchange, ShareCall};
+use crate::request::share::{
+    Acknowledgement, MAX_SHARE_MEMBER_ID, Offer, PartitionExchange, ShareCall, ShareOrigin, Verdict,
+};
 use crate::response::share::{PartitionExchanged, ShareAnswer};
 use crate::state::SharePosition;
 
 const EXCHANGE: i8 = 0;
 const CLOSING_EXCHANGE: i8 = 1;
 const WAIT: i8 = 2;
+/// An exchange that renews locks has kinds of its own. A coordinator that cannot renew then refuses it, and does not
+/// take the renewal for a release.
+const RENEWING_EXCHANGE: i8 = 3;
+const CLOSING_RENEWING_EXCHANGE: i8 = 4;
+
+/// The flags of an exchange with an origin.
+const REPEAT: i8 = 1;
+const EXACT: i8 = 2;
 
 /// The positions that are not offsets.
 const UNSET: i64 = -1;
 const BLOCKED: i64 = -2;
+const UNVERIFIED: i64 = -3;
+const FENCED: i64 = -4;
+const WITHHELD: i64 = -5;
 
 impl ShareCall {
     /// Encodes the call for another broker.
     #[must_use]
     pub fn encode(&self) -> Bytes {
-        encode(|writer| match self {
-            Self::Exchange { member, max_records, closes, partitions } => {
-                writer.int8(if *closes { CLOSING_EXCHANGE } else { EXCHANGE });
+        encode_tagged(|writer| match self {
+            Self::Exchange { member, origin, max_records, is_exact, closes, partitions } => {
+                writer.int8(match (closes, partitions.iter().any(PartitionExchange::renews)) {
+                    (false, false) => EXCHANGE,
+                    (true, false) => CLOSING_EXCHANGE,
+                    (false, true) => RENEWING_EXCHANGE,
+                    (true, true) => CLOSING_RENEWING_EXCHANGE,
+                });
                 writer.string(member);
                 writer.int32(*max_records);
                 writer.count(partitions.len());
                 partitions.iter().for_each(|partition| write_exchange(writer, partition));
+                let Some(origin) = origin else { return writer.no_tags() };
+                writer.first_tag(|writer| {
+                    for number in [origin.process, origin.connection, origin.response] {
+                        writer.int64(number.cast_signed());
+                    }
+                    writer.int8((i8::from(origin.is_repeat) * REPEAT) | (i8::from(*is_exact) * EXACT));
+                    partitions.iter().for_each(|partition| write_epochs(writer, &partition.epochs));
+                });
             }
             Self::Wait { member, broker, timeout, seen } => {
                 writer.int8(WAIT);
@@ -43,6 +71,7 @@ impl ShareCall {
                     write_partition(writer, *partition);
                     write_position(writer, *position);
                 }
+                writer.no_tags();
             }
         })
     }
@@ -52,14 +81,16 @@ impl ShareCall {
     /// # Errors
     /// When the bytes are not a call, or its offsets are out of order.
     pub fn decode(bytes: &[u8]) -> Result<Self, FormatError> {
-        decode(bytes, "ShareCall", |reader| {
+        let (mut call, mut tag) = decode_tagged(bytes, "ShareCall", |reader| {
             let (kind, member) = (reader.int8("kind")?, reader.string("member")?);
             match kind {
                 _ if member.len() > MAX_SHARE_MEMBER_ID => Err(FormatError::Truncated { field: "member" }),
-                EXCHANGE | CLOSING_EXCHANGE => Ok(Self::Exchange {
+                EXCHANGE | CLOSING_EXCHANGE | RENEWING_EXCHANGE | CLOSING_RENEWING_EXCHANGE => Ok(Self::Exchange {
                     member: member.into(),
+                    origin: None,
+                    is_exact: false,
                     max_records: reader.int32("maxRecords")?,
-                    closes: kind == CLOSING_EXCHANGE,
+                    closes: matches!(kind, CLOSING_EXCHANGE | CLOSING_RENEWING_EXCHANGE),
                     partitions: read_all(reader, (49, "partitions"), read_exchange)?,
                 }),
                 WAIT => Ok(Self::Wait {
@@ -72,7 +103,18 @@ impl ShareCall {
                 }),
                 _ => Err(FormatError::UnknownVersion { schema: "ShareCall", version: kind.into() }),
             }
-        })
+        })?;
+        if let (Self::Exchange { origin, is_exact, partitions, .. }, Some(reader)) = (&mut call, &mut tag) {
+            let mut number = |field| reader.int64(field).map(i64::cast_unsigned);
+            let (process, connection, response) = (number("process")?, number("connection")?, number("response")?);
+            let flags = reader.int8("flags")?;
+            *origin = Some(ShareOrigin { process, connection, response, is_repeat: flags & REPEAT != 0 });
+            *is_exact = flags & EXACT != 0;
+            for partition in partitions {
+                partition.epochs = read_epochs(reader)?;
+            }
+        }
+        Ok(call)
     }
 }
 
@@ -83,7 +125,11 @@ fn write_exchange(writer: &mut Writer, exchange: &PartitionExchange) {
     writer.count(exchange.acknowledgements.len());
     for acknowledgement in &exchange.acknowledgements {
         write_offsets(writer, &acknowledgement.offsets);
-        writer.int8(acknowledgement.releases.into());
+        writer.int8(match acknowledgement.verdict {
+            Verdict::Finish => 0,
+            Verdict::Release => 1,
+            Verdict::Renew => 2,
+        });
     }
     writer.int64(exchange.initial.unwrap_or(-1));
     writer.int64(exchange.offer.as_ref().map_or(-1, |offer| offer.from));
@@ -98,7 +144,14 @@ fn read_exchange(reader: &mut Reader<'_>) -> Result<PartitionExchange, FormatErr
     let (partition, leader_epoch) = (read_partition(reader)?, reader.int32("leaderEpoch")?);
     let (log_start, mut end) = (reader.int64("logStart")?, 0);
     let acknowledgements = read_all(reader, (17, "acknowledgements"), |reader| {
-        Ok(Acknowledgement { offsets: read_offsets(reader, &mut end)?, releases: reader.int8("releases")? != 0 })
+        let offsets = read_offsets(reader, &mut end)?;
+        let verdict = match reader.int8("verdict")? {
+            0 => Verdict::Finish,
+            1 => Verdict::Release,
+            2 => Verdict::Renew,
+            _ => return Err(FormatError::Truncated { field: "verdict" }),
+        };
+        Ok(Acknowledgement { offsets, verdict })
     })?;
     let initial = Some(reader.int64("initial")?).filter(|initial| *initial >= 0);
     let (from, mut end, mut offer) = (reader.int64("from")?, 0, None);
@@ -106,7 +159,7 @@ fn read_exchange(reader: &mut Reader<'_>) -> Result<PartitionExchange, FormatErr
         let batches = read_all(reader, (16, "batches"), |reader| read_offsets(reader, &mut end))?;
         offer = Some(Offer { from, batches, to: reader.int64("to")?.max(end) });
     }
-    Ok(PartitionExchange { partition, leader_epoch, log_start, acknowledgements, initial, offer })
+    Ok(PartitionExchange { partition, leader_epoch, log_start, acknowledgements, initial, offer, epochs: Vec::new() })
 }
 
 impl ShareAnswer {
@@ -162,6 +215,9 @@ fn write_position(writer: &mut Writer, position: SharePosition) {
     writer.int64(match position {
         SharePosition::Unset => UNSET,
         SharePosition::Blocked => BLOCKED,
+        SharePosition::Unverified => UNVERIFIED,
+        SharePosition::Fenced => FENCED,
+        SharePosition::Withheld => WITHHELD,
         SharePosition::At(offset) => offset,
     });
 }
@@ -169,6 +225,9 @@ fn write_position(writer: &mut Writer, position: SharePosition) {
 fn read_position(reader: &mut Reader<'_>) -> Result<SharePosition, FormatError> {
     Ok(match reader.int64("position")? {
         UNSET => SharePosition::Unset,
+        UNVERIFIED => SharePosition::Unverified,
+        FENCED => SharePosition::Fenced,
+        WITHHELD => SharePosition::Withheld,
         ..0 => SharePosition::Blocked,
         offset => SharePosition::At(offset),
     })

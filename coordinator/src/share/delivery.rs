@@ -13,12 +13,13 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use millrace_mutation::mutation;
-use millrace_types::{ErrorCode, Instant, LeaderEpoch, Offset};
+use millrace_types::{ErrorCode, Instant, Offset};
 
-use crate::request::share::{Acknowledgement, Offer};
+use super::leader::Leader;
+use crate::request::share::{Acknowledgement, Verdict};
 use crate::state::SharePosition;
 
-type Offsets = RangeInclusive<Offset>;
+pub(super) type Offsets = RangeInclusive<Offset>;
 
 /// Invariant: the runs ascend, do not overlap, and lie below `next`.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -27,8 +28,10 @@ pub(super) struct Delivery {
     pub(super) next: Offset,
     /// The records in flight.
     pub(super) runs: Vec<Run>,
-    /// The newest leader epoch in which a leader has called.
-    pub(super) leader_epoch: LeaderEpoch,
+    /// The leader to whose log the offsets refer.
+    pub(super) leader: Leader,
+    /// The topic's number of partitions when the group began to read the topic; 0 if that is unknown.
+    pub(super) first_partitions: i32,
     /// A version of the cluster metadata in which the topic exists. If a later version lacks the topic, it is deleted.
     pub(super) known_at: i64,
     /// The size of the latest record of this state.
@@ -52,15 +55,24 @@ pub(super) struct Run {
 pub(super) struct Lock {
     pub(super) owner: Arc<str>,
     pub(super) until: Instant,
+    /// `None` if the leader's call had no origin.
+    pub(super) response: Option<Response>,
+}
+
+/// The response that brings locked records to their member.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct Response {
+    pub(super) connection: u64,
+    pub(super) number: u64,
 }
 
 impl Run {
     /// The part of the run that lies within `first..=last`.
-    fn part(&self, first: Offset, last: Offset) -> Self {
+    pub(super) fn part(&self, first: Offset, last: Offset) -> Self {
         Self { first: first.max(self.first), last: last.min(self.last), ..self.clone() }
     }
 
-    const fn len(&self) -> i64 {
+    pub(super) const fn len(&self) -> i64 {
         self.last - self.first + 1
     }
 
@@ -83,11 +95,11 @@ fn is_locked_by(run: &Run, member: &str) -> bool {
     run.lock.as_ref().is_some_and(|lock| &*lock.owner == member)
 }
 
-/// An offer is used only if it begins at or before the first record that waits for delivery (share groups S3). Taking a
-/// later offer would pass over records that the leader has not read.
-#[mutation(TakeOfferBehindPosition => true)]
-fn leaves_nothing_out(offer: &Offer, position: Offset) -> bool {
-    offer.from <= position
+/// Whether a member may release records that it does not hold, which changes nothing (share groups S11). A call whose
+/// answer was lost may have released them, and another member may have acquired them since.
+#[mutation(RefuseRepeatedRelease => false)]
+fn may_release_again(run: &Run, is_repeat: bool) -> bool {
+    is_repeat || run.lock.is_none()
 }
 
 impl Delivery {
@@ -96,11 +108,11 @@ impl Delivery {
         self.runs.first().map_or(self.next, |run| run.first)
     }
 
-    fn in_flight(&self) -> i64 {
+    pub(super) fn in_flight(&self) -> i64 {
         self.runs.iter().map(Run::len).sum()
     }
 
-    fn first_available(&self) -> Option<Offset> {
+    pub(super) fn first_available(&self) -> Option<Offset> {
         self.runs.iter().find(|run| run.lock.is_none()).map(|run| run.first)
     }
 
@@ -115,13 +127,13 @@ impl Delivery {
         self.runs.iter().filter_map(|run| Some(run.lock.as_ref()?.until)).min()
     }
 
-    fn overlapping(&self, offsets: &Offsets) -> impl Iterator<Item = &Run> {
+    pub(super) fn overlapping(&self, offsets: &Offsets) -> impl Iterator<Item = &Run> {
         let (from, last) = (self.runs.partition_point(|run| run.last < *offsets.start()), *offsets.end());
         self.runs.iter().skip(from).take_while(move |run| run.first <= last)
     }
 
     /// Appends a run, and merges it into the last one if both have the same state.
-    fn push(&mut self, run: Run) {
+    pub(super) fn push(&mut self, run: Run) {
         match self.runs.last_mut() {
             Some(last) if last.last + 1 == run.first && (last.count, &last.lock) == (run.count, &run.lock) => {
                 last.last = run.last;
@@ -132,7 +144,7 @@ impl Delivery {
 
     /// Replaces the records in flight that lie in one of the ascending `spans`. `change` gets each such part of a run
     /// and the index of its span, and returns `None` to finish the part.
-    fn edit(&mut self, spans: &[Offsets], mut change: impl FnMut(Run, usize) -> Option<Run>) {
+    pub(super) fn edit(&mut self, spans: &[Offsets], mut change: impl FnMut(Run, usize) -> Option<Run>) {
         let old = std::mem::take(&mut self.runs);
         for run in &old {
             let (mut rest, from) = (run.first, spans.partition_point(|span| *span.end() < run.first));
@@ -152,21 +164,38 @@ impl Delivery {
     }
 
     /// Finishes all offsets below `offset` that have never been delivered.
-    fn pass(&mut self, offset: Offset) {
+    pub(super) fn pass(&mut self, offset: Offset) {
         self.has_changed |= offset > self.next;
         self.next = self.next.max(offset);
     }
 
-    /// Applies all of a member's acknowledgements, or none. Offsets that are finished already are ignored, so that an
-    /// acknowledgement whose answer was lost can be repeated.
-    pub(super) fn acknowledge(&mut self, member: &str, verdicts: &[Acknowledgement], limit: i16) -> ErrorCode {
-        let spans: Vec<Offsets> = verdicts.iter().map(|verdict| verdict.offsets.clone()).collect();
-        let is_held =
-            |span: &Offsets| *span.end() < self.next && self.overlapping(span).all(|run| is_locked_by(run, member));
-        if !spans.iter().all(is_held) {
+    /// Applies all acknowledgements of the owner of `lock`, or none. Offsets that are finished or released already are
+    /// ignored, so that acknowledgements whose answer was lost can be repeated. Without a `lock`, the member holds no
+    /// record.
+    pub(super) fn acknowledge(
+        &mut self,
+        (lock, is_repeat): (Option<&Lock>, bool),
+        all: &[Acknowledgement],
+        limit: i16,
+    ) -> ErrorCode {
+        let own = |run: &Run| lock.filter(|lock| is_locked_by(run, &lock.owner));
+        let is_valid = |one: &Acknowledgement| {
+            let is_done = |run: &Run| one.verdict == Verdict::Release && may_release_again(run, is_repeat);
+            *one.offsets.end() < self.next
+                && self.overlapping(&one.offsets).all(|run| own(run).is_some() || is_done(run))
+        };
+        if !all.iter().all(is_valid) {
             return ErrorCode::InvalidRecordState;
         }
-        self.edit(&spans, |run, at| run.released(limit).filter(|_| verdicts.get(at).is_some_and(|v| v.releases)));
+        let spans: Vec<Offsets> = all.iter().map(|one| one.offsets.clone()).collect();
+        self.edit(&spans, |run, at| match own(&run).zip(all.get(at).map(|one| one.verdict)) {
+            None => Some(run),
+            Some((_, Verdict::Finish)) => None,
+            Some((_, Verdict::Release)) => run.released(limit),
+            Some((new, Verdict::Renew)) => {
+                Some(Run { lock: run.lock.map(|old| Lock { until: new.until, ..old }), ..run })
+            }
+        });
         ErrorCode::None
     }
 
@@ -177,78 +206,12 @@ impl Delivery {
         self.edit(&[0..=Offset::MAX], change);
     }
 
-    /// Follows the partition's leader: finishes the records that the log has deleted, and releases all locks if the
-    /// leader is new.
-    ///
-    /// Clients do not acknowledge records of a previous leader, and that leader may have died before it sent them. So
-    /// their delivery is not counted.
-    pub(super) fn follow(&mut self, leader_epoch: LeaderEpoch, log_start: Offset) {
-        if leader_epoch > self.leader_epoch {
-            self.leader_epoch = leader_epoch;
-            let undo = |run: Run| Run { count: run.count - i16::from(run.lock.is_some()), lock: None, ..run };
-            self.edit(&[0..=Offset::MAX], |run, _| Some(undo(run)));
-        }
-        if log_start > self.start() {
-            self.edit(&[0..=log_start - 1], |_, _| None);
-            self.pass(log_start);
+    /// Releases the records whose lock `is_void`, and does not count their delivery.
+    pub(super) fn take_back(&mut self, is_void: impl Fn(&Lock) -> bool) {
+        let is_affected = |run: &Run| run.lock.as_ref().is_some_and(&is_void);
+        if self.runs.iter().any(is_affected) {
+            let undo = |run: Run| Run { count: (run.count - 1).max(0), lock: None, ..run };
+            self.edit(&[0..=Offset::MAX], |run, _| Some(if is_affected(&run) { undo(run) } else { run }));
         }
     }
-
-    /// Locks records of `offer`, the lowest offsets first, and returns them with their delivery counts.
-    ///
-    /// `wanted` is the number of records that the member still wants, and is reduced. It is checked only between
-    /// batches, because the member gets whole batches anyway. `max_locks` is a hard limit.
-    pub(super) fn acquire(
-        &mut self,
-        offer: &Offer,
-        lock: &Lock,
-        wanted: &mut i64,
-        max_locks: i64,
-    ) -> Vec<(Offsets, i16)> {
-        if !leaves_nothing_out(offer, self.first_available().unwrap_or(self.next)) {
-            return Vec::new();
-        }
-        self.edit(&holes(offer), |run, _| run.lock.is_some().then_some(run));
-        let locked = |run: Run| Run { count: run.count.saturating_add(1), lock: Some(lock.clone()), ..run };
-        let mut taken = Self::default();
-        let (mut room, mut reached) = (max_locks - self.in_flight(), offer.to);
-        for batch in &offer.batches {
-            let (first, last) = (*batch.start(), *batch.end());
-            if *wanted <= 0 {
-                reached = first;
-                break;
-            }
-            for run in self.overlapping(batch).filter(|run| run.lock.is_none()) {
-                let run = locked(run.part(first, last));
-                *wanted -= run.len();
-                taken.push(run);
-            }
-            let first = first.max(self.next);
-            let size = (last - first + 1).max(0);
-            // A batch is cut at the limit only if the member would otherwise get nothing.
-            let fresh = if size <= room || taken.runs.is_empty() { size.min(room.max(0)) } else { 0 };
-            if fresh > 0 {
-                let run = Run { first, last: first + fresh - 1, count: 0, lock: None };
-                taken.push(locked(run.clone()));
-                self.pass(run.last + 1);
-                self.runs.push(run);
-                (room, *wanted) = (room - fresh, *wanted - fresh);
-            }
-            if fresh < size {
-                reached = first;
-                break;
-            }
-        }
-        self.pass(reached);
-        let spans: Vec<Offsets> = taken.runs.iter().map(|run| run.first..=run.last).collect();
-        self.edit(&spans, |run, _| Some(locked(run)));
-        taken.runs.into_iter().map(|run| (run.first..=run.last, run.count)).collect()
-    }
-}
-
-/// Returns the offsets of `offer` that are in none of its batches.
-fn holes(offer: &Offer) -> Vec<Offsets> {
-    let starts = std::iter::once(offer.from).chain(offer.batches.iter().map(|batch| batch.end() + 1));
-    let ends = offer.batches.iter().map(|batch| *batch.start()).chain([offer.to]);
-    starts.zip(ends).filter(|(start, end)| start < end).map(|(start, end)| start..=end - 1).collect()
 }

@@ -3,11 +3,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use millrace_mutation::mutation;
 use millrace_types::{BrokerId, ErrorCode, TopicPartition};
 
-use super::delivery::Lock;
+use super::acquire::Demand;
+use super::delivery::{Lock, Response};
 use super::{Due, Env, ShareGroup, ShareGroups, Wait, Work};
-use crate::request::share::{PartitionExchange, ShareCall};
+use crate::request::share::{PartitionExchange, ShareCall, ShareOrigin};
 use crate::response::GroupResponse;
 use crate::response::share::{PartitionExchanged, ShareAnswer, ShareResponse};
 use crate::state::SharePosition;
@@ -25,11 +27,18 @@ impl ShareGroups {
     /// Handles a leader's call. The reply to a wait may be part of a later outcome.
     pub(crate) fn call(&mut self, token: u64, id: &str, call: ShareCall, env: &mut Env<'_>) {
         let handled = self.with_group(id, env, |group, work| match call {
-            ShareCall::Exchange { member, max_records, closes, partitions } => {
-                let lock = Lock { owner: member, until: work.env.now.instant.after(work.settings.lock_duration) };
-                let mut wanted = i64::from(max_records);
-                let results = partitions.iter().map(|one| group.exchange(one, (&lock, closes), &mut wanted, work));
-                let answer = ShareAnswer(results.collect());
+            ShareCall::Exchange { member, origin, max_records, is_exact, closes, partitions } => {
+                let until = work.env.now.instant.after(work.settings.lock_duration);
+                let response = origin.map(|origin| Response { connection: origin.connection, number: origin.response });
+                let demand = Demand {
+                    lock: Lock { owner: member, until, response },
+                    wanted: i64::from(max_records),
+                    is_exact,
+                    has_records: false,
+                    holds_suspects: false,
+                    delivery_limit: work.settings.delivery_limit,
+                };
+                let answer = group.exchange(&partitions, (origin, closes), demand, work);
                 work.env.out.reply(token, GroupResponse::Share(ShareResponse::Call(answer)));
             }
             ShareCall::Wait { member, broker, timeout, seen } => {
@@ -65,49 +74,98 @@ impl Work<'_, '_> {
     }
 }
 
+/// Whether the `held` records never reached their member, because the answer of an earlier call was lost (share groups
+/// S11). They would stay locked for nothing, and lose one of their deliveries.
+#[mutation(CountLostDelivery => false)]
+fn was_never_sent(held: &Lock, caller: &Lock) -> bool {
+    held.owner == caller.owner && held.response.is_some() && held.response == caller.response
+}
+
+/// Whether the `held` records are released when the session of `caller` ends (share groups S12). A broker can notice
+/// the end of a connection long after the member has opened another one, and has acquired records over it.
+#[mutation(CloseReleasesAllLocks => held.owner == caller.owner)]
+fn ends_with_session(held: &Lock, caller: &Lock) -> bool {
+    let both = held.response.zip(caller.response);
+    held.owner == caller.owner && both.is_none_or(|(held, closed)| held.connection == closed.connection)
+}
+
 impl ShareGroup {
-    /// Applies the acknowledgements of one partition, then releases or acquires records for the owner of `lock`.
+    /// Applies the acknowledgements of all partitions, then releases or acquires records.
     ///
     /// Only members acquire records. An empty group therefore stays at the offsets that an administrator gives it.
     fn exchange(
         &mut self,
-        request: &PartitionExchange,
-        (lock, closes): (&Lock, bool),
-        wanted: &mut i64,
+        requests: &[PartitionExchange],
+        (origin, closes): (Option<ShareOrigin>, bool),
+        mut demand: Demand,
         work: &mut Work<'_, '_>,
-    ) -> PartitionExchanged {
-        let (partition, is_member) = (request.partition, self.members.contains_key(&lock.owner));
-        let has_verdicts = !request.acknowledgements.is_empty();
-        let mut result = PartitionExchanged {
-            acknowledged: if has_verdicts { ErrorCode::InvalidRecordState } else { ErrorCode::None },
-            acquired: Vec::new(),
-            position: SharePosition::Blocked,
-        };
-        if is_member && !self.partitions.contains_key(&partition) {
-            match request.initial {
-                None => result.position = SharePosition::Unset,
+    ) -> ShareAnswer {
+        let (lock, limit) = (demand.lock.clone(), demand.delivery_limit);
+        let is_member = self.members.contains_key(&lock.owner);
+        let settled: Vec<_> = requests.iter().map(|request| self.settle(request, &lock, origin, work)).collect();
+        // A caller without an origin does not know the position `Withheld`.
+        let mut named = requests.iter().filter_map(|request| self.partitions.get(&request.partition));
+        demand.holds_suspects = origin.is_some()
+            && named.any(|delivery| delivery.has_last_delivery(limit))
+            && self.partitions.values().any(|delivery| delivery.has_given_suspects(&lock.owner, limit));
+        let mut results = Vec::with_capacity(requests.len());
+        for (request, (acknowledged, stop)) in requests.iter().zip(settled) {
+            let (position, max_locks) = (stop.unwrap_or(SharePosition::Blocked), work.max_locks());
+            let mut result = PartitionExchanged { acknowledged, acquired: Vec::new(), position };
+            match self.partitions.get_mut(&request.partition) {
+                Some(delivery) if closes && stop != Some(SharePosition::Fenced) => {
+                    delivery.release(limit, |held| ends_with_session(held, &lock));
+                }
+                Some(delivery) if is_member && stop.is_none() => {
+                    if let Some(offer) = &request.offer {
+                        result.acquired = delivery.acquire(offer, &mut demand, max_locks);
+                    }
+                    let withholds = delivery.withholds(&demand);
+                    result.position = if withholds { SharePosition::Withheld } else { delivery.position(max_locks) };
+                }
+                _ => {}
+            }
+            self.store(request.partition, work);
+            results.push(result);
+        }
+        ShareAnswer(results)
+    }
+
+    /// Applies the acknowledgements of one partition, and follows its leader. Returns their result, and the position if
+    /// the caller may deliver nothing.
+    fn settle(
+        &mut self,
+        request: &PartitionExchange,
+        lock: &Lock,
+        origin: Option<ShareOrigin>,
+        work: &mut Work<'_, '_>,
+    ) -> (ErrorCode, Option<SharePosition>) {
+        let (partition, has_verdicts) = (request.partition, !request.acknowledgements.is_empty());
+        let (mut position, mut error) = (SharePosition::Blocked, ErrorCode::None);
+        if self.members.contains_key(&lock.owner) && !self.partitions.contains_key(&partition) {
+            match if self.was_added(partition) { Some(request.log_start.max(0)) } else { request.initial } {
+                None => position = SharePosition::Unset,
                 Some(initial) if work.env.catalog.topic_name(partition.topic).is_some() => {
-                    self.begin_partition(partition, initial, work);
+                    self.begin_partition(partition, (initial, 0), work);
                 }
                 Some(_) => {}
             }
         }
-        let Some(delivery) = self.partitions.get_mut(&partition) else { return result };
-        let (limit, max_locks) = (work.settings.delivery_limit, work.max_locks());
-        if has_verdicts {
-            result.acknowledged = delivery.acknowledge(&lock.owner, &request.acknowledgements, limit);
+        let Some(delivery) = self.partitions.get_mut(&partition) else {
+            return (if has_verdicts { ErrorCode::InvalidRecordState } else { error }, Some(position));
+        };
+        let holder = Some(lock).filter(|_| origin.is_none() || !delivery.leader.has_replaced(request.leader_epoch));
+        delivery.take_back(|held| holder.is_some_and(|caller| was_never_sent(held, caller)));
+        if request.renews() && !work.settings.may_renew {
+            error = ErrorCode::InvalidRecordState;
+        } else if has_verdicts {
+            let is_repeat = origin.is_some_and(|origin| origin.is_repeat);
+            error = delivery.acknowledge((holder, is_repeat), &request.acknowledgements, work.settings.delivery_limit);
         }
-        delivery.follow(request.leader_epoch, request.log_start);
-        if closes {
-            delivery.release(limit, |held| held.owner == lock.owner);
-        } else if is_member {
-            if let Some(offer) = &request.offer {
-                result.acquired = delivery.acquire(offer, lock, wanted, max_locks);
-            }
-            result.position = delivery.position(max_locks);
+        if holder.is_none() && error != ErrorCode::None {
+            error = ErrorCode::NotLeaderOrFollower;
         }
-        self.store(partition, work);
-        result
+        (error, delivery.follow(request, origin.map(|origin| origin.process), work.env.now.instant).err())
     }
 
     /// Releases the records of `partition` whose lock `is_over`.

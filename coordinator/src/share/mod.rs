@@ -4,15 +4,18 @@
 //! the coordinator which records it may deliver. `docs/internals/share_groups.md` has the reasons.
 //!
 //! - `members` answers heartbeats and assigns partitions.
-//! - `delivery` tracks the records of one partition that are in flight.
+//! - `delivery` tracks the records of one partition that are in flight. `acquire` selects the records for a member,
+//!   and `leader` follows the partition from one leader's log to the next.
 //! - `exchange` answers the calls of partition leaders, whose wire format is in `codec`.
 //! - `admin` describes, resets and deletes groups.
 //! - `record` is the format in the log, and `store` writes and replays it.
 
+mod acquire;
 mod admin;
 mod codec;
 mod delivery;
 mod exchange;
+mod leader;
 mod members;
 mod record;
 mod store;

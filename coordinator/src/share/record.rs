@@ -6,17 +6,22 @@
 //! key 10    group, member                value: rack, client id, client host, [topic]
 //! key 1000  group, topic id, partition   value: next int64, leader epoch int32, metadata version int64, [owner],
 //!                                               [first int64, length int32, delivery count int16, owner's index int16]
+//!                                        tag 0: topic's first partition count int32, leader's process int64,
+//!                                               [leader epoch int32, first offset int64],
+//!                                               [connection int64, response int64] for the runs with a lock
 //! ```
 //!
-//! All values have version 0 and the flexible encoding. The owner's index is -1 for records without a lock.
+//! All values have version 0 and the flexible encoding. The owner's index is -1 for records without a lock. An
+//! unknown process or connection is -1.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use millrace_types::{Instant, TopicId, TopicPartition};
+use millrace_types::{Instant, LeaderEpoch, Offset, TopicId, TopicPartition};
 
-use super::delivery::{Delivery, Lock, Run};
+use super::delivery::{Delivery, Lock, Response, Run};
+use super::leader::Leader;
 use crate::record::{FormatError, Reader, Writer};
 
 const MEMBER: i16 = 10;
@@ -78,12 +83,31 @@ pub(super) fn write_partition(writer: &mut Writer, partition: TopicPartition) {
     writer.int32(partition.partition);
 }
 
+pub(super) fn read_epochs(reader: &mut Reader<'_>) -> Result<Vec<(LeaderEpoch, Offset)>, FormatError> {
+    read_all(reader, (12, "epochs"), |reader| Ok((reader.int32("epoch")?, reader.int64("start")?)))
+}
+
+pub(super) fn write_epochs(writer: &mut Writer, epochs: &[(LeaderEpoch, Offset)]) {
+    writer.count(epochs.len());
+    for (epoch, start) in epochs {
+        writer.int32(*epoch);
+        writer.int64(*start);
+    }
+}
+
 /// Encodes a value of version 0, whose fields `write` adds.
 pub(super) fn encode(write: impl FnOnce(&mut Writer)) -> Bytes {
+    encode_tagged(|writer| {
+        write(writer);
+        writer.no_tags();
+    })
+}
+
+/// Like [`encode`], but `write` also adds the tagged fields.
+pub(super) fn encode_tagged(write: impl FnOnce(&mut Writer)) -> Bytes {
     let mut writer = Writer::new(0, 128);
     writer.set_flexible();
     write(&mut writer);
-    writer.no_tags();
     writer.finish()
 }
 
@@ -93,14 +117,22 @@ pub(super) fn decode<T>(
     schema: &'static str,
     read: impl FnOnce(&mut Reader<'_>) -> Result<T, FormatError>,
 ) -> Result<T, FormatError> {
+    decode_tagged(bytes, schema, read).map(|(value, _)| value)
+}
+
+/// Like [`decode`], but also returns the field with tag 0.
+pub(super) fn decode_tagged<'a, T>(
+    bytes: &'a [u8],
+    schema: &'static str,
+    read: impl FnOnce(&mut Reader<'_>) -> Result<T, FormatError>,
+) -> Result<(T, Option<Reader<'a>>), FormatError> {
     let mut reader = Reader::new(bytes);
     let version = reader.int16("version")?;
     if version != 0 {
         return Err(FormatError::UnknownVersion { schema, version });
     }
     reader.set_flexible();
-    let value = read(&mut reader)?;
-    reader.skip_tagged("tagged fields")?;
+    let value = (read(&mut reader)?, reader.first_tag()?);
     reader.finish(schema).map(|()| value)
 }
 
@@ -148,7 +180,7 @@ impl MemberValue {
 impl Delivery {
     /// Decodes a state. Deadlines are not stored, so its locks never expire until they are given new ones.
     pub(super) fn decode(bytes: &[u8]) -> Result<Self, FormatError> {
-        decode(bytes, "ShareDeliveryValue", |reader| {
+        let (mut delivery, mut tag) = decode_tagged(bytes, "ShareDeliveryValue", |reader| {
             let (next, leader_epoch) = (reader.int64("next")?, reader.int32("leaderEpoch")?);
             let known_at = reader.int64("metadataVersion")?;
             let owners: Vec<Arc<str>> =
@@ -162,18 +194,30 @@ impl Delivery {
                 }
                 end = first + length;
                 let owner = usize::try_from(owner).ok().and_then(|at| owners.get(at).cloned());
-                Ok(Run { first, last: end - 1, count, lock: owner.map(|owner| Lock { owner, until: Instant::NEVER }) })
+                let lock = owner.map(|owner| Lock { owner, until: Instant::NEVER, response: None });
+                Ok(Run { first, last: end - 1, count, lock })
             })?;
-            Ok(Self { next, runs, leader_epoch, known_at, stored_bytes: 0, has_changed: false })
-        })
+            Ok(Self { next, runs, leader: Leader::of_epoch(leader_epoch), known_at, ..Self::default() })
+        })?;
+        if let Some(reader) = &mut tag {
+            let known = |number: i64| (number != -1).then_some(number.cast_unsigned());
+            delivery.first_partitions = reader.int32("partitions")?;
+            (delivery.leader.process, delivery.leader.epochs) = (known(reader.int64("process")?), read_epochs(reader)?);
+            let locks = delivery.runs.iter_mut().filter_map(|run| run.lock.as_mut());
+            for lock in locks.take(reader.count(16, "responses")?) {
+                let (connection, number) = (known(reader.int64("connection")?), reader.int64("response")?);
+                lock.response = connection.map(|connection| Response { connection, number: number.cast_unsigned() });
+            }
+        }
+        Ok(delivery)
     }
 
     pub(super) fn encode(&self) -> Bytes {
         let owners: BTreeSet<&str> = self.runs.iter().filter_map(|run| Some(&*run.lock.as_ref()?.owner)).collect();
         let owners: BTreeMap<&str, i16> = owners.into_iter().zip(0..i16::MAX).collect();
-        encode(|writer| {
+        encode_tagged(|writer| {
             writer.int64(self.next);
-            writer.int32(self.leader_epoch);
+            writer.int32(self.leader.epoch);
             writer.int64(self.known_at);
             writer.count(owners.len());
             owners.keys().for_each(|owner| writer.string(owner));
@@ -184,6 +228,17 @@ impl Delivery {
                 writer.int16(run.count);
                 writer.int16(run.lock.as_ref().and_then(|lock| owners.get(&*lock.owner).copied()).unwrap_or(-1));
             }
+            writer.first_tag(|writer| {
+                writer.int32(self.first_partitions);
+                writer.int64(self.leader.process.map_or(-1, u64::cast_signed));
+                write_epochs(writer, &self.leader.epochs);
+                let locks = self.runs.iter().filter_map(|run| run.lock.as_ref());
+                writer.count(locks.clone().count());
+                for Lock { response, .. } in locks {
+                    writer.int64(response.map_or(-1, |response| response.connection.cast_signed()));
+                    writer.int64(response.map_or(-1, |response| response.number.cast_signed()));
+                }
+            });
         })
     }
 }

@@ -4,11 +4,13 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use millrace_mutation::mutation;
-use millrace_types::{ErrorCode, TopicPartition};
+use millrace_types::{ErrorCode, LeaderEpoch, Offset, TopicId, TopicPartition};
 
 use super::delivery::Delivery;
+use super::leader::Leader;
 use super::record::{MemberValue, ShareKey, decode, encode};
 use super::{Due, Env, Member, ShareGroup, ShareGroups, Usage, Work};
+use crate::catalog::Catalog;
 use crate::outcome::Record;
 use crate::record::FormatError;
 use crate::response::Refusal;
@@ -99,6 +101,11 @@ fn needs_record(delivery: &Delivery) -> bool {
     delivery.has_changed
 }
 
+/// The current number of partitions of `topic`; 0 if it is unknown.
+fn partition_count(catalog: &dyn Catalog, topic: TopicId) -> i32 {
+    catalog.topic_name(topic).and_then(|name| catalog.topic(&name)).map_or(0, |(_, count)| count)
+}
+
 impl ShareGroup {
     fn loaded(&mut self, work: &mut Work<'_, '_>) {
         let (now, settings) = (work.env.now.instant, work.settings);
@@ -113,6 +120,9 @@ impl ShareGroup {
         let until = now.after(settings.lock_duration);
         for (partition, delivery) in &mut self.partitions {
             work.usage.bytes += delivery.stored_bytes;
+            if delivery.first_partitions == 0 {
+                delivery.first_partitions = partition_count(work.env.catalog, partition.topic);
+            }
             delivery.runs.iter_mut().filter_map(|run| run.lock.as_mut()).for_each(|lock| lock.until = until);
             work.timers.set((self.id.clone(), Due::Locks(*partition)), until);
         }
@@ -153,8 +163,28 @@ impl ShareGroup {
         self.write(&ShareKey::Member(id.clone()), encoded, work);
     }
 
-    /// Sets the start offset of a partition, and forgets its records in flight. Returns false if the shard has no room.
-    pub(super) fn begin_partition(&mut self, partition: TopicPartition, next: i64, work: &mut Work<'_, '_>) -> bool {
+    /// The number of partitions that `topic` had when the group began to read it.
+    fn first_partitions(&self, topic: TopicId) -> Option<i32> {
+        let (at, delivery) = self.partitions.range(TopicPartition::new(topic, 0)..).next()?;
+        Some(delivery.first_partitions).filter(|count| at.topic == topic && *count > 0)
+    }
+
+    /// Whether `partition` was added to a topic that the group was reading (share groups S10). All its records are
+    /// newer than the group's start, and producers can write them before a member hears of the partition.
+    #[mutation(SkipAddedPartition => false)]
+    pub(super) fn was_added(&self, partition: TopicPartition) -> bool {
+        self.first_partitions(partition.topic).is_some_and(|count| partition.partition >= count)
+    }
+
+    /// Sets the start offset of a partition, which refers to the log of the given leader epoch, and forgets its records
+    /// in flight. Returns false if the shard has no room.
+    pub(super) fn begin_partition(
+        &mut self,
+        partition: TopicPartition,
+        (next, epoch): (Offset, LeaderEpoch),
+        work: &mut Work<'_, '_>,
+    ) -> bool {
+        let first_partitions = self.first_partitions(partition.topic);
         let (usage, config) = (&mut *work.usage, work.env.config);
         if !self.partitions.contains_key(&partition) {
             if usage.partitions >= config.max_offsets || usage.bytes >= config.max_live_bytes {
@@ -164,7 +194,9 @@ impl ShareGroup {
         }
         let delivery = self.partitions.entry(partition).or_default();
         (delivery.next, delivery.runs, delivery.has_changed) = (next, Vec::new(), true);
-        delivery.known_at = work.env.catalog.version();
+        (delivery.leader, delivery.known_at) = (Leader::of_epoch(epoch), work.env.catalog.version());
+        delivery.first_partitions =
+            first_partitions.unwrap_or_else(|| partition_count(work.env.catalog, partition.topic));
         true
     }
 

@@ -7,8 +7,8 @@ use kafka_protocol::messages::alter_share_group_offsets_response::{
 };
 use kafka_protocol::messages::{AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsResponse, ApiKey, TopicName};
 use millrace_coordinator::{ShareOffset, ShareRequest, ShareTopic, StartOffsets};
-use millrace_types::ErrorCode;
 use millrace_types::acl::Operation;
+use millrace_types::{ErrorCode, TopicPartition};
 
 use super::groups::{self, string};
 use super::share::offsets::{self, Offsets, Topics, explain};
@@ -20,18 +20,25 @@ pub(super) const API: Api = Api { key: ApiKey::AlterShareGroupOffsets, min: 0, a
 
 fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
     let request: AlterShareGroupOffsetsRequest = wire::decode(body, cx.version)?;
+    let image = cx.image();
     let topics = request.topics.iter().map(|topic| {
-        let offsets = topic.partitions.iter().map(|partition| (partition.partition_index, partition.start_offset));
+        // With the epoch, the group notices if the log loses the offset before the first fetch.
+        let id = image.topic(&topic.topic_name).map(|topic| topic.id);
+        let epoch = |number| Some(cx.directory.leader(&TopicPartition::new(id?, number))?.epoch);
+        let offsets = topic.partitions.iter().map(|partition| {
+            (partition.partition_index, partition.start_offset, epoch(partition.partition_index).unwrap_or(0))
+        });
         (groups::text(&topic.topic_name), offsets.collect())
     });
+    let topics = topics.collect();
     let alter = |topics| ShareRequest::AlterOffsets(groups::text(&request.group_id), topics);
-    offsets::change(cx, (Operation::Read, &request.group_id), topics.collect(), alter, respond)
+    offsets::change(cx, (Operation::Read, &request.group_id), topics, alter, respond)
 }
 
 fn respond(result: Offsets, refused: Topics<StartOffsets>) -> AlterShareGroupOffsetsResponse {
     let error = ErrorCode::TopicAuthorizationFailed;
     let refused = refused.into_iter().map(|(name, offsets)| {
-        let offset = |(partition, _)| ShareOffset { partition, start: -1, leader_epoch: -1, error };
+        let offset = |(partition, _, _)| ShareOffset::none(partition, error);
         ShareTopic { name, id: None, partitions: offsets.into_iter().map(offset).collect() }
     });
     let partition = |offset: ShareOffset| {

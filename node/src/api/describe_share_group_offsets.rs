@@ -1,6 +1,8 @@
 //! `DescribeShareGroupOffsets` (key 90): the lowest offset of each partition that a share group has not finished with.
+//! Version 1 adds the lag (KIP-1226), for which the leaders of the partitions are asked.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use bytes::Bytes;
 use kafka_protocol::messages::describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestTopic;
@@ -8,24 +10,30 @@ use kafka_protocol::messages::describe_share_group_offsets_response::{
     DescribeShareGroupOffsetsResponseGroup as Group, DescribeShareGroupOffsetsResponsePartition as Partition,
     DescribeShareGroupOffsetsResponseTopic as Topic,
 };
-use kafka_protocol::messages::{
-    ApiKey, DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsResponse, GroupId, TopicName,
-};
+use kafka_protocol::messages::{ApiKey, DescribeShareGroupOffsetsRequest, GroupId, TopicName};
+use millrace_cluster::calls::{RoutedAnswer, RoutedCall};
 use millrace_coordinator::{GroupRequest, ShareOffset, ShareRequest, ShareTopic, TopicPartitions};
-use millrace_types::ErrorCode;
 use millrace_types::acl::Operation;
+use millrace_types::{ErrorCode, Instant, Offset, TopicPartition};
 
 use super::access::{Resource, Rights};
 use super::groups::{self, string};
 use super::share::offsets::{self, Offsets, explain};
-use super::{Api, Context, Step};
+use super::{Api, Context, Step, gather};
+use crate::call::{Answer, Call};
 use crate::wire::{self, WireError};
 
 /// The API `DescribeShareGroupOffsets`.
-pub(super) const API: Api = Api { key: ApiKey::DescribeShareGroupOffsets, min: 0, advertised_min: 0, max: 0, handle };
+pub(super) const API: Api = Api { key: ApiKey::DescribeShareGroupOffsets, min: 0, advertised_min: 0, max: 1, handle };
+
+/// How long the leaders have to report their high watermarks. A lag is unknown without one.
+const LEADER_WAIT: Duration = Duration::from_secs(2);
+/// The most high watermarks that one request asks for. Transactions share the bound of routed calls with it.
+const MAX_LAGS: usize = 10_000;
 
 fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
-    let request: DescribeShareGroupOffsetsRequest = wire::decode(body, cx.version)?;
+    // The codec lacks version 1, whose request is the same.
+    let request: DescribeShareGroupOffsetsRequest = wire::decode(body, 0)?;
     let rights = cx.rights();
     let topic = |topic: DescribeShareGroupOffsetsRequestTopic| TopicPartitions {
         name: groups::text(&topic.topic_name),
@@ -40,17 +48,50 @@ fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
         let is_named = group.topics.is_some();
         let topics = group.topics.map(|topics| topics.into_iter().map(topic).collect());
         let request = GroupRequest::Share(ShareRequest::DescribeOffsets(groups::text(&group.group_id), topics));
-        calls.extend(partition.ok().map(|partition| (partition, request)));
+        calls.extend(partition.ok().map(|partition| Call::Group(partition, request)));
         asked.push((group.group_id, partition, is_named));
     }
-    groups::gather(cx, calls, move |version, answers| {
-        let mut answers = answers.into_iter();
+    gather::until(cx, calls.into_iter(), Instant::NEVER, move |cx, answers| {
+        let mut answers = answers.into_iter().map(groups::read);
         let described = asked.into_iter().map(|(id, partition, is_named)| {
             let answer = partition.and_then(|_| answers.next().unwrap_or(Err(ErrorCode::UnknownServerError)));
-            describe(id, offsets::read(answer).map(|topics| visible(topics, &rights, is_named)))
+            (id, offsets::read(answer).map(|topics| visible(topics, &rights, is_named)))
         });
-        wire::encode_body(&DescribeShareGroupOffsetsResponse::default().with_groups(described.collect()), version)
+        respond(cx, described.collect())
     })
+}
+
+/// Asks for the high watermarks of the partitions that the groups have read, if the version has the lag, and responds.
+fn respond(cx: &mut Context<'_>, groups: Vec<(GroupId, Offsets)>) -> Result<Step, WireError> {
+    let read = groups.iter().filter(|_| cx.version >= 1).flat_map(|(_, result)| partitions(result));
+    let read: BTreeSet<TopicPartition> = read.filter_map(|(partition, _)| partition).collect();
+    let read: Vec<TopicPartition> = read.into_iter().take(MAX_LAGS).collect();
+    let calls = read.clone().into_iter().map(|partition| Call::Routed(RoutedCall::HighWatermark(partition)));
+    let deadline = cx.now.instant.after(LEADER_WAIT);
+    gather::until(cx, calls, deadline, move |cx, answers| {
+        let ends: BTreeMap<_, _> = read.into_iter().zip(answers.into_iter().map(high_watermark)).collect();
+        let lag = |(partition, offset): (Option<TopicPartition>, &ShareOffset)| {
+            let end = partition.and_then(|partition| *ends.get(&partition)?);
+            end.map_or(-1, |end| end.saturating_sub(offset.finished).max(0))
+        };
+        let lags: Vec<i64> = groups.iter().flat_map(|(_, result)| partitions(result)).map(lag).collect();
+        let groups: Vec<Group> = groups.into_iter().map(|(id, result)| describe(id, result)).collect();
+        wire::encode_share_offsets(&groups, &lags, cx.version).map(Step::Reply)
+    })
+}
+
+/// Iterates over the offsets of a group, each with its partition if the group has read that.
+fn partitions(result: &Offsets) -> impl Iterator<Item = (Option<TopicPartition>, &ShareOffset)> {
+    result.iter().flatten().flat_map(|topic| {
+        topic.partitions.iter().map(move |offset| {
+            (topic.id.filter(|_| offset.start >= 0).map(|id| TopicPartition::new(id, offset.partition)), offset)
+        })
+    })
+}
+
+fn high_watermark(answer: Answer) -> Option<Offset> {
+    let RoutedAnswer::Data(body) = answer.routed() else { return None };
+    body.first_chunk().copied().map(Offset::from_be_bytes)
 }
 
 /// Removes the offsets of the topics that the client may not describe. If the request names its topics, such a topic
@@ -62,7 +103,7 @@ fn visible(mut topics: Vec<ShareTopic>, rights: &Rights, is_named: bool) -> Vec<
         }
         topic.id = None;
         for offset in &mut topic.partitions {
-            (offset.start, offset.leader_epoch, offset.error) = (-1, -1, ErrorCode::TopicAuthorizationFailed);
+            *offset = ShareOffset::none(offset.partition, ErrorCode::TopicAuthorizationFailed);
         }
         is_named
     });

@@ -1,5 +1,7 @@
 //! A request that makes several calls, and responds when all of them are answered.
 
+use millrace_types::{ErrorCode, Instant};
+
 use super::{Context, Resume, Step, Waiting};
 use crate::call::{Answer, Call};
 use crate::wire::WireError;
@@ -9,12 +11,25 @@ pub(super) fn all<F>(cx: &mut Context<'_>, calls: impl Iterator<Item = Call>, fi
 where
     F: FnOnce(i16, Vec<Answer>) -> Result<Step, WireError> + Send + 'static,
 {
+    until(cx, calls, Instant::NEVER, |cx, answers| finish(cx.version, answers))
+}
+
+/// Like [`all`], but `next` may make further calls, and the calls without an answer fail at the `deadline`.
+pub(super) fn until<F>(
+    cx: &mut Context<'_>,
+    calls: impl Iterator<Item = Call>,
+    deadline: Instant,
+    next: F,
+) -> Result<Step, WireError>
+where
+    F: FnOnce(&mut Context<'_>, Vec<Answer>) -> Result<Step, WireError> + Send + 'static,
+{
     let tokens: Vec<u64> = calls.map(|call| cx.call(call)).collect();
     if tokens.is_empty() {
-        return finish(cx.version, Vec::new());
+        return next(cx, Vec::new());
     }
     let (left, answers) = (tokens.len(), tokens.iter().map(|_| None).collect());
-    Ok(Step::Wait(Box::new(Gathering { tokens, answers, left, finish: Some(finish) })))
+    Ok(Step::Wait(Box::new(Gathering { tokens, answers, left, deadline, next: Some(next) })))
 }
 
 struct Gathering<F> {
@@ -22,22 +37,29 @@ struct Gathering<F> {
     tokens: Vec<u64>,
     answers: Vec<Option<Answer>>,
     left: usize,
-    finish: Option<F>,
+    deadline: Instant,
+    next: Option<F>,
 }
 
 impl<F> Waiting for Gathering<F>
 where
-    F: FnOnce(i16, Vec<Answer>) -> Result<Step, WireError> + Send + 'static,
+    F: FnOnce(&mut Context<'_>, Vec<Answer>) -> Result<Step, WireError> + Send + 'static,
 {
     fn resume(&mut self, cx: &mut Context<'_>, token: u64, answer: Answer) -> Result<Resume, WireError> {
         let Ok(at) = self.tokens.binary_search(&token) else { return Ok(Resume::Wait) };
         let Some(slot) = self.answers.get_mut(at).filter(|slot| slot.is_none()) else { return Ok(Resume::Wait) };
         *slot = Some(answer);
         self.left -= 1;
-        if self.left > 0 {
-            return Ok(Resume::Wait);
-        }
-        let Some(finish) = self.finish.take() else { return Ok(Resume::Wait) };
-        finish(cx.version, self.answers.drain(..).flatten().collect()).map(Resume::from)
+        if self.left > 0 { Ok(Resume::Wait) } else { self.expire(cx) }
+    }
+
+    fn deadline(&self) -> Instant {
+        self.deadline
+    }
+
+    fn expire(&mut self, cx: &mut Context<'_>) -> Result<Resume, WireError> {
+        let Some(next) = self.next.take() else { return Ok(Resume::Wait) };
+        let answers = self.answers.drain(..).map(|answer| answer.unwrap_or(Answer::Gone(ErrorCode::RequestTimedOut)));
+        next(cx, answers.collect()).map(Resume::from)
     }
 }

@@ -67,7 +67,8 @@ where
     gather::all(cx, calls, |version, answers| finish(version, answers.into_iter().map(read).collect()).map(Step::Reply))
 }
 
-fn read(answer: Answer) -> Answered {
+/// Reads the answer of a group coordinator.
+pub(super) fn read(answer: Answer) -> Answered {
     match answer {
         Answer::Group(GroupResponse::Failed(error)) | Answer::Gone(error) => Err(error),
         Answer::Group(response) => Ok(response),

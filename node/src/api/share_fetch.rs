@@ -5,28 +5,38 @@ use kafka_protocol::messages::share_fetch_request::{AcknowledgementBatch, FetchT
 use kafka_protocol::messages::share_fetch_response::{
     AcquiredRecords, LeaderIdAndEpoch, NodeEndpoint, PartitionData, ShareFetchableTopicResponse,
 };
-use kafka_protocol::messages::{ApiKey, ShareFetchRequest, ShareFetchResponse};
-use millrace_coordinator::Catalog;
-use millrace_types::{TopicId, TopicPartition};
+use kafka_protocol::messages::{ApiKey, ShareFetchResponse};
+use millrace_coordinator::Refusal;
+use millrace_types::{ErrorCode, TopicId, TopicPartition};
 
 use super::leaders::{LeaderEndpoint, Leaders};
 use super::share::offsets::explain;
 use super::share::{self, Named, Outcome, Part, Request, Wanted};
 use super::{Api, Context, Step};
 use crate::deadline;
-use crate::group::catalog::ImageCatalog;
 use crate::wire::{self, Frame, WireError};
 
 /// The API `ShareFetch`.
-pub(super) const API: Api = Api { key: ApiKey::ShareFetch, min: 1, advertised_min: 1, max: 1, handle };
+pub(super) const API: Api = Api { key: ApiKey::ShareFetch, min: 1, advertised_min: 1, max: 2, handle };
+
+/// The acquire mode in which a member gets at most `max_records` (KIP-1206). In mode 0 it gets whole batches.
+const RECORD_LIMIT: u8 = 1;
 
 fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
-    let request: ShareFetchRequest = wire::decode(body, cx.version)?;
+    let (request, mode, renews) = wire::decode_share_fetch(body, cx.version)?;
+    let invalid = |why: &str| respond(cx, Err(Refusal::new(ErrorCode::InvalidRequest, why))).map(Step::Reply);
+    if mode > RECORD_LIMIT {
+        return invalid("The acquire mode is unknown.");
+    }
+    if renews && [request.max_records, request.max_wait_ms, request.min_bytes, request.max_bytes] != [0; 4] {
+        return invalid("A request that renews locks fetches nothing, so its limits and its wait must be 0.");
+    }
     let max_bytes = usize::try_from(request.max_bytes).unwrap_or(0).min(cx.settings.fetch_max_bytes);
     let allowed = cx.connection.throttle.fetch_bytes(&cx.shared.quotas, cx.now.instant);
     let max_bytes = max_bytes.min(allowed.unwrap_or(0));
     let wanted = Wanted {
-        max_records: allowed.map_or(0, |_| request.max_records.max(1)),
+        max_records: if allowed.is_none() || renews { 0 } else { request.max_records.max(1) },
+        is_exact: mode == RECORD_LIMIT,
         min_bytes: usize::try_from(request.min_bytes).unwrap_or(0).min(max_bytes),
         max_bytes,
         deadline: deadline::after_ms(cx.now, request.max_wait_ms),
@@ -38,6 +48,7 @@ fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
         group: request.group_id.map(|id| id.0),
         member: request.member_id,
         epoch: request.share_session_epoch,
+        renews,
         named: request.topics.into_iter().flat_map(named).collect(),
         forgotten: request.forgotten_topics_data.into_iter().flat_map(forgotten).collect(),
     };
@@ -57,9 +68,7 @@ fn respond(cx: &Context<'_>, outcome: Outcome<'_>) -> Result<Frame, WireError> {
     match outcome {
         Err(refusal) => (response.error_code, response.error_message) = explain(refusal),
         Ok((group, parts)) => {
-            let settings = ImageCatalog::new(cx.image()).share_settings(group, cx.settings.share_group);
-            response.acquisition_lock_timeout_ms =
-                i32::try_from(settings.lock_duration.as_millis()).unwrap_or(i32::MAX);
+            response.acquisition_lock_timeout_ms = share::lock_duration_ms(cx, group);
             let mut leaders = Leaders::default();
             for parts in parts.chunk_by(|one, other| one.partition.topic == other.partition.topic) {
                 let partitions = parts.iter().map(|part| partition(part, part.leader(cx, &mut leaders))).collect();
@@ -76,7 +85,7 @@ fn respond(cx: &Context<'_>, outcome: Outcome<'_>) -> Result<Frame, WireError> {
             response.node_endpoints = leaders.endpoints(cx).into_iter().map(endpoint).collect();
         }
     }
-    wire::encode_share_fetch(&response, cx.version)
+    wire::encode_share_fetch(&response)
 }
 
 fn partition(part: &Part, (leader, epoch): (i32, i32)) -> PartitionData {

@@ -348,7 +348,7 @@ impl Connection {
         self.outbox.checks.clear();
         self.outbox.builds.clear();
         self.outbox.cancelled.extend(self.state.watches.assign(0));
-        api::close_share_sessions(&self.shared.directory, &mut self.state, &mut self.outbox);
+        api::close_share_sessions(&self.shared, &mut self.state, &mut self.outbox);
         self.dispatch(self.front, out);
         self.tokens.clear();
         self.bytes = 0;

@@ -20,6 +20,10 @@ pub(crate) struct ShareSession {
     /// The epoch that the next request must carry.
     epoch: i32,
     pub(crate) partitions: BTreeMap<TopicPartition, SharedPartition>,
+    /// The number of the next response that has records. It is unique within the connection.
+    pub(crate) response: u64,
+    /// The number of fetches so far.
+    pub(crate) fetches: usize,
     /// The number of sessions on the broker, which includes this one.
     count: Arc<AtomicUsize>,
 }
@@ -41,10 +45,10 @@ impl Default for SharedPartition {
 
 impl ShareSession {
     /// Opens a session, unless the broker's `count` of sessions has reached `max`.
-    pub(crate) fn open(count: &Arc<AtomicUsize>, max: usize) -> Result<Self, ErrorCode> {
+    pub(crate) fn open(count: &Arc<AtomicUsize>, max: usize, response: u64) -> Result<Self, ErrorCode> {
         let counted = count.fetch_update(Relaxed, Relaxed, |open| (open < max).then_some(open + 1));
         counted.map_err(|_| ErrorCode::ShareSessionLimitReached)?;
-        Ok(Self { epoch: 1, partitions: BTreeMap::new(), count: Arc::clone(count) })
+        Ok(Self { epoch: 1, partitions: BTreeMap::new(), response, fetches: 0, count: Arc::clone(count) })
     }
 
     /// Checks the epoch of a request, and expects the following one next.

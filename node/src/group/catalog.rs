@@ -68,6 +68,9 @@ impl Catalog for ImageCatalog {
             delivery_limit: count("share.delivery.count.limit").unwrap_or(defaults.delivery_limit),
             max_locks: count("share.partition.max.record.locks").map_or(defaults.max_locks, i64::from),
             max_size: defaults.max_size,
+            may_renew: overrides
+                .get("share.renew.acknowledge.enable")
+                .is_none_or(|value| !value.eq_ignore_ascii_case("false")),
         }
     }
 }

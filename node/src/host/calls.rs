@@ -60,6 +60,13 @@ fn deliver(now: Now, from: ReplyTo, destination: Destination, call: RoutedCall, 
             Ok(call) => Call::Group(number, GroupRequest::Share(ShareRequest::Call(group, call))),
             Err(_) => return reply(from, Answer::Gone(ErrorCode::InvalidRequest), host),
         },
+        RoutedCall::HighWatermark(partition) => {
+            // A new leader's high watermark may be below that of its predecessor.
+            let view = host.context().front.directory.partition(&partition);
+            let view = view.filter(|view| view.leader_epoch().is_some() && view.reports_latest());
+            let found = view.map(|view| RoutedAnswer::Data(view.log.high_watermark().to_be_bytes().to_vec().into()));
+            return reply(from, Answer::Routed(found.unwrap_or_else(|| call.without_receiver())), host);
+        }
         RoutedCall::FindTransaction { producer_id: producer, topic, partition, .. } => {
             Call::Transaction(number, TransactionRequest::Find { producer, partition: (topic, partition) })
         }

@@ -7,7 +7,7 @@
 mod fetch_response;
 mod header;
 mod reader;
-mod share_fetch_response;
+mod share;
 mod text;
 mod topic_ids;
 
@@ -20,7 +20,8 @@ pub use fetch_response::encode_fetch;
 pub use header::{RequestHeader, respond};
 pub use millrace_cluster::Frame;
 pub(crate) use reader::Reader;
-pub use share_fetch_response::encode_share_fetch;
+pub use share::encode_share_fetch;
+pub(crate) use share::{decode_share_acknowledge, decode_share_fetch, encode_share_acknowledge, encode_share_offsets};
 pub(crate) use topic_ids::{OFFSET_TOPIC_IDS_FROM, decode_offset_commit, decode_offset_fetch};
 
 /// The reason why a request could not be decoded, or a response not encoded.

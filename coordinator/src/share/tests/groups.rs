@@ -50,7 +50,7 @@ pub(super) fn a_group_id_has_one_type() {
 fn only_an_empty_group_is_reset_or_deleted() {
     let mut stage = Stage::new(|config| config.max_offsets = 2);
     let alter = |stage: &mut Stage| {
-        let offsets = vec![("t".into(), vec![(0, 7), (1, 8), (2, 9), (3, 0)])];
+        let offsets = vec![("t".into(), vec![(0, 7, 1), (1, 8, 1), (2, 9, 1), (3, 0, 1)])];
         let ShareResponse::Offsets(result) = stage.share(ShareRequest::AlterOffsets("g".into(), offsets)) else {
             panic!()
         };
@@ -82,7 +82,7 @@ fn only_an_empty_group_is_reset_or_deleted() {
 fn a_partition_that_a_reset_names_many_times_is_written_once() {
     let mut stage = Stage::new(|_| {});
     assert!(stage.beat("a", -1).is_ok() && stage.beat("b", -1).is_ok());
-    let (written, topics) = (stage.log.len(), vec![("t".into(), vec![(0, 7), (0, -1), (0, 8)]); 2]);
+    let (written, topics) = (stage.log.len(), vec![("t".into(), vec![(0, 7, 1), (0, -1, 1), (0, 8, 1)]); 2]);
     let ShareResponse::Offsets(Ok(topics)) = stage.share(ShareRequest::AlterOffsets("g".into(), topics)) else {
         panic!()
     };

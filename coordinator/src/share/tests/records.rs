@@ -1,18 +1,10 @@
 //! Stories about the delivery of records.
 
-use millrace_types::ErrorCode;
+use millrace_types::{ErrorCode, TopicPartition};
 
-use super::stage::{Metadata, Stage, offer, plain};
+use super::stage::{ACCEPT, Metadata, RELEASE, Stage, TOPIC, offer, plain, thirty};
 use crate::mutation::{Mutation, assert_noticed};
 use crate::*;
-
-const ACCEPT: bool = false;
-const RELEASE: bool = true;
-
-/// The offsets 0 to 29 in three batches.
-fn thirty() -> PartitionExchange {
-    offer(0, 30, &[0..=9, 10..=19, 20..=29])
-}
 
 #[test]
 fn members_get_different_batches_and_only_released_records_again() {
@@ -22,7 +14,7 @@ fn members_get_different_batches_and_only_released_records_again() {
     assert_eq!(stage.fetch("b", 15, thirty()), [(20, 29, 1)]);
     assert_eq!(stage.acknowledge("a", &[(0, 2, ACCEPT), (3, 4, RELEASE), (5, 19, ACCEPT)]), ErrorCode::None);
     stage.restart();
-    assert_eq!(stage.start(), 3);
+    assert_eq!((stage.start(), stage.offset().finished), (3, 18));
     assert_eq!(stage.fetch("b", 100, thirty()), [(3, 4, 2)]);
     assert_eq!(stage.acknowledge("b", &[(3, 4, ACCEPT), (20, 29, ACCEPT)]), ErrorCode::None, "locks outlive a restart");
     assert_eq!(stage.acknowledge("b", &[(20, 29, ACCEPT)]), ErrorCode::None, "it may be repeated");
@@ -46,9 +38,9 @@ fn an_expired_lock_passes_to_another_member() {
 #[test]
 fn a_record_is_given_up_at_the_delivery_limit() {
     let mut stage = Stage::new(|config| config.share.delivery_limit = 2);
-    for count in 1..=2 {
-        assert_eq!(stage.fetch("a", 1, thirty()), [(0, 9, count)]);
-        stage.acknowledge("a", &[(0, 9, RELEASE)]);
+    for (first, last, count) in std::iter::once((0, 9, 1)).chain((0..10).map(|offset| (offset, offset, 2))) {
+        assert_eq!(stage.fetch("a", 1, thirty()), [(first, last, count)]);
+        stage.acknowledge("a", &[(first, last, RELEASE)]);
     }
     assert_eq!(stage.fetch("a", 1, thirty()), [(10, 19, 1)]);
 }
@@ -95,7 +87,8 @@ fn locks_end_with_the_session_the_member_or_the_leader() {
     assert!(stage.beat("a", 2).is_ok());
     stage.pass(5_000);
     assert_eq!(stage.fetch("a", 1, thirty()), [(0, 9, 3)]);
-    assert_eq!(stage.fetch("a", 1, PartitionExchange { leader_epoch: 2, ..thirty() }), [(0, 9, 3)]);
+    stage.epochs.push((2, 30));
+    assert_eq!(stage.fetch("a", 1, thirty()), [(0, 9, 3)]);
     assert!(stage.beat("a", -1).is_ok());
     assert_eq!(stage.acknowledge("a", &[(0, 9, ACCEPT)]), ErrorCode::None, "a client leaves before it acknowledges");
 }
@@ -136,7 +129,8 @@ fn the_state_of_a_topic_is_dropped_only_when_the_topic_is_deleted() {
 fn damaged_records_and_calls_are_refused_without_a_panic() {
     let mut stage = Stage::new(|_| {});
     stage.fetch("a", 15, thirty());
-    let call = ShareCall::Exchange { member: "a".into(), max_records: 5, closes: false, partitions: vec![thirty()] };
+    let (member, origin, partitions) = ("a".into(), Some(stage.origin), vec![thirty()]);
+    let call = ShareCall::Exchange { member, origin, max_records: 5, is_exact: true, closes: false, partitions };
     let variants = |bytes: &[u8]| {
         let changed = |(at, byte): (usize, u8)| [&bytes[..at], &[byte], &bytes[at + 1..]].concat();
         (0..bytes.len()).flat_map(|at| [(at, 0), (at, 0x7f), (at, 0xff)]).map(changed).collect::<Vec<_>>()
@@ -159,6 +153,42 @@ fn damaged_records_and_calls_are_refused_without_a_panic() {
 }
 
 #[test]
+fn a_record_limit_cuts_new_and_released_batches() {
+    let mut stage = Stage::new(|_| {});
+    stage.is_exact = true;
+    assert_eq!(stage.fetch("a", 13, thirty()), [(0, 12, 1)]);
+    stage.acknowledge("a", &[(0, 4, RELEASE)]);
+    assert_eq!(stage.fetch("b", 3, thirty()), [(0, 2, 2)]);
+    assert_eq!(stage.fetch("b", 4, thirty()), [(3, 4, 2), (13, 14, 1)]);
+    assert_eq!(stage.fetch("b", 100, thirty()), [(15, 29, 1)]);
+}
+
+#[test]
+fn a_renewed_lock_has_its_full_time_again() {
+    let mut stage = Stage::new(|config| config.share.session_timeout *= 10);
+    stage.fetch("a", 1, thirty());
+    stage.pass(20_000);
+    assert_eq!(stage.acknowledge("b", &[(0, 4, Verdict::Renew)]), ErrorCode::InvalidRecordState);
+    assert_eq!(stage.acknowledge("a", &[(0, 4, Verdict::Renew), (5, 5, ACCEPT)]), ErrorCode::None);
+    stage.pass(29_999);
+    assert_eq!(stage.fetch("b", 1, thirty()), [(6, 9, 2)]);
+    stage.pass(1);
+    assert_eq!(stage.fetch("b", 1, thirty()), [(0, 4, 2)]);
+}
+
+#[test]
+fn a_partition_that_is_added_later_is_read_from_its_start() {
+    let mut stage = Stage::new(|_| {});
+    let latest =
+        |number| PartitionExchange { partition: TopicPartition::new(TOPIC, number), initial: Some(30), ..thirty() };
+    assert_eq!(stage.fetch("a", 1, latest(1)), []);
+    stage.set_metadata(Metadata(6, 5));
+    stage.restart();
+    let delivered = [4, 0, 2, 3].map(|number| stage.fetch("a", 1, latest(number)));
+    assert_eq!(delivered, [vec![(0, 9, 1)], vec![], vec![], vec![(0, 9, 1)]]);
+}
+
+#[test]
 fn the_stories_notice_broken_rules() {
     assert_noticed(
         "the_stories_notice_broken_rules",
@@ -169,6 +199,13 @@ fn the_stories_notice_broken_rules() {
             (Mutation::DeliverWithoutLimit, a_record_is_given_up_at_the_delivery_limit),
             (Mutation::ForgetUnknownShareTopic, the_state_of_a_topic_is_dropped_only_when_the_topic_is_deleted),
             (Mutation::TwoGroupsWithOneId, super::groups::a_group_id_has_one_type),
+            (Mutation::DeliverSuspectsTogether, super::suspects::a_poison_record_takes_no_other_record_along),
+            (Mutation::KeepPositionAfterLoss, super::leaders::a_group_goes_back_to_where_the_logs_differ),
+            (Mutation::ServeDeposedLeader, super::leaders::a_deposed_leader_changes_nothing),
+            (Mutation::SkipAddedPartition, a_partition_that_is_added_later_is_read_from_its_start),
+            (Mutation::RefuseRepeatedRelease, super::calls::acknowledgements_whose_answer_was_lost_succeed_again),
+            (Mutation::CountLostDelivery, super::calls::records_whose_answer_was_lost_come_with_the_next_call),
+            (Mutation::CloseReleasesAllLocks, super::calls::a_late_close_leaves_the_locks_of_the_next_connection),
         ],
     );
 }

@@ -5,10 +5,13 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 
-use millrace_types::{BrokerId, ErrorCode, Instant, Now, Offset, TopicId, TopicPartition};
+use millrace_types::{BrokerId, ErrorCode, Instant, LeaderEpoch, Now, Offset, TopicId, TopicPartition};
 use uuid::Uuid;
 
 use crate::*;
+
+pub(super) const ACCEPT: Verdict = Verdict::Finish;
+pub(super) const RELEASE: Verdict = Verdict::Release;
 
 pub(super) const TOPIC: TopicId = TopicId(Uuid::from_u128(1));
 pub(super) const PARTITION: TopicPartition = TopicPartition { topic: TOPIC, partition: 0 };
@@ -47,18 +50,28 @@ pub(super) struct Stage {
     pub(super) now: Now,
     pub(super) log: Vec<Record>,
     pub(super) replies: BTreeMap<u64, GroupResponse>,
+    /// The epochs of the log of the leader that calls. It leads in the last one.
+    pub(super) epochs: Vec<(LeaderEpoch, Offset)>,
+    /// The origin of the next call. Its response number rises with each call.
+    pub(super) origin: ShareOrigin,
+    pub(super) is_exact: bool,
     tokens: u64,
 }
 
 /// An entry for the partition without acknowledgements and without an offer. The group begins at offset 0.
 pub(super) fn plain() -> PartitionExchange {
-    let (acknowledgements, initial) = (Vec::new(), Some(0));
-    PartitionExchange { partition: PARTITION, leader_epoch: 1, log_start: 0, acknowledgements, initial, offer: None }
+    let (partition, acknowledgements, initial, epochs) = (PARTITION, Vec::new(), Some(0), vec![(1, 0)]);
+    PartitionExchange { partition, leader_epoch: 1, log_start: 0, acknowledgements, initial, offer: None, epochs }
 }
 
 /// Offers the offsets `from..to`, of which `batches` have records.
 pub(super) fn offer(from: Offset, to: Offset, batches: &[RangeInclusive<Offset>]) -> PartitionExchange {
     PartitionExchange { offer: Some(Offer { from, to, batches: batches.to_vec() }), ..plain() }
+}
+
+/// The offsets 0 to 29 in three batches.
+pub(super) fn thirty() -> PartitionExchange {
+    offer(0, 30, &[0..=9, 10..=19, 20..=29])
 }
 
 impl Stage {
@@ -69,7 +82,8 @@ impl Stage {
         let (shard, now) =
             (GroupShard::new(config.clone(), 0), Now { instant: Instant::from_micros(1), wall: 1 << 40 });
         let (metadata, log, replies) = (Metadata(5, 3), Vec::new(), BTreeMap::new());
-        let mut stage = Self { shard, config, metadata, now, log, replies, tokens: 0 };
+        let (epochs, origin) = (vec![(1, 0)], ShareOrigin { process: 1, connection: 1, response: 1, is_repeat: false });
+        let mut stage = Self { shard, config, metadata, now, log, replies, epochs, origin, is_exact: false, tokens: 0 };
         stage.restart();
         ["a", "b"].into_iter().for_each(|member| assert!(stage.beat(member, 0).is_ok()));
         stage
@@ -144,10 +158,17 @@ impl Stage {
         (max_records, closes): (i32, bool),
         one: PartitionExchange,
     ) -> PartitionExchanged {
-        let call = ShareCall::Exchange { member: member.into(), max_records, closes, partitions: vec![one] };
+        let (origin, is_exact, epochs) = (Some(self.origin), self.is_exact, self.epochs.clone());
+        let partitions = vec![PartitionExchange { leader_epoch: epochs[epochs.len() - 1].0, epochs, ..one }];
+        (self.origin.response, self.origin.is_repeat) = (self.origin.response + 1, false);
+        self.exchange(&ShareCall::Exchange { member: member.into(), origin, max_records, is_exact, closes, partitions })
+            .remove(0)
+    }
+
+    pub(super) fn exchange(&mut self, call: &ShareCall) -> Vec<PartitionExchanged> {
         let call = ShareCall::decode(&call.encode()).expect("a call");
         let ShareResponse::Call(answer) = self.share(ShareRequest::Call("g".into(), call)) else { panic!() };
-        ShareAnswer::decode(&answer.encode()).expect("an answer").0.remove(0)
+        ShareAnswer::decode(&answer.encode()).expect("an answer").0
     }
 
     /// Returns the acquired records as first offset, last offset and delivery count.
@@ -161,8 +182,8 @@ impl Stage {
         acquired.map(|(offsets, count)| (*offsets.start(), *offsets.end(), count)).collect()
     }
 
-    pub(super) fn acknowledge(&mut self, member: &str, verdicts: &[(Offset, Offset, bool)]) -> ErrorCode {
-        let verdict = |&(first, last, releases)| Acknowledgement { offsets: first..=last, releases };
+    pub(super) fn acknowledge(&mut self, member: &str, verdicts: &[(Offset, Offset, Verdict)]) -> ErrorCode {
+        let verdict = |&(first, last, verdict)| Acknowledgement { offsets: first..=last, verdict };
         let one = PartitionExchange { acknowledgements: verdicts.iter().map(verdict).collect(), ..plain() };
         self.call(member, (0, false), one).acknowledged
     }
@@ -179,10 +200,14 @@ impl Stage {
 
     /// The start offset of the partition, or -1.
     pub(super) fn start(&mut self) -> Offset {
+        self.offset().start
+    }
+
+    pub(super) fn offset(&mut self) -> ShareOffset {
         let asked = vec![TopicPartitions { name: "t".into(), partitions: vec![0] }];
         let ShareResponse::Offsets(topics) = self.share(ShareRequest::DescribeOffsets("g".into(), Some(asked))) else {
             panic!()
         };
-        topics.expect("the offsets")[0].partitions[0].start
+        topics.expect("the offsets")[0].partitions[0]
     }
 }

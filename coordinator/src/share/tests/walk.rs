@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use millrace_types::{ErrorCode, Offset, Random};
 
-use super::stage::{Stage, offer, plain};
+use super::stage::{ACCEPT, RELEASE, Stage, offer, plain};
 use crate::mutation::{Mutation, assert_noticed};
 use crate::*;
 
@@ -33,7 +33,6 @@ struct Walk {
     model: Vec<State>,
     /// The batches that have records for the group.
     batches: Vec<RangeInclusive<Offset>>,
-    leader_epoch: i32,
     ms: u64,
 }
 
@@ -69,7 +68,11 @@ impl Walk {
         let batches: Vec<_> = self.batches.iter().filter(|batch| *batch.end() >= from).cloned().collect();
         let (one, max_records) = (offer(from, self.end(), &batches), 1 + self.random.below(12) as i32);
         let first_waiting = self.model.iter().position(|state| matches!(state, State::Waiting(_)));
+        self.stage.is_exact = self.random.below(3) == 0;
         let acquired = self.stage.fetch(member, max_records, one);
+        let records: Offset = acquired.iter().map(|(first, last, _)| last - first + 1).sum();
+        assert!(!self.stage.is_exact || records <= max_records.into(), "the record limit");
+        assert!(records == 1 || acquired.iter().all(|run| run.2 < LIMIT), "a last delivery has one record");
         assert!(acquired.first().is_none_or(|first| Some(first.0 as usize) == first_waiting), "the lowest comes first");
         for (offset, count) in acquired.iter().flat_map(|(first, last, count)| (*first..=*last).map(|at| (at, *count)))
         {
@@ -89,15 +92,33 @@ impl Walk {
         let last = (first + self.random.below(6)).min(locked[locked.len() - 1]);
         let (states, releases) = (&mut self.model[first..=last], self.random.below(3) == 0);
         let is_own = |state: &State| matches!(state, State::Locked(_, owner, _) if *owner == member);
-        let is_valid = states.iter().all(|state| is_own(state) || *state == State::Finished);
-        let error = self.stage.acknowledge(member, &[(first as Offset, last as Offset, releases)]);
+        let is_done = |state: &State| *state == State::Finished || (releases && matches!(state, State::Waiting(_)));
+        let is_valid = states.iter().all(|state| is_own(state) || is_done(state));
+        let verdict = if releases { RELEASE } else { ACCEPT };
+        let error = self.stage.acknowledge(member, &[(first as Offset, last as Offset, verdict)]);
         assert_eq!(error, if is_valid { ErrorCode::None } else { ErrorCode::InvalidRecordState });
         for state in states.iter_mut().filter(|_| is_valid) {
             *state = match *state {
                 State::Locked(count, ..) if releases => released(count),
-                _ => State::Finished,
+                State::Locked(..) => State::Finished,
+                other => other,
             };
         }
+    }
+
+    /// Elects a leader. Its log may lack the last batches, and may have grown again before the group hears of it.
+    fn elect(&mut self) {
+        let epoch = self.stage.epochs[self.stage.epochs.len() - 1].0 + 1;
+        if self.random.below(2) == 0 {
+            self.batches.truncate(self.random.below(self.batches.len() + 1));
+            self.model.truncate(self.batches.last().map_or(0, |batch| *batch.end() as usize + 1));
+        }
+        let end = self.end();
+        self.stage.epochs.retain(|(_, start)| *start <= end);
+        self.stage.epochs.push((epoch, end));
+        (0..self.random.below(4)).for_each(|_| self.append());
+        self.stage.call("a", (0, false), plain());
+        self.change_locks(|count, _, _| Some(State::Waiting(count - 1)));
     }
 
     fn step(&mut self) {
@@ -126,11 +147,7 @@ impl Walk {
                 self.stage.restart();
                 self.change_locks(|count, owner, _| Some(State::Locked(count, owner, until)));
             }
-            22 => {
-                self.leader_epoch += 1;
-                self.stage.call(member, (0, false), PartitionExchange { leader_epoch: self.leader_epoch, ..plain() });
-                self.change_locks(|count, _, _| Some(State::Waiting(count - 1)));
-            }
+            22 => self.elect(),
             _ => {
                 let log_start = self.offset() / 2;
                 self.stage.call(member, (0, false), PartitionExchange { log_start, ..plain() });
@@ -148,7 +165,7 @@ fn walk(seed: u64) {
         (config.share.delivery_limit, config.share.max_locks) = (LIMIT, MAX_LOCKS as i64);
         config.share.session_timeout = Duration::from_secs(1 << 20);
     });
-    let mut walk = Walk { stage, random: Random::new(seed), model: vec![], batches: vec![], leader_epoch: 1, ms: 0 };
+    let mut walk = Walk { stage, random: Random::new(seed), model: vec![], batches: vec![], ms: 0 };
     (0..300).for_each(|_| walk.step());
     // If nobody acknowledges any more, every record is delivered until it reaches the limit.
     loop {
@@ -169,8 +186,14 @@ fn every_record_is_delivered_until_it_is_finished_and_never_after() {
 
 #[test]
 fn the_walk_notices_broken_rules() {
-    use Mutation::{AcknowledgeWithoutLock, DeliverWithoutLimit, KeepDeliveryInMemory, TakeOfferBehindPosition};
     let walks: fn() = || (0..30).for_each(walk);
-    let rules = [KeepDeliveryInMemory, AcknowledgeWithoutLock, TakeOfferBehindPosition, DeliverWithoutLimit];
+    let rules = [
+        Mutation::KeepDeliveryInMemory,
+        Mutation::AcknowledgeWithoutLock,
+        Mutation::TakeOfferBehindPosition,
+        Mutation::DeliverWithoutLimit,
+        Mutation::DeliverSuspectsTogether,
+        Mutation::KeepPositionAfterLoss,
+    ];
     assert_noticed("the_walk_notices_broken_rules", &rules.map(|rule| (rule, walks)));
 }

@@ -14,7 +14,7 @@ mod part;
 mod session;
 mod waiting;
 
-use millrace_coordinator::Refusal;
+use millrace_coordinator::{Catalog, Refusal};
 use millrace_types::ErrorCode;
 
 pub(super) use part::Part;
@@ -23,6 +23,13 @@ pub(super) use session::{Named, Request};
 pub(super) use waiting::{Outcome, Wanted, serve};
 
 use super::Context;
+use crate::group::catalog::ImageCatalog;
+
+/// How long a member of `group` holds a record.
+pub(super) fn lock_duration_ms(cx: &Context<'_>, group: &str) -> i32 {
+    let settings = ImageCatalog::new(cx.image()).share_settings(group, cx.settings.share_group);
+    i32::try_from(settings.lock_duration.as_millis()).unwrap_or(i32::MAX)
+}
 
 /// Refuses share groups until the cluster's upgrade is finalized. A broker of the previous release could not answer
 /// their calls, and would skip their records if it became the coordinator.

@@ -10,7 +10,7 @@ use millrace_metadata::config::by_duration;
 use millrace_protocol::{BatchHeader, RawRecord};
 use millrace_replica::PartitionView;
 use millrace_storage::{AbortedTransaction, ByTime, ReadError, Slice, WarmJob};
-use millrace_types::{ErrorCode, Now, Offset, Timestamp};
+use millrace_types::{ErrorCode, LeaderEpoch, Now, Offset, Timestamp};
 
 use super::part::Part;
 use super::waiting::Wanted;
@@ -26,6 +26,8 @@ const MAX_COLD: usize = 8;
 /// How many times `max_records` a call offers. Other members may have taken the first records since the last call, and
 /// the surplus then saves a second call.
 const SURPLUS: i64 = 4;
+/// The most leader epochs that the coordinator is told of one log.
+const MAX_EPOCHS: usize = 256;
 
 /// The group's settings that concern the leader of a partition.
 #[derive(Debug, Clone, Copy)]
@@ -108,9 +110,18 @@ impl Offers {
             Some(SharePosition::At(offset)) => Some(offset),
             Some(SharePosition::Unset) => {
                 exchange.initial = self.initial(view)?;
+                exchange.epochs.extend(exchange.initial.iter().flat_map(|_| epochs(view, exchange.leader_epoch)));
                 exchange.initial
             }
-            Some(SharePosition::Blocked) | None => None,
+            Some(SharePosition::Unverified) => {
+                exchange.epochs = epochs(view, exchange.leader_epoch);
+                None
+            }
+            Some(SharePosition::Fenced) => {
+                part.error = ErrorCode::NotLeaderOrFollower;
+                None
+            }
+            Some(SharePosition::Blocked | SharePosition::Withheld) | None => None,
         };
         let end = if committed_only { log.last_stable_offset() } else { log.high_watermark() };
         let Some(from) = from.map(|from| from.max(exchange.log_start)).filter(|from| *from < end) else {
@@ -163,7 +174,7 @@ impl Offers {
         })
     }
 
-    /// Lists the batches of `slice` that have records for the group, up to the first one with a corrupt header.
+    /// Lists the batches of `slice` that have records for the group, up to the first corrupt one.
     fn list(&mut self, from: Offset, slice: &Slice, aborted: &[AbortedTransaction]) -> Offer {
         let by_marker = |one: &AbortedTransaction| ((one.producer_id, one.marker_offset), one.first_offset);
         let aborted: BTreeMap<_, _> = aborted.iter().map(by_marker).collect();
@@ -177,12 +188,11 @@ impl Offers {
             let Some(batch) = bytes.get(place).filter(|_| !self.is_full() && header.last_offset() >= offer.to) else {
                 break;
             };
-            let is_hidden = header.is_control() || header.records == 0 || is_aborted(&header);
-            if !has_true_offsets(&header, batch, due, is_hidden) {
+            if !is_intact(&header, batch, due) {
                 break;
             }
             (self.bytes, due) = (self.bytes + batch.len(), header.last_offset().saturating_add(1));
-            let spans = if is_hidden {
+            let spans = if header.is_control() || header.records == 0 || is_aborted(&header) {
                 Vec::new()
             } else {
                 self.remaining(&header, batch).unwrap_or_else(|| vec![header.base_offset..=header.last_offset()])
@@ -230,14 +240,23 @@ impl Offers {
     }
 }
 
-/// Whether a batch's header can be trusted to say which offsets have records. The coordinator finishes all other
-/// offsets for good, so a corrupt header would lose records even after the log is repaired.
+/// Whether a batch is as it was written. A client rejects a corrupt batch or fails until its delivery limit, and the
+/// coordinator finishes the offsets that a corrupt header hides. Both would lose records even after the log is
+/// repaired.
 ///
-/// No checksum covers the base offset. A log has no gaps, so it must be `due`, the end of the previous batch. The
-/// checksum is verified only if the batch `is_hidden` from the group, or lacks a record for some of its offsets.
-fn has_true_offsets(header: &BatchHeader, batch: &[u8], due: Offset, is_hidden: bool) -> bool {
-    let is_complete = header.last_offset_delta.checked_add(1) == Some(header.records);
-    header.base_offset == due && ((is_complete && !is_hidden) || header.is_checksum_valid(batch))
+/// No checksum covers the base offset. A log has no gaps, so it must be `due`, the end of the previous batch.
+fn is_intact(header: &BatchHeader, batch: &[u8], due: Offset) -> bool {
+    header.base_offset == due && header.is_checksum_valid(batch)
+}
+
+/// Returns the last leader epochs of the log with their first offsets. The last of them is `own`.
+fn epochs(view: &PartitionView, own: LeaderEpoch) -> Vec<(LeaderEpoch, Offset)> {
+    let mut all = view.log.epochs().entries().to_vec();
+    all.retain(|(epoch, _)| *epoch <= own);
+    if all.last().is_none_or(|(epoch, _)| *epoch < own) {
+        all.push((own, view.log.log_end()));
+    }
+    all.split_off(all.len().saturating_sub(MAX_EPOCHS))
 }
 
 /// Iterates over the headers of the batches in `bytes`, each with the batch's place in `bytes`.

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use millrace_cluster::Directory;
-use millrace_coordinator::{Acknowledgement, PartitionExchange, PartitionExchanged, SharePosition};
+use millrace_coordinator::{Acknowledgement, PartitionExchange, PartitionExchanged, SharePosition, Verdict};
 use millrace_metadata::Image;
 use millrace_replica::PartitionView;
 use millrace_types::acl::Operation;
@@ -14,10 +14,6 @@ use millrace_types::{ErrorCode, Offset, TopicPartition};
 use super::offer;
 use crate::api::leaders::Leaders;
 use crate::api::{Context, lookup};
-
-/// The acknowledgement types are 0 for a gap in the log, 1 to accept, 2 to release and 3 to reject.
-const TYPES: RangeInclusive<i8> = 0..=3;
-const RELEASE: i8 = 2;
 
 /// The state of one partition while a request is served.
 #[derive(Debug)]
@@ -39,6 +35,9 @@ pub(in crate::api) struct Part {
     pub(super) fetches: bool,
     /// The acknowledgements that the coordinator has not answered yet.
     pub(super) pending: Vec<Acknowledgement>,
+    /// The entry, without its offer, of the last call that had these acknowledgements. They may have taken effect, so
+    /// they are repeated even if this broker no longer leads.
+    pub(super) unanswered: Option<PartitionExchange>,
     /// Where the coordinator last said that delivery continues.
     pub(super) position: Option<SharePosition>,
     /// The error of the session's previous response.
@@ -59,6 +58,7 @@ impl Part {
             is_refused: false,
             fetches: false,
             pending: Vec::new(),
+            unanswered: None,
             position: None,
             told: ErrorCode::None,
             seen: -1,
@@ -66,9 +66,9 @@ impl Part {
     }
 
     /// Creates a partition that the request names, with its batches of acknowledgements.
-    pub(super) fn named(partition: TopicPartition, batches: &[(Offset, Offset, Vec<i8>)]) -> Self {
+    pub(super) fn named(partition: TopicPartition, batches: &[(Offset, Offset, Vec<i8>)], may_renew: bool) -> Self {
         let part = Self { is_named: true, ..Self::new(partition) };
-        match acknowledgements(batches) {
+        match acknowledgements(batches, may_renew) {
             Some(pending) => Self { pending, ..part },
             None => Self { acknowledged: ErrorCode::InvalidRequest, ..part },
         }
@@ -98,22 +98,34 @@ impl Part {
             .and_then(|view| Ok((lookup::led(&view, -1)?, view)));
         self.error = led.as_ref().err().copied().unwrap_or(ErrorCode::None);
         let Ok((leader_epoch, view)) = led else {
-            self.fail_pending(self.error);
+            if self.unanswered.is_none() {
+                self.fail_pending(self.error);
+            }
             return None;
         };
         self.seen = view.log.high_watermark();
         let (partition, log_start, acknowledgements) = (self.partition, view.log.log_start(), self.pending.clone());
-        Some((
-            view,
-            PartitionExchange { partition, leader_epoch, log_start, acknowledgements, initial: None, offer: None },
-        ))
+        let (initial, offer, epochs) = (None, None, Vec::new());
+        Some((view, PartitionExchange { partition, leader_epoch, log_start, acknowledgements, initial, offer, epochs }))
     }
 
     /// Ends the acknowledgements that have no answer yet with `error`.
     pub(super) fn fail_pending(&mut self, error: ErrorCode) {
+        self.unanswered = None;
         if !std::mem::take(&mut self.pending).is_empty() {
             self.acknowledged = error;
         }
+    }
+
+    /// Notes that `exchange` is sent to the coordinator.
+    pub(super) fn sent(&mut self, exchange: &PartitionExchange) {
+        self.unanswered = (!self.pending.is_empty()).then(|| PartitionExchange {
+            acknowledgements: self.pending.clone(),
+            initial: None,
+            offer: None,
+            epochs: Vec::new(),
+            ..*exchange
+        });
     }
 
     /// Takes the coordinator's answer.
@@ -123,6 +135,9 @@ impl Part {
         self.records =
             span.map_or_else(Bytes::new, |(first, last)| offer::cut(&self.records, *first.0.start(), *last.0.end()));
         (self.acquired, self.position) = (answer.acquired, Some(answer.position));
+        if answer.position == SharePosition::Fenced && self.fetches {
+            self.error = ErrorCode::NotLeaderOrFollower;
+        }
     }
 
     /// Whether the response should not wait any longer because of this partition. An error counts only the first time.
@@ -142,11 +157,11 @@ impl Part {
 
 /// Converts batches of acknowledgements. Returns `None` unless they ascend, and each has one known type for all of its
 /// offsets or one for each.
-fn acknowledgements(batches: &[(Offset, Offset, Vec<i8>)]) -> Option<Vec<Acknowledgement>> {
+fn acknowledgements(batches: &[(Offset, Offset, Vec<i8>)], may_renew: bool) -> Option<Vec<Acknowledgement>> {
     let mut all: Vec<Acknowledgement> = Vec::new();
     let mut end = 0;
     for (first, last, types) in batches {
-        if *first < end || last < first || !types.iter().all(|kind| TYPES.contains(kind)) {
+        if *first < end || last < first {
             return None;
         }
         end = last.checked_add(1)?;
@@ -156,10 +171,17 @@ fn acknowledgements(batches: &[(Offset, Offset, Vec<i8>)]) -> Option<Vec<Acknowl
             _ => return None,
         };
         for (at, kind) in (0..).zip(types) {
-            let (from, releases) = (first + at * each, *kind == RELEASE);
-            let joined = all.pop_if(|previous| previous.releases == releases && previous.offsets.end() + 1 == from);
+            let verdict = match kind {
+                // These are a gap in the log, an accepted record and a rejected one.
+                0 | 1 | 3 => Verdict::Finish,
+                2 => Verdict::Release,
+                4 if may_renew => Verdict::Renew,
+                _ => return None,
+            };
+            let from = first + at * each;
+            let joined = all.pop_if(|previous| previous.verdict == verdict && previous.offsets.end() + 1 == from);
             let start = joined.map_or(from, |previous| *previous.offsets.start());
-            all.push(Acknowledgement { offsets: start..=from + each - 1, releases });
+            all.push(Acknowledgement { offsets: start..=from + each - 1, verdict });
         }
     }
     Some(all)

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use kafka_protocol::protocol::StrBytes;
-use millrace_cluster::Directory;
 use millrace_cluster::calls::RoutedCall;
-use millrace_coordinator::{MAX_SHARE_MEMBER_ID, Refusal, ShareCall};
+use millrace_coordinator::{MAX_SHARE_MEMBER_ID, Refusal, ShareCall, ShareOrigin};
+use millrace_replica::ConnectionId;
 use millrace_types::acl::Operation;
 use millrace_types::{ErrorCode, Offset, TopicPartition};
 
@@ -16,6 +16,7 @@ use crate::api::access::Resource;
 use crate::api::{Context, Outbox, groups};
 use crate::call::Call;
 use crate::connection_state::{ConnectionState, ShareSession, ShareSessionKey};
+use crate::front_state::FrontState;
 
 /// The session epoch that opens a session.
 const OPEN: i32 = 0;
@@ -33,6 +34,8 @@ pub(in crate::api) struct Request {
     pub(in crate::api) group: Option<StrBytes>,
     pub(in crate::api) member: Option<StrBytes>,
     pub(in crate::api) epoch: i32,
+    /// Whether the acknowledgements may renew locks (KIP-1222).
+    pub(in crate::api) renews: bool,
     pub(in crate::api) named: Vec<Named>,
     pub(in crate::api) forgotten: Vec<TopicPartition>,
 }
@@ -40,6 +43,7 @@ pub(in crate::api) struct Request {
 /// A request whose session is in order.
 pub(super) struct Opened {
     pub(super) key: ShareSessionKey,
+    pub(super) origin: ShareOrigin,
     pub(super) closes: bool,
     pub(super) parts: Vec<Part>,
 }
@@ -64,7 +68,8 @@ pub(super) fn open(cx: &mut Context<'_>, request: Request, is_fetch: bool) -> Re
             return Err(invalid("The first request of a share session cannot acknowledge records."));
         }
         sessions.remove(&key);
-        sessions.insert(key.clone(), ShareSession::open(&cx.shared.share_sessions, cx.settings.max_share_sessions)?);
+        let session = ShareSession::open(&cx.shared.share_sessions, cx.settings.max_share_sessions, cx.out.token())?;
+        sessions.insert(key.clone(), session);
     }
     let session = sessions.get_mut(&key).ok_or(ErrorCode::ShareSessionNotFound)?;
     if request.epoch != OPEN && !closes {
@@ -82,19 +87,26 @@ pub(super) fn open(cx: &mut Context<'_>, request: Request, is_fetch: bool) -> Re
         named.keys().for_each(|partition| _ = session.partitions.entry(*partition).or_default());
         request.forgotten.iter().for_each(|partition| _ = session.partitions.remove(partition));
     }
-    let mut parts: BTreeMap<_, _> = named.into_iter().map(|(at, batches)| (at, Part::named(at, &batches))).collect();
+    let part = |(at, batches): (_, Vec<_>)| (at, Part::named(at, &batches, request.renews));
+    let mut parts: BTreeMap<_, _> = named.into_iter().map(part).collect();
     for (partition, last) in session.partitions.iter().filter(|_| is_fetch || closes) {
         let part = parts.entry(*partition).or_insert_with(|| Part::new(*partition));
         (part.fetches, part.position, part.told) = (!closes, last.position, last.error);
     }
-    // Each request begins with another partition, so that a busy one cannot starve the others.
+    // Each fetch begins with another partition, so that a busy one cannot starve the others.
     let mut parts: Vec<Part> = parts.into_values().collect();
-    let turn = usize::try_from(request.epoch).ok().and_then(|epoch| epoch.checked_rem(parts.len()));
+    let turn = session.fetches.checked_rem(parts.len());
     parts.rotate_left(turn.unwrap_or(0));
+    session.fetches = session.fetches.wrapping_add(usize::from(is_fetch));
+    let origin = origin(cx.shared, cx.connection.id, session);
     if closes {
         sessions.remove(&key);
     }
-    Ok(Opened { key, closes, parts })
+    Ok(Opened { key, origin, closes, parts })
+}
+
+fn origin(shared: &FrontState, connection: ConnectionId, session: &ShareSession) -> ShareOrigin {
+    ShareOrigin { process: shared.process, connection: connection.0, response: session.response, is_repeat: false }
 }
 
 /// Wraps a call to the coordinator of `group`.
@@ -104,12 +116,13 @@ pub(super) fn to_coordinator(group: &Arc<str>, call: &ShareCall) -> Call {
 
 /// Ends the share sessions of a closed connection, and releases the records that their members hold. If such a call is
 /// lost, the records are released when their locks expire.
-pub(crate) fn close_share_sessions(directory: &Directory, connection: &mut ConnectionState, out: &mut Outbox) {
+pub(crate) fn close_share_sessions(shared: &FrontState, connection: &mut ConnectionState, out: &mut Outbox) {
     for ((group, member), session) in std::mem::take(&mut connection.share_sessions) {
+        let (directory, origin) = (&shared.directory, Some(origin(shared, connection.id, &session)));
         let image = directory.image();
         let led = |at: &TopicPartition| Part::new(*at).survey(directory, &image).map(|(_, exchange)| exchange);
         let partitions = session.partitions.keys().filter_map(led).collect();
-        let call = ShareCall::Exchange { member, max_records: 0, closes: true, partitions };
+        let call = ShareCall::Exchange { member, origin, max_records: 0, is_exact: false, closes: true, partitions };
         let token = out.token();
         out.calls.push((token, to_coordinator(&group, &call)));
     }

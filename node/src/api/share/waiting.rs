@@ -12,7 +12,7 @@
 use std::time::Duration;
 
 use millrace_cluster::calls::RoutedAnswer;
-use millrace_coordinator::{PartitionExchange, Refusal, ShareAnswer, ShareCall, SharePosition};
+use millrace_coordinator::{PartitionExchange, Refusal, ShareAnswer, ShareCall, ShareOrigin, SharePosition};
 use millrace_types::{ErrorCode, Instant, TopicPartition};
 
 use super::offer::{Offers, Reading};
@@ -29,7 +29,10 @@ const RETRY: Duration = Duration::from_millis(100);
 /// How long acknowledgements are repeated. It covers the election of a coordinator, and is well below the clients'
 /// request timeout.
 const PATIENCE: Duration = Duration::from_secs(10);
-/// How many calls a fetch may make after its wait has ended. A new group needs two before it gets records.
+/// The longest wait of a fetch whose member must acknowledge other records first. Clients send nothing else over the
+/// connection while the fetch waits.
+const WITHHELD_WAIT: Duration = Duration::from_millis(20);
+/// How many calls a fetch may make after its wait has ended. A new leader needs two before it gets records.
 const MAX_LATE_CALLS: u32 = 3;
 /// How often records are loaded into the page cache for one call. The pages can be evicted before they are read.
 const MAX_WARM_ROUNDS: u32 = 3;
@@ -39,6 +42,8 @@ const MAX_WARM_ROUNDS: u32 = 3;
 pub(in crate::api) struct Wanted {
     /// This is 0 if the client is over its quota. The request then only acknowledges records.
     pub(in crate::api) max_records: i32,
+    /// Whether `max_records` also cuts a batch (KIP-1206).
+    pub(in crate::api) is_exact: bool,
     pub(in crate::api) min_bytes: usize,
     pub(in crate::api) max_bytes: usize,
     pub(in crate::api) deadline: Instant,
@@ -56,7 +61,7 @@ pub(in crate::api) fn serve(
     wanted: Option<Wanted>,
     respond: Respond,
 ) -> Result<Step, WireError> {
-    let Opened { key, closes, parts } = match session::open(cx, request, wanted.is_some()) {
+    let Opened { key, origin, closes, parts } = match session::open(cx, request, wanted.is_some()) {
         Ok(opened) => opened,
         Err(refusal) => {
             let is_full = refusal.error == ErrorCode::ShareSessionLimitReached;
@@ -75,6 +80,7 @@ pub(in crate::api) fn serve(
         reading: Reading::of(&cx.image(), &key.0, cx.now),
         wanted: wanted.filter(|wanted| wanted.max_records > 0 && parts.iter().any(|part| part.fetches)),
         key,
+        origin,
         parts,
         respond,
         closes,
@@ -114,6 +120,7 @@ impl Waiting for NoRoom {
 
 struct Sharing {
     key: ShareSessionKey,
+    origin: ShareOrigin,
     parts: Vec<Part>,
     reading: Reading,
     /// `None` if the request fetches nothing.
@@ -169,14 +176,10 @@ impl Sharing {
             }
         }
         exchanges.retain(|(_, one)| {
-            self.asks_all || !one.acknowledgements.is_empty() || one.initial.is_some() || one.offer.is_some()
+            self.asks_all || !one.acknowledgements.is_empty() || !one.epochs.is_empty() || one.offer.is_some()
         });
         if !exchanges.is_empty() {
-            let (indexes, partitions) = exchanges.into_iter().unzip();
-            let (member, max_records) = (self.key.1.clone(), self.wanted.map_or(0, |wanted| wanted.max_records));
-            let call = ShareCall::Exchange { member, max_records, closes: self.closes, partitions };
-            self.stage = Stage::Calling(cx.call(to_coordinator(&self.key.0, &call)), indexes);
-            (self.wait, self.warm_rounds) = (None, 0);
+            self.call(cx, exchanges);
             self.late_calls += u32::from(until.is_none());
             return Ok(Resume::Wait);
         }
@@ -187,8 +190,21 @@ impl Sharing {
         Ok(Resume::Wait)
     }
 
-    /// Returns the index and the entry for a call of each partition that this broker leads. The entries have offers if
-    /// the request fetches and `may_offer`.
+    /// Sends the entries of the partitions with these indexes to the coordinator.
+    fn call(&mut self, cx: &mut Context<'_>, exchanges: Vec<(usize, PartitionExchange)>) {
+        for (at, exchange) in &exchanges {
+            self.parts.get_mut(*at).into_iter().for_each(|part| part.sent(exchange));
+        }
+        let (indexes, partitions) = exchanges.into_iter().unzip();
+        let (max_records, is_exact) = self.wanted.map_or((0, false), |wanted| (wanted.max_records, wanted.is_exact));
+        let (member, origin, closes) = (self.key.1.clone(), Some(self.origin), self.closes);
+        let call = ShareCall::Exchange { member, origin, max_records, is_exact, closes, partitions };
+        self.stage = Stage::Calling(cx.call(to_coordinator(&self.key.0, &call)), indexes);
+        (self.wait, self.warm_rounds) = (None, 0);
+    }
+
+    /// Returns the index and the entry for a call of each partition that this broker leads, or whose acknowledgements
+    /// it repeats. The entries have offers if the request fetches and `may_offer`.
     fn read(&mut self, cx: &mut Context<'_>, may_offer: bool) -> (Vec<(usize, PartitionExchange)>, Option<Offers>) {
         let image = cx.image();
         let mut offers = self.wanted.filter(|_| may_offer).map(|wanted| Offers::new(self.reading, &wanted));
@@ -197,7 +213,10 @@ impl Sharing {
             if !part.is_permitted(cx, &image) {
                 continue;
             }
-            let Some((view, mut exchange)) = part.survey(cx.directory, &image) else { continue };
+            let Some((view, mut exchange)) = part.survey(cx.directory, &image) else {
+                exchanges.extend(part.unanswered.clone().map(|exchange| (at, exchange)));
+                continue;
+            };
             if let Some(offers) = offers.as_mut().filter(|_| part.fetches) {
                 offers.add(&view, part, &mut exchange);
             }
@@ -209,7 +228,9 @@ impl Sharing {
     /// Watches the logs for new records, and asks the coordinator to report released ones.
     fn await_records(&mut self, cx: &mut Context<'_>, until: Instant) {
         self.stage = Stage::Idle;
-        let readable = self.parts.iter().filter(|part| part.fetches && part.error == ErrorCode::None);
+        let readable = self.parts.iter().filter(|part| {
+            part.fetches && part.error == ErrorCode::None && part.position != Some(SharePosition::Withheld)
+        });
         for part in readable.clone().filter(|part| part.position != Some(SharePosition::Blocked)) {
             cx.watch(part.partition, part.seen);
         }
@@ -232,12 +253,18 @@ impl Sharing {
                 part.exchanged(result);
             }
         }
+        let is_withheld = self.parts.iter().any(|part| part.position == Some(SharePosition::Withheld));
+        if let Some(wanted) = self.wanted.as_mut().filter(|_| is_withheld) {
+            wanted.deadline = wanted.deadline.min(cx.now.instant.after(WITHHELD_WAIT));
+        }
         if self.wanted.is_none() || self.parts.iter().any(Part::has_result) { self.finish(cx) } else { self.go_on(cx) }
     }
 
     /// Pauses after a failed call, or responds if no time is left for another one.
     fn failed(&mut self, cx: &mut Context<'_>, error: ErrorCode) -> Result<Resume, WireError> {
-        let (now, is_gone) = (cx.now.instant, error == ErrorCode::GroupIdNotFound);
+        // A coordinator that cannot renew locks refuses such a call as invalid.
+        let (now, is_gone) = (cx.now.instant, matches!(error, ErrorCode::GroupIdNotFound | ErrorCode::InvalidRequest));
+        self.origin.is_repeat = true;
         if is_gone || now >= self.patience {
             let error = if is_gone { ErrorCode::InvalidRecordState } else { ErrorCode::CoordinatorNotAvailable };
             self.parts.iter_mut().for_each(|part| part.fail_pending(error));
@@ -255,6 +282,9 @@ impl Sharing {
 
     fn finish(&mut self, cx: &mut Context<'_>) -> Result<Resume, WireError> {
         if let Some(session) = cx.connection.share_sessions.get_mut(&self.key) {
+            if self.parts.iter().any(|part| !part.acquired.is_empty()) {
+                session.response = cx.out.token();
+            }
             for part in self.parts.iter().filter(|part| part.fetches) {
                 session
                     .partitions

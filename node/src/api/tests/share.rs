@@ -1,5 +1,8 @@
 //! Tests of `ShareFetch` and `ShareAcknowledge` over the wire, with real replicas and the real logic of a coordinator.
 
+mod faults;
+mod version_2;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -37,6 +40,8 @@ struct Scene {
     callers: Vec<ReplyTo>,
     /// The error with which calls to the coordinator fail.
     failure: Option<ErrorCode>,
+    /// Whether the coordinator's answers are lost after its calls have taken effect.
+    loses_answers: bool,
 }
 
 /// The acquired records of all partitions, as first offset, last offset and delivery count.
@@ -72,7 +77,7 @@ impl Scene {
             let join = ShareHeartbeat { group: "g".into(), member_id: member.into(), topics, ..Default::default() };
             shard.handle(world.now, 0, GroupRequest::Share(ShareRequest::Heartbeat(join)), &mut Outcome::default());
         }
-        Self { world, shard, topic, sessions, callers: Vec::new(), failure: None }
+        Self { world, shard, topic, sessions, callers: Vec::new(), failure: None, loses_answers: false }
     }
 
     /// Lets the coordinator answer its calls and handle its deadlines, until nothing is left to do.
@@ -92,7 +97,8 @@ impl Scene {
                 _ => {}
             }
             for (token, response) in out.replies {
-                self.world.answer(self.callers[token as usize], Answer::Group(response));
+                let lost = self.loses_answers.then_some(Answer::Gone(ErrorCode::NetworkException));
+                self.world.answer(self.callers[token as usize], lost.unwrap_or(Answer::Group(response)));
             }
             self.world.run();
         }
@@ -119,6 +125,16 @@ impl Scene {
 
     /// Sends a fetch that waits 500 ms, after `change` has edited it. The first one of a session names both partitions.
     fn send(&mut self, member: &'static str, change: impl FnOnce(&mut ShareFetchRequest)) {
+        let (connection, request) = self.fetch_request(member, change);
+        self.world.send(connection, 1, 0, &request);
+        self.coordinate();
+    }
+
+    fn fetch_request(
+        &mut self,
+        member: &'static str,
+        change: impl FnOnce(&mut ShareFetchRequest),
+    ) -> (ConnectionId, ShareFetchRequest) {
         let (connection, epoch) = self.next(member);
         let partitions = [0, 1].map(|number| FetchPartition::default().with_partition_index(number));
         let topic = FetchTopic::default().with_topic_id(self.topic.0).with_partitions(partitions.into());
@@ -129,8 +145,7 @@ impl Scene {
             .with_topics((epoch == 0).then_some(topic).into_iter().collect());
         (request.max_wait_ms, request.min_bytes, request.max_records) = (500, 1, 100);
         change(&mut request);
-        self.world.send(connection, 1, 0, &request);
-        self.coordinate();
+        (connection, request)
     }
 
     fn received(&mut self, member: &str) -> Option<ShareFetchResponse> {
@@ -143,7 +158,12 @@ impl Scene {
         self.received(member).expect("a response")
     }
 
-    fn send_acknowledgement(&mut self, member: &'static str, (first, last): (Offset, Offset), types: &[i8]) {
+    fn acknowledge_request(
+        &mut self,
+        member: &'static str,
+        (first, last): (Offset, Offset),
+        types: &[i8],
+    ) -> (ConnectionId, ShareAcknowledgeRequest) {
         let (connection, epoch) = self.next(member);
         let batch = AcknowledgementBatch::default().with_first_offset(first).with_last_offset(last);
         let partition = AcknowledgePartition::default()
@@ -155,6 +175,11 @@ impl Scene {
             .with_topics(vec![
                 AcknowledgeTopic::default().with_topic_id(self.topic.0).with_partitions(vec![partition]),
             ]);
+        (connection, request)
+    }
+
+    fn send_acknowledgement(&mut self, member: &'static str, offsets: (Offset, Offset), types: &[i8]) {
+        let (connection, request) = self.acknowledge_request(member, offsets, types);
         self.world.send(connection, 1, 0, &request);
         self.coordinate();
     }
@@ -317,9 +342,10 @@ fn only_offsets_that_compaction_has_left_are_acquired() {
 }
 
 #[test]
-fn a_corrupt_header_skips_no_record() {
-    // The bits add 4 to the base offset, add 4 to the last offset, and mark the batch as a control batch.
-    for (position, bit) in [(7, 2), (26, 2), (22, 5)] {
+fn a_corrupt_batch_is_neither_delivered_nor_skipped() {
+    // The bits add 4 to the base offset, add 4 to the last offset, mark the batch as a control batch, and change
+    // the record's value.
+    for (position, bit) in [(7, 2), (26, 2), (22, 5), (batch(&["x"]).len() as u64 - 2, 0)] {
         let mut scene = Scene::new(&[EARLIEST]);
         (0..8).for_each(|_| scene.produce(0, &["x"]));
         let file = partition_dir(TopicPartition::new(scene.topic, 0)).join(format!("{:020}.log", 0));

@@ -51,10 +51,11 @@ fn response(world: &World, key: ApiKey, version: i16, bits: &[u8]) -> Option<Fra
     None
 }
 
-/// Returns the decoded body as text, or `None` for an old version that the codec does not have.
+/// Returns the decoded body as text, or `None` for a version that the codec does not have.
 fn decoded(key: ApiKey, version: i16, frame: &Frame) -> Option<String> {
     let mut body = frame.to_bytes().slice(frame.chunks()[0].len()..);
-    (version >= key.valid_versions().min)
+    (key.valid_versions().min..=key.valid_versions().max)
+        .contains(&version)
         .then(|| format!("{:?}", ResponseKind::decode(key, &mut body, version).unwrap()))
 }
 

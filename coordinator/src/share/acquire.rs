@@ -1,0 +1,155 @@
+//! Selects the records of an offer that a member gets.
+//!
+//! A record that crashes its consumer fails the deliveries of all records that come with it. They would all reach the
+//! delivery limit together. So records that have used up half of their deliveries are *suspect*: they come apart from
+//! all others and in ever smaller portions, and a record's last delivery has no other record.
+
+use millrace_mutation::mutation;
+use millrace_types::Offset;
+
+use super::delivery::{Delivery, Lock, Offsets, Run};
+use crate::request::share::Offer;
+
+/// The records that a member still wants in one call, from all of its partitions.
+#[derive(Debug)]
+pub(super) struct Demand {
+    pub(super) lock: Lock,
+    /// The number of records. It is checked only between batches, because the member gets whole batches anyway.
+    pub(super) wanted: i64,
+    /// Whether `wanted` also cuts a batch.
+    pub(super) is_exact: bool,
+    /// Whether the call has acquired records already.
+    pub(super) has_records: bool,
+    /// Whether the member holds suspect records from earlier calls. It then gets no last delivery. A client that
+    /// fetches ahead would lose that record when one of the others crashes it.
+    pub(super) holds_suspects: bool,
+    pub(super) delivery_limit: i16,
+}
+
+/// The number of failed deliveries from which a record is suspect.
+fn suspect_from(limit: i16) -> i16 {
+    (limit - limit / 2).max(2).min(limit - 1).max(1)
+}
+
+/// Whether a record that has been delivered `count` times is kept apart from the others (share groups S7).
+#[mutation(DeliverSuspectsTogether => false)]
+fn is_suspect(count: i16, limit: i16) -> bool {
+    count >= suspect_from(limit)
+}
+
+/// Whether the next delivery of `run` is its last one.
+fn is_last(run: &Run, limit: i16) -> bool {
+    run.lock.is_none() && run.count >= limit - 1 && is_suspect(run.count, limit)
+}
+
+/// An offer is used only if it begins at or before the first record that waits for delivery (share groups S3). Taking a
+/// later offer would pass over records that the leader has not read.
+#[mutation(TakeOfferBehindPosition => true)]
+fn leaves_nothing_out(offer: &Offer, position: Offset) -> bool {
+    offer.from <= position
+}
+
+impl Demand {
+    /// How many of `size` consecutive records of one batch the member takes.
+    fn of_batch(&self, size: i64) -> i64 {
+        if self.is_exact { size.min(self.wanted).max(0) } else { size }
+    }
+
+    /// Takes the first records of a suspect `run` that lie below `end`. The call then acquires nothing else.
+    fn take_suspects(&mut self, run: &Run, end: Offset) -> Option<Run> {
+        let is_last = is_last(run, self.delivery_limit);
+        if self.has_records || self.wanted <= 0 || end <= run.first || (is_last && self.holds_suspects) {
+            return None;
+        }
+        let halvings = (run.count - suspect_from(self.delivery_limit) + 1).min(62);
+        let size = if is_last { 1 } else { (run.len() >> halvings).clamp(1, self.wanted) };
+        self.wanted = 0;
+        Some(run.part(run.first, (run.first + size).min(end) - 1))
+    }
+}
+
+impl Delivery {
+    /// Whether a record waits for its last delivery.
+    pub(super) fn has_last_delivery(&self, limit: i16) -> bool {
+        self.runs.iter().any(|run| is_last(run, limit))
+    }
+
+    /// Whether `member` holds records that were suspect when it acquired them.
+    pub(super) fn has_given_suspects(&self, member: &str, limit: i16) -> bool {
+        let is_held = |run: &Run| run.lock.as_ref().is_some_and(|lock| &*lock.owner == member);
+        self.runs.iter().any(|run| is_held(run) && is_suspect(run.count - 1, limit))
+    }
+
+    /// Whether the member must acknowledge other records before it gets the next one.
+    pub(super) fn withholds(&self, demand: &Demand) -> bool {
+        let next = || self.runs.iter().find(|run| run.lock.is_none());
+        demand.holds_suspects && next().is_some_and(|run| is_last(run, demand.delivery_limit))
+    }
+
+    /// Locks records of `offer`, the lowest offsets first, and returns them with their delivery counts. At most
+    /// `max_locks` records are in flight afterwards.
+    pub(super) fn acquire(&mut self, offer: &Offer, demand: &mut Demand, max_locks: i64) -> Vec<(Offsets, i16)> {
+        if !leaves_nothing_out(offer, self.first_available().unwrap_or(self.next)) {
+            return Vec::new();
+        }
+        self.edit(&holes(offer), |run, _| run.lock.is_some().then_some(run));
+        let suspect = self.runs.iter().find(|run| run.lock.is_none() && is_suspect(run.count, demand.delivery_limit));
+        let taken = match suspect.cloned() {
+            Some(run) if Some(run.first) == self.first_available() => {
+                demand.take_suspects(&run, offer.to).into_iter().collect()
+            }
+            other => self.take_batches(offer, other.map_or(Offset::MAX, |run| run.first), demand, max_locks),
+        };
+        demand.has_records |= !taken.is_empty();
+        let spans: Vec<Offsets> = taken.iter().map(|run| run.first..=run.last).collect();
+        let locked = |run: Run| Run { count: run.count.saturating_add(1), lock: Some(demand.lock.clone()), ..run };
+        self.edit(&spans, |run, _| Some(locked(run)));
+        taken.into_iter().map(|run| (run.first..=run.last, run.count.saturating_add(1))).collect()
+    }
+
+    /// Selects available and new records below `end`. The new ones become available runs.
+    fn take_batches(&mut self, offer: &Offer, end: Offset, demand: &mut Demand, max_locks: i64) -> Vec<Run> {
+        let mut taken = Self::default();
+        let (mut room, mut reached) = (max_locks - self.in_flight(), offer.to);
+        for batch in &offer.batches {
+            let (first, last) = (*batch.start(), *batch.end());
+            if demand.wanted <= 0 {
+                reached = first;
+                break;
+            }
+            for run in self.overlapping(batch).filter(|run| run.lock.is_none() && run.first < end) {
+                let run = run.part(first, last);
+                let size = demand.of_batch(run.len());
+                demand.wanted -= size;
+                if size > 0 {
+                    taken.push(run.part(run.first, run.first + size - 1));
+                }
+            }
+            let first = first.max(self.next);
+            let size = (last - first + 1).max(0);
+            let asked = if last < end { demand.of_batch(size) } else { 0 };
+            // A batch is cut at the limit of locks only if the member would otherwise get nothing.
+            let fresh = if asked <= room || taken.runs.is_empty() { asked.min(room.max(0)) } else { 0 };
+            if fresh > 0 {
+                let run = Run { first, last: first + fresh - 1, count: 0, lock: None };
+                taken.push(run.clone());
+                self.pass(run.last + 1);
+                self.runs.push(run);
+                (room, demand.wanted) = (room - fresh, demand.wanted - fresh);
+            }
+            if fresh < size || last >= end {
+                reached = first;
+                break;
+            }
+        }
+        self.pass(reached);
+        taken.runs
+    }
+}
+
+/// Returns the offsets of `offer` that are in none of its batches.
+fn holes(offer: &Offer) -> Vec<Offsets> {
+    let starts = std::iter::once(offer.from).chain(offer.batches.iter().map(|batch| batch.end() + 1));
+    let ends = offer.batches.iter().map(|batch| *batch.start()).chain([offer.to]);
+    starts.zip(ends).filter(|(start, end)| start < end).map(|(start, end)| start..=end - 1).collect()
+}

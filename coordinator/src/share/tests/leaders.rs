@@ -1,0 +1,99 @@
+//! Stories about leaders whose logs differ.
+
+use millrace_types::{ErrorCode, LeaderEpoch, Offset};
+
+use super::stage::{ACCEPT, Stage, offer, plain, thirty};
+use crate::*;
+
+type Epochs = &'static [(LeaderEpoch, Offset)];
+
+/// Returns a group that has accepted the offsets 0 to 29 of a log with these epochs.
+fn after_thirty(epochs: Epochs) -> Stage {
+    let mut stage = Stage::new(|config| config.share.session_timeout *= 10);
+    stage.epochs = epochs.to_vec();
+    stage.fetch("a", 100, thirty());
+    assert_eq!(stage.acknowledge("a", &[(0, 29, ACCEPT)]), ErrorCode::None);
+    stage.restart();
+    stage
+}
+
+fn forty() -> PartitionExchange {
+    offer(0, 40, &[0..=39])
+}
+
+#[test]
+pub(super) fn a_group_goes_back_to_where_the_logs_differ() {
+    let cases: [(Epochs, Epochs, Offset); 7] = [
+        // Nothing is lost, also if the previous leader has committed nothing.
+        (&[(1, 0)], &[(1, 0), (2, 30)], 30),
+        (&[(1, 0), (2, 30)], &[(1, 0), (3, 35)], 30),
+        (&[(1, 0)], &[(1, 0), (1 << 20, 12)], 12),
+        (&[(1, 0)], &[(1 << 20, 0)], 0),
+        // The survivor has records that were never committed.
+        (&[(1, 0), (2, 10), (3, 20)], &[(1, 0), (1 << 20, 25)], 10),
+        (&[(1, 0), (3, 20)], &[(1, 0), (2, 15), (1 << 20, 25)], 15),
+        // The only replica was restored, and has begun the same epoch again.
+        (&[(1, 0), (2, 10)], &[(1, 0), (2, 10)], 10),
+    ];
+    for (old, new, first) in cases {
+        let mut stage = after_thirty(old);
+        (stage.epochs, stage.origin.process) = (new.to_vec(), 2);
+        assert_eq!(stage.fetch("a", 100, forty()), [(first, 39, 1)], "{old:?} {new:?}");
+    }
+}
+
+#[test]
+pub(super) fn a_deposed_leader_changes_nothing() {
+    let mut stage = after_thirty(&[(1, 0)]);
+    stage.epochs = vec![(1, 0), (2, 20)];
+    assert_eq!(stage.fetch("a", 100, thirty()), [(20, 29, 1)]);
+    stage.epochs.pop();
+    let result = stage.call("a", (100, false), PartitionExchange { log_start: 35, ..forty() });
+    assert_eq!((result.acquired, result.position), (vec![], SharePosition::Fenced));
+    assert_eq!(stage.acknowledge("a", &[(20, 29, ACCEPT)]), ErrorCode::NotLeaderOrFollower);
+    assert_eq!(stage.acknowledge("a", &[(0, 19, ACCEPT)]), ErrorCode::None, "it may repeat its earlier call");
+    assert_eq!(stage.start(), 20);
+}
+
+#[test]
+fn a_log_that_begins_again_with_a_lower_epoch_is_followed_when_the_old_leader_stays_silent() {
+    let mut stage = after_thirty(&[(1, 0), (5, 20)]);
+    let old = std::mem::replace(&mut stage.epochs, vec![(1, 0)]);
+    assert_eq!(stage.fetch("a", 100, forty()), []);
+    stage.pass(30_000);
+    let new = std::mem::replace(&mut stage.epochs, old);
+    stage.call("a", (0, false), plain());
+    stage.epochs = new;
+    assert_eq!(stage.fetch("a", 100, forty()), []);
+    stage.pass(30_000);
+    assert_eq!(stage.fetch("a", 100, forty()), [(0, 39, 1)]);
+}
+
+#[test]
+fn an_administrators_offset_refers_to_the_log_of_its_time() {
+    for (epoch, first) in [(1, 5), (2, 25), (0, 25)] {
+        let mut stage = after_thirty(&[(1, 0)]);
+        assert!(stage.beat("a", -1).is_ok() && stage.beat("b", -1).is_ok());
+        stage.share(ShareRequest::AlterOffsets("g".into(), vec![("t".into(), vec![(0, 25, epoch)])]));
+        assert!(stage.beat("a", 0).is_ok());
+        stage.epochs.push((2, 5));
+        assert_eq!(stage.fetch("a", 100, forty()), [(first, 39, 1)]);
+    }
+}
+
+#[test]
+fn a_leader_without_an_origin_is_served_and_its_successor_is_asked_for_its_epochs() {
+    let mut stage = Stage::new(|_| {});
+    let mut call = |origin, leader_epoch| {
+        let partitions = vec![PartitionExchange { leader_epoch, epochs: Vec::new(), ..thirty() }];
+        let member = "a".into();
+        let call = ShareCall::Exchange { member, origin, max_records: 1, is_exact: false, closes: false, partitions };
+        stage.exchange(&call).remove(0)
+    };
+    assert_eq!(call(None, 1).acquired, [(0..=9, 1)]);
+    assert_eq!(call(None, 1).acquired, [(10..=19, 1)]);
+    let origin = ShareOrigin { process: 1, connection: 1, response: 1, is_repeat: false };
+    assert_eq!(call(Some(origin), 2).position, SharePosition::Unverified);
+    stage.epochs.push((2, 0));
+    assert_eq!(stage.fetch("a", 1, thirty()), [(0, 9, 1)]);
+}
