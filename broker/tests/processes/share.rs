@@ -1,38 +1,41 @@
 //! A share group on three broker processes that are killed in turn. `MILLRACE_KILL_ROUNDS` sets the number of kills.
 
 use std::collections::BTreeSet;
+use std::io::Write;
 
 use kafka_protocol::messages::alter_share_group_offsets_request::{
     AlterShareGroupOffsetsRequestPartition, AlterShareGroupOffsetsRequestTopic,
+};
+use kafka_protocol::messages::describe_share_group_offsets_request::{
+    DescribeShareGroupOffsetsRequestGroup, DescribeShareGroupOffsetsRequestTopic,
 };
 use kafka_protocol::messages::share_acknowledge_request::{
     AcknowledgePartition, AcknowledgeTopic, AcknowledgementBatch,
 };
 use kafka_protocol::messages::share_fetch_request::{FetchPartition, FetchTopic};
 use kafka_protocol::messages::{
-    AlterShareGroupOffsetsRequest, FindCoordinatorRequest, GroupId, ShareAcknowledgeRequest, ShareFetchRequest,
-    ShareGroupHeartbeatRequest, TopicName,
+    AlterShareGroupOffsetsRequest, DescribeShareGroupOffsetsRequest, FindCoordinatorRequest, GroupId,
+    ShareAcknowledgeRequest, ShareFetchRequest, ShareGroupHeartbeatRequest, TopicName,
 };
 use uuid::Uuid;
 
 use crate::common::cluster::{Cluster, SharedTopic};
 use crate::common::numbers::setting;
-use crate::common::{Client, program, text, until};
+use crate::common::{Client, frame, program, text, until};
 
 const PARTITIONS: i32 = 3;
 const ACCEPT: i8 = 1;
 const RELEASE: i8 = 2;
 
 /// Opens a share session on the leader of `partition`, and fetches one batch. Accepts its first offset and releases the
-/// others. Adds that offset to `sent`, and returns it if the broker has confirmed it.
-fn accept_one(leader: &mut Client, topic: Uuid, partition: i32, sent: &mut BTreeSet<(i32, i64)>) -> Option<i64> {
+/// others. Returns that offset if the broker has confirmed it.
+fn accept_one(leader: &mut Client, topic: Uuid, partition: i32) -> Option<i64> {
     let (group, member) = (Some(GroupId(text("g"))), Some(text("m")));
     let wanted = vec![FetchPartition::default().with_partition_index(partition)];
     let fetch = ShareFetchRequest::default().with_group_id(group.clone()).with_member_id(member.clone());
     let fetch = fetch.with_topics(vec![FetchTopic::default().with_topic_id(topic).with_partitions(wanted)]);
     let response = leader.call(&fetch.with_max_records(1).with_max_wait_ms(100), 1);
     let acquired = response.responses.first()?.partitions[0].acquired_records.first()?;
-    sent.insert((partition, acquired.first_offset));
     let types = (acquired.first_offset..=acquired.last_offset)
         .map(|at| if at == acquired.first_offset { ACCEPT } else { RELEASE });
     let batch =
@@ -46,6 +49,25 @@ fn accept_one(leader: &mut Client, topic: Uuid, partition: i32, sent: &mut BTree
     (leader.call(&close, 1).responses[0].partitions[0].error_code == 0).then_some(acquired.first_offset)
 }
 
+fn coordinator(cluster: &Cluster) -> Option<Client> {
+    let found = cluster.broker(1).connect().call(&FindCoordinatorRequest::default().with_key(text("g")), 3);
+    Some(cluster.broker(usize::try_from(found.node_id.0).ok().filter(|id| *id > 0)?).connect())
+}
+
+/// Returns the lag of `partition` if it is known. The codec lacks version 1 of the request, which has the same fields.
+fn lag(cluster: &Cluster, partition: i32) -> Option<i64> {
+    let topic = DescribeShareGroupOffsetsRequestTopic::default().with_topic_name(TopicName(text("t")));
+    let group = DescribeShareGroupOffsetsRequestGroup::default().with_group_id(GroupId(text("g")));
+    let group = group.with_topics(Some(vec![topic.with_partitions(vec![partition])]));
+    let mut request = frame(&DescribeShareGroupOffsetsRequest::default().with_groups(vec![group]), 0, 1).to_vec();
+    request[7] = 1;
+    let mut coordinator = coordinator(cluster)?;
+    coordinator.stream.write_all(&request).ok()?;
+    // The lag is followed by two empty errors and the ends of four structs.
+    let response = coordinator.receive_frame()?;
+    Some(i64::from_be_bytes(*response.strip_suffix(&[0; 10])?.last_chunk()?)).filter(|lag| *lag >= 0)
+}
+
 /// Creates the group at offset 0 with one member, and returns the id of the topic.
 fn join(cluster: &Cluster) -> Uuid {
     let start = |partition| AlterShareGroupOffsetsRequestPartition::default().with_partition_index(partition);
@@ -55,8 +77,7 @@ fn join(cluster: &Cluster) -> Uuid {
     let beat = ShareGroupHeartbeatRequest::default().with_group_id(GroupId(text("g"))).with_member_id(text("m"));
     let beat = beat.with_subscribed_topic_names(Some(vec![TopicName(text("t"))]));
     until("the member has joined", || {
-        let found = cluster.broker(1).connect().call(&FindCoordinatorRequest::default().with_key(text("g")), 3);
-        let mut coordinator = cluster.broker(usize::try_from(found.node_id.0).ok().filter(|id| *id > 0)?).connect();
+        let mut coordinator = coordinator(cluster)?;
         coordinator.call(&alter, 0).responses.first().filter(|topic| topic.partitions[0].error_code == 0)?;
         Some(coordinator.call(&beat, 1).assignment?.topic_partitions.first()?.topic_id)
     })
@@ -76,15 +97,13 @@ fn no_accepted_record_returns_and_none_is_skipped_while_brokers_are_killed() {
             until("produced", || leader(&cluster, partition, None).produce("t", partition, &["a", "b", "c"]).ok());
         }
     }
-    let (mut sent, mut accepted) = (BTreeSet::new(), BTreeSet::new());
+    let mut accepted = BTreeSet::new();
     let mut consume = |cluster: &Cluster, not| {
         for partition in 0..PARTITIONS {
             // The leader may change between the fetch and the acknowledgement. The record is then delivered again.
-            // An acknowledgement that fails may also have taken effect, so its record need not return.
-            let offset =
-                until("accepted", || accept_one(&mut leader(cluster, partition, not), topic, partition, &mut sent));
+            let offset = until("accepted", || accept_one(&mut leader(cluster, partition, not), topic, partition));
             assert!(accepted.insert((partition, offset)), "{partition}: {offset} is delivered after it was accepted");
-            assert!(offset == 0 || sent.contains(&(partition, offset - 1)), "{partition}: a gap before {offset}");
+            assert!(offset == 0 || accepted.contains(&(partition, offset - 1)), "{partition}: a gap before {offset}");
         }
     };
     for (_, killed) in (0..rounds).zip((1..=3).cycle()) {
@@ -94,7 +113,6 @@ fn no_accepted_record_returns_and_none_is_skipped_while_brokers_are_killed() {
         cluster.restart(killed);
     }
     consume(&cluster, None);
-    let (_, last) = *accepted.range(..(1, 0)).next_back().expect("partition 0 was consumed");
 
     let group = until("the group is described", || {
         Some(cluster.broker(1).json("GET", "/api/v1/groups/g", "")).filter(|found| found.0 == 200)
@@ -102,9 +120,13 @@ fn no_accepted_record_returns_and_none_is_skipped_while_brokers_are_killed() {
     .1;
     assert_eq!(
         (&group["group_type"], &group["offsets"][0]["offset"]),
-        (&"share".into(), &(last + 1).into()),
+        (&"share".into(), &(2 * rounds + 1).into()),
         "{group}"
     );
+    for partition in 0..PARTITIONS {
+        let end = leader(&cluster, partition, None).fetch_all("t", partition).len() as i64;
+        assert_eq!(until("the lag", || lag(&cluster, partition)), end - accepted.len() as i64 / i64::from(PARTITIONS));
+    }
     let described =
         program().args(["group", "describe", "g", "--bootstrap", &cluster.bootstrap()]).output().expect("it runs");
     assert!(String::from_utf8_lossy(&described.stdout).contains("state Stable  members 1"), "{described:?}");
