@@ -84,6 +84,8 @@ pub enum Mutation {
     CompactLastRecord,
     /// A consumer's read may return only batches without records (compaction K5).
     ServeFillersAlone,
+    /// A consumer gets two batches without records in a row (compaction K5).
+    ServeEmptyRuns,
     /// Compaction takes aborted records for committed ones (compaction K6).
     CompactByAborted,
     /// A transaction marker is removed while batches of its transaction are left (compaction K7).

@@ -96,4 +96,5 @@ pub(super) const STORAGE: &[(Storage, Catcher)] = &[
     (Storage::ForgetAbortedAtStart, Simulator),
     (Storage::KeepTruncatedAborts, STORAGE_TESTS),
     (Storage::BorrowUnlistedAborts, STORAGE_TESTS),
+    (Storage::ServeEmptyRuns, STORAGE_TESTS),
 ];

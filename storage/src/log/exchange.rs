@@ -17,7 +17,8 @@ impl Log {
 
     /// Replaces the compaction state, and returns the WAL record that makes it durable. The record must be durable
     /// before records are exchanged or appended that only the new state describes correctly.
-    pub const fn set_compaction_state(&mut self, state: CompactionState) -> wal::Record {
+    pub fn set_compaction_state(&mut self, state: CompactionState) -> wal::Record {
+        self.published.set_compacted(&state);
         self.compacted = state;
         wal::Record::Compacted { tp: self.partition, state }
     }

@@ -72,6 +72,7 @@ impl Log {
         let removal = Removal::new(opened.odd_snapshot);
         let mut compacted = known.compacted;
         compacted.truncate(opened.end);
+        published.set_compacted(&compacted);
         let mut log = Self {
             home,
             partition,

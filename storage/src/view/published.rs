@@ -12,6 +12,7 @@ use super::unstable::Unstable;
 use crate::corruption::Corruption;
 use crate::epoch_cache::EpochCache;
 use crate::segment::Segment;
+use crate::wal::CompactionState;
 
 /// Segments in the order of their base offsets; the last one takes appends.
 pub(crate) type Segments = Vec<Arc<Segment>>;
@@ -34,6 +35,8 @@ pub(crate) struct PublishedLog {
     /// No aborted transaction spans more offsets than this, including its marker. It is 0 if there never was one. It
     /// rises before readers can see a longer transaction, and never falls.
     longest_aborted: AtomicI64,
+    /// The compared offset. Only batches below it can be without records.
+    compared: AtomicI64,
     size: AtomicU64,
     /// Maximum size of a batch (`max.message.bytes`).
     max_message_bytes: AtomicUsize,
@@ -53,6 +56,7 @@ impl PublishedLog {
             end: AtomicI64::new(end),
             high_watermark: AtomicI64::new(start),
             unstable: Unstable::default(),
+            compared: AtomicI64::new(0),
             size: AtomicU64::new(size),
             max_message_bytes: AtomicUsize::new(usize::MAX),
         })
@@ -77,6 +81,15 @@ impl PublishedLog {
     /// Makes readers search far enough for the aborted transactions of `segments`.
     pub(crate) fn note_aborted(&self, segments: &[Arc<Segment>]) {
         self.longest_aborted.fetch_max(longest_aborted_in(segments), Ordering::AcqRel);
+    }
+
+    pub(crate) fn compared(&self) -> Offset {
+        self.compared.load(Ordering::Acquire)
+    }
+
+    /// Publishes how far the log is compacted. This comes before the segments or appends that it describes.
+    pub(crate) fn set_compacted(&self, state: &CompactionState) {
+        self.compared.store(state.compared.max(state.cleaned), Ordering::Release);
     }
 
     pub(crate) fn size(&self) -> u64 {

@@ -1,14 +1,19 @@
 //! Reads for consumers, which skip the batches that compaction has left without records.
 
+use bytes::BytesMut;
 use millrace_mutation::mutation;
 use millrace_protocol::{BatchHeader, RawRecord};
 use millrace_types::Offset;
 
 use super::{LogView, ReadError, Slice};
-use crate::segment::Walk;
+use crate::segment::{Walk, Walked};
 
 /// Maximum number of reads by which one call skips batches without records.
 const MAX_SKIPS: usize = 256;
+/// Each of these reads may return at least this many bytes, whatever the consumer's limit is.
+const MIN_SKIP_BYTES: usize = 64 << 10;
+/// A read copies this many bytes to leave out batches without records, or two batches if these are larger.
+const MAX_COPIED: usize = 1 << 20;
 /// Maximum number of bytes that a read decompresses to find a batch's last record. Other requests wait meanwhile.
 const MAX_DECOMPRESSED: usize = 8 << 20;
 
@@ -39,9 +44,59 @@ impl LogView {
             if slice.next >= upto.min(self.log_end()) {
                 break;
             }
-            slice = self.read(slice.next, upto, max_bytes, at_least_one)?;
+            slice = self.read(slice.next, upto, max_bytes.max(MIN_SKIP_BYTES), at_least_one)?;
+        }
+        if slice.first > from && slice.bytes.len() > max_bytes {
+            return self.read(slice.first, upto, max_bytes, at_least_one);
         }
         Ok(slice)
+    }
+
+    /// Turns the result of [`LogView::read_records`] up to `upto` into batches that every client can read. kafka-go
+    /// panics at two batches without records in a row (compaction K5).
+    ///
+    /// If there is such a run, the result has only batches with records, and may end earlier. Batches above the
+    /// compacted part of the log are not even looked at.
+    #[must_use]
+    #[mutation(ServeEmptyRuns => slice)]
+    pub fn without_empty_runs(&self, slice: Slice, upto: Offset) -> Slice {
+        let compared = self.published.compared();
+        if slice.first >= compared {
+            return slice;
+        }
+        let bytes = &slice.bytes;
+        let is_empty =
+            |one: &Walked| one.header.records == 0 && one.header.is_checksum_valid(&bytes[one.position..one.end()]);
+        // An empty first batch counts as a run, since it may be the only one.
+        let mut follows_empty = true;
+        let run = Walk::new(bytes).find(|one| std::mem::replace(&mut follows_empty, is_empty(one)) && follows_empty);
+        let Some(run) = run else { return slice };
+        let full = || Walk::new(bytes).filter(|one| !is_empty(one));
+        let (mut size, mut end, mut next) = (0, 0, slice.next);
+        for (count, one) in full().enumerate() {
+            // The first batch may have no record at or above the fetch offset, so the second one always stays.
+            if count >= 2 && one.position > run.position && size + one.header.size() > MAX_COPIED {
+                next = one.header.base_offset;
+                break;
+            }
+            (size, end) = (size + one.header.size(), one.end());
+        }
+        if size == 0 {
+            // kafka-go goes back to offset 1 after a response without any record. So the consumer waits if records are
+            // known to follow. Otherwise it needs one empty batch in order to move on.
+            let is_early = slice.next >= upto && upto < compared;
+            let last = Walk::new(bytes).last().filter(|_| !is_early);
+            let (from, first) = last.map_or((bytes.len(), next), |last| (last.position, last.header.base_offset));
+            return Slice { bytes: bytes.slice(from..), first, is_older: slice.is_older && !is_early, ..slice };
+        }
+        if size == end {
+            return Slice { bytes: bytes.slice(..end), next, ..slice };
+        }
+        let mut copy = BytesMut::with_capacity(size);
+        full()
+            .take_while(|one| one.end() <= end)
+            .for_each(|one| copy.extend_from_slice(&bytes[one.position..one.end()]));
+        Slice { bytes: copy.freeze(), next, ..slice }
     }
 }
 

@@ -265,6 +265,7 @@ fn slice(
             log.read_records(from, end.min(readable), max_bytes, budget.at_least_one).map(|slice| (slice, Vec::new()))
         };
         let (slice, aborted) = read.map_err(|error| read_error(view, &error))?;
+        let slice = log.without_empty_runs(slice, end.min(readable));
         outcome.has_more = slice.is_older || slice.next < end.min(readable);
         outcome.records = slice.bytes;
         outcome.aborted = aborted;

@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 use bytes::Bytes;
 use kafka_protocol::messages::fetch_response::PartitionData;
 use kafka_protocol::messages::{BrokerId, FetchRequest};
-use millrace_protocol::BatchHeader;
+use millrace_protocol::{BatchBuilder, BatchHeader, Codec};
 use millrace_replica::ConnectionId;
 use millrace_types::{ErrorCode, Offset, TopicId, TopicPartition};
 
@@ -67,6 +67,24 @@ fn every_version_reads() {
         assert_eq!(bases(data), [0, 2]);
         assert_eq!(data.log_start_offset, if version >= 5 { 0 } else { -1 });
         assert_eq!(data.aborted_transactions, None);
+    }
+}
+
+#[test]
+fn a_compacted_topic_returns_no_run_of_empty_batches() {
+    let mut world = World::new(1);
+    world.finalize();
+    world.topic("t", 1, &[("cleanup.policy", "compact"), ("max.compaction.lag.ms", "1000")]);
+    let connection = world.connect();
+    for (sequence, key) in (0..).zip(*b"ahhhhhhh") {
+        let batch = BatchBuilder::new(world.now.wall, Codec::None).producer(0, 0, sequence);
+        let batch = batch.push(Some(&[key]), Some(b"x")).build().unwrap();
+        world.request(connection, 9, &produce(-1, "t", &[(0, batch)]));
+    }
+    (0..15).for_each(|_| world.advance(4_000));
+    for isolation_level in [0, 1] {
+        let response = world.request(connection, 10, &fetch("t", &[(0, 0)]).with_isolation_level(isolation_level));
+        assert_eq!(bases(&response.responses[0].partitions[0]), [0, 7]);
     }
 }
 

@@ -239,6 +239,9 @@ impl Rig {
                 job.run();
                 continue;
             }
+            let slice = view.without_empty_runs(slice, end);
+            let counts: Vec<_> = Walk::new(&slice.bytes).map(|walked| walked.header.records).collect();
+            assert!(!counts.windows(2).any(|pair| pair == [0, 0]), "two empty batches in a row in {}", self.shape());
             let (from, mut skipped) = (at, BTreeSet::new());
             for walked in Walk::new(&slice.bytes).filter(|walked| walked.header.records > 0) {
                 let header = walked.header;

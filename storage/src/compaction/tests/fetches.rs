@@ -1,0 +1,100 @@
+//! The batches that a consumer's fetch gets from a log with runs of empty batches (compaction K5).
+
+use millrace_types::Offset;
+use millrace_types::TransactionOutcome::Abort;
+
+use super::rig::{By, Rig};
+use crate::Slice;
+use crate::disk::CrashKind;
+use crate::mutation::{Mutation, assert_noticed};
+use crate::segment::Walk;
+
+fn fetch(rig: &Rig, (from, upto): (Offset, Offset), max_bytes: usize) -> Slice {
+    let view = rig.log.view();
+    loop {
+        let slice = view.without_empty_runs(view.read_records(from, upto, max_bytes, true).unwrap(), upto);
+        let Some(job) = slice.cold else { return slice };
+        job.run();
+    }
+}
+
+/// The base offset and the number of records of each batch.
+fn batches(slice: &Slice) -> Vec<(Offset, i32)> {
+    Walk::new(&slice.bytes).map(|walked| (walked.header.base_offset, walked.header.records)).collect()
+}
+
+fn is_mapped(rig: &Rig, slice: &Slice) -> bool {
+    rig.log.view().read(slice.first, Offset::MAX, 1, true).unwrap().bytes.as_ptr() == slice.bytes.as_ptr()
+}
+
+/// Returns a compacted log with one segment, to which one idempotent producer has written `batches`.
+fn compacted(batches: &[&str]) -> Rig {
+    let mut rig = Rig::new(1);
+    rig.configure(|config, _| config.segment_bytes = 4 << 20);
+    batches.iter().for_each(|records| rig.append(By::Idempotent(7), records));
+    rig.seal();
+    rig.pass();
+    rig
+}
+
+fn no_response_has_two_empty_batches_in_a_row() {
+    let rig = compacted(&["a=1", "h=1", "h=2", "h=3", "h=4", "h=5", "h=6"]);
+    assert_eq!(rig.shape(), "a=1|-|header|header|header|header|h=6");
+    for rig in [&rig, &rig.crashed(CrashKind::Process)] {
+        assert_eq!(batches(&fetch(rig, (0, 7), 1000)), [(0, 1), (6, 1)]);
+        assert_eq!(batches(&fetch(rig, (0, 7), 300)), [(0, 1)], "the run is at the end");
+        assert_eq!(batches(&fetch(rig, (1, 7), 1)), [(6, 1)], "the run is at the start");
+    }
+}
+
+#[test]
+fn runs_of_empty_batches_are_left_out() {
+    no_response_has_two_empty_batches_in_a_row();
+    let story: fn() = no_response_has_two_empty_batches_in_a_row;
+    assert_noticed("runs_of_empty_batches_are_left_out", &[(Mutation::ServeEmptyRuns, story)]);
+}
+
+#[test]
+fn batches_are_copied_only_around_a_run_and_within_a_limit() {
+    let single = compacted(&["a=1", "h=1", "h=2"]);
+    let slice = fetch(&single, (0, 3), 1000);
+    assert!(batches(&slice) == [(0, 1), (1, 0), (2, 1)] && is_mapped(&single, &slice));
+
+    let [a, b, h] = ["a", "b", "h"].map(|key| format!("{key}={}", "x".repeat(600_000)));
+    let large = compacted(&[&a, &b, "h=1", "h=2", &h]);
+    let slice = fetch(&large, (0, 5), 4 << 20);
+    assert!(batches(&slice) == [(0, 1), (1, 1)] && slice.next == 4 && is_mapped(&large, &slice));
+    assert_eq!(batches(&fetch(&large, (1, 5), 4 << 20)), [(1, 1), (4, 1)], "the first batch never comes alone");
+}
+
+#[test]
+fn a_small_fetch_gets_past_a_long_run_in_many_segments() {
+    let mut rig = Rig::new(1);
+    (0..400).for_each(|producer| rig.append(By::Idempotent(producer), "h=1"));
+    rig.seal();
+    rig.pass();
+    assert!(rig.log.view().segments().len() > 40);
+    assert_eq!(batches(&fetch(&rig, (0, 400), 1)), [(399, 1)]);
+}
+
+#[test]
+fn a_consumer_with_only_empty_batches_ahead_waits_if_records_follow() {
+    let mut rig = compacted(&["a=1", "h=1", "h=2", "h=3", "h=4"]);
+    let early = fetch(&rig, (1, 4), 1000);
+    assert!(early.bytes.is_empty() && early.next == 4 && !early.is_older);
+    // A forced recovery can leave a log that ends with empty batches.
+    let _ = rig.log.set_compaction_state(crate::wal::CompactionState { compared: 4, ..Default::default() });
+    assert_eq!(batches(&fetch(&rig, (1, 4), 1000)), [(3, 0)]);
+}
+
+#[test]
+fn markers_stay_between_the_empty_batches_of_aborted_transactions() {
+    let mut rig = Rig::new(1);
+    rig.append(By::Anonymous, "a=1");
+    (0..3).for_each(|_| rig.append(By::Transactional(7), "a=2"));
+    rig.end_transaction(7, Abort);
+    rig.segment("b=1");
+    rig.pass();
+    assert_eq!(batches(&fetch(&rig, (0, 6), 1000)), [(0, 1), (4, 1), (5, 1)]);
+    rig.check();
+}
