@@ -2,7 +2,7 @@
 
 use millrace_types::{BrokerId, Instant, LeaderEpoch, Offset};
 
-use crate::compacted::Compacted;
+use crate::compacted::{Compacted, Prefix};
 use crate::configuration::{Change, Configuration};
 use crate::identity::{ReplicaInstance, ReplicaKey};
 use crate::message::Envelope;
@@ -46,6 +46,8 @@ pub enum Event {
     },
     /// Reports how far the log is compacted.
     Compacted(Compacted),
+    /// Reports whether the log is a partial copy that may go on from another source.
+    Prefix(Option<Prefix>),
     /// Sets whether records of the log are corrupt, or suspected of it.
     Corrupt(bool),
     /// The broker of the given replica has become reachable, for the first time or after an outage.

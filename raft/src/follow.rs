@@ -34,6 +34,10 @@ impl Raft {
         if self.state.is_for_successor(&response) {
             return self.take_response(self.state.log.end(), response.with_members_alone(), out);
         }
+        self.state.copying.keep_tombstones(response.keeps_tombstones);
+        if self.state.changes_source(&response) {
+            self.state.copying.begin(Some((response.epoch, response.compacted)));
+        }
         match &response.body {
             FetchBody::NotLeader => {}
             FetchBody::Records { upto, .. } if self.state.is_witness() => {
@@ -112,15 +116,23 @@ impl State {
         response.position != self.log.position() || response.incarnation != self.me().incarnation
     }
 
+    /// Whether the response has records from a log that may have removed other tombstones or markers than the log from
+    /// which this replica has copied so far.
+    fn changes_source(&self, response: &FetchResponse) -> bool {
+        let (source, end) = (response.compacted, self.log.end());
+        let is_other = match self.copying.since(self.epoch(), end) {
+            Some(since) => source.purged == 0 || source.removals != since,
+            None => end < source.purged,
+        };
+        is_other && matches!(&response.body, FetchBody::Records { spans, .. } if !spans.is_empty())
+    }
+
     /// Whether the response has records for a copy of the leader's log that has since been restarted. The position does
     /// not show that, because each copy passes the same positions. The records may include a value whose tombstone the
     /// leader has removed by now.
     #[mutation(TakeEarlierCopy => false)]
     fn is_for_earlier_copy(&self, response: &FetchResponse) -> bool {
-        let since = self.copying.since(self.epoch(), self.log.end());
-        let is_other =
-            since.is_some_and(|since| response.compacted.purged == 0 || response.compacted.removals != since);
-        is_other && matches!(&response.body, FetchBody::Records { spans, .. } if !spans.is_empty())
+        self.changes_source(response) && !self.copying.prefix().is_some_and(|prefix| prefix.fits(response.compacted))
     }
 
     /// Drops the records that diverge from the leader's log. `epoch` is the last epoch that the logs may share, and

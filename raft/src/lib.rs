@@ -51,7 +51,8 @@
 //! 11. *Compact.* Compact only committed records, and remove tombstones and markers only below
 //!     [`Raft::removal_limit`]. Deliver [`Event::Compacted`] before the first fetch and after each change. Send no
 //!     records below [`Compacted::purged`] if the count of removals has changed since the response was built. A
-//!     follower stores the offsets of [`FetchResponse::compacted`] durably before it appends the records.
+//!     follower stores the offsets of [`FetchResponse::compacted`] durably before it appends the records. It delivers
+//!     [`Event::Prefix`] before the [`Event::Appended`] that changes it.
 //!
 //! A host may lose or delay any message, deliver it twice, and crash at any point: safety does not depend on time.
 //!
@@ -101,7 +102,7 @@ mod transitions;
 mod vote_requests;
 mod voting;
 
-pub use compacted::Compacted;
+pub use compacted::{Compacted, Prefix};
 pub use configuration::{Change, Configuration, ConfigurationId, Voter, VoterRole};
 pub use counters::{Begin, Counters, End};
 pub use effect::{Effect, Record};

@@ -7,7 +7,7 @@
 use millrace_mutation::mutation;
 use millrace_types::{Incarnation, LeaderEpoch, Offset};
 
-use crate::compacted::Compacted;
+use crate::compacted::{Compacted, Prefix};
 use crate::configuration::{Configuration, ConfigurationId};
 use crate::identity::{ReplicaInstance, ReplicaKey};
 use crate::position::{Acknowledged, EpochStart, Position, Span};
@@ -168,10 +168,14 @@ pub struct FetchRequest {
     /// The follower's log start offset.
     pub log_start: Offset,
     /// Set while the follower copies a log from which tombstones or markers are removed. It is the leader's
-    /// [`Compacted::removals`] at the time when that leader reset the follower's log.
+    /// [`Compacted::removals`] at the time when the copy began or resumed under that leader.
     pub copying: Option<u64>,
     /// The follower's [`Compacted::compared`] if that is above its log end offset, and otherwise 0.
     pub compared: Offset,
+    /// Set if the follower's log is a partial copy that may go on from another source.
+    pub prefix: Option<Prefix>,
+    /// The last [`FetchResponse::keeps_tombstones`] that the follower knows. `None` if its log is not compacted.
+    pub keeps_tombstones: Option<bool>,
 }
 
 /// Reports the follower's durable position.
@@ -213,6 +217,9 @@ pub struct FetchResponse {
     /// How far the leader's log is compacted. It is the default for a follower that has fetched the whole compacted
     /// part.
     pub compacted: Compacted,
+    /// Whether the follower must keep all tombstones and markers, because a member is copying the log. That copy can
+    /// then go on if this follower becomes the leader.
+    pub keeps_tombstones: bool,
     /// The result of the fetch.
     pub body: FetchBody,
 }
@@ -268,6 +275,7 @@ impl FetchResponse {
             unanimous: false,
             configuration: None,
             compacted: Compacted::default(),
+            keeps_tombstones: false,
             body: FetchBody::NotLeader,
         }
     }

@@ -183,6 +183,14 @@ pub enum Mutation {
     TruncateCompacted,
     /// Compaction K13: a follower keeps a log that was compacted in favour of records that are lost.
     KeepCompactedLog,
+    /// Compaction K9: a partial copy goes on although the leader has removed tombstones that it needs.
+    ResumeAnyCopy,
+    /// Compaction K9: a partial copy goes on although a recovery has replaced the records that it relies on.
+    ResumeAfterRecovery,
+    /// Compaction K9: replicas remove tombstones while a member that they cannot reach is copying the log.
+    RemoveDuringCopy,
+    /// Compaction K9: tombstones stay for ever for a member that gets no further.
+    AwaitForEver,
 }
 
 impl Mutation {
@@ -274,6 +282,10 @@ impl Mutation {
         Self::ResetWhileCorrupt,
         Self::TruncateCompacted,
         Self::KeepCompactedLog,
+        Self::ResumeAnyCopy,
+        Self::ResumeAfterRecovery,
+        Self::RemoveDuringCopy,
+        Self::AwaitForEver,
     ];
 }
 

@@ -52,6 +52,7 @@ impl Raft {
             Event::TruncationDone { end } => self.state.log.truncated(end),
             Event::LogStart { start } => self.state.log.start_durable(start),
             Event::Compacted(compacted) => self.state.copying.set_own(compacted),
+            Event::Prefix(prefix) => self.state.copying.set_prefix(prefix),
             Event::Corrupt(is_corrupt) => self.state.copying.set_corrupt(is_corrupt),
             Event::SessionUp(replica) => self.session_up(replica, out),
             Event::SessionDown { broker, last_frame } => self.session_down(now, broker, last_frame),

@@ -79,9 +79,7 @@ impl Raft {
 
     fn on_fetch(&mut self, from: ReplicaInstance, request: FetchRequest, out: &mut Vec<Effect>) {
         match &mut self.role {
-            Role::Leader(leader) if request.epoch == self.state.epoch() => {
-                leader.on_fetch(request.epoch, from, request)
-            }
+            Role::Leader(leader) if request.epoch == self.state.epoch() => leader.on_fetch(from, request, &self.state),
             _ => self.refuse_fetch(from, &request, out),
         }
     }

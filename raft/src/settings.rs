@@ -61,6 +61,8 @@ pub struct Settings {
     pub lag_max: Duration,
     /// How long a leadership transfer may take before the leader abandons it. Appends are refused in the meantime.
     pub transfer_timeout: Duration,
+    /// How long compaction keeps tombstones and markers for a member that is behind and gets no further.
+    pub copy_patience: Duration,
 }
 
 impl Default for Settings {
@@ -77,6 +79,7 @@ impl Default for Settings {
             provisional: Duration::from_millis(500),
             lag_max: Duration::from_secs(10),
             transfer_timeout: Duration::from_secs(1),
+            copy_patience: Duration::from_secs(30),
         }
     }
 }

@@ -2,7 +2,7 @@
 
 use millrace_types::{Instant, LeaderEpoch, Offset};
 
-use crate::compacted::Compacted;
+use crate::compacted::{Compacted, Prefix};
 use crate::configuration::{Configuration, Voter, VoterRole};
 use crate::counters::Counters;
 use crate::identity::{ReplicaInstance, ReplicaKey};
@@ -241,6 +241,12 @@ impl Raft {
         self.state.copying.own()
     }
 
+    /// The last [`Event::Prefix`](crate::Event::Prefix).
+    #[must_use]
+    pub const fn prefix(&self) -> Option<Prefix> {
+        self.state.copying.prefix()
+    }
+
     /// The offset from which the latest truncation or reset drops records that the leader does not have. The host sets
     /// them aside if it knows one of them as committed (rule R23).
     #[must_use]
@@ -254,10 +260,13 @@ impl Raft {
         self.state.copying.is_corrupt()
     }
 
-    /// Returns the offset below which compaction may remove tombstones and transaction markers. A leader keeps those
-    /// that a reachable member has yet to fetch. Other replicas have no limit.
+    /// Returns the offset below which compaction may remove tombstones and transaction markers. All replicas keep them
+    /// while a member copies the log. A leader also keeps those that a reachable member has yet to fetch.
     #[must_use]
     pub fn removal_limit(&self) -> Offset {
+        if self.state.copying.keeps_tombstones() {
+            return 0;
+        }
         self.role.as_leader().map_or(Offset::MAX, |leader| leader.removal_limit(&self.state))
     }
 

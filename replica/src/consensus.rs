@@ -1,5 +1,7 @@
 //! Derives a partition's Raft settings, and the seed for a replica's random delays.
 
+use std::time::Duration;
+
 use millrace_mutation::mutation;
 use millrace_raft::{FlushMode, ReplicaInstance, Settings};
 use millrace_storage::LogConfig;
@@ -11,7 +13,10 @@ use crate::settings::Replication;
 pub(crate) fn settings(log: &LogConfig, replication: Replication, timing: &Settings) -> Settings {
     let flush = flush_mode(log);
     let Replication { min_in_sync, ack_policy, unclean_recovery, lag_max } = replication;
-    Settings { ack_policy, min_in_sync, flush, unclean_recovery, lag_max, ..*timing }
+    // A replica gets as much time to go on reading as a consumer does.
+    let retention = log.compaction.map_or(0, |config| u64::try_from(config.delete_retention_ms).unwrap_or(0));
+    let copy_patience = timing.copy_patience.max(Duration::from_millis(retention));
+    Settings { ack_policy, min_in_sync, flush, unclean_recovery, lag_max, copy_patience, ..*timing }
 }
 
 /// With `flush.messages=1`, records are flushed before they are acknowledged. With a higher value they are acknowledged

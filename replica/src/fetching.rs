@@ -1,6 +1,8 @@
 //! The follower's side of a fetch: appends the records of a response to the log, and decides when to fetch again. See
 //! host duties 4 and 9 in `millrace_raft`.
 
+use std::collections::BTreeSet;
+
 use bytes::Bytes;
 use millrace_protocol::BatchHeader;
 use millrace_raft::{Envelope, Event, FetchBody, FetchResponse, Message, Span};
@@ -56,7 +58,7 @@ impl Fetching {
         let end = state.log.stored().log_end();
         let is_current = (response.epoch, response.position.offset) == (state.raft.epoch(), end);
         if !records.is_empty() && is_current && !state.log.is_truncating() {
-            state.log.inherit(end, response.compacted, out);
+            state.log.inherit(end, response.compacted, response.epoch, out);
         }
         if !records.is_empty() && state.log.is_writing_before_append() {
             self.refetch_after_write = true;
@@ -64,7 +66,8 @@ impl Fetching {
         }
         let latest = state.log.stored().epoch_cache().latest();
         let first_new = markers.iter().find(|marker| marker.epoch > latest).map(|marker| marker.start);
-        *spans = spans_of(&records, first_new.unwrap_or(Offset::MAX), &state.log);
+        let upto = first_new.into_iter().chain(resumable_end(&records, &state.log)).min();
+        *spans = spans_of(&records, upto.unwrap_or(Offset::MAX), &state.log);
         self.records = Some(records);
         true
     }
@@ -132,6 +135,22 @@ impl Fetching {
     pub(crate) const fn deadline(&self) -> Instant {
         self.refetch_at
     }
+}
+
+/// For a partial copy of a compacted log: returns the last offset in `records` at which no transaction is open. The
+/// copy can resume only from such an offset, so the follower stops there and fetches the rest again (compaction K9).
+fn resumable_end(records: &Bytes, log: &LogWriter) -> Option<Offset> {
+    log.stored().compaction_state().copied?;
+    let mut open: BTreeSet<_> = log.stored().view().open_transactions().iter().map(|one| one.producer.id).collect();
+    let ends = Batches(records.clone()).filter_map(|(header, _)| {
+        if header.is_control() {
+            open.remove(&header.producer_id);
+        } else if header.is_transactional() {
+            open.insert(header.producer_id);
+        }
+        open.is_empty().then_some(header.last_offset() + 1)
+    });
+    ends.last()
 }
 
 /// Groups the contiguous, complete batches below `upto` into spans by epoch. Checksums are verified later, on append.

@@ -71,6 +71,10 @@ pub enum Mutation {
     ServeAfterRemoval,
     /// A follower does not record how far the log was compacted from which it copies.
     ForgetSourceCompaction,
+    /// A partial copy with an open transaction goes on from another source.
+    ResumeInTransaction,
+    /// A partial copy counts as clean as far as its first source, although a later source was less compacted.
+    OverrateCleanPrefix,
     /// A corrupt range of a compacted log is borrowed alone, whatever tombstones either replica has removed.
     BorrowAnyRange,
     /// The repair of a compacted log mixes the records of replicas that have removed different tombstones.

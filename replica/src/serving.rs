@@ -156,11 +156,13 @@ impl Serving {
 /// Whether records from offset `from` on may have been compacted after Raft had built a response. `built` is how far
 /// the log was compacted then, and `now` is the present state.
 ///
-/// The follower takes over `built`, so it would not know that its copy lacks those records.
+/// The follower takes over `built`, so it would not know that its copy lacks those records. Nor would it know of
+/// older values that a repair has brought back.
 #[mutation(ServeAfterRemoval => false)]
 fn is_outdated(from: Offset, built: Compacted, now: Compacted) -> bool {
     (from < now.purged && (built.purged, built.removals) != (now.purged, now.removals))
         || (from < now.compared && built.compared != now.compared)
+        || now.cleaned < built.cleaned
 }
 
 /// If `records` begin with a filler that starts below `from`, returns a filler for its remaining offsets, and its end.
@@ -201,5 +203,6 @@ mod tests {
         let (built, now) = (Compacted::default(), Compacted { compared: 10, ..Compacted::default() });
         assert!(is_outdated(9, built, now));
         assert!(!is_outdated(10, built, now) && !is_outdated(9, now, now));
+        assert!(is_outdated(9, Compacted { cleaned: 10, ..now }, now));
     }
 }

@@ -268,6 +268,8 @@ fn a_fetch_from_a_missing_replica_gets_not_leader() {
         log_start: 0,
         copying: None,
         compared: 0,
+        prefix: None,
+        keeps_tombstones: None,
     };
     let ask = |pair: &mut Pair, to: ReplicaKey| {
         let (message, records) = (Message::Fetch(request), Bytes::new());

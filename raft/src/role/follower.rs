@@ -136,6 +136,7 @@ fn recovery_target(response: &FetchResponse) -> Option<Offset> {
 pub(crate) fn fetch_request(state: &State) -> FetchRequest {
     let is_known = !state.is_being_replaced();
     let (end, compared) = (state.log.end(), state.copying.own().compared);
+    let keeps = state.copying.keeps_tombstones();
     FetchRequest {
         configuration: if is_known { state.configuration().id } else { ConfigurationId::default() },
         epoch: state.epoch(),
@@ -147,5 +148,7 @@ pub(crate) fn fetch_request(state: &State) -> FetchRequest {
         log_start: state.log.start(),
         copying: state.copying.since(state.epoch(), end),
         compared: if compared > end { compared } else { 0 },
+        prefix: state.copying.prefix(),
+        keeps_tombstones: (keeps || compared > 0).then_some(keeps),
     }
 }

@@ -3,7 +3,7 @@
 use millrace_mutation::mutation;
 use millrace_types::{LeaderEpoch, Offset};
 
-use crate::compacted::Compacted;
+use crate::compacted::{Compacted, Prefix};
 
 /// The state of a replica that concerns compaction.
 #[derive(Debug, Clone, Copy, Default)]
@@ -12,9 +12,12 @@ pub(crate) struct Copying {
     own: Compacted,
     /// Whether the host knows or suspects that records of the local log are corrupt.
     is_corrupt: bool,
-    /// The epoch of the leader that last reset this log, and how far that leader's log was compacted then. It is not
-    /// durable, so a restart in the middle of a copy begins the copy again.
+    /// The epoch of the leader under which the copy began or resumed, and how far that leader's log was compacted then.
+    /// It is not durable.
     source: Option<(LeaderEpoch, Compacted)>,
+    prefix: Option<Prefix>,
+    /// Whether this replica removes no tombstone or marker, because a member is copying the log. The leader decides it.
+    keeps_tombstones: bool,
 }
 
 impl Copying {
@@ -34,14 +37,31 @@ impl Copying {
         self.is_corrupt = is_corrupt;
     }
 
-    /// Notes that the log is empty, and will be copied from `source`. `None` means that no leader has ordered the
-    /// reset.
+    pub(crate) const fn prefix(&self) -> Option<Prefix> {
+        self.prefix
+    }
+
+    pub(crate) const fn set_prefix(&mut self, prefix: Option<Prefix>) {
+        self.prefix = prefix;
+    }
+
+    pub(crate) const fn keeps_tombstones(&self) -> bool {
+        self.keeps_tombstones
+    }
+
+    #[mutation(RemoveDuringCopy)]
+    pub(crate) fn keep_tombstones(&mut self, keeps: bool) {
+        self.keeps_tombstones = keeps;
+    }
+
+    /// Notes that the rest of the log will be copied from `source`. `None` means that the log is empty, and that no
+    /// leader has ordered the reset.
     pub(crate) const fn begin(&mut self, source: Option<(LeaderEpoch, Compacted)>) {
         self.source = source;
     }
 
-    /// Returns the leader's count of removals at the time when this replica began to copy its log. Returns `None` if
-    /// no copy is under way: the log `end` has passed everything that the leader had removed, or `epoch` is a later one.
+    /// Returns the leader's count of removals at the time when this replica began or resumed its copy. Returns `None`
+    /// if the log `end` has passed everything that the leader had removed, or if `epoch` is a later one.
     pub(crate) fn since(&self, epoch: LeaderEpoch, end: Offset) -> Option<u64> {
         let (_, source) =
             self.source.filter(|(began_in, source)| is_same_leader(*began_in, epoch) && end < source.purged)?;

@@ -83,6 +83,8 @@ impl State {
 
     /// Writes the startup records to the write-ahead log. The replica joins the consensus once they are durable.
     pub(crate) fn start(&mut self, out: &mut Vec<Effect>) {
+        // Another member may be copying the log. Only the leader knows.
+        self.copying.keep_tombstones(self.copying.own().compared > 0);
         let records = std::mem::take(&mut self.start_records);
         if records.is_empty() {
             self.is_started = true;

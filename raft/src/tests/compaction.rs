@@ -4,12 +4,12 @@ use millrace_types::{BrokerId, DirectoryId, Instant, Offset};
 
 use crate::mutation::{Mutation, assert_noticed};
 use crate::{
-    BeginEpoch, Compacted, Configuration, Effect, Envelope, EpochStart, Event, FetchBody, FetchResponse, Message, Raft,
-    ReplicaInstance, ReplicaKey, Restored, RoleKind, Settings, Span, Voter, VoterRole,
+    BeginEpoch, Compacted, Configuration, Effect, Envelope, EpochStart, Event, FetchBody, FetchResponse, Message,
+    Prefix, Raft, ReplicaInstance, ReplicaKey, Restored, RoleKind, Settings, Span, Voter, VoterRole,
 };
 
 const NOW: Instant = Instant::from_micros(1_000_000);
-const PURGED: Compacted = Compacted { compared: 80, purged: 50, removals: 1 };
+const PURGED: Compacted = Compacted { cleaned: 0, compared: 80, purged: 50, removals: 1 };
 
 fn instance(id: i32) -> ReplicaInstance {
     ReplicaInstance { key: ReplicaKey { broker: BrokerId(id), directory: DirectoryId::from_u128(1) }, incarnation: 1 }
@@ -138,12 +138,62 @@ fn a_response_for_an_earlier_copy_is_dropped() {
 }
 
 fn tombstones_stay_for_reachable_members() {
-    let mut pair = Pair::behind();
+    let mut pair = Pair::new(PURGED, (0, 80), Compacted::default());
     assert_eq!(pair.leader.removal_limit(), 0, "the member has not fetched yet");
-    assert_eq!((pair.ends(6).last(), pair.leader.removal_limit()), (Some(&50), 0), "it last fetched at 40");
-    assert_eq!((pair.ends(2), pair.leader.removal_limit()), (vec![60, 70], 60));
+    assert_eq!((pair.ends(2), pair.leader.removal_limit()), (vec![90, 100], 90));
     step(&mut pair.leader, Event::SessionDown { broker: BrokerId(2), last_frame: NOW });
     assert_eq!(pair.leader.removal_limit(), Offset::MAX);
+}
+
+fn all_replicas_keep_tombstones_until_a_copy_is_complete() {
+    let mut pair = Pair::behind();
+    let limits = |pair: &Pair| (pair.leader.removal_limit(), pair.follower.removal_limit());
+    assert_eq!((pair.ends(7).last(), limits(&pair)), (Some(&60), (0, 0)));
+    step(&mut pair.leader, Event::SessionDown { broker: BrokerId(2), last_frame: NOW });
+    assert_eq!(limits(&pair), (0, 0), "the member only pauses");
+    step(&mut pair.leader, Event::SessionUp(instance(2)));
+    assert_eq!((pair.ends(5), limits(&pair)), (vec![70, 80, 90, 100, 100], (100, Offset::MAX)));
+    assert_eq!(pair.fetch(), None, "the follower is told once");
+}
+
+fn no_tombstone_stays_for_ever_for_a_member_that_is_stuck() {
+    let patience = Settings::default().copy_patience;
+    for (fetches, is_reachable) in [(0, false), (3, false), (3, true)] {
+        let mut pair = Pair::behind();
+        pair.ends(fetches);
+        if !is_reachable {
+            step(&mut pair.leader, Event::SessionDown { broker: BrokerId(2), last_frame: NOW });
+        }
+        let mut now = NOW;
+        while pair.leader.removal_limit() == 0 && now <= NOW.after(patience) {
+            now = pair.leader.deadline();
+            pair.leader.step(now, Event::Timer, &mut Vec::new());
+        }
+        assert_eq!((now, pair.leader.removal_limit()), (NOW.after(patience), Offset::MAX));
+    }
+}
+
+/// Returns the next two log end offsets of a copy that has reached 20 when another leader takes over.
+fn resumed(prefix: Prefix, leaders: Compacted) -> Vec<Offset> {
+    let mut pair = Pair::behind();
+    assert_eq!(pair.ends(3), [0, 10, 20]);
+    step(&mut pair.follower, Event::Prefix(Some(prefix)));
+    pair.leader = Pair::replica(1, 2, (0, 100), leaders);
+    pair.announce();
+    let first = pair.ends(1);
+    // The copy has an open transaction from here on.
+    step(&mut pair.follower, Event::Prefix(None));
+    [first, pair.ends(1)].concat()
+}
+
+fn a_copy_resumes_if_it_needs_no_removed_tombstone() {
+    let prefix = Prefix { clean_to: 60, epoch: 2 };
+    assert_eq!(resumed(prefix, Compacted { purged: 60, removals: 8, ..PURGED }), [30, 40]);
+    assert_eq!(resumed(prefix, Compacted { purged: 61, ..PURGED }), [0, 10]);
+}
+
+fn a_copy_does_not_resume_on_records_of_a_later_epoch() {
+    assert_eq!(resumed(Prefix { clean_to: 60, epoch: 0 }, PURGED), [0, 10]);
 }
 
 fn a_corrupt_leader_resets_no_follower() {
@@ -168,7 +218,11 @@ fn a_partial_copy_of_a_log_that_is_lost_is_dropped() {
 
 #[test]
 fn each_rule_for_compacted_logs_has_a_story() {
-    let stories: [(Mutation, fn()); 8] = [
+    let stories: [(Mutation, fn()); 12] = [
+        (Mutation::ResumeAnyCopy, a_copy_resumes_if_it_needs_no_removed_tombstone),
+        (Mutation::ResumeAfterRecovery, a_copy_does_not_resume_on_records_of_a_later_epoch),
+        (Mutation::RemoveDuringCopy, all_replicas_keep_tombstones_until_a_copy_is_complete),
+        (Mutation::AwaitForEver, no_tombstone_stays_for_ever_for_a_member_that_is_stuck),
         (Mutation::KeepLogAfterAbsence, a_follower_behind_removed_tombstones_copies_the_log_once),
         (Mutation::CopyAcrossRemovals, a_further_removal_restarts_the_copy),
         (Mutation::CopyAcrossLeaders, another_leader_restarts_the_copy),

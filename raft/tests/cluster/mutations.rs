@@ -110,6 +110,10 @@ const TABLE: &[(Mutation, Finder)] = &[
     (M::ResetWhileCorrupt, Story),
     (M::TruncateCompacted, Story),
     (M::KeepCompactedLog, Story),
+    (M::ResumeAnyCopy, Story),
+    (M::ResumeAfterRecovery, Story),
+    (M::RemoveDuringCopy, Story),
+    (M::AwaitForEver, Story),
 ];
 
 fn script(name: &str) -> String {

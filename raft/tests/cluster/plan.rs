@@ -192,6 +192,7 @@ impl Plan {
             provisional: Duration::from_millis(dice.pick(&[30, 200])),
             lag_max: Duration::from_millis(dice.pick(&[100, 1000])),
             transfer_timeout: Duration::from_millis(dice.pick(&[50, 300])),
+            ..Settings::default()
         };
         Self {
             seed,

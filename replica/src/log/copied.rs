@@ -5,10 +5,10 @@
 use std::ops::Range;
 
 use millrace_mutation::mutation;
-use millrace_raft::Compacted;
+use millrace_raft::{Compacted, Prefix};
 use millrace_storage::Rebuild;
 use millrace_storage::wal::{self, CompactionState};
-use millrace_types::{Now, Offset};
+use millrace_types::{LeaderEpoch, Now, Offset};
 
 use super::LogWriter;
 use super::writes::Purpose;
@@ -20,15 +20,37 @@ impl LogWriter {
     pub(crate) fn compacted(&self) -> Compacted {
         let CompactionState { cleaned, compared, purged, .. } = self.log.compaction_state();
         let removals = if purged > 0 { self.log.removals() } else { 0 };
-        Compacted { compared: cleaned.max(compared).max(purged), purged, removals }
+        Compacted { cleaned, compared: cleaned.max(compared).max(purged), purged, removals }
     }
 
-    /// Notes that records from `offset` on are about to be copied from a log that is compacted as far as `source`.
-    /// If this starts a WAL write, the records may be appended only when that write is durable.
+    /// Describes the log if it is a partial copy that may go on from another source.
+    pub(crate) fn prefix(&self) -> Option<Prefix> {
+        let (clean_to, epoch) = self.log.compaction_state().copied?;
+        (clean_to > self.log.log_end() && self.needs_no_marker()).then_some(Prefix { clean_to, epoch })
+    }
+
+    /// Whether no transaction is open. Another source may have removed the marker of an open one, far below any
+    /// tombstone that the copy needs.
+    #[mutation(ResumeInTransaction => true)]
+    fn needs_no_marker(&self) -> bool {
+        !self.view.log.has_open_transactions()
+    }
+
+    /// Notes that records from `offset` on are about to be copied from a log that is compacted as far as `source`, in
+    /// `epoch`. If this starts a WAL write, the records may be appended only when that write is durable.
     #[mutation(ForgetSourceCompaction)]
-    pub(crate) fn inherit(&mut self, offset: Offset, source: Compacted, out: &mut Vec<ReplicaEffect>) {
+    pub(crate) fn inherit(
+        &mut self,
+        offset: Offset,
+        source: Compacted,
+        epoch: LeaderEpoch,
+        out: &mut Vec<ReplicaEffect>,
+    ) {
         let own = self.log.compaction_state();
-        let next = inherited(own, offset, source);
+        let is_first = offset == self.log.log_start();
+        let clean_to = if is_first { Some(source.cleaned) } else { own.copied.map(|(to, _)| clean_with(to, source)) };
+        let copied = clean_to.filter(|to| *to > offset).map(|to| (to, epoch));
+        let next = CompactionState { copied, ..inherited(own, offset, source) };
         if next != own {
             self.write_compaction_state(next, out);
         }
@@ -41,7 +63,7 @@ impl LogWriter {
         let own = self.log.compaction_state();
         let next = inherited(CompactionState { compared: own.compared.max(own.cleaned), ..own }, offset, source);
         self.write_compaction_state(
-            CompactionState { cleaned: cleaned_after_repair(own.cleaned, offset), ..next },
+            CompactionState { cleaned: cleaned_after_repair(own.cleaned, offset), copied: None, ..next },
             out,
         );
     }
@@ -54,7 +76,8 @@ impl LogWriter {
     pub(crate) fn limit_compaction_to_end(&mut self, out: &mut Vec<ReplicaEffect>) {
         let (own, end) = (self.log.compaction_state(), self.log.log_end());
         if own.compared.max(own.purged) > end {
-            let next = CompactionState { compared: own.compared.min(end), purged: own.purged.min(end), ..own };
+            let (compared, purged) = (own.compared.min(end), own.purged.min(end));
+            let next = CompactionState { compared, purged, copied: None, ..own };
             self.write_compaction_state(next, out);
         }
     }
@@ -90,6 +113,12 @@ fn inherited(own: CompactionState, offset: Offset, source: Compacted) -> Compact
         purged: raised(own.purged, source.purged),
         ..own
     }
+}
+
+/// Returns how far a partial copy is clean once it also has records of `source`.
+#[mutation(OverrateCleanPrefix => clean_to)]
+fn clean_with(clean_to: Offset, source: Compacted) -> Offset {
+    clean_to.min(source.cleaned)
 }
 
 /// Returns the cleaned offset of a log whose records from `offset` on were borrowed. If it stayed higher, compaction

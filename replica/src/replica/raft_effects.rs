@@ -72,6 +72,7 @@ impl Replica {
                 if let Err(failed) = outcome {
                     self.give_up(failed, out);
                 }
+                self.report_prefix(now, out);
                 return Some(event);
             }
             Effect::Truncate { .. } | Effect::Reset { .. } => self.state.log.truncate(out),
@@ -152,6 +153,15 @@ impl Replica {
         }
         if is_corrupt != self.state.raft.is_corrupt() {
             self.deliver_session(now, Event::Corrupt(is_corrupt), out);
+        }
+        self.report_prefix(now, out);
+    }
+
+    /// Tells Raft whether the log is a partial copy that may resume. Raft must know that before it fetches again.
+    fn report_prefix(&mut self, now: Now, out: &mut Vec<ReplicaEffect>) {
+        let prefix = self.state.log.prefix();
+        if prefix != self.state.raft.prefix() {
+            self.deliver_session(now, Event::Prefix(prefix), out);
         }
     }
 

@@ -2,6 +2,7 @@
 //! one of them. So the replicas compact at different times, as they may in a real cluster.
 
 mod absence;
+mod interrupted;
 mod repair;
 mod walk;
 

@@ -59,6 +59,10 @@ pub(super) const RAFT: &[(Raft, Catcher)] = &[
     (Raft::ResetWhileCorrupt, RAFT_TESTS),
     (Raft::TruncateCompacted, RAFT_TESTS),
     (Raft::KeepCompactedLog, RAFT_TESTS),
+    (Raft::ResumeAnyCopy, RAFT_TESTS),
+    (Raft::ResumeAfterRecovery, RAFT_TESTS),
+    (Raft::RemoveDuringCopy, RAFT_TESTS),
+    (Raft::AwaitForEver, RAFT_TESTS),
 ];
 
 pub(super) const REPLICA: &[(Replica, Catcher)] = &[
@@ -69,6 +73,8 @@ pub(super) const REPLICA: &[(Replica, Catcher)] = &[
     (Replica::BorrowFromAnyLender, REPLICA_TESTS),
     (Replica::StayCleanAfterRepair, REPLICA_TESTS),
     (Replica::ExchangeBeforeItsRecord, REPLICA_TESTS),
+    (Replica::ResumeInTransaction, REPLICA_TESTS),
+    (Replica::OverrateCleanPrefix, REPLICA_TESTS),
 ];
 
 pub(super) const STORAGE: &[(Storage, Catcher)] = &[

@@ -111,7 +111,7 @@ impl Pass {
         let Phase::Rewriting(rewriting) = &self.phase else { return None };
         let Filter { mapped, purged, backlog, .. } = &rewriting.filter;
         let (cleaned, horizon) = (self.cleaned, backlog.horizon);
-        let state = CompactionState { cleaned, compared: mapped.end, purged: *purged, horizon };
+        let state = CompactionState { cleaned, compared: mapped.end, purged: *purged, horizon, copied: None };
         (!self.plan.permit.is_revoked()).then_some(state)
     }
 

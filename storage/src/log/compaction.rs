@@ -59,6 +59,7 @@ impl Log {
             compared: known.compared.max(staged.compared),
             purged: known.purged.max(staged.purged),
             horizon: earliest(known.horizon, staged.horizon),
+            ..known
         });
         Some(self.flushed_record(pass.end_offset()).into_iter().chain([compacted]).collect())
     }

@@ -38,6 +38,12 @@ impl LogView {
         self.published.unstable.open_of(producer)
     }
 
+    /// Whether any transaction has records in this log, but no marker yet.
+    #[must_use]
+    pub fn has_open_transactions(&self) -> bool {
+        self.published.unstable.has_open()
+    }
+
     /// All transactions that have records in this log but no marker yet, in the order of their producer ids.
     #[must_use]
     pub fn open_transactions(&self) -> Vec<OpenTransaction> {

@@ -64,6 +64,10 @@ impl Unstable {
         self.transactions.read().open.get(&producer).copied()
     }
 
+    pub(crate) fn has_open(&self) -> bool {
+        !self.transactions.read().open.is_empty()
+    }
+
     pub(crate) fn all_open(&self) -> Vec<OpenTransaction> {
         self.transactions.read().open.values().copied().collect()
     }

@@ -25,6 +25,7 @@
 //! | 14 WitnessEnd | `WitnessEnd` | tp, end i64 |
 //! | 15 Told | `Reported` | broker i32, incarnation u64, nonce u64 |
 //! | 16 Compacted | `Compacted` | tp, cleaned i64, compared i64, purged i64, optional horizon i64 |
+//! | 128 Copied | a field of the `Compacted` before it | offset i64, epoch i32 |
 //! | 129 Beat | `Beat` | directory 16, incarnation u64, count u32 |
 
 use millrace_types::{BrokerId, DirectoryId, Offset, TopicId, TopicPartition};
@@ -39,6 +40,8 @@ const VERSION: u8 = 1;
 const HEAD: usize = 4;
 /// A reader may skip unknown record kinds with this number or a higher one.
 const OPTIONAL: u8 = 128;
+/// Holds [`CompactionState::copied`]. It is a record of its own, so that releases without that field can skip it.
+const COPIED: u8 = OPTIONAL;
 /// Earlier releases skip this kind.
 const BEAT: u8 = 129;
 
@@ -133,6 +136,9 @@ pub(super) fn encode(record: &Record, out: &mut Vec<u8>) -> Result<(), TooLong> 
     out[start] = kind;
     out[start + 1] = VERSION;
     out[start + 2..start + HEAD].copy_from_slice(&len.to_le_bytes());
+    if let Record::Compacted { state: CompactionState { copied: Some((offset, epoch)), .. }, .. } = record {
+        Writer(out).bytes(&[COPIED, VERSION, 12, 0]).bytes(&offset.to_le_bytes()).bytes(&epoch.to_le_bytes());
+    }
     Ok(())
 }
 
@@ -287,6 +293,13 @@ pub(super) fn decode_all(bytes: &[u8]) -> Result<Vec<Record>, DecodeError> {
         let known = usize::from(kind).checked_sub(1).and_then(|at| NAMES.get(at));
         let known = known.or((kind == BEAT).then_some(&"Beat"));
         match known {
+            None if (kind, version) == (COPIED, VERSION) => {
+                let mut body = Reader(body);
+                match (records.last_mut(), body.i64().zip(body.i32())) {
+                    (Some(Record::Compacted { state, .. }), copied @ Some(_)) => state.copied = copied,
+                    _ => return Err(DecodeError::Malformed("Copied")),
+                }
+            }
             None if kind >= OPTIONAL => {}
             None => return Err(DecodeError::UnknownKind(kind)),
             Some(name) if version != VERSION => return Err(DecodeError::UnknownVersion { kind: name, version }),
@@ -342,7 +355,7 @@ fn decode_body(kind: u8, body: &mut Reader<'_>) -> Option<Record> {
         16 => {
             let (cleaned, compared, purged) = (body.i64()?, body.i64()?, body.i64()?);
             let horizon = if body.flag()? { Some(body.i64()?) } else { None };
-            Record::Compacted { tp, state: CompactionState { cleaned, compared, purged, horizon } }
+            Record::Compacted { tp, state: CompactionState { cleaned, compared, purged, horizon, copied: None } }
         }
         _ => return None,
     })

@@ -107,6 +107,9 @@ pub struct CompactionState {
     pub purged: Offset,
     /// The earliest delete horizon among the tombstones and transaction markers below `cleaned`.
     pub horizon: Option<Timestamp>,
+    /// Set while the log is a partial copy of compacted logs: the lowest cleaned offset of its sources, and the epoch
+    /// of the last one. The log has no value that a tombstone below that offset deletes (compaction K9).
+    pub copied: Option<(Offset, LeaderEpoch)>,
 }
 
 impl CompactionState {

@@ -72,9 +72,9 @@ fn record() -> impl Strategy<Value = Record> {
             1 => any::<bool>().prop_map(move |recovering| Record::Recovering { tp, recovering }),
             2 => Just(Record::Truncating { tp, to: offset, epoch }),
             1 => Just(Record::WitnessEnd { tp, end: offset }),
-            1 => any::<Option<i64>>().prop_map(move |horizon| Record::Compacted {
+            1 => any::<(Option<i64>, Option<(i64, i32)>)>().prop_map(move |(horizon, copied)| Record::Compacted {
                 tp,
-                state: super::CompactionState { cleaned: offset, compared: offset + 1, purged: offset / 2, horizon },
+                state: CompactionState { cleaned: offset, compared: offset + 1, purged: offset / 2, horizon, copied },
             }),
             1 => Just(Record::Forget { tp }),
             1 => (any::<i32>(), any::<u128>(), any::<u64>(), any::<u64>()).prop_map(|(broker, dir, incarnation, nonce)| {

@@ -119,11 +119,13 @@ fn fetch(dice: &mut Dice) -> FetchRequest {
         log_start: offset(dice),
         copying: some(dice, number),
         compared: offset(dice),
+        prefix: some(dice, |dice| millrace_raft::Prefix { clean_to: offset(dice), epoch: epoch(dice) }),
+        keeps_tombstones: some(dice, flip),
     }
 }
 
 fn compacted(dice: &mut Dice) -> Compacted {
-    some(dice, |dice| Compacted { compared: offset(dice), purged: offset(dice), removals: number(dice) })
+    some(dice, |dice| Compacted { cleaned: 0, compared: offset(dice), purged: offset(dice), removals: number(dice) })
         .unwrap_or_default()
 }
 
@@ -138,7 +140,8 @@ fn fetch_response(dice: &mut Dice, body: FetchBody) -> FetchResponse {
         commit: some(dice, offset),
         unanimous: flip(dice),
         configuration: some(dice, configuration),
-        compacted: compacted(dice),
+        compacted: Compacted { cleaned: offset(dice), ..compacted(dice) },
+        keeps_tombstones: flip(dice),
         body,
     }
 }

@@ -31,6 +31,19 @@ pub struct PeerMessage {
     pub records: Frame,
 }
 
+impl PeerMessage {
+    /// Clears the fields that a broker of the given protocol version cannot read. They only let the copy of a compacted
+    /// log resume, so a copy to or from such a broker begins again instead.
+    pub(crate) const fn limit_to(&mut self, protocol: u16) {
+        match &mut self.message {
+            _ if protocol >= 4 => {}
+            Message::Fetch(request) => (request.prefix, request.keeps_tombstones) = (None, None),
+            Message::FetchResponse(response) => (response.compacted.cleaned, response.keeps_tombstones) = (0, false),
+            _ => {}
+        }
+    }
+}
+
 /// A message in wire format.
 #[derive(Debug, Clone)]
 pub(crate) struct Encoded {
@@ -148,6 +161,7 @@ fn read_epoch_start(fields: &mut Fields) -> Result<EpochStart, PeerWireError> {
     Ok(EpochStart { epoch: fields.epoch("marker")?, start: fields.offset("marker")? })
 }
 
+/// Writes all fields but the cleaned offset, which only a fetch response has.
 fn put_compacted(out: &mut BytesMut, compacted: Compacted) {
     out.put_i64(compacted.compared);
     out.put_i64(compacted.purged);
@@ -156,6 +170,7 @@ fn put_compacted(out: &mut BytesMut, compacted: Compacted) {
 
 fn read_compacted(fields: &mut Fields) -> Result<Compacted, PeerWireError> {
     Ok(Compacted {
+        cleaned: 0,
         compared: fields.offset("compared offset")?,
         purged: fields.offset("purged offset")?,
         removals: fields.u64("removals")?,

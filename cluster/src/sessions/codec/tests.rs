@@ -169,6 +169,7 @@ fn response(body: FetchBody) -> Message {
         unanimous: false,
         configuration: None,
         compacted: Compacted::default(),
+        keeps_tombstones: false,
         body,
     })
 }
@@ -198,8 +199,10 @@ fn samples() -> Vec<(&'static str, Message)> {
         log_start: 7,
         copying: None,
         compared: 0,
+        prefix: None,
+        keeps_tombstones: None,
     };
-    let compacted = Compacted { compared: 60, purged: 50, removals: 2 };
+    let compacted = Compacted { cleaned: 0, compared: 60, purged: 50, removals: 2 };
     let Message::FetchResponse(reset) = response(FetchBody::Reset { start: 7, below: None }) else { unreachable!() };
     let records = FetchBody::Records { upto: 42, markers: vec![EpochStart { epoch: 5, start: 40 }], spans: Vec::new() };
     vec![
@@ -266,4 +269,30 @@ fn the_bytes_are_those_of_the_document() {
     let hex = |bytes: &Bytes| bytes.iter().map(|byte| format!("{byte:02x}")).collect::<String>();
     let written: Vec<String> = golden().iter().map(|(name, bytes)| format!("{name} {}", hex(bytes))).collect();
     assert_eq!(written.join("\n"), GOLDEN.trim_end(), "\n{}\n", written.join("\n"));
+}
+
+/// The samples have the bytes of protocol 3.
+#[test]
+fn a_broker_of_protocol_3_gets_no_field_of_protocol_4() {
+    let partition = TopicPartition::new(TopicId(Uuid::from_u128(0x70)), 3);
+    let wrap = |message| PeerMessage { partition, to: DirectoryId::from_u128(0xd2), message, records: Frame::new() };
+    for (name, earlier) in samples() {
+        let later = match earlier.clone() {
+            Message::Fetch(fetch) => {
+                let prefix = Some(millrace_raft::Prefix { clean_to: 55, epoch: 4 });
+                Message::Fetch(FetchRequest { prefix, keeps_tombstones: Some(false), ..fetch })
+            }
+            Message::FetchResponse(response) => {
+                let compacted = Compacted { cleaned: 55, ..response.compacted };
+                Message::FetchResponse(FetchResponse { compacted, keeps_tombstones: true, ..response })
+            }
+            _ => continue,
+        };
+        let is_as_earlier = |protocol| {
+            let mut message = wrap(later.clone());
+            message.limit_to(protocol);
+            frame_of(&[message]).to_bytes() == frame_of(&[wrap(earlier.clone())]).to_bytes()
+        };
+        assert!(is_as_earlier(3) && !is_as_earlier(4), "{name}");
+    }
 }

@@ -219,7 +219,7 @@ impl Peer {
 
     /// Queues a message on the connection (shard) for its kind and partition. `catch_up` marks a response to a follower
     /// that is far behind.
-    pub(crate) fn send(&mut self, now: Instant, message: PeerMessage, catch_up: bool, out: &mut Output<'_>) {
+    pub(crate) fn send(&mut self, now: Instant, mut message: PeerMessage, catch_up: bool, out: &mut Output<'_>) {
         if !self.up {
             self.counters.dropped += 1;
             return;
@@ -241,6 +241,7 @@ impl Peer {
             return;
         }
         link.responses.queued(answer);
+        message.limit_to(self.protocol);
         let encoded = crate::sessions::codec::encode_message(&mut self.scratch, message);
         if link.queue.push(encoded, &self.settings).is_err() {
             self.overflow(now, shard, out);

@@ -1,10 +1,9 @@
-//! The leader's rules for compacted logs: which followers must copy the log from its start, and which tombstones must
-//! stay for followers that are behind (compaction K9, K13).
+//! The leader's rules for compacted logs: which followers must copy the log from its start (compaction K9, K13).
 
 use millrace_mutation::mutation;
-use millrace_types::Offset;
 
 use super::Leader;
+use crate::compacted::Prefix;
 use crate::identity::ReplicaKey;
 use crate::message::FetchRequest;
 use crate::state::State;
@@ -25,21 +24,6 @@ impl Leader {
     fn relies_on_lost_records(&self, request: &FetchRequest, state: &State) -> bool {
         request.compared > self.start.max(state.log.high_watermark())
     }
-
-    /// Returns the offset below which the leader may remove tombstones and markers without forcing a reachable member
-    /// to copy the log again. Without this limit, a slow copy could be restarted for ever.
-    #[mutation(RemoveAheadOfMembers => Offset::MAX)]
-    pub(crate) fn removal_limit(&self, state: &State) -> Offset {
-        let (members, purged) = (state.configuration(), state.copying.own().purged);
-        let is_waited_for =
-            |key: &ReplicaKey| *key != state.key() && !members.is_witness(*key) && state.is_reachable(*key);
-        let limit = |key| {
-            // Any removal restarts a copy that has not passed `purged` yet, even a removal below its position.
-            let fetched = self.progress.get(&key).map(|progress| progress.fetch_offset());
-            fetched.filter(|offset| *offset >= purged).unwrap_or(0)
-        };
-        members.members().filter(is_waited_for).map(limit).min().unwrap_or(Offset::MAX)
-    }
 }
 
 /// Whether the follower may hold a record whose tombstone or transaction marker the leader has removed. The follower
@@ -47,7 +31,18 @@ impl Leader {
 #[mutation(KeepLogAfterAbsence => false)]
 fn misses_removed(request: &FetchRequest, state: &State) -> bool {
     let own = state.copying.own();
-    request.position.offset < own.purged && !request.copying.is_some_and(|since| is_unchanged(since, own.removals))
+    let resumes = |prefix: Prefix| prefix.fits(own) && has_same_records(prefix, request, state);
+    request.position.offset < own.purged
+        && !request.copying.is_some_and(|since| is_unchanged(since, own.removals))
+        && !request.prefix.is_some_and(resumes)
+}
+
+/// Whether the records for which the follower's copy was compacted are still this leader's. A recovery may have given
+/// them up since, and their offsets then hold records of a later epoch.
+#[mutation(ResumeAfterRecovery => true)]
+fn has_same_records(prefix: Prefix, request: &FetchRequest, state: &State) -> bool {
+    let last = state.log.epochs().newest_below(request.compared.max(prefix.clean_to));
+    last.is_some_and(|last| last.epoch <= prefix.epoch)
 }
 
 /// Whether the leader has removed nothing since the follower began its copy. Only then do the records that the follower

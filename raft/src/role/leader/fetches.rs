@@ -16,12 +16,22 @@ use crate::state::{Log, State};
 
 impl Leader {
     /// Records the follower's progress, and holds the fetch until the leader has something new to send.
-    pub(crate) fn on_fetch(&mut self, epoch: LeaderEpoch, from: ReplicaInstance, request: FetchRequest) {
+    pub(crate) fn on_fetch(&mut self, from: ReplicaInstance, request: FetchRequest, state: &State) {
+        self.awaited.fetched(from.key, &request, state);
         let progress = self.progress.entry(from.key).or_insert_with(|| Progress::new(from.incarnation));
         if self.newcomers.counts(from.key, request.configuration) {
-            progress.acknowledge(epoch, request.acknowledged, request.recovering);
+            progress.acknowledge(request.epoch, request.acknowledged, request.recovering);
         }
         progress.fetched(request);
+    }
+
+    /// Drops what `replica` acknowledged before it restarted, and removes it from the in-sync set (rule R12).
+    pub(crate) fn forget_earlier(&mut self, replica: ReplicaInstance) {
+        let is_earlier = |progress: &Progress| progress.incarnation() < replica.incarnation;
+        if self.progress.get(&replica.key).is_some_and(is_earlier) {
+            self.progress.remove(&replica.key);
+            self.in_sync.leave(replica.key);
+        }
     }
 
     /// Answers the waiting fetches for which the leader has an update.
@@ -135,6 +145,7 @@ impl Leader {
         high_watermark > request.high_watermark
             || log_start > request.log_start
             || ends_recovery
+            || request.keeps_tombstones.is_some_and(|keeps| keeps != state.copying.keeps_tombstones())
             || state.has_newer_members(request)
     }
 
@@ -166,7 +177,7 @@ impl State {
     ) -> FetchResponse {
         let own = self.copying.own();
         let reads_compacted = request.position.offset < own.compared || matches!(body, FetchBody::Reset { .. });
-        let is_concerned = reads_compacted && !self.configuration().is_witness(follower.key);
+        let has_log = !self.configuration().is_witness(follower.key);
         FetchResponse {
             epoch: self.epoch(),
             leader,
@@ -177,7 +188,8 @@ impl State {
             commit: None,
             unanimous: false,
             configuration: self.has_newer_members(request).then(|| self.configuration().clone()),
-            compacted: if is_concerned { own } else { Compacted::default() },
+            compacted: if reads_compacted && has_log { own } else { Compacted::default() },
+            keeps_tombstones: self.copying.keeps_tombstones(),
             body,
         }
     }

@@ -1,6 +1,7 @@
 //! The leader role: the replica appends records, counts acknowledgements, and moves the high watermark.
 
 mod announce;
+mod awaited;
 mod compaction;
 mod deletions;
 mod fetches;
@@ -22,6 +23,7 @@ use crate::counters::End;
 use crate::effect::Effect;
 use crate::identity::{ReplicaInstance, ReplicaKey};
 use crate::state::State;
+use awaited::Awaited;
 use in_sync::InSync;
 pub use members::ChangeBlocked;
 use newcomers::Newcomers;
@@ -42,6 +44,7 @@ pub(crate) struct Leader {
     progress: BTreeMap<ReplicaKey, Progress>,
     newcomers: Newcomers,
     in_sync: InSync,
+    awaited: Awaited,
     /// The greatest offset that was sent to the witness (a voter without records) in this epoch.
     sent_to_witness: Option<Offset>,
     /// The voters that elected this leader, with their incarnations. Empty unless the election was unanimous.
@@ -75,6 +78,7 @@ impl Leader {
             progress: BTreeMap::new(),
             newcomers: Newcomers::of_new_leader(members),
             in_sync: InSync::of_new_leader(now, state),
+            awaited: Awaited::of_new_leader(state),
             sent_to_witness: None,
             electors,
             transfer: None,
@@ -128,6 +132,7 @@ impl Leader {
             self.update_high_watermark(state);
         }
         self.follow_deletions(state, out);
+        self.awaited.settle(now, state);
         self.serve(state, out);
         self.announce(now, state, out);
         self.settle_transfer(now, state, out)
@@ -136,15 +141,7 @@ impl Leader {
     /// The leader's next timeout.
     pub(crate) fn deadline(&self, state: &State) -> Instant {
         let transfer = self.transfer.map_or(Instant::NEVER, |transfer| transfer.until);
-        self.quorum_deadline(state).min(transfer).min(self.in_sync_deadline(state)).min(self.announce_at)
-    }
-
-    /// Drops what `replica` acknowledged before it restarted, and removes it from the in-sync set (rule R12).
-    pub(crate) fn forget_earlier(&mut self, replica: ReplicaInstance) {
-        let is_earlier = |progress: &Progress| progress.incarnation() < replica.incarnation;
-        if self.progress.get(&replica.key).is_some_and(is_earlier) {
-            self.progress.remove(&replica.key);
-            self.in_sync.leave(replica.key);
-        }
+        let members = self.in_sync_deadline(state).min(self.awaited.deadline(state));
+        self.quorum_deadline(state).min(transfer).min(members).min(self.announce_at)
     }
 }

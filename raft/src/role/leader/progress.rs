@@ -35,8 +35,6 @@ pub(crate) struct Progress {
     configuration: ConfigurationId,
     /// The replica's durable log start offset.
     log_start: Offset,
-    /// The replica's log end offset, according to its latest fetch.
-    fetch_offset: Offset,
     /// Whether the replica has fetched since the leader's last round of `BeginEpoch` announcements.
     has_fetched: bool,
     /// The replica's pending fetch, which the leader holds until it has something new to send.
@@ -53,7 +51,6 @@ impl Progress {
             is_unfit: false,
             configuration: ConfigurationId::default(),
             log_start: 0,
-            fetch_offset: 0,
             has_fetched: false,
             waiting: None,
             lag: None,
@@ -84,10 +81,6 @@ impl Progress {
         self.log_start
     }
 
-    pub(super) const fn fetch_offset(&self) -> Offset {
-        self.fetch_offset
-    }
-
     /// The replica's pending fetch, which the leader holds until it has something new to send.
     pub(super) const fn waiting(&self) -> Option<&FetchRequest> {
         self.waiting.as_ref()
@@ -102,7 +95,6 @@ impl Progress {
     pub(super) fn fetched(&mut self, request: FetchRequest) {
         self.configuration = request.configuration;
         self.log_start = request.log_start;
-        self.fetch_offset = request.position.offset;
         self.is_unfit = request.unfit;
         self.waiting = Some(request);
         self.has_fetched = true;

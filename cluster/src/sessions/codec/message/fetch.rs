@@ -1,7 +1,7 @@
 //! The wire format of fetches, fetch responses and acknowledgements.
 
 use bytes::{BufMut, BytesMut};
-use millrace_raft::{Ack, Compacted, FetchBody, FetchRequest, FetchResponse};
+use millrace_raft::{Ack, Compacted, FetchBody, FetchRequest, FetchResponse, Prefix};
 
 use super::{
     Kind, put_acknowledged, put_compacted, put_configuration, put_configuration_id, put_epoch_start, put_position,
@@ -15,7 +15,8 @@ const EPOCH_START_LEN: usize = 12;
 
 pub(super) fn write_fetch(out: &mut BytesMut, request: &FetchRequest) {
     out.put_u8(Kind::FETCH);
-    out.put_u8(flags([request.recovering, request.unfit, request.copying.is_some(), request.compared > 0]));
+    let FetchRequest { recovering, unfit, copying, compared, prefix, keeps_tombstones: keeps, .. } = *request;
+    out.put_u8(flags([recovering, unfit, copying.is_some(), compared > 0, prefix.is_some(), keeps.is_some()]));
     out.put_i32(request.epoch);
     put_position(out, request.position);
     put_acknowledged(out, request.acknowledged);
@@ -24,16 +25,23 @@ pub(super) fn write_fetch(out: &mut BytesMut, request: &FetchRequest) {
     out.put_i64(request.log_start);
     // Protocol 2 lacks these fields. They are never set for a broker of that protocol, since no log is compacted until
     // all brokers are upgraded.
-    if let Some(since) = request.copying {
+    if let Some(since) = copying {
         out.put_u64(since);
     }
-    if request.compared > 0 {
-        out.put_i64(request.compared);
+    if compared > 0 {
+        out.put_i64(compared);
+    }
+    if let Some(prefix) = prefix {
+        out.put_i64(prefix.clean_to);
+        out.put_i32(prefix.epoch);
+    }
+    if let Some(keeps) = keeps {
+        out.put_u8(flags([keeps]));
     }
 }
 
 pub(super) fn read_fetch(fields: &mut Fields) -> Result<FetchRequest, PeerWireError> {
-    let flags = fields.flags(0b1111, "flags of a fetch")?;
+    let flags = fields.flags(0b11_1111, "flags of a fetch")?;
     Ok(FetchRequest {
         recovering: flags & 1 != 0,
         unfit: flags & 2 != 0,
@@ -45,7 +53,13 @@ pub(super) fn read_fetch(fields: &mut Fields) -> Result<FetchRequest, PeerWireEr
         log_start: fields.offset("log start offset")?,
         copying: fields.when(flags & 4 != 0, |fields| fields.u64("removals"))?,
         compared: fields.when(flags & 8 != 0, |fields| fields.offset("compared offset"))?.unwrap_or(0),
+        prefix: fields.when(flags & 16 != 0, read_prefix)?,
+        keeps_tombstones: fields.when(flags & 32 != 0, |fields| Ok(fields.flags(1, "keeps tombstones")? == 1))?,
     })
+}
+
+fn read_prefix(fields: &mut Fields) -> Result<Prefix, PeerWireError> {
+    Ok(Prefix { clean_to: fields.offset("clean prefix")?, epoch: fields.epoch("epoch of the copy")? })
 }
 
 pub(super) fn write_ack(out: &mut BytesMut, ack: &Ack) {
@@ -68,8 +82,9 @@ pub(super) fn read_ack(fields: &mut Fields) -> Result<Ack, PeerWireError> {
 pub(super) fn write_response(out: &mut BytesMut, response: &FetchResponse, records: usize) -> bool {
     out.put_u8(Kind::FETCH_RESPONSE);
     let has = (response.leader.is_some(), response.commit.is_some(), response.configuration.is_some());
-    let is_compacted = response.compacted != Compacted::default();
-    out.put_u8(flags([has.0, has.1, response.unanimous, has.2, is_compacted]));
+    let is_compacted = Compacted { cleaned: 0, ..response.compacted } != Compacted::default();
+    let is_cleaned = response.compacted.cleaned > 0;
+    out.put_u8(flags([has.0, has.1, response.unanimous, has.2, is_compacted, is_cleaned, response.keeps_tombstones]));
     out.put_i32(response.epoch);
     if let Some(leader) = response.leader {
         put_key(out, leader);
@@ -86,6 +101,9 @@ pub(super) fn write_response(out: &mut BytesMut, response: &FetchResponse, recor
     }
     if is_compacted {
         put_compacted(out, response.compacted);
+    }
+    if is_cleaned {
+        out.put_i64(response.compacted.cleaned);
     }
     write_body(out, &response.body, records)
 }
@@ -122,7 +140,7 @@ fn write_body(out: &mut BytesMut, body: &FetchBody, records: usize) -> bool {
 
 /// Reads a fetch response. Its records are returned in `records`, as a slice of the received frame.
 pub(super) fn read_response(fields: &mut Fields, records: &mut Frame) -> Result<FetchResponse, PeerWireError> {
-    let flags = fields.flags(0b1_1111, "flags of a fetch response")?;
+    let flags = fields.flags(0b111_1111, "flags of a fetch response")?;
     Ok(FetchResponse {
         unanimous: flags & 4 != 0,
         epoch: fields.epoch("epoch")?,
@@ -133,7 +151,12 @@ pub(super) fn read_response(fields: &mut Fields, records: &mut Frame) -> Result<
         log_start: fields.offset("log start offset")?,
         commit: fields.when(flags & 2 != 0, |fields| fields.offset("commit"))?,
         configuration: fields.when(flags & 8 != 0, read_configuration)?,
-        compacted: fields.when(flags & 16 != 0, read_compacted)?.unwrap_or_default(),
+        compacted: {
+            let compacted = fields.when(flags & 16 != 0, read_compacted)?.unwrap_or_default();
+            let cleaned = fields.when(flags & 32 != 0, |fields| fields.offset("cleaned offset"))?;
+            Compacted { cleaned: cleaned.unwrap_or(0), ..compacted }
+        },
+        keeps_tombstones: flags & 64 != 0,
         body: read_body(fields, records)?,
     })
 }

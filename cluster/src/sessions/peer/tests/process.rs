@@ -197,6 +197,8 @@ pub(crate) fn message(slot: usize, from: usize, serial: i64, records: Frame) -> 
             log_start: sender,
             copying: None,
             compared: 0,
+            prefix: None,
+            keeps_tombstones: None,
         })
     } else {
         Message::FetchResponse(FetchResponse {
@@ -210,6 +212,7 @@ pub(crate) fn message(slot: usize, from: usize, serial: i64, records: Frame) -> 
             unanimous: false,
             configuration: None,
             compacted: millrace_raft::Compacted::default(),
+            keeps_tombstones: false,
             body: FetchBody::Records { upto: 0, markers: Vec::new(), spans: Vec::new() },
         })
     };
