@@ -100,7 +100,7 @@ impl HangingTransactions {
         self.next_search = now.after(interval(self.max_timeout));
         let earlier = std::mem::take(&mut self.first_seen);
         self.overdue.clear();
-        for view in self.directory.partitions_where(|view| view.log.last_stable_offset() < view.log.high_watermark()) {
+        for view in self.directory.partitions_where(|view| view.log.has_open_transactions()) {
             for transaction in view.log.open_transactions() {
                 let key = (view.partition, transaction.producer.id, transaction.first_offset);
                 let since = earlier.get(&key).copied().unwrap_or(now);

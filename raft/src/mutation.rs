@@ -167,6 +167,8 @@ pub enum Mutation {
     LeadUndeleted,
     /// R21: a leader adopts the log start offset of a follower even if that follower's log has diverged.
     FollowOtherDeletions,
+    /// R21: a new leader reports its latest offset before it and a majority have applied the earlier deletions.
+    LatestBeforeDeletions,
     /// Compaction K9: a follower keeps its log although the leader has removed tombstones that it lacks.
     KeepLogAfterAbsence,
     /// Compaction K9: a follower continues the copy of a compacted log under another leader.
@@ -274,6 +276,7 @@ impl Mutation {
         Self::DeletedBeforeInSync,
         Self::LeadUndeleted,
         Self::FollowOtherDeletions,
+        Self::LatestBeforeDeletions,
         Self::KeepLogAfterAbsence,
         Self::CopyAcrossLeaders,
         Self::CopyAcrossRemovals,

@@ -6,10 +6,10 @@
 use std::fmt;
 
 use millrace_storage::{
-    DiskError, Pass, PassResult, PrepareJob, Prepared, SetAsideJob, StorageJob, TruncationDone, TruncationJob,
-    UpkeepJob, UpkeepResult, WarmJob,
+    BatchSearch, DiskError, FirstBatches, Pass, PassResult, PrepareJob, Prepared, SetAsideJob, StorageJob,
+    TruncationDone, TruncationJob, UpkeepJob, UpkeepResult, WarmJob,
 };
-use millrace_types::Timestamp;
+use millrace_types::{LeaderEpoch, Timestamp};
 
 /// The result of a [`DiskJob`].
 #[derive(Debug)]
@@ -22,6 +22,8 @@ pub enum JobResult {
     Compacted(PassResult),
     /// A truncation of the log has ended, successfully or not.
     Truncated(TruncationDone),
+    /// The leader of the given epoch has searched for the first remaining batches of open transactions.
+    Searched(LeaderEpoch, FirstBatches),
     /// Committed records were set aside before a truncation, or could not be.
     SetAside(Result<(), DiskError>),
     /// Records for a follower were read into the page cache.
@@ -60,6 +62,10 @@ impl DiskJob {
 
     pub(crate) fn truncate(job: TruncationJob) -> Self {
         Self::new("truncate", move || JobResult::Truncated(job.run()))
+    }
+
+    pub(crate) fn search(epoch: LeaderEpoch, search: BatchSearch) -> Self {
+        Self { is_background: true, ..Self::new("search batches", move || JobResult::Searched(epoch, search.run())) }
     }
 
     pub(crate) fn set_aside(job: SetAsideJob) -> Self {

@@ -35,6 +35,8 @@ pub enum Mutation {
     ForgetCorruptionAtTruncation,
     /// A follower reports a raised log start offset to the leader before that offset is durable.
     DeleteBeforeDurable,
+    /// The last stable offset passes deleted batches of an open transaction before other replicas know of the deletion.
+    StableBeforeDeletion,
     /// A learner that is not in the target assignment is never removed.
     KeepStrayLearner,
     /// A voter is removed before its replacement has caught up.

@@ -236,6 +236,7 @@ impl Replica {
                 Ok(None) => {}
                 Err(failed) => self.give_up(failed, out),
             },
+            JobResult::Searched(epoch, found) => self.requests.searched(epoch, found, &mut self.state, out),
             JobResult::SetAside(result) => self.state.log.set_aside_done(now, result, out),
             JobResult::Warmed { token } => self.serving.warmed(token, &self.state, &mut self.upkeep, out),
         }

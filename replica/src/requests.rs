@@ -11,6 +11,7 @@
 
 mod deletions;
 mod early;
+mod last_stable;
 mod purgatory;
 mod watchers;
 
@@ -59,6 +60,8 @@ pub(crate) struct Requests {
     /// Produces with acks=1.
     awaiting_flush: Purgatory,
     deletions: Deletions,
+    /// Whether a storage thread searches for the first remaining batches of open transactions.
+    is_searching: bool,
     watchers: Watchers,
     early: Early,
 }
@@ -213,7 +216,10 @@ impl Requests {
         while let Some(request) = self.awaiting_flush.release(state.raft.acknowledged().offset) {
             produced(&request, state, out);
         }
-        self.deletions.advance(state, out);
+        // The caller of DeleteRecords may ask for the last stable offset next.
+        if !self.is_searching {
+            self.deletions.advance(state, out);
+        }
         while let Some(from) = self.watchers.fire(high_watermark) {
             answer(out, from, PartitionAnswer::Advanced);
         }
@@ -249,8 +255,8 @@ impl Requests {
         }
     }
 
-    /// Wakes the waiting fetches after a change of leader or epoch, since they may have to go to another broker.
-    pub(crate) fn leader_changed(&mut self, out: &mut Vec<ReplicaEffect>) {
+    /// Wakes all waiting fetches. After a change of leader or epoch they may have to go to another broker.
+    pub(crate) fn wake_watchers(&mut self, out: &mut Vec<ReplicaEffect>) {
         for from in self.watchers.take() {
             answer(out, from, PartitionAnswer::Advanced);
         }

@@ -48,7 +48,7 @@ pub use layout::{DataDir, DataDirError, Identity, METADATA_DIR, NewIdentity, TOP
 pub use layout::{LockedDir, PartitionRemoval, joining, parse_partition_dir, partition_dir, remove_partition_dir};
 pub use layout::{SET_ASIDE_DIR, SetAside};
 pub use log::{Appended, Log, Maintenance, PrepareJob, Prepared};
-pub use log::{SegmentCheck, SetAsideJob, Truncation, TruncationDone, TruncationJob};
+pub use log::{BatchSearch, FirstBatches, SegmentCheck, SetAsideJob, Truncation, TruncationDone, TruncationJob};
 pub use poison::Poison;
 pub use producer_state::{OpenTransaction, ProducerSummary};
 pub use recovery::{Known, Recovery, TruncatedTail};

@@ -108,6 +108,8 @@ pub enum Mutation {
     TakeMarkerOfSameEpoch,
     /// The last stable offset passes a transaction as soon as its marker is appended, committed or not.
     StableAtAppendedMarker,
+    /// The last stable offset passes a new batch of a transaction whose earlier batches are deleted (transactions T12).
+    PassDeletedTransaction,
     /// A read lists only the aborted transactions whose markers are in the segment that it reads.
     AbortedOfOneSegment,
     /// Recovery does not find the aborted transactions of the segments that it scans.

@@ -235,13 +235,15 @@ fn find(
     let view = lookup::hosted(cx.directory, topic, wanted.partition_index)?;
     let epoch = lookup::led(&view, wanted.current_leader_epoch)?;
     let log = &view.log;
-    let end = if committed_only { log.last_stable_offset() } else { log.high_watermark() };
+    let latest = if committed_only { log.known_last_stable_offset() } else { Some(log.high_watermark()) };
+    let end = latest.unwrap_or_else(|| log.log_start());
     let hidden = view.hides(end);
     let readable = end.min(view.readable_end());
     let epoch_at = |offset: Offset| log.epoch_at(offset).unwrap_or(epoch);
     // The log start offset is always known. All other lookups depend on the high watermark. A new leader's high
-    // watermark may be too low until the start of its epoch is committed (KIP-207).
-    if !view.reports_latest() && !matches!(wanted.timestamp, EARLIEST | EARLIEST_LOCAL) {
+    // watermark may be too low until the start of its epoch is committed (KIP-207). The last stable offset is also
+    // unknown until a deletion of an open transaction's batches is replicated.
+    if (!view.reports_latest() || latest.is_none()) && !matches!(wanted.timestamp, EARLIEST | EARLIEST_LOCAL) {
         return Err(ErrorCode::OffsetNotAvailable);
     }
     let known = |timestamp, offset, epoch| Ok(ByTime::Found(Some((timestamp, offset, epoch))));

@@ -102,6 +102,7 @@ const TABLE: &[(Mutation, Finder)] = &[
     (M::DeletedBeforeInSync, Seeds(Profile::Retention)),
     (M::LeadUndeleted, Script("kip_107_deletions")),
     (M::FollowOtherDeletions, Script("force_trimmed")),
+    (M::LatestBeforeDeletions, Story),
     (M::KeepLogAfterAbsence, Story),
     (M::CopyAcrossLeaders, Story),
     (M::CopyAcrossRemovals, Story),

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use millrace_storage::{LogError, wal};
+use millrace_storage::{BatchSearch, FirstBatches, LogError, wal};
 use millrace_types::{Instant, Now, Offset, TopicPartition};
 
 use super::LogWriter;
@@ -88,6 +88,16 @@ impl LogWriter {
         let (start, record) = self.log.delete_records(before)?;
         let token = record.map(|record| self.write(vec![record], Purpose::LogStart { start }, out));
         Ok((start, token))
+    }
+
+    /// See [`millrace_storage::Log::pass_deleted_batches`].
+    pub(crate) fn pass_deleted_batches(&mut self) -> Option<BatchSearch> {
+        self.log.pass_deleted_batches()
+    }
+
+    /// See [`millrace_storage::Log::found_first_batches`].
+    pub(crate) fn found_first_batches(&mut self, found: FirstBatches) {
+        self.log.found_first_batches(found);
     }
 
     /// Applies the log start offset `start`, which has just become durable.

@@ -22,6 +22,7 @@ impl Replica {
         self.compact(now, out);
         self.keep_up(now, out);
         if self.state.lifecycle.is_running() && self.state.log.is_intact() {
+            self.requests.pass_deleted_batches(&mut self.state, out);
             self.requests.advance(&self.state, out);
             self.publish_leadership(now, out);
         }
@@ -97,7 +98,7 @@ impl Replica {
     fn publish_leadership(&mut self, now: Now, out: &mut Vec<ReplicaEffect>) {
         let change = leadership::publish(&self.state);
         if change.has_changed {
-            self.requests.leader_changed(out);
+            self.requests.wake_watchers(out);
         }
         if change.leads && self.state.raft.admission() != Err(Refusal::Transferring) {
             for (from, op) in self.requests.take_early() {

@@ -1,12 +1,15 @@
 //! Transaction markers on replicas of one partition, through elections.
 
 use millrace_protocol::{BatchBuilder, BatchLimits, Codec, ValidBatches};
-use millrace_storage::LogConfig;
+use millrace_raft::mutation::{Mutation as RaftMutation, with_broken};
+use millrace_storage::{CrashKind, LogConfig};
 use millrace_types::{
     ErrorCode, Instant, Marker, Offset, Producer, TransactionFlow, TransactionOutcome, VerificationToken,
 };
 
+use crate::ReplicaEvent;
 use crate::call::{Acks, PartitionAnswer, PartitionOp};
+use crate::mutation::{Mutation, assert_noticed};
 use crate::testing::{Cluster, START_WALL};
 
 const PRODUCER: Producer = Producer { id: 7, epoch: 0 };
@@ -86,4 +89,103 @@ fn the_next_leader_knows_a_late_marker_and_refuses_an_old_token() {
     begin(&mut cluster, second, 1);
     assert!(matches!(answer(&mut cluster, second, abort(1)), PartitionAnswer::MarkerCommitted { offset: None }));
     assert_eq!(cluster.view(second).log.last_stable_offset(), 2);
+}
+
+fn write_plain(cluster: &mut Cluster, at: usize) {
+    let batch = BatchBuilder::new(START_WALL, Codec::None).push(None, Some(b"value")).build().expect("a batch");
+    let token = cluster.produce(at, batch, Acks::All, Instant::NEVER);
+    cluster.run_until("an answer", |cluster| cluster.answers.contains_key(&token));
+}
+
+const fn delete(before: Offset) -> PartitionOp {
+    PartitionOp::DeleteRecords { before, deadline: Instant::NEVER }
+}
+
+/// Returns the last stable offset if the replica `at` would give it to a client now.
+fn reported(cluster: &Cluster, at: usize) -> Option<Offset> {
+    let view = cluster.view(at);
+    view.log.known_last_stable_offset().filter(|_| view.leader_epoch().is_some() && view.reports_latest())
+}
+
+/// Returns the first last stable offset that the replica `at` reports.
+fn first_reported(cluster: &mut Cluster, at: usize) -> Option<Offset> {
+    cluster.run_until("a last stable offset", |cluster| reported(cluster, at).is_some());
+    reported(cluster, at)
+}
+
+fn hand_over(cluster: &mut Cluster, to: usize) {
+    let key = cluster.nodes[to].storage.me().key;
+    cluster.step(cluster.leader().expect("a leader"), ReplicaEvent::Transfer { to: key });
+}
+
+#[test]
+fn a_replica_that_has_missed_deleted_batches_reports_the_same_last_stable_offset() {
+    // The transaction has its batches at 0 and 3, and the log ends at 6.
+    for (before, stable) in [(2, 3), (3, 3), (5, 6)] {
+        let (mut cluster, first) = cluster();
+        let (second, away) = ((first + 1) % 3, (first + 2) % 3);
+        cluster.crash(away, CrashKind::Process);
+        for sequence in 0..2 {
+            begin(&mut cluster, first, sequence);
+            (0..2).for_each(|_| write_plain(&mut cluster, first));
+        }
+        assert!(matches!(answer(&mut cluster, first, delete(before)), PartitionAnswer::Deleted { .. }));
+        assert_eq!(reported(&cluster, first), Some(stable));
+        cluster.crash(second, CrashKind::Process);
+        cluster.heal();
+        for next in [away, second, first] {
+            cluster.run(1_000);
+            hand_over(&mut cluster, next);
+            assert_eq!(first_reported(&mut cluster, next), Some(stable), "deleted below {before}");
+        }
+        begin(&mut cluster, first, 2);
+        write_plain(&mut cluster, first);
+        assert_eq!(reported(&cluster, first), Some(stable), "the transaction's next batch is not stable");
+        answer(&mut cluster, first, abort(1));
+        assert_eq!(reported(&cluster, first), Some(9));
+    }
+}
+
+/// Returns a cluster with an open transaction at offset 0 and a log end of 3, and its leader.
+fn with_open_transaction() -> (Cluster, usize) {
+    let (mut cluster, leader) = cluster();
+    begin(&mut cluster, leader, 0);
+    (0..2).for_each(|_| write_plain(&mut cluster, leader));
+    cluster.run_until("agreement", Cluster::agree);
+    (cluster, leader)
+}
+
+fn a_deletion_that_only_the_leader_knows_moves_no_last_stable_offset() {
+    let (mut cluster, first) = with_open_transaction();
+    cluster.isolate(first, false);
+    cluster.call(first, delete(2));
+    cluster.run(50);
+    assert_eq!((cluster.view(first).log.log_start(), reported(&cluster, first)), (2, None));
+    let second = successor(&mut cluster, first);
+    assert_eq!(first_reported(&mut cluster, second), Some(0));
+}
+
+#[test]
+fn the_last_stable_offset_waits_for_a_deletion_to_be_replicated() {
+    let story: fn() = a_deletion_that_only_the_leader_knows_moves_no_last_stable_offset;
+    story();
+    let name = "the_last_stable_offset_waits_for_a_deletion_to_be_replicated";
+    assert_noticed(name, &[(Mutation::StableBeforeDeletion, story)]);
+}
+
+#[test]
+fn a_leader_that_has_missed_a_deletion_applies_it_before_it_reports_the_last_stable_offset() {
+    let story = || {
+        let (mut cluster, first) = with_open_transaction();
+        // The first follower in the configuration campaigns first.
+        let next = usize::from(first == 0);
+        cluster.crash(next, CrashKind::Process);
+        answer(&mut cluster, first, delete(2));
+        assert_eq!(reported(&cluster, first), Some(3));
+        cluster.crash(first, CrashKind::Process);
+        cluster.start(next);
+        assert_eq!(first_reported(&mut cluster, next), Some(3));
+    };
+    story();
+    assert!(with_broken(Some(RaftMutation::LatestBeforeDeletions), || std::panic::catch_unwind(story)).is_err());
 }

@@ -63,6 +63,7 @@ pub(super) const RAFT: &[(Raft, Catcher)] = &[
     (Raft::ResumeAfterRecovery, RAFT_TESTS),
     (Raft::RemoveDuringCopy, RAFT_TESTS),
     (Raft::AwaitForEver, RAFT_TESTS),
+    (Raft::LatestBeforeDeletions, REPLICA_TESTS),
 ];
 
 pub(super) const REPLICA: &[(Replica, Catcher)] = &[
@@ -75,6 +76,7 @@ pub(super) const REPLICA: &[(Replica, Catcher)] = &[
     (Replica::ExchangeBeforeItsRecord, REPLICA_TESTS),
     (Replica::ResumeInTransaction, REPLICA_TESTS),
     (Replica::OverrateCleanPrefix, REPLICA_TESTS),
+    (Replica::StableBeforeDeletion, REPLICA_TESTS),
 ];
 
 pub(super) const STORAGE: &[(Storage, Catcher)] = &[
@@ -103,4 +105,5 @@ pub(super) const STORAGE: &[(Storage, Catcher)] = &[
     (Storage::KeepTruncatedAborts, STORAGE_TESTS),
     (Storage::BorrowUnlistedAborts, STORAGE_TESTS),
     (Storage::ServeEmptyRuns, STORAGE_TESTS),
+    (Storage::PassDeletedTransaction, STORAGE_TESTS),
 ];

@@ -212,6 +212,8 @@ impl Log {
         self.add_epoch(header.leader_epoch, header.base_offset);
         if let Some(transition) = self.producers.update(header, payload, self.config.max_producers) {
             self.publish_transition(header, transition);
+        } else if header.is_transactional() {
+            self.published.unstable.extend(header.producer_id, header.base_offset);
         }
         self.flush.appended(&self.active, now.instant);
         self.published.set_end(header.last_offset() + 1);

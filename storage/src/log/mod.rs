@@ -8,6 +8,7 @@ mod allocation;
 mod append;
 mod committed;
 mod compaction;
+mod deleted_batches;
 mod epochs;
 mod exchange;
 mod flush;
@@ -37,6 +38,7 @@ use crate::view::{LogView, PublishedLog};
 use crate::wal::CompactionState;
 
 pub use append::Appended;
+pub use deleted_batches::{BatchSearch, FirstBatches};
 use flush::FlushState;
 use prepare::Ahead;
 pub use prepare::{PrepareJob, Prepared};

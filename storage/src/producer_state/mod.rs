@@ -103,6 +103,11 @@ impl ProducerState {
         })
     }
 
+    /// The offset of the producer's last record or marker.
+    pub(crate) fn last_offset(&self, producer: ProducerId) -> Option<Offset> {
+        self.entries.get(&producer).map(|entry| entry.last_offset)
+    }
+
     /// An offset at or above the latest marker of every known producer; `None` if no producer has a marker.
     pub(crate) fn last_marker_bound(&self) -> Option<Offset> {
         let with_marker = self.entries.values().filter(|entry| entry.coordinator_epoch >= 0);

@@ -16,8 +16,8 @@ use crate::segment::Segment;
 const MAX_READS: usize = 4;
 
 impl LogView {
-    /// The end of the records that a `read_committed` consumer may read. It is the high watermark, or the first offset
-    /// of the oldest transaction without a committed marker. It is never below the log start offset.
+    /// The end of the records that a `read_committed` consumer may read. It is the high watermark, or the first batch
+    /// of a transaction without a committed marker. It is the log start offset while it is unknown.
     #[must_use]
     pub fn last_stable_offset(&self) -> Offset {
         // The high watermark is read first. In the other order, it could pass a transaction that began in between.
@@ -25,11 +25,14 @@ impl LogView {
         self.published.unstable.first_offset().max(self.log_start()).min(high_watermark)
     }
 
-    /// Whether the last stable offset is known. After a restart it is unknown until the high watermark has passed the
-    /// last marker, and [`LogView::last_stable_offset`] returns the log start offset meanwhile.
+    /// Returns the last stable offset if clients may be told it. After a restart it is unknown until the high watermark
+    /// has passed the last marker. It is also unknown from the deletion of an open transaction's first batch until
+    /// [`Log::pass_deleted_batches`](crate::Log::pass_deleted_batches).
     #[must_use]
-    pub fn knows_last_stable_offset(&self) -> bool {
-        !self.published.unstable.is_held()
+    pub fn known_last_stable_offset(&self) -> Option<Offset> {
+        let (high_watermark, unstable) = (self.high_watermark(), &self.published.unstable);
+        let first = (!unstable.is_held()).then(|| unstable.first_offset())?;
+        (first >= self.log_start()).then_some(first.min(high_watermark))
     }
 
     /// The transaction of `producer` that has records in this log, but no marker yet.

@@ -2,6 +2,8 @@
 //!
 //! An election can truncate a marker above the high watermark, which opens its transaction again. So a transaction is
 //! stable only once the high watermark has passed its marker (transactions T10).
+//!
+//! A transaction holds back the last stable offset from its first batch that is not deleted (transactions T12).
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
@@ -21,11 +23,19 @@ struct Ended {
     is_hold: bool,
 }
 
+/// A transaction without a marker.
+#[derive(Debug, Clone, Copy)]
+struct Open {
+    transaction: OpenTransaction,
+    /// The offset at which it holds back the last stable offset. `None` if all its batches are deleted.
+    holds_at: Option<Offset>,
+}
+
 #[derive(Debug, Default)]
 struct Transactions {
-    open: BTreeMap<ProducerId, OpenTransaction>,
-    /// The first offsets of the transactions in `open`.
-    first_offsets: BTreeSet<Offset>,
+    open: BTreeMap<ProducerId, Open>,
+    /// The offsets at which the transactions in `open` hold back the last stable offset.
+    first_offsets: BTreeSet<(Offset, ProducerId)>,
     /// Sorted by both offsets. A transaction is left out if another one began earlier and ended later, because that one
     /// holds back the last stable offset for longer.
     ended: VecDeque<Ended>,
@@ -42,12 +52,15 @@ pub(crate) struct Unstable {
     next_marker: AtomicI64,
     /// Whether `ended` still has the entry that [`Unstable::hold`] has added.
     is_held: AtomicBool,
+    /// Whether all batches of an open transaction are deleted. Otherwise an append takes no lock to look for it.
+    has_deleted: AtomicBool,
 }
 
 impl Default for Unstable {
     fn default() -> Self {
         let none = || AtomicI64::new(Offset::MAX);
-        Self { transactions: RwLock::default(), first_offset: none(), next_marker: none(), is_held: false.into() }
+        let (is_held, has_deleted) = (false.into(), false.into());
+        Self { transactions: RwLock::default(), first_offset: none(), next_marker: none(), is_held, has_deleted }
     }
 }
 
@@ -61,7 +74,7 @@ impl Unstable {
     }
 
     pub(crate) fn open_of(&self, producer: ProducerId) -> Option<OpenTransaction> {
-        self.transactions.read().open.get(&producer).copied()
+        self.transactions.read().open.get(&producer).map(|open| open.transaction)
     }
 
     pub(crate) fn has_open(&self) -> bool {
@@ -69,7 +82,36 @@ impl Unstable {
     }
 
     pub(crate) fn all_open(&self) -> Vec<OpenTransaction> {
-        self.transactions.read().open.values().copied().collect()
+        self.transactions.read().open.values().map(|open| open.transaction).collect()
+    }
+
+    /// The open transactions that hold back the last stable offset below `start`.
+    pub(crate) fn open_below(&self, start: Offset) -> Vec<OpenTransaction> {
+        let all = self.transactions.read();
+        all.open
+            .values()
+            .filter(|open| open.holds_at.is_some_and(|at| at < start))
+            .map(|open| open.transaction)
+            .collect()
+    }
+
+    /// Lets `transaction` hold back the last stable offset at `offset` from now on, if it is still open.
+    pub(crate) fn move_to(&self, transaction: OpenTransaction, offset: Option<Offset>) {
+        if self.open_of(transaction.producer.id) == Some(transaction) {
+            self.change(|all| all.insert(transaction, offset));
+        }
+    }
+
+    /// Notes that the open transaction of `producer` has got another batch at `offset`.
+    #[mutation(PassDeletedTransaction)]
+    pub(crate) fn extend(&self, producer: ProducerId, offset: Offset) {
+        if self.has_deleted.load(Ordering::Acquire) {
+            self.change(|all| {
+                if let Some(Open { transaction, holds_at: None }) = all.open.get(&producer).copied() {
+                    all.insert(transaction, Some(offset));
+                }
+            });
+        }
     }
 
     /// Adds a transaction whose first batch was appended.
@@ -80,8 +122,8 @@ impl Unstable {
     /// Notes that the marker of `producer` was appended at `marker_offset`.
     pub(crate) fn end(&self, producer: ProducerId, marker_offset: Offset) {
         self.change(|all| {
-            if let Some(OpenTransaction { first_offset, .. }) = all.open.remove(&producer) {
-                all.first_offsets.remove(&first_offset);
+            if let Some(Open { holds_at: Some(first_offset), .. }) = all.open.remove(&producer) {
+                all.first_offsets.remove(&(first_offset, producer));
                 all.await_commit(Ended { first_offset, marker_offset, is_hold: false });
             }
         });
@@ -122,17 +164,27 @@ impl Unstable {
         let mut all = self.transactions.write();
         change(&mut all);
         let oldest = all.ended.front();
-        let first = all.first_offsets.first().copied().into_iter().chain(oldest.map(|ended| ended.first_offset)).min();
+        let open = all.first_offsets.first().map(|(offset, _)| *offset);
+        let first = open.into_iter().chain(oldest.map(|ended| ended.first_offset)).min();
         self.first_offset.store(first.unwrap_or(Offset::MAX), Ordering::Release);
         self.next_marker.store(oldest.map_or(Offset::MAX, |ended| ended.marker_offset), Ordering::Release);
         self.is_held.store(oldest.is_some_and(|ended| ended.is_hold), Ordering::Release);
+        self.has_deleted.store(all.open.len() > all.first_offsets.len(), Ordering::Release);
     }
 }
 
 impl Transactions {
     fn begin(&mut self, transaction: OpenTransaction) {
-        self.first_offsets.insert(transaction.first_offset);
-        self.open.insert(transaction.producer.id, transaction);
+        self.insert(transaction, Some(transaction.first_offset));
+    }
+
+    fn insert(&mut self, transaction: OpenTransaction, holds_at: Option<Offset>) {
+        let producer = transaction.producer.id;
+        let before = self.open.insert(producer, Open { transaction, holds_at });
+        if let Some(offset) = before.and_then(|before| before.holds_at) {
+            self.first_offsets.remove(&(offset, producer));
+        }
+        self.first_offsets.extend(holds_at.map(|offset| (offset, producer)));
     }
 
     /// Keeps an ended transaction unstable until its marker is committed.

@@ -102,7 +102,7 @@ impl Outcome {
     fn of(view: &PartitionView) -> Self {
         Self {
             high_watermark: view.log.high_watermark(),
-            last_stable: if view.log.knows_last_stable_offset() { view.log.last_stable_offset() } else { -1 },
+            last_stable: view.log.known_last_stable_offset().unwrap_or(-1),
             log_start: view.log.log_start(),
             seen: view.log.high_watermark(),
             ..Self::failed(Some(view.partition), ErrorCode::None)
@@ -228,11 +228,10 @@ fn slice(
         return Ok(Outcome { diverging: Some(parts), ..Outcome::of(view) });
     }
     let log = &view.log;
-    // This is read before the offsets. In the other order, a placeholder could be reported as the last stable offset.
-    let knows_last_stable = log.knows_last_stable_offset();
-    let (high_watermark, last_stable) = (log.high_watermark(), log.last_stable_offset());
-    // Both offsets may have risen between the two reads, but a response must not have them in the wrong order.
-    let last_stable = last_stable.min(high_watermark);
+    let known_stable = log.known_last_stable_offset();
+    let high_watermark = log.high_watermark();
+    // A truncation may come between the two reads, but a response must not have the offsets in the wrong order.
+    let last_stable = known_stable.unwrap_or_else(|| log.last_stable_offset()).min(high_watermark);
     let end = if committed_only { last_stable } else { high_watermark };
     let (from, log_start) = (target.wanted.offset, log.log_start());
     let readable = view.readable_end();
@@ -249,7 +248,7 @@ fn slice(
     }
     let mut outcome = Outcome {
         high_watermark,
-        last_stable: if knows_last_stable { last_stable } else { -1 },
+        last_stable: known_stable.map_or(-1, |_| last_stable),
         log_start,
         seen: high_watermark,
         caught_up: from >= end,

@@ -1,5 +1,7 @@
 //! The leader's side of replication: how a fetch is answered, and when (rules R5 to R7, R14).
 
+use std::collections::BTreeMap;
+
 use millrace_mutation::mutation;
 use millrace_types::{LeaderEpoch, Offset};
 
@@ -15,6 +17,11 @@ use crate::quorum::nth_largest;
 use crate::state::{Log, State};
 
 impl Leader {
+    /// The replicas that have fetched in this epoch.
+    pub(crate) const fn progress(&self) -> &BTreeMap<ReplicaKey, Progress> {
+        &self.progress
+    }
+
     /// Records the follower's progress, and holds the fetch until the leader has something new to send.
     pub(crate) fn on_fetch(&mut self, from: ReplicaInstance, request: FetchRequest, state: &State) {
         self.awaited.fetched(from.key, &request, state);

@@ -45,6 +45,8 @@ pub(crate) struct Leader {
     newcomers: Newcomers,
     in_sync: InSync,
     awaited: Awaited,
+    /// Whether this leader and a majority have applied the deletions of earlier epochs.
+    has_settled_deletions: bool,
     /// The greatest offset that was sent to the witness (a voter without records) in this epoch.
     sent_to_witness: Option<Offset>,
     /// The voters that elected this leader, with their incarnations. Empty unless the election was unanimous.
@@ -79,6 +81,7 @@ impl Leader {
             newcomers: Newcomers::of_new_leader(members),
             in_sync: InSync::of_new_leader(now, state),
             awaited: Awaited::of_new_leader(state),
+            has_settled_deletions: false,
             sent_to_witness: None,
             electors,
             transfer: None,
@@ -96,11 +99,6 @@ impl Leader {
 
     pub(crate) const fn in_sync(&self) -> &InSync {
         &self.in_sync
-    }
-
-    /// The replicas that have fetched in this epoch.
-    pub(crate) const fn progress(&self) -> &BTreeMap<ReplicaKey, Progress> {
-        &self.progress
     }
 
     /// Whether this leader needed a unanimous election, because too many voters may have lost records.
@@ -132,6 +130,7 @@ impl Leader {
             self.update_high_watermark(state);
         }
         self.follow_deletions(state, out);
+        self.settle_deletions(state);
         self.awaited.settle(now, state);
         self.serve(state, out);
         self.announce(now, state, out);

@@ -82,13 +82,13 @@ impl Leader {
         self.in_sync.len_with_expected() >= copies_needed(state)
     }
 
-    /// Whether the high watermark has reached the start of the epoch.
+    /// Whether the high watermark has reached the start of the epoch, and earlier deletions are settled.
     ///
     /// Until then, the high watermark may be lower than one that an earlier leader reported, so clients would see the
     /// latest offset go back (rule R19).
     #[mutation(ReportLatestEarly => true)]
     pub(crate) fn knows_latest(&self, state: &State) -> bool {
-        state.log.high_watermark() >= self.start
+        state.log.high_watermark() >= self.start && self.has_settled_deletions
     }
 
     /// Returns the lowest offset acknowledged by the other data voters. Voters that have acknowledged nothing in this

@@ -174,19 +174,48 @@ fn the_last_stable_offset_follows_the_log_start_past_an_open_transaction() {
     assert_eq!(aborted, [AbortedTransaction { producer_id: 7, first_offset: 0, marker_offset: 8 }]);
 }
 
+fn a_transaction_holds_back_the_last_stable_offset_from_its_first_remaining_batch() {
+    let mut log = open_log(&sim(), small());
+    for id in [7, 8, 9, 9, 9, 9, 8] {
+        verified(&mut log, (id, 0));
+    }
+    assert_eq!(end(&mut log, marker((9, 0), Commit, 1)), Ok(true));
+    let view = log.view();
+    view.set_high_watermark(8);
+    for (start, stable) in [(2, 6), (7, 8)] {
+        log.raise_start(start, now(0).instant);
+        assert_eq!((view.known_last_stable_offset(), view.last_stable_offset()), (None, start));
+        if let Some(search) = log.pass_deleted_batches() {
+            log.found_first_batches(search.run());
+        }
+        assert_eq!((view.known_last_stable_offset(), view.open_transactions().len()), (Some(stable), 2));
+    }
+    verified(&mut log, (7, 0));
+    view.set_high_watermark(9);
+    assert_eq!(view.known_last_stable_offset(), Some(8));
+}
+
+#[test]
+fn deleted_batches_hold_back_nothing() {
+    let story: fn() = a_transaction_holds_back_the_last_stable_offset_from_its_first_remaining_batch;
+    story();
+    let mutations = [(crate::mutation::Mutation::PassDeletedTransaction, story)];
+    crate::mutation::assert_noticed("deleted_batches_hold_back_nothing", &mutations);
+}
+
 #[test]
 fn after_a_restart_the_last_stable_offset_is_unknown_until_the_last_marker_is_committed() {
     let disk = sim();
     let mut log = open_log(&disk, small());
     verified(&mut log, (7, 0));
     assert_eq!(end(&mut log, marker((7, 0), Commit, 1)), Ok(true));
-    assert!(log.view().knows_last_stable_offset());
+    assert!(log.view().known_last_stable_offset().is_some());
     let log = restart(&disk, log);
     let view = log.view();
     view.set_high_watermark(1);
-    assert_eq!((view.knows_last_stable_offset(), view.last_stable_offset()), (false, 0));
+    assert_eq!((view.known_last_stable_offset(), view.last_stable_offset()), (None, 0));
     view.set_high_watermark(2);
-    assert_eq!((view.knows_last_stable_offset(), view.last_stable_offset()), (true, 2));
+    assert_eq!((view.known_last_stable_offset(), view.last_stable_offset()), (Some(2), 2));
 }
 
 #[test]
