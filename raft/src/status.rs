@@ -241,6 +241,13 @@ impl Raft {
         self.state.copying.own()
     }
 
+    /// Whether the log is empty because the leader has removed tombstones or markers above `offset`, where the log may
+    /// have ended before (compaction K9). A majority then holds more than this replica has dropped.
+    #[must_use]
+    pub fn is_reset_for_purge(&self, offset: Offset) -> bool {
+        self.state.log.end() == self.state.log.start() && offset < self.state.copying.source_purged()
+    }
+
     /// The last [`Event::Prefix`](crate::Event::Prefix).
     #[must_use]
     pub const fn prefix(&self) -> Option<Prefix> {

@@ -60,6 +60,11 @@ impl Copying {
         self.source = source;
     }
 
+    /// The purged offset of the log from which this replica last began or resumed a copy, or 0.
+    pub(crate) fn source_purged(&self) -> Offset {
+        self.source.map_or(0, |(_, source)| source.purged)
+    }
+
     /// Returns the leader's count of removals at the time when this replica began or resumed its copy. Returns `None`
     /// if the log `end` has passed everything that the leader had removed, or if `epoch` is a later one.
     pub(crate) fn since(&self, epoch: LeaderEpoch, end: Offset) -> Option<u64> {

@@ -40,9 +40,9 @@ impl State {
         // - An operator has forced a configuration.
         // - The topic acknowledges before flushing, and a sole voter has lost its page cache after this replica copied
         //   the records. This replica cannot tell, since its own configuration may be an older one with more voters.
-        // - A follower empties its log to copy a compacted one.
+        // - A follower below the leader's purged offset empties its log to copy the leader's.
         let is_forced = raft.configuration().id.generation > 0;
-        let is_emptied = raft.status().position.offset == raft.status().log_start;
+        let is_emptied = raft.is_reset_for_purge(before.high_watermark);
         let may_fall = is_forced || (is_truncating && (raft.is_volatile() || is_emptied));
         // Committed records that are set aside have raised an alarm of their own (rule R23).
         let may_fall = may_fall || self.log.is_setting_aside();
