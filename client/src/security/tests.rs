@@ -49,6 +49,7 @@ fn a_password_has_the_value_that_the_client_of_the_file_reads() {
     for (line, expected) in [
         ("sasl.password= a b \t", "a b"),
         (r"sasl.password=C:\users\tom\", r"C:\users\tom\"),
+        ("sasl.password=a\\b \rsasl.mechanism=PLAIN\r", r"a\b"),
         (r"sasl.password=a\\b", r"a\b"),
         (r#"sasl.jaas.config=M required /* ours */ username="a"password='b//c' ; // old"#, "b//c"),
         (r#"sasl.jaas.config=M required username=a password="\\t\\101\\400\\q\\\\";"#, "\tA 0q\\"),
