@@ -21,18 +21,18 @@ use cipher::Cipher;
 pub(crate) const HEADER: usize = 5;
 
 /// The most bytes of clear text in a record.
-const MAX_CONTENT: usize = 1 << 14;
+pub(crate) const MAX_CONTENT: usize = 1 << 14;
 
 /// The most bytes of a record on the wire.
 pub(crate) const MAX_RECORD: usize = HEADER + MAX_CONTENT + 256;
 
-const ALERT: u8 = 21;
+pub(crate) const ALERT: u8 = 21;
 pub(crate) const HANDSHAKE: u8 = 22;
 const APPLICATION_DATA: u8 = 23;
 
 /// The levels of an alert.
 const WARNING: u8 = 1;
-const FATAL: u8 = 2;
+pub(crate) const FATAL: u8 = 2;
 
 /// The type of the handshake message with which a client of TLS 1.2 starts a renegotiation.
 const CLIENT_HELLO: u8 = 1;

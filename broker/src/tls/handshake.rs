@@ -12,13 +12,13 @@ use bytes::BufMut;
 use millrace_types::Principal;
 use rustls::server::UnbufferedServerConnection;
 use rustls::unbuffered::{ConnectionState, EncodeError, UnbufferedStatus};
-use rustls::{Error, ServerConfig};
+use rustls::{AlertDescription, Error, ProtocolVersion, ServerConfig};
 use socket2::SockRef;
 use tokio::net::TcpStream;
 use tokio::sync::oneshot;
 
 use super::{Failure, ServerTls};
-use crate::net::records::{HANDSHAKE, Records, record_length};
+use crate::net::records::{ALERT, FATAL, HANDSHAKE, HEADER, MAX_CONTENT, Records, record_length};
 use crate::net::strangers::Stranger;
 use crate::workers::Workers;
 
@@ -66,20 +66,45 @@ impl Handshake {
         Some(self.fed + record_length(self.incoming.get(self.fed..)?)?).filter(|end| *end <= self.incoming.len())
     }
 
+    /// Whether the header of the next record announces more clear text than TLS allows. rustls would wait for all of
+    /// it, and then accept it or send decode_error.
+    fn is_oversized(&self) -> bool {
+        let length = self.incoming.get(self.fed..).and_then(record_length);
+        self.is_in_clear() && length.is_some_and(|length| length > HEADER + MAX_CONTENT)
+    }
+
+    /// Whether the broker's records are not encrypted yet. TLS 1.2 encrypts only the last record of its handshake.
+    fn is_in_clear(&self) -> bool {
+        !self.is_complete() && self.connection.protocol_version() != Some(ProtocolVersion::TLSv1_3)
+    }
+
+    fn alert_in_clear(&mut self, alert: AlertDescription) {
+        self.outgoing.extend([ALERT, 3, 3, 0, 2, FATAL, alert.into()]);
+    }
+
     /// Processes the complete records in `incoming`. After an error, `outgoing` ends with the alert.
     ///
     /// rustls gets one record at a time, so that it sees none after the handshake. Those belong to [`Records`].
     pub(crate) fn advance(&mut self) -> Result<(), Error> {
-        while let Some(end) = self.next_end().filter(|_| !self.is_complete()) {
+        while let Some(end) = self.next_end().filter(|_| !self.is_complete() && !self.is_oversized()) {
             self.fed = end;
             let mut result = Ok(true);
             while result == Ok(true) {
                 result = self.poll();
             }
             if let Err(error) = result {
-                while self.connection.wants_write() && self.poll() == Ok(true) {}
+                if error == Error::NoCertificatesPresented && self.is_in_clear() {
+                    // rustls would send certificate_required, which TLS 1.2 does not have (RFC 5246 section 7.4.6).
+                    self.alert_in_clear(AlertDescription::HandshakeFailure);
+                } else {
+                    while self.connection.wants_write() && self.poll() == Ok(true) {}
+                }
                 return Err(error);
             }
+        }
+        if self.is_oversized() {
+            self.alert_in_clear(AlertDescription::RecordOverflow);
+            return Err(Error::PeerSentOversizedRecord);
         }
         Ok(())
     }
@@ -127,7 +152,7 @@ pub(crate) async fn accept(
 ) -> Result<Option<Established>, Failure> {
     let (mut handshake, mut received) = (Box::new(Handshake::new(tls.current())?), 0);
     while !handshake.is_complete() {
-        while handshake.next_end().is_none() {
+        while handshake.next_end().is_none() && !handshake.is_oversized() {
             match read(stream, &mut handshake.incoming).await {
                 Ok(count @ 1..) => received += count,
                 _ if received == 0 => return Ok(None),

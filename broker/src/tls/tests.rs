@@ -109,6 +109,27 @@ fn a_certificate_without_a_user_name_is_refused() {
 }
 
 #[test]
+fn an_oversized_hello_and_a_missing_certificate_get_the_alerts_of_the_standard() {
+    let ca = Ca::new("ours");
+    let tls = listener(&ca, Ssl, &[("ssl.client.auth", "required")]).unwrap();
+    let mut server = Handshake::new(tls.current()).unwrap();
+    server.incoming.extend([22, 3, 1, 0x40, 1]);
+    assert!(server.advance().is_err());
+    assert_eq!(server.outgoing, [21, 3, 3, 0, 2, 2, 22]);
+
+    let mut server = Handshake::new(tls.current()).unwrap();
+    let config = ca.client_config_with(None, &[&TLS12]);
+    let mut client = ClientConnection::new(config, "localhost".try_into().unwrap()).unwrap();
+    client.write_tls(&mut server.incoming).unwrap();
+    server.advance().unwrap();
+    client.read_tls(&mut std::mem::take(&mut server.outgoing).as_slice()).unwrap();
+    client.process_new_packets().unwrap();
+    client.write_tls(&mut server.incoming).unwrap();
+    assert!(server.advance().is_err());
+    assert_eq!(server.outgoing, [21, 3, 3, 0, 2, 2, 40]);
+}
+
+#[test]
 fn versions_and_suites_are_those_of_the_configuration() {
     let ca = Ca::new("ours");
     for (setting, expected) in [

@@ -124,7 +124,8 @@ impl Wire {
 impl AsyncRead for Wire {
     fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         let before = buffer.filled().len();
-        ready!(Pin::new(&mut self.stream).poll_read(cx, buffer))?;
+        ready!(Pin::new(&mut self.stream).poll_read(cx, buffer))
+            .inspect_err(|error| _ = super::handshake::report(error, &self.connection))?;
         Poll::Ready(self.count_requests(buffer.filled().get(before..).unwrap_or_default()))
     }
 }

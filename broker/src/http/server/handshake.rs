@@ -32,8 +32,7 @@ pub(super) async fn open(socket: TcpStream, connection: &Connection, options: &O
         Ok(stream) => return Some(stream),
         Err(error) => error,
     };
-    let of_tls = error.get_ref().and_then(|inner| inner.downcast_ref::<rustls::Error>());
-    let reason = of_tls.map_or_else(|| error.to_string(), |error| Failure::from(error.clone()).detail);
+    let reason = report(&error, connection).unwrap_or_else(|| error.to_string());
     // A connection that is merely closed, as by a TCP probe, is no failed login.
     options.shared.as_ref().filter(|_| error.kind() == ErrorKind::InvalidData)?.audit.record(AuditEvent {
         principal: Principal::anonymous(),
@@ -44,6 +43,13 @@ pub(super) async fn open(socket: TcpStream, connection: &Connection, options: &O
         decision: Decision::LoginFailed { mechanism: "TLS", user: None, reason },
     });
     None
+}
+
+/// Logs `error` if it is one of TLS, such as a refused certificate or a fatal alert. Returns its cause in words.
+pub(super) fn report(error: &io::Error, connection: &Connection) -> Option<String> {
+    let Failure { reason, detail } = error.get_ref()?.downcast_ref::<rustls::Error>()?.clone().into();
+    tracing::warn!(client = %connection.ip, listener = ADMIN_LISTENER, reason, detail, "a TLS connection has failed");
+    Some(detail)
 }
 
 async fn shake_hands(mut socket: TcpStream, connection: &Connection, tls: &ServerTls) -> io::Result<Box<dyn Stream>> {
