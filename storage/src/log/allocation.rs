@@ -22,9 +22,13 @@ pub(super) const SOON: Duration = Duration::from_secs(60);
 pub(super) const WRITE_BACK: u64 = 4 << 20;
 /// The time over which a log's growth is measured.
 const WINDOW: Duration = Duration::from_millis(100);
-/// The preallocated file for the next segment takes at most `1 / ROOM_PART` of the free space, since many logs share
-/// the disk.
+/// One preallocation takes at most `1 / ROOM_PART` of the free space, since many logs share the disk.
 const ROOM_PART: u64 = 32;
+
+/// The most bytes that a log may preallocate now.
+pub(super) fn room(home: &Home) -> u64 {
+    home.disk.space().map_or(0, |space| space.free / ROOM_PART)
+}
 
 /// How fast a log grows.
 #[derive(Debug, Default)]
@@ -82,18 +86,21 @@ impl Allocation {
         self.grow.is_none() && self.write_back.is_none()
     }
 
-    /// Grows the segment and starts the write-back, where requested.
+    /// Grows the segment and starts the write-back, where requested. Returns false if the segment has not grown
+    /// because space is short.
     ///
     /// # Errors
     /// The disk has no room, or fails.
-    pub(super) fn run(self) -> Result<(), DiskError> {
-        if let Some((_, file, len)) = self.grow.filter(|(segment, ..)| !segment.is_sealed()) {
+    pub(super) fn run(self, home: &Home) -> Result<bool, DiskError> {
+        let grow = self.grow.filter(|(segment, ..)| !segment.is_sealed());
+        let fits = grow.as_ref().is_none_or(|(_, file, len)| len.saturating_sub(file.len()) <= room(home));
+        if let Some((_, file, len)) = grow.filter(|_| fits) {
             file.allocate(len)?;
         }
         if let Some((file, range)) = self.write_back {
             file.write_back(range);
         }
-        Ok(())
+        Ok(fits)
     }
 }
 
@@ -103,7 +110,7 @@ impl Allocation {
 /// The disk has no room, or fails.
 pub(super) fn make_spare(home: &Home, (least, most): (u64, u64)) -> Result<u64, DiskError> {
     let path = home.dir.join(SPARE);
-    let room = home.disk.space().map_or(0, |space| space.free / ROOM_PART);
+    let room = room(home);
     if least > room {
         return Err(DiskError::Full { path });
     }

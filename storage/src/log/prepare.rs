@@ -165,7 +165,11 @@ impl PrepareJob {
             tracing::warn!(%error, "cannot preallocate segment space; appends allocate on demand until the disk is full");
         };
         let allocating = allocation.map(|(allocation, token)| {
-            allocation.run().unwrap_or_else(refuse);
+            match allocation.run(&home) {
+                Ok(true) => {}
+                Ok(false) => backlog.refused.store(true, Ordering::Relaxed),
+                Err(error) => refuse(error),
+            }
             token
         });
         let (lens, making) = spare.unzip();

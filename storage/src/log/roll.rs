@@ -6,11 +6,11 @@ use millrace_protocol::{BatchHeader, crc32c};
 use millrace_types::{Now, Timestamp, TopicPartition};
 
 use super::Log;
-use super::allocation::remove_spare;
+use super::allocation::{remove_spare, room};
 use crate::config::LogConfig;
 use crate::disk::{DiskError, FileRef};
 use crate::error::AppendError;
-use crate::segment::{Content, Segment};
+use crate::segment::{Content, Home, Segment};
 
 /// Maximum number of bytes by which a segment file grows in one step.
 pub(super) const GROWTH_MAX: u64 = 64 << 20;
@@ -41,11 +41,11 @@ impl Log {
         if self.rolls_early(size, file.len(), now.instant) {
             return self.roll(size, now).map_err(AppendError::disk);
         }
-        match grow(&file, need, self.active.limit()) {
+        match grow(&self.home, &file, need, self.active.limit()) {
             // The disk is full: free the next segment's preallocated file to make space for the active segment.
             Err(error) if error.is_full() && self.ahead.spare.take().is_some() => {
                 remove_spare(&self.home);
-                grow(&file, need, self.active.limit())
+                grow(&self.home, &file, need, self.active.limit())
             }
             grown => grown,
         }
@@ -136,9 +136,9 @@ pub(super) fn grown(len: u64, need: u64, limit: u64) -> u64 {
     doubled.max(need.next_multiple_of(PAGE)).min(limit).max(need)
 }
 
-/// Grows the file to the length that [`grown`] computes, or only to `need` bytes if the disk is too full for that.
-fn grow(file: &FileRef, need: u64, limit: u64) -> Result<(), DiskError> {
-    let wanted = grown(file.len(), need, limit);
+/// Grows the file to the length that [`grown`] computes. If space is short, it grows less, and at least to `need` bytes.
+fn grow(home: &Home, file: &FileRef, need: u64, limit: u64) -> Result<(), DiskError> {
+    let wanted = grown(file.len(), need, limit).min(need.saturating_add(room(home)).next_multiple_of(PAGE));
     match file.allocate(wanted) {
         Err(error) if error.is_full() && need < wanted => file.allocate(need),
         other => other,
@@ -161,7 +161,26 @@ mod tests {
 
     use super::grown;
     use crate::config::LogConfig;
+    use crate::disk::Disk;
     use crate::log::tests::{WALL, config, names, now, open_log, sim};
+
+    #[test]
+    fn a_log_preallocates_little_of_a_small_disk() {
+        const DISK: u64 = 1 << 20;
+        let disk = sim();
+        disk.set_capacity(Some(DISK));
+        let mut log = open_log(&disk, LogConfig { segment_bytes: 1 << 30, ..config() });
+        let batch = BatchBuilder::new(WALL, Codec::None).push(None, Some(&[7; 1_000])).build().expect("builds");
+        while log.size_bytes() < DISK * 3 / 4 {
+            let batch = ValidBatches::check(batch.clone(), &BatchLimits::default(), WALL).expect("valid");
+            log.append(batch, 1, now(0)).expect("room");
+            if let Some(job) = log.prepare() {
+                log.prepared(job.run());
+            }
+            let unused = DISK - log.size_bytes();
+            assert!(disk.space().expect("figures").free > unused * 7 / 8, "at {} bytes", log.size_bytes());
+        }
+    }
 
     #[test]
     fn the_age_of_a_segment_counts_by_the_clock_that_sets_the_timestamps() {
