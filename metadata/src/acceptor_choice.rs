@@ -26,7 +26,8 @@ pub(crate) struct Health {
     pub(crate) current: BTreeSet<BrokerId>,
     /// The acceptors that have been unreachable long enough to be replaced.
     pub(crate) dead: BTreeSet<BrokerId>,
-    /// The number of brokers in the cluster file that have never registered.
+    /// The number of brokers that are expected and have never registered: those of the cluster file, or the founders of
+    /// a cluster that is not open yet.
     pub(crate) awaited: usize,
 }
 

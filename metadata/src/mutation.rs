@@ -76,6 +76,10 @@ pub enum Mutation {
     AdmitOverLiving,
     /// Membership J8: a new cluster opens before a majority of its founders has joined.
     OpenWithoutMajority,
+    /// Membership J8: a new cluster opens with fewer acceptors than suit the number of its founders.
+    OpenWithFewAcceptors,
+    /// Membership J15: the internal topics keep their replicas when the cluster grows.
+    KeepInternalReplicas,
     /// Membership J12: the acceptors change although most of the new ones are unreachable.
     AcceptorsUnheard,
     /// Membership J14: answers to commands wait for brokers that are still fetching the log.

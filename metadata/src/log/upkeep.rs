@@ -1,7 +1,7 @@
-//! The maintenance commands that the log submits by itself (membership U4, J12, J8).
+//! The maintenance commands that the log submits by itself (membership U4, J12, J8, J15).
 //!
-//! They finalize an upgrade, change the acceptors, open a new cluster to clients, and forget brokers that were given an
-//! id but never registered.
+//! They finalize an upgrade, change the acceptors, open a new cluster to clients, give the internal topics more
+//! replicas, and forget brokers that were given an id but never registered.
 //!
 //! Each command is checked again when it is planned, so two brokers that submit the same one do no harm.
 
@@ -14,11 +14,17 @@ use millrace_types::{BrokerId, Instant};
 use crate::acceptor_choice::{Health, choose};
 use crate::command::Command;
 use crate::identity::Acceptor;
+use crate::image::Image;
 use crate::membership::{Founder, MembershipCommand};
 use crate::plan::outdated_brokers;
+use crate::redundancy::{ShortTopic, short_topics};
 
 use super::batch::{Origin, Request};
 use super::core::Log;
+
+/// The time between two attempts to raise one internal topic. An attempt has no effect if a broker of an earlier release
+/// plans it, or one that reaches fewer brokers.
+const RAISE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The state of the log's maintenance commands. Most commands are due once a condition has lasted for some time, so the
 /// fields record when each condition began.
@@ -41,6 +47,8 @@ pub(super) struct Upkeep {
     unreachable: BTreeMap<BrokerId, Instant>,
     /// The brokers that have an id but have not registered yet, each with the time when it was first seen.
     admitted: BTreeMap<BrokerId, Instant>,
+    /// When each internal topic was last to be raised.
+    raised: BTreeMap<String, Instant>,
 }
 
 impl Log {
@@ -58,6 +66,9 @@ impl Log {
             return;
         }
         self.upkeep.is_submitted = true;
+        if let Command::EnsureInternalTopic { name } = &command {
+            self.upkeep.raised.insert(name.clone(), self.now);
+        }
         let deadline = self.now.after(self.settings.commit_timeout);
         self.queue.push_back(Request { origin: Origin::Upkeep, commands: vec![command], deadline });
     }
@@ -85,7 +96,7 @@ impl Log {
         let acceptors = self.acceptor_change(&health);
         let admission = self.stale_admission();
         let is_lowest = !health.current.iter().any(|id| *id < self.me.broker);
-        let duties = [acceptors, admission, self.opening(&health)];
+        let duties = [acceptors, admission, self.opening(&health), self.raising(&health)];
         duties.into_iter().flatten().filter(|_| is_lowest).min_by_key(|(at, _)| *at)
     }
 
@@ -104,13 +115,13 @@ impl Log {
         let listed = self.members.brokers().keys();
         let awaited =
             listed.filter(|id| image.broker(**id).is_none() && !image.membership().has_removed_id(**id)).count();
-        Health { current, dead, awaited }
+        Health { current, dead, awaited: awaited.max(awaited_founders(image)) }
     }
 
     /// Returns the command that replaces the acceptors, and when to submit it.
     ///
-    /// The desired set must stay the same for a while, so that brokers which join together cause only one change. A new
-    /// cluster that does not serve clients yet skips this wait.
+    /// The desired set must stay the same for a while, so that brokers which join together cause only one change. A
+    /// cluster skips this wait if it does not serve clients yet, or depends on a single acceptor.
     fn acceptor_change(&mut self, health: &Health) -> Option<(Instant, Command)> {
         let is_other = |acceptors: &Vec<Acceptor>| {
             acceptors.len() != self.durable.acceptors().len()
@@ -124,8 +135,24 @@ impl Log {
         let known = self.upkeep.wanted.take().filter(|(known, _)| *known == acceptors);
         let since = known.map_or(self.now, |(_, since)| since);
         self.upkeep.wanted = Some((acceptors.clone(), since));
-        let delay = if self.durable.membership().is_open() { self.settings.acceptors_settle } else { Duration::ZERO };
+        let is_urgent =
+            !self.durable.membership().is_open() || (self.durable.acceptors().len() == 1 && acceptors.len() > 1);
+        let delay = if is_urgent { Duration::ZERO } else { self.settings.acceptors_settle };
         Some((since.after(delay), Command::SetAcceptors { acceptors }))
+    }
+
+    /// Returns the command that gives an internal topic the replicas that it lacks, once enough brokers are reachable.
+    #[mutation(KeepInternalReplicas => None)]
+    fn raising(&self, health: &Health) -> Option<(Instant, Command)> {
+        let image = &self.durable;
+        let holders = image.data_brokers().filter(|broker| health.current.contains(&broker.id)).count();
+        let is_due = |short: &ShortTopic| {
+            holders >= short.aim && image.topic(short.name).is_some_and(|topic| short.has_due(image, topic))
+        };
+        let due = short_topics(image).into_iter().filter(is_due).map(|ShortTopic { name, .. }| {
+            (self.upkeep.raised.get(name).map_or(self.now, |last| last.after(RAISE_INTERVAL)), name)
+        });
+        due.min().map(|(at, name)| (at, Command::EnsureInternalTopic { name: name.to_owned() }))
     }
 
     fn stale_admission(&mut self) -> Option<(Instant, Command)> {
@@ -137,7 +164,7 @@ impl Log {
     }
 
     /// Returns the command that opens a new cluster to clients. It is due once a majority of the founding brokers has
-    /// joined, and the cluster has its desired number of acceptors.
+    /// joined, and the cluster has as many acceptors as suit all of them.
     fn opening(&self, health: &Health) -> Option<(Instant, Command)> {
         let founders = self.durable.membership().founders.as_ref()?;
         let has_acceptors =
@@ -158,6 +185,13 @@ impl Log {
         });
         joined.count() > founders.len() / 2
     }
+}
+
+/// The number of founders that a new cluster still expects. They count for the number of acceptors. Otherwise two of
+/// three founders would open the cluster with one acceptor, and lose it with that broker (membership J8).
+#[mutation(OpenWithFewAcceptors => 0)]
+fn awaited_founders(image: &Image) -> usize {
+    image.membership().founders.as_ref().map_or(0, |founders| founders.len().saturating_sub(image.brokers().len()))
 }
 
 /// Whether a majority of `acceptors` is reachable and caught up, and so could decide the next entry now (membership

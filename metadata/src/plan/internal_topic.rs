@@ -1,17 +1,24 @@
-//! `EnsureInternalTopic`: creates a topic in which the cluster keeps its own state.
+//! `EnsureInternalTopic`: creates a topic in which the cluster keeps its own state, or gives it the replicas that it
+//! lacks.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use millrace_types::ErrorCode;
 
+use super::reassignments::witness;
 use super::{Planned, create_topics, manual, topic_config};
 use crate::config::Defaults;
 use crate::entry::{Change, TopicRecord};
 use crate::image::Image;
+use crate::membership::{Move, Operation, OperationKind};
+use crate::moves::{Absent, Load, Planner};
 use crate::name::{CONSUMER_OFFSETS, TRANSACTION_STATE, holds_state, is_internal};
 use crate::named::Named;
 use crate::outcome::{CommandResult, ItemError};
-use crate::placement::{Placement, place};
+use crate::placement::{Placement, Witnesses, place};
+use crate::reassignment::{PartitionTarget, TopicTargets};
+use crate::redundancy::short_topics;
 use crate::topic::Topic;
 use crate::topic_ids::TopicIds;
 
@@ -29,7 +36,7 @@ pub(super) fn plan(image: &Image, ids: &mut TopicIds, name: &str) -> Planned {
     }
     if let Some(topic) = image.topic(name) {
         let result = CommandResult::InternalTopic { id: topic.id, partitions: topic.partition_count() };
-        return Planned::new(adopt(topic).into_iter().collect(), result);
+        return Planned::new(adopt(topic).into_iter().chain(raise(image, topic)).collect(), result);
     }
     let defaults = image.defaults();
     let count = match name {
@@ -87,6 +94,25 @@ fn adopt(topic: &Topic) -> Option<Change> {
     let mut overrides = topic.overrides.clone();
     overrides.extend(fixed_configs(&topic.name).iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())));
     (overrides != topic.overrides).then_some(Change::SetTopicConfig { id: topic.id, overrides })
+}
+
+/// Reassigns the partitions of an internal topic that have too few replicas, if enough brokers are reachable (membership
+/// J15). The new replicas are placed as a rebalance would place them, and no other topic moves.
+fn raise(image: &Image, topic: &Topic) -> Option<Change> {
+    let short = short_topics(image).into_iter().find(|short| *topic.name == *short.name)?;
+    let avoided = image.brokers().keys().copied().filter(|id| image.is_unreachable(*id)).collect();
+    let kind = OperationKind::Rebalance { replicas: None };
+    let operation = Operation { number: 0, kind, bytes_per_second: None, moved: 0 };
+    let planner = || Planner::new(Arc::new(image.clone()), operation, Absent { avoided, ..Absent::default() }, false);
+    let plan = short.has_due(image, topic).then(planner)?.advance(usize::MAX, &|_| Load::default())?;
+    let witnesses = Witnesses::of(image);
+    let target = |Move { topic: id, partition, to, .. }: Move| {
+        let known = topic.assignment(partition).filter(|known| id == topic.id && short.is_due(image, known))?;
+        let witness = witness(&witnesses, known, &to, partition);
+        (to.len() >= short.aim).then_some(PartitionTarget { partition, replicas: to, witness, operation: None })
+    };
+    let targets: Vec<_> = plan.moves.into_iter().filter_map(|planned| target(planned.step)).collect();
+    (!targets.is_empty()).then_some(Change::SetTarget(TopicTargets { id: topic.id, targets }))
 }
 
 /// Gives `__consumer_offsets` the configured segment size if it still has the default of release 0.1.0. Compaction

@@ -1,5 +1,7 @@
 //! Tests of the log while brokers join, leave and are upgraded.
 
+use std::collections::BTreeSet;
+
 use millrace_types::{BrokerId, DirectoryId, ErrorCode};
 
 use super::create;
@@ -11,6 +13,7 @@ use crate::membership::{Applicant, Founder, MembershipCommand, MembershipResult}
 use crate::mutation::{Mutation, with_broken};
 use crate::outcome::CommandResult;
 use crate::record::{Replay, snapshot_records};
+use crate::{CONSUMER_OFFSETS, TRANSACTION_STATE, short_topics};
 
 const DONE: CommandResult = CommandResult::Membership(MembershipResult::Done);
 
@@ -117,14 +120,66 @@ fn the_acceptors_change_only_to_a_set_that_can_decide() {
     });
 }
 
+fn founded(founders: i32) -> Fleet {
+    let founder = |id| Founder { directory: broker(id).directory, peer: broker(id).peer.unwrap() };
+    let mut fleet = Fleet::default();
+    fleet.start(broker(1), Members::named_by(BrokerId(1), (1..=founders).map(founder).collect()));
+    fleet
+}
+
 #[test]
-fn a_new_cluster_opens_when_most_founders_have_joined() {
-    fn founded(founders: i32) -> Fleet {
-        let founder = |id| Founder { directory: broker(id).directory, peer: broker(id).peer.unwrap() };
-        let mut fleet = Fleet::default();
-        fleet.start(broker(1), Members::named_by(BrokerId(1), (1..=founders).map(founder).collect()));
+fn three_brokers_survive_the_loss_of_any_one_as_soon_as_they_serve() {
+    notices(Mutation::OpenWithFewAcceptors, || {
+        let mut fleet = founded(3);
+        fleet.start(broker(2), Members::joined());
+        fleet.pass(10);
+        !fleet.image(2).membership().is_open()
+    });
+    for (mut fleet, lost) in (1..=3).flat_map(|lost| [(founded(3), lost), (Fleet::grown(1), lost)]) {
+        (2..=3).for_each(|id| fleet.start(broker(id), Members::joined()));
+        fleet.stop(lost);
+        let ticket = fleet.submit(lost % 3 + 1, create("t"));
+        fleet.pass(1);
+        assert_eq!(fleet.answer(ticket).map(|result| code(&result)), Some(None), "without broker {lost}");
+    }
+}
+
+#[test]
+fn the_internal_topics_get_their_replicas_when_three_brokers_are_reachable() {
+    fn targets(fleet: &Fleet) -> Vec<usize> {
+        let partitions = fleet.image(1).topics().flat_map(|topic| &topic.partitions);
+        partitions.map(|known| known.target_replicas().len()).collect::<BTreeSet<_>>().into_iter().collect()
+    }
+    fn two() -> Fleet {
+        let mut fleet = Fleet::grown(1);
+        for name in [CONSUMER_OFFSETS, TRANSACTION_STATE] {
+            fleet.ask(1, Command::EnsureInternalTopic { name: name.to_owned() });
+        }
+        fleet.start(broker(2), Members::joined());
+        fleet.pass(10);
         fleet
     }
+    notices(Mutation::KeepInternalReplicas, || {
+        let mut fleet = two();
+        fleet.start(broker(3), Members::joined());
+        targets(&fleet) == [3]
+    });
+    let mut fleet = two();
+    fleet.ask(1, create("t"));
+    assert_eq!((targets(&fleet), short_topics(fleet.image(2)).len()), (vec![1], 2), "two voters would need both");
+    fleet.stop(2);
+    fleet.start(broker(3), Members::joined());
+    fleet.pass(10);
+    assert_eq!(targets(&fleet), [1]);
+    fleet.start(broker(2), Members::joined());
+    fleet.pass(2);
+    let epoch = fleet.image(1).epoch();
+    fleet.pass(10);
+    assert_eq!((targets(&fleet), fleet.image(1).epoch()), (vec![1, 3], epoch), "other topics keep their replicas");
+}
+
+#[test]
+fn a_new_cluster_opens_when_most_founders_have_joined() {
     notices(Mutation::OpenWithoutMajority, || {
         let mut fleet = founded(5);
         [2, 8, 9].into_iter().for_each(|id| fleet.start(broker(id), Members::joined()));

@@ -1,0 +1,67 @@
+//! Finds the internal topics that have fewer replicas than they should (membership J15).
+
+use std::fmt;
+
+use crate::image::Image;
+use crate::name::{CONSUMER_OFFSETS, TRANSACTION_STATE};
+use crate::topic::{Assignment, Topic};
+
+/// An internal topic with fewer replicas than its configured replication factor.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct ShortTopic {
+    /// The topic.
+    pub name: &'static str,
+    /// The fewest replicas that one of its partitions has.
+    pub replicas: usize,
+    /// Its configured replication factor.
+    pub factor: usize,
+    /// The number of replicas to which the cluster raises the topic with its present brokers.
+    pub aim: usize,
+}
+
+/// Lists the internal topics that have too few replicas. A broker that is alone has none, since it cannot do better.
+#[must_use]
+pub fn short_topics(image: &Image) -> Vec<ShortTopic> {
+    let brokers = image.staying_brokers().count();
+    let short = |name: &'static str| {
+        let replicas = image.topic(name)?.partitions.iter().map(|known| known.replicas.len()).min()?;
+        let factor = usize::try_from(image.defaults().internal_replication_factor(name)).unwrap_or(0);
+        // Two replicas without a third voter stop when either broker stops, so they are given only on request.
+        let possible = if brokers < 3 && factor > 2 { 0 } else { image.data_brokers().count() };
+        let aim = if image.membership().is_finalized() { factor.min(possible) } else { 0 };
+        (replicas < factor).then_some(ShortTopic { name, replicas, factor, aim })
+    };
+    [CONSUMER_OFFSETS, TRANSACTION_STATE].into_iter().filter(|_| brokers > 1).filter_map(short).collect()
+}
+
+impl ShortTopic {
+    /// Whether the cluster raises the topic by itself.
+    #[must_use]
+    pub const fn is_raised(&self) -> bool {
+        self.replicas < self.aim
+    }
+
+    /// Whether the partition with the assignment `known` is due to get more replicas. A partition that moves, or will
+    /// move off a leaving broker, has its turn afterwards.
+    pub(crate) fn is_due(&self, image: &Image, known: &Assignment) -> bool {
+        let stays = known.hosts().all(|id| !image.membership().is_leaving(id));
+        known.replicas.len() < self.aim && known.reassignment.is_none() && stays
+    }
+
+    /// Whether any partition of `topic` is due to get more replicas.
+    pub(crate) fn has_due(&self, image: &Image, topic: &Topic) -> bool {
+        topic.partitions.iter().any(|known| self.is_due(image, known))
+    }
+}
+
+impl fmt::Display for ShortTopic {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { name, replicas, factor, aim } = self;
+        write!(f, "The internal topic {name} has {replicas} of {factor} replicas. ")?;
+        if self.is_raised() {
+            write!(f, "The cluster raises it to {aim} while that many brokers are reachable and have disk space.")
+        } else {
+            write!(f, "The cluster raises it once it has {factor} brokers and its upgrade is finalized.")
+        }
+    }
+}
