@@ -89,6 +89,8 @@ rows! {
         "Connections closed at once because of max.connections or max.connections.per.ip.";
     DISK_FREE = "millrace_disk_free_bytes", Gauge, Bytes, "",
         "Free bytes of the filesystem with the data directory.";
+    DISK_RESERVE = "millrace_disk_reserve_bytes", Gauge, Bytes, "",
+        "Free bytes that new replicas leave on the disk (replica.move.reserve.bytes).";
     DISK_TOTAL = "millrace_disk_total_bytes", Gauge, Bytes, "",
         "Size of the filesystem with the data directory.";
     ELECTIONS_BEGUN = "millrace_elections_begun_total", Counter, Count, "",
@@ -133,6 +135,8 @@ rows! {
         "Replicas that have joined the in-sync replicas of a partition led by this broker.";
     IN_SYNC_SHRINKS = "millrace_in_sync_shrinks_total", Counter, Count, "",
         "Replicas that have left the in-sync replicas of a partition led by this broker. Replicas that a new leader does not include are not counted.";
+    INTERNAL_TOPICS_SHORT = "millrace_internal_topics_short", Gauge, Count, "",
+        "Internal topics with fewer replicas than their configured replication factor; 0 on a broker that is alone.";
     LAST_STABLE_OFFSET_LAG = "millrace_last_stable_offset_max_lag_records", Gauge, Count, "",
         "The most records that open transactions hide from read_committed consumers, in a partition led by this broker.";
     LOG_DAMAGE_FOUND_BYTES = "millrace_log_damage_found_bytes_total", Counter, Bytes, "cause",
@@ -163,10 +167,14 @@ rows! {
         "Waiting changes above which others are refused.";
     METADATA_EPOCH = "millrace_metadata_epoch", Gauge, Count, "",
         "Number of applied metadata entries.";
+    METADATA_STOPPED = "millrace_metadata_stopped", Gauge, Count, "",
+        "1 if the metadata log of this broker has stopped until a restart, else 0.";
     NETWORK_RECEIVED = "millrace_network_received_bytes_total", Counter, Bytes, "",
         "Bytes received from clients.";
     NETWORK_SENT = "millrace_network_sent_bytes_total", Counter, Bytes, "",
         "Bytes sent to clients.";
+    OPERATIONS_WAITING = "millrace_operations_waiting", Gauge, Count, "",
+        "Operations that cannot advance, for example for lack of disk space. `millrace cluster status` names the cause.";
     PARTITIONS_AT_MIN_IN_SYNC = "millrace_partitions_at_min_in_sync", Gauge, Count, "",
         "Partitions led by this broker that have several replicas, and exactly min.insync.replicas in sync.";
     PARTITIONS_LEADERLESS = "millrace_partitions_leaderless", Gauge, Count, "",
@@ -233,6 +241,8 @@ rows! {
         "Replicas that have waited for the disk for more than 3 s. They do not lead if another replica can.";
     REPLICAS_FULL = "millrace_replicas_without_room", Gauge, Count, "",
         "Replicas that refuse records because the disk is full. They do not lead if another replica can.";
+    REPLICAS_WAITING_FOR_SPACE = "millrace_replicas_waiting_for_space", Gauge, Count, "",
+        "New replicas of this broker whose copy does not fit beside the reserve of the disk.";
     REQUEST_SECONDS = "millrace_request_seconds", Histogram, Seconds, "api",
         "Time from the arrival of a request until its response is passed to the socket.";
     REQUESTS_ARRIVING_BYTES = "millrace_requests_arriving_bytes", Gauge, Bytes, "",

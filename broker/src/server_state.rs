@@ -113,6 +113,8 @@ pub(crate) struct ServerState {
     counted: Vec<Counted>,
     peer_report: ArcSwap<PeerReport>,
     ready: AtomicBool,
+    /// See [`Self::set_awaited`].
+    awaited: arc_swap::ArcSwapOption<String>,
     /// The reason why this broker must stop, once the cluster has given one.
     expulsion: watch::Sender<Option<Expulsion>>,
     /// Whether another broker has refused this one because it knows a different process with the same broker id.
@@ -280,6 +282,7 @@ impl ServerState {
             loads: (0..placement.arbiters()).map(|_| AtomicUsize::new(0)).collect(),
             counted: (0..placement.arbiters()).map(|_| Counted::default()).collect(),
             ready: AtomicBool::new(false),
+            awaited: arc_swap::ArcSwapOption::empty(),
             expulsion: watch::Sender::new(None),
             refused_as_duplicate: AtomicBool::new(false),
             unflushed: AtomicBool::new(false),
@@ -407,6 +410,19 @@ impl ServerState {
     /// Records that a log was closed with records that may not be durable.
     pub(crate) fn set_unflushed(&self) {
         self.unflushed.store(true, Ordering::Release);
+    }
+
+    /// The reason why a load balancer or an orchestrator should not count on this broker; `None` if it may.
+    pub(crate) fn why_not_ready(&self) -> Option<String> {
+        let starting = (!self.is_ready()).then(|| "starting or stopping".to_owned());
+        let halted = || self.node.directory.observed().halt().map(|why| format!("the metadata log has stopped: {why}"));
+        let awaited = || self.awaited.load().as_deref().cloned();
+        halted().or(starting).or_else(|| self.without_majority()).or_else(awaited)
+    }
+
+    /// Sets the redundancy that this broker has yet to add to the cluster after its start.
+    pub(crate) fn set_awaited(&self, reason: Option<String>) {
+        self.awaited.store(reason.map(Arc::new));
     }
 
     /// Sets whether clients can be served.

@@ -5,13 +5,14 @@ mod contacts;
 mod hints;
 mod leaderless;
 mod observed;
+mod space;
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
 use arc_swap::ArcSwap;
 use millrace_metadata::Image;
-use millrace_replica::{Generation, PartitionView, ReplyTo};
+use millrace_replica::{DiskSpace, Generation, PartitionView, ReplyTo};
 use millrace_types::{BrokerId, Instant, LeaderEpoch, TopicPartition};
 use parking_lot::RwLock;
 
@@ -40,6 +41,7 @@ pub struct Directory {
     leaderless: Leaderless,
     contacts: Contacts,
     observed: Observed,
+    space: Arc<DiskSpace>,
     generation: Generation,
 }
 
@@ -55,6 +57,7 @@ impl Directory {
             leaderless: Leaderless::default(),
             contacts: Contacts::default(),
             observed: Observed::default(),
+            space: Arc::default(),
             generation,
         }
     }
@@ -82,6 +85,12 @@ impl Directory {
     #[must_use]
     pub const fn observed(&self) -> &Observed {
         &self.observed
+    }
+
+    /// The space on this broker's disk.
+    #[must_use]
+    pub const fn space(&self) -> &Arc<DiskSpace> {
+        &self.space
     }
 
     /// The partitions whose leaders are being elected, and the requests that wait for those elections.
@@ -173,6 +182,7 @@ impl Directory {
     /// Publishes a newer image; called by the host of the metadata store.
     pub fn publish_image(&self, image: Arc<Image>) {
         self.contacts.follow(&self.image.load(), &image);
+        self.space.set_reserve(image.defaults().move_reserve_bytes);
         self.image.store(image);
         self.generation.advance();
     }

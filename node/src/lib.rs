@@ -37,5 +37,5 @@ pub use call::{Answer, Call};
 pub use fetch_session::FetchSessions;
 pub use front_state::FrontState;
 pub use producer_ids::ProducerIds;
-pub use settings::{DiskSpace, GroupSettings, Limits, OffsetsSettings, Settings};
+pub use settings::{GroupSettings, Limits, OffsetsSettings, Settings};
 pub use standing::Standing;

@@ -1,6 +1,6 @@
 //! A broker's settings, typed.
 
-use std::sync::atomic::{AtomicI32, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicI32, Ordering};
 use std::time::Duration;
 
 use millrace_coordinator::{Assignor, ConsumerConfig, ConsumerTiming, Migration, ShareSettings};
@@ -13,7 +13,7 @@ use crate::login::Logins;
 
 /// The configuration and the environment of a broker, as its cores need them.
 ///
-/// Only [`Settings::limits`] and [`Settings::space`] change while the process runs.
+/// Only [`Settings::limits`] change while the process runs.
 #[derive(Debug)]
 pub struct Settings {
     /// This broker's id.
@@ -84,8 +84,6 @@ pub struct Settings {
     pub logins: Logins,
     /// Limits that can change while the broker runs.
     pub limits: Limits,
-    /// Total and free space of the disk that holds the data directory.
-    pub space: DiskSpace,
 }
 
 /// The `group.*` settings.
@@ -132,34 +130,6 @@ impl Limits {
     #[must_use]
     pub fn max_connections_per_ip(&self) -> usize {
         usize::try_from(self.max_connections_per_ip.load(Ordering::Relaxed)).unwrap_or(0)
-    }
-}
-
-/// Total and free space of the disk that holds the data directory. Request handlers must not block on the disk, so a
-/// storage thread refreshes the figures at an interval.
-#[derive(Debug, Default)]
-pub struct DiskSpace {
-    total: AtomicU64,
-    free: AtomicU64,
-}
-
-impl DiskSpace {
-    /// Publishes the disk's total and free space, in bytes.
-    pub fn refresh(&self, total: u64, free: u64) {
-        self.total.store(total, Ordering::Relaxed);
-        self.free.store(free, Ordering::Relaxed);
-    }
-
-    /// Bytes of the disk in total; `None` before the first refresh.
-    #[must_use]
-    pub fn total(&self) -> Option<u64> {
-        Some(self.total.load(Ordering::Relaxed)).filter(|total| *total > 0)
-    }
-
-    /// Bytes that can still be written; `None` before the first refresh.
-    #[must_use]
-    pub fn free(&self) -> Option<u64> {
-        self.total().map(|_| self.free.load(Ordering::Relaxed))
     }
 }
 
@@ -261,7 +231,6 @@ impl Settings {
                 max_connections: limit("max.connections"),
                 max_connections_per_ip: limit("max.connections.per.ip"),
             },
-            space: DiskSpace::default(),
         }
     }
 
@@ -303,13 +272,5 @@ mod tests {
         assert_ne!(*image.broker_configs(), DynamicConfigs::default());
         settings.refresh(&image);
         assert_eq!((settings.limits.max_connections(), settings.limits.max_connections_per_ip()), (9, 0));
-    }
-
-    #[test]
-    fn disk_space_is_unknown_before_the_first_refresh() {
-        let space = DiskSpace::default();
-        assert_eq!((space.total(), space.free()), (None, None));
-        space.refresh(10, 0);
-        assert_eq!((space.total(), space.free()), (Some(10), Some(0)));
     }
 }

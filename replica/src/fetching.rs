@@ -87,6 +87,11 @@ impl Fetching {
         self.held.take()
     }
 
+    /// The size of the records of the response that is being processed.
+    pub(crate) fn bytes(&self) -> u64 {
+        self.records.as_ref().map_or(0, |records| records.len() as u64)
+    }
+
     /// Called after Raft has processed the fetch response.
     pub(crate) fn received(&mut self) {
         self.records = None;

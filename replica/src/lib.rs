@@ -23,6 +23,7 @@
 //! | `fetching.rs`, `serving.rs` | a follower's and a leader's side of a fetch |
 //! | `leadership.rs`, `fitness.rs` | publishing the leader; whether another replica should lead |
 //! | `members.rs`, `force.rs` | steps to the intended voters; a configuration that an operator forces |
+//! | `reservation.rs`, `space.rs` | a replica without a vote copies only while the broker's disk keeps its reserve |
 //! | `upkeep.rs` | the search for corrupt records, and their repair from other replicas |
 //! | `state.rs`, `lifecycle.rs` | the state that these parts share: consensus, log, published view, phase |
 //! | `witness/` | the core of a witness |
@@ -49,9 +50,11 @@ mod members;
 pub mod mutation;
 mod replica;
 mod requests;
+mod reservation;
 mod room;
 mod serving;
 mod settings;
+mod space;
 mod state;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
@@ -69,5 +72,6 @@ pub use job::{DiskJob, JobResult};
 pub use replica::{Replica, ReplicaParts};
 pub use room::{ROOM_BOUND, Room};
 pub use settings::{MAX_BATCH, Replication, log_config};
+pub use space::{DiskSpace, SpaceReport};
 pub use view::{Generation, Leadership, PartitionView};
 pub use witness::Witness;

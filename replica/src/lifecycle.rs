@@ -61,6 +61,11 @@ impl Lifecycle {
         self.retires = retires;
     }
 
+    /// Whether the partition has been reassigned away from this broker.
+    pub(crate) const fn retires(&self) -> bool {
+        self.retires
+    }
+
     /// Marks the replica as retired if it has been reassigned away and the configuration excludes it. Returns `true` in
     /// that case.
     pub(crate) fn retire(&mut self, raft: &Raft) -> bool {

@@ -37,6 +37,10 @@ pub enum Mutation {
     DeleteBeforeDurable,
     /// The last stable offset passes deleted batches of an open transaction before other replicas know of the deletion.
     StableBeforeDeletion,
+    /// A replica without a vote copies records although the disk has no room beside its reserve.
+    CopyIntoReserve,
+    /// A voter refuses records to keep the reserve of the disk.
+    VoterKeepsReserve,
     /// A learner that is not in the target assignment is never removed.
     KeepStrayLearner,
     /// A voter is removed before its replacement has caught up.

@@ -26,9 +26,11 @@ use crate::lifecycle::{Lifecycle, Phase};
 use crate::log::{LogWriter, Written};
 use crate::members::Members;
 use crate::requests::{Next, Requests};
+use crate::reservation::Reservation;
 use crate::room::Room;
 use crate::serving::Serving;
 use crate::settings::Replication;
+use crate::space::DiskSpace;
 use crate::state::State;
 use crate::upkeep::Upkeep;
 use crate::view::PartitionView;
@@ -59,6 +61,8 @@ pub struct ReplicaParts {
     pub timing: Settings,
     /// Tracks the bytes queued for each other broker, for backpressure on fetch responses.
     pub room: Arc<Room>,
+    /// The free space of the broker's disk, which its copies share.
+    pub space: Arc<DiskSpace>,
 }
 
 /// The state machine of one replica.
@@ -68,6 +72,7 @@ pub struct Replica {
     state: State,
     requests: Requests,
     fetching: Fetching,
+    reservation: Reservation,
     serving: Serving,
     upkeep: Upkeep,
     fitness: Fitness,
@@ -98,6 +103,7 @@ impl Replica {
             },
             requests: Requests::default(),
             fetching: Fetching::default(),
+            reservation: Reservation::new(parts.space),
             serving: Serving::new(parts.fetch_max_bytes, parts.room),
             upkeep: Upkeep::default(),
             fitness: Fitness::default(),

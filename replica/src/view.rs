@@ -62,6 +62,8 @@ pub struct PartitionView {
     hung: AtomicBool,
     /// Whether appends are refused for lack of space.
     full: AtomicBool,
+    /// Whether the replica has no vote, and waits for disk space to copy the log.
+    waits_for_space: AtomicBool,
     /// Whether compaction runs on this log.
     compacts: AtomicBool,
     /// See [`Self::removals`].
@@ -87,6 +89,7 @@ impl PartitionView {
             corrupt: AtomicBool::new(false),
             hung: AtomicBool::new(false),
             full: AtomicBool::new(false),
+            waits_for_space: AtomicBool::new(false),
             compacts: AtomicBool::new(false),
             removals: AtomicU64::new(0),
         }
@@ -184,6 +187,16 @@ impl PartitionView {
     #[must_use]
     pub fn is_full(&self) -> bool {
         self.full.load(Ordering::Relaxed)
+    }
+
+    /// Whether the replica has no vote, and waits for disk space to copy the log.
+    #[must_use]
+    pub fn waits_for_space(&self) -> bool {
+        self.waits_for_space.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn set_waits_for_space(&self, waits: bool) {
+        self.waits_for_space.store(waits, Ordering::Relaxed);
     }
 
     /// Whether compaction runs on this log. The topic's `cleanup.policy` alone does not tell, because nothing is

@@ -24,15 +24,15 @@ pub(crate) async fn live() -> HttpResponse {
     HttpResponse::Ok().json(Health { status: "alive", reason: None })
 }
 
-/// Whether clients should use this broker. It is not ready while it starts or stops, or while it cannot reach a
-/// majority of its cluster.
+/// Whether clients should use this broker. It is not ready while it starts or stops, while it cannot reach a majority
+/// of its cluster, and after its metadata log has stopped. The start lasts until the broker adds its redundancy to the
+/// cluster.
 ///
 /// Leaderless partitions do not affect readiness, since the other partitions are still served.
 #[utoipa::path(tag = "health", responses((status = 200, body = Health), (status = 503, body = Health)))]
 #[get("/health/ready")]
 pub(crate) async fn ready(caller: Caller) -> HttpResponse {
-    let starting = (!caller.shared.is_ready()).then(|| "starting or stopping".to_owned());
-    match starting.or_else(|| caller.shared.without_majority()) {
+    match caller.shared.why_not_ready() {
         None => HttpResponse::Ok().json(Health { status: "ready", reason: None }),
         Some(reason) => not_ready(caller.may(Operation::Describe, ResourceType::Cluster, CLUSTER).then_some(reason)),
     }

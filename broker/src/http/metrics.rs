@@ -88,10 +88,17 @@ fn sample(shared: &ServerState) {
     gauge!(names::METADATA_EPOCH).set(figure(usize::try_from(image.epoch()).unwrap_or(usize::MAX)));
     gauge!(names::REPLICAS).set(figure(directory.len()));
     gauge!(names::TOPICS).set(figure(image.topic_count()));
-    if let (Some(total), Some(free)) = (settings.space.total(), settings.space.free()) {
+    if let (Some(total), Some(free)) = (directory.space().total(), directory.space().free()) {
         gauge!(names::DISK_TOTAL).set(figure(usize::try_from(total).unwrap_or(usize::MAX)));
         gauge!(names::DISK_FREE).set(figure(usize::try_from(free).unwrap_or(usize::MAX)));
     }
+    let space = directory.space().report().unwrap_or_default();
+    gauge!(names::DISK_RESERVE).set(figure(usize::try_from(space.reserve).unwrap_or(usize::MAX)));
+    let operations = image.membership().operations.keys().filter_map(|number| directory.observed().progress(*number));
+    gauge!(names::OPERATIONS_WAITING).set(figure(operations.filter(|one| one.waits_for.is_some()).count()));
+    gauge!(names::REPLICAS_WAITING_FOR_SPACE).set(figure(usize::try_from(space.waiting).unwrap_or(usize::MAX)));
+    gauge!(names::INTERNAL_TOPICS_SHORT).set(figure(millrace_metadata::short_topics(&image).len()));
+    gauge!(names::METADATA_STOPPED).set(if directory.observed().halt().is_some() { 1.0 } else { 0.0 });
 }
 
 /// Publishes the requests in flight summed over all arbiters, since per-arbiter values mean nothing to an operator.

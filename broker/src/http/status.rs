@@ -8,7 +8,7 @@ use actix_web::get;
 use actix_web::web::Json;
 use millrace_cluster::{Directory, GossipedLoad, Liveness};
 use millrace_metadata::membership::OperationKind;
-use millrace_metadata::{Acceptor, Image, PeerAddress, outdated_brokers};
+use millrace_metadata::{Acceptor, Image, PeerAddress, outdated_brokers, short_topics};
 use millrace_types::{BrokerId, TopicPartition};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -44,6 +44,10 @@ pub(crate) struct ClusterStatus {
     pub(crate) operations: Vec<Operation>,
     /// The operations that have recently ended, oldest first.
     pub(crate) ended_operations: Vec<Operation>,
+    /// A sentence for each condition that needs an operator: a stopped metadata log, an internal topic with too few
+    /// replicas, and a broker on which moves wait for disk space.
+    #[serde(default)]
+    pub(crate) warnings: Vec<String>,
 }
 
 /// The state of one broker.
@@ -131,7 +135,15 @@ pub(crate) async fn cluster_status(caller: Caller) -> Json<ClusterStatus> {
         brokers: ids.into_iter().map(describe).collect(),
         operations: Operation::running(&image, directory).collect(),
         ended_operations: Operation::ended(&image).collect(),
+        warnings: warnings(&image, directory),
     })
+}
+
+fn warnings(image: &Image, directory: &Directory) -> Vec<String> {
+    let halt = directory.observed().halt().map(|why| format!("The metadata log of this broker has stopped: {why}."));
+    let short = short_topics(image).into_iter().map(|short| short.to_string());
+    let waiting = image.brokers().keys().filter_map(|id| directory.waiting_copies(*id));
+    halt.into_iter().chain(short).chain(waiting).collect()
 }
 
 /// Whether this broker reaches a majority of the acceptors (the voters of the metadata log). An acceptor whose broker

@@ -6,15 +6,19 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use metrics_exporter_prometheus::PrometheusHandle;
-use millrace_storage::StorageJob;
+use millrace_replica::DiskSpace;
+use millrace_storage::{Disk, StorageJob};
 
 use super::majority;
 use crate::metrics::{SHARE_SESSIONS, figure};
 use crate::repeated_log;
 use crate::server_state::ServerState;
 
-/// How often the free disk space is read.
-const SPACE_INTERVAL: Duration = Duration::from_secs(10);
+/// How often the free disk space is read. Copies rely on the figure to keep the reserve of the disk.
+const SPACE_INTERVAL: Duration = Duration::from_millis(250);
+
+/// How often the file descriptors are divided anew.
+const DESCRIPTORS_INTERVAL: Duration = Duration::from_secs(10);
 
 /// How often samples of histograms are sorted into their buckets. Until then each sample uses 16 bytes.
 const UPKEEP_INTERVAL: Duration = Duration::from_secs(5);
@@ -22,12 +26,12 @@ const UPKEEP_INTERVAL: Duration = Duration::from_secs(5);
 /// Starts the periodic background tasks.
 pub(crate) fn start(shared: &Arc<ServerState>, recorder: PrometheusHandle) {
     majority::start(shared);
+    actix_rt::spawn(watch_disk_space(Arc::clone(shared)));
     let room = Arc::clone(shared);
     actix_rt::spawn(async move {
         loop {
-            read_disk_space(&room);
             room.share_descriptors();
-            tokio::time::sleep(SPACE_INTERVAL).await;
+            tokio::time::sleep(DESCRIPTORS_INTERVAL).await;
         }
     });
     let sums = Arc::clone(shared);
@@ -44,13 +48,27 @@ pub(crate) fn start(shared: &Arc<ServerState>, recorder: PrometheusHandle) {
     });
 }
 
-fn read_disk_space(shared: &Arc<ServerState>) {
-    let (disk, settings) = (Arc::clone(&shared.disk), Arc::clone(&shared.node.settings));
-    let job = StorageJob::new("disk space", move || match disk.space() {
-        Ok(space) => settings.space.refresh(space.total, space.free),
+/// Reads the free space on a storage thread, one job at a time, so that a hanging disk does not fill the queue.
+async fn watch_disk_space(shared: Arc<ServerState>) {
+    loop {
+        let (disk, space) = (Arc::clone(&shared.disk), Arc::clone(shared.node.directory.space()));
+        let (running, ended) = tokio::sync::oneshot::channel::<()>();
+        let job = StorageJob::new("disk space", move || {
+            read_disk_space(&*disk, &space);
+            drop(running);
+        });
+        match shared.storage.run(job) {
+            Ok(()) => drop(ended.await),
+            Err(error) => tracing::debug!(%error, "cannot queue the free disk space check; it runs again later"),
+        }
+        tokio::time::sleep(SPACE_INTERVAL).await;
+    }
+}
+
+/// Publishes the free space of `disk`. It blocks on the disk.
+pub(super) fn read_disk_space(disk: &dyn Disk, published: &DiskSpace) {
+    match disk.space() {
+        Ok(space) => published.refresh(space.total, space.free),
         Err(error) => tracing::warn!(%error, "the free disk space cannot be read"),
-    });
-    if let Err(error) = shared.storage.run(job) {
-        tracing::debug!(%error, "cannot queue the free disk space check; it runs again later");
     }
 }

@@ -61,7 +61,7 @@ pub(super) async fn until_open(shared: &ServerState) {
         let why = if image.cluster_id().is_empty() {
             "this broker has an id, and has not yet reached a majority of the cluster to register"
         } else if !image.membership().is_open() {
-            "the new cluster opens when most of its founders have joined. If its founder's disk is lost, start all \
+            "the new cluster opens when most of its founders have joined, and enough for its acceptors. If its founder's disk is lost, start all \
              founders on empty directories: they hold nothing yet"
         } else {
             return;

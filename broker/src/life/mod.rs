@@ -13,6 +13,7 @@ pub(crate) mod orphans;
 mod peer_port;
 mod peers;
 pub(crate) mod preflight;
+mod redundancy;
 mod reminder;
 mod restored;
 pub(crate) mod serve;

@@ -153,6 +153,7 @@ async fn start(mut config: Config, filter: Filter) -> Result<(Running, String), 
     let audit = AuditLog::start(&config.broker, me.broker, clock)?;
     let mut node = front(&config, wal.starts().current.incarnation, store.image(), contacts);
     node.tokens = Some(tokens);
+    janitor::read_disk_space(&*disk, node.directory.space());
     filter.serve(&node.loggers);
 
     let identity = peers::Identity::of(&data_dir, &wal);
@@ -161,8 +162,7 @@ async fn start(mut config: Config, filter: Filter) -> Result<(Running, String), 
         ..StorageOptions::default()
     };
     let storage_bound = options.queue_capacity;
-    let storage = StorageThreads::start(options, wal);
-    let storage = storage.map_err(StartError::Thread)?;
+    let storage = StorageThreads::start(options, wal).map_err(StartError::Thread)?;
     let shared = ServerState::new(Parts {
         clock,
         audit,
@@ -241,6 +241,7 @@ async fn led(
     }
     initial_users::until_created(shared, config, data_dir.is_fresh()).await;
     initial_users::warn_if_unenforced(shared);
+    super::redundancy::start(shared);
 }
 
 /// Opens the write-ahead log and records this process start in it. Returns the log and each replica's stored state.

@@ -30,6 +30,7 @@ mod peer_tls;
 mod peers;
 mod quotas;
 mod reassign;
+mod redundancy;
 mod restored;
 mod secure;
 mod secured_client;

@@ -2,8 +2,11 @@
 //! but are not stored in the metadata log.
 
 use std::collections::BTreeMap;
+use std::sync::OnceLock;
 use std::time::Duration;
 
+use millrace_metadata::log::Halt;
+use millrace_replica::SpaceReport;
 use millrace_types::{BrokerId, TopicPartition};
 use parking_lot::RwLock;
 use serde::{Deserialize, Serialize};
@@ -55,12 +58,14 @@ pub struct Progress {
     pub waits_for: Option<String>,
 }
 
-/// The latest gossip and progress reports. Any thread reads them; only the thread of the sessions writes.
+/// The latest gossip and reports. Any thread reads them.
 #[derive(Debug, Default)]
 pub struct Observed {
     set_aside: RwLock<BTreeMap<BrokerId, Vec<TopicPartition>>>,
     gossip: RwLock<BTreeMap<BrokerId, Gossiped>>,
     progress: RwLock<BTreeMap<u64, Progress>>,
+    space: RwLock<BTreeMap<BrokerId, SpaceReport>>,
+    halt: OnceLock<Halt>,
 }
 
 impl Observed {
@@ -95,6 +100,30 @@ impl Observed {
     /// Publishes the progress of an operation.
     pub fn set_progress(&self, number: u64, progress: Progress) {
         self.progress.write().insert(number, progress);
+    }
+
+    /// The last report of another broker about its disk space.
+    #[must_use]
+    pub fn space(&self, broker: BrokerId) -> Option<SpaceReport> {
+        self.space.read().get(&broker).cloned()
+    }
+
+    /// Replaces or drops the report of another broker about its disk space.
+    pub fn set_space(&self, broker: BrokerId, report: Option<SpaceReport>) {
+        let mut reports = self.space.write();
+        reports.remove(&broker);
+        reports.extend(report.map(|report| (broker, report)));
+    }
+
+    /// The reason why this broker's metadata log has stopped, if it has.
+    #[must_use]
+    pub fn halt(&self) -> Option<&Halt> {
+        self.halt.get()
+    }
+
+    /// Publishes that this broker's metadata log has stopped until the process restarts.
+    pub fn set_halt(&self, reason: &Halt) {
+        self.halt.get_or_init(|| reason.clone());
     }
 
     /// Drops the progress of the operations that have ended.

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use bytes::{BufMut, Bytes, BytesMut};
+use millrace_replica::SpaceReport;
 use millrace_types::{BrokerId, TopicId, TopicPartition};
 
 use crate::directory::Progress;
@@ -33,8 +34,9 @@ pub(super) struct Size {
 pub(super) enum Message {
     /// Asks for the sizes of the receiver's replicas of these partitions.
     Ask { token: u64, partitions: Vec<TopicPartition> },
-    /// Answers an `Ask` with the same token. Partitions without a replica are left out.
-    Sizes { token: u64, sizes: Vec<Size> },
+    /// Answers an `Ask` with the same token. Partitions without a replica are left out. `space` is the sender's disk
+    /// space, which earlier releases neither send nor read.
+    Sizes { token: u64, sizes: Vec<Size>, space: Option<SpaceReport> },
     /// Reports the progress of an operation that the sender executes.
     Progress { operation: u64, progress: Progress },
     /// Lists the brokers that the sender cannot reach, and for how long.
@@ -56,13 +58,14 @@ impl Message {
                 out.put_u64(*token);
                 put_list(&mut out, partitions, put_partition);
             }
-            Self::Sizes { token, sizes } => {
+            Self::Sizes { token, sizes, space } => {
                 out.put_u8(Self::SIZES);
                 out.put_u64(*token);
                 put_list(&mut out, sizes, |out, size| {
                     put_partition(out, &size.partition);
                     [size.bytes, size.start, size.end].into_iter().for_each(|figure| out.put_u64(figure));
                 });
+                space.iter().for_each(|space| put_space(&mut out, space));
             }
             Self::Progress { operation, progress } => {
                 out.put_u8(Self::PROGRESS);
@@ -94,7 +97,11 @@ impl Message {
         }
         Ok(match fields.u8("the kind of a message about operations")? {
             Self::ASK => Self::Ask { token: fields.u64("token")?, partitions: read_list(fields, read_partition)? },
-            Self::SIZES => Self::Sizes { token: fields.u64("token")?, sizes: read_list(fields, read_size)? },
+            Self::SIZES => Self::Sizes {
+                token: fields.u64("token")?,
+                sizes: read_list(fields, read_size)?,
+                space: read_space(fields).ok(),
+            },
             Self::PROGRESS => Self::Progress { operation: fields.u64("operation")?, progress: read_progress(fields)? },
             Self::UNREACHABLE => Self::Unreachable(read_list(fields, |fields| {
                 Ok((BrokerId(fields.i32("broker")?), Duration::from_millis(fields.u64("duration")?)))
@@ -136,6 +143,20 @@ fn read_partition(fields: &mut Fields) -> Result<TopicPartition, PeerWireError> 
 fn read_size(fields: &mut Fields) -> Result<Size, PeerWireError> {
     let partition = read_partition(fields)?;
     Ok(Size { partition, bytes: fields.u64("bytes")?, start: fields.u64("start")?, end: fields.u64("end")? })
+}
+
+fn put_space(out: &mut BytesMut, space: &SpaceReport) {
+    [space.room, space.reserve, space.waiting].into_iter().for_each(|figure| out.put_u64(figure));
+    put_list(out, &space.named, |out, (partition, bytes)| {
+        put_partition(out, partition);
+        out.put_u64(*bytes);
+    });
+}
+
+fn read_space(fields: &mut Fields) -> Result<SpaceReport, PeerWireError> {
+    let (room, reserve, waiting) = (fields.u64("room")?, fields.u64("reserve")?, fields.u64("copies")?);
+    let named = read_list(fields, |fields| Ok((read_partition(fields)?, fields.u64("bytes")?)))?;
+    Ok(SpaceReport { room, reserve, waiting, named })
 }
 
 fn read_progress(fields: &mut Fields) -> Result<Progress, PeerWireError> {

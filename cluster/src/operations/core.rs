@@ -12,6 +12,7 @@ use millrace_replica::Core;
 use millrace_types::{BrokerId, Instant, Now, Random, TopicPartition};
 
 use super::codec::Message;
+use super::copies::{COPIES, Copies};
 use super::event::{OperationsEffect, OperationsEvent};
 use super::execution::Execution;
 use super::handovers::{Goal, Handovers};
@@ -23,7 +24,7 @@ use super::survey::{Survey, measure};
 use crate::directory::{Directory, Progress};
 
 /// Executes operations, and starts the replacement of lost brokers. It sets no timer and sends nothing while there is
-/// no operation and no broker is unreachable.
+/// no operation, no broker is unreachable, and this broker copies no partition.
 #[derive(Debug)]
 pub struct Operations {
     me: BrokerId,
@@ -41,6 +42,7 @@ pub struct Operations {
 #[derive(Debug, Default)]
 struct Parts {
     lost: Lost,
+    copies: Copies,
     handovers: Option<Handovers>,
     /// Whether a rebalance has just ended, so that leaderships must now go to the preferred leaders.
     is_rebalanced: bool,
@@ -96,7 +98,8 @@ impl Parts {
     fn advance(&mut self, scene: Scene<'_>, out: &mut Vec<OperationsEffect>) -> Instant {
         let membership = scene.image.membership();
         self.lost.follow(scene);
-        let mut deadline = self.lost.advance(scene, out).min(self.hand_over(scene, out));
+        let mut deadline =
+            self.lost.advance(scene, out).min(self.hand_over(scene, out)).min(self.copies.advance(scene, out));
         let mut executed = Vec::new();
         for operation in membership.operations.values() {
             match operation.kind {
@@ -163,16 +166,22 @@ impl Parts {
         deadlines.fold(Instant::NEVER, Instant::min).min(self.survey.deadline())
     }
 
-    /// Handles a message. Returns whether `advance` must be called now.
-    fn receive(&mut self, scene: Scene<'_>, from: BrokerId, body: Bytes, out: &mut Vec<OperationsEffect>) -> bool {
+    /// Handles a message. Returns when `advance` must be called because of it.
+    fn receive(&mut self, scene: Scene<'_>, from: BrokerId, body: Bytes, out: &mut Vec<OperationsEffect>) -> Instant {
         match Message::decode(body) {
             Ok(Message::Ask { token, partitions }) => {
-                let message = Message::Sizes { token, sizes: measure(scene.directory, &partitions) }.encode();
+                let (sizes, space) = (measure(scene.directory, &partitions), scene.directory.space().report());
+                let message = Message::Sizes { token, sizes, space }.encode();
                 out.push(OperationsEffect::Send { to: from, message });
             }
-            Ok(Message::Sizes { token, sizes }) if !self.executions.is_empty() => {
-                self.survey.note_sizes(scene, from, token, &sizes);
-                return self.survey.deadline() <= scene.now;
+            Ok(Message::Sizes { token, sizes, space }) => {
+                let expiry = space.map_or(Instant::NEVER, |report| self.copies.note_report(scene, from, report));
+                if token == COPIES {
+                    sizes.iter().for_each(|size| scene.directory.space().set_size(size.partition, size.bytes));
+                } else if !self.executions.is_empty() {
+                    self.survey.note_sizes(scene, from, token, &sizes);
+                }
+                return expiry.min(self.survey.deadline());
             }
             Ok(Message::Progress { operation, progress })
                 if scene.image.membership().operations.contains_key(&operation) =>
@@ -180,10 +189,10 @@ impl Parts {
                 scene.directory.observed().set_progress(operation, progress);
             }
             Ok(Message::Unreachable(brokers)) => self.lost.note_report(scene, from, &brokers),
-            Ok(Message::Sizes { .. } | Message::Progress { .. }) => {}
+            Ok(Message::Progress { .. }) => {}
             Err(error) => tracing::warn!(broker = %from, %error, "dropped an unreadable message about operations"),
         }
-        false
+        Instant::NEVER
     }
 }
 
@@ -203,8 +212,9 @@ impl Core for Operations {
     type Effect = OperationsEffect;
 
     fn step(&mut self, now: Now, event: OperationsEvent, out: &mut Vec<OperationsEffect>) {
+        let is_copy = matches!(event, OperationsEvent::Leader(partition) if self.directory.space().is_copy(partition));
         match event {
-            OperationsEvent::Leader(_) if self.parts.handovers.is_none() => return,
+            OperationsEvent::Leader(_) if self.parts.handovers.is_none() && !is_copy => return,
             OperationsEvent::Timer => self.timer = Instant::NEVER,
             _ => {}
         }
@@ -215,17 +225,19 @@ impl Core for Operations {
         let Self { me, directory, settings, image, reassigned, parts, .. } = self;
         let scene = Scene { now: now.instant, me: *me, image, directory, settings, reassigned };
         let deadline = match event {
+            OperationsEvent::Leader(partition) if is_copy => {
+                // The timer gathers the copies that begin together into one question for each leader.
+                parts.copies.note_leader(partition);
+                scene.now
+            }
             OperationsEvent::Leader(partition) => {
                 parts.handovers.iter_mut().for_each(|handovers| handovers.note_leader(scene, partition));
                 parts.hand_over(scene, out)
             }
-            OperationsEvent::Plane { from, body } => {
-                if parts.receive(scene, from, body, out) {
-                    parts.advance(scene, out)
-                } else {
-                    Instant::NEVER
-                }
-            }
+            OperationsEvent::Plane { from, body } => match parts.receive(scene, from, body, out) {
+                due if due <= scene.now => parts.advance(scene, out),
+                due => due,
+            },
             OperationsEvent::Changed | OperationsEvent::Timer => parts.advance(scene, out),
         };
         if deadline < self.timer {

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use millrace_metadata::Assignment;
 use millrace_metadata::membership::{MembershipCommand, Operation, OperationKind};
-use millrace_metadata::moves::{Absent, Plan, Planner, concerns, obstacle};
+use millrace_metadata::moves::{Absent, Plan, Planner, Space, concerns, obstacle};
 use millrace_types::{BrokerId, Instant, TopicPartition};
 
 use super::estimate::{Estimate, WINDOW};
@@ -22,6 +22,9 @@ const PLANNING_BUDGET: usize = 50_000;
 /// If the metadata log commits nothing for this long after a proposal, the progress report says that the operation
 /// waits for the metadata log.
 const LOG_PATIENCE: Duration = Duration::from_secs(3);
+
+/// How often an operation that waits for disk space plans again, since another broker may have room by then.
+const SPACE_PATIENCE: Duration = Duration::from_secs(3);
 
 /// The inputs whose change makes a plan obsolete. Sizes and rates are not among them, since they change all the time.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -57,6 +60,8 @@ pub(super) struct Execution {
     stage: Stage,
     /// The epoch of the image from which the last plan was made.
     planned_epoch: u64,
+    /// The time at which the last plan was finished.
+    planned_at: Instant,
     /// Whether a rebalance has already carried out a plan that evens out the brokers' loads. Later plans no longer even
     /// out loads, because changing loads could otherwise keep the rebalance running for ever.
     is_level: bool,
@@ -91,8 +96,9 @@ impl Execution {
                 out.push(OperationsEffect::Propose(MembershipCommand::Cancel(operation.number)));
             }
         } else if first.is_none() {
+            self.follow_space(scene, operation, &own, survey);
             self.plan(scene, operation, survey);
-            self.queue.dispatch(scene, operation, own.is_empty(), out);
+            self.queue.dispatch(scene, operation, own.is_empty(), survey, out);
             if own.is_empty() && self.queue.len() == 0 && self.next_ending <= scene.now {
                 self.end(scene, operation, out);
             }
@@ -127,10 +133,26 @@ impl Execution {
         }
     }
 
+    /// Asks for another plan if moves wait for disk space (membership P10). A rebalance first lets its other moves end,
+    /// because a plan does not level partitions that are moving.
+    fn follow_space(&mut self, scene: Scene<'_>, operation: &Operation, own: &[Moving<'_>], survey: &Survey) {
+        let is_old = matches!(self.stage, Stage::Planned { .. }) && self.planned_at.after(SPACE_PATIENCE) <= scene.now;
+        if !is_old || self.queue.has_proposed() {
+            return;
+        }
+        let space = survey.space(scene);
+        let waiting = own.iter().filter_map(|(partition, known)| Hindrance::of_copies(&space, *partition, known));
+        let waiting = waiting.count();
+        if (self.queue.lacks_space || waiting > 0) && (operation.kind.leaving().is_some() || waiting == own.len()) {
+            self.stage = Stage::Unplanned;
+        }
+    }
+
     fn plan(&mut self, scene: Scene<'_>, operation: &Operation, survey: &mut Survey) {
         if matches!(self.stage, Stage::Unplanned) && survey.prepare(scene) {
             let levels = operation.kind.leaving().is_none() && !self.is_level;
             let planner = Planner::new(Arc::clone(scene.image), operation.clone(), self.basis.absent.clone(), levels);
+            let planner = planner.with_space(survey.space(scene));
             (self.stage, self.planned_epoch) = (Stage::Planning(Box::new(planner)), scene.image.epoch());
         }
         let Stage::Planning(planner) = &mut self.stage else { return };
@@ -145,7 +167,7 @@ impl Execution {
         }
         self.stage =
             Stage::Planned { had_moves: !moves.is_empty(), unplaced: first_unplaced.map(|first| (first, unplaced)) };
-        (self.queue, self.unfinished) = (Queue::new(moves), None);
+        (self.queue, self.unfinished, self.planned_at) = (Queue::new(moves), None, scene.now);
     }
 
     /// Ends the operation if it has reached its aim, or asks for another plan. Call it only when none of the
@@ -196,18 +218,26 @@ impl Execution {
         let time_left = self.estimate.sample(scene.now, partitions_left, bytes_left);
         let waits_for = match first {
             Some(first) => Some(format!("Operation {}, a {}, goes first.", first.number, first.kind.name())),
-            None => self.waits_for(scene, own, unplaced.map(|(partition, _)| partition)),
+            None => self.waits_for(scene, own, &survey.space(scene), unplaced.map(|(partition, _)| partition)),
         };
         scene.report(number, Progress { executor: scene.me, partitions_left, bytes_left, time_left, waits_for }, out);
     }
 
     /// Describes for the operator why the operation cannot advance; `None` if it can (L6).
-    fn waits_for(&self, scene: Scene<'_>, own: &[Moving<'_>], unplaced: Option<TopicPartition>) -> Option<String> {
+    fn waits_for(
+        &self,
+        scene: Scene<'_>,
+        own: &[Moving<'_>],
+        space: &Space,
+        unplaced: Option<TopicPartition>,
+    ) -> Option<String> {
         if self.undecided.is_some_and(|(_, since)| since.after(LOG_PATIENCE) <= scene.now) {
             return Some("The metadata log decides nothing. It needs a majority of its acceptors.".to_owned());
         }
-        let hindrance =
-            |(partition, known): &Moving<'_>| Hindrance::of(scene, *partition, known, known.target_replicas());
+        let hindrance = |(partition, known): &Moving<'_>| {
+            Hindrance::of(scene, *partition, known, known.target_replicas())
+                .or_else(|| Hindrance::of_copies(space, *partition, known))
+        };
         if let Some((partition, _)) = own.iter().find(|moving| hindrance(moving).is_none()) {
             return self.estimate.is_stalled().then(|| {
                 format!(

@@ -1,5 +1,5 @@
 //! Executes drains, decommissions, replacements and rebalances, and moves the replicas of a lost broker elsewhere
-//! (membership P1 to P9; `docs/internals/operations.md`).
+//! (membership P1 to P10; `docs/internals/operations.md`).
 //!
 //! [`Operations`] is the core, and every broker runs it. It stores nothing: the operations are in the metadata log, and
 //! the next step follows from the current metadata. The log checks each command again, so a core with an outdated view
@@ -12,6 +12,7 @@
 //! 3. Deliver the messages of [`Plane::Operations`](crate::sessions::Plane::Operations).
 
 mod codec;
+mod copies;
 mod core;
 mod estimate;
 mod event;

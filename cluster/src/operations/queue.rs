@@ -5,11 +5,12 @@ use std::time::Duration;
 
 use millrace_metadata::Assignment;
 use millrace_metadata::membership::{MembershipCommand, Move, Operation};
-use millrace_metadata::moves::{MAX_MOVES_PER_COMMAND, PlannedMove, Traffic};
+use millrace_metadata::moves::{MAX_MOVES_PER_COMMAND, PlannedMove, Space, Traffic};
 use millrace_types::{BrokerId, Instant, TopicPartition};
 
 use super::event::OperationsEffect;
 use super::scene::Scene;
+use super::survey::Survey;
 
 /// How much earlier a move may begin than the byte rate allows, so that a late timer costs no throughput.
 const BURST: Duration = Duration::from_millis(100);
@@ -25,6 +26,8 @@ pub(super) enum Hindrance {
     NoLeader(TopicPartition),
     /// The move needs this broker, which is unreachable.
     Unreachable(TopicPartition, BrokerId),
+    /// The disk of this broker has no room for so many bytes (membership P10).
+    NoSpace(TopicPartition, BrokerId, u64),
 }
 
 impl Hindrance {
@@ -41,8 +44,15 @@ impl Hindrance {
         needed.find(|id| !scene.is_reachable(**id)).map(|id| Self::Unreachable(partition, *id))
     }
 
+    /// The copy of a running move that waits for disk space, if there is one.
+    pub(super) fn of_copies(space: &Space, partition: TopicPartition, known: &Assignment) -> Option<Self> {
+        let waits = |id: &BrokerId| Some(Self::NoSpace(partition, *id, *space.waiting.get(&(partition, *id))?));
+        known.target_replicas().iter().find_map(waits)
+    }
+
     pub(super) fn describe(self, scene: Scene<'_>) -> String {
         match self {
+            Self::NoSpace(partition, broker, bytes) => scene.directory.lack_of_space(broker, partition, bytes),
             Self::NoLeader(partition) => {
                 format!("Partition {} has no leader. `millrace explain` shows the cause.", scene.name(partition))
             }
@@ -67,6 +77,8 @@ pub(super) struct Queue {
     rate: u64,
     /// The reason why the last `dispatch` could not begin a move, unless the cause was a rate or concurrency limit.
     pub(super) hindrance: Option<Hindrance>,
+    /// Whether a `dispatch` has delayed a move because of disk space.
+    pub(super) lacks_space: bool,
     /// Whether the last `dispatch` has delayed a move because of the byte rate.
     pub(super) is_paced: bool,
 }
@@ -104,6 +116,7 @@ impl Queue {
         scene: Scene<'_>,
         operation: &Operation,
         is_idle: bool,
+        survey: &mut Survey,
         out: &mut Vec<OperationsEffect>,
     ) {
         if std::mem::replace(&mut self.rate, scene.rate_of(operation)) != self.rate {
@@ -116,14 +129,18 @@ impl Queue {
             self.paid_until = self.paid_until.min(scene.now.after(self.cost(UNLIMITED_BYTES)));
         }
         (self.hindrance, self.is_paced) = (None, false);
-        let (mut moves, mut without_room) = (Vec::new(), Vec::new());
+        let (mut moves, mut without_room, mut rooms) = (Vec::new(), Vec::new(), survey.space(scene).rooms);
         for _ in 0..self.waiting.len().min(MAX_MOVES_PER_COMMAND.saturating_sub(self.proposed.len())) {
             let Some(planned) = self.waiting.pop_front() else { break };
             let Some((partition, known)) = still_due(scene, &planned.step) else {
                 self.bytes = self.bytes.saturating_sub(planned.bytes);
                 continue;
             };
-            if let Some(hindrance) = Hindrance::of(scene, partition, known, &planned.step.to) {
+            let (receivers, bytes) = copies(&planned, known);
+            let full = receivers.iter().find(|id| rooms.get(id).is_some_and(|room| *room < bytes));
+            let no_space = full.map(|id| Hindrance::NoSpace(partition, *id, bytes));
+            if let Some(hindrance) = Hindrance::of(scene, partition, known, &planned.step.to).or(no_space) {
+                self.lacks_space |= no_space.is_some();
                 self.hindrance.get_or_insert(hindrance);
                 self.waiting.push_back(planned);
             } else if planned.bytes > 0 && self.paid_until > scene.now.after(BURST) {
@@ -131,6 +148,10 @@ impl Queue {
                 without_room.push(planned);
             } else if traffic.admit(scene.image, partition, known, &planned.step.to) {
                 self.paid_until = self.paid_until.max(scene.now).after(self.cost(planned.bytes));
+                for id in receivers.into_iter().filter(|_| bytes > 0) {
+                    rooms.entry(id).and_modify(|room| *room -= bytes);
+                    survey.promise(scene.now, id, bytes);
+                }
                 moves.push(planned.step.clone());
                 self.proposed.push((planned, scene.now.after(scene.settings.interval)));
             } else {
@@ -163,6 +184,12 @@ impl Queue {
             }
         }
     }
+}
+
+/// The brokers on which the move begins a copy, and the size of one copy.
+fn copies(planned: &PlannedMove, known: &Assignment) -> (Vec<BrokerId>, u64) {
+    let new = || planned.step.to.iter().copied().filter(|id| !known.replicas.contains(id));
+    (new().filter(|id| !known.has_replica(*id)).collect(), planned.bytes / new().count().max(1) as u64)
 }
 
 fn earlier(at: Instant, by: Duration) -> Instant {

@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use millrace_metadata::moves::Load;
+use millrace_metadata::moves::{Load, Space};
 use millrace_metadata::{Assignment, Topic};
 use millrace_types::{BrokerId, Instant, TopicPartition};
 
@@ -23,6 +23,10 @@ const LIFE: Duration = Duration::from_secs(60);
 
 /// How long to wait for the answers about one page of partitions before asking about the next page.
 const PAGE_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// How long after its proposal a move is subtracted from the room that its receiver reports. By then the receiver has
+/// begun the copy, and has subtracted it itself.
+const PROMISE: Duration = Duration::from_secs(2);
 
 /// The token of the `Ask` messages about moving partitions. The `Ask` messages that page through all partitions use
 /// higher tokens.
@@ -60,6 +64,8 @@ pub(super) struct Survey {
     /// The size of each replica of the moving partitions.
     replicas: BTreeMap<(TopicPartition, BrokerId), u64>,
     next_question: Instant,
+    /// The recently proposed copies: when the receiver's reports will include each, the receiver, and the bytes.
+    promised: Vec<(Instant, BrokerId, u64)>,
 }
 
 /// The sizes and offset ranges of this broker's replicas of `partitions`.
@@ -87,6 +93,24 @@ impl Survey {
         let size = |broker: &BrokerId| self.replicas.get(&(partition, *broker)).copied();
         let whole = known.replicas.iter().filter_map(size).max().unwrap_or_else(|| self.load(partition).bytes);
         known.adding().iter().map(|id| whole.saturating_sub(size(id).unwrap_or(0))).fold(0, u64::saturating_add)
+    }
+
+    /// The disk space of the brokers, less the copies that were just proposed.
+    pub(super) fn space(&self, scene: Scene<'_>) -> Space {
+        let mut space = Space::default();
+        for (id, report) in scene.reachable().filter_map(|id| Some((id, scene.directory.space_of(id)?))) {
+            space.rooms.insert(id, report.room);
+            space.waiting.extend(report.named.into_iter().map(|(partition, bytes)| ((partition, id), bytes)));
+        }
+        for (_, id, bytes) in &self.promised {
+            space.rooms.entry(*id).and_modify(|room| *room = room.saturating_sub(*bytes));
+        }
+        space
+    }
+
+    /// Notes that a copy of `bytes` to the broker `to` was proposed.
+    pub(super) fn promise(&mut self, now: Instant, to: BrokerId, bytes: u64) {
+        self.promised.push((now.after(PROMISE), to, bytes));
     }
 
     /// Whether the partitions' sizes and write rates are recent enough for a plan. If not, starts to collect them.
@@ -117,6 +141,12 @@ impl Survey {
             let hosts: BTreeSet<_> =
                 moving().flat_map(|(partition, _, known)| known.involved().map(move |id| (partition, id))).collect();
             self.replicas.retain(|replica, _| hosts.contains(replica));
+            self.promised.retain(|(until, ..)| *until > scene.now);
+            // Each answer has the disk space of its broker, so also ask the brokers without a moving partition.
+            let busy: BTreeSet<BrokerId> = hosts.iter().map(|(_, id)| *id).chain([scene.me]).collect();
+            let message = Message::Ask { token: MOVING, partitions: Vec::new() }.encode();
+            let idle = scene.reachable().filter(|id| !busy.contains(id));
+            out.extend(idle.map(|to| OperationsEffect::Send { to, message: message.clone() }));
             self.ask(scene, MOVING, hosts, out);
         }
         let Some(walk) = self.walk.as_mut().filter(|walk| walk.until <= scene.now) else { return };

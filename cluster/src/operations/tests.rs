@@ -11,7 +11,7 @@ use millrace_metadata::Command;
 use millrace_metadata::membership::{Ended, MembershipCommand, OperationKind};
 use millrace_metadata::moves::moving;
 use millrace_replica::testing::at_ms;
-use millrace_replica::{Leadership, PartitionView};
+use millrace_replica::{Leadership, PartitionView, SpaceReport};
 use millrace_storage::{Disk, FaultPlan, Known, Log, LogConfig, SimDisk};
 use millrace_types::BrokerId;
 
@@ -95,6 +95,56 @@ fn moves_keep_to_the_rate_and_the_time_left_follows_from_it() {
     assert_eq!(waits_for, None);
     let expected = bytes_left / (50 * MIB);
     assert!(time_left.unwrap().as_secs().abs_diff(expected) <= expected / 5, "{time_left:?}, not {expected} s");
+}
+
+fn room(mib: u64) -> SpaceReport {
+    SpaceReport { room: mib * MIB, ..SpaceReport::default() }
+}
+
+/// Broker 2 is about to leave with `partitions` of 10 MiB, and brokers 4 and 5 have room for so many MiB.
+fn leaving_with_rooms(partitions: i32, rooms: [u64; 2]) -> World {
+    let mut world = World::new(&[""; 5], partitions);
+    (world.partition_bytes, world.leader) = (10 * MIB, Some(BrokerId(2)));
+    world.space = BTreeMap::from([(4, room(rooms[0])), (5, room(rooms[1]))]);
+    world.run(100);
+    world.begin(decommission(2), None);
+    world
+}
+
+#[test]
+fn no_move_begins_without_disk_space_and_any_broker_that_gains_room_gets_the_replicas() {
+    let mut world = leaving_with_rooms(6, [9, 9]);
+    world.run(10_000);
+    assert_eq!(moving(&world.image).count() + world.held_by(4) + world.held_by(5), 0);
+    assert!(waits_for(&world, 1).contains("lacks disk space for partition t-"), "{}", waits_for(&world, 1));
+    world.space.insert(5, room(1_000));
+    world.run(6_000);
+    assert_eq!((outcomes(&world), world.held_by(4), world.held_by(5)), (vec![Ended::Done], 0, 6));
+}
+
+#[test]
+fn copies_that_run_out_of_space_stay_until_another_broker_has_room() {
+    let mut world = leaving_with_rooms(6, [1_000, 0]);
+    world.finishes_moves = false;
+    world.run(3_000);
+    let named: Vec<_> = moving(&world.image).map(|(partition, ..)| (partition, MIB)).collect();
+    assert_eq!(named.len(), 4);
+    world.space.insert(4, SpaceReport { waiting: 4, named, ..room(0) });
+    let epoch = world.image.epoch();
+    world.finishes_moves = true;
+    world.run(10_000);
+    assert!(world.image.epoch() == epoch && waits_for(&world, 1).starts_with("Broker 4 lacks disk space"));
+    world.space.insert(5, room(1_000));
+    world.run(10_000);
+    assert_eq!((outcomes(&world), world.held_by(4), world.held_by(5)), (vec![Ended::Done], 0, 6));
+}
+
+#[test]
+fn the_report_of_disk_space_follows_the_fields_that_earlier_releases_read() {
+    let sizes = |space| Message::Sizes { token: 2, sizes: Vec::new(), space };
+    let full = sizes(Some(SpaceReport { room: 1, reserve: 2, waiting: 3, named: vec![(tp(1), 4)] }));
+    assert!(full.encode().body.starts_with(&sizes(None).encode().body));
+    assert_eq!(Message::decode(full.encode().body).unwrap(), full);
 }
 
 #[test]
@@ -236,7 +286,7 @@ fn messages_survive_their_encoding_and_damaged_ones_are_refused() {
     let progress = Progress { executor: BrokerId(3), partitions_left: 1, bytes_left: 2, time_left: None, waits_for };
     for message in [
         Message::Ask { token: 1, partitions: vec![tp(0), tp(9)] },
-        Message::Sizes { token: 2, sizes: vec![Size { partition: tp(1), bytes: 3, start: 4, end: 5 }] },
+        Message::Sizes { token: 2, sizes: vec![Size { partition: tp(1), bytes: 3, start: 4, end: 5 }], space: None },
         Message::Progress { operation: 6, progress },
         Message::Unreachable(vec![(BrokerId(2), Duration::from_secs(7))]),
     ] {

@@ -1,4 +1,4 @@
-//! The keys of a broker's process: identity, listeners, limits, group coordinators, replication and storage.
+//! The keys of a broker's process: identity, listeners, limits, group coordinators and storage.
 
 use super::key::{Key, Kind, Number, Scope, Synonym, Unit, Update, Valid, optional, range};
 
@@ -24,10 +24,6 @@ pub(super) const fn long(min: i64, default: i64) -> Kind {
 const fn short(min: i64, default: i64) -> Kind {
     Kind::Short(Number { default: Some(default), min, max: SHORT })
 }
-
-/// The value of `replica.selector.class` that lets consumers fetch from a replica in their own rack. It is the name of
-/// the Java class that does this in Kafka.
-pub const RACK_AWARE_SELECTOR: &str = "org.apache.kafka.common.replica.RackAwareReplicaSelector";
 
 /// Every key of a broker's process, sorted by name.
 pub const BROKER_KEYS: &[Key] = &[
@@ -391,8 +387,8 @@ pub const BROKER_KEYS: &[Key] = &[
     key(
         "offsets.topic.replication.factor",
         short(1, 3),
-        "Replicas of __consumer_offsets. Applies when the topic is created, which needs as many registered brokers. With a \
-         single broker the topic has one replica.",
+        "Replicas of __consumer_offsets. Its creation needs as many registered brokers. A single broker creates it with \
+         one replica, and the cluster raises that as it grows.",
     ),
     key(
         "offsets.topic.segment.bytes",
@@ -427,31 +423,6 @@ pub const BROKER_KEYS: &[Key] = &[
     )
     .unit(Unit::Bytes),
     key(
-        "replica.catch.up.bytes.per.second",
-        long(65_536, 104_857_600),
-        "Rate of records to each other broker for replicas that are far behind, because they were down or are new, and for repairs.",
-    )
-    .unit(Unit::Bytes),
-    key(
-        "replica.fetch.max.bytes",
-        int(0, 1_048_576),
-        "The most bytes of records in one answer to a follower. A single larger batch is still sent.",
-    )
-    .unit(Unit::Bytes),
-    dynamic(
-        "replica.lag.time.max.ms",
-        long(1, 10_000),
-        "How long a replica may be behind the leader before it leaves the in-sync replicas, so that acknowledgements no longer \
-         wait for it. A replica on an unreachable broker leaves at once.",
-    )
-    .unit(Unit::Millis),
-    key(
-        "replica.selector.class",
-        Kind::Text(None, Valid::OneOf(&[RACK_AWARE_SELECTOR])),
-        "Which replica serves consumers. Unset: the leader. With the only supported class: an in-sync follower in the \
-         consumer's rack, if there is one.",
-    ),
-    key(
         "socket.request.max.bytes",
         int(1, 104_857_600),
         "The largest request. A connection with a larger one is closed.",
@@ -473,8 +444,8 @@ pub const BROKER_KEYS: &[Key] = &[
     key(
         "transaction.state.log.replication.factor",
         short(1, 3),
-        "Replicas of __transaction_state. Applies when the topic is created, which needs as many registered brokers. With \
-         a single broker the topic has one replica.",
+        "Replicas of __transaction_state. Its creation needs as many registered brokers. A single broker creates it with \
+         one replica, and the cluster raises that as it grows.",
     ),
     key(
         "transaction.state.log.segment.bytes",

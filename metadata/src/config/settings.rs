@@ -238,6 +238,8 @@ pub struct Defaults {
     pub transaction_topic_min_in_sync: i32,
     /// Milliseconds by which an in-sync replica may be behind.
     pub replica_lag_max_ms: i64,
+    /// The free bytes that new replicas leave on the disk; `None` to choose them by the size of the disk.
+    pub move_reserve_bytes: Option<u64>,
     /// Which brokers may hold witnesses.
     pub witness_placement: WitnessPlacement,
     /// Milliseconds for which a partition remembers an idle idempotent producer.
@@ -278,6 +280,7 @@ impl Defaults {
             transaction_topic_segment_bytes: int("transaction.state.log.segment.bytes"),
             transaction_topic_min_in_sync: int("transaction.state.log.min.isr"),
             replica_lag_max_ms: layers.broker_number("replica.lag.time.max.ms"),
+            move_reserve_bytes: u64::try_from(layers.broker_number("replica.move.reserve.bytes")).ok(),
             witness_placement: WitnessPlacement::parse(&layers.broker_value("witness.placement").unwrap_or_default()),
             producer_expiration_ms: layers.broker_number("producer.id.expiration.ms"),
             max_connections: int("max.connections"),

@@ -55,8 +55,17 @@ pub(super) struct Host {
     /// unreachable.
     pub(super) is_open: bool,
     pub(super) load: Load,
+    /// The bytes that the broker's disk can take beside the replicas that are planned onto it and fit.
+    pub(super) room: u64,
     /// The number of partitions that have this broker as their preferred leader.
     pub(super) leads: usize,
+}
+
+impl Host {
+    /// The room that is left with one more replica of this `load`; `None` if the replica does not fit.
+    pub(super) const fn room_after(&self, load: Load) -> Option<u64> {
+        self.room.checked_sub(load.bytes.saturating_sub(REPLICA_BYTES))
+    }
 }
 
 /// A partition that the plan may move.
@@ -94,6 +103,7 @@ impl Layout {
                 is_leaving,
                 is_open: broker.holds_data() && !is_leaving && !avoided.contains(&broker.id),
                 load: Load::default(),
+                room: u64::MAX,
                 leads: 0,
             }
         });
@@ -122,6 +132,10 @@ impl Layout {
     pub(super) fn assign(&mut self, item: usize, hosts: Vec<usize>) {
         let load = self.items[item].load;
         self.charge(&hosts, load);
+        for at in hosts.iter().filter(|at| !self.items[item].hosts.contains(at)) {
+            let host = &mut self.hosts[*at];
+            host.room = host.room_after(load).unwrap_or(host.room);
+        }
         for (rank, at) in std::mem::replace(&mut self.items[item].hosts, hosts).into_iter().enumerate() {
             let host = &mut self.hosts[at];
             host.load = host.load.minus(load);

@@ -1,7 +1,7 @@
 //! Plans the moves of one operation, a bounded amount of work at a time (membership P7).
 
 use std::cmp::Reverse;
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use millrace_types::{BrokerId, TopicPartition};
@@ -26,6 +26,15 @@ pub struct Absent {
     /// The brokers that have been unreachable for so long that unfinished moves to them are redirected to other
     /// brokers.
     pub given_up: BTreeSet<BrokerId>,
+}
+
+/// The disk space that the brokers have reported (membership P10).
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Space {
+    /// The bytes that each broker can take. A broker that is not listed counts as having room for everything.
+    pub rooms: BTreeMap<BrokerId, u64>,
+    /// The copies that wait for space, with the bytes that each lacks. They get another broker if one has room.
+    pub waiting: BTreeMap<(TopicPartition, BrokerId), u64>,
 }
 
 /// A move and the bytes that it copies.
@@ -67,6 +76,7 @@ pub struct Planner {
     image: Arc<Image>,
     operation: Operation,
     absent: Absent,
+    space: Space,
     levels: bool,
     topics: Vec<Arc<Topic>>,
     layout: Layout,
@@ -87,12 +97,22 @@ impl Planner {
             image,
             operation,
             absent,
+            space: Space::default(),
             levels,
             needs: Vec::new(),
             level: Level::default(),
             phase: Phase::Read { topic: 0, partition: 0 },
             plan: Plan::default(),
         }
+    }
+
+    /// Makes the plan prefer brokers with disk space for the replicas that must go or are missing.
+    #[must_use]
+    pub fn with_space(mut self, space: Space) -> Self {
+        for host in &mut self.layout.hosts {
+            host.room = space.rooms.get(&host.id).copied().unwrap_or(u64::MAX);
+        }
+        Self { space, ..self }
     }
 
     /// Does about `budget` units of work, and returns the plan once it is complete. One unit is the cost of examining
@@ -127,7 +147,7 @@ impl Planner {
         let hosts: Vec<usize> = known.target_replicas().iter().filter_map(|id| self.layout.position(*id)).collect();
         let load = loads(partition).charged();
         self.layout.charge(&hosts, load);
-        let need = self.need(topic, known, &hosts);
+        let need = self.need(topic, (partition, known), &hosts);
         if need.is_some() || (self.levels && known.reassignment.is_none()) {
             self.needs.extend(need);
             self.layout.items.push(Item { partition, hosts, load, is_changed: false });
@@ -137,11 +157,11 @@ impl Planner {
 
     /// Describes the change that the partition needs, if any. The replicas of all leaving brokers are placed together,
     /// so that several operations fill the remaining brokers evenly.
-    fn need(&self, topic: &Topic, known: &Assignment, hosts: &[usize]) -> Option<Need> {
+    fn need(&self, topic: &Topic, (partition, known): (TopicPartition, &Assignment), hosts: &[usize]) -> Option<Need> {
         let image = &*self.image;
         let is_ours = known.reassignment.as_ref().map(|target| target.operation.is_some());
-        let is_given_up =
-            |id: BrokerId| is_ours == Some(true) && self.absent.given_up.contains(&id) && !known.replicas.contains(&id);
+        let is_stuck = |id| self.absent.given_up.contains(&id) || self.space.waiting.contains_key(&(partition, id));
+        let is_given_up = |id: BrokerId| is_ours == Some(true) && is_stuck(id) && !known.replicas.contains(&id);
         let going = hosts.iter().filter_map(|at| {
             let host = &self.layout.hosts[*at];
             let named = || successor_of(image, host.id).filter(|new| new.holds_data());

@@ -28,14 +28,14 @@ pub(super) fn refill(layout: &mut Layout, need: &Need) -> bool {
     places.resize(places.len().max(need.wanted), None);
     for rank in 0..places.len() {
         if places[rank].is_none() {
-            places[rank] = receiver(layout, &places.iter().flatten().copied().collect::<Vec<_>>(), load);
+            places[rank] = receiver(layout, &places.iter().flatten().copied().collect::<Vec<_>>(), &before, load);
         }
     }
     let mut hosts: Vec<usize> = places.into_iter().flatten().collect();
     if hosts.len() < need.least.max(1) {
         return false;
     }
-    if let Some(rank) = least_leading(layout, &hosts).filter(|_| needs_leader) {
+    if let Some(rank) = least_leading(layout, &hosts).filter(|_| needs_leader && hosts.first() != before.first()) {
         hosts.swap(0, rank);
     }
     let is_complete = hosts.len() >= need.wanted;
@@ -43,13 +43,16 @@ pub(super) fn refill(layout: &mut Layout, need: &Need) -> bool {
     is_complete
 }
 
-/// Chooses the broker for a new replica of a partition that is on `hosts`. Prefers a rack without a replica, then the
-/// broker that would be least full after adding `load`.
-fn receiver(layout: &Layout, hosts: &[usize], load: Load) -> Option<usize> {
+/// Chooses the broker for a new replica of a partition that is on `hosts`. Prefers a rack without a replica, then a
+/// broker with disk space, then the broker that would be least full after adding `load`. If no broker has space, a copy
+/// that waits on one of the brokers `before` stays there.
+fn receiver(layout: &Layout, hosts: &[usize], before: &[usize], load: Load) -> Option<usize> {
     let rank = |host: usize| {
         let is_crowded = layout.shares_rack(host, hosts.iter().copied());
+        let lacks_space = layout.hosts[host].room_after(load).is_none();
+        let space = (lacks_space, lacks_space && !before.contains(&host));
         // Floats are not `Ord`, so compare their bits. For non-negative floats this gives the same order.
-        (is_crowded, layout.fullness(host, load).to_bits(), layout.hosts[host].load.bytes)
+        (is_crowded, space, layout.fullness(host, load).to_bits(), layout.hosts[host].load.bytes)
     };
     layout.open().filter(|host| !hosts.contains(host)).min_by_key(|host| rank(*host))
 }
@@ -70,7 +73,7 @@ pub(super) fn spread_racks(layout: &mut Layout, item: usize) {
         let Some(rank) = crowded.max_by_key(|rank| layout.fullness(hosts[*rank], Load::default()).to_bits()) else {
             return;
         };
-        let apart = receiver(layout, hosts, load).filter(|host| !layout.shares_rack(*host, hosts.iter().copied()));
+        let apart = receiver(layout, hosts, &[], load).filter(|host| !layout.shares_rack(*host, hosts.iter().copied()));
         let Some(apart) = apart else { return };
         let mut hosts = hosts.clone();
         hosts[rank] = apart;

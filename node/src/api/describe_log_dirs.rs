@@ -52,7 +52,7 @@ fn describe(cx: &Context<'_>, request: &DescribeLogDirsRequest) -> DescribeLogDi
             .filter_map(|(topic, numbers)| described(cx, topic, Some(&numbers), with_reports))
             .collect(),
     };
-    let space = &cx.settings.space;
+    let space = cx.directory.space();
     let bytes = |figure: Option<u64>| figure.map_or(-1, |bytes| i64::try_from(bytes).unwrap_or(i64::MAX));
     let result = DescribeLogDirsResult::default()
         .with_log_dir(StrBytes::from_string(cx.settings.log_dir.clone()))

@@ -60,6 +60,8 @@ pub enum DiskFault {
     Failed = 4,
     /// The log has corrupt records that have not been repaired yet.
     Corrupt = 8,
+    /// The replica is new, and its copy does not fit beside the reserve of the disk.
+    NoRoom = 16,
 }
 
 impl ReplicaReport {
@@ -70,6 +72,7 @@ impl ReplicaReport {
             (view.is_full(), DiskFault::Full),
             (view.readable_end() != Offset::MAX, DiskFault::Failed),
             (!view.log.quarantined().is_empty(), DiskFault::Corrupt),
+            (view.waits_for_space(), DiskFault::NoRoom),
         ];
         Self {
             log_end: view.log.log_end(),
@@ -99,7 +102,7 @@ impl ReplicaReport {
         let (log_end, epoch) = (bytes.try_get_i64().ok()?, bytes.try_get_i32().ok()?);
         let leader = Some(BrokerId(bytes.try_get_i32().ok()?)).filter(|leader| leader.0 >= 0);
         let (max_lag, bits) = (bytes.try_get_u64().ok()?, bytes.try_get_u8().ok()?);
-        let all = [DiskFault::Hung, DiskFault::Full, DiskFault::Failed, DiskFault::Corrupt];
+        let all = [DiskFault::Hung, DiskFault::Full, DiskFault::Failed, DiskFault::Corrupt, DiskFault::NoRoom];
         let faults = all.into_iter().filter(|fault| bits & *fault as u8 != 0).collect();
         Some(Self { log_end, epoch, leader, max_lag, faults, in_sync: get_brokers(bytes)? })
     }

@@ -112,6 +112,9 @@ impl HostedMetadata {
         }
         let mut effects = Vec::new();
         self.store.step(now, event, &mut effects);
+        if let Some(reason) = self.store.halted() {
+            host.context().front.directory.observed().set_halt(reason);
+        }
         for effect in effects {
             self.carry_out(now, effect, host);
         }

@@ -82,6 +82,7 @@ impl OpenedLog {
             check_interval: node.settings.retention_check_interval,
             timing: Settings { session_timeout: node.settings.peer_session_timeout, ..timing },
             room,
+            space: Arc::clone(node.directory.space()),
         })
     }
 }

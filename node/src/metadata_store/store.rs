@@ -142,6 +142,12 @@ impl MetadataStore {
         self.log.is_restored()
     }
 
+    /// The reason why the metadata log has stopped, if it has.
+    #[must_use]
+    pub const fn halted(&self) -> Option<&millrace_metadata::log::Halt> {
+        self.log.halted()
+    }
+
     /// Returns the number of commands that wait to be decided; [`MAX_QUEUED`] bounds it.
     #[must_use]
     pub fn queued(&self) -> usize {

@@ -68,6 +68,9 @@ impl Replica {
                 self.serving.serve(now, Response::new(to, response), &self.state, &mut self.upkeep, out);
             }
             Effect::Append { upto, .. } => {
+                if !self.reservation.admits(now, self.fetching.bytes(), &self.state) {
+                    return Some(Event::AppendRefused);
+                }
                 let (event, outcome) = self.fetching.append(now, upto, &mut self.state.log, out);
                 if let Err(failed) = outcome {
                     self.give_up(failed, out);
@@ -130,6 +133,7 @@ impl Replica {
                 return self.upkeep.borrowed(now, &envelope, response, records, &mut self.state);
             }
             Message::FetchResponse(response) => {
+                self.reservation.note_response(response, &self.state);
                 !self.fetching.take_records(response, records.clone(), &mut self.state, out)
             }
             _ => false,

@@ -49,6 +49,9 @@ impl Replica {
         self.force.settle(now, &self.state, out);
         self.retire_if_outside(now, out);
         self.stop_if_drained(now, out);
+        if self.reservation.settle(now, &self.state) {
+            self.deliver_running(now, Event::Refetch, out);
+        }
         self.state.log.watch_disk(now);
         self.schedule(now, out);
     }
@@ -119,6 +122,7 @@ impl Replica {
         if self.state.lifecycle.is_running() {
             let consensus = self.state.raft.deadline().min(self.members.deadline());
             next = next.min(consensus).min(self.fetching.deadline()).min(self.serving.deadline());
+            next = next.min(self.reservation.deadline());
         }
         if self.state.lifecycle.phase() == Phase::Running && !self.state.log.is_truncating() {
             next = next.min(self.state.log.deadline()).min(self.upkeep.deadline()).min(self.fitness.deadline());

@@ -56,6 +56,8 @@ pub struct Storage {
     pub memory: Arc<Memory>,
     /// Tracks the bytes queued for each other broker, for backpressure on fetch responses.
     pub room: Arc<Room>,
+    /// The free space of the disk, as far as a test has published it.
+    pub space: Arc<crate::DiskSpace>,
     /// Number of flushes done.
     pub flushes: usize,
     /// The replica key of its broker.
@@ -105,7 +107,17 @@ impl Storage {
         let shared: Arc<dyn Disk> = Arc::new(disk.clone());
         let wal = Wal::open(&shared, Path::new(WAL_DIR), JournalOptions::default(), boot).expect("wal");
         let room = Arc::new(Room::new(1 << 20));
-        Self { disk, wal, work: VecDeque::new(), memory: Arc::default(), room, flushes: 0, key, run }
+        Self {
+            disk,
+            wal,
+            work: VecDeque::new(),
+            memory: Arc::default(),
+            room,
+            space: Arc::default(),
+            flushes: 0,
+            key,
+            run,
+        }
     }
 
     /// Simulates a crash, and returns the storage as the restarted process finds it. `corrupt` may change the disk
@@ -148,6 +160,7 @@ impl Storage {
             check_interval: Duration::from_secs(300),
             timing: millrace_raft::Settings { session_timeout: SESSION_TIMEOUT, ..millrace_raft::Settings::default() },
             room: Arc::clone(&self.room),
+            space: Arc::clone(&self.space),
         })
     }
 

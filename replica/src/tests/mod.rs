@@ -18,6 +18,7 @@ mod random_corruption;
 mod records;
 mod rejoin;
 mod repair;
+mod reserve;
 mod restored;
 mod stall;
 mod transactions;

@@ -104,11 +104,16 @@ impl Process {
         self.services.storage.begin_work(port);
     }
 
+    /// Publishes the free space of the disk, as the broker does at an interval.
+    pub fn read_disk_space(&self) {
+        if let Ok(space) = self.data_dir.disk().space() {
+            self.directory().space().refresh(space.total, space.free);
+        }
+    }
+
     /// Starts the cores.
     pub fn begin(&mut self, port: &mut Port<'_>) {
-        if let Ok(space) = self.data_dir.disk().space() {
-            self.services.context.front.settings.space.refresh(space.total, space.free);
-        }
+        self.read_disk_space();
         self.clear_orphans(port);
         port.mail(Address::Metadata, Address::Metadata, Event::Message(MetadataEvent::Start.into()));
         self.notify_sessions(port, SessionsEvent::Start);

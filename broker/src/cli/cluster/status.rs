@@ -54,6 +54,10 @@ fn text(status: &ClusterStatus) -> String {
     if !operations.is_empty() {
         lines.extend([String::new(), operations.join("\n")]);
     }
+    if !status.warnings.is_empty() {
+        lines.push(String::new());
+        lines.extend(status.warnings.iter().map(|warning| format!("warning: {warning}")));
+    }
     lines.join("\n")
 }
 

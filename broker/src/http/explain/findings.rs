@@ -160,6 +160,16 @@ impl<'a> Findings<'a> {
                 ));
                 format!("room on the disk of broker {id}")
             }
+            DiskFault::NoRoom => {
+                self.say(format!(
+                    "Broker {id} lacks disk space: its copy does not fit beside the reserve of the disk."
+                ));
+                self.advise(format!(
+                    "Make room on broker {id}, or lower replica.move.reserve.bytes. The copy then goes on by itself. \
+                     `millrace cluster status` shows the missing space."
+                ));
+                format!("disk space on broker {id}")
+            }
             DiskFault::Failed => {
                 self.say(format!("The log on broker {id} is not served to its end: a flush failed, or it is corrupt."));
                 self.advise(format!("Read the errors in the log of broker {id}, repair its disk, and restart it."));

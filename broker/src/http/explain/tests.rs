@@ -168,6 +168,7 @@ fn a_missing_follower_is_named_with_its_cause() {
         (|s| s.in_sync(&[1]).behind(3, 5).stop(3).stop(2), UNDER, "broker 2 to return", &["!behind"]),
         (|s| s.in_sync(&[1, 2]).behind(3, 1), UNDER, "broker 3 to catch up", &["1 record behind", "!Start"]),
         (|s| s.in_sync(&[1, 2]).cut(1, 3), UNDER, "a session between brokers 1 and 3", &["both run", "!Start"]),
+        (|s| s.in_sync(&[1, 2]).fault(3, DiskFault::NoRoom), UNDER, "disk space on broker 3", &["reserve"]),
         (|s| s.in_sync(&[1, 2]).fault(3, DiskFault::Full), UNDER, "room on the disk of broker 3", &["is full"]),
         (
             |s| s.in_sync(&[1, 2]).with(|s| s.partition.reports.retain(|id, _| id.0 != 3)),

@@ -11,8 +11,8 @@ use millrace_metadata::{
     Assignment, Broker, BrokerRole, Change, Command, CommandResult, Entry, FinishReassignment, Image, Local, TopicIds,
     TopicRecord, apply, plan,
 };
-use millrace_replica::Core;
 use millrace_replica::testing::at_ms;
+use millrace_replica::{Core, SpaceReport};
 use millrace_types::{BrokerId, DirectoryId, Instant, TopicId, TopicPartition};
 use uuid::Uuid;
 
@@ -44,6 +44,8 @@ pub(super) struct World {
     events: VecDeque<(i32, OperationsEvent)>,
     /// The size that other brokers report for every partition.
     pub(super) partition_bytes: u64,
+    /// The disk space that brokers report. A move does not finish while its receiver names it as waiting.
+    pub(super) space: BTreeMap<i32, SpaceReport>,
     pub(super) finishes_moves: bool,
     /// The time that a move takes.
     pub(super) move_ms: u64,
@@ -101,6 +103,7 @@ impl World {
             cuts,
             events,
             partition_bytes: 0,
+            space: BTreeMap::new(),
             finishes_moves: true,
             move_ms: 100,
             epochs: BTreeMap::new(),
@@ -208,7 +211,8 @@ impl World {
         let topic = self.image.topic("t").unwrap();
         partitions.retain(|partition| topic.assignment(partition.partition).unwrap().replicas.contains(&from));
         let size = |partition| Size { partition, bytes: self.partition_bytes, start: 0, end: 1 };
-        let body = Message::Sizes { token, sizes: partitions.into_iter().map(size).collect() }.encode().body;
+        let (sizes, space) = (partitions.into_iter().map(size).collect(), self.space.get(&from.0).cloned());
+        let body = Message::Sizes { token, sizes, space }.encode().body;
         self.events.push_back((to, OperationsEvent::Plane { from, body }));
     }
 
@@ -220,11 +224,19 @@ impl World {
     pub(super) fn run(&mut self, ms: u64) {
         for _ in 0..ms / 100 {
             self.ms += 100;
+            for (side, (id, report)) in
+                self.sides.values().flat_map(|side| self.space.iter().map(move |one| (side, one)))
+            {
+                side.directory.observed().set_space(BrokerId(*id), Some(report.clone()));
+            }
             let image = self.image.clone();
             for (TopicPartition { topic, partition }, _, known) in moving(&image) {
                 let epoch = known.reassignment.as_ref().unwrap().epoch;
                 let is_copied = self.epochs[&epoch] + self.move_ms <= self.ms;
-                if self.finishes_moves && is_copied && known.adding().iter().all(|id| self.is_up(id.0)) {
+                let waits =
+                    |id| self.space.get(&id).is_some_and(|one| one.named.iter().any(|it| it.0 == tp(partition)));
+                if self.finishes_moves && is_copied && known.adding().iter().all(|id| self.is_up(id.0) && !waits(id.0))
+                {
                     let voters = known.target_hosts().map(|id| (id, image.broker(id).unwrap().directory)).collect();
                     self.command(
                         1,

@@ -46,10 +46,10 @@ fn named_partitions_are_listed_once() {
 #[test]
 fn the_disks_space_is_shown_from_version_4_on() {
     let mut admin = Admin::new(&[]);
-    admin.world.shared.settings.space.refresh(1_000, 400);
+    admin.world.shared.directory.space().refresh(1_000, 400);
     let response = admin.request(4, &DescribeLogDirsRequest::default());
     assert_eq!((response.results[0].total_bytes, response.results[0].usable_bytes), (1_000, 400));
-    admin.world.shared.settings.space.refresh(1_000, 0);
+    admin.world.shared.directory.space().refresh(1_000, 0);
     let response = admin.request(4, &DescribeLogDirsRequest::default());
     assert_eq!((response.results[0].total_bytes, response.results[0].usable_bytes), (1_000, 0));
 }
