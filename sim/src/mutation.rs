@@ -98,6 +98,7 @@ pub fn with_broken<T>(name: Option<&str>, body: impl FnOnce() -> T) -> Result<T,
         let storage = named(name, table::STORAGE.iter().chain(exactly_once::STORAGE).copied());
         let node = named(name, table::node().chain(exactly_once::NODE.iter().copied()));
         let replica = named(name, table::replica().chain(exactly_once::REPLICA.iter().copied()));
+        let replica = replica.or_else(|| named(name, membership::REPLICA.iter().copied()));
         let peer = named(name, table::PEER.iter().chain(membership::CLUSTER).chain(exactly_once::CLUSTER).copied());
         let raft = named(name, table::raft().chain(exactly_once::RAFT.iter().copied()));
         let metadata =
@@ -151,6 +152,7 @@ mod table {
             .chain(raft().map(|(mutation, catcher)| cluster(&mutation, catcher)))
             .chain(only_in(Profile::Membership, membership::CLUSTER))
             .chain(only_in(Profile::Membership, membership::METADATA))
+            .chain(only_in(Profile::Membership, membership::REPLICA))
             .chain(only_in(Profile::ExactlyOnce, exactly_once::STORAGE))
             .chain(only_in(Profile::ExactlyOnce, exactly_once::RAFT))
             .chain(only_in(Profile::ExactlyOnce, exactly_once::REPLICA))

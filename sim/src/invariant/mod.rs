@@ -47,6 +47,7 @@ pub mod recovering;
 pub mod recreated;
 pub mod removed;
 pub mod replayed;
+pub mod reserve;
 pub mod sequences;
 pub mod session;
 pub mod stable;

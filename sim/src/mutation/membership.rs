@@ -3,6 +3,7 @@
 
 use millrace_cluster::mutation::Mutation as Cluster;
 use millrace_metadata::mutation::Mutation as Metadata;
+use millrace_replica::mutation::Mutation as Replica;
 
 use super::Catcher::{self, Simulator, Test};
 
@@ -35,10 +36,15 @@ pub(super) const CLUSTER: &[(Cluster, Catcher)] = &[
     (Cluster::DisplaceNewest, TRUST),
 ];
 
+pub(super) const REPLICA: &[(Replica, Catcher)] =
+    &[(Replica::CopyIntoReserve, Simulator), (Replica::VoterKeepsReserve, Test("replica/src/tests/reserve.rs"))];
+
 pub(super) const METADATA: &[(Metadata, Catcher)] = &[
     (Metadata::AdmitTwice, Simulator),
     (Metadata::AdmitOverLiving, Simulator),
     (Metadata::OpenWithoutMajority, Simulator),
+    (Metadata::OpenWithFewAcceptors, Simulator),
+    (Metadata::KeepInternalReplicas, Simulator),
     (Metadata::AcceptorsUnheard, LOG),
     (Metadata::WaitForNewcomers, LOG),
     (Metadata::ForwardUnknownCommand, LOG),

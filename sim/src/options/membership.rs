@@ -115,7 +115,8 @@ impl Options {
         self.cluster.brokers = first + usize::try_from(dice.between(2, 3)).unwrap_or(2);
         self.cluster.witnesses.clear();
         (self.cluster.replaced, self.faults.replace_ms) = (None, 0);
-        self.cluster.offsets_replicas = first.min(3);
+        // A single broker creates the topic with one replica, and the cluster raises it as it grows.
+        self.cluster.offsets_replicas = if first == 1 { 3 } else { first.min(3) };
         self.cluster.racks = dice.pick(&[0, 0, 2, 3]);
         self.shorten(dice);
         // Gossip declares a broker down after six seconds. The fault phase is normally shorter, so extend it in a few

@@ -169,7 +169,7 @@ impl World {
         self.brokers[at].disk_hangs_until = self.micros() + length;
     }
 
-    fn fill_the_disk(&mut self, at: usize) {
+    pub(super) fn fill_the_disk(&mut self, at: usize) {
         let Ok(space) = self.brokers[at].disk.space() else { return };
         if space.total < 1 << 40 {
             return;

@@ -17,7 +17,9 @@ impl World {
             return;
         }
         let image = Arc::clone(image);
-        machine.image = Some(Arc::clone(&image));
+        if let Some(before) = machine.image.replace(Arc::clone(&image)) {
+            self.history.check(founded::check_opening(&before, &image));
+        }
         self.history.check(self.chains.check(machine.broker, &image));
         self.history.check(founded::check(self.newest.as_deref().map(Image::cluster_id), &image));
         let is_newest = self.newest.as_ref().is_none_or(|newest| newest.epoch() < image.epoch());

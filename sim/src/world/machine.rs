@@ -59,6 +59,8 @@ pub(super) struct Machine {
     pub(super) asked: Asked,
     pub(super) clock: Clock,
     pub(super) disk: SimDisk,
+    /// While the disk has no room for copies: the number of the process, and its copies at the last check.
+    pub(super) without_room: Option<(u64, crate::invariant::reserve::Copies)>,
     /// No disk operation completes before this time.
     pub(super) disk_hangs_until: Micros,
     /// Whether a disk fault was injected for the current process. The fault may not have triggered yet.
@@ -112,6 +114,7 @@ impl Machine {
             asked: Asked::default(),
             clock: Clock::default(),
             disk,
+            without_room: None,
             disk_hangs_until: 0,
             disk_fault: false,
             earlier_disk_fault: false,

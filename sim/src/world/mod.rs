@@ -16,6 +16,7 @@ mod report;
 mod security;
 mod setup;
 mod share;
+mod space;
 mod step;
 mod verdict;
 mod watch;

@@ -18,6 +18,7 @@ use crate::dice::Dice;
 use crate::history::History;
 use crate::invariant::chain::Chains;
 use crate::invariant::epochs::Epochs;
+use crate::invariant::reserve::RESERVE;
 use crate::observed::Part;
 use crate::options::{ClusterOptions, Kinds, Options, Profile, rack_name};
 use crate::queue::Queue;
@@ -135,6 +136,7 @@ pub(super) fn config(options: &Options, broker: BrokerId) -> BrokerConfig {
     if let Some(timeout) = options.membership.as_ref().and_then(|membership| membership.lost_timeout) {
         values.push(("broker.lost.timeout.ms", timeout.as_millis().to_string()));
     }
+    values.extend(options.membership.as_ref().map(|_| ("replica.move.reserve.bytes", RESERVE.to_string())));
     values.extend(options.exactly_once.iter().flat_map(|own| own.broker.clone()));
     values.extend(options.security.iter().flat_map(|own| own.broker()));
     values.extend(options.share.iter().flat_map(|own| own.broker()));

@@ -181,6 +181,7 @@ impl World {
         }
         let notices = std::mem::take(&mut machine.notices);
         if machine.duty == Duty::Member {
+            self.watch_reserve(at);
             self.watch_image(at);
             notices.iter().for_each(|notice| self.notice(at, notice));
         }

@@ -40,6 +40,7 @@ impl World {
         }
         self.check_leaders();
         self.check_transactions();
+        self.read_disk_space();
         self.care();
         self.check_membership();
         if late && self.phase != Phase::Done {

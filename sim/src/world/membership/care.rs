@@ -201,12 +201,16 @@ impl World {
         let is_registered = |id, directory| image.broker(id).is_some_and(|broker| broker.directory == directory);
         let has_acceptors = acceptors.len() == acceptor_count(image.brokers().len())
             && acceptors.iter().all(|acceptor| is_registered(acceptor.broker, acceptor.directory));
+        let factor = self.options.cluster.offsets_replicas;
+        let mut offsets = image.topic(CONSUMER_OFFSETS).into_iter().flat_map(|topic| &topic.partitions);
+        let is_short = image.brokers().len() >= factor && offsets.any(|known| known.replicas.len() < factor);
         let mut processes = self.members().filter_map(|machine| machine.process.as_deref());
         let causes = [
             (!membership.is_finalized(), "the upgrade is not finalized"),
             (!self.lost(image).is_empty(), "a lost broker is registered"),
             (!membership.admitted.is_empty(), "an admitted broker has neither registered nor been forgotten"),
             (!has_acceptors, "the acceptors do not suit the brokers"),
+            (is_short, "__consumer_offsets has too few replicas"),
             (!self.leaving_at_the_end(image).is_empty(), "brokers have yet to leave"),
             (self.has_intruder() || self.awaits_answer(), "the operator is busy"),
             (processes.any(Process::has_incomplete_session), "a session lacks a connection"),

@@ -39,6 +39,7 @@ impl World {
         );
         self.count_changes(before, image);
         self.watch_intruders(image);
+        self.fill_receivers(image);
         let was_disturbed = !self.options.faults.is_calm() || self.operator.changes.destroyed > 0;
         for operation in membership.operations.range(before.membership().last_operation + 1..).map(|(_, one)| one) {
             self.history.check(limits::check_heal(image, operation, was_disturbed));
