@@ -78,6 +78,8 @@ pub enum Mutation {
     ExchangeTakesAllSpace,
     /// Compaction relies on records above the last stable offset (compaction K1).
     CompactToLogEnd,
+    /// Compaction relies on a transaction whose marker is not flushed (compaction K1).
+    CompactByUnflushedMarker,
     /// Compaction does not verify the batches that it rewrites.
     CompactUnverified,
     /// Compaction may remove the last record of the log (compaction K5).

@@ -86,6 +86,7 @@ pub(super) const STORAGE: &[(Storage, Catcher)] = &[
     (Storage::ExchangeTooLate, STORAGE_TESTS),
     (Storage::ExchangeTakesAllSpace, STORAGE_TESTS),
     (Storage::CompactToLogEnd, Simulator),
+    (Storage::CompactByUnflushedMarker, STORAGE_TESTS),
     (Storage::CompactUnverified, STORAGE_TESTS),
     (Storage::CompactLastRecord, STORAGE_TESTS),
     (Storage::ServeFillersAlone, STORAGE_TESTS),

@@ -95,8 +95,8 @@ pub(crate) struct Plan {
 }
 
 impl Plan {
-    /// Plans a pass over the log `view`, which is durable below `flushed` and compacted below `cleaned`. Returns `None`
-    /// if the log is not a compacted one, or if no segment can be taken now.
+    /// Plans a pass over the log `view`, which is compacted below `cleaned`. Its records below `flushed` are durable,
+    /// and so are their markers. Returns `None` if the log is not a compacted one, or if no segment can be taken now.
     pub(crate) fn new(
         (partition, view, permit): (TopicPartition, LogView, Permit),
         log_config: &LogConfig,

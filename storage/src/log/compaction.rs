@@ -93,7 +93,7 @@ impl Log {
             return None;
         }
         let (log, offsets) =
-            ((self.partition, self.view(), self.permit()), (self.compacted.cleaned, self.flushed_offset()));
+            ((self.partition, self.view(), self.permit()), (self.compacted.cleaned, self.flush.decided()));
         let mut plan = Plan::new(log, &self.config, offsets, now.wall)?;
         plan.removal_limit = removal_limit;
         plan.markers_from = self.compacted.markers_from(self.log_start());

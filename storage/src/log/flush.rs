@@ -1,6 +1,7 @@
 //! Which files of a log are dirty, which are being flushed, and up to which offset the log is durable.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::sync::Arc;
 
 use millrace_mutation::mutation;
@@ -29,12 +30,23 @@ pub(super) struct FlushState {
     /// The next flush of such a segment also syncs its directory. The `Option` holds the offset up to which that flush
     /// makes the log durable, or `None` until it has started.
     unnamed: BTreeMap<Offset, (Arc<Segment>, Option<Offset>)>,
+    /// The transactions whose markers may not be durable, each from its first offset to its marker. Those whose markers
+    /// will be flushed together share one entry.
+    ended: Vec<Range<Offset>>,
 }
 
 impl FlushState {
     pub(super) const fn new(flushed: Offset) -> Self {
         let (oldest, since_take) = (None, None);
-        Self { flushed, taken: flushed, oldest, since_take, dirty: Vec::new(), unnamed: BTreeMap::new() }
+        Self {
+            flushed,
+            taken: flushed,
+            oldest,
+            since_take,
+            dirty: Vec::new(),
+            unnamed: BTreeMap::new(),
+            ended: Vec::new(),
+        }
     }
 
     /// After recovery, marks every segment with records above the flushed offset as dirty: those records may be in the
@@ -67,6 +79,23 @@ impl FlushState {
         }
         self.since_take.get_or_insert(now);
         self.oldest.get_or_insert(now);
+    }
+
+    /// Notes that `transaction` has got its marker, in the segment that begins at `base`.
+    pub(super) fn ended(&mut self, transaction: Range<Offset>, base: Offset) {
+        let together = self.taken.max(base);
+        match self.ended.last_mut().filter(|last| last.end >= together) {
+            Some(last) => *last = last.start.min(transaction.start)..transaction.end,
+            None => self.ended.push(transaction),
+        }
+    }
+
+    /// The offset below which the records are durable, and so are the markers of their transactions. A power loss can
+    /// take an unflushed marker, and its transaction is then aborted (compaction K1).
+    #[mutation(CompactByUnflushedMarker => self.flushed)]
+    pub(super) fn decided(&self) -> Offset {
+        let unflushed = self.ended.iter().filter(|transaction| transaction.end >= self.flushed);
+        unflushed.map(|transaction| transaction.start).fold(self.flushed, Offset::min)
     }
 
     /// Returns the work that flushes all records below `end`, or `None` if they are already durable or being flushed.
@@ -110,6 +139,7 @@ impl FlushState {
             dirty
         });
         self.unnamed.retain(|_, (_, covered)| covered.is_none_or(|covered| covered > upto));
+        self.ended.retain(|transaction| transaction.end >= upto);
         if upto >= self.taken {
             self.oldest = self.since_take;
         }
@@ -119,6 +149,7 @@ impl FlushState {
     pub(super) fn truncate(&mut self, to: Offset, segments: &[Arc<Segment>]) {
         self.flushed = self.flushed.min(to);
         self.taken = self.taken.min(to);
+        self.ended.iter_mut().for_each(|transaction| transaction.end = transaction.end.min(to - 1));
         if self.flushed == to {
             // No record waits for a flush any more.
             (self.oldest, self.since_take) = (None, None);

@@ -62,6 +62,7 @@ impl Log {
         }
         if let Some(last_marker) = opened.producers.last_marker_bound() {
             published.unstable.hold(opened.start, last_marker);
+            flush.ended(opened.start..last_marker, active.base());
         }
         let mut ahead = Ahead::new(opened.unfinished);
         // If the log was growing fast before the restart, its active segment may still have much unused preallocated

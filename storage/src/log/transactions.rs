@@ -47,7 +47,7 @@ impl Log {
     }
 
     /// Publishes that the batch with `header`, which is in the active segment, has begun or ended a transaction.
-    pub(super) fn publish_transition(&self, header: &BatchHeader, transition: Transition) {
+    pub(super) fn publish_transition(&mut self, header: &BatchHeader, transition: Transition) {
         match transition {
             Transition::Began(transaction) => return self.published.unstable.begin(transaction),
             Transition::Aborted(transaction) => {
@@ -55,6 +55,9 @@ impl Log {
                 self.published.note_aborted(std::slice::from_ref(&self.active));
             }
             Transition::Committed => {}
+        }
+        if let Some(open) = self.published.unstable.open_of(header.producer_id) {
+            self.flush.ended(open.first_offset..header.base_offset, self.active.base());
         }
         self.published.unstable.end(header.producer_id, header.base_offset);
     }

@@ -41,6 +41,21 @@ fn records_above_the_last_stable_offset_replace_nothing() {
 }
 
 #[test]
+fn a_transaction_replaces_nothing_until_its_marker_is_flushed() {
+    let mut rig = Rig::new(1);
+    rig.segment("a=1|b=1");
+    rig.append(By::Transactional(7), "a=2");
+    rig.seal();
+    rig.end_transaction(7, Commit);
+    rig.log.view().set_high_watermark(rig.log.log_end());
+    rig.pass();
+    assert_eq!(rig.shape(), "a=1|b=1|a=2|marker");
+    rig.flush();
+    rig.pass();
+    assert_eq!(rig.shape(), "-|b=1|a=2|marker");
+}
+
+#[test]
 fn a_filler_ends_where_an_epoch_begins() {
     let mut rig = Rig::new(1);
     rig.segment("a=1|a=2");
@@ -249,6 +264,7 @@ fn every_broken_rule_of_a_pass_is_noticed() {
         "every_broken_rule_of_a_pass_is_noticed",
         &[
             (Mutation::CompactToLogEnd, records_above_the_last_stable_offset_replace_nothing),
+            (Mutation::CompactByUnflushedMarker, a_transaction_replaces_nothing_until_its_marker_is_flushed),
             (Mutation::FillerOverEpochs, a_filler_ends_where_an_epoch_begins),
             (Mutation::ServeFillersAlone, consumers_and_searches_by_time_skip_batches_without_records),
             (Mutation::CompactLastRecord, the_last_record_of_the_log_stays_until_another_one_follows),
