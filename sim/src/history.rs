@@ -1,6 +1,6 @@
 //! Records the clients' requests and the brokers' responses for the invariant checkers.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use millrace_types::{LeaderEpoch, Offset};
 use uuid::Uuid;
@@ -41,8 +41,8 @@ pub struct History {
     pub recreated: Recreated,
     /// The committed batches of the partitions with compaction or transactions, internal ones included.
     pub ledgers: BTreeMap<Part, Ledger>,
-    /// The partitions whose ledgers were dropped by [`Self::abandon`].
-    pub abandoned: BTreeSet<Part>,
+    /// Transactional ids whose producer epoch is about to run out, and that no client has taken yet.
+    pub aged_ids: Vec<String>,
     /// The committed state of each transactional producer at its coordinator.
     pub states: States,
     /// The transactions and records that clients have sent to those partitions.
@@ -148,20 +148,12 @@ impl History {
         if let Some(partition) = self.parts.get_mut(part) {
             suffix::lost(partition, end);
         }
-        if self.ledgers.get(part).is_some_and(|ledger| ledger.end > end) {
-            self.abandon(part);
+        if let Some(ledger) = self.ledgers.get_mut(part).filter(|ledger| ledger.end > end) {
+            let records = ledger.lose(end);
+            self.reached.losses += 1;
+            self.reached.excused += self.transactions.excuse(&records);
+            self.parts.entry(part.clone()).or_default().losses += 1;
         }
-    }
-
-    /// Stops checking the records of `part`, after an event that voids the guarantees of transactions there.
-    ///
-    /// The other partitions of the same transactions are still checked. Every transaction in `part` must still end, and
-    /// its consumers must still reach its end.
-    pub fn abandon(&mut self, part: &Part) {
-        self.ledgers.remove(part);
-        self.abandoned.insert(part.clone());
-        self.reached.abandoned += 1;
-        self.parts.entry(part.clone()).or_default().losses += 1;
     }
 
     /// Records an offset commit request. Returns its number, to be passed to [`Self::committed`].

@@ -1,6 +1,7 @@
 //! The simulator's command line. `millrace-sim --cluster --seeds 1000` runs many seeds, and
 //! `millrace-sim --cluster --seed 7 --trace` replays one.
 
+use std::collections::BTreeMap;
 use std::process::ExitCode;
 use std::time::Instant;
 
@@ -140,19 +141,22 @@ fn main() -> ExitCode {
     })
 }
 
-/// Runs the seeds once for each mutation (a deliberately injected bug), to verify that the checkers detect it.
+/// Searches the seeds for each mutation (a deliberately injected bug), to verify that the checkers detect it.
 fn break_all(arguments: &Arguments) -> Result<ExitCode, String> {
-    let all = mutation::all();
+    let mut all = mutation::all();
     if all.is_empty() {
         return Err("to break rules, build with --features mutations".to_owned());
     }
-    let mut missed = 0_u32;
-    for rule in all.into_iter().filter(|rule| rule.belongs_to(arguments.profile())) {
+    all.retain(|rule| rule.belongs_to(arguments.profile()));
+    let (mut noticed, mut missed, mut unbroken) = (0_u32, 0_u32, BTreeMap::new());
+    for rule in &all {
         let (name, catcher) = (&rule.name, rule.catcher(arguments.profile()));
-        let sweep = Sweep { mutation: Some(name.clone()), go_on: false, ..arguments.sweep() };
-        let first = sweep.run(|_| {})?.failed.into_iter().next();
-        match first.and_then(|report| Some((report.seed, report.violation?))) {
-            Some((seed, violation)) => println!("{name:<30} seed {seed}: {violation}"),
+        let sweep = Sweep { mutation: Some(name.clone()), ..arguments.sweep() };
+        match sweep.first_notice(&mut unbroken)? {
+            Some((seed, violation)) => {
+                noticed += 1;
+                println!("{name:<30} seed {seed}: {violation}");
+            }
             None if catcher == Catcher::Simulator => {
                 missed += 1;
                 println!("{name:<30} SURVIVES {} seeds", arguments.seeds);
@@ -160,7 +164,10 @@ fn break_all(arguments: &Arguments) -> Result<ExitCode, String> {
             None => println!("{name:<30} not within {} seeds; caught by {catcher}", arguments.seeds),
         }
     }
-    Ok(if missed == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+    let failing: Vec<_> = unbroken.iter().filter_map(|(seed, violation)| Some((seed, violation.as_ref()?))).collect();
+    failing.iter().for_each(|(seed, violation)| println!("without a mutation, seed {seed} violates {violation}"));
+    println!("the simulator notices {noticed} of {} mutations; {missed} that it must notice survive", all.len());
+    Ok(if missed == 0 && failing.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
 /// Returns the command line that replays `seed`.
@@ -202,7 +209,8 @@ fn run(arguments: &Arguments) -> Result<ExitCode, String> {
             println!("{}", repro(report.seed, &sweep));
         }
     }
-    Ok(if totals.failed.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+    let exceptions = totals.counts.reached.check_exceptions().inspect_err(|why| println!("{why}"));
+    Ok(if totals.failed.is_empty() && exceptions.is_ok() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
 #[expect(clippy::cast_precision_loss, reason = "a rate for people to read")]

@@ -174,8 +174,45 @@ pub struct Reached {
     pub tombstones: u64,
     /// Records and markers that retention or DeleteRecords has removed from at least one replica.
     pub deleted: u64,
-    /// Partitions that were not checked to the end, because they lost committed records or forgot a producer.
-    pub abandoned: u64,
+    /// Drills that have run to their end.
+    pub drills: u64,
+    /// Records of clients that have entered a ledger.
+    pub entered: u64,
+    /// Losses of the end of a ledger, in topics that acknowledge from the page cache.
+    pub losses: u64,
+    /// Batches out of order that a replica has accepted, because the producer's previous batch was deleted.
+    pub forgotten: u64,
+    /// The records whose outcome is not checked, because of such a loss or such a batch.
+    pub excused: u64,
+}
+
+impl Reached {
+    /// A single run may excuse this many records, because one loss can take most of a short log.
+    const EXCUSED_IN_ONE_RUN: u64 = 300;
+    /// A sweep may also excuse one in this many records.
+    const EXCUSED_ONE_IN: u64 = 100;
+    /// The same two bounds for forgotten producers.
+    const FORGOTTEN_IN_ONE_RUN: u64 = 10;
+    const FORGOTTEN_ONE_IN: u64 = 10_000;
+
+    /// Checks that the exceptions stay rare. Otherwise they could hide a bug that causes them.
+    ///
+    /// # Errors
+    /// Names the count that is above its bound.
+    pub fn check_exceptions(&self) -> Result<(), String> {
+        let bounds = [
+            ("records are excused", self.excused, Self::EXCUSED_IN_ONE_RUN + self.entered / Self::EXCUSED_ONE_IN),
+            (
+                "producers are forgotten",
+                self.forgotten,
+                Self::FORGOTTEN_IN_ONE_RUN + self.entered / Self::FORGOTTEN_ONE_IN,
+            ),
+        ];
+        match bounds.into_iter().find(|(_, count, bound)| count > bound) {
+            Some((what, count, bound)) => Err(format!("{count} {what}, but the bound for this sweep is {bound}")),
+            None => Ok(()),
+        }
+    }
 }
 
 impl AddAssign for Reached {
@@ -190,20 +227,25 @@ impl AddAssign for Reached {
         self.removed += other.removed;
         self.tombstones += other.tombstones;
         self.deleted += other.deleted;
-        self.abandoned += other.abandoned;
+        self.drills += other.drills;
+        self.entered += other.entered;
+        self.losses += other.losses;
+        self.forgotten += other.forgotten;
+        self.excused += other.excused;
     }
 }
 
 impl fmt::Display for Reached {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { committed, aborted, fenced, late, unguarded, unseated, conversions, removed, .. } = self;
-        let Self { tombstones, deleted, abandoned, .. } = self;
+        let Self { tombstones, deleted, drills, entered, losses, forgotten, excused, .. } = self;
         write!(
             f,
             "{committed} transactions committed, {aborted} aborted, {fenced} producers fenced, {late} late requests, \
              {unguarded} dropped, {unseated} coordinators moved, {conversions} changes of the group protocol, \
              {removed} records compacted away, {tombstones} of them tombstones, {deleted} records deleted, \
-             {abandoned} partitions abandoned"
+             {drills} drills, {losses} ends of logs lost, {forgotten} producers forgotten, \
+             {excused} of {entered} records excused"
         )
     }
 }

@@ -3,6 +3,7 @@
 mod cluster;
 mod exactly_once;
 mod faults;
+mod focus;
 mod membership;
 mod security;
 mod share;
@@ -11,6 +12,8 @@ pub(crate) use cluster::rack_name;
 pub use cluster::{ClusterOptions, Drift, Replaced};
 pub use exactly_once::{COPIERS, COPIES, ExactlyOnceOptions, PAYMENTS, TABLE, TRANSACTION_TIMEOUT_MS, TopicKind};
 pub use faults::FaultOptions;
+pub use focus::Focus;
+pub use focus::knob; // TEMPORARY
 pub use membership::{Action, Ending, MembershipOptions, Origin};
 pub use security::SecurityOptions;
 pub use share::{MAX_LOCKS, ShareOptions, WORKERS};
@@ -89,6 +92,8 @@ pub struct TopicOptions {
     pub flush_ms: u64,
     /// `segment.bytes`.
     pub segment_bytes: u64,
+    /// `segment.ms`; `None` for the default, which no run reaches.
+    pub segment_ms: Option<i64>,
     /// `index.interval.bytes`.
     pub index_interval_bytes: u64,
     /// Whether a client deletes records of this topic during the run.
@@ -198,6 +203,12 @@ impl Options {
         }
         if profile == Profile::ExactlyOnce {
             options.draw_exactly_once(dice);
+            if kinds == Kinds::All {
+                options.draw_focus(dice);
+            }
+            if dice.chance(15) {
+                options.secure(dice);
+            }
         }
         if profile == Profile::Security {
             options.draw_security(dice);
@@ -226,6 +237,7 @@ impl Options {
             flush_messages: if durable { 1 } else { dice.pick(&[2, 10, 100, 1_000_000]) },
             flush_ms: dice.pick(&[5, 50, 500, 1_000_000]),
             segment_bytes: segment(dice),
+            segment_ms: None,
             index_interval_bytes: dice.pick(&[0, 100, 4_096]),
             trimmed,
             retention: None,

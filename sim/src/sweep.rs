@@ -1,6 +1,7 @@
 //! Runs many seeds on several threads, and collects their totals and violations.
 
 use std::cell::Cell;
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Mutex, PoisonError};
 use std::{panic, thread};
@@ -73,6 +74,25 @@ impl Sweep {
                 text.or_else(|| payload.downcast_ref::<&str>().copied()).unwrap_or("the panic payload is not a string");
             Report::broken(seed, Violation { invariant: "panic", text: text.to_owned() })
         })
+    }
+
+    /// Returns the first seed that fails with the mutation and passes without it. `unbroken` keeps the results of the
+    /// runs without a mutation, so that each seed needs only one.
+    ///
+    /// # Errors
+    /// The mutation is unknown.
+    pub fn first_notice(
+        &self,
+        unbroken: &mut BTreeMap<u64, Option<Violation>>,
+    ) -> Result<Option<(u64, Violation)>, String> {
+        let mut rest = Self { go_on: false, ..self.clone() };
+        while let Some(Report { seed, violation, .. }) = rest.run(|_| {})?.failed.into_iter().next() {
+            if unbroken.entry(seed).or_insert_with(|| self.run_one(seed).violation).is_none() {
+                return Ok(violation.map(|violation| (seed, violation)));
+            }
+            rest.seeds.start = seed + 1;
+        }
+        Ok(None)
     }
 
     /// Runs the seeds, and calls `on_report` after each. Stops at the first violation unless `go_on` is set.

@@ -91,6 +91,7 @@ impl Process {
             }
             Message::Replica(partition, event) if let Some(hosted) = self.partitions.get_mut(&partition) => {
                 note(port, partition, &event);
+                self.services.served.begin(partition, hosted.consensus().compacted(), &event);
                 self.services.turn(port, core, |host| {
                     hosted.step(now, event, host);
                     hosted.end_turn(now, host);
@@ -114,7 +115,9 @@ impl Process {
                 self.services.turn(port, Address::Sessions, |host| hosted.step_gossip(now, input, host));
             }
             Message::Calls(event) if let Some(hosted) = &mut self.sessions => {
+                self.services.routed.begin(&event);
                 self.services.turn(port, Address::Sessions, |host| hosted.step_calls(now, event, host));
+                self.services.routed.end();
             }
             Message::Leaders(event) if let Some(hosted) = &mut self.sessions => {
                 self.services.turn(port, Address::Sessions, |host| hosted.step_leaders(now, event, host));

@@ -21,14 +21,15 @@ use millrace_storage::{FlushWork, Log, LogConfig, LogError, OpenSegments, Recove
 use millrace_types::{BrokerId, Incarnation, Instant, TopicPartition};
 
 use super::disk_work::{Job, StorageThreads};
+use super::echo::Echoes;
 use super::port::{Event, Port};
 use super::{Notice, Sent};
 use crate::invariant::fence;
+use crate::invariant::routed::Routed;
+use crate::invariant::served::Served;
+use crate::observed::Violation;
 use crate::options::SecurityOptions;
 use crate::queue::Micros;
-
-/// The longest delay of the copy of a transaction marker, in microseconds.
-const ECHO_WITHIN: Micros = 400_000;
 
 /// The state of a process outside of its cores.
 pub(super) struct Services {
@@ -59,6 +60,11 @@ pub(super) struct Services {
     pub(super) images: Vec<Arc<Image>>,
     /// The partitions to whose replicas a secured connection has passed records in the current step.
     pub(super) appends: Vec<TopicPartition>,
+    /// The checker of this broker's routed calls.
+    pub(super) routed: Routed,
+    /// The checker of the fetch responses of this broker's leaders.
+    pub(super) served: Served,
+    echoes: Echoes,
     open_segments: OpenSegments,
     upkeep: Upkeep,
     /// The topics' configured segment sizes are divided by this number, so that even short runs roll segments.
@@ -90,6 +96,9 @@ impl Services {
             security,
             images: Vec::new(),
             appends: Vec::new(),
+            routed: Routed::default(),
+            served: Served::default(),
+            echoes: Echoes::default(),
             open_segments: OpenSegments::default(),
             segment_divisor: segment_divisor.max(1),
         }
@@ -134,18 +143,16 @@ impl SimHost<'_, '_> {
         self.services.supervisor = supervisor;
     }
 
-    /// If `message` is a transaction marker for a replica, sometimes schedules a late copy of it. The copy stands for
-    /// an attempt that its coordinator has given up, and may arrive in the producer's next transaction.
-    fn echo(&mut self, message: &Message) {
-        let Message::Replica(partition, ReplicaEvent::Call { op, .. }) = message else { return };
-        let PartitionOp::WriteMarker { marker, token: None, deadline } = *op else { return };
-        if self.port.echo_percent > 0 && self.port.dice.chance(self.port.echo_percent) {
-            // Answers to the metadata store are dropped, because it makes no calls.
-            let from = ReplyTo { caller: Caller::Metadata, token: 0 };
-            let call = ReplicaEvent::Call { from, op: PartitionOp::WriteMarker { marker, token: None, deadline } };
-            let delay = self.port.dice.below(ECHO_WITHIN);
-            self.port.after(delay, Event::Message(Message::Replica(*partition, call)));
-        }
+    /// Passes `message` to the checkers of the messages between brokers.
+    fn audit(&mut self, message: &Message) {
+        let Services { routed, served, context, .. } = &mut *self.services;
+        let (invariant, result) = match message {
+            Message::Sessions(SessionsEvent::Send { partition, to, message, records, .. }) => {
+                ("served", served.check((*partition, *to), message, records))
+            }
+            _ => ("routed", routed.check(&context.front.directory, message)),
+        };
+        self.port.notices.extend(result.err().map(|text| Notice::Tapped(Err(Violation { invariant, text }))));
     }
 
     /// Reports `message` to the invariant checkers or the trace, if it is relevant to them.
@@ -265,7 +272,8 @@ impl Timers for SimHost<'_, '_> {
 impl Threads for SimHost<'_, '_> {
     fn send(&mut self, message: Message) {
         self.observe(&message);
-        self.echo(&message);
+        self.audit(&message);
+        self.services.echoes.disturb(self.port, self.from, &message, &self.services.context.front.directory);
         match message {
             Message::Sessions(event) => self.for_sessions.push(event),
             Message::Supervisor(partition, event) => {
@@ -333,6 +341,7 @@ impl Observer for SimHost<'_, '_> {
         } else {
             self.port.note(format_args!("{broker} is unreachable"));
             self.services.reachable.remove(&broker);
+            self.services.routed.session_ended(broker);
         }
     }
 

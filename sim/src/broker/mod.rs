@@ -6,6 +6,7 @@ mod clock;
 mod connections;
 mod cores;
 mod disk_work;
+mod echo;
 mod host;
 mod port;
 mod process;
@@ -16,6 +17,7 @@ use std::sync::Arc;
 pub use boot::{Cluster, Entry, Start, host, start};
 use bytes::Bytes;
 pub use clock::Clock;
+pub use echo::NOBODY;
 use millrace_cluster::sessions::SocketEffect;
 use millrace_metadata::CommandResult;
 use millrace_raft::{Configuration, Status};
@@ -121,7 +123,7 @@ pub enum Notice {
         /// The answer.
         result: Box<CommandResult>,
     },
-    /// A step of a secured connection was checked.
+    /// A step of a secured connection or a message of a core was checked.
     Tapped(Result<Guarded, Violation>),
     /// An orderly stop is complete.
     StoppedCleanly,

@@ -243,6 +243,12 @@ impl Port<'_> {
         self.queue.push(at, Happening::Broker(self.process, event));
     }
 
+    /// Delays the next message from `from` to `to` by `delay` microseconds, and all that follow it.
+    pub fn stall(&mut self, from: Address, to: Address, delay: Micros) {
+        let last = self.channels.entry((from, to)).or_default();
+        *last = (self.moment + delay).max(*last);
+    }
+
     /// Schedules an event of the process after `delay` microseconds.
     pub fn after(&mut self, delay: Micros, event: Event) {
         self.queue.push(self.moment + delay, Happening::Broker(self.process, event));

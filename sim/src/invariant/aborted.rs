@@ -23,6 +23,9 @@ pub fn check(ledger: &Ledger, held: &[Batch], aborted: &[AbortedTransaction]) ->
             return Err(format!("the batch at {base} has {outcome:?}, but the aborted list is {aborted:?}"));
         }
     }
+    if !aborted.is_sorted_by(|one, next| one.marker_offset < next.marker_offset) {
+        return Err(format!("the aborted list does not have each marker once, in order: {aborted:?}"));
+    }
     // A consumer skips a producer's batches until it meets the abort marker. Without that marker, it would skip the
     // producer's later transactions too.
     let has_marker = |one: &AbortedTransaction| {

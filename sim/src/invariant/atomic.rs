@@ -3,11 +3,12 @@
 //!
 //! A record is in a log at most once, and an acknowledged record is at the offset of its acknowledgement.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use millrace_types::{Offset, TransactionOutcome};
 
 use super::violation;
+use crate::ledger::Record;
 use crate::observed::{Part, Value, Violation};
 
 const NAME: &str = "atomic";
@@ -37,12 +38,14 @@ struct Transaction {
 /// A record or a committed offset that a client has sent.
 #[derive(Debug, Default)]
 struct Write {
-    /// The partition of a record; `None` for an offset.
-    to: Option<Part>,
     attempt: Option<Attempt>,
     acked: Option<Offset>,
     /// The place of the record in a log, once its outcome is known.
     place: Option<(Part, Offset)>,
+    /// The offsets at which the log has the record again, because a replica had forgotten its producer.
+    repeats: Vec<Offset>,
+    /// Whether the record or its marker was lost. It may then be missing, and may have any outcome.
+    is_excused: bool,
 }
 
 /// The transactions and records that clients have sent, and their outcomes in the logs.
@@ -59,14 +62,27 @@ impl Transactions {
         self.transactions.len() - 1
     }
 
-    /// Records that a client has sent the record `id` to the partition `to`, in a transaction if `attempt` is set.
-    pub fn sent(&mut self, id: Value, to: Option<Part>, attempt: Option<Attempt>) {
-        self.writes.insert(id, Write { to, attempt, ..Write::default() });
+    /// Records that a client has sent the record `id`, in a transaction if `attempt` is set.
+    pub fn sent(&mut self, id: Value, attempt: Option<Attempt>) {
+        self.writes.insert(id, Write { attempt, ..Write::default() });
     }
 
     /// Records that the record `id` was acknowledged with `offset`.
     pub fn acked(&mut self, id: Value, offset: Offset) {
         self.writes.entry(id).or_default().acked = Some(offset);
+    }
+
+    /// Ends the checks of `records`, which were lost or have lost their marker. Returns the number of new ones.
+    pub fn excuse(&mut self, records: &[Record]) -> u64 {
+        let mut excuse = |id| !std::mem::replace(&mut self.writes.entry(id).or_default().is_excused, true);
+        records.iter().filter_map(|record| record.id).map(|id| u64::from(excuse(id))).sum()
+    }
+
+    /// Records that the log has `records` again.
+    pub fn repeated(&mut self, records: &[Record]) {
+        for (id, offset) in records.iter().filter_map(|record| Some((record.id?, record.offset))) {
+            self.writes.entry(id).or_default().repeats.push(offset);
+        }
     }
 
     /// Records the application's new knowledge about a transaction.
@@ -94,6 +110,9 @@ impl Transactions {
         let Some(write) = self.writes.get_mut(&id) else {
             return violation(NAME, format!("{place:?} has record {id}, which no client has sent"));
         };
+        if write.is_excused || write.repeats.contains(&place.1) {
+            return Ok(());
+        }
         if let Some(first) = write.place.replace(place).filter(|_| !may_repeat) {
             return violation("idempotent", format!("record {id} is at {first:?} and at {:?}", write.place));
         }
@@ -117,22 +136,25 @@ impl Transactions {
         if agrees { Ok(()) } else { violation(NAME, format!("{}, but the application has {told:?}", found())) }
     }
 
-    /// Checks that no record is lost, except in the `abandoned` partitions. All transactions must have ended.
+    /// Checks that no record is lost. All transactions must have ended.
     ///
     /// # Errors
     /// A record of a committed transaction is in no log, or an acknowledged record is not at its offset.
-    pub fn check_final(&self, abandoned: &BTreeSet<Part>) -> Result<(), Violation> {
+    pub fn check_final(&self) -> Result<(), Violation> {
         let is_committed = |transaction: &&Transaction| {
             transaction.told == Told::Ended(TransactionOutcome::Commit)
                 || matches!(transaction.first, Some((_, TransactionOutcome::Commit)))
         };
-        let is_checked = |write: &Write| write.to.as_ref().is_none_or(|part| !abandoned.contains(part));
-        for (id, Write { attempt, acked, place, .. }) in self.writes.iter().filter(|(_, write)| is_checked(write)) {
+        for (id, Write { attempt, acked, place, repeats, .. }) in
+            self.writes.iter().filter(|(_, write)| !write.is_excused)
+        {
             let committed = attempt.map(|attempt| &self.transactions[attempt]).filter(is_committed);
             if let Some(transaction) = committed.filter(|_| place.is_none()) {
                 return violation(NAME, format!("record {id} of the committed {transaction:?} is in no log"));
             }
-            if acked.is_some() && *acked != place.as_ref().map(|(_, offset)| *offset) {
+            let is_there =
+                |acked| place.as_ref().is_some_and(|(_, offset)| *offset == acked) || repeats.contains(&acked);
+            if !acked.is_none_or(is_there) {
                 return violation("acked", format!("record {id} was acknowledged with {acked:?}, but is at {place:?}"));
             }
         }
@@ -143,13 +165,14 @@ impl Transactions {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::ledger::testing::batches;
     use TransactionOutcome::{Abort, Commit};
 
     /// Returns a transaction with the records 1 and 2, of which the application knows `told`.
     fn sent(told: Told) -> Transactions {
         let mut all = Transactions::default();
         let attempt = all.begin("writer".to_owned());
-        [1, 2].into_iter().for_each(|id| all.sent(id, Some(Part::new("payments", 0)), Some(attempt)));
+        [1, 2].into_iter().for_each(|id| all.sent(id, Some(attempt)));
         all.told(attempt, told).unwrap();
         all
     }
@@ -175,13 +198,22 @@ mod tests {
 
     #[test]
     fn a_lost_or_moved_record_is_a_violation() {
-        let (mut all, none) = (sent(Told::Committing), BTreeSet::new());
-        assert_eq!(all.check_final(&none), Ok(()), "the transaction may never have reached a broker");
-        assert!(decide(&mut all, 1, Commit) && all.check_final(&none).is_err());
-        assert!(decide(&mut all, 2, Commit) && all.check_final(&none).is_ok());
+        let mut all = sent(Told::Committing);
+        assert_eq!(all.check_final(), Ok(()), "the transaction may never have reached a broker");
+        assert!(decide(&mut all, 1, Commit) && all.check_final().is_err());
+        assert!(decide(&mut all, 2, Commit) && all.check_final().is_ok());
         all.acked(2, 9);
-        assert!(all.check_final(&none).is_err());
-        assert!(all.check_final(&BTreeSet::from([Part::new("table", 0)])).is_err());
-        assert_eq!(all.check_final(&BTreeSet::from([Part::new("payments", 0)])), Ok(()));
+        assert!(all.check_final().is_err());
+    }
+
+    #[test]
+    fn an_excuse_covers_only_its_own_records() {
+        let (mut all, records) = (sent(Told::Ended(Commit)), batches("_ a=1 a=2"));
+        assert_eq!([all.excuse(&records[1].records), all.excuse(&records[1].records)], [1, 0]);
+        assert!(decide(&mut all, 1, Abort) && all.check_final().is_err(), "record 2 is missing");
+        assert!(decide(&mut all, 2, Commit) && all.check_final().is_ok());
+        all.repeated(&[Record { offset: 9, ..records[2].records[0].clone() }]);
+        let mut again = |offset| all.decided(2, (Part::new("payments", 0), offset), Commit, false).is_ok();
+        assert!(again(9) && !again(10));
     }
 }

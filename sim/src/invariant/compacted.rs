@@ -59,6 +59,19 @@ pub fn check_bound(ledger: &Ledger, purged: Offset) -> Result<(), String> {
     if purged <= stable { Ok(()) } else { Err(format!("it is purged below {purged}, but stable only below {stable}")) }
 }
 
+/// Checks that the last batch that consumers can read has a record, if it is among `held` (compaction K5).
+///
+/// # Errors
+/// Compaction has emptied that batch.
+pub fn check_end(ledger: &Ledger, held: &[Batch]) -> Result<(), String> {
+    let stable = ledger.stable();
+    let is_empty = |batch: &&Batch| batch.records.is_empty() && !matches!(batch.kind, Kind::Marker(_));
+    match held.iter().find(|batch| batch.offsets.end == stable && ledger.start < stable).filter(is_empty) {
+        Some(batch) => Err(format!("consumers cannot reach the end, because {batch:?} has no record")),
+        None => Ok(()),
+    }
+}
+
 /// Checks that every batch of a transaction still has its marker (K7), and every producer its last batch (K10).
 fn check_headers(ledger: &Ledger, held: &[Batch], offsets: Range<Offset>) -> Result<(), String> {
     let has = |base: Offset| {
@@ -110,6 +123,12 @@ mod tests {
         let mut ledger = Ledger::default();
         ledger.append(batches("a=").remove(0), 100);
         assert!(check(&ledger, 0, &batches("_"), 99).is_err() && check(&ledger, 0, &batches("_"), 100).is_ok());
+    }
+
+    #[test]
+    fn the_last_stable_batch_keeps_a_record() {
+        let passes = |written, held| check_end(&ledger(written), &batches(held)).is_ok();
+        assert!(passes("a=1 a= b=1", "_ _ b=1") && !passes("a=1 a=", "_ _") && !passes("a= 7:b=1", "_ 7:b=1"));
     }
 
     #[test]

@@ -1,5 +1,5 @@
 //! Invariant I23: in a partition, the epoch of a producer never falls. Within an epoch, its sequence numbers have no
-//! gap and no repetition.
+//! gap and no repetition. The coordinator epoch of its markers never falls either (transactions T4).
 //!
 //! A replica that copies a log learns its producers from the batches. It cannot know the epoch or the sequence number
 //! of a batch that retention or DeleteRecords has removed, and then accepts any, as in Kafka.
@@ -27,6 +27,16 @@ pub fn check(ledger: &Ledger, batch: &Batch) -> Result<Order, String> {
     if let Some(last) = earlier().next().filter(|last| last.producer.epoch > producer.epoch) {
         return broken(last, format!("{producer:?} writes {:?} at {base}, after {:?}", batch.kind, last.producer));
     }
+    if let Some(epoch) = batch.coordinator_epoch
+        && let Some(marker) =
+            earlier().find(|other| other.producer.id == producer.id && other.coordinator_epoch.is_some())
+        && marker.coordinator_epoch > Some(epoch)
+    {
+        return broken(
+            marker,
+            format!("{producer:?} has a marker of coordinator epoch {epoch} at {base}, after {marker:?}"),
+        );
+    }
     // Markers and committed offsets have no sequence number.
     let previous = earlier().find(|other| other.producer == producer && other.sequence >= 0);
     let Some(previous) = previous.filter(|_| batch.sequence >= 0) else { return Ok(Order::Kept) };
@@ -35,6 +45,16 @@ pub fn check(ledger: &Ledger, batch: &Batch) -> Result<Order, String> {
         return Ok(Order::Kept);
     }
     broken(previous, format!("{producer:?} has sequence {} at {base} instead of {expected}", batch.sequence))
+}
+
+/// Whether `batch` repeats one that was deleted before a replica forgot their producer.
+#[must_use]
+pub fn is_forgotten_repeat(ledger: &Ledger, batch: &Batch) -> bool {
+    let Some(forgotten) = ledger.forgotten.get(&batch.producer.id).filter(|_| batch.sequence >= 0) else {
+        return false;
+    };
+    let mut deleted = ledger.entries.range(..ledger.start.min(*forgotten)).map(|(_, entry)| &entry.batch);
+    deleted.any(|first| (first.producer, first.sequence) == (batch.producer, batch.sequence))
 }
 
 #[cfg(test)]
@@ -69,5 +89,9 @@ mod tests {
         assert!(check(&ledger, &repeated).is_err());
         ledger.start = 1;
         assert_eq!(check(&ledger, &repeated), Ok(Order::Forgotten));
+        assert!(!is_forgotten_repeat(&ledger, &repeated));
+        ledger.forgotten.insert(7, 1);
+        assert!(is_forgotten_repeat(&ledger, &repeated));
+        assert!(!is_forgotten_repeat(&ledger, &Batch { sequence: 1, ..repeated }), "a new batch is checked");
     }
 }

@@ -41,7 +41,7 @@ pub fn check(
 /// # Errors
 /// Names a transaction that is still open.
 pub fn check_ended(ledger: &Ledger, limit: Micros) -> Result<(), String> {
-    match ledger.open().find(|entry| entry.since < limit).map(|entry| &entry.batch) {
+    match ledger.unended().find(|entry| entry.since < limit).map(|entry| &entry.batch) {
         Some(batch) => Err(format!("the transaction of {:?} at {} has no marker", batch.producer, batch.offsets.start)),
         None => Ok(()),
     }

@@ -6,7 +6,7 @@ use std::ops::Range;
 use bytes::Bytes;
 use millrace_client::record::{self, Batches, RecordError};
 use millrace_storage::{LogView, ReadError};
-use millrace_types::{Offset, Producer, TransactionOutcome};
+use millrace_types::{Offset, Producer, Timestamp, TransactionOutcome};
 
 use crate::observed::Value;
 
@@ -52,6 +52,10 @@ pub struct Batch {
     pub sequence: i32,
     /// Whether the batch has data of a transaction or ends one.
     pub kind: Kind,
+    /// The epoch of the coordinator that has decided a marker. Other batches have none.
+    pub coordinator_epoch: Option<i32>,
+    /// The highest timestamp of the records, or -1.
+    pub newest: Timestamp,
     /// The data records. A marker has none.
     pub records: Vec<Record>,
 }
@@ -139,7 +143,18 @@ fn decode(batch: &record::Batch) -> Result<Batch, RecordError> {
             records.push(Record { offset, id: tagged.and_then(find_tag), key, value });
         }
     }
+    let marker = if matches!(kind, Kind::Marker(_)) { batch.records(BATCH_MAX)?.next().transpose()? } else { None };
+    // The value of a marker has a version of two bytes, and then the epoch.
+    let coordinator_epoch = marker.and_then(|marker| Some(i32::from_be_bytes(*marker.value?.get(2..)?.first_chunk()?)));
     let producer = Producer { id: header.producer_id, epoch: header.producer_epoch };
     let offsets = header.base_offset..header.last_offset().saturating_add(1);
-    Ok(Batch { offsets, producer, sequence: header.base_sequence, kind, records })
+    Ok(Batch {
+        offsets,
+        producer,
+        sequence: header.base_sequence,
+        kind,
+        coordinator_epoch,
+        newest: header.max_timestamp,
+        records,
+    })
 }

@@ -4,34 +4,25 @@
 
 mod batch;
 mod deliveries;
+mod entry;
+mod excuse;
 mod roster;
 #[cfg(test)]
 pub(crate) mod testing;
 
 pub use batch::{Batch, Kind, Record, Unreadable, find_tag, read, tag};
 pub use deliveries::{DeliveryState, InFlight, ShareChange};
+pub use entry::Entry;
+pub use excuse::Excuse;
 pub use roster::Roster;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use bytes::Bytes;
-use millrace_types::{Offset, ProducerId, TransactionOutcome};
+use millrace_types::{LeaderEpoch, Offset, ProducerId, TransactionOutcome};
 
 use crate::queue::Micros;
-
-/// A batch below the high watermark.
-#[derive(Debug)]
-pub struct Entry {
-    /// The batch as it was appended.
-    pub batch: Batch,
-    /// The outcome of the batch's transaction, or `None` while that is open. Other batches count as committed.
-    pub outcome: Option<TransactionOutcome>,
-    /// The offset of the marker that has ended the batch's transaction.
-    pub marker: Option<Offset>,
-    /// The time at which a high watermark first passed the batch.
-    pub since: Micros,
-}
 
 /// The batches that a high watermark of one partition has passed.
 #[derive(Debug, Default)]
@@ -46,6 +37,14 @@ pub struct Ledger {
     pub latest: BTreeMap<Bytes, Offset>,
     /// The base offset of each producer's last batch, which may be a marker.
     pub producers: BTreeMap<ProducerId, Offset>,
+    /// The offset at which a replica has last shown that it had forgotten each producer.
+    pub forgotten: BTreeMap<ProducerId, Offset>,
+    /// The keys of the records that were lost, or that have [`Excuse::Reopened`].
+    pub lost_keys: BTreeSet<Bytes>,
+    /// How often the partition has lost its end.
+    pub losses: u64,
+    /// The epoch that began with the last loss. A replica whose log has not reached it may still hold lost batches.
+    pub valid_from: LeaderEpoch,
     /// The base offsets of the batches of each open transaction.
     open: BTreeMap<ProducerId, Vec<Offset>>,
     /// The first offset and the marker's offset of each transaction that has ended, in the order of the markers.
@@ -57,7 +56,11 @@ impl Ledger {
     pub fn append(&mut self, batch: Batch, now: Micros) -> Vec<Offset> {
         let (base, producer, kind) = (batch.offsets.start, batch.producer.id, batch.kind);
         self.end = batch.offsets.end;
-        self.entries.insert(base, Entry { batch, outcome: None, marker: None, since: now });
+        let excuse = (kind == Kind::Transactional && self.is_reopened(producer)).then_some(Excuse::Reopened);
+        if excuse.is_some() {
+            self.lost_keys.extend(batch.records.iter().filter_map(|record| record.key.clone()));
+        }
+        self.entries.insert(base, Entry { batch, outcome: None, marker: None, since: now, excuse });
         if producer >= 0 {
             self.producers.insert(producer, base);
         }
@@ -123,7 +126,7 @@ impl Ledger {
     }
 
     /// The first batch of each open transaction.
-    pub fn open(&self) -> impl Iterator<Item = &Entry> {
+    fn open(&self) -> impl Iterator<Item = &Entry> {
         self.open.values().filter_map(|bases| self.entries.get(bases.first()?))
     }
 

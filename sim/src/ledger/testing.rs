@@ -34,5 +34,6 @@ fn batch(word: &str, offset: Offset) -> Batch {
     let record =
         |(key, value)| Record { offset, key: bytes(key), value: bytes(value), id: Some(offset.cast_unsigned()) };
     let records = rest.split_once('=').map(record).into_iter().collect();
-    Batch { offsets: offset..offset + 1, producer: Producer { id, epoch: 0 }, sequence: -1, kind, records }
+    let (offsets, producer) = (offset..offset + 1, Producer { id, epoch: 0 });
+    Batch { offsets, producer, sequence: -1, kind, coordinator_epoch: None, newest: offset, records }
 }

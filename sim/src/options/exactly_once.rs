@@ -1,6 +1,6 @@
 //! Options of the runs with compaction, transactions and KIP-848 groups.
 
-use super::{Options, TopicOptions};
+use super::{Focus, Options, TopicOptions};
 use crate::dice::Dice;
 
 /// The compacted topic. It gets keyed records and tombstones, with and without transactions.
@@ -31,6 +31,12 @@ pub enum TopicKind {
 /// The options of a run with compaction, transactions and KIP-848 groups.
 #[derive(Debug, Clone)]
 pub struct ExactlyOnceOptions {
+    /// The subject of the run, or `None` for a run with all faults.
+    pub focus: Option<Focus>,
+    /// The longest pause between two records of the keyed producer, in microseconds.
+    pub keyed_gap: u64,
+    /// The percentage of markers that arrive twice.
+    pub echo_percent: u64,
     /// The number of transactional producers.
     pub writers: u64,
     /// Whether the first two producers share a transactional id, so that they keep fencing each other.
@@ -47,12 +53,19 @@ pub struct ExactlyOnceOptions {
     pub tombstone_percent: u64,
     /// The percentage of transactions in which the application crashes or hangs.
     pub mishap_percent: u64,
-    /// The percentage of transaction requests and markers that arrive late and twice.
+    /// The percentage of transaction requests that arrive late and twice.
     pub late_percent: u64,
     /// The percentage of requests to a coordinator during which that coordinator moves to another broker.
     pub unseat_percent: u64,
     /// The percentage of compaction passes during which the machine loses power.
     pub interrupt_percent: u64,
+    /// The percentage of abort markers after which the partition's leader is cut off, and of the steps of a copy of a
+    /// compacted log after which the follower is.
+    pub isolate_percent: u64,
+    /// Whether scripted clients run beside the others.
+    pub has_drills: bool,
+    /// `transaction.max.timeout.ms`.
+    pub max_timeout_ms: u64,
     /// The percentage of KIP-848 members that subscribe to a pattern.
     pub pattern_percent: u64,
     /// The session timeout of group members.
@@ -61,6 +74,14 @@ pub struct ExactlyOnceOptions {
     pub delete_retention_ms: u64,
     /// Further broker settings, as keys and values.
     pub broker: Vec<(&'static str, String)>,
+}
+
+impl ExactlyOnceOptions {
+    /// Replaces a broker setting.
+    pub(super) fn set(&mut self, key: &'static str, value: impl ToString) {
+        self.broker.retain(|(other, _)| *other != key);
+        self.broker.push((key, value.to_string()));
+    }
 }
 
 impl TopicOptions {
@@ -76,13 +97,16 @@ impl Options {
     pub(super) fn draw_exactly_once(&mut self, dice: &mut Dice) {
         let is_calm = self.faults.is_calm();
         let (session_timeout_ms, delete_retention_ms) = (dice.pick(&[1_000, 2_000]), dice.pick(&[0, 100, 1_000]));
+        // After the faults, a transaction must fit into the timeout.
+        let is_fast = self.delay.1.max(self.flush_delay.1).max(self.cluster.wire_delay.1) <= 3_000;
+        let max_timeout_ms = if is_fast && dice.chance(60) { 1_000 } else { TRANSACTION_TIMEOUT_MS };
         let numbers = [
             ("offsets.topic.segment.bytes", SEGMENT_DIVISOR * dice.pick(&[4_096, 6_144])),
             ("transaction.state.log.segment.bytes", SEGMENT_DIVISOR * dice.pick(&[1_024, 4_096])),
             ("transaction.state.log.num.partitions", dice.between(1, 2)),
             ("transaction.state.log.replication.factor", self.cluster.offsets_replicas as u64),
             ("transaction.state.log.min.isr", dice.between(1, self.cluster.offsets_replicas.min(2) as u64)),
-            ("transaction.max.timeout.ms", TRANSACTION_TIMEOUT_MS),
+            ("transaction.max.timeout.ms", max_timeout_ms),
             ("log.cleaner.backoff.ms", dice.pick(&[50, 300])),
             ("log.cleaner.dedupe.buffer.size", dice.pick(&[1_024, 65_536])),
             ("log.cleaner.delete.retention.ms", delete_retention_ms),
@@ -95,6 +119,9 @@ impl Options {
         let mut broker: Vec<_> = numbers.into_iter().map(|(key, value)| (key, value.to_string())).collect();
         broker.push(("log.cleaner.min.cleanable.ratio", dice.pick(&["0", "0.1", "0.5"]).to_owned()));
         self.exactly_once = Some(ExactlyOnceOptions {
+            focus: None,
+            keyed_gap: dice.pick(&[20_000, 60_000]),
+            echo_percent: if is_calm { 0 } else { dice.pick(&[0, 3, 15]) },
             writers: dice.between(1, 3),
             has_twins: dice.chance(30),
             copiers: dice.between(1, 3),
@@ -106,6 +133,9 @@ impl Options {
             late_percent: if is_calm { 0 } else { dice.pick(&[0, 3, 15]) },
             unseat_percent: if is_calm { 0 } else { dice.pick(&[0, 1, 5]) },
             interrupt_percent: if self.faults.power_ms == 0 { 0 } else { dice.pick(&[0, 3, 10]) },
+            isolate_percent: if is_calm { 0 } else { dice.pick(&[0, 0, 5]) },
+            has_drills: dice.chance(50),
+            max_timeout_ms,
             pattern_percent: dice.pick(&[0, 50, 100]),
             session_timeout_ms,
             delete_retention_ms,
@@ -147,6 +177,11 @@ impl Options {
                 let limits = [("retention.bytes", 2_000), ("retention.bytes", 5_000), ("retention.ms", 1_500)];
                 topic.retention = dice.chance(25).then(|| dice.pick(&limits));
                 topic.trimmed = dice.chance(25);
+            }
+            if name == TABLE && dice.chance(50) {
+                topic.segment_ms = Some(dice.pick(&[100, 300]));
+                // With this limit nothing expires, but compaction merges only segments of the same age.
+                topic.retention = topic.retention.or_else(|| dice.chance(40).then_some(("retention.ms", 3_600_000)));
             }
             if topic.retention.is_some() {
                 self.check_interval_ms = self.check_interval_ms.min(1_000);

@@ -50,6 +50,11 @@ impl Options {
         if dice.chance(20) {
             self.draw_exactly_once(dice);
         }
+        self.secure(dice);
+    }
+
+    /// Adds logins, ACLs and quotas.
+    pub(super) fn secure(&mut self, dice: &mut Dice) {
         // The quotas grow with the records, so that the waits stay within seconds.
         let byte_rate = u32::try_from((self.padding + 200) * dice.pick(&[10, 50])).ok().filter(|_| dice.chance(50));
         self.security = Some(SecurityOptions {

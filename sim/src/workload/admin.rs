@@ -261,6 +261,7 @@ fn configs(topic: &TopicOptions) -> Vec<(&'static str, String)> {
         ("index.interval.bytes", topic.index_interval_bytes.to_string()),
         ("file.delete.delay.ms", "100".to_owned()),
     ];
+    configs.extend(topic.segment_ms.map(|limit| ("segment.ms", limit.to_string())));
     configs.extend(topic.retention.map(|(key, limit)| (key, limit.to_string())));
     if topic.retention.is_none_or(|(key, _)| key != "retention.ms") {
         configs.push(("retention.ms", "-1".to_owned()));

@@ -3,6 +3,7 @@
 mod admin;
 mod churned;
 mod consumer;
+mod drill;
 mod exactly_once;
 mod group;
 mod member;
@@ -19,6 +20,7 @@ mod wire;
 pub use admin::Admin;
 pub use churned::{CHURNED, ChurnedConsumer, ChurnedProducer};
 pub use consumer::Consumer;
+pub use drill::Drill;
 pub use exactly_once::{Copier, Reader, Writer};
 pub use group::{GROUP, group_partition};
 pub use member::Member;

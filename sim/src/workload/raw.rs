@@ -88,6 +88,11 @@ impl Raw {
         matches!(self.link, Link::Up(_))
     }
 
+    /// The number of connections that the client has opened.
+    pub(super) const fn connections(&self) -> u64 {
+        self.connections
+    }
+
     /// The index of the broker of the latest connection.
     pub(super) const fn broker(&self) -> u64 {
         (self.next_broker + self.brokers - 1) % self.brokers

@@ -75,6 +75,15 @@ impl<M: Machine> Wire for M {
     }
 }
 
+/// Maps the connection of `output` from one of two clients that share a place in the network. The connections of the
+/// first `side` get the even ids, and those of the second the odd ones.
+pub(super) fn interleaved(mut output: NetOutput, side: u64) -> NetOutput {
+    let (NetOutput::Open { connection, .. } | NetOutput::Write { connection, .. } | NetOutput::Close { connection }) =
+        &mut output;
+    connection.0 = 2 * connection.0 + side;
+    output
+}
+
 /// Encodes a request of the minimal client with its length prefix. Returns `None` if `version` cannot express it.
 pub(super) fn request_frame<R: Request>(correlation: i32, version: i16, request: &R) -> Option<Bytes> {
     let header = RequestHeader::default()

@@ -34,7 +34,7 @@ impl World {
         }
         if self.options.is_cluster() {
             // Each attempt picks a random segment, and most segments do not qualify for corruption. So try up to 20.
-            let _none_found = (0..20).find(|_| self.corrupt_sealed_segment(at));
+            let _none_found = (0..crate::options::knob("TRIES", 60)).find(|_| self.corrupt_sealed_segment(at));
             return;
         }
         let Some((partition, path, first, last)) = self.draw_log_file(at) else { return };

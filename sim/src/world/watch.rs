@@ -166,7 +166,11 @@ impl World {
             found.push(("unanimous", unanimous::check(ghost, end, &voters)));
             ghost.lose(end);
             if let Some(part) = &part {
+                let loses = self.history.ledgers.get(part).is_some_and(|ledger| ledger.end > end);
                 self.history.lost(part, end);
+                if let Some(ledger) = self.history.ledgers.get_mut(part).filter(|_| loses) {
+                    ledger.valid_from = status.epoch;
+                }
             }
         }
         if is_new {

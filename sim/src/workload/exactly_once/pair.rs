@@ -8,7 +8,7 @@ use millrace_types::{Instant, Now, ScramMechanism};
 
 use super::session::Session;
 use crate::accounts::Account;
-use crate::workload::Wire;
+use crate::workload::wire::{Wire, interleaved};
 
 /// Two clients as one [`Wire`]. The consumer's connections get the even ids, and the producer's the odd ones.
 #[derive(Debug)]
@@ -60,13 +60,8 @@ impl Wire for Pair {
         if self.hangs {
             return None;
         }
-        let of_consumer = self.consumer.output().map(|output| (output, 0));
-        let (mut output, side) = of_consumer.or_else(|| self.session.core.output().map(|output| (output, 1)))?;
-        let (NetOutput::Open { connection, .. }
-        | NetOutput::Write { connection, .. }
-        | NetOutput::Close { connection }) = &mut output;
-        connection.0 = 2 * connection.0 + side;
-        Some(output)
+        let of_consumer = self.consumer.output().map(|output| interleaved(output, 0));
+        of_consumer.or_else(|| self.session.core.output().map(|output| interleaved(output, 1)))
     }
 
     fn log_in_core(

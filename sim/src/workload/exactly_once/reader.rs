@@ -24,6 +24,8 @@ pub struct Reader {
     checked: BTreeMap<TopicPartition, Offset>,
     /// The time at which the consumer next returns to the beginning of the topic.
     restart: Instant,
+    /// How often the partitions of the topic have lost their end. The consumer's positions are void after that.
+    losses: u64,
     last_error: Option<ClientError>,
     dice: Dice,
 }
@@ -42,7 +44,7 @@ impl Reader {
         core.assign(now, &partitions)?;
         let checked = partitions.into_iter().map(|partition| (partition, 0)).collect();
         let restart = now.instant.after(Duration::from_millis(dice.between(500, 5_000)));
-        Ok(Self { core, checked, restart, last_error: None, dice })
+        Ok(Self { core, checked, restart, losses: 0, last_error: None, dice })
     }
 
     fn read(&mut self, cx: &mut Context<'_>, received: ConsumerRecord) {
@@ -65,12 +67,11 @@ impl Reader {
     }
 }
 
-/// Runs `check` on the ledger of `partition`, unless that is abandoned or a replica was corrupted. No checksum covers
+/// Runs `check` on the ledger of `partition`, unless a replica was corrupted. No checksum covers
 /// the base offset of a batch, so a corrupt replica can mislead consumers until the broker finds the corruption.
 fn judge(cx: &mut Context<'_>, partition: &TopicPartition, check: impl FnOnce(&Ledger, bool) -> Result<(), String>) {
     let part = Part::new(&partition.topic, partition.partition);
     if !cx.history.parts.get(&part).is_some_and(Partition::has_corruption)
-        && !cx.history.abandoned.contains(&part)
         && let Err(text) = check(cx.history.ledgers.entry(part.clone()).or_default(), part.topic == TABLE)
     {
         cx.history.violated("isolation", format!("{part}: {text}"));
@@ -87,7 +88,10 @@ impl Client for Reader {
         if cx.calm {
             self.restart = Instant::NEVER;
         }
-        if self.restart <= cx.now.instant {
+        let ledger =
+            |partition: &TopicPartition| cx.history.ledgers.get(&Part::new(&partition.topic, partition.partition));
+        let losses: u64 = self.checked.keys().filter_map(ledger).map(|ledger| ledger.losses).sum();
+        if std::mem::replace(&mut self.losses, losses) < losses || self.restart <= cx.now.instant {
             self.restart = cx.now.instant.after(Duration::from_millis(self.dice.between(500, 5_000)));
             self.checked.retain(|partition, _| self.core.seek_to(partition, OffsetSpec::Earliest).is_ok());
             self.checked.values_mut().for_each(|checked| *checked = 0);

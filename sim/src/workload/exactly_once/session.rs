@@ -11,8 +11,8 @@ use millrace_types::TransactionOutcome;
 use crate::dice::Dice;
 use crate::invariant::atomic::{Attempt, Told};
 use crate::ledger::tag;
-use crate::observed::{Part, Value};
-use crate::options::{Options, TRANSACTION_TIMEOUT_MS};
+use crate::observed::Value;
+use crate::options::Options;
 use crate::workload::producer::codec;
 use crate::workload::{BOOTSTRAP, Context, client_config, encode};
 
@@ -56,8 +56,9 @@ impl Session {
         let random = Random::new(dice.number());
         let core = if let Some(id) = &id {
             let mut transactions = TransactionConfig::new(id.as_str());
-            let timeout = dice.pick(&[300, 1_000, 1_000, TRANSACTION_TIMEOUT_MS]);
-            transactions.timeout = Duration::from_millis(if calm { TRANSACTION_TIMEOUT_MS } else { timeout });
+            let longest = options.exactly_once.as_ref().map_or(0, |own| own.max_timeout_ms);
+            let timeout = dice.pick(&[300, 1_000, 1_000, longest]);
+            transactions.timeout = Duration::from_millis(if calm { longest } else { timeout });
             transactions.force_v1 = options.exactly_once.as_ref().is_some_and(|own| dice.chance(own.v1_percent));
             let mut core = ProducerCore::transactional(config, transactions, random)?;
             core.init_transactions()?;
@@ -102,6 +103,10 @@ impl Session {
     }
 
     pub(super) fn begin(&mut self, cx: &mut Context<'_>) {
+        if self.core.producer_id_and_epoch().is_some_and(|(_, epoch)| epoch == i16::MAX) {
+            // No marker could have a higher epoch (transactions T7).
+            cx.history.violated("sequences", format!("{} has an epoch that cannot be fenced", self.describe()));
+        }
         self.has_failed |= self.core.begin_transaction().is_err();
         self.attempt = Some((cx.history.transactions.begin(self.describe()), None));
     }
@@ -111,10 +116,9 @@ impl Session {
     pub(super) fn send(&mut self, cx: &mut Context<'_>, mut record: ProducerRecord, padding: Option<u64>) -> bool {
         let id = cx.history.new_value();
         record.value = padding.map(|padding| encode(id, padding));
-        let to = record.partition.map(|partition| Part::new(&record.topic, partition));
         match self.core.append(cx.now, &record.header("tag", tag(id))) {
             Ok(Some(appended)) => {
-                cx.history.transactions.sent(id, to, self.attempt.map(|(attempt, _)| attempt));
+                cx.history.transactions.sent(id, self.attempt.map(|(attempt, _)| attempt));
                 self.batches.entry(appended.batch).or_default().push((appended.position, id));
                 return true;
             }
@@ -130,7 +134,7 @@ impl Session {
         for committed in offsets.offsets.values_mut() {
             let id = cx.history.new_value();
             committed.metadata = tag(id);
-            cx.history.transactions.sent(id, None, self.attempt.map(|(attempt, _)| attempt));
+            cx.history.transactions.sent(id, self.attempt.map(|(attempt, _)| attempt));
             cx.history.owners.sent(id, &member, generation);
         }
         self.core.send_offsets(offsets).is_ok()

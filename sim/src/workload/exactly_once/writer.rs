@@ -47,11 +47,11 @@ impl Writer {
     ) -> Result<Self, ClientError> {
         Ok(Self {
             session: Session::new(id.clone(), options, false, &mut dice)?,
+            gap: if id.is_some() { dice.pick(&[20_000, 60_000]) } else { own.keyed_gap },
             id,
             own: own.clone(),
             left: 0,
             next: Instant::ZERO,
-            gap: dice.pick(&[20_000, 60_000]),
             crash: Instant::NEVER,
             is_done: false,
             remade: false,
@@ -83,7 +83,8 @@ impl Writer {
     }
 
     fn send(&mut self, cx: &mut Context<'_>) {
-        let name = if self.id.is_some() && self.dice.chance(50) { PAYMENTS } else { TABLE };
+        let name =
+            if self.id.is_some() && self.dice.chance(crate::options::knob("PAY", 50)) { PAYMENTS } else { TABLE };
         let partitions = cx.options.topics.iter().find(|topic| topic.name == name).map_or(1, |topic| topic.partitions);
         let partition = i32::try_from(self.dice.below(partitions.unsigned_abs().into())).unwrap_or(0);
         // Low keys are more frequent. The last record of a rare key then stays the last one through many passes.
@@ -124,9 +125,19 @@ impl Client for Writer {
             self.restart(cx, changes_id);
             return true;
         }
-        self.next = self.later(cx, self.gap);
+        // In a pause of the keyed producer, compaction can reach the end of the log.
+        let longest =
+            if self.id.is_none() && self.dice.chance(crate::options::knob("PAUSE", 1)) { 800_000 } else { self.gap };
+        self.next = self.later(cx, longest);
         match stage {
             Stage::Waiting | Stage::Ended(_) => return false,
+            Stage::Ready
+                if !cx.calm
+                    && let Some(id) = cx.history.aged_ids.pop() =>
+            {
+                self.id = Some(id);
+                self.restart(cx, false);
+            }
             Stage::Ready => self.begin(cx),
             Stage::Open if self.left > 0 || self.id.is_none() => self.send(cx),
             Stage::Open => self.end(cx),

@@ -1,8 +1,8 @@
 //! The clients of the runs with security: an administrator, guests whose rights come and go, and a stranger.
 
 mod admin;
-mod requests;
-mod rules;
+pub(super) mod requests;
+pub(super) mod rules;
 mod visitor;
 
 pub use admin::SecurityAdmin;

@@ -16,18 +16,18 @@ use millrace_types::quota::QuotaKey;
 use crate::accounts::{GUEST, Password};
 
 /// The version of CreateAcls and DeleteAcls.
-pub(super) const ACLS: i16 = 3;
+pub(in crate::workload) const ACLS: i16 = 3;
 /// The code of a filter that matches every operation or permission.
 const ANY: i8 = 1;
 
 /// The clients to which a quota applies: pairs of an entity type and a name, which is `None` for the default.
 pub(super) type Entity = &'static [(&'static str, Option<&'static str>)];
 
-pub(super) fn text(text: &str) -> StrBytes {
+pub(in crate::workload) fn text(text: &str) -> StrBytes {
     StrBytes::from_string(text.to_owned())
 }
 
-pub(super) fn create_acls(acls: &[Acl]) -> CreateAclsRequest {
+pub(in crate::workload) fn create_acls(acls: &[Acl]) -> CreateAclsRequest {
     let creation = |acl: &Acl| {
         AclCreation::default()
             .with_resource_type(acl.resource_type.code())
@@ -42,7 +42,7 @@ pub(super) fn create_acls(acls: &[Acl]) -> CreateAclsRequest {
 }
 
 /// Deletes all ACLs that have the pattern and the principal of one of `acls`.
-pub(super) fn delete_acls(acls: impl Iterator<Item = Acl>) -> DeleteAclsRequest {
+pub(in crate::workload) fn delete_acls(acls: impl Iterator<Item = Acl>) -> DeleteAclsRequest {
     let filter = |acl: Acl| {
         DeleteAclsFilter::default()
             .with_resource_type_filter(acl.resource_type.code())

@@ -15,9 +15,9 @@ use crate::options::Options;
 /// The guest's topic that it may use after the faults.
 pub(super) const OPEN: &str = "guest-a";
 /// The guest's topic that it may not even see after the faults.
-pub(super) const CLOSED: &str = "guest-b";
+pub(in crate::workload) const CLOSED: &str = "guest-b";
 /// A topic that is denied to all users at all times.
-pub(super) const VAULT: &str = "vault";
+pub(in crate::workload) const VAULT: &str = "vault";
 /// The topics that only the runs with security have. Each has one partition.
 pub const SECURED_TOPICS: [&str; 3] = [OPEN, CLOSED, VAULT];
 
@@ -77,6 +77,11 @@ pub(super) fn changing() -> impl Iterator<Item = Acl> {
 /// Returns the ACLs that the guest gets after the faults.
 pub(super) fn last() -> [Acl; 2] {
     [acl(Permission::Allow, GUEST, All, ("gue", Prefixed)), acl(Permission::Deny, GUEST, All, (CLOSED, Prefixed))]
+}
+
+/// Returns an ACL by which a drill shows the topic [`CLOSED`] to the ordinary workloads' user, or hides it.
+pub(in crate::workload) fn of_drill(permission: Permission) -> Acl {
+    acl(permission, WORKER.user, Describe, (CLOSED, Literal))
 }
 
 /// Returns the ACL that a client without rights tries to create for itself.

@@ -1,12 +1,18 @@
 //! The faults that aim at transactions and groups: requests that arrive late and twice, and coordinators that move in
-//! the middle of a request. Another fault cuts the power while compaction replaces segments.
+//! the middle of a request. Other faults cut the power while compaction replaces segments, and cut a replica off.
 
 use bytes::{Buf, Bytes};
 use kafka_protocol::messages::ApiKey;
+use millrace_cluster::calls::{CALL_TIMEOUT, coordinator_partition};
 use millrace_metadata::{CONSUMER_OFFSETS, TRANSACTION_STATE};
-use millrace_types::TopicPartition;
+use millrace_node::host::Message;
+use millrace_protocol::{BatchBuilder, BatchLimits, Codec, ValidBatches};
+use millrace_replica::{Acks, PartitionOp, ReplicaEvent};
+use millrace_types::{Producer, TopicPartition};
 
-use crate::broker::{Happening, Net, Process};
+use crate::broker::{Event, Happening, NOBODY, Net, Process};
+use crate::invariant::prepared;
+use crate::queue::Micros;
 use crate::world::network::home;
 use crate::world::{Phase, World};
 
@@ -77,9 +83,71 @@ impl World {
         }
     }
 
+    /// Injects the recurring fault of a run with a focus. It is called every 20 ms.
+    pub(super) fn strike(&mut self) {
+        let focus = self.options.exactly_once.as_ref().and_then(|own| own.focus);
+        if focus.is_none() || self.phase != Phase::Safety {
+            return;
+        }
+        match self.options.cluster.corrupt_machine {
+            Some(at) if self.exactly_once.dice.chance(crate::options::knob("KILL", 10)) => {
+                if self.brokers[at].is_ready() && self.brokers[at].may_restart() {
+                    self.crash(at, false);
+                }
+            }
+            None if self.exactly_once.dice.chance(crate::options::knob("STRIKE", 20)) => {
+                let at = self.any_machine();
+                self.cut_off(at);
+            }
+            _ => {}
+        }
+    }
+
+    /// In some cases, cuts machine `at` off from the others until their sessions have ended. Returns whether it has.
+    pub(super) fn cut_off(&mut self, at: usize) -> bool {
+        let percent = self.options.exactly_once.as_ref().map_or(0, |own| own.isolate_percent);
+        let (now, own) = (self.micros(), &mut self.exactly_once);
+        if self.phase != Phase::Safety || now < own.isolated_until || !own.dice.chance(percent) {
+            return false;
+        }
+        let session = Micros::try_from(self.options.cluster.sessions.session_timeout.as_micros()).unwrap_or(0);
+        let length = session + own.dice.between(100_000, crate::options::knob("CUT", 600_000));
+        own.isolated_until = now + length;
+        self.block(|from, to| from == at || to == at, |_| length);
+        true
+    }
+
+    /// Appends the state of an unused transactional id to `partition`, as if the id had seen 32,000 transactions. The
+    /// next coordinator loads it, and a writer takes it (transactions T7). No run is long enough to reach that epoch.
+    fn age_an_id(&mut self, at: usize, partition: TopicPartition) {
+        let topic = self.newest.as_deref().and_then(|image| image.topic(TRANSACTION_STATE));
+        let Some(topic) = topic.filter(|topic| topic.id == partition.topic && self.exactly_once.aged < 4) else {
+            return;
+        };
+        self.exactly_once.aged += 1;
+        let (id, now) = (format!("aged-{}", self.exactly_once.aged), self.brokers[at].clock.now(self.micros()));
+        if coordinator_partition(&id, topic.partition_count()) != Some(partition.partition) {
+            return;
+        }
+        let producer = Producer {
+            id: i64::MAX - i64::from(self.exactly_once.aged),
+            epoch: i16::MAX - self.exactly_once.dice.pick(&[1, 2, 4]),
+        };
+        let (key, value) = prepared::idle_record(&id, producer, now.wall);
+        let batch = BatchBuilder::new(now.wall, Codec::None).push(Some(&key), Some(&value)).build().ok();
+        let Some(batches) = batch.and_then(|batch| ValidBatches::check(batch, &BatchLimits::default(), now.wall).ok())
+        else {
+            return;
+        };
+        let op =
+            PartitionOp::Produce { batches, token: None, acks: Acks::All, deadline: now.instant.after(CALL_TIMEOUT) };
+        self.broker(at, Event::Message(Message::Replica(partition, ReplicaEvent::Call { from: NOBODY, op })));
+        self.history.aged_ids.push(id);
+    }
+
     /// The percentage of transaction markers that a replica gets a second time, after a delay.
     pub(in crate::world) fn echo_percent(&self) -> u64 {
-        self.options.exactly_once.as_ref().filter(|_| self.phase == Phase::Safety).map_or(0, |own| own.late_percent)
+        self.options.exactly_once.as_ref().filter(|_| self.phase == Phase::Safety).map_or(0, |own| own.echo_percent)
     }
 
     /// The number of leaders that the internal topic has had whose coordinators serve the request `frame`.
@@ -104,6 +172,7 @@ impl World {
             self.crash(at, false);
         } else {
             let partition = self.exactly_once.dice.pick(&led);
+            self.age_an_id(at, partition);
             self.transfer_partition(at, partition);
         }
     }

@@ -1,5 +1,6 @@
 //! The runs with compaction, transactions and KIP-848 groups: their clients, their own faults, and their checks.
 
+mod compaction;
 mod faults;
 mod verdict;
 mod watch;
@@ -14,7 +15,7 @@ use crate::invariant::once::Compared;
 use crate::observed::Part;
 use crate::options::{TopicKind, TopicOptions};
 use crate::queue::Micros;
-use crate::workload::{Copier, Reader, Writer};
+use crate::workload::{Copier, Drill, Reader, Writer};
 
 /// The state that only these runs have.
 #[derive(Debug)]
@@ -23,6 +24,12 @@ pub(super) struct ExactlyOnce {
     dice: Dice,
     /// The last complete check of each replica's log, by machine index and partition.
     scans: BTreeMap<(usize, TopicPartition), watch::Scan>,
+    /// The compaction of each replica as last seen, by machine index and partition.
+    seen: BTreeMap<(usize, TopicPartition), compaction::Seen>,
+    /// The number of transactional ids that were tried for an old age.
+    aged: u16,
+    /// The time before which no further machine is cut off.
+    isolated_until: Micros,
     /// The progress of the comparison between the copiers' input and output, by partition number.
     compared: BTreeMap<i32, Compared>,
     /// The committed records that compaction has removed from some replica.
@@ -35,7 +42,16 @@ impl ExactlyOnce {
     pub(super) fn new(seed: u64) -> Self {
         // The inverted seed gives a stream that no other part of the run draws from.
         let dice = Dice::new(!seed);
-        Self { dice, scans: BTreeMap::new(), compared: BTreeMap::new(), removed: BTreeSet::new(), calm_since: 0 }
+        Self {
+            dice,
+            scans: BTreeMap::new(),
+            seen: BTreeMap::new(),
+            aged: 0,
+            isolated_until: 0,
+            compared: BTreeMap::new(),
+            removed: BTreeSet::new(),
+            calm_since: 0,
+        }
     }
 }
 
@@ -51,6 +67,9 @@ impl World {
         for number in 0..own.copiers {
             let dice = self.exactly_once.dice.split();
             self.seat_made(Copier::new(self.now, format!("copier-{number}"), &self.options, &own, dice));
+        }
+        for drill in Drill::all(&self.options, &mut self.exactly_once.dice) {
+            self.seat(Box::new(drill));
         }
         self.seat_committed_readers();
     }

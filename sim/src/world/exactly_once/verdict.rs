@@ -16,8 +16,10 @@ use crate::world::{Phase, World};
 const END_WITHIN: Micros = 20_000_000;
 
 impl World {
-    /// Compares the copiers' output with their input, and checks that no transaction hangs after the faults.
+    /// Compares the copiers' output with their input, and checks that no transaction hangs after the faults. In a run
+    /// with a focus, it may also inject a fault.
     pub(in crate::world) fn check_transactions(&mut self) {
+        self.strike();
         let now = self.micros();
         if matches!(self.phase, Phase::Setup | Phase::Safety) {
             self.exactly_once.calm_since = now;
@@ -41,17 +43,10 @@ impl World {
 
     /// Describes an open transaction, or an input record that the copiers have not copied yet.
     pub(in crate::world) fn unfinished_transactions(&self) -> Option<String> {
-        // A partition may have lost a marker. Its leader must then abort the transaction (transactions T15).
-        for part in &self.history.abandoned {
-            if let Some(open) = self.leaders().get(part).and_then(|view| view.log.open_transactions().pop()) {
-                return Some(format!("{part}: {open:?} hangs"));
-            }
-        }
         self.history.ledgers.iter().find_map(|(part, ledger)| {
-            let is_input =
-                part.topic == PAYMENTS && !self.history.abandoned.contains(&Part::new(COPIES, part.partition));
-            let compared = self.exactly_once.compared.get(&part.partition).filter(|_| is_input);
-            let waiting = compared.and_then(|compared| compared.waiting(ledger));
+            let compared = self.exactly_once.compared.get(&part.partition).filter(|_| part.topic == PAYMENTS);
+            let output = compared.zip(self.history.ledgers.get(&Part::new(COPIES, part.partition)));
+            let waiting = output.and_then(|(compared, output)| compared.waiting(ledger, output));
             let open = stable::check_ended(ledger, Micros::MAX).err();
             let text = open.or_else(|| waiting.map(|offset| format!("offset {offset} has no copy")))?;
             Some(format!("{part}: {text}"))
@@ -78,7 +73,7 @@ impl World {
                 self.watch_ledger(at, partition, true);
             }
         }
-        self.history.check(self.history.transactions.check_final(&self.history.abandoned));
+        self.history.check(self.history.transactions.check_final());
         for (part, view) in self.leaders() {
             let (start, deleted) = (view.log.log_start(), self.history.parts[&part].trim_acked);
             if start < deleted && self.history.ledgers.contains_key(&part) {

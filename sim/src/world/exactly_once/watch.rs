@@ -4,9 +4,10 @@ use millrace_metadata::{CONSUMER_OFFSETS, TRANSACTION_STATE};
 use millrace_storage::LogView;
 use millrace_types::{Offset, TopicPartition};
 
+use crate::history::History;
 use crate::invariant::sequences::{self, Order};
 use crate::invariant::{aborted, compacted, stable};
-use crate::ledger::{self, Batch, Kind, Unreadable};
+use crate::ledger::{self, Batch, Excuse, Kind, Unreadable};
 use crate::observed::{Part, Partition};
 use crate::options::{COPIERS, COPIES, PAYMENTS, TABLE};
 use crate::queue::Micros;
@@ -22,8 +23,6 @@ pub(super) struct Scan {
     high_watermark: Offset,
     /// The size of the log after the replica's last step. It falls when compaction replaces a segment.
     size: u64,
-    /// The compared offset after the replica's last step. It rises just before a pass begins to replace segments.
-    compared: Offset,
 }
 
 impl World {
@@ -39,33 +38,41 @@ impl World {
             return;
         }
         let (part, is_compacted) = (Part::new(&topic.name, partition.partition), topic.settings.compact);
-        if self.history.abandoned.contains(&part) {
-            return;
-        }
+        let Some(raft) = process.consensus(partition) else { return };
+        let status = raft.status();
         // A replica with a failed disk or an unrepaired log may be wrong. Its intact batches still enter the ledger.
         let is_intact = view.readable_end() == Offset::MAX && (is_final || !machine.corrupted.contains(&partition));
-        let progress = process.consensus(partition).map(|raft| raft.compacted()).unwrap_or_default();
+        let progress = raft.compacted();
         let who = machine.broker;
-        let mut found = vec![("ledger", self.extend_ledger(&part, &view.log).or_else(excuse(is_intact, is_final)))];
+        let waited = self.follow_progress(at, &view, progress);
+        if self.history.ledgers.get(&part).is_some_and(|ledger| status.position.epoch < ledger.valid_from) {
+            return;
+        }
+        let mut found = vec![
+            ("claims", waited),
+            ("ledger", self.extend_ledger(&part, &view.log).or_else(excuse(is_intact, is_final))),
+        ];
         let (start, high_watermark) = (view.log.log_start(), view.log.high_watermark());
         found.push(("acked", self.raise_start(&part, start)));
-        let scan = self.exactly_once.scans.entry((at, partition)).or_default();
-        if std::mem::replace(&mut scan.compared, progress.compared) < progress.compared {
-            self.interrupt_exchange(at);
-        }
         let Some(ledger) = self.history.ledgers.get(&part) else { return };
         if is_intact && high_watermark <= ledger.end {
             let is_leader = view.leader_epoch().is_some() && view.reports_latest();
             let kind = (is_compacted, is_leader || high_watermark == view.log.log_end());
             found.push(("stable", stable::check(ledger, kind, (start, high_watermark), view.log.last_stable_offset())));
             found.push(("compacted", compacted::check_bound(ledger, progress.purged)));
+        }
+        if view.readable_end() == Offset::MAX && high_watermark <= ledger.end {
             // A leader that has just started takes its log start offset as its high watermark, and tells its followers.
             // That offset can lie inside a batch, which cannot be read until the high watermark has passed its end.
             let is_between_batches = high_watermark > ledger.start;
             if (is_between_batches && self.is_scan_due(at, partition, &view.log)) || is_final {
                 match ledger::read(&view.log, start..high_watermark) {
-                    Ok(held) => found.extend(self.scan(&part, &view.log, &held, is_compacted)),
-                    Err(why) => found.push(("compacted", excuse(true, is_final)(why))),
+                    // A corrupted log is compared too. Compaction or a repair may have given wrong bytes a checksum.
+                    Ok(held) => {
+                        found.extend(self.scan(&part, &view.log, &held, is_compacted));
+                        found.extend(self.check_files(at, &part, &view, &held));
+                    }
+                    Err(why) => found.push(("compacted", excuse(is_intact, is_final)(why))),
                 }
             }
         }
@@ -113,6 +120,7 @@ impl World {
         let young = (self.micros() + 1_000).saturating_sub(1_000 * delay);
         let listed = aborted::check(ledger, held, &log.aborted_transactions(log.log_start()..log.high_watermark()));
         let kept = compacted::check(ledger, log.log_start(), held, young).and_then(|removed| {
+            compacted::check_end(ledger, held)?;
             if !is_compacted && !removed.is_empty() {
                 return Err(format!("the topic is not compacted, but lacks the offsets {removed:?}"));
             }
@@ -142,10 +150,12 @@ impl World {
 
     fn enter(&mut self, part: &Part, batch: Batch) {
         let (now, is_offsets) = (self.micros(), part.topic == CONSUMER_OFFSETS);
-        let Batch { offsets, producer, sequence, kind, records } = &batch;
+        let Batch { offsets, producer, sequence, kind, records, .. } = &batch;
         let ids: Vec<_> = records.iter().filter_map(|record| record.id).collect();
         self.trace.line(now, format_args!("ledger {part} {offsets:?} {kind:?} of {producer:?} at {sequence}: {ids:?}"));
         let history = &mut self.history;
+        history.reached.entered += ids.len() as u64;
+        let may_end = part.topic == TRANSACTION_STATE || *kind == Kind::Transactional;
         if part.topic == TRANSACTION_STATE {
             history.states.apply(records);
         }
@@ -156,30 +166,63 @@ impl World {
             history.reached.conversions += u64::from(protocols.is_some_and(|(before, after)| before != after));
             result.unwrap_or_else(|text| history.violated("owners", format!("{part}: {text}")));
         }
-        let Some(ledger) = history.ledgers.get_mut(part) else { return };
-        let ordered = sequences::check(ledger, &batch);
-        if ordered == Ok(Order::Forgotten) {
-            return history.abandon(part);
+        append(history, part, batch, now);
+        if may_end {
+            check_open(history);
         }
-        let (producer, kind) = (batch.producer.id, batch.kind);
-        let (decided, mut results) = (ledger.append(batch, now), Vec::new());
-        // The ledger of a corrupted partition may get a marker long after its commit.
-        let is_prompt = !history.parts.get(part).is_some_and(Partition::has_corruption);
-        let prepared = match kind {
-            Kind::Marker(outcome) if is_prompt && !decided.is_empty() => history.states.check(producer, outcome),
-            _ => Ok(()),
-        };
-        for base in decided {
-            let entry = &ledger.entries[&base];
-            for record in &entry.batch.records {
-                let (Some(id), Some(outcome)) = (record.id, entry.outcome) else { continue };
-                results.push(history.transactions.decided(id, (part.clone(), record.offset), outcome, is_offsets));
-            }
-        }
-        ordered.map(drop).unwrap_or_else(|text| history.violated("sequences", format!("{part}: {text}")));
-        prepared.unwrap_or_else(|text| history.violated("prepared", format!("{part}: {text}")));
-        results.into_iter().for_each(|result| history.check(result));
     }
+}
+
+/// Appends `batch` to the ledger of `part`, and checks the outcomes that it decides.
+fn append(history: &mut History, part: &Part, batch: Batch, now: Micros) {
+    let Some(ledger) = history.ledgers.get_mut(part) else { return };
+    let (base, producer, kind) = (batch.offsets.start, batch.producer.id, batch.kind);
+    let ordered = sequences::check(ledger, &batch);
+    if ordered == Ok(Order::Forgotten) {
+        ledger.forgotten.insert(producer, base);
+        history.reached.forgotten += 1;
+    }
+    let (is_repeat, is_reopened) = (sequences::is_forgotten_repeat(ledger, &batch), ledger.is_reopened(producer));
+    if is_reopened {
+        history.reached.excused += history.transactions.excuse(&batch.records);
+    } else if is_repeat {
+        history.transactions.repeated(&batch.records);
+        history.reached.excused += batch.records.len() as u64;
+    }
+    let (decided, mut results) = (ledger.append(batch, now), Vec::new());
+    if is_repeat && !is_reopened {
+        ledger.excuse(base, Some(Excuse::Repeated));
+    }
+    // The ledger of a corrupted partition may get a marker long after its commit.
+    let is_prompt = !history.parts.get(part).is_some_and(Partition::has_corruption);
+    let prepared = match kind {
+        Kind::Marker(outcome) if is_prompt && !is_reopened && !decided.is_empty() => {
+            history.states.check(producer, outcome)
+        }
+        _ => Ok(()),
+    };
+    for base in decided {
+        let entry = &ledger.entries[&base];
+        for record in &entry.batch.records {
+            let (Some(id), Some(outcome)) = (record.id, entry.outcome) else { continue };
+            let place = (part.clone(), record.offset);
+            results.push(history.transactions.decided(id, place, outcome, part.topic == CONSUMER_OFFSETS));
+        }
+    }
+    ordered.map(drop).unwrap_or_else(|text| history.violated("sequences", format!("{part}: {text}")));
+    prepared.unwrap_or_else(|text| history.violated("prepared", format!("{part}: {text}")));
+    results.into_iter().for_each(|result| history.check(result));
+}
+
+/// Checks that a coordinator knows each open transaction, unless its marker was lost.
+fn check_open(history: &mut History) {
+    let is_prompt = |part: &Part| !history.parts.get(part).is_some_and(Partition::has_corruption);
+    let unknown = history.ledgers.iter().filter(|(part, _)| is_prompt(part)).find_map(|(part, ledger)| {
+        let mut open = ledger.unended().filter(|first| first.excuse != Some(Excuse::Reopened));
+        open.find_map(|first| history.states.check_open(first.batch.producer.id).err())
+            .map(|text| format!("{part}: {text}"))
+    });
+    unknown.into_iter().for_each(|text| history.violated("prepared", text));
 }
 
 /// Returns a function that turns a failed read into a violation, unless the replica has a reason to refuse the read.

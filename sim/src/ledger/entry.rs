@@ -1,0 +1,21 @@
+//! One batch of a ledger, with its outcome.
+
+use millrace_types::{Offset, TransactionOutcome};
+
+use super::{Batch, Excuse};
+use crate::queue::Micros;
+
+/// A batch below the high watermark.
+#[derive(Debug)]
+pub struct Entry {
+    /// The batch as it was appended.
+    pub batch: Batch,
+    /// The outcome of the batch's transaction, or `None` while that is open. Other batches count as committed.
+    pub outcome: Option<TransactionOutcome>,
+    /// The offset of the marker that has ended the batch's transaction.
+    pub marker: Option<Offset>,
+    /// The time at which a high watermark first passed the batch.
+    pub since: Micros,
+    /// Set if the checkers must accept any outcome of the batch's records.
+    pub excuse: Option<Excuse>,
+}

@@ -1,0 +1,62 @@
+//! The two events that void the guarantees for single records: the loss of a log's end, and a forgotten producer.
+
+use millrace_types::{Offset, ProducerId};
+
+use super::{Entry, Ledger, Record};
+
+/// The reason why the guarantees of transactions do not cover a batch.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Excuse {
+    /// The partition has lost the marker of the batch's transaction. Any later marker of the producer ends it.
+    Reopened,
+    /// The batch repeats one that was deleted, at a replica that did not know the producer any more.
+    Repeated,
+}
+
+impl Ledger {
+    /// Removes the batches from `end` on, which the partition has lost. Returns their records, and those of the
+    /// transactions that have lost their marker.
+    pub fn lose(&mut self, end: Offset) -> Vec<Record> {
+        let Self { start, entries, forgotten, lost_keys, losses, .. } = std::mem::take(self);
+        *self = Self { start: start.min(end), forgotten, lost_keys, losses: losses + 1, ..Self::default() };
+        let mut records = Vec::new();
+        for (base, Entry { batch, marker, since, excuse, .. }) in entries {
+            let (is_kept, is_reopened) = (batch.offsets.end <= end, marker.is_some_and(|marker| marker >= end));
+            if !is_kept || is_reopened {
+                records.extend(batch.records.iter().cloned());
+            }
+            if is_kept {
+                self.append(batch, since);
+                self.excuse(base, if is_reopened { Some(Excuse::Reopened) } else { excuse });
+            }
+        }
+        self.lost_keys.extend(records.iter().filter_map(|record| record.key.clone()));
+        records
+    }
+
+    /// Sets the excuse of the batch at `base`.
+    pub fn excuse(&mut self, base: Offset, excuse: Option<Excuse>) {
+        self.entries.entry(base).and_modify(|entry| entry.excuse = excuse);
+    }
+
+    /// The first batch of the open transaction of `producer`.
+    #[must_use]
+    pub fn open_of(&self, producer: ProducerId) -> Option<&Entry> {
+        self.entries.get(self.open.get(&producer)?.first()?)
+    }
+
+    /// Whether the open transaction of `producer` had a marker that was lost.
+    #[must_use]
+    pub fn is_reopened(&self, producer: ProducerId) -> bool {
+        self.open_of(producer).is_some_and(|first| first.excuse == Some(Excuse::Reopened))
+    }
+
+    /// The first batch of each open transaction that must get a marker. Nobody knows of a transaction whose marker is
+    /// lost and whose batches are all deleted.
+    pub fn unended(&self) -> impl Iterator<Item = &Entry> {
+        let is_deleted = |base: &Offset| self.entries[base].batch.offsets.end <= self.start;
+        let known =
+            self.open.iter().filter(move |(id, bases)| !(self.is_reopened(**id) && bases.iter().all(is_deleted)));
+        known.filter_map(|(producer, _)| self.open_of(*producer))
+    }
+}
