@@ -35,7 +35,7 @@ pub(super) enum JwksError {
     NoRoots,
     #[error("cannot read {}: {error}", path.display())]
     File { path: PathBuf, error: io::Error },
-    #[error("the request has failed: {0}")]
+    #[error("the request has failed: {}", cause(.0))]
     Request(#[from] ureq::Error),
     #[error("the server has answered {0}; redirects are not followed")]
     Status(StatusCode),
@@ -45,6 +45,13 @@ pub(super) enum JwksError {
     NoKeys,
     #[error("cannot start a thread: {0}")]
     Thread(io::Error),
+}
+
+/// Returns the cause of a failed request. ureq would print an error of TLS as a value of Rust.
+fn cause(error: &ureq::Error) -> String {
+    let ureq::Error::Io(io) = error else { return error.to_string() };
+    let of_tls = io.get_ref().and_then(|inner| inner.downcast_ref());
+    of_tls.map_or_else(|| error.to_string(), |error| millrace_client::certificates::tls_fault("the server", error))
 }
 
 /// The place of a JWKS.
