@@ -27,6 +27,7 @@ mod member_id;
 pub mod mutation;
 mod outcome;
 mod pattern;
+mod re2;
 pub mod record;
 mod request;
 mod response;

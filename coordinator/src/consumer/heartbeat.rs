@@ -59,7 +59,7 @@ pub(crate) fn check_heartbeat(
     let is_known = |pattern: &str| group.is_some_and(|group| group.patterns.contains_key(pattern));
     match request.pattern.as_deref() {
         Some(pattern) if !pattern.is_empty() && !is_known(pattern) => {
-            Pattern::new(pattern).map(drop).map_err(|reason| {
+            Pattern::of_topics(pattern).map(drop).map_err(|reason| {
                 Refusal::new(
                     ErrorCode::InvalidRegularExpression,
                     &format!("The regular expression is not valid: {reason}."),

@@ -76,7 +76,7 @@ impl ConsumerGroup {
     fn search_slice(&mut self, work: &mut Work<'_>) -> bool {
         let Some((pattern, mut search)) = self.searches.running.pop_first() else { return false };
         // Compiling again for each slice is cheap, and a waiting search then holds no compiled pattern in memory.
-        let compiled = Pattern::new(&pattern).ok();
+        let compiled = Pattern::of_topics(&pattern).ok();
         let previous = self.searches.finished.get(&pattern).zip(self.patterns.get(&pattern));
         let mut cost = 0;
         while let Some(name) = search.names.get(search.next).filter(|_| cost < SLICE_COST) {

@@ -59,7 +59,7 @@ const RULES: &[Rule] = &[
     Rule {
         folder: "coordinator",
         uses: &["types", "mutation"],
-        others: Some(&["bytes", "regex-lite", "siphasher", "thiserror", "tracing", "uuid", "proptest"]),
+        others: Some(&["bytes", "regex-lite", "regex-syntax", "siphasher", "thiserror", "tracing", "uuid", "proptest"]),
     },
     Rule {
         folder: "storage",
