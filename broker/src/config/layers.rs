@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 
 use millrace_metadata::config::{
-    BrokerConfig, BrokerConfigErrors, ConfigError, broker_keys, list, listener_key, startup_key, why_no_effect,
+    BrokerConfig, BrokerConfigErrors, ConfigError, broker_keys, list, listener_key, mechanism_prefix, startup_key,
+    why_no_effect,
 };
 
 use super::path;
@@ -92,8 +93,8 @@ impl Values {
         match BrokerConfig::check_value(known.name, &value) {
             Ok(_) => {
                 // One spelling of a listener's key lets a later source override an earlier one.
-                let listener =
-                    listener_key(key).map(|(name, _)| format!("listener.name.{}.", name.to_ascii_lowercase()));
+                let listener = listener_key(key)
+                    .map(|(name, _)| format!("listener.name.{}.{}", name.to_ascii_lowercase(), mechanism_prefix(key)));
                 self.known.insert(listener.unwrap_or_default() + known.name, Setting { value, place });
             }
             Err(ConfigError::Unsupported { reason, .. }) if origin == Origin::Properties => {

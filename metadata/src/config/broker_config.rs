@@ -5,7 +5,7 @@ use std::fmt;
 
 use super::key::{ConfigError, list};
 use super::layers::Layers;
-use super::{listener_key, startup_key};
+use super::{listener_key, mechanism_prefix, startup_key};
 
 /// The startup configuration of a broker. All keys and values are valid.
 #[derive(Clone, Default, PartialEq, Eq)]
@@ -140,10 +140,18 @@ impl BrokerConfig {
         let mut values = self.values.clone();
         for (name, value) in &self.values {
             if let Some((_, key)) = listener_key(name).filter(|(named, _)| named.eq_ignore_ascii_case(listener)) {
-                values.insert(key.name.to_owned(), value.clone());
+                values.insert(format!("{}{}", mechanism_prefix(name), key.name), value.clone());
             }
         }
         Self { values }
+    }
+
+    /// Returns the result of [`Self::of_listener`] as one SASL mechanism of that listener sees it.
+    #[must_use]
+    pub fn of_mechanism(&self, mechanism: &str) -> Self {
+        let prefix = format!("{}.", mechanism.to_ascii_lowercase());
+        let own = self.iter().filter_map(|(name, value)| Some((name.strip_prefix(&prefix)?, value)));
+        Self { values: self.iter().chain(own).map(|(name, value)| (name.to_owned(), value.to_owned())).collect() }
     }
 
     /// Every key that is set, with its value.

@@ -36,7 +36,7 @@ pub use layers::{Candidate, DynamicConfigs, Layers, Source};
 pub use log_keys::LOG_KEYS;
 pub use markdown::markdown;
 pub use replica_keys::{RACK_AWARE_SELECTOR, REPLICA_KEYS};
-pub use security_keys::{SECURITY_KEYS, listener_key};
+pub use security_keys::{SECURITY_KEYS, listener_key, mechanism_prefix};
 pub use settings::{AckPolicy, Compression, Defaults, TimestampType, TopicSettings, UncleanRecovery, WitnessPlacement};
 pub use topic_keys::TOPIC_KEYS;
 

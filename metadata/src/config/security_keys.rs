@@ -58,7 +58,7 @@ pub const SECURITY_KEYS: &[Key] = &[
     key(
         "connections.max.reauth.ms",
         long(0, 0),
-        "The longest time for which a SASL login is valid before the client must log in again (KIP-368); 0 for no limit.",
+        "The longest time for which a SASL login is valid before the client must log in again (KIP-368); 0 for no limit. The prefix listener.name.NAME.MECHANISM. sets it for one mechanism.",
     )
     .unit(Unit::Millis),
     text(
@@ -183,13 +183,21 @@ pub const SECURITY_KEYS: &[Key] = &[
 
 /// Splits `listener.name.NAME.KEY` into the listener's name and the key, if that key can be set for one listener.
 ///
-/// Kafka also has the form `listener.name.NAME.MECHANISM.KEY`. The mechanism is dropped.
+/// Kafka also has the form `listener.name.NAME.MECHANISM.KEY`. The mechanism is dropped; see [`mechanism_prefix`].
 #[must_use]
 pub fn listener_key(name: &str) -> Option<(&str, &'static Key)> {
     let (listener, rest) = split_listener(name)?;
     let key = SECURITY_KEYS.iter().find(|key| key.name == rest)?;
     let is_of_listener = rest.starts_with("ssl.") || rest.starts_with("sasl.") || rest == "connections.max.reauth.ms";
     is_of_listener.then_some((listener, key))
+}
+
+/// Returns the mechanism and its dot in `listener.name.NAME.MECHANISM.connections.max.reauth.ms`, and an empty text for
+/// any other name. Only this key has a value for each mechanism (KIP-368).
+#[must_use]
+pub fn mechanism_prefix(name: &str) -> &str {
+    let rest = name.strip_prefix("listener.name.").and_then(|rest| rest.split_once('.'));
+    rest.and_then(|(_, rest)| rest.strip_suffix("connections.max.reauth.ms")).unwrap_or_default()
 }
 
 /// Splits `listener.name.NAME.KEY` into the listener's name and the rest, without the name of a mechanism.

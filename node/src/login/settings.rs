@@ -39,8 +39,8 @@ pub struct LoginSettings {
     pub mechanisms: Vec<SaslMechanism>,
     /// How long the answer to a failed login is held back (`connection.failed.authentication.delay.ms`).
     pub failure_delay: Duration,
-    /// The longest time for which a login is valid (`connections.max.reauth.ms`); `None` for no limit.
-    pub max_lifetime: Option<Duration>,
+    /// The mechanisms whose logins are valid for a limited time (`connections.max.reauth.ms`), with that time.
+    max_lifetimes: Vec<(SaslMechanism, Duration)>,
     /// The requirements of OAUTHBEARER tokens.
     pub tokens: TokenRules,
 }
@@ -62,17 +62,28 @@ impl LoginSettings {
     /// the broker refuses to start if a SASL listener has one.
     #[must_use]
     pub fn new(config: &BrokerConfig) -> Self {
-        let millis = |key: &str| Duration::from_millis(u64::try_from(config.number(key)).unwrap_or(0));
+        let millis =
+            |config: &BrokerConfig, key: &str| Duration::from_millis(u64::try_from(config.number(key)).unwrap_or(0));
+        let mechanisms: Vec<SaslMechanism> =
+            config.list("sasl.enabled.mechanisms").iter().filter_map(|name| name.parse().ok()).collect();
+        let lifetime =
+            |one: &SaslMechanism| (*one, millis(&config.of_mechanism(&one.to_string()), "connections.max.reauth.ms"));
         Self {
-            mechanisms: config.list("sasl.enabled.mechanisms").iter().filter_map(|name| name.parse().ok()).collect(),
-            failure_delay: millis("connection.failed.authentication.delay.ms"),
-            max_lifetime: Some(millis("connections.max.reauth.ms")).filter(|lifetime| !lifetime.is_zero()),
+            max_lifetimes: mechanisms.iter().map(lifetime).filter(|(_, lifetime)| !lifetime.is_zero()).collect(),
+            mechanisms,
+            failure_delay: millis(config, "connection.failed.authentication.delay.ms"),
             tokens: TokenRules {
                 issuer: config.value("sasl.oauthbearer.expected.issuer").filter(|issuer| !issuer.is_empty()),
                 audiences: config.list("sasl.oauthbearer.expected.audience"),
                 skew_ms: config.number("sasl.oauthbearer.clock.skew.seconds").saturating_mul(1_000),
             },
         }
+    }
+
+    /// Returns the longest time for which a login with `mechanism` is valid; `None` for no limit.
+    #[must_use]
+    pub fn max_lifetime(&self, mechanism: SaslMechanism) -> Option<Duration> {
+        self.max_lifetimes.iter().find(|(limited, _)| *limited == mechanism).map(|(_, lifetime)| *lifetime)
     }
 }
 
@@ -91,7 +102,23 @@ mod tests {
         let (outside, other) = (logins.of("OUTSIDE"), logins.of("INSIDE"));
         assert_eq!(outside.mechanisms, [SaslMechanism::OAuthBearer]);
         assert_eq!(outside.tokens.audiences, ["a", "b"]);
-        assert_eq!(outside.max_lifetime, Some(Duration::from_secs(5)));
+        assert_eq!(outside.max_lifetime(SaslMechanism::OAuthBearer), Some(Duration::from_secs(5)));
         assert_eq!((other.mechanisms.len(), other.tokens.audiences.len()), (3, 0));
+    }
+
+    #[test]
+    fn each_mechanism_of_a_listener_has_its_own_lifetime() {
+        let config = BrokerConfig::new([
+            ("connections.max.reauth.ms", "1000"),
+            ("listener.name.outside.connections.max.reauth.ms", "2000"),
+            ("listener.name.outside.plain.connections.max.reauth.ms", "0"),
+            ("listener.name.outside.scram-sha-256.connections.max.reauth.ms", "3000"),
+            ("listener.name.inside.scram-sha-512.connections.max.reauth.ms", "4000"),
+        ]);
+        let logins = Logins::new(&config.unwrap());
+        let mechanisms = [SaslMechanism::Plain, SaslMechanism::ScramSha256, SaslMechanism::ScramSha512];
+        let seconds = |listener| mechanisms.map(|one| logins.of(listener).max_lifetime(one).map(|time| time.as_secs()));
+        assert_eq!(seconds("OUTSIDE"), [None, Some(3), Some(2)]);
+        assert_eq!(seconds("INSIDE"), [Some(1), Some(1), Some(4)]);
     }
 }

@@ -35,11 +35,15 @@ fn a_key_of_one_listener_is_read_from_every_source() {
     let file = ("m.toml", toml.as_str());
     let variable = [("MILLRACE_LISTENER_NAME_SASL_PLAINTEXT_SCRAM_SHA_256_CONNECTIONS_MAX_REAUTH_MS", "2")];
     let flag = [("listener.name.sasl_plaintext.connections.max.reauth.ms", "3")];
-    let value = |report: Report| [of_listener(&report, "SASL_PLAINTEXT", KEY), of_listener(&report, "IN", KEY)];
-    assert_eq!(value(report(file, &[], &[])), ["1000", "9"]);
-    assert_eq!(value(report(file, &variable, &[])), ["2", "9"]);
-    assert_eq!(value(report(file, &variable, &flag)), ["3", "9"]);
-    assert_eq!(value(properties(&format!("listeners={listeners}\nlistener.name.in.plain.{KEY}=4"))), ["0", "4"]);
+    let value = |report: Report| {
+        let broker = report.config.expect("it starts").broker;
+        [("SASL_PLAINTEXT", "SCRAM-SHA-256"), ("SASL_PLAINTEXT", "PLAIN"), ("IN", "PLAIN")]
+            .map(|(listener, mechanism)| broker.of_listener(listener).of_mechanism(mechanism).number(KEY))
+    };
+    assert_eq!(value(report(file, &[], &[])), [1000, 1000, 9]);
+    assert_eq!(value(report(file, &variable, &[])), [2, 1000, 9]);
+    assert_eq!(value(report(file, &variable, &flag)), [2, 3, 9]);
+    assert_eq!(value(properties(&format!("listeners={listeners}\nlistener.name.in.plain.{KEY}=4"))), [0, 0, 4]);
 
     let environment = [
         ("MILLRACE_LISTENER_NAME_MY_SSL_SSL_CLIENT_AUTH", "required"),

@@ -222,7 +222,7 @@ impl Login {
         token: Vec<u8>,
         turn: &mut Turn<'_>,
     ) -> Result<(), &'static str> {
-        let mut session = Session::new(turn.now, mechanism, identity, self.settings.max_lifetime);
+        let mut session = Session::new(turn.now, mechanism, identity, self.settings.max_lifetime(mechanism));
         let is_other = self.session.as_ref().is_some_and(|previous| !previous.is_continued_by(&session));
         let other = is_other.then_some("a re-authentication has changed the user or the mechanism");
         // The credential was read when the exchange began, and may have been changed since.
