@@ -9,11 +9,12 @@ use std::sync::Arc;
 use std::sync::mpsc::{self, Receiver, RecvTimeoutError, SyncSender};
 use std::time::Duration;
 
-use millrace_node::login::TokenError;
+use millrace_node::login::{Claims, TokenError};
 use parking_lot::Mutex;
 
 use super::jwk::Key;
 use super::source::{JwksError, Source};
+use super::token::Token;
 use crate::metrics::figure;
 use crate::metrics::logins::{JWKS_KEYS, JWKS_READS};
 
@@ -55,8 +56,11 @@ impl Known {
         (self.keys, self.succeeded) = (keys, self.begun);
     }
 
+    /// Returns the keys that may have signed a token with this `kid`. The field is optional in tokens and in keys
+    /// (RFC 7515, 4.1.4). So an empty id gets all keys, and an id that no key has gets the keys without one.
     pub(super) fn with_id(&mut self, id: &str) -> Result<Vec<Key>, TokenError> {
-        let keys: Vec<Key> = self.keys.iter().filter(|key| key.id == id).cloned().collect();
+        let sought = if self.keys.iter().any(|key| key.id == id) { id } else { "" };
+        let keys: Vec<Key> = self.keys.iter().filter(|key| id.is_empty() || key.id == sought).cloned().collect();
         if !keys.is_empty() {
             return Ok(keys);
         }
@@ -92,13 +96,16 @@ impl KeyRing {
         Ok(ring)
     }
 
-    /// Returns the keys with this id. If there is none, asks for another read.
-    pub(super) fn with_id(&self, id: &str) -> Result<Vec<Key>, TokenError> {
+    /// Returns the claims of `token`, if one of the keys has signed it. Asks for another read if its key may be new.
+    pub(super) fn claims(&self, token: &Token<'_>, subject_claim: &str) -> Result<Claims, TokenError> {
+        let id = token.key_id();
         let keys = self.known.lock().with_id(id);
-        if keys.is_err() {
+        let is_named = !id.is_empty() && keys.iter().flatten().any(|key| key.id == id);
+        let claims = keys.and_then(|keys| token.claims(&keys, subject_claim));
+        if claims.is_err() && !is_named {
             let _asked_already = self.wanted.try_send(());
         }
-        keys
+        claims
     }
 }
 

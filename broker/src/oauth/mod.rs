@@ -77,7 +77,6 @@ fn unusable(listener: &str, error: &JwksError) -> StartError {
 impl TokenVerifier for Verifier {
     fn verify(&self, listener: &str, token: &str) -> Result<Claims, TokenError> {
         let issuer = self.0.get(listener).ok_or(TokenError::Invalid("the listener has no keys for tokens"))?;
-        let token = Token::read(token)?;
-        token.claims(&issuer.keys.with_id(token.key_id())?, &issuer.subject_claim)
+        issuer.keys.claims(&Token::read(token)?, &issuer.subject_claim)
     }
 }

@@ -41,7 +41,7 @@ pub(super) enum JwksError {
     Status(StatusCode),
     #[error("{0}")]
     Content(&'static str),
-    #[error("the JWKS has no key for signatures with RSA of at least 2048 bits, P-256, P-384 or Ed25519")]
+    #[error("the JWKS has no key for signatures with RSA of at least 2048 bits, P-256, P-384, P-521 or Ed25519")]
     NoKeys,
     #[error("cannot start a thread: {0}")]
     Thread(io::Error),

@@ -2,15 +2,18 @@
 
 use std::io::{BufRead, BufReader, Write};
 use std::net::TcpListener;
+use std::time::Duration;
 
 use base64::Engine;
-use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
 use millrace_metadata::config::BrokerConfig;
 use millrace_node::login::{Claims, TokenError};
+use ring::rand::SystemRandom;
+use ring::signature::{ECDSA_P256_SHA256_FIXED_SIGNING, EcdsaKeyPair};
 use serde_json::{Value, json};
 
 use super::jwk::{Key, keys_of};
-use super::key_ring::Known;
+use super::key_ring::{KeyRing, Known};
 use super::source::Source;
 use super::token::Token;
 
@@ -44,7 +47,7 @@ fn each_algorithm_accepts_its_token_and_no_changed_one() {
         not_before: Some(1_000_000),
     };
     let tokens = signed["tokens"].as_object().unwrap();
-    assert_eq!(tokens.len(), 9);
+    assert_eq!(tokens.len(), 10);
     for (algorithm, token) in tokens {
         let token = token.as_str().unwrap();
         assert_eq!(verify(token, &keys).as_ref(), Ok(&expected), "{algorithm}");
@@ -91,6 +94,58 @@ fn a_key_is_used_only_as_the_jwks_allows() {
 }
 
 #[test]
+fn keys_are_read_as_issuers_write_them() {
+    let signed = signed();
+    let number = |at: usize, field: &str| URL_SAFE_NO_PAD.decode(signed["keys"][at][field].as_str().unwrap()).unwrap();
+    let modulus = STANDARD.encode(number(0, "n"));
+    for (algorithm, at, field, value) in [
+        ("RS256", 0, "n", json!(format!("{}\r\n{}", &modulus[..64], &modulus[64..]))),
+        ("RS256", 0, "e", json!("AAEAAQ==")),
+        ("RS256", 0, "alg", json!("")),
+        ("RS256", 0, "use", json!("")),
+        ("RS256", 0, "key_ops", json!([])),
+        ("RS256", 0, "x5c", json!(["no certificate"])),
+        ("ES256", 1, "y", json!(STANDARD.encode([vec![0], number(1, "y")].concat()))),
+    ] {
+        let mut key = signed["keys"][at].clone();
+        key[field] = value;
+        let others = [json!({"kty": "AKP", "kid": key["kid"]}), json!({"kty": "EC", "crv": "secp256k1", "x": "AA"})];
+        let jwks = format!("\u{feff}{}", json!({"keys": [others[0], others[1], key]}));
+        let utf16: Vec<u8> = jwks.encode_utf16().flat_map(u16::to_le_bytes).collect();
+        for bytes in [jwks.as_bytes(), utf16.as_slice()] {
+            assert!(verify(signed["tokens"][algorithm].as_str().unwrap(), &keys_of(bytes).unwrap()).is_ok(), "{field}");
+        }
+    }
+}
+
+/// Returns a new key that has only a certificate, and a token of that key. Either may have a `kid`.
+fn issue(of_key: Option<&str>, of_token: Option<&str>) -> (Value, String) {
+    let (key, random) = (rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap(), SystemRandom::new());
+    let (certificate, der) = (rcgen::CertificateParams::default().self_signed(&key).unwrap(), key.serialize_der());
+    let pair = EcdsaKeyPair::from_pkcs8(&ECDSA_P256_SHA256_FIXED_SIGNING, &der, &random).unwrap();
+    let signed = format!("{}.e30", encoded(&json!({"alg": "ES256", "kid": of_token})));
+    let signature = URL_SAFE_NO_PAD.encode(pair.sign(&random, signed.as_bytes()).unwrap());
+    (json!({"kty": "EC", "kid": of_key, "x5c": [STANDARD.encode(certificate.der())]}), format!("{signed}.{signature}"))
+}
+
+#[test]
+fn tokens_and_keys_need_no_id() {
+    let (one, other) = (Some("one"), Some("other"));
+    for (of_key, of_token, is_accepted) in
+        [(one, None, true), (None, None, true), (None, other, true), (one, one, true), (other, one, false)]
+    {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let (key, token) = issue(of_key, of_token);
+        let jwks = json!({"keys": [signed()["keys"][0], issue(one, None).0, issue(None, None).0, key]});
+        std::fs::write(file.path(), jwks.to_string()).unwrap();
+        let ring = KeyRing::start("L", Source::File(file.path().into()), Duration::from_secs(3_600)).unwrap();
+        let claims = |token: &str| ring.claims(&Token::read(token).unwrap(), "sub");
+        assert_eq!(claims(&token).is_ok(), is_accepted, "{of_key:?} {of_token:?}");
+        assert!(matches!(claims(&issue(of_key, of_token).1), Err(TokenError::Invalid(_))), "a stranger's key");
+    }
+}
+
+#[test]
 fn an_unknown_key_is_refused_only_after_a_read_that_began_later() {
     let mut known = Known::default();
     known.begin_read();
@@ -119,7 +174,7 @@ fn a_file_is_named_by_a_path_or_a_url() {
     assert!(read(&path).unwrap_err().starts_with(&format!("cannot read {path}")));
     std::fs::write(&path, SIGNED).unwrap();
     for prefix in ["", "file:", "file://"] {
-        assert_eq!(read(&format!("{prefix}{path}")), Ok(4));
+        assert_eq!(read(&format!("{prefix}{path}")), Ok(5));
     }
     assert!(read(&format!("zip://{path}")).unwrap_err().starts_with("write a path"));
 }
@@ -140,7 +195,7 @@ fn a_server_cannot_redirect_the_broker_or_fill_its_memory() {
             let _hung_up = write!(stream, "HTTP/1.1 {answer}");
         }
     });
-    assert_eq!(read(&url), Ok(4));
+    assert_eq!(read(&url), Ok(5));
     assert!(read(&url).unwrap_err().contains("302 Found"));
     assert!(read(&url).unwrap_err().contains("larger than 1 MiB"));
 }

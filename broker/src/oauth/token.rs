@@ -13,6 +13,9 @@ const MALFORMED: TokenError = TokenError::Invalid("the token is not a signed JSO
 /// The longest id of a key. The broker remembers unknown ids, so this bounds its memory.
 const MAX_KEY_ID: usize = 512;
 
+/// The most keys that are tried for one token. Anybody can send a token without `kid`, so this bounds the work.
+const MAX_TRIED_KEYS: usize = 16;
+
 /// A token whose signature has not been checked yet.
 pub(super) struct Token<'a> {
     algorithm: Algorithm,
@@ -46,7 +49,8 @@ impl<'a> Token<'a> {
 
     /// Returns the claims, if one of `keys` has signed them.
     pub(super) fn claims(&self, keys: &[Key], subject_claim: &str) -> Result<Claims, TokenError> {
-        if !keys.iter().any(|key| key.has_signed(self.algorithm, self.signed.as_bytes(), &self.signature)) {
+        let mut fitting = keys.iter().filter(|key| key.fits(self.algorithm)).take(MAX_TRIED_KEYS);
+        if !fitting.any(|key| key.has_signed(self.algorithm, self.signed.as_bytes(), &self.signature)) {
             return Err(TokenError::Invalid("the signature of the token is wrong"));
         }
         let claims = object(self.payload)?;
