@@ -10,6 +10,7 @@
 //!
 //! Another Ctrl-C ends the process at once; the next start then recovers as after a crash.
 
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -27,18 +28,17 @@ use crate::server_state::ServerState;
 /// The time limit at shutdown for answering pending requests and closing the connections.
 const DRAIN: Duration = Duration::from_secs(2);
 
-/// The time limit for handing over leaderships at shutdown. Partitions not handed over in time get a new leader through
-/// a normal election.
+/// The time limit at shutdown for handing over leaderships and learning the new leaders. Partitions not handed over in
+/// time get a new leader through a normal election.
 const HAND_OVER: Duration = Duration::from_secs(5);
 
-/// How long a stopping broker keeps answering clients after handing over its leaderships, to redirect them to the new
-/// leaders.
+/// How long a stopping broker keeps answering clients once it knows the new leaders, to redirect them.
 ///
 /// Common clients pause for 0.1 to 5 seconds after a closed connection, but follow a redirect at once. This time is
 /// long enough for active producers and consumers to send a request and be redirected.
 const REDIRECT: Duration = Duration::from_secs(1);
 
-/// How often to check whether clients are still connected.
+/// How often to check whether clients are still connected, and whether the new leaders are known.
 const CHECK_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The time limit at shutdown for passing on the replicas' last messages to the other brokers.
@@ -71,12 +71,7 @@ impl Running {
     pub(crate) async fn stop(self) -> bool {
         self.shared.set_ready(false);
         if self.shared.has_other_brokers() && self.shared.expulsion().is_none() {
-            if !everywhere(&self.shared, HAND_OVER, |done| Parcel::Stop(Stage::HandOver, done)).await {
-                tracing::warn!("not all partitions were handed over to other leaders");
-            }
-            // Give clients time to move to the new leaders. A timeout is no error: idle clients send no request, so
-            // they are not redirected and stay connected.
-            let _expired = tokio::time::timeout(REDIRECT, without_clients(&self.shared)).await;
+            leave(&self.shared).await;
         }
         for task in &self.accepting {
             task.abort();
@@ -106,10 +101,46 @@ impl Running {
     }
 }
 
-/// Waits until no client is connected.
-async fn without_clients(shared: &ServerState) {
-    while shared.limits.total() > 0 {
+/// Hands over the leaderships, and gives clients time to move to the new leaders.
+async fn leave(shared: &ServerState) {
+    let directory = &shared.node.directory;
+    let mut led = directory.partitions_where(|view| view.leader_epoch().is_some());
+    let mut limit = pin!(tokio::time::sleep(HAND_OVER));
+    if !everywhere(shared, HAND_OVER, |done| Parcel::Stop(Stage::HandOver, done)).await {
+        tracing::warn!("not all partitions were handed over to other leaders");
+    }
+    // A handover ends with the resignation. The election follows, and its flushes can take longer than `REDIRECT`.
+    let elected = until(|| {
+        led.retain(|view| {
+            directory.leader(&view.partition).is_none() && directory.partition(&view.partition).is_some()
+        });
+        led.is_empty()
+    });
+    let redirected = async {
+        tokio::select! {
+            () = elected => {}
+            () = &mut limit => {}
+        }
+        tokio::time::sleep(REDIRECT).await;
+    };
+    // Idle clients send no request, so they are not redirected and stay connected.
+    tokio::select! {
+        () = redirected => {}
+        () = until(|| shared.limits.total() == 0) => {}
+    }
+}
+
+/// Waits until `condition` holds. Before each check, the other tasks of this thread handle their sockets' events.
+///
+/// The listeners are such tasks. A handover can end before they have run, and a client in the kernel's backlog is not
+/// counted yet.
+async fn until(mut condition: impl FnMut() -> bool) {
+    loop {
         tokio::time::sleep(CHECK_INTERVAL).await;
+        tokio::task::yield_now().await;
+        if condition() {
+            return;
+        }
     }
 }
 
@@ -147,5 +178,21 @@ async fn everywhere(shared: &ServerState, limit: Duration, parcel: impl Fn(Count
 fn send_to_all(shared: &ServerState, parcel: impl Fn() -> Parcel) {
     for arbiter in 0..shared.placement.arbiters() {
         shared.inbox(arbiter).send(parcel());
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_client_in_the_backlog_is_accepted_before_the_clients_are_counted() {
+        actix_rt::System::new().block_on(async {
+            let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+            let _client = std::net::TcpStream::connect(listener.local_addr().unwrap()).unwrap();
+            let accepting = actix_rt::spawn(async move { listener.accept().await });
+            until(|| true).await;
+            assert!(accepting.is_finished());
+        });
     }
 }

@@ -4,11 +4,12 @@
 //! `MILLRACE_KILL_ROUNDS` sets the number of rounds, `MILLRACE_KILL_SEED` the seed for their random timing.
 
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use crate::common::cluster::{Cluster, SharedTopic};
 use crate::common::numbers::{Draw, PARTITIONS, Progress, TOPIC, check, consume, finish, produce, runtime, setting};
 use crate::common::transactions::Writer;
-use crate::common::{Client, produce_request, text, until};
+use crate::common::{Broker, Client, text, until};
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::messages::{MetadataRequest, TopicName};
 
@@ -125,56 +126,64 @@ fn transactions_stay_atomic_while_brokers_are_killed() {
     });
 }
 
-/// Polls the metadata until the leader differs from `old`; `None` if the broker closes the connection. No response may
-/// report a missing leader, since clients would then back off for a long time.
-fn next_leader(client: &mut Client, old: usize) -> Option<usize> {
+/// Returns the error code and the leader of partition 0 in the metadata.
+fn named_leader(client: &mut Client) -> (i16, i32) {
     let topic = MetadataRequestTopic::default().with_name(Some(TopicName(text(TOPIC))));
-    let request = MetadataRequest::default().with_topics(Some(vec![topic]));
+    let response = client.call(&MetadataRequest::default().with_topics(Some(vec![topic])), 12);
+    let row = response.topics[0].partitions.iter().find(|row| row.partition_index == 0).expect("the partition");
+    (row.error_code, row.leader_id.0)
+}
+
+/// Polls the metadata until the leader differs from `old`. No response may report a missing leader, since clients would
+/// then back off for a long time.
+fn next_leader(client: &mut Client, old: usize) -> usize {
     until("another leader", || {
-        let Some(response) = client.try_call(&request, 12) else { return Some(None) };
-        let row = response.topics[0].partitions.iter().find(|row| row.partition_index == 0).expect("the partition");
-        assert_eq!(row.error_code, 0, "{row:?}");
-        usize::try_from(row.leader_id.0).ok().filter(|leader| *leader != old).map(Some)
+        let (error, leader) = named_leader(client);
+        assert_eq!(error, 0);
+        usize::try_from(leader).ok().filter(|leader| *leader != old)
     })
-}
-
-/// Checks that the stopping leader `old` refuses writes, and names the new leader in its own metadata. Returns `None` if
-/// it closes the connection first.
-fn await_redirect(producer: &mut Client, old: usize) -> Option<usize> {
-    let request = produce_request(TOPIC, 0, &["a"], -1);
-    let refused = until("its leadership has ended", || {
-        let Some(response) = producer.try_call(&request, 9) else { return Some(None) };
-        Some(response.responses[0].partition_responses[0].error_code).filter(|code| *code != 0).map(Some)
-    })?;
-    assert_eq!(refused, 6, "NOT_LEADER_OR_FOLLOWER");
-    next_leader(producer, old)
-}
-
-/// Kills or stops the leader of a new cluster, and checks that the other brokers name the same successor. Returns `None`
-/// if the stopping leader was gone before it could be asked.
-fn replace_leader(kill: bool) -> Option<()> {
-    let mut cluster = three();
-    let old = cluster.leader(TOPIC, 0, None);
-    (1..=3).for_each(|id| cluster.await_in_sync(id, TOPIC, 3));
-    let others = (1..=3).filter(|id| *id != old);
-    let mut clients: Vec<Client> = others.map(|id| cluster.broker(id).connect()).collect();
-    let mut producer = cluster.broker(old).connect();
-    if kill {
-        cluster.kill(old);
-    } else {
-        cluster.broker(old).signal();
-        await_redirect(&mut producer, old)?;
-    }
-    let leaders: Vec<_> = clients.iter_mut().map(|client| next_leader(client, old).expect("it runs")).collect();
-    assert_eq!(leaders[0], leaders[1]);
-    Some(())
 }
 
 #[test]
 fn metadata_requests_during_an_election_get_its_outcome() {
-    assert!(replace_leader(true).is_some());
-    // A stopping broker redirects clients for one second. On a busy machine the test can miss that time.
-    until("a stopping leader redirects its producer", || replace_leader(false));
+    for kill in [true, false] {
+        let mut cluster = three();
+        let old = cluster.leader(TOPIC, 0, None);
+        (1..=3).for_each(|id| cluster.await_in_sync(id, TOPIC, 3));
+        let others = (1..=3).filter(|id| *id != old);
+        let mut clients: Vec<Client> = others.map(|id| cluster.broker(id).connect()).collect();
+        let mut producer = cluster.broker(old).connect();
+        if kill {
+            cluster.kill(old);
+        } else {
+            cluster.broker(old).signal();
+            // While it stops, the old leader must refuse writes and name the new leader in its own metadata.
+            let refused = until("its leadership has ended", || producer.produce(TOPIC, 0, &["a"]).err());
+            assert_eq!(refused, 6, "NOT_LEADER_OR_FOLLOWER");
+            next_leader(&mut producer, old);
+        }
+        let leaders: Vec<usize> = clients.iter_mut().map(|client| next_leader(client, old)).collect();
+        assert_eq!(leaders[0], leaders[1]);
+    }
+}
+
+#[test]
+fn a_stopping_leader_redirects_its_clients_after_a_slow_election() {
+    // With this timeout, the paused followers still count as successors, as they do behind a slow disk.
+    let topic = SharedTopic { name: TOPIC, partitions: 1, configs: &[("min.insync.replicas", "3")] };
+    let cluster = Cluster::start(3, &[topic], &["peer.session.timeout.ms=10000"]);
+    let old = cluster.leader(TOPIC, 0, None);
+    let mut client = cluster.broker(old).connect();
+    until("a record on all replicas", || client.produce(TOPIC, 0, &["a"]).ok());
+    let others = || (1..=3).filter(|id| *id != old).map(|id| cluster.broker(id));
+    others().for_each(Broker::pause);
+    cluster.broker(old).signal();
+    until("LEADER_NOT_AVAILABLE", || (named_leader(&mut client).0 == 5).then_some(()));
+    // That answer comes a second after the resignation, which is as long as the broker redirects.
+    let late = Instant::now() + Duration::from_millis(300);
+    until("a later answer", || (named_leader(&mut client).0 == 5 && Instant::now() > late).then_some(()));
+    others().for_each(Broker::resume);
+    assert_ne!(until("the new leader", || usize::try_from(named_leader(&mut client).1).ok()), old);
 }
 
 #[test]
