@@ -165,6 +165,13 @@ mod tests {
     }
 
     #[test]
+    fn the_usual_clients_are_measured_at_two_rates() {
+        for (line, rates) in [("clients", vec![200, 1_000]), ("clients --rate 50", vec![50])] {
+            assert!(matches!(parse(line), Ok(Command::Clients(clients)) if clients.rate == rates), "{line}");
+        }
+    }
+
+    #[test]
     fn a_run_has_usable_defaults() {
         let run = single("produce");
         let load = run.workload.load().unwrap();

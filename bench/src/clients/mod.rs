@@ -44,9 +44,9 @@ pub(crate) fn run(options: &Clients) -> Result<(), BenchError> {
     }
     let mut cluster = TestCluster::start(options)?;
     let mut measured = Vec::new();
-    for driver in &drivers {
+    for (driver, rate) in drivers.iter().flat_map(|driver| options.rate.iter().map(move |rate| (driver, *rate))) {
         for action in &options.action {
-            measured.push(cluster.measure(driver, *action)?);
+            measured.push(cluster.measure(driver, rate, *action)?);
         }
     }
     Report::new(options, measured, skipped).publish(options.json.as_deref())
@@ -79,15 +79,15 @@ impl<'a> TestCluster<'a> {
         Watched { bootstrap: &self.bootstrap, topic: TOPIC, partition: 0 }
     }
 
-    /// Runs all trials of one client for one way of failing the leader (`action`).
-    fn measure(&mut self, driver: &Driver, action: Action) -> Result<Measured, BenchError> {
-        let mut measured = Measured::new(driver.name.clone(), action);
+    /// Runs all trials of one client at one rate, for one way of failing the leader (`action`).
+    fn measure(&mut self, driver: &Driver, rate: u64, action: Action) -> Result<Measured, BenchError> {
+        let mut measured = Measured::new(driver.name.clone(), rate, action);
         for number in 1..=self.options.trials {
-            let (trial, outcomes) = self.trial(driver, action)?;
+            let (trial, outcomes) = self.trial(driver, rate, action)?;
             if !self.options.quiet {
                 let Trial { leader, longest_ms, return_ms, .. } = &trial;
                 eprintln!(
-                    "{} {action:?} {number}: broker {leader}, {longest_ms:.0} ms; {return_ms:.0} ms after its restart",
+                    "{} {rate}/s {action:?} {number}: broker {leader}, {longest_ms:.0} ms; {return_ms:.0} ms after its restart",
                     driver.name
                 );
             }
@@ -97,11 +97,11 @@ impl<'a> TestCluster<'a> {
     }
 
     /// Runs one trial with a new client process. A reused one would start with backoffs raised by earlier trials.
-    fn trial(&mut self, driver: &Driver, action: Action) -> Result<(Trial, Outcomes), BenchError> {
+    fn trial(&mut self, driver: &Driver, rate: u64, action: Action) -> Result<(Trial, Outcomes), BenchError> {
         let options = self.options;
         let log = self.logs.join(format!("{}.log", driver.name));
-        let client = driver.run(&self.bootstrap, TOPIC, options.rate, &log)?;
-        if !client.await_more(options.rate, PATIENCE)? {
+        let client = driver.run(&self.bootstrap, TOPIC, rate, &log)?;
+        if !client.await_more(rate, PATIENCE)? {
             let what = format!("client {} has no acknowledgements", driver.name);
             return Err(BenchError::Timeout { what, seconds: PATIENCE.as_secs() });
         }
@@ -109,7 +109,7 @@ impl<'a> TestCluster<'a> {
         let leader = self.watched().leader()?;
         client.begin();
         self.brokers.end(leader, action)?;
-        let recovered = client.await_more(options.rate * SECONDS_AFTER, PATIENCE)?;
+        let recovered = client.await_more(rate * SECONDS_AFTER, PATIENCE)?;
         let longest_ms = client.longest_ms();
         client.begin();
         self.brokers.bring_back(leader, action)?;

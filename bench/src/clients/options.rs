@@ -20,12 +20,13 @@ pub(crate) struct Clients {
     /// Ways to end the leader's process, separated by commas.
     #[arg(long, value_enum, value_delimiter = ',', default_values_t = [Action::Kill, Action::Term])]
     pub(crate) action: Vec<Action>,
-    /// Number of trials for each client and action.
+    /// Number of trials for each client, rate and action.
     #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..=10_000))]
     pub(crate) trials: u32,
-    /// Records per second.
-    #[arg(long, default_value_t = 200, value_parser = clap::value_parser!(u64).range(1..=100_000))]
-    pub(crate) rate: u64,
+    /// Records per second, separated by commas. A client can behave differently at another rate.
+    #[arg(long, value_delimiter = ',', default_values_t = [200, 1_000])]
+    #[arg(value_parser = clap::value_parser!(u64).range(1..=100_000))]
+    pub(crate) rate: Vec<u64>,
     /// Seconds of undisturbed load before the leader ends. Some clients refresh their metadata at most once in 5 s.
     #[arg(long, default_value = "6", value_parser = crate::parse::seconds)]
     pub(crate) settle: Duration,

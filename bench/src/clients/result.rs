@@ -26,10 +26,12 @@ pub(super) struct Trial {
     pub(super) return_ms: f64,
 }
 
-/// All trials of one client for one way of failing the leader (`action`).
+/// All trials of one client at one rate, for one way of failing the leader (`action`).
 #[derive(Debug, Serialize)]
 pub(super) struct Measured {
     client: String,
+    /// Records per second.
+    rate: u64,
     action: Action,
     longest_ms: Option<Spread>,
     return_ms: Option<Spread>,
@@ -40,8 +42,17 @@ pub(super) struct Measured {
 
 impl Measured {
     /// Creates the result of a client, without trials.
-    pub(super) const fn new(client: String, action: Action) -> Self {
-        Self { client, action, longest_ms: None, return_ms: None, given_up: 0, first_error: None, trials: Vec::new() }
+    pub(super) const fn new(client: String, rate: u64, action: Action) -> Self {
+        Self {
+            client,
+            rate,
+            action,
+            longest_ms: None,
+            return_ms: None,
+            given_up: 0,
+            first_error: None,
+            trials: Vec::new(),
+        }
     }
 
     /// Adds a trial and the outcomes of its records.
@@ -78,8 +89,11 @@ impl<'a> Report<'a> {
 
 impl Display for Report<'_> {
     fn fmt(&self, out: &mut Formatter<'_>) -> fmt::Result {
-        writeln!(out, "| client | leader | median, ms | worst, ms | worst after its restart, ms | records given up |")?;
-        writeln!(out, "|---|---|---|---|---|---|")?;
+        writeln!(
+            out,
+            "| client | records/s | leader | median, ms | worst, ms | worst after its restart, ms | records given up |"
+        )?;
+        writeln!(out, "|---|---|---|---|---|---|---|")?;
         for it in &self.measured {
             let action = match it.action {
                 Action::Kill => "`kill -9`",
@@ -88,10 +102,11 @@ impl Display for Report<'_> {
             };
             let (Some(longest), Some(back)) = (it.longest_ms, it.return_ms) else { continue };
             let (median, worst, back) = (longest.median, longest.max, back.max);
-            writeln!(out, "| {} | {action} | {median:.0} | {worst:.0} | {back:.0} | {} |", it.client, it.given_up)?;
+            let Measured { client, rate, given_up, .. } = it;
+            writeln!(out, "| {client} | {rate} | {action} | {median:.0} | {worst:.0} | {back:.0} | {given_up} |")?;
         }
         for name in &self.skipped {
-            writeln!(out, "| {name} | its toolchain is missing | | | | |")?;
+            writeln!(out, "| {name} | its toolchain is missing | | | | | |")?;
         }
         Ok(())
     }
