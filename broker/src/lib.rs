@@ -12,6 +12,7 @@ mod election_log;
 mod error;
 mod follower;
 mod http;
+mod http_client;
 mod inbox;
 mod life;
 mod listener;

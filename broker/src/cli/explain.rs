@@ -7,6 +7,7 @@ use serde_json::json;
 use super::CliResult;
 use super::admin::AdminFlags;
 use super::connect::{print, quietly};
+use super::http::segment;
 use crate::http::explain::{Explanation, Health};
 
 /// The number of partitions that are explained in full. The others get one line each, since they usually have the same
@@ -32,21 +33,12 @@ pub struct ExplainArgs {
 /// The topic or partition does not exist, or the broker cannot be reached. An unhealthy partition is no error.
 pub(super) fn run(args: &ExplainArgs) -> CliResult {
     let partition = args.partition.map(|number| format!("/partitions/{number}")).unwrap_or_default();
-    let path = format!("topics/{}{partition}/explain", escaped(&args.topic));
+    let path = format!("topics/{}{partition}/explain", segment(&args.topic));
     let explanation: Explanation = args.flags.ask("GET", &path, None)?;
     quietly(print(args.flags.json, &json!(explanation), || text(&explanation)))
 }
 
-/// Percent-encodes a topic name, so that characters such as `/` or `?` cannot change the URL's meaning.
-fn escaped(name: &str) -> String {
-    let escape = |byte: u8| match byte {
-        b'0'..=b'9' | b'A'..=b'Z' | b'a'..=b'z' | b'-' | b'_' | b'.' => char::from(byte).to_string(),
-        _ => format!("%{byte:02X}"),
-    };
-    name.bytes().map(escape).collect()
-}
-
-fn text(Explanation { topic, counts, partitions, omitted, notes, .. }: &Explanation) -> String {
+fn text(Explanation { topic, counts, partitions, omitted, notes, .. }: &Explanation) -> Vec<String> {
     let mut lines = Vec::new();
     if partitions.len() > 1 {
         let counts =
@@ -85,11 +77,5 @@ mod tests {
         let head = "The partitions of t: 7 slow, 9,993 healthy.\nN.\nt-0 is slow. It waits.\n    F.\n  > A.\nt-1 is";
         assert!(text.starts_with(head), "{text}");
         assert!(text.contains("t-5 is slow. It waits.\nt-6 is slow. It waits.\n9,993 more partitions"), "{text}");
-    }
-
-    #[test]
-    fn a_name_cannot_leave_its_place_in_the_path() {
-        assert_eq!(escaped("a.b_C-1"), "a.b_C-1");
-        assert_eq!(escaped("a/b ?\r\né"), "a%2Fb%20%3F%0D%0A%C3%A9");
     }
 }

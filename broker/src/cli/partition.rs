@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 use super::CliResult;
 use super::connect::{CliError, EXIT_MISSING, EXIT_REFUSED, print, table};
-use super::http::{Interface, addresses};
+use super::http::{Interface, addresses, segment};
 use super::security::{SecurityFlags, Settings};
 
 /// Flags of `millrace partition`.
@@ -75,7 +75,7 @@ pub(super) fn run(args: &PartitionArgs) -> CliResult {
                             confirm with --accept-loss";
                 return Err(CliError::with_code(EXIT_REFUSED, text).into());
             }
-            let path = format!("/api/v1/topics/{topic}/partitions/{partition}/force-configuration");
+            let path = format!("/api/v1/topics/{}/partitions/{partition}/force-configuration", segment(topic));
             let body = json!({"voters": voters, "accept_loss": true});
             let url = addresses(admin.as_slice(), settings).into_iter().next().unwrap_or_default();
             let forced = Interface::new(&url, settings, timeout)?.ask("POST", &path, Some(&body))?;
@@ -115,7 +115,7 @@ fn describe(
 
 fn one(interface: &Interface<'_>, topic: &str, number: i32) -> Result<Value, CliError> {
     let cluster = interface.ask("GET", "/api/v1/cluster", None)?;
-    let partitions = interface.ask("GET", &format!("/api/v1/topics/{topic}/partitions"), None)?;
+    let partitions = interface.ask("GET", &format!("/api/v1/topics/{}/partitions", segment(topic)), None)?;
     let found = partitions.as_array().into_iter().flatten().find(|partition| partition["partition"] == number);
     let missing = || CliError::with_code(EXIT_MISSING, format!("{topic} has no partition {number}"));
     let mut document = found.ok_or_else(missing)?.clone();

@@ -1,22 +1,18 @@
 //! The place of a JWKS: a file or a URL.
-//!
-//! Only the broker's own configuration names that place. So the broker follows no redirect, and uses no proxy from its
-//! environment.
 
 use std::fs::File;
 use std::io::{self, Read};
-use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::path::PathBuf;
 use std::time::Duration;
 
-use millrace_client::pem::{self, PemError};
+use millrace_client::{ClientError, Tls};
 use millrace_metadata::config::BrokerConfig;
 use thiserror::Error;
 use ureq::Agent;
 use ureq::http::{StatusCode, Uri};
-use ureq::tls::{Certificate, RootCerts, TlsConfig};
 
 use super::jwk::{self, Key};
+use crate::http_client::{self, Protection};
 
 /// The largest JWKS, in bytes.
 const MAX_BYTES: u64 = 1 << 20;
@@ -30,9 +26,7 @@ pub(super) enum JwksError {
     #[error("write a path, or a URL that begins with file:, https:// or http://")]
     Place,
     #[error("`sasl.oauthbearer.jwks.truststore.location`: {0}")]
-    Truststore(#[from] PemError),
-    #[error("this machine has no trusted CAs: install them, or set `sasl.oauthbearer.jwks.truststore.location`")]
-    NoRoots,
+    Truststore(#[from] ClientError),
     #[error("cannot read {}: {error}", path.display())]
     File { path: PathBuf, error: io::Error },
     #[error("the request has failed: {}", cause(.0))]
@@ -71,27 +65,21 @@ impl Source {
             return Ok(Self::File(place.into()));
         }
         let url: Uri = place.parse().map_err(|_| JwksError::Place)?;
-        let roots = match url.scheme_str() {
-            Some("https") => roots(config.get("sasl.oauthbearer.jwks.truststore.location"))?,
+        let protection = match url.scheme_str() {
+            Some("https") => {
+                let truststore =
+                    config.get("sasl.oauthbearer.jwks.truststore.location").filter(|path| !path.is_empty());
+                Protection::Tls(truststore.map_or_else(Tls::new, |path| Tls::new().ca_file(path)).rustls_config()?)
+            }
             Some("http") => {
                 if !url.host().is_some_and(crate::net::address::is_loopback) {
                     tracing::warn!("the JWKS is read without TLS, so anybody on its network path can forge tokens");
                 }
-                RootCerts::new_with_certs(&[])
+                Protection::None
             }
             _ => return Err(JwksError::Place),
         };
-        let provider = Arc::new(crate::tls::provider());
-        let tls = TlsConfig::builder().unversioned_rustls_crypto_provider(provider).root_certs(roots).build();
-        let agent = Agent::config_builder()
-            .tls_config(tls)
-            .proxy(None)
-            .max_redirects(0)
-            .max_idle_connections(0)
-            .http_status_as_error(false)
-            .timeout_global(Some(TIMEOUT))
-            .user_agent("millrace");
-        Ok(Self::Url(url, agent.build().new_agent()))
+        Ok(Self::Url(url, http_client::agent(protection, TIMEOUT)))
     }
 
     /// Reads the keys. This blocks, for a URL up to [`TIMEOUT`].
@@ -117,16 +105,4 @@ impl Source {
         let keys = jwk::keys_of(&jwks).map_err(JwksError::Content)?;
         if keys.is_empty() { Err(JwksError::NoKeys) } else { Ok(keys) }
     }
-}
-
-/// Returns the CAs in the file `truststore`, or else those of the machine.
-fn roots(truststore: Option<&str>) -> Result<RootCerts, JwksError> {
-    let certificates = match truststore.filter(|path| !path.is_empty()).map(Path::new) {
-        Some(path) => pem::certificates(pem::read(path)?.expose()).map_err(|error| error.in_file(path))?,
-        None => rustls_native_certs::load_native_certs().certs,
-    };
-    if certificates.is_empty() {
-        return Err(JwksError::NoRoots);
-    }
-    Ok(certificates.iter().map(|der| Certificate::from_der(der).to_owned()).into())
 }
