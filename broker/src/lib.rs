@@ -29,6 +29,7 @@ mod random;
 mod repeated_log;
 mod server_state;
 mod signals;
+mod terminal;
 mod tls;
 mod workers;
 

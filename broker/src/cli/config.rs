@@ -1,12 +1,10 @@
 //! `millrace config`: checks whether a broker would start with a configuration, and prints the resulting values.
 
-use std::io::Write;
-
 use clap::{Args, Subcommand};
 use serde_json::json;
 
 use super::CliResult;
-use super::connect::{CliError, table};
+use super::connect::{CliError, print, table};
 use crate::config::{self, Flags, InForce, Report};
 use crate::error::chain;
 use crate::life::preflight;
@@ -47,15 +45,7 @@ pub(super) fn run(args: &ConfigArgs) -> CliResult {
     check_start(&mut report);
     let faults: Vec<String> = report.faults.iter().map(|fault| chain(fault)).collect();
     let name = file.as_deref().unwrap_or("the environment");
-    let mut out = std::io::stdout().lock();
-    if *json {
-        writeln!(out, "{}", document(&report, &faults, *values))?;
-    } else {
-        for fault in &faults {
-            writeln!(out, "{fault}")?;
-        }
-        write!(out, "{}", text(name, &report, *values))?;
-    }
+    print(*json, &document(&report, &faults, *values), || text(name, &report, &faults, *values))?;
     match faults.len() {
         0 => Ok(()),
         1 => Err(Box::new(CliError::new(format!("{name}: a broker would not start, for the reason above")))),
@@ -84,23 +74,23 @@ fn document(report: &Report, faults: &[String], values: bool) -> serde_json::Val
     document
 }
 
-fn text(name: &str, report: &Report, values: bool) -> String {
-    let mut text = String::new();
+fn text(name: &str, report: &Report, faults: &[String], values: bool) -> Vec<String> {
+    let mut lines: Vec<String> = faults.iter().flat_map(|fault| fault.lines()).map(str::to_owned).collect();
     if !report.notices.is_empty() {
-        text += &format!("without effect:\n  {}\n", report.notices.join("\n  "));
+        lines.push("without effect:".to_owned());
+        lines.extend(report.notices.iter().map(|notice| format!("  {notice}")));
     }
     if report.config.is_some() {
-        text += &format!("{name}: a broker would start\n");
+        lines.push(format!("{name}: a broker would start"));
     }
     if values && report.config.is_some() {
         let mut rows = vec![vec!["KEY".to_owned(), "VALUE".to_owned(), "SOURCE".to_owned()]];
         rows.extend(report.in_force.iter().map(|row| {
             vec![row.key.clone(), row.value.clone().unwrap_or_else(|| "-".to_owned()), source(row).to_owned()]
         }));
-        text += &table(&rows);
-        text.push('\n');
+        lines.extend(table(&rows));
     }
-    text
+    lines
 }
 
 fn source(row: &InForce) -> &str {

@@ -14,6 +14,8 @@ use super::missing::{Kind, explain};
 use super::security::SecurityFlags;
 use super::security_advice;
 use crate::signals::{Ending, Signals};
+use crate::terminal::Text;
+pub(super) use crate::terminal::table;
 
 /// Exit code for a cluster that cannot be reached.
 pub(super) const EXIT_UNREACHABLE: u8 = 3;
@@ -102,19 +104,26 @@ impl Connect {
     ///
     /// # Errors
     /// The output is closed.
-    pub(super) fn print(&self, json: &serde_json::Value, text: impl FnOnce() -> String) -> Result<(), CliError> {
+    pub(super) fn print<T: Into<Text>>(
+        &self,
+        json: &serde_json::Value,
+        text: impl FnOnce() -> T,
+    ) -> Result<(), CliError> {
         print(self.json, json, text)
     }
 }
 
-/// Prints `json` if `as_json` is set, otherwise the result of `text`.
+/// Prints `json` if `as_json` is set, otherwise the result of `text`: one line, or a list of lines. Both are escaped.
 ///
 /// # Errors
 /// The output is closed.
-pub(super) fn print(as_json: bool, json: &serde_json::Value, text: impl FnOnce() -> String) -> Result<(), CliError> {
-    let mut out = std::io::stdout().lock();
-    let written = if as_json { writeln!(out, "{json}") } else { writeln!(out, "{}", text()) };
-    written.map_err(CliError::from)
+pub(super) fn print<T: Into<Text>>(
+    as_json: bool,
+    json: &serde_json::Value,
+    text: impl FnOnce() -> T,
+) -> Result<(), CliError> {
+    let text = if as_json { Text::json(&json.to_string()) } else { text().into() };
+    Ok(writeln!(std::io::stdout().lock(), "{text}")?)
 }
 
 /// Why a command failed, with the process's exit code.
@@ -361,29 +370,9 @@ pub(super) async fn describe_partitions(
     only.iter().map(find).collect()
 }
 
-/// Formats rows as aligned columns. The first row is the header.
-#[must_use]
-pub(super) fn table(rows: &[Vec<String>]) -> String {
-    let columns = rows.iter().map(Vec::len).max().unwrap_or(0);
-    let width = |column: usize| rows.iter().filter_map(|row| row.get(column)).map(|cell| cell.chars().count()).max();
-    let widths: Vec<usize> = (0..columns).map(|column| width(column).unwrap_or(0)).collect();
-    let line = |row: &Vec<String>| {
-        let cells: Vec<String> = row.iter().zip(&widths).map(|(cell, width)| format!("{cell:width$}")).collect();
-        cells.join("  ").trim_end().to_owned()
-    };
-    rows.iter().map(line).collect::<Vec<_>>().join("\n")
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn columns_are_even() {
-        let rows = [vec!["TOPIC".to_owned(), "N".to_owned()], vec!["a".to_owned(), "12".to_owned()]];
-        assert_eq!(table(&rows), "TOPIC  N\na      12");
-        assert_eq!(table(&[]), "");
-    }
 
     #[test]
     fn exit_codes_tell_the_reason() {

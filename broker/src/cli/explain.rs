@@ -59,7 +59,7 @@ fn text(Explanation { topic, counts, partitions, omitted, notes, .. }: &Explanat
     if *omitted > 0 || partitions.get(DETAILED_MAX).is_some_and(|one| one.health != Health::Healthy) {
         lines.push(format!("`millrace explain {topic} PARTITION` explains any partition in full."));
     }
-    lines.join("\n")
+    lines
 }
 
 #[cfg(test)]
@@ -73,7 +73,7 @@ mod tests {
             "topic": "t", "broker_id": 1, "counts": {"healthy": 9_993, "slow": 7}, "omitted": 9_993, "notes": ["N."],
             "partitions": (0..7).map(partition).collect::<Vec<_>>(),
         });
-        let text = text(&serde_json::from_value(explanation).expect("an explanation"));
+        let text = text(&serde_json::from_value(explanation).expect("an explanation")).join("\n");
         let head = "The partitions of t: 7 slow, 9,993 healthy.\nN.\nt-0 is slow. It waits.\n    F.\n  > A.\nt-1 is";
         assert!(text.starts_with(head), "{text}");
         assert!(text.contains("t-5 is slow. It waits.\nt-6 is slow. It waits.\n9,993 more partitions"), "{text}");

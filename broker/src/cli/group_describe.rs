@@ -125,7 +125,7 @@ fn print(connect: &Connect, group: &GroupDescription, rows: &[Row]) -> Result<()
     connect.print(&document, || text(group, rows))
 }
 
-fn text(group: &GroupDescription, rows: &[Row]) -> String {
+fn text(group: &GroupDescription, rows: &[Row]) -> Vec<String> {
     let heads = ["TOPIC", "PARTITION", "COMMITTED", "END", "LAG", "MEMBER"];
     let mut cells: Vec<Vec<String>> = vec![heads.iter().map(ToString::to_string).collect()];
     let number = |value: Option<i64>| value.map_or_else(|| "-".to_owned(), |value| value.to_string());
@@ -142,7 +142,7 @@ fn text(group: &GroupDescription, rows: &[Row]) -> String {
     let members = group.members.len();
     let head =
         format!("group {}  state {}  members {members}  coordinator {}", group.group, group.state, group.coordinator);
-    format!("{head}\n{}", table(&cells))
+    [vec![head], table(&cells)].concat()
 }
 
 fn member_json(member: &MemberDescription) -> serde_json::Value {

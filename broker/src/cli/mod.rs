@@ -139,5 +139,5 @@ pub fn run(cli: Cli) -> ExitCode {
 
 /// Prints a message on standard error. A failure is ignored, since there is no other place to report it.
 fn complain(text: &str) {
-    let _ignored = writeln!(std::io::stderr(), "millrace: {text}");
+    let _ignored = writeln!(std::io::stderr(), "millrace: {}", crate::terminal::Text::message(text));
 }

@@ -86,7 +86,7 @@ pub(super) async fn confirm(question: String) -> Result<(), CliError> {
     }
     // The answer is read on another thread, so that Ctrl-C still ends the command.
     let ask = move || {
-        write!(std::io::stderr(), "{question} [y/N] ")?;
+        write!(std::io::stderr(), "{} [y/N] ", crate::terminal::Text::message(&question))?;
         let mut answer = String::new();
         std::io::stdin().lock().take(64).read_line(&mut answer).map(|_| answer)
     };

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 
 use super::CliResult;
 use super::connect::{CliError, Connect, block_on, table};
-use super::values::{bytes_per_second, user_name, visible};
+use super::values::{bytes_per_second, user_name};
 
 /// Each quota with the name of its flag.
 const FLAGS: [(QuotaKey, &str); 5] = [
@@ -207,7 +207,7 @@ fn title(entity: &QuotaEntity) -> String {
 
 fn name(part: &EntityName) -> String {
     match part {
-        EntityName::Named(name) => visible(name),
+        EntityName::Named(name) => name.to_string(),
         EntityName::Default => "(default)".to_owned(),
     }
 }

@@ -71,7 +71,7 @@ fn text(
     configs: &[ConfigEntry],
     starts: &BTreeMap<TopicPartition, i64>,
     ends: &BTreeMap<TopicPartition, i64>,
-) -> String {
+) -> Vec<String> {
     let offset = |offsets: &BTreeMap<TopicPartition, i64>, partition: i32| {
         let found = offsets.get(&TopicPartition::new(topic.name.as_str(), partition));
         found.map_or_else(|| "-".to_owned(), ToString::to_string)
@@ -93,8 +93,8 @@ fn text(
     let set: Vec<String> =
         set.map(|config| format!("  {}={}", config.name, config.value.as_deref().unwrap_or(""))).collect();
     let id = topic.id.as_deref().unwrap_or("-");
-    let head = format!("topic {}  id {id}\n{}", topic.name, table(&rows));
-    if set.is_empty() { head } else { format!("{head}\nconfiguration set for this topic:\n{}", set.join("\n")) }
+    let title = if set.is_empty() { Vec::new() } else { vec!["configuration set for this topic:".to_owned()] };
+    [vec![format!("topic {}  id {id}", topic.name)], table(&rows), title, set].concat()
 }
 
 fn numbers(ids: &[i32]) -> String {

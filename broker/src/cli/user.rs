@@ -9,7 +9,7 @@ use serde_json::json;
 use super::CliResult;
 use super::connect::{CliError, Connect, EXIT_REFUSED, block_on, settle, table};
 use super::password::NewPassword;
-use super::values::{user_name, visible};
+use super::values::user_name;
 
 /// Flags of `millrace user`.
 #[derive(Debug, Args)]
@@ -126,10 +126,10 @@ async fn set(
     let credentials: Vec<ScramCredential> = ScramCredential::BOTH.into_iter().filter_map(credential).collect();
     let (name, password) = (&args.name, args.password.obtain(&args.name)?);
     admin.set_password(name, &password, &credentials).await.map_err(|error| CliError::about(name, &error))?;
-    let (mut document, mut text) = (json!({"name": name, "result": done}), format!("{done} {name}"));
+    let (mut document, mut text) = (json!({"name": name, "result": done}), vec![format!("{done} {name}")]);
     if args.password.generate {
         document["password"] = password.expose().as_str().into();
-        text = format!("{text}\npassword: {}", password.expose());
+        text.push(format!("password: {}", password.expose()));
     }
     connect.print(&document, || text)
 }
@@ -145,7 +145,7 @@ async fn list(connect: &Connect, admin: &Admin) -> Result<(), CliError> {
             continue;
         }
         let column = |cell: fn(&ScramCredential) -> String| credentials.iter().map(cell).collect::<Vec<_>>().join(",");
-        rows.push(vec![visible(&name), column(|it| it.mechanism.to_string()), column(|it| it.iterations.to_string())]);
+        rows.push(vec![name.clone(), column(|it| it.mechanism.to_string()), column(|it| it.iterations.to_string())]);
     }
     if connect.json { Ok(()) } else { connect.print(&json!(null), || table(&rows)) }
 }

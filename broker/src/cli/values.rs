@@ -1,4 +1,4 @@
-//! Reads and prints values that several commands share: rates and names.
+//! Reads values that several commands share: rates and names.
 
 use millrace_metadata::config::broker_key;
 
@@ -20,11 +20,6 @@ pub(super) fn user_name(text: &str) -> Result<String, &'static str> {
         return Err("a name must not be empty, or begin or end with a space");
     }
     Ok(name.to_owned())
-}
-
-/// Escapes the control characters in a name from the cluster, so that the name cannot change what a terminal shows.
-pub(super) fn visible(name: &str) -> String {
-    name.chars().map(|c| if c.is_control() { c.escape_default().to_string() } else { c.to_string() }).collect()
 }
 
 #[cfg(test)]

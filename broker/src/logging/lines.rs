@@ -9,6 +9,8 @@ use std::time::Duration;
 
 use crossbeam_channel::{Receiver, Sender, bounded};
 
+use crate::terminal::Text;
+
 /// The maximum number of lines in the queue.
 const LINES_MAX: usize = 8192;
 
@@ -76,9 +78,12 @@ impl Lines {
 
 impl io::Write for &Lines {
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
-        let waiting = self.counts.waiting.fetch_add(line.len(), Ordering::Relaxed);
-        if waiting + line.len() > BYTES_MAX || self.queue.try_send(Order::Write(line.to_vec())).is_err() {
-            self.counts.waiting.fetch_sub(line.len(), Ordering::Relaxed);
+        // This changes only JSON lines, since the fields of text lines are escaped already.
+        let escaped = Text::json(&String::from_utf8_lossy(line)).to_string().into_bytes();
+        let length = escaped.len();
+        let waiting = self.counts.waiting.fetch_add(length, Ordering::Relaxed);
+        if waiting + length > BYTES_MAX || self.queue.try_send(Order::Write(escaped)).is_err() {
+            self.counts.waiting.fetch_sub(length, Ordering::Relaxed);
             self.counts.lost.fetch_add(1, Ordering::Relaxed);
         }
         Ok(line.len())

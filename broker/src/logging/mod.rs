@@ -14,12 +14,15 @@ use std::time::Duration;
 use levels::Set;
 use lines::Lines;
 use millrace_metadata::config::{BrokerConfig, list};
+use tracing_subscriber::field::MakeExt;
+use tracing_subscriber::fmt::format::debug_fn;
 use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{EnvFilter, fmt};
 
 use crate::error::StartError;
 use crate::repeated_log::JoinRepeated;
+use crate::terminal::write_log_field;
 
 pub(crate) use levels::Filter;
 
@@ -48,7 +51,8 @@ pub(crate) fn start(broker: &BrokerConfig, notices: &[String]) -> Result<Filter,
         let handle = format.reload_handle();
         (Box::new(move |filter| handle.reload(filter).is_ok()), format.finish().with(JoinRepeated).try_init())
     } else {
-        let format = format.with_ansi(std::io::stderr().is_terminal()).with_target(false).with_filter_reloading();
+        let format = format.with_ansi(std::io::stderr().is_terminal()).with_target(false);
+        let format = format.fmt_fields(debug_fn(write_log_field).delimited(" ")).with_filter_reloading();
         let handle = format.reload_handle();
         (Box::new(move |filter| handle.reload(filter).is_ok()), format.finish().with(JoinRepeated).try_init())
     };

@@ -90,6 +90,32 @@ fn an_interrupted_group_consumer_commits_its_printed_records() {
 }
 
 #[test]
+fn names_reach_the_terminal_only_escaped() {
+    const NAME: &str = "g\x1b]0;x\x07\u{9b}\r\n\u{202e}";
+    const SHOWN: &str = r"g\u{1b}]0;x\u{7}\u{9b}\r\n\u{202e}";
+    let shell = Shell::new(1, &[]);
+    shell.produce("produce t", b"1\n");
+    shell.printed(&format!("consume t --group {NAME} --from-beginning --exit-at-end"));
+    let in_json = r"g\u001b]0;x\u0007\u009b\r\n\u202e";
+    for (line, expected) in [
+        ("group list".to_owned(), SHOWN),
+        ("group describe --all".to_owned(), SHOWN),
+        ("group list --json".to_owned(), in_json),
+        (format!("group describe {NAME}x"), SHOWN),
+        (format!("group delete {NAME}"), SHOWN),
+    ] {
+        let output = shell.run(&line, b"");
+        let text = String::from_utf8([output.stdout, output.stderr].concat()).expect("text");
+        assert!(text.contains(expected) && !text.contains(['\x1b', '\r', '\u{202e}']), "{line:?}: {text:?}");
+    }
+    for (format, expected) in [("log.format=plain", SHOWN), ("log.format=json", in_json)] {
+        let directory = tempdir().expect("a directory");
+        Broker::start(directory.path(), &[format, &format!("listener.name.{NAME}x.ssl.client.auth=none")])
+            .logged(expected);
+    }
+}
+
+#[test]
 fn records_that_cannot_be_printed_are_not_committed() {
     let shell = Shell::new(1, &[]);
     shell.produce("produce t", b"1\n2\n3\n4\n5\n");

@@ -13,7 +13,6 @@ use self::rules::Rules;
 use super::CliResult;
 use super::connect::{CliError, Connect, Failures, block_on, table};
 use super::password::confirm;
-use super::values::visible;
 
 /// Flags of `millrace acl`.
 #[derive(Debug, Args)]
@@ -92,7 +91,7 @@ async fn delete(connect: &Connect, rules: &Rules, is_confirmed: bool) -> Result<
         ));
     }
     if acls.len() > 1 && !is_confirmed {
-        super::complain(&format!("these ACLs match:\n{}", text(&acls)));
+        super::complain(&format!("these ACLs match:\n  {}", text(&acls).join("\n  ")));
         confirm(format!("Delete {} ACLs?", acls.len())).await?;
     }
     // Each filter names one listed ACL. A wider filter could delete an ACL that was added after the confirmation.
@@ -118,8 +117,8 @@ fn report(
 
 fn print(connect: &Connect, acls: &[Acl], done: Option<&str>) -> Result<(), CliError> {
     if !connect.json {
-        let title = done.map(|done| format!("{done}:\n")).unwrap_or_default();
-        return connect.print(&json!(null), || title + &text(acls));
+        let title = done.map(|done| format!("{done}:"));
+        return connect.print(&json!(null), || title.into_iter().chain(text(acls)).collect::<Vec<_>>());
     }
     acls.iter().try_for_each(|acl| {
         let mut document = json!({
@@ -133,12 +132,12 @@ fn print(connect: &Connect, acls: &[Acl], done: Option<&str>) -> Result<(), CliE
     })
 }
 
-fn text(acls: &[Acl]) -> String {
+fn text(acls: &[Acl]) -> Vec<String> {
     let heads = ["PRINCIPAL", "PERMISSION", "OPERATION", "RESOURCE", "NAME", "PATTERN", "HOST"];
     let row = |acl: &Acl| {
         let (permission, operation, kind) = (acl.permission.name(), acl.operation.name(), acl.resource_type.name());
         [&acl.principal, permission, operation, kind, &acl.resource_name, acl.pattern_type.name(), &acl.host]
-            .map(visible)
+            .map(str::to_owned)
     };
-    table(&std::iter::once(heads.map(visible)).chain(acls.iter().map(row)).map(Vec::from).collect::<Vec<_>>())
+    table(&std::iter::once(heads.map(str::to_owned)).chain(acls.iter().map(row)).map(Vec::from).collect::<Vec<_>>())
 }

@@ -3,14 +3,13 @@
 mod directory;
 mod report;
 
-use std::io::Write;
 use std::path::PathBuf;
 
 use clap::Args;
 use millrace_storage::{DataDir, DataDirError, Finding, Severity};
 
 use super::CliResult;
-use super::connect::CliError;
+use super::connect::{CliError, print};
 use crate::config::{self, Config, Flags};
 use report::Report;
 
@@ -54,9 +53,7 @@ pub(super) fn run(args: &CheckArgs) -> CliResult {
         }
         Err(error) => return Err(Box::new(CliError::with_code(EXIT_UNCHECKED, error.to_string()))),
     }
-    let mut out = std::io::stdout().lock();
-    let text = if args.json { report.json().to_string() } else { report.text() };
-    writeln!(out, "{text}")?;
+    print(args.json, &report.json(), || report.text())?;
     match report.worst() {
         None => Ok(()),
         Some(Severity::Recovery) => Err(Box::new(CliError::with_code(1, "the next start recovers the directory"))),

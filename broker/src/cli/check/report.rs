@@ -1,6 +1,5 @@
 //! The report of `millrace check`, as text and as JSON.
 
-use std::fmt::Write;
 use std::path::{Path, PathBuf};
 
 use millrace_storage::{Finding, JournalError, JournalReport, LogCheck, Severity};
@@ -77,24 +76,22 @@ impl Report {
     }
 
     /// The findings and a summary line.
-    pub(super) fn text(&self) -> String {
-        let mut text = String::new();
+    pub(super) fn text(&self) -> Vec<String> {
+        let mut lines = Vec::new();
         for finding in &self.findings {
             let position = finding.position.map_or_else(String::new, |position| format!(", byte {position}"));
             let offset = finding.offset.map_or_else(String::new, |offset| format!(", offset {offset}"));
             let (severity, file) = (severity(finding.severity), finding.file.display());
-            // Writing to a String cannot fail.
-            let _ = writeln!(text, "{severity}: {file}{position}{offset}: {}", finding.what);
-            let _ = writeln!(text, "  next start: {}", finding.next_start);
+            lines.push(format!("{severity}: {file}{position}{offset}: {}", finding.what));
+            lines.push(format!("  next start: {}", finding.next_start));
         }
         let Self { partitions, segments, bytes, .. } = self;
-        let _ = write!(
-            text,
+        lines.push(format!(
             "{}: {}; {partitions} partitions, {segments} segments, {bytes} bytes of batches read",
             self.root.display(),
             self.status()
-        );
-        text
+        ));
+        lines
     }
 
     /// The report as JSON.

@@ -11,6 +11,7 @@ use serde_json::json;
 use crate::cli::complain;
 use crate::cli::connect::{CliError, print};
 use crate::http::operation::{Kind, Operation, OperationState};
+use crate::terminal::Text;
 
 /// The minimum interval between two progress lines of an operation. A new reason for waiting is printed at once.
 const LINE_INTERVAL: Duration = Duration::from_secs(5);
@@ -90,7 +91,7 @@ fn draw(bar: &ProgressBar, operation: &Operation) {
             state.set_pos(length - left);
         });
     }
-    bar.set_message(progress(operation));
+    bar.set_message(Text::from(progress(operation)).to_string());
 }
 
 /// Names an operation and its aim.

@@ -61,7 +61,7 @@ impl<'a> Follower<'a> {
                 reported = clock.instant();
             } else if clock.instant().since(reported) >= self.flags.timeout() {
                 let text = format!(
-                    "no broker has reported for {} s: {cause}\nThe operation continues. Brokers with TLS, logins or \
+                    "no broker has reported for {} s: {cause}\n  The operation continues. Brokers with TLS, logins or \
                      ACLs report only through their admin interfaces: name several in --admin.",
                     self.flags.timeout().as_secs()
                 );

@@ -20,7 +20,7 @@ pub(super) fn run(flags: &AdminFlags) -> Result<(), CliError> {
     print(flags.json, &json!(status), || text(&status))
 }
 
-fn text(status: &ClusterStatus) -> String {
+fn text(status: &ClusterStatus) -> Vec<String> {
     let list = |ids: &[i32]| ids.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
     let upgrade = match (status.finalized, &status.outdated_brokers[..]) {
         (true, _) => "finalized".to_owned(),
@@ -48,17 +48,19 @@ fn text(status: &ClusterStatus) -> String {
     }
     let heads = "BROKER ADDRESS PEER RACK ROLE STATE REACHABLE GOSSIP LEADERS REPLICAS STORED WRITES";
     let rows = [heads.split(' ').map(str::to_owned).collect()].into_iter().chain(status.brokers.iter().map(row));
-    lines.extend([String::new(), table(&rows.collect::<Vec<_>>())]);
+    lines.push(String::new());
+    lines.extend(table(&rows.collect::<Vec<_>>()));
     let ended = status.ended_operations.iter().rev().take(ENDED_MAX);
     let operations: Vec<String> = status.operations.iter().chain(ended).map(verdict).collect();
     if !operations.is_empty() {
-        lines.extend([String::new(), operations.join("\n")]);
+        lines.push(String::new());
+        lines.extend(operations);
     }
     if !status.warnings.is_empty() {
         lines.push(String::new());
         lines.extend(status.warnings.iter().map(|warning| format!("warning: {warning}")));
     }
-    lines.join("\n")
+    lines
 }
 
 fn row(broker: &BrokerStatus) -> Vec<String> {
@@ -95,7 +97,7 @@ mod tests {
             "finalized": false, "outdated_brokers": [2, 3], "acceptors": [1, 2, 3], "majority_reachable": false,
             "brokers": [joining], "operations": [], "ended_operations": [],
         });
-        let text = text(&serde_json::from_value(status).expect("a status"));
+        let text = text(&serde_json::from_value(status).expect("a status")).join("\n");
         for part in ["not upgraded: 2, 3", "acceptors 1, 2, 3: no majority", "serves no client"] {
             assert!(text.contains(part), "{part}: {text}");
         }
