@@ -12,4 +12,11 @@ pub(super) const COORDINATOR: &[(Coordinator, Catcher)] = &[
     (Coordinator::TakeOfferBehindPosition, Simulator),
     (Coordinator::DeliverWithoutLimit, Simulator),
     (Coordinator::ForgetUnknownShareTopic, COORDINATOR_TESTS),
+    (Coordinator::DeliverSuspectsTogether, Simulator),
+    (Coordinator::KeepPositionAfterLoss, Simulator),
+    (Coordinator::ServeDeposedLeader, Simulator),
+    (Coordinator::SkipAddedPartition, Simulator),
+    (Coordinator::RefuseRepeatedRelease, Simulator),
+    (Coordinator::CountLostDelivery, COORDINATOR_TESTS),
+    (Coordinator::CloseReleasesAllLocks, Simulator),
 ];
