@@ -65,6 +65,9 @@ struct Arguments {
     /// and otherwise all others.
     #[arg(long)]
     all_mutations: bool,
+    /// With `--all-mutations`: leave out the rules that only other tests are expected to detect.
+    #[arg(long, requires = "all_mutations")]
+    expected_only: bool,
     /// List the rules that can be broken.
     #[arg(long)]
     list: bool,
@@ -148,6 +151,7 @@ fn break_all(arguments: &Arguments) -> Result<ExitCode, String> {
         return Err("to break rules, build with --features mutations".to_owned());
     }
     all.retain(|rule| rule.belongs_to(arguments.profile()));
+    all.retain(|rule| !arguments.expected_only || rule.catcher(arguments.profile()) == Catcher::Simulator);
     let (mut noticed, mut missed, mut unbroken) = (0_u32, 0_u32, BTreeMap::new());
     for rule in &all {
         let (name, catcher) = (&rule.name, rule.catcher(arguments.profile()));

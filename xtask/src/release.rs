@@ -79,7 +79,7 @@ impl Part {
 
 fn simulated_mutations(simulator: &Path) -> Result<(), String> {
     let run = |kind: &&str| {
-        let line = format!("{kind} --all-mutations --seeds 400 --threads {}", processors());
+        let line = format!("{kind} --all-mutations --expected-only --seeds 400 --threads {}", processors());
         Job::new(simulator, &line).run().map(|rows| print!("{rows}"))
     };
     all_passed(MUTATED_KINDS.iter().map(run)).map(drop)
