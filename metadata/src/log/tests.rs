@@ -124,7 +124,11 @@ fn a_different_hash_at_the_same_epoch_stops_the_log() {
     step(&mut log, Event::SessionUp(process(2)));
     let message = Message::Status { applied: 1, hash: ChainHash::default() };
     let stopped = step(&mut log, Event::Receive { from: process(2), message });
-    assert!(matches!(stopped[..], [Effect::Halted(Halt::Hash { epoch: 1, .. })]), "{stopped:?}");
+    let [Effect::Send { message: Message::Status { .. }, .. }, Effect::Halted(Halt::Hash { epoch: 1, .. })] =
+        stopped[..]
+    else {
+        panic!("it tells the other broker, and stops: {stopped:?}");
+    };
     let answered = step(&mut log, Event::Commit { ticket: 1, command: create("a") });
     let [Effect::Answer { result: CommandResult::Failed(ItemError { code, .. }), .. }] = &answered[..] else {
         panic!("{answered:?}");
