@@ -74,11 +74,10 @@ impl Retiring {
     }
 
     /// Starts the unassigned replicas and witnesses that were found on disk at startup, and tells them to retire.
+    /// Deletes those whose topic was deleted while the broker caught up.
     pub(super) fn start(&mut self, image: &Image, broker: BrokerId, out: &mut Vec<MetadataEffect>) {
-        self.parts.retain(|partition, part| {
-            let stays = image.topic_by_id(partition.topic).is_some();
-            stays && replicas::part(image, *partition, broker) != Some(*part)
-        });
+        self.forget_deleted(image, out);
+        self.parts.retain(|partition, part| replicas::part(image, *partition, broker) != Some(*part));
         for (partition, part) in &self.parts {
             replicas::create_one(image, *partition, *part, out);
             out.push(MetadataEffect::RetireReplica { partition: *partition, retire: true });
