@@ -129,6 +129,7 @@ fn a_metadata_log_that_an_unnoticed_snapshot_splits_stops() {
     let one = Starting::run(cluster.command(1));
     one.logged("the metadata log is split");
     three.logged("the metadata log is split");
+    until("it is not ready", || (three.http("GET", "/health/ready", "").0 == 503).then_some(()));
 }
 
 #[test]

@@ -2,8 +2,11 @@
 
 use millrace_raft::VoterRole;
 use millrace_storage::{CrashKind, LogConfig};
+use millrace_types::Instant;
 
-use crate::testing::Cluster;
+use crate::call::Acks;
+use crate::mutation::{Mutation, assert_noticed};
+use crate::testing::{Cluster, batch};
 
 fn config() -> LogConfig {
     LogConfig { segment_bytes: 1 << 20, retention_ms: -1, ..LogConfig::default() }
@@ -59,6 +62,36 @@ fn a_wiped_replica_catches_up_and_counts_again() {
         cluster.start(other);
         cluster.run_until("agreement", |cluster| cluster.agree() && are_members(cluster));
     }
+}
+
+#[test]
+fn a_record_needs_all_its_copies_while_the_votes_are_exchanged() {
+    let mut cluster = Cluster::led(5, 3, config(), 3);
+    cluster.write("a");
+    let leader = cluster.leader().expect("a leader");
+    let wiped = (leader + 1) % 3;
+    cluster.wipe(wiped);
+    cluster.start(wiped);
+    cluster.retarget();
+    cluster
+        .run_until("one of two steps", |cluster| cluster.replica(leader).consensus().configuration().voters.len() != 3);
+    cluster.crash(wiped, CrashKind::Process);
+    cluster.run(1_000);
+    cluster.produce(leader, batch(&["with two copies"]), Acks::All, Instant::NEVER);
+    cluster.run(1_000);
+    assert_eq!(cluster.view(leader).log.high_watermark(), 1);
+    cluster.start(wiped);
+    cluster.retarget();
+    cluster.run_until("it is a member", |cluster| {
+        are_members(cluster) && cluster.leader().is_some_and(|at| cluster.view(at).in_sync() == 3)
+    });
+    cluster.write("b");
+}
+
+#[test]
+fn a_dip_below_the_minimum_is_noticed() {
+    let scenario: fn() = a_record_needs_all_its_copies_while_the_votes_are_exchanged;
+    assert_noticed("a_dip_below_the_minimum_is_noticed", &[(Mutation::DipBelowMinimum, scenario)]);
 }
 
 #[test]
