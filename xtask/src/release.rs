@@ -10,7 +10,7 @@ use crate::programs::{Job, Programs, all_passed, processors, run_all};
 use crate::{api, fuzz, mutations, seeds};
 
 /// The kinds of simulation that have mutations of their own.
-const MUTATED_KINDS: &[&str] = &["", "--membership", "--exactly-once", "--security", "--share"];
+const MUTATED_KINDS: &[&str] = &["", "--cluster 3", "--membership", "--exactly-once", "--security", "--share"];
 
 /// Parts of the names of ignored tests that the part `ignored` leaves out: tools, programs that other tests start, and
 /// the searches that the part `mutations` runs.
