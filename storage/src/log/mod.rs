@@ -1,8 +1,7 @@
 //! The log of one partition. One owner appends, rolls, flushes, deletes and truncates; any number of views read.
 //!
-//! Appends go into the page cache. Flushes and work on files are returned as jobs for the storage threads. So only
-//! three things block here: the first append to a segment, which creates its file; an append that finds no space
-//! allocated; and [`Log::apply_truncation`].
+//! Writes go into the page cache. Flushes and work on files are returned as jobs for the storage threads. So only the
+//! first write to a file, an append that finds no space allocated, and [`Log::apply_truncation`] block here.
 
 mod allocation;
 mod append;
