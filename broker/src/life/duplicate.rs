@@ -2,6 +2,7 @@
 //!
 //! A copy of any other directory serves nothing, since it cannot register without the brokers that refuse it. The only
 //! acceptor needs no other broker to register, so its copy would acknowledge writes that the cluster never has.
+//! This module is for a copy that does not know that it is one. `restored.rs` is for the others.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -40,7 +41,7 @@ pub(super) async fn until_accepted(shared: &Arc<ServerState>) {
         if reminder.is_due(now) {
             tracing::error!(
                 "not serving clients: the other broker takes this data directory for a copy. If it is one, start on an \
-                 empty directory. If it is a backup that must serve, stop the other broker and restart this one"
+                 empty directory. If it must replace its original, stop both and run `millrace restore declare` on it"
             );
         }
         tokio::time::sleep(INTERVAL).await;

@@ -215,10 +215,11 @@ impl Refusal {
         .filter(|known| restoration_of(*known) >= restoration_of(own))
     }
 
-    /// Whether the refusal persists until an operator acts, and so deserves an alert.
+    /// Whether the refusal persists until an operator acts, and so deserves an alert. A broker on an outdated data
+    /// directory starts again by itself.
     #[must_use]
     pub const fn needs_operator(self) -> bool {
-        !matches!(self, Self::Stale { .. } | Self::Taken)
+        !matches!(self, Self::Stale { .. } | Self::History { .. } | Self::Cloned | Self::Taken)
     }
 
     pub(crate) fn write(self, out: &mut BytesMut) {
