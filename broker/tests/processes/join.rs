@@ -169,6 +169,23 @@ fn a_copy_of_the_only_acceptor_serves_no_client_while_the_other_broker_is_away()
 }
 
 #[test]
+fn an_unnoticed_copy_of_the_only_acceptor_stops_when_the_other_broker_returns() {
+    let mut joined = with_copy_of_the_acceptor(["5", "2"]);
+    let mut hide = Command::new("sh");
+    assert!(
+        hide.args(["-ec", "rm origin.json; touch qstate/*"])
+            .current_dir(joined.directory(3))
+            .status()
+            .expect("sh")
+            .success()
+    );
+    joined.broker(2).pause();
+    joined.run(3, &[], &[]);
+    joined.broker(2).resume();
+    assert_eq!(joined.take(3).end().code(), Some(1));
+}
+
+#[test]
 fn an_empty_cluster_is_given_up_and_one_with_topics_is_not() {
     let mut joined = Joined::places(4, &[]);
     for place in 1..=4 {

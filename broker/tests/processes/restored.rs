@@ -3,9 +3,12 @@
 use std::path::Path;
 use std::process::{Command, Stdio};
 
+use kafka_protocol::messages::create_topics_request::{CreatableReplicaAssignment, CreatableTopic};
+use kafka_protocol::messages::{CreateTopicsRequest, TopicName};
+
 use crate::common::cluster::{Cluster, SharedTopic};
 use crate::common::joined::Joined;
-use crate::common::{Broker, DEADLINE, Starting, program, until};
+use crate::common::{Broker, DEADLINE, Starting, program, text, until};
 
 const TOPIC: SharedTopic<'static> = SharedTopic { name: "t", partitions: 1, configs: &[("min.insync.replicas", "2")] };
 
@@ -71,6 +74,36 @@ fn a_copied_or_declared_snapshot_forms_no_majority_with_a_broker_that_was_away()
         let all = [Starting::run(cluster.command(1)), two, three].map(ready);
         assert_eq!(values(&all[1], "t"), ["early", "acknowledged"]);
         assert_eq!(values(&all[1], "late"), ["acknowledged"]);
+    }
+}
+
+/// Broker 2 is an acceptor in the other tests, so the metadata log alone keeps its replicas from starting too early.
+#[test]
+fn restored_replicas_elect_no_leader_while_the_acceptors_have_a_majority() {
+    let mut cluster = Cluster::start(4, &[], &[]);
+    let create = |cluster: &Cluster, name| {
+        let placed = CreatableReplicaAssignment::default().with_broker_ids([1, 4, 3].map(Into::into).to_vec());
+        let topic = CreatableTopic::default().with_name(TopicName(text(name))).with_assignments(vec![placed]);
+        let topics = vec![topic.with_num_partitions(-1).with_replication_factor(-1)];
+        let request = CreateTopicsRequest::default().with_topics(topics).with_timeout_ms(10_000);
+        until(name, || (cluster.broker(1).connect().call(&request, 7).topics[0].error_code == 0).then_some(()));
+    };
+    create(&cluster, "t");
+    cluster.await_in_sync(1, "t", 3);
+    cluster.stop(3);
+    cluster.broker(4).pause();
+    shell(&cluster.directory(4), "cp -a 4 snapshot");
+    cluster.broker(4).resume();
+    create(&cluster, "late");
+    for topic in ["t", "late"] {
+        write(&[1, 4].map(|id| cluster.broker(id)), topic, "acknowledged");
+    }
+    [1, 4].into_iter().for_each(|id| cluster.kill(id));
+    shell(&cluster.directory(4), "rm -r 4; mv snapshot 4");
+    let [_three, four] = [3, 4].map(|id| Starting::run(cluster.command(id))).map(ready);
+    cluster.restart(1);
+    for topic in ["t", "late"] {
+        assert_eq!(values(&four, topic), ["acknowledged"], "{topic}");
     }
 }
 
