@@ -73,6 +73,9 @@ fn certificate(error: &CertificateError) -> String {
 fn refusal(alert: AlertDescription) -> String {
     let hint = match alert {
         AlertDescription::UnknownCA => "it does not trust the CA of the broker's certificate",
+        AlertDescription::BadRecordMac => {
+            "a record of the broker was changed on its way: check proxies and the network"
+        }
         AlertDescription::CertificateExpired => "the broker's certificate has expired",
         _ => "check that it trusts the broker's certificate, and that the certificate has the host name it uses",
     };

@@ -243,7 +243,7 @@ fn keys_from_a_server_of_an_unknown_ca_are_not_used() {
     let folder = tempfile::tempdir().expect("a folder");
     let url = publish(&Ca::new("impostor"), Arc::new(Mutex::new(jwks(1))));
     let broker = with_tokens(folder.path(), &url, &Ca::new("idp"), 3_600_000);
-    assert!(broker.logged("cannot read the JWKS").contains("certificate"));
+    assert!(broker.logged("cannot read the JWKS").contains("signed by an unknown certificate authority"));
     assert_eq!(show_token(&broker, 1, 1), None);
 }
 
