@@ -45,6 +45,8 @@ pub struct Ledger {
     pub losses: u64,
     /// The epoch that began with the last loss. A replica whose log has not reached it may still hold lost batches.
     pub valid_from: LeaderEpoch,
+    /// The latest epoch whose leader has reported a last stable offset, and that offset.
+    pub reported: (LeaderEpoch, Offset),
     /// The base offsets of the batches of each open transaction.
     open: BTreeMap<ProducerId, Vec<Offset>>,
     /// The first offset and the marker's offset of each transaction that has ended, in the order of the markers.

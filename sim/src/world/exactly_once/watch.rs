@@ -54,11 +54,13 @@ impl World {
         ];
         let (start, high_watermark) = (view.log.log_start(), view.log.high_watermark());
         found.push(("acked", self.raise_start(&part, start)));
-        let Some(ledger) = self.history.ledgers.get(&part) else { return };
+        let Some(ledger) = self.history.ledgers.get_mut(&part) else { return };
         if is_intact && high_watermark <= ledger.end {
-            let is_leader = view.leader_epoch().is_some() && view.reports_latest();
-            let kind = (is_compacted, is_leader || high_watermark == view.log.log_end());
-            found.push(("stable", stable::check(ledger, kind, (start, high_watermark), view.log.last_stable_offset())));
+            let (led, known) =
+                (view.leader_epoch().filter(|_| view.reports_latest()), view.log.known_last_stable_offset());
+            let kind = (is_compacted, led.is_some() || high_watermark == view.log.log_end());
+            found.push(("stable", stable::check(ledger, kind, (start, high_watermark), known)));
+            found.extend(led.zip(known).map(|(epoch, known)| ("stable", stable::check_reported(ledger, epoch, known))));
             found.push(("compacted", compacted::check_bound(ledger, progress.purged)));
         }
         if view.readable_end() == Offset::MAX && high_watermark <= ledger.end {
