@@ -184,6 +184,8 @@ pub struct Reached {
     pub forgotten: u64,
     /// The records whose outcome is not checked, because of such a loss or such a batch.
     pub excused: u64,
+    /// Logs that were dropped below their leader's purged offset. Their high watermarks are allowed to fall.
+    pub recopied: u64,
 }
 
 impl Reached {
@@ -194,6 +196,9 @@ impl Reached {
     /// The same two bounds for forgotten producers.
     const FORGOTTEN_IN_ONE_RUN: u64 = 10;
     const FORGOTTEN_ONE_IN: u64 = 10_000;
+    /// The same two bounds for logs that are copied again.
+    const RECOPIED_IN_ONE_RUN: u64 = 50;
+    const RECOPIED_ONE_IN: u64 = 100;
 
     /// Checks that the exceptions stay rare. Otherwise they could hide a bug that causes them.
     ///
@@ -201,6 +206,7 @@ impl Reached {
     /// Names the count that is above its bound.
     pub fn check_exceptions(&self) -> Result<(), String> {
         let bounds = [
+            ("logs are copied again", self.recopied, Self::RECOPIED_IN_ONE_RUN + self.entered / Self::RECOPIED_ONE_IN),
             ("records are excused", self.excused, Self::EXCUSED_IN_ONE_RUN + self.entered / Self::EXCUSED_ONE_IN),
             (
                 "producers are forgotten",
@@ -232,20 +238,21 @@ impl AddAssign for Reached {
         self.losses += other.losses;
         self.forgotten += other.forgotten;
         self.excused += other.excused;
+        self.recopied += other.recopied;
     }
 }
 
 impl fmt::Display for Reached {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { committed, aborted, fenced, late, unguarded, unseated, conversions, removed, .. } = self;
-        let Self { tombstones, deleted, drills, entered, losses, forgotten, excused, .. } = self;
+        let Self { tombstones, deleted, drills, entered, losses, forgotten, excused, recopied, .. } = self;
         write!(
             f,
             "{committed} transactions committed, {aborted} aborted, {fenced} producers fenced, {late} late requests, \
              {unguarded} dropped, {unseated} coordinators moved, {conversions} changes of the group protocol, \
              {removed} records compacted away, {tombstones} of them tombstones, {deleted} records deleted, \
              {drills} drills, {losses} ends of logs lost, {forgotten} producers forgotten, \
-             {excused} of {entered} records excused"
+             {recopied} logs copied again, {excused} of {entered} records excused"
         )
     }
 }

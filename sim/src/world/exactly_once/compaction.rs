@@ -45,6 +45,8 @@ impl World {
         seen.highest_end = seen.highest_end.max(end);
         if end < previous_end {
             *seen = Seen { durable: CompactionState::default(), segments: (0, Vec::new()), ..*seen };
+            let raft = self.brokers[at].process.as_deref().and_then(|process| process.consensus(partition));
+            self.history.reached.recopied += u64::from(raft.is_some_and(|raft| raft.is_reset_for_purge(previous_end)));
         }
         // A repair takes over the purged offset of its lender.
         let has_purged = has_led && before.purged < progress.purged && !self.brokers[at].corrupted.contains(&partition);
