@@ -174,7 +174,7 @@ pub struct FetchRequest {
     pub compared: Offset,
     /// Set if the follower's log is a partial copy that may go on from another source.
     pub prefix: Option<Prefix>,
-    /// The last [`FetchResponse::keeps_tombstones`] that the follower knows. `None` if its log is not compacted.
+    /// The last [`FetchResponse::keeps_tombstones`] that the follower knows. `None` if its release has no such field.
     pub keeps_tombstones: Option<bool>,
 }
 

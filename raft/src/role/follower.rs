@@ -136,7 +136,6 @@ fn recovery_target(response: &FetchResponse) -> Option<Offset> {
 pub(crate) fn fetch_request(state: &State) -> FetchRequest {
     let is_known = !state.is_being_replaced();
     let (end, compared) = (state.log.end(), state.copying.own().compared);
-    let keeps = state.copying.keeps_tombstones();
     FetchRequest {
         configuration: if is_known { state.configuration().id } else { ConfigurationId::default() },
         epoch: state.epoch(),
@@ -149,6 +148,6 @@ pub(crate) fn fetch_request(state: &State) -> FetchRequest {
         copying: state.copying.since(state.epoch(), end),
         compared: if compared > end { compared } else { 0 },
         prefix: state.copying.prefix(),
-        keeps_tombstones: (keeps || compared > 0).then_some(keeps),
+        keeps_tombstones: Some(state.copying.keeps_tombstones()),
     }
 }
