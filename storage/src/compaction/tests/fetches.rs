@@ -23,8 +23,12 @@ fn batches(slice: &Slice) -> Vec<(Offset, i32)> {
     Walk::new(&slice.bytes).map(|walked| (walked.header.base_offset, walked.header.records)).collect()
 }
 
-fn is_mapped(rig: &Rig, slice: &Slice) -> bool {
-    rig.log.view().read(slice.first, Offset::MAX, 1, true).unwrap().bytes.as_ptr() == slice.bytes.as_ptr()
+/// Whether a fetch from offset 0 sends the bytes that it has read, without a copy.
+fn is_mapped(rig: &Rig) -> bool {
+    let (view, end) = (rig.log.view(), rig.log.log_end());
+    let read = view.read(0, end, 4 << 20, true).unwrap();
+    let bytes = read.bytes.clone();
+    !bytes.is_empty() && view.without_empty_runs(read, end).bytes.as_ptr() == bytes.as_ptr()
 }
 
 /// Returns a compacted log with one segment, to which one idempotent producer has written `batches`.
@@ -58,12 +62,12 @@ fn runs_of_empty_batches_are_left_out() {
 fn batches_are_copied_only_around_a_run_and_within_a_limit() {
     let single = compacted(&["a=1", "h=1", "h=2"]);
     let slice = fetch(&single, (0, 3), 1000);
-    assert!(batches(&slice) == [(0, 1), (1, 0), (2, 1)] && is_mapped(&single, &slice));
+    assert_eq!((batches(&slice), is_mapped(&single)), (vec![(0, 1), (1, 0), (2, 1)], true));
 
     let [a, b, h] = ["a", "b", "h"].map(|key| format!("{key}={}", "x".repeat(600_000)));
     let large = compacted(&[&a, &b, "h=1", "h=2", &h]);
     let slice = fetch(&large, (0, 5), 4 << 20);
-    assert!(batches(&slice) == [(0, 1), (1, 1)] && slice.next == 4 && is_mapped(&large, &slice));
+    assert_eq!((batches(&slice), slice.next, is_mapped(&large)), (vec![(0, 1), (1, 1)], 4, true));
     assert_eq!(batches(&fetch(&large, (1, 5), 4 << 20)), [(1, 1), (4, 1)], "the first batch never comes alone");
 }
 

@@ -187,6 +187,8 @@ impl Rig {
     /// Returns a new replica that has fetched the whole log.
     pub(super) fn copied(&self) -> Self {
         let mut copy = Self { history: self.history.clone(), wall: self.wall, ..Self::new(0) };
+        let compared = self.log.compaction_state().compared;
+        let _ = copy.log.set_compaction_state(crate::wal::CompactionState { compared, ..Default::default() });
         for batch in self.batches() {
             copy.log.append_replicated(&batch, self.now()).unwrap();
         }
