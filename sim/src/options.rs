@@ -13,7 +13,6 @@ pub use cluster::{ClusterOptions, Drift, Replaced};
 pub use exactly_once::{COPIERS, COPIES, ExactlyOnceOptions, PAYMENTS, TABLE, TRANSACTION_TIMEOUT_MS, TopicKind};
 pub use faults::FaultOptions;
 pub use focus::Focus;
-pub use focus::knob; // TEMPORARY
 pub use membership::{Action, Ending, MembershipOptions, Origin};
 pub use security::SecurityOptions;
 pub use share::{MAX_LOCKS, ShareOptions, WORKERS};

@@ -13,8 +13,8 @@ use millrace_sim::{Changes, Guarded, Reached, Report, Shared};
 const SWEPT: u64 = 30;
 const SWEPT_CLUSTERS: u64 = 8;
 const SWEPT_MEMBERSHIPS: u64 = 24;
-/// Most runs with compaction and transactions are long. These are short, and together they reach every counted case.
-const SHORT_EXACTLY_ONCE: [u64; 3] = [293, 294, 281];
+/// The runs with compaction and transactions are long. Their test stops as soon as it has reached every counted case.
+const MOST_EXACTLY_ONCE: u64 = 30;
 /// Short runs with logins, ACLs and quotas that together reach every counted case.
 const SHORT_SECURITY: [u64; 2] = [156, 142];
 /// Short runs with a share group that together reach every counted case.
@@ -123,16 +123,17 @@ fn brokers_join_and_leave_in_the_first_seeds() {
 }
 
 #[test]
-fn transactions_and_compaction_work_in_short_runs() {
+fn transactions_and_compaction_work_in_the_first_seeds() {
     let mut reached = Reached::default();
-    for seed in SHORT_EXACTLY_ONCE {
+    let is_complete = (0..MOST_EXACTLY_ONCE).any(|seed| {
         reached += checked(seed, Profile::ExactlyOnce).counts.reached;
-    }
-    let Reached { committed, aborted, fenced, late, unseated, conversions, removed, tombstones, deleted, .. } = reached;
-    let cases = [committed, aborted, fenced, late, unseated, conversions, removed, tombstones, deleted];
-    assert!(!cases.contains(&0), "a case is missing: {reached}");
-    let seed = SHORT_EXACTLY_ONCE[0];
-    assert_eq!(run(seed, Profile::ExactlyOnce), run(seed, Profile::ExactlyOnce), "the runs of one seed differ");
+        let Reached { committed, aborted, fenced, late, unseated, conversions, removed, tombstones, .. } = reached;
+        ![committed, aborted, fenced, late, unseated, conversions, removed, tombstones, reached.deleted, reached.drills]
+            .contains(&0)
+    });
+    assert!(is_complete, "a case is missing: {reached}");
+    assert_eq!(reached.check_exceptions(), Ok(()));
+    assert_eq!(run(5, Profile::ExactlyOnce), run(5, Profile::ExactlyOnce), "the runs of one seed differ");
 }
 
 #[test]

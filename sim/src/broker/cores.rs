@@ -17,6 +17,7 @@ use millrace_types::{Instant, TopicPartition};
 use super::Notice;
 use super::port::{Event, Port};
 use super::process::Process;
+use crate::observed::Violation;
 
 /// The sender address of results from the storage threads.
 ///
@@ -91,7 +92,9 @@ impl Process {
             }
             Message::Replica(partition, event) if let Some(hosted) = self.partitions.get_mut(&partition) => {
                 note(port, partition, &event);
-                self.services.served.begin(partition, hosted.consensus().compacted(), &event);
+                if let Err(text) = self.services.served.begin(partition, hosted.consensus(), &event) {
+                    port.notices.push(Notice::Tapped(Err(Violation { invariant: "served", text })));
+                }
                 self.services.turn(port, core, |host| {
                     hosted.step(now, event, host);
                     hosted.end_turn(now, host);

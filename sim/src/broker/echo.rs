@@ -52,7 +52,7 @@ impl Echoes {
                         let request = CoordinatorRequest::Group(GroupRequest::WriteMarker(marker, None));
                         later(port, Message::Coordinator(*id, CoordinatorEvent::Request { from: NOBODY, request }));
                     }
-                    GroupRequest::CommitInTransaction(_) if port.dice.chance(crate::options::knob("STALL", 50)) => {
+                    GroupRequest::CommitInTransaction(_) if port.dice.chance(50) => {
                         let delay = port.dice.below(4 * port.flush_delay.1 + 2_000);
                         port.stall(from, message.address(), delay);
                     }

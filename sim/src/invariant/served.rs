@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 
 use millrace_protocol::BatchHeader;
-use millrace_raft::{Compacted, FetchBody, Message, ReplicaKey};
+use millrace_raft::{Compacted, FetchBody, Message, Raft, ReplicaKey, RoleKind};
 use millrace_replica::ReplicaEvent;
 use millrace_types::{LeaderEpoch, Offset, TopicPartition};
 
@@ -23,14 +23,22 @@ pub struct Served {
 }
 
 impl Served {
-    /// Called before the replica of `partition`, whose log is `compacted`, handles `event`.
-    pub fn begin(&mut self, partition: TopicPartition, compacted: Compacted, event: &ReplicaEvent) {
-        self.before = compacted;
-        if let ReplicaEvent::Peer { envelope, .. } = event
-            && let Message::Fetch(request) = &envelope.message
-        {
-            self.clean_to.insert((partition, envelope.from.key), request.prefix.map(|prefix| prefix.clean_to));
+    /// Checks an `event` before the replica of `partition`, whose consensus is `raft`, handles it.
+    ///
+    /// # Errors
+    /// The event is a fetch that continues a copy from another leader.
+    pub fn begin(&mut self, partition: TopicPartition, raft: &Raft, event: &ReplicaEvent) -> Result<(), String> {
+        self.before = raft.compacted();
+        let ReplicaEvent::Peer { envelope, .. } = event else { return Ok(()) };
+        let Message::Fetch(request) = &envelope.message else { return Ok(()) };
+        let from = (partition, envelope.from.key);
+        self.clean_to.insert(from, request.prefix.map(|prefix| prefix.clean_to));
+        let is_asked = raft.role() == RoleKind::Leader && raft.epoch() == request.epoch;
+        let began = self.copies.get(&from).map(|(epoch, _)| *epoch);
+        if is_asked && request.copying.is_some() && began != Some(request.epoch) {
+            return Err(format!("{from:?} continues a copy that has not begun in epoch {}", request.epoch));
         }
+        Ok(())
     }
 
     /// Checks a `message` with `records` for the replica `to`.

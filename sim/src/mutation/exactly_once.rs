@@ -9,7 +9,6 @@ use millrace_storage::mutation::Mutation as Storage;
 
 use super::Catcher::{self, Simulator, Test};
 
-const CLUSTER_TESTS: Catcher = Test("the tests of cluster/");
 const COORDINATOR_TESTS: Catcher = Test("the tests of coordinator/");
 const NODE_TESTS: Catcher = Test("the tests of node/");
 const RAFT_TESTS: Catcher = Test("the tests of raft/");
@@ -17,45 +16,45 @@ const REPLICA_TESTS: Catcher = Test("the tests of replica/");
 const STORAGE_TESTS: Catcher = Test("the tests of storage/");
 
 pub(super) const CLUSTER: &[(Cluster, Catcher)] = &[
-    (Cluster::DeletedWithoutRefresh, CLUSTER_TESTS),
-    (Cluster::CallOfAnyEpoch, CLUSTER_TESTS),
-    (Cluster::AnswerInNextSession, CLUSTER_TESTS),
+    (Cluster::DeletedWithoutRefresh, Simulator),
+    (Cluster::CallOfAnyEpoch, Simulator),
+    (Cluster::AnswerInNextSession, Simulator),
 ];
 
 pub(super) const COORDINATOR: &[(Coordinator, Catcher)] = &[
     (Coordinator::GiveUnreleasedPartition, Simulator),
-    (Coordinator::SilenceReleasesPartitions, COORDINATOR_TESTS),
-    (Coordinator::FenceAfterLostResponse, COORDINATOR_TESTS),
-    (Coordinator::CommitByFormerOwner, COORDINATOR_TESTS),
-    (Coordinator::ReplaceLiveStaticMember, COORDINATOR_TESTS),
-    (Coordinator::AssignHiddenTopic, COORDINATOR_TESTS),
+    (Coordinator::SilenceReleasesPartitions, Simulator),
+    (Coordinator::FenceAfterLostResponse, Simulator),
+    (Coordinator::CommitByFormerOwner, Simulator),
+    (Coordinator::ReplaceLiveStaticMember, Simulator),
+    (Coordinator::AssignHiddenTopic, Simulator),
     (Coordinator::AssignBeforeHiding, COORDINATOR_TESTS),
-    (Coordinator::TrustClassicSubscription, COORDINATOR_TESTS),
-    (Coordinator::StagedOffsetWinsByMarker, COORDINATOR_TESTS),
-    (Coordinator::MarkerEndsLaterOffsets, COORDINATOR_TESTS),
-    (Coordinator::ApplyRepeatedMarker, COORDINATOR_TESTS),
-    (Coordinator::DeleteStagedOffset, COORDINATOR_TESTS),
+    (Coordinator::TrustClassicSubscription, Simulator),
+    (Coordinator::StagedOffsetWinsByMarker, Simulator),
+    (Coordinator::MarkerEndsLaterOffsets, Simulator),
+    (Coordinator::ApplyRepeatedMarker, Simulator),
+    (Coordinator::DeleteStagedOffset, Simulator),
     (Coordinator::MarkersBeforeDecision, Simulator),
     (Coordinator::CompleteBeforeMarkers, Simulator),
     (Coordinator::GiveUpMarkers, Simulator),
     (Coordinator::AbortWithoutFencing, Simulator),
-    (Coordinator::HandOutHighestEpoch, COORDINATOR_TESTS),
+    (Coordinator::HandOutHighestEpoch, Simulator),
     (Coordinator::ServeOlderConnections, Simulator),
-    (Coordinator::RestartTimeoutAtLoad, COORDINATOR_TESTS),
+    (Coordinator::RestartTimeoutAtLoad, Simulator),
 ];
 
 pub(super) const NODE: &[(Node, Catcher)] = &[
     (Node::LoadAcrossRemovals, NODE_TESTS),
     (Node::AbortWithoutAllCoordinators, NODE_TESTS),
-    (Node::OvertakeRefusedBatch, NODE_TESTS),
+    (Node::OvertakeRefusedBatch, Simulator),
 ];
 
 pub(super) const RAFT: &[(Raft, Catcher)] = &[
     (Raft::KeepLogAfterAbsence, Simulator),
     (Raft::CopyAcrossLeaders, RAFT_TESTS),
-    (Raft::CopyAcrossRemovals, RAFT_TESTS),
+    (Raft::CopyAcrossRemovals, Simulator),
     (Raft::TakeEarlierCopy, RAFT_TESTS),
-    (Raft::RemoveAheadOfMembers, RAFT_TESTS),
+    (Raft::RemoveAheadOfMembers, Simulator),
     (Raft::ResetWhileCorrupt, RAFT_TESTS),
     (Raft::TruncateCompacted, RAFT_TESTS),
     (Raft::KeepCompactedLog, RAFT_TESTS),
@@ -67,13 +66,13 @@ pub(super) const RAFT: &[(Raft, Catcher)] = &[
 ];
 
 pub(super) const REPLICA: &[(Replica, Catcher)] = &[
-    (Replica::ServeWholeFiller, REPLICA_TESTS),
+    (Replica::ServeWholeFiller, Simulator),
     (Replica::ServeAfterRemoval, REPLICA_TESTS),
-    (Replica::ForgetSourceCompaction, REPLICA_TESTS),
-    (Replica::BorrowAnyRange, REPLICA_TESTS),
+    (Replica::ForgetSourceCompaction, Simulator),
+    (Replica::BorrowAnyRange, Simulator),
     (Replica::BorrowFromAnyLender, REPLICA_TESTS),
     (Replica::StayCleanAfterRepair, REPLICA_TESTS),
-    (Replica::ExchangeBeforeItsRecord, REPLICA_TESTS),
+    (Replica::ExchangeBeforeItsRecord, Simulator),
     (Replica::ResumeInTransaction, REPLICA_TESTS),
     (Replica::OverrateCleanPrefix, REPLICA_TESTS),
     (Replica::StableBeforeDeletion, REPLICA_TESTS),
@@ -88,22 +87,22 @@ pub(super) const STORAGE: &[(Storage, Catcher)] = &[
     (Storage::CompactToLogEnd, Simulator),
     (Storage::CompactByUnflushedMarker, STORAGE_TESTS),
     (Storage::CompactUnverified, STORAGE_TESTS),
-    (Storage::CompactLastRecord, STORAGE_TESTS),
-    (Storage::ServeFillersAlone, STORAGE_TESTS),
+    (Storage::CompactLastRecord, Simulator),
+    (Storage::ServeFillersAlone, Simulator),
     (Storage::CompactByAborted, Simulator),
     (Storage::MarkerBeforeItsBatches, Simulator),
     (Storage::PurgeInOnePass, Simulator),
     (Storage::ForgetRecentBatches, Simulator),
     (Storage::ForgetLastMarker, Simulator),
-    (Storage::MergeAcrossRetention, STORAGE_TESTS),
-    (Storage::NoVerificationToken, STORAGE_TESTS),
+    (Storage::MergeAcrossRetention, Simulator),
+    (Storage::NoVerificationToken, Simulator),
     (Storage::TakeMarkerTwice, Simulator),
-    (Storage::TakeMarkerOfFormerCoordinator, STORAGE_TESTS),
-    (Storage::TakeMarkerOfSameEpoch, STORAGE_TESTS),
+    (Storage::TakeMarkerOfFormerCoordinator, Simulator),
+    (Storage::TakeMarkerOfSameEpoch, Simulator),
     (Storage::StableAtAppendedMarker, Simulator),
     (Storage::AbortedOfOneSegment, Simulator),
     (Storage::ForgetAbortedAtStart, Simulator),
-    (Storage::KeepTruncatedAborts, STORAGE_TESTS),
+    (Storage::KeepTruncatedAborts, Simulator),
     (Storage::BorrowUnlistedAborts, STORAGE_TESTS),
     (Storage::ServeEmptyRuns, STORAGE_TESTS),
     (Storage::PassDeletedTransaction, STORAGE_TESTS),

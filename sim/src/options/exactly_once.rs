@@ -35,6 +35,10 @@ pub struct ExactlyOnceOptions {
     pub focus: Option<Focus>,
     /// The longest pause between two records of the keyed producer, in microseconds.
     pub keyed_gap: u64,
+    /// The percentage of the records of transactions that go to [`TABLE`].
+    pub table_percent: u64,
+    /// The shortest and the longest time for which a machine stays cut off after its sessions have ended.
+    pub cut_off_ms: (u64, u64),
     /// The percentage of markers that arrive twice.
     pub echo_percent: u64,
     /// The number of transactional producers.
@@ -120,6 +124,8 @@ impl Options {
         broker.push(("log.cleaner.min.cleanable.ratio", dice.pick(&["0", "0.1", "0.5"]).to_owned()));
         self.exactly_once = Some(ExactlyOnceOptions {
             focus: None,
+            table_percent: 50,
+            cut_off_ms: (100, 600),
             keyed_gap: dice.pick(&[20_000, 60_000]),
             echo_percent: if is_calm { 0 } else { dice.pick(&[0, 3, 15]) },
             writers: dice.between(1, 3),

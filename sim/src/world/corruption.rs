@@ -33,8 +33,8 @@ impl World {
             return;
         }
         if self.options.is_cluster() {
-            // Each attempt picks a random segment, and most segments do not qualify for corruption. So try up to 20.
-            let _none_found = (0..crate::options::knob("TRIES", 60)).find(|_| self.corrupt_sealed_segment(at));
+            // Each attempt picks a random segment, and most segments do not qualify for corruption. So try up to 60.
+            let _none_found = (0..60).find(|_| self.corrupt_sealed_segment(at));
             return;
         }
         let Some((partition, path, first, last)) = self.draw_log_file(at) else { return };

@@ -152,7 +152,7 @@ pub(super) async fn stage(desk: Desk) -> Result<(), Stop> {
             }
             _ => {
                 racing = Some(transactor.stage(staged + 2));
-                desk.sleep(desk.below(crate::options::knob("RACE", 4))).await;
+                desk.sleep(desk.below(4)).await;
             }
         }
         let ended = transactor.end(commits).await;

@@ -83,8 +83,7 @@ impl Writer {
     }
 
     fn send(&mut self, cx: &mut Context<'_>) {
-        let name =
-            if self.id.is_some() && self.dice.chance(crate::options::knob("PAY", 50)) { PAYMENTS } else { TABLE };
+        let name = if self.id.is_some() && !self.dice.chance(self.own.table_percent) { PAYMENTS } else { TABLE };
         let partitions = cx.options.topics.iter().find(|topic| topic.name == name).map_or(1, |topic| topic.partitions);
         let partition = i32::try_from(self.dice.below(partitions.unsigned_abs().into())).unwrap_or(0);
         // Low keys are more frequent. The last record of a rare key then stays the last one through many passes.
@@ -126,8 +125,7 @@ impl Client for Writer {
             return true;
         }
         // In a pause of the keyed producer, compaction can reach the end of the log.
-        let longest =
-            if self.id.is_none() && self.dice.chance(crate::options::knob("PAUSE", 1)) { 800_000 } else { self.gap };
+        let longest = if self.id.is_none() && self.dice.chance(2) { 800_000 } else { self.gap };
         self.next = self.later(cx, longest);
         match stage {
             Stage::Waiting | Stage::Ended(_) => return false,

@@ -90,12 +90,12 @@ impl World {
             return;
         }
         match self.options.cluster.corrupt_machine {
-            Some(at) if self.exactly_once.dice.chance(crate::options::knob("KILL", 10)) => {
+            Some(at) if self.exactly_once.dice.chance(10) => {
                 if self.brokers[at].is_ready() && self.brokers[at].may_restart() {
                     self.crash(at, false);
                 }
             }
-            None if self.exactly_once.dice.chance(crate::options::knob("STRIKE", 20)) => {
+            None if self.exactly_once.dice.chance(20) => {
                 let at = self.any_machine();
                 self.cut_off(at);
             }
@@ -105,13 +105,14 @@ impl World {
 
     /// In some cases, cuts machine `at` off from the others until their sessions have ended. Returns whether it has.
     pub(super) fn cut_off(&mut self, at: usize) -> bool {
-        let percent = self.options.exactly_once.as_ref().map_or(0, |own| own.isolate_percent);
+        let Some(options) = &self.options.exactly_once else { return false };
+        let (percent, (shortest, longest)) = (options.isolate_percent, options.cut_off_ms);
         let (now, own) = (self.micros(), &mut self.exactly_once);
         if self.phase != Phase::Safety || now < own.isolated_until || !own.dice.chance(percent) {
             return false;
         }
         let session = Micros::try_from(self.options.cluster.sessions.session_timeout.as_micros()).unwrap_or(0);
-        let length = session + own.dice.between(100_000, crate::options::knob("CUT", 600_000));
+        let length = session + 1_000 * own.dice.between(shortest, longest);
         own.isolated_until = now + length;
         self.block(|from, to| from == at || to == at, |_| length);
         true
