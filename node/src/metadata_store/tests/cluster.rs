@@ -41,6 +41,8 @@ struct Cluster {
     /// Input for the next broker that the test starts: the replicas and witnesses that it finds on disk although its
     /// metadata does not assign them to it.
     left: Vec<(TopicPartition, millrace_replica::Part)>,
+    /// Partitions that are on a disk without a running replica, until they are deleted.
+    stored: Vec<TopicPartition>,
     /// The broker that hosts only witnesses, if there is one.
     witness: Option<i32>,
     now: Now,
@@ -71,6 +73,7 @@ impl Cluster {
             mail: VecDeque::new(),
             silent: BTreeSet::new(),
             left: Vec::new(),
+            stored: Vec::new(),
             witness,
             now: Now::default(),
             token: 0,
@@ -153,7 +156,8 @@ impl Cluster {
                 }
                 MetadataEffect::DeleteReplica { partition } => {
                     let gone = node.replicas.remove(&partition).or_else(|| node.witnesses.remove(&partition));
-                    assert!(gone.is_some(), "deleted a replica that does not exist");
+                    let is_stored = self.stored.pop_if(|stored| *stored == partition).is_some();
+                    assert!(gone.is_some() || is_stored, "deleted a replica that does not exist");
                 }
                 MetadataEffect::CreateWitness { partition, voters } => {
                     assert!(node.witnesses.insert(partition, voters).is_none(), "created twice");

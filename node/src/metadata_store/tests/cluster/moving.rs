@@ -184,8 +184,10 @@ fn a_replica_found_at_the_start_runs_until_it_can_retire() {
     let journal = cluster.nodes[&1].journal.clone();
     let gone = TopicPartition::new(millrace_types::TopicId(uuid::Uuid::from_u128(1)), 0);
     cluster.left = vec![(partition, Part::Replica), (gone, Part::Replica)];
+    cluster.stored = vec![gone];
     cluster.start(1, 2, journal);
     cluster.pass(1_200);
+    assert_eq!(cluster.stored, [], "the data of a deleted topic go");
     assert_eq!(cluster.nodes[&1].replicas.keys().collect::<Vec<_>>(), [&partition]);
     assert_eq!(cluster.nodes[&1].retiring, [(partition, true)]);
     remove_retired(&mut cluster, 1, partition);
