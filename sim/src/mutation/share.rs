@@ -14,9 +14,9 @@ pub(super) const COORDINATOR: &[(Coordinator, Catcher)] = &[
     (Coordinator::ForgetUnknownShareTopic, COORDINATOR_TESTS),
     (Coordinator::DeliverSuspectsTogether, Simulator),
     (Coordinator::KeepPositionAfterLoss, Simulator),
-    (Coordinator::ServeDeposedLeader, Simulator),
+    (Coordinator::ServeDeposedLeader, COORDINATOR_TESTS),
     (Coordinator::SkipAddedPartition, Simulator),
-    (Coordinator::RefuseRepeatedRelease, Simulator),
+    (Coordinator::RefuseRepeatedRelease, COORDINATOR_TESTS),
     (Coordinator::CountLostDelivery, COORDINATOR_TESTS),
-    (Coordinator::CloseReleasesAllLocks, Simulator),
+    (Coordinator::CloseReleasesAllLocks, COORDINATOR_TESTS),
 ];
