@@ -239,10 +239,10 @@ rows! {
         "Replicas that are offline because their log could not be opened.";
     REPLICAS_HUNG = "millrace_replicas_hung", Gauge, Count, "",
         "Replicas that have waited for the disk for more than 3 s. They do not lead if another replica can.";
-    REPLICAS_FULL = "millrace_replicas_without_room", Gauge, Count, "",
-        "Replicas that refuse records because the disk is full. They do not lead if another replica can.";
     REPLICAS_WAITING_FOR_SPACE = "millrace_replicas_waiting_for_space", Gauge, Count, "",
         "New replicas of this broker whose copy does not fit beside the reserve of the disk.";
+    REPLICAS_FULL = "millrace_replicas_without_room", Gauge, Count, "",
+        "Replicas that refuse records because the disk is full. They do not lead if another replica can.";
     REQUEST_SECONDS = "millrace_request_seconds", Histogram, Seconds, "api",
         "Time from the arrival of a request until its response is passed to the socket.";
     REQUESTS_ARRIVING_BYTES = "millrace_requests_arriving_bytes", Gauge, Bytes, "",
