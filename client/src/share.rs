@@ -182,7 +182,8 @@ impl ShareConsumer {
             front.commits.insert(front.core.leave(now), send);
             front.leaving = Some(tell);
         });
-        left.await.and(results.await).map_err(|_| ClientError::Closed)
+        left.await.map_err(|_| ClientError::Closed)?;
+        results.await.map_err(|_| ClientError::Closed)
     }
 
     /// Unsubscribes and closes the connections. In the implicit mode, this releases the records of the last poll: call

@@ -37,7 +37,7 @@ impl Acquired {
         // The highest offset of the batches so far.
         let mut reached: Offset = -1;
         for batch in batches.by_ref() {
-            let at = batch.as_ref().map_or(reached.saturating_add(1), |batch| batch.header.base_offset);
+            let at = batch.as_ref().map_or_else(|_| reached.saturating_add(1), |batch| batch.header.base_offset);
             let read = batch.and_then(|batch| Ok((records_of(&batch, reached, config)?, batch.header)));
             match read {
                 Ok((records, header)) => {
