@@ -182,7 +182,11 @@ fn an_unnoticed_copy_of_the_only_acceptor_stops_when_the_other_broker_returns() 
     joined.broker(2).pause();
     joined.run(3, &[], &[]);
     joined.broker(2).resume();
-    assert_eq!(joined.take(3).end().code(), Some(1));
+    // The copy exits if the other broker reaches the original first. Otherwise its own hello is refused.
+    let has_stopped =
+        |line: &String| line.contains("has accepted another broker") || line.contains("directory is restored");
+    until("the copy stops", || joined.broker(3).log().iter().any(has_stopped).then_some(()));
+    create(joined.broker(1), "served", 1);
 }
 
 #[test]
