@@ -291,7 +291,7 @@ pub(super) fn decode_all(bytes: &[u8]) -> Result<Vec<Record>, DecodeError> {
         let (kind, version, len) = head().ok_or(DecodeError::Truncated)?;
         let body = reader.bytes(usize::from(len)).ok_or(DecodeError::Truncated)?;
         let known = usize::from(kind).checked_sub(1).and_then(|at| NAMES.get(at));
-        let known = known.or((kind == BEAT).then_some(&"Beat"));
+        let known = known.or_else(|| (kind == BEAT).then_some(&"Beat"));
         match known {
             None if (kind, version) == (COPIED, VERSION) => {
                 let mut body = Reader(body);
