@@ -44,7 +44,7 @@ pub(super) const METADATA: &[(Metadata, Catcher)] = &[
     (Metadata::AdmitOverLiving, Simulator),
     (Metadata::OpenWithoutMajority, Simulator),
     (Metadata::OpenWithFewAcceptors, Simulator),
-    (Metadata::KeepInternalReplicas, Simulator),
+    (Metadata::KeepInternalReplicas, LOG),
     (Metadata::AcceptorsUnheard, LOG),
     (Metadata::WaitForNewcomers, LOG),
     (Metadata::ForwardUnknownCommand, LOG),
