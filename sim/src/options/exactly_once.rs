@@ -37,8 +37,8 @@ pub struct ExactlyOnceOptions {
     pub keyed_gap: u64,
     /// The percentage of the records of transactions that go to [`TABLE`].
     pub table_percent: u64,
-    /// The shortest and the longest time for which a machine stays cut off after its sessions have ended.
-    pub cut_off_ms: (u64, u64),
+    /// Whether the machine that is cut off is always that of a transaction coordinator, and for a long time.
+    pub cuts_coordinators: bool,
     /// The percentage of markers that arrive twice.
     pub echo_percent: u64,
     /// The number of transactional producers.
@@ -125,7 +125,7 @@ impl Options {
         self.exactly_once = Some(ExactlyOnceOptions {
             focus: None,
             table_percent: 50,
-            cut_off_ms: (100, 600),
+            cuts_coordinators: false,
             keyed_gap: dice.pick(&[20_000, 60_000]),
             echo_percent: if is_calm { 0 } else { dice.pick(&[0, 3, 15]) },
             writers: dice.between(1, 3),

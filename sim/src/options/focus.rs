@@ -64,7 +64,7 @@ impl Options {
             // A coordinator without other replicas stays away for longer than a transaction may be open.
             1 => {
                 own.set("transaction.state.log.replication.factor", 1);
-                own.cut_off_ms = (1_300, 1_600);
+                own.cuts_coordinators = true;
             }
             _ => {}
         }

@@ -106,7 +106,8 @@ impl World {
     /// In some cases, cuts machine `at` off from the others until their sessions have ended. Returns whether it has.
     pub(super) fn cut_off(&mut self, at: usize) -> bool {
         let Some(options) = &self.options.exactly_once else { return false };
-        let (percent, (shortest, longest)) = (options.isolate_percent, options.cut_off_ms);
+        let (percent, cuts_coordinators) = (options.isolate_percent, options.cuts_coordinators);
+        let (shortest, longest) = if cuts_coordinators { (1_300, 1_600) } else { (100, 600) };
         let (now, own) = (self.micros(), &mut self.exactly_once);
         if self.phase != Phase::Safety || now < own.isolated_until || !own.dice.chance(percent) {
             return false;
@@ -114,8 +115,16 @@ impl World {
         let session = Micros::try_from(self.options.cluster.sessions.session_timeout.as_micros()).unwrap_or(0);
         let length = session + 1_000 * own.dice.between(shortest, longest);
         own.isolated_until = now + length;
+        let at = if cuts_coordinators { self.transaction_coordinator().unwrap_or(at) } else { at };
         self.block(|from, to| from == at || to == at, |_| length);
         true
+    }
+
+    /// The first machine that leads a partition of `__transaction_state`.
+    fn transaction_coordinator(&self) -> Option<usize> {
+        let topic = self.newest.as_deref()?.topic(TRANSACTION_STATE)?.id;
+        let coordinates = |process: &Process| coordinated(process).iter().any(|partition| partition.topic == topic);
+        self.brokers.iter().position(|machine| machine.process.as_deref().is_some_and(coordinates))
     }
 
     /// Appends the state of an unused transactional id to `partition`, as if the id had seen 32,000 transactions. The
