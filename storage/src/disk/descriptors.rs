@@ -85,14 +85,21 @@ impl Descriptors {
     /// until a restart. The call then uses the place of the spare descriptor.
     pub(super) fn sync_dir(&self, path: &Path) -> io::Result<()> {
         let open = || self.with_room(|| fs::File::open(path));
-        let dir = match open() {
-            Err(error) if lacks_descriptors(&error) && self.spare.lock().take().is_some() => open(),
-            opened => opened,
-        }?;
-        let synced = retry(|| fsync(&dir));
-        // If the spare descriptor is gone, this one replaces it, so that no connection can take its place.
-        self.spare.lock().get_or_insert(dir);
-        synced
+        match open() {
+            Err(error) if lacks_descriptors(&error) => {}
+            opened => {
+                let dir = opened?;
+                let synced = retry(|| fsync(&dir));
+                // Another thread may have taken the place of the spare descriptor at its last use.
+                self.spare.lock().get_or_insert(dir);
+                return synced;
+            }
+        }
+        // The lock is held to the end, so that the flush threads take turns at the one place.
+        let mut spare = self.spare.lock();
+        *spare = None;
+        let dir = spare.insert(open()?);
+        retry(|| fsync(&*dir))
     }
 
     /// Logs advice for the operator the first time that `error` shows that the process is out of descriptors.
