@@ -1,6 +1,6 @@
 //! The current keys of one listener, and the thread that reads them again.
 //!
-//! A token may name a key that the issuer has published since the last read. Its check does not wait for a new read,
+//! A token may need a key that the issuer has published since the last read. Its check does not wait for a new read,
 //! because all logins share the worker threads. The connection is closed instead, and the client tries again. The token
 //! is refused only once a later read has not found the key either.
 
@@ -14,7 +14,7 @@ use parking_lot::Mutex;
 
 use super::jwk::Key;
 use super::source::{JwksError, Source};
-use super::token::Token;
+use super::token::{Token, WRONG_SIGNATURE};
 use crate::metrics::figure;
 use crate::metrics::logins::{JWKS_KEYS, JWKS_READS};
 
@@ -43,7 +43,8 @@ pub(super) struct Known {
     begun: u64,
     /// The number of the read that `keys` are from.
     succeeded: u64,
-    /// Ids that tokens have named and `keys` lacked, each with the value of `begun` at its first sight.
+    /// Ids that tokens have named and `keys` lacked, each with the value of `begun` at its first sight. A token
+    /// without an id is listed by its fingerprint, so that one bad token does not decide for those of a later key.
     unknown: VecDeque<(String, u64)>,
 }
 
@@ -64,19 +65,22 @@ impl Known {
         if !keys.is_empty() {
             return Ok(keys);
         }
-        match self.unknown.iter().find(|(unknown, _)| unknown == id) {
-            Some((_, seen)) if *seen < self.succeeded => {
-                return Err(TokenError::Invalid("the JWKS has no key with the id that the token names"));
-            }
-            Some(_) => {}
-            None => {
-                if self.unknown.len() == MAX_UNKNOWN {
-                    self.unknown.pop_front();
-                }
-                self.unknown.push_back((id.to_owned(), self.begun));
-            }
+        if self.is_older_than(id, self.succeeded) {
+            return Err(TokenError::Invalid("the JWKS has no key with the id that the token names"));
         }
         Err(TokenError::KeyUnavailable)
+    }
+
+    /// Remembers an unknown id, and returns whether it was first seen before the read with this number began.
+    fn is_older_than(&mut self, id: &str, read: u64) -> bool {
+        if let Some((_, seen)) = self.unknown.iter().find(|(unknown, _)| unknown == id) {
+            return *seen < read;
+        }
+        if self.unknown.len() == MAX_UNKNOWN {
+            self.unknown.pop_front();
+        }
+        self.unknown.push_back((id.to_owned(), self.begun));
+        false
     }
 }
 
@@ -99,10 +103,19 @@ impl KeyRing {
     /// Returns the claims of `token`, if one of the keys has signed it. Asks for another read if its key may be new.
     pub(super) fn claims(&self, token: &Token<'_>, subject_claim: &str) -> Result<Claims, TokenError> {
         let id = token.key_id();
-        let keys = self.known.lock().with_id(id);
+        let (keys, read) = {
+            let mut known = self.known.lock();
+            (known.with_id(id), known.succeeded)
+        };
         let is_named = !id.is_empty() && keys.iter().flatten().any(|key| key.id == id);
-        let claims = keys.and_then(|keys| token.claims(&keys, subject_claim));
+        let mut claims = keys.and_then(|keys| token.claims(&keys, subject_claim));
         if claims.is_err() && !is_named {
+            if claims.as_ref().err() == Some(&WRONG_SIGNATURE) {
+                let id = if id.is_empty() { token.fingerprint() } else { id.to_owned() };
+                if !self.known.lock().is_older_than(&id, read) {
+                    claims = Err(TokenError::KeyUnavailable);
+                }
+            }
             let _asked_already = self.wanted.try_send(());
         }
         claims
@@ -152,6 +165,31 @@ impl Reader {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::oauth::tests::issue;
+
+    #[test]
+    fn a_token_that_names_no_known_key_is_refused_only_after_a_later_read() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let (wanted, requests) = mpsc::sync_channel(1);
+        let ring = KeyRing { known: Arc::default(), wanted, _alive: mpsc::sync_channel(0).0 };
+        let source = Source::File(file.path().into());
+        let reader = Reader { listener: "L".to_owned(), source, known: Arc::clone(&ring.known) };
+        let publish = |key: serde_json::Value| {
+            std::fs::write(file.path(), serde_json::json!({"keys": [key]}).to_string()).unwrap();
+            reader.read().unwrap();
+        };
+        let error = |token: &str| ring.claims(&Token::read(token).unwrap(), "sub").err();
+        publish(issue(None, None).0);
+        for id in [None, Some("new"), None] {
+            let ((key, token), stranger) = (issue(None, id), issue(None, id.map(|_| "other")).1);
+            for early in [&token, &stranger, &token] {
+                assert_eq!(error(early), Some(TokenError::KeyUnavailable), "{id:?}");
+            }
+            assert_eq!(requests.try_iter().count(), 1);
+            publish(key);
+            assert_eq!((error(&token), error(&stranger)), (None, Some(WRONG_SIGNATURE)), "{id:?}");
+        }
+    }
 
     #[test]
     fn keys_outlast_a_damaged_jwks_but_not_an_empty_one() {

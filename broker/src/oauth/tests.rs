@@ -119,7 +119,7 @@ fn keys_are_read_as_issuers_write_them() {
 }
 
 /// Returns a new key that has only a certificate, and a token of that key. Either may have a `kid`.
-fn issue(of_key: Option<&str>, of_token: Option<&str>) -> (Value, String) {
+pub(super) fn issue(of_key: Option<&str>, of_token: Option<&str>) -> (Value, String) {
     let (key, random) = (rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap(), SystemRandom::new());
     let (certificate, der) = (rcgen::CertificateParams::default().self_signed(&key).unwrap(), key.serialize_der());
     let pair = EcdsaKeyPair::from_pkcs8(&ECDSA_P256_SHA256_FIXED_SIGNING, &der, &random).unwrap();
@@ -141,7 +141,8 @@ fn tokens_and_keys_need_no_id() {
         let ring = KeyRing::start("L", Source::File(file.path().into()), Duration::from_secs(3_600)).unwrap();
         let claims = |token: &str| ring.claims(&Token::read(token).unwrap(), "sub");
         assert_eq!(claims(&token).is_ok(), is_accepted, "{of_key:?} {of_token:?}");
-        assert!(matches!(claims(&issue(of_key, of_token).1), Err(TokenError::Invalid(_))), "a stranger's key");
+        let stranger = claims(&issue(of_key, of_token).1).unwrap_err();
+        assert_eq!(stranger == TokenError::KeyUnavailable, of_token != one, "only a named key is known to be wrong");
     }
 }
 

@@ -4,11 +4,14 @@ use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use millrace_node::login::{Claims, TokenError};
 use millrace_types::Timestamp;
+use ring::digest::{SHA256, digest};
 use serde_json::Value;
 
 use super::jwk::{Algorithm, Key};
 
 const MALFORMED: TokenError = TokenError::Invalid("the token is not a signed JSON Web Token");
+
+pub(super) const WRONG_SIGNATURE: TokenError = TokenError::Invalid("the signature of the token is wrong");
 
 /// The longest id of a key. The broker remembers unknown ids, so this bounds its memory.
 const MAX_KEY_ID: usize = 512;
@@ -47,11 +50,16 @@ impl<'a> Token<'a> {
         &self.key_id
     }
 
+    /// Returns a short text that differs between tokens.
+    pub(super) fn fingerprint(&self) -> String {
+        URL_SAFE_NO_PAD.encode(digest(&SHA256, &self.signature))
+    }
+
     /// Returns the claims, if one of `keys` has signed them.
     pub(super) fn claims(&self, keys: &[Key], subject_claim: &str) -> Result<Claims, TokenError> {
         let mut fitting = keys.iter().filter(|key| key.fits(self.algorithm)).take(MAX_TRIED_KEYS);
         if !fitting.any(|key| key.has_signed(self.algorithm, self.signed.as_bytes(), &self.signature)) {
-            return Err(TokenError::Invalid("the signature of the token is wrong"));
+            return Err(WRONG_SIGNATURE);
         }
         let claims = object(self.payload)?;
         let text = |value: &Value| value.as_str().map(str::to_owned);
