@@ -21,6 +21,9 @@ impl Text {
 
     /// Escapes the characters that JSON allows in a string but terminals obey. The document keeps its meaning.
     pub(crate) fn json(document: &str) -> Self {
+        if document.is_ascii() && !document.contains('\x7f') {
+            return Self(document.to_owned());
+        }
         let mut text = String::with_capacity(document.len());
         for c in document.chars() {
             if c >= ' ' && is_hidden(c) {
@@ -116,6 +119,7 @@ mod tests {
         let text = Text::json(&serde_json::json!(NAME).to_string()).0;
         assert!(!text.contains(is_hidden), "{text}");
         assert_eq!(serde_json::from_str::<String>(&text).unwrap(), NAME);
+        assert_eq!(Text::json("\"a\x7f\"").0, r#""a\u007f""#);
     }
 
     #[test]

@@ -8,6 +8,7 @@ use millrace_client::{ConsumerRecord, Header};
 use serde_json::{Map, Value, json};
 
 use crate::cli::escape::unescape;
+use crate::terminal::Text;
 
 /// Help text for the placeholders of `--format`. They match those of kcat, except `%v` and `%D`.
 const PARTS: &str = "%t topic, %p partition, %o offset, %k key, %v or %s value, %K and %S their lengths (-1 for null), \
@@ -117,8 +118,12 @@ fn put(document: &mut Map<String, Value>, name: &str, bytes: Option<&[u8]>) {
     document.insert(name, value);
 }
 
-/// The record as JSON.
-pub(in crate::cli) fn document(record: &ConsumerRecord) -> Value {
+/// The record as one line of JSON that is safe to print.
+pub(in crate::cli) fn json_line(record: &ConsumerRecord) -> Text {
+    Text::json(&document(record).to_string())
+}
+
+fn document(record: &ConsumerRecord) -> Value {
     let header = |header: &Header| {
         let mut document = Map::from_iter([("key".to_owned(), json!(&*header.key))]);
         put(&mut document, "value", header.value.as_deref());
@@ -172,6 +177,15 @@ mod tests {
     fn an_unknown_part_is_refused_with_a_list_of_the_parts() {
         let error = "%t %z".parse::<Format>().expect_err("no %z");
         assert!(error.contains("there is no %z") && error.contains("%v or %s value"), "{error}");
+    }
+
+    #[test]
+    fn json_escapes_what_a_terminal_obeys_and_keeps_its_value() {
+        let mut record = ConsumerRecord { value: Some("\u{202e}".into()), ..record() };
+        record.headers[0].key = "\u{9b}2J\u{202e}".into();
+        let line = json_line(&record).to_string();
+        assert!(line.is_ascii(), "{line}");
+        assert_eq!(serde_json::from_str::<Value>(&line).unwrap(), document(&record));
     }
 
     #[test]

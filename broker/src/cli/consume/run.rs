@@ -14,7 +14,7 @@ use millrace_client::{
 };
 
 use super::ConsumeArgs;
-use super::format::document;
+use super::format::json_line;
 use super::partitions::{Changes, NOT_ALL_READ, Partitions};
 use super::start::{Offsets, Range, Start, ends, some};
 use crate::cli::connect::{CliError, EXIT_REFUSED, LEADER_WAIT, describe_partitions};
@@ -281,7 +281,7 @@ impl<'a> Run<'a> {
             if self.is_wanted(&record) {
                 let text = &mut self.printer.text;
                 if self.args.connect.json {
-                    writeln!(text, "{}", document(&record))?;
+                    writeln!(text, "{}", json_line(&record))?;
                 } else {
                     self.args.format.write(&record, self.args.null.as_deref().unwrap_or_default(), text);
                 }

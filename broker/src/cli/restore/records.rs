@@ -14,7 +14,7 @@ use millrace_types::{Offset, ProducerId, TransactionOutcome};
 
 use crate::cli::complain;
 use crate::cli::connect::CliError;
-use crate::cli::consume::format::document;
+use crate::cli::consume::format::json_line;
 
 /// The transaction markers of each producer, in the order of their offsets.
 type Markers = BTreeMap<ProducerId, VecDeque<(Offset, TransactionOutcome)>>;
@@ -104,7 +104,7 @@ fn print_batch(batch: &Bytes, name: SetAside, out: &mut impl Write) -> Result<()
     }) {
         let record = record.map_err(|error| error.to_string())?;
         if record.offset >= name.from {
-            writeln!(out, "{}", document(&record)).map_err(|error| error.to_string())?;
+            writeln!(out, "{}", json_line(&record)).map_err(|error| error.to_string())?;
         }
     }
     Ok(())
