@@ -1,12 +1,13 @@
 //! Reads the subject and the validity of an X.509 certificate.
 
+use std::collections::BTreeSet;
 use std::fmt::Write;
 
 use millrace_client::certificates::parse;
 use millrace_types::Timestamp;
 use rustls::pki_types::CertificateDer;
 use x509_parser::asn1_rs::{Any, Tag, ToDer};
-use x509_parser::prelude::{AttributeTypeAndValue, GeneralName};
+use x509_parser::prelude::{AttributeTypeAndValue, GeneralName, X509Version};
 
 /// The attribute types that RFC 2253 has a keyword for. Other types are written as their object identifier.
 const KEYWORDS: [(&str, &str); 9] = [
@@ -36,22 +37,36 @@ pub(crate) fn subject(certificate: &CertificateDer<'_>) -> Option<String> {
 
 /// Returns the name from which the principal of a client is derived. Returns `None` for a malformed certificate.
 ///
-/// That is the subject. Without one, it is the first URI, or else DNS name, or else e-mail address among the
-/// alternative names, as `URI:spiffe://example/shop`. Kafka gives all such clients the same empty name. The prefix and
-/// the escapes keep this name from being equal to a subject, or matching a mapping rule for one.
+/// That is the subject. Without one, it is all URIs, or else all DNS names, or else all e-mail addresses among the
+/// alternative names, sorted, as `DNS:localhost,DNS:shop`. Kafka gives all such clients the same empty name. The prefix
+/// and the escapes keep this name from being equal to a subject, or matching a mapping rule for one.
 pub(super) fn client_name(certificate: &CertificateDer<'_>) -> Option<String> {
     let (subject, fields) = (subject(certificate)?, parse(certificate)?);
     if !subject.is_empty() {
         return Some(subject);
     }
     let names = fields.subject_alternative_name().ok()?;
-    let ranked = names.iter().flat_map(|names| &names.value.general_names).filter_map(|name| match name {
+    let ranked = names.iter().flat_map(|names| &names.value.general_names).filter_map(|name| match *name {
         GeneralName::URI(name) => Some((0, "URI", name)),
         GeneralName::DNSName(name) => Some((1, "DNS", name)),
         GeneralName::RFC822Name(name) => Some((2, "email", name)),
         _ => None,
     });
-    Some(ranked.min_by_key(|(rank, ..)| *rank).map_or(subject, |(_, kind, name)| format!("{kind}:{}", escaped(name))))
+    let sorted: BTreeSet<(u8, &str, &str)> = ranked.collect();
+    let best = sorted.first().map(|(rank, ..)| *rank);
+    let chosen = sorted.iter().filter(|(rank, ..)| Some(*rank) == best);
+    Some(chosen.map(|(_, kind, name)| format!("{kind}:{}", escaped(name))).collect::<Vec<_>>().join(","))
+}
+
+/// Whether a certificate is self-signed and of version 3, and says neither that it is a CA nor that it is none. Its
+/// owner may take it for a root, but it issues no certificates.
+pub(super) fn is_unmarked_root(certificate: &CertificateDer<'_>) -> bool {
+    parse(certificate).is_some_and(|fields| {
+        fields.version() == X509Version::V3
+            && fields.subject().as_raw() == fields.issuer().as_raw()
+            && matches!(fields.basic_constraints(), Ok(None))
+            && !matches!(fields.key_usage(), Ok(Some(usage)) if usage.value.key_cert_sign())
+    })
 }
 
 /// Returns the end of the validity in milliseconds since 1970. Returns `None` for a malformed certificate.
@@ -104,7 +119,9 @@ fn escaped(value: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    use rcgen::{CertificateParams, DistinguishedName, DnType, DnValue, KeyPair};
+    use rcgen::{
+        BasicConstraints, CertificateParams, DistinguishedName, DnType, DnValue, IsCa, KeyPair, KeyUsagePurpose,
+    };
 
     use super::*;
 
@@ -113,6 +130,35 @@ mod tests {
         parameters.distinguished_name = DistinguishedName::new();
         attributes.into_iter().for_each(|(kind, value)| parameters.distinguished_name.push(kind, value));
         subject(parameters.self_signed(&KeyPair::generate().unwrap()).unwrap().der()).unwrap()
+    }
+
+    #[test]
+    fn clients_that_share_an_alternative_name_have_different_names() {
+        let name_of = |hosts: &[&str]| {
+            let hosts: Vec<String> = hosts.iter().map(|host| (*host).to_owned()).collect();
+            let mut parameters = CertificateParams::new(hosts).unwrap();
+            parameters.distinguished_name = DistinguishedName::new();
+            client_name(parameters.self_signed(&KeyPair::generate().unwrap()).unwrap().der()).unwrap()
+        };
+        assert_eq!(name_of(&["localhost", "shop"]), "DNS:localhost,DNS:shop");
+        assert_eq!(name_of(&["localhost", "billing"]), "DNS:billing,DNS:localhost");
+        assert_eq!(name_of(&["shop", "shop"]), "DNS:shop");
+        assert_eq!(name_of(&["localhost,DNS:shop"]), r"DNS:localhost\,DNS:shop");
+    }
+
+    #[test]
+    fn a_root_is_unmarked_without_basic_constraints_and_the_usage_of_a_ca() {
+        for (is_ca, key_usages, expected) in [
+            (IsCa::NoCa, Vec::new(), true),
+            (IsCa::NoCa, vec![KeyUsagePurpose::KeyCertSign], false),
+            (IsCa::ExplicitNoCa, Vec::new(), false),
+            (IsCa::Ca(BasicConstraints::Unconstrained), Vec::new(), false),
+        ] {
+            let mut parameters = CertificateParams::new(vec!["root".to_owned()]).unwrap();
+            (parameters.is_ca, parameters.key_usages) = (is_ca, key_usages);
+            let root = parameters.self_signed(&KeyPair::generate().unwrap()).unwrap();
+            assert_eq!(is_unmarked_root(root.der()), expected);
+        }
     }
 
     #[test]

@@ -203,7 +203,7 @@ fn a_leaf_of_version_1_or_with_the_flag_of_a_ca_needs_a_whole_chain() {
 fn a_client_without_a_subject_is_named_by_an_alternative_name() {
     let Some(folder) = Folder::with("") else { return };
     for (names, expected) in [
-        ("DNS:shop.example,DNS:other", "DNS:shop.example"),
+        ("DNS:shop.example,DNS:other", "DNS:other,DNS:shop.example"),
         ("DNS:shop.example,URI:spiffe://example/shop", "URI:spiffe://example/shop"),
         ("URI:a:CN=admin", r"URI:a:CN\=admin"),
         ("email:jo@example.org", "email:jo@example.org"),
