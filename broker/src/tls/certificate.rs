@@ -58,9 +58,22 @@ pub(super) fn client_name(certificate: &CertificateDer<'_>) -> Option<String> {
     Some(chosen.map(|(_, kind, name)| format!("{kind}:{}", escaped(name))).collect::<Vec<_>>().join(","))
 }
 
+/// Logs the certificates of a truststore that look like roots but cannot issue others. A store is first parsed before
+/// the log starts, so this belongs to the report of its certificates.
+pub(super) fn warn_of_unmarked_roots(listener: &str, trusted: &[CertificateDer<'_>]) {
+    for subject in trusted.iter().filter(|one| is_unmarked_root(one)).filter_map(subject) {
+        tracing::warn!(
+            listener,
+            subject,
+            "a self-signed certificate in the truststore has no basicConstraints, so those that it has issued are \
+             refused: issue it again with the same key and subject, and with CA:TRUE if it is a CA, or else CA:FALSE"
+        );
+    }
+}
+
 /// Whether a certificate is self-signed and of version 3, and says neither that it is a CA nor that it is none. Its
 /// owner may take it for a root, but it issues no certificates.
-pub(super) fn is_unmarked_root(certificate: &CertificateDer<'_>) -> bool {
+fn is_unmarked_root(certificate: &CertificateDer<'_>) -> bool {
     parse(certificate).is_some_and(|fields| {
         fields.version() == X509Version::V3
             && fields.subject().as_raw() == fields.issuer().as_raw()

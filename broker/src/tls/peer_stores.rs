@@ -10,6 +10,7 @@ use rustls::pki_types::CertificateDer;
 use rustls::sign::CertifiedKey;
 use x509_parser::extensions::GeneralName;
 
+use super::certificate::warn_of_unmarked_roots;
 use super::expiry::Expiry;
 use super::keystore::pair;
 use super::store::{Source, Store, Text, trusted};
@@ -73,6 +74,7 @@ impl PeerStores {
             expiry.report(now, LISTENER, "keystore", &self.keystore().cert);
             if let Some(trusted) = self.truststore() {
                 expiry.report(now, LISTENER, "truststore", trusted.certificates());
+                warn_of_unmarked_roots(LISTENER, trusted.certificates());
             }
         }
     }

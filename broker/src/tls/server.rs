@@ -10,6 +10,7 @@ use rustls::pki_types::CertificateDer;
 use rustls::server::NoServerSessionStorage;
 use rustls::{ConfigBuilder, ServerConfig, WantsVerifier};
 
+use super::certificate::warn_of_unmarked_roots;
 use super::client_check::{ClientCheck, load_trust};
 use super::expiry::Expiry;
 use super::keystore::Keystores;
@@ -122,7 +123,9 @@ impl ServerTls {
             let own: Vec<_> = self.keystores.0.iter().flat_map(|store| store.current().cert.clone()).collect();
             expiry.report(now, &self.listener, "keystore", &own);
             if let Some(check) = &self.check {
-                expiry.report(now, &self.listener, "truststore", check.trust.current().certificates());
+                let trusted = check.trust.current();
+                expiry.report(now, &self.listener, "truststore", trusted.certificates());
+                warn_of_unmarked_roots(&self.listener, trusted.certificates());
             }
         }
     }

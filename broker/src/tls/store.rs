@@ -11,8 +11,6 @@ use millrace_types::Secret;
 use parking_lot::Mutex;
 use ring::digest::{Context, SHA256};
 
-use super::certificate::{is_unmarked_root, subject};
-
 /// The place of a PEM text.
 #[derive(Debug, Clone)]
 pub(super) struct Source {
@@ -90,21 +88,8 @@ impl Text<'_> {
 pub(super) fn trusted(texts: &[Text<'_>]) -> Result<Trust, String> {
     let mut trust = Trust::default();
     for text in texts {
-        let store = text.source.name();
-        for (number, certificate) in (1_usize..).zip(text.certificates()?) {
-            if is_unmarked_root(&certificate) {
-                let subject = subject(&certificate).unwrap_or_default();
-                tracing::warn!(
-                    store,
-                    number,
-                    subject,
-                    "a self-signed certificate has no basicConstraints, so certificates that it has issued are refused; \
-                     if it is a CA, issue it again with the same key and subject and `basicConstraints=critical,CA:TRUE`"
-                );
-            }
-            if !trust.add(certificate) {
-                return Err(format!("{store}: certificate {number} is malformed: remove it"));
-            }
+        if let Some(at) = text.certificates()?.into_iter().position(|certificate| !trust.add(certificate)) {
+            return Err(format!("{}: certificate {} is malformed: remove it", text.source.name(), at + 1));
         }
     }
     Ok(trust)
