@@ -51,7 +51,7 @@ pub(super) const NODE: &[(Node, Catcher)] = &[
 
 pub(super) const RAFT: &[(Raft, Catcher)] = &[
     (Raft::KeepLogAfterAbsence, Simulator),
-    (Raft::CopyAcrossLeaders, RAFT_TESTS),
+    (Raft::CopyAcrossLeaders, Simulator),
     (Raft::CopyAcrossRemovals, Simulator),
     (Raft::TakeEarlierCopy, RAFT_TESTS),
     (Raft::RemoveAheadOfMembers, Simulator),
