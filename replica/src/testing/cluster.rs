@@ -446,7 +446,8 @@ impl Cluster {
         u64::try_from(self.now.instant.since(begun).as_millis()).expect("small")
     }
 
-    fn describe(&self) -> String {
+    /// The status of each replica, for the message of a failure.
+    pub fn describe(&self) -> String {
         let one = |at: usize| {
             let replica = self.nodes[at].replica.as_ref().map(|replica| replica.consensus().status());
             format!("{at}: {replica:?}, {} pieces of work wait\n", self.nodes[at].storage.work.len())

@@ -255,16 +255,23 @@ impl History {
             })
             .collect();
         assert!(epochs.iter().all(|one| *one == epochs[0]), "seed {seed}: epochs differ: {epochs:?}");
-        // Wait until all replicas are back in sync.
+        // Wait until all replicas are back in sync, and in one epoch. A candidate from before the healing still counts
+        // as in sync, but is about to depose the leader.
         let all = self.data().len();
         self.cluster.run_until("all in sync", |cluster| {
-            cluster.leader().is_some_and(|leader| cluster.view(leader).in_sync() == all)
+            let epoch =
+                |at: usize| cluster.nodes[at].replica.as_ref().map(|replica| replica.consensus().status().epoch);
+            let is_settled =
+                |leader| cluster.view(leader).in_sync() == all && (0..all).all(|at| epoch(at) == epoch(leader));
+            cluster.leader().is_some_and(is_settled)
         });
         let leader = self.cluster.leader().expect("a leader");
+        let before = self.cluster.describe();
         let token = self.cluster.produce(leader, sequenced(6, 0, 0, &["end"]), Acks::All, Instant::NEVER);
         self.cluster.run_until("an answer", |cluster| cluster.answers.contains_key(&token));
         let answer = self.cluster.answers.remove(&token);
-        assert!(matches!(answer, Some(PartitionAnswer::Produced { .. })), "seed {seed}: {answer:?}");
+        let after = self.cluster.describe();
+        assert!(matches!(answer, Some(PartitionAnswer::Produced { .. })), "seed {seed}: {answer:?}\n{before}\n{after}");
     }
 }
 
