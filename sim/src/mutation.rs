@@ -211,6 +211,10 @@ mod table {
         (Peer::AcceptStale, SESSIONS),
         (Peer::IgnoreHistory, SESSIONS),
         (Peer::IgnoreBeats, Test("cluster/src/sessions/peer/known_starts.rs: ignored_beats_are_noticed")),
+        (
+            Peer::CopyDisplacesOriginal,
+            Test("cluster/src/sessions/tests/membership.rs: a_copy_that_displaces_its_original_is_noticed"),
+        ),
         (Peer::UpBeforeDurable, SESSIONS),
         (Peer::AcceptOldConnection, SESSIONS),
         (Peer::ForgetQueued, SESSIONS),
@@ -258,6 +262,9 @@ mod table {
         (Replica::KeepStrayLearner, STEPS),
         (Replica::VacateEarly, STEPS),
         (Replica::GrowFirst, STEPS),
+        (Replica::DipBelowMinimum, STEPS),
+        (Replica::LeadByRestoredConfiguration, RESTORED),
+        (Replica::DestroyCommitted, RESTORED),
         (Replica::UnreachableFirst, STEPS),
         (Replica::TwoWitnesses, STEPS),
         (Replica::ForgetWitnessEnd, WITNESSES),
@@ -283,6 +290,9 @@ mod table {
 
     const DIRECTORIES: Catcher = Test("node/src/metadata_store/tests/cluster.rs: a_broken_rule_of_targets_is_noticed");
     const STEPS: Catcher = Test("replica/src/members.rs: a_broken_rule_of_members_is_noticed");
+    const RESTORED: Catcher = Test("replica/src/tests/restored.rs: a_broken_rule_of_restored_replicas_is_noticed");
+    const COMMITTED: Catcher =
+        Test("storage/src/log/tests/set_aside.rs: a_broken_rule_of_committed_records_is_noticed");
     const WITNESSES: Catcher = Test("replica/src/witness/tests.rs: a_broken_rule_of_witnesses_is_noticed");
 
     const SESSIONS: Catcher = Test("cluster/src/sessions/peer/tests/seeds.rs: every_broken_rule_is_noticed");
@@ -324,6 +334,8 @@ mod table {
             Storage::TrustRewrittenBytes,
             Test("storage/src/log/tests/rewrite.rs: a_start_makes_exactly_the_records_durable_that_it_keeps"),
         ),
+        (Storage::ForgetCommitted, COMMITTED),
+        (Storage::SetAsideNotDurable, COMMITTED),
         (Storage::NoDirectorySync, Simulator),
         (
             Storage::KeepSnapshotsAboveTruncation,
