@@ -83,11 +83,12 @@ impl Routed {
                 Ok(())
             }
             (
-                Message::Coordinator(CoordinatorId::Transaction(_), CoordinatorEvent::Answer { answer, .. }),
+                Message::Coordinator(
+                    CoordinatorId::Transaction(_),
+                    CoordinatorEvent::Answer { answer: Answer::Routed(RoutedAnswer::TopicDeleted), .. },
+                ),
                 Cause::Local,
-            ) if matches!(answer, Answer::Routed(RoutedAnswer::TopicDeleted)) => {
-                Err("a marker is skipped, although this broker's metadata may be behind".to_owned())
-            }
+            ) => Err("a marker is skipped, although this broker's metadata may be behind".to_owned()),
             _ => Ok(()),
         }
     }

@@ -90,10 +90,12 @@ impl World {
             return;
         }
         match self.options.cluster.corrupt_machine {
-            Some(at) if self.exactly_once.dice.chance(10) => {
-                if self.brokers[at].is_ready() && self.brokers[at].may_restart() {
-                    self.crash(at, false);
-                }
+            Some(at)
+                if self.exactly_once.dice.chance(10)
+                    && self.brokers[at].is_ready()
+                    && self.brokers[at].may_restart() =>
+            {
+                self.crash(at, false);
             }
             None if self.exactly_once.dice.chance(20) => {
                 let at = self.any_machine();
