@@ -71,7 +71,7 @@ impl Sender {
     }
 }
 
-/// The state of one process. It holds [`WINDOW`] numbers for each registered broker, and [`REMEMBERED`] nonces.
+/// The state of one process. It holds `WINDOW` numbers for each registered broker, and `REMEMBERED` nonces.
 #[derive(Debug)]
 pub struct ReplayGuard {
     me: BrokerId,
