@@ -36,8 +36,17 @@ pub(crate) struct Job {
 impl Programs {
     /// Builds the programs, unless they are up to date.
     pub(crate) fn build(root: &Path) -> Result<Self, String> {
-        let messages =
-            cargo::output(root, &["test", "--workspace", "--locked", "--no-run", "--message-format", "json"])?;
+        Self::built_by(root, &["test", "--workspace", "--no-run"])
+    }
+
+    /// Builds the optimized simulator, which is several times faster than that of the tests. Returns its path.
+    pub(crate) fn simulator(root: &Path) -> Result<PathBuf, String> {
+        let build = ["build", "--profile", "sim", "-p", "millrace-sim", "--features", "mutations"];
+        Self::built_by(root, &build)?.binary("millrace-sim")
+    }
+
+    fn built_by(root: &Path, command: &[&str]) -> Result<Self, String> {
+        let messages = cargo::output(root, &[command, &["--locked", "--message-format", "json"]].concat())?;
         let artifacts = serde_json::Deserializer::from_slice(&messages).into_iter::<Value>().flatten();
         let program = |artifact: Value| {
             Some(Program {

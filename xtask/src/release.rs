@@ -63,7 +63,7 @@ pub(crate) fn run(root: &Path, options: &Options) -> Result<(), String> {
 
 impl Part {
     fn run(self, root: &Path, options: &Options) -> Result<(), String> {
-        let simulator = || Programs::build(root)?.binary("millrace-sim");
+        let simulator = || Programs::simulator(root);
         match self {
             Self::Api => api::run(root),
             Self::Histories => histories(&Programs::build(root)?),

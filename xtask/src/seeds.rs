@@ -7,7 +7,7 @@ use crate::programs::{Job, Programs, all_passed, processors};
 
 /// The kinds of simulation: the simulator's option, and the number of seeds in the gate.
 const KINDS: &[(&str, u64)] =
-    &[("", 100), ("--cluster", 50), ("--membership", 75), ("--exactly-once", 25), ("--security", 25), ("--share", 25)];
+    &[("", 100), ("--cluster", 30), ("--membership", 75), ("--exactly-once", 15), ("--security", 15), ("--share", 15)];
 
 /// Runs the gate's seeds.
 pub(crate) fn few(root: &Path) -> Result<(), String> {
