@@ -48,8 +48,9 @@ impl Options {
                 self.make_table_busy(dice);
                 self.cluster.corrupt_machine =
                     (0..self.cluster.brokers).find(|at| !self.cluster.witnesses.contains(at));
-                // With a slow scrub, compaction is the first to meet the corruption.
-                (self.faults.corruption_percent, self.cluster.scrub) = (100, dice.pick(&[20_000, 30_000_000]));
+                // With a slow scrub, compaction is the first to meet the corruption. Each log is charged at least
+                // 1 MiB, so a much slower one would not reach all logs within the time for healing.
+                (self.faults.corruption_percent, self.cluster.scrub) = (100, dice.pick(&[400_000, 30_000_000]));
             }
         }
     }
