@@ -81,7 +81,8 @@ impl HardState {
         if is_witness || self.witness_end.is_some() {
             return Some(Part::Witness);
         }
-        let has_log = !self.epochs.is_empty() || self.log_start > 0 || self.volatile || self.recovering;
+        // The recovering flag shows nothing: a witness on a restored directory writes it before all else.
+        let has_log = !self.epochs.is_empty() || self.log_start > 0 || self.volatile;
         let is_member = self.configuration.is_some() && !self.is_outside(me);
         (has_log || is_member).then_some(Part::Replica)
     }

@@ -74,6 +74,8 @@ impl Orphans {
     ) {
         let named = part(image, partition, me.broker);
         let is_here = match hard_state.part(me) {
+            // A witness may have stored an epoch before its configuration.
+            Some(_) if named == Some(Part::Witness) && !has_directory && hard_state.configuration.is_none() => named,
             Some(part) => Some(part),
             None => has_directory.then_some(Part::Replica),
         };

@@ -4,7 +4,7 @@ use millrace_metadata::{AlterReassignments, ReassignPartition};
 use millrace_replica::{HardState, Part};
 
 use super::*;
-use crate::metadata_store::target;
+use crate::metadata_store::{Orphans, target};
 use crate::mutation::{Mutation, assert_noticed};
 
 /// Creates a cluster and the topic `t`, with one partition on the brokers `replicas`. `witness` is the broker that
@@ -174,6 +174,18 @@ fn a_witness_retires_before_a_replica_takes_its_place() {
         3,
         "the first voters, as they were when the topic was created"
     );
+}
+
+#[test]
+fn a_witness_that_has_not_stored_its_configuration_is_no_orphan() {
+    let (cluster, partition) = scene(&[1, 2], Some(3));
+    let image = cluster.nodes[&3].store.image();
+    let me = target(image.topic("t").expect("there"), 0, image).voters[2].key;
+    let restored = HardState { recovering: true, ..HardState::default() };
+    let following = HardState { epoch: 1, epochs: vec![(1, 0)], ..HardState::default() };
+    for state in [restored, following] {
+        assert_eq!(Orphans::find(image, &[(partition, state)].into(), &[].into(), me), Orphans::default());
+    }
 }
 
 #[test]
