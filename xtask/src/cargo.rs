@@ -19,7 +19,13 @@ pub(crate) fn run(root: &Path, arguments: &[&str], environment: &[(&str, &str)])
 
 /// Runs cargo and returns its standard output.
 pub(crate) fn output(root: &Path, arguments: &[&str]) -> Result<Vec<u8>, String> {
-    let output = command(root, arguments).output().map_err(|error| format!("cannot start cargo: {error}"))?;
+    output_in(root, arguments, &[])
+}
+
+/// Like [`output`], with additional environment variables.
+pub(crate) fn output_in(root: &Path, arguments: &[&str], environment: &[(&str, &str)]) -> Result<Vec<u8>, String> {
+    let output = command(root, arguments).envs(environment.iter().copied()).output();
+    let output = output.map_err(|error| format!("cannot start cargo: {error}"))?;
     let Output { status, stdout, stderr } = output;
     if status.success() {
         return Ok(stdout);

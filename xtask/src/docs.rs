@@ -23,7 +23,7 @@ const END: &str = "<!-- end of the generated part -->";
 /// Regenerates the generated parts of the documents. If `check` is set, writes nothing and fails if a part is out of
 /// date.
 pub(crate) fn run(root: &Path, check: bool) -> Result<(), String> {
-    let broker = Programs::build(root)?.binary("millrace")?;
+    let broker = Programs::broker(root)?;
     let mut stale = Vec::new();
     for (path, topic) in DOCUMENTS {
         let file = root.join(path);

@@ -13,6 +13,7 @@ mod programs;
 mod release;
 mod seeds;
 mod sim;
+mod simulator;
 mod spdx;
 mod tidy;
 mod tree;
@@ -55,36 +56,7 @@ enum Command {
     /// Compare the public interface of the client crate with that of each release; needs cargo-semver-checks.
     Api,
     /// Simulate clusters, one per seed. Stops at the first violation and prints the command that repeats it.
-    Sim {
-        /// Number of seeds.
-        #[arg(long, default_value_t = 200)]
-        seeds: u64,
-        /// The first seed.
-        #[arg(long, default_value_t = 0)]
-        from: u64,
-        /// Number of brokers; with 0, the seed decides.
-        #[arg(long, default_value_t = 5)]
-        brokers: usize,
-        /// Let brokers join and leave; the seed decides their number.
-        #[arg(long, conflicts_with = "brokers")]
-        membership: bool,
-        /// Add compacted topics, transactions and KIP-848 groups; the seed decides the number of brokers.
-        #[arg(long, conflicts_with_all = ["brokers", "membership"])]
-        exactly_once: bool,
-        /// Add logins, ACLs and quotas; the seed decides the number of brokers.
-        #[arg(long, conflicts_with_all = ["brokers", "membership", "exactly_once"])]
-        security: bool,
-        /// Number of threads.
-        #[arg(long, default_value_t = 2)]
-        threads: usize,
-        /// List violations instead of stopping at the first one.
-        #[arg(long)]
-        go_on: bool,
-        /// First build a faster simulator, optimised with the profile of a short run. The build takes ten minutes;
-        /// sweeps then run three times as many seeds in the same time. Needs `rustup component add llvm-tools`.
-        #[arg(long)]
-        trained: bool,
-    },
+    Sim(sim::Sweep),
     /// Break every rule on purpose, and print the test that notices it. Fails if no test notices a broken rule.
     Mutations,
     /// Build the binary for installation into target/package, with its symbols in a separate file.
@@ -104,9 +76,7 @@ fn main() -> ExitCode {
         Command::Licences => licences::run(&root),
         Command::Api => api::run(&root),
         Command::Docs { check } => docs::run(&root, check),
-        Command::Sim { seeds, from, brokers, membership, exactly_once, security, threads, go_on, trained } => {
-            sim::Sweep { from, seeds, brokers, membership, exactly_once, security, threads, go_on, trained }.run(&root)
-        }
+        Command::Sim(sweep) => sweep.run(&root),
         Command::Mutations => mutations::run(&root),
         Command::Package => package::run(&root),
         Command::Fix => ci::fix(&root),

@@ -36,17 +36,26 @@ pub(crate) struct Job {
 impl Programs {
     /// Builds the programs, unless they are up to date.
     pub(crate) fn build(root: &Path) -> Result<Self, String> {
-        Self::built_by(root, &["test", "--workspace", "--no-run"])
+        Self::built_by(root, &["test", "--workspace", "--no-run"], &[])
     }
 
-    /// Builds the optimized simulator, which is several times faster than that of the tests. Returns its path.
-    pub(crate) fn simulator(root: &Path) -> Result<PathBuf, String> {
+    /// Builds only the binary `millrace` and one small test program, with the same features. Returns its path.
+    pub(crate) fn broker(root: &Path) -> Result<PathBuf, String> {
+        Self::built_by(root, &["test", "--workspace", "--no-run", "--test", "garbage"], &[])?.binary("millrace")
+    }
+
+    /// Builds the simulator with the profile `sim`. Returns its path.
+    pub(crate) fn simulator(root: &Path, environment: &[(&str, &str)]) -> Result<PathBuf, String> {
         let build = ["build", "--profile", "sim", "-p", "millrace-sim", "--features", "mutations"];
-        Self::built_by(root, &build)?.binary("millrace-sim")
+        Self::built_by(root, &build, environment)?.binary("millrace-sim")
     }
 
-    fn built_by(root: &Path, command: &[&str]) -> Result<Self, String> {
-        let messages = cargo::output(root, &[command, &["--locked", "--message-format", "json"]].concat())?;
+    fn built_by(root: &Path, command: &[&str], environment: &[(&str, &str)]) -> Result<Self, String> {
+        let messages = cargo::output_in(
+            root,
+            &[command, &["--locked", "--message-format", "json-render-diagnostics"]].concat(),
+            environment,
+        )?;
         let artifacts = serde_json::Deserializer::from_slice(&messages).into_iter::<Value>().flatten();
         let program = |artifact: Value| {
             Some(Program {

@@ -6,11 +6,9 @@ use std::time::Instant;
 use clap::{Args, ValueEnum};
 
 use crate::ci::step;
-use crate::programs::{Job, Programs, all_passed, processors, run_all};
+use crate::programs::{Job, Programs, all_passed, run_all};
+use crate::simulator::Simulator;
 use crate::{api, fuzz, mutations, seeds};
-
-/// The kinds of simulation that have mutations of their own.
-const MUTATED_KINDS: &[&str] = &["", "--cluster 3", "--membership", "--exactly-once", "--security", "--share"];
 
 /// Parts of the names of ignored tests that the part `ignored` leaves out: tools, programs that other tests start, and
 /// the searches that the part `mutations` runs.
@@ -44,6 +42,8 @@ pub(crate) struct Options {
     /// Seconds for each fuzz target.
     #[arg(long, default_value_t = 60)]
     fuzz_seconds: u64,
+    #[command(flatten)]
+    simulator: Simulator,
 }
 
 /// Runs the selected parts, and prints one line for each at the end.
@@ -63,26 +63,19 @@ pub(crate) fn run(root: &Path, options: &Options) -> Result<(), String> {
 
 impl Part {
     fn run(self, root: &Path, options: &Options) -> Result<(), String> {
-        let simulator = || Programs::simulator(root);
+        let simulator = || options.simulator.build(root);
         match self {
             Self::Api => api::run(root),
             Self::Histories => histories(&Programs::build(root)?),
             Self::Mutations => {
-                all_passed([mutations::run(root), simulated_mutations(&simulator()?)].into_iter()).map(drop)
+                let results = [mutations::run(root), simulator().and_then(|simulator| seeds::mutate(&simulator))];
+                all_passed(results.into_iter()).map(drop)
             }
             Self::Seeds => seeds::sweep(root, &simulator()?, Some(options.seeds)),
             Self::Fuzz => fuzz::run(root, options.fuzz_seconds),
             Self::Ignored => ignored(&Programs::build(root)?),
         }
     }
-}
-
-fn simulated_mutations(simulator: &Path) -> Result<(), String> {
-    let run = |kind: &&str| {
-        let line = format!("{kind} --all-mutations --expected-only --seeds 400 --threads {}", processors());
-        Job::new(simulator, &line).run().map(|rows| print!("{rows}"))
-    };
-    all_passed(MUTATED_KINDS.iter().map(run)).map(drop)
 }
 
 fn histories(programs: &Programs) -> Result<(), String> {
