@@ -154,6 +154,8 @@ pub struct FetchRequest {
     pub epoch: LeaderEpoch,
     /// End of the follower's log.
     pub position: Position,
+    /// The [`EpochStart::nonce`] of the epoch in `position`.
+    pub nonce: u32,
     /// The follower's durable position.
     pub acknowledged: Acknowledged,
     /// Whether the follower may have lost records that it had acknowledged. Its acknowledgements do not count then.
@@ -255,6 +257,27 @@ pub enum FetchBody {
         /// The newest epoch that begins below `start`.
         below: Option<EpochStart>,
     },
+}
+
+impl FetchBody {
+    /// The markers that the body has.
+    #[must_use]
+    pub fn markers(&self) -> &[EpochStart] {
+        match self {
+            Self::Records { markers, .. } => markers,
+            Self::Reset { below, .. } => below.as_slice(),
+            Self::NotLeader | Self::Diverging { .. } => &[],
+        }
+    }
+
+    /// Like [`FetchBody::markers`], for changing them.
+    pub fn markers_mut(&mut self) -> &mut [EpochStart] {
+        match self {
+            Self::Records { markers, .. } => markers,
+            Self::Reset { below, .. } => below.as_mut_slice(),
+            Self::NotLeader | Self::Diverging { .. } => &mut [],
+        }
+    }
 }
 
 impl FetchResponse {

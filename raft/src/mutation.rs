@@ -169,6 +169,12 @@ pub enum Mutation {
     FollowOtherDeletions,
     /// R21: a new leader reports its latest offset before it and a majority have applied the earlier deletions.
     LatestBeforeDeletions,
+    /// R23: a follower resets its log without checking whether it differs from the leader's.
+    ResetUncompared,
+    /// R24: two epochs of one number count as the same, whatever their nonces.
+    IgnoreEpochNonce,
+    /// R24: a leader counts the acknowledgements of a follower that is in a twin of its epoch.
+    CountTwinEpoch,
     /// Compaction K9: a follower keeps its log although the leader has removed tombstones that it lacks.
     KeepLogAfterAbsence,
     /// Compaction K9: a follower continues the copy of a compacted log under another leader.
@@ -277,6 +283,9 @@ impl Mutation {
         Self::LeadUndeleted,
         Self::FollowOtherDeletions,
         Self::LatestBeforeDeletions,
+        Self::ResetUncompared,
+        Self::IgnoreEpochNonce,
+        Self::CountTwinEpoch,
         Self::KeepLogAfterAbsence,
         Self::CopyAcrossLeaders,
         Self::CopyAcrossRemovals,
@@ -309,7 +318,7 @@ mod broken_rules {
         /// that precede that epoch.
         pub(crate) fn follow_in_epoch_of(&mut self, leader: ReplicaKey, out: &mut Vec<Effect>) {
             let epoch = self.state.epoch();
-            self.state.log.begin_epoch(epoch);
+            self.state.log.begin_epoch(epoch, 0);
             self.state.log.epochs_durable(epoch);
             let mut follower = Follower::new(leader);
             follower.settle(&mut self.state, out);

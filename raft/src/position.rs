@@ -25,6 +25,9 @@ pub struct EpochStart {
     pub epoch: LeaderEpoch,
     /// The offset of the epoch's first record, which may not have been appended yet.
     pub start: Offset,
+    /// A random number that the epoch's leader has drawn, or 0 if it is unknown. It tells apart two epochs of one
+    /// number, which a restored disk can cause (rule R24).
+    pub nonce: u32,
 }
 
 /// The prefix of its log that a replica holds as durably as the topic requires (rule R4).

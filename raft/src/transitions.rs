@@ -98,7 +98,7 @@ impl Raft {
     ) {
         let state = &mut self.state;
         let epoch = state.epoch();
-        let marker = state.log.begin_epoch(epoch);
+        let marker = state.log.begin_epoch(epoch, state.epoch_nonce(now));
         let members = state.members.take_over(epoch);
         state.writes.write(vec![Record::Epoch(marker), Record::Configuration(members.clone())], out);
         state.writes.then(Continuation::Markers(epoch));

@@ -30,6 +30,8 @@ pub struct HardState {
     pub configuration: Option<raft::Configuration>,
     /// The leader epochs of its log, and where they begin.
     pub epochs: Vec<(LeaderEpoch, Offset)>,
+    /// The nonces of the epochs, where known.
+    pub nonces: Vec<(LeaderEpoch, u32)>,
     /// The log start offset that was written last.
     pub log_start: Offset,
     /// For a witness (a voter without a log): the log end offset that it has acknowledged. In an election, the witness
@@ -46,6 +48,7 @@ impl From<&wal::HardState> for HardState {
             recovering: state.recovering,
             configuration: state.configuration.as_ref().map(configuration),
             epochs: state.epochs.clone(),
+            nonces: state.nonces.clone(),
             log_start: state.log_start.unwrap_or(0),
             witness_end: state.witness_end,
         }
@@ -117,6 +120,12 @@ impl HardState {
         }
     }
 
+    /// Completes an epoch and its start offset with the stored nonce.
+    pub(crate) fn marker(&self, (epoch, start): (LeaderEpoch, Offset)) -> EpochStart {
+        let nonce = self.nonces.iter().rfind(|known| known.0 == epoch).map_or(0, |known| known.1);
+        EpochStart { epoch, start, nonce }
+    }
+
     /// Builds the initial Raft state from this hard state and the result of log recovery. `first` is the configuration
     /// to use if none is stored.
     pub(super) fn restored(&self, log: &Log, recovery: &Recovery, first: raft::Configuration) -> Restored {
@@ -130,7 +139,7 @@ impl HardState {
             log_start: log.log_start(),
             log_end: log.log_end(),
             flushed: log.flushed_offset(),
-            epochs: known.map(|(epoch, start)| EpochStart { epoch: *epoch, start: *start }).collect(),
+            epochs: known.map(|known| self.marker(*known)).collect(),
             high_watermark: log.log_start(),
             volatile: self.volatile,
             recovering: self.recovering || recovery.suffix_lost || recovery.corruption.is_some(),
@@ -180,7 +189,7 @@ pub(crate) fn record(tp: TopicPartition, record: &raft::Record) -> Option<wal::R
             let voted_for = voted_for.map(|key| (key.broker, key.directory));
             wal::Record::Vote { tp, epoch: *epoch, voted_for }
         }
-        raft::Record::Epoch(EpochStart { epoch, start }) => wal::Record::Epoch { tp, epoch: *epoch, start: *start },
+        raft::Record::Epoch(EpochStart { epoch, start, .. }) => wal::Record::Epoch { tp, epoch: *epoch, start: *start },
         raft::Record::Configuration(configuration) => {
             wal::Record::Configuration { tp, configuration: stored(configuration) }
         }
@@ -189,6 +198,12 @@ pub(crate) fn record(tp: TopicPartition, record: &raft::Record) -> Option<wal::R
         // The log builds its own WAL records for truncations and resets. Only a witness writes `WitnessEnd`.
         raft::Record::Truncated { .. } | raft::Record::Reset { .. } | raft::Record::WitnessEnd(_) => return None,
     })
+}
+
+/// Returns the WAL record with the nonce of the epoch that `record` begins, if any. It follows the other WAL records.
+pub(crate) fn nonce(tp: TopicPartition, record: &raft::Record) -> Option<wal::Record> {
+    let (raft::Record::Epoch(marker) | raft::Record::Reset { below: Some(marker), .. }) = record else { return None };
+    (marker.nonce != 0).then_some(wal::Record::EpochNonce { tp, epoch: marker.epoch, nonce: marker.nonce })
 }
 
 #[cfg(test)]

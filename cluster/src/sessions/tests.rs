@@ -269,6 +269,7 @@ fn a_fetch_from_a_missing_replica_gets_not_leader() {
         copying: None,
         compared: 0,
         prefix: None,
+        nonce: 0,
         keeps_tombstones: None,
     };
     let ask = |pair: &mut Pair, to: ReplicaKey| {

@@ -140,6 +140,7 @@ pub(crate) fn fetch_request(state: &State) -> FetchRequest {
         configuration: if is_known { state.configuration().id } else { ConfigurationId::default() },
         epoch: state.epoch(),
         position: state.log.position(),
+        nonce: state.log.epochs().latest_nonce(),
         acknowledged: state.acknowledged(),
         recovering: state.is_recovering(),
         unfit: state.is_unfit(),

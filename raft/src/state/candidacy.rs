@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use millrace_mutation::mutation;
-use millrace_types::Instant;
+use millrace_types::{Instant, Random};
 
 use super::State;
 use crate::identity::ReplicaKey;
@@ -117,6 +117,12 @@ impl State {
     pub(crate) fn pause_after_vote(&mut self) -> Duration {
         let timeout = self.election_timeout();
         timeout + self.spread_after_vote(timeout)
+    }
+
+    /// Draws the nonce of an epoch that begins `now`. It includes the time, because a restored disk repeats the seed.
+    pub(crate) fn epoch_nonce(&self, now: Instant) -> u32 {
+        let mixed = Random::seed(&[self.random.clone().number(), now.as_micros()]);
+        u32::try_from(mixed >> 32).unwrap_or(0).max(1)
     }
 
     /// Returns a random delay below `limit` to add to the pause after a vote.

@@ -11,12 +11,17 @@ use crate::position::EpochStart;
 struct Entry {
     epoch: LeaderEpoch,
     start: Offset,
+    nonce: u32,
     /// Whether the epoch's start offset survives a crash: it is in the write-ahead log, or can be read from the epoch's
     /// records in the log.
     durable: bool,
 }
 
 impl Entry {
+    const fn of(marker: EpochStart, durable: bool) -> Self {
+        Self { epoch: marker.epoch, start: marker.start, nonce: marker.nonce, durable }
+    }
+
     /// Whether the replica may acknowledge this epoch: only once its start marker is durable (rule R4).
     #[mutation(CountMarkerBeforeWrite => true)]
     fn counts(&self) -> bool {
@@ -33,8 +38,7 @@ pub(crate) struct EpochCache {
 impl EpochCache {
     /// Creates the cache from the epochs restored at startup, all of which are durable.
     pub(crate) fn restored(epochs: &[EpochStart]) -> Self {
-        let entry = |known: &EpochStart| Entry { epoch: known.epoch, start: known.start, durable: true };
-        Self { entries: epochs.iter().map(entry).collect() }
+        Self { entries: epochs.iter().map(|known| Entry::of(*known, true)).collect() }
     }
 
     /// Returns the latest epoch, or 0 if the cache is empty.
@@ -43,7 +47,7 @@ impl EpochCache {
     }
 
     pub(crate) fn starts(&self) -> impl DoubleEndedIterator<Item = EpochStart> + '_ {
-        self.entries.iter().map(|entry| EpochStart { epoch: entry.epoch, start: entry.start })
+        self.entries.iter().map(|entry| EpochStart { epoch: entry.epoch, start: entry.start, nonce: entry.nonce })
     }
 
     /// Adds an epoch whose marker is not durable yet. Returns `false` and does nothing if the cache already has this
@@ -52,7 +56,7 @@ impl EpochCache {
         if marker.epoch <= self.latest() {
             return false;
         }
-        self.entries.push(Entry { epoch: marker.epoch, start: marker.start, durable: false });
+        self.entries.push(Entry::of(marker, false));
         true
     }
 
@@ -82,9 +86,23 @@ impl EpochCache {
         self.entries.get(after).map_or(log_end, |next| next.start)
     }
 
+    fn entry(&self, epoch: LeaderEpoch) -> Option<&Entry> {
+        self.entries.get(self.entries.binary_search_by_key(&epoch, |entry| entry.epoch).ok()?)
+    }
+
     pub(crate) fn start_of(&self, epoch: LeaderEpoch) -> Option<Offset> {
-        let at = self.entries.binary_search_by_key(&epoch, |entry| entry.epoch).ok()?;
-        self.entries.get(at).map(|entry| entry.start)
+        self.entry(epoch).map(|entry| entry.start)
+    }
+
+    /// The nonce of the latest epoch, or 0 if it is unknown.
+    pub(crate) fn latest_nonce(&self) -> u32 {
+        self.entries.last().map_or(0, |entry| entry.nonce)
+    }
+
+    /// Whether another log's `epoch` with `nonce` is known to differ from this log's epoch of that number (rule R24).
+    #[mutation(IgnoreEpochNonce => false)]
+    pub(crate) fn is_twin(&self, epoch: LeaderEpoch, nonce: u32) -> bool {
+        nonce != 0 && self.entry(epoch).is_some_and(|own| own.nonce != 0 && own.nonce != nonce)
     }
 
     /// The newest epoch that begins below `offset`.
@@ -100,8 +118,7 @@ impl EpochCache {
 
     /// Replaces all epochs with `below`, the epoch of the last deleted record. Called when the log is reset.
     pub(crate) fn reset(&mut self, below: Option<EpochStart>) {
-        self.entries =
-            below.map(|known| Entry { epoch: known.epoch, start: known.start, durable: false }).into_iter().collect();
+        self.entries = below.map(|known| Entry::of(known, false)).into_iter().collect();
     }
 
     /// Drops the epochs that begin below the new log start offset `start`, except the newest of them. Keeping it
@@ -124,7 +141,7 @@ mod tests {
 
     fn cache() -> EpochCache {
         let epochs = [(1, 0), (2, 10), (4, 10), (5, 20)];
-        EpochCache::restored(&epochs.map(|(epoch, start)| EpochStart { epoch, start }))
+        EpochCache::restored(&epochs.map(|(epoch, start)| EpochStart { epoch, start, nonce: 0 }))
     }
 
     #[test]
@@ -139,8 +156,11 @@ mod tests {
     #[test]
     fn an_epoch_counts_when_all_before_it_are_durable() {
         let mut cache = cache();
-        assert!(cache.push(EpochStart { epoch: 6, start: 20 }) && cache.push(EpochStart { epoch: 7, start: 20 }));
-        assert!(!cache.push(EpochStart { epoch: 7, start: 30 }));
+        assert!(
+            cache.push(EpochStart { epoch: 6, start: 20, nonce: 0 })
+                && cache.push(EpochStart { epoch: 7, start: 20, nonce: 0 })
+        );
+        assert!(!cache.push(EpochStart { epoch: 7, start: 30, nonce: 0 }));
         assert_eq!(cache.durable_epoch(19), 4);
         assert_eq!(cache.durable_epoch(20), 5);
         cache.mark_durable(6);
@@ -163,8 +183,8 @@ mod tests {
     fn the_newest_epoch_below_the_start_is_kept() {
         let mut cache = cache();
         cache.raise_start(15);
-        assert_eq!(cache.starts().next(), Some(EpochStart { epoch: 4, start: 10 }));
-        assert_eq!(cache.newest_below(20), Some(EpochStart { epoch: 4, start: 10 }));
+        assert_eq!(cache.starts().next(), Some(EpochStart { epoch: 4, start: 10, nonce: 0 }));
+        assert_eq!(cache.newest_below(20), Some(EpochStart { epoch: 4, start: 10, nonce: 0 }));
         cache.reset(cache.newest_below(21));
         assert_eq!(cache.latest(), 5);
     }

@@ -10,7 +10,7 @@ use super::epoch_cache::EpochCache;
 use super::restored::Restored;
 use super::volatile::Volatile;
 use crate::effect::Effect;
-use crate::message::FetchResponse;
+use crate::message::{FetchRequest, FetchResponse};
 use crate::position::{Acknowledged, EpochStart, Position, Span};
 use crate::settings::FlushMode;
 
@@ -142,8 +142,8 @@ impl Log {
     }
 
     /// Begins `epoch` at the end of the log. Returns its marker, which is not durable yet.
-    pub(crate) fn begin_epoch(&mut self, epoch: LeaderEpoch) -> EpochStart {
-        let marker = EpochStart { epoch, start: self.end };
+    pub(crate) fn begin_epoch(&mut self, epoch: LeaderEpoch, nonce: u32) -> EpochStart {
+        let marker = EpochStart { epoch, start: self.end, nonce };
         self.epochs.push(marker);
         marker
     }
@@ -220,23 +220,32 @@ impl Log {
         }
     }
 
-    /// Checks a follower's log, which ends at `position`, against this one. Returns `None` if it is a prefix of this
-    /// log. Otherwise returns this log's last epoch at or below `position.epoch`, and that epoch's end offset
-    /// (rule R7).
-    pub(crate) fn divergence(&self, position: Position) -> Option<(LeaderEpoch, Offset)> {
-        let epoch = self.epochs.floor(position.epoch).unwrap_or(0);
-        let end = self.epochs.end_of(epoch, self.end);
-        (epoch != position.epoch || end < position.offset).then_some((epoch, end))
+    /// This log's last epoch that the follower's log may share.
+    fn shared_epoch(&self, request: &FetchRequest) -> Option<LeaderEpoch> {
+        self.epochs.floor(request.position.epoch - LeaderEpoch::from(self.has_twin_of(request)))
     }
 
-    /// Whether this log has deleted records that are needed to serve a follower at `position`, or to check it for
-    /// divergence (rule R6).
+    /// Whether the follower's last epoch has only its number in common with an epoch of this log (rule R24).
+    pub(crate) fn has_twin_of(&self, request: &FetchRequest) -> bool {
+        self.epochs.is_twin(request.position.epoch, request.nonce)
+    }
+
+    /// Checks a follower's log against this one. Returns `None` if it is a prefix of this log. Otherwise returns the
+    /// last epoch that the logs may share, and that epoch's end offset (rule R7).
+    pub(crate) fn divergence(&self, request: &FetchRequest) -> Option<(LeaderEpoch, Offset)> {
+        let epoch = self.shared_epoch(request).unwrap_or(0);
+        let end = self.epochs.end_of(epoch, self.end);
+        (epoch != request.position.epoch || end < request.position.offset).then_some((epoch, end))
+    }
+
+    /// Whether this log has deleted records that are needed to serve a follower, or to check it for divergence
+    /// (rule R6).
     ///
     /// While the log start offset is 0, the divergence check is always possible, since every log begins with epoch 0 at
     /// offset 0.
-    pub(crate) fn has_deleted_after(&self, position: Position) -> bool {
-        let is_incomparable = self.start > 0 && self.epochs.floor(position.epoch).is_none();
-        position.offset < self.start || is_incomparable
+    pub(crate) fn has_deleted_after(&self, request: &FetchRequest) -> bool {
+        let is_incomparable = self.start > 0 && self.shared_epoch(request).is_none();
+        request.position.offset < self.start || is_incomparable
     }
 
     /// Drops the suffix that diverges from the leader's log, and returns the new log position. `epoch` is the leader's
@@ -249,11 +258,21 @@ impl Log {
         self.position()
     }
 
-    /// Notes whether the log diverges from that of a leader who orders a reset to `start`. It does if the leader's
-    /// epoch `below` is missing here, or if the leader takes back deletions. Otherwise this log is only behind.
+    /// Notes whether the log diverges from that of a leader who orders a reset to `start`. It does if the leader takes
+    /// back deletions, or if the epochs below `start` differ. Otherwise this log is only behind.
     pub(crate) fn compare_before_reset(&mut self, start: Offset, below: Option<EpochStart>) {
-        let later = below.filter(|below| below.epoch > self.epochs.latest()).map(|below| below.start);
-        self.diverged_at = if start < self.start { Some(self.start) } else { later };
+        let differs_at = below.and_then(|below| self.first_difference(start, below));
+        self.diverged_at = if start < self.start { Some(self.start) } else { differs_at };
+    }
+
+    /// The offset from which this log is known to differ from one whose last epoch below `start` is `below`.
+    #[mutation(ResetUncompared => None)]
+    fn first_difference(&self, start: Offset, below: EpochStart) -> Option<Offset> {
+        let is_twin = |own: &EpochStart| own.epoch == below.epoch && self.epochs.is_twin(below.epoch, below.nonce);
+        let missing_there =
+            self.epochs.starts().find(|own| is_twin(own) || (own.epoch > below.epoch && own.start < start));
+        let missing_here = Some(below).filter(|below| self.epochs.start_of(below.epoch).is_none());
+        missing_there.into_iter().chain(missing_here).map(|marker| marker.start).min()
     }
 
     pub(crate) const fn diverged_at(&self) -> Option<Offset> {

@@ -46,7 +46,7 @@ impl Pair {
     fn replica(id: i32, epoch: i32, (log_start, log_end): (Offset, Offset), compacted: Compacted) -> Raft {
         let voters = vec![Voter { key: instance(1).key, role: VoterRole::Data }];
         let configuration = Configuration { learners: vec![instance(2).key], ..Configuration::first(voters) };
-        let epochs = vec![EpochStart { epoch: 1, start: 0 }];
+        let epochs = vec![EpochStart { epoch: 1, start: 0, nonce: 0 }];
         let found =
             Restored { epoch, configuration, log_start, log_end, flushed: log_end, epochs, ..Restored::default() };
         let mut raft = Raft::new(instance(id), found, Settings::default(), 1);

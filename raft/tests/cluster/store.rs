@@ -180,7 +180,7 @@ pub(crate) fn recover(store: &Store, log: &mut Records, witness: bool) -> Restor
         log_start: if witness { store.log_start.min(log_end) } else { log.start },
         log_end,
         flushed: if witness { log_end } else { log.start },
-        epochs: epochs.into_iter().map(|(epoch, start)| EpochStart { epoch, start }).collect(),
+        epochs: epochs.into_iter().map(|(epoch, start)| EpochStart { epoch, start, nonce: 0 }).collect(),
         high_watermark: 0,
         volatile: store.volatile,
         recovering: store.recovering || log_end < store.flushed,

@@ -83,7 +83,7 @@ impl LogWriter {
                 if end > self.log.log_start() || end != *start {
                     tracing::warn!(%partition, start, end, "the leader has deleted or compacted records that this replica needs; the log is reset and fetched again");
                 }
-                self.log.reset_to(*start, below.map(|EpochStart { epoch, start }| (epoch, start)))
+                self.log.reset_to(*start, below.map(|EpochStart { epoch, start, .. }| (epoch, start)))
             }
             _ => return Ok(Vec::new()),
         };

@@ -140,6 +140,7 @@ impl LogWriter {
                 }
                 _ => stored.extend(hard_state::record(tp, record)),
             }
+            stored.extend(hard_state::nonce(tp, record));
         }
         let hold = self.is_setting_aside() || (self.is_truncating() && self.flushing.is_running());
         let has_epochs = records.iter().any(|record| matches!(record, Record::Epoch(_)));

@@ -1,8 +1,6 @@
 //! A partition moves to other brokers, one replica after the other. No acknowledged record is lost. The old replicas
 //! are removed once they are no longer members.
 
-use std::panic::catch_unwind;
-
 use millrace_raft::RoleKind;
 use millrace_storage::{CrashKind, LogConfig};
 use millrace_types::{ErrorCode, Instant};
@@ -394,10 +392,6 @@ fn broken_rules_of_moves_are_noticed() {
     );
     assert_noticed("a_leader_that_retires_hands_over_first", &[(Mutation::LeaveWithoutHandingOver, the_leader_moves)]);
     let name = "old_acknowledgements_of_a_replica_that_returns_do_not_count";
-    for mutation in [Raft::CountBeforeJoining, Raft::PromoteBehind] {
-        let story = || a_replica_comes_back(true);
-        let noticed = millrace_raft::mutation::with_broken(Some(mutation), || catch_unwind(story));
-        assert!(noticed.is_err(), "{mutation:?} goes unnoticed");
-        println!("noticed {mutation:?}: {name}");
-    }
+    let story: fn() = || a_replica_comes_back(true);
+    super::assert_raft_noticed(name, &[(Raft::CountBeforeJoining, story), (Raft::PromoteBehind, story)]);
 }

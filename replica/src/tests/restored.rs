@@ -1,4 +1,4 @@
-//! Tests a replica whose disk is put back to a snapshot of its running self (rules R22, R23).
+//! Tests a replica whose disk is put back to a snapshot of its running self (rules R22 to R24).
 
 use std::path::Path;
 
@@ -7,7 +7,7 @@ use millrace_raft::{Configuration, ReplicaInstance, Voter, VoterRole};
 use millrace_storage::{CrashKind, Disk, LogConfig, SET_ASIDE_DIR, SetAside, SimDisk};
 use millrace_types::{Instant, START_BITS};
 
-use crate::call::Acks;
+use crate::call::{Acks, PartitionAnswer, PartitionOp};
 use crate::mutation::{Mutation, assert_noticed};
 use crate::testing::{Cluster, batch};
 use crate::{HardState, ReplicaEvent};
@@ -17,21 +17,37 @@ const LOST: [&str; 3] = ["acknowledged 0", "acknowledged 1", "acknowledged 2"];
 /// Lets the records `LOST` be acknowledged while one replica is away, and then stops all. The other follower forgets
 /// them unnoticed, and the two go on. Returns the former leader, which is still down.
 fn lose_records() -> (Cluster, usize) {
+    let (mut cluster, keeper) = split(false);
+    cluster.write("late");
+    (cluster, keeper)
+}
+
+/// Like [`lose_records`], but writes nothing afterwards. With `fails_over`, the records `LOST` are of a new epoch, and
+/// the two others then elect a leader in an epoch of the same number.
+fn split(fails_over: bool) -> (Cluster, usize) {
+    let is_led = |cluster: &Cluster| cluster.leader().is_some_and(|at| cluster.view(at).reports_latest());
     let mut cluster = Cluster::led(1, 3, LogConfig { segment_bytes: 200, retention_ms: -1, ..LogConfig::default() }, 2);
     cluster.write("early");
     let keeper = cluster.leader().expect("a leader");
     let (restored, away) = ((keeper + 1) % 3, (keeper + 2) % 3);
     let snapshot = cluster.nodes[restored].storage.disk.crash(CrashKind::Power);
     cluster.crash(away, CrashKind::Process);
+    if fails_over {
+        cluster.crash(keeper, CrashKind::Process);
+        cluster.start(keeper);
+        cluster.run_until("a leader", |cluster| is_led(cluster) && cluster.agree());
+    }
     for value in LOST {
         cluster.write(value);
     }
+    cluster.run_until("agreement", Cluster::agree);
+    let epoch = cluster.view(keeper).log.epochs().latest();
     cluster.crash(keeper, CrashKind::Process);
     cluster.nodes[restored].storage.disk = snapshot;
     cluster.crash(restored, CrashKind::Power);
     [restored, away].into_iter().for_each(|at| cluster.start(at));
-    cluster.run_until("a leader", |cluster| cluster.leader().is_some_and(|at| cluster.view(at).reports_latest()));
-    cluster.write("late");
+    cluster.run_until("a leader", |cluster| is_led(cluster) && cluster.agree());
+    assert_eq!(cluster.view(away).log.epochs().latest() == epoch, fails_over);
     (cluster, keeper)
 }
 
@@ -87,6 +103,60 @@ fn a_replica_keeps_committed_records_that_it_cannot_set_aside() {
     cluster.nodes[keeper].storage.disk.set_capacity(None);
     cluster.run_until("agreement", Cluster::agree);
     assert_eq!(set_aside(&cluster.nodes[keeper].storage.disk), LOST);
+}
+
+fn twin_epochs_are_told_apart() {
+    for late in [0, 1, LOST.len(), 5] {
+        let (mut cluster, keeper) = split(true);
+        let mut values = vec!["early".to_owned()];
+        for value in (0..late).map(|n| format!("late {n}")) {
+            cluster.write(&value);
+            values.push(value);
+        }
+        cluster.start(keeper);
+        cluster.run(1_000);
+        assert_eq!(cluster.values(keeper), values);
+        assert_eq!(set_aside(&cluster.nodes[keeper].storage.disk), LOST, "with {late} late records");
+    }
+}
+
+fn a_follower_in_a_twin_epoch_commits_nothing() {
+    let (mut cluster, keeper) = split(true);
+    let leader = cluster.leader().expect("a leader");
+    // The keeper stays in its epoch, because it has no room to set its records aside.
+    cluster.nodes[keeper].storage.disk.set_capacity(Some(0));
+    cluster.start(keeper);
+    cluster.run(100);
+    cluster.crash(3 - leader - keeper, CrashKind::Process);
+    cluster.run(100);
+    let token = cluster.produce(leader, batch(&["alone"]), Acks::All, Instant::NEVER);
+    cluster.run(1_000);
+    assert!(!matches!(cluster.answers.get(&token), Some(PartitionAnswer::Produced { .. })));
+}
+
+fn a_reset_sets_committed_records_aside() {
+    for fails_over in [false, true] {
+        let (mut cluster, keeper) = split(fails_over);
+        let last = (0..6).map(|n| cluster.write(&format!("late {n}"))).last().expect("written");
+        let leader = cluster.leader().expect("a leader");
+        let token = cluster.call(leader, PartitionOp::DeleteRecords { before: last, deadline: Instant::NEVER });
+        cluster.run_until("the deletion", |cluster| cluster.answers.contains_key(&token));
+        cluster.start(keeper);
+        cluster.run_until("agreement", Cluster::agree);
+        assert_eq!(cluster.values(keeper), ["late 5"]);
+        assert_eq!(set_aside(&cluster.nodes[keeper].storage.disk), LOST);
+    }
+}
+
+#[test]
+fn logs_that_differ_unnoticed_are_compared() {
+    use millrace_raft::mutation::Mutation as Raft;
+    let stories: [(Raft, fn()); 3] = [
+        (Raft::IgnoreEpochNonce, twin_epochs_are_told_apart),
+        (Raft::CountTwinEpoch, a_follower_in_a_twin_epoch_commits_nothing),
+        (Raft::ResetUncompared, a_reset_sets_committed_records_aside),
+    ];
+    super::assert_raft_noticed("logs_that_differ_unnoticed_are_compared", &stories);
 }
 
 #[test]

@@ -1,7 +1,7 @@
 //! Transaction markers on replicas of one partition, through elections.
 
 use millrace_protocol::{BatchBuilder, BatchLimits, Codec, ValidBatches};
-use millrace_raft::mutation::{Mutation as RaftMutation, with_broken};
+use millrace_raft::mutation::Mutation as RaftMutation;
 use millrace_storage::{CrashKind, LogConfig};
 use millrace_types::{
     ErrorCode, Instant, Marker, Offset, Producer, TransactionFlow, TransactionOutcome, VerificationToken,
@@ -186,6 +186,5 @@ fn a_leader_that_has_missed_a_deletion_applies_it_before_it_reports_the_last_sta
         cluster.start(next);
         assert_eq!(first_reported(&mut cluster, next), Some(3));
     };
-    story();
-    assert!(with_broken(Some(RaftMutation::LatestBeforeDeletions), || std::panic::catch_unwind(story)).is_err());
+    super::assert_raft_noticed("a_leader_that_has_missed_a_deletion", &[(RaftMutation::LatestBeforeDeletions, story)]);
 }

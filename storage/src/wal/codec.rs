@@ -27,6 +27,7 @@
 //! | 16 Compacted | `Compacted` | tp, cleaned i64, compared i64, purged i64, optional horizon i64 |
 //! | 128 Copied | a field of the `Compacted` before it | offset i64, epoch i32 |
 //! | 129 Beat | `Beat` | directory 16, incarnation u64, count u32 |
+//! | 130 EpochNonce | `EpochNonce` | tp, epoch i32, nonce u32 |
 
 use millrace_types::{BrokerId, DirectoryId, Offset, TopicId, TopicPartition};
 use thiserror::Error;
@@ -42,8 +43,8 @@ const HEAD: usize = 4;
 const OPTIONAL: u8 = 128;
 /// Holds [`CompactionState::copied`]. It is a record of its own, so that releases without that field can skip it.
 const COPIED: u8 = OPTIONAL;
-/// Earlier releases skip this kind.
 const BEAT: u8 = 129;
+const EPOCH_NONCE: u8 = 130;
 
 /// Names of the record kinds, as used in the file format and in errors. Kind `n` is at index `n - 1`.
 const NAMES: [&str; 16] = [
@@ -208,6 +209,10 @@ fn encode_body(record: &Record, out: &mut Writer<'_>) -> Result<u8, TooLong> {
             out.bytes(&reported.incarnation.to_le_bytes()).bytes(&reported.nonce.to_le_bytes());
             15
         }
+        Record::EpochNonce { tp, epoch, nonce } => {
+            out.tp(*tp).bytes(&epoch.to_le_bytes()).bytes(&nonce.to_le_bytes());
+            EPOCH_NONCE
+        }
         Record::Beat(beat) => out.beat(beat),
     })
 }
@@ -290,8 +295,11 @@ pub(super) fn decode_all(bytes: &[u8]) -> Result<Vec<Record>, DecodeError> {
         let mut head = || Some((reader.u8()?, reader.u8()?, u16::from_le_bytes(reader.array()?)));
         let (kind, version, len) = head().ok_or(DecodeError::Truncated)?;
         let body = reader.bytes(usize::from(len)).ok_or(DecodeError::Truncated)?;
-        let known = usize::from(kind).checked_sub(1).and_then(|at| NAMES.get(at));
-        let known = known.or_else(|| (kind == BEAT).then_some(&"Beat"));
+        let known = match kind {
+            BEAT => Some(&"Beat"),
+            EPOCH_NONCE => Some(&"EpochNonce"),
+            _ => usize::from(kind).checked_sub(1).and_then(|at| NAMES.get(at)),
+        };
         match known {
             None if (kind, version) == (COPIED, VERSION) => {
                 let mut body = Reader(body);
@@ -357,6 +365,7 @@ fn decode_body(kind: u8, body: &mut Reader<'_>) -> Option<Record> {
             let horizon = if body.flag()? { Some(body.i64()?) } else { None };
             Record::Compacted { tp, state: CompactionState { cleaned, compared, purged, horizon, copied: None } }
         }
+        EPOCH_NONCE => Record::EpochNonce { tp, epoch: body.i32()?, nonce: body.u32()? },
         _ => return None,
     })
 }

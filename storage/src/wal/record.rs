@@ -147,6 +147,15 @@ pub enum Record {
         /// The epoch's first offset.
         start: Offset,
     },
+    /// The random number that the leader of an epoch has drawn (rule R24). It follows the `Epoch` record.
+    EpochNonce {
+        /// The partition.
+        tp: TopicPartition,
+        /// The epoch.
+        epoch: LeaderEpoch,
+        /// The number.
+        nonce: u32,
+    },
     /// The log was truncated. This cancels the earlier `Epoch` records that are newer than `epoch` or start above `to`
     /// (consensus rules, 1.7).
     Truncated {
@@ -259,6 +268,7 @@ impl Record {
         match self {
             Self::Vote { tp, .. }
             | Self::Epoch { tp, .. }
+            | Self::EpochNonce { tp, .. }
             | Self::Truncated { tp, .. }
             | Self::Truncating { tp, .. }
             | Self::Configuration { tp, .. }

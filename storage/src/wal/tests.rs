@@ -60,6 +60,7 @@ fn record() -> impl Strategy<Value = Record> {
                 voted_for: vote.map(|(broker, dir)| (BrokerId(broker), directory(dir))),
             }),
             3 => Just(Record::Epoch { tp, epoch, start: offset }),
+            2 => any::<u32>().prop_map(move |nonce| Record::EpochNonce { tp, epoch, nonce }),
             2 => Just(Record::Truncated { tp, to: offset, epoch }),
             1 => voters.prop_map(move |(generation, version, voters)| Record::Configuration {
                 tp,

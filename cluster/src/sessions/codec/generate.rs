@@ -63,7 +63,11 @@ fn acknowledged(dice: &mut Dice) -> Acknowledged {
 }
 
 fn epoch_start(dice: &mut Dice) -> EpochStart {
-    EpochStart { epoch: epoch(dice), start: offset(dice) }
+    EpochStart { epoch: epoch(dice), start: offset(dice), nonce: nonce(dice) }
+}
+
+fn nonce(dice: &mut Dice) -> u32 {
+    some(dice, |dice| u32::try_from(dice.roll(1 << 31)).expect("31 bits")).unwrap_or(0)
 }
 
 fn configuration_id(dice: &mut Dice) -> ConfigurationId {
@@ -121,6 +125,7 @@ fn fetch(dice: &mut Dice) -> FetchRequest {
         compared: offset(dice),
         prefix: some(dice, |dice| millrace_raft::Prefix { clean_to: offset(dice), epoch: epoch(dice) }),
         keeps_tombstones: some(dice, flip),
+        nonce: nonce(dice),
     }
 }
 

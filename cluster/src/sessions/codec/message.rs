@@ -32,13 +32,16 @@ pub struct PeerMessage {
 }
 
 impl PeerMessage {
-    /// Clears the fields that a broker of the given protocol version cannot read. They only let the copy of a compacted
-    /// log resume, so a copy to or from such a broker begins again instead.
-    pub(crate) const fn limit_to(&mut self, protocol: u16) {
+    /// Clears the fields that a broker of the given protocol version cannot read. The copy of a compacted log to or from
+    /// such a broker begins again instead of resuming, and its epochs have no nonces.
+    pub(crate) fn limit_to(&mut self, protocol: u16) {
         match &mut self.message {
             _ if protocol >= 4 => {}
-            Message::Fetch(request) => (request.prefix, request.keeps_tombstones) = (None, None),
-            Message::FetchResponse(response) => (response.compacted.cleaned, response.keeps_tombstones) = (0, false),
+            Message::Fetch(request) => (request.prefix, request.keeps_tombstones, request.nonce) = (None, None, 0),
+            Message::FetchResponse(response) => {
+                (response.compacted.cleaned, response.keeps_tombstones) = (0, false);
+                response.body.markers_mut().iter_mut().for_each(|marker| marker.nonce = 0);
+            }
             _ => {}
         }
     }
@@ -158,7 +161,7 @@ fn put_epoch_start(out: &mut BytesMut, start: EpochStart) {
 }
 
 fn read_epoch_start(fields: &mut Fields) -> Result<EpochStart, PeerWireError> {
-    Ok(EpochStart { epoch: fields.epoch("marker")?, start: fields.offset("marker")? })
+    Ok(EpochStart { epoch: fields.epoch("marker")?, start: fields.offset("marker")?, nonce: 0 })
 }
 
 /// Writes all fields but the cleaned offset, which only a fetch response has.

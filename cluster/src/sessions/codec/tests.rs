@@ -177,7 +177,7 @@ fn response(body: FetchBody) -> Message {
 /// One message of each kind, with its name.
 fn samples() -> Vec<(&'static str, Message)> {
     let (position, acknowledged) = (Position { epoch: 4, offset: 40 }, Acknowledged { epoch: 4, offset: 38 });
-    let below = EpochStart { epoch: 3, start: 6 };
+    let below = EpochStart { epoch: 3, start: 6, nonce: 0 };
     let vote = VoteRequest { epoch: 5, pre: true, transfer: Some(key(1)), position, configuration: configuration() };
     let vote_response = VoteResponse {
         epoch: 5,
@@ -200,11 +200,13 @@ fn samples() -> Vec<(&'static str, Message)> {
         copying: None,
         compared: 0,
         prefix: None,
+        nonce: 0,
         keeps_tombstones: None,
     };
     let compacted = Compacted { cleaned: 0, compared: 60, purged: 50, removals: 2 };
     let Message::FetchResponse(reset) = response(FetchBody::Reset { start: 7, below: None }) else { unreachable!() };
-    let records = FetchBody::Records { upto: 42, markers: vec![EpochStart { epoch: 5, start: 40 }], spans: Vec::new() };
+    let records =
+        FetchBody::Records { upto: 42, markers: vec![EpochStart { epoch: 5, start: 40, nonce: 0 }], spans: Vec::new() };
     vec![
         ("vote", Message::Vote(vote)),
         ("vote_response", Message::VoteResponse(vote_response)),
@@ -280,9 +282,10 @@ fn a_broker_of_protocol_3_gets_no_field_of_protocol_4() {
         let later = match earlier.clone() {
             Message::Fetch(fetch) => {
                 let prefix = Some(millrace_raft::Prefix { clean_to: 55, epoch: 4 });
-                Message::Fetch(FetchRequest { prefix, keeps_tombstones: Some(false), ..fetch })
+                Message::Fetch(FetchRequest { prefix, keeps_tombstones: Some(false), nonce: 9, ..fetch })
             }
-            Message::FetchResponse(response) => {
+            Message::FetchResponse(mut response) => {
+                response.body.markers_mut().iter_mut().for_each(|marker| marker.nonce = 9);
                 let compacted = Compacted { cleaned: 55, ..response.compacted };
                 Message::FetchResponse(FetchResponse { compacted, keeps_tombstones: true, ..response })
             }

@@ -12,7 +12,7 @@ use crate::compacted::Compacted;
 use crate::effect::Effect;
 use crate::identity::{ReplicaInstance, ReplicaKey};
 use crate::message::{FetchBody, FetchRequest, FetchResponse, Message};
-use crate::position::{EpochStart, Position};
+use crate::position::EpochStart;
 use crate::quorum::nth_largest;
 use crate::state::{Log, State};
 
@@ -26,6 +26,7 @@ impl Leader {
     pub(crate) fn on_fetch(&mut self, from: ReplicaInstance, request: FetchRequest, state: &State) {
         self.awaited.fetched(from.key, &request, state);
         let progress = self.progress.entry(from.key).or_insert_with(|| Progress::new(from.incarnation));
+        progress.set_in_twin_epoch(state.log.has_twin_of(&request));
         if self.newcomers.counts(from.key, request.configuration) {
             progress.acknowledge(request.epoch, request.acknowledged, request.recovering);
         }
@@ -80,9 +81,9 @@ impl Leader {
         }
         let limit = self.limit_for(follower.key, state);
         let may_reset = limit >= Some(state.log.start());
-        let body = if may_reset && must_reset(&state.log, request.position) {
+        let body = if may_reset && must_reset(&state.log, request) {
             reset(&state.log, state.log.start())
-        } else if let Some((epoch, end)) = state.log.divergence(request.position) {
+        } else if let Some((epoch, end)) = state.log.divergence(request) {
             if can_truncate(request, end) {
                 FetchBody::Diverging { epoch, end }
             } else if may_reset {
@@ -204,9 +205,9 @@ impl State {
 
 /// Whether the follower has to reset its log, because the leader has deleted records that it needs. This is checked
 /// before divergence, since logs cannot be compared in the deleted range (rule R6).
-#[mutation(DivergeBeforeReset => log.has_deleted_after(position) && log.divergence(position).is_none())]
-fn must_reset(log: &Log, position: Position) -> bool {
-    log.has_deleted_after(position)
+#[mutation(DivergeBeforeReset => log.has_deleted_after(request) && log.divergence(request).is_none())]
+fn must_reset(log: &Log, request: &FetchRequest) -> bool {
+    log.has_deleted_after(request)
 }
 
 fn reset(log: &Log, start: Offset) -> FetchBody {

@@ -29,6 +29,8 @@ pub(crate) struct Progress {
     /// start marker of the leader's epoch.
     matched: Option<Offset>,
     is_recovering: bool,
+    /// Whether the replica's last fetch named a twin of one of the leader's epochs (rule R24).
+    is_in_twin_epoch: bool,
     /// Whether the replica has reported that it is unfit to lead.
     is_unfit: bool,
     /// The id of the replica's durable configuration.
@@ -48,6 +50,7 @@ impl Progress {
             incarnation,
             matched: None,
             is_recovering: false,
+            is_in_twin_epoch: false,
             is_unfit: false,
             configuration: ConfigurationId::default(),
             log_start: 0,
@@ -109,6 +112,12 @@ impl Progress {
         self.has_fetched = false;
     }
 
+    /// While this is set, acknowledgements do not count: they are for other records than the leader's.
+    #[mutation(CountTwinEpoch)]
+    pub(super) fn set_in_twin_epoch(&mut self, is_in_twin_epoch: bool) {
+        self.is_in_twin_epoch = is_in_twin_epoch;
+    }
+
     /// Records an acknowledgement. The matched offset never decreases, even if messages are reordered, since a replica
     /// cannot lose acknowledged records without restarting (rule R4).
     pub(super) fn acknowledge(&mut self, epoch: LeaderEpoch, acknowledged: Acknowledged, is_recovering: bool) {
@@ -116,7 +125,7 @@ impl Progress {
         // again. So if the replica has a matched offset, a set `is_recovering` comes from a delayed message and is
         // ignored.
         self.is_recovering = is_recovering && self.matched.is_none();
-        if acknowledged.counts_in(epoch) && counts_from(is_recovering) {
+        if acknowledged.counts_in(epoch) && counts_from(is_recovering) && !self.is_in_twin_epoch {
             self.matched = self.matched.max(Some(acknowledged.offset));
         }
         if let Some(waiting) = &mut self.waiting {

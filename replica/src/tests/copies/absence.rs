@@ -1,6 +1,6 @@
 //! Replicas that return to, or join, a partition that was compacted without them.
 
-use millrace_raft::mutation::{Mutation as RaftMutation, with_broken};
+use millrace_raft::mutation::Mutation as RaftMutation;
 use millrace_storage::CrashKind;
 
 use super::*;
@@ -146,13 +146,7 @@ fn the_rules_of_the_consensus_for_compacted_logs_hold_on_real_logs() {
         (RaftMutation::CopyAcrossLeaders, a_deleted_key_stays_deleted_under_two_leaders_in_turn),
         (RaftMutation::TruncateCompacted, a_forced_recovery_brings_the_older_value_back_everywhere),
     ];
-    for (mutation, story) in stories {
-        story();
-        assert!(
-            with_broken(Some(mutation), || std::panic::catch_unwind(story)).is_err(),
-            "{mutation:?} goes unnoticed"
-        );
-    }
+    crate::tests::assert_raft_noticed("the stories of absent followers", &stories);
 }
 
 #[test]

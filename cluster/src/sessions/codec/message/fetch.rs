@@ -1,7 +1,7 @@
 //! The wire format of fetches, fetch responses and acknowledgements.
 
 use bytes::{BufMut, BytesMut};
-use millrace_raft::{Ack, Compacted, FetchBody, FetchRequest, FetchResponse, Prefix};
+use millrace_raft::{Ack, Compacted, EpochStart, FetchBody, FetchRequest, FetchResponse, Prefix};
 
 use super::{
     Kind, put_acknowledged, put_compacted, put_configuration, put_configuration_id, put_epoch_start, put_position,
@@ -15,8 +15,9 @@ const EPOCH_START_LEN: usize = 12;
 
 pub(super) fn write_fetch(out: &mut BytesMut, request: &FetchRequest) {
     out.put_u8(Kind::FETCH);
-    let FetchRequest { recovering, unfit, copying, compared, prefix, keeps_tombstones: keeps, .. } = *request;
-    out.put_u8(flags([recovering, unfit, copying.is_some(), compared > 0, prefix.is_some(), keeps.is_some()]));
+    let FetchRequest { recovering, unfit, copying, compared, prefix, keeps_tombstones: keeps, nonce, .. } = *request;
+    let has = (copying.is_some(), compared > 0, prefix.is_some(), keeps.is_some(), nonce != 0);
+    out.put_u8(flags([recovering, unfit, has.0, has.1, has.2, has.3, has.4]));
     out.put_i32(request.epoch);
     put_position(out, request.position);
     put_acknowledged(out, request.acknowledged);
@@ -38,10 +39,13 @@ pub(super) fn write_fetch(out: &mut BytesMut, request: &FetchRequest) {
     if let Some(keeps) = keeps {
         out.put_u8(flags([keeps]));
     }
+    if nonce != 0 {
+        out.put_u32(nonce);
+    }
 }
 
 pub(super) fn read_fetch(fields: &mut Fields) -> Result<FetchRequest, PeerWireError> {
-    let flags = fields.flags(0b11_1111, "flags of a fetch")?;
+    let flags = fields.flags(0b111_1111, "flags of a fetch")?;
     Ok(FetchRequest {
         recovering: flags & 1 != 0,
         unfit: flags & 2 != 0,
@@ -55,6 +59,7 @@ pub(super) fn read_fetch(fields: &mut Fields) -> Result<FetchRequest, PeerWireEr
         compared: fields.when(flags & 8 != 0, |fields| fields.offset("compared offset"))?.unwrap_or(0),
         prefix: fields.when(flags & 16 != 0, read_prefix)?,
         keeps_tombstones: fields.when(flags & 32 != 0, |fields| Ok(fields.flags(1, "keeps tombstones")? == 1))?,
+        nonce: fields.when(flags & 64 != 0, |fields| fields.u32("nonce"))?.unwrap_or(0),
     })
 }
 
@@ -84,7 +89,9 @@ pub(super) fn write_response(out: &mut BytesMut, response: &FetchResponse, recor
     let has = (response.leader.is_some(), response.commit.is_some(), response.configuration.is_some());
     let is_compacted = Compacted { cleaned: 0, ..response.compacted } != Compacted::default();
     let is_cleaned = response.compacted.cleaned > 0;
-    out.put_u8(flags([has.0, has.1, response.unanimous, has.2, is_compacted, is_cleaned, response.keeps_tombstones]));
+    let (keeps, has_nonces) =
+        (response.keeps_tombstones, response.body.markers().iter().any(|marker| marker.nonce != 0));
+    out.put_u8(flags([has.0, has.1, response.unanimous, has.2, is_compacted, is_cleaned, keeps, has_nonces]));
     out.put_i32(response.epoch);
     if let Some(leader) = response.leader {
         put_key(out, leader);
@@ -105,10 +112,16 @@ pub(super) fn write_response(out: &mut BytesMut, response: &FetchResponse, recor
     if is_cleaned {
         out.put_i64(response.compacted.cleaned);
     }
-    write_body(out, &response.body, records)
+    write_body(out, &response.body, has_nonces, records)
 }
 
-fn write_body(out: &mut BytesMut, body: &FetchBody, records: usize) -> bool {
+fn write_body(out: &mut BytesMut, body: &FetchBody, has_nonces: bool, records: usize) -> bool {
+    let put_marker = |out: &mut BytesMut, marker: EpochStart| {
+        put_epoch_start(out, marker);
+        if has_nonces {
+            out.put_u32(marker.nonce);
+        }
+    };
     match body {
         FetchBody::NotLeader => out.put_u8(0),
         FetchBody::Records { upto, markers, .. } => {
@@ -116,7 +129,7 @@ fn write_body(out: &mut BytesMut, body: &FetchBody, records: usize) -> bool {
             out.put_i64(*upto);
             put_count(out, markers.len());
             for marker in markers {
-                put_epoch_start(out, *marker);
+                put_marker(out, *marker);
             }
             put_count(out, records);
             return true;
@@ -131,7 +144,7 @@ fn write_body(out: &mut BytesMut, body: &FetchBody, records: usize) -> bool {
             out.put_i64(*start);
             out.put_u8(flags([below.is_some()]));
             if let Some(below) = below {
-                put_epoch_start(out, *below);
+                put_marker(out, *below);
             }
         }
     }
@@ -140,7 +153,7 @@ fn write_body(out: &mut BytesMut, body: &FetchBody, records: usize) -> bool {
 
 /// Reads a fetch response. Its records are returned in `records`, as a slice of the received frame.
 pub(super) fn read_response(fields: &mut Fields, records: &mut Frame) -> Result<FetchResponse, PeerWireError> {
-    let flags = fields.flags(0b111_1111, "flags of a fetch response")?;
+    let flags = fields.flags(u8::MAX, "flags of a fetch response")?;
     Ok(FetchResponse {
         unanimous: flags & 4 != 0,
         epoch: fields.epoch("epoch")?,
@@ -157,17 +170,21 @@ pub(super) fn read_response(fields: &mut Fields, records: &mut Frame) -> Result<
             Compacted { cleaned: cleaned.unwrap_or(0), ..compacted }
         },
         keeps_tombstones: flags & 64 != 0,
-        body: read_body(fields, records)?,
+        body: read_body(fields, flags & 128 != 0, records)?,
     })
 }
 
-fn read_body(fields: &mut Fields, records: &mut Frame) -> Result<FetchBody, PeerWireError> {
+fn read_body(fields: &mut Fields, has_nonces: bool, records: &mut Frame) -> Result<FetchBody, PeerWireError> {
+    let read_marker = |fields: &mut Fields| {
+        let marker = read_epoch_start(fields)?;
+        Ok(EpochStart { nonce: fields.when(has_nonces, |fields| fields.u32("nonce"))?.unwrap_or(0), ..marker })
+    };
     Ok(match fields.u8("body")? {
         0 => FetchBody::NotLeader,
         1 => {
             let upto = fields.offset("end of the records")?;
             let count = fields.count(EPOCH_START_LEN, "markers")?;
-            let markers = (0..count).map(|_| read_epoch_start(fields)).collect::<Result<_, _>>()?;
+            let markers = (0..count).map(|_| read_marker(fields)).collect::<Result<_, _>>()?;
             let length = fields.count(1, "records")?;
             *records = Frame::from(fields.take(length, "records")?);
             FetchBody::Records { upto, markers, spans: Vec::new() }
@@ -176,7 +193,7 @@ fn read_body(fields: &mut Fields, records: &mut Frame) -> Result<FetchBody, Peer
         3 => {
             let start = fields.offset("start")?;
             let flags = fields.flags(1, "flags of a reset")?;
-            FetchBody::Reset { start, below: fields.when(flags == 1, read_epoch_start)? }
+            FetchBody::Reset { start, below: fields.when(flags == 1, read_marker)? }
         }
         kind => return Err(PeerWireError::Kind { what: "an answer", kind }),
     })

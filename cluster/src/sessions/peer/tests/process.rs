@@ -198,6 +198,7 @@ pub(crate) fn message(slot: usize, from: usize, serial: i64, records: Frame) -> 
             copying: None,
             compared: 0,
             prefix: None,
+            nonce: 0,
             keeps_tombstones: None,
         })
     } else {
