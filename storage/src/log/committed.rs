@@ -64,9 +64,11 @@ impl Log {
     pub(super) fn restore_committed(&mut self) {
         let bytes = read_whole(&self.home.disk, &self.home.dir.join(COMMITTED)).unwrap_or_default();
         let Some((upto, epoch)) = decode(&bytes) else { return };
-        let upto = upto.min(self.log_end());
-        if self.published.epochs.read().epoch_at(upto.saturating_sub(1)) == Some(epoch) {
-            self.committed.upto = upto;
+        let kept = upto.min(self.log_end());
+        let Some(found) = self.published.epochs.read().epoch_at(kept.saturating_sub(1)) else { return };
+        // A log that differs in several epochs is truncated in steps, and each step must know the committed offset.
+        if found == epoch || (kept < upto && found < epoch) {
+            self.committed.upto = kept;
         }
     }
 }

@@ -29,6 +29,18 @@ fn the_committed_offset_survives_the_process_while_the_log_has_its_records() {
 }
 
 #[test]
+fn the_committed_offset_survives_a_truncation_into_an_earlier_epoch() {
+    let disk = sim();
+    let mut log = written(&disk);
+    let end = log.log_end();
+    log.append(valid(10, WALL), 2, now(0)).expect("appends");
+    log.note_committed(log.log_end());
+    let truncation = log.truncate_to(end).expect("planned");
+    log.apply_truncation(truncation).expect("truncated");
+    assert_eq!(open_log(&disk.crash(CrashKind::Process), config()).known_committed(), end);
+}
+
+#[test]
 fn records_that_are_set_aside_survive_a_power_loss() {
     let disk = sim();
     let log = written(&disk);
