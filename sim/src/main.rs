@@ -204,6 +204,9 @@ fn run(arguments: &Arguments) -> Result<ExitCode, String> {
     let totals = sweep.run(|report| {
         if is_one {
             println!("{report:?}");
+        } else if report.counts.reached.forgotten > 0 {
+            // This exception is so rare that each case deserves a look.
+            println!("seed {} has a forgotten producer", report.seed);
         }
     })?;
     print(&totals, begin);
