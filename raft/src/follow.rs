@@ -103,6 +103,7 @@ impl Raft {
             return;
         }
         follower.apply_response(&response, &mut self.state.log, out);
+        self.state.members.set_log_checked(true);
         if let Some(configuration) = response.configuration {
             self.adopt(configuration, out);
         }

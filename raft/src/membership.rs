@@ -33,6 +33,14 @@ impl Raft {
         }
     }
 
+    /// Like [`Raft::adopt`], for a configuration from an election, in which nobody compares the logs.
+    pub(crate) fn adopt_from_voter(&mut self, configuration: Configuration, out: &mut Vec<Effect>) {
+        if configuration.id > self.state.configuration().id {
+            self.state.members.set_log_checked(false);
+        }
+        self.adopt(configuration, out);
+    }
+
     /// Writes `configuration` to the write-ahead log. It takes effect only once the write is durable (rule R3).
     #[mutation(ConfigureBeforeWrite => {
         self.state.writes.write(vec![Record::Configuration(configuration.clone())], out);

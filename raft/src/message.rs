@@ -309,8 +309,8 @@ impl FetchResponse {
         Self { body, compacted: Compacted::default(), ..self.without_log() }
     }
 
-    /// Clears the leader's offsets from a response to a non-member. That replica's log was not checked for divergence,
-    /// so it must not apply these offsets (rule R15).
+    /// Clears the leader's offsets from a response to a non-member. It may be a removed witness, whose position nobody
+    /// has checked, so it must not apply these offsets (rule R15).
     #[mutation(SendCommitToOutsiders => self)]
     fn without_log(self) -> Self {
         Self { high_watermark: 0, log_start: 0, commit: None, unanimous: false, ..self }

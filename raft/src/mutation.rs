@@ -171,6 +171,8 @@ pub enum Mutation {
     LatestBeforeDeletions,
     /// R23: a follower resets its log without checking whether it differs from the leader's.
     ResetUncompared,
+    /// R23: a removed replica retires before a leader has checked its log.
+    RetireUnchecked,
     /// R24: two epochs of one number count as the same, whatever their nonces.
     IgnoreEpochNonce,
     /// R24: a leader counts the acknowledgements of a follower that is in a twin of its epoch.
@@ -284,6 +286,7 @@ impl Mutation {
         Self::FollowOtherDeletions,
         Self::LatestBeforeDeletions,
         Self::ResetUncompared,
+        Self::RetireUnchecked,
         Self::IgnoreEpochNonce,
         Self::CountTwinEpoch,
         Self::KeepLogAfterAbsence,

@@ -150,6 +150,12 @@ impl Raft {
         !is_named && !self.state.members.is_changing()
     }
 
+    /// Whether this replica is removed, but must keep its log until a leader has checked it for divergence (rule R23).
+    #[must_use]
+    pub fn awaits_log_check(&self) -> bool {
+        self.state.awaits_log_check()
+    }
+
     /// Whether the replica `key` is reachable. The local replica always is.
     #[must_use]
     pub fn is_reachable(&self, key: ReplicaKey) -> bool {

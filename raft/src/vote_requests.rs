@@ -46,7 +46,7 @@ impl Raft {
         out: &mut Vec<Effect>,
     ) {
         if let Some(configuration) = response.configuration {
-            self.adopt(configuration, out);
+            self.adopt_from_voter(configuration, out);
         }
         let is_prospective = matches!(self.role, Role::Prospective(_));
         let Some(votes) = self.role.votes_mut() else { return };

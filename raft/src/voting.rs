@@ -28,7 +28,7 @@ impl Raft {
             self.enter_candidates_epoch(now, from.key, request.epoch, vote.is_ok(), out);
         }
         self.answer_vote(from.key, request, vote, out);
-        self.adopt(request.configuration.clone(), out);
+        self.adopt_from_voter(request.configuration.clone(), out);
         if request.pre && (vote == Err(Denial::Position) || self.state.is_first_to_lead()) {
             self.campaign_instead(now, from.key, out);
         }

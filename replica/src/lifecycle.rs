@@ -104,8 +104,9 @@ impl Lifecycle {
     }
 }
 
-/// Whether the replica may be removed: the newest configuration excludes it, so its acknowledgements no longer count.
+/// Whether the replica may be removed: the newest configuration excludes it, so its acknowledgements no longer count,
+/// and it has no committed records that the leader lacks.
 #[mutation(RetireInside => true)]
 fn may_go(raft: &Raft) -> bool {
-    raft.is_outside()
+    raft.is_outside() && !raft.awaits_log_check()
 }

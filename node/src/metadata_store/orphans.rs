@@ -82,10 +82,12 @@ impl Orphans {
         if is_here == Some(Part::Witness) && has_directory {
             self.former.push(partition);
         }
+        // A leader must check such a log before it is removed (rule R23). Retirement erases the epochs.
+        let has_log = is_here == Some(Part::Replica) && has_directory && !hard_state.epochs.is_empty();
         match is_here {
             None => {}
             Some(is_here) if Some(is_here) == named => {}
-            Some(_) if hard_state.is_outside(me) => self.retired.push((partition, hard_state.retired())),
+            Some(_) if hard_state.is_outside(me) && !has_log => self.retired.push((partition, hard_state.retired())),
             Some(is_here) => self.left.push((partition, is_here)),
         }
     }

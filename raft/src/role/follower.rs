@@ -132,9 +132,10 @@ fn recovery_target(response: &FetchResponse) -> Option<Offset> {
 /// Builds the next fetch request.
 ///
 /// A replica that is being converted to or from a witness (a voter without records) omits its configuration id. If it
-/// reported the id, the leader would assume that the conversion is already done.
+/// reported the id, the leader would assume that the conversion is already done. A removed replica whose log is
+/// unchecked omits the id too, because the leader would not answer it otherwise.
 pub(crate) fn fetch_request(state: &State) -> FetchRequest {
-    let is_known = !state.is_being_replaced();
+    let is_known = !state.is_being_replaced() && !state.awaits_log_check();
     let (end, compared) = (state.log.end(), state.copying.own().compared);
     FetchRequest {
         configuration: if is_known { state.configuration().id } else { ConfigurationId::default() },

@@ -57,6 +57,16 @@ impl State {
         self.log.is_changing() || self.members.is_changing()
     }
 
+    /// Whether this replica has been removed, but may have committed records that the leader lacks (rule R23).
+    #[mutation(RetireUnchecked => false)]
+    pub(crate) fn awaits_log_check(&self) -> bool {
+        let has_records = self.log.end() > self.log.start() || self.log.is_changing();
+        !self.members.is_log_checked()
+            && has_records
+            && !self.is_witness
+            && !self.configuration().is_member(self.me.key)
+    }
+
     /// The position up to which the log is as durable as the topic requires.
     pub(crate) fn acknowledged(&self) -> Acknowledged {
         self.log.acknowledged(self.settings.flush)

@@ -11,11 +11,13 @@ pub(crate) struct Members {
     current: Configuration,
     /// The newest configuration that is not durable yet.
     pending: Option<ConfigurationId>,
+    /// Whether a leader has checked this replica's log since the start, and since a voter last brought a configuration.
+    is_log_checked: bool,
 }
 
 impl Members {
     pub(crate) const fn new(current: Configuration) -> Self {
-        Self { current, pending: None }
+        Self { current, pending: None, is_log_checked: false }
     }
 
     pub(crate) const fn current(&self) -> &Configuration {
@@ -25,6 +27,14 @@ impl Members {
     /// Whether a newer configuration is still being persisted.
     pub(crate) const fn is_changing(&self) -> bool {
         self.pending.is_some()
+    }
+
+    pub(crate) const fn is_log_checked(&self) -> bool {
+        self.is_log_checked
+    }
+
+    pub(crate) const fn set_log_checked(&mut self, is_checked: bool) {
+        self.is_log_checked = is_checked;
     }
 
     /// Marks configuration `id` as pending. Returns `false` and does nothing unless `id` is newer than both the current
@@ -42,7 +52,7 @@ impl Members {
     pub(crate) fn take_over(&mut self, epoch: LeaderEpoch) -> Configuration {
         let mut next = self.current.clone();
         next.id.epoch = epoch;
-        self.pending = Some(next.id);
+        (self.pending, self.is_log_checked) = (Some(next.id), true);
         next
     }
 

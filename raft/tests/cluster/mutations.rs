@@ -104,6 +104,7 @@ const TABLE: &[(Mutation, Finder)] = &[
     (M::FollowOtherDeletions, Script("force_trimmed")),
     (M::LatestBeforeDeletions, Story),
     (M::ResetUncompared, Story),
+    (M::RetireUnchecked, Story),
     (M::IgnoreEpochNonce, Story),
     (M::CountTwinEpoch, Story),
     (M::KeepLogAfterAbsence, Story),

@@ -148,13 +148,29 @@ fn a_reset_sets_committed_records_aside() {
     }
 }
 
+fn a_replica_that_was_moved_away_sets_committed_records_aside() {
+    for fails_over in [false, true] {
+        let (mut cluster, keeper) = split(fails_over);
+        cluster.write("late");
+        cluster.move_to(&[(keeper + 1) % 3, (keeper + 2) % 3], 1);
+        cluster.run_until("the target", |cluster| cluster.reached.last() == Some(&1));
+        cluster.start(keeper);
+        // It learns of its removal from the voters, before the metadata name a leader.
+        cluster.run(5_000);
+        cluster.finish_move();
+        cluster.run_until("it is removed", |cluster| cluster.nodes[keeper].retired);
+        assert_eq!(set_aside(&cluster.nodes[keeper].storage.disk), LOST);
+    }
+}
+
 #[test]
 fn logs_that_differ_unnoticed_are_compared() {
     use millrace_raft::mutation::Mutation as Raft;
-    let stories: [(Raft, fn()); 3] = [
+    let stories: [(Raft, fn()); 4] = [
         (Raft::IgnoreEpochNonce, twin_epochs_are_told_apart),
         (Raft::CountTwinEpoch, a_follower_in_a_twin_epoch_commits_nothing),
         (Raft::ResetUncompared, a_reset_sets_committed_records_aside),
+        (Raft::RetireUnchecked, a_replica_that_was_moved_away_sets_committed_records_aside),
     ];
     super::assert_raft_noticed("logs_that_differ_unnoticed_are_compared", &stories);
 }

@@ -73,11 +73,7 @@ impl Leader {
     /// The answer to a fetch; `None` while the leader has no update for the follower.
     fn answer(&self, follower: ReplicaInstance, request: &FetchRequest, state: &State) -> Option<FetchResponse> {
         if !state.configuration().is_member(follower.key) {
-            // A non-member gets only the newer configuration, and no offsets. The non-member may be a removed witness
-            // (a voter without records), which would store the offsets. If it were added again, it could then be ahead
-            // of the data replicas and refuse to vote for them.
-            let response = || self.response(follower, request, FetchBody::NotLeader, state).with_members_alone();
-            return state.has_newer_members(request).then(response);
+            return state.has_newer_members(request).then(|| self.answer_outsider(follower, request, state));
         }
         let limit = self.limit_for(follower.key, state);
         let may_reset = limit >= Some(state.log.start());
@@ -99,6 +95,23 @@ impl Leader {
             self.records(follower, request, limit, state)?
         };
         Some(self.response(follower, request, body, state))
+    }
+
+    /// Sends a non-member the newer configuration, and no offsets. It may be a removed witness (a voter without
+    /// records), which would store the offsets. If it were added again, it could then be ahead of the data replicas and
+    /// refuse to vote for them.
+    ///
+    /// A data replica first drops the records that may differ, so that it sets committed ones aside before its log is
+    /// removed (rule R23). A removed witness ignores such a body.
+    fn answer_outsider(&self, follower: ReplicaInstance, request: &FetchRequest, state: &State) -> FetchResponse {
+        let response = self.response(follower, request, FetchBody::NotLeader, state).with_members_alone();
+        let is_deleted = state.log.has_deleted_after(request);
+        let body = match state.log.divergence(request) {
+            None if !is_deleted => return response,
+            Some((epoch, end)) if !is_deleted && can_truncate(request, end) => FetchBody::Diverging { epoch, end },
+            _ => reset(&state.log, state.log.start()),
+        };
+        FetchResponse { body, ..response }
     }
 
     /// Builds the response body for the records up to `limit`, including the epochs that begin in that range. Returns

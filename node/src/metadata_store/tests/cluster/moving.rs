@@ -189,6 +189,19 @@ fn a_witness_that_has_not_stored_its_configuration_is_no_orphan() {
 }
 
 #[test]
+fn the_log_of_a_removed_replica_is_kept_at_the_start_until_it_has_retired() {
+    let (cluster, partition) = scene(&[1, 2], None);
+    let image = cluster.nodes[&3].store.image();
+    let voters = target(image.topic("t").expect("there"), 0, image).voters;
+    let me = millrace_raft::ReplicaKey { broker: BrokerId(3), ..voters[0].key };
+    let configuration = Some(millrace_raft::Configuration::first(voters));
+    let removed = HardState { epoch: 1, epochs: vec![(1, 0)], configuration, ..HardState::default() };
+    let find = |state| Orphans::find(image, &[(partition, state)].into(), &[partition].into(), me);
+    assert_eq!(find(removed.retired()).retired().len(), 1);
+    assert_eq!(find(removed).left_behind(), [(partition, Part::Replica)]);
+}
+
+#[test]
 fn a_replica_found_at_the_start_runs_until_it_can_retire() {
     let (mut cluster, partition) = scene(&[1, 2], None);
     move_to(&mut cluster, Some(&[2, 3]));
