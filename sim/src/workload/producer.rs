@@ -84,10 +84,14 @@ impl Producer {
 
     fn take(&mut self, cx: &mut Context<'_>, event: ProducerEvent) {
         let ProducerEvent::Batch(batch, result) = event else { return };
+        let was_split = !self.core.parts(batch).is_empty();
         for (position, part, value) in self.batches.remove(&batch).unwrap_or_default() {
             match &result {
                 // With `acks=1`, the next leader may lack an acknowledged record.
                 Ok(_) if !self.acks_must_survive => self.settled(part.partition),
+                // A split batch is reported with its last part. A topic that acknowledges from the page cache may have
+                // lost an earlier part since its acknowledgement.
+                Ok(_) if was_split && cx.history.parts.get(&part).is_some_and(|known| known.may_have_lost) => {}
                 Ok(written) if written.base_offset >= 0 => {
                     cx.history.acked(&part, value, written.base_offset + i64::from(position));
                     self.settled(part.partition);
