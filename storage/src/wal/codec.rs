@@ -29,7 +29,7 @@
 //! | 129 Beat | `Beat` | directory 16, incarnation u64, count u32 |
 //! | 130 EpochNonce | `EpochNonce` | tp, epoch i32, nonce u32 |
 
-use millrace_types::{BrokerId, DirectoryId, Offset, TopicId, TopicPartition};
+use millrace_types::{BrokerId, DirectoryId, LeaderEpoch, Offset, TopicId, TopicPartition};
 use thiserror::Error;
 use uuid::Uuid;
 
@@ -110,6 +110,11 @@ impl Writer<'_> {
     fn offset(&mut self, kind: u8, tp: TopicPartition, offset: Offset) -> u8 {
         self.tp(tp).bytes(&offset.to_le_bytes());
         kind
+    }
+
+    fn epoch_nonce(&mut self, tp: TopicPartition, epoch: LeaderEpoch, nonce: u32) -> u8 {
+        self.tp(tp).bytes(&epoch.to_le_bytes()).bytes(&nonce.to_le_bytes());
+        EPOCH_NONCE
     }
 
     fn beat(&mut self, beat: &Beat) -> u8 {
@@ -209,10 +214,7 @@ fn encode_body(record: &Record, out: &mut Writer<'_>) -> Result<u8, TooLong> {
             out.bytes(&reported.incarnation.to_le_bytes()).bytes(&reported.nonce.to_le_bytes());
             15
         }
-        Record::EpochNonce { tp, epoch, nonce } => {
-            out.tp(*tp).bytes(&epoch.to_le_bytes()).bytes(&nonce.to_le_bytes());
-            EPOCH_NONCE
-        }
+        Record::EpochNonce { tp, epoch, nonce } => out.epoch_nonce(*tp, *epoch, *nonce),
         Record::Beat(beat) => out.beat(beat),
     })
 }
