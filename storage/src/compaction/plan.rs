@@ -82,7 +82,7 @@ pub(crate) struct Plan {
     pub(crate) markers_from: Offset,
     /// The offsets of `segments` that are not compacted yet.
     pub(super) dirty: Range<Offset>,
-    /// The end of the records that every consumer may read.
+    /// The end of the records that every consumer may read, even after a power loss.
     stable: Offset,
     /// Tombstones and markers at or above this offset stay, because another replica has yet to fetch them.
     pub(crate) removal_limit: Offset,
@@ -104,12 +104,12 @@ impl Plan {
         now: Timestamp,
     ) -> Option<Self> {
         let config = log_config.compaction?;
-        let (start, stable) = (view.log_start(), stable_end(&view));
+        let (start, stable) = (view.log_start(), stable_end(&view).min(flushed));
         let is_old = |segment: &Segment| {
             config.min_lag_ms == 0 || segment.content().read().max_timestamp() <= now.saturating_sub(config.min_lag_ms)
         };
         let is_taken = |segment: &Arc<Segment>| {
-            let is_final = segment.is_sealed() && segment.used() > 0 && segment.next() <= stable.min(flushed);
+            let is_final = segment.is_sealed() && segment.used() > 0 && segment.next() <= stable;
             is_final && (segment.next() <= cleaned || is_old(segment))
         };
         let in_log = view.segments().into_iter().filter(|segment| segment.next() > start);

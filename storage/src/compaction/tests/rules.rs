@@ -90,6 +90,8 @@ fn the_last_record_of_the_log_stays_until_another_one_follows() {
     assert_eq!((rig.shape().as_str(), rig.is_due()), ("-|a", false));
     rig.append(By::Anonymous, "b=1");
     rig.log.view().set_high_watermark(4);
+    assert!(!rig.is_due(), "a power loss can still take the new record");
+    rig.flush();
     assert!(rig.is_due());
     rig.pass();
     assert_eq!(rig.shape(), "-|b=1");
