@@ -138,8 +138,11 @@ impl Tap {
             return violation("session", format!("the response to {header:?} is out of order"));
         }
         let asking = self.asking(&step.images[since..]);
-        // The response to an incremental fetch repeats names that earlier requests of its fetch session had.
-        if ![ADMIN.user, WORKER.user].contains(&asking.user) && key != ApiKey::Fetch {
+        // The response to an incremental fetch repeats names that earlier requests of its fetch session had. The
+        // random text of a SCRAM message can spell a name.
+        if ![ADMIN.user, WORKER.user].contains(&asking.user)
+            && ![ApiKey::Fetch, ApiKey::SaslAuthenticate].contains(&key)
+        {
             asking.check_names(&body, &bytes)?;
         }
         if !DECODED.contains(&key) {
