@@ -169,6 +169,8 @@ pub enum Mutation {
     FollowOtherDeletions,
     /// R21: a new leader reports its latest offset before it and a majority have applied the earlier deletions.
     LatestBeforeDeletions,
+    /// R22: a restored replica recovers from a leader that no other voter has confirmed.
+    RecoverFromDeposedLeader,
     /// R23: a follower resets its log without checking whether it differs from the leader's.
     ResetUncompared,
     /// R23: a removed replica retires before a leader has checked its log.
@@ -285,6 +287,7 @@ impl Mutation {
         Self::LeadUndeleted,
         Self::FollowOtherDeletions,
         Self::LatestBeforeDeletions,
+        Self::RecoverFromDeposedLeader,
         Self::ResetUncompared,
         Self::RetireUnchecked,
         Self::IgnoreEpochNonce,

@@ -103,6 +103,7 @@ const TABLE: &[(Mutation, Finder)] = &[
     (M::LeadUndeleted, Script("kip_107_deletions")),
     (M::FollowOtherDeletions, Script("force_trimmed")),
     (M::LatestBeforeDeletions, Story),
+    (M::RecoverFromDeposedLeader, Script("restored_deposed_leader")),
     (M::ResetUncompared, Story),
     (M::RetireUnchecked, Story),
     (M::IgnoreEpochNonce, Story),

@@ -116,6 +116,10 @@ impl Stage {
                 self.saved.insert(broker(words[0]), saved);
             }
             "restore" => self.restore(broker(words[0])),
+            "declare" => {
+                let host = &mut world.hosts[broker(words[0])];
+                (host.store.recovering, host.incarnation) = (true, 1 << millrace_types::START_BITS);
+            }
             "shed" => self.shed(broker(words[0])),
             "block" => world.blocked.extend(words.iter().flat_map(|word| links(word))),
             "isolate" => {

@@ -25,12 +25,13 @@ impl Leader {
     /// Records the follower's progress, and holds the fetch until the leader has something new to send.
     pub(crate) fn on_fetch(&mut self, from: ReplicaInstance, request: FetchRequest, state: &State) {
         self.awaited.fetched(from.key, &request, state);
-        let progress = self.progress.entry(from.key).or_insert_with(|| Progress::new(from.incarnation));
+        let number = self.confirmation.fetched(from, &request, !self.progress.contains_key(&from.key));
+        let progress = self.progress.entry(from.key).or_insert_with(|| Progress::new(from.incarnation, number));
         progress.set_in_twin_epoch(state.log.has_twin_of(&request));
         if self.newcomers.counts(from.key, request.configuration) {
             progress.acknowledge(request.epoch, request.acknowledged, request.recovering);
         }
-        progress.fetched(request);
+        progress.fetched(request, number);
     }
 
     /// Drops what `replica` acknowledged before it restarted, and removes it from the in-sync set (rule R12).
@@ -161,7 +162,7 @@ impl Leader {
         let log_start = state.log.start().min(high_watermark);
         let held = request.acknowledged;
         let ends_recovery = request.recovering
-            && (self.commit.is_some_and(|commit| held.offset >= commit)
+            && (self.commit_for(follower.key, request, state).is_some_and(|commit| held.offset >= commit)
                 || (self.was_elected_by(follower) && held.epoch == state.epoch()));
         high_watermark > request.high_watermark
             || log_start > request.log_start
@@ -177,7 +178,7 @@ impl Leader {
         body: FetchBody,
         state: &State,
     ) -> FetchResponse {
-        let (commit, unanimous) = (self.commit, self.was_elected_by(follower));
+        let (commit, unanimous) = (self.commit_for(follower.key, request, state), self.was_elected_by(follower));
         FetchResponse { commit, unanimous, ..state.response(Some(state.key()), follower, request, body) }
     }
 }

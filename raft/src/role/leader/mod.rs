@@ -3,6 +3,7 @@
 mod announce;
 mod awaited;
 mod compaction;
+mod confirmation;
 mod deletions;
 mod fetches;
 mod in_sync;
@@ -24,6 +25,7 @@ use crate::effect::Effect;
 use crate::identity::{ReplicaInstance, ReplicaKey};
 use crate::state::State;
 use awaited::Awaited;
+use confirmation::Confirmation;
 use in_sync::InSync;
 pub use members::ChangeBlocked;
 use newcomers::Newcomers;
@@ -37,14 +39,14 @@ pub(crate) struct Leader {
     start: Offset,
     /// When this replica became the leader.
     since: Instant,
-    /// The commit offset: the greatest offset that a majority has acknowledged in this epoch. `None` until a majority
-    /// has acknowledged the start of the epoch.
+    /// The greatest offset that a majority has acknowledged in this epoch; `None` until it holds the epoch's start.
     commit: Option<Offset>,
     /// The replicas that have fetched in this epoch.
     progress: BTreeMap<ReplicaKey, Progress>,
     newcomers: Newcomers,
     in_sync: InSync,
     awaited: Awaited,
+    confirmation: Confirmation,
     /// Whether this leader and a majority have applied the deletions of earlier epochs.
     has_settled_deletions: bool,
     /// The greatest offset that was sent to the witness (a voter without records) in this epoch.
@@ -81,6 +83,7 @@ impl Leader {
             newcomers: Newcomers::of_new_leader(members),
             in_sync: InSync::of_new_leader(now, state),
             awaited: Awaited::of_new_leader(state),
+            confirmation: Confirmation::default(),
             has_settled_deletions: false,
             sent_to_witness: None,
             electors,
@@ -134,6 +137,7 @@ impl Leader {
         self.awaited.settle(now, state);
         self.serve(state, out);
         self.announce(now, state, out);
+        self.ask_for_confirmation(state, out);
         self.settle_transfer(now, state, out)
     }
 

@@ -41,11 +41,13 @@ pub(crate) struct Progress {
     has_fetched: bool,
     /// The replica's pending fetch, which the leader holds until it has something new to send.
     waiting: Option<FetchRequest>,
+    /// The numbers of its first and its latest fetch, among all that the leader has got.
+    fetches: (u64, u64),
     lag: Option<Lag>,
 }
 
 impl Progress {
-    pub(super) fn new(incarnation: Incarnation) -> Self {
+    pub(super) fn new(incarnation: Incarnation, first_fetch: u64) -> Self {
         Self {
             incarnation,
             matched: None,
@@ -56,6 +58,7 @@ impl Progress {
             log_start: 0,
             has_fetched: false,
             waiting: None,
+            fetches: (first_fetch, first_fetch),
             lag: None,
         }
     }
@@ -95,12 +98,17 @@ impl Progress {
 
     /// Stores `request` as the pending fetch, and records the follower's state from it. The acknowledged position is
     /// handled separately, by `acknowledge`.
-    pub(super) fn fetched(&mut self, request: FetchRequest) {
+    pub(super) fn fetched(&mut self, request: FetchRequest, number: u64) {
+        self.fetches.1 = number;
         self.configuration = request.configuration;
         self.log_start = request.log_start;
         self.is_unfit = request.unfit;
         self.waiting = Some(request);
         self.has_fetched = true;
+    }
+
+    pub(super) const fn has_fetched_after_first_of(&self, other: &Self) -> bool {
+        self.fetches.1 > other.fetches.0
     }
 
     /// Whether the replica has fetched since the last call of `expect_fetch`.

@@ -15,6 +15,8 @@ impl Leader {
     #[mutation(NoCheckQuorum => Instant::NEVER)]
     pub(super) fn quorum_deadline(&self, state: &State) -> Instant {
         let last_contact = |key| match state.sessions.silent_since(key) {
+            // Without a leader, an operator or an unclean recovery can give up the voters that do not confirm.
+            _ if self.still_recovers(key) && !self.is_confirmed_for(key, state) => self.since,
             _ if state.is_reachable(key) => Instant::NEVER,
             since => since.map_or(self.since, |since| since.max(self.since)),
         };
