@@ -209,6 +209,7 @@ impl World {
             Notice::Removed { partition, retired } => self.removed(at, *partition, *retired),
             Notice::FlushFailed { partition } => {
                 self.brokers[at].unflushable.insert(*partition);
+                self.brokers[at].disk_fault |= self.phase == Phase::Healing;
             }
             // In a cluster, an `acks=1` record can be acknowledged before the high watermark passes it.
             Notice::Acknowledged { .. } if self.options.copies() > 1 => {}

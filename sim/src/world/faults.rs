@@ -241,6 +241,18 @@ impl World {
         }
     }
 
+    /// Restarts a broker that meets a write-back error from before the calm, as its operator would. The kernel keeps
+    /// such an error until a process flushes the file.
+    pub(super) fn restart_after_late_errors(&mut self) {
+        for at in 0..self.brokers.len() {
+            let machine = &self.brokers[at];
+            if self.phase == Phase::Healing && machine.disk_fault && machine.earlier_disk_fault && machine.number() > 0
+            {
+                self.crash(at, false);
+            }
+        }
+    }
+
     fn calm_machine(&mut self, at: usize) {
         let machine = &mut self.brokers[at];
         machine.disk.set_capacity(None);

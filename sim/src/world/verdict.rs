@@ -38,6 +38,7 @@ impl World {
             Phase::Comparison if is_over => self.verdict(),
             _ => {}
         }
+        self.restart_after_late_errors();
         self.check_leaders();
         self.check_transactions();
         self.read_disk_space();
