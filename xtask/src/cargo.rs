@@ -7,6 +7,12 @@ use std::process::{Command, Output};
 fn command(root: &Path, arguments: &[&str]) -> Command {
     let mut command = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
     command.current_dir(root).args(arguments);
+    // `cargo xtask` describes this crate in the environment. The build script of ring watches these variables, so every
+    // change between this cargo and one from a shell would compile ring and its users again.
+    let describes_crate = |name: &str| name.starts_with("CARGO_PKG_") || name.starts_with("CARGO_MANIFEST_");
+    for (name, _) in std::env::vars_os().filter(|(name, _)| describes_crate(&name.to_string_lossy())) {
+        command.env_remove(name);
+    }
     command
 }
 
