@@ -62,7 +62,8 @@ impl Programs {
                 folder: Path::new(artifact["manifest_path"].as_str()?).parent()?.to_owned(),
                 name: artifact["target"]["name"].as_str()?.to_owned(),
                 path: artifact["executable"].as_str()?.into(),
-                is_test: artifact["profile"]["test"] == true,
+                // The unit tests of a macro need the compiler's libraries, so only cargo can start them.
+                is_test: artifact["profile"]["test"] == true && artifact["target"]["kind"][0] != "proc-macro",
             })
         };
         Ok(Self(artifacts.filter_map(program).collect()))
