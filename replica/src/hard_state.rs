@@ -1,5 +1,7 @@
 //! The hard state of a replica (its durable state outside the log), and the conversion of Raft records to WAL records.
 
+use std::collections::BTreeMap;
+
 use millrace_mutation::mutation;
 use millrace_raft::{self as raft, EpochStart, ReplicaInstance, ReplicaKey, Restored};
 use millrace_storage::wal;
@@ -31,7 +33,7 @@ pub struct HardState {
     /// The leader epochs of its log, and where they begin.
     pub epochs: Vec<(LeaderEpoch, Offset)>,
     /// The nonces of the epochs, where known.
-    pub nonces: Vec<(LeaderEpoch, u32)>,
+    pub nonces: BTreeMap<LeaderEpoch, u32>,
     /// The log start offset that was written last.
     pub log_start: Offset,
     /// For a witness (a voter without a log): the log end offset that it has acknowledged. In an election, the witness
@@ -122,8 +124,7 @@ impl HardState {
 
     /// Completes an epoch and its start offset with the stored nonce.
     pub(crate) fn marker(&self, (epoch, start): (LeaderEpoch, Offset)) -> EpochStart {
-        let nonce = self.nonces.iter().rfind(|known| known.0 == epoch).map_or(0, |known| known.1);
-        EpochStart { epoch, start, nonce }
+        EpochStart { epoch, start, nonce: self.nonces.get(&epoch).copied().unwrap_or(0) }
     }
 
     /// Builds the initial Raft state from this hard state and the result of log recovery. `first` is the configuration

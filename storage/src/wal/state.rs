@@ -23,7 +23,7 @@ pub struct HardState {
     /// Leader epochs and their first offsets. Invariant: epochs strictly increase, and offsets never decrease.
     pub epochs: Vec<(LeaderEpoch, Offset)>,
     /// The nonces of the epochs. Those that an earlier release has led or stored have none.
-    pub nonces: Vec<(LeaderEpoch, u32)>,
+    pub nonces: BTreeMap<LeaderEpoch, u32>,
     /// The log end offset and last epoch after the latest truncation.
     ///
     /// Cleared once records above that offset are flushed. They were appended only after the truncation was durable, so
@@ -180,10 +180,7 @@ impl HardState {
                 self.voted_for = *voted_for;
             }
             Record::Epoch { epoch, start, .. } => self.begin_epoch(*epoch, *start),
-            Record::EpochNonce { epoch, nonce, .. } => {
-                self.nonces.retain(|known| known.0 != *epoch);
-                self.nonces.push((*epoch, *nonce));
-            }
+            Record::EpochNonce { epoch, nonce, .. } => drop(self.nonces.insert(*epoch, *nonce)),
             Record::Truncated { to, epoch, .. } => {
                 self.truncate(*to, *epoch);
                 self.truncated = Some((*to, *epoch));
@@ -239,7 +236,7 @@ impl HardState {
 
     fn truncate(&mut self, to: Offset, epoch: LeaderEpoch) {
         self.epochs.retain(|known| survives_truncation(*known, to, epoch));
-        self.nonces.retain(|known| self.epochs.binary_search_by_key(&known.0, |kept| kept.0).is_ok());
+        self.nonces.retain(|known, _| self.epochs.binary_search_by_key(known, |kept| kept.0).is_ok());
         // Flushed records above the truncation are gone on purpose; a later start must not report them as missing.
         self.flushed = self.flushed.map(|flushed| flushed.min(to));
         self.witness_end = self.witness_end.map(|end| end.min(to));
@@ -258,8 +255,8 @@ impl HardState {
     fn drop_ended_epochs(&mut self) {
         let Some(start) = self.log_start else { return };
         let last_below = self.epochs.iter().rposition(|known| known.1 < start).unwrap_or(0);
-        for (ended, _) in self.epochs.drain(..last_below) {
-            self.nonces.retain(|known| known.0 > ended);
+        if let Some((ended, _)) = self.epochs.drain(..last_below).next_back() {
+            self.nonces.retain(|known, _| *known > ended);
         }
     }
 
@@ -273,7 +270,7 @@ impl HardState {
         records.extend(configuration.map(|configuration| Record::Configuration { tp, configuration }));
         records.extend(self.epochs.iter().map(|(epoch, start)| Record::Epoch { tp, epoch: *epoch, start: *start }));
         records.extend(self.log_start.map(|offset| Record::LogStart { tp, offset }));
-        records.extend(self.nonces.iter().map(|&(epoch, nonce)| Record::EpochNonce { tp, epoch, nonce }));
+        records.extend(self.nonces.iter().map(|(&epoch, &nonce)| Record::EpochNonce { tp, epoch, nonce }));
         records.extend(self.witness_end.map(|end| Record::WitnessEnd { tp, end }));
         // Releases without compaction refuse this kind of record, so it is written only for compacted logs.
         let compacted = Some(self.compacted).filter(|state| *state != CompactionState::default());

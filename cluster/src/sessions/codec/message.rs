@@ -5,9 +5,7 @@ mod repair;
 mod vote;
 
 use bytes::{BufMut, Bytes, BytesMut};
-use millrace_raft::{
-    Acknowledged, Compacted, Configuration, ConfigurationId, EpochStart, Message, Position, Voter, VoterRole,
-};
+use millrace_raft::{Acknowledged, Compacted, Configuration, ConfigurationId, Message, Position, Voter, VoterRole};
 use millrace_types::{DirectoryId, TopicId, TopicPartition};
 
 use super::fields::{Fields, put_count, put_key};
@@ -153,15 +151,6 @@ fn put_acknowledged(out: &mut BytesMut, acknowledged: Acknowledged) {
 
 fn read_acknowledged(fields: &mut Fields) -> Result<Acknowledged, PeerWireError> {
     Ok(Acknowledged { epoch: fields.epoch("acknowledged")?, offset: fields.offset("acknowledged")? })
-}
-
-fn put_epoch_start(out: &mut BytesMut, start: EpochStart) {
-    out.put_i32(start.epoch);
-    out.put_i64(start.start);
-}
-
-fn read_epoch_start(fields: &mut Fields) -> Result<EpochStart, PeerWireError> {
-    Ok(EpochStart { epoch: fields.epoch("marker")?, start: fields.offset("marker")?, nonce: 0 })
 }
 
 /// Writes all fields but the cleaned offset, which only a fetch response has.

@@ -4,8 +4,8 @@ use bytes::{BufMut, BytesMut};
 use millrace_raft::{Ack, Compacted, EpochStart, FetchBody, FetchRequest, FetchResponse, Prefix};
 
 use super::{
-    Kind, put_acknowledged, put_compacted, put_configuration, put_configuration_id, put_epoch_start, put_position,
-    read_acknowledged, read_compacted, read_configuration, read_configuration_id, read_epoch_start, read_position,
+    Kind, put_acknowledged, put_compacted, put_configuration, put_configuration_id, put_position, read_acknowledged,
+    read_compacted, read_configuration, read_configuration_id, read_position,
 };
 use crate::frame::Frame;
 use crate::sessions::codec::PeerWireError;
@@ -117,7 +117,8 @@ pub(super) fn write_response(out: &mut BytesMut, response: &FetchResponse, recor
 
 fn write_body(out: &mut BytesMut, body: &FetchBody, has_nonces: bool, records: usize) -> bool {
     let put_marker = |out: &mut BytesMut, marker: EpochStart| {
-        put_epoch_start(out, marker);
+        out.put_i32(marker.epoch);
+        out.put_i64(marker.start);
         if has_nonces {
             out.put_u32(marker.nonce);
         }
@@ -176,8 +177,8 @@ pub(super) fn read_response(fields: &mut Fields, records: &mut Frame) -> Result<
 
 fn read_body(fields: &mut Fields, has_nonces: bool, records: &mut Frame) -> Result<FetchBody, PeerWireError> {
     let read_marker = |fields: &mut Fields| {
-        let marker = read_epoch_start(fields)?;
-        Ok(EpochStart { nonce: fields.when(has_nonces, |fields| fields.u32("nonce"))?.unwrap_or(0), ..marker })
+        let (epoch, start) = (fields.epoch("marker")?, fields.offset("marker")?);
+        Ok(EpochStart { epoch, start, nonce: fields.when(has_nonces, |fields| fields.u32("nonce"))?.unwrap_or(0) })
     };
     Ok(match fields.u8("body")? {
         0 => FetchBody::NotLeader,
