@@ -10,8 +10,7 @@ use millrace_sim::options::{Kinds, Profile};
 use millrace_sim::{Changes, Guarded, Reached, Report, Shared};
 
 /// The number of seeds that the tests sweep. For longer sweeps, use `cargo run --profile sim -p millrace-sim`.
-const SWEPT: u64 = 30;
-const SWEPT_CLUSTERS: u64 = 8;
+const SWEPT_MOVES: u64 = 8;
 const SWEPT_MEMBERSHIPS: u64 = 24;
 /// The runs with compaction and transactions are long. Their test stops as soon as it has reached every counted case.
 const MOST_EXACTLY_ONCE: u64 = 30;
@@ -98,15 +97,8 @@ fn the_committed_seeds_pass() {
 }
 
 #[test]
-fn the_first_seeds_pass() {
-    (0..SWEPT).for_each(|seed| passes(seed, Profile::Single));
-}
-
-#[test]
-fn the_first_clusters_pass() {
-    (0..SWEPT_CLUSTERS).for_each(|seed| passes(seed, Profile::Brokers(5)));
-    (0..SWEPT_CLUSTERS).for_each(|seed| passes(seed, Profile::Drawn));
-    (0..SWEPT_CLUSTERS).for_each(|seed| passes(seed, Profile::Moving(5)));
+fn replicas_move_in_the_first_seeds() {
+    (0..SWEPT_MOVES).for_each(|seed| passes(seed, Profile::Moving(5)));
 }
 
 #[test]

@@ -31,9 +31,6 @@ pub(crate) fn run(root: &Path, skip_tests: bool) -> Result<(), String> {
     if !skip_tests {
         step("tests", || cargo::run(root, &["test", "--workspace", "--locked"], &[]))?;
     }
-    step("documentation of the crates", || {
-        cargo::run(root, &["doc", "--workspace", "--no-deps", "--locked"], &[("RUSTDOCFLAGS", "-D warnings")])
-    })?;
     step("licences, bans and sources", || licences::run(root))?;
     step("generated documents", || docs::run(root, true))?;
     step("fresh seeds", || seeds::few(root))

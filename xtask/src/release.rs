@@ -8,7 +8,7 @@ use clap::{Args, ValueEnum};
 use crate::ci::step;
 use crate::programs::{Job, Programs, all_passed, run_all};
 use crate::simulator::Simulator;
-use crate::{api, fuzz, mutations, seeds};
+use crate::{api, cargo, fuzz, mutations, seeds};
 
 /// Parts of the names of ignored tests that the part `ignored` leaves out: tools, programs that other tests start, and
 /// the searches that the part `mutations` runs.
@@ -17,7 +17,7 @@ const NOT_RUN: &[&str] = &["print_trace", "child_", "a_thread_panics", "seeds_no
 /// A part of the checks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 enum Part {
-    /// Compare the client's interface with that of each release.
+    /// Build the documentation of the crates, and compare the client's interface with that of each release.
     Api,
     /// Check histories of real processes, also with transactions, compaction and membership together.
     Histories,
@@ -65,7 +65,11 @@ impl Part {
     fn run(self, root: &Path, options: &Options) -> Result<(), String> {
         let simulator = || options.simulator.build(root);
         match self {
-            Self::Api => api::run(root),
+            Self::Api => {
+                let doc = ["doc", "--workspace", "--no-deps", "--locked"];
+                all_passed([cargo::run(root, &doc, &[("RUSTDOCFLAGS", "-D warnings")]), api::run(root)].into_iter())
+                    .map(drop)
+            }
             Self::Histories => histories(&Programs::build(root)?),
             Self::Mutations => {
                 let results = [mutations::run(root), simulator().and_then(|simulator| seeds::mutate(&simulator))];
