@@ -171,6 +171,10 @@ pub enum Mutation {
     LatestBeforeDeletions,
     /// R22: a restored replica recovers from a leader that no other voter has confirmed.
     RecoverFromDeposedLeader,
+    /// R22: the voters of a configuration that no majority knows yet confirm a leader.
+    ConfirmByNewVoters,
+    /// R22: a recovering witness that lacks the leader's configuration confirms the leader as an intact voter.
+    NewcomerIsIntact,
     /// R23: a follower resets its log without checking whether it differs from the leader's.
     ResetUncompared,
     /// R23: a removed replica retires before a leader has checked its log.
@@ -288,6 +292,8 @@ impl Mutation {
         Self::FollowOtherDeletions,
         Self::LatestBeforeDeletions,
         Self::RecoverFromDeposedLeader,
+        Self::ConfirmByNewVoters,
+        Self::NewcomerIsIntact,
         Self::ResetUncompared,
         Self::RetireUnchecked,
         Self::IgnoreEpochNonce,

@@ -104,6 +104,8 @@ const TABLE: &[(Mutation, Finder)] = &[
     (M::FollowOtherDeletions, Script("force_trimmed")),
     (M::LatestBeforeDeletions, Story),
     (M::RecoverFromDeposedLeader, Script("restored_deposed_leader")),
+    (M::ConfirmByNewVoters, Script("restored_new_voter")),
+    (M::NewcomerIsIntact, Script("restored_witness")),
     (M::ResetUncompared, Story),
     (M::RetireUnchecked, Story),
     (M::IgnoreEpochNonce, Story),

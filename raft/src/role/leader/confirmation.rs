@@ -8,6 +8,7 @@ use millrace_types::{Offset, restoration_of};
 
 use super::Leader;
 use super::progress::Progress;
+use crate::configuration::ConfigurationId;
 use crate::effect::Effect;
 use crate::identity::{ReplicaInstance, ReplicaKey};
 use crate::message::FetchRequest;
@@ -19,6 +20,8 @@ pub(super) struct Confirmation {
     fetches: u64,
     /// Whether a restored replica has appeared, so that the voters must be asked to fetch again.
     is_wanted: bool,
+    /// The latest configuration that a majority of its voters has acknowledged in this epoch.
+    established: Option<ConfigurationId>,
 }
 
 impl Confirmation {
@@ -38,6 +41,20 @@ impl Leader {
             let others = voters.filter(|key| *key != state.key() && state.sessions.is_up(*key));
             others.for_each(|key| Self::announce_to(key, state, out));
         }
+    }
+
+    /// Notes when a majority has acknowledged the configuration in force.
+    pub(super) fn establish_configuration(&mut self, state: &State) {
+        let id = Some(state.configuration().id);
+        if self.confirmation.established != id && self.is_known_to_majority(state) {
+            self.confirmation.established = id;
+        }
+    }
+
+    /// Whether a successor needs a majority of the present voters. Otherwise the previous voters may have elected one.
+    #[mutation(ConfirmByNewVoters => true)]
+    fn is_established(&self, state: &State) -> bool {
+        self.confirmation.established == Some(state.configuration().id)
     }
 
     /// The commit offset for the fetch of `key`, from which it may recover.
@@ -61,6 +78,7 @@ impl Leader {
         let is_intact = |other: &&Progress| !other.is_recovering();
         // This leader is the one more that an overlap takes.
         let needed = configuration.voters.len() - configuration.majority();
-        heard().filter(is_intact).count() >= needed || heard().count() == others().count()
+        self.is_established(state)
+            && (heard().filter(is_intact).count() >= needed || heard().count() == others().count())
     }
 }

@@ -44,12 +44,17 @@ impl Leader {
         if !self.still_holds_commit(state) {
             return Some(ChangeBlocked::Uncommitted);
         }
-        let configuration = state.configuration();
-        let is_up_to_date = |voter: &&Voter| self.is_in_epoch(voter.key, state) && self.is_configured(voter.key, state);
-        if configuration.voters.iter().filter(is_up_to_date).count() < configuration.majority() {
+        if !self.is_known_to_majority(state) {
             return Some(ChangeBlocked::Unknown);
         }
         self.has_recovering_voter(state).then_some(ChangeBlocked::Recovering)
+    }
+
+    /// Whether a majority of the voters has acknowledged both the configuration and the leader's epoch.
+    pub(super) fn is_known_to_majority(&self, state: &State) -> bool {
+        let configuration = state.configuration();
+        let is_up_to_date = |voter: &&Voter| self.is_in_epoch(voter.key, state) && self.is_configured(voter.key, state);
+        configuration.voters.iter().filter(is_up_to_date).count() >= configuration.majority()
     }
 
     /// Whether a majority of the current voters holds all committed records.

@@ -120,6 +120,7 @@ impl Leader {
 
     /// Does the leader's work that is due. Returns a resignation if the leader cannot continue.
     pub(crate) fn settle(&mut self, now: Instant, state: &mut State, out: &mut Vec<Effect>) -> Option<Resignation> {
+        self.establish_configuration(state);
         if self.quorum_deadline(state) <= now {
             return Some(Resignation { why: End::NoMajority, successor: None });
         }

@@ -100,11 +100,18 @@ impl Progress {
     /// handled separately, by `acknowledge`.
     pub(super) fn fetched(&mut self, request: FetchRequest, number: u64) {
         self.fetches.1 = number;
+        self.fetched_recovering(request.recovering);
         self.configuration = request.configuration;
         self.log_start = request.log_start;
         self.is_unfit = request.unfit;
         self.waiting = Some(request);
         self.has_fetched = true;
+    }
+
+    /// A newcomer's acknowledgements are ignored, but the leader must still know that it is recovering.
+    #[mutation(NewcomerIsIntact)]
+    fn fetched_recovering(&mut self, is_recovering: bool) {
+        self.is_recovering = is_recovering && self.matched.is_none();
     }
 
     pub(super) const fn has_fetched_after_first_of(&self, other: &Self) -> bool {
