@@ -53,6 +53,8 @@ pub enum Mutation {
     LeadByRestoredConfiguration,
     /// A truncation removes committed records without setting them aside (rule R23).
     DestroyCommitted,
+    /// The only voter does not note its records as committed when a forced leader appears (rule R23).
+    ForgetCommittedAlone,
     /// An unreachable voter is removed before its replacement is a voter.
     UnreachableFirst,
     /// A new witness is added before the old one is removed.

@@ -31,6 +31,11 @@ impl LogWriter {
         self.log.note_committed(self.high_watermark());
     }
 
+    /// Notes every flushed or acknowledged record as committed. A start may not have raised the high watermark yet.
+    pub(crate) fn note_all_committed(&mut self) {
+        self.log.note_committed(self.high_watermark().max(self.log.flushed_offset()));
+    }
+
     /// Begins to set the records from `from` on aside, if one of them is known as committed. The later ones may be
     /// committed too, so all are kept.
     #[mutation(DestroyCommitted)]

@@ -49,6 +49,17 @@ impl Replica {
         }
     }
 
+    /// Notes the records of the only voter as committed when it learns of another broker's epoch. An operator has then
+    /// forced that broker to lead, and it may lack them (rule R23).
+    #[mutation(ForgetCommittedAlone)]
+    fn note_committed_alone(&mut self, records: &[Record]) {
+        let me = self.state.raft.me().key;
+        let is_foreign = |record: &Record| matches!(record, Record::Vote { voted_for, .. } if *voted_for != Some(me));
+        if self.state.is_alone() && records.iter().any(is_foreign) {
+            self.state.log.note_all_committed();
+        }
+    }
+
     /// Dispatches a Raft effect to the component that carries it out. Returns the event that results immediately, if
     /// any.
     fn carry_out(&mut self, now: Now, effect: Effect, out: &mut Vec<ReplicaEffect>) -> Option<Event> {
@@ -56,6 +67,7 @@ impl Replica {
             Effect::Write { token, records } => {
                 let is_starting = self.state.lifecycle.phase() == Phase::Opened;
                 let diverged_at = self.state.raft.diverged_at();
+                self.note_committed_alone(&records);
                 if let Err(failed) = self.state.log.write_hard_state(token, &records, is_starting, diverged_at, out) {
                     self.give_up(failed, out);
                 }
@@ -82,7 +94,7 @@ impl Replica {
             Effect::RaiseLogStart { start } => self.follow_log_start(now, start, out),
             Effect::HighWatermark(high_watermark) => {
                 self.state.log.set_high_watermark(high_watermark);
-                // No leader can tell the only voter to truncate.
+                // The only voter saves this write until another broker appears.
                 if !self.state.is_alone() {
                     self.state.log.note_committed();
                 }

@@ -10,7 +10,7 @@ use millrace_types::{Instant, START_BITS};
 use crate::call::{Acks, PartitionAnswer, PartitionOp};
 use crate::mutation::{Mutation, assert_noticed};
 use crate::testing::{Cluster, batch};
-use crate::{HardState, ReplicaEvent};
+use crate::{FORCE_PATIENCE, HardState, ReplicaEvent};
 
 const LOST: [&str; 3] = ["acknowledged 0", "acknowledged 1", "acknowledged 2"];
 
@@ -176,6 +176,38 @@ fn logs_that_differ_unnoticed_are_compared() {
 }
 
 #[test]
+fn the_only_voter_sets_its_records_aside_for_a_forced_leader() {
+    let mut cluster = Cluster::led(1, 3, LogConfig::default(), 1);
+    cluster.write("early");
+    cluster.run_until("agreement", Cluster::agree);
+    let keeper = cluster.leader().expect("a leader");
+    let (forced, other) = ((keeper + 1) % 3, (keeper + 2) % 3);
+    cluster.crash(forced, CrashKind::Process);
+    cluster.run(1_000);
+    cluster.move_to(&[keeper], 1);
+    cluster.run_until("the target", |cluster| cluster.reached.last() == Some(&1));
+    for value in LOST {
+        cluster.write(value);
+    }
+    [keeper, other].into_iter().for_each(|at| cluster.crash(at, CrashKind::Process));
+    cluster.move_to(&[forced], 2);
+    cluster.run(u64::try_from(FORCE_PATIENCE.as_millis()).expect("small") + 2_000);
+    let voters = vec![cluster.replica(forced).consensus().me().key.broker];
+    cluster.step(forced, ReplicaEvent::Force { token: 7, voters });
+    cluster.run_until("it leads", |cluster| cluster.leader() == Some(forced));
+    cluster.write("late");
+    // The first process learns of the new epoch, and ends before the copy.
+    cluster.move_to(&[forced, keeper], 3);
+    let is_copying = |cluster: &Cluster| format!("{:?}", cluster.nodes[keeper].storage.work).contains("set aside");
+    cluster.run_until("the copy is due", is_copying);
+    cluster.crash(keeper, CrashKind::Process);
+    cluster.start(keeper);
+    cluster.run(5_000);
+    assert_eq!(cluster.values(keeper), ["early", "late"]);
+    assert_eq!(set_aside(&cluster.nodes[keeper].storage.disk), LOST);
+}
+
+#[test]
 fn records_that_were_never_committed_are_not_set_aside() {
     let mut cluster = Cluster::led(2, 3, LogConfig::default(), 2);
     cluster.write("early");
@@ -213,4 +245,8 @@ fn a_broken_rule_of_restored_replicas_is_noticed() {
     let set_aside: fn() = committed_records_are_set_aside_whenever_the_power_fails;
     let sole: fn() = a_restored_replica_does_not_believe_that_it_is_still_the_only_voter;
     assert_noticed(name, &[(Mutation::DestroyCommitted, set_aside), (Mutation::LeadByRestoredConfiguration, sole)]);
+    assert_noticed(
+        name,
+        &[(Mutation::ForgetCommittedAlone, the_only_voter_sets_its_records_aside_for_a_forced_leader)],
+    );
 }
