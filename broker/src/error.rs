@@ -190,6 +190,12 @@ pub enum StartError {
     /// The write-ahead log cannot be opened.
     #[error("the write-ahead log: {0}")]
     Wal(#[from] WalError),
+    /// The shared journal cannot be replayed.
+    #[error(
+        "the shared journal: {0}. If the file is beyond repair, remove it: each log then reports the records that it \
+         lacks, and fetches them from other replicas"
+    )]
+    SharedJournal(#[source] JournalError),
     /// The metadata journal cannot be opened.
     #[error("the metadata journal: {0}")]
     Journal(#[from] JournalError),

@@ -270,7 +270,11 @@ rows! {
     STORAGE_FLUSH_MICROS = "millrace_storage_flush_microseconds_total", Counter, Microseconds, "",
         "Time spent flushing groups of logs.";
     STORAGE_FLUSHED_FILES = "millrace_storage_flushed_files_total", Counter, Count, "",
-        "Flushed files, each counted once per group.";
+        "Files that groups have flushed besides the shared journal.";
+    STORAGE_JOURNAL_BYTES = "millrace_storage_journal_bytes_total", Counter, Bytes, "",
+        "Bytes written to the shared journal.";
+    STORAGE_CHECKPOINTS = "millrace_storage_checkpoints_total", Counter, Count, "",
+        "Checkpoints of the shared journal.";
     STORAGE_FLUSHES = "millrace_storage_flushes_total", Counter, Count, "",
         "Flushes requested by replicas.";
     STORAGE_PARKED = "millrace_storage_parked", Gauge, Count, "",

@@ -44,6 +44,7 @@ pub fn log_config(topic: &TopicSettings, image: &Image) -> LogConfig {
         file_delete_delay_ms: topic.file_delete_delay_ms,
         producer_expiration_ms: image.defaults().producer_expiration_ms,
         max_producers: usize::try_from(config.number("producer.ids.max.per.partition")).unwrap_or(1),
+        is_journaled: image.membership().is_up_to_date(),
         ..LogConfig::default()
     }
 }

@@ -19,6 +19,8 @@ pub use share::{MAX_LOCKS, ShareOptions, WORKERS};
 
 use std::fmt;
 
+use millrace_storage::SharedJournalOptions;
+
 use crate::dice::Dice;
 
 /// How many brokers a run has.
@@ -177,6 +179,13 @@ pub struct Options {
 }
 
 impl Options {
+    /// The sizes of the shared journal. They follow from other options, so that stored seeds keep their values.
+    #[must_use]
+    pub fn shared_journal(&self) -> SharedJournalOptions {
+        let (least, max_entry) = (4_096 + 4 * self.journal_room, [0, 150, 500, 4_000][self.safety_ms as usize % 4]);
+        SharedJournalOptions { max_bytes: 4 * least, least, per_log: 2_048, max_entry }
+    }
+
     /// Picks random options for a run. When adding an option, draw it last, so that existing seeds keep their values
     /// for the other options.
     #[must_use]

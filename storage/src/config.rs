@@ -5,6 +5,7 @@ use std::time::Duration;
 use millrace_protocol::TimestampType;
 
 use crate::segment::OpenSegments;
+use crate::shared_journal::SharedJournal;
 use crate::upkeep::Upkeep;
 
 /// The settings of a log's compaction. Times are in milliseconds.
@@ -78,6 +79,10 @@ pub struct LogConfig {
     /// Maximum number of known producers; those idle for the longest time are forgotten first. Producers with an open
     /// transaction are never forgotten, and the same limit applies to them separately.
     pub max_producers: usize,
+    /// Whether small appends become durable in `journal`. Earlier releases cannot open the directory afterwards.
+    pub is_journaled: bool,
+    /// The shared journal of the disk.
+    pub journal: SharedJournal,
     /// The limit on the number of open segment files, shared by all logs of a disk.
     pub open_segments: OpenSegments,
     /// The rate limit and statistics of the scrub, which reads sealed segments in the background to find corruption.
@@ -105,6 +110,8 @@ impl Default for LogConfig {
             file_delete_delay_ms: 60_000,
             producer_expiration_ms: 24 * 3_600_000,
             max_producers: 10_000,
+            is_journaled: true,
+            journal: SharedJournal::default(),
             open_segments: OpenSegments::default(),
             upkeep: Upkeep::default(),
         }
@@ -128,6 +135,12 @@ impl LogConfig {
     /// Maximum size of a batch. It must respect `max.message.bytes`, and fit into a segment.
     pub(crate) fn batch_limit(&self) -> usize {
         self.max_message_bytes.min(usize::try_from(self.segment_limit()).unwrap_or(usize::MAX))
+    }
+
+    /// The most bytes that one flush makes durable in the shared journal; 0 if the log always flushes its own files.
+    /// Other logs than those that flush before each acknowledgement would only write their bytes twice.
+    pub(crate) fn journal_limit(&self) -> usize {
+        if self.is_journaled && self.flush_messages <= 1 { self.journal.max_entry() } else { 0 }
     }
 
     /// Maximum number of entries of an offset index. A segment is rolled when its index would exceed this number.

@@ -1,5 +1,5 @@
 //! Storage of a broker: logs in mapped segments with indexes, recovery and retention, the write-ahead log, and the
-//! group flush.
+//! group flush with its shared journal.
 //!
 //! All access to files goes through the [`Disk`] trait, so that the simulator can lose power at any point. The only
 //! threads are those of [`StorageThreads`], and the only unsafe code is in `disk/mmap.rs`.
@@ -26,6 +26,7 @@ mod poison;
 mod producer_state;
 mod recovery;
 mod segment;
+mod shared_journal;
 mod upkeep;
 mod view;
 pub mod wal;
@@ -53,6 +54,7 @@ pub use poison::Poison;
 pub use producer_state::{OpenTransaction, ProducerSummary};
 pub use recovery::{Known, Recovery, TruncatedTail};
 pub use segment::OpenSegments;
+pub use shared_journal::{JOURNAL_DIR, JournalEntry, Replayed, SharedJournal, SharedJournalOptions};
 pub use upkeep::{
     CorruptRange, DetectedBy, ScrubPosition, ScrubTurn, SegmentRepair, Upkeep, UpkeepJob, UpkeepResult, UpkeepSnapshot,
     intact_prefix,

@@ -66,6 +66,32 @@ pub enum Mutation {
     TruncVoidsNothing,
     /// A process uses its incarnation number, which counts the broker's starts, before that number is durable.
     IncarnationNotFlushed,
+    /// A group counts as durable without a flush of the shared journal (rule F1).
+    JournalNotFlushed,
+    /// The shared journal takes entries before the name of its file is durable (rule F1).
+    JournalNameNotSynced,
+    /// The shared journal takes entries for a segment whose name is not durable (rule F1).
+    JournalUnnamedSegment,
+    /// An entry has only the last appends of a flush (rule F1).
+    JournalPartOfFlush,
+    /// Entries are dropped without a flush of their segments (rule F2).
+    CheckpointWithoutFlush,
+    /// A checkpoint empties a file of the journal in the page cache only (rule F2).
+    JournalClearedInCache,
+    /// A log is truncated while the shared journal has entries of it (rule F3).
+    TruncateWithEntries,
+    /// Compaction replaces segments while the shared journal has entries of them (rule F3).
+    ExchangeWithEntries,
+    /// A repair replaces a segment while the shared journal has entries of it (rule F3).
+    RepairWithEntries,
+    /// A log is opened while the shared journal has entries of its partition (rule F3).
+    OpenWithEntries,
+    /// The entries of a segment are dropped although its flush has failed (rule F4).
+    DropFailedEntries,
+    /// A checkpoint and a log's own flush do not tell each other of a failed write-back (rule F4).
+    KeepFailureToItself,
+    /// A start does not write the entries of the shared journal to their segments (rule F5).
+    NoReplay,
     /// A filler spans removed records of several leader epochs (compaction K2).
     FillerOverEpochs,
     /// New segments replace old ones before they are durable (compaction K11).

@@ -69,6 +69,7 @@ impl Local {
             front: Arc::clone(&shared.node),
             me: shared.me(),
             disk: Arc::clone(&shared.disk),
+            journal: shared.storage.journal().clone(),
             room: Arc::clone(&shared.room),
             timing: millrace_raft::Settings::default(),
             has_peers: shared.peer_queues.is_some(),

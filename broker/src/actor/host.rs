@@ -68,8 +68,8 @@ impl DiskIo for ArbiterHost<'_> {
     }
 
     fn log_config(&self, config: LogConfig) -> LogConfig {
-        let shared = &self.0.shared;
-        LogConfig { open_segments: shared.open_segments.clone(), upkeep: shared.upkeep.clone(), ..config }
+        let (shared, journal) = (&self.0.shared, self.0.context.journal.clone());
+        LogConfig { journal, open_segments: shared.open_segments.clone(), upkeep: shared.upkeep.clone(), ..config }
     }
 }
 

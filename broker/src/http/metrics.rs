@@ -127,6 +127,9 @@ fn sample_storage(shared: &ServerState) {
     counter!(names::STORAGE_FLUSH_GROUPS_FAILED).absolute(stats.failed_groups);
     counter!(names::STORAGE_FLUSH_MICROS).absolute(stats.flush_micros);
     counter!(names::STORAGE_FLUSHED_FILES).absolute(stats.grouped_files);
+    let (journaled, checkpoints) = shared.storage.journal().counts();
+    counter!(names::STORAGE_JOURNAL_BYTES).absolute(journaled);
+    counter!(names::STORAGE_CHECKPOINTS).absolute(checkpoints);
     counter!(names::STORAGE_FLUSHES).absolute(stats.grouped_jobs);
 }
 

@@ -113,7 +113,7 @@ pub(crate) async fn cluster_status(caller: Caller) -> Json<ClusterStatus> {
     let (shared, directory) = (&caller.shared, &caller.shared.node.directory);
     let image = directory.image();
     let (membership, acceptors) = (image.membership(), image.acceptors());
-    let outdated = if membership.is_finalized() { Vec::new() } else { outdated_brokers(&image) };
+    let outdated = if membership.is_up_to_date() { Vec::new() } else { outdated_brokers(&image) };
     let counts = counts(&image, directory);
     // Also list the peers that this broker is connected to or is dialing. A broker from the cluster file is dialed even
     // before it appears in the metadata log.
@@ -128,7 +128,7 @@ pub(crate) async fn cluster_status(caller: Caller) -> Json<ClusterStatus> {
         metadata_epoch: image.epoch(),
         open: membership.is_open(),
         feature_level: membership.feature_level,
-        finalized: membership.is_finalized(),
+        finalized: membership.is_up_to_date(),
         outdated_brokers: outdated.into_iter().map(|id| id.0).collect(),
         acceptors: acceptors.iter().map(|acceptor| acceptor.broker.0).collect(),
         majority_reachable: has_majority(shared, &image),

@@ -2,8 +2,8 @@
 //!
 //! ```text
 //! lock the data directory -> bind listeners -> join a cluster (if `--join` is set and the directory has none)
-//! -> write-ahead log (this start's Boot record is durable) -> replay the metadata -> storage threads -> arbiters
-//! -> sessions with other brokers -> register, open the logs, elect -> accept connections
+//! -> write-ahead log (this start's Boot record is durable) -> replay the shared journal and the metadata
+//! -> storage threads -> arbiters -> sessions with other brokers -> register, open the logs, elect -> accept connections
 //! ```
 //!
 //! Clients that connect before the last step are not refused, since that would cost them a retry delay. The kernel
@@ -22,7 +22,7 @@ use millrace_node::{FrontState, Settings};
 use millrace_raft::ReplicaKey;
 use millrace_storage::restored::{Evidence, mark};
 use millrace_storage::wal::Wal;
-use millrace_storage::{DataDir, JournalOptions, StorageOptions, StorageThreads, joining};
+use millrace_storage::{DataDir, JournalOptions, SharedJournalOptions, StorageOptions, StorageThreads, joining};
 use millrace_types::{Incarnation, TopicPartition};
 
 use super::entering::{self, Entered};
@@ -141,6 +141,7 @@ async fn start(mut config: Config, filter: Filter) -> Result<(Running, String), 
     let entering = entering::enter(&mut config, locked, &bound);
     let entered = http::waiting::answer_during(admin.as_ref(), entering).await?;
     let (mut wal, mut remembered) = open(&entered.data_dir, clock)?;
+    let options = storage_options(&config, &entered.data_dir, &wal)?;
     let (store, journal) = metadata::open(&config, &entered, &wal, &bound)?;
     let Entered { data_dir, port, contacts, .. } = entered;
     let peer = port.as_ref().map(|port| port.address.clone());
@@ -157,10 +158,6 @@ async fn start(mut config: Config, filter: Filter) -> Result<(Running, String), 
     filter.serve(&node.loggers);
 
     let identity = peers::Identity::of(&data_dir, &wal);
-    let options = StorageOptions {
-        flush_threads: usize::try_from(config.broker.number("storage.flush.threads")).unwrap_or(1).max(1),
-        ..StorageOptions::default()
-    };
     let storage_bound = options.queue_capacity;
     let storage = StorageThreads::start(options, wal).map_err(StartError::Thread)?;
     let shared = ServerState::new(Parts {
@@ -242,6 +239,18 @@ async fn led(
     initial_users::until_created(shared, config, data_dir.is_fresh()).await;
     initial_users::warn_if_unenforced(shared);
     super::redundancy::start(shared);
+}
+
+/// Replays the shared journal, and returns it with the other options of the storage threads.
+fn storage_options(config: &Config, data_dir: &DataDir, wal: &Wal) -> Result<StorageOptions, StartError> {
+    let max_bytes = u64::try_from(config.broker.number("storage.journal.max.bytes")).unwrap_or(0);
+    let opened = data_dir.open_journal(SharedJournalOptions { max_bytes, ..SharedJournalOptions::default() }, wal);
+    let (journal, replayed) = opened.map_err(StartError::SharedJournal)?;
+    if replayed.bytes > 0 {
+        tracing::info!(bytes = replayed.bytes, "replayed the shared journal");
+    }
+    let flush_threads = usize::try_from(config.broker.number("storage.flush.threads")).unwrap_or(1).max(1);
+    Ok(StorageOptions { flush_threads, journal, ..StorageOptions::default() })
 }
 
 /// Opens the write-ahead log and records this process start in it. Returns the log and each replica's stored state.

@@ -429,6 +429,13 @@ pub const BROKER_KEYS: &[Key] = &[
     )
     .unit(Unit::Bytes),
     key("storage.flush.threads", int(1, 4), "Threads that flush logs to the disk."),
+    key(
+        "storage.journal.max.bytes",
+        long(0, 256 << 20),
+        "The most disk space of the shared journal, in which one flush makes small appends to many partitions durable. \
+         With 0, each partition flushes its own files.",
+    )
+    .unit(Unit::Bytes),
     key("transaction.max.timeout.ms", int(1, 900_000), "The longest transaction timeout that a producer may ask for.")
         .unit(Unit::Millis),
     key(

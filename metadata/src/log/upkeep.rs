@@ -58,8 +58,9 @@ impl Log {
         if self.upkeep.is_submitted || !self.is_registered() || self.queue.len() >= self.settings.max_queued {
             return;
         }
-        let next = if self.durable.membership().is_finalized() { self.next_duty() } else { self.finalizing() };
-        let Some((at, command)) = next else { return };
+        let duty = if self.durable.membership().is_finalized() { self.next_duty() } else { None };
+        let finalizing = if self.durable.membership().is_up_to_date() { None } else { self.finalizing() };
+        let Some((at, command)) = duty.into_iter().chain(finalizing).min_by_key(|(at, _)| *at) else { return };
         let at = self.upkeep.paused_until.map_or(at, |until| at.max(until));
         if at > self.now {
             self.upkeep.due = Some(at);

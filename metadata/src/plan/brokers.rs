@@ -85,7 +85,7 @@ fn refused_as_removed() -> Planned {
 /// Release 0.1.0 omits peer addresses and feature levels from its snapshots. A broker that loaded such a snapshot gets
 /// them back from the repeated registrations (membership U3).
 fn finalize(image: &Image) -> Planned {
-    if image.membership().is_finalized() {
+    if image.membership().is_up_to_date() {
         return done(None);
     }
     let outdated = outdated_brokers(image);
@@ -99,7 +99,8 @@ fn finalize(image: &Image) -> Planned {
     }
     let level = Change::Membership(MembershipChange::SetFeature(FEATURE_LEVEL));
     let brokers = image.brokers().values().cloned().map(Change::RegisterBroker);
-    let changes = std::iter::once(level).chain(brokers).chain(internal_topic::shrink_offsets_segments(image));
+    let shrunk = internal_topic::shrink_offsets_segments(image).filter(|_| !image.membership().is_finalized());
+    let changes = std::iter::once(level).chain(brokers).chain(shrunk);
     Planned::new(changes.collect(), CommandResult::Membership(MembershipResult::Done))
 }
 

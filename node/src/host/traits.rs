@@ -8,7 +8,7 @@ use bytes::Bytes;
 use millrace_cluster::sessions::{Refusal, SocketEffect};
 use millrace_raft::{ReplicaInstance, Settings};
 use millrace_replica::{ConnectionId, ForceRefusal, Forced, Part, Room};
-use millrace_storage::{Disk, FlushWork, Log, LogConfig, LogError, Recovery, StorageJob};
+use millrace_storage::{Disk, FlushWork, Log, LogConfig, LogError, Recovery, SharedJournal, StorageJob};
 use millrace_types::{BrokerId, Instant, SaslMechanism, TopicPartition};
 
 use super::{Address, HostedCoordinator, HostedPartition, JournalWrite, LogToOpen, Message, WalWrite};
@@ -36,6 +36,8 @@ pub struct Context {
     pub me: ReplicaInstance,
     /// The data directory. Only jobs on storage threads use it.
     pub disk: Arc<dyn Disk>,
+    /// The shared journal of the data directory.
+    pub journal: SharedJournal,
     /// Tracks how many bytes are queued for sending to other brokers.
     pub room: Arc<Room>,
     /// The Raft timeouts.

@@ -8,7 +8,7 @@ use millrace_raft::ReplicaInstance;
 use millrace_replica::{HardState, ReplicaEvent};
 use millrace_storage::wal::{Beat, Record, ReportedStart, SeenStart};
 use millrace_storage::{DiskError, PartitionRemoval, StorageJob};
-use millrace_types::{BrokerId, TopicPartition};
+use millrace_types::{BrokerId, Offset, TopicPartition};
 
 use super::{Host, Message, SupervisorEvent};
 use crate::metadata_store::MetadataEvent;
@@ -122,8 +122,10 @@ impl WalWrite {
 /// the files are gone. The store may be waiting for this to start a new replica of the same partition.
 fn remove_data(partition: TopicPartition, mut retired: Option<Box<HardState>>, host: &mut impl Host) {
     let mut removal = PartitionRemoval::new(Arc::clone(&host.context().disk), partition);
-    let complete = host.completer();
+    let (complete, journal) = (host.completer(), host.context().journal.clone());
     host.run(StorageJob::removal("remove a partition", move || {
+        // The shared journal keeps files open, and with them their space. A replay skips a missing file.
+        let _space_stays_used = journal.release(partition, Offset::MAX);
         let Some(result) = removal.step() else { return true };
         // On a copy-on-write file system, even the removal of a file needs space.
         if result.as_ref().is_err_and(DiskError::is_full) {

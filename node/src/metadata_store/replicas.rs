@@ -38,8 +38,8 @@ pub(super) fn follow(
     out: &mut Vec<MetadataEffect>,
 ) {
     let mut touched = BTreeSet::new();
-    // Compaction begins when an upgrade is finalized.
-    let mut everything = before.membership().is_finalized() != after.membership().is_finalized();
+    // Compaction and the shared journal begin when an upgrade is finalized.
+    let mut everything = before.membership().feature_level != after.membership().feature_level;
     let mut moved = BTreeSet::new();
     for change in entries.iter().flat_map(|entry| &entry.changes) {
         match change {
@@ -139,7 +139,7 @@ fn follow_topic(before: &Image, after: &Image, id: TopicId, broker: BrokerId, ou
     create(topic, has.difference(&had).copied(), after, out);
     witness(topic, witnesses.difference(&witnessed).copied(), after, out);
     let same = before.topic_by_id(id).is_none_or(|old| old.settings == topic.settings)
-        && (!topic.settings.compact || before.membership().is_finalized() == after.membership().is_finalized())
+        && before.membership().feature_level == after.membership().feature_level
         && before.defaults().producer_expiration_ms == after.defaults().producer_expiration_ms
         && before.defaults().replica_lag_max_ms == after.defaults().replica_lag_max_ms;
     let other = |partition: &TopicPartition| assignment(before, *partition) != assignment(after, *partition);

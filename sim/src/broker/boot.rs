@@ -21,8 +21,8 @@ use millrace_replica::Room;
 use millrace_storage::joining::{CoFounder, Joined};
 use millrace_storage::wal::{ProcessStart, ReportedStart, SeenStart, Wal};
 use millrace_storage::{
-    DataDir, Disk, DiskError, Journal, JournalOptions, METADATA_DIR, NewIdentity, SimDisk, TOPICS_DIR,
-    parse_partition_dir, remove_partition_dir,
+    DataDir, Disk, DiskError, Journal, JournalOptions, METADATA_DIR, NewIdentity, SharedJournalOptions, SimDisk,
+    TOPICS_DIR, parse_partition_dir, remove_partition_dir,
 };
 use millrace_types::{BrokerId, DirectoryId, Incarnation, TopicPartition};
 use uuid::Uuid;
@@ -90,6 +90,8 @@ pub struct Start<'a> {
     pub config: &'a BrokerConfig,
     /// The number of bytes that a journal preallocates.
     pub journal_room: u64,
+    /// The sizes of the shared journal.
+    pub shared_journal: SharedJournalOptions,
     /// The topics' configured segment sizes are divided by this number, so that even short runs roll segments.
     pub segment_divisor: u64,
     /// The file with which the flush of a group begins, modulo their number. Real threads flush in any order.
@@ -160,6 +162,7 @@ pub fn start(mut start: Start<'_>) -> Result<Process, String> {
     // The number of the process grows as a wall clock does.
     let wal = data_dir.open_wal(options.clone(), dice.number(), start.number.cast_signed());
     let mut wal = wal.map_err(|error| error.to_string())?;
+    let (shared, _) = data_dir.open_journal(start.shared_journal, &wal).map_err(|error| error.to_string())?;
     let mut remembered = remembered(&data_dir, &wal);
     let (store, journal) = metadata(&start, &data_dir, &wal, options)?;
     let key = ReplicaKey { broker: start.broker, directory: data_dir.identity().directory_id };
@@ -180,12 +183,13 @@ pub fn start(mut start: Start<'_>) -> Result<Process, String> {
         front: Arc::new(FrontState::new(directory, settings, start.dice.number())),
         me,
         disk: Arc::clone(data_dir.disk()),
+        journal: shared.clone(),
         room: Arc::new(Room::new(start.cluster.room)),
         timing: start.cluster.timing,
         has_peers: !peers.is_alone() || start.is_upgraded,
     };
     let sessions = context.has_peers.then(|| HostedSessions::new(peers, leaders));
-    let storage = StorageThreads::new(Arc::clone(data_dir.disk()), wal, journal, start.first_flushed);
+    let storage = StorageThreads::new(Arc::clone(data_dir.disk()), wal, (journal, shared), start.first_flushed);
     let services = Services::new(context, storage, start.segment_divisor, start.security);
     Ok(Process::new(start.number, data_dir, orphans, services, HostedMetadata::new(store, remembered), sessions))
 }

@@ -9,7 +9,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use millrace_node::host::{Completer, JournalWrite, LogToOpen, Message, MetadataInput, WalWrite, write_journal};
 use millrace_storage::wal::{self, Wal};
-use millrace_storage::{Disk, DiskError, FlushWork, Journal, StorageJob};
+use millrace_storage::{Disk, DiskError, FlushWork, Journal, SharedJournal, StorageJob};
 use millrace_types::{Now, Offset, TopicPartition};
 
 use super::Notice;
@@ -18,6 +18,7 @@ use super::port::{Event, Port};
 /// A storage job other than a flush, a WAL write or a metadata journal write. These jobs share one thread.
 pub(super) enum Job {
     Open(Box<LogToOpen>),
+    Checkpoint,
     Other(StorageJob),
 }
 
@@ -42,6 +43,9 @@ pub(super) struct StorageThreads {
     disk: Arc<dyn Disk>,
     wal: Wal,
     journal: Journal,
+    shared: SharedJournal,
+    /// The logs whose failed write-back the checkers know of.
+    not_written_back: Vec<TopicPartition>,
     first_flushed: usize,
     flushes: Vec<(TopicPartition, FlushWork)>,
     flushing: Option<Running<Vec<(TopicPartition, FlushWork)>, Outcome>>,
@@ -65,11 +69,18 @@ pub(super) struct StorageThreads {
 }
 
 impl StorageThreads {
-    pub(super) fn new(disk: Arc<dyn Disk>, wal: Wal, journal: Journal, first_flushed: usize) -> Self {
+    pub(super) fn new(
+        disk: Arc<dyn Disk>,
+        wal: Wal,
+        (journal, shared): (Journal, SharedJournal),
+        first_flushed: usize,
+    ) -> Self {
         Self {
             disk,
             wal,
             journal,
+            shared,
+            not_written_back: Vec::new(),
             first_flushed,
             flushes: Vec::new(),
             flushing: None,
@@ -96,10 +107,11 @@ impl StorageThreads {
         waiting == 0 && !running && self.working.is_none() && self.journaling.is_none()
     }
 
-    /// Flushes the write-ahead log at the end of an orderly stop; returns whether the stop is clean.
+    /// Empties the shared journal and flushes the write-ahead log at the end of an orderly stop; returns whether the stop is clean.
     pub(super) fn close(&mut self) -> bool {
         self.record_suspects(Vec::new());
-        self.wal.flush().is_ok() && !self.has_failed
+        let is_emptied = self.shared.close().is_ok();
+        self.wal.flush().is_ok() && is_emptied && !self.has_failed
     }
 
     pub(super) fn flush(&mut self, partition: TopicPartition, work: FlushWork) {
@@ -157,6 +169,10 @@ impl StorageThreads {
             self.working = Some(job);
             port.after_disk_work(Event::JobDone);
         }
+        let failed = self.shared.failed();
+        let new = failed.iter().filter(|partition| !self.not_written_back.contains(partition));
+        port.notices.extend(new.map(|&partition| Notice::FlushFailed { partition }));
+        self.not_written_back = failed;
     }
 
     /// Completes the running group flush. Returns the messages that report the result to each replica.
@@ -179,6 +195,9 @@ impl StorageThreads {
                 Err(_) => suspects.push(partition),
             }
             messages.push(Message::flushed(partition, &work)(outcome.clone()));
+        }
+        if self.shared.is_checkpoint_due() && !self.jobs.iter().any(|job| matches!(job, Job::Checkpoint)) {
+            self.run(Job::Checkpoint);
         }
         self.has_failed |= outcome.is_err();
         if outcome.is_err() {
@@ -214,8 +233,9 @@ impl StorageThreads {
             Some(Job::Open(log)) => {
                 self.completer()(Message::Metadata(MetadataInput::Opened(vec![log.open(&self.disk, now)])))
             }
+            Some(Job::Checkpoint) if self.shared.is_checkpoint_due() => drop(self.shared.checkpoint()),
             Some(Job::Other(job)) => job.run(),
-            None => {}
+            Some(Job::Checkpoint) | None => {}
         }
     }
 
@@ -226,15 +246,11 @@ impl StorageThreads {
     }
 
     fn flush_group(&self, group: &[(TopicPartition, FlushWork)]) -> Outcome {
-        let mut files = Vec::new();
-        for file in group.iter().flat_map(|(_, work)| &work.files) {
-            if !files.iter().any(|known| Arc::ptr_eq(known, file)) {
-                files.push(Arc::clone(file));
-            }
-        }
-        let first = self.first_flushed % files.len().max(1);
-        files.rotate_left(first);
-        files.iter().map(|file| file.flush()).fold(Ok(()), Result::and)
+        let group: Vec<_> = group.iter().map(|(partition, work)| (*partition, work)).collect();
+        self.shared.flush_group(&group, |files| {
+            let (last, first) = files.split_at(self.first_flushed % files.len());
+            first.iter().chain(last).map(|file| file.flush()).fold(Ok(()), Result::and)
+        })
     }
 
     fn commit(&mut self, group: &[WalWrite]) -> Vec<Outcome> {

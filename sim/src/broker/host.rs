@@ -234,6 +234,7 @@ impl DiskIo for SimHost<'_, '_> {
 
     fn log_config(&self, config: LogConfig) -> LogConfig {
         LogConfig {
+            journal: self.services.context.journal.clone(),
             open_segments: self.services.open_segments.clone(),
             upkeep: self.services.upkeep.clone(),
             segment_bytes: config.segment_bytes / self.services.segment_divisor,

@@ -105,6 +105,7 @@ impl World {
             boot_id: format!("boot-{}", machine.boot),
             config: &config,
             journal_room: self.options.journal_room,
+            shared_journal: self.options.shared_journal(),
             segment_divisor: self.options.segment_divisor,
             first_flushed: self.options.first_flushed,
             security: self.options.security,

@@ -155,6 +155,7 @@ impl World {
             self.fault_dice.pick(&[Some(Operation::Flush), Some(Operation::Flush), None, Some(Operation::SyncDir)]);
         let nth = self.fault_dice.between(1, 5);
         let path = self.fault_dice.pick(&["topics", "topics", "qstate", "metadata", ""]);
+        let path = if path == "topics" && nth.is_multiple_of(3) { "journal/" } else { path };
         let machine = &mut self.brokers[at];
         match operation {
             Some(operation) => machine.disk.inject(Fault::new(operation, nth).on(path)),

@@ -76,7 +76,7 @@ pub fn check_log(
     known: &Known,
     now: Now,
 ) -> Result<LogCheck, LogError> {
-    let home = Home { disk: disk.clone(), dir: dir.to_owned(), pool: config.open_segments.clone() };
+    let home = Home::new(disk, dir, tp, config);
     let was_interrupted = finish_interrupted(&home)?;
     let files = Files::list(disk, dir)?;
     let segments = files.scan(disk, dir, known.log_start.unwrap_or(0))?;

@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use millrace_mutation::mutation;
+
 use super::Exchange;
 use super::note::{Note, staged_path};
 use crate::disk::DiskError;
@@ -18,7 +20,7 @@ impl Exchange {
     /// The disk fails, or the new batches do not cover all offsets. If files may have been renamed already, the log is
     /// poisoned, and the next start finishes the exchange. Otherwise the log is unchanged.
     pub fn commit(mut self) -> Result<bool, DiskError> {
-        let committed = self.stage().and_then(|()| self.try_commit());
+        let committed = self.stage().and_then(|()| self.release()).and_then(|()| self.try_commit());
         // After a failure that has poisoned the log, the next start may need the new files.
         if !matches!(committed, Ok(true)) && !self.permit.poison.is_set() {
             self.discard();
@@ -36,6 +38,12 @@ impl Exchange {
                 }
             }
         }
+    }
+
+    /// A replay of the shared journal would write old batches into the new files (rule F3).
+    #[mutation(ExchangeWithEntries => Ok(()))]
+    fn release(&self) -> Result<(), DiskError> {
+        self.permit.home().release(self.offsets().end)
     }
 
     fn try_commit(&self) -> Result<bool, DiskError> {

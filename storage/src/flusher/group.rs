@@ -1,7 +1,8 @@
 //! The group commit: one thread takes every waiting flush job, makes their files durable together, and answers them.
 //!
 //! While one group is being flushed, jobs queue up for the next. Higher load therefore means larger groups, not more
-//! flushes. A group is flushed file by file, spread over the helper threads.
+//! flushes. The small appends of a group go to the shared journal. The other files are flushed one by one, spread over
+//! the helper threads.
 
 use std::io;
 use std::sync::Arc;
@@ -14,6 +15,7 @@ use super::job::FlushJob;
 use super::stats::StorageStats;
 use super::wal::SharedWal;
 use crate::disk::{DiskError, FileRef};
+use crate::shared_journal::SharedJournal;
 
 /// Maximum number of jobs in one group; further ones wait for the next.
 const MAX_GROUP: usize = 16_384;
@@ -41,6 +43,9 @@ pub(super) struct GroupCommit {
     pub(super) wal: Arc<SharedWal>,
     pub(super) stats: Arc<StorageStats>,
     pub(super) helpers: Helpers,
+    pub(super) journal: SharedJournal,
+    /// Wakes the thread of the checkpoints; holds at most one wake-up.
+    pub(super) checkpoint: Sender<()>,
     pub(super) wal_flush: WalFlushTimer,
 }
 
@@ -81,17 +86,14 @@ impl GroupCommit {
             // In parallel with this group's flush, the WAL thread makes the flushed offsets of previous groups durable.
             self.wal.request_flush();
         }
-        let mut files: Vec<FileRef> = group.iter().flat_map(|(job, _)| job.work.files.iter().cloned()).collect();
-        files.sort_unstable_by_key(|file| Arc::as_ptr(file).addr());
-        files.dedup_by(|a, b| Arc::ptr_eq(a, b));
-        let result = self.helpers.flush(&files);
+        let works: Vec<_> = group.iter().map(|(job, _)| (job.tp, &job.work)).collect();
+        let result = self.journal.flush_group(&works, |files| {
+            StorageStats::add(&self.stats.grouped_files, files.len());
+            self.helpers.flush(files)
+        });
         StorageStats::add(&self.stats.flush_micros, usize::try_from(start.elapsed().as_micros()).unwrap_or(usize::MAX));
         StorageStats::add(&self.stats.groups, 1);
         StorageStats::add(&self.stats.grouped_jobs, group.len());
-        StorageStats::add(&self.stats.grouped_files, files.len());
-        // Drop these references before the `done` callbacks run. A callback may try to close a flushed file, which
-        // works only if nothing else refers to it.
-        drop(files);
         self.stats.largest_group.fetch_max(group.len() as u64, Ordering::Relaxed);
         StorageStats::add(&self.stats.failed_groups, usize::from(result.is_err()));
         let jobs = group.len();
@@ -107,6 +109,9 @@ impl GroupCommit {
         match result {
             Ok(()) => self.wal.record_flushed(recorded),
             Err(error) => self.wal.record_failed(&recorded, &error),
+        }
+        if self.journal.is_checkpoint_due() {
+            let _already_woken = self.checkpoint.try_send(());
         }
         // Decrement `flushes_waiting` only after the flushed offsets are recorded. When it is 0, the WAL thread assumes
         // that no flush job is about to record an offset.

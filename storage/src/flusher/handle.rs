@@ -12,6 +12,7 @@ use super::stats::StorageStats;
 use super::threads::Running;
 use super::wal::WalMessage;
 use crate::disk::DiskError;
+use crate::shared_journal::SharedJournal;
 use crate::wal;
 
 /// A message in the queue of the disk threads or the background threads.
@@ -35,6 +36,7 @@ pub(super) struct Queues {
     pub(super) jobs: Sender<JobMessage>,
     pub(super) background: Sender<JobMessage>,
     pub(super) stats: Arc<StorageStats>,
+    pub(super) journal: SharedJournal,
     pub(super) running: Mutex<Option<Running>>,
 }
 
@@ -130,14 +132,20 @@ impl StorageHandle {
         })
     }
 
+    /// The shared journal.
+    #[must_use]
+    pub fn journal(&self) -> &SharedJournal {
+        &self.0.journal
+    }
+
     /// The statistics of the threads.
     #[must_use]
     pub fn stats(&self) -> &StorageStats {
         &self.0.stats
     }
 
-    /// Stops the storage threads: rejects new jobs, finishes all queued jobs except file removals, and flushes the
-    /// write-ahead log. A second call does nothing.
+    /// Stops the storage threads: rejects new jobs, finishes all queued jobs except file removals, empties the
+    /// shared journal, and flushes the write-ahead log. A second call does nothing.
     ///
     /// # Errors
     /// The final WAL flush failed, or a group flush has failed since startup. The caller must not mark the stop as

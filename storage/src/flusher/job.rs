@@ -7,6 +7,7 @@ use smallvec::SmallVec;
 use thiserror::Error;
 
 use crate::disk::{DiskError, FileRef};
+use crate::shared_journal::JournalEntry;
 
 /// Called once, on a storage thread, with the result of a job.
 pub type Done = Box<dyn FnOnce(Result<(), DiskError>) + Send>;
@@ -16,6 +17,8 @@ pub type Done = Box<dyn FnOnce(Result<(), DiskError>) + Send>;
 pub struct FlushWork {
     /// Files written since the previous `FlushWork` was created.
     pub files: SmallVec<[FileRef; 2]>,
+    /// A copy of all those bytes, if they are few. The shared journal can then make them durable in place of `files`.
+    pub entry: Option<JournalEntry>,
     /// The log end offset when the flush was requested.
     pub upto: Offset,
     /// The leader epoch when the flush was requested.

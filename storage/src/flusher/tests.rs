@@ -109,7 +109,7 @@ impl Stage {
     }
 
     fn flush(&self, partition: i32, upto: Offset, file: FileRef) {
-        let work = FlushWork { files: smallvec![file], upto, epoch: 1, rewritten: false };
+        let work = FlushWork { files: smallvec![file], entry: None, upto, epoch: 1, rewritten: false };
         self.handle.flush(FlushJob { tp: tp(partition), work, done: self.done(partition) }).unwrap();
     }
 
@@ -218,7 +218,8 @@ fn a_failed_flush_is_reported_to_its_whole_group_and_to_no_other() {
 fn a_failed_flush_of_rewritten_records_makes_no_log_suspect() {
     let stage = Stage::new(StorageOptions::default());
     stage.disk.inject(Fault::new(Operation::Flush, 1).on("found"));
-    let work = FlushWork { files: smallvec![stage.dirty_file("found")], upto: 1, epoch: 1, rewritten: true };
+    let work =
+        FlushWork { files: smallvec![stage.dirty_file("found")], entry: None, upto: 1, epoch: 1, rewritten: true };
     stage.handle.flush(FlushJob { tp: tp(0), work, done: stage.done(0) }).unwrap();
     assert!(stage.outcome().1.is_err());
     stage.handle.clone().stop().expect_err("such a stop is not clean");
@@ -389,7 +390,7 @@ fn a_stop_finishes_waiting_jobs_and_refuses_later_ones() {
     let outcomes: Vec<_> = stage.outcomes.try_iter().collect();
     assert_eq!(outcomes.len(), 61, "everything that was accepted was finished");
     assert!(outcomes.iter().all(|(_, result)| result.is_ok()));
-    let work = FlushWork { files: smallvec![], upto: 0, epoch: 0, rewritten: false };
+    let work = FlushWork { files: smallvec![], entry: None, upto: 0, epoch: 0, rewritten: false };
     let late = stage.handle.flush(FlushJob { tp: tp(0), work, done: stage.done(0) });
     assert_eq!(late, Err(QueueFull::Stopped));
     assert_eq!(stage.handle.write_wal(Vec::new(), stage.done(0)), Err(QueueFull::Stopped));
@@ -414,7 +415,7 @@ fn the_threads_work_over_a_real_disk() {
             file.write_at(upto as u64, &[b"x"]).unwrap();
             let report = report.clone();
             let done: Done = Box::new(move |result| report.send(result).unwrap());
-            let work = FlushWork { files: smallvec![Arc::clone(file)], upto, epoch: 1, rewritten: false };
+            let work = FlushWork { files: smallvec![Arc::clone(file)], entry: None, upto, epoch: 1, rewritten: false };
             threads.handle().flush(FlushJob { tp: tp(partition), work, done }).unwrap();
         }
         files.iter().for_each(|_| outcomes.recv().unwrap().unwrap());

@@ -15,6 +15,7 @@ use super::job::StorageJob;
 use super::stats::StorageStats;
 use super::wal::{SharedWal, WalMessage};
 use crate::disk::DiskError;
+use crate::shared_journal::SharedJournal;
 use crate::wal::Wal;
 
 /// Number of threads for background jobs. Shrinking a file can block a thread for seconds on a busy disk. Meanwhile the
@@ -31,11 +32,13 @@ pub struct StorageOptions {
     pub flush_threads: usize,
     /// Threads for slow jobs; at least 1.
     pub disk_threads: usize,
+    /// The shared journal. The threads commit groups to it, run its checkpoints, and close it at the end.
+    pub journal: SharedJournal,
 }
 
 impl Default for StorageOptions {
     fn default() -> Self {
-        Self { queue_capacity: 16_384, flush_threads: 4, disk_threads: 1 }
+        Self { queue_capacity: 16_384, flush_threads: 4, disk_threads: 1, journal: SharedJournal::default() }
     }
 }
 
@@ -78,14 +81,18 @@ impl StorageThreads {
         for (number, worker) in workers.into_iter().enumerate() {
             flush.push(spawn(&format!("flush-{}", number + 1), worker)?);
         }
+        let ((checkpoint, due), journal) = (bounded(1), options.journal.clone());
+        flush.push(spawn("checkpoint", move || run_checkpoints(&due, &journal))?);
         let group = GroupCommit {
             queue: flush_queue,
             wal: Arc::clone(&shared_wal),
             stats: Arc::clone(&stats),
             helpers,
+            journal: options.journal.clone(),
+            checkpoint,
             wal_flush: WalFlushTimer::default(),
         };
-        // Put the group commit's thread first in the join order: the helper threads exit only after it has ended.
+        // Put the group commit's thread first in the join order: the others exit only after it has ended.
         flush.insert(0, spawn("flush-0", move || group.run())?);
 
         let own = Arc::clone(&shared_wal);
@@ -102,7 +109,7 @@ impl StorageThreads {
         }
         let running = Running { flush, wal, disk, background: background_threads, shared_wal };
         let (gate, running) = (Mutex::new(Gate::default()), Mutex::new(Some(running)));
-        let queues = Queues { gate, flushes, wal_writes, jobs, background, stats, running };
+        let queues = Queues { gate, flushes, wal_writes, jobs, background, stats, journal: options.journal, running };
         Ok(Self { handle: StorageHandle(Arc::new(queues)) })
     }
 
@@ -137,7 +144,17 @@ impl Running {
         self.flush.into_iter().for_each(|thread| drop(thread.join()));
         let _ = queues.wal_writes.send(WalMessage::Stop);
         drop(self.wal.join());
-        self.shared_wal.close()
+        let emptied = queues.journal.close();
+        self.shared_wal.close().and(emptied)
+    }
+}
+
+fn run_checkpoints(due: &Receiver<()>, journal: &SharedJournal) {
+    // A wake-up may be older than the last checkpoint.
+    for () in due.iter().filter(|()| journal.is_checkpoint_due()) {
+        if let Err(error) = journal.checkpoint() {
+            tracing::error!(%error, "cannot empty the shared journal; will retry");
+        }
     }
 }
 

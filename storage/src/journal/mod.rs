@@ -15,8 +15,10 @@ mod error;
 mod file;
 mod frame;
 mod recover;
+mod reused;
 #[cfg(test)]
 mod tests;
 
 pub use append::{Journal, JournalFlush};
 pub use error::{JournalError, JournalOptions, JournalReport};
+pub(crate) use reused::{ReusedFile, read_reused};

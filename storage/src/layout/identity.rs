@@ -18,6 +18,8 @@ pub(super) const VERSION: u64 = 1;
 /// The first release of Millrace cannot join a cluster, and would found a new one in such a directory. The higher
 /// version makes it refuse the directory.
 pub(super) const JOINED_VERSION: u64 = 2;
+/// The format version of a directory that has had a shared journal. Earlier releases would not replay it.
+const JOURNALED_VERSION: u64 = 3;
 /// Maximum accepted size of these files, in bytes.
 const MAX_LEN: u64 = 64 << 10;
 
@@ -66,12 +68,24 @@ pub(super) fn load_or_create(disk: &dyn Disk, new: NewIdentity) -> Result<(Ident
 
 /// Reads the identity; `None` if there is no such file.
 pub(super) fn load_identity(disk: &dyn Disk) -> Result<Option<Identity>, DataDirError> {
-    let identity: Option<Identity> = load(disk, IDENTITY, JOINED_VERSION)?;
-    if identity.as_ref().is_some_and(|one| one.joined.is_some() != (one.format_version == JOINED_VERSION)) {
+    let identity: Option<Identity> = load(disk, IDENTITY, JOURNALED_VERSION)?;
+    let older = identity.as_ref().filter(|one| one.format_version < JOURNALED_VERSION);
+    if older.is_some_and(|one| one.joined.is_some() != (one.format_version == JOINED_VERSION)) {
         let reason = format!("has `joined` exactly if its format_version is {JOINED_VERSION}, and this one differs");
         return Err(DataDirError::Malformed { file: IDENTITY, reason });
     }
     Ok(identity)
+}
+
+/// Raises the format version durably, before the shared journal gets a file. Does nothing without an identity.
+pub(crate) fn mark_journaled(disk: &dyn Disk) -> Result<(), DiskError> {
+    let unreadable = |error| DiskError::io(Path::new(IDENTITY), "read", std::io::Error::other(error));
+    match load_identity(disk).map_err(unreadable)? {
+        Some(older) if older.format_version < JOURNALED_VERSION => {
+            write(disk, IDENTITY, &Identity { format_version: JOURNALED_VERSION, ..older })
+        }
+        _ => Ok(()),
+    }
 }
 
 /// Reads a file whose format version is at most `known`; `None` if there is no such file.

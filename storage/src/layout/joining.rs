@@ -20,6 +20,7 @@ use serde::{Deserialize, Serialize};
 use super::identity::{self, CLEAN, IDENTITY, Identity, JOINED_VERSION, VERSION};
 use super::{DataDirError, names};
 use crate::disk::{Disk, DiskError};
+use crate::shared_journal::JOURNAL_DIR;
 
 pub(super) const JOINING: &str = "joining.json";
 const REMOVED: &str = "removed.json";
@@ -159,7 +160,7 @@ pub fn mark_removed(disk: &dyn Disk, directory_id: DirectoryId) -> Result<(), Di
 /// Removes all data of the cluster. The identity file is removed last. Otherwise a crash midway could leave journals
 /// without an identity, and the broker would refuse that directory.
 fn remove_cluster(disk: &dyn Disk) -> Result<(), DiskError> {
-    for dir in [names::WAL_DIR, names::METADATA_DIR, names::TOPICS_DIR] {
+    for dir in [JOURNAL_DIR, names::WAL_DIR, names::METADATA_DIR, names::TOPICS_DIR] {
         match disk.remove_dir_all(Path::new(dir)) {
             Err(error) if !error.is_not_found() => return Err(error),
             _ => {}

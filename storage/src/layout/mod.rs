@@ -9,6 +9,7 @@
 //! restored.json    the directory is a copy; removed by the next start
 //! clean            exists after a clean stop only; removed by the next start
 //! qstate/          the write-ahead log
+//! journal/         the shared journal: small appends that their segments may lack; empty after a clean stop
 //! metadata/        the metadata journal
 //! set-aside/       committed records that a leader has told a replica to remove
 //! topics/<topic id>-<partition>/   the log of a partition
@@ -24,6 +25,7 @@ mod set_aside;
 mod tests;
 
 pub use data_dir::{DataDir, DataDirError, LockedDir};
+pub(crate) use identity::mark_journaled;
 pub use identity::{Identity, NewIdentity};
 pub use names::{METADATA_DIR, PartitionRemoval, TOPICS_DIR, WAL_DIR};
 pub use names::{parse_partition_dir, partition_dir, remove_partition_dir};

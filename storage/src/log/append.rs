@@ -192,7 +192,10 @@ impl Log {
     fn write(&mut self, parts: &[&[u8]], size: u64) -> Result<(), AppendError> {
         let position = self.active.used();
         let file = self.active.file().map_err(AppendError::disk)?;
-        let Err(error) = file.write_at(position, parts) else { return Ok(()) };
+        let Err(error) = file.write_at(position, parts) else {
+            self.flush.wrote((self.active.base(), position), self.log_end(), parts, self.config.journal_limit());
+            return Ok(());
+        };
         if matches!(error, DiskError::NoDescriptor { .. }) {
             // The file could not be opened again, so nothing was written.
             return Err(AppendError::Storage(error));

@@ -11,7 +11,9 @@ use smallvec::SmallVec;
 use super::Log;
 use crate::disk::DiskError;
 use crate::flusher::FlushWork;
+use crate::poison::Poison;
 use crate::segment::{DurableName, Home, Segment};
+use crate::shared_journal::Tail;
 
 /// A log's flush progress. Records below `flushed` are durable, and records in `flushed..taken` are being flushed.
 /// Invariant: `flushed <= taken <= log end`.
@@ -33,6 +35,8 @@ pub(super) struct FlushState {
     /// The transactions whose markers may not be durable, each from its first offset to its marker. Those whose markers
     /// will be flushed together share one entry.
     ended: Vec<Range<Offset>>,
+    /// A copy of all records from `taken` on, for the shared journal; `None` if they must be flushed in their files.
+    tail: Option<Tail>,
 }
 
 impl FlushState {
@@ -46,6 +50,7 @@ impl FlushState {
             dirty: Vec::new(),
             unnamed: BTreeMap::new(),
             ended: Vec::new(),
+            tail: None,
         }
     }
 
@@ -69,6 +74,24 @@ impl FlushState {
     #[mutation(NoDirectorySync)]
     pub(super) fn created(&mut self, segment: &Arc<Segment>) {
         self.unnamed.insert(segment.base(), (segment.clone(), None));
+    }
+
+    /// Keeps a copy of `parts`, which were just written to `position` of the segment `base`, while the copy stays below
+    /// `most` bytes. `end` is the log end offset before them.
+    pub(super) fn wrote(&mut self, (base, position): (Offset, u64), end: Offset, parts: &[&[u8]], most: usize) {
+        let tail = self.tail.take().or_else(|| self.is_all_taken(end).then(|| Tail::new(base, position)));
+        self.tail = tail.and_then(|tail| tail.extend(base, parts, most));
+    }
+
+    #[mutation(JournalPartOfFlush => true)]
+    fn is_all_taken(&self, end: Offset) -> bool {
+        self.taken == end
+    }
+
+    /// Whether a start finds the file of the segment `base`, so that it can replay entries into it (rule F1).
+    #[mutation(JournalUnnamedSegment => true)]
+    fn is_named(&self, base: Offset) -> bool {
+        !self.unnamed.contains_key(&base)
     }
 
     /// Marks `segment` as dirty after an append.
@@ -105,6 +128,7 @@ impl FlushState {
         end: Offset,
         epoch: LeaderEpoch,
         home: &Home,
+        poison: &Poison,
     ) -> Result<Option<FlushWork>, DiskError> {
         if self.taken >= end {
             return Ok(None);
@@ -121,13 +145,14 @@ impl FlushState {
             });
         }
         self.taken = end;
+        let entry = self.tail.take().filter(|tail| self.is_named(tail.base())).map(|tail| tail.into_entry(poison));
         // `since_take` is the time of the first append that no flush covers. Clear it only if this flush covers
         // everything. Otherwise the append times of the remaining records are unknown, and the old value is a safe
         // lower bound.
         if self.dirty.last().is_none_or(|last| last.next() <= end) {
             self.since_take = None;
         }
-        Ok(Some(FlushWork { files, upto: end, epoch, rewritten: false }))
+        Ok(Some(FlushWork { files, entry, upto: end, epoch, rewritten: false }))
     }
 
     fn done(&mut self, upto: Offset) {
@@ -149,6 +174,7 @@ impl FlushState {
     pub(super) fn truncate(&mut self, to: Offset, segments: &[Arc<Segment>]) {
         self.flushed = self.flushed.min(to);
         self.taken = self.taken.min(to);
+        self.tail = None;
         self.ended.iter_mut().for_each(|transaction| transaction.end = transaction.end.min(to - 1));
         if self.flushed == to {
             // No record waits for a flush any more.
@@ -206,7 +232,7 @@ impl Log {
         if self.is_poisoned() || self.published.corruption.load().is_some() {
             return None;
         }
-        match self.flush.take(end, self.latest_epoch, &self.home) {
+        match self.flush.take(end, self.latest_epoch, &self.home, &self.poison) {
             Ok(work) => work,
             Err(error) => {
                 // A dirty file could not be opened, so its records cannot be made durable. Treat that as a failed

@@ -119,11 +119,11 @@ impl Log {
         &self.config
     }
 
-    /// Replaces the settings, but keeps `open_segments` and `upkeep`, which all logs share.
+    /// Replaces the settings, but keeps `journal`, `open_segments` and `upkeep`, which all logs share.
     pub fn set_config(&mut self, config: LogConfig) {
         self.published.set_max_message_bytes(config.batch_limit());
         let (open_segments, upkeep) = (self.config.open_segments.clone(), self.config.upkeep.clone());
-        self.config = LogConfig { open_segments, upkeep, ..config };
+        self.config = LogConfig { journal: self.config.journal.clone(), open_segments, upkeep, ..config };
     }
 
     /// The known producers, in the order of their ids.
@@ -149,4 +149,4 @@ impl Log {
 }
 
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;

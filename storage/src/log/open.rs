@@ -3,7 +3,8 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use millrace_types::{Now, TopicPartition};
+use millrace_mutation::mutation;
+use millrace_types::{Now, Offset, TopicPartition};
 
 use super::Log;
 use super::committed::Committed;
@@ -13,7 +14,7 @@ use super::removal::Removal;
 use super::roll::GROWTH_MAX;
 use crate::compaction::Backlog;
 use crate::config::LogConfig;
-use crate::disk::Disk;
+use crate::disk::{Disk, DiskError};
 use crate::error::LogError;
 use crate::exchange::{ExchangeGate, finish_interrupted};
 use crate::flusher::FlushWork;
@@ -39,7 +40,8 @@ impl Log {
         known: &Known,
         now: Now,
     ) -> Result<(Self, Recovery), LogError> {
-        let home = Home { disk: disk.clone(), dir: dir.to_owned(), pool: config.open_segments.clone() };
+        let home = Home::new(disk, dir, partition, &config);
+        release_earlier(&home)?;
         finish_interrupted(&home)?;
         let opened = open(&home, partition, &config, known, now)?;
         let mut recovery = opened.recovery;
@@ -54,7 +56,7 @@ impl Log {
             published.corruption.store(Some(Arc::new(corruption.clone())));
         } else {
             flush.recovered(&published.segments.load(), now.instant);
-            let work = flush.take(opened.end, latest_epoch, &home)?;
+            let work = flush.take(opened.end, latest_epoch, &home, &Poison::default())?;
             recovery.flush = work.map(|work| FlushWork { rewritten: opened.rewritten, ..work });
         }
         for segment in &recovery.corrupt_segments {
@@ -98,4 +100,11 @@ impl Log {
         log.restore_committed();
         Ok((log, recovery))
     }
+}
+
+/// An earlier replica of the partition may have left entries in the shared journal, for files of the same names. A log
+/// whose entries could not be replayed stays closed (rule F3).
+#[mutation(OpenWithEntries => Ok(()))]
+fn release_earlier(home: &Home) -> Result<(), DiskError> {
+    home.release(Offset::MAX)
 }

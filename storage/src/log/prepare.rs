@@ -358,11 +358,11 @@ impl Log {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::log::tests::{config, open_log, sim};
 
     #[test]
     fn a_snapshot_for_a_deleted_partition_is_no_failure() {
-        let disk = Arc::new(crate::disk::SimDisk::new(1, crate::disk::FaultPlan::default()));
-        let home = Home { disk, dir: "deleted".into(), pool: crate::LogConfig::default().open_segments };
+        let home = Home { dir: "deleted".into(), ..open_log(&sim(), config()).home };
         assert!(write_snapshot(&home, 5, b"state").is_ok());
         assert!(
             unless_deleted(&Home { dir: "".into(), ..home }, Err(DiskError::NotFound { path: "a".into() })).is_err()

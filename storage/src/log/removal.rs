@@ -56,10 +56,13 @@ impl Removal {
         if due == 0 {
             return None;
         }
+        let below = self.waiting.get(due - 1).map_or(0, |(_, last)| last.base() + 1);
         self.due.lock().segments.extend(self.waiting.drain(..due).map(|(_, segment)| segment));
         let (home, due) = (home.clone(), Arc::downgrade(&self.due));
         Some(StorageJob::removal("remove deleted segments", move || {
             let Some(due) = due.upgrade() else { return false };
+            // The shared journal keeps files open, and with them their space. A replay skips a missing file.
+            let _space_stays_used = home.release(below);
             due.lock().remove_next(&home)
         }))
     }

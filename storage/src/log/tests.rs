@@ -23,21 +23,21 @@ use crate::recovery::{Known, Recovery};
 use crate::view::ReadError;
 use crate::wal;
 
-pub(super) const WALL: i64 = 1_700_000_000_000;
+pub(crate) const WALL: i64 = 1_700_000_000_000;
 const DIR: &str = "topics/t-0";
 
-pub(super) fn now(seconds: u64) -> Now {
+pub(crate) fn now(seconds: u64) -> Now {
     Now {
         instant: Instant::from_micros(seconds * 1_000_000),
         wall: WALL + i64::try_from(seconds).expect("small") * 1000,
     }
 }
 
-pub(super) fn config() -> LogConfig {
+pub(crate) fn config() -> LogConfig {
     LogConfig { segment_bytes: 10_000, initial_segment_bytes: 4096, retention_ms: -1, ..LogConfig::default() }
 }
 
-pub(super) fn valid(value_len: usize, timestamp: i64) -> ValidBatches {
+pub(crate) fn valid(value_len: usize, timestamp: i64) -> ValidBatches {
     let batch =
         BatchBuilder::new(timestamp, Codec::None).push(None, Some(&vec![1; value_len])).build().expect("builds");
     ValidBatches::check(batch, &BatchLimits::default(), WALL).expect("valid")

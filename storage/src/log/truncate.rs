@@ -265,6 +265,7 @@ impl TruncationJob {
 
     fn truncate(&self) -> Result<ProducerState, DiskError> {
         let to = self.truncation.to;
+        self.release()?;
         // After a reset the earlier producer state is unknown, so all producer snapshots are removed.
         let snapshots_above = if self.truncation.reset.is_some() { -1 } else { to };
         if let Some(known) = &self.known {
@@ -280,6 +281,12 @@ impl TruncationJob {
             self.truncate_segment(last, to)?;
         }
         rebuild(&self.home, &self.kept, to, self.max_producers, &list_snapshots(&self.home), self.markers_from)
+    }
+
+    /// A replay of the shared journal would bring the removed records back (rule F3).
+    #[mutation(TruncateWithEntries => Ok(()))]
+    fn release(&self) -> Result<(), DiskError> {
+        self.home.release(Offset::MAX)
     }
 
     /// Removes, durably, every file of the later segments, the sidecar of `last`, and the producer snapshots above

@@ -19,10 +19,12 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 
-use millrace_types::{Offset, Timestamp};
+use millrace_types::{Offset, Timestamp, TopicPartition};
 use parking_lot::{Mutex, RwLock};
 
+use crate::config::LogConfig;
 use crate::disk::{Disk, DiskError, FileRef};
+use crate::shared_journal::SharedJournal;
 
 pub(crate) use content::Content;
 pub(crate) use durable::DurableName;
@@ -67,12 +69,27 @@ pub(crate) struct Segment {
     opened_at: AtomicI64,
 }
 
-/// Where the segments of a log are stored: the disk, the log's directory, and the shared limit on open segment files.
+/// Where the segments of a log are stored: the disk, the log's directory, and what all logs of the disk share.
 #[derive(Debug, Clone)]
 pub(crate) struct Home {
     pub(crate) disk: Arc<dyn Disk>,
     pub(crate) dir: PathBuf,
     pub(crate) pool: OpenSegments,
+    pub(crate) partition: TopicPartition,
+    pub(crate) journal: SharedJournal,
+}
+
+impl Home {
+    pub(crate) fn new(disk: &Arc<dyn Disk>, dir: &Path, partition: TopicPartition, config: &LogConfig) -> Self {
+        let (pool, journal) = (config.open_segments.clone(), config.journal.clone());
+        Self { disk: Arc::clone(disk), dir: dir.to_owned(), pool, partition, journal }
+    }
+
+    /// Drops the shared journal's entries for the segments that begin below `below`. It may take a checkpoint, so the
+    /// caller must hold no lock that the log's owner needs.
+    pub(crate) fn release(&self, below: Offset) -> Result<(), DiskError> {
+        self.journal.release(self.partition, below)
+    }
 }
 
 impl Segment {

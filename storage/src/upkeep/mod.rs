@@ -11,7 +11,7 @@ mod job;
 mod rebuild;
 mod repair;
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;
 
 pub use check::{CorruptRange, intact_prefix};
 pub(crate) use check::{STEP, verify};

@@ -253,6 +253,7 @@ impl Inner {
         let Some(file) = self.file.lock().take() else { return Ok(UpkeepResult::Late) };
         let content = if self.skips() { Some(self.skip(&file, position)?) } else { None };
         flush_repaired(&file)?;
+        self.release()?;
         match self.segment.replace_file(&self.path(), self.life(), content)? {
             Ok(true) => {
                 self.published.release(self.corrupt.from..self.corrupt.to);
@@ -264,6 +265,12 @@ impl Inner {
             }
             Err(error) => Ok(UpkeepResult::Failed { error, fatal: true }),
         }
+    }
+
+    /// A replay of the shared journal would write the old batches into the new file (rule F3).
+    #[mutation(RepairWithEntries => Ok(()))]
+    fn release(&self) -> Result<(), DiskError> {
+        self.home.release(self.segment.base() + 1)
     }
 
     /// Removes the unfinished file.

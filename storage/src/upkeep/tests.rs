@@ -117,7 +117,7 @@ fn lent(good: &Bytes, corrupt: &CorruptRange) -> Vec<Bytes> {
     [range.slice(..first), range.slice(first..)].into_iter().filter(|piece| !piece.is_empty()).collect()
 }
 
-fn repair(log: &Log, corrupt: &CorruptRange, pieces: Vec<Bytes>) -> UpkeepResult {
+pub(crate) fn repair(log: &Log, corrupt: &CorruptRange, pieces: Vec<Bytes>) -> UpkeepResult {
     let repair = log.begin_repair(corrupt).expect("in the log");
     let mut at = repair.begins();
     for piece in pieces {

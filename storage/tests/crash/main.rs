@@ -84,6 +84,14 @@ fn a_producer_snapshot_above_a_truncation_is_caught() {
 }
 
 #[test]
+fn a_broken_rule_of_the_shared_journal_is_caught() {
+    use Mutation as M;
+    let commit = [M::JournalNotFlushed, M::JournalNameNotSynced, M::JournalUnnamedSegment, M::JournalPartOfFlush];
+    let later = [M::CheckpointWithoutFlush, M::JournalClearedInCache, M::TruncateWithEntries, M::NoReplay];
+    commit.into_iter().chain(later).for_each(is_caught);
+}
+
+#[test]
 fn a_write_ahead_log_that_ignores_truncations_is_caught() {
     let broken = Break { ignore_truncations: true };
     assert!(first_failure(0..6000, broken).is_some(), "no seed notices that `Truncated` records are ignored");

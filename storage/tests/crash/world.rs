@@ -6,7 +6,8 @@ use std::sync::Arc;
 use millrace_protocol::{BatchLimits, ValidBatches};
 use millrace_storage::wal;
 use millrace_storage::{
-    AppendError, CrashKind, Disk, DiskError, FaultPlan, Log, LogConfig, LogError, OpenSegments, Recovery, SimDisk,
+    AppendError, CrashKind, Disk, DiskError, FaultPlan, Log, LogConfig, LogError, OpenSegments, Recovery,
+    SharedJournal, SharedJournalOptions, SimDisk,
 };
 use millrace_types::{Instant, Now, Offset, TopicId, TopicPartition};
 use uuid::Uuid;
@@ -22,7 +23,7 @@ pub(crate) struct Break {
     pub(crate) ignore_truncations: bool,
 }
 
-const DIR: &str = "topics/log-0";
+const DIR: &str = "topics/00000000-0000-0000-0000-000000000007-0";
 const WALL: i64 = 1_700_000_000_000;
 const LIVES: u64 = 6;
 
@@ -58,6 +59,8 @@ struct World {
     /// leader's.
     follows: bool,
     retention: bool,
+    /// The sizes of the shared journal. Every second seed has none.
+    journal: SharedJournalOptions,
 }
 
 /// Why a step ended early. `Disk` is a simulated disk failure, after which the process crashes. `Wrong` is a failed
@@ -114,6 +117,7 @@ pub(crate) fn run_seed(seed: u64, broken: Break) -> Result<(), String> {
         model: Model::default(),
         now: Now { instant: Instant::from_micros(1), wall: WALL },
         follows: false,
+        journal: SharedJournalOptions { max_bytes: (seed % 2) << 20, least: 16 << 10, per_log: 0, max_entry: 4_000 },
         config,
         chance,
         broken,
@@ -151,7 +155,8 @@ impl World {
         for _ in 0..self.chance.below(70) {
             self.now.instant = Instant::from_micros(self.now.instant.as_micros() + 2_000_000);
             if failing_flush && self.chance.one_in(20) {
-                self.disk.inject(millrace_storage::Fault::new(millrace_storage::Operation::Flush, 1).on(".log"));
+                let path = if self.journal.max_bytes > 0 && self.chance.one_in(3) { "journal/" } else { ".log" };
+                self.disk.inject(millrace_storage::Fault::new(millrace_storage::Operation::Flush, 1).on(path));
             }
             match self.step(&mut log) {
                 Ok(()) if log.is_poisoned() => break,
@@ -179,6 +184,12 @@ impl World {
         }
         let known = self.wal.known(clean, self.broken.ignore_truncations);
         let disk: Arc<dyn Disk> = Arc::new(self.disk.clone());
+        let journal = SharedJournal::open(&disk, self.journal, self.chance.next());
+        let (journal, replayed) = journal.map_err(|error| Stop::of(error.to_string()))?;
+        if !replayed.corrupt.is_empty() {
+            return Err(Stop::Wrong(format!("a good journal is reported as corrupt: {replayed:?}")));
+        }
+        self.config.journal = journal;
         let opened = Log::open(&disk, Path::new(DIR), partition(), self.config.clone(), &known, self.now)?;
         let (mut log, Recovery { records, flush, corruption, .. }) = opened;
         if let Some(corruption) = corruption {
@@ -254,6 +265,7 @@ impl World {
                     job.run();
                 }
             }
+            38 if self.config.journal.is_checkpoint_due() => self.config.journal.checkpoint()?,
             _ => self.model.check(log).map_err(Stop::of)?,
         }
         Ok(())
@@ -304,7 +316,11 @@ impl World {
         if self.chance.one_in(4) {
             self.append(log)?;
         }
-        match work.run() {
+        let journal = self.config.journal.clone();
+        if journal.is_checkpoint_due() && self.chance.one_in(2) {
+            journal.checkpoint()?;
+        }
+        match journal.flush_group(&[(partition(), &work)], |_| work.run()) {
             Ok(()) => {
                 log.flushed(work.upto);
                 self.mark_flushed(log);

@@ -8,8 +8,8 @@ use millrace_metadata::{Image, Local, Replay};
 use millrace_replica::log_config;
 use millrace_storage::wal::{NewStart, Wal, WalError};
 use millrace_storage::{
-    DataDir, DiskError, Journal, JournalOptions, Known, LogConfig, METADATA_DIR, Severity, TOPICS_DIR, WAL_DIR,
-    check_log, parse_partition_dir, partition_dir,
+    DataDir, DiskError, JOURNAL_DIR, Journal, JournalOptions, Known, LogConfig, METADATA_DIR, Severity,
+    SharedJournalOptions, TOPICS_DIR, WAL_DIR, check_log, parse_partition_dir, partition_dir,
 };
 use millrace_types::TopicPartition;
 
@@ -25,6 +25,7 @@ pub(super) fn check(data_dir: &DataDir, config: &BrokerConfig, report: &mut Repo
     let wal = write_ahead_log(data_dir, report);
     let image = metadata(data_dir, config, wal.as_ref(), report);
     let Some(wal) = wal else { return };
+    shared_journal(data_dir, &wal, report);
     let partitions = match partitions(data_dir) {
         Ok(partitions) => partitions,
         Err(error) => return report.add(Severity::Corruption, Path::new(TOPICS_DIR), error.to_string(), REFUSES),
@@ -61,6 +62,18 @@ fn write_ahead_log(data_dir: &DataDir, report: &mut Report) -> Option<Wal> {
             report.add(Severity::Corruption, Path::new(WAL_DIR), error.to_string(), REFUSES);
             None
         }
+    }
+}
+
+/// Replays the shared journal as broker startup would, so that the logs are checked with its records.
+fn shared_journal(data_dir: &DataDir, wal: &Wal, report: &mut Report) {
+    let replayed = match data_dir.open_journal(SharedJournalOptions::default(), wal) {
+        Ok((_, replayed)) => replayed,
+        Err(error) => return report.add_bad_journal(JOURNAL_DIR, &error),
+    };
+    for (file, position) in replayed.corrupt {
+        let what = format!("the record at byte {position} is corrupt");
+        report.add(Severity::Corruption, &file, what, "replays the others; a log that lacks records is listed too");
     }
 }
 

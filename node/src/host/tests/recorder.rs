@@ -31,6 +31,7 @@ impl Recorder {
             front: Arc::clone(&world.shared),
             me: world.storage.me(),
             disk: Arc::new(world.storage.disk.clone()),
+            journal: millrace_storage::SharedJournal::default(),
             room: Arc::clone(&world.storage.room),
             timing: Settings::default(),
             has_peers: true,

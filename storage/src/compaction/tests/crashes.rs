@@ -65,8 +65,9 @@ fn a_crash_during_the_recovery_of_an_exchange_loses_nothing() {
     for changes in 0..16 {
         rig.disk = interrupted.crash(CrashKind::Process);
         rig.disk.set_power_off_after(Some(changes));
-        let (disk, pool) = (std::sync::Arc::new(rig.disk.clone()), crate::OpenSegments::default());
-        drop(crate::exchange::finish_interrupted(&crate::segment::Home { disk, dir: super::rig::DIR.into(), pool }));
+        let disk = std::sync::Arc::new(rig.disk.clone()) as _;
+        let home = crate::segment::Home::new(&disk, super::rig::DIR.as_ref(), rig.log.partition(), rig.log.config());
+        drop(crate::exchange::finish_interrupted(&home));
         (0..3).for_each(|_| check_recovered(rig.crashed(CrashKind::Power), COMPACTED));
     }
 }

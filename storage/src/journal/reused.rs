@@ -1,0 +1,141 @@
+//! A journal file of a fixed length that is emptied in place and used again.
+//!
+//! All its blocks are written when it is created. So a later flush changes no metadata of the filesystem, and costs one
+//! write of the device. It has no snapshot, and each record is flushed before the next is appended.
+
+use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use millrace_mutation::mutation;
+
+use super::error::JournalError;
+use super::file::Writer;
+use super::frame::{BadHeader, Frame, HEADER_LEN, Header, Kind, VERSION, padded_len, tag};
+use crate::disk::{Disk, DiskError, FileRef};
+
+/// The bytes of one write while a new file is filled. The page cache takes its unit from the first write of a range,
+/// and a flush has to look at each block of that unit.
+const FILL: usize = 32 << 10;
+/// A new file is flushed in steps of this size, so that other flushes never wait behind all of it.
+const FILL_STEP: u64 = 4 << 20;
+
+/// An open file. After an error it must not be used again.
+#[derive(Debug)]
+pub(crate) struct ReusedFile {
+    writer: Writer,
+    sequence: u64,
+}
+
+impl ReusedFile {
+    /// The length of a file that takes exactly one record of `bytes`.
+    pub(crate) fn len_for(bytes: usize) -> u64 {
+        HEADER_LEN + padded_len(bytes)
+    }
+
+    /// Creates an empty file of `len` bytes, durably. It appears at `path` only when it is whole.
+    ///
+    /// Users choose the bytes of records, and a reader searches them for frames. So `generation` must not be guessable.
+    pub(crate) fn create(disk: &dyn Disk, path: &Path, len: u64, generation: u64) -> Result<Self, DiskError> {
+        let temporary = path.with_extension("tmp");
+        let file = disk.create(&temporary, len, len)?;
+        let filled = fill(&file).and_then(|()| Self::empty(file, generation));
+        let renamed = filled.and_then(|_| disk.rename(&temporary, path));
+        renamed.inspect_err(|_| drop(disk.remove_file(&temporary)))?;
+        sync_name(disk, path)?;
+        Ok(Self::new(disk.open(path, 0)?, generation))
+    }
+
+    fn new(file: FileRef, generation: u64) -> Self {
+        Self { writer: Writer::new(file, generation, HEADER_LEN, HEADER_LEN), sequence: 0 }
+    }
+
+    fn empty(file: FileRef, generation: u64) -> Result<Self, DiskError> {
+        let header = Header { generation, first_sequence: 0, snapshot_end: HEADER_LEN, snapshot_records: 0 };
+        file.write_at(0, &[&header.encode()])?;
+        flush_header(&file)?;
+        Ok(Self::new(file, generation))
+    }
+
+    /// Drops all records at once, durably: their checksums do not match the new `generation`.
+    pub(crate) fn clear(&mut self, generation: u64) -> Result<(), DiskError> {
+        Self::empty(Arc::clone(&self.writer.file), generation).map(|empty| *self = empty)
+    }
+
+    /// Appends `record`, which must fit into [`ReusedFile::room`], and makes it durable.
+    pub(crate) fn commit(&mut self, record: &[u8]) -> Result<(), DiskError> {
+        self.writer.write(Kind::Record, self.sequence, &[record])?;
+        flush_record(&self.writer.file)?;
+        self.writer.durable.store(self.writer.end, Ordering::Release);
+        self.sequence += 1;
+        Ok(())
+    }
+
+    /// The size of the largest record that still fits.
+    pub(crate) fn room(&self) -> u64 {
+        // Padding adds up to 7 bytes.
+        self.len().saturating_sub(self.writer.end + padded_len(1))
+    }
+
+    pub(crate) fn len(&self) -> u64 {
+        self.writer.file.len()
+    }
+
+    pub(crate) const fn file(&self) -> &FileRef {
+        &self.writer.file
+    }
+}
+
+fn fill(file: &FileRef) -> Result<(), DiskError> {
+    static ZEROS: [u8; FILL] = [0; FILL];
+    for position in (0..file.len()).step_by(FILL) {
+        if position > 0 && position % FILL_STEP == 0 {
+            file.flush()?;
+        }
+        file.write_at(position, &[&ZEROS[..(file.len() - position).min(FILL as u64) as usize]])?;
+    }
+    Ok(())
+}
+
+#[mutation(JournalNameNotSynced => Ok(()))]
+fn sync_name(disk: &dyn Disk, path: &Path) -> Result<(), DiskError> {
+    path.ancestors().skip(1).try_for_each(|dir| disk.sync_dir(dir))
+}
+
+#[mutation(JournalClearedInCache => Ok(()))]
+fn flush_header(file: &FileRef) -> Result<(), DiskError> {
+    file.flush()
+}
+
+#[mutation(JournalNotFlushed => Ok(()))]
+fn flush_record(file: &FileRef) -> Result<(), DiskError> {
+    file.flush()
+}
+
+/// Calls `each` with every intact record of `file`, also with those behind a corrupt one. Returns the position of the
+/// first corrupt record, if any. A bad last record counts as a torn write.
+///
+/// # Errors
+/// The file cannot be read, or its header is corrupt or of a later version.
+pub(crate) fn read_reused(file: &FileRef, mut each: impl FnMut(&[u8])) -> Result<Option<u64>, JournalError> {
+    file.warm(0..file.len())?;
+    let bytes = file.read(0, usize::try_from(file.len()).unwrap_or(usize::MAX))?;
+    let path = file.path().to_owned();
+    let Header { generation, .. } = Header::decode(&bytes).map_err(|bad| match bad {
+        BadHeader::Corrupt => JournalError::Corrupt { path, position: 0, what: "the header fails its checksum" },
+        BadHeader::Version(found) => JournalError::UnknownVersion { path, found, known: VERSION },
+    })?;
+    let tag = tag(generation).to_le_bytes();
+    let (mut end, mut corrupt) = (HEADER_LEN, None);
+    let next_after = |end: u64| {
+        let words = (end..).step_by(8).zip(bytes.get(end as usize..)?.chunks_exact(8));
+        let mut tagged = words.filter(|(_, word)| word.starts_with(&tag));
+        tagged.find_map(|(position, _)| Some((position, Frame::decode(&bytes, generation, position)?)))
+    };
+    while let Some((position, frame)) = next_after(end) {
+        corrupt = corrupt.or((position > end).then_some(end));
+        each(frame.payload);
+        end = position + padded_len(frame.payload.len());
+    }
+    Ok(corrupt)
+}

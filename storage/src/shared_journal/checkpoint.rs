@@ -1,0 +1,203 @@
+//! Checkpoints. The journal has two files: one takes entries, while the segments of the other are flushed. That one is
+//! then emptied, and becomes the spare (rule F2).
+
+use std::collections::BTreeMap;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::atomic::Ordering;
+
+use millrace_mutation::mutation;
+use millrace_types::{Offset, TopicPartition};
+
+use super::commit::PAUSE;
+use super::entry::Entry;
+use super::{Inner, JOURNAL_DIR, SharedJournal};
+use crate::disk::{DiskError, FileRef};
+use crate::journal::{ReusedFile, read_reused};
+use crate::layout::mark_journaled;
+use crate::segment::remove_if_there;
+
+/// So many segments are written back together. More would make the flushes of the journal wait longer.
+const AT_ONCE: usize = 16;
+/// A file takes at most `1 / ROOM_PART` of the free space.
+const ROOM_PART: u64 = 32;
+
+/// The file that takes no entries.
+#[derive(Debug, Default)]
+pub(super) struct Spare {
+    /// An empty file.
+    ready: Option<ReusedFile>,
+    /// A file whose checkpoint has not ended, and whether it may be used again.
+    closed: Option<(ReusedFile, bool)>,
+    /// The last generation that a file has got.
+    generation: u64,
+}
+
+impl Spare {
+    pub(super) fn new(generation: u64) -> Self {
+        Self { generation, ..Self::default() }
+    }
+
+    const fn next_generation(&mut self) -> u64 {
+        self.generation = self.generation.wrapping_add(1);
+        self.generation
+    }
+}
+
+impl SharedJournal {
+    /// Flushes all segments that have entries, and drops the entries. Groups are committed meanwhile.
+    ///
+    /// A segment that cannot be flushed poisons its log. That is no error here.
+    ///
+    /// # Errors
+    /// The entries cannot be dropped. A later call tries again.
+    pub fn checkpoint(&self) -> Result<(), DiskError> {
+        self.0.as_ref().map_or(Ok(()), |inner| inner.checkpoint(&mut inner.spare.lock(), true))
+    }
+
+    /// Makes sure that no segment of `partition` that begins below `below` has entries, by a checkpoint if necessary.
+    /// No flush of these segments may be under way.
+    ///
+    /// # Errors
+    /// Entries remain, so the files must stay as they are.
+    pub fn release(&self, partition: TopicPartition, below: Offset) -> Result<(), DiskError> {
+        let Some(inner) = &self.0 else { return Ok(()) };
+        let has_entries = || inner.held.lock().has(partition, below);
+        if has_entries() {
+            let mut spare = inner.spare.lock();
+            // The checkpoint that had the lock may have dropped them.
+            if has_entries() {
+                inner.checkpoint(&mut spare, true)?;
+            }
+        }
+        inner.held.lock().failed.get(&partition).map_or(Ok(()), |error| Err(error.clone()))
+    }
+
+    /// Flushes all segments and removes the journal's files, as a step of a clean stop.
+    ///
+    /// # Errors
+    /// Entries remain. The next start replays them.
+    pub fn close(&self) -> Result<(), DiskError> {
+        let Some(inner) = &self.0 else { return Ok(()) };
+        let mut spare = inner.spare.lock();
+        inner.checkpoint(&mut spare, false)?;
+        spare.ready.take().map_or(Ok(()), |empty| inner.remove(empty.file().path()))?;
+        inner.held.lock().failed.values().next().map_or(Ok(()), |error| Err(error.clone()))
+    }
+}
+
+impl Inner {
+    fn checkpoint(&self, spare: &mut Spare, goes_on: bool) -> Result<(), DiskError> {
+        let done = self.finish(spare).and_then(|()| {
+            let next = if goes_on { self.next_file(spare) } else { None };
+            self.switch(next, spare);
+            self.finish(spare)
+        });
+        done.inspect_err(|_| self.current.lock().pause = PAUSE)
+    }
+
+    /// Returns an empty file: the spare, or a new one if that is missing or much too small.
+    fn next_file(&self, spare: &mut Spare) -> Option<ReusedFile> {
+        let refused = self.current.lock().refused;
+        let logs = (self.held.lock().current.len() + refused) as u64;
+        let wanted = (logs * self.options.per_log).max(self.options.least).min(self.options.max_bytes / 2);
+        let len = wanted.min(self.disk.space().map_or(0, |space| space.free / ROOM_PART));
+        let is_worth = spare.ready.as_ref().map_or(self.options.max_entry as u64, |ready| ready.len() * 3 / 2) < len;
+        if !is_worth {
+            return spare.ready.take();
+        }
+        match self.create(len, spare) {
+            Ok(larger) => {
+                // An empty file that stays only wastes space until the next start.
+                let _stays = spare.ready.take().map(|smaller| self.remove(smaller.file().path()));
+                Some(larger)
+            }
+            Err(error) => {
+                tracing::warn!(%error, "cannot create a file of the shared journal; will retry");
+                spare.ready.take()
+            }
+        }
+    }
+
+    fn create(&self, len: u64, spare: &mut Spare) -> Result<ReusedFile, DiskError> {
+        mark_journaled(&*self.disk)?;
+        self.disk.create_dir(Path::new(JOURNAL_DIR))?;
+        let generation = spare.next_generation();
+        let path: PathBuf = [JOURNAL_DIR, &format!("{generation:016x}.journal")].iter().collect();
+        ReusedFile::create(&*self.disk, &path, len, generation)
+    }
+
+    fn switch(&self, next: Option<ReusedFile>, spare: &mut Spare) {
+        let mut current = self.current.lock();
+        (current.refused, current.pause) = (0, if next.is_some() { 0 } else { PAUSE });
+        let is_sound = !std::mem::take(&mut current.is_broken);
+        spare.closed = std::mem::replace(&mut current.file, next).map(|file| (file, is_sound));
+        let mut held = self.held.lock();
+        held.closed = std::mem::take(&mut held.current);
+    }
+
+    /// Flushes the segments of the closed file, and empties it.
+    fn finish(&self, spare: &mut Spare) -> Result<(), DiskError> {
+        let Some((mut closed, is_sound)) = spare.closed.take() else { return Ok(()) };
+        let files = self.held.lock().closed.iter().map(|(key, (file, _))| (key.0, file.clone())).collect::<Vec<_>>();
+        let failed = flush_segments(&files);
+        let has_failed = {
+            let mut held = self.held.lock();
+            held.failed.extend(failed);
+            let failures = held.closed.iter().filter_map(|(key, (_, poison))| Some((poison, held.failed.get(&key.0)?)));
+            failures.map(|(poison, error)| poison.set(error)).count() > 0
+        };
+        let kept = if has_failed { self.keep_failed(closed.file(), spare) } else { Ok(()) };
+        if kept.is_ok() && is_sound && closed.clear(spare.next_generation()).is_ok() {
+            let unused = spare.ready.replace(closed);
+            let _stays = unused.map(|unused| self.remove(unused.file().path()));
+        } else if let Err(error) = kept.clone().and_then(|()| self.remove(closed.file().path())) {
+            spare.closed = Some((closed, is_sound && kept.is_err()));
+            return Err(error);
+        }
+        // The files are closed outside of the lock.
+        let _segments = std::mem::take(&mut self.held.lock().closed);
+        self.checkpoints.fetch_add(1, Ordering::Relaxed);
+        Ok(())
+    }
+
+    /// Copies the entries of the failed logs from `file` to a file of their own. They may be the only durable copy of
+    /// acknowledged records (rule F4).
+    #[mutation(DropFailedEntries => Ok(()))]
+    pub(super) fn keep_failed(&self, file: &FileRef, spare: &mut Spare) -> Result<(), DiskError> {
+        let (failed, mut kept) = (self.held.lock().failed.clone(), Vec::new());
+        let keep = |record: &[u8]| {
+            Entry::all(record)
+                .filter(|entry| failed.contains_key(&entry.partition))
+                .for_each(|entry| entry.encode(&mut kept));
+        };
+        read_reused(file, keep).map_err(|error| DiskError::io(file.path(), "read", io::Error::other(error)))?;
+        if kept.is_empty() {
+            return Ok(());
+        }
+        self.create(ReusedFile::len_for(kept.len()), spare)?.commit(&kept)
+    }
+
+    /// Removes a file of the journal, durably.
+    pub(super) fn remove(&self, path: &Path) -> Result<(), DiskError> {
+        remove_if_there(&self.disk, path)?;
+        self.disk.sync_dir(Path::new(JOURNAL_DIR))
+    }
+}
+
+/// Flushes the files of segments, and returns the logs for which that has failed.
+#[mutation(CheckpointWithoutFlush => BTreeMap::new())]
+pub(super) fn flush_segments(files: &[(TopicPartition, FileRef)]) -> BTreeMap<TopicPartition, DiskError> {
+    let mut failed = BTreeMap::new();
+    for some in files.chunks(AT_ONCE) {
+        // Writes that are under way together share one commit of the filesystem's journal.
+        some.iter().for_each(|(_, file)| file.write_back(0..file.len()));
+        for (partition, file) in some {
+            if let Err(error) = file.flush() {
+                tracing::error!(%partition, %error, "cannot write a segment back; the shared journal keeps its records");
+                failed.insert(*partition, error);
+            }
+        }
+    }
+    failed
+}

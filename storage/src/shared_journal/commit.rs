@@ -1,0 +1,121 @@
+//! Makes a group of flushes durable: the small ones in the journal, the others in their own files (rule F1).
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use millrace_mutation::mutation;
+use millrace_types::{Offset, TopicPartition};
+
+use super::entry::HEAD;
+use super::{Inner, SharedJournal};
+use crate::disk::{DiskError, FileRef};
+use crate::flusher::FlushWork;
+use crate::journal::ReusedFile;
+
+/// A checkpoint is due when so many segments have entries in the current file. At twice as many, it takes no further
+/// ones. Each of them stays open and mapped, and a process has 65,530 mappings.
+const MANY_SEGMENTS: usize = 8_192;
+/// The number of groups after which a checkpoint that has failed, or has found no space, is tried again.
+pub(super) const PAUSE: u32 = 1_024;
+/// The memory that the buffer keeps between groups.
+const KEPT_BUFFER: usize = 4 << 20;
+
+type Job<'a> = (TopicPartition, &'a FlushWork);
+
+/// The file that takes entries.
+#[derive(Debug, Default)]
+pub(super) struct Current {
+    /// `None` before the first small append, and while the disk has no room.
+    pub(super) file: Option<ReusedFile>,
+    /// Whether a write or flush of `file` has failed.
+    pub(super) is_broken: bool,
+    /// The most entries of one group that `file` has not taken.
+    pub(super) refused: usize,
+    /// The number of groups to go before a checkpoint can be due.
+    pub(super) pause: u32,
+    buffer: Vec<u8>,
+}
+
+impl SharedJournal {
+    /// Makes the records of `group` durable. `flush` must flush the files that it gets; it is not called without any.
+    ///
+    /// # Errors
+    /// A flush has failed. It counts for the whole group.
+    pub fn flush_group(
+        &self,
+        group: &[Job<'_>],
+        flush: impl FnOnce(&[FileRef]) -> Result<(), DiskError>,
+    ) -> Result<(), DiskError> {
+        let own = self.0.as_ref().map_or_else(|| group.to_vec(), |inner| inner.commit(group));
+        let mut files: Vec<FileRef> = own.iter().flat_map(|(_, work)| work.files.iter().cloned()).collect();
+        files.dedup_by(|one, other| Arc::ptr_eq(one, other));
+        if files.is_empty() {
+            return Ok(());
+        }
+        let flushed = flush(&files);
+        self.0.as_ref().map_or_else(|| flushed.clone(), |inner| inner.share_failures(&own, flushed.clone()))
+    }
+
+    /// Whether [`SharedJournal::checkpoint`] should run. The last quarter of the file takes the entries meanwhile.
+    #[must_use]
+    pub fn is_checkpoint_due(&self) -> bool {
+        let Some(inner) = &self.0 else { return false };
+        let current = inner.current.lock();
+        let is_full = current.file.as_ref().is_some_and(|file| file.room() < file.len() / 4);
+        let is_crowded = inner.held.lock().current.len() >= MANY_SEGMENTS;
+        current.pause == 0 && (is_full || is_crowded || current.is_broken || current.refused > 0)
+    }
+}
+
+impl Inner {
+    /// Writes the entries of `group` that fit, and returns the jobs that must flush their own files.
+    fn commit<'a>(&self, group: &[Job<'a>]) -> Vec<Job<'a>> {
+        let mut current = self.current.lock();
+        let Current { file, is_broken, refused, pause, buffer } = &mut *current;
+        *pause = pause.saturating_sub(1);
+        let mut file = file.as_mut().filter(|_| !*is_broken);
+        let own = self.admit(group, file.as_mut().map_or(0, |file| file.room()), buffer);
+        *refused = own.iter().filter(|(_, work)| work.entry.is_some()).count().max(*refused);
+        let committed = file.filter(|_| !buffer.is_empty()).map_or(Ok(()), |file| file.commit(buffer));
+        self.bytes.fetch_add(buffer.len() as u64, Ordering::Relaxed);
+        buffer.clear();
+        buffer.shrink_to(KEPT_BUFFER);
+        let Err(error) = committed else { return own };
+        // The segments have the same bytes, so no log has to fail.
+        tracing::error!(%error, "cannot write the shared journal; logs flush their own files until it is replaced");
+        *is_broken = true;
+        group.to_vec()
+    }
+
+    /// Encodes the entries that fit into `room`, and returns the other jobs.
+    fn admit<'a>(&self, group: &[Job<'a>], room: u64, buffer: &mut Vec<u8>) -> Vec<Job<'a>> {
+        let mut held = self.held.lock();
+        let mut admits = |(partition, work): &Job<'_>| {
+            let (Some(entry), [file]) = (&work.entry, &work.files[..]) else { return false };
+            let encoded = entry.of(*partition);
+            let fits = (buffer.len() + HEAD + encoded.bytes.len()) as u64 <= room.min(u32::MAX.into());
+            if !fits || held.current.len() >= 2 * MANY_SEGMENTS || held.failed.contains_key(partition) {
+                return false;
+            }
+            held.current.entry((*partition, entry.base)).or_insert_with(|| (Arc::clone(file), entry.poison.clone()));
+            encoded.encode(buffer);
+            true
+        };
+        group.iter().filter(|job| !admits(job)).copied().collect()
+    }
+
+    /// The kernel reports a failed write-back once, so a log's own flush and a checkpoint must tell each other.
+    #[mutation(KeepFailureToItself => flushed)]
+    fn share_failures(&self, jobs: &[Job<'_>], flushed: Result<(), DiskError>) -> Result<(), DiskError> {
+        let mut held = self.held.lock();
+        if let Err(error) = &flushed {
+            for (partition, _) in jobs {
+                if held.has(*partition, Offset::MAX) {
+                    held.failed.entry(*partition).or_insert_with(|| error.clone());
+                }
+            }
+        }
+        flushed?;
+        jobs.iter().find_map(|(partition, _)| held.failed.get(partition)).map_or(Ok(()), |error| Err(error.clone()))
+    }
+}

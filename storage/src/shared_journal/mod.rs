@@ -1,0 +1,119 @@
+//! The shared journal: one write and one flush make the small appends of any number of logs durable.
+//!
+//! The segments stay the log. An entry is a copy of bytes that a log has written to a segment's file and not flushed.
+//! A checkpoint flushes those files and drops their entries. A start writes all entries to their files again, before
+//! any log is opened. So the rest of storage cannot tell a journaled append from a flushed one.
+//!
+//! | file | job |
+//! |---|---|
+//! | `entry.rs` | the copy that a log keeps of its appends, and its bytes in the journal |
+//! | `commit.rs` | makes a group of flushes durable |
+//! | `checkpoint.rs` | switches between the two files, and empties the full one |
+//! | `replay.rs` | the start |
+//!
+//! Entries name positions in files, so they are right only while those files merely grow. A log calls
+//! [`SharedJournal::release`] before it changes a file in any other way (rule F3).
+
+mod checkpoint;
+mod commit;
+mod entry;
+mod replay;
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use millrace_types::{Offset, TopicPartition};
+use parking_lot::Mutex;
+
+use crate::disk::{Disk, DiskError, FileRef};
+use crate::poison::Poison;
+
+pub use entry::JournalEntry;
+pub(crate) use entry::Tail;
+pub use replay::Replayed;
+
+/// Directory of the shared journal.
+pub const JOURNAL_DIR: &str = "journal";
+
+/// The sizes of the shared journal, in bytes.
+#[derive(Debug, Clone, Copy)]
+pub struct SharedJournalOptions {
+    /// The most that both files take together. With 0, every log flushes its own files.
+    pub max_bytes: u64,
+    /// The size of a file for few logs.
+    pub least: u64,
+    /// A file grows by this much for each log that uses it, so that segments are written back in pieces of about that
+    /// size.
+    pub per_log: u64,
+    /// The most that a log may have appended since its last flush. More is cheaper to write once, to its own file.
+    pub max_entry: usize,
+}
+
+impl Default for SharedJournalOptions {
+    fn default() -> Self {
+        Self { max_bytes: 256 << 20, least: 4 << 20, per_log: 256 << 10, max_entry: 32 << 10 }
+    }
+}
+
+/// The shared journal of a data directory. Clones share it. The default is none: every log flushes its own files.
+#[derive(Debug, Clone, Default)]
+pub struct SharedJournal(Option<Arc<Inner>>);
+
+/// Lock order: `spare`, `current`, `held`. Only `held` is never locked during disk work.
+#[derive(Debug)]
+struct Inner {
+    disk: Arc<dyn Disk>,
+    options: SharedJournalOptions,
+    spare: Mutex<checkpoint::Spare>,
+    current: Mutex<commit::Current>,
+    held: Mutex<Held>,
+    bytes: AtomicU64,
+    checkpoints: AtomicU64,
+}
+
+/// Segments by partition and base offset, each with its file and the poison of its log.
+///
+/// The file stays open until its checkpoint, because a new handle could miss a failed write-back.
+type Segments = BTreeMap<(TopicPartition, Offset), (FileRef, Poison)>;
+
+/// The segments that have entries.
+#[derive(Debug, Default)]
+struct Held {
+    current: Segments,
+    /// Those of the file whose checkpoint has begun.
+    closed: Segments,
+    /// The logs whose files could not be written. Their entries stay until the next start.
+    failed: BTreeMap<TopicPartition, DiskError>,
+}
+
+impl Held {
+    /// Whether a segment of `partition` that begins below `below` has entries.
+    fn has(&self, partition: TopicPartition, below: Offset) -> bool {
+        let range = (partition, Offset::MIN)..(partition, below);
+        [&self.current, &self.closed].iter().any(|segments| segments.range(range.clone()).next().is_some())
+    }
+}
+
+impl SharedJournal {
+    /// The most bytes that one entry takes; 0 if the journal takes none.
+    pub(crate) fn max_entry(&self) -> usize {
+        self.0.as_ref().filter(|inner| inner.options.max_bytes > 0).map_or(0, |inner| inner.options.max_entry)
+    }
+
+    /// The bytes of all entries so far, and the number of checkpoints.
+    #[must_use]
+    pub fn counts(&self) -> (u64, u64) {
+        let count =
+            |inner: &Arc<Inner>| (inner.bytes.load(Ordering::Relaxed), inner.checkpoints.load(Ordering::Relaxed));
+        self.0.as_ref().map_or((0, 0), count)
+    }
+
+    /// The logs whose files could not be written back. They take no more writes until the next start.
+    #[must_use]
+    pub fn failed(&self) -> Vec<TopicPartition> {
+        self.0.iter().flat_map(|inner| inner.held.lock().failed.keys().copied().collect::<Vec<_>>()).collect()
+    }
+}
