@@ -47,7 +47,7 @@ pub use flusher::{StatsSnapshot, StorageThreads};
 pub use journal::{Journal, JournalError, JournalFlush, JournalOptions, JournalReport};
 pub use layout::{DataDir, DataDirError, Identity, METADATA_DIR, NewIdentity, TOPICS_DIR, WAL_DIR, restored};
 pub use layout::{LockedDir, PartitionRemoval, joining, parse_partition_dir, partition_dir, remove_partition_dir};
-pub use layout::{SET_ASIDE_DIR, SetAside};
+pub use layout::{SET_ASIDE_DIR, SetAside, sync_removals};
 pub use log::{Appended, Log, Maintenance, PrepareJob, Prepared};
 pub use log::{BatchSearch, FirstBatches, SegmentCheck, SetAsideJob, Truncation, TruncationDone, TruncationJob};
 pub use poison::Poison;

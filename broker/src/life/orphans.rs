@@ -15,7 +15,8 @@ use millrace_raft::ReplicaKey;
 use millrace_replica::HardState;
 use millrace_storage::wal::Wal;
 use millrace_storage::{
-    Disk, DiskError, PartitionRemoval, StorageHandle, StorageJob, TOPICS_DIR, parse_partition_dir, remove_partition_dir,
+    Disk, DiskError, PartitionRemoval, StorageHandle, StorageJob, TOPICS_DIR, parse_partition_dir,
+    remove_partition_dir, sync_removals,
 };
 use millrace_types::TopicPartition;
 
@@ -69,7 +70,8 @@ pub(crate) fn forget(
         remembered.insert(*partition, Remembered::of_retired(hard_state));
     }
     remembered.retain(|partition, _| wal.partition(*partition).is_some());
-    Ok(())
+    // This also covers a removal that the previous process has not finished.
+    sync_removals(disk)
 }
 
 /// Queues a storage job that removes the directories of deleted topics. If a removal fails, the next start tries again.

@@ -7,7 +7,7 @@ use millrace_cluster::sessions::{PeerEvent, SessionsEvent};
 use millrace_raft::ReplicaInstance;
 use millrace_replica::{HardState, ReplicaEvent};
 use millrace_storage::wal::{Beat, Record, ReportedStart, SeenStart};
-use millrace_storage::{DiskError, PartitionRemoval, StorageJob};
+use millrace_storage::{DiskError, PartitionRemoval, StorageJob, sync_removals};
 use millrace_types::{BrokerId, Offset, TopicPartition};
 
 use super::{Host, Message, SupervisorEvent};
@@ -121,12 +121,15 @@ impl WalWrite {
 /// `retired` is set if the replica was moved away rather than deleted. In that case the metadata store is notified once
 /// the files are gone. The store may be waiting for this to start a new replica of the same partition.
 fn remove_data(partition: TopicPartition, mut retired: Option<Box<HardState>>, host: &mut impl Host) {
-    let mut removal = PartitionRemoval::new(Arc::clone(&host.context().disk), partition);
+    let disk = Arc::clone(&host.context().disk);
+    let mut removal = PartitionRemoval::new(Arc::clone(&disk), partition);
     let (complete, journal) = (host.completer(), host.context().journal.clone());
     host.run(StorageJob::removal("remove a partition", move || {
         // The shared journal keeps files open, and with them their space. A replay skips a missing file.
         let _space_stays_used = journal.release(partition, Offset::MAX);
         let Some(result) = removal.step() else { return true };
+        // A deleted topic never returns.
+        let result = result.and_then(|()| if retired.is_some() { sync_removals(&*disk) } else { Ok(()) });
         // On a copy-on-write file system, even the removal of a file needs space.
         if result.as_ref().is_err_and(DiskError::is_full) {
             tracing::warn!(%partition, "the disk is too full to remove the data of a partition; retrying");

@@ -22,7 +22,7 @@ use millrace_storage::joining::{CoFounder, Joined};
 use millrace_storage::wal::{ProcessStart, ReportedStart, SeenStart, Wal};
 use millrace_storage::{
     DataDir, Disk, DiskError, Journal, JournalOptions, METADATA_DIR, NewIdentity, SharedJournalOptions, SimDisk,
-    TOPICS_DIR, parse_partition_dir, remove_partition_dir,
+    TOPICS_DIR, parse_partition_dir, remove_partition_dir, sync_removals,
 };
 use millrace_types::{BrokerId, DirectoryId, Incarnation, TopicPartition};
 use uuid::Uuid;
@@ -259,7 +259,7 @@ fn orphans(
         remembered.insert(*partition, Remembered::of_retired(hard_state));
     }
     remembered.retain(|partition, _| wal.partition(*partition).is_some());
-    Ok(orphans)
+    sync_removals(&**disk).map(|()| orphans)
 }
 
 fn metadata(

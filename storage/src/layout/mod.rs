@@ -28,5 +28,5 @@ pub use data_dir::{DataDir, DataDirError, LockedDir};
 pub(crate) use identity::mark_journaled;
 pub use identity::{Identity, NewIdentity};
 pub use names::{METADATA_DIR, PartitionRemoval, TOPICS_DIR, WAL_DIR};
-pub use names::{parse_partition_dir, partition_dir, remove_partition_dir};
+pub use names::{parse_partition_dir, partition_dir, remove_partition_dir, sync_removals};
 pub use set_aside::{SET_ASIDE_DIR, SetAside};

@@ -32,6 +32,18 @@ pub fn remove_partition_dir(disk: &dyn Disk, tp: TopicPartition) -> Result<(), D
     }
 }
 
+/// Makes the removal of partitions' directories durable. That must precede a new replica of such a partition: a power
+/// loss could otherwise bring the old log back, without its state in the write-ahead log.
+///
+/// # Errors
+/// The disk fails.
+pub fn sync_removals(disk: &dyn Disk) -> Result<(), DiskError> {
+    match disk.sync_dir(Path::new(TOPICS_DIR)) {
+        Err(error) if !error.is_not_found() => Err(error),
+        _ => Ok(()),
+    }
+}
+
 /// Removes a partition's directory one file at a time, so that the work can be interrupted between files.
 #[derive(Debug)]
 pub struct PartitionRemoval {

@@ -2,7 +2,7 @@
 
 use millrace_metadata::CONSUMER_OFFSETS;
 use millrace_replica::{Part, ReplicaEvent};
-use millrace_storage::{Disk, DiskError, LogConfig, partition_dir};
+use millrace_storage::{CrashKind, Disk, DiskError, LogConfig, partition_dir};
 use millrace_types::{TopicId, TopicPartition};
 use uuid::Uuid;
 
@@ -76,13 +76,15 @@ fn data_is_removed_only_after_the_removal_is_durable() {
     let (world, mut supervisor, mut host) = running(1);
     let dir = partition_dir(partition(0));
     world.storage.disk.create_dir(&dir).unwrap();
+    world.storage.disk.write_back_all();
     supervisor.handle(partition(0), retired(), &mut host);
-    host.writes.remove(0).done(Err(DiskError::Full { path: dir }), &mut host);
+    host.writes.remove(0).done(Err(DiskError::Full { path: dir.clone() }), &mut host);
     assert!(host.jobs.is_empty());
     host.retries.remove(0).done(Ok(()), &mut host);
     assert!(world.storage.has_data(partition(0)) && host.sent().is_empty());
     host.jobs.remove(0).run();
     assert!(!world.storage.has_data(partition(0)));
+    assert!((0..20).all(|_| world.storage.disk.crash(CrashKind::Power).list(&dir).is_err()), "it comes back");
     assert!(matches!(host.sent()[..], [Message::Metadata(MetadataInput::Store(MetadataEvent::ReplicaRetired { .. }))]));
 }
 
