@@ -30,6 +30,8 @@ impl Ledger {
                 self.excuse(base, if is_reopened { Some(Excuse::Reopened) } else { excuse });
             }
         }
+        // A durable log start offset may lie inside a lost batch. The log then goes on from there.
+        self.end = self.end.max(self.start);
         self.lost_keys.extend(records.iter().filter_map(|record| record.key.clone()));
         records
     }
