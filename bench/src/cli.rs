@@ -12,6 +12,7 @@ use crate::membership::Membership;
 use crate::neighbour::Neighbour;
 use crate::run::{Invocation, Single};
 use crate::scenario::{Commits, Compaction, Copier, ExactlyOnce, Rebalance, Scenario, Transactions};
+use crate::suite::Suite;
 use crate::workload::{Consume, EndToEnd, Produce, Workload};
 
 /// Load generator for any cluster that speaks the Kafka protocol.
@@ -30,6 +31,8 @@ pub(crate) enum Command {
     Run(Box<Single>),
     /// One workload against two clusters in turn.
     Compare(Box<Compare>),
+    /// Several shapes of traffic against one cluster, or two in turn.
+    Suite(Box<Suite>),
     /// Time without acknowledgements after a leader has failed.
     Failover(Box<Failover>),
     /// Time without acknowledgements after a leader has failed, measured with popular Kafka clients.
@@ -78,6 +81,8 @@ enum Subcommands {
     Copier(Copier),
     /// Run one workload against two clusters in alternating order (A B, B A, ...), and show medians, spread and ratios.
     Compare(Box<Compare>),
+    /// Run the usual shapes of traffic against one cluster, or two in alternating order, and write one report.
+    Suite(Box<Suite>),
     /// Start brokers, stop or kill the leader of a partition repeatedly, and measure how long no record is
     /// acknowledged.
     Failover(Box<Failover>),
@@ -108,6 +113,7 @@ impl clap::FromArgMatches for Command {
             Subcommands::Crash(crash) => Self::Crash(crash),
             Subcommands::Copier(copier) => Self::Copier(copier),
             Subcommands::Compare(compare) => Self::Compare(compare),
+            Subcommands::Suite(suite) => Self::Suite(suite),
             Subcommands::Failover(failover) => Self::Failover(failover),
             Subcommands::Clients(clients) => Self::Clients(clients),
             Subcommands::Growth(growth) => Self::Growth(growth),
@@ -196,7 +202,7 @@ mod tests {
         let Ok(Command::Compare(compare)) = parse("compare a:1 b:2 --reps 5 consume --fill-mib 64 --verify") else {
             panic!("no comparison")
         };
-        assert_eq!((compare.a.as_str(), compare.b.as_str(), compare.reps), ("a:1", "b:2", 5));
+        assert_eq!((compare.a.as_str(), compare.b.as_str(), compare.rounds.reps), ("a:1", "b:2", 5));
         assert!(matches!(&compare.workload, Workload::Consume(it) if it.verify && it.fill_mib == 64));
     }
 

@@ -6,10 +6,10 @@ mod options;
 use serde::Serialize;
 
 use crate::error::BenchError;
-use crate::run::{self, RunResult, Target};
+use crate::run::{self, RunResult};
 use crate::stats::Ratio;
 
-pub(crate) use options::Compare;
+pub(crate) use options::{Compare, Rounds};
 
 /// The comparison of two clusters.
 #[derive(Debug, Clone, Serialize)]
@@ -44,6 +44,8 @@ const FIGURES: &[(&str, bool, Read)] = &[
     ("throughput, records/s", false, |run| (run.records > 0).then_some(run.records_per_s)),
     ("broker CPU, s/GB", true, |run| run.broker_cpu_s_per_gb),
     ("broker CPU, us/record", true, |run| run.broker_cpu_us_per_record),
+    ("wake-ups per record", true, RunResult::wake_ups_per_record),
+    ("disk writes per record", true, |run| run.disk.as_ref()?.writes_per_record),
     ("broker memory without mapped files, MiB", true, |run| Some(run.broker.as_ref()?.anonymous_mib)),
     ("broker memory resident, MiB", true, |run| Some(run.broker.as_ref()?.resident_mib)),
 ];
@@ -56,26 +58,30 @@ const fn b_first(round: u32) -> bool {
 /// Runs the workload against both clusters. Returns the results without the warm-up runs. They are always ordered A, B,
 /// A, B, ..., even for rounds in which B ran first.
 pub(crate) fn run(compare: &Compare) -> Result<Vec<RunResult>, BenchError> {
-    let a = target(&compare.label_a, &compare.a, &compare.pid_a);
-    let b = target(&compare.label_b, &compare.b, &compare.pid_b);
-    let quiet = compare.output.quiet;
-    for _ in 0..compare.warm_runs {
-        for target in [&a, &b] {
-            run::run(target, &compare.workload, quiet)?;
-        }
-    }
-    let mut runs = Vec::new();
-    for round in 0..compare.reps {
-        let (first, second) = if b_first(round) { (&b, &a) } else { (&a, &b) };
-        let first = run::run(first, &compare.workload, quiet)?;
-        let second = run::run(second, &compare.workload, quiet)?;
-        runs.extend(if b_first(round) { [second, first] } else { [first, second] });
-    }
-    Ok(runs)
+    let targets = compare.rounds.targets(&compare.a, Some(&compare.b));
+    alternate(&targets, &compare.rounds, |target| run::run(target, &compare.workload, compare.output.quiet))
 }
 
-fn target(label: &str, bootstrap: &str, pids: &[u32]) -> Target {
-    Target { label: label.to_owned(), bootstrap: bootstrap.to_owned(), pids: pids.to_vec() }
+/// Calls `run` for each target in each round, and reverses the order in every other round. The results of a round are
+/// in the order of `targets`.
+pub(crate) fn alternate<T, R>(
+    targets: &[T],
+    rounds: &Rounds,
+    mut run: impl FnMut(&T) -> Result<R, BenchError>,
+) -> Result<Vec<R>, BenchError> {
+    for target in (0..rounds.warm_runs).flat_map(|_| targets) {
+        run(target)?;
+    }
+    let mut runs = Vec::new();
+    for round in 0..rounds.reps {
+        if b_first(round) {
+            let reversed = targets.iter().rev().map(&mut run).collect::<Result<Vec<_>, _>>()?;
+            runs.extend(reversed.into_iter().rev());
+        } else {
+            runs.extend(targets.iter().map(&mut run).collect::<Result<Vec<_>, _>>()?);
+        }
+    }
+    Ok(runs)
 }
 
 /// Compares the two clusters on each measurement. `runs` must alternate A, B, as returned by [`fn@run`].
@@ -99,7 +105,8 @@ pub(crate) fn summarize(runs: &[RunResult], compare: &Compare) -> Comparison {
             figures.extend(figure(&format!("{kind} {percentile}, ms"), true, &a, &b, &read));
         }
     }
-    Comparison { a: compare.label_a.clone(), b: compare.label_b.clone(), reps: compare.reps, figures }
+    let rounds = &compare.rounds;
+    Comparison { a: rounds.label_a.clone(), b: rounds.label_b.clone(), reps: rounds.reps, figures }
 }
 
 /// Compares one measurement between the two clusters. Returns `None` if any run lacks that measurement.
@@ -125,7 +132,15 @@ mod tests {
 
     #[test]
     fn rounds_alternate() {
-        assert_eq!((0..4).map(b_first).collect::<Vec<_>>(), [false, true, false, true]);
+        let cli = Cli::parse_from(["millrace-bench", "compare", "a:1", "b:1", "produce"]);
+        let Command::Compare(compare) = cli.command else { panic!("no comparison") };
+        let mut order = String::new();
+        let runs = alternate(&compare.rounds.targets("a:1", Some("b:1")), &compare.rounds, |target| {
+            order.push_str(&target.label);
+            Ok(format!("{}{}", target.label, order.len()))
+        });
+        assert_eq!(order, "ABABBAAB");
+        assert_eq!(runs.unwrap(), ["A3", "B4", "A6", "B5", "A7", "B8"], "the warm-up runs are discarded");
     }
 
     #[test]

@@ -98,7 +98,7 @@ pub(crate) fn run(options: &Crash) -> Result<RunResult, BenchError> {
     let ids = launches.iter().map(|launch| launch.id).collect();
     let mut started = Started { ids, bootstrap: bootstrap.clone(), brokers: Brokers::start(launches)? };
     started.await_answers()?;
-    let target = Target { label: "crash".to_owned(), bootstrap, pids: Vec::new() };
+    let target = Target { label: "crash".to_owned(), bootstrap, pids: Vec::new(), data_dirs: Vec::new() };
     run::run_killing(&target, &Workload::Scenario(options.scenario.clone()), options.output.quiet, Some(&mut started))
 }
 

@@ -7,6 +7,7 @@ mod clients;
 mod clock;
 mod compare;
 mod crash;
+mod disk;
 mod error;
 mod failover;
 mod growth;
@@ -26,6 +27,7 @@ mod run;
 mod scenario;
 mod security;
 mod stats;
+mod suite;
 mod tally;
 #[cfg(test)]
 mod testing;
@@ -63,6 +65,7 @@ fn run(cli: &Cli) -> Result<(), BenchError> {
         Command::History(options) => return history::run(options),
         Command::Membership(options) => return membership::run(options),
         Command::Neighbour(options) => return neighbour::run(options),
+        Command::Suite(options) => return suite::run(options),
         Command::Cipher => return cipher::run(),
         Command::Copier(options) => return scenario::run_copier(options),
         Command::Crash(options) => (vec![crash::run(options)?], None, &options.output),

@@ -1,12 +1,13 @@
-//! Reads the brokers' CPU time and memory from `/proc`. If `/proc` is not readable, reports omit these values.
+//! Reads the brokers' CPU time, memory and wake-ups from `/proc`. If it is not readable, reports omit these values.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::net::ToSocketAddrs;
 
 use serde::Serialize;
 
-use crate::machine::{TICKS_PER_SECOND, kib};
+use crate::machine::{TICKS_PER_SECOND, kib, value};
+use crate::stats::ratio;
 
 /// CPU time, memory and writes of a process since its start.
 #[derive(Debug, Clone, Copy, Default, PartialEq)]
@@ -43,6 +44,46 @@ impl Usage {
     }
 }
 
+/// CPU time and wake-ups of a thread.
+#[derive(Debug, Clone, Default, PartialEq)]
+struct Thread {
+    name: String,
+    cpu_s: f64,
+    /// Voluntary context switches. Each is a sleep, which a wake-up ends.
+    wake_ups: u64,
+}
+
+/// The threads of a process, by their id.
+type Threads = BTreeMap<u32, Thread>;
+
+/// Reads the threads of a process. `/proc/PID/status` is not enough, because it counts only the main thread's switches.
+fn threads(pid: u32) -> Threads {
+    let read = |entry: fs::DirEntry| {
+        let text = |name: &str| fs::read_to_string(entry.path().join(name)).ok();
+        let ((user_s, system_s), status) = (cpu_seconds(&text("stat")?)?, text("status")?);
+        let (name, wake_ups) = (value(&status, "Name")?.to_owned(), kib(&status, "voluntary_ctxt_switches")?);
+        Some((entry.file_name().to_str()?.parse().ok()?, Thread { name, cpu_s: user_s + system_s, wake_ups }))
+    };
+    fs::read_dir(format!("/proc/{pid}/task")).into_iter().flatten().flatten().filter_map(read).collect()
+}
+
+/// Returns the usage of each thread between two readings. A thread that has exited in between is missing.
+fn threads_since(before: &Threads, after: Threads) -> Vec<Thread> {
+    let since = |(id, after): (u32, Thread)| {
+        let (cpu_s, wake_ups) = before.get(&id).map_or((0.0, 0), |before| (before.cpu_s, before.wake_ups));
+        Thread { name: after.name, cpu_s: after.cpu_s - cpu_s, wake_ups: after.wake_ups.saturating_sub(wake_ups) }
+    };
+    after.into_iter().map(since).collect()
+}
+
+/// Returns the name of the thread with the most CPU time, and its share of its own process. Each thread comes with the
+/// CPU seconds of its process. The highest share would be the wrong choice: it can be that of an idle broker.
+fn busiest(threads: Vec<(Thread, f64)>) -> Option<(String, f64)> {
+    let (thread, process_s) = threads.into_iter().max_by(|a, b| a.0.cpu_s.total_cmp(&b.0.cpu_s))?;
+    // Both times are rounded to ticks, so the thread's can be the larger one.
+    Some((thread.name, ratio(thread.cpu_s, process_s)?.clamp(0.0, 1.0)))
+}
+
 /// Parses the user and system CPU seconds from a `/proc/PID/stat` line. Fields are counted from the last `)`, because
 /// the command name before it may contain spaces and parentheses.
 fn cpu_seconds(stat: &str) -> Option<(f64, f64)> {
@@ -56,7 +97,7 @@ fn cpu_seconds(stat: &str) -> Option<(f64, f64)> {
 #[derive(Debug)]
 pub(crate) struct Meter {
     pids: Vec<u32>,
-    before: Vec<Option<Usage>>,
+    before: Vec<(Option<Usage>, Threads)>,
 }
 
 /// Resource usage of the brokers during a measurement.
@@ -78,6 +119,10 @@ pub(crate) struct BrokerUse {
     pub(crate) peak_mib: f64,
     /// Bytes written to disks, in MB.
     pub(crate) written_mb: f64,
+    /// Voluntary context switches of all threads.
+    pub(crate) wake_ups: u64,
+    /// Name of the thread with the most CPU time, and its share of its broker's CPU time, from 0 to 1.
+    pub(crate) busiest_thread: Option<(String, f64)>,
 }
 
 impl Meter {
@@ -88,7 +133,7 @@ impl Meter {
             // process. The reported peak is then the highest since the process started.
             let _ = fs::write(format!("/proc/{pid}/clear_refs"), "5");
         }
-        Self { pids: pids.to_vec(), before: pids.iter().map(|pid| Usage::read(*pid)).collect() }
+        Self { pids: pids.to_vec(), before: pids.iter().map(|pid| (Usage::read(*pid), threads(*pid))).collect() }
     }
 
     /// Ends the measurement, and returns the result of [`Meter::read`].
@@ -100,10 +145,12 @@ impl Meter {
     /// `None` if there is no such process.
     pub(crate) fn read(&self) -> Option<BrokerUse> {
         let mut sum = Usage::default();
-        let mut pids = Vec::new();
-        for (pid, before) in self.pids.iter().zip(&self.before) {
+        let (mut pids, mut all_threads) = (Vec::new(), Vec::new());
+        for (pid, (before, threads_before)) in self.pids.iter().zip(&self.before) {
             let (Some(before), Some(after)) = (before, Usage::read(*pid)) else { continue };
             pids.push(*pid);
+            let cpu_s = (after.user_s - before.user_s) + (after.system_s - before.system_s);
+            all_threads.extend(threads_since(threads_before, threads(*pid)).into_iter().map(|thread| (thread, cpu_s)));
             sum.user_s += after.user_s - before.user_s;
             sum.system_s += after.system_s - before.system_s;
             sum.resident_kib += after.resident_kib;
@@ -121,6 +168,8 @@ impl Meter {
             anonymous_mib: mib(sum.anonymous_kib),
             peak_mib: mib(sum.peak_kib),
             written_mb: sum.written_bytes as f64 / 1e6,
+            wake_ups: all_threads.iter().map(|(thread, _)| thread.wake_ups).sum(),
+            busiest_thread: busiest(all_threads),
         })
     }
 }
@@ -203,6 +252,28 @@ mod tests {
         assert_eq!(pids, [std::process::id()]);
         let used = Meter::start(&pids).stop().unwrap();
         assert!(used.resident_mib > 0.0 && used.cpu_s >= 0.0);
+    }
+
+    fn thread(name: &str, cpu_s: f64, wake_ups: u64) -> Thread {
+        Thread { name: name.to_owned(), cpu_s, wake_ups }
+    }
+
+    #[test]
+    fn every_thread_is_read_and_counted_since_the_start() {
+        let read = std::thread::Builder::new().name("probe".to_owned()).spawn(|| threads(std::process::id()));
+        let read = read.unwrap().join().unwrap();
+        assert!(read.len() >= 2 && read.values().any(|thread| thread.name == "probe"), "{read:?}");
+        let before = Threads::from([(1, thread("old", 1.0, 10)), (2, thread("gone", 5.0, 50))]);
+        let after = Threads::from([(1, thread("old", 3.0, 14)), (3, thread("new", 1.0, 7))]);
+        assert_eq!(threads_since(&before, after), [thread("old", 2.0, 4), thread("new", 1.0, 7)]);
+    }
+
+    #[test]
+    fn the_busiest_thread_is_not_that_of_an_idle_broker() {
+        let threads = vec![(thread("a", 1.0, 0), 8.0), (thread("b", 2.0, 0), 8.0), (thread("idle", 0.01, 0), 0.01)];
+        assert_eq!(busiest(threads), Some(("b".to_owned(), 0.25)));
+        assert_eq!(busiest(vec![(thread("a", 0.0, 0), 0.0)]), None);
+        assert_eq!(busiest(vec![(thread("a", 0.02, 0), 0.01)]), Some(("a".to_owned(), 1.0)));
     }
 
     #[test]

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use serde::Serialize;
 
 use crate::clock::{Window, now_ns, unix_ms};
+use crate::disk::{DiskMeter, DiskUse};
 use crate::error::BenchError;
 use crate::process::{self, BrokerUse, Meter};
 use crate::raw::Cluster;
@@ -59,6 +60,8 @@ pub(crate) struct RunResult {
     pub(crate) broker_cpu_s_per_gb: Option<f64>,
     /// CPU microseconds of the brokers per record.
     pub(crate) broker_cpu_us_per_record: Option<f64>,
+    /// Writes of the brokers' disks, if the data directories are known.
+    pub(crate) disk: Option<DiskUse>,
     /// CPU seconds of the load generator in the measurement window.
     pub(crate) client_cpu_s: f64,
     /// CPU seconds stolen by the hypervisor.
@@ -67,8 +70,16 @@ pub(crate) struct RunResult {
     pub(crate) timeline: Vec<(u64, u64)>,
 }
 
-/// CPU time and memory of a run.
+impl RunResult {
+    /// Voluntary context switches of all threads of the brokers, per record.
+    pub(crate) fn wake_ups_per_record(&self) -> Option<f64> {
+        ratio(self.broker.as_ref()?.wake_ups as f64, self.records as f64)
+    }
+}
+
+/// CPU time, memory and disk writes of a run.
 struct Resources {
+    disk: Option<DiskUse>,
     broker: Option<BrokerUse>,
     client_cpu_s: f64,
     stolen_s: Option<f64>,
@@ -78,6 +89,7 @@ impl Resources {
     /// Adds to `broker` the CPU seconds that this process has used and lost since it had `client` and `stolen` seconds.
     fn since(broker: Option<BrokerUse>, client: f64, stolen: Option<f64>) -> Self {
         Self {
+            disk: None,
             broker,
             client_cpu_s: process::own_cpu_seconds() - client,
             stolen_s: machine::stolen_seconds().zip(stolen).map(|(after, before)| after - before),
@@ -151,6 +163,7 @@ fn measure(
     let (warm_up, duration) = workload.load().map(|load| (load.warm_up, load.duration)).unwrap_or_default();
     workload::prepare(workload, bench_topic, is_new)?;
     let pids = pids(target);
+    let disks = DiskMeter::start(&target.data_dirs)?;
     let window = Window::new(now_ns() + LEAD_NS, warm_up, duration);
     let tally = Arc::new(Tally::new(window));
     let title = format!("{} {}", target.label, workload.name());
@@ -162,7 +175,8 @@ fn measure(
         progress::watch(&tally, window.until, &title, quiet, &is_done);
         let resources = Resources::since(meter.stop(), client, stolen);
         let outcome = driving.join().map_err(|_| BenchError::Worker)??;
-        Ok((Arc::clone(&tally), outcome, resources))
+        let disk = disks.stop(tally.total(), now_ns().saturating_sub(window.start) as f64 / 1e9)?;
+        Ok((Arc::clone(&tally), outcome, Resources { disk, ..resources }))
     })
 }
 
@@ -194,6 +208,7 @@ fn result(
         broker_cpu_s_per_gb: per(bytes as f64 / 1e9),
         broker_cpu_us_per_record: per(records as f64 / 1e6),
         broker: resources.broker,
+        disk: resources.disk,
         client_cpu_s: resources.client_cpu_s,
         stolen_s: resources.stolen_s,
         timeline: tally.timeline(),

@@ -18,6 +18,8 @@ pub(crate) struct Tally {
     bytes: AtomicU64,
     /// Records and bytes per second since the start of the load, including the warm-up.
     seconds: Vec<(AtomicU64, AtomicU64)>,
+    /// Records and bytes after the last second, when a slow cluster works off its backlog.
+    late: (AtomicU64, AtomicU64),
 }
 
 impl Tally {
@@ -25,7 +27,7 @@ impl Tally {
     pub(crate) fn new(window: Window) -> Self {
         let seconds = (window.until - window.start).div_ceil(1_000_000_000);
         let seconds = (0..seconds).map(|_| (AtomicU64::new(0), AtomicU64::new(0))).collect();
-        Self { window, records: AtomicU64::new(0), bytes: AtomicU64::new(0), seconds }
+        Self { window, records: AtomicU64::new(0), bytes: AtomicU64::new(0), seconds, late: Default::default() }
     }
 
     /// Adds records and bytes that were completed at `moment` to the timeline. Also adds them to the totals if `moment`
@@ -36,10 +38,16 @@ impl Tally {
             self.bytes.fetch_add(bytes, Ordering::Relaxed);
         }
         let second = usize::try_from(moment.saturating_sub(self.window.start) / 1_000_000_000).unwrap_or(usize::MAX);
-        if let Some((all_records, all_bytes)) = self.seconds.get(second) {
-            all_records.fetch_add(records, Ordering::Relaxed);
-            all_bytes.fetch_add(bytes, Ordering::Relaxed);
-        }
+        let (all_records, all_bytes) = self.seconds.get(second).unwrap_or(&self.late);
+        all_records.fetch_add(records, Ordering::Relaxed);
+        all_bytes.fetch_add(bytes, Ordering::Relaxed);
+    }
+
+    /// All records and bytes, including those before and after the measurement window.
+    pub(crate) fn total(&self) -> (u64, u64) {
+        let read = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
+        let counters = self.seconds.iter().chain([&self.late]);
+        counters.fold((0, 0), |sum, (records, bytes)| (sum.0 + read(records), sum.1 + read(bytes)))
     }
 
     /// Records in the measurement window so far.
@@ -124,6 +132,16 @@ mod tests {
     use std::time::Duration;
 
     use super::*;
+
+    #[test]
+    fn the_total_includes_the_warm_up_and_the_backlog() {
+        let second = std::time::Duration::from_secs(1);
+        let tally = Tally::new(Window::new(0, second, second));
+        for moment in [0, 1_500_000_000, 9_000_000_000] {
+            tally.add(moment, 1, 10);
+        }
+        assert_eq!((tally.records(), tally.total()), (1, (3, 30)));
+    }
 
     #[test]
     fn totals_exclude_the_warm_up_and_the_timeline_includes_it() {

@@ -75,6 +75,11 @@ impl FakeBroker {
         (state.created, state.deleted)
     }
 
+    /// The log end offset of each partition.
+    pub(crate) fn ends(&self) -> Vec<i64> {
+        self.state.lock().unwrap().logs.values().map(|log| log.end).collect()
+    }
+
     /// Handles requests until the client closes the connection.
     fn serve(&self, mut stream: TcpStream) {
         let mut session = BTreeMap::new();
@@ -166,8 +171,8 @@ impl FakeBroker {
 
     fn produce(&self, request: &ProduceRequest) -> ProduceResponse {
         let code = self.refuse_with.load(Ordering::SeqCst);
-        let data = &request.topic_data[0].partition_data[0];
-        if code == 0 {
+        let partitions = &request.topic_data[0].partition_data;
+        for data in partitions.iter().filter(|_| code == 0) {
             let mut state = self.state.lock().unwrap();
             let log = state.logs.get_mut(&data.index).unwrap();
             let mut batch = data.records.clone().unwrap().to_vec();
@@ -177,8 +182,10 @@ impl FakeBroker {
             log.batches.insert(base, Bytes::from(batch));
             self.appended.notify_all();
         }
-        let partition = PartitionProduceResponse::default().with_index(data.index).with_error_code(code);
-        let topic = TopicProduceResponse::default().with_partition_responses(vec![partition]);
+        let answers = partitions
+            .iter()
+            .map(|data| PartitionProduceResponse::default().with_index(data.index).with_error_code(code));
+        let topic = TopicProduceResponse::default().with_partition_responses(answers.collect());
         ProduceResponse::default().with_responses(vec![topic])
     }
 

@@ -62,7 +62,10 @@ fn measure(
     let others = led.partitions.get(1..).filter(|others| !others.is_empty()).unwrap_or(&led.partitions);
     let count = if beside == Beside::Nobody { 0 } else { options.connections as usize };
     let open = |partition: &i32| {
-        Ok((Connection::open_with(&led.address, greedy)?, Head::of_client(name, name, *partition, Acks::All, &large)?))
+        Ok((
+            Connection::open_with(&led.address, greedy)?,
+            Head::of_client(name, name, &[*partition], Acks::All, &large)?,
+        ))
     };
     let greedy = others.iter().cycle().take(count).map(open).collect::<Result<Vec<_>, BenchError>>()?;
     let producer = (Connection::open(&led.address)?, Head::new(name, own, Acks::All, &small)?);

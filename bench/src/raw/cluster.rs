@@ -8,7 +8,7 @@ use kafka_protocol::messages::create_topics_request::{
 use kafka_protocol::messages::elect_leaders_request::TopicPartitions;
 use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
-use kafka_protocol::messages::metadata_response::MetadataResponse;
+use kafka_protocol::messages::metadata_response::{MetadataResponse, MetadataResponseBroker};
 use kafka_protocol::messages::{ApiVersionsRequest, CreateTopicsRequest, DeleteTopicsRequest};
 use kafka_protocol::messages::{BrokerId, ElectLeadersRequest, ListOffsetsRequest, MetadataRequest, TopicName};
 use kafka_protocol::protocol::StrBytes;
@@ -151,8 +151,13 @@ impl Cluster {
 
     /// The number of brokers that this broker reports to clients.
     pub(crate) fn brokers(&mut self) -> Result<usize, BenchError> {
+        Ok(self.addresses()?.len())
+    }
+
+    /// The addresses of the brokers that this broker reports to clients.
+    pub(crate) fn addresses(&mut self) -> Result<Vec<String>, BenchError> {
         let request = MetadataRequest::default().with_topics(Some(Vec::new()));
-        Ok(self.connection.call(&request, METADATA)?.brokers.len())
+        Ok(self.connection.call(&request, METADATA)?.brokers.iter().map(address).collect())
     }
 
     /// Whether a topic exists. The request does not create it.
@@ -232,15 +237,18 @@ fn by_leader(response: &MetadataResponse) -> Option<Vec<Led>> {
     let mut by_address: BTreeMap<String, Vec<i32>> = BTreeMap::new();
     for partition in &topic.partitions {
         let broker = response.brokers.iter().find(|broker| broker.node_id == partition.leader_id)?;
-        let host = broker.host.as_str();
-        let host = if host.contains(':') { format!("[{host}]") } else { host.to_owned() };
-        by_address.entry(format!("{host}:{}", broker.port)).or_default().push(partition.partition_index);
+        by_address.entry(address(broker)).or_default().push(partition.partition_index);
     }
     let led = by_address.into_iter().map(|(address, mut partitions)| {
         partitions.sort_unstable();
         Led { address, partitions }
     });
     Some(led.collect())
+}
+
+fn address(broker: &MetadataResponseBroker) -> String {
+    let (host, port) = (broker.host.as_str(), broker.port);
+    if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
 }
 
 /// Whether every leader serves its partitions.
@@ -306,9 +314,7 @@ fn check_code(operation: &str, code: i16) -> Result<(), BenchError> {
 
 #[cfg(test)]
 mod tests {
-    use kafka_protocol::messages::metadata_response::{
-        MetadataResponseBroker, MetadataResponsePartition, MetadataResponseTopic,
-    };
+    use kafka_protocol::messages::metadata_response::{MetadataResponsePartition, MetadataResponseTopic};
 
     use super::*;
 

@@ -24,34 +24,47 @@ impl Acks {
     }
 }
 
-/// An encoded Produce request for one partition, without the bytes of the batch. The batch is the last field in this
-/// API version, so it can be sent right after these bytes.
+/// An encoded Produce request without the bytes of its last batch. That batch is the last field in this API version,
+/// so it can be sent right after these bytes.
 #[derive(Debug)]
 pub(crate) struct Head(BytesMut);
 
 impl Head {
     /// Encodes the part of the request that precedes `batch`. The result is valid for any batch of the same length.
     pub(crate) fn new(topic: &str, partition: i32, acks: Acks, batch: &Bytes) -> Result<Self, BenchError> {
-        Self::of_client(CLIENT_ID, topic, partition, acks, batch)
+        Self::of_client(CLIENT_ID, topic, &[partition], acks, batch)
     }
 
-    /// Like [`Head::new`], with another client id.
+    /// Like [`Head::new`], with another client id, and with a copy of `batch` for each of `partitions`.
     pub(crate) fn of_client(
         id: &str,
         topic: &str,
-        partition: i32,
+        partitions: &[i32],
         acks: Acks,
         batch: &Bytes,
     ) -> Result<Self, BenchError> {
-        let data = PartitionProduceData::default().with_index(partition).with_records(Some(batch.clone()));
-        let data = TopicProduceData::default().with_name(TopicName(text(topic))).with_partition_data(vec![data]);
+        let data = |index: &i32| PartitionProduceData::default().with_index(*index).with_records(Some(batch.clone()));
+        let data = partitions.iter().map(data).collect();
+        let data = TopicProduceData::default().with_name(TopicName(text(topic))).with_partition_data(data);
         let request = ProduceRequest::default()
             .with_acks(acks.number())
             .with_timeout_ms(RESPONSE_TIMEOUT_MS)
             .with_topic_data(vec![data]);
         let mut frame = encode_as(id, &request, PRODUCE)?;
-        frame.truncate(frame.len() - batch.len());
+        frame.truncate(frame.len().saturating_sub(batch.len()));
         Ok(Self(frame))
+    }
+
+    /// Replaces the partitions of the request, which is cheaper than encoding it again. `partitions` must have as many
+    /// items as the request has partitions.
+    pub(crate) fn redirect(&mut self, partitions: impl DoubleEndedIterator<Item = i32>, batch_bytes: usize) {
+        // Each batch follows its partition number and its length, of four bytes each.
+        let numbers = (0..=self.0.len().saturating_sub(8)).rev().step_by(8 + batch_bytes);
+        for (at, partition) in numbers.zip(partitions.rev()) {
+            if let Some(number) = self.0.get_mut(at..at + 4) {
+                number.copy_from_slice(&partition.to_be_bytes());
+            }
+        }
     }
 
     /// Sends the request with its batch.

@@ -1,9 +1,7 @@
 //! The report as a self-contained HTML page.
 
-use std::fmt::Write;
-
 use super::Report;
-use super::svg::{Plot, Series, bars, escape, lines, number};
+use super::svg::{Plot, Series, bars, escape, lines, number, put};
 use crate::compare::Comparison;
 use crate::run::RunResult;
 
@@ -11,15 +9,13 @@ const STYLE: &str = "body{font:15px/1.45 system-ui,sans-serif;margin:2rem auto;m
 table{border-collapse:collapse;margin:1rem 0}td,th{padding:.25rem .7rem;border-bottom:1px solid #ddd;text-align:right}\
 td:first-child,th:first-child{text-align:left}code,pre{background:#f4f4f4;padding:.1rem .3rem}pre{overflow-x:auto}\
 svg{max-width:100%;height:auto;margin:.5rem 0}svg text{font:12px system-ui,sans-serif}svg .t{font-weight:600}\
-svg .g{stroke:#ddd;fill:none}.fault{color:#b00020;font-weight:600}.plots{display:flex;flex-wrap:wrap;gap:1rem}";
+svg .g{stroke:#ddd;fill:none}.fault{color:#b00020;font-weight:600}.better{color:#00694b;font-weight:600}\
+.worse{color:#b00020;font-weight:600}.plots{display:flex;flex-wrap:wrap;gap:1rem}";
 
 /// Returns the HTML page.
 pub(crate) fn render(report: &Report) -> String {
     let name = report.runs.first().map_or("no run", |run| run.name);
-    let mut out = format!(
-        "<!doctype html>\n<html lang=\"en\"><meta charset=\"utf-8\"><title>millrace-bench {name}</title>\n<style>{STYLE}</style>\n<h1>{name}</h1>\n"
-    );
-    setup(&mut out, report);
+    let mut out = open(name, report);
     if let Some(comparison) = &report.comparison {
         compare(&mut out, comparison);
     }
@@ -27,6 +23,15 @@ pub(crate) fn render(report: &Report) -> String {
     runs(&mut out, &report.runs);
     settings(&mut out, &report.runs);
     out.push_str("</html>\n");
+    out
+}
+
+/// Returns the start of a page: its style, its title `name`, and the commit, machine and command line of `report`.
+pub(crate) fn open(name: &str, report: &Report) -> String {
+    let mut out = format!(
+        "<!doctype html>\n<html lang=\"en\"><meta charset=\"utf-8\"><title>millrace-bench {name}</title>\n<style>{STYLE}</style>\n<h1>{name}</h1>\n"
+    );
+    setup(&mut out, report);
     out
 }
 
@@ -78,13 +83,17 @@ fn plots(out: &mut String, runs: &[RunResult]) {
     out.push_str("</div>\n<h2>Latencies</h2>\n<div class=\"plots\">\n");
     let kinds: Vec<&str> = runs.first().map(|run| run.latencies.keys().copied().collect()).unwrap_or_default();
     for kind in kinds {
-        let series: Vec<Series> = runs.iter().filter_map(|run| percentiles(run, kind)).collect();
-        let marks = [0.0, 50.0, 90.0, 99.0, 99.9, 99.99, 99.999].map(|percent| (nines(percent), format!("{percent}")));
-        let title = format!("{kind}, ms");
-        let plot = Plot { title: &title, x_label: "percentile", x_marks: marks.to_vec(), is_log: true };
-        out.push_str(&lines(&plot, &series));
+        out.push_str(&latencies(runs, kind));
     }
     out.push_str("</div>\n");
+}
+
+/// Returns a plot of the latency `kind` by percentile, with a line for each run.
+pub(crate) fn latencies(runs: &[RunResult], kind: &str) -> String {
+    let series: Vec<Series> = runs.iter().filter_map(|run| percentiles(run, kind)).collect();
+    let marks = [0.0, 50.0, 90.0, 99.0, 99.9, 99.99, 99.999].map(|percent| (nines(percent), format!("{percent}")));
+    let title = format!("{kind}, ms");
+    lines(&Plot { title: &title, x_label: "percentile", x_marks: marks.to_vec(), is_log: true }, &series)
 }
 
 /// Returns the percentile curve of the latency `kind`, or `None` if the run did not measure it. The 100th percentile is
@@ -137,11 +146,6 @@ fn settings(out: &mut String, runs: &[RunResult]) {
     let Some(run) = runs.first() else { return };
     let text = serde_json::to_string_pretty(&run.workload).unwrap_or_default();
     put(out, format_args!("<h2>Settings</h2>\n<pre>{}</pre>\n", escape(&text)));
-}
-
-fn put(out: &mut String, text: std::fmt::Arguments<'_>) {
-    // Writing to a `String` cannot fail.
-    let _ = out.write_fmt(text);
 }
 
 #[cfg(test)]

@@ -1,8 +1,8 @@
 //! Output of results: a summary as text, and reports as JSON and HTML.
 
-mod html;
+pub(crate) mod html;
 mod json;
-mod svg;
+pub(crate) mod svg;
 mod text;
 
 use std::path::Path;
@@ -86,7 +86,8 @@ pub(crate) fn show(result: &impl Serialize, to: Option<&Path>, print_text: impl 
     Ok(())
 }
 
-fn write(path: &Path, text: &str) -> Result<(), BenchError> {
+/// Writes a file of a report.
+pub(crate) fn write(path: &Path, text: &str) -> Result<(), BenchError> {
     std::fs::write(path, text).map_err(|source| BenchError::Report { path: path.display().to_string(), source })
 }
 
@@ -124,6 +125,7 @@ pub(crate) mod tests {
             broker: None,
             broker_cpu_s_per_gb: None,
             broker_cpu_us_per_record: None,
+            disk: None,
             client_cpu_s: 0.5,
             stolen_s: None,
             timeline: vec![(900, 900_000), (1_100, 1_100_000)],

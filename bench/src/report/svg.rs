@@ -9,7 +9,7 @@ const RIGHT: f64 = 16.0;
 const TOP: f64 = 34.0;
 const BOTTOM: f64 = 42.0;
 /// Colours that are distinguishable with any kind of colour vision (Okabe and Ito).
-const COLOURS: &[&str] = &["#0072b2", "#d55e00", "#009e73", "#cc79a7", "#e69f00", "#56b4e9", "#000000"];
+pub(crate) const COLOURS: &[&str] = &["#0072b2", "#d55e00", "#009e73", "#cc79a7", "#e69f00", "#56b4e9", "#000000"];
 
 /// A named line.
 #[derive(Debug, Clone)]
@@ -235,7 +235,8 @@ fn legend(out: &mut String, names: &[String]) {
     }
 }
 
-fn put(out: &mut String, text: std::fmt::Arguments<'_>) {
+/// Appends formatted text.
+pub(crate) fn put(out: &mut String, text: std::fmt::Arguments<'_>) {
     // Writing to a `String` cannot fail.
     let _ = out.write_fmt(text);
 }

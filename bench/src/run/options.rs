@@ -33,7 +33,12 @@ impl Single {
     /// The cluster under load.
     pub(crate) fn target(&self) -> Target {
         let label = self.cluster.label.clone().unwrap_or_else(|| self.cluster.bootstrap.clone());
-        Target { label, bootstrap: self.cluster.bootstrap.clone(), pids: self.cluster.pid.clone() }
+        Target {
+            label,
+            bootstrap: self.cluster.bootstrap.clone(),
+            pids: self.cluster.pid.clone(),
+            data_dirs: Vec::new(),
+        }
     }
 }
 
@@ -64,6 +69,8 @@ pub(crate) struct Target {
     /// Process ids of the cluster's brokers on this machine. If empty, the tool looks for the process that listens on
     /// the bootstrap port.
     pub(crate) pids: Vec<u32>,
+    /// Directories on the disks whose writes are counted.
+    pub(crate) data_dirs: Vec<PathBuf>,
 }
 
 #[derive(Debug, Args)]

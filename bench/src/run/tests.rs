@@ -47,6 +47,15 @@ fn a_paced_run_keeps_its_rate() {
 }
 
 #[test]
+fn a_request_carries_several_partitions_in_turn() {
+    let (broker, address) = FakeBroker::start();
+    let line = "produce --rate 400 --batch-size 1 --partitions-per-request 2 --keep-topic";
+    let result = run_against(&address, line).unwrap();
+    assert_eq!(broker.ends(), [67, 67, 66], "100 requests are due, with two records each");
+    assert_eq!(result.records, 2 * result.latencies.get("ack").map_or(0, |latency| latency.count));
+}
+
+#[test]
 fn consume_reads_the_filled_topic() {
     let result = fresh("consume --fill-mib 1 --verify --batch-size 16384");
     assert!(result.records > 0 && result.latencies["fetch"].count > 0);

@@ -90,6 +90,9 @@ pub(crate) struct Produce {
     /// Records per second over all connections. By default, as many as the cluster accepts.
     #[arg(long)]
     pub(crate) rate: Option<f64>,
+    /// Partitions in one request of the raw client, with a batch each. At most those of one connection.
+    #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u16).range(1..=1_000))]
+    pub(crate) partitions_per_request: u16,
 }
 
 /// Settings of `consume`.

@@ -8,9 +8,10 @@ use super::{BenchTopic, Produce, on_threads};
 use crate::clock::{now_ns, sleep_precisely, sleep_until};
 use crate::error::BenchError;
 use crate::load::{Acks, Load};
+use crate::raw::connection::CLIENT_ID;
 use crate::raw::payload::{Prepared, prepare, records_per_batch};
 use crate::raw::produce::{Head, error_code};
-use crate::raw::{Connection, Led, Receiver, Sender};
+use crate::raw::{Connection, Receiver, Sender};
 use crate::tally::{Outcome, Tally};
 
 /// The number of distinct batches that are built in advance. The workload sends them in turn.
@@ -22,14 +23,15 @@ pub(crate) fn run(produce: &Produce, bench_topic: &BenchTopic, tally: &Arc<Tally
     let connections = bench_topic.connections(load.connections, false);
     let records = records_per_batch(load);
     let batches = (0..BATCHES).map(|seed| prepare(load, records, seed)).collect::<Result<Vec<_>, _>>()?;
-    let gap = produce.rate.map(|rate| {
-        let per_connection = rate / connections.len() as f64;
-        (f64::from(records) / per_connection * 1e9) as u64
-    });
     let count = connections.len() as u64;
     let workers: Vec<_> = connections.into_iter().zip(0u64..).collect();
     on_threads(workers, |(led, number)| {
-        let worker = Worker::new(&led, &bench_topic.topic, load, &batches, tally, gap.is_some())?;
+        let width = usize::from(produce.partitions_per_request);
+        let requests = Requests::new(&bench_topic.topic, &led.partitions, width, load.acks, &batches)?;
+        let gap = produce.rate.map(|rate| (requests.size().0 as f64 / (rate / count as f64) * 1e9) as u64);
+        let Connection { sender, receiver, .. } = Connection::open(&led.address)?;
+        let in_flight = load.in_flight(gap.is_some());
+        let worker = Worker { sender, receiver, requests, acks: load.acks, in_flight, tally };
         match gap {
             // Stagger the connections' start times over one send interval, so that they do not all send at once.
             Some(gap) => worker.paced(gap, tally.window.start + gap * number / count),
@@ -50,24 +52,46 @@ struct Worker<'a> {
 
 /// The requests of one connection, which go to each of its partitions in turn.
 struct Requests<'a> {
-    heads: Vec<Vec<Head>>,
+    /// One request for each of `batches`.
+    heads: Vec<Head>,
     batches: &'a [Prepared],
+    partitions: &'a [i32],
+    /// Partitions in one request.
+    width: usize,
     sent: usize,
 }
 
-impl Requests<'_> {
+impl<'a> Requests<'a> {
+    fn new(
+        topic: &str,
+        partitions: &'a [i32],
+        width: usize,
+        acks: Acks,
+        batches: &'a [Prepared],
+    ) -> Result<Self, BenchError> {
+        let first = partitions.get(..width).unwrap_or(partitions);
+        let heads = batches.iter().map(|batch| Head::of_client(CLIENT_ID, topic, first, acks, &batch.bytes));
+        Ok(Self { heads: heads.collect::<Result<_, _>>()?, batches, partitions, width: first.len(), sent: 0 })
+    }
+
+    /// Returns the record count and the value bytes of one request. Both are the same for all prepared batches.
+    fn size(&self) -> (u64, u64) {
+        let width = self.width as u64;
+        self.batches.first().map_or((0, 0), |batch| (batch.records * width, batch.value_bytes * width))
+    }
+
     /// Sends the next request. Its correlation id is the number of requests before it.
     fn send(&mut self, to: &mut Sender) -> Result<(), BenchError> {
-        let at = self.sent % self.heads.len().max(1);
-        let round = self.sent / self.heads.len().max(1) + at;
+        let (first, count) = (self.sent * self.width, self.partitions.len().max(1));
+        let kind = (first / count + first % count) % self.batches.len().max(1);
         let correlation = correlation(self.sent);
         self.sent += 1;
-        let kind = round % self.batches.len().max(1);
-        let head = self.heads.get_mut(at).and_then(|heads| heads.get_mut(kind));
-        match (head, self.batches.get(kind)) {
-            (Some(head), Some(batch)) => head.send(to, correlation, &batch.bytes),
-            _ => Err(BenchError::Options("a connection has no partitions".to_owned())),
-        }
+        let (Some(head), Some(batch), 1..) = (self.heads.get_mut(kind), self.batches.get(kind), self.width) else {
+            return Err(BenchError::Options("a connection has no partitions".to_owned()));
+        };
+        let partitions = (first..first + self.width).filter_map(|at| self.partitions.get(at % count).copied());
+        head.redirect(partitions, batch.bytes.len());
+        head.send(to, correlation, &batch.bytes)
     }
 }
 
@@ -80,36 +104,13 @@ struct Pending {
     since: u64,
 }
 
-impl<'a> Worker<'a> {
-    fn new(
-        led: &Led,
-        topic: &str,
-        load: &Load,
-        batches: &'a [Prepared],
-        tally: &'a Tally,
-        is_paced: bool,
-    ) -> Result<Self, BenchError> {
-        let Connection { sender, receiver, .. } = Connection::open(&led.address)?;
-        let heads_of = |partition: i32| {
-            batches.iter().map(|batch| Head::new(topic, partition, load.acks, &batch.bytes)).collect::<Result<_, _>>()
-        };
-        let heads = led.partitions.iter().map(|partition| heads_of(*partition)).collect::<Result<_, _>>()?;
-        Ok(Self {
-            sender,
-            receiver,
-            requests: Requests { heads, batches, sent: 0 },
-            acks: load.acks,
-            in_flight: load.in_flight(is_paced),
-            tally,
-        })
-    }
-
+impl Worker<'_> {
     /// Keeps the allowed number of requests in flight until the end of the run.
     fn unpaced(mut self) -> Result<Outcome, BenchError> {
         let mut outcome = Outcome::default();
         let mut pending = VecDeque::new();
         let until = self.tally.window.until;
-        let size = size(self.requests.batches);
+        let size = self.requests.size();
         while now_ns() < until {
             while pending.len() < self.in_flight {
                 pending.push_back(Pending { correlation: correlation(self.requests.sent), since: now_ns() });
@@ -134,7 +135,7 @@ impl<'a> Worker<'a> {
     /// is reached. Latency is measured from each request's scheduled send time.
     fn paced(self, gap: u64, first: u64) -> Result<Outcome, BenchError> {
         let Self { mut sender, mut receiver, mut requests, acks, in_flight, tally } = self;
-        let size = size(requests.batches);
+        let size = requests.size();
         // The channel's capacity limits the requests in flight. It is `in_flight - 1`, because the receiving thread
         // holds one more request while it waits for that response.
         let (waiting, due) = mpsc::sync_channel::<Pending>(in_flight.saturating_sub(1));
@@ -202,11 +203,6 @@ fn receive(
     Ok(())
 }
 
-/// Returns the record count and the value bytes of one request. Both are the same for all prepared batches.
-fn size(batches: &[Prepared]) -> (u64, u64) {
-    batches.first().map_or((0, 0), |batch| (batch.records, batch.value_bytes))
-}
-
 /// Returns the correlation id of the next request, after `sent` requests have been sent.
 fn correlation(sent: usize) -> i32 {
     i32::try_from(sent & 0x7fff_ffff).unwrap_or(0)
@@ -216,16 +212,12 @@ fn correlation(sent: usize) -> i32 {
 pub(crate) fn fill(load: &Load, bench_topic: &BenchTopic, bytes: u64) -> Result<(), BenchError> {
     let batch = [prepare(load, records_per_batch(load), 0)?];
     let total: usize = bench_topic.leaders.iter().map(|led| led.partitions.len()).sum();
-    let per_batch = size(&batch).1.max(1) * total.max(1) as u64;
+    let per_batch = batch[0].value_bytes.max(1) * total.max(1) as u64;
     let rounds = usize::try_from(bytes.div_ceil(per_batch)).unwrap_or(usize::MAX);
     on_threads(bench_topic.connections(1, false), |led| {
         let Connection { mut sender, mut receiver, .. } = Connection::open(&led.address)?;
-        let mut heads = Vec::new();
-        for partition in &led.partitions {
-            heads.push(vec![Head::new(&bench_topic.topic, *partition, Acks::All, &batch[0].bytes)?]);
-        }
-        let requests = rounds.saturating_mul(heads.len());
-        let mut queue = Requests { heads, batches: &batch, sent: 0 };
+        let requests = rounds.saturating_mul(led.partitions.len());
+        let mut queue = Requests::new(&bench_topic.topic, &led.partitions, 1, Acks::All, &batch)?;
         for answered in 0..requests {
             while queue.sent < requests && queue.sent - answered < 5 {
                 queue.send(&mut sender)?;

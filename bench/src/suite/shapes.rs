@@ -1,0 +1,131 @@
+//! The shapes of traffic. Each is a command line of a workload, so that a reader can repeat it alone.
+
+use clap::Parser;
+
+use crate::error::BenchError;
+use crate::workload::Workload;
+
+/// Connections of the shapes with small batches, over all brokers.
+const SMALL_BATCH_CONNECTIONS: usize = 16;
+
+/// A shape of traffic.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Shape {
+    /// The name for `--shape`.
+    pub(super) name: &'static str,
+    traffic: Traffic,
+    /// Whether the brokers flush before each answer.
+    is_flushed: bool,
+    is_library: bool,
+}
+
+#[derive(Debug, Clone, Copy)]
+struct Traffic {
+    about: &'static str,
+    replicas: usize,
+    /// `CONNECTIONS` stands for one broker's part of [`SMALL_BATCH_CONNECTIONS`].
+    line: &'static str,
+}
+
+/// The raw client puts one partition into a request, and Kafka serves the requests of a connection one at a time. With
+/// a single connection, the shape would measure that queue. The client library ignores `--connections`.
+const SPREAD: Traffic = Traffic {
+    about: "5,000 records/s over 100 partitions with three replicas, end to end",
+    replicas: 3,
+    line: "end-to-end --rate 5000 --partitions 100 --connections 8 --linger 1",
+};
+const SMALL: Traffic = Traffic {
+    about: "Batches of 2 KiB into 300 partitions, 18 partitions a request, at full speed",
+    replicas: 1,
+    line: "produce --partitions 300 --batch-size 2500 --partitions-per-request 18 --connections CONNECTIONS",
+};
+const REPLICATED: Traffic = Traffic {
+    about: "1,000 records/s into one partition with three replicas, end to end",
+    replicas: 3,
+    line: "end-to-end --rate 1000 --partitions 1",
+};
+const MEDIUM: Traffic = Traffic {
+    about: "Batches of 64 KiB into one partition, at full speed",
+    replicas: 1,
+    line: "produce --partitions 1 --batch-size 65536",
+};
+const LARGE: Traffic = Traffic {
+    about: "Batches of 1 MB into one partition, at full speed",
+    replicas: 1,
+    line: "produce --partitions 1 --batch-size 1000000",
+};
+const FETCH: Traffic = Traffic {
+    about: "One partition of 256 MiB, fetched repeatedly",
+    replicas: 1,
+    line: "consume --partitions 1 --fill-mib 256",
+};
+
+/// All shapes, in the order in which they run.
+pub(super) const SHAPES: [Shape; 13] = [
+    Shape::flushed("spread-flush", SPREAD),
+    Shape::cached("spread-cache", SPREAD),
+    Shape::flushed("spread-library-flush", SPREAD).through_library(),
+    Shape::cached("spread-library-cache", SPREAD).through_library(),
+    Shape::flushed("small-flush", SMALL),
+    Shape::cached("small-cache", SMALL),
+    Shape::flushed("replicated-flush", REPLICATED),
+    Shape::flushed("64k-flush", MEDIUM),
+    Shape::cached("64k-cache", MEDIUM),
+    Shape::flushed("1m-flush", LARGE),
+    Shape::cached("1m-cache", LARGE),
+    Shape::cached("fetch", FETCH),
+    Shape::cached("fetch-library", FETCH).through_library(),
+];
+
+impl Shape {
+    const fn flushed(name: &'static str, traffic: Traffic) -> Self {
+        Self { name, traffic, is_flushed: true, is_library: false }
+    }
+
+    const fn cached(name: &'static str, traffic: Traffic) -> Self {
+        Self { is_flushed: false, ..Self::flushed(name, traffic) }
+    }
+
+    const fn through_library(self) -> Self {
+        Self { is_library: true, ..self }
+    }
+
+    /// The replicas of each partition, and so the least number of brokers.
+    pub(super) const fn replicas(&self) -> usize {
+        self.traffic.replicas
+    }
+
+    /// Describes the shape in a sentence.
+    pub(super) fn about(&self) -> String {
+        let durability = if self.is_flushed { "with a flush before each answer" } else { "from the page cache" };
+        let client = if self.is_library { ", through the client library" } else { "" };
+        format!("{}, {durability}{client}.", self.traffic.about)
+    }
+
+    /// Returns the command line for a cluster of `brokers`. It always sets `flush.messages`, because the defaults of
+    /// Kafka and Millrace differ.
+    pub(super) fn line(&self, brokers: usize) -> String {
+        let Traffic { replicas, line, .. } = self.traffic;
+        let line = line.replace("CONNECTIONS", &(SMALL_BATCH_CONNECTIONS / brokers.max(1)).max(1).to_string());
+        let (in_sync, flush) = (replicas / 2 + 1, if self.is_flushed { 1 } else { i64::MAX });
+        let client = if self.is_library { "library" } else { "raw" };
+        format!(
+            "{line} --client {client} --replication-factor {replicas} --topic-config min.insync.replicas={in_sync} \
+             --topic-config flush.messages={flush}"
+        )
+    }
+}
+
+/// Parses the command line of a workload.
+pub(super) fn workload(line: &str) -> Result<Workload, BenchError> {
+    #[derive(Parser)]
+    #[command(no_binary_name = true)]
+    struct Line {
+        #[command(subcommand)]
+        workload: Workload,
+    }
+    let parsed = Line::try_parse_from(line.split_whitespace());
+    let Line { workload } = parsed.map_err(|error| BenchError::Options(error.to_string()))?;
+    workload.validate()?;
+    Ok(workload)
+}
