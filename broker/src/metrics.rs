@@ -261,6 +261,8 @@ rows! {
         "Files with committed records that their partition has lost. `millrace restore` gets them back.";
     SHARE_SESSIONS = "millrace_share_sessions", Gauge, Count, "",
         "Share sessions of clients on this broker. At group.share.max.share.sessions, further ones are refused.";
+    STORAGE_CHECKPOINTS = "millrace_storage_checkpoints_total", Counter, Count, "",
+        "Checkpoints of the shared journal.";
     STORAGE_COMMITS = "millrace_storage_commits_total", Counter, Count, "",
         "Flushes of the write-ahead log.";
     STORAGE_FLUSH_GROUPS_FAILED = "millrace_storage_flush_groups_failed_total", Counter, Count, "",
@@ -271,12 +273,10 @@ rows! {
         "Time spent flushing groups of logs.";
     STORAGE_FLUSHED_FILES = "millrace_storage_flushed_files_total", Counter, Count, "",
         "Files that groups have flushed besides the shared journal.";
-    STORAGE_JOURNAL_BYTES = "millrace_storage_journal_bytes_total", Counter, Bytes, "",
-        "Bytes written to the shared journal.";
-    STORAGE_CHECKPOINTS = "millrace_storage_checkpoints_total", Counter, Count, "",
-        "Checkpoints of the shared journal.";
     STORAGE_FLUSHES = "millrace_storage_flushes_total", Counter, Count, "",
         "Flushes requested by replicas.";
+    STORAGE_JOURNAL_BYTES = "millrace_storage_journal_bytes_total", Counter, Bytes, "",
+        "Bytes written to the shared journal.";
     STORAGE_PARKED = "millrace_storage_parked", Gauge, Count, "",
         "Jobs that wait for room in a queue of the storage threads.";
     STORAGE_QUEUE = "millrace_storage_queue", Gauge, Count, "queue",

@@ -1,10 +1,14 @@
 //! The settings of one log, from the configuration of its topic and of the broker.
 
+use std::path::Path;
+use std::sync::Arc;
 use std::time::Duration;
 
 use millrace_protocol::TimestampType;
+use millrace_types::TopicPartition;
 
-use crate::segment::OpenSegments;
+use crate::disk::Disk;
+use crate::segment::{Home, OpenSegments};
 use crate::shared_journal::SharedJournal;
 use crate::upkeep::Upkeep;
 
@@ -128,13 +132,20 @@ impl LogConfig {
     const INDEX_ENTRY: u64 = 8;
 
     /// Returns the size at which a segment is rolled: `segment_bytes`, capped so that file positions fit into an `i32`.
-    pub(crate) fn segment_limit(&self) -> u64 {
+    #[must_use]
+    pub fn segment_limit(&self) -> u64 {
         self.segment_bytes.clamp(1, Self::SEGMENT_MAX)
     }
 
     /// Maximum size of a batch. It must respect `max.message.bytes`, and fit into a segment.
     pub(crate) fn batch_limit(&self) -> usize {
         self.max_message_bytes.min(usize::try_from(self.segment_limit()).unwrap_or(usize::MAX))
+    }
+
+    /// The place of the segments of the log in `dir`.
+    pub(crate) fn home(&self, disk: &Arc<dyn Disk>, dir: &Path, partition: TopicPartition) -> Home {
+        let (pool, journal) = (self.open_segments.clone(), self.journal.clone());
+        Home { disk: Arc::clone(disk), dir: dir.to_owned(), pool, partition, journal }
     }
 
     /// The most bytes that one flush makes durable in the shared journal; 0 if the log always flushes its own files.

@@ -16,6 +16,7 @@ mod disk;
 mod epoch_cache;
 mod error;
 mod exchange;
+mod flush_work;
 mod flusher;
 mod index;
 mod journal;
@@ -42,7 +43,8 @@ pub use disk::{DirEntry, Disk, DiskError, File, FileRef, Space};
 pub use epoch_cache::EpochCache;
 pub use error::{AppendError, LogError};
 pub use exchange::Exchange;
-pub use flusher::{Done, FlushJob, FlushWork, QueueFull, StorageHandle, StorageJob, StorageOptions, StorageStats};
+pub use flush_work::{FlushWork, JournalEntry};
+pub use flusher::{Done, FlushJob, QueueFull, StorageHandle, StorageJob, StorageOptions, StorageStats};
 pub use flusher::{StatsSnapshot, StorageThreads};
 pub use journal::{Journal, JournalError, JournalFlush, JournalOptions, JournalReport};
 pub use layout::{DataDir, DataDirError, Identity, METADATA_DIR, NewIdentity, TOPICS_DIR, WAL_DIR, restored};
@@ -54,7 +56,7 @@ pub use poison::Poison;
 pub use producer_state::{OpenTransaction, ProducerSummary};
 pub use recovery::{Known, Recovery, TruncatedTail};
 pub use segment::OpenSegments;
-pub use shared_journal::{JOURNAL_DIR, JournalEntry, Replayed, SharedJournal, SharedJournalOptions};
+pub use shared_journal::{JOURNAL_DIR, Replayed, SharedJournal, SharedJournalOptions};
 pub use upkeep::{
     CorruptRange, DetectedBy, ScrubPosition, ScrubTurn, SegmentRepair, Upkeep, UpkeepJob, UpkeepResult, UpkeepSnapshot,
     intact_prefix,

@@ -16,7 +16,6 @@ use crate::error::LogError;
 use crate::exchange::{NOTE, finish_interrupted};
 use crate::log::Log;
 use crate::recovery::Known;
-use crate::segment::Home;
 use files::Files;
 
 /// How bad a finding is.
@@ -76,7 +75,7 @@ pub fn check_log(
     known: &Known,
     now: Now,
 ) -> Result<LogCheck, LogError> {
-    let home = Home::new(disk, dir, tp, config);
+    let home = config.home(disk, dir, tp);
     let was_interrupted = finish_interrupted(&home)?;
     let files = Files::list(disk, dir)?;
     let segments = files.scan(disk, dir, known.log_start.unwrap_or(0))?;

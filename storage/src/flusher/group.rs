@@ -24,7 +24,7 @@ const MAX_GROUP: usize = 16_384;
 ///
 /// A power loss may lose the offsets that were recorded after the last WAL flush. Recovery must then check more
 /// records. Flushing the WAL after every group would avoid that, but cost a second flush per group.
-const WAL_FLUSH_INTERVAL: Duration = Duration::from_millis(10);
+const WAL_FLUSH_INTERVAL: Duration = Duration::from_millis(100);
 /// Maximum number of files queued for the helper threads. If the queue is full, the group commit thread flushes the
 /// file itself.
 const MAX_TASKS: usize = 1024;

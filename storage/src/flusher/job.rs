@@ -2,46 +2,14 @@
 
 use std::fmt;
 
-use millrace_types::{LeaderEpoch, Offset, TopicPartition};
-use smallvec::SmallVec;
+use millrace_types::TopicPartition;
 use thiserror::Error;
 
-use crate::disk::{DiskError, FileRef};
-use crate::shared_journal::JournalEntry;
+use crate::disk::DiskError;
+use crate::flush_work::FlushWork;
 
 /// Called once, on a storage thread, with the result of a job.
 pub type Done = Box<dyn FnOnce(Result<(), DiskError>) + Send>;
-
-/// The files to flush in order to make one partition's log durable up to the offset `upto`.
-#[derive(Debug, Clone)]
-pub struct FlushWork {
-    /// Files written since the previous `FlushWork` was created.
-    pub files: SmallVec<[FileRef; 2]>,
-    /// A copy of all those bytes, if they are few. The shared journal can then make them durable in place of `files`.
-    pub entry: Option<JournalEntry>,
-    /// The log end offset when the flush was requested.
-    pub upto: Offset,
-    /// The leader epoch when the flush was requested.
-    pub epoch: LeaderEpoch,
-    /// Whether this is the flush at startup. It covers the possibly unflushed records that recovery has rewritten in
-    /// place to make their pages dirty again.
-    ///
-    /// If this flush fails, the log is not marked as [`Suspect`](crate::wal::Record::Suspect). The next recovery would
-    /// truncate a suspect log at the flushed offset in the WAL. That offset can lag, so the truncation could remove
-    /// records that an earlier process acknowledged. The mark is also unnecessary: the next recovery rewrites and
-    /// flushes the same records again.
-    pub rewritten: bool,
-}
-
-impl FlushWork {
-    /// Flushes each file.
-    ///
-    /// # Errors The first failure. The remaining files are not flushed, since one failure already stops all writes to
-    /// the log.
-    pub fn run(&self) -> Result<(), DiskError> {
-        self.files.iter().try_for_each(|file| file.flush())
-    }
-}
 
 /// A partition's request to make its records durable.
 pub struct FlushJob {

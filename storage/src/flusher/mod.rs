@@ -22,6 +22,6 @@ mod threads;
 mod wal;
 
 pub use handle::StorageHandle;
-pub use job::{Done, FlushJob, FlushWork, QueueFull, StorageJob};
+pub use job::{Done, FlushJob, QueueFull, StorageJob};
 pub use stats::{StatsSnapshot, StorageStats};
 pub use threads::{StorageOptions, StorageThreads};

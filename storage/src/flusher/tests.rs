@@ -15,6 +15,7 @@ use uuid::Uuid;
 use super::threads::BACKGROUND_THREADS;
 use super::*;
 use crate::disk::{CrashKind, Disk, DiskError, Fault, FaultPlan, File, FileRef, Operation, RealDisk, SimDisk};
+use crate::flush_work::FlushWork;
 use crate::journal::JournalOptions;
 use crate::wal::{self, NewStart, Wal};
 

@@ -133,7 +133,7 @@ pub(crate) fn read_reused(file: &FileRef, mut each: impl FnMut(&[u8])) -> Result
         tagged.find_map(|(position, _)| Some((position, Frame::decode(&bytes, generation, position)?)))
     };
     while let Some((position, frame)) = next_after(end) {
-        corrupt = corrupt.or((position > end).then_some(end));
+        corrupt = corrupt.or_else(|| (position > end).then_some(end));
         each(frame.payload);
         end = position + padded_len(frame.payload.len());
     }

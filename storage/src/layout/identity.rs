@@ -78,14 +78,23 @@ pub(super) fn load_identity(disk: &dyn Disk) -> Result<Option<Identity>, DataDir
 }
 
 /// Raises the format version durably, before the shared journal gets a file. Does nothing without an identity.
-pub(crate) fn mark_journaled(disk: &dyn Disk) -> Result<(), DiskError> {
-    let unreadable = |error| DiskError::io(Path::new(IDENTITY), "read", std::io::Error::other(error));
-    match load_identity(disk).map_err(unreadable)? {
-        Some(older) if older.format_version < JOURNALED_VERSION => {
-            write(disk, IDENTITY, &Identity { format_version: JOURNALED_VERSION, ..older })
-        }
-        _ => Ok(()),
-    }
+///
+/// The digit is overwritten in place, because a new file would make the directory look like a restored copy. That is
+/// done each time, since an earlier flush may have failed.
+pub(super) fn mark_journaled(disk: &dyn Disk) -> Result<(), DiskError> {
+    const KEY: &[u8] = b"\"format_version\"";
+    let file = match disk.open(Path::new(IDENTITY), 0) {
+        Err(error) if error.is_not_found() => return Ok(()),
+        file => file?,
+    };
+    file.warm(0..file.len())?;
+    let text = file.read(0, file.len().min(MAX_LEN) as usize)?.to_vec();
+    let key = text.windows(KEY.len()).position(|found| found == KEY);
+    let Some(digit) = key.and_then(|key| (key..text.len()).find(|at| text[*at].is_ascii_digit())) else {
+        return Err(DiskError::io(file.path(), "read", std::io::Error::other("it has no format_version")));
+    };
+    file.write_at(digit as u64, &[JOURNALED_VERSION.to_string().as_bytes()])?;
+    file.flush()
 }
 
 /// Reads a file whose format version is at most `known`; `None` if there is no such file.

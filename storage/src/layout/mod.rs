@@ -18,6 +18,7 @@
 mod data_dir;
 mod identity;
 pub mod joining;
+mod journaled;
 mod names;
 pub mod restored;
 mod set_aside;
@@ -25,7 +26,6 @@ mod set_aside;
 mod tests;
 
 pub use data_dir::{DataDir, DataDirError, LockedDir};
-pub(crate) use identity::mark_journaled;
 pub use identity::{Identity, NewIdentity};
 pub use names::{METADATA_DIR, PartitionRemoval, TOPICS_DIR, WAL_DIR};
 pub use names::{parse_partition_dir, partition_dir, remove_partition_dir, sync_removals};

@@ -169,6 +169,15 @@ mod tests {
     }
 
     #[test]
+    fn a_higher_format_version_is_no_copy() {
+        let folder = tempfile::tempdir().expect("a directory");
+        start(folder.path());
+        let disk = crate::RealDisk::open(folder.path()).expect("opens");
+        crate::layout::identity::mark_journaled(&disk).expect("marks");
+        assert_eq!(start(folder.path()), (None, 0, false));
+    }
+
+    #[test]
     fn a_journal_that_is_put_back_alone_is_noticed() {
         let folder = tempfile::tempdir().expect("a directory");
         let root = folder.path().join("a");

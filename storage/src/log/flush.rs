@@ -10,10 +10,9 @@ use smallvec::SmallVec;
 
 use super::Log;
 use crate::disk::DiskError;
-use crate::flusher::FlushWork;
+use crate::flush_work::{FlushWork, Tail};
 use crate::poison::Poison;
 use crate::segment::{DurableName, Home, Segment};
-use crate::shared_journal::Tail;
 
 /// A log's flush progress. Records below `flushed` are durable, and records in `flushed..taken` are being flushed.
 /// Invariant: `flushed <= taken <= log end`.

@@ -17,7 +17,7 @@ use crate::config::LogConfig;
 use crate::disk::{Disk, DiskError};
 use crate::error::LogError;
 use crate::exchange::{ExchangeGate, finish_interrupted};
-use crate::flusher::FlushWork;
+use crate::flush_work::FlushWork;
 use crate::poison::Poison;
 use crate::recovery::{Known, Recovery, open};
 use crate::segment::Home;
@@ -40,7 +40,7 @@ impl Log {
         known: &Known,
         now: Now,
     ) -> Result<(Self, Recovery), LogError> {
-        let home = Home::new(disk, dir, partition, &config);
+        let home = config.home(disk, dir, partition);
         release_earlier(&home)?;
         finish_interrupted(&home)?;
         let opened = open(&home, partition, &config, known, now)?;

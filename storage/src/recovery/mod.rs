@@ -14,7 +14,7 @@ use std::path::PathBuf;
 use millrace_types::{LeaderEpoch, Offset};
 
 use crate::corruption::Corruption;
-use crate::flusher::FlushWork;
+use crate::flush_work::FlushWork;
 use crate::wal::{self, HardState};
 
 pub(crate) use epochs::Epochs;

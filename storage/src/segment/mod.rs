@@ -5,6 +5,7 @@ mod aborted;
 mod content;
 mod durable;
 mod file;
+mod home;
 mod names;
 mod open;
 mod read;
@@ -19,15 +20,14 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 
-use millrace_types::{Offset, Timestamp, TopicPartition};
+use millrace_types::{Offset, Timestamp};
 use parking_lot::{Mutex, RwLock};
 
-use crate::config::LogConfig;
 use crate::disk::{Disk, DiskError, FileRef};
-use crate::shared_journal::SharedJournal;
 
 pub(crate) use content::Content;
 pub(crate) use durable::DurableName;
+pub(crate) use home::Home;
 pub(crate) use names::{COMMITTED, FileKind, SPARE, file_name, parse_file_name};
 pub use open::OpenSegments;
 pub(crate) use read::{Found, Range as ReadRange};
@@ -67,29 +67,6 @@ pub(crate) struct Segment {
     /// The wall-clock time at which the segment was created or opened. It determines the segment's age if the records
     /// have no timestamps.
     opened_at: AtomicI64,
-}
-
-/// Where the segments of a log are stored: the disk, the log's directory, and what all logs of the disk share.
-#[derive(Debug, Clone)]
-pub(crate) struct Home {
-    pub(crate) disk: Arc<dyn Disk>,
-    pub(crate) dir: PathBuf,
-    pub(crate) pool: OpenSegments,
-    pub(crate) partition: TopicPartition,
-    pub(crate) journal: SharedJournal,
-}
-
-impl Home {
-    pub(crate) fn new(disk: &Arc<dyn Disk>, dir: &Path, partition: TopicPartition, config: &LogConfig) -> Self {
-        let (pool, journal) = (config.open_segments.clone(), config.journal.clone());
-        Self { disk: Arc::clone(disk), dir: dir.to_owned(), pool, partition, journal }
-    }
-
-    /// Drops the shared journal's entries for the segments that begin below `below`. It may take a checkpoint, so the
-    /// caller must hold no lock that the log's owner needs.
-    pub(crate) fn release(&self, below: Offset) -> Result<(), DiskError> {
-        self.journal.release(self.partition, below)
-    }
 }
 
 impl Segment {

@@ -14,8 +14,6 @@ use super::entry::Entry;
 use super::{Inner, JOURNAL_DIR, SharedJournal};
 use crate::disk::{DiskError, FileRef};
 use crate::journal::{ReusedFile, read_reused};
-use crate::layout::mark_journaled;
-use crate::segment::remove_if_there;
 
 /// So many segments are written back together. More would make the flushes of the journal wait longer.
 const AT_ONCE: usize = 16;
@@ -120,7 +118,7 @@ impl Inner {
     }
 
     fn create(&self, len: u64, spare: &mut Spare) -> Result<ReusedFile, DiskError> {
-        mark_journaled(&*self.disk)?;
+        (self.around.before_file)(&*self.disk)?;
         self.disk.create_dir(Path::new(JOURNAL_DIR))?;
         let generation = spare.next_generation();
         let path: PathBuf = [JOURNAL_DIR, &format!("{generation:016x}.journal")].iter().collect();
@@ -180,7 +178,7 @@ impl Inner {
 
     /// Removes a file of the journal, durably.
     pub(super) fn remove(&self, path: &Path) -> Result<(), DiskError> {
-        remove_if_there(&self.disk, path)?;
+        self.disk.remove_file(path).or_else(|error| if error.is_not_found() { Ok(()) } else { Err(error) })?;
         self.disk.sync_dir(Path::new(JOURNAL_DIR))
     }
 }

@@ -9,7 +9,7 @@ use millrace_types::{Offset, TopicPartition};
 use super::entry::HEAD;
 use super::{Inner, SharedJournal};
 use crate::disk::{DiskError, FileRef};
-use crate::flusher::FlushWork;
+use crate::flush_work::FlushWork;
 use crate::journal::ReusedFile;
 
 /// A checkpoint is due when so many segments have entries in the current file. At twice as many, it takes no further

@@ -5,61 +5,13 @@
 //! 16  4  partition         28  4  position in its file          36     the bytes
 //! ```
 
-use bytes::Bytes;
 use millrace_types::{Offset, TopicId, TopicPartition};
 use uuid::Uuid;
 
-use crate::poison::Poison;
+use crate::flush_work::JournalEntry;
 
 /// Bytes of an entry before those of the segment.
 pub(super) const HEAD: usize = 36;
-
-/// A copy of the bytes that a log has appended to one segment since its last flush began.
-///
-/// The journal does not read them from the page cache: after a failed write-back, the kernel may have dropped them.
-#[derive(Debug)]
-pub(crate) struct Tail {
-    base: Offset,
-    position: u64,
-    bytes: Vec<u8>,
-}
-
-impl Tail {
-    /// An empty copy that begins at `position` of the segment `base`.
-    pub(crate) const fn new(base: Offset, position: u64) -> Self {
-        Self { base, position, bytes: Vec::new() }
-    }
-
-    /// Adds `parts`, which were written to the segment `base`. Returns `None` if that is another segment, or if the copy
-    /// would exceed `most` bytes.
-    pub(crate) fn extend(mut self, base: Offset, parts: &[&[u8]], most: usize) -> Option<Self> {
-        let added: usize = parts.iter().map(|part| part.len()).sum();
-        if base != self.base || self.bytes.len() + added > most {
-            return None;
-        }
-        self.bytes.reserve(added);
-        parts.iter().for_each(|part| self.bytes.extend_from_slice(part));
-        Some(self)
-    }
-
-    pub(crate) const fn base(&self) -> Offset {
-        self.base
-    }
-
-    pub(crate) fn into_entry(self, poison: &Poison) -> JournalEntry {
-        JournalEntry { base: self.base, position: self.position, bytes: self.bytes.into(), poison: poison.clone() }
-    }
-}
-
-/// All bytes that one flush of a log has to make durable.
-#[derive(Debug, Clone)]
-pub struct JournalEntry {
-    pub(super) base: Offset,
-    position: u64,
-    bytes: Bytes,
-    /// Stops the log if its file cannot be written back.
-    pub(super) poison: Poison,
-}
 
 impl JournalEntry {
     pub(super) fn of(&self, partition: TopicPartition) -> Entry<'_> {

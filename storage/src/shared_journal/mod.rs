@@ -6,7 +6,7 @@
 //!
 //! | file | job |
 //! |---|---|
-//! | `entry.rs` | the copy that a log keeps of its appends, and its bytes in the journal |
+//! | `entry.rs` | the bytes of an entry |
 //! | `commit.rs` | makes a group of flushes durable |
 //! | `checkpoint.rs` | switches between the two files, and empties the full one |
 //! | `replay.rs` | the start |
@@ -22,6 +22,7 @@ mod replay;
 mod tests;
 
 use std::collections::BTreeMap;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -31,8 +32,6 @@ use parking_lot::Mutex;
 use crate::disk::{Disk, DiskError, FileRef};
 use crate::poison::Poison;
 
-pub use entry::JournalEntry;
-pub(crate) use entry::Tail;
 pub use replay::Replayed;
 
 /// Directory of the shared journal.
@@ -58,6 +57,15 @@ impl Default for SharedJournalOptions {
     }
 }
 
+/// The journal's knowledge of the data directory.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Surroundings {
+    /// The file of a segment, by its base offset.
+    pub(crate) segment_path: fn(TopicPartition, Offset) -> PathBuf,
+    /// Runs before each file of the journal is created.
+    pub(crate) before_file: fn(&dyn Disk) -> Result<(), DiskError>,
+}
+
 /// The shared journal of a data directory. Clones share it. The default is none: every log flushes its own files.
 #[derive(Debug, Clone, Default)]
 pub struct SharedJournal(Option<Arc<Inner>>);
@@ -67,6 +75,7 @@ pub struct SharedJournal(Option<Arc<Inner>>);
 struct Inner {
     disk: Arc<dyn Disk>,
     options: SharedJournalOptions,
+    around: Surroundings,
     spare: Mutex<checkpoint::Spare>,
     current: Mutex<commit::Current>,
     held: Mutex<Held>,

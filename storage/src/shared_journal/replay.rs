@@ -3,7 +3,7 @@
 //! It does so after a crash of the process too. The page cache then has the bytes, but after a failed write-back it may
 //! call them clean.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, btree_map};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -13,11 +13,9 @@ use parking_lot::Mutex;
 
 use super::checkpoint::{Spare, flush_segments};
 use super::entry::Entry;
-use super::{Inner, JOURNAL_DIR, SharedJournal, SharedJournalOptions};
+use super::{Inner, JOURNAL_DIR, SharedJournal, SharedJournalOptions, Surroundings};
 use crate::disk::{Disk, DiskError, FileRef};
 use crate::journal::{JournalError, read_reused};
-use crate::layout::partition_dir;
-use crate::segment::{FileKind, file_name};
 
 /// The result of a replay.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -32,20 +30,16 @@ pub struct Replayed {
 type Opened = BTreeMap<(TopicPartition, Offset), Option<FileRef>>;
 
 impl SharedJournal {
-    /// Replays the journal of the data directory `disk`, and returns it empty. `random` must be new for each start.
-    ///
-    /// A log whose files cannot be written keeps its entries, and cannot be opened in this process.
-    ///
-    /// # Errors
-    /// A file of the journal cannot be read or removed.
-    pub fn open(
+    pub(crate) fn replay(
         disk: &Arc<dyn Disk>,
         options: SharedJournalOptions,
         random: u64,
+        around: Surroundings,
     ) -> Result<(Self, Replayed), JournalError> {
         let inner = Inner {
             disk: Arc::clone(disk),
             options,
+            around,
             spare: Mutex::new(Spare::new(random)),
             current: Mutex::default(),
             held: Mutex::default(),
@@ -95,13 +89,13 @@ impl Inner {
     #[mutation(NoReplay => Ok(()))]
     fn write(&self, entry: Entry<'_>, opened: &mut Opened) -> Result<(), DiskError> {
         let key = (entry.partition, entry.base);
-        if !opened.contains_key(&key) {
+        if let btree_map::Entry::Vacant(place) = opened.entry(key) {
             // A segment's name is durable before its first entry, so a missing file was removed.
-            let file = match self.disk.open(&partition_dir(key.0).join(file_name(key.1, FileKind::Log)), 0) {
+            let file = match self.disk.open(&(self.around.segment_path)(key.0, key.1), 0) {
                 Err(error) if error.is_not_found() => None,
                 file => Some(file?),
             };
-            opened.insert(key, file.inspect(|file| file.allow_closing()));
+            place.insert(file.inspect(|file| file.allow_closing()));
         }
         let Some(Some(file)) = opened.get(&key) else { return Ok(()) };
         file.allocate(entry.position + entry.bytes.len() as u64)?;

@@ -121,3 +121,17 @@ fn finalizing_an_upgrade_shrinks_the_segments_of_the_offsets_topic_unless_an_ope
         assert_eq!(cluster.image.topic(CONSUMER_OFFSETS).unwrap().settings.segment_bytes, after << 20);
     }
 }
+
+#[test]
+fn an_upgrade_from_level_1_is_finalized_when_the_brokers_have_the_new_level() {
+    let mut cluster = Cluster::new(1, &[]);
+    commit(&mut cluster, crate::Change::Membership(crate::membership::MembershipChange::SetFeature(1)));
+    for (level, is_up_to_date) in [(1, false), (FEATURE_LEVEL, true)] {
+        let mut broker = cluster.image.brokers().values().next().unwrap().clone();
+        broker.feature_level = level;
+        commit(&mut cluster, crate::Change::RegisterBroker(broker));
+        cluster.run(Command::Membership(MembershipCommand::Finalize));
+        let membership = cluster.image.membership();
+        assert_eq!((membership.is_finalized(), membership.is_up_to_date()), (true, is_up_to_date));
+    }
+}

@@ -66,7 +66,7 @@ fn a_crash_during_the_recovery_of_an_exchange_loses_nothing() {
         rig.disk = interrupted.crash(CrashKind::Process);
         rig.disk.set_power_off_after(Some(changes));
         let disk = std::sync::Arc::new(rig.disk.clone()) as _;
-        let home = crate::segment::Home::new(&disk, super::rig::DIR.as_ref(), rig.log.partition(), rig.log.config());
+        let home = rig.log.config().home(&disk, super::rig::DIR.as_ref(), rig.log.partition());
         drop(crate::exchange::finish_interrupted(&home));
         (0..3).for_each(|_| check_recovered(rig.crashed(CrashKind::Power), COMPACTED));
     }
