@@ -73,7 +73,7 @@ pub enum Effect {
         response: FetchResponse,
     },
     /// Immediately append the records of the fetch response that the host has just delivered. The host's next event
-    /// must be [`crate::Event::Appended`] or [`crate::Event::AppendRefused`].
+    /// must be [`crate::Event::Appended`], [`crate::Event::AppendedLittle`] or [`crate::Event::AppendRefused`].
     Append {
         /// The log end offset before the append.
         from: Offset,

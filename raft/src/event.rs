@@ -26,6 +26,12 @@ pub enum Event {
         /// The log end offset.
         end: Offset,
     },
+    /// As [`Event::Appended`] on a follower, for so few bytes that the next fetch should wait for their flush. That
+    /// fetch also acknowledges them, which saves a message.
+    AppendedLittle {
+        /// The log end offset.
+        end: Offset,
+    },
     /// An [`crate::Effect::Append`] failed because the disk is full. The log is unchanged.
     AppendRefused,
     /// All records below `upto` are flushed. If a flush began before a truncation, the host must not report that flush

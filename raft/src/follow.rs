@@ -84,6 +84,13 @@ impl Raft {
         self.state.log.extend(end, &[]);
     }
 
+    pub(crate) fn appended_little(&mut self, end: Offset, out: &mut Vec<Effect>) {
+        self.appended(end, out);
+        if let Role::Follower(follower) = &mut self.role {
+            follower.await_flush();
+        }
+    }
+
     /// Handles an append that failed on a full disk. The follower stops fetching until the host asks it to resume.
     pub(crate) fn append_refused(&mut self) {
         if self.state.log.end_append().is_some()

@@ -44,6 +44,7 @@ impl Raft {
         let was_up = self.state.sessions.is_up(replica.key);
         self.state.sessions.up(replica);
         if !was_up {
+            self.state.election.count_round(true);
             self.reconsider_first_election(replica.key.broker);
         }
         if let Role::Follower(follower) = &self.role

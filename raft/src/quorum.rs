@@ -1,17 +1,19 @@
 //! Arithmetic of majorities.
 
-use millrace_types::Offset;
+use smallvec::SmallVec;
 
 /// The size of a majority of `voters` voters. Any two majorities overlap.
 pub(crate) const fn majority(voters: usize) -> usize {
     voters / 2 + 1
 }
 
-/// Returns the `nth` largest offset in `acknowledged`, counting from 1: at least `nth` replicas have reached it.
-/// Returns `None` if fewer than `nth` entries hold an offset.
-pub(crate) fn nth_largest(mut acknowledged: Vec<Option<Offset>>, nth: usize) -> Option<Offset> {
-    acknowledged.sort_unstable_by(|a, b| b.cmp(a));
-    acknowledged.get(nth.checked_sub(1)?).copied().flatten()
+/// Returns the `nth` largest of `values`, counting from 1: at least `nth` replicas have reached it. Returns `None` if
+/// there are fewer.
+pub(crate) fn nth_largest<T: Ord + Copy>(values: impl Iterator<Item = T>, nth: usize) -> Option<T> {
+    let mut sorted = SmallVec::<[T; 8]>::new();
+    values.for_each(|value| sorted.push(value));
+    sorted.sort_unstable();
+    sorted.get(sorted.len().checked_sub(nth)?).copied()
 }
 
 #[cfg(test)]
@@ -27,11 +29,7 @@ mod tests {
 
     #[test]
     fn the_nth_largest_is_reached_by_n() {
-        let acknowledged = vec![Some(3), None, Some(7)];
-        assert_eq!(nth_largest(acknowledged.clone(), 1), Some(7));
-        assert_eq!(nth_largest(acknowledged.clone(), 2), Some(3));
-        assert_eq!(nth_largest(acknowledged.clone(), 3), None);
-        assert_eq!(nth_largest(acknowledged.clone(), 4), None);
-        assert_eq!(nth_largest(acknowledged, 0), None);
+        let nth = |nth| nth_largest([3, 7, 5].into_iter(), nth);
+        assert_eq!([0, 1, 2, 3, 4].map(nth), [None, Some(7), Some(5), Some(3), None]);
     }
 }

@@ -7,7 +7,7 @@ use crate::counters::End;
 use crate::effect::{Effect, Record};
 use crate::event::Event;
 use crate::identity::{ReplicaInstance, ReplicaKey};
-use crate::role::{Resignation, Role, RoleKind};
+use crate::role::{Leader, Resignation, Role, RoleKind};
 use crate::settings::Settings;
 use crate::state::{Continuation, Restored, State};
 
@@ -17,6 +17,8 @@ pub struct Raft {
     pub(crate) state: State,
     pub(crate) role: Role,
     published: Published,
+    /// The next timeout, as of the last event.
+    pub(crate) deadline: Instant,
 }
 
 /// The state that was last reported to the host.
@@ -34,7 +36,7 @@ impl Raft {
         let (state, role) = (State::restored(me, restored, settings, seed), Role::default());
         let leadership = (state.epoch(), None, role.kind());
         let published = Published { high_watermark: state.log.high_watermark(), leadership, in_sync: Vec::new() };
-        Self { state, role, published }
+        Self { state, role, published, deadline: Instant::NEVER }
     }
 
     /// Takes one event at the time `now` and pushes the effects that follow onto `out`.
@@ -47,6 +49,7 @@ impl Raft {
             Event::Receive(envelope) => self.receive(now, envelope, out),
             Event::WriteDone { token } => self.writes_durable(now, token, out),
             Event::Appended { end } => self.appended(end, out),
+            Event::AppendedLittle { end } => self.appended_little(end, out),
             Event::AppendRefused => self.append_refused(),
             Event::Flushed { upto } => self.state.log.flushed(upto),
             Event::TruncationDone { end } => self.state.log.truncated(end),
@@ -72,6 +75,7 @@ impl Raft {
             Event::Resign => self.resign(now, End::Stopped, None, out),
         }
         self.settle(now, out);
+        self.deadline = self.next_timeout();
         self.assert_invariants();
     }
 
@@ -140,6 +144,7 @@ impl Raft {
             Role::Prospective(prospective) => {
                 if prospective.is_over(now, state) {
                     let leader = prospective.leader();
+                    state.election.count_round(prospective.votes().has_answers() || !state.may_campaign());
                     self.back_off(now, leader);
                 }
             }
@@ -192,18 +197,20 @@ impl Raft {
     fn publish(&mut self, out: &mut Vec<Effect>) {
         let (epoch, leader) = (self.state.epoch(), self.leader());
         let leadership = (epoch, leader, self.role.kind());
-        let next = Published { high_watermark: self.state.log.high_watermark(), leadership, in_sync: self.in_sync() };
-        let before = std::mem::replace(&mut self.published, next);
-        let next = &self.published;
-        if next.leadership != before.leadership {
+        if std::mem::replace(&mut self.published.leadership, leadership) != leadership {
             out.push(Effect::Leadership { epoch, leader });
         }
-        if next.in_sync != before.in_sync {
-            self.state.counters.in_sync_changed(&before.in_sync, &next.in_sync);
-            out.push(Effect::InSync(next.in_sync.clone()));
+        let before = &self.published.in_sync;
+        let is_same = |leader: &Leader| leader.in_sync().members().eq(before.iter().copied());
+        if !self.role.as_leader().map_or(before.is_empty(), is_same) {
+            let in_sync = self.in_sync();
+            self.state.counters.in_sync_changed(before, &in_sync);
+            out.push(Effect::InSync(in_sync.clone()));
+            self.published.in_sync = in_sync;
         }
-        if next.high_watermark != before.high_watermark {
-            out.push(Effect::HighWatermark(next.high_watermark));
+        let high_watermark = self.state.log.high_watermark();
+        if std::mem::replace(&mut self.published.high_watermark, high_watermark) != high_watermark {
+            out.push(Effect::HighWatermark(high_watermark));
         }
     }
 

@@ -63,6 +63,8 @@ pub struct Settings {
     pub transfer_timeout: Duration,
     /// How long compaction keeps tombstones and markers for a member that is behind and gets no further.
     pub copy_patience: Duration,
+    /// How long the high watermark of a busy partition may wait for records that carry it to the followers.
+    pub watermark_delay: Duration,
 }
 
 impl Default for Settings {
@@ -80,6 +82,7 @@ impl Default for Settings {
             lag_max: Duration::from_secs(10),
             transfer_timeout: Duration::from_secs(1),
             copy_patience: Duration::from_secs(30),
+            watermark_delay: Duration::ZERO,
         }
     }
 }

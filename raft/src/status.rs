@@ -139,6 +139,12 @@ impl Raft {
         self.state.configuration()
     }
 
+    /// Whether a newer configuration is being written.
+    #[must_use]
+    pub const fn is_reconfiguring(&self) -> bool {
+        self.state.members.is_changing()
+    }
+
     /// Whether this replica's acknowledgements no longer count, because the configuration does not list it in its role.
     ///
     /// Either the configuration omits the replica, or it lists a data replica as a witness (a voter without records),
@@ -312,7 +318,11 @@ impl Raft {
 
     /// Returns when the host must deliver the next [`crate::Event::Timer`]. A healthy, idle partition returns `NEVER`.
     #[must_use]
-    pub fn deadline(&self) -> Instant {
+    pub const fn deadline(&self) -> Instant {
+        self.deadline
+    }
+
+    pub(crate) fn next_timeout(&self) -> Instant {
         match &self.role {
             _ if !self.state.takes_part() => Instant::NEVER,
             Role::Unattached(unattached) => unattached.deadline(&self.state),

@@ -57,6 +57,7 @@ impl Raft {
             Ok(()) => votes.grant(from, response.recovering),
             Err(_) => votes.deny(from.key),
         }
+        self.state.election.count_round(true);
         if response.vote == Err(Denial::Leader)
             && let Some(leader) = response.leader
             && let Role::Prospective(prospective) = &mut self.role

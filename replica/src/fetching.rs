@@ -13,6 +13,10 @@ use crate::lifecycle::Phase;
 use crate::log::{LogFailed, LogWriter};
 use crate::state::State;
 
+/// Up to so many bytes, a response is appended with one write, and the next fetch waits for its flush. After more, the
+/// transfer of the next records overlaps with the flush.
+const LITTLE: usize = 32 << 10;
+
 /// The follower's fetch state: the response being processed, and when to fetch again.
 #[derive(Debug)]
 pub(crate) struct Fetching {
@@ -107,9 +111,17 @@ impl Fetching {
         out: &mut Vec<ReplicaEffect>,
     ) -> (Event, Result<(), LogFailed>) {
         let before = log.stored().log_end();
-        let batches = Batches(self.records.take().unwrap_or_default());
+        let mut records = self.records.take().unwrap_or_default();
+        let is_little = records.len() <= LITTLE;
+        let wanted = Batches(records.clone()).take_while(|(header, _)| header.last_offset() < upto);
+        let (count, bytes) = wanted.fold((0, 0), |(count, bytes), (_, batch)| (count + 1, bytes + batch.len()));
+        records.truncate(bytes);
+        // After a refusal the batches are appended singly, so that those before a bad one stay.
+        if is_little && count > 1 && log.append_together(&records, now) {
+            records.clear();
+        }
         let mut outcome = Ok(());
-        for (_, batch) in batches.take_while(|(header, _)| header.last_offset() < upto) {
+        for (_, batch) in Batches(records) {
             if let Err((pause, error)) = log.append_replicated(&batch, now) {
                 self.refetch_at = now.instant.after(pause);
                 outcome = log.append_failed(&error);
@@ -118,7 +130,8 @@ impl Fetching {
         }
         log.allocate_ahead(out);
         let end = log.stored().log_end();
-        (if end > before { Event::Appended { end } } else { Event::AppendRefused }, outcome)
+        let appended = if is_little { Event::AppendedLittle { end } } else { Event::Appended { end } };
+        (if end > before { appended } else { Event::AppendRefused }, outcome)
     }
 
     /// Called when a Raft write is durable. Returns true if the follower was waiting for it and should now fetch again.

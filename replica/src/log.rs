@@ -159,6 +159,16 @@ impl LogWriter {
         Err((self.health.pause(), error))
     }
 
+    /// Appends fetched batches with one write, unless they are a large part of a segment. Returns whether it did.
+    pub(crate) fn append_together(&mut self, batches: &Bytes, now: Now) -> bool {
+        let is_small = batches.len() as u64 <= self.log.config().segment_limit() / 4;
+        let is_appended = is_small && self.log.append_replicated(batches, now).is_ok();
+        if is_appended {
+            self.health.appended();
+        }
+        is_appended
+    }
+
     /// Returns `LogFailed` if the append failed during the write, which poisons the log. Returns `Ok` for a failure
     /// before the write, such as too many open files, which leaves the log unchanged.
     pub(crate) fn append_failed(&mut self, error: &AppendError) -> Result<(), LogFailed> {

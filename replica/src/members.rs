@@ -86,14 +86,17 @@ impl Members {
             return None;
         }
         let members = state.raft.configuration();
-        let step = self.step(&Known {
+        let (is_reachable, has_caught_up) = (|key| state.raft.is_reachable(key), |key| state.raft.has_caught_up(key));
+        let known = || Known {
             members,
             me: state.raft.me().key,
             min_in_sync,
             successors: state.raft.successors(),
-            is_reachable: &|key| state.raft.is_reachable(key),
-            has_caught_up: &|key| state.raft.has_caught_up(key),
-        });
+            is_reachable: &is_reachable,
+            has_caught_up: &has_caught_up,
+        };
+        let is_settled = members.learners.is_empty() && members.voters == self.target.voters;
+        let step = if is_settled { Step::None } else { self.step(&known()) };
         if step == Step::None && self.target.epoch.is_none() {
             self.retry_at = Instant::NEVER;
             return None;

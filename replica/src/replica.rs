@@ -80,6 +80,8 @@ pub struct Replica {
     force: Force,
     replication: Replication,
     timing: Settings,
+    /// When a busy follower next writes its high watermark to the file `committed`.
+    next_commit_note: Instant,
     /// The wake-up time last requested from the host.
     timer: Instant,
 }
@@ -111,6 +113,7 @@ impl Replica {
             force: Force::default(),
             replication,
             timing,
+            next_commit_note: Instant::ZERO,
             timer: Instant::NEVER,
         }
     }

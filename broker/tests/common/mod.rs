@@ -437,8 +437,23 @@ impl Client {
         (values(partition.records.clone().unwrap_or_default(), offset), partition.high_watermark)
     }
 
+    /// Waits while a new leader's high watermark may be below that of the previous one (rule R19).
+    fn await_latest(&mut self, topic: &str, partition: i32) {
+        use kafka_protocol::messages::list_offsets_request::{
+            ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic,
+        };
+        const OFFSET_NOT_AVAILABLE: i16 = 78;
+        let latest = ListOffsetsPartition::default().with_partition_index(partition).with_timestamp(-1);
+        let topic = ListOffsetsTopic::default().with_name(TopicName(text(topic))).with_partitions(vec![latest]);
+        let request = ListOffsetsRequest::default().with_replica_id((-1).into()).with_topics(vec![topic]);
+        until("the leader knows the latest offset", || {
+            (self.call(&request, 7).topics[0].partitions[0].error_code != OFFSET_NOT_AVAILABLE).then_some(())
+        });
+    }
+
     /// Fetches everything from offset 0 to the high watermark.
     pub fn fetch_all(&mut self, topic: &str, partition: i32) -> Vec<(i64, String)> {
+        self.await_latest(topic, partition);
         let mut all: Vec<(i64, String)> = Vec::new();
         until("everything is fetched", || {
             let next = all.last().map_or(0, |(offset, _)| offset + 1);

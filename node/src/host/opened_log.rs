@@ -1,6 +1,7 @@
 //! Opens the log of a replica, and builds the replica with the current settings of its topic.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use millrace_raft::{Configuration, ReplicaInstance, Settings, Voter};
 use millrace_replica::{HardState, ReplicaEvent, ReplicaParts, Replication, Room, log_config};
@@ -70,6 +71,8 @@ impl OpenedLog {
         let image = node.directory.image();
         let topic = image.topic_by_id(partition.topic)?;
         log.set_config(log_config(&topic.settings, &image));
+        // Consumers that read from followers wait for their high watermarks.
+        let watermark_delay = if node.settings.rack_aware_reads { Duration::ZERO } else { timing.watermark_delay };
         Some(ReplicaParts {
             partition,
             log,
@@ -80,7 +83,7 @@ impl OpenedLog {
             replication: Replication::of(&topic.settings, &image),
             fetch_max_bytes: node.settings.replica_fetch_max_bytes,
             check_interval: node.settings.retention_check_interval,
-            timing: Settings { session_timeout: node.settings.peer_session_timeout, ..timing },
+            timing: Settings { session_timeout: node.settings.peer_session_timeout, watermark_delay, ..timing },
             room,
             space: Arc::clone(node.directory.space()),
         })

@@ -17,6 +17,8 @@ pub(crate) struct Follower {
     leader: ReplicaKey,
     /// Whether a fetch is pending at the leader, or the follower waits for the host to trigger the next one.
     is_waiting: bool,
+    /// Whether the next fetch waits until the log is durable. It does not if the leader or the host asks for it.
+    awaits_flush: bool,
     /// Whether the last append was refused because the disk is full. The host then triggers the next fetch.
     is_full: bool,
     /// The last report to the leader: the durable prefix, and whether this replica is recovering.
@@ -31,7 +33,15 @@ pub(crate) struct Follower {
 
 impl Follower {
     pub(crate) const fn new(leader: ReplicaKey) -> Self {
-        Self { leader, is_waiting: false, is_full: false, reported: None, recover_to: None, is_elector: false }
+        Self {
+            leader,
+            is_waiting: false,
+            awaits_flush: false,
+            is_full: false,
+            reported: None,
+            recover_to: None,
+            is_elector: false,
+        }
     }
 
     pub(crate) const fn leader(&self) -> ReplicaKey {
@@ -41,17 +51,21 @@ impl Follower {
     /// Forgets the pending fetch, so that the follower sends a new one. If its disk is full, the follower instead waits
     /// for the host to trigger the fetch.
     pub(crate) const fn fetch_lost(&mut self) {
-        self.is_waiting = self.is_full;
+        (self.is_waiting, self.awaits_flush) = (self.is_full, false);
     }
 
     /// Called when the session with the leader is re-established. The pending fetch was lost with the old session.
     pub(crate) const fn session_renewed(&mut self) {
-        self.is_waiting = false;
+        (self.is_waiting, self.awaits_flush) = (false, false);
     }
 
     /// Makes the follower send a new fetch, at the host's request.
     pub(crate) const fn refetch(&mut self) {
-        (self.is_waiting, self.is_full) = (false, false);
+        (self.is_waiting, self.awaits_flush, self.is_full) = (false, false, false);
+    }
+
+    pub(crate) const fn await_flush(&mut self) {
+        self.awaits_flush = true;
     }
 
     pub(crate) const fn append_refused(&mut self) {
@@ -84,12 +98,12 @@ impl Follower {
         if state.is_busy() || !state.takes_part() {
             return;
         }
-        let request = fetch_request(state);
-        let FetchRequest { epoch, acknowledged, recovering, .. } = request;
+        let (epoch, acknowledged, recovering) = (state.epoch(), state.acknowledged(), state.is_recovering());
         let report = Some((acknowledged, recovering));
-        if !self.is_waiting && state.log.is_start_durable() {
+        self.awaits_flush &= acknowledged.offset < state.log.end();
+        if !self.is_waiting && !self.awaits_flush && state.log.is_start_durable() {
             (self.is_waiting, self.reported) = (true, report);
-            state.send(self.leader, Message::Fetch(request), out);
+            state.send(self.leader, Message::Fetch(fetch_request(state)), out);
         } else if self.reported != report && !state.is_being_replaced() {
             self.reported = report;
             state.send(self.leader, Message::Ack(Ack { epoch, acknowledged, recovering }), out);

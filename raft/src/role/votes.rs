@@ -34,6 +34,11 @@ pub(crate) enum Outcome {
 }
 
 impl Votes {
+    /// Whether another voter has answered.
+    pub(crate) fn has_answers(&self) -> bool {
+        self.granted.len() + self.denied.len() > 1
+    }
+
     /// Records the candidate's vote for itself.
     pub(crate) fn grant_own(&mut self, state: &State) {
         self.grant(state.me(), state.is_recovering());

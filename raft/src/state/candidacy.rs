@@ -110,7 +110,7 @@ impl State {
     /// and grows with the number of lost elections (KIP-595, `quorum.election.backoff.max.ms`).
     pub(crate) fn pause_after_defeat(&mut self) -> Duration {
         let timeout = self.election_timeout();
-        self.settings.election_timeout / 2 + self.random.delay_below(timeout)
+        (self.settings.election_timeout / 2 + self.random.delay_below(timeout)) * self.election.restraint()
     }
 
     /// How long a voter waits after it has granted its vote, before it asks for votes itself.

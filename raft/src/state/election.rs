@@ -12,6 +12,14 @@ const TIMEOUT_MAX: Duration = Duration::from_secs(1);
 /// The election timeout doubles at most this many times, once per election without a winner.
 const LOST_ELECTIONS_MAX: u32 = 10;
 
+/// Returns the factor of the pause after a request that has gone `unanswered` so many times in a row.
+///
+/// A reachable broker that does not answer is starting or overloaded. Thousands of partitions that repeat their requests
+/// at a fixed rate would keep it so.
+pub(crate) fn restraint(unanswered: u32) -> u32 {
+    1 << unanswered.saturating_sub(2).min(3)
+}
+
 /// The epoch and the vote, which are durable before any message is sent in that epoch (rule R3).
 #[derive(Debug, Clone)]
 pub(crate) struct ElectionState {
@@ -22,11 +30,13 @@ pub(crate) struct ElectionState {
     led: LeaderEpoch,
     /// The time since which this replica has had no leader although a majority was reachable.
     leaderless_since: Option<Instant>,
+    /// The pre-vote rounds in a row that no voter has answered.
+    unanswered: u32,
 }
 
 impl ElectionState {
     pub(crate) const fn new(epoch: LeaderEpoch, voted_for: Option<ReplicaKey>) -> Self {
-        Self { epoch, voted_for, led: epoch, leaderless_since: None }
+        Self { epoch, voted_for, led: epoch, leaderless_since: None, unanswered: 0 }
     }
 
     pub(crate) const fn epoch(&self) -> LeaderEpoch {
@@ -44,7 +54,7 @@ impl ElectionState {
 
     /// Records that the current epoch has a known leader.
     pub(crate) const fn leader_found(&mut self) {
-        (self.led, self.leaderless_since) = (self.epoch, None);
+        (self.led, self.leaderless_since, self.unanswered) = (self.epoch, None, 0);
     }
 
     /// Whether the partition has never had a leader, as far as this replica knows.
@@ -70,6 +80,16 @@ impl ElectionState {
     fn lost_elections(&self) -> u32 {
         let lost = self.epoch.saturating_sub(self.led.saturating_add(1));
         u32::try_from(lost).unwrap_or(0)
+    }
+
+    /// Notes the end of a pre-vote round, or with `true` a reason to expect an answer to the next.
+    pub(crate) const fn count_round(&mut self, is_answered: bool) {
+        self.unanswered = if is_answered { 0 } else { self.unanswered.saturating_add(1) };
+    }
+
+    /// The factor of the pause after a lost election.
+    pub(crate) fn restraint(&self) -> u32 {
+        restraint(self.unanswered)
     }
 
     /// Starts measuring the time without a leader at `now`, unless the measurement is already running.

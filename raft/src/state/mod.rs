@@ -16,6 +16,7 @@ mod writes;
 use millrace_mutation::mutation;
 use millrace_types::{LeaderEpoch, Random};
 
+pub(crate) use election::restraint;
 pub(crate) use log::Log;
 pub use restored::Restored;
 pub(crate) use sessions::Fence;

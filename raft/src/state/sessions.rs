@@ -1,7 +1,6 @@
 //! The brokers that are reachable, and the newest incarnation of each replica.
 
-use std::collections::BTreeMap;
-
+use litemap::LiteMap;
 use millrace_types::{BrokerId, Incarnation, Instant};
 
 use crate::identity::{ReplicaInstance, ReplicaKey};
@@ -29,8 +28,8 @@ struct Session {
 /// The sessions with other brokers, as the host reports them.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Sessions {
-    by_broker: BTreeMap<BrokerId, Session>,
-    newest: BTreeMap<ReplicaKey, Incarnation>,
+    by_broker: LiteMap<BrokerId, Session>,
+    newest: LiteMap<ReplicaKey, Incarnation>,
 }
 
 impl Sessions {

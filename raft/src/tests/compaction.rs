@@ -8,15 +8,15 @@ use crate::{
     Prefix, Raft, ReplicaInstance, ReplicaKey, Restored, RoleKind, Settings, Span, Voter, VoterRole,
 };
 
-const NOW: Instant = Instant::from_micros(1_000_000);
+pub(super) const NOW: Instant = Instant::from_micros(1_000_000);
 const PURGED: Compacted = Compacted { cleaned: 0, compared: 80, purged: 50, removals: 1 };
 
-fn instance(id: i32) -> ReplicaInstance {
+pub(super) fn instance(id: i32) -> ReplicaInstance {
     ReplicaInstance { key: ReplicaKey { broker: BrokerId(id), directory: DirectoryId::from_u128(1) }, incarnation: 1 }
 }
 
 /// Delivers `event`, completes all disk work at once, and returns the messages that the replica sends.
-fn step(raft: &mut Raft, event: Event) -> Vec<Message> {
+pub(super) fn step(raft: &mut Raft, event: Event) -> Vec<Message> {
     let (mut effects, mut sent) = (Vec::new(), Vec::new());
     raft.step(NOW, event, &mut effects);
     for effect in effects {
@@ -37,9 +37,9 @@ fn step(raft: &mut Raft, event: Event) -> Vec<Message> {
 }
 
 /// Broker 1 is the only voter and leads. Broker 2 is a learner. All records are of epoch 1.
-struct Pair {
-    leader: Raft,
-    follower: Raft,
+pub(super) struct Pair {
+    pub(super) leader: Raft,
+    pub(super) follower: Raft,
 }
 
 impl Pair {
@@ -57,7 +57,7 @@ impl Pair {
     }
 
     /// The leader's log ends at 100. The follower's log has the given start and end.
-    fn new(leaders: Compacted, log: (Offset, Offset), followers: Compacted) -> Self {
+    pub(super) fn new(leaders: Compacted, log: (Offset, Offset), followers: Compacted) -> Self {
         let mut pair =
             Self { leader: Self::replica(1, 1, (0, 100), leaders), follower: Self::replica(2, 1, log, followers) };
         pair.announce();
@@ -73,12 +73,12 @@ impl Pair {
         self.deliver(Message::BeginEpoch(BeginEpoch { epoch: self.leader.epoch() }));
     }
 
-    fn deliver(&mut self, message: Message) {
+    pub(super) fn deliver(&mut self, message: Message) {
         step(&mut self.follower, Event::Receive(Envelope { from: instance(1), to: instance(2).key, message }));
     }
 
     /// Sends the follower's fetch. Returns the leader's response, which has at most 10 records.
-    fn fetch(&mut self) -> Option<FetchResponse> {
+    pub(super) fn fetch(&mut self) -> Option<FetchResponse> {
         let (to, request) = self.follower.fetch().expect("it follows");
         let envelope = Envelope { from: instance(2), to, message: Message::Fetch(request) };
         let mut response =

@@ -23,9 +23,8 @@ fn counts_at_once(_records: &[Record]) -> bool {
 impl Replica {
     /// Delivers an event to the consensus, and carries out its effects in their order.
     pub(super) fn deliver(&mut self, now: Now, event: Event, out: &mut Vec<ReplicaEffect>) {
-        let mut events = VecDeque::from([event]);
-        let mut effects = Vec::new();
-        while let Some(event) = events.pop_front() {
+        let (mut first, mut events, mut effects) = (Some(event), VecDeque::new(), Vec::new());
+        while let Some(event) = first.take().or_else(|| events.pop_front()) {
             self.state.raft.step(now.instant, event, &mut effects);
             for effect in effects.drain(..) {
                 // Events that result from an effect are queued until the remaining effects have been carried out.
@@ -58,6 +57,16 @@ impl Replica {
         if self.state.is_alone() && records.iter().any(is_foreign) {
             self.state.log.note_all_committed();
         }
+    }
+
+    /// A busy follower learns of commits with a delay anyway, and saves a write for each of them within that delay.
+    fn is_commit_worth_noting(&mut self, now: Now, high_watermark: Offset) -> bool {
+        let is_busy = !self.state.is_elected() && high_watermark < self.state.log.stored().log_end();
+        let is_worth = !is_busy || self.next_commit_note <= now.instant;
+        if is_worth {
+            self.next_commit_note = now.instant.after(self.timing.watermark_delay);
+        }
+        is_worth
     }
 
     /// Dispatches a Raft effect to the component that carries it out. Returns the event that results immediately, if
@@ -95,7 +104,7 @@ impl Replica {
             Effect::HighWatermark(high_watermark) => {
                 self.state.log.set_high_watermark(high_watermark);
                 // The only voter saves this write until another broker appears.
-                if !self.state.is_alone() {
+                if !self.state.is_alone() && self.is_commit_worth_noting(now, high_watermark) {
                     self.state.log.note_committed();
                 }
             }

@@ -66,7 +66,9 @@ impl Deletions {
 
     /// Answers the deletions that every in-sync replica has applied.
     pub(super) fn advance(&mut self, state: &State, out: &mut Vec<ReplicaEffect>) {
-        if let Some(start) = state.raft.deleted_everywhere().filter(|_| !self.replicating.is_empty()) {
+        if !self.replicating.is_empty()
+            && let Some(start) = state.raft.deleted_everywhere()
+        {
             while let Some(request) = self.replicating.release(start) {
                 answer(out, request.from, PartitionAnswer::Deleted { low_watermark: start });
             }
@@ -81,6 +83,9 @@ impl Deletions {
     /// Removes the requests that timed out waiting for their WAL write, and returns their callers. The records are
     /// still deleted once the write completes.
     pub(super) fn expire_writing(&mut self, now: Instant) -> Vec<ReplyTo> {
+        if self.writing.is_empty() {
+            return Vec::new();
+        }
         let expired = self.writing.extract_if(.., |_, request| request.deadline <= now);
         expired.map(|(_, request)| request.from).collect()
     }

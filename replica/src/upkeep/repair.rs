@@ -196,8 +196,8 @@ impl Upkeep {
         while self.repairs.front().is_some_and(|repair| repair.is_late(state.log.stored())) {
             self.repair_is_late(state.log.stored());
         }
-        let others = others(&state.raft);
         let Some(repair) = self.repairs.front_mut() else { return };
+        let others = others(&state.raft);
         let job = match &mut repair.rebuilding {
             Some(rebuilding) => rebuilding.next_job(state, out),
             None => repair.received.take().map(|records| UpkeepJob::fill(&repair.segment, repair.at, records)),

@@ -38,7 +38,7 @@ const RULES: &[Rule] = &[
         ]),
     },
     Rule { folder: "mutation", uses: &["types"], others: Some(&[]) },
-    Rule { folder: "raft", uses: &["types", "mutation"], others: Some(&["bytes", "thiserror", "proptest"]) },
+    Rule { folder: "raft", uses: &["types", "mutation"], others: Some(&["litemap", "proptest", "smallvec"]) },
     Rule {
         folder: "metadata",
         uses: &["types", "mutation"],

@@ -1,5 +1,7 @@
 //! Announces the leader to the members (KIP-595 BeginQuorumEpoch, rule R17).
 
+use std::time::Duration;
+
 use millrace_mutation::mutation;
 use millrace_types::Instant;
 
@@ -7,26 +9,26 @@ use super::Leader;
 use crate::effect::Effect;
 use crate::identity::ReplicaKey;
 use crate::message::{BeginEpoch, Message};
-use crate::state::State;
+use crate::state::{State, restraint};
 
 impl Leader {
     /// Sends `BeginEpoch` to members that are not fetching: right after the election, and again whenever a member has
     /// not fetched for a session timeout.
     pub(super) fn announce(&mut self, now: Instant, state: &State, out: &mut Vec<Effect>) {
         let is_due = self.announce_at <= now;
-        let waits = |key| self.progress.get(&key).is_some_and(|progress| progress.waiting().is_some());
-        let members = state.configuration().members().filter(|key| *key != state.key());
-        let absent: Vec<ReplicaKey> = members.filter(|key| !waits(*key)).collect();
+        let is_absent = |key: &ReplicaKey| self.progress.get(key).is_none_or(|progress| progress.waiting().is_none());
+        let absent = || state.configuration().members().filter(|key| *key != state.key()).filter(is_absent);
+        let has_absent = absent().any(|key| state.sessions.is_up(key));
         if is_due {
             let has_fetched = |key| self.progress.get(&key).is_some_and(|progress| progress.has_fetched());
-            for key in absent.iter().copied().filter(|key| !has_fetched(*key)) {
-                Self::announce_to(key, state, out);
-            }
-            self.progress.values_mut().for_each(|progress| progress.expect_fetch());
+            absent().filter(|key| !has_fetched(*key)).for_each(|key| Self::announce_to(key, state, out));
+            self.progress.iter_mut().for_each(|(_, progress)| progress.expect_fetch());
+            self.unanswered = self.unanswered.saturating_add(1);
         }
-        let has_absent = absent.iter().any(|key| state.sessions.is_up(*key));
         let planned = if is_due { Instant::NEVER } else { self.announce_at };
-        self.announce_at = next_announcement(now, planned, has_absent, state);
+        self.announce_at = next_announcement(now, planned, has_absent, || {
+            state.settings().session_timeout * restraint(self.unanswered)
+        });
     }
 
     pub(crate) fn announce_to(key: ReplicaKey, state: &State, out: &mut Vec<Effect>) {
@@ -34,14 +36,14 @@ impl Leader {
     }
 }
 
-/// Returns the time of the next `BeginEpoch` announcement: `planned` if set, otherwise one session timeout from now.
+/// Returns the time of the next `BeginEpoch` announcement: `planned` if set, otherwise after the `pause`.
 ///
 /// Returns `NEVER` if `has_absent` is false, meaning that every reachable member has a fetch pending at the leader.
 #[mutation(AnnounceOnce => Instant::NEVER)]
-fn next_announcement(now: Instant, planned: Instant, has_absent: bool, state: &State) -> Instant {
+fn next_announcement(now: Instant, planned: Instant, has_absent: bool, pause: impl Fn() -> Duration) -> Instant {
     match planned {
         _ if !has_absent => Instant::NEVER,
-        Instant::NEVER => now.after(state.settings().session_timeout),
+        Instant::NEVER => now.after(pause()),
         planned => planned,
     }
 }

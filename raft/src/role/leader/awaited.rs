@@ -1,8 +1,7 @@
 //! The members for which compaction keeps tombstones and markers (compaction K9). Without that, a slow copy of the log
 //! could be restarted for ever.
 
-use std::collections::BTreeMap;
-
+use litemap::LiteMap;
 use millrace_mutation::mutation;
 use millrace_types::{Instant, Offset};
 
@@ -32,7 +31,7 @@ impl Member {
 
 /// The other members that have a log.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Awaited(BTreeMap<ReplicaKey, Member>);
+pub(super) struct Awaited(LiteMap<ReplicaKey, Member>);
 
 impl Awaited {
     /// A replica that was keeping tombstones does not know for whom. So it waits for each member's first fetch.

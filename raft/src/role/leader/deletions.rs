@@ -48,8 +48,7 @@ impl Leader {
 
     #[mutation(DeletedByFew => Offset::MAX)]
     fn deleted_by_majority(&self, state: &State) -> Offset {
-        let voters =
-            state.configuration().voters.iter().map(|voter| Some(self.log_start_of(voter.key, state))).collect();
+        let voters = state.configuration().voters.iter().map(|voter| self.log_start_of(voter.key, state));
         nth_largest(voters, state.configuration().majority()).unwrap_or(0)
     }
 

@@ -1,7 +1,6 @@
 //! The leader's side of replication: how a fetch is answered, and when (rules R5 to R7, R14).
 
-use std::collections::BTreeMap;
-
+use litemap::LiteMap;
 use millrace_mutation::mutation;
 use millrace_types::{LeaderEpoch, Offset};
 
@@ -18,12 +17,13 @@ use crate::state::{Log, State};
 
 impl Leader {
     /// The replicas that have fetched in this epoch.
-    pub(crate) const fn progress(&self) -> &BTreeMap<ReplicaKey, Progress> {
+    pub(crate) const fn progress(&self) -> &LiteMap<ReplicaKey, Progress> {
         &self.progress
     }
 
     /// Records the follower's progress, and holds the fetch until the leader has something new to send.
     pub(crate) fn on_fetch(&mut self, from: ReplicaInstance, request: FetchRequest, state: &State) {
+        self.unanswered = 0;
         self.awaited.fetched(from.key, &request, state);
         let number = self.confirmation.fetched(from, &request, !self.progress.contains_key(&from.key));
         let progress = self.progress.entry(from.key).or_insert_with(|| Progress::new(from.incarnation, number));
@@ -45,13 +45,12 @@ impl Leader {
 
     /// Answers the waiting fetches for which the leader has an update.
     pub(super) fn serve(&mut self, state: &State, out: &mut Vec<Effect>) {
-        let answer = |(key, progress): (&ReplicaKey, &Progress)| {
-            let follower = ReplicaInstance { key: *key, incarnation: progress.incarnation() };
-            Some((*key, self.answer(follower, progress.waiting()?, state)?))
-        };
-        let answers: Vec<(ReplicaKey, FetchResponse)> = self.progress.iter().filter_map(answer).collect();
-        for (to, response) in answers {
-            self.send_answer(to, response, state, out);
+        for at in 0..self.progress.len() {
+            let Some((&key, progress)) = self.progress.get_indexed(at) else { continue };
+            let follower = ReplicaInstance { key, incarnation: progress.incarnation() };
+            if let Some(response) = progress.waiting().and_then(|request| self.answer(follower, request, state)) {
+                self.send_answer(key, response, state, out);
+            }
         }
     }
 
@@ -132,7 +131,8 @@ impl Leader {
         let newest = newest_epoch_for(limit, state);
         let is_new =
             |marker: &EpochStart| marker.epoch > position.epoch && marker.epoch <= newest && marker.start <= upto;
-        let markers: Vec<EpochStart> = state.log.epochs().starts().filter(is_new).collect();
+        let epochs = state.log.epochs();
+        let markers = if position.epoch < newest { epochs.starts().filter(is_new).collect() } else { Vec::new() };
         let has_update = upto > position.offset || !markers.is_empty() || self.has_update(follower, request, state);
         has_update.then_some(FetchBody::Records { upto, markers, spans: Vec::new() })
     }
@@ -151,7 +151,7 @@ impl Leader {
         if !configuration.is_witness(key) {
             return Some(state.log.end());
         }
-        let held = configuration.data_voters().map(|voter| self.match_of(voter, state)).collect();
+        let held = configuration.data_voters().filter_map(|voter| self.match_of(voter, state));
         let committable = nth_largest(held, configuration.majority() - 1);
         self.held_by_in_sync(state).min(committable)
     }
@@ -164,7 +164,7 @@ impl Leader {
         let ends_recovery = request.recovering
             && (self.commit_for(follower.key, request, state).is_some_and(|commit| held.offset >= commit)
                 || (self.was_elected_by(follower) && held.epoch == state.epoch()));
-        high_watermark > request.high_watermark
+        (high_watermark > request.high_watermark && !self.news.is_held())
             || log_start > request.log_start
             || ends_recovery
             || request.keeps_tombstones.is_some_and(|keeps| keeps != state.copying.keeps_tombstones())

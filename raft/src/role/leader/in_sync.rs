@@ -5,6 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use litemap::LiteMap;
 use millrace_mutation::mutation;
 use millrace_types::{Instant, Offset};
 
@@ -17,35 +18,40 @@ use crate::state::State;
 /// member by acknowledging the leader's epoch, or is removed after a timeout.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct InSync {
-    full: BTreeSet<ReplicaKey>,
-    provisional: BTreeSet<ReplicaKey>,
+    members: LiteMap<ReplicaKey, Standing>,
     provisional_until: Instant,
     /// Voters that were just promoted and have not joined the in-sync set yet. The value is the time at which the
     /// leader stops expecting the voter, or `None` until `settle_expected` sets it.
     expected: BTreeMap<ReplicaKey, Option<Instant>>,
 }
 
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Standing {
+    Provisional,
+    Full,
+}
+
 impl InSync {
     pub(super) fn of_new_leader(now: Instant, state: &State) -> Self {
-        let mut provisional = live_voters(state);
-        provisional.remove(&state.key());
-        let provisional_until = now.after(state.settings().provisional);
-        Self { full: BTreeSet::from([state.key()]), provisional, provisional_until, expected: BTreeMap::new() }
+        let mut members: LiteMap<_, _> =
+            live_voters(state).into_iter().map(|key| (key, Standing::Provisional)).collect();
+        members.insert(state.key(), Standing::Full);
+        Self { members, provisional_until: now.after(state.settings().provisional), expected: BTreeMap::new() }
     }
 
     /// All in-sync replicas, including provisional ones that have not acknowledged the leader's epoch yet.
     pub(crate) fn members(&self) -> impl Iterator<Item = ReplicaKey> + '_ {
-        self.full.union(&self.provisional).copied()
+        self.members.keys().copied()
     }
 
     /// The in-sync replicas that have acknowledged the leader's epoch.
     pub(crate) fn full(&self) -> impl Iterator<Item = ReplicaKey> + '_ {
-        self.full.iter().copied()
+        self.members.iter().filter(|(_, standing)| **standing == Standing::Full).map(|(key, _)| *key)
     }
 
     /// The number of in-sync replicas, plus the newly promoted voters that are expected to join them.
     pub(super) fn len_with_expected(&self) -> usize {
-        self.full.len() + self.provisional.len() + self.expected.keys().filter(|key| !self.contains(**key)).count()
+        self.members.len() + self.expected.keys().filter(|key| !self.contains(**key)).count()
     }
 
     /// Notes that a learner has become a voter, and is expected to join the in-sync set with its next fetch.
@@ -60,37 +66,39 @@ impl InSync {
     /// Stops expecting a promoted voter once it has joined the in-sync set, is no longer a data voter, is unreachable,
     /// or has not joined within `lag_max`.
     fn settle_expected(&mut self, now: Instant, state: &State) {
+        if self.expected.is_empty() {
+            return;
+        }
         self.expected.retain(|key, until| {
             let is_late = *until.get_or_insert_with(|| now.after(state.settings().lag_max)) <= now;
             state.configuration().is_data_voter(*key)
                 && state.sessions.is_up(*key)
-                && !self.full.contains(key)
+                && self.members.get(key) != Some(&Standing::Full)
                 && !is_late
         });
     }
 
     pub(crate) fn contains(&self, key: ReplicaKey) -> bool {
-        self.full.contains(&key) || self.provisional.contains(&key)
+        self.members.contains_key(&key)
+    }
+
+    fn is(&self, key: ReplicaKey, standing: Standing) -> bool {
+        self.members.get(&key) == Some(&standing)
     }
 
     pub(super) fn leave(&mut self, key: ReplicaKey) {
-        self.full.remove(&key);
-        self.provisional.remove(&key);
-    }
-
-    fn join(&mut self, key: ReplicaKey) {
-        self.provisional.remove(&key);
-        self.full.insert(key);
+        self.members.remove(&key);
     }
 
     /// Whether `key` is a provisional member that has not acknowledged the leader's epoch in time and must be removed.
     #[mutation(KeepProvisional => false)]
     fn is_unproven(&self, key: ReplicaKey, now: Instant) -> bool {
-        self.provisional.contains(&key) && self.provisional_until <= now
+        self.is(key, Standing::Provisional) && self.provisional_until <= now
     }
 
     fn deadline(&self) -> Instant {
-        if self.provisional.is_empty() { Instant::NEVER } else { self.provisional_until }
+        let has_provisional = self.members.values().any(|standing| *standing == Standing::Provisional);
+        if has_provisional { self.provisional_until } else { Instant::NEVER }
     }
 }
 
@@ -114,48 +122,52 @@ fn recovers(progress: Option<&Progress>) -> bool {
 }
 
 impl Leader {
-    pub(super) fn update_in_sync(&mut self, now: Instant, state: &State) {
+    /// Returns whether a replica has left or joined.
+    pub(super) fn update_in_sync(&mut self, now: Instant, state: &State) -> bool {
         let end = state.log.end();
-        for key in self.in_sync.members() {
-            if let Some(progress) = self.progress.get_mut(&key) {
-                progress.track(now, end);
-            }
-        }
-        let leaving: Vec<ReplicaKey> = self.in_sync.members().filter(|key| self.leaves(*key, now, state)).collect();
-        let voters = state.configuration().data_voters();
-        let joining: Vec<ReplicaKey> = voters.filter(|key| !leaving.contains(key) && self.joins(*key, state)).collect();
+        let tracked = self.progress.iter_mut().filter(|(key, _)| self.in_sync.contains(**key));
+        tracked.for_each(|(_, progress)| progress.track(now, end));
+        let (mut leaving, mut joining) = (Vec::new(), Vec::new());
+        self.in_sync.members().filter(|key| self.leaves(*key, now, state)).for_each(|key| leaving.push(key));
+        let voters = state.configuration().data_voters().filter(|key| !self.in_sync.is(*key, Standing::Full));
+        voters.filter(|key| !leaving.contains(key) && self.joins(*key, state)).for_each(|key| joining.push(key));
+        let has_changed = !leaving.is_empty() || !joining.is_empty();
         for key in leaving {
             self.in_sync.leave(key);
         }
         for key in joining {
-            self.in_sync.join(key);
+            self.in_sync.members.insert(key, Standing::Full);
             if let Some(progress) = self.progress.get_mut(&key) {
                 progress.restart_lag(now, end);
             }
         }
         self.in_sync.settle_expected(now, state);
+        has_changed
     }
 
     fn leaves(&self, key: ReplicaKey, now: Instant, state: &State) -> bool {
+        if key == state.key() {
+            return false;
+        }
         let progress = self.progress.get(&key);
         let lags = || progress.is_some_and(|progress| progress.lag_deadline(state.settings().lag_max) <= now);
         let is_voter = state.configuration().is_data_voter(key);
         let is_out =
             !is_voter || is_unreachable(key, state) || self.in_sync.is_unproven(key, now) || recovers(progress);
-        key != state.key() && (is_out || lags())
+        is_out || lags()
     }
 
     fn joins(&self, key: ReplicaKey, state: &State) -> bool {
         let Some(progress) = self.progress.get(&key).filter(|progress| !progress.is_recovering()) else { return false };
         let Some(matched) = progress.matched() else { return false };
-        if self.in_sync.full.contains(&key) || !state.sessions.is_up(key) {
+        if !state.sessions.is_up(key) {
             return false;
         }
         // A provisional member needs no offset check, because the leader has counted it as in sync since the epoch
         // began. It has a `matched` offset only if it has acknowledged the start of this epoch, so it holds all records
         // of earlier epochs.
-        let holds_enough =
-            self.in_sync.provisional.contains(&key) || (self.reaches_witness(matched) && self.reaches_commit(matched));
+        let holds_enough = self.in_sync.is(key, Standing::Provisional)
+            || (self.reaches_witness(matched) && self.reaches_commit(matched));
         holds_enough && self.newcomers.knows_its_vote(key, progress.configuration())
     }
 

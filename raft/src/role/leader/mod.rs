@@ -9,19 +9,21 @@ mod fetches;
 mod in_sync;
 mod members;
 mod newcomers;
+mod news;
 mod progress;
 mod quorum;
+mod settle;
 mod transfer;
 mod watermark;
 
 use std::collections::BTreeMap;
 
+use litemap::LiteMap;
 use millrace_mutation::mutation;
 use millrace_types::{Incarnation, Instant, Offset};
 
 use crate::configuration::Configuration;
 use crate::counters::End;
-use crate::effect::Effect;
 use crate::identity::{ReplicaInstance, ReplicaKey};
 use crate::state::State;
 use awaited::Awaited;
@@ -29,6 +31,7 @@ use confirmation::Confirmation;
 use in_sync::InSync;
 pub use members::ChangeBlocked;
 use newcomers::Newcomers;
+use news::WatermarkNews;
 use progress::Progress;
 use transfer::Transfer;
 
@@ -42,9 +45,10 @@ pub(crate) struct Leader {
     /// The greatest offset that a majority has acknowledged in this epoch; `None` until it holds the epoch's start.
     commit: Option<Offset>,
     /// The replicas that have fetched in this epoch.
-    progress: BTreeMap<ReplicaKey, Progress>,
+    progress: LiteMap<ReplicaKey, Progress>,
     newcomers: Newcomers,
     in_sync: InSync,
+    news: WatermarkNews,
     awaited: Awaited,
     confirmation: Confirmation,
     /// Whether this leader and a majority have applied the deletions of earlier epochs.
@@ -56,6 +60,8 @@ pub(crate) struct Leader {
     transfer: Option<Transfer>,
     /// When to resend `BeginEpoch` to members that are not fetching.
     announce_at: Instant,
+    /// The announcements since the last fetch.
+    unanswered: u32,
 }
 
 /// Why a leader resigns, and the successor that it has chosen.
@@ -79,9 +85,10 @@ impl Leader {
             start,
             since: now,
             commit: None,
-            progress: BTreeMap::new(),
+            progress: LiteMap::with_capacity(members.members().count().saturating_sub(1)),
             newcomers: Newcomers::of_new_leader(members),
             in_sync: InSync::of_new_leader(now, state),
+            news: WatermarkNews::new(state.log.high_watermark()),
             awaited: Awaited::of_new_leader(state),
             confirmation: Confirmation::default(),
             has_settled_deletions: false,
@@ -89,6 +96,7 @@ impl Leader {
             electors,
             transfer: None,
             announce_at: now,
+            unanswered: 0,
         }
     }
 
@@ -116,36 +124,5 @@ impl Leader {
     #[mutation(UnanimousRecoversLater => self.electors.contains_key(&voter.key))]
     fn was_elected_by(&self, voter: ReplicaInstance) -> bool {
         self.electors.get(&voter.key) == Some(&voter.incarnation)
-    }
-
-    /// Does the leader's work that is due. Returns a resignation if the leader cannot continue.
-    pub(crate) fn settle(&mut self, now: Instant, state: &mut State, out: &mut Vec<Effect>) -> Option<Resignation> {
-        self.establish_configuration(state);
-        if self.quorum_deadline(state) <= now {
-            return Some(Resignation { why: End::NoMajority, successor: None });
-        }
-        self.update_commit(state);
-        if self.cannot_commit(state) {
-            return Some(Resignation { why: End::TooManyRecover, successor: None });
-        }
-        // Two passes, since a replica that joins the in-sync set may let the high watermark advance further.
-        for _ in 0..2 {
-            self.update_in_sync(now, state);
-            self.update_high_watermark(state);
-        }
-        self.follow_deletions(state, out);
-        self.settle_deletions(state);
-        self.awaited.settle(now, state);
-        self.serve(state, out);
-        self.announce(now, state, out);
-        self.ask_for_confirmation(state, out);
-        self.settle_transfer(now, state, out)
-    }
-
-    /// The leader's next timeout.
-    pub(crate) fn deadline(&self, state: &State) -> Instant {
-        let transfer = self.transfer.map_or(Instant::NEVER, |transfer| transfer.until);
-        let members = self.in_sync_deadline(state).min(self.awaited.deadline(state));
-        self.quorum_deadline(state).min(transfer).min(members).min(self.announce_at)
     }
 }

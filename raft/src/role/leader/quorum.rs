@@ -6,7 +6,7 @@ use millrace_types::Instant;
 
 use super::Leader;
 use crate::identity::{ReplicaInstance, ReplicaKey};
-use crate::quorum;
+use crate::quorum::nth_largest;
 use crate::state::State;
 
 impl Leader {
@@ -20,11 +20,9 @@ impl Leader {
             _ if state.is_reachable(key) => Instant::NEVER,
             since => since.map_or(self.since, |since| since.max(self.since)),
         };
-        let voters = &state.configuration().voters;
-        let mut contacts: Vec<Instant> = voters.iter().map(|voter| last_contact(voter.key)).collect();
-        contacts.sort_unstable();
-        let majority = quorum::majority(contacts.len());
-        let with_majority = contacts.len().checked_sub(majority).and_then(|at| contacts.get(at).copied());
+        let members = state.configuration();
+        let with_majority = nth_largest(members.voters.iter().map(|voter| last_contact(voter.key)), members.majority());
+        let with_majority = with_majority.filter(|at| *at != Instant::NEVER);
         with_majority.map_or(Instant::NEVER, |at| at.after(state.settings().session_timeout * 3 / 2))
     }
 
@@ -36,8 +34,8 @@ impl Leader {
     #[mutation(StayUncommittable => false)]
     pub(super) fn cannot_commit(&self, state: &State) -> bool {
         let configuration = state.configuration();
-        let clean = configuration.voters.iter().filter(|voter| !self.still_recovers(voter.key)).count();
-        self.commit.is_none() && clean < configuration.majority()
+        let clean = || configuration.voters.iter().filter(|voter| !self.still_recovers(voter.key)).count();
+        self.commit.is_none() && clean() < configuration.majority()
     }
 
     fn still_recovers(&self, key: ReplicaKey) -> bool {

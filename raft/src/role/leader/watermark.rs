@@ -36,15 +36,20 @@ impl Leader {
     /// A voter counts only once it holds the start marker of the current epoch. So no record of an earlier epoch is
     /// committed just by counting its copies (Raft 5.4.2).
     pub(super) fn held_by_majority(&self, of: &Configuration, state: &State) -> Option<Offset> {
-        let held = of.voters.iter().map(|voter| self.match_of(voter.key, state)).collect();
+        let held = of.voters.iter().filter_map(|voter| self.match_of(voter.key, state));
         nth_largest(held, of.majority())
     }
 
     pub(super) fn update_commit(&mut self, state: &State) {
-        self.commit = self.commit.max(self.held_by_majority(state.configuration(), state));
+        if self.commit < Some(state.log.end()) {
+            self.commit = self.commit.max(self.held_by_majority(state.configuration(), state));
+        }
     }
 
     pub(super) fn update_high_watermark(&self, state: &mut State) {
+        if state.log.high_watermark() == state.log.end() {
+            return;
+        }
         let limit = self.majority_limit().min(self.copies_limit(state)).min(self.in_sync_limit(state));
         if let Some(limit) = limit {
             state.log.raise_high_watermark(limit);
@@ -59,7 +64,7 @@ impl Leader {
     /// Limits the high watermark so that every acknowledged record has `min.insync.replicas` copies (KIP-966).
     #[mutation(PassCopies => NO_LIMIT)]
     fn copies_limit(&self, state: &State) -> Option<Offset> {
-        let copies = state.configuration().data_voters().map(|key| self.match_of(key, state)).collect();
+        let copies = state.configuration().data_voters().filter_map(|key| self.match_of(key, state));
         nth_largest(copies, copies_needed(state))
     }
 

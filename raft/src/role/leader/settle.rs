@@ -1,0 +1,44 @@
+//! The leader's work after each event, and its next timeout.
+
+use millrace_types::Instant;
+
+use super::{Leader, Resignation};
+use crate::counters::End;
+use crate::effect::Effect;
+use crate::state::State;
+
+impl Leader {
+    /// Does the leader's work that is due. Returns a resignation if the leader cannot continue.
+    pub(crate) fn settle(&mut self, now: Instant, state: &mut State, out: &mut Vec<Effect>) -> Option<Resignation> {
+        self.establish_configuration(state);
+        if self.quorum_deadline(state) <= now {
+            return Some(Resignation { why: End::NoMajority, successor: None });
+        }
+        self.update_commit(state);
+        if self.cannot_commit(state) {
+            return Some(Resignation { why: End::TooManyRecover, successor: None });
+        }
+        let has_changed = self.update_in_sync(now, state);
+        self.update_high_watermark(state);
+        // A replica that has just left may join again, and so let the high watermark advance further.
+        if has_changed {
+            self.update_in_sync(now, state);
+            self.update_high_watermark(state);
+        }
+        self.news.settle(now, state.log.high_watermark(), state.settings().watermark_delay);
+        self.follow_deletions(state, out);
+        self.settle_deletions(state);
+        self.awaited.settle(now, state);
+        self.serve(state, out);
+        self.announce(now, state, out);
+        self.ask_for_confirmation(state, out);
+        self.settle_transfer(now, state, out)
+    }
+
+    /// The leader's next timeout.
+    pub(crate) fn deadline(&self, state: &State) -> Instant {
+        let transfer = self.transfer.map_or(Instant::NEVER, |transfer| transfer.until);
+        let members = self.in_sync_deadline(state).min(self.awaited.deadline(state));
+        self.quorum_deadline(state).min(transfer).min(members).min(self.announce_at).min(self.news.deadline())
+    }
+}
