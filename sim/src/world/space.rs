@@ -51,10 +51,12 @@ impl World {
     }
 }
 
-/// The replicas that have no vote.
+/// The replicas that have no vote. One that is writing a configuration may just have got it, together with records.
 fn copies(process: &Process) -> Copies {
-    let has_vote =
-        |partition| process.consensus(partition).is_some_and(|raft| raft.configuration().is_data_voter(process.key()));
+    let has_vote = |partition| {
+        let raft = process.consensus(partition);
+        raft.is_some_and(|raft| raft.is_reconfiguring() || raft.configuration().is_data_voter(process.key()))
+    };
     process
         .views()
         .filter(|view| !has_vote(view.partition))
