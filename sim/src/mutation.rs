@@ -223,12 +223,7 @@ mod table {
         (Peer::IgnorePartialFrames, SESSIONS),
         (Peer::KeepSilent, Simulator),
         (Peer::IgnoreLag, SESSIONS),
-        (
-            Peer::CampaignAtOnce,
-            Test(
-                "cluster/src/sessions/campaigns.rs: four_slices_are_under_way_and_the_next_follows_the_first_that_is_done",
-            ),
-        ),
+        (Peer::CampaignAtOnce, Test("cluster/src/sessions/campaigns.rs: an_election_begins_when_another_ends")),
         (Peer::QueueWithoutBound, SESSIONS),
         (Peer::BoundByNumber, SESSIONS),
         (Peer::IgnoreQuota, SESSIONS),
@@ -265,6 +260,7 @@ mod table {
         (Replica::DipBelowMinimum, STEPS),
         (Replica::LeadByRestoredConfiguration, RESTORED),
         (Replica::DestroyCommitted, RESTORED),
+        (Replica::ForgetCommittedAlone, RESTORED),
         (Replica::UnreachableFirst, STEPS),
         (Replica::TwoWitnesses, STEPS),
         (Replica::ForgetWitnessEnd, WITNESSES),
@@ -293,6 +289,9 @@ mod table {
     const RESTORED: Catcher = Test("replica/src/tests/restored.rs: a_broken_rule_of_restored_replicas_is_noticed");
     const COMMITTED: Catcher =
         Test("storage/src/log/tests/set_aside.rs: a_broken_rule_of_committed_records_is_noticed");
+    const JOURNAL: Catcher =
+        Test("storage/src/shared_journal/tests.rs: a_broken_rule_of_the_shared_journal_is_noticed");
+    const JOURNAL_CRASHES: Catcher = Test("storage/tests/crash/main.rs: a_broken_rule_of_the_shared_journal_is_caught");
     const WITNESSES: Catcher = Test("replica/src/witness/tests.rs: a_broken_rule_of_witnesses_is_noticed");
 
     const SESSIONS: Catcher = Test("cluster/src/sessions/peer/tests/seeds.rs: every_broken_rule_is_noticed");
@@ -336,6 +335,19 @@ mod table {
         ),
         (Storage::ForgetCommitted, COMMITTED),
         (Storage::SetAsideNotDurable, COMMITTED),
+        (Storage::JournalNotFlushed, JOURNAL_CRASHES),
+        (Storage::JournalNameNotSynced, JOURNAL_CRASHES),
+        (Storage::JournalUnnamedSegment, JOURNAL_CRASHES),
+        (Storage::JournalPartOfFlush, JOURNAL_CRASHES),
+        (Storage::CheckpointWithoutFlush, JOURNAL_CRASHES),
+        (Storage::JournalClearedInCache, JOURNAL_CRASHES),
+        (Storage::TruncateWithEntries, JOURNAL_CRASHES),
+        (Storage::NoReplay, JOURNAL_CRASHES),
+        (Storage::DropFailedEntries, JOURNAL),
+        (Storage::KeepFailureToItself, JOURNAL),
+        (Storage::OpenWithEntries, JOURNAL),
+        (Storage::ExchangeWithEntries, JOURNAL),
+        (Storage::RepairWithEntries, JOURNAL),
         (Storage::NoDirectorySync, Simulator),
         (
             Storage::KeepSnapshotsAboveTruncation,

@@ -17,7 +17,7 @@ const MOST_EXACTLY_ONCE: u64 = 30;
 /// Short runs with logins, ACLs and quotas that together reach every counted case.
 const SHORT_SECURITY: [u64; 2] = [156, 142];
 /// Short runs with a share group. The second has a poison record.
-const SHORT_SHARE: [u64; 2] = [0, 57];
+const SHORT_SHARE: [u64; 2] = [0, 7];
 /// The most stored seeds that run at once. Each keeps the disks of its cluster in memory.
 const MAX_THREADS: usize = 4;
 

@@ -1,110 +1,96 @@
-//! Limits concurrent elections after the loss of a broker. Thousands at once would be so slow that they time out.
+//! Limits concurrent elections. Thousands at once would be so slow that they time out, and their retries would keep
+//! them slow.
 //!
-//! A replica whose leader is unreachable campaigns after a delay that depends on its rank, which staggers the voters of
-//! one partition. To stagger the partitions too, the session layer notifies replicas in groups called slices, the most
-//! important partitions first. A slice ends when all its partitions have a leader, or when it times out.
+//! A replica campaigns only after the session layer has told it which brokers are reachable, or that its leader is not.
+//! That news waits here for a free place. A place is freed when its partition has a leader, so elections begin at the
+//! rate at which they end.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
 
 use millrace_mutation::mutation;
 use millrace_types::{Instant, TopicPartition};
 
-use crate::sessions::settings::PeerSettings;
+/// If no election ends for this long, all places are freed. Partitions that lack a majority would keep them forever.
+const STALL: Duration = Duration::from_secs(1);
 
-/// How long one slice (group of elections) may delay the next. Without a limit, a partition that lacks a majority would
-/// block its slice forever.
-const SLICE_TIMEOUT: Duration = Duration::from_secs(1);
-
-/// Schedules this broker's elections in slices: groups of partitions that campaign together.
+/// Schedules this broker's elections.
 #[derive(Debug)]
 pub(super) struct Campaigns {
-    /// The maximum number of partitions in a slice.
-    slice: usize,
-    /// The maximum number of slices in progress.
-    in_flight: usize,
-    waiting: VecDeque<TopicPartition>,
-    /// The partitions in `waiting`, as a set. Invariant: no partition is in `waiting` twice.
-    queued: BTreeSet<TopicPartition>,
-    /// The deadline and the still leaderless partitions of each slice in progress, by slice number.
-    slices: BTreeMap<u64, (Instant, BTreeSet<TopicPartition>)>,
-    slice_of: BTreeMap<TopicPartition, u64>,
-    next: u64,
+    places: usize,
+    /// The order of `waiting`. It may also have partitions that no longer wait.
+    order: VecDeque<TopicPartition>,
+    waiting: BTreeSet<TopicPartition>,
+    running: BTreeSet<TopicPartition>,
+    stalled_at: Instant,
 }
 
 impl Campaigns {
-    pub(super) const fn new(settings: &PeerSettings) -> Self {
+    pub(super) const fn new(places: usize) -> Self {
         Self {
-            slice: settings.slice,
-            in_flight: settings.slices_in_flight,
-            waiting: VecDeque::new(),
-            queued: BTreeSet::new(),
-            slices: BTreeMap::new(),
-            slice_of: BTreeMap::new(),
-            next: 0,
+            places,
+            order: VecDeque::new(),
+            waiting: BTreeSet::new(),
+            running: BTreeSet::new(),
+            stalled_at: Instant::ZERO,
         }
     }
 
-    /// Queues partitions that have lost their leader. The caller passes the most important first.
+    /// Queues partitions without a leader. The caller passes the most important first.
     pub(super) fn add(&mut self, partitions: impl IntoIterator<Item = TopicPartition>) {
+        if self.order.len() > 2 * self.waiting.len() {
+            let mut unseen = self.waiting.clone();
+            self.order.retain(|partition| unseen.remove(partition));
+        }
         for partition in partitions {
-            if !self.slice_of.contains_key(&partition) && self.queued.insert(partition) {
-                self.waiting.push_back(partition);
+            self.running.remove(&partition);
+            if self.waiting.insert(partition) {
+                self.order.push_back(partition);
             }
         }
     }
 
-    /// Starts the next slice of elections and returns its partitions. `None` if no partition waits, or the maximum
-    /// number of slices is in progress.
-    pub(super) fn next(&mut self, now: Instant) -> Option<Vec<TopicPartition>> {
-        let overdue: Vec<u64> = self.slices.iter().filter(|(_, slice)| slice.0 <= now).map(|(at, _)| *at).collect();
-        for number in overdue {
-            let given_up = self.slices.remove(&number).map(|slice| slice.1).unwrap_or_default();
-            self.slice_of.retain(|partition, _| !given_up.contains(partition));
+    /// Returns the partitions whose turn has come.
+    pub(super) fn next(&mut self, now: Instant) -> Vec<TopicPartition> {
+        if self.stalled_at <= now {
+            self.running.clear();
         }
-        if self.is_full() || self.waiting.is_empty() {
-            return None;
+        let mut begun = Vec::new();
+        while !self.is_full()
+            && let Some(partition) = self.order.pop_front()
+        {
+            if self.waiting.remove(&partition) {
+                self.running.insert(partition);
+                self.stalled_at = now.after(STALL);
+                begun.push(partition);
+            }
         }
-        let slice: Vec<TopicPartition> = self.waiting.drain(..self.waiting.len().min(self.slice)).collect();
-        self.next += 1;
-        for partition in &slice {
-            self.queued.remove(partition);
-            self.slice_of.insert(*partition, self.next);
-        }
-        self.slices.insert(self.next, (now.after(SLICE_TIMEOUT), slice.iter().copied().collect()));
-        Some(slice)
+        begun
     }
 
-    /// Whether the maximum number of slices is in progress.
     #[mutation(CampaignAtOnce => false)]
     fn is_full(&self) -> bool {
-        self.slices.len() >= self.in_flight
+        self.running.len() >= self.places
     }
 
-    /// Removes a partition that has a new leader, or whose leader is reachable again.
+    /// Removes a partition that has a leader, or whose replica has got its news early.
     pub(super) fn done(&mut self, partition: TopicPartition) {
-        if self.queued.remove(&partition) {
-            self.waiting.retain(|waiting| *waiting != partition);
-        }
-        let Some(number) = self.slice_of.remove(&partition) else { return };
-        if let Some(slice) = self.slices.get_mut(&number) {
-            slice.1.remove(&partition);
-            if slice.1.is_empty() {
-                self.slices.remove(&number);
-            }
+        self.waiting.remove(&partition);
+        self.running.remove(&partition);
+    }
+
+    /// The time at which [`Campaigns::next`] returns partitions, even if no election ends. `NEVER` if none waits.
+    pub(super) fn deadline(&self) -> Instant {
+        match self.is_full() {
+            _ if self.waiting.is_empty() => Instant::NEVER,
+            true => self.stalled_at,
+            false => Instant::ZERO,
         }
     }
 
-    /// The time at which [`Campaigns::next`] starts the next group of waiting elections, even if no running election
-    /// finishes. `NEVER` if no partition waits.
-    pub(super) fn deadline(&self) -> Instant {
-        if self.waiting.is_empty() {
-            return Instant::NEVER;
-        }
-        if !self.is_full() {
-            return Instant::ZERO;
-        }
-        self.slices.values().map(|slice| slice.0).min().unwrap_or(Instant::NEVER)
+    /// The partitions that wait, the next one first.
+    pub(super) fn order(&self) -> impl Iterator<Item = TopicPartition> {
+        self.order.iter().copied().filter(|partition| self.waiting.contains(partition))
     }
 
     /// The number of partitions that wait for their turn to campaign.
@@ -125,44 +111,46 @@ mod tests {
         range.map(|number| TopicPartition::new(TopicId(Uuid::from_u128(7)), number)).collect()
     }
 
-    fn campaigns() -> Campaigns {
-        Campaigns::new(&PeerSettings::default())
-    }
-
     #[test]
-    fn four_slices_are_under_way_and_the_next_follows_the_first_that_is_done() {
-        let (mut campaigns, now) = (campaigns(), Instant::ZERO);
-        campaigns.add(partitions(0..3_000));
-        campaigns.add(partitions(0..3_000));
-        assert_eq!(campaigns.waiting(), 3_000, "each waits once");
-        let slices: Vec<_> = std::iter::from_fn(|| campaigns.next(now)).collect();
-        assert_eq!(slices.iter().map(Vec::len).collect::<Vec<_>>(), [512; 4]);
-        assert_eq!(slices[0], partitions(0..512), "in the order given");
+    fn an_election_begins_when_another_ends() {
+        let (mut campaigns, now) = (Campaigns::new(4), Instant::ZERO);
+        campaigns.add(partitions(0..10));
+        campaigns.add(partitions(0..10));
+        assert_eq!(campaigns.waiting(), 10, "each waits once");
+        assert_eq!(campaigns.next(now), partitions(0..4));
         assert!(campaigns.deadline() > now);
-        slices[2].iter().for_each(|partition| campaigns.done(*partition));
-        assert_eq!(campaigns.next(now).expect("a place is free").len(), 512);
-        assert_eq!(campaigns.next(now), None);
-        assert_eq!(campaigns.waiting(), 3_000 - 5 * 512);
+        partitions(1..3).into_iter().for_each(|partition| campaigns.done(partition));
+        assert_eq!(campaigns.next(now), partitions(4..6));
+        assert_eq!(campaigns.next(now), []);
         let at_once = with_broken(Some(Mutation::CampaignAtOnce), || campaigns.next(now));
-        assert!(at_once.is_some(), "only the limit holds the next slice back");
-        println!("noticed {:?}: four_slices_are_under_way", Mutation::CampaignAtOnce);
+        assert_eq!(at_once, partitions(6..10), "only the limit holds the others back");
+        println!("noticed {:?}: an_election_begins_when_another_ends", Mutation::CampaignAtOnce);
     }
 
     #[test]
     fn partitions_without_a_majority_do_not_block_the_others() {
-        let (mut campaigns, now) = (campaigns(), Instant::ZERO);
-        campaigns.add(partitions(0..2_100));
-        while campaigns.next(now).is_some() {}
-        let later = campaigns.deadline();
-        assert_eq!(campaigns.next(later).expect("a slice was given up").len(), 2_100 - 4 * 512);
+        let mut campaigns = Campaigns::new(4);
+        campaigns.add(partitions(0..6));
+        campaigns.next(Instant::ZERO);
+        assert_eq!(campaigns.next(campaigns.deadline()), partitions(4..6));
         assert_eq!(campaigns.deadline(), Instant::NEVER);
     }
 
     #[test]
+    fn slow_elections_keep_their_places_while_some_end() {
+        let (mut campaigns, after) = (Campaigns::new(2), |tenths| Instant::ZERO.after(STALL * tenths / 10));
+        campaigns.add(partitions(0..6));
+        campaigns.next(after(0));
+        campaigns.done(partitions(0..1)[0]);
+        assert_eq!(campaigns.next(after(9)), partitions(2..3));
+        assert_eq!(campaigns.next(after(18)), []);
+    }
+
+    #[test]
     fn a_partition_that_is_led_again_does_not_campaign() {
-        let (mut campaigns, now) = (campaigns(), Instant::ZERO);
+        let mut campaigns = Campaigns::new(4);
         campaigns.add(partitions(0..3));
         campaigns.done(partitions(1..2)[0]);
-        assert_eq!(campaigns.next(now), Some([partitions(0..1), partitions(2..3)].concat()));
+        assert_eq!(campaigns.next(Instant::ZERO), [partitions(0..1), partitions(2..3)].concat());
     }
 }

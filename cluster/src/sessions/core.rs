@@ -112,7 +112,7 @@ impl Sessions {
         self.peers.iter().map(|(broker, peer)| (*broker, peer.status()))
     }
 
-    /// The number of replicas not yet notified that their leader is unreachable.
+    /// The number of replicas that wait for their turn to campaign.
     #[must_use]
     pub fn waiting(&self) -> usize {
         self.replicas.waiting()
@@ -187,13 +187,20 @@ impl Sessions {
         self.with_peer(now, broker, out, |peer, out| peer.handle(now, event, out));
         // An event has at most one frame, and so causes at most one `Deliver`.
         let delivery = out.iter().enumerate().skip(first).find_map(|(at, effect)| match effect {
-            SessionsEffect::Deliver { from, messages } => Some((at, self.refuse_fetches(*from, messages))),
+            SessionsEffect::Deliver { from, messages } => Some((at, *from, messages)),
             _ => None,
         });
-        let Some((at, refusals)) = delivery.filter(|(_, refusals)| !refusals.is_empty()) else { return };
+        let Some((at, from, messages)) = delivery else { return };
+        let (refusals, mut news) = (self.refuse_fetches(from, messages), Vec::new());
+        self.replicas.addressed(messages.iter().map(|message| message.partition), &mut news);
+        let after = at + news.len() + 1;
+        out.splice(at..at, news);
+        if refusals.is_empty() {
+            return;
+        }
         // Send the "not leader" responses. Their effects go directly after the `Deliver` effect, so the later effects
         // are set aside and appended again below.
-        let later = out.split_off(at + 1);
+        let later = out.split_off(after);
         self.with_peer(now, broker, out, |peer, out| {
             refusals.into_iter().for_each(|refusal| peer.send(now, refusal, false, out));
         });
@@ -308,7 +315,10 @@ impl Core for Sessions {
             SessionsEvent::Accepted { connection, frame } => self.accepted(now, connection, frame, out),
             SessionsEvent::Send { partition, to, message, records, catch_up } => {
                 let message = PeerMessage { partition, to: to.directory, message, records: records.into() };
-                self.with_peer(now, to.broker, out, |peer, out| peer.send(now, message, catch_up, out));
+                // A queued message changes no deadline before the end of the turn.
+                if let Some(peer) = self.peers.get_mut(&to.broker) {
+                    peer.send(now, message, catch_up, &mut Output::new(out, &mut self.replicas));
+                }
             }
             SessionsEvent::SendPlane { to, message } => {
                 self.with_peer(now, to, out, |peer, out| peer.send_plane(now, &message, out));
@@ -316,9 +326,7 @@ impl Core for Sessions {
             SessionsEvent::TurnEnded => self.with_each_peer(now, out, |peer, out| peer.end_turn(now, out)),
             SessionsEvent::LimitCatchUp(limits) => self.limit_catch_up(now, &limits, out),
             SessionsEvent::BeatWritten { is_durable } => self.beat_written(now, is_durable, out),
-            SessionsEvent::Hosted(partition) => {
-                self.replicas.add(partition, self.peers.values().filter_map(Peer::session), out);
-            }
+            SessionsEvent::Hosted(partition) => self.replicas.add(now, partition, out),
             SessionsEvent::Unhosted(partition) => self.replicas.remove(now, partition, out),
             SessionsEvent::Leader(partition) => self.replicas.leader_changed(now, partition, out),
             SessionsEvent::Lag(lag) => self.with_each_peer(now, out, |peer, _| peer.observe_lag(lag)),

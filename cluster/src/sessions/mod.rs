@@ -43,7 +43,6 @@ mod campaigns;
 mod codec;
 mod core;
 mod event;
-mod lost_leaders;
 mod peer;
 mod replicas;
 mod settings;

@@ -1,85 +1,110 @@
 //! Decides which local replicas are notified of a change in a session, and when.
+//!
+//! News that starts an election waits for its turn in [`Campaigns`]: the first news of a new replica, and the news that
+//! a replica's leader is unreachable.
 
 use std::cmp::Reverse;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use millrace_raft::ReplicaInstance;
 use millrace_types::{BrokerId, Instant, TopicPartition};
 
+use super::campaigns::Campaigns;
 use super::event::{News, SessionsEffect};
-use super::lost_leaders::LostLeaders;
 use super::settings::PeerSettings;
 use crate::directory::Directory;
+
+/// The news that a replica has not got yet.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Held {
+    /// The replica knows of no session. It gets no other news until it has been told of those that are up.
+    Sessions,
+    /// The session with its leader has ended, and the last bytes arrived at this time.
+    LostLeader(BrokerId, Instant),
+}
 
 /// The replicas that this broker hosts, including witnesses (voters that store no records).
 #[derive(Debug)]
 pub(super) struct LocalReplicas {
     directory: Arc<Directory>,
     hosted: BTreeSet<TopicPartition>,
-    lost_leaders: LostLeaders,
+    sessions: BTreeMap<BrokerId, ReplicaInstance>,
+    held: BTreeMap<TopicPartition, Held>,
+    campaigns: Campaigns,
 }
 
 impl LocalReplicas {
     pub(super) const fn new(directory: Arc<Directory>, settings: &PeerSettings) -> Self {
-        Self { directory, hosted: BTreeSet::new(), lost_leaders: LostLeaders::new(settings) }
+        let campaigns = Campaigns::new(settings.elections);
+        Self { directory, hosted: BTreeSet::new(), sessions: BTreeMap::new(), held: BTreeMap::new(), campaigns }
     }
 
     pub(super) fn contains(&self, partition: TopicPartition) -> bool {
         self.hosted.contains(&partition)
     }
 
-    /// The number of replicas not yet notified that their leader is unreachable.
+    /// The number of replicas that wait for their turn to campaign.
     pub(super) fn waiting(&self) -> usize {
-        self.lost_leaders.waiting()
+        self.campaigns.waiting()
     }
 
     /// The time at which [`Self::start_campaigns`] must be called next.
     pub(super) fn deadline(&self) -> Instant {
-        self.lost_leaders.deadline()
+        if self.sessions.is_empty() { Instant::NEVER } else { self.campaigns.deadline() }
     }
 
-    /// Adds a replica, and notifies it of the sessions that are already up.
-    pub(super) fn add(
-        &mut self,
-        partition: TopicPartition,
-        sessions: impl Iterator<Item = ReplicaInstance>,
-        out: &mut Vec<SessionsEffect>,
-    ) {
+    /// Adds a replica. It learns of the sessions in its turn, or at once if it will not campaign or must not wait.
+    pub(super) fn add(&mut self, now: Instant, partition: TopicPartition, out: &mut Vec<SessionsEffect>) {
         self.hosted.insert(partition);
-        sessions.for_each(|peer| notify(vec![partition], News::Up(peer), out));
+        self.held.insert(partition, Held::Sessions);
+        let is_leaderless = self.directory.partition(&partition).is_some_and(|view| view.leader().is_none());
+        if is_leaderless && !self.is_internal(partition) {
+            self.campaigns.add([partition]);
+            self.start_campaigns(now, out);
+        } else {
+            self.release([partition], out);
+        }
     }
 
-    /// Removes a replica, and discards its pending notification.
+    /// Removes a replica, and discards its news.
     pub(super) fn remove(&mut self, now: Instant, partition: TopicPartition, out: &mut Vec<SessionsEffect>) {
         self.hosted.remove(&partition);
-        self.lost_leaders.done(partition);
+        self.held.remove(&partition);
+        self.campaigns.done(partition);
         self.start_campaigns(now, out);
     }
 
     pub(super) fn leader_changed(&mut self, now: Instant, partition: TopicPartition, out: &mut Vec<SessionsEffect>) {
-        if self.leader(partition).is_none() {
-            return;
+        if self.leader(partition).is_some() {
+            self.release_early(vec![partition], out);
+            self.start_campaigns(now, out);
         }
-        if let Some(news) = self.lost_leaders.done(partition) {
-            notify(vec![partition], news, out);
+    }
+
+    /// Tells new replicas of the sessions before they get a message: they can only follow a reachable leader.
+    pub(super) fn addressed(
+        &mut self,
+        partitions: impl Iterator<Item = TopicPartition>,
+        out: &mut Vec<SessionsEffect>,
+    ) {
+        if !self.held.is_empty() {
+            let new = partitions.filter(|partition| self.is_new(partition)).collect();
+            self.release_early(new, out);
         }
-        self.start_campaigns(now, out);
     }
 
     pub(super) fn session_up(&mut self, now: Instant, peer: ReplicaInstance, out: &mut Vec<SessionsEffect>) {
-        // First deliver the `Down` notifications that are still held back. Each replica must learn that the previous
-        // session ended, because the peer may have lost state since.
-        for (partitions, news) in self.lost_leaders.end(peer.key.broker) {
-            notify(partitions, news, out);
-        }
+        // Each replica must first learn that the previous session ended, because the peer may have lost state since.
+        self.release_lost(|leader| leader == peer.key.broker, out);
+        self.sessions.insert(peer.key.broker, peer);
         out.push(SessionsEffect::Reachable(peer));
-        notify(self.hosted.iter().copied().collect(), News::Up(peer), out);
+        notify(self.informed().collect(), News::Up(peer), out);
         self.start_campaigns(now, out);
     }
 
     /// Notifies the local replicas that the session with `broker` has ended. Replicas that follow `broker` will
-    /// campaign, so they are notified in groups, one after another. All others are notified at once.
+    /// campaign, so they are notified in their turn. All others are notified at once.
     pub(super) fn session_down(
         &mut self,
         now: Instant,
@@ -87,28 +112,33 @@ impl LocalReplicas {
         last_received: Instant,
         out: &mut Vec<SessionsEffect>,
     ) {
+        self.sessions.remove(&broker);
         let (mut led, others): (Vec<_>, Vec<_>) =
-            self.hosted.iter().copied().partition(|partition| self.leader(*partition) == Some(broker));
+            self.informed().partition(|partition| self.leader(*partition) == Some(broker));
         notify(others, News::Down { broker, last_received }, out);
-        let image = self.directory.image();
-        let is_internal = |partition: &TopicPartition| {
-            image.topic_by_id(partition.topic).is_some_and(|topic| millrace_metadata::is_internal(&topic.name))
-        };
         let written = |partition: &TopicPartition| {
             self.directory.partition(partition).map(|replica| replica.log.newest_timestamp())
         };
         // Order the elections. Internal topics go first, because groups and transactions need them. The most recently
         // written partitions follow, because most producers wait for those.
-        led.sort_by_cached_key(|partition| (!is_internal(partition), Reverse(written(partition)), *partition));
-        self.lost_leaders.begin(broker, last_received, led);
+        led.sort_by_cached_key(|partition| (!self.is_internal(*partition), Reverse(written(partition)), *partition));
+        // A replica may have found this leader without the news of the loss of its previous one.
+        self.release(led.iter().copied(), out);
+        self.held.extend(led.iter().map(|partition| (*partition, Held::LostLeader(broker, last_received))));
         out.push(SessionsEffect::Unreachable(broker));
+        self.campaigns.add(led);
+        if self.sessions.is_empty() {
+            // Without a session they cannot campaign.
+            self.release_lost(|_| true, out);
+        }
         self.start_campaigns(now, out);
     }
 
-    /// Reports the lost leader to the replicas whose turn to campaign has come.
+    /// Gives their news to the replicas whose turn to campaign has come.
     pub(super) fn start_campaigns(&mut self, now: Instant, out: &mut Vec<SessionsEffect>) {
-        for (partitions, news) in self.lost_leaders.next(now) {
-            notify(partitions, news, out);
+        if !self.sessions.is_empty() {
+            let due = self.campaigns.next(now);
+            self.release(due, out);
         }
     }
 
@@ -129,6 +159,53 @@ impl LocalReplicas {
         notify(partitions.collect(), News::Refetch, out);
     }
 
+    /// Tells the replicas at once whose lost leader `is_meant`.
+    fn release_lost(&mut self, is_meant: impl Fn(BrokerId) -> bool, out: &mut Vec<SessionsEffect>) {
+        let order = self.campaigns.order();
+        let lost =
+            order.filter(|one| matches!(self.held.get(one), Some(Held::LostLeader(leader, _)) if is_meant(*leader)));
+        self.release_early(lost.collect(), out);
+    }
+
+    fn release_early(&mut self, partitions: Vec<TopicPartition>, out: &mut Vec<SessionsEffect>) {
+        partitions.iter().for_each(|partition| self.campaigns.done(*partition));
+        self.release(partitions, out);
+    }
+
+    /// Sends the news that is held for these replicas.
+    fn release(&mut self, partitions: impl IntoIterator<Item = TopicPartition>, out: &mut Vec<SessionsEffect>) {
+        let mut by_news: BTreeMap<Held, Vec<TopicPartition>> = BTreeMap::new();
+        for partition in partitions {
+            if let Some(held) = self.held.remove(&partition) {
+                by_news.entry(held).or_default().push(partition);
+            }
+        }
+        for (held, partitions) in by_news {
+            match held {
+                Held::Sessions => self.sessions.values().for_each(|up| notify(partitions.clone(), News::Up(*up), out)),
+                Held::LostLeader(broker, last_received) => {
+                    notify(partitions, News::Down { broker, last_received }, out)
+                }
+            }
+        }
+    }
+
+    fn is_new(&self, partition: &TopicPartition) -> bool {
+        self.held.get(partition) == Some(&Held::Sessions)
+    }
+
+    /// The replicas that have been told of the sessions.
+    fn informed(&self) -> impl Iterator<Item = TopicPartition> {
+        self.hosted.iter().copied().filter(|partition| !self.is_new(partition))
+    }
+
+    fn is_internal(&self, partition: TopicPartition) -> bool {
+        self.directory
+            .image()
+            .topic_by_id(partition.topic)
+            .is_some_and(|topic| millrace_metadata::is_internal(&topic.name))
+    }
+
     /// The leader of a partition according to its local replica.
     fn leader(&self, partition: TopicPartition) -> Option<BrokerId> {
         let view = self.directory.partition(&partition)?;
@@ -141,3 +218,6 @@ fn notify(partitions: Vec<TopicPartition>, news: News, out: &mut Vec<SessionsEff
         out.push(SessionsEffect::Notify { partitions, news });
     }
 }
+
+#[cfg(test)]
+mod tests;

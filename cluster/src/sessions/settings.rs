@@ -7,11 +7,9 @@ use millrace_types::{BrokerId, DirectoryId};
 
 use super::codec::Start;
 
-/// The default number of partitions whose elections start together. Their vote requests share one frame, and each voter
-/// stores its votes for them with one flush.
-pub(crate) const SLICE: usize = 512;
-/// The default number of slices (groups of partitions that campaign together) that a broker runs at once.
-pub(crate) const SLICES_IN_FLIGHT: usize = 4;
+/// The default number of elections that a broker runs at once. They end well within the election timeout on a small
+/// machine, and one flush still stores many votes.
+pub(crate) const ELECTIONS: usize = 512;
 
 /// The identity of this broker process.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -66,10 +64,8 @@ pub struct PeerSettings {
     /// queue must hold several messages for each partition that both brokers host, or the session would end whenever
     /// all partitions send at once.
     pub queue_bytes: usize,
-    /// The number of partitions whose elections begin together when a peer becomes unreachable, at least 1.
-    pub slice: usize,
-    /// The number of slices (groups of `slice` partitions) whose elections run at once, at least 1.
-    pub slices_in_flight: usize,
+    /// The number of elections that run at once, at least 1.
+    pub elections: usize,
 }
 
 impl Default for PeerSettings {
@@ -88,8 +84,7 @@ impl Default for PeerSettings {
             frame_bytes: 1 << 20,
             frame_messages: 4_096,
             queue_bytes: 256 << 20,
-            slice: SLICE,
-            slices_in_flight: SLICES_IN_FLIGHT,
+            elections: ELECTIONS,
         }
     }
 }

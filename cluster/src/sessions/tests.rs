@@ -23,11 +23,11 @@ use crate::directory::Directory;
 use crate::sessions::codec::{
     LENGTH_LEN, PeerFrame, Plane, PlaneMessage, Refusal, Start, decode, hello_frame, keepalive_frame,
 };
-use crate::sessions::settings::{LocalBroker, PeerSettings, SLICE, SLICES_IN_FLIGHT};
+use crate::sessions::settings::{LocalBroker, PeerSettings};
 
 const CLUSTER: &str = "millrace";
 
-fn tp(number: usize) -> TopicPartition {
+pub(super) fn tp(number: usize) -> TopicPartition {
     TopicPartition::new(TopicId(Uuid::from_u128(7)), i32::try_from(number).expect("small"))
 }
 
@@ -35,7 +35,7 @@ fn directory_of(broker: i32) -> DirectoryId {
     DirectoryId::from_u128(0xd0 + u128::try_from(broker).expect("positive"))
 }
 
-fn key(broker: i32) -> ReplicaKey {
+pub(super) fn key(broker: i32) -> ReplicaKey {
     ReplicaKey { broker: BrokerId(broker), directory: directory_of(broker) }
 }
 
@@ -46,7 +46,7 @@ fn open_log() -> Log {
     Log::open(&disk, Path::new("log"), tp(0), config, &known, at_ms(0)).expect("opens").0
 }
 
-fn log_view() -> LogView {
+pub(super) fn log_view() -> LogView {
     open_log().view()
 }
 
@@ -211,10 +211,6 @@ impl Pair {
     }
 }
 
-fn is_down(news: News) -> bool {
-    matches!(news, News::Down { broker: BrokerId(2), .. })
-}
-
 #[test]
 fn a_new_replica_is_notified_of_existing_sessions() {
     let mut pair = Pair::new();
@@ -327,67 +323,6 @@ fn recently_written_partitions_campaign_first() {
     pair.crash();
     let notified: Vec<_> = pair.notified().into_iter().flat_map(|(partitions, _)| partitions).collect();
     assert_eq!(notified, [3, 1, 0, 2].map(tp));
-}
-
-#[test]
-fn replicas_learn_of_a_lost_leader_slice_by_slice() {
-    const LED: usize = 3_000;
-    let (mut pair, log) = (Pair::new(), log_view());
-    for number in 0..LED + 10 {
-        let leader = if number < LED { 2 } else { 1 };
-        pair.sides[&1].lead(tp(number), Some(leader), 1, &log);
-        pair.step(1, SessionsEvent::Hosted(tp(number)));
-    }
-    pair.notified();
-    pair.crash();
-    let notified = pair.notified();
-    let (others, slices) = notified.split_first().expect("there are notifications");
-    assert!(
-        others.0 == (LED..LED + 10).map(tp).collect::<Vec<_>>() && is_down(others.1),
-        "replicas with another leader are notified at once"
-    );
-    assert_eq!(slices.iter().map(|(to, _)| to.len()).collect::<Vec<_>>(), [SLICE; SLICES_IN_FLIGHT]);
-    assert!(slices.iter().all(|(_, news)| is_down(*news)));
-    // The last partition, which still waits for its turn to campaign, gets a new leader. Its held-back `Down`
-    // notification is delivered at once.
-    pair.sides[&1].lead(tp(LED - 1), Some(1), 2, &log);
-    pair.step(1, SessionsEvent::Leader(tp(LED - 1)));
-    assert!(matches!(pair.notified().as_slice(), [(to, news)] if *to == [tp(LED - 1)] && is_down(*news)));
-    // When all elections of a slice (a group of `SLICE` partitions) finish, the next slice starts.
-    for number in 0..SLICE {
-        pair.sides[&1].lead(tp(number), None, 1, &log);
-        pair.step(1, SessionsEvent::Leader(tp(number)));
-        assert_eq!(pair.notified(), [], "losing the old leader does not finish the election");
-        pair.sides[&1].lead(tp(number), Some(1), 2, &log);
-        pair.step(1, SessionsEvent::Leader(tp(number)));
-    }
-    let notified = pair.notified();
-    assert!(matches!(notified.as_slice(), [(to, news)] if to.len() == SLICE && is_down(*news)), "{}", notified.len());
-    assert_eq!(pair.sides[&1].core.waiting(), LED - 5 * SLICE - 1);
-    // After one second the slices still in progress time out, so the remaining partitions may campaign.
-    pair.pass(Duration::from_secs(1));
-    assert_eq!(pair.notified().iter().map(|(to, _)| to.len()).sum::<usize>(), LED - 5 * SLICE - 1);
-    assert_eq!(pair.sides[&1].core.waiting(), 0);
-}
-
-#[test]
-fn a_waiting_replica_gets_session_down_before_session_up() {
-    const LED: usize = SLICE * SLICES_IN_FLIGHT + 100;
-    let (mut pair, log) = (Pair::new(), log_view());
-    for number in 0..LED {
-        pair.sides[&1].lead(tp(number), Some(2), 1, &log);
-        pair.step(1, SessionsEvent::Hosted(tp(number)));
-    }
-    pair.crash();
-    pair.notified();
-    pair.sides.insert(2, Side::new(2, 2));
-    pair.step(2, SessionsEvent::Start);
-    pair.pass(Duration::from_millis(300));
-    let notified = pair.notified();
-    let [(late, down), (all, News::Up(peer)), ..] = notified.as_slice() else { panic!("{}", notified.len()) };
-    assert!(is_down(*down));
-    assert_eq!((late.len(), all.len(), peer.incarnation), (100, LED, 2));
-    assert_eq!(pair.sides[&1].core.waiting(), 0);
 }
 
 #[test]

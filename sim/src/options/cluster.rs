@@ -190,6 +190,7 @@ fn timing(dice: &mut Dice) -> Settings {
         provisional: millis(dice, &[1, 100, 500, 500, 3_000]),
         lag_max: millis(dice, &[100, 1_000, 10_000]),
         transfer_timeout: millis(dice, &[50, 1_000]),
+        watermark_delay: millis(dice, &[0, 20, 200, 200]),
         ..Settings::default()
     }
 }
@@ -249,8 +250,7 @@ impl Options {
     /// Limits concurrent elections in some runs, so that they queue up as in a cluster with thousands of partitions.
     pub(super) fn queue_elections(&mut self, dice: &mut Dice) {
         if dice.chance(40) {
-            self.cluster.sessions.slice = usize::try_from(dice.pick(&[1, 2, 8])).unwrap_or(1);
-            self.cluster.sessions.slices_in_flight = usize::try_from(dice.pick(&[1, 1, 2, 4])).unwrap_or(1);
+            self.cluster.sessions.elections = usize::try_from(dice.pick(&[1, 2, 4, 8])).unwrap_or(1);
         }
     }
 

@@ -15,6 +15,8 @@ use crate::frame::Frame;
 /// The minimum size of an encoded message: topic id, partition, directory id and kind.
 const MIN_MESSAGE_LEN: usize = 16 + 4 + 16 + 1;
 const KEY_LEN: usize = 20;
+/// Fetches and their responses take fewer bytes than this, without the records.
+const USUAL_HEAD: usize = 256;
 
 /// A message between two replicas of a partition on different brokers.
 #[derive(Debug, Clone)]
@@ -61,6 +63,9 @@ impl Encoded {
 
 /// Encodes a message. The caller reuses `scratch`, so that many messages share an allocation.
 pub(crate) fn encode_message(scratch: &mut BytesMut, message: PeerMessage) -> Encoded {
+    if scratch.capacity() < USUAL_HEAD {
+        scratch.reserve(16 * USUAL_HEAD);
+    }
     scratch.put_slice(message.partition.topic.0.as_bytes());
     scratch.put_i32(message.partition.partition);
     scratch.put_slice(message.to.0.as_bytes());
@@ -92,7 +97,11 @@ pub(crate) fn read_messages(fields: &mut Fields) -> Result<Vec<PeerMessage>, Pee
     if count > MAX_MESSAGES {
         return Err(PeerWireError::Impossible("messages"));
     }
-    (0..count).map(|_| read_message(fields)).collect()
+    let mut messages = Vec::with_capacity(count);
+    for _ in 0..count {
+        messages.push(read_message(fields)?);
+    }
+    Ok(messages)
 }
 
 fn read_message(fields: &mut Fields) -> Result<PeerMessage, PeerWireError> {

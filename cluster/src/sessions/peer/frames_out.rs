@@ -6,7 +6,6 @@ use millrace_types::Instant;
 use super::output::Output;
 use super::state::Peer;
 use crate::frame::Frame;
-use crate::sessions::codec::Batch;
 use crate::sessions::event::{LinkId, SocketEffect};
 
 impl Peer {
@@ -26,7 +25,7 @@ impl Peer {
                 self.write(shard, connection, Frame::from(frame), out);
                 continue;
             }
-            let Some(batch) = link.queue.fill(Batch::new(), &self.settings) else { return };
+            let Some(batch) = link.queue.fill(&self.settings) else { return };
             let frame = batch.finish();
             if shard == self.catch_up_shard() {
                 self.quota.spend(now, frame.len(), self.settings.catch_up_rate);

@@ -80,8 +80,9 @@ impl Queue {
 
     /// Moves queued messages into `batch` until the frame's size or count limit is reached. The first message is taken
     /// even if it is too large. Returns `None` if no message is queued.
-    pub(crate) fn fill(&mut self, mut batch: Batch, settings: &PeerSettings) -> Option<Batch> {
-        let (mut count, mut bytes) = (0, 0);
+    pub(crate) fn fill(&mut self, settings: &PeerSettings) -> Option<Batch> {
+        self.messages.front()?;
+        let (mut batch, mut count, mut bytes) = (Batch::new(), 0, 0);
         while let Some(message) = self.messages.front() {
             let length = message.len();
             if count > 0 && (count >= settings.frame_messages || bytes + length > settings.frame_bytes) {
@@ -92,7 +93,7 @@ impl Queue {
             batch.push(message);
         }
         self.bytes -= bytes;
-        (count > 0).then_some(batch)
+        Some(batch)
     }
 
     /// Drops all messages, and returns their number.

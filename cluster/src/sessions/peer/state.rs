@@ -244,7 +244,7 @@ impl Peer {
         message.limit_to(self.protocol);
         let encoded = crate::sessions::codec::encode_message(&mut self.scratch, message);
         if link.queue.push(encoded, &self.settings).is_err() {
-            self.overflow(now, shard, out);
+            self.update(now, out, |peer, out| peer.overflow(now, shard, out));
         }
     }
 
