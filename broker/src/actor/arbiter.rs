@@ -2,19 +2,21 @@
 //!
 //! Each actor runs one core: a deterministic state machine, such as a replica or a client connection. A message to a
 //! core of the same arbiter goes straight into that core's event queue ([`Mail`]), and wakes no other thread. Messages
-//! to other arbiters are collected during an actor's turn, and leave as one batch per arbiter.
+//! to other threads are collected until all actors that are ready have had their turn, and leave in batches.
 
 use std::cell::{OnceCell, RefCell};
 use std::collections::{BTreeMap, HashMap};
 use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use millrace_cluster::leaders::MAX_ELECTIONS;
 use millrace_node::coordinator::{CoordinatorEvent, CoordinatorId};
 use millrace_node::host::{Address, Context, Message, MetadataInput, Stage, Supervisor, Undeliverable};
 use millrace_replica::{ConnectionId, ReplicaEvent};
 use millrace_types::TopicPartition;
+use tokio::sync::Notify;
 
 use super::connections::Connections;
 use super::forcing::Forcing;
@@ -31,6 +33,9 @@ use crate::server_state::ServerState;
 
 /// New calls (requests from another core) are refused while a core's event queue holds at least this many events.
 pub(crate) const CALL_BOUND: usize = 4_096;
+
+/// Followers of a busy partition learn of a commit with its next records, or after this time.
+const WATERMARK_DELAY: Duration = Duration::from_millis(200);
 
 /// The state that the actors of one arbiter share. It never leaves the arbiter's thread.
 pub(super) struct Local {
@@ -57,8 +62,10 @@ pub(super) struct Local {
     /// Held while the supervisor works on a stage of the shutdown. Dropping it tells the shutdown that this arbiter has
     /// finished the stage.
     stage_countdown: RefCell<Option<Countdown>>,
-    /// The messages for other arbiters, collected during the current actor's turn and indexed by destination arbiter.
+    /// The messages for other arbiters, indexed by destination arbiter.
     outbox: Vec<RefCell<Vec<Parcel>>>,
+    /// Wakes the task that sends the outbox and the work for the storage threads.
+    has_output: Notify,
 }
 
 impl Local {
@@ -71,7 +78,7 @@ impl Local {
             disk: Arc::clone(&shared.disk),
             journal: shared.storage.journal().clone(),
             room: Arc::clone(&shared.room),
-            timing: millrace_raft::Settings::default(),
+            timing: millrace_raft::Settings { watermark_delay: WATERMARK_DELAY, ..Default::default() },
             has_peers: shared.peer_queues.is_some(),
         };
         Rc::new(Self {
@@ -90,6 +97,7 @@ impl Local {
             supervisor: RefCell::default(),
             stage_countdown: RefCell::default(),
             outbox: (0..shared.placement.arbiters()).map(|_| RefCell::default()).collect(),
+            has_output: Notify::new(),
             shared,
         })
     }
@@ -175,13 +183,31 @@ impl Local {
         message.refuse(why, &mut ArbiterHost(self));
     }
 
-    /// Sends the messages that this turn has collected for other arbiters. If a destination's inbox is full, the calls
-    /// (requests that expect an answer) among them are refused with `ThreadBusy`.
-    pub(super) fn send_outbox(self: &Rc<Self>) {
+    /// Has the output for other threads sent after the turns of the actors that are ready now. Those threads then wake
+    /// once for a whole request or frame, and its flushes make one group.
+    pub(super) fn send_later(&self) {
+        if self.storage.has_work() || self.outbox.iter().any(|batch| !batch.borrow().is_empty()) {
+            self.has_output.notify_one();
+        }
+    }
+
+    /// Does the sending for [`Local::send_later`]; never returns.
+    pub(super) async fn keep_sending(self: Rc<Self>) {
+        loop {
+            self.has_output.notified().await;
+            self.send_output();
+            self.send_later();
+        }
+    }
+
+    /// Sends the messages for other arbiters and the work for the storage threads. If a destination's inbox is full,
+    /// the calls (requests that expect an answer) among the messages are refused with `ThreadBusy`.
+    pub(super) fn send_output(self: &Rc<Self>) {
         for (arbiter, batch) in self.outbox.iter().enumerate().filter(|(_, batch)| !batch.borrow().is_empty()) {
             let refused = self.shared.inbox(arbiter).send_batch(&mut batch.borrow_mut());
             refused.into_iter().for_each(|call| self.refuse(call, Undeliverable::ThreadBusy));
         }
+        self.storage.send();
     }
 
     /// Runs `act` on the supervisor, which starts and stops this arbiter's partitions and coordinators.
@@ -191,9 +217,14 @@ impl Local {
     pub(super) fn supervise(self: &Rc<Self>, act: impl FnOnce(&mut Supervisor, &mut ArbiterHost<'_>)) {
         let mut supervisor = self.supervisor.borrow_mut();
         act(&mut supervisor, &mut ArbiterHost(self));
-        if supervisor.is_stage_done() {
-            self.stage_countdown.take();
+        let is_done = supervisor.is_stage_done();
+        drop(supervisor);
+        if is_done && let Some(countdown) = self.stage_countdown.take() {
+            // The next stage relies on the messages of this one.
+            self.send_output();
+            drop(countdown);
         }
+        self.send_later();
     }
 
     /// Begins a shutdown stage, and drops `countdown` when the stage is complete.

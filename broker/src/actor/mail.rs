@@ -20,10 +20,6 @@ use super::timers::{Fire, TimerSlot};
 #[rtype(result = "()")]
 pub(crate) struct Wake;
 
-/// The capacity to which an empty queue shrinks. Otherwise each of thousands of partitions would keep the memory that
-/// its largest burst of calls needed.
-const KEPT_CAPACITY: usize = 64;
-
 /// The event queue of one actor. Only the thread of that actor's arbiter uses it.
 pub(crate) struct Mail<E> {
     queue: RefCell<VecDeque<E>>,
@@ -70,11 +66,11 @@ impl<E> Mail<E> {
         self.scheduled.set(false);
     }
 
-    /// Frees the excess capacity that a burst of events has left in the queue.
+    /// Frees the memory of an empty queue. Most of thousands of partitions are idle.
     pub(crate) fn shrink(&self) {
         let mut queue = self.queue.borrow_mut();
-        if queue.is_empty() && queue.capacity() > KEPT_CAPACITY {
-            queue.shrink_to(KEPT_CAPACITY);
+        if queue.is_empty() {
+            *queue = VecDeque::new();
         }
     }
 

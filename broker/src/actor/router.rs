@@ -27,6 +27,7 @@ impl Router {
     pub(super) fn start(local: Rc<Local>) {
         let timers = Rc::clone(&local);
         actix_rt::spawn(async move { timers.timers.run(timers.shared.clock).await });
+        actix_rt::spawn(Rc::clone(&local).keep_sending());
         actix_rt::spawn(sweep(Rc::clone(&local)));
         actix_rt::spawn(beat(Rc::clone(&local)));
         let _address = Self { local, batch: Vec::new() }.start();
@@ -93,7 +94,7 @@ impl StreamHandler<()> for Router {
         if let Some(sessions) = self.local.sessions.get() {
             sessions.take_arrivals();
         }
-        self.local.send_outbox();
+        self.local.send_later();
         if more {
             self.local.shared.inbox(self.local.number).wake();
         }

@@ -31,6 +31,8 @@ pub(super) enum Work {
 pub(super) struct StorageQueue {
     handle: StorageHandle,
     inbox: Arc<Inbox>,
+    /// Flushes that the next [`StorageQueue::send`] submits, so that they get into one group.
+    flushes: RefCell<Vec<Work>>,
     /// Work that waits for room in a storage queue. Invariant: [`StorageQueue::retry`] runs exactly while this is not
     /// empty.
     parked: RefCell<VecDeque<Work>>,
@@ -40,11 +42,30 @@ pub(super) struct StorageQueue {
 impl StorageQueue {
     /// Creates the queue. Completions go to `inbox`, and the gauge `depth` counts jobs that wait for a retry.
     pub(super) fn new(handle: StorageHandle, inbox: Arc<Inbox>, depth: Gauge) -> Rc<Self> {
-        Rc::new(Self { handle, inbox, parked: RefCell::default(), depth })
+        Rc::new(Self { handle, inbox, flushes: RefCell::default(), parked: RefCell::default(), depth })
+    }
+
+    /// Collects a flush. Other work is passed on at once, after the collected flushes.
+    pub(super) fn submit(self: &Rc<Self>, work: Work) {
+        if matches!(work, Work::Flush(..)) {
+            return self.flushes.borrow_mut().push(work);
+        }
+        self.send();
+        self.pass_on(work);
+    }
+
+    /// Whether flushes wait for [`StorageQueue::send`].
+    pub(super) fn has_work(&self) -> bool {
+        !self.flushes.borrow().is_empty()
+    }
+
+    /// Passes the collected flushes on.
+    pub(super) fn send(self: &Rc<Self>) {
+        self.flushes.borrow_mut().drain(..).for_each(|flush| self.pass_on(flush));
     }
 
     /// Passes work to the storage threads, or parks it for a retry if their queue is full.
-    pub(super) fn submit(self: &Rc<Self>, work: Work) {
+    fn pass_on(self: &Rc<Self>, work: Work) {
         let mut parked = self.parked.borrow_mut();
         // New work must not overtake parked work: the writes of a replica have to keep their order.
         let Some(work) = (if parked.is_empty() { self.offer(work) } else { Some(work) }) else { return };

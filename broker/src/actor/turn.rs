@@ -1,7 +1,7 @@
 //! The loop of every actor.
 //!
 //! In one turn, the actor passes events from its [`Mail`] to its core until none are left or the event or time budget
-//! runs out. It then sends all collected output at once: responses to the socket, parcels to other arbiters.
+//! runs out. It then sends its responses to the socket at once. The arbiter sends the output for other threads.
 
 use std::cell::Cell;
 use std::rc::Rc;
@@ -91,7 +91,7 @@ impl<B: Behaviour> CoreActor<B> {
         } else if budget == 0 || took >= SHARE || self.mail.len() > 0 {
             after = After::Again;
         }
-        self.local.send_outbox();
+        self.local.send_later();
         if B::IS_PACED {
             self.long = Pace::is_long(took);
             self.local.pace.took(took);

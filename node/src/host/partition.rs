@@ -27,7 +27,6 @@ enum Member {
 pub struct HostedPartition {
     partition: TopicPartition,
     member: Member,
-    effects: Vec<ReplicaEffect>,
     /// Whether a leadership handover was requested and not yet reported as done with [`SupervisorEvent::HandedOver`].
     handing_over: bool,
     stopped: bool,
@@ -44,7 +43,7 @@ impl HostedPartition {
     }
 
     const fn new(partition: TopicPartition, member: Member) -> Self {
-        Self { partition, member, effects: Vec::new(), handing_over: false, stopped: false }
+        Self { partition, member, handing_over: false, stopped: false }
     }
 
     /// Passes an event to the core and carries out its effects.
@@ -55,11 +54,13 @@ impl HostedPartition {
             ReplicaEvent::Leave => self.handing_over = true,
             _ => {}
         }
+        // A buffer that each partition kept would take a tenth of its memory, and would not be in the CPU's cache.
+        let mut effects = Vec::new();
         match &mut self.member {
-            Member::Replica(core, _) => core.step(now, event, &mut self.effects),
-            Member::Witness(core) => core.step(now, event, &mut self.effects),
+            Member::Replica(core, _) => core.step(now, event, &mut effects),
+            Member::Witness(core) => core.step(now, event, &mut effects),
         }
-        for effect in self.effects.drain(..) {
+        for effect in effects {
             match effect {
                 ReplicaEffect::WriteWal { token, records } => {
                     host.write_wal(WalWrite::replica(partition, token, records))
