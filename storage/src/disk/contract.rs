@@ -73,6 +73,17 @@ pub trait Disk: Send + Sync + std::fmt::Debug {
     /// [`DiskError::NotFound`].
     fn remove_file(&self, path: &Path) -> Result<(), DiskError>;
 
+    /// Removes a file that may not exist.
+    ///
+    /// # Errors
+    /// When the disk fails.
+    fn remove_if_there(&self, path: &Path) -> Result<(), DiskError> {
+        match self.remove_file(path) {
+            Err(error) if !error.is_not_found() => Err(error),
+            _ => Ok(()),
+        }
+    }
+
     /// Removes a directory with all its contents.
     ///
     /// # Errors

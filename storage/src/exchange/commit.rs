@@ -7,7 +7,7 @@ use millrace_mutation::mutation;
 use super::Exchange;
 use super::note::{Note, staged_path};
 use crate::disk::DiskError;
-use crate::segment::{Content, FileKind, Segment, remove_if_there};
+use crate::segment::{Content, FileKind, Segment};
 
 impl Exchange {
     /// Durably replaces the old segments by the new ones, and shows the new ones to readers in one step. Bytes that
@@ -33,7 +33,7 @@ impl Exchange {
         let home = self.permit.home();
         for content in self.staged.iter().chain(self.writer.as_ref().map(|writer| writer.content())) {
             for kind in [FileKind::Log, FileKind::Index] {
-                if let Err(error) = remove_if_there(&home.disk, &staged_path(home, self.id, content.base(), kind)) {
+                if let Err(error) = home.disk.remove_if_there(&staged_path(home, self.id, content.base(), kind)) {
                     tracing::warn!(%error, "cannot remove an unfinished segment; the next start removes it");
                 }
             }

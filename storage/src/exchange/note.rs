@@ -10,7 +10,7 @@ use millrace_protocol::crc32c;
 use millrace_types::Offset;
 
 use crate::disk::DiskError;
-use crate::segment::{FileKind, Home, file_name, parse_file_name, read_whole, remove_if_there};
+use crate::segment::{FileKind, Home, file_name, parse_file_name, read_whole};
 
 /// The name of the note in a partition's directory.
 pub(crate) const NOTE: &str = "exchange";
@@ -43,7 +43,7 @@ impl Note {
     /// Writes and flushes the note under its temporary name. This commits nothing yet.
     pub(super) fn prepare(&self, home: &Home) -> Result<(), DiskError> {
         let (path, bytes) = (home.dir.join(UNCOMMITTED), self.encode());
-        remove_if_there(&home.disk, &path)?;
+        home.disk.remove_if_there(&path)?;
         let file = home.disk.create(&path, bytes.len() as u64, bytes.len() as u64)?;
         file.write_at(0, &[&bytes])?;
         file.flush()
@@ -73,11 +73,11 @@ impl Note {
         let is_obsolete = |offset| self.offsets.contains(&offset) && self.bases.binary_search(&offset).is_err();
         for entry in disk.list(dir)? {
             if parse_file_name(&entry.name).is_some_and(|(offset, _)| is_obsolete(offset)) {
-                remove_if_there(disk, &dir.join(&entry.name))?;
+                disk.remove_if_there(&dir.join(&entry.name))?;
             }
         }
         disk.sync_dir(dir)?;
-        remove_if_there(disk, &dir.join(NOTE))?;
+        disk.remove_if_there(&dir.join(NOTE))?;
         // A note that came back after a crash would remove segments that a later truncation creates.
         disk.sync_dir(dir)
     }

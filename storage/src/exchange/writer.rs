@@ -7,7 +7,7 @@ use super::note::staged_path;
 use crate::aborted::AbortedTransaction;
 use crate::disk::{DiskError, FileRef};
 use crate::index::encode_sidecar;
-use crate::segment::{Content, FileKind, Home, remove_if_there};
+use crate::segment::{Content, FileKind, Home};
 
 /// Batches are collected in memory until they have this many bytes. A producer's flush can queue behind one such write
 /// at the disk, so it is small.
@@ -102,7 +102,7 @@ impl Writer {
 
     fn create(&self, kind: FileKind, len: u64) -> Result<FileRef, DiskError> {
         let path = staged_path(&self.home, self.id, self.content.base(), kind);
-        remove_if_there(&self.home.disk, &path)?;
+        self.home.disk.remove_if_there(&path)?;
         self.home.disk.create(&path, len, len)
     }
 }

@@ -149,10 +149,7 @@ pub(super) fn write(disk: &dyn Disk, file: &str, content: &impl Serialize) -> Re
         serde_json::to_vec_pretty(content).map_err(|error| DiskError::io(Path::new(file), "encode", error.into()))?;
     let temporary = format!("{file}.tmp");
     let temporary = Path::new(&temporary);
-    match disk.remove_file(temporary) {
-        Err(error) if !error.is_not_found() => return Err(error),
-        _ => {}
-    }
+    disk.remove_if_there(temporary)?;
     let handle = disk.create(temporary, bytes.len() as u64, bytes.len() as u64)?;
     handle.write_at(0, &[&bytes])?;
     handle.flush()?;

@@ -172,8 +172,6 @@ fn remove_cluster(disk: &dyn Disk) -> Result<(), DiskError> {
 
 /// Removes a file if it exists, and makes all earlier removals durable.
 pub(super) fn remove(disk: &dyn Disk, file: &str) -> Result<(), DiskError> {
-    match disk.remove_file(Path::new(file)) {
-        Err(error) if !error.is_not_found() => Err(error),
-        _ => disk.sync_dir(Path::new("")),
-    }
+    disk.remove_if_there(Path::new(file))?;
+    disk.sync_dir(Path::new(""))
 }

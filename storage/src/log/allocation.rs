@@ -12,7 +12,7 @@ use millrace_types::Instant;
 
 use super::roll::GROWTH_MAX;
 use crate::disk::{DiskError, FileRef};
-use crate::segment::{Home, SPARE, Segment, remove_if_there};
+use crate::segment::{Home, SPARE, Segment};
 
 /// A log that fills its active segment within this time counts as fast-growing, and its next segment file is
 /// preallocated.
@@ -115,7 +115,7 @@ pub(super) fn make_spare(home: &Home, (least, most): (u64, u64)) -> Result<u64, 
         return Err(DiskError::Full { path });
     }
     // A spare file may be left from before a truncation.
-    remove_if_there(&home.disk, &path)?;
+    home.disk.remove_if_there(&path)?;
     let len = most.min(room);
     home.disk.create(&path, len, len).map(|_| len)
 }
@@ -135,7 +135,7 @@ pub(super) fn give_space_back(segment: &Arc<Segment>) {
 
 /// Removes the unused file that was preallocated for the next segment.
 pub(super) fn remove_spare(home: &Home) {
-    if let Err(error) = remove_if_there(&home.disk, &home.dir.join(SPARE)) {
+    if let Err(error) = home.disk.remove_if_there(&home.dir.join(SPARE)) {
         tracing::warn!(%error, "cannot remove a spare segment file; it stays until the next start");
     }
 }

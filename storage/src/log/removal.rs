@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 
 use super::Log;
 use crate::flusher::StorageJob;
-use crate::segment::{FileKind, Home, Segment, file_name, remove_if_there};
+use crate::segment::{FileKind, Home, Segment, file_name};
 
 /// Files of deleted segments whose deletion delay has passed.
 #[derive(Debug, Default)]
@@ -77,8 +77,7 @@ impl Due {
         let odd = self.odd_snapshot.take_if(|offset| *offset < segment.next());
         let snapshots = [Some(segment.base()), odd].into_iter().flatten();
         let mut paths = snapshots.map(|offset| home.dir.join(file_name(offset, FileKind::Snapshot)));
-        let removed =
-            segment.remove_files().and_then(|()| paths.try_for_each(|path| remove_if_there(&home.disk, &path)));
+        let removed = segment.remove_files().and_then(|()| paths.try_for_each(|path| home.disk.remove_if_there(&path)));
         if let Err(error) = removed {
             tracing::warn!(%error, "cannot remove the files of a deleted segment; the next start removes them");
         }

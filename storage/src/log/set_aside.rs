@@ -10,7 +10,7 @@ use millrace_types::Offset;
 use super::Log;
 use crate::disk::{Disk, DiskError};
 use crate::layout::{SET_ASIDE_DIR, SetAside};
-use crate::segment::{Segment, remove_if_there};
+use crate::segment::Segment;
 
 /// The bytes that are copied at a time.
 const CHUNK: u64 = 1 << 20;
@@ -47,7 +47,7 @@ impl SetAsideJob {
         let len = ranges.iter().map(|range| range.end - range.start).sum();
         let temporary = dir.join(format!("{}.tmp", self.records.partition));
         disk.create_dir(dir)?;
-        remove_if_there(disk, &temporary)?;
+        disk.remove_if_there(&temporary)?;
         let copy = disk.create(&temporary, len, len)?;
         let mut written = 0;
         for (segment, mut range) in self.segments.iter().zip(ranges) {

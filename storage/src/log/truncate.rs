@@ -13,7 +13,7 @@ use crate::error::LogError;
 use crate::producer_state::{ProducerState, list_snapshots, rebuild};
 use crate::recovery::{flush_truncated, sync_removed, zero_from};
 use crate::recovery::{remove_segment, remove_segments_but, remove_snapshots_above};
-use crate::segment::{Content, FileKind, Home, Segment, file_name, remove_if_there};
+use crate::segment::{Content, FileKind, Home, Segment, file_name};
 use crate::wal;
 
 /// A truncation that has been planned but not yet applied.
@@ -300,7 +300,7 @@ impl TruncationJob {
             remove_segment(&home.disk, &home.dir, segment.base())?;
         }
         if let Some(last) = last {
-            remove_if_there(&home.disk, &home.dir.join(file_name(last.base(), FileKind::Index)))?;
+            home.disk.remove_if_there(&home.dir.join(file_name(last.base(), FileKind::Index)))?;
         }
         remove_snapshots_above(home, to)?;
         sync_removed(home)

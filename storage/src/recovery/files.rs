@@ -9,7 +9,7 @@ use millrace_types::Offset;
 
 use crate::disk::{Disk, DiskError};
 use crate::exchange::is_staged;
-use crate::segment::{COMMITTED, FileKind, Home, SPARE, file_name, parse_file_name, remove_if_there};
+use crate::segment::{COMMITTED, FileKind, Home, SPARE, file_name, parse_file_name};
 
 /// The offsets parsed from the directory's file names, by kind of file. Files with other names are left alone.
 #[derive(Debug, Default)]
@@ -38,7 +38,7 @@ impl Files {
                 }
                 Some((offset, FileKind::Index)) => drop(files.indexes.insert(offset)),
                 Some((offset, FileKind::Snapshot)) => drop(files.snapshots.insert(offset)),
-                None if is_temporary(&entry.name) => remove_if_there(&home.disk, &home.dir.join(&entry.name))?,
+                None if is_temporary(&entry.name) => home.disk.remove_if_there(&home.dir.join(&entry.name))?,
                 None if entry.name == COMMITTED => {}
                 None => {
                     tracing::warn!(dir = %home.dir.display(), name = entry.name, "unknown file in a partition's directory");
@@ -65,8 +65,8 @@ fn is_temporary(name: &str) -> bool {
 
 /// Removes the file of a segment and its sidecar.
 pub(crate) fn remove_segment(disk: &Arc<dyn Disk>, dir: &Path, base: Offset) -> Result<(), DiskError> {
-    remove_if_there(disk, &dir.join(file_name(base, FileKind::Index)))?;
-    remove_if_there(disk, &dir.join(file_name(base, FileKind::Log)))
+    disk.remove_if_there(&dir.join(file_name(base, FileKind::Index)))?;
+    disk.remove_if_there(&dir.join(file_name(base, FileKind::Log)))
 }
 
 /// Durably removes the files of every segment whose base offset is not in the sorted list `known`.
@@ -82,7 +82,7 @@ pub(crate) fn remove_segments_but(home: &Home, known: &[Offset]) -> Result<(), D
 
 /// Removes the producer snapshot at `offset`.
 pub(super) fn remove_snapshot(home: &Home, offset: Offset) -> Result<(), DiskError> {
-    remove_if_there(&home.disk, &home.dir.join(file_name(offset, FileKind::Snapshot)))
+    home.disk.remove_if_there(&home.dir.join(file_name(offset, FileKind::Snapshot)))
 }
 
 /// Lists the directory and removes the producer snapshots above `offset`.

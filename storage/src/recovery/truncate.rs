@@ -7,7 +7,7 @@ use super::files::{Files, remove_segment, remove_snapshot};
 use super::open::{Opening, Tail};
 use super::scan::Bad;
 use crate::disk::{DiskError, FileRef};
-use crate::segment::{FileKind, Home, file_name, remove_if_there};
+use crate::segment::{FileKind, Home, file_name};
 
 /// Zeroes the file from `position` on, so that no stale batch can follow a newly appended one.
 #[mutation(TruncateWithoutZeroing => Ok(()))]
@@ -41,7 +41,7 @@ impl Opening<'_> {
         }
         let active = self.segments.last().map(|segment| segment.base());
         for base in files.indexes.iter().filter(|base| Some(**base) >= active || !self.has(**base)) {
-            remove_if_there(disk, &dir.join(file_name(*base, FileKind::Index)))?;
+            disk.remove_if_there(&dir.join(file_name(*base, FileKind::Index)))?;
             removed = true;
         }
         // After a failed flush or an interrupted truncation, sync the directory even if nothing was removed here: the

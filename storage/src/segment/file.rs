@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use super::{FileKind, SPARE, Segment, file_name, remove_if_there};
+use super::{FileKind, SPARE, Segment, file_name};
 use crate::disk::{DiskError, FileRef};
 
 impl Segment {
@@ -57,7 +57,7 @@ impl Segment {
     pub(crate) fn take_spare(self: &Arc<Self>) -> Result<(), DiskError> {
         self.disk.rename(&self.dir.join(SPARE), &self.path)?;
         if let Err(error) = self.file() {
-            remove_if_there(&self.disk, &self.path)?;
+            self.disk.remove_if_there(&self.path)?;
             return Err(error);
         }
         self.created.store(true, Ordering::Release);
@@ -72,8 +72,8 @@ impl Segment {
         self.end_life();
         let _indexing = self.indexing.lock();
         self.created.store(false, Ordering::Release);
-        remove_if_there(&self.disk, &self.dir.join(file_name(self.base, FileKind::Index)))?;
-        remove_if_there(&self.disk, &self.path)
+        self.disk.remove_if_there(&self.dir.join(file_name(self.base, FileKind::Index)))?;
+        self.disk.remove_if_there(&self.path)
     }
 
     /// Sets whether the segment has unflushed bytes. While it has, its file is pinned: it is not closed as idle.

@@ -33,7 +33,7 @@ pub use open::OpenSegments;
 pub(crate) use read::{Found, Range as ReadRange};
 pub(crate) use search::{Pages, Searched, Sought, Stamped};
 pub(crate) use walk::{FileWalk, Walk, Walked};
-pub(crate) use whole_file::{read_whole, remove_if_there, sidecar_head, write_whole};
+pub(crate) use whole_file::{read_whole, sidecar_head, write_whole};
 
 /// A segment. Its owner appends to it, and any number of readers read it. Its file is closed when it is not used, see
 /// [`OpenSegments`].

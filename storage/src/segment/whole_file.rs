@@ -15,10 +15,7 @@ use crate::index::SidecarHead;
 /// When the disk fails.
 pub(crate) fn write_whole(disk: &Arc<dyn Disk>, dir: &Path, name: &str, bytes: &[u8]) -> Result<(), DiskError> {
     let temporary = dir.join(format!("{name}.tmp"));
-    match disk.remove_file(&temporary) {
-        Err(error) if !error.is_not_found() => return Err(error),
-        _ => {}
-    }
+    disk.remove_if_there(&temporary)?;
     let len = bytes.len() as u64;
     let file = disk.create(&temporary, len, len)?;
     file.write_at(0, &[bytes])?;
@@ -33,17 +30,6 @@ pub(crate) fn write_whole(disk: &Arc<dyn Disk>, dir: &Path, name: &str, bytes: &
 pub(crate) fn read_whole(disk: &Arc<dyn Disk>, path: &Path) -> Result<bytes::Bytes, DiskError> {
     let file = disk.open(path, 0)?;
     file.copy(0..file.len())
-}
-
-/// Removes a file that may not exist.
-///
-/// # Errors
-/// When the disk fails.
-pub(crate) fn remove_if_there(disk: &Arc<dyn Disk>, path: &Path) -> Result<(), DiskError> {
-    match disk.remove_file(path) {
-        Err(error) if !error.is_not_found() => Err(error),
-        _ => Ok(()),
-    }
 }
 
 /// Number of bytes that recovery reads at each end of a sidecar (a segment's index file).

@@ -178,7 +178,7 @@ impl Inner {
 
     /// Removes a file of the journal, durably.
     pub(super) fn remove(&self, path: &Path) -> Result<(), DiskError> {
-        self.disk.remove_file(path).or_else(|error| if error.is_not_found() { Ok(()) } else { Err(error) })?;
+        self.disk.remove_if_there(path)?;
         self.disk.sync_dir(Path::new(JOURNAL_DIR))
     }
 }

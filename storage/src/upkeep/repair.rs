@@ -23,7 +23,7 @@ use super::check::verify;
 use super::{CorruptRange, UpkeepResult};
 use crate::disk::{DiskError, FileRef};
 use crate::epoch_cache::EpochCache;
-use crate::segment::{Content, FileKind, Home, Segment, file_name, remove_if_there};
+use crate::segment::{Content, FileKind, Home, Segment, file_name};
 use crate::view::PublishedLog;
 
 /// Bytes copied at once.
@@ -200,7 +200,7 @@ impl Inner {
     /// Creates the replacement file and copies everything outside the corrupt range into it.
     fn begin(&self) -> Result<FileRef, DiskError> {
         let (path, used) = (self.path(), self.segment.used());
-        remove_if_there(&self.home.disk, &path)?;
+        self.home.disk.remove_if_there(&path)?;
         let file = self.home.disk.create(&path, used, used)?;
         let old = match self.segment.file() {
             Ok(old) => old,
@@ -276,7 +276,7 @@ impl Inner {
     /// Removes the unfinished file.
     fn abandon(&self) {
         self.file.lock().take();
-        if let Err(error) = remove_if_there(&self.home.disk, &self.path()) {
+        if let Err(error) = self.home.disk.remove_if_there(&self.path()) {
             tracing::warn!(%error, "cannot remove the file of an abandoned repair; the next start removes it");
         }
     }
