@@ -101,8 +101,8 @@ impl Fetching {
         self.records = None;
     }
 
-    /// Appends the fetched records below `upto`. Returns the event for Raft: `Appended`, or `AppendRefused` if no
-    /// record was appended. The second value is `Err` if the log has failed.
+    /// Appends the fetched records below `upto`. Returns the event for Raft: `Appended`, `AppendedLittle`, or
+    /// `AppendRefused` if no record was appended. The second value is `Err` if the log has failed.
     pub(crate) fn append(
         &mut self,
         now: Now,

@@ -202,7 +202,7 @@ impl Local {
 
     /// Sends the messages for other arbiters and the work for the storage threads. If a destination's inbox is full,
     /// the calls (requests that expect an answer) among the messages are refused with `ThreadBusy`.
-    pub(super) fn send_output(self: &Rc<Self>) {
+    fn send_output(self: &Rc<Self>) {
         for (arbiter, batch) in self.outbox.iter().enumerate().filter(|(_, batch)| !batch.borrow().is_empty()) {
             let refused = self.shared.inbox(arbiter).send_batch(&mut batch.borrow_mut());
             refused.into_iter().for_each(|call| self.refuse(call, Undeliverable::ThreadBusy));

@@ -9,7 +9,7 @@ use super::codec::Start;
 
 /// The default number of elections that a broker runs at once. They end well within the election timeout on a small
 /// machine, and one flush still stores many votes.
-pub(crate) const ELECTIONS: usize = 512;
+const ELECTIONS: usize = 512;
 
 /// The identity of this broker process.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -54,7 +54,7 @@ impl HostedPartition {
             ReplicaEvent::Leave => self.handing_over = true,
             _ => {}
         }
-        // A buffer that each partition kept would take a tenth of its memory, and would not be in the CPU's cache.
+        // The buffer is not kept, because most of thousands of partitions are idle.
         let mut effects = Vec::new();
         match &mut self.member {
             Member::Replica(core, _) => core.step(now, event, &mut effects),

@@ -78,7 +78,7 @@ impl Queue {
         !self.is_empty() && takes > settings.queue_bytes
     }
 
-    /// Moves queued messages into `batch` until the frame's size or count limit is reached. The first message is taken
+    /// Moves queued messages into a batch until the frame's size or count limit is reached. The first message is taken
     /// even if it is too large. Returns `None` if no message is queued.
     pub(crate) fn fill(&mut self, settings: &PeerSettings) -> Option<Batch> {
         self.messages.front()?;

@@ -13,7 +13,7 @@ use crate::state::{State, restraint};
 
 impl Leader {
     /// Sends `BeginEpoch` to members that are not fetching: right after the election, and again whenever a member has
-    /// not fetched for a session timeout.
+    /// not fetched for a session timeout. The pause grows while no member fetches.
     pub(super) fn announce(&mut self, now: Instant, state: &State, out: &mut Vec<Effect>) {
         let is_due = self.announce_at <= now;
         let is_absent = |key: &ReplicaKey| self.progress.get(key).is_none_or(|progress| progress.waiting().is_none());
@@ -26,9 +26,8 @@ impl Leader {
             self.unanswered = self.unanswered.saturating_add(1);
         }
         let planned = if is_due { Instant::NEVER } else { self.announce_at };
-        self.announce_at = next_announcement(now, planned, has_absent, || {
-            state.settings().session_timeout * restraint(self.unanswered)
-        });
+        let pause = state.settings().session_timeout * restraint(self.unanswered);
+        self.announce_at = next_announcement(now, planned, has_absent, pause);
     }
 
     pub(crate) fn announce_to(key: ReplicaKey, state: &State, out: &mut Vec<Effect>) {
@@ -40,10 +39,10 @@ impl Leader {
 ///
 /// Returns `NEVER` if `has_absent` is false, meaning that every reachable member has a fetch pending at the leader.
 #[mutation(AnnounceOnce => Instant::NEVER)]
-fn next_announcement(now: Instant, planned: Instant, has_absent: bool, pause: impl Fn() -> Duration) -> Instant {
+fn next_announcement(now: Instant, planned: Instant, has_absent: bool, pause: Duration) -> Instant {
     match planned {
         _ if !has_absent => Instant::NEVER,
-        Instant::NEVER => now.after(pause()),
+        Instant::NEVER => now.after(pause),
         planned => planned,
     }
 }

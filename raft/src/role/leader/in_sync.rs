@@ -127,10 +127,9 @@ impl Leader {
         let end = state.log.end();
         let tracked = self.progress.iter_mut().filter(|(key, _)| self.in_sync.contains(**key));
         tracked.for_each(|(_, progress)| progress.track(now, end));
-        let (mut leaving, mut joining) = (Vec::new(), Vec::new());
-        self.in_sync.members().filter(|key| self.leaves(*key, now, state)).for_each(|key| leaving.push(key));
+        let leaving: Vec<ReplicaKey> = self.in_sync.members().filter(|key| self.leaves(*key, now, state)).collect();
         let voters = state.configuration().data_voters().filter(|key| !self.in_sync.is(*key, Standing::Full));
-        voters.filter(|key| !leaving.contains(key) && self.joins(*key, state)).for_each(|key| joining.push(key));
+        let joining: Vec<ReplicaKey> = voters.filter(|key| !leaving.contains(key) && self.joins(*key, state)).collect();
         let has_changed = !leaving.is_empty() || !joining.is_empty();
         for key in leaving {
             self.in_sync.leave(key);
