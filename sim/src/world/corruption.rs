@@ -13,7 +13,7 @@ use millrace_storage::wal::Wal;
 use millrace_storage::{Disk, TOPICS_DIR, WAL_DIR, parse_partition_dir};
 use millrace_types::TopicPartition;
 
-use super::{Phase, World};
+use super::{HEAL, Phase, World};
 use crate::ledger;
 use crate::observed::Part;
 use crate::options::{COPIES, PAYMENTS};
@@ -58,8 +58,8 @@ impl World {
         }
     }
 
-    /// Picks a random segment, and corrupts it if it is sealed, is on the run's `corrupt_machine`, and is safely stored
-    /// on other replicas. Returns whether the segment met these conditions.
+    /// Picks a random segment, and corrupts it if it is sealed, is on the run's `corrupt_machine`, and belongs to a
+    /// topic that flushes on three replicas. Returns whether the segment met these conditions.
     fn corrupt_sealed_segment(&mut self, at: usize) -> bool {
         let Some((partition, path, first, last)) = self.draw_log_file(at) else { return false };
         let Some(part) = self.names.get(&partition).cloned() else { return false };
@@ -79,6 +79,9 @@ impl World {
         let length = 1 + self.fault_dice.below(extent.flushed - from);
         let bit = u8::try_from(self.fault_dice.below(8)).unwrap_or(0);
         let disk = self.brokers[at].disk.clone();
+        if let Ok(bytes) = disk.open(&path, 0).and_then(|file| file.copy(0..file.len())) {
+            self.brokers[at].segment_copies.entry(partition).or_default().entry(path.clone()).or_insert(bytes);
+        }
         let inject = || match kind {
             0 => disk.flip_bit(&path, from, bit),
             1 => disk.open(&path, 0).and_then(|file| file.zero(from..from + length).and_then(|()| file.flush())),
@@ -94,6 +97,40 @@ impl World {
             known.has_corrupt_replica = true;
         }
         true
+    }
+
+    /// Restores corrupt segments from their copies, as the manual says for a partition that waits for an operator.
+    ///
+    /// That happens in one case: only the corrupt replica had the records, and another replica is recovering. That one
+    /// may have acknowledged them, so no replica may truncate them, and no election can pass them.
+    pub(super) fn restore_segments(&mut self) {
+        let Some(at) = self.options.cluster.corrupt_machine.filter(|at| *at < self.brokers.len()) else { return };
+        if self.phase != Phase::Healing || self.micros() + HEAL / 2 < self.deadline {
+            return;
+        }
+        let mut partitions = self.brokers[at].segment_copies.keys().copied();
+        let Some(partition) = partitions.find(|partition| self.needs_segments(at, *partition)) else { return };
+        self.trace.line(self.micros(), format_args!("the operator restores the segments of {partition}"));
+        self.crash(at, false);
+        for (path, bytes) in self.brokers[at].segment_copies.remove(&partition).unwrap_or_default() {
+            // The segment may have been deleted since.
+            let Ok(file) = self.brokers[at].disk.open(&path, 0) else { continue };
+            let written = file.allocate(bytes.len() as u64).and_then(|()| file.write_at(0, &[&bytes]));
+            let _checked_by_liveness = written.and_then(|()| file.flush());
+        }
+    }
+
+    fn needs_segments(&self, at: usize, partition: TopicPartition) -> bool {
+        let replica = |at: usize| {
+            let process = self.brokers[at].process.as_deref()?;
+            Some((process.view(partition)?, process.consensus(partition)?.status().recovering))
+        };
+        let others = || (0..self.brokers.len()).filter(|other| *other != at).filter_map(replica);
+        let Some(((own, _), end)) = replica(at).zip(others().map(|(view, _)| view.log.log_end()).max()) else {
+            return false;
+        };
+        let is_only_copy_corrupt = ledger::read(&own.log, end..own.log.log_end()).is_err();
+        is_only_copy_corrupt && others().any(|(_, is_recovering)| is_recovering)
     }
 
     /// Describes the first corrupted replica that still cannot be read in full. Returns `None` if there is none.

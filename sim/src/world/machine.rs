@@ -1,8 +1,10 @@
 //! One machine: its disk, its clocks, and the broker's process while it runs.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
 use std::sync::Arc;
 
+use bytes::Bytes;
 use millrace_metadata::{Image, PeerAddress};
 use millrace_node::host::Address;
 use millrace_raft::ReplicaKey;
@@ -72,6 +74,8 @@ pub(super) struct Machine {
     pub(super) power_armed: bool,
     /// The replicated partitions whose log was corrupted on this machine.
     pub(super) corrupted: BTreeSet<TopicPartition>,
+    /// The operator's copies of the segment files of these logs, from before their corruption.
+    pub(super) segment_copies: BTreeMap<TopicPartition, BTreeMap<PathBuf, Bytes>>,
     /// The key of this machine's replicas. `None` until a process has started on the current disk.
     pub(super) key: Option<ReplicaKey>,
     /// Whether the machine is powered off, so that connection attempts get no answer.
@@ -120,6 +124,7 @@ impl Machine {
             earlier_disk_fault: false,
             power_armed: false,
             corrupted: BTreeSet::new(),
+            segment_copies: BTreeMap::new(),
             key: None,
             off: false,
             process: None,
@@ -152,6 +157,7 @@ impl Machine {
         self.opened_in.remove(&partition);
         self.unflushable.remove(&partition);
         self.corrupted.remove(&partition);
+        self.segment_copies.remove(&partition);
         self.watermarks.forget(partition);
     }
 

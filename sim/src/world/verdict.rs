@@ -39,6 +39,7 @@ impl World {
             _ => {}
         }
         self.restart_after_late_errors();
+        self.restore_segments();
         self.check_leaders();
         self.check_transactions();
         self.read_disk_space();

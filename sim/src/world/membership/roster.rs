@@ -81,6 +81,7 @@ impl World {
         (machine.duty, machine.broker, machine.off, machine.image) = (Duty::Spare, NO_BROKER, true, None);
         (machine.power_armed, machine.disk_hangs_until) = (false, 0);
         machine.corrupted.clear();
+        machine.segment_copies.clear();
         if duty == Duty::Member {
             self.brokers.iter_mut().for_each(|other| other.missed_starts.retain(|id, _| *id != broker));
         }
