@@ -69,13 +69,15 @@ fn the_third_broker_is_ready_when_the_offsets_of_groups_survive_the_first() {
 fn a_restarted_broker_is_ready_when_its_replicas_are_in_sync() {
     let settings = ["replica.catch.up.bytes.per.second=1048576", "replica.fetch.max.bytes=65536"];
     let mut cluster = Cluster::start(3, &[SharedTopic { name: "t", partitions: 1, configs: &[] }], &settings);
-    let follower = cluster.leader("t", 0, None) % 3 + 1;
+    let leader = cluster.leader("t", 0, None);
+    let follower = leader % 3 + 1;
     cluster.kill(follower);
+    cluster.await_in_sync(leader, "t", 2);
     (0..40).for_each(|_| produce(&cluster, &"x".repeat(60_000)));
     cluster.restart(follower);
     await_ready(cluster.broker(follower));
-    let lag = cluster.metric(cluster.leader("t", 0, None), "millrace_replica_max_lag_records");
-    assert_eq!(lag, 0.0);
+    let partition = &cluster.partitions(leader, "t")[0];
+    assert_eq!(partition["in_sync_replicas"].as_array().map(Vec::len), Some(3), "{partition}");
 }
 
 #[test]
