@@ -19,8 +19,8 @@ const PURE_CRATES: &[&str] = &[
 /// Runtimes, actor frameworks, sockets and random sources.
 const IMPURE_DEPENDENCIES: &[&str] = &["actix", "actix-rt", "actix-web", "tokio", "mio", "socket2", "getrandom"];
 
-/// Runs all pre-commit checks in `root`. `skip_tests` omits `cargo test --workspace`, for a caller that runs it
-/// separately.
+/// Runs all pre-commit checks in `root`. `skip_tests` omits `cargo test --workspace` and the fresh seeds, for a caller
+/// that runs them separately.
 pub(crate) fn run(root: &Path, skip_tests: bool) -> Result<(), String> {
     step("rustfmt", || cargo::run(root, &["fmt", "--all", "--", "--check"], &[]))?;
     step("tidy", || tidy::run(root))?;
@@ -33,7 +33,7 @@ pub(crate) fn run(root: &Path, skip_tests: bool) -> Result<(), String> {
     }
     step("licences, bans and sources", || licences::run(root))?;
     step("generated documents", || docs::run(root, true))?;
-    step("fresh seeds", || seeds::few(root))
+    if skip_tests { Ok(()) } else { step("fresh seeds", || seeds::few(root)) }
 }
 
 /// Formats the sources and writes the generated documents.

@@ -35,7 +35,7 @@ struct Arguments {
 enum Command {
     /// Run all checks that a commit must pass, and stop at the first fault. Writes only build output.
     Ci {
-        /// Skip `cargo test --workspace`, for a caller that runs it separately.
+        /// Skip `cargo test --workspace` and the fresh seeds, for a caller that runs them separately.
         #[arg(long)]
         skip_tests: bool,
     },
