@@ -1,11 +1,12 @@
 //! Detects hung arbiters. A hung disk blocks every thread that accesses it, including the arbiters, which write to
 //! files. So each arbiter periodically increments a counter, and a watchdog thread that never touches the disk checks
-//! the counters (`docs/internals/broker.md`, "When the disk hangs").
+//! the counters (`docs/internals/broker.md`, "When the disk hangs"). The record threads of the peer sockets read mapped
+//! segments, so they count as further arbiters here.
 //!
 //! An arbiter that is merely busy or waiting for a CPU is not hung. So the watchdog counts only the time during which
 //! the kernel reports the arbiter's thread as blocked ([`thread_state`]).
 //!
-//! While an arbiter hangs, other brokers take over. The thread of the peer sockets closes its connections, so that
+//! While an arbiter hangs, other brokers take over. The threads of the peer sockets close their connections, so that
 //! other brokers elect leaders. The replicas on the other arbiters resign. Client connections are closed, since their
 //! requests might never be answered.
 

@@ -27,7 +27,7 @@ use crate::net::in_flight::InFlight;
 use crate::net::limits::Limits;
 use crate::net::strangers::Strangers;
 use crate::peer::ends::Ends;
-use crate::peer::handoff::{Arrivals, SocketQueue};
+use crate::peer::handoff::{Arrivals, SocketQueue, record_threads};
 use crate::peer::tls::PeerTls;
 use crate::pulse::Pulse;
 use crate::workers::Workers;
@@ -87,7 +87,7 @@ pub(crate) struct ServerState {
     pub(crate) directory_id: DirectoryId,
     /// The brokers of the cluster file; `None` without one.
     pub(crate) members: Option<Arc<ArcSwap<Members>>>,
-    /// The queues to and from the thread of the peer sockets; `None` if `peer.listener` is off.
+    /// The queues to and from the threads of the peer sockets; `None` if `peer.listener` is off.
     pub(crate) peer_queues: Option<(Arc<SocketQueue>, Arc<Arrivals>)>,
     /// The protection of connections to other brokers; `None` if `peer.listener` is off.
     pub(crate) peer_tls: Option<PeerTls>,
@@ -242,7 +242,7 @@ impl ServerState {
         let peer_queues = inboxes
             .get(placement.sessions())
             .filter(|_| parts.peer_tls.is_some())
-            .map(|inbox| (Arc::<SocketQueue>::default(), Arrivals::new(Arc::clone(inbox))));
+            .map(|inbox| (Arc::new(SocketQueue::new(placement.arbiters())), Arrivals::new(Arc::clone(inbox))));
         let room = Arc::new(Room::new(ROOM_BOUND));
         let hang_ups = Arc::<HangUps>::default();
         let arriving = Arriving::new(parts.node.settings.queued_max_request_bytes, Arc::clone(&hang_ups));
@@ -253,7 +253,7 @@ impl ServerState {
             handshakes: Workers::default(),
             strangers: parts.strangers,
             logins: LoginWorkers::default(),
-            pulse: Arc::new(Pulse::new(placement.arbiters())),
+            pulse: Arc::new(Pulse::new(placement.arbiters() + record_threads(placement.arbiters()))),
             clock: parts.clock,
             audit: parts.audit,
             placement,

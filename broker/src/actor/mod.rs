@@ -6,7 +6,7 @@
 //!   socket <-> connection |-> partition, witness -> storage threads
 //!                         |-> group coordinator
 //!                         |-> metadata store (arbiter 0)
-//!                         `-> sessions with other brokers (the last arbiter) <-> peer thread
+//!                         `-> sessions with other brokers (the last arbiter) <-> peer threads
 //! ```
 //!
 //! `turn.rs` is the loop of every actor. A core asks for I/O by returning effects. `millrace_node::host` carries them

@@ -1,4 +1,4 @@
-//! The actor of the sessions with other brokers. It exchanges frames with the thread of the peer sockets.
+//! The actor of the sessions with other brokers. It exchanges frames with the threads of the peer sockets.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -35,9 +35,9 @@ type Logged = (&'static str, Instant);
 /// Everything needed to start the sessions actor.
 pub(crate) struct SessionsParts {
     pub(crate) hosted: HostedSessions,
-    /// The queue to the thread of the peer sockets.
+    /// The queue to the threads of the peer sockets.
     pub(crate) sockets: Arc<SocketQueue>,
-    /// The queue of events from the thread of the peer sockets.
+    /// The queue of events from the threads of the peer sockets.
     pub(crate) arrivals: Arc<Arrivals>,
     /// How often the arbiter measures how late its timers are.
     pub(crate) lag_interval: Duration,
@@ -57,7 +57,7 @@ pub(super) struct SessionsHandle {
     for_leaders: RefCell<Vec<LeadersEvent>>,
     /// Events for the calls between brokers, which are handled at the end of the next turn.
     for_calls: RefCell<Vec<CallsEvent>>,
-    /// Socket effects collected during this turn. They are sent to the peer socket thread as one batch.
+    /// Socket effects collected during this turn. Each thread of the peer sockets gets its share as one batch.
     for_sockets: RefCell<Vec<SocketEffect>>,
     /// Requests to signal when the actor is idle. Each countdown is dropped once the actor has handled all queued
     /// events.
@@ -101,7 +101,7 @@ impl SessionsHandle {
         self.mail.schedule();
     }
 
-    /// Moves the events that the peer socket thread has queued into the event queue of the sessions actor.
+    /// Moves the events that the threads of the peer sockets have queued into the event queue of the sessions actor.
     pub(super) fn take_arrivals(&self) {
         self.arrivals.take().for_each(|arrival| self.mail.push(arrival));
         if self.arrivals.has_datagrams() {

@@ -20,7 +20,8 @@ use crate::actor::sessions::SessionsParts;
 use crate::config::Config;
 use crate::error::StartError;
 use crate::peer::knock::MAX_KNOCKS;
-use crate::peer::thread::{Parts, PeerThread};
+use crate::peer::links::Common;
+use crate::peer::thread::{Parts, PeerThreads};
 use crate::random;
 use crate::server_state::{PeerReport, ServerState};
 
@@ -97,7 +98,7 @@ pub(crate) fn sessions(shared: &ServerState, identity: Identity) -> Option<Sessi
     })
 }
 
-/// Starts the peer socket thread, and the tasks that handle join requests and address announcements (knocks). Returns
+/// Starts the threads of the peer sockets, and the tasks that handle join requests and address announcements (knocks). Returns
 /// `None` if `peer.listener` is off.
 ///
 /// # Errors
@@ -107,7 +108,7 @@ pub(crate) fn sockets(
     config: &Config,
     data_dir: &DataDir,
     port: Option<PeerPort>,
-) -> Result<Option<PeerThread>, StartError> {
+) -> Result<Option<PeerThreads>, StartError> {
     let (Some((queue, arrivals)), Some(PeerPort { listener, address, tls })) = (&shared.peer_queues, port) else {
         return Ok(None);
     };
@@ -117,11 +118,7 @@ pub(crate) fn sockets(
     let (visitors, visiting) = tokio::sync::mpsc::channel(MAX_KNOCKS);
     let me = Member { cluster_id: identity.cluster_id.clone(), founder, contact };
     member::start(shared, tls.clone(), me, config.peering.seeds.clone(), visiting);
-    let parts = Parts {
-        listener,
-        members: shared.members.clone(),
-        visitors,
-        queue: Arc::clone(queue),
+    let common = Common {
         arrivals: Arc::clone(arrivals),
         meters: shared.meters.peers.clone(),
         pulse: Arc::clone(&shared.pulse),
@@ -129,10 +126,19 @@ pub(crate) fn sockets(
         ends: Arc::clone(&shared.peer_ends),
         directory: Arc::clone(&shared.node.directory),
         tls,
+    };
+    let parts = Parts {
+        listener,
+        members: shared.members.clone(),
+        visitors,
+        queue: Arc::clone(queue),
+        common,
         cluster_id: identity.cluster_id.clone(),
         broker: shared.me().key.broker,
+        shards: shared.node.settings.replica_fetchers,
+        arbiters: shared.placement.arbiters(),
     };
-    PeerThread::start(parts).map(Some).map_err(StartError::Thread)
+    PeerThreads::start(parts).map(Some).map_err(StartError::Thread)
 }
 
 fn tuned(settings: &Settings) -> PeerSettings {

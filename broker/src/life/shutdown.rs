@@ -21,7 +21,7 @@ use millrace_storage::{DataDir, StorageThreads};
 use crate::actor::threads::Arbiters;
 use crate::inbox::countdown::{Countdown, countdown};
 use crate::inbox::parcel::Parcel;
-use crate::peer::thread::PeerThread;
+use crate::peer::thread::PeerThreads;
 use crate::repeated_log;
 use crate::server_state::ServerState;
 
@@ -60,8 +60,8 @@ pub(crate) struct Running {
     pub(crate) arbiters: Arbiters,
     /// The storage threads.
     pub(crate) storage: StorageThreads,
-    /// The thread of the peer sockets, unless `peer.listener` is off.
-    pub(crate) peers: Option<PeerThread>,
+    /// The threads of the peer sockets, unless `peer.listener` is off.
+    pub(crate) peers: Option<PeerThreads>,
     /// The data directory; its lock is held until the process ends.
     pub(crate) data_dir: DataDir,
 }
@@ -145,7 +145,7 @@ async fn until(mut condition: impl FnMut() -> bool) {
 }
 
 /// Sends the last messages of the replicas, such as leader resignations, then closes the peer sockets.
-async fn close_peers(shared: &ServerState, peers: PeerThread) {
+async fn close_peers(shared: &ServerState, peers: PeerThreads) {
     // `Parcel::Sample` normally asks for metrics, but here it only serves as a barrier. Once an arbiter has handled it,
     // that arbiter has already passed on its replicas' messages.
     let sent = everywhere(shared, DRAIN_PEERS, Parcel::Sample).await;

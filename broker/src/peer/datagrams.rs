@@ -90,7 +90,7 @@ impl Datagrams {
 
     /// Returns the hash of the cluster id and the fallback keys; `None` while the metadata has no cluster id yet.
     fn cluster(&self, io: &Io) -> Option<&(ClusterTag, Arc<KeyRing>)> {
-        let image = io.directory.image();
+        let image = io.common.directory.image();
         let id = Some(image.cluster_id()).filter(|id| !id.is_empty())?;
         Some(self.cluster.get_or_init(|| (ClusterTag::of(id), Arc::new(KeyRing::of_cluster(id)))))
     }
@@ -103,7 +103,7 @@ impl Datagrams {
     }
 
     fn send_with(&self, io: &Io, to: BrokerId, nonce: [u8; NONCE_LENGTH], payload: &[u8]) {
-        if io.is_mute() {
+        if io.common.is_mute() {
             return;
         }
         let keys = io.reception.tls.keys().filter(|_| io.reception.tls.mode().sends_secured());
@@ -123,7 +123,7 @@ impl Datagrams {
 
     /// The address of a broker; `None` until its host name has been looked up.
     fn resolve(&self, io: &Io, broker: BrokerId) -> Option<SocketAddr> {
-        let (address, now) = (io.address_of(broker)?, io.clock.instant());
+        let (address, now) = (io.address_of(broker)?, io.common.clock.instant());
         if let Ok(ip) = address.host().parse() {
             return target(self.local, &[SocketAddr::new(ip, address.port())]);
         }
@@ -153,7 +153,7 @@ impl Datagrams {
     }
 
     fn deliver(&self, io: &Io, datagram: &[u8], from: SocketAddr) {
-        let Some((tag, keyless)) = self.cluster(io).filter(|_| !io.is_mute()) else { return };
+        let Some((tag, keyless)) = self.cluster(io).filter(|_| !io.common.is_mute()) else { return };
         let (keys, mode) = (io.reception.tls.keys(), io.reception.tls.mode());
         let ring = keys.as_ref().unwrap_or(keyless);
         let opened = match ring.open(*tag, datagram) {
@@ -168,7 +168,7 @@ impl Datagrams {
             Err(Unopened::Format) => "format",
             Err(Unopened::Cluster) => "cluster",
             Err(Unopened::Key) => {
-                self.warn_of_key(io.clock.instant(), from, ring);
+                self.warn_of_key(io.common.clock.instant(), from, ring);
                 "key"
             }
         };
@@ -177,14 +177,15 @@ impl Datagrams {
 
     /// Passes on the payload of an authentic datagram if it is new. The error is the reason for the metric.
     fn admit(&self, io: &Io, datagram: &[u8], payload: Vec<u8>) -> Result<(), &'static str> {
-        let (image, nonce, writer) = (io.directory.image(), nonce_of(datagram).ok_or("format")?, sender_of(&payload));
+        let (image, nonce, writer) =
+            (io.common.directory.image(), nonce_of(datagram).ok_or("format")?, sender_of(&payload));
         let registered = |broker| {
             Some(Process { broker, start: image.start_of(broker)?, incarnation: image.broker(broker)?.incarnation })
         };
         let freshness = self.guard.borrow_mut().check(nonce, writer, registered);
         match freshness {
             Freshness::Fresh => {
-                if !payload.is_empty() && !io.arrivals.push_datagram(Bytes::from(payload)) {
+                if !payload.is_empty() && !io.common.arrivals.push_datagram(Bytes::from(payload)) {
                     return Err("queue");
                 }
                 count(&self.received, datagram);

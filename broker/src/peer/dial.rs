@@ -12,6 +12,7 @@ use tokio::sync::watch;
 use tokio::time::timeout;
 
 use super::link::prepare;
+use super::links::Opened;
 use super::names::Known;
 use super::reception::Reception;
 use super::stream::PeerStream;
@@ -22,7 +23,7 @@ use super::tls::advice::{CLOSED, OTHER_BROKER, advice};
 /// gives up on an attempt after the same time.
 const PATIENCE: Duration = Duration::from_secs(2);
 
-/// Connects to a broker, reports the result to the sessions actor, and serves the connection.
+/// Connects to a broker, and hands the connection to its thread. The sessions actor learns the result.
 ///
 /// `shard` says which of the parallel connections to that broker this is, and `attempt` numbers the tries.
 pub(super) async fn dial(io: Rc<Io>, broker: BrokerId, shard: u8, attempt: u64) {
@@ -34,18 +35,19 @@ pub(super) async fn dial(io: Rc<Io>, broker: BrokerId, shard: u8, attempt: u64) 
         }
         None => Err(io::Error::new(io::ErrorKind::NotFound, "its address is not known")),
     };
-    match connected.and_then(|stream| if io.is_mute() { Err(io::ErrorKind::Interrupted.into()) } else { Ok(stream) }) {
+    match connected
+        .and_then(|stream| if io.common.is_mute() { Err(io::ErrorKind::Interrupted.into()) } else { Ok(stream) })
+    {
         Ok(stream) => {
-            let link = io.open(broker);
-            let event = PeerEvent::Connected { shard, attempt, connection: link.id };
-            io.arrivals.push(SessionsEvent::Peer { broker, event });
-            link.run(io, stream).await;
+            let id = io.new_link(broker, shard);
+            let event = SessionsEvent::Peer { broker, event: PeerEvent::Connected { shard, attempt, connection: id } };
+            io.hand_over(Opened { id, broker, stream, event, permit: None });
         }
         Err(error) => {
             tracing::debug!(%broker, shard, %error, "cannot connect to a peer");
             let refused = error.kind() == io::ErrorKind::ConnectionRefused;
             let event = PeerEvent::DialFailed { shard, attempt, refused };
-            io.arrivals.push(SessionsEvent::Peer { broker, event });
+            io.common.arrivals.push(SessionsEvent::Peer { broker, event });
         }
     }
 }

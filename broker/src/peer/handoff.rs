@@ -1,4 +1,4 @@
-//! The queues between the actor of the sessions and the thread of the peer sockets.
+//! The queues between the actor of the sessions and the threads of the peer sockets.
 //!
 //! Neither side blocks on the other. The [`SocketQueue`] carries outgoing frames. It stays short, since flow control
 //! lets the sessions actor queue at most one send window plus one frame per connection. If the queue fills up anyway,
@@ -17,6 +17,7 @@ use millrace_types::{BrokerId, Instant};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
+use super::links::Opened;
 use crate::inbox::Inbox;
 use crate::metrics::GOSSIP_UNSENT;
 
@@ -32,9 +33,19 @@ const READ_BOUND: usize = 4 << 20;
 /// The memory overhead charged for each queued frame, on top of its length.
 const FRAME_COST: usize = 256;
 
-/// Work for the thread of the peer sockets.
+/// The number of the thread that serves the control shards. The record threads follow.
+pub(super) const CONTROL_THREAD: usize = 0;
+
+/// Returns the number of record threads. Sockets and TLS take up to half as much processor time as the arbiters.
+pub(crate) fn record_threads(arbiters: usize) -> usize {
+    (arbiters / 2).clamp(1, 16)
+}
+
+/// Work for one thread of the peer sockets.
 #[derive(Debug, Default)]
 pub(crate) struct Batch {
+    /// New connections. The limits on accepted connections and on dials bound their number.
+    pub(crate) opened: Vec<Opened>,
     pub(crate) effects: Vec<SocketEffect>,
     /// Connections that must be reset, because a frame for them was dropped.
     pub(crate) overflowed: BTreeSet<LinkId>,
@@ -42,65 +53,109 @@ pub(crate) struct Batch {
     pub(crate) datagrams: Vec<(BrokerId, Bytes)>,
 }
 
-/// The queue to the thread of the peer sockets.
+/// The queues to the threads of the peer sockets. The id of a connection decides its thread.
+#[derive(Debug)]
+pub(crate) struct SocketQueue(Vec<ThreadQueue>);
+
+impl SocketQueue {
+    /// Creates the queues of a broker with this number of arbiters.
+    pub(crate) fn new(arbiters: usize) -> Self {
+        Self((0..=record_threads(arbiters)).map(|_| ThreadQueue::default()).collect())
+    }
+
+    pub(super) fn record_threads(&self) -> usize {
+        self.0.len() - 1
+    }
+
+    /// Returns the id of the connection with the serial number `number` on `thread`.
+    pub(super) fn link_id(&self, thread: usize, number: u64) -> LinkId {
+        number * self.0.len() as u64 + thread as u64
+    }
+
+    pub(super) fn thread_of(&self, connection: LinkId) -> usize {
+        usize::try_from(connection % self.0.len() as u64).unwrap_or(CONTROL_THREAD)
+    }
+
+    pub(super) fn of_thread(&self, thread: usize) -> &ThreadQueue {
+        &self.0[thread]
+    }
+
+    /// Adds the effects in order, and empties `effects`. Only the threads that get work are woken.
+    pub(crate) fn send(&self, effects: &mut Vec<SocketEffect>) {
+        let thread_of = |effect: &SocketEffect| match effect {
+            SocketEffect::Dial { .. } => CONTROL_THREAD,
+            SocketEffect::Write { connection, .. }
+            | SocketEffect::Keepalives { connection, .. }
+            | SocketEffect::Close { connection, .. } => self.thread_of(*connection),
+        };
+        while let Some(thread) = effects.first().map(thread_of) {
+            self.of_thread(thread).send(effects.extract_if(.., |effect| thread_of(effect) == thread));
+        }
+    }
+
+    /// Adds a payload of gossip, or drops it if too many wait.
+    pub(crate) fn send_datagram(&self, to: BrokerId, payload: Bytes) {
+        self.of_thread(CONTROL_THREAD).add(|batch| {
+            if batch.datagrams.len() >= DATAGRAM_BOUND {
+                return metrics::counter!(GOSSIP_UNSENT, "reason" => "queue").increment(1);
+            }
+            batch.datagrams.push((to, payload));
+        });
+    }
+
+    /// Returns the number of waiting effects.
+    pub(crate) fn len(&self) -> usize {
+        self.0.iter().map(|thread| thread.queue.lock().effects.len()).sum()
+    }
+}
+
+/// The queue to one thread of the peer sockets.
 #[derive(Debug, Default)]
-pub(crate) struct SocketQueue {
+pub(super) struct ThreadQueue {
     queue: Mutex<Batch>,
     changed: Notify,
     stopped: AtomicBool,
 }
 
-impl SocketQueue {
-    /// Adds the effects in order, and empties `effects`.
-    pub(crate) fn send(&self, effects: &mut Vec<SocketEffect>) {
-        if effects.is_empty() {
-            return;
-        }
-        let mut queue = self.queue.lock();
-        for effect in effects.drain(..) {
-            match effect {
-                SocketEffect::Write { connection, .. } if queue.effects.len() >= SOCKET_QUEUE_BOUND => {
-                    queue.overflowed.insert(connection);
+impl ThreadQueue {
+    fn add(&self, change: impl FnOnce(&mut Batch)) {
+        change(&mut self.queue.lock());
+        self.changed.notify_one();
+    }
+
+    fn send(&self, effects: impl Iterator<Item = SocketEffect>) {
+        self.add(|batch| {
+            for effect in effects {
+                match effect {
+                    SocketEffect::Write { connection, .. } if batch.effects.len() >= SOCKET_QUEUE_BOUND => {
+                        batch.overflowed.insert(connection);
+                    }
+                    effect => batch.effects.push(effect),
                 }
-                effect => queue.effects.push(effect),
             }
-        }
-        drop(queue);
-        self.changed.notify_one();
+        });
     }
 
-    /// Adds a payload of gossip, or drops it if too many wait.
-    pub(crate) fn send_datagram(&self, to: BrokerId, payload: Bytes) {
-        let mut queue = self.queue.lock();
-        if queue.datagrams.len() >= DATAGRAM_BOUND {
-            return metrics::counter!(GOSSIP_UNSENT, "reason" => "queue").increment(1);
-        }
-        queue.datagrams.push((to, payload));
-        drop(queue);
-        self.changed.notify_one();
+    pub(super) fn send_opened(&self, opened: Opened) {
+        self.add(|batch| batch.opened.push(opened));
     }
 
-    /// Tells the peer socket thread to exit after it has carried out the queued effects.
-    pub(crate) fn stop(&self) {
+    /// Tells the thread to exit after it has carried out the queued effects.
+    pub(super) fn stop(&self) {
         self.stopped.store(true, Ordering::Release);
         self.changed.notify_one();
     }
 
-    /// Waits for effects and moves them into `into`, which must be empty. Returns `false` once the queue is stopped.
-    pub(crate) async fn take(&self, into: &mut Batch) -> bool {
+    /// Waits for work and moves it into `into`, which must be empty. Returns `false` once the queue is stopped.
+    pub(super) async fn take(&self, into: &mut Batch) -> bool {
         loop {
             let stopped = self.stopped.load(Ordering::Acquire);
             std::mem::swap(&mut *self.queue.lock(), into);
-            if stopped || !into.effects.is_empty() || !into.datagrams.is_empty() {
+            if stopped || !into.effects.is_empty() || !into.datagrams.is_empty() || !into.opened.is_empty() {
                 return !stopped;
             }
             self.changed.notified().await;
         }
-    }
-
-    /// Returns the number of waiting effects.
-    pub(crate) fn len(&self) -> usize {
-        self.queue.lock().effects.len()
     }
 }
 
@@ -144,7 +199,7 @@ impl Drop for Charge {
     }
 }
 
-/// An event from the peer socket thread for the sessions actor.
+/// An event from a thread of the peer sockets for the sessions actor.
 #[derive(Debug)]
 pub(crate) struct Arrival {
     pub(crate) event: SessionsEvent,
@@ -166,7 +221,7 @@ struct Waiting {
     progress: BTreeMap<LinkId, (BrokerId, Instant)>,
 }
 
-/// The queue of events from the peer socket thread to the sessions actor.
+/// The queue of events from the threads of the peer sockets to the sessions actor.
 #[derive(Debug)]
 pub(crate) struct Arrivals {
     waiting: Mutex<Waiting>,
@@ -243,17 +298,33 @@ mod tests {
 
     #[test]
     fn a_write_without_room_gives_its_connection_up() {
-        let queue = SocketQueue::default();
-        queue.send(&mut (0..SOCKET_QUEUE_BOUND).map(|_| write(1)).collect());
-        queue.send(&mut vec![SocketEffect::Dial { broker: BrokerId(2), shard: 0, attempt: 1 }, write(7)]);
+        let queues = SocketQueue::new(1);
+        let (queue, [first, second]) = (queues.of_thread(CONTROL_THREAD), [1, 2].map(|n| queues.link_id(0, n)));
+        queues.send(&mut (0..SOCKET_QUEUE_BOUND).map(|_| write(first)).collect());
+        queues.send(&mut vec![SocketEffect::Dial { broker: BrokerId(2), shard: 0, attempt: 1 }, write(second)]);
         let mut taken = Batch::default();
         assert_eq!(queue.take(&mut taken).now_or_never(), Some(true));
         assert!(matches!(taken.effects.as_slice(), [.., SocketEffect::Dial { .. }]));
-        assert_eq!(taken.overflowed, [7].into());
+        assert_eq!(taken.overflowed, [second].into());
         taken = Batch::default();
         assert_eq!(queue.take(&mut taken).now_or_never(), None, "nothing is there");
         queue.stop();
         assert_eq!(queue.take(&mut taken).now_or_never(), Some(false));
+    }
+
+    #[test]
+    fn effects_reach_the_thread_of_their_connection_in_order() {
+        let queues = SocketQueue::new(6);
+        let [one, three] = [1, 3].map(|thread| queues.link_id(thread, 9));
+        let close = |connection| SocketEffect::Close { connection, why: "a test" };
+        queues.send(&mut vec![write(three), write(one), close(three)]);
+        let [none, first, idle, third] = [0, 1, 2, 3].map(|thread| {
+            let mut batch = Batch::default();
+            queues.of_thread(thread).take(&mut batch).now_or_never().map(|_| batch.effects)
+        });
+        assert!(none.is_none() && idle.is_none(), "threads without work sleep on");
+        assert!(matches!(first.as_deref(), Some([SocketEffect::Write { connection, .. }]) if *connection == one));
+        assert!(matches!(third.as_deref(), Some([SocketEffect::Write { .. }, SocketEffect::Close { .. }])));
     }
 
     #[test]
@@ -288,12 +359,12 @@ mod tests {
 
     #[test]
     fn datagrams_beyond_the_bound_are_dropped() {
-        let (queue, arrivals, mut taken) = (SocketQueue::default(), Arrivals::new(Inbox::new()), Batch::default());
+        let (queue, arrivals, mut taken) = (SocketQueue::new(1), Arrivals::new(Inbox::new()), Batch::default());
         for count in 1..=DATAGRAM_BOUND + 1 {
             queue.send_datagram(BrokerId(2), Bytes::new());
             assert_eq!(arrivals.push_datagram(Bytes::new()), count <= DATAGRAM_BOUND);
         }
-        assert_eq!(queue.take(&mut taken).now_or_never(), Some(true));
+        assert_eq!(queue.of_thread(CONTROL_THREAD).take(&mut taken).now_or_never(), Some(true));
         assert_eq!((taken.datagrams.len(), arrivals.take_datagrams().len()), (DATAGRAM_BOUND, DATAGRAM_BOUND));
         assert!(!arrivals.has_datagrams());
     }

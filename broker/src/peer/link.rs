@@ -23,8 +23,8 @@ use tokio::task::yield_now;
 use tokio::time::{Interval, MissedTickBehavior, interval};
 
 use super::handoff::{Arrival, Budget};
+use super::links::{Common, Links};
 use super::stream::PeerStream;
-use super::thread::Io;
 use super::tls::advice::advice;
 use super::tls::{Certified, PeerTls};
 use crate::clock::Clock;
@@ -140,36 +140,37 @@ impl Link {
     }
 
     /// Serves the connection until it ends.
-    pub(super) async fn run(self: Rc<Self>, io: Rc<Io>, stream: PeerStream) {
+    pub(super) async fn run(&self, links: &Links, stream: PeerStream) {
         match stream {
             PeerStream::Plain(mut stream) => {
-                self.watch(&io, &stream);
+                self.watch(&links.common, &stream);
                 let plain = metrics::gauge!(PEER_PLAIN_CONNECTIONS);
                 plain.increment(1);
-                self.serve(&io, stream.split(), Turn::new(usize::MAX)).await;
+                self.serve(links, stream.split(), Turn::new(usize::MAX)).await;
                 plain.decrement(1);
             }
             PeerStream::Tls(secured) => {
                 let (socket, certified) = *secured;
-                self.watch(&io, socket.get_ref().0.get_ref());
+                self.watch(&links.common, socket.get_ref().0.get_ref());
                 self.certified.replace(Some(certified));
-                self.serve(&io, tokio::io::split(socket), Turn::new(TLS_TURN_BYTES)).await;
+                self.serve(links, tokio::io::split(socket), Turn::new(TLS_TURN_BYTES)).await;
             }
         }
     }
 
-    fn watch(&self, io: &Io, stream: &TcpStream) {
-        if let Err(error) = io.ends.add(self.id, self.broker, stream) {
+    fn watch(&self, common: &Common, stream: &TcpStream) {
+        if let Err(error) = common.ends.add(self.id, self.broker, stream) {
             tracing::debug!(broker = %self.broker, %error, "cannot duplicate a peer socket to poll for disconnects");
         }
     }
 
-    async fn serve(&self, io: &Io, (read, write): (impl AsyncRead + Unpin, impl AsyncWrite + Unpin), turn: Turn) {
+    async fn serve(&self, links: &Links, (read, write): (impl AsyncRead + Unpin, impl AsyncWrite + Unpin), turn: Turn) {
+        let common = &links.common;
         let ended = {
-            let mut writing = pin!(self.writing(io, write, turn));
+            let mut writing = pin!(self.writing(common, write, turn));
             let (ended, wrote) = tokio::select! {
                 () = self.ended.notified() => (Ok(()), false),
-                ended = self.reading(io, read, turn) => (ended, false),
+                ended = self.reading(common, read, turn) => (ended, false),
                 ended = &mut writing => (ended, true),
             };
             if self.end.get() == End::Drain && !wrote {
@@ -185,11 +186,12 @@ impl Link {
             }
         }
         if self.end.get() != End::Drain {
-            io.note_disconnect(self.broker);
+            // Requests for leaders now wait until the sessions actor has handled the close, and name no dead leader.
+            common.directory.note_disconnect(common.clock.instant(), self.broker);
         }
-        io.forget(self.id);
+        links.forget(self.id);
         if self.end.get() != End::Drain {
-            self.tell(io, PeerEvent::Closed { connection: self.id });
+            self.tell(common, PeerEvent::Closed { connection: self.id });
         }
     }
 
@@ -202,15 +204,15 @@ impl Link {
         }
     }
 
-    fn tell(&self, io: &Io, event: PeerEvent) {
-        io.arrivals.push(SessionsEvent::Peer { broker: self.broker, event });
+    fn tell(&self, common: &Common, event: PeerEvent) {
+        common.arrivals.push(SessionsEvent::Peer { broker: self.broker, event });
     }
 
     /// Passes received frames to the sessions actor, starting with any already buffered in `reader`.
     ///
     /// A keepalive is passed on only if it is the connection's first frame. The actor does not need the others: every
     /// read is already reported to it as a sign of life, even in the middle of a long frame.
-    async fn reading(&self, io: &Io, mut read: impl AsyncRead + Unpin, mut turn: Turn) -> io::Result<()> {
+    async fn reading(&self, common: &Common, mut read: impl AsyncRead + Unpin, mut turn: Turn) -> io::Result<()> {
         let mut reader = FrameReader::new(MAX_FRAME);
         reader.trust();
         let mut greeted = false;
@@ -223,26 +225,26 @@ impl Link {
                 self.budget.room().await;
                 let charge = Some(self.budget.charge(frame.len()));
                 let event = PeerEvent::Frame { connection: self.id, frame };
-                io.arrivals.push(Arrival { event: SessionsEvent::Peer { broker: self.broker, event }, charge });
+                common.arrivals.push(Arrival { event: SessionsEvent::Peer { broker: self.broker, event }, charge });
             }
             self.budget.room().await;
-            let count = read_some(&mut read, &mut reader, io).await?;
+            let count = read_some(&mut read, &mut reader, common).await?;
             if count == 0 {
                 return Ok(());
             }
-            io.arrivals.progress(self.id, self.broker, io.clock.instant());
+            common.arrivals.progress(self.id, self.broker, common.clock.instant());
             turn.spend(count).await;
         }
     }
 
     /// Writes frames and keepalives until a close has been requested and all queued frames are sent.
-    async fn writing(&self, io: &Io, mut write: impl AsyncWrite + Unpin, mut turn: Turn) -> io::Result<()> {
+    async fn writing(&self, common: &Common, mut write: impl AsyncWrite + Unpin, mut turn: Turn) -> io::Result<()> {
         let mut chunks: VecDeque<Bytes> = VecDeque::new();
         let mut beat: Option<Interval> = None;
         let (mut tick, mut unreported, mut due) = (0, 0, false);
         loop {
             if let (None, Some(every)) = (&beat, self.keepalive.get()) {
-                (beat, due) = (Some(beats(io.clock, every)), true);
+                (beat, due) = (Some(beats(common.clock, every)), true);
             }
             let mut is_due = || beat.as_mut().is_some_and(|beat| beat.tick().now_or_never().is_some());
             if std::mem::take(&mut due) || is_due() {
@@ -254,10 +256,13 @@ impl Link {
             self.next_chunks(&mut chunks);
             while !chunks.is_empty() {
                 let written = write_some(&mut write, &mut chunks).await?;
-                io.meters.bytes_out.increment(written as u64);
+                common.meters.bytes_out.increment(written as u64);
                 unreported += written;
                 if unreported >= UNREPORTED_BYTES {
-                    self.tell(io, PeerEvent::Written { connection: self.id, bytes: std::mem::take(&mut unreported) });
+                    self.tell(
+                        common,
+                        PeerEvent::Written { connection: self.id, bytes: std::mem::take(&mut unreported) },
+                    );
                 }
                 turn.spend(written).await;
             }
@@ -333,10 +338,14 @@ fn next_frame(reader: &mut FrameReader) -> io::Result<Option<Bytes>> {
 }
 
 /// Reads the available bytes; returns 0 when the other end has closed.
-async fn read_some(read: &mut (impl AsyncRead + Unpin), reader: &mut FrameReader, io: &Io) -> io::Result<usize> {
+async fn read_some(
+    read: &mut (impl AsyncRead + Unpin),
+    reader: &mut FrameReader,
+    common: &Common,
+) -> io::Result<usize> {
     let room = reader.room().map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error.to_string()))?;
     let count = read.read_buf(room).await?;
-    io.meters.bytes_in.increment(count as u64);
+    common.meters.bytes_in.increment(count as u64);
     Ok(count)
 }
 

@@ -3,21 +3,23 @@
 
 use std::net::SocketAddr;
 use std::rc::Rc;
+use std::sync::Arc;
 use std::time::Duration;
 
 use millrace_cluster::join::wire::is_knock;
 use millrace_cluster::sessions::{LENGTH_LEN, PeerFrame, SessionsEvent, decode};
 use millrace_cluster::trust::Relay;
 use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::task::yield_now;
 use tokio::time::sleep;
 
+use super::links::Opened;
 use super::reception::Visitor;
 use super::thread::Io;
 use super::tls::advice::OTHER_BROKER;
 
-/// The maximum number of accepted connections that have sent their first frame, the hello. New connections beyond this
-/// limit are closed.
+/// The maximum number of accepted connections. New connections beyond this limit are closed.
 ///
 /// Normally there are far fewer: the sessions actor keeps only a small, fixed number of connections per peer.
 const ACCEPTED_MAX: usize = 4_096;
@@ -27,19 +29,20 @@ const PAUSE: Duration = Duration::from_millis(100);
 
 /// Accepts connections for as long as the thread runs.
 pub(super) async fn listen(io: Rc<Io>, listener: TcpListener) {
+    let permits = Arc::new(Semaphore::new(ACCEPTED_MAX));
     loop {
         match listener.accept().await {
             Ok((stream, from)) => {
-                if io.is_mute() {
+                if io.common.is_mute() {
                     // An arbiter hangs, so this broker must look dead to its peers: drop the socket to close it.
                     continue;
                 }
-                if io.accepted.get() >= ACCEPTED_MAX {
-                    io.meters.refused.increment(1);
+                let Ok(permit) = Arc::clone(&permits).try_acquire_owned() else {
+                    io.common.meters.refused.increment(1);
                     tracing::warn!(%from, "closed a peer connection: too many are open");
                     continue;
-                }
-                tokio::task::spawn_local(greet(Rc::clone(&io), stream, from));
+                };
+                tokio::task::spawn_local(greet(Rc::clone(&io), stream, from, permit));
                 // In a flood of connections, the new task and the sessions must run before the next accept.
                 yield_now().await;
             }
@@ -51,10 +54,10 @@ pub(super) async fn listen(io: Rc<Io>, listener: TcpListener) {
     }
 }
 
-/// Reads the hello of an accepted connection, passes it to the sessions actor, and serves the connection until it ends.
-async fn greet(io: Rc<Io>, stream: TcpStream, from: SocketAddr) {
+/// Reads the hello of an accepted connection, and hands the connection to its thread.
+async fn greet(io: Rc<Io>, stream: TcpStream, from: SocketAddr, permit: OwnedSemaphorePermit) {
     let Some(visitor) = io.reception.receive(stream, from).await else { return };
-    io.meters.bytes_in.increment((LENGTH_LEN + visitor.first.len()) as u64);
+    io.common.meters.bytes_in.increment((LENGTH_LEN + visitor.first.len()) as u64);
     if is_knock(&visitor.first) || Relay::read(&visitor.first).is_some() {
         // The answer may have to wait for the metadata log or a partition, so pass the connection to another thread. If
         // that thread's queue is full, the connection is dropped.
@@ -64,16 +67,14 @@ async fn greet(io: Rc<Io>, stream: TcpStream, from: SocketAddr) {
     let Visitor { stream, from, first } = visitor;
     // Decode the hello here to learn the sender's broker id, which the events for the sessions actor must carry.
     let Ok(PeerFrame::Hello(hello)) = decode(first.clone()) else {
-        io.meters.refused.increment(1);
+        io.common.meters.refused.increment(1);
         return tracing::warn!(%from, "closed a peer connection: its first frame is not a hello");
     };
     if !stream.may_be(hello.broker, &hello.cluster_id) {
-        io.meters.refused.increment(1);
+        io.common.meters.refused.increment(1);
         return tracing::warn!(%from, claimed = %hello.broker, why = OTHER_BROKER, "refused a peer connection");
     }
-    io.accepted.set(io.accepted.get() + 1);
-    let link = io.open(hello.broker);
-    io.arrivals.push(SessionsEvent::Accepted { connection: link.id, frame: first });
-    link.run(Rc::clone(&io), stream).await;
-    io.accepted.set(io.accepted.get() - 1);
+    let id = io.new_link(hello.broker, hello.shard);
+    let event = SessionsEvent::Accepted { connection: id, frame: first };
+    io.hand_over(Opened { id, broker: hello.broker, stream, event, permit: Some(permit) });
 }

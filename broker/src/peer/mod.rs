@@ -1,14 +1,14 @@
-//! Sockets to other brokers, on a thread of their own that touches no disk and waits for no partition.
+//! Sockets to other brokers, on threads of their own that touch no disk and wait for no partition.
 //!
 //! ```text
-//! arbiter: actor of the sessions <- Arrivals    <- | peer thread | <- sockets
-//!                                -> SocketQueue -> |             | -> sockets, keepalives
+//! arbiter: actor of the sessions <- Arrivals    <- | control thread | <-> control shards, dials, gossip
+//!                                -> SocketQueue -> | record threads | <-> shards with records
 //! ```
 //!
 //! `millrace_cluster::sessions` encodes and decodes the messages. This module splits incoming bytes into frames, writes
-//! outgoing frames in order, and sends keepalives. The thread does no partition work, so heavy load cannot delay
-//! keepalives and make the broker look dead (`docs/peer_protocol.md`, P5). It also encrypts and decrypts
-//! the frames, but leaves TLS handshakes to another thread.
+//! outgoing frames in order, and sends keepalives. The threads do no partition work, so heavy load cannot delay
+//! keepalives and make the broker look dead (`docs/peer_protocol.md`, P5). They also encrypt and decrypt the frames,
+//! but leave TLS handshakes to another thread.
 
 mod datagrams;
 mod dial;
@@ -17,6 +17,7 @@ pub(crate) mod handoff;
 pub(crate) mod handshakes;
 pub(crate) mod knock;
 mod link;
+pub(crate) mod links;
 mod listen;
 mod names;
 pub(crate) mod reception;

@@ -1,6 +1,7 @@
 //! A connection to another broker, with or without TLS, and the reading and writing of single frames on it.
 
 use std::io;
+use std::os::fd::AsFd;
 
 use bytes::Bytes;
 use millrace_cluster::trust::CertifiedName;
@@ -43,6 +44,16 @@ impl PeerStream {
     /// Whether the other end may act as this broker of this cluster. Without TLS it may act as any.
     pub(crate) fn may_be(&self, broker: BrokerId, cluster_id: &str) -> bool {
         self.name().is_none_or(|name| name.is_broker(broker, cluster_id))
+    }
+
+    /// Registers the socket with the runtime of the calling thread instead of the one that has opened it.
+    pub(super) fn move_here(&mut self) -> io::Result<()> {
+        let socket = match self {
+            Self::Plain(stream) => stream,
+            Self::Tls(secured) => secured.0.get_mut().0.get_mut(),
+        };
+        *socket = TcpStream::from_std(socket.as_fd().try_clone_to_owned()?.into())?;
+        Ok(())
     }
 
     fn duplex(&mut self) -> &mut dyn Duplex {

@@ -1,51 +1,35 @@
-//! The thread of the peer sockets. It connects, writes and closes them as the sessions actor requests.
+//! The threads of the peer sockets. The control thread opens every connection and serves the control shards. It hands
+//! the other shards, which carry the records, to the record threads.
 
-use std::cell::{Cell, RefCell};
-use std::collections::BTreeMap;
+use std::cell::Cell;
 use std::io;
 use std::net::TcpListener;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::thread::{Builder, JoinHandle};
-use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use millrace_cluster::Directory;
 use millrace_cluster::sessions::{LinkId, SocketEffect};
 use millrace_types::BrokerId;
-use tokio::runtime::Runtime;
 use tokio::sync::mpsc;
-use tokio::task::{LocalSet, spawn_local, yield_now};
+use tokio::task::{LocalSet, spawn_local};
 
 use super::datagrams::Datagrams;
 use super::dial::dial;
-use super::ends::Ends;
-use super::handoff::{Arrivals, Batch, SocketQueue};
+use super::handoff::{Batch, CONTROL_THREAD, SocketQueue};
 use super::handshakes::Handshakes;
-use super::link::Link;
+use super::links::{Common, Links, Opened};
 use super::listen::listen;
 use super::names::Names;
 use super::reception::{Reception, Visitor};
-use super::tls::PeerTls;
-use crate::clock::Clock;
 use crate::config::{Members, PeerAddress};
-use crate::metrics::PeerMeters;
-use crate::pulse::{BEAT, Pulse};
-
-/// How long the connections get to send their queued frames when the thread stops.
-const DRAIN: Duration = Duration::from_secs(1);
-
-/// How often to check whether all connections have ended.
-const POLL: Duration = Duration::from_millis(5);
-
-/// How often to check whether the cluster keys or the trusted CAs have changed.
-const TRUST_INTERVAL: Duration = Duration::from_millis(250);
 
 /// The maximum number of concurrent DNS lookups for brokers that are not in the cluster file. Each lookup needs a
 /// thread, which is started on demand.
 const JOINED_NAMES: usize = 128;
 
-/// Everything needed to start the peer socket thread.
+/// Everything needed to start the threads.
 pub(crate) struct Parts {
     /// The socket that other brokers connect to.
     pub(crate) listener: TcpListener,
@@ -55,44 +39,32 @@ pub(crate) struct Parts {
     pub(crate) visitors: mpsc::Sender<Visitor>,
     /// Socket effects from the sessions actor.
     pub(crate) queue: Arc<SocketQueue>,
-    /// Events for the sessions actor.
-    pub(crate) arrivals: Arc<Arrivals>,
-    /// The metrics of the sockets.
-    pub(crate) meters: PeerMeters,
-    /// Tells the thread whether an arbiter hangs.
-    pub(crate) pulse: Arc<Pulse>,
-    /// The process's clocks.
-    pub(crate) clock: Clock,
-    /// Lets other threads check whether a peer has closed its connections.
-    pub(crate) ends: Arc<Ends>,
-    /// This broker's view of the partition leaders.
-    pub(crate) directory: Arc<Directory>,
-    /// The cluster keys and certificates.
-    pub(crate) tls: PeerTls,
+    pub(crate) common: Common,
     /// The id of the cluster, which the metadata of a new broker does not have yet.
     pub(crate) cluster_id: String,
     /// The id of this broker.
     pub(crate) broker: BrokerId,
+    /// `num.replica.fetchers`.
+    pub(crate) shards: u8,
+    /// The number of arbiters.
+    pub(crate) arbiters: usize,
 }
 
-/// The state that the tasks of the thread share.
+/// The state that the tasks of the control thread share.
 pub(super) struct Io {
     members: Option<Arc<ArcSwap<Members>>>,
     pub(super) visitors: mpsc::Sender<Visitor>,
     pub(super) names: Names,
-    pub(super) arrivals: Arc<Arrivals>,
-    pub(super) meters: PeerMeters,
-    pulse: Arc<Pulse>,
+    pub(super) common: Common,
     /// Accepted connections that have not sent a hello yet.
     pub(super) reception: Reception,
-    /// Accepted connections that have sent a hello.
-    pub(super) accepted: Cell<usize>,
-    links: RefCell<BTreeMap<LinkId, Rc<Link>>>,
-    last: Cell<LinkId>,
-    pub(super) clock: Clock,
-    pub(super) ends: Arc<Ends>,
-    pub(super) directory: Arc<Directory>,
     pub(super) cluster_id: String,
+    links: Rc<Links>,
+    queue: Arc<SocketQueue>,
+    /// The number of connections so far.
+    opened: Cell<u64>,
+    broker: BrokerId,
+    shards: u8,
 }
 
 /// Returns the peer address of `broker`. An address in the cluster file (`members`) overrides the one that the broker
@@ -107,188 +79,138 @@ pub(crate) fn address_of(
 }
 
 impl Io {
-    /// Registers a new connection with `broker`, under an id that is never reused.
-    pub(super) fn open(&self, broker: BrokerId) -> Rc<Link> {
-        self.last.set(self.last.get() + 1);
-        let link = Link::new(self.last.get(), broker);
-        self.links.borrow_mut().insert(link.id, Rc::clone(&link));
-        self.meters.connections.increment(1);
-        link
-    }
-
     pub(super) fn address_of(&self, broker: BrokerId) -> Option<PeerAddress> {
-        address_of(self.members.as_deref(), &self.directory, broker)
+        address_of(self.members.as_deref(), &self.common.directory, broker)
     }
 
-    /// Called when the other broker has closed a connection. Client requests for partition leaders then wait until the
-    /// sessions actor has handled the close, so that they are not told of a dead leader.
-    pub(super) fn note_disconnect(&self, broker: BrokerId) {
-        self.directory.note_disconnect(self.clock.instant(), broker);
+    /// Returns the id for a new connection with `broker`. It is never reused, and decides the connection's thread.
+    pub(super) fn new_link(&self, broker: BrokerId, shard: u8) -> LinkId {
+        let thread = thread_for(self.broker, broker, shard, self.shards, self.queue.record_threads());
+        self.opened.set(self.opened.get() + 1);
+        self.queue.link_id(thread, self.opened.get())
     }
 
-    /// Removes a connection that has ended.
-    pub(super) fn forget(&self, id: LinkId) {
-        self.ends.remove(id);
-        if self.links.borrow_mut().remove(&id).is_some() {
-            self.meters.connections.decrement(1);
-        }
-    }
-
-    /// Whether an arbiter hangs. If so, this broker drops all peer connections so that its peers consider it dead.
-    pub(super) fn is_mute(&self) -> bool {
-        self.pulse.is_silent()
-    }
-
-    /// Resets all connections when an arbiter hangs. No new connection is made until the arbiter resumes, so that the
-    /// other brokers treat this one as dead.
-    async fn fall_silent(self: Rc<Self>) {
-        loop {
-            tokio::time::sleep(BEAT).await;
-            if self.is_mute() {
-                self.links.borrow().values().for_each(|link| link.give_up());
-            }
-        }
-    }
-
-    /// Ends the connections whose certificates stem from a cluster key or CA that has been removed.
-    async fn end_distrusted(self: Rc<Self>) {
-        while self.reception.tls.mode().accepts_secured() {
-            tokio::time::sleep(TRUST_INTERVAL).await;
-            let links: Vec<Rc<Link>> = self.links.borrow().values().cloned().collect();
-            for link in links {
-                // Verifying the certificates of a large cluster in one go would delay keepalives.
-                if link.end_if_distrusted(&self.reception.tls) {
-                    yield_now().await;
-                }
-            }
-        }
-    }
-
-    fn with(&self, id: LinkId, act: impl FnOnce(&Link)) {
-        // The connection may have ended meanwhile.
-        if let Some(link) = self.links.borrow().get(&id) {
-            act(link);
-        }
-    }
-
-    fn carry_out(self: &Rc<Self>, effect: SocketEffect) {
-        match effect {
-            SocketEffect::Dial { broker, shard, attempt } => {
-                drop(spawn_local(dial(Rc::clone(self), broker, shard, attempt)))
-            }
-            SocketEffect::Write { connection, frame } => self.with(connection, |link| link.write(frame)),
-            SocketEffect::Keepalives { connection, every } => self.with(connection, |link| link.keep_alive(every)),
-            SocketEffect::Close { connection, why } => {
-                tracing::debug!(connection, why, "closing a peer connection");
-                self.with(connection, Link::close);
-            }
-        }
-    }
-
-    fn reset_overflowed(&self, connection: LinkId) {
-        tracing::warn!(connection, "the queue to the peer sockets is full: a connection is reset");
-        self.meters.given_up.increment(1);
-        self.with(connection, Link::give_up);
-    }
-
-    async fn close_all(&self) {
-        self.links.borrow().values().for_each(|link| link.close());
-        while !self.links.borrow().is_empty() {
-            tokio::time::sleep(POLL).await;
+    /// Has a new connection served by its thread.
+    pub(super) fn hand_over(&self, opened: Opened) {
+        match self.queue.thread_of(opened.id) {
+            CONTROL_THREAD => self.links.open(opened),
+            thread => self.queue.of_thread(thread).send_opened(opened),
         }
     }
 }
 
-/// A handle to the running peer socket thread.
+/// Returns the thread for a shard of the session with `peer`. The shards of peers with consecutive ids go round the
+/// record threads, so that few peers still use all threads.
+fn thread_for(me: BrokerId, peer: BrokerId, shard: u8, shards: u8, record_threads: usize) -> usize {
+    let Some(number) = usize::from(shard).checked_sub(1) else { return CONTROL_THREAD };
+    let rank = (peer.0.unsigned_abs() as usize).saturating_sub(usize::from(peer > me));
+    1 + (rank % record_threads * usize::from(shards) + number) % record_threads
+}
+
+/// A handle to the running threads.
 #[derive(Debug)]
-pub(crate) struct PeerThread {
+pub(crate) struct PeerThreads {
     queue: Arc<SocketQueue>,
-    thread: JoinHandle<()>,
+    threads: Vec<JoinHandle<()>>,
 }
 
-impl PeerThread {
-    /// Starts the thread.
+impl PeerThreads {
+    /// Starts the threads.
     ///
     /// # Errors
-    /// The thread cannot be spawned, or the socket cannot be registered with the runtime.
+    /// A thread cannot be spawned, or the socket cannot be registered with the runtime.
     pub(crate) fn start(parts: Parts) -> io::Result<Self> {
         parts.listener.set_nonblocking(true)?;
-        let handshakes = if parts.tls.mode().accepts_secured() { Handshakes::start()? } else { Handshakes::default() };
+        let is_secured = parts.common.tls.mode().accepts_secured();
+        let handshakes = if is_secured { Handshakes::start()? } else { Handshakes::default() };
+        let (queue, mut threads) = (Arc::clone(&parts.queue), Vec::new());
+        for number in 1..=queue.record_threads() {
+            let (queue, common, arbiters) = (Arc::clone(&queue), parts.common.clone(), parts.arbiters);
+            threads.push(spawn(format!("peers-{number}"), 1, async move || {
+                let links = Links::new(common, Some(arbiters + number - 1));
+                links.serve(queue.of_thread(number), |_| {}).await;
+                links.close_all().await;
+            })?);
+        }
         // One blocking thread per broker is enough: only DNS lookups block, and each host name has one lookup at a
         // time.
         let names = parts.members.as_ref().map_or(0, |members| members.load().brokers.len()) + JOINED_NAMES;
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().max_blocking_threads(names).build()?;
-        let queue = Arc::clone(&parts.queue);
-        let thread = Builder::new().name("peers".to_owned()).spawn(move || run(runtime, parts, handshakes))?;
-        Ok(Self { queue, thread })
+        threads.push(spawn("peers".to_owned(), names, async move || control(parts, handshakes).await)?);
+        Ok(Self { queue, threads })
     }
 
-    /// Blocks until the thread has sent its queued frames, closed all connections and exited.
-    pub(crate) fn stop(self) {
-        self.queue.stop();
-        if self.thread.join().is_err() {
-            tracing::error!("the peer socket thread panicked");
+    /// Blocks until the threads have sent their queued frames, closed all connections and exited. The control thread
+    /// is the last, since a peer drops the other shards when the control shard closes.
+    pub(crate) fn stop(mut self) {
+        let control = self.threads.pop();
+        (1..=self.threads.len()).for_each(|number| self.queue.of_thread(number).stop());
+        let has_panicked = self.threads.into_iter().filter_map(|thread| thread.join().err()).count() > 0;
+        self.queue.of_thread(CONTROL_THREAD).stop();
+        if control.is_some_and(|thread| thread.join().is_err()) || has_panicked {
+            tracing::error!("a thread of the peer sockets panicked");
         }
     }
 }
 
-fn run(runtime: Runtime, parts: Parts, handshakes: Handshakes) {
-    let Parts {
-        listener,
-        members,
-        visitors,
-        queue,
-        arrivals,
-        meters,
-        pulse,
-        clock,
-        ends,
-        directory,
-        tls,
-        cluster_id,
-        broker,
-    } = parts;
+/// Runs `work` on a new thread with a runtime of its own.
+fn spawn(name: String, blocking: usize, work: impl AsyncFnOnce() + Send + 'static) -> io::Result<JoinHandle<()>> {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().max_blocking_threads(blocking).build()?;
+    Builder::new().name(name).spawn(move || {
+        LocalSet::new().block_on(&runtime, work());
+        // Shut down without waiting for pending DNS lookups, which may take long.
+        runtime.shutdown_background();
+    })
+}
+
+async fn control(parts: Parts, handshakes: Handshakes) {
+    let Parts { listener, members, visitors, queue, common, cluster_id, broker, shards, .. } = parts;
     let io = Rc::new(Io {
         members,
         visitors,
         names: Names::of_system(),
-        arrivals,
-        meters,
-        pulse,
-        reception: Reception::new(tls, handshakes),
-        accepted: Cell::new(0),
-        links: RefCell::default(),
-        last: Cell::new(0),
-        clock,
-        ends,
-        directory,
+        reception: Reception::new(common.tls.clone(), handshakes),
+        links: Links::new(common.clone(), None),
+        common,
         cluster_id,
+        queue,
+        opened: Cell::new(0),
+        broker,
+        shards,
     });
-    LocalSet::new().block_on(&runtime, async move {
-        let datagrams = Datagrams::bind(broker, listener.local_addr());
-        let receiving = datagrams.clone().map(|datagrams| spawn_local(datagrams.receive(Rc::clone(&io))));
-        let listening = match tokio::net::TcpListener::from_std(listener) {
-            Ok(listener) => spawn_local(listen(Rc::clone(&io), listener)),
-            Err(error) => return tracing::error!(%error, "cannot start the peer listener; no broker can connect"),
-        };
-        let watching = spawn_local(Rc::clone(&io).fall_silent());
-        let verifying = spawn_local(Rc::clone(&io).end_distrusted());
-        let mut batch = Batch::default();
-        let mut more = true;
-        while more {
-            more = queue.take(&mut batch).await;
-            std::mem::take(&mut batch.overflowed).into_iter().for_each(|connection| io.reset_overflowed(connection));
-            batch.effects.drain(..).for_each(|effect| io.carry_out(effect));
-            for (to, payload) in batch.datagrams.drain(..) {
-                datagrams.as_ref().inspect(|datagrams| datagrams.send(&io, to, &payload));
-            }
+    let datagrams = Datagrams::bind(broker, listener.local_addr());
+    let receiving = datagrams.clone().map(|datagrams| spawn_local(datagrams.receive(Rc::clone(&io))));
+    let listening = match tokio::net::TcpListener::from_std(listener) {
+        Ok(listener) => spawn_local(listen(Rc::clone(&io), listener)),
+        Err(error) => return tracing::error!(%error, "cannot start the peer listener; no broker can connect"),
+    };
+    let dial_and_gossip = |batch: &mut Batch| {
+        batch.effects.retain(|effect| {
+            let &SocketEffect::Dial { broker, shard, attempt } = effect else { return true };
+            spawn_local(dial(Rc::clone(&io), broker, shard, attempt));
+            false
+        });
+        for (to, payload) in batch.datagrams.drain(..) {
+            datagrams.as_ref().inspect(|datagrams| datagrams.send(&io, to, &payload));
         }
-        receiving.inspect(|receiving| receiving.abort());
-        watching.abort();
-        verifying.abort();
-        listening.abort();
-        let _late = tokio::time::timeout(DRAIN, io.close_all()).await;
-    });
-    // Shut down without waiting for pending DNS lookups, which may take long.
-    runtime.shutdown_background();
+    };
+    io.links.serve(io.queue.of_thread(CONTROL_THREAD), dial_and_gossip).await;
+    receiving.inspect(|receiving| receiving.abort());
+    listening.abort();
+    io.links.close_all().await;
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_of_three_brokers_uses_four_record_threads() {
+        for me in 1..=3 {
+            let peers = (1..=3).filter(|peer| *peer != me);
+            let of = |peer, shard| thread_for(BrokerId(me), BrokerId(peer), shard, 2, 4);
+            let mut threads: Vec<usize> = peers.flat_map(|peer| [of(peer, 0), of(peer, 1), of(peer, 2)]).collect();
+            threads.sort_unstable();
+            assert_eq!(threads, [CONTROL_THREAD, CONTROL_THREAD, 1, 2, 3, 4], "broker {me}");
+        }
+    }
 }

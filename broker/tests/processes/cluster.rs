@@ -3,6 +3,7 @@
 //!
 //! `MILLRACE_KILL_ROUNDS` sets the number of rounds, `MILLRACE_KILL_SEED` the seed for their random timing.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -249,4 +250,32 @@ fn metrics_and_descriptions_show_the_state_of_partitions() {
     cluster.kill(1);
     cluster.restart(1);
     alone(&cluster);
+}
+
+/// Returns the bytes that each thread of the peer sockets has written, by the thread's name.
+fn written_by_peer_threads(broker: &Broker) -> BTreeMap<String, usize> {
+    let threads = std::fs::read_dir(format!("/proc/{}/task", broker.id())).expect("the threads").flatten();
+    let written = |thread: std::fs::DirEntry| {
+        let read = |file| std::fs::read_to_string(thread.path().join(file)).ok();
+        let name = read("comm").filter(|name| name.starts_with("peers"))?;
+        let bytes = read("io")?.lines().find_map(|line| line.strip_prefix("wchar: ")?.parse().ok())?;
+        Some((name.trim().to_owned(), bytes))
+    };
+    threads.filter_map(written).collect()
+}
+
+#[test]
+fn records_are_spread_over_the_record_threads_and_avoid_the_control_thread() {
+    const BYTES: usize = 900_000;
+    let topic = SharedTopic { name: "t", partitions: 1, configs: &[] };
+    let cluster = Cluster::start(3, &[topic], &["num.network.threads=4", "num.replica.fetchers=1"]);
+    let leader = cluster.leader("t", 0, None);
+    cluster.await_in_sync(leader, "t", 3);
+    let leader = cluster.broker(leader);
+    until("a record", || leader.connect().produce("t", 0, &[&"x".repeat(BYTES)]).ok());
+    let written = until("a copy for each follower", || {
+        Some(written_by_peer_threads(leader)).filter(|written| written.values().sum::<usize>() > 2 * BYTES)
+    });
+    let has_sent_it = ["peers", "peers-1", "peers-2"].map(|thread| written[thread] > BYTES / 2);
+    assert_eq!(has_sent_it, [false, true, true], "{written:?}");
 }
