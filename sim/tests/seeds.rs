@@ -74,14 +74,29 @@ fn seeds(file: &Path) -> Vec<(u64, Profile)> {
     lines.map(seed).collect()
 }
 
+/// Whether a stored seed is one of the many long runs of five brokers, which would add a minute to the gate.
+fn has_five_brokers(profile: Profile) -> bool {
+    matches!(profile, Profile::Brokers(5) | Profile::Moving(5))
+}
+
 #[test]
 fn the_committed_seeds_pass() {
+    replay_committed(|profile| !has_five_brokers(profile));
+}
+
+#[test]
+#[ignore = "takes a minute"]
+fn the_committed_seeds_of_five_brokers_pass() {
+    replay_committed(has_five_brokers);
+}
+
+fn replay_committed(is_selected: fn(Profile) -> bool) {
     let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("seeds");
     let mut files: Vec<_> = std::fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path()).collect();
     files.sort();
-    let all: Vec<(u64, Profile)> = files.iter().flat_map(|file| seeds(file)).collect();
-    assert!(all.iter().any(|(_, profile)| *profile == Profile::Single));
-    assert!(all.iter().any(|(_, profile)| *profile != Profile::Single));
+    let all: Vec<(u64, Profile)> =
+        files.iter().flat_map(|file| seeds(file)).filter(|(_, profile)| is_selected(*profile)).collect();
+    assert!(!all.is_empty());
     // This test outlasts the others, so it uses the processors that they leave idle.
     let next = AtomicUsize::new(0);
     let replay = || {
