@@ -89,6 +89,13 @@ impl Pulse {
         }
     }
 
+    /// Stops watching a thread that is about to exit.
+    pub(crate) fn end(&self, arbiter: usize) {
+        if let Some(beats) = self.beats.get(arbiter) {
+            beats.store(0, Ordering::Relaxed);
+        }
+    }
+
     /// Whether any arbiter hangs.
     pub(crate) fn is_silent(&self) -> bool {
         self.silent() > 0
@@ -259,6 +266,8 @@ mod tests {
         assert_eq!(watch.check(&pulse, at(1_200)), [1], "the third arbiter has not started");
         pulse.beat(1);
         assert!(watch.check(&pulse, at(1_300)).is_empty());
+        (0..2).for_each(|arbiter| pulse.end(arbiter));
+        assert!((14..40).all(|tenths| watch.check(&pulse, at(tenths * 100)).is_empty()), "both have ended");
     }
 
     #[test]

@@ -100,6 +100,7 @@ impl Links {
             batch.effects.drain(..).for_each(|effect| self.carry_out(effect));
         }
         watching.abort();
+        self.watched_as.inspect(|number| self.common.pulse.end(*number));
         verifying.abort();
     }
 
