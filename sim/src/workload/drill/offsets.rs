@@ -181,7 +181,7 @@ async fn check_offset(desk: &Desk, expected: Offset) -> Result<(), Stop> {
 /// once (transactions T14).
 pub(super) async fn time_out(desk: Desk) -> Result<(), Stop> {
     desk.find_coordinator(Line::Main).await?;
-    let transactor = Transactor::init(&desk, false).await?;
+    let mut transactor = Transactor::init(&desk, false).await?;
     transactor.add_group().await?;
     // The partition's leader must not take this transaction for a hanging one (transactions T15).
     transactor.stage(1).await?;
@@ -197,5 +197,7 @@ pub(super) async fn time_out(desk: Desk) -> Result<(), Stop> {
         }
         desk.sleep(30).await;
     }
+    // A coordinator that cannot write the abort loads its log again and again. It cannot write this one either.
+    transactor.end(false).await?;
     Err(Stop::Violated("ended", "a coordinator keeps a transaction open after its timeout".to_owned()))
 }
