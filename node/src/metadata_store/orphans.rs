@@ -26,8 +26,8 @@ pub struct Orphans {
     /// Partitions whose local replica or witness has retired: it is neither assigned to this broker nor a Raft member
     /// any more. Each comes with the hard state that must be kept.
     retired: Vec<(TopicPartition, HardState)>,
-    /// Partitions for which this broker is now a witness (a voter without a log), but still has the log directory of an
-    /// earlier replica. That happens if a crash undid the directory's removal.
+    /// Partitions for which this broker is now a witness (a voter without a log) or a new replica, but still has the log
+    /// directory of an earlier replica. That happens if a crash came before the directory's removal was durable.
     former: Vec<TopicPartition>,
     /// Partitions whose local replica or witness is no longer assigned to this broker, but may still be a Raft member.
     left: Vec<(TopicPartition, Part)>,
@@ -79,7 +79,9 @@ impl Orphans {
             Some(part) => Some(part),
             None => has_directory.then_some(Part::Replica),
         };
-        if is_here == Some(Part::Witness) && has_directory {
+        // A replica that has retired and is assigned again keeps only a vote and a configuration, until it has a leader.
+        let has_returned = hard_state.part(me).is_none() && hard_state.configuration.is_some();
+        if has_directory && (is_here == Some(Part::Witness) || (has_returned && named == Some(Part::Replica))) {
             self.former.push(partition);
         }
         // A leader must check such a log before it is removed (rule R23). Retirement erases the epochs.
@@ -119,7 +121,7 @@ impl Orphans {
         &self.retired
     }
 
-    /// Returns the partitions for which this broker is a witness but still has an old replica's log directory. These
+    /// Returns the partitions for which this broker is a witness or a new replica, but still has an old replica's log directory. These
     /// directories are removed before the broker starts serving.
     #[must_use]
     pub fn former(&self) -> &[TopicPartition] {

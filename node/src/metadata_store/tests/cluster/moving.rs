@@ -202,6 +202,20 @@ fn the_log_of_a_removed_replica_is_kept_at_the_start_until_it_has_retired() {
 }
 
 #[test]
+fn a_replica_that_has_retired_and_returned_does_not_open_its_old_log() {
+    let (cluster, partition) = scene(&[1, 2], None);
+    let image = cluster.nodes[&1].store.image();
+    let mut voters = target(image.topic("t").expect("there"), 0, image).voters;
+    let me = voters.remove(0).key;
+    let configuration = Some(millrace_raft::Configuration::first(voters));
+    let catching_up = HardState { epoch: 1, epochs: vec![(1, 0)], configuration, ..HardState::default() };
+    let find = |state| Orphans::find(image, &[(partition, state)].into(), &[partition].into(), me);
+    assert_eq!(find(catching_up.retired()).former(), [partition]);
+    assert_eq!(find(catching_up), Orphans::default());
+    assert_eq!(find(HardState::default()), Orphans::default(), "the log of a release without epochs");
+}
+
+#[test]
 fn a_replica_found_at_the_start_runs_until_it_can_retire() {
     let (mut cluster, partition) = scene(&[1, 2], None);
     move_to(&mut cluster, Some(&[2, 3]));
