@@ -14,6 +14,9 @@ use thiserror::Error;
 
 use crate::net::address::AddressError;
 
+const REMOVE_JOURNAL: &str = ". If the file is beyond repair, run `millrace restore declare` on the data directory, and \
+    remove the file. Its records are then fetched from other replicas; those of topics with one replica are lost";
+
 /// An error that prevents a broker from starting, or makes it exit.
 #[derive(Debug, Error)]
 #[non_exhaustive]
@@ -191,10 +194,7 @@ pub enum StartError {
     #[error("the write-ahead log: {0}")]
     Wal(#[from] WalError),
     /// The shared journal cannot be replayed.
-    #[error(
-        "the shared journal: {0}. If the file is beyond repair, remove it: each log then reports the records that it \
-         lacks, and fetches them from other replicas"
-    )]
+    #[error("the shared journal: {}{}", .0, if matches!(.0, JournalError::Corrupt { .. }) { REMOVE_JOURNAL } else { "" })]
     SharedJournal(#[source] JournalError),
     /// The metadata journal cannot be opened.
     #[error("the metadata journal: {0}")]

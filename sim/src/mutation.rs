@@ -345,6 +345,7 @@ mod table {
         (Storage::NoReplay, JOURNAL_CRASHES),
         (Storage::DropFailedEntries, JOURNAL),
         (Storage::KeepFailureToItself, JOURNAL),
+        (Storage::ReplayForeignFile, JOURNAL),
         (Storage::OpenWithEntries, JOURNAL),
         (Storage::ExchangeWithEntries, JOURNAL),
         (Storage::RepairWithEntries, JOURNAL),

@@ -92,6 +92,8 @@ pub enum Mutation {
     KeepFailureToItself,
     /// A start does not write the entries of the shared journal to their segments (rule F5).
     NoReplay,
+    /// A start accepts a file of the shared journal that is left over from other data (rule F6).
+    ReplayForeignFile,
     /// A filler spans removed records of several leader epochs (compaction K2).
     FillerOverEpochs,
     /// New segments replace old ones before they are durable (compaction K11).

@@ -140,7 +140,7 @@ async fn start(mut config: Config, filter: Filter) -> Result<(Running, String), 
     let bound: Vec<ListenerAddress> = listeners.iter().map(|listener| listener.address.clone()).collect();
     let entering = entering::enter(&mut config, locked, &bound);
     let entered = http::waiting::answer_during(admin.as_ref(), entering).await?;
-    let (mut wal, mut remembered) = open(&entered.data_dir, clock)?;
+    let (mut wal, mut remembered) = open(&entered, clock)?;
     let options = storage_options(&config, &entered.data_dir, &wal)?;
     let (store, journal) = metadata::open(&config, &entered, &wal, &bound)?;
     let Entered { data_dir, port, contacts, .. } = entered;
@@ -254,12 +254,13 @@ fn storage_options(config: &Config, data_dir: &DataDir, wal: &Wal) -> Result<Sto
 }
 
 /// Opens the write-ahead log and records this process start in it. Returns the log and each replica's stored state.
-fn open(data_dir: &DataDir, clock: Clock) -> Result<(Wal, BTreeMap<TopicPartition, Remembered>), StartError> {
+fn open(entered: &Entered, clock: Clock) -> Result<(Wal, BTreeMap<TopicPartition, Remembered>), StartError> {
+    let data_dir = &entered.data_dir;
     let options = JournalOptions { create: data_dir.is_fresh(), ..JournalOptions::default() };
     let wal = data_dir.open_wal(options, random::seed(), clock.now().wall)?;
     // The logs have lost no written data if the last stop flushed them, or if the machine has not rebooted since: the
-    // page cache survives even a killed process.
-    let clean = data_dir.was_clean() || wal.starts().same_boot();
+    // page cache survives even a killed process. A snapshot has not taken the page cache along.
+    let clean = data_dir.was_clean() || (wal.starts().same_boot() && !entered.is_restored);
     let remembered = wal.partitions().map(|(partition, state)| (partition, Remembered::of(state, clean))).collect();
     Ok((wal, remembered))
 }

@@ -37,6 +37,7 @@ mod secured_client;
 mod serve;
 mod share;
 mod share_client;
+mod shared_journal;
 mod tls;
 mod users;
 mod wiped;

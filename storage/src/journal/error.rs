@@ -73,6 +73,16 @@ pub enum JournalError {
         /// The format version that this program reads and writes.
         known: u32,
     },
+    /// A file of the shared journal is left over from other contents of the data directory.
+    #[error(
+        "{}: no start of this data directory has written the file. If a backup was copied over old files, restore it \
+         again into an empty directory",
+        path.display()
+    )]
+    Foreign {
+        /// The file.
+        path: PathBuf,
+    },
     /// A record is longer than the settings allow.
     #[error("a record of {len} bytes is longer than {max}")]
     TooLarge {

@@ -14,8 +14,7 @@ use super::joining::JOINING;
 use super::names;
 use super::restored::{self, Evidence};
 use crate::disk::{Disk, DiskError, OverlayDisk, RealDisk, missing_durability};
-use crate::journal::{JournalError, JournalOptions};
-use crate::shared_journal::{Replayed, SharedJournal, SharedJournalOptions};
+use crate::journal::JournalOptions;
 use crate::wal::{NewStart, Wal, WalError};
 
 const LOCK: &str = "LOCK";
@@ -252,24 +251,12 @@ impl DataDir {
         let known = match self.restored()? {
             None => return Wal::open(&self.disk, dir, options, start),
             Some(Evidence::Refused(known)) => restoration_of(known),
-            Some(Evidence::Copied | Evidence::Declared) => 0,
+            Some(Evidence::Copied | Evidence::Declared | Evidence::CorruptJournal) => 0,
         };
         let least = u64::try_from(now).unwrap_or(0).max(known + 1);
         let wal = Wal::open_restored(&self.disk, dir, options, start, Some(least))?;
         restored::unmark(&*self.disk)?;
         Ok(wal)
-    }
-
-    /// Opens and replays the shared journal. It must be opened after `wal`, and before any log is read or removed.
-    ///
-    /// # Errors
-    /// As [`SharedJournal::open`].
-    pub fn open_journal(
-        &self,
-        options: SharedJournalOptions,
-        wal: &Wal,
-    ) -> Result<(SharedJournal, Replayed), JournalError> {
-        SharedJournal::open(&self.disk, options, wal.starts().current.nonce)
     }
 
     /// Records durably that everything is flushed, as the last step of a clean stop.

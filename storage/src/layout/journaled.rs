@@ -1,13 +1,18 @@
 //! Opens the shared journal in its data directory.
 
+use std::path::Path;
 use std::sync::Arc;
 
+use millrace_types::Incarnation;
+
 use super::identity::mark_journaled;
-use super::partition_dir;
+use super::restored::{self, Evidence};
+use super::{DataDir, WAL_DIR, partition_dir};
 use crate::disk::Disk;
 use crate::journal::JournalError;
 use crate::segment::{FileKind, file_name};
-use crate::shared_journal::{Replayed, SharedJournal, SharedJournalOptions, Surroundings};
+use crate::shared_journal::{Replayed, SharedJournal, SharedJournalOptions, Surroundings, examine};
+use crate::wal::Wal;
 
 impl SharedJournal {
     /// Replays the journal of the data directory `disk`, and returns it empty. `random` must be new for each start.
@@ -21,7 +26,55 @@ impl SharedJournal {
         options: SharedJournalOptions,
         random: u64,
     ) -> Result<(Self, Replayed), JournalError> {
+        Self::open_as(disk, options, random, 0)
+    }
+
+    fn open_as(
+        disk: &Arc<dyn Disk>,
+        options: SharedJournalOptions,
+        random: u64,
+        incarnation: Incarnation,
+    ) -> Result<(Self, Replayed), JournalError> {
         let segment_path = |partition, base| partition_dir(partition).join(file_name(base, FileKind::Log));
-        Self::replay(disk, options, random, Surroundings { segment_path, before_file: mark_journaled })
+        Self::replay(disk, options, random, Surroundings { segment_path, before_file: mark_journaled, incarnation })
+    }
+}
+
+impl DataDir {
+    /// Checks the shared journal before the write-ahead log is opened. A corrupt record marks the directory as restored,
+    /// because the write-ahead log may not know yet that the record was acknowledged.
+    ///
+    /// # Errors
+    /// A file cannot be read, or it belongs to other segments than those of this directory.
+    pub fn examine_journal(&self) -> Result<(), JournalError> {
+        let disk = &**self.disk();
+        let files = examine::files(disk)?;
+        if files.is_empty() {
+            return Ok(());
+        }
+        // The start reports a write-ahead log that it cannot read.
+        let Ok(wal) = Wal::inspect(disk, Path::new(WAL_DIR)) else { return Ok(()) };
+        for path in files {
+            if examine::is_foreign(&path, &wal.starts) {
+                return Err(JournalError::Foreign { path });
+            }
+            if examine::is_corrupt(disk, &path)? && self.restored()?.is_none() {
+                restored::mark(disk, Evidence::CorruptJournal)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Opens and replays the shared journal. It must be opened after `wal`, and before any log is read or removed.
+    ///
+    /// # Errors
+    /// As [`SharedJournal::open`].
+    pub fn open_journal(
+        &self,
+        options: SharedJournalOptions,
+        wal: &Wal,
+    ) -> Result<(SharedJournal, Replayed), JournalError> {
+        let start = &wal.starts().current;
+        SharedJournal::open_as(self.disk(), options, start.nonce, start.incarnation)
     }
 }

@@ -28,6 +28,8 @@ pub enum Evidence {
     Declared,
     /// Another broker knows a later state of the directory, from the process with this incarnation.
     Refused(Incarnation),
+    /// A record of the shared journal is corrupt, so it may lack acknowledged records.
+    CorruptJournal,
 }
 
 impl std::fmt::Display for Evidence {
@@ -36,6 +38,7 @@ impl std::fmt::Display for Evidence {
             Self::Copied => "its files were copied",
             Self::Declared => "an operator has declared it",
             Self::Refused(_) => "another broker knows a later state of it",
+            Self::CorruptJournal => "a record of its shared journal is corrupt",
         })
     }
 }

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::atomic::Ordering;
 
 use millrace_mutation::mutation;
@@ -11,6 +11,7 @@ use millrace_types::{Offset, TopicPartition};
 
 use super::commit::PAUSE;
 use super::entry::Entry;
+use super::examine::file_path;
 use super::{Inner, JOURNAL_DIR, SharedJournal};
 use crate::disk::{DiskError, FileRef};
 use crate::journal::{ReusedFile, read_reused};
@@ -121,8 +122,7 @@ impl Inner {
         (self.around.before_file)(&*self.disk)?;
         self.disk.create_dir(Path::new(JOURNAL_DIR))?;
         let generation = spare.next_generation();
-        let path: PathBuf = [JOURNAL_DIR, &format!("{generation:016x}.journal")].iter().collect();
-        ReusedFile::create(&*self.disk, &path, len, generation)
+        ReusedFile::create(&*self.disk, &file_path(generation, self.around.incarnation), len, generation)
     }
 
     fn switch(&self, next: Option<ReusedFile>, spare: &mut Spare) {

@@ -17,6 +17,7 @@
 mod checkpoint;
 mod commit;
 mod entry;
+pub(crate) mod examine;
 mod replay;
 #[cfg(test)]
 mod tests;
@@ -26,7 +27,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use millrace_types::{Offset, TopicPartition};
+use millrace_types::{Incarnation, Offset, TopicPartition};
 use parking_lot::Mutex;
 
 use crate::disk::{Disk, DiskError, FileRef};
@@ -64,6 +65,8 @@ pub(crate) struct Surroundings {
     pub(crate) segment_path: fn(TopicPartition, Offset) -> PathBuf,
     /// Runs before each file of the journal is created.
     pub(crate) before_file: fn(&dyn Disk) -> Result<(), DiskError>,
+    /// The start that opens the journal.
+    pub(crate) incarnation: Incarnation,
 }
 
 /// The shared journal of a data directory. Clones share it. The default is none: every log flushes its own files.

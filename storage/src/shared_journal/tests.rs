@@ -244,6 +244,23 @@ fn a_corrupt_record_is_reported_and_hides_no_later_one() {
 }
 
 #[test]
+fn only_a_file_of_another_history_is_foreign() {
+    let start = |(incarnation, random): (u64, u64)| crate::wal::ProcessStart {
+        directory: DirectoryId::from_u128(1),
+        incarnation,
+        boot_id: "boot".to_owned(),
+        nonce: random << u32::BITS | 77,
+    };
+    let starts = [(5, 0xa), (6, 0xb)].map(start);
+    let is_foreign = |writer| {
+        let writer = start(writer);
+        examine::is_foreign(&examine::file_path(writer.nonce + 3, writer.incarnation), &starts)
+    };
+    assert_eq!([(5, 0xa), (6, 0xb), (4, 0xc)].map(is_foreign), [false; 3], "known, or before all known starts");
+    assert_eq!([(6, 0xc), (7, 0xc)].map(is_foreign), [true; 2]);
+}
+
+#[test]
 fn earlier_releases_refuse_a_directory_from_its_first_journal_on() {
     let disk = SimDisk::new(1, FaultPlan::default());
     let version = |disk: &SimDisk| {
@@ -329,6 +346,7 @@ fn a_broken_rule_of_the_shared_journal_is_noticed() {
         &[
             (Mutation::DropFailedEntries, a_failed_write_back_stops_one_log_and_keeps_its_entries),
             (Mutation::KeepFailureToItself, a_checkpoint_and_a_flush_do_not_hide_a_failure_from_each_other),
+            (Mutation::ReplayForeignFile, only_a_file_of_another_history_is_foreign),
             (Mutation::OpenWithEntries, a_partition_that_returns_gets_no_records_of_its_earlier_replica),
             (Mutation::ExchangeWithEntries, a_compacted_segment_gets_no_entries),
             (Mutation::RepairWithEntries, a_repaired_segment_gets_no_entries),

@@ -9,10 +9,12 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::{Arc, mpsc};
 
+use millrace_protocol::{BatchBuilder, BatchLimits, Codec, ValidBatches};
+use millrace_storage::partition_dir;
 use millrace_storage::wal::{NewStart, Wal};
 use millrace_storage::{Disk, DiskError, FaultPlan, FileRef, FlushJob, FlushWork, JournalOptions, RealDisk, SimDisk};
-use millrace_storage::{StorageOptions, StorageThreads};
-use millrace_types::{DirectoryId, TopicId, TopicPartition};
+use millrace_storage::{Known, Log, LogConfig, SharedJournal, SharedJournalOptions, StorageOptions, StorageThreads};
+use millrace_types::{DirectoryId, Instant, Now, TopicId, TopicPartition};
 use uuid::Uuid;
 
 /// The variable with the directory that holds the mounts `backing` and `device`.
@@ -98,12 +100,37 @@ fn child_finds_that_flushes_reach_the_device() {
         assert!(cache_flushes(&place) > before, "{:?} is left in the device's cache", file.path());
     }
 
+    journaled_appends_reach_the_device(&place);
+
     let mut filler = std::fs::File::create(place.join("backing/filler")).unwrap();
     while filler.write_all(&[1; PAGE]).is_ok() {}
     write_all(8);
     assert!(flush_together(&files).iter().all(Result::is_err), "a write that the device refused counts as durable");
     for file in &files {
         assert!(file.flush().is_err(), "a second flush of {:?} hides the failure", file.path());
+    }
+}
+
+fn journaled_appends_reach_the_device(place: &Path) {
+    let disk: Arc<dyn Disk> = Arc::new(RealDisk::open(&std::env::temp_dir()).unwrap());
+    let (journal, _) = SharedJournal::open(&disk, SharedJournalOptions::default(), 1).unwrap();
+    let (partition, now) = (TopicPartition::new(TopicId(Uuid::nil()), 0), Now { instant: Instant::ZERO, wall: 1 });
+    let config = LogConfig { journal: journal.clone(), ..LogConfig::default() };
+    let (mut log, _) = Log::open(&disk, &partition_dir(partition), partition, config, &Known::default(), now).unwrap();
+    for round in 0..10 {
+        let batch = BatchBuilder::new(now.wall, Codec::None).push(None, Some(b"small")).build().unwrap();
+        log.append(ValidBatches::check(batch, &BatchLimits::default(), now.wall).unwrap(), 1, now).unwrap();
+        let (work, before) = (log.take_flush().unwrap(), cache_flushes(place));
+        let flush_own_files = |files: &[FileRef]| {
+            assert_eq!(round, 0, "only the first append to a segment flushes its own file");
+            files.iter().try_for_each(|file| file.flush())
+        };
+        journal.flush_group(&[(partition, &work)], flush_own_files).unwrap();
+        assert!(cache_flushes(place) > before, "append {round} is left in the device's cache");
+        log.flushed(work.upto);
+        if journal.is_checkpoint_due() || round == 0 {
+            journal.checkpoint().unwrap();
+        }
     }
 }
 

@@ -22,6 +22,9 @@ pub(super) fn check(data_dir: &DataDir, config: &BrokerConfig, report: &mut Repo
         let what = "the last process did not stop cleanly";
         report.add(Severity::Recovery, Path::new("clean"), what, "checks the records that may not have been flushed");
     }
+    if let Err(error) = data_dir.examine_journal() {
+        return report.add_bad_journal(JOURNAL_DIR, &error);
+    }
     let wal = write_ahead_log(data_dir, report);
     let image = metadata(data_dir, config, wal.as_ref(), report);
     let Some(wal) = wal else { return };
@@ -73,7 +76,7 @@ fn shared_journal(data_dir: &DataDir, wal: &Wal, report: &mut Report) {
     };
     for (file, position) in replayed.corrupt {
         let what = format!("the record at byte {position} is corrupt");
-        report.add(Severity::Corruption, &file, what, "replays the others; a log that lacks records is listed too");
+        report.add(Severity::Corruption, &file, what, "replays the others, and counts as restored");
     }
 }
 

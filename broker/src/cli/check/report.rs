@@ -55,7 +55,9 @@ impl Report {
     pub(super) fn add_bad_journal(&mut self, dir: &str, error: &JournalError) {
         let (file, position) = match error {
             JournalError::Corrupt { path, position, .. } => (path.clone(), Some(*position)),
-            JournalError::UnknownVersion { path, .. } | JournalError::Missing { path } => (path.clone(), None),
+            JournalError::UnknownVersion { path, .. }
+            | JournalError::Missing { path }
+            | JournalError::Foreign { path } => (path.clone(), None),
             _ => (PathBuf::from(dir), None),
         };
         let (severity, what, next_start) = (Severity::Corruption, error.to_string(), REFUSES.to_owned());
