@@ -420,6 +420,11 @@ fn the_threads_work_over_a_real_disk() {
             threads.handle().flush(FlushJob { tp: tp(partition), work, done }).unwrap();
         }
         files.iter().for_each(|_| outcomes.recv().unwrap().unwrap());
+        // Only the WAL thread writes snapshots. Without a write, the clock alone would decide how often it runs.
+        let (report, written) = bounded(1);
+        let vote = crate::wal::Record::Vote { tp: tp(0), epoch: upto as i32, voted_for: None };
+        threads.handle().write_wal(vec![vote], Box::new(move |result| report.send(result).unwrap())).unwrap();
+        written.recv().unwrap().unwrap();
     }
     threads.stop().unwrap();
     let wal = open();
