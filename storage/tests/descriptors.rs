@@ -51,10 +51,11 @@ fn child_uses_up_its_descriptors() {
 
     let refused = append(&mut log).unwrap_err();
     assert!(refused.to_string().contains("ulimit -n") && !log.is_poisoned(), "{refused}");
-    // Several flush threads can sync a directory without any free descriptor.
+    // Several flush threads can sync a directory without any free descriptor. They race only when one of them begins
+    // just as another frees the spare descriptor, so they need many rounds.
     std::thread::scope(|scope| {
         for _ in 0..4 {
-            scope.spawn(|| (0..50).for_each(|_| disk.sync_dir(Path::new("")).unwrap()));
+            scope.spawn(|| (0..2000).for_each(|_| disk.sync_dir(Path::new("")).unwrap()));
         }
     });
     // With a single free descriptor, the log can append, flush and roll.

@@ -85,18 +85,20 @@ impl Descriptors {
     /// until a restart. The call then uses the place of the spare descriptor.
     pub(super) fn sync_dir(&self, path: &Path) -> io::Result<()> {
         let open = || self.with_room(|| fs::File::open(path));
+        // The first attempt holds the lock too. It could otherwise take the place that another thread has just freed.
+        let mut spare = self.spare.lock();
         match open() {
             Err(error) if lacks_descriptors(&error) => {}
             opened => {
+                drop(spare);
                 let dir = opened?;
                 let synced = retry(|| fsync(&dir));
-                // Another thread may have taken the place of the spare descriptor at its last use.
+                // A connection or a segment may have taken the place of the spare descriptor at its last use.
                 self.spare.lock().get_or_insert(dir);
                 return synced;
             }
         }
         // The lock is held to the end, so that the flush threads take turns at the one place.
-        let mut spare = self.spare.lock();
         *spare = None;
         let dir = spare.insert(open()?);
         retry(|| fsync(&*dir))
