@@ -67,6 +67,9 @@ pub enum Event {
     },
     /// The deadline returned by [`crate::Raft::deadline`] has been reached.
     Timer,
+    /// With `true`, an election that is due waits until this event comes with `false`. The replica votes and follows
+    /// meanwhile. A host uses it to limit the elections that run at once ([`crate::Raft::is_campaign_due`]).
+    HoldCampaign(bool),
     /// Resend the fetch request, because the session with the leader is new or the response is overdue.
     Refetch,
     /// Another broker reports which replica leads an epoch. The report may be out of date.

@@ -60,6 +60,11 @@ impl Raft {
             Event::SessionUp(replica) => self.session_up(replica, out),
             Event::SessionDown { broker, last_frame } => self.session_down(now, broker, last_frame),
             Event::Timer => {}
+            Event::HoldCampaign(holds) => {
+                if let Role::Unattached(unattached) = &mut self.role {
+                    unattached.hold(holds, now);
+                }
+            }
             Event::Refetch => self.refetch(),
             Event::Hint { leader, epoch } => self.hint(leader, epoch, out),
             Event::Transfer { to } => self.transfer(now, to, out),

@@ -322,6 +322,12 @@ impl Raft {
         self.deadline
     }
 
+    /// Whether the election delay has passed, so that the next event begins an election.
+    #[must_use]
+    pub fn is_campaign_due(&self, now: Instant) -> bool {
+        matches!(self.role, Role::Unattached(_)) && self.deadline <= now
+    }
+
     pub(crate) fn next_timeout(&self) -> Instant {
         match &self.role {
             _ if !self.state.takes_part() => Instant::NEVER,

@@ -89,6 +89,8 @@ pub enum ReplicaEvent {
         /// When the last frame arrived.
         last_frame: Instant,
     },
+    /// Holds back the election that is due, or lets it begin ([`millrace_raft::Event::HoldCampaign`]).
+    HoldCampaign(bool),
     /// Send the last fetch again: the session was renewed, or an answer is overdue.
     Refetch,
     /// Another broker reports the leader. This is only a hint.

@@ -194,6 +194,7 @@ impl Replica {
             ReplicaEvent::SessionDown { broker, last_frame } => {
                 self.deliver_session(now, Event::SessionDown { broker, last_frame }, out);
             }
+            ReplicaEvent::HoldCampaign(holds) => self.deliver_running(now, Event::HoldCampaign(holds), out),
             ReplicaEvent::Refetch => self.deliver_running(now, Event::Refetch, out),
             ReplicaEvent::Hint { leader, epoch } => self.deliver_running(now, Event::Hint { leader, epoch }, out),
             ReplicaEvent::Transfer { to } => self.deliver_running(now, Event::Transfer { to }, out),

@@ -19,6 +19,8 @@ use millrace_types::TopicPartition;
 use tokio::sync::Notify;
 
 use super::connections::Connections;
+use super::crowd::Crowd;
+use super::elections::Elections;
 use super::forcing::Forcing;
 use super::host::ArbiterHost;
 use super::journal_thread::JournalThread;
@@ -43,9 +45,15 @@ pub(super) struct Local {
     pub(super) number: usize,
     pub(super) shared: Arc<ServerState>,
     pub(super) context: Context,
+    /// The timers of all actors but the partitions.
     pub(super) timers: Timers,
+    /// The timers of the partitions. They have a queue of their own, so that no other timer waits behind thousands.
+    pub(super) replica_timers: Timers,
     /// Keeps busy connections from starving the other actors of this arbiter.
     pub(super) pace: Rc<Pace>,
+    /// Keeps thousands of partitions from doing the same.
+    pub(super) crowd: Rc<Crowd>,
+    pub(super) elections: RefCell<Elections>,
     pub(super) storage: Rc<StorageQueue>,
     pub(super) connections: Connections,
     /// The event queues of this arbiter's replicas and witnesses (voters that store no records).
@@ -85,7 +93,10 @@ impl Local {
             number,
             context,
             timers: Timers::new(),
+            replica_timers: Timers::new(),
             pace: Rc::default(),
+            crowd: Rc::default(),
+            elections: RefCell::default(),
             storage: StorageQueue::new(shared.storage.clone(), inbox, parked),
             connections: Connections::new(shared.node.settings.connections_max_idle),
             replicas: RefCell::default(),
@@ -242,7 +253,7 @@ impl Local {
         let sessions = self.sessions.get().map_or(0, |sessions| sessions.waiting());
         let waiting = replicas + coordinators + metadata + sessions + self.connections.waiting();
         counted.events.store(waiting, Ordering::Relaxed);
-        counted.timers.store(self.timers.len(), Ordering::Relaxed);
+        counted.timers.store(self.timers.len() + self.replica_timers.len(), Ordering::Relaxed);
         let load = self.connections.load();
         counted.requests.store(load.requests, Ordering::Relaxed);
         counted.request_bytes.store(load.bytes, Ordering::Relaxed);

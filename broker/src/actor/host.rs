@@ -100,8 +100,9 @@ impl Timers for ArbiterHost<'_> {
             Address::Calls => return local.sessions.get().map_or((), |sessions| sessions.wake_calls_at(at)),
             Address::Leaders => return local.sessions.get().map_or((), |sessions| sessions.wake_leaders_at(at)),
         };
+        let queue = if matches!(core, Address::Replica(_)) { &local.replica_timers } else { &local.timers };
         if let Some(timer) = timer {
-            local.timers.set(&timer, at);
+            queue.set(&timer, at);
         }
     }
 

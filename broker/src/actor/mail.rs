@@ -9,10 +9,12 @@
 
 use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::VecDeque;
+use std::rc::Rc;
 
 use actix::{Message, Recipient};
 use millrace_types::Instant;
 
+use super::crowd::Crowd;
 use super::timers::{Fire, TimerSlot};
 
 /// Tells an actor to take a turn and process its [`Mail`]. At most one `Wake` is pending per actor.
@@ -25,6 +27,8 @@ pub(crate) struct Mail<E> {
     queue: RefCell<VecDeque<E>>,
     scheduled: Cell<bool>,
     actor: OnceCell<Recipient<Wake>>,
+    /// Set for a partition.
+    crowd: Option<Rc<Crowd>>,
     timer: TimerSlot,
     timer_event: fn() -> E,
 }
@@ -33,7 +37,12 @@ impl<E> Mail<E> {
     /// Creates an empty queue. `timer_event` builds the event that is queued when the actor's timer fires.
     pub(crate) fn new(timer: TimerSlot, timer_event: fn() -> E) -> Self {
         let queue = RefCell::new(VecDeque::new());
-        Self { queue, scheduled: Cell::new(false), actor: OnceCell::new(), timer, timer_event }
+        Self { queue, scheduled: Cell::new(false), actor: OnceCell::new(), crowd: None, timer, timer_event }
+    }
+
+    /// Lets `crowd` decide when the actor is woken.
+    pub(super) fn in_crowd(self, crowd: &Rc<Crowd>) -> Self {
+        Self { crowd: Some(Rc::clone(crowd)), ..self }
     }
 
     /// Attaches the queue to its actor, and wakes the actor if events are already queued.
@@ -83,7 +92,8 @@ impl<E> Mail<E> {
     /// Wakes the actor unless a wake-up is on its way.
     pub(crate) fn schedule(&self) {
         let Some(actor) = self.actor.get() else { return };
-        if !self.scheduled.replace(true) && actor.try_send(Wake).is_err() {
+        let is_admitted = || self.crowd.as_ref().is_none_or(|crowd| crowd.admits(actor));
+        if !self.scheduled.replace(true) && is_admitted() && actor.try_send(Wake).is_err() {
             // The mailbox holds at most one wake-up, so it cannot be full. A failed send therefore means that the actor
             // has stopped.
             self.scheduled.set(false);

@@ -18,6 +18,8 @@ mod connection;
 mod connections;
 mod coordinator;
 mod counted;
+mod crowd;
+mod elections;
 mod forcing;
 mod host;
 pub(crate) mod journal_thread;

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use actix::{Actor, Context, StreamHandler};
 use millrace_node::host::Message;
 use millrace_replica::ReplicaEvent;
+use tokio::task::yield_now;
 
 use super::arbiter::Local;
 use super::host::ArbiterHost;
@@ -25,8 +26,10 @@ pub(super) struct Router {
 impl Router {
     /// Starts the router, the timers and the idle-connection sweep of the calling thread's arbiter.
     pub(super) fn start(local: Rc<Local>) {
-        let timers = Rc::clone(&local);
-        actix_rt::spawn(async move { timers.timers.run(timers.shared.clock).await });
+        let [one, other, crowd] = [(); 3].map(|()| Rc::clone(&local));
+        actix_rt::spawn(async move { one.timers.run(one.shared.clock, yield_now).await });
+        actix_rt::spawn(async move { other.replica_timers.run(other.shared.clock, || other.crowd.passed()).await });
+        actix_rt::spawn(async move { crowd.crowd.run().await });
         actix_rt::spawn(Rc::clone(&local).keep_sending());
         actix_rt::spawn(sweep(Rc::clone(&local)));
         actix_rt::spawn(beat(Rc::clone(&local)));

@@ -244,6 +244,8 @@ struct SessionsActor {
 impl Behaviour for SessionsActor {
     type Event = Arrival;
 
+    const TAKES_BACKLOG: bool = true;
+
     fn step(&mut self, now: Now, arrival: Arrival, local: &Rc<Local>) {
         if matches!(arrival.event, SessionsEvent::Lag(_)) && self.handle.leaders_due.get() <= now.instant {
             self.handle.leaders_due.set(Instant::NEVER);

@@ -1,4 +1,4 @@
-//! The timers of one arbiter: one queue for all its actors, and one task that sleeps until the first is due.
+//! A queue of timers for many actors of one arbiter, and the task that sleeps until the first is due.
 //!
 //! Each actor has one timer. Postponing it is cheap: its entry stays in the queue under the old deadline, and moves to
 //! the new one only when the old deadline arrives. This matters because request deadlines are postponed constantly.
@@ -11,6 +11,12 @@ use millrace_types::Instant;
 use tokio::sync::Notify;
 
 use crate::clock::Clock;
+
+/// The most timers that fire before the actors that are ready get their turns.
+///
+/// Timers begin elections and repeat requests; messages end them. So an overloaded arbiter takes on new work only at
+/// the rate at which it finishes work, and a late answer still arrives before its timeout fires.
+const AT_ONCE: usize = 64;
 
 /// The owner of a timer.
 pub(crate) trait Fire {
@@ -31,7 +37,7 @@ pub(crate) struct TimerSlot {
     wanted: Cell<Instant>,
 }
 
-/// The timers of one arbiter; one entry per actor at most.
+/// A queue of timers; one entry per actor at most.
 pub(crate) struct Timers {
     queue: RefCell<BTreeMap<(Instant, u64), Rc<dyn Fire>>>,
     last_key: Cell<u64>,
@@ -71,13 +77,14 @@ impl Timers {
         self.queue.borrow_mut().remove(&(slot.queued.replace(Instant::NEVER), slot.key));
     }
 
-    /// Fires the timers that are due at `now`, and returns the time of the next one.
+    /// Fires up to `AT_ONCE` timers that are due at `now`, and returns the time of the next one.
     pub(crate) fn fire_due(&self, now: Instant) -> Instant {
+        let mut fired = 0;
         loop {
             let due = {
                 let mut queue = self.queue.borrow_mut();
                 let Some(first) = queue.first_entry() else { return Instant::NEVER };
-                if first.key().0 > now {
+                if first.key().0 > now || fired == AT_ONCE {
                     return first.key().0;
                 }
                 first.remove()
@@ -90,6 +97,7 @@ impl Timers {
             } else {
                 slot.wanted.set(Instant::NEVER);
                 due.fire(now);
+                fired += 1;
             }
         }
     }
@@ -99,11 +107,13 @@ impl Timers {
         self.queue.borrow().len()
     }
 
-    /// Fires the timers as they become due; never returns.
-    pub(crate) async fn run(&self, clock: Clock) {
+    /// Fires the timers as they become due; never returns. `pause` lets the actors run when more timers are due.
+    pub(crate) async fn run<F: Future<Output = ()>>(&self, clock: Clock, pause: impl Fn() -> F) {
         loop {
-            let next = self.fire_due(clock.instant());
+            let now = clock.instant();
+            let next = self.fire_due(now);
             match clock.deadline(next) {
+                _ if next <= now => pause().await,
                 Some(at) if next != Instant::NEVER => tokio::select! {
                     () = tokio::time::sleep_until(at.into()) => {}
                     () = self.earlier.notified() => {}
@@ -167,6 +177,47 @@ mod tests {
         assert_eq!(timers.fire_due(at(50)), Instant::NEVER);
         assert!(first.fired.borrow().is_empty() && second.fired.borrow().is_empty());
         assert_eq!(timers.len(), 0, "nothing keeps an actor alive that has ended");
+    }
+
+    /// An actor whose timer sets off a chain of turns, as an election does.
+    struct Busy {
+        slot: TimerSlot,
+        /// The chains in progress, the most of them so far, and those that have ended.
+        chains: Rc<Cell<[usize; 3]>>,
+    }
+
+    impl Fire for Busy {
+        fn slot(&self) -> &TimerSlot {
+            &self.slot
+        }
+
+        fn fire(&self, _: Instant) {
+            let (chains, [running, most, ended]) = (Rc::clone(&self.chains), self.chains.get());
+            chains.set([running + 1, most.max(running + 1), ended]);
+            actix_rt::spawn(async move {
+                for _ in 0..4 {
+                    tokio::task::yield_now().await;
+                }
+                chains.update(|[running, most, ended]| [running - 1, most, ended + 1]);
+            });
+        }
+    }
+
+    #[test]
+    fn a_flood_of_timers_fires_at_the_rate_at_which_their_work_ends() {
+        const FLOOD: usize = 10_000;
+        let (timers, chains) = (Timers::new(), Rc::new(Cell::new([0; 3])));
+        for _ in 0..FLOOD {
+            timers.set(&(Rc::new(Busy { slot: timers.slot(), chains: Rc::clone(&chains) }) as _), at(0));
+        }
+        actix_rt::System::new().block_on(async {
+            actix_rt::spawn(async move { timers.run(Clock::start(), tokio::task::yield_now).await });
+            while chains.get()[2] < FLOOD {
+                tokio::task::yield_now().await;
+            }
+        });
+        let [_, most, _] = chains.get();
+        assert!(most <= FLOOD / 10, "{most} at once");
     }
 
     #[test]

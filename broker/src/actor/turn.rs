@@ -13,7 +13,7 @@ use millrace_types::Now;
 use super::arbiter::Local;
 use super::mail::{Mail, Wake};
 use super::pace::{Pace, SHARE};
-use super::timers::Fire;
+use super::timers::{Fire, Timers};
 
 /// The maximum number of events in a turn. Then the actor yields to the timers and sockets of its arbiter.
 const EVENTS_PER_TURN: usize = 128;
@@ -36,6 +36,15 @@ pub(super) trait Behaviour: Unpin + 'static {
 
     /// Whether [`Pace`] may postpone the actor's turns.
     const IS_PACED: bool = false;
+
+    /// Whether a turn takes all events that wait at its beginning, however long that lasts. An actor that all others
+    /// feed would otherwise fall behind for good when thousands of them run between two of its turns.
+    const TAKES_BACKLOG: bool = false;
+
+    /// Returns the queue that has the actor's timer.
+    fn timers(local: &Local) -> &Timers {
+        &local.timers
+    }
 
     /// Returns the next event from an additional source, such as a socket. Called when the actor's event queue is
     /// empty.
@@ -75,6 +84,10 @@ struct CoreActor<B: Behaviour> {
 impl<B: Behaviour> CoreActor<B> {
     fn turn(&mut self) -> After {
         let now = self.local.shared.clock.now();
+        if B::TAKES_BACKLOG {
+            let backlog = std::iter::from_fn(|| self.mail.pop()).take(self.mail.len());
+            backlog.for_each(|event| self.behaviour.step(now, event, &self.local));
+        }
         let mut budget = EVENTS_PER_TURN;
         let mut took = Duration::ZERO;
         while budget > 0 && took < SHARE {
@@ -139,7 +152,7 @@ impl<B: Behaviour> Handler<Wake> for CoreActor<B> {
                 });
             }
             After::Stop => {
-                self.local.timers.forget(self.mail.slot());
+                B::timers(&self.local).forget(self.mail.slot());
                 context.stop();
             }
         }

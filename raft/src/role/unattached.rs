@@ -44,6 +44,15 @@ impl Unattached {
         self.campaign_at = Some(at);
     }
 
+    /// Postpones an election that is due without a limit, or makes one that is so postponed due again.
+    pub(crate) fn hold(&mut self, holds: bool, now: Instant) {
+        self.campaign_at = self.campaign_at.map(|at| match at {
+            _ if holds && at <= now => Instant::NEVER,
+            Instant::NEVER if !holds => now,
+            _ => at,
+        });
+    }
+
     /// Restarts the election delay.
     pub(crate) const fn restart_wait(&mut self) {
         self.campaign_at = None;

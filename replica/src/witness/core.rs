@@ -230,6 +230,7 @@ impl Core for Witness {
             | ReplicaEvent::Transfer { .. }
             | ReplicaEvent::Target(_)
             | ReplicaEvent::Change(_)
+            | ReplicaEvent::HoldCampaign(_)
             | ReplicaEvent::ProcessHangs(_)
             | ReplicaEvent::Leave
             | ReplicaEvent::Stop => {}
