@@ -19,6 +19,9 @@ use crate::server_state::ServerState;
 /// How often a starting broker checks its redundancy.
 const INTERVAL: Duration = Duration::from_millis(100);
 
+/// A check looks at every replica, so each adds this much to the interval.
+const INTERVAL_PER_REPLICA: Duration = Duration::from_micros(20);
+
 /// How often the internal topics are checked.
 const TOPICS_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -44,7 +47,8 @@ pub(super) fn start(shared: &Arc<ServerState>) {
     let shared = Arc::clone(shared);
     actix_rt::spawn(async move {
         while waits {
-            tokio::time::sleep(INTERVAL).await;
+            let replicas = u32::try_from(shared.node.directory.len()).unwrap_or(u32::MAX);
+            tokio::time::sleep(INTERVAL + INTERVAL_PER_REPLICA * replicas).await;
             waits = check(&shared, &mut last);
         }
         warn_of_short_topics(&shared).await;

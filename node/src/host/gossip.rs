@@ -139,7 +139,7 @@ impl Running {
     fn measure(&mut self, now: Instant, host: &impl Host) -> GossipEvent {
         self.next_measure = now.after(MEASURE);
         let (directory, me) = (&host.context().front.directory, host.context().me);
-        let (stored_bytes, bytes_per_second) = self.meter.measure(now, directory.log_sizes());
+        let (stored_bytes, bytes_per_second) = self.meter.load(now, || directory.log_sizes());
         let own = directory.contacts().get(me.key.broker);
         let own = own.filter(|own| (own.directory, own.incarnation) == (me.key.directory, me.incarnation));
         let location = own.map(|own| Location { directory: own.directory, address: own.address });

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use millrace_raft::{Event, Refusal};
-use millrace_types::{ErrorCode, Now};
+use millrace_types::{ErrorCode, Instant, Now};
 
 use super::Replica;
 use crate::event::ReplicaEffect;
@@ -13,6 +13,9 @@ use crate::state::State;
 
 /// The shortest time that a timer is set to.
 const MIN_TIMER: Duration = Duration::from_millis(1);
+/// A timer for this long or longer is rounded up to a whole second. The periodic checks of thousands of idle partitions
+/// then wake their thread once a second, not once each.
+const DISTANT: Duration = Duration::from_secs(60);
 
 impl Replica {
     /// Does everything that is due after an event, and asks for the next timer.
@@ -128,7 +131,27 @@ impl Replica {
             next = next.min(self.state.log.deadline()).min(self.upkeep.deadline()).min(self.fitness.deadline());
             next = next.min(self.state.log.compaction_deadline());
         }
-        // All due work is done. Enforce a minimum delay, so that a deadline in the past cannot make the host spin.
-        self.wake_at(next.max(now.instant.after(MIN_TIMER)), out);
+        self.wake_at(timer_for(next, now.instant), out);
+    }
+}
+
+/// Returns the time of the timer for a deadline.
+fn timer_for(deadline: Instant, now: Instant) -> Instant {
+    if deadline >= now.after(DISTANT) {
+        return deadline.as_micros().checked_next_multiple_of(1_000_000).map_or(deadline, Instant::from_micros);
+    }
+    // All due work is done. Enforce a minimum delay, so that a deadline in the past cannot make the host spin.
+    deadline.max(now.after(MIN_TIMER))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_distant_deadlines_are_rounded() {
+        let at = Instant::from_micros;
+        let timers = [at(0), at(2_500_000), at(300_000_001), Instant::NEVER].map(|deadline| timer_for(deadline, at(1)));
+        assert_eq!(timers, [at(1_001), at(2_500_000), at(301_000_000), Instant::NEVER]);
     }
 }
