@@ -4,9 +4,10 @@
 //! replica has been an in-sync follower for a while, it asks the current leader to hand over. All brokers derive the
 //! same preferred leader from the assignment, so they need no coordination (`docs/internals/leaders.md`).
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
+use millrace_metadata::Image;
 use millrace_types::{BrokerId, Instant, TopicPartition};
 
 use super::codec::LeadersMessage;
@@ -16,7 +17,8 @@ use crate::directory::{Directory, Leader};
 /// The maximum number of leadership transfers requested at once. Each pauses its partition until the successor is
 /// elected.
 const MAX_TRANSFERS: usize = 16;
-/// The minimum and maximum interval between two leader balance checks.
+/// The minimum and maximum interval between two leader balance checks. Queued transfers follow each other at the
+/// minimum.
 const PERIOD: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(10));
 
 /// Tracks the partitions whose preferred leader is this broker, but that another broker leads.
@@ -27,12 +29,14 @@ pub(super) struct Balance {
     delay: Option<Duration>,
     /// For each partition that this broker should lead: when a check first found this broker an in-sync follower.
     since: BTreeMap<TopicPartition, Instant>,
+    /// The partitions that the last check found due, and that have not been asked for yet.
+    queued: VecDeque<TopicPartition>,
     next: Instant,
 }
 
 impl Balance {
     pub(super) const fn new(me: BrokerId, delay: Option<Duration>) -> Self {
-        Self { me, delay, since: BTreeMap::new(), next: Instant::NEVER }
+        Self { me, delay, since: BTreeMap::new(), queued: VecDeque::new(), next: Instant::NEVER }
     }
 
     /// Returns the time of the next leader balance check, and schedules one if necessary.
@@ -53,40 +57,51 @@ impl Balance {
         if image.membership().operation_of(self.me).is_some() {
             // This broker is being drained or is leaving. Request no leadership, because the broker would have to give
             // it away again at once.
+            self.queued.clear();
             return self.since.clear();
         }
-        let (mut eligible, mut catches_up) = (BTreeMap::new(), false);
-        let mut asked = Vec::new();
-        for topic in image.topics() {
-            for partition in topic.partitions_on(self.me) {
-                let Some(leader) = directory.leader(&partition).filter(|leader| leader.broker != self.me) else {
-                    continue;
-                };
-                if !leader.in_sync.contains(&self.me) {
-                    catches_up = true;
-                    continue;
-                }
-                let assignment = topic.assignment(partition.partition);
-                if assignment.and_then(|assignment| assignment.target_replicas().first()) != Some(&self.me) {
-                    continue;
-                }
-                let since = self.since.get(&partition).copied().unwrap_or(now);
-                eligible.insert(partition, since);
-                if since.after(delay) <= now {
-                    asked.push((partition, leader));
-                }
+        if self.queued.is_empty() {
+            self.check(now, delay, directory);
+        }
+        for _ in 0..MAX_TRANSFERS {
+            let Some(partition) = self.queued.pop_front() else { break };
+            let Some(leader) = self.other_leader(directory, partition) else { continue };
+            if !leader.in_sync.contains(&self.me) {
+                self.queued.clear();
+            } else if self.is_preferred(&image, partition) {
+                out.push(self.request_transfer(partition, &leader));
             }
         }
-        self.since = eligible;
-        // Request no transfer while this broker is out of sync on any partition: it is too busy catching up.
-        if !catches_up {
-            out.extend(
-                asked
-                    .into_iter()
-                    .take(MAX_TRANSFERS)
-                    .map(|(partition, leader)| self.request_transfer(partition, &leader)),
-            );
+        if !self.queued.is_empty() {
+            self.next = now.after(PERIOD.0);
         }
+    }
+
+    /// Queues the partitions that prefer this broker, and in which it has been an in-sync follower for `delay`.
+    fn check(&mut self, now: Instant, delay: Duration, directory: &Directory) {
+        let (image, me) = (directory.image(), self.me);
+        let hosted = || image.topics().flat_map(|topic| topic.partitions_on(me));
+        let is_in_sync = |partition| Some(self.other_leader(directory, partition)?.in_sync.contains(&me));
+        let eligible: Vec<_> = hosted()
+            .filter(|partition| self.is_preferred(&image, *partition) && is_in_sync(*partition) == Some(true))
+            .map(|partition| (partition, self.since.get(&partition).copied().unwrap_or(now)))
+            .collect();
+        let due = eligible.iter().filter(|(_, since)| since.after(delay) <= now).map(|(partition, _)| *partition);
+        let due: VecDeque<_> = due.collect();
+        // Request no transfer while this broker is out of sync on any partition: it is too busy catching up.
+        if !due.is_empty() && hosted().all(|partition| is_in_sync(partition) != Some(false)) {
+            self.queued = due;
+        }
+        self.since = eligible.into_iter().collect();
+    }
+
+    fn is_preferred(&self, image: &Image, partition: TopicPartition) -> bool {
+        let assignment = image.topic_by_id(partition.topic).and_then(|topic| topic.assignment(partition.partition));
+        assignment.and_then(|assignment| assignment.target_replicas().first()) == Some(&self.me)
+    }
+
+    fn other_leader(&self, directory: &Directory, partition: TopicPartition) -> Option<Leader> {
+        directory.leader(&partition).filter(|leader| leader.broker != self.me)
     }
 
     fn request_transfer(&self, partition: TopicPartition, leader: &Leader) -> LeadersEffect {

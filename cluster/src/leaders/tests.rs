@@ -495,6 +495,8 @@ fn a_few_partitions_are_asked_for_at_once_and_none_while_others_catch_up() {
     net.settle();
     rebalance(&mut net, 2, [21_000]);
     assert_eq!(net.sides[&1].transfers.len(), 16);
+    rebalance(&mut net, 2, [21_100, 21_200]);
+    assert_eq!(net.sides[&1].transfers.len(), 39, "the rest follows at once, but for the one that was behind");
     assert!(net.sides[&3].transfers.is_empty() && net.sides[&4].transfers.is_empty());
 }
 
