@@ -1,4 +1,4 @@
-//! Starts, stops and queries a single broker with a folder of its own.
+//! Starts, stops and queries a broker with a folder of its own.
 
 use std::fs::File;
 use std::path::PathBuf;
@@ -10,7 +10,7 @@ use rustix::process::Signal;
 use super::Growth;
 use crate::child::failed;
 use crate::error::BenchError;
-use crate::failover::{PATIENCE, pause};
+use crate::failover::{PATIENCE, Watched, pause};
 use crate::owned::{Folder, Process};
 use crate::process::{BrokerUse, Meter};
 use crate::raw::{Cluster, Connection};
@@ -33,6 +33,7 @@ pub(super) struct Setup {
 #[derive(Debug)]
 pub(super) struct Broker {
     program: PathBuf,
+    id: u16,
     port: u16,
     setup: Setup,
     process: Process,
@@ -41,17 +42,33 @@ pub(super) struct Broker {
 }
 
 impl Broker {
-    /// Starts a broker without data, and waits until it responds.
+    /// Starts a single broker without data, and waits until it responds.
     pub(super) fn start(options: &Growth, setup: Setup) -> Result<Self, BenchError> {
-        let folder = Folder::make(options.folder.as_deref(), "growth").map_err(failed(1, "make the folder of"))?;
-        let program = std::path::absolute(&options.millrace).map_err(failed(1, "find the program of"))?;
-        let cluster =
-            format!("cluster_id = \"growth\"\n[[brokers]]\nid = 1\npeer = \"127.0.0.1:{}\"\n", options.port + 1);
-        std::fs::write(folder.path().join("cluster.toml"), cluster).map_err(failed(1, "write the cluster file of"))?;
-        let process = launch(&program, options.port, setup, &folder)?;
-        let broker = Self { program, port: options.port, setup, process, folder };
+        let broker = Self::start_member(options, setup, 1, 1)?;
         broker.await_ready()?;
         Ok(broker)
+    }
+
+    /// Starts a cluster without data, and waits until its first broker knows all others. The ids begin at 1.
+    pub(super) fn start_cluster(options: &Growth, setup: Setup, size: u16) -> Result<Vec<Self>, BenchError> {
+        let brokers = (1..=size).map(|id| Self::start_member(options, setup, id, size));
+        let brokers = brokers.collect::<Result<Vec<_>, _>>()?;
+        let first = Watched { bootstrap: &format!("127.0.0.1:{}", options.port), topic: "", partition: 0 };
+        first.when("a broker is missing", |cluster| Ok((cluster.brokers()? == brokers.len()).then_some(())))?;
+        Ok(brokers)
+    }
+
+    fn start_member(options: &Growth, setup: Setup, id: u16, size: u16) -> Result<Self, BenchError> {
+        let failed = |what| failed(id, what);
+        let folder = Folder::make(options.folder.as_deref(), &format!("growth-{id}"));
+        let folder = folder.map_err(failed("make the folder of"))?;
+        let program = std::path::absolute(&options.millrace).map_err(failed("find the program of"))?;
+        let port = |id| options.port + 2 * (id - 1);
+        let listed = (1..=size).map(|id| format!("[[brokers]]\nid = {id}\npeer = \"127.0.0.1:{}\"\n", port(id) + 1));
+        let cluster = format!("cluster_id = \"growth\"\n{}", listed.collect::<String>());
+        std::fs::write(folder.path().join("cluster.toml"), cluster).map_err(failed("write the cluster file of"))?;
+        let process = launch(&program, id, port(id), setup, &folder)?;
+        Ok(Self { program, id, port: port(id), setup, process, folder })
     }
 
     /// Waits until the broker responds to clients.
@@ -92,14 +109,23 @@ impl Broker {
 
     /// Starts the process again.
     pub(super) fn start_again(&mut self) -> Result<(), BenchError> {
-        self.process = launch(&self.program, self.port, self.setup, &self.folder)?;
+        self.process = launch(&self.program, self.id, self.port, self.setup, &self.folder)?;
         Ok(())
     }
 
     /// CPU time and memory of the process.
     pub(super) fn usage(&self) -> Result<BrokerUse, BenchError> {
-        let gone = || BenchError::Options("the broker has exited: see its log".to_owned());
-        Meter::start(&[self.process.id()]).stop().ok_or_else(gone)
+        Self::used(self.meter())
+    }
+
+    /// Begins a measurement of the process.
+    pub(super) fn meter(&self) -> Meter {
+        Meter::start(&[self.process.id()])
+    }
+
+    /// Ends a measurement.
+    pub(super) fn used(meter: Meter) -> Result<BrokerUse, BenchError> {
+        meter.stop().ok_or_else(|| BenchError::Options("the broker has exited: see its log".to_owned()))
     }
 
     /// Path of a file or folder next to the broker's data.
@@ -146,7 +172,7 @@ impl Broker {
     }
 }
 
-fn launch(program: &PathBuf, port: u16, setup: Setup, folder: &Folder) -> Result<Process, BenchError> {
+fn launch(program: &PathBuf, id: u16, port: u16, setup: Setup, folder: &Folder) -> Result<Process, BenchError> {
     let log = File::options().append(true).create(true).open(folder.path().join("log"));
     let mut command = match setup.descriptors {
         Some(most) => {
@@ -159,6 +185,7 @@ fn launch(program: &PathBuf, port: u16, setup: Setup, folder: &Folder) -> Result
     };
     command.args(["serve", "--listen", &format!("127.0.0.1:{port}"), "--admin", "", "--data-dir"]);
     command.arg(folder.path().join("data")).arg("--cluster-file").arg(folder.path().join("cluster.toml"));
+    command.args(["--broker-id", &id.to_string()]);
     for setting in setup.settings {
         command.args(["--set", setting]);
     }

@@ -10,7 +10,7 @@ use millrace_client::{ProducerConfig, ProducerRecord};
 
 use super::broker::{Broker, LIMIT, Setup};
 use super::table::Figure;
-use super::{Growth, fill};
+use super::{Growth, TOPIC_PARTITIONS, fill};
 use crate::child::failed;
 use crate::error::BenchError;
 use crate::failover::Load;
@@ -19,16 +19,14 @@ use crate::raw::connection::encode;
 
 /// Records per second of the background producer that runs during the measurement.
 const RATE: u64 = 200;
-/// Maximum partitions that one request may create, in Millrace and in Kafka.
-const TOPIC_PARTITIONS: usize = 10_000;
 
 /// Creates `size` partitions. Then every client requests the metadata of all topics once.
 pub(super) fn request_all(options: &Growth, size: u32) -> Result<Vec<Figure>, BenchError> {
     let broker = Broker::start(options, Setup::default())?;
     let mut cluster = broker.await_ready()?;
     fill::topic(&mut cluster, "written", 1, &[])?;
-    for (number, first) in (0..size).step_by(TOPIC_PARTITIONS).enumerate() {
-        let partitions = u32::try_from(TOPIC_PARTITIONS).unwrap_or(u32::MAX).min(size - first);
+    for (number, first) in (0..size).step_by(TOPIC_PARTITIONS as usize).enumerate() {
+        let partitions = TOPIC_PARTITIONS.min(size - first);
         fill::topic(&mut cluster, &format!("wide-{number}"), super::partitions(partitions)?, &[])?;
     }
     let record = ProducerRecord::to("written").partition(0).value("x");

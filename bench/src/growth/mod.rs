@@ -1,6 +1,6 @@
 //! Measures how the broker and its command line scale: each job runs at one size, and at ten times that size.
 //!
-//! The tool starts a new broker for each measurement. A cost that grows faster than expected points to a bug, such as a
+//! The tool starts new brokers for each measurement. A cost that grows faster than expected points to a bug, such as a
 //! full scan per item, or a warning that is logged without a rate limit.
 
 mod broker;
@@ -8,6 +8,7 @@ mod commands;
 mod fill;
 mod metadata;
 mod options;
+mod replicas;
 mod segments;
 mod strangers;
 mod table;
@@ -19,6 +20,9 @@ use crate::error::BenchError;
 pub(crate) use options::Growth;
 use options::Job;
 use table::{Figure, Report, Row};
+
+/// Maximum partitions that one request may create, in Millrace and in Kafka.
+const TOPIC_PARTITIONS: u32 = 10_000;
 
 /// Measures each job and writes a table.
 ///
@@ -47,6 +51,7 @@ pub(crate) fn run(options: &Growth) -> Result<(), BenchError> {
 fn measure(options: &Growth, job: Job, size: u32) -> Result<Vec<Figure>, BenchError> {
     match job {
         Job::Metadata => metadata::request_all(options, size),
+        Job::Replicas => replicas::lead(options, size),
         Job::Retention => segments::remove(options, size),
         Job::Descriptors => written::under_a_limit(options, size),
         Job::Restart => segments::restart(options, size),

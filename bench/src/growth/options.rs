@@ -13,6 +13,8 @@ use crate::error::BenchError;
 pub(crate) enum Job {
     /// Many clients request the metadata of this number of partitions at the same time.
     Metadata,
+    /// Three brokers have this number of partitions with three replicas. One is killed, and then all restart.
+    Replicas,
     /// Retention removes this number of segments.
     Retention,
     /// Records are written to this number of partitions with `flush.messages` above 1, under a limit of 1,024
@@ -37,6 +39,7 @@ impl Job {
     const fn size(self) -> u32 {
         match self {
             Self::Metadata => 5_000,
+            Self::Replicas => 10_000,
             Self::Retention | Self::Restart | Self::Consume => 500,
             Self::Descriptors => 300,
             Self::Describe | Self::Frames => 100,
@@ -64,8 +67,8 @@ pub(crate) struct Growth {
     /// Number of clients that request the metadata.
     #[arg(long, default_value_t = 300, value_parser = clap::value_parser!(u32).range(1..=10_000))]
     pub(crate) clients: u32,
-    /// First of the two ports that the broker uses on 127.0.0.1.
-    #[arg(long, default_value_t = 29192, value_parser = clap::value_parser!(u16).range(1..=65_534))]
+    /// First of the six ports that the brokers use on 127.0.0.1.
+    #[arg(long, default_value_t = 29192, value_parser = clap::value_parser!(u16).range(1..=65_530))]
     pub(crate) port: u16,
     /// Folder for the broker's data. By default, that for temporary files.
     #[arg(long, value_name = "FOLDER")]

@@ -18,7 +18,9 @@ use crate::stats::ratio;
 #[serde(rename_all = "kebab-case")]
 pub(super) enum Unit {
     Milliseconds,
+    Kibibytes,
     Mebibytes,
+    Percent,
     Number,
 }
 
@@ -59,6 +61,16 @@ impl Figure {
         Self::new(what, value, Unit::Mebibytes)
     }
 
+    /// Creates a figure for an amount of memory in KiB.
+    pub(super) const fn kibibytes(what: &'static str, value: f64) -> Self {
+        Self::new(what, value, Unit::Kibibytes)
+    }
+
+    /// Creates a figure for a share.
+    pub(super) const fn percent(what: &'static str, value: f64) -> Self {
+        Self::new(what, value, Unit::Percent)
+    }
+
     /// Creates a figure for a count.
     pub(super) fn number(what: &'static str, value: usize) -> Self {
         Self::new(what, value as f64, Unit::Number)
@@ -71,6 +83,8 @@ impl Figure {
             Unit::Milliseconds if self.value < 10.0 => format!("{more}{:.1} ms", self.value),
             Unit::Milliseconds if self.value < 10_000.0 => format!("{more}{:.0} ms", self.value),
             Unit::Milliseconds => format!("{more}{:.1} s", self.value / 1e3),
+            Unit::Kibibytes => format!("{more}{:.1} KiB", self.value),
+            Unit::Percent => format!("{more}{:.1} %", self.value),
             Unit::Mebibytes => format!("{more}{:.0} MiB", self.value),
             Unit::Number => format!("{more}{:.0}", self.value),
         }
@@ -114,6 +128,7 @@ impl Display for Row {
         let (small, large) = self.sizes;
         let job = match self.job {
             Job::Metadata => "partitions in metadata requests of many clients",
+            Job::Replicas => "partitions of three replicas",
             Job::Retention => "segments that retention removes",
             Job::Descriptors => "partitions written with 1,024 descriptors",
             Job::Restart => "segments at a restart",

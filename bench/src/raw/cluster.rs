@@ -223,6 +223,13 @@ impl Cluster {
         Ok(partitions.filter(|found| found.leader_id.0 == broker && found.isr_nodes.len() >= in_sync).count())
     }
 
+    /// Whether the topic exists, and each of its partitions has a leader that `is_alive`.
+    pub(crate) fn is_led(&mut self, name: &str, is_alive: impl Fn(i32) -> bool) -> Result<bool, BenchError> {
+        let response = self.metadata(name)?;
+        let mut partitions = response.topics.iter().flat_map(|topic| &topic.partitions).peekable();
+        Ok(partitions.peek().is_some() && partitions.all(|found| is_alive(found.leader_id.0)))
+    }
+
     fn metadata(&mut self, name: &str) -> Result<MetadataResponse, BenchError> {
         let topic = MetadataRequestTopic::default().with_name(Some(TopicName(text(name))));
         let request = MetadataRequest::default().with_topics(Some(vec![topic])).with_allow_auto_topic_creation(false);
