@@ -22,12 +22,11 @@ pub(super) fn check(data_dir: &DataDir, config: &BrokerConfig, report: &mut Repo
         let what = "the last process did not stop cleanly";
         report.add(Severity::Recovery, Path::new("clean"), what, "checks the records that may not have been flushed");
     }
-    if let Err(error) = data_dir.examine_journal() {
-        return report.add_bad_journal(JOURNAL_DIR, &error);
-    }
+    let examined = data_dir.examine_journal().inspect_err(|error| report.add_bad_journal(JOURNAL_DIR, error));
     let wal = write_ahead_log(data_dir, report);
     let image = metadata(data_dir, config, wal.as_ref(), report);
-    let Some(wal) = wal else { return };
+    // The logs cannot be judged without the records of the shared journal.
+    let (Some(wal), Ok(())) = (wal, examined) else { return };
     shared_journal(data_dir, &wal, report);
     let partitions = match partitions(data_dir) {
         Ok(partitions) => partitions,
