@@ -94,8 +94,10 @@ fn replay_committed(is_selected: fn(Profile) -> bool) {
     let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("seeds");
     let mut files: Vec<_> = std::fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path()).collect();
     files.sort();
-    let all: Vec<(u64, Profile)> =
-        files.iter().flat_map(|file| seeds(file)).filter(|(_, profile)| is_selected(*profile)).collect();
+    let mut all: Vec<(u64, Profile)> = files.iter().flat_map(|file| seeds(file)).collect();
+    assert!(all.iter().any(|(_, profile)| *profile == Profile::Single));
+    assert!(all.iter().any(|(_, profile)| *profile != Profile::Single));
+    all.retain(|(_, profile)| is_selected(*profile));
     assert!(!all.is_empty());
     // This test outlasts the others, so it uses the processors that they leave idle.
     let next = AtomicUsize::new(0);
