@@ -477,7 +477,8 @@ fn a_stop_does_not_wait_for_the_end_of_a_removal() {
     let (began, go) = stage.gate.clone();
     // This removal job never finishes: each step reports that more files remain.
     let step = move || {
-        began.send(()).unwrap();
+        // Only the first of these signals is read, so the channel may fill up.
+        let _ = began.try_send(());
         go.recv().unwrap();
         true
     };
