@@ -19,7 +19,7 @@ const ROUND: usize = 256;
 /// The partitions of one arbiter that wait to be woken.
 #[derive(Default)]
 pub(crate) struct Crowd {
-    /// The wake-ups of this round.
+    /// The actors of this round that have not had their turn.
     woken: Cell<usize>,
     /// Each actor waits at most once.
     waiting: RefCell<VecDeque<Recipient<Wake>>>,
@@ -39,6 +39,11 @@ impl Crowd {
         waiting.push_back(actor.clone());
         self.has_waiting.notify_one();
         false
+    }
+
+    /// Notes that an actor takes its turn. One that has stopped before does not, and is forgotten with the next round.
+    pub(super) fn turn_begins(&self) {
+        self.woken.update(|woken| woken.saturating_sub(1));
     }
 
     /// Runs the rounds; never returns. Its task is queued behind the actors that it has woken.
@@ -64,13 +69,15 @@ impl Crowd {
         self.left.update(|left| left + count);
     }
 
-    /// Returns when the actors that are ready or waiting now have had their turns.
-    pub(super) async fn passed(&self) {
-        let last = self.left.get() + self.waiting.borrow().len();
+    /// Waits until the actors that are waiting now have been woken, and returns their number.
+    pub(super) async fn passed(&self) -> usize {
+        let count = self.waiting.borrow().len();
+        let last = self.left.get() + count;
         yield_now().await;
         while self.left.get() < last {
             yield_now().await;
         }
+        count
     }
 }
 
@@ -109,11 +116,23 @@ mod tests {
             actix_rt::spawn(async {}).await.unwrap();
             actors[..SIZE].iter().filter(|actor| crowd.admits(actor)).for_each(|actor| actor.try_send(Wake).unwrap());
             actors[SIZE].try_send(Wake).unwrap();
-            crowd.passed().await;
+            assert_eq!(crowd.passed().await, SIZE - ROUND);
             actix_rt::spawn(async {}).await.unwrap();
         });
         let mut turns = turns.take();
         assert_eq!(turns.remove(ROUND), SIZE);
         assert!(turns.into_iter().eq(0..SIZE));
+    }
+
+    #[test]
+    fn no_actor_waits_while_the_others_keep_up() {
+        let crowd = Crowd::default();
+        actix_rt::System::new().block_on(async {
+            let actor = Probe(0, Rc::default()).start().recipient();
+            for _ in 0..2 * ROUND {
+                assert!(crowd.admits(&actor));
+                crowd.turn_begins();
+            }
+        });
     }
 }

@@ -1,7 +1,8 @@
-//! Limits the elections that the replicas of one arbiter run at once, whatever has caused them.
+//! Limits the elections that the replicas of one arbiter run at once.
 //!
-//! The sessions spread the elections after the loss of a leader. But replicas also campaign again after a defeat, when
-//! their leader resigns, or when a lost majority returns. Tens of thousands at once would all time out, for good.
+//! The sessions spread the elections after the loss of a leader. But replicas also campaign again after a defeat, or
+//! when a lost majority returns. Tens of thousands at once would all time out, for good. The first attempt of a named
+//! successor is counted, but never waits.
 
 use std::collections::VecDeque;
 

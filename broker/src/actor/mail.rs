@@ -73,6 +73,7 @@ impl<E> Mail<E> {
     /// Records that the actor has received its `Wake` message, so that the next queued event sends a new `Wake`.
     pub(crate) fn woken(&self) {
         self.scheduled.set(false);
+        self.crowd.as_ref().inspect(|crowd| crowd.turn_begins());
     }
 
     /// Frees the memory of an empty queue. Most of thousands of partitions are idle.

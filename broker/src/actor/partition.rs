@@ -6,7 +6,7 @@ use millrace_metadata::is_internal;
 use millrace_node::host::{HostedPartition, Message, Undeliverable};
 use millrace_raft::{Counters, RoleKind};
 use millrace_replica::ReplicaEvent;
-use millrace_types::Now;
+use millrace_types::{Instant, Now};
 
 use super::arbiter::Local;
 use super::host::ArbiterHost;
@@ -65,8 +65,10 @@ impl PartitionActor {
 
     /// Takes a place when an election has begun, and gives it back when that has ended.
     fn count_election(&mut self, local: &Local) {
-        let campaigns = matches!(self.hosted.consensus().role(), RoleKind::Prospective | RoleKind::Candidate);
-        let needs_place = campaigns && !self.hosted.is_stopped();
+        let consensus = self.hosted.consensus();
+        let campaigns = matches!(consensus.role(), RoleKind::Prospective | RoleKind::Candidate);
+        // A replica whose disk has failed keeps its role, but its election never ends.
+        let needs_place = campaigns && consensus.deadline() != Instant::NEVER && !self.hosted.is_stopped();
         match (std::mem::replace(&mut self.has_place, needs_place), needs_place) {
             (false, true) => local.elections.borrow_mut().take(),
             (true, false) => pass_place_on(local),

@@ -4,6 +4,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use actix::{Actor, Context, StreamHandler};
+use futures_util::FutureExt;
 use millrace_node::host::Message;
 use millrace_replica::ReplicaEvent;
 use tokio::task::yield_now;
@@ -27,7 +28,7 @@ impl Router {
     /// Starts the router, the timers and the idle-connection sweep of the calling thread's arbiter.
     pub(super) fn start(local: Rc<Local>) {
         let [one, other, crowd] = [(); 3].map(|()| Rc::clone(&local));
-        actix_rt::spawn(async move { one.timers.run(one.shared.clock, yield_now).await });
+        actix_rt::spawn(async move { one.timers.run(one.shared.clock, || yield_now().map(|()| 0)).await });
         actix_rt::spawn(async move { other.replica_timers.run(other.shared.clock, || other.crowd.passed()).await });
         actix_rt::spawn(async move { crowd.crowd.run().await });
         actix_rt::spawn(Rc::clone(&local).keep_sending());

@@ -12,7 +12,7 @@ use tokio::sync::Notify;
 
 use crate::clock::Clock;
 
-/// The most timers that fire before the actors that are ready get their turns.
+/// The number of timers that fire before the actors that are ready get their turns.
 ///
 /// Timers begin elections and repeat requests; messages end them. So an overloaded arbiter takes on new work only at
 /// the rate at which it finishes work, and a late answer still arrives before its timeout fires.
@@ -77,14 +77,14 @@ impl Timers {
         self.queue.borrow_mut().remove(&(slot.queued.replace(Instant::NEVER), slot.key));
     }
 
-    /// Fires up to `AT_ONCE` timers that are due at `now`, and returns the time of the next one.
-    pub(crate) fn fire_due(&self, now: Instant) -> Instant {
+    /// Fires up to `most` timers that are due at `now`, and returns the time of the next one.
+    fn fire_due(&self, now: Instant, most: usize) -> Instant {
         let mut fired = 0;
         loop {
             let due = {
                 let mut queue = self.queue.borrow_mut();
                 let Some(first) = queue.first_entry() else { return Instant::NEVER };
-                if first.key().0 > now || fired == AT_ONCE {
+                if first.key().0 > now || fired == most {
                     return first.key().0;
                 }
                 first.remove()
@@ -107,13 +107,17 @@ impl Timers {
         self.queue.borrow().len()
     }
 
-    /// Fires the timers as they become due; never returns. `pause` lets the actors run when more timers are due.
-    pub(crate) async fn run<F: Future<Output = ()>>(&self, clock: Clock, pause: impl Fn() -> F) {
+    /// Fires the timers as they become due; never returns.
+    ///
+    /// When more timers are due, `pause` lets the actors run. It returns the number of turns that it has waited for, and
+    /// half as many further timers fire next. So a steady load does not starve the timers.
+    pub(crate) async fn run<F: Future<Output = usize>>(&self, clock: Clock, pause: impl Fn() -> F) {
+        let mut waited = 0;
         loop {
             let now = clock.instant();
-            let next = self.fire_due(now);
+            let next = self.fire_due(now, AT_ONCE + std::mem::take(&mut waited) / 2);
             match clock.deadline(next) {
-                _ if next <= now => pause().await,
+                _ if next <= now => waited = pause().await,
                 Some(at) if next != Instant::NEVER => tokio::select! {
                     () = tokio::time::sleep_until(at.into()) => {}
                     () = self.earlier.notified() => {}
@@ -126,6 +130,8 @@ impl Timers {
 
 #[cfg(test)]
 mod tests {
+    use futures_util::FutureExt;
+
     use super::*;
 
     struct Probe {
@@ -158,9 +164,9 @@ mod tests {
         let (probe, target) = probe(&timers);
         timers.set(&target, at(10));
         timers.set(&target, at(30));
-        assert_eq!(timers.fire_due(at(20)), at(30), "moved to later: not due at 20");
+        assert_eq!(timers.fire_due(at(20), AT_ONCE), at(30), "moved to later: not due at 20");
         timers.set(&target, at(25));
-        assert_eq!(timers.fire_due(at(26)), Instant::NEVER);
+        assert_eq!(timers.fire_due(at(26), AT_ONCE), Instant::NEVER);
         assert_eq!(*probe.fired.borrow(), [at(26)], "fired once");
         assert_eq!(timers.len(), 0);
     }
@@ -174,7 +180,7 @@ mod tests {
         let (second, other) = probe(&timers);
         timers.set(&other, at(10));
         timers.forget(other.slot());
-        assert_eq!(timers.fire_due(at(50)), Instant::NEVER);
+        assert_eq!(timers.fire_due(at(50), AT_ONCE), Instant::NEVER);
         assert!(first.fired.borrow().is_empty() && second.fired.borrow().is_empty());
         assert_eq!(timers.len(), 0, "nothing keeps an actor alive that has ended");
     }
@@ -211,7 +217,7 @@ mod tests {
             timers.set(&(Rc::new(Busy { slot: timers.slot(), chains: Rc::clone(&chains) }) as _), at(0));
         }
         actix_rt::System::new().block_on(async {
-            actix_rt::spawn(async move { timers.run(Clock::start(), tokio::task::yield_now).await });
+            actix_rt::spawn(async move { timers.run(Clock::start(), || tokio::task::yield_now().map(|()| 0)).await });
             while chains.get()[2] < FLOOD {
                 tokio::task::yield_now().await;
             }
@@ -227,7 +233,7 @@ mod tests {
         for (_, target) in &probes {
             timers.set(target, at(7));
         }
-        assert_eq!(timers.fire_due(at(7)), Instant::NEVER);
+        assert_eq!(timers.fire_due(at(7), AT_ONCE), Instant::NEVER);
         assert!(probes.iter().all(|(probe, _)| probe.fired.borrow().len() == 1));
     }
 }

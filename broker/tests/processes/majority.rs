@@ -42,6 +42,24 @@ fn a_broker_without_a_majority_is_not_ready_and_gives_the_reason() {
     until("ready again", || (ready(&cluster, 1).0 == 200).then_some(()));
 }
 
+/// The arbiter has more partitions than places for elections, so a place or a replica that is forgotten leaves some
+/// without a leader.
+#[test]
+fn many_partitions_are_led_again_when_the_majority_returns() {
+    const PARTITIONS: u16 = 800;
+    let topic = SharedTopic { name: "t", partitions: PARTITIONS.into(), configs: &[] };
+    let mut cluster = Cluster::start(2, &[topic], &["num.network.threads=1"]);
+    let await_led = |cluster: &Cluster, brokers: &[usize], count: u16| {
+        let led = || brokers.iter().map(|id| cluster.metric(*id, "millrace_partitions_led")).sum::<f64>();
+        until(&format!("{count} partitions are led"), || ((led() - f64::from(count)).abs() < 0.5).then_some(()));
+    };
+    await_led(&cluster, &[1, 2], PARTITIONS);
+    cluster.kill(2);
+    await_led(&cluster, &[1], 0);
+    cluster.restart(2);
+    await_led(&cluster, &[1, 2], PARTITIONS);
+}
+
 #[test]
 fn an_unreachable_broker_is_not_ready() {
     // Give broker 1 a wrong address for broker 2, so that they get no session and neither reaches a majority.
