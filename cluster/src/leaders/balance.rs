@@ -17,6 +17,8 @@ use crate::directory::{Directory, Leader};
 /// The maximum number of leadership transfers requested at once. Each pauses its partition until the successor is
 /// elected.
 const MAX_TRANSFERS: usize = 16;
+/// The most transfers that follow one check. They take 10 s, and the broker may have fallen behind by then.
+const MAX_QUEUED: usize = 100 * MAX_TRANSFERS;
 /// The minimum and maximum interval between two leader balance checks. Queued transfers follow each other at the
 /// minimum.
 const PERIOD: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(10));
@@ -87,7 +89,7 @@ impl Balance {
             .map(|partition| (partition, self.since.get(&partition).copied().unwrap_or(now)))
             .collect();
         let due = eligible.iter().filter(|(_, since)| since.after(delay) <= now).map(|(partition, _)| *partition);
-        let due: VecDeque<_> = due.collect();
+        let due: VecDeque<_> = due.take(MAX_QUEUED).collect();
         // Request no transfer while this broker is out of sync on any partition: it is too busy catching up.
         if !due.is_empty() && hosted().all(|partition| is_in_sync(partition) != Some(false)) {
             self.queued = due;
