@@ -129,20 +129,23 @@ fn retarget(image: &Image, moved: &BTreeSet<BrokerId>, broker: BrokerId, out: &m
 }
 
 fn follow_topic(before: &Image, after: &Image, id: TopicId, broker: BrokerId, out: &mut Vec<MetadataEffect>) {
-    let (had, witnessed) = hosted(before.topic_by_id(id), broker);
-    let (has, witnesses) = hosted(after.topic_by_id(id), broker);
+    let (old, new) = (before.topic_by_id(id), after.topic_by_id(id));
+    let same = old.zip(new).is_none_or(|(old, new)| old.settings == new.settings)
+        && before.membership().feature_level == after.membership().feature_level
+        && before.defaults().producer_expiration_ms == after.defaults().producer_expiration_ms
+        && before.defaults().replica_lag_max_ms == after.defaults().replica_lag_max_ms;
+    let other = |at: &TopicPartition| {
+        old.and_then(|old| old.assignment(at.partition)) != new.and_then(|new| new.assignment(at.partition))
+    };
+    // A reassignment ends one partition at a time, so the sets must not have the whole topic.
+    let [(had, witnessed), (has, witnesses)] = [old, new].map(|topic| hosted(topic, broker, |at| !same || other(at)));
     let gone = had.difference(&has).chain(witnessed.difference(&witnesses)).copied();
-    let Some(topic) = after.topic_by_id(id) else {
+    let Some(topic) = new else {
         return out.extend(gone.map(|partition| MetadataEffect::DeleteReplica { partition }));
     };
     out.extend(gone.map(|partition| MetadataEffect::RetireReplica { partition, retire: true }));
     create(topic, has.difference(&had).copied(), after, out);
     witness(topic, witnesses.difference(&witnessed).copied(), after, out);
-    let same = before.topic_by_id(id).is_none_or(|old| old.settings == topic.settings)
-        && before.membership().feature_level == after.membership().feature_level
-        && before.defaults().producer_expiration_ms == after.defaults().producer_expiration_ms
-        && before.defaults().replica_lag_max_ms == after.defaults().replica_lag_max_ms;
-    let other = |partition: &TopicPartition| assignment(before, *partition) != assignment(after, *partition);
     let retargeted = had.intersection(&has).copied().filter(other);
     out.extend(retargeted.map(|partition| MetadataEffect::RetargetReplica { partition }));
     if !same {
@@ -154,9 +157,15 @@ fn follow_topic(before: &Image, after: &Image, id: TopicId, broker: BrokerId, ou
     }
 }
 
-/// Returns two sets of the topic's partitions: where `broker` has a replica, and where it has a witness.
-fn hosted(topic: Option<&Arc<Topic>>, broker: BrokerId) -> (BTreeSet<TopicPartition>, BTreeSet<TopicPartition>) {
-    topic.map_or_else(Default::default, |topic| (replicas_on(topic, broker), topic.witnessed_on(broker).collect()))
+/// Returns two sets of the topic's wanted partitions: where `broker` has a replica, and where it has a witness.
+fn hosted(
+    topic: Option<&Arc<Topic>>,
+    broker: BrokerId,
+    is_wanted: impl Fn(&TopicPartition) -> bool,
+) -> (BTreeSet<TopicPartition>, BTreeSet<TopicPartition>) {
+    let Some(topic) = topic else { return Default::default() };
+    let replicas = replicas_on(topic, broker).into_iter().filter(&is_wanted).collect();
+    (replicas, topic.witnessed_on(broker).filter(&is_wanted).collect())
 }
 
 /// Returns the partitions of a topic with a replica on `broker`. A replica that a reassignment moves away still counts
@@ -165,7 +174,7 @@ fn hosted(topic: Option<&Arc<Topic>>, broker: BrokerId) -> (BTreeSet<TopicPartit
     .partitions_on(broker)
     .filter(|at| topic.assignment(at.partition).is_some_and(|one| one.target_replicas().contains(&broker)))
     .collect())]
-fn replicas_on(topic: &Topic, broker: BrokerId) -> BTreeSet<TopicPartition> {
+fn replicas_on(topic: &Topic, broker: BrokerId) -> Vec<TopicPartition> {
     topic.partitions_on(broker).collect()
 }
 
