@@ -11,7 +11,7 @@ use actix::Recipient;
 use tokio::sync::Notify;
 use tokio::task::yield_now;
 
-use super::mail::Wake;
+use super::wake::Wake;
 
 /// The number of wake-ups in a round.
 const ROUND: usize = 256;
@@ -41,7 +41,7 @@ impl Crowd {
         false
     }
 
-    /// Notes that an actor takes its turn. One that has stopped before does not, and is forgotten with the next round.
+    /// Notes that an actor takes its turn. A stopped actor keeps its place until the next round.
     pub(super) fn turn_begins(&self) {
         self.woken.update(|woken| woken.saturating_sub(1));
     }

@@ -11,16 +11,12 @@ use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::VecDeque;
 use std::rc::Rc;
 
-use actix::{Message, Recipient};
+use actix::Recipient;
 use millrace_types::Instant;
 
 use super::crowd::Crowd;
 use super::timers::{Fire, TimerSlot};
-
-/// Tells an actor to take a turn and process its [`Mail`]. At most one `Wake` is pending per actor.
-#[derive(Debug, Message)]
-#[rtype(result = "()")]
-pub(crate) struct Wake;
+use super::wake::Wake;
 
 /// The event queue of one actor. Only the thread of that actor's arbiter uses it.
 pub(crate) struct Mail<E> {

@@ -38,3 +38,4 @@ mod storage_queue;
 pub(crate) mod threads;
 mod timers;
 mod turn;
+mod wake;

@@ -11,9 +11,10 @@ use actix::{Actor, ActorContext, Context, Handler};
 use millrace_types::Now;
 
 use super::arbiter::Local;
-use super::mail::{Mail, Wake};
+use super::mail::Mail;
 use super::pace::{Pace, SHARE};
 use super::timers::{Fire, Timers};
+use super::wake::Wake;
 
 /// The maximum number of events in a turn. Then the actor yields to the timers and sockets of its arbiter.
 const EVENTS_PER_TURN: usize = 128;
