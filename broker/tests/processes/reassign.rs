@@ -62,8 +62,9 @@ fn replicas_move_while_a_producer_runs_and_leave_no_data() {
     let progress = Arc::new(Progress::default());
     let producer = produce(&cluster.bootstrap(), &progress);
     let mut acknowledged = progress.await_acknowledged(1_000);
-    let held: usize = (1..=4).map(|id| directories(&cluster, id)).sum();
-    assert_eq!(held, 3 * partitions, "each replica has a directory");
+    // A directory comes with the first record, and no acknowledgement waits for a replica that is out of sync.
+    let held = || (1..=4).map(|id| directories(&cluster, id)).sum::<usize>();
+    until("each replica has a directory", || (held() == 3 * partitions).then_some(()));
     assert!(directories(&cluster, 1) > 0, "broker 1 has something to lose");
 
     reassign(&cluster, 1, Some(&[2, 3, 4]));
