@@ -109,8 +109,8 @@ impl Timers {
 
     /// Fires the timers as they become due; never returns.
     ///
-    /// When more timers are due, `pause` lets the actors run. It returns the number of turns that it has waited for, and
-    /// half as many further timers fire next. So a steady load does not starve the timers.
+    /// When more timers are due, `pause` lets the actors run. It returns the number of turns that it has waited for,
+    /// and half as many further timers fire next. So a steady load does not starve the timers.
     pub(crate) async fn run<F: Future<Output = usize>>(&self, clock: Clock, pause: impl Fn() -> F) {
         let mut waited = 0;
         loop {
