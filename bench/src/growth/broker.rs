@@ -51,6 +51,9 @@ impl Broker {
 
     /// Starts a cluster without data, and waits until its first broker knows all others. The ids begin at 1.
     pub(super) fn start_cluster(options: &Growth, setup: Setup, size: u16) -> Result<Vec<Self>, BenchError> {
+        if options.port.checked_add(2 * size - 1).is_none() {
+            return Err(BenchError::Options(format!("--port is too high for {size} brokers with two ports each")));
+        }
         let brokers = (1..=size).map(|id| Self::start_member(options, setup, id, size));
         let brokers = brokers.collect::<Result<Vec<_>, _>>()?;
         let first = Watched { bootstrap: &format!("127.0.0.1:{}", options.port), topic: "", partition: 0 };

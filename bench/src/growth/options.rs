@@ -67,8 +67,8 @@ pub(crate) struct Growth {
     /// Number of clients that request the metadata.
     #[arg(long, default_value_t = 300, value_parser = clap::value_parser!(u32).range(1..=10_000))]
     pub(crate) clients: u32,
-    /// First of the six ports that the brokers use on 127.0.0.1.
-    #[arg(long, default_value_t = 29192, value_parser = clap::value_parser!(u16).range(1..=65_530))]
+    /// First of the ports on 127.0.0.1. Each broker uses two.
+    #[arg(long, default_value_t = 29192, value_parser = clap::value_parser!(u16).range(1..=65_534))]
     pub(crate) port: u16,
     /// Folder for the broker's data. By default, that for temporary files.
     #[arg(long, value_name = "FOLDER")]
