@@ -3,7 +3,7 @@
 use std::process::ExitCode;
 
 use clap::Parser;
-use millrace_broker::cli::{self, Cli};
+use millrace_cli::Cli;
 
 /// Use mimalloc. The system allocator maps new memory for each 1 MB request, which doubles the CPU cost of such a
 /// request.
@@ -11,5 +11,5 @@ use millrace_broker::cli::{self, Cli};
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> ExitCode {
-    cli::run(Cli::parse())
+    millrace_cli::run(Cli::parse(), millrace_broker::process::run)
 }

@@ -92,6 +92,8 @@ fn main() -> ExitCode {
 
 /// Returns the folder of the workspace, the parent of this crate's folder.
 fn root() -> PathBuf {
-    let manifest = PathBuf::from(env!("CARGO_MANIFEST_DIR"));
+    // Checkouts that share a target folder share this program, so the value at run time comes first.
+    let manifest = std::env::var_os("CARGO_MANIFEST_DIR").unwrap_or_else(|| env!("CARGO_MANIFEST_DIR").into());
+    let manifest = PathBuf::from(manifest);
     manifest.parent().map_or_else(|| PathBuf::from("."), PathBuf::from)
 }

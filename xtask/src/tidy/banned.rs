@@ -12,10 +12,10 @@ const CORES: &[&str] =
 ///
 /// A path that is also in `CORES` may not read the clock. All other code gets the time as an argument.
 const CLOCKS: &[&str] =
-    &["broker/src/clock.rs", "storage/src/flusher/", "client/src/", "bench/", "sim/src/main.rs", "xtask/"];
+    &["server/src/clock.rs", "storage/src/flusher/", "client/src/", "bench/", "sim/src/main.rs", "xtask/"];
 /// Paths whose code may print to the terminal.
 const TERMINALS: &[&str] =
-    &["broker/src/main.rs", "broker/src/life/serve.rs", "broker/src/cli/", "bench/", "sim/src/main.rs", "xtask/"];
+    &["broker/src/main.rs", "broker/src/process.rs", "cli/src/", "bench/", "sim/src/main.rs", "xtask/"];
 /// Folders whose code may call `thread::sleep`. That code waits for other processes, and polling is the only way to do
 /// so.
 const POLLS: &[&str] = &["broker/tests/common/", "bench/", "xtask/"];
@@ -43,8 +43,8 @@ const BANS: &[Ban] = &[
     ban(".notify(", Place::Everywhere, false, "`try_send` to the own address, which respects the mailbox's bound"),
     ban("unbounded(", Place::Everywhere, true, "a bounded channel"),
     ban("unbounded_channel", Place::Everywhere, true, "a bounded channel"),
-    ban("Instant::now", Place::Except(CLOCKS), false, "the `now` argument, or `broker/src/clock.rs` in the host"),
-    ban("SystemTime::now", Place::Except(CLOCKS), false, "the `now` argument, or `broker/src/clock.rs` in the host"),
+    ban("Instant::now", Place::Except(CLOCKS), false, "the `now` argument, or `server/src/clock.rs` in the host"),
+    ban("SystemTime::now", Place::Except(CLOCKS), false, "the `now` argument, or `server/src/clock.rs` in the host"),
     ban("Instant::now", Place::Below(CORES), true, "the `now` argument"),
     ban("SystemTime::now", Place::Below(CORES), true, "the `now` argument"),
     ban("thread::sleep", Place::Except(POLLS), true, "waiting for the event itself with a deadline"),
@@ -116,8 +116,8 @@ mod tests {
 
     #[test]
     fn calls_that_bypass_a_mailboxs_bound_are_banned() {
-        assert_eq!(subjects("broker/src/a.rs", "addr.do_send(Stop);"), ["broker/src/a.rs::do_send"]);
-        assert_eq!(subjects("broker/src/a.rs", "// addr.do_send(Stop);\nlet x = \".do_send(\";"), Vec::<String>::new());
+        assert_eq!(subjects("server/src/a.rs", "addr.do_send(Stop);"), ["server/src/a.rs::do_send"]);
+        assert_eq!(subjects("server/src/a.rs", "// addr.do_send(Stop);\nlet x = \".do_send(\";"), Vec::<String>::new());
     }
 
     #[test]
@@ -125,7 +125,7 @@ mod tests {
         assert_eq!(subjects("storage/src/a.rs", "let x = Instant::now();"), ["storage/src/a.rs::Instant::now"]);
         assert_eq!(subjects("client/src/core/a.rs", "Instant::now()"), ["client/src/core/a.rs::Instant::now"]);
         assert_eq!(subjects("client/src/net.rs", "Instant::now()"), Vec::<String>::new());
-        assert_eq!(subjects("broker/src/clock.rs", "Instant::now()"), Vec::<String>::new());
+        assert_eq!(subjects("server/src/clock.rs", "Instant::now()"), Vec::<String>::new());
         assert_eq!(subjects("broker/tests/a.rs", "Instant::now()"), Vec::<String>::new());
         assert_eq!(subjects("storage/examples/a.rs", "Instant::now()"), Vec::<String>::new());
     }

@@ -127,8 +127,24 @@ const RULES: &[Rule] = &[
             "uuid",
         ]),
     },
+    Rule { folder: "schemas", uses: &["types", "mutation"], others: None },
+    Rule {
+        folder: "http",
+        uses: &["types", "protocol", "metadata", "storage", "replica", "cluster", "node", "schemas", "server"],
+        others: None,
+    },
+    Rule {
+        folder: "cli",
+        uses: &["types", "protocol", "metadata", "storage", "replica", "node", "client", "schemas", "server", "http"],
+        others: None,
+    },
     Rule {
         folder: "broker",
+        uses: &["types", "protocol", "metadata", "storage", "cluster", "node", "client", "server", "http", "cli"],
+        others: None,
+    },
+    Rule {
+        folder: "server",
         uses: &[
             "types",
             "protocol",

@@ -158,6 +158,6 @@ mod tests {
         ] {
             assert!(is_test_path(path), "{path}");
         }
-        assert!(!is_test_path("broker/src/attests.rs"));
+        assert!(!is_test_path("server/src/attests.rs"));
     }
 }

@@ -1,8 +1,0 @@
-//! Clients for the requests that the broker itself makes: in-process to this broker, or over the network to the other
-//! brokers of the cluster.
-
-mod codec;
-pub(crate) mod local;
-pub(crate) mod metadata;
-pub(crate) mod relayed;
-pub(crate) mod remote;

@@ -1,0 +1,82 @@
+//! Runs a broker as a process: with a log, a panic hook, signals and a banner.
+
+use std::io::Write;
+use std::os::unix::process::CommandExt;
+use std::process::Command;
+
+use actix_rt::System;
+use millrace_server::config::Config;
+use millrace_server::descriptors;
+use millrace_server::error::StartError;
+use millrace_server::logging::{self, Filter};
+use millrace_server::server_state::Expulsion;
+use millrace_server::signals::Signals;
+
+use crate::start::{Started, start, stop_http};
+
+/// Runs a broker until a signal ends it, or its cluster removes it.
+///
+/// # Errors
+/// When it cannot start, or a copy of its data directory has taken its place.
+pub fn run(config: Config) -> Result<(), StartError> {
+    let filter = logging::start(&config.broker, &config.notices)?;
+    config.warn_of_clear_logins();
+    logging::abort_on_panic();
+    descriptors::raise_limit();
+    let ended = System::new().block_on(serve(config, filter));
+    logging::finish();
+    if ended? { Err(start_again()) } else { Ok(()) }
+}
+
+/// Returns whether the broker must start again, because its data directory has turned out to be restored.
+async fn serve(config: Config, filter: Filter) -> Result<bool, StartError> {
+    let mut signals = Signals::listen().map_err(StartError::Signals)?;
+    let path = config.absolute_data_dir();
+    let Started { running, http, banner } = tokio::select! {
+        started = start(config, filter) => started?,
+        signal = signals.wait() => {
+            // It is safe to exit now: nothing was acknowledged yet, and the next start runs recovery.
+            tracing::info!(%signal, "received a signal during startup; exiting");
+            return Ok(false);
+        }
+    };
+    if running.shared.expulsion().is_none() {
+        print(banner);
+    }
+    let signal = tokio::select! {
+        signal = signals.wait() => Some(signal),
+        () = running.shared.until_expelled() => None,
+    };
+    if let Some(signal) = &signal {
+        tracing::info!(%signal, "stopping; press Ctrl-C again after a second to end at once");
+    }
+    let expulsion = running.note_expulsion()?;
+    let clean = tokio::select! {
+        clean = running.stop(stop_http(http)) => clean,
+        () = signals.insisted() => {
+            tracing::warn!("ended without a clean stop; the next start recovers the logs");
+            logging::finish();
+            std::process::exit(1);
+        }
+    };
+    tracing::info!(clean, "stopped");
+    match expulsion {
+        Some(Expulsion::Superseded) => Err(StartError::Superseded { path }),
+        Some(Expulsion::Outdated { .. }) => Ok(signal.is_none()),
+        Some(Expulsion::Removed) | None => Ok(false),
+    }
+}
+
+/// Prints the banner on a thread of its own, since the reader of standard output may be slow.
+fn print(text: String) {
+    let print = move || drop(writeln!(std::io::stdout(), "{text}"));
+    if let Err(error) = std::thread::Builder::new().name("banner".to_owned()).spawn(print) {
+        tracing::warn!(%error, "the banner cannot be printed");
+    }
+}
+
+/// Replaces this process by a new one with the same id and arguments. Returns only if that fails.
+fn start_again() -> StartError {
+    let run = |program| Command::new(program).args(std::env::args_os().skip(1)).exec();
+    StartError::StartAgain(std::env::current_exe().map_or_else(|error| error, run))
+}

@@ -1,0 +1,107 @@
+//! `millrace cluster status`: the brokers, the acceptors, the feature level and the operations.
+
+use indicatif::DecimalBytes;
+use millrace_http::status::{BrokerStatus, ClusterStatus};
+use serde_json::json;
+
+use super::display::verdict;
+use crate::admin::AdminFlags;
+use crate::connect::{CliError, print, table};
+
+/// The number of ended operations that the text shows.
+const ENDED_MAX: usize = 5;
+
+/// Prints the status.
+///
+/// # Errors
+/// The broker cannot be reached. A cluster without a majority is no error; the status shows it.
+pub(super) fn run(flags: &AdminFlags) -> Result<(), CliError> {
+    let status: ClusterStatus = flags.ask("GET", "cluster/status", None)?;
+    print(flags.json, &json!(status), || text(&status))
+}
+
+fn text(status: &ClusterStatus) -> Vec<String> {
+    let list = |ids: &[i32]| ids.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
+    let upgrade = match (status.finalized, &status.outdated_brokers[..]) {
+        (true, _) => "finalized".to_owned(),
+        (false, []) => "all brokers are upgraded, and `millrace cluster finalize` ends the upgrade".to_owned(),
+        (false, outdated) => format!("not finalized, since these brokers are not upgraded: {}", list(outdated)),
+    };
+    let majority = if status.majority_reachable {
+        "a majority is reachable"
+    } else {
+        "no majority is reachable, so topics, settings and brokers cannot change"
+    };
+    let mut lines = vec![
+        format!("cluster {}, as broker {} sees it", status.cluster_id, status.broker_id),
+        format!("feature level {}: {upgrade}", status.feature_level),
+        format!("acceptors {}: {majority}", list(&status.acceptors)),
+    ];
+    if !status.open {
+        lines.push("the cluster serves no client until a majority of its founders has joined".to_owned());
+    }
+    for broker in status.brokers.iter().filter(|broker| !broker.set_aside.is_empty()) {
+        let (id, partitions) = (broker.id, broker.set_aside.join(", "));
+        lines.push(format!(
+            "ALARM: broker {id} has set committed records of {partitions} aside; run `millrace restore list` there"
+        ));
+    }
+    let heads = "BROKER ADDRESS PEER RACK ROLE STATE REACHABLE GOSSIP LEADERS REPLICAS STORED WRITES";
+    let rows = [heads.split(' ').map(str::to_owned).collect()].into_iter().chain(status.brokers.iter().map(row));
+    lines.push(String::new());
+    lines.extend(table(&rows.collect::<Vec<_>>()));
+    let ended = status.ended_operations.iter().rev().take(ENDED_MAX);
+    let operations: Vec<String> = status.operations.iter().chain(ended).map(verdict).collect();
+    if !operations.is_empty() {
+        lines.push(String::new());
+        lines.extend(operations);
+    }
+    if !status.warnings.is_empty() {
+        lines.push(String::new());
+        lines.extend(status.warnings.iter().map(|warning| format!("warning: {warning}")));
+    }
+    lines
+}
+
+fn row(broker: &BrokerStatus) -> Vec<String> {
+    let dash = |text: Option<String>| text.unwrap_or_else(|| "-".to_owned());
+    let witnesses = if broker.witnesses > 0 { format!(" + {} as witness", broker.witnesses) } else { String::new() };
+    vec![
+        broker.id.to_string(),
+        dash(broker.address.clone()),
+        dash(broker.peer_address.clone()),
+        dash(broker.rack.clone()),
+        dash(broker.role.clone()),
+        broker.state.clone(),
+        if broker.reachable { "yes" } else { "no" }.to_owned(),
+        dash(broker.gossip.clone()),
+        broker.leaderships.to_string(),
+        format!("{}{witnesses}", broker.replicas),
+        dash(broker.load.as_ref().map(|load| DecimalBytes(load.stored_bytes).to_string())),
+        dash(broker.load.as_ref().map(|load| format!("{}/s", DecimalBytes(load.bytes_per_second)))),
+    ]
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_text_names_what_keeps_the_cluster_from_changing() {
+        let joining = json!({
+            "id": 4, "peer_address": "h:1", "state": "joining", "reachable": false, "acceptor": false,
+            "replicas": 0, "witnesses": 0, "leaderships": 0,
+        });
+        let status = json!({
+            "cluster_id": "c", "broker_id": 1, "metadata_epoch": 9, "open": false, "feature_level": 0,
+            "finalized": false, "outdated_brokers": [2, 3], "acceptors": [1, 2, 3], "majority_reachable": false,
+            "brokers": [joining], "operations": [], "ended_operations": [],
+        });
+        let text = text(&serde_json::from_value(status).expect("a status")).join("\n");
+        for part in ["not upgraded: 2, 3", "acceptors 1, 2, 3: no majority", "serves no client"] {
+            assert!(text.contains(part), "{part}: {text}");
+        }
+        let cells: Vec<&str> = text.lines().last().expect("a row").split_whitespace().collect();
+        assert_eq!(cells, ["4", "-", "h:1", "-", "-", "joining", "no", "-", "0", "0", "-", "-"]);
+    }
+}

@@ -1,0 +1,206 @@
+//! Where `millrace consume` begins to read.
+
+use std::collections::BTreeMap;
+use std::str::FromStr;
+
+use millrace_client::{Consumer, OffsetSpec, TopicPartition};
+
+use crate::connect::CliError;
+use crate::time;
+
+/// Offsets by partition.
+pub(super) type Offsets = BTreeMap<TopicPartition, i64>;
+
+/// The position at which the consumer starts reading.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Start {
+    /// At this offset.
+    At(i64),
+    /// At the first record.
+    Beginning,
+    /// After the last record.
+    End,
+    /// At the last N records of each partition.
+    Last(i64),
+    /// At the first record whose timestamp is at or after this time, in milliseconds since 1970.
+    Time(i64),
+}
+
+impl FromStr for Start {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        let number = |digits: &str| digits.parse::<i64>().ok().filter(|_| digits.bytes().all(|b| b.is_ascii_digit()));
+        // Accept kcat's spelling `s@TIME` as well as `@TIME`.
+        if let Some(time) = text.strip_prefix("s@").or_else(|| text.strip_prefix('@')) {
+            return time::parse(time).map(Self::Time);
+        }
+        match text {
+            // Accepts the keywords of both Kafka's tools and kcat.
+            "beginning" | "earliest" => return Ok(Self::Beginning),
+            "end" | "latest" => return Ok(Self::End),
+            _ => {}
+        }
+        if let Some(offset) = number(text) {
+            return Ok(Self::At(offset));
+        }
+        if let Some(count) = text.strip_prefix('-').and_then(number) {
+            return Ok(Self::Last(count));
+        }
+        time::parse(text)
+            .map(Self::Time)
+            .map_err(|error| format!("{error}; or an offset, beginning, end, or -N for the last N records"))
+    }
+}
+
+/// The start and end offsets for reading the partitions.
+pub(super) struct Range {
+    /// The offsets at which reading begins.
+    pub(super) from: Offsets,
+    /// The end offsets at the time of the lookup.
+    pub(super) ends: Offsets,
+}
+
+impl Range {
+    /// Looks up the start and end offsets of `partitions`. `are_all` is true if the command reads no other partitions.
+    ///
+    /// # Errors
+    /// The leaders did not answer, or no partition has reached the requested offset.
+    pub(super) async fn find(
+        consumer: &Consumer,
+        start: Start,
+        partitions: &[TopicPartition],
+        are_all: bool,
+    ) -> Result<Self, CliError> {
+        let firsts = offsets(consumer, partitions, OffsetSpec::Earliest).await?;
+        let ends = offsets(consumer, partitions, OffsetSpec::Latest).await?;
+        let from = match start {
+            Start::Beginning => firsts,
+            Start::End => ends.clone(),
+            Start::Last(count) => last(count, &firsts, &ends),
+            Start::At(offset) => at(offset, &firsts, &ends, are_all)?,
+            Start::Time(time) => {
+                let mut found = offsets(consumer, partitions, OffsetSpec::Timestamp(time)).await?;
+                for (partition, offset) in found.iter_mut().filter(|(_, offset)| **offset < 0) {
+                    // If no record has that timestamp or a later one, reading begins with the next new record.
+                    *offset = ends.get(partition).copied().unwrap_or(0);
+                }
+                found
+            }
+        };
+        Ok(Self { from, ends })
+    }
+
+    /// Like [`Range::find`] with [`Start::Last`], but counts back from where the partitions ended at `time`. The
+    /// timestamps of the records tell where that was.
+    ///
+    /// # Errors
+    /// The leaders did not answer.
+    pub(super) async fn before(
+        consumer: &Consumer,
+        time: i64,
+        count: i64,
+        partitions: &[TopicPartition],
+    ) -> Result<Self, CliError> {
+        let Self { from, ends } = Self::find(consumer, Start::Time(time), partitions, false).await?;
+        let firsts = offsets(consumer, partitions, OffsetSpec::Earliest).await?;
+        Ok(Self { from: last(count, &firsts, &from), ends })
+    }
+}
+
+async fn offsets(consumer: &Consumer, partitions: &[TopicPartition], spec: OffsetSpec) -> Result<Offsets, CliError> {
+    let specs = partitions.iter().map(|partition| (partition.clone(), spec)).collect();
+    let found = consumer.offsets(&specs).await?;
+    Ok(found.into_iter().map(|(partition, found)| (partition, found.offset)).collect())
+}
+
+/// Returns the current end offsets of the partitions.
+///
+/// # Errors
+/// The leaders did not answer.
+pub(super) async fn ends(consumer: &Consumer, partitions: &[TopicPartition]) -> Result<Offsets, CliError> {
+    offsets(consumer, partitions, OffsetSpec::Latest).await
+}
+
+fn last(count: i64, firsts: &Offsets, ends: &Offsets) -> Offsets {
+    let first = |partition| firsts.get(partition).copied().unwrap_or(0);
+    ends.iter().map(|(p, end)| (p.clone(), end.saturating_sub(count).max(first(p)))).collect()
+}
+
+/// Clamps `offset` to the offset range of each partition, and warns if it is outside a range.
+///
+/// Fails if `offset` is beyond every end offset and `are_all` is set, meaning that the command reads no other
+/// partitions.
+fn at(offset: i64, firsts: &Offsets, ends: &Offsets, are_all: bool) -> Result<Offsets, CliError> {
+    let first = |partition| firsts.get(partition).copied().unwrap_or(0);
+    let outside: Vec<String> = ends
+        .iter()
+        .filter(|(partition, end)| offset < first(partition) || offset > **end)
+        .map(|(partition, end)| format!("{partition} has offsets {} to {end}", first(partition)))
+        .collect();
+    if are_all && ends.values().all(|end| offset > *end) {
+        return Err(CliError::new(format!("offset {offset} is beyond the end: {}", some(&outside))));
+    }
+    if !outside.is_empty() {
+        crate::complain(&format!(
+            "offset {offset} is out of range in some partitions, using the nearest offset: {}",
+            some(&outside)
+        ));
+    }
+    Ok(ends.iter().map(|(p, end)| (p.clone(), offset.clamp(first(p), first(p).max(*end)))).collect())
+}
+
+/// Joins the first few items of a list, for a message.
+pub(super) fn some(texts: &[String]) -> String {
+    const SHOWN: usize = 5;
+    let more = texts.len().saturating_sub(SHOWN);
+    let shown = texts.iter().take(SHOWN).cloned().collect::<Vec<_>>().join(", ");
+    if more == 0 { shown } else { format!("{shown}, and {more} more") }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn offsets(values: &[i64]) -> Offsets {
+        values.iter().zip(0..).map(|(offset, number)| (TopicPartition::new("t", number), *offset)).collect()
+    }
+
+    #[test]
+    fn starts_are_read() {
+        assert_eq!("5".parse(), Ok(Start::At(5)));
+        assert_eq!("-5".parse(), Ok(Start::Last(5)));
+        for (text, start) in [
+            ("beginning", Start::Beginning),
+            ("earliest", Start::Beginning),
+            ("end", Start::End),
+            ("latest", Start::End),
+            ("@1700000000", Start::Time(1_700_000_000_000)),
+            ("@1700000000000", Start::Time(1_700_000_000_000)),
+            ("s@1700000000000", Start::Time(1_700_000_000_000)),
+            ("@2023-11-14T22:13:20Z", Start::Time(1_700_000_000_000)),
+            ("2023-11-14T22:13:20Z", Start::Time(1_700_000_000_000)),
+        ] {
+            assert_eq!(text.parse(), Ok(start), "{text}");
+        }
+        assert!(matches!("-2h".parse(), Ok(Start::Time(_))));
+        for text in ["x", "--5x", "@5", "+5", "", "-"] {
+            assert!(text.parse::<Start>().is_err(), "{text}");
+        }
+    }
+
+    #[test]
+    fn an_offset_outside_the_log_is_refused_or_the_nearest_taken() {
+        let (firsts, ends) = (offsets(&[0, 4]), offsets(&[5, 9]));
+        assert_eq!(at(7, &firsts, &ends, true).expect("in one"), offsets(&[5, 7]));
+        assert_eq!(at(2, &firsts, &ends, true).expect("in one"), offsets(&[2, 4]));
+        assert_eq!(at(9, &firsts, &ends, true).expect("the next record"), offsets(&[5, 9]));
+        let error = at(10, &firsts, &ends, true).expect_err("nowhere").to_string();
+        assert_eq!(error, "offset 10 is beyond the end: t-0 has offsets 0 to 5, t-1 has offsets 4 to 9");
+    }
+
+    #[test]
+    fn the_last_records_are_counted_from_the_end() {
+        assert_eq!(last(3, &offsets(&[0, 8]), &offsets(&[5, 9])), offsets(&[2, 8]));
+    }
+}

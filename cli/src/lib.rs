@@ -1,0 +1,145 @@
+//! The command line: one file per command.
+
+#![forbid(unsafe_code)]
+
+mod acl;
+mod admin;
+mod broker;
+mod check;
+mod cluster;
+mod completion;
+mod config;
+mod connect;
+mod consume;
+mod docs;
+mod escape;
+mod explain;
+mod group;
+mod group_describe;
+mod http;
+mod missing;
+mod offsets;
+mod outage;
+mod partition;
+mod password;
+mod printer;
+mod produce;
+mod progress;
+mod quota;
+mod restore;
+mod secure;
+mod security;
+mod security_advice;
+mod serve;
+mod time;
+mod topic;
+mod topic_describe;
+mod user;
+mod values;
+
+use std::io::Write;
+use std::process::ExitCode;
+
+use clap::{Parser, Subcommand};
+
+pub use serve::ServeArgs;
+
+/// The result of a command. An error is printed on one line, followed by its causes.
+pub type CliResult = Result<(), Box<dyn std::error::Error + Send + Sync>>;
+
+/// A partitioned, durable log that every Kafka client can use.
+#[derive(Debug, Parser)]
+#[command(name = "millrace", version, args_conflicts_with_subcommands = true)]
+pub struct Cli {
+    /// The command; `serve` by default.
+    #[command(subcommand)]
+    pub command: Option<Command>,
+    /// Flags of `serve`, for a call without a command.
+    #[command(flatten)]
+    pub serve: ServeArgs,
+}
+
+/// The commands.
+#[derive(Debug, Subcommand)]
+pub enum Command {
+    /// Run a broker.
+    Serve(ServeArgs),
+    /// Create, list, describe, alter and delete topics.
+    Topic(topic::TopicArgs),
+    /// List the brokers of a cluster and whether each is reachable.
+    Broker(broker::BrokerArgs),
+    /// Show the brokers, and drain, decommission, replace or rebalance them.
+    Cluster(cluster::ClusterArgs),
+    /// Tell why the partitions of a topic are unavailable, under-replicated or slow.
+    Explain(explain::ExplainArgs),
+    /// Compare the replicas of a partition, or recover a partition that has permanently lost its majority.
+    Partition(partition::PartitionArgs),
+    /// List, describe and delete consumer groups, and reset their offsets.
+    Group(group::GroupArgs),
+    /// Send the lines of standard input as records.
+    Produce(produce::ProduceArgs),
+    /// Print the records of a topic.
+    Consume(consume::ConsumeArgs),
+    /// Create the certificates, the cluster key and the first administrator of a cluster.
+    Secure(secure::SecureArgs),
+    /// Add, list and delete users, and change their passwords.
+    User(user::UserArgs),
+    /// Add, list and delete the rules that say who may do what.
+    Acl(acl::AclArgs),
+    /// Set, list and delete the limits of users, client ids and addresses.
+    Quota(quota::QuotaArgs),
+    /// Check a data directory and report what the next start would recover. Changes nothing.
+    Check(check::CheckArgs),
+    /// Declare a data directory as restored from a snapshot, or get back committed records that were set aside.
+    Restore(restore::RestoreArgs),
+    /// Check a configuration file and print the resulting values.
+    Config(config::ConfigArgs),
+    /// Print a completion script for a shell.
+    Completion(completion::CompletionArgs),
+    /// Print the tables that the documents are generated from.
+    #[command(hide = true)]
+    Docs(docs::DocsArgs),
+}
+
+/// Runs the command and returns the exit code. `broker` runs a broker until it ends.
+#[must_use]
+pub fn run(cli: Cli, broker: serve::RunBroker) -> ExitCode {
+    let result = match cli.command {
+        None => serve::run(&cli.serve, broker),
+        Some(Command::Serve(args)) => serve::run(&args, broker),
+        Some(Command::Topic(args)) => topic::run(&args),
+        Some(Command::Broker(args)) => broker::run(&args),
+        Some(Command::Cluster(args)) => cluster::run(&args),
+        Some(Command::Explain(args)) => explain::run(&args),
+        Some(Command::Partition(args)) => partition::run(&args),
+        Some(Command::Group(args)) => group::run(&args),
+        Some(Command::Produce(args)) => produce::run(&args),
+        Some(Command::Consume(args)) => consume::run(&args),
+        Some(Command::Secure(args)) => secure::run(&args),
+        Some(Command::User(args)) => user::run(&args),
+        Some(Command::Acl(args)) => acl::run(&args),
+        Some(Command::Quota(args)) => quota::run(&args),
+        Some(Command::Check(args)) => check::run(&args),
+        Some(Command::Restore(args)) => restore::run(&args),
+        Some(Command::Config(args)) => config::run(&args),
+        Some(Command::Completion(args)) => completion::run(&args),
+        Some(Command::Docs(args)) => docs::run(&args),
+    };
+    match result {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(error) => {
+            let text = millrace_server::error::chain(&*error);
+            if !text.is_empty() {
+                complain(&text);
+            }
+            let code = error.downcast_ref::<connect::CliError>().map_or(1, |error| error.code);
+            millrace_server::signals::end_by(code);
+            ExitCode::from(code)
+        }
+    }
+}
+
+/// Prints a message on standard error. A failure is ignored, since there is no other place to report it.
+fn complain(text: &str) {
+    let _ignored = writeln!(std::io::stderr(), "millrace: {}", millrace_server::terminal::Text::message(text));
+}

@@ -1,0 +1,85 @@
+//! Writes standard output on a separate thread, so that a slow reader delays neither heartbeats nor signal handling.
+
+use std::io;
+use std::os::fd::AsFd;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use millrace_server::output;
+use tokio::task::JoinHandle;
+
+use super::connect::CliError;
+
+/// A buffered writer for standard output that writes on another thread.
+#[derive(Debug, Default)]
+pub(super) struct Printer {
+    /// Buffered text that has not been passed to the writing thread yet.
+    pub(super) text: Vec<u8>,
+    writing: Option<JoinHandle<io::Result<()>>>,
+    /// The number of bytes passed to the writing thread.
+    given: u64,
+    /// The number of bytes written to standard output.
+    taken: Arc<AtomicU64>,
+}
+
+impl Printer {
+    /// Returns the output position of the next byte: the total length of all text so far, written or not.
+    pub(super) fn position(&self) -> u64 {
+        self.given + self.text.len() as u64
+    }
+
+    /// Returns the number of bytes actually written to standard output.
+    pub(super) fn taken(&self) -> u64 {
+        self.taken.load(Ordering::Acquire)
+    }
+
+    /// Starts writing the buffered text in the background. Does nothing if a write is already in progress.
+    ///
+    /// # Errors
+    /// An earlier write failed.
+    pub(super) async fn begin(&mut self) -> Result<(), CliError> {
+        if self.writing.as_ref().is_some_and(|writing| !writing.is_finished()) {
+            return Ok(());
+        }
+        self.written().await?;
+        if !self.text.is_empty() {
+            let text = std::mem::take(&mut self.text);
+            self.given += text.len() as u64;
+            let taken = Arc::clone(&self.taken);
+            self.writing = Some(tokio::task::spawn_blocking(move || {
+                output::write(io::stdout().as_fd(), &text, |part| {
+                    taken.fetch_add(part as u64, Ordering::AcqRel);
+                })
+            }));
+        }
+        Ok(())
+    }
+
+    /// Writes the whole text. May be cancelled and called again.
+    ///
+    /// # Errors
+    /// The disk is full, or the reader of standard output has closed it.
+    pub(super) async fn flush(&mut self) -> Result<(), CliError> {
+        while self.writing.is_some() || !self.text.is_empty() {
+            self.written().await?;
+            self.begin().await?;
+        }
+        Ok(())
+    }
+
+    async fn written(&mut self) -> Result<(), CliError> {
+        let Some(writing) = &mut self.writing else { return Ok(()) };
+        let written = writing.await.unwrap_or_else(|error| Err(io::Error::other(error)));
+        self.writing = None;
+        written.map_err(|error| {
+            // It is not an error if a reader such as `head` closes the pipe early.
+            let code = u8::from(error.kind() != io::ErrorKind::BrokenPipe);
+            CliError::with_code(code, format!("standard output: {error}"))
+        })
+    }
+}
+
+/// Whether the reader of standard output has closed it.
+pub(super) fn is_closed() -> bool {
+    output::is_closed(io::stdout())
+}

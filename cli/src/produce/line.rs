@@ -1,0 +1,135 @@
+//! A line of standard input as a record.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use millrace_client::{Header, ProducerRecord};
+
+use super::{ProduceArgs, document};
+use crate::escape::unescape;
+
+/// The options for converting input lines to records.
+pub(super) struct Form {
+    topic: Arc<str>,
+    partition: Option<i32>,
+    timestamp: Option<i64>,
+    headers: Vec<Header>,
+    is_json: bool,
+    /// The separator between key and value, if lines have keys.
+    separator: Option<Vec<u8>>,
+    /// A key or value that equals this text is sent as null.
+    null: Option<Vec<u8>>,
+    empty_lines: bool,
+}
+
+impl Form {
+    pub(super) fn new(args: &ProduceArgs) -> Self {
+        let header = |(key, value): &(String, String)| Header {
+            key: key.as_str().into(),
+            value: Some(value.clone().into_bytes().into()),
+        };
+        Self {
+            topic: args.topic.as_str().into(),
+            partition: args.partition,
+            timestamp: args.timestamp,
+            is_json: args.json_input,
+            headers: args.headers.iter().map(header).collect(),
+            separator: args.key_separator.as_deref().map(unescape).filter(|separator| !separator.is_empty()),
+            null: args.null.as_deref().map(|text| text.as_bytes().to_vec()),
+            empty_lines: args.empty_lines || args.null.as_deref() == Some(""),
+        }
+    }
+
+    /// Converts a line, including its line ending, to a record. `None` for an empty line that is skipped.
+    ///
+    /// # Errors
+    /// The line has no key, or is not the JSON of a record.
+    pub(super) fn record(&self, line: &Bytes) -> Result<Option<ProducerRecord>, String> {
+        let text = line.strip_suffix(b"\n").unwrap_or(line);
+        // Windows ends lines with CR LF.
+        let text = text.strip_suffix(b"\r").filter(|_| text.len() < line.len()).unwrap_or(text);
+        let is_empty = if self.is_json { text.trim_ascii().is_empty() } else { text.is_empty() };
+        if is_empty && !self.empty_lines {
+            return Ok(None);
+        }
+        let mut record = ProducerRecord::to(Arc::clone(&self.topic));
+        (record.partition, record.headers) = (self.partition, self.headers.clone());
+        record.timestamp = self.timestamp;
+        if self.is_json {
+            return document::read(text, record).map(Some).map_err(|reason| format!("{reason} in {}", shortened(text)));
+        }
+        let Some(separator) = &self.separator else {
+            record.value = self.value(line.slice_ref(text));
+            return Ok(Some(record));
+        };
+        let at = text.windows(separator.len()).position(|part| part == separator).ok_or_else(|| {
+            format!("no key separator {:?} in {}", String::from_utf8_lossy(separator), shortened(text))
+        })?;
+        let (key, value) = (&text[..at], &text[at + separator.len()..]);
+        (record.key, record.value) = (self.value(line.slice_ref(key)), self.value(line.slice_ref(value)));
+        Ok(Some(record))
+    }
+
+    fn value(&self, bytes: Bytes) -> Option<Bytes> {
+        Some(bytes).filter(|bytes| self.null.as_deref() != Some(bytes))
+    }
+}
+
+/// Returns the beginning of a line, to quote in an error message.
+fn shortened(line: &[u8]) -> String {
+    const SHOWN: usize = 80;
+    let more = if line.len() > SHOWN { "..." } else { "" };
+    format!("{:?}{more}", String::from_utf8_lossy(line.get(..SHOWN).unwrap_or(line)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::tests::args;
+    use super::*;
+
+    type Parts = (Option<Bytes>, Option<Bytes>);
+
+    fn parts(flags: &[&str], line: &'static [u8]) -> Option<Parts> {
+        let form = Form::new(&args(&[&["x", "t"][..], flags].concat()));
+        let record = form.record(&Bytes::from_static(line)).expect("a record");
+        record.map(|record| (record.key, record.value))
+    }
+
+    fn value(text: &'static [u8]) -> Option<Parts> {
+        Some((None, Some(text.into())))
+    }
+
+    fn pair(key: &'static str, value: &'static str) -> Option<Parts> {
+        Some((Some(key.into()), Some(value.into())))
+    }
+
+    #[test]
+    fn a_line_is_split_at_its_first_separator() {
+        let form = Form::new(&args(&["x", "t", "--key-separator", "::", "-H", "h=1", "-p", "3"]));
+        let record = form.record(&"k::v::w\n".into()).expect("separated").expect("not empty");
+        assert_eq!((record.key.as_deref(), record.value.as_deref()), (Some(&b"k"[..]), Some(&b"v::w"[..])));
+        assert_eq!((record.partition, record.headers.len()), (Some(3), 1));
+        let error = form.record(&"no separator\n".into()).expect_err("no key");
+        assert_eq!(error, "no key separator \"::\" in \"no separator\"");
+        assert_eq!(parts(&["-k", "\\t"], b"a\tb\n"), pair("a", "b"), "as kcat reads it");
+    }
+
+    #[test]
+    fn line_ends_of_windows_are_no_part_of_the_value() {
+        assert_eq!(parts(&[], b"a\r\n"), value(b"a"));
+        assert_eq!(parts(&[], b"\r\n"), None);
+        assert_eq!(parts(&["-k", ":"], b"a:\r\n"), pair("a", ""));
+        assert_eq!(parts(&[], b"a\r\r\n"), value(b"a\r"));
+        assert_eq!(parts(&[], b"a\r"), value(b"a\r"), "the last line has no end");
+        assert_eq!(parts(&[], b"\xFF\x00\xFE\n"), value(b"\xFF\x00\xFE"), "bytes need not be text");
+    }
+
+    #[test]
+    fn a_value_that_stands_for_none_is_null() {
+        assert_eq!(parts(&["-Z"], b"\n"), Some((None, None)));
+        assert_eq!(parts(&["-Z", "-k", ":"], b"a:\n"), Some((Some("a".into()), None)));
+        assert_eq!(parts(&["--null=NULL", "-k", ":"], b"NULL:b\n"), Some((None, Some("b".into()))));
+        assert_eq!(parts(&["--null=NULL"], b"\n"), None);
+        assert_eq!(parts(&["--empty-lines"], b"\n"), value(b""));
+    }
+}

@@ -1,0 +1,113 @@
+//! The user behind an HTTP request. Handlers reach the broker through it, so that this user's ACLs apply.
+
+use std::future::{Ready, ready};
+use std::ops::Deref;
+use std::sync::Arc;
+
+use actix_web::dev::Payload;
+use actix_web::web::Data;
+use actix_web::{FromRequest, HttpMessage, HttpRequest};
+use kafka_protocol::protocol::Request;
+use millrace_node::audit::{AuditEvent, Decision};
+use millrace_server::config::ADMIN_LISTENER;
+use millrace_server::inbox::parcel::Requester;
+use millrace_types::BrokerId;
+use millrace_types::acl::{CLUSTER, Operation, ResourceType};
+
+use super::State;
+use super::error::ApiError;
+
+/// The sender of a request, with the state that all handlers share.
+#[derive(Clone)]
+pub(crate) struct Caller {
+    pub(super) state: Data<State>,
+    pub(super) requester: Requester,
+    /// Whether the sender has passed the interface's login. On an interface without one, every sender has.
+    pub(super) is_admitted: bool,
+    /// The method and the path, for the audit log.
+    pub(super) request: String,
+    /// The `User-Agent` header, which the audit log shows as the client id.
+    pub(super) agent: String,
+}
+
+impl Caller {
+    /// Whether the ACLs allow the caller an operation. A refusal is not recorded, so lists can be filtered with this.
+    pub(super) fn may(&self, operation: Operation, kind: ResourceType, name: &str) -> bool {
+        let (node, Requester { principal, host }) = (&self.shared.node, &self.requester);
+        let image = node.directory.image();
+        self.is_admitted && node.settings.authorizer.allows(image.security(), principal, host, operation, kind, name)
+    }
+
+    /// Fails with 403 unless the ACLs allow the operation. The error is the same whether the resource exists or not.
+    ///
+    /// The audit log records a refusal, and also each operation that is allowed to change something.
+    pub(super) fn require(&self, operation: Operation, kind: ResourceType, name: &str) -> Result<(), ApiError> {
+        let allowed = self.may(operation, kind, name);
+        if !allowed || !matches!(operation, Operation::Describe | Operation::DescribeConfigs) {
+            self.audit(Decision::Access { allowed, operation, resource_type: kind, resource_name: name.to_owned() });
+        }
+        if allowed { Ok(()) } else { Err(ApiError::denied(&self.requester.principal, operation, kind, name)) }
+    }
+
+    /// Like [`Self::require`], for an operation on the cluster.
+    pub(super) fn require_on_cluster(&self, operation: Operation) -> Result<(), ApiError> {
+        self.require(operation, ResourceType::Cluster, CLUSTER)
+    }
+
+    /// Writes a decision about this request to the audit log.
+    pub(super) fn audit(&self, decision: Decision) {
+        self.shared.audit.record(AuditEvent {
+            principal: self.requester.principal.clone(),
+            host: Arc::clone(&self.requester.host),
+            listener: ADMIN_LISTENER.into(),
+            client_id: self.agent.clone(),
+            request: self.request.clone(),
+            decision,
+        });
+    }
+
+    /// Writes a change that this request has made to the audit log.
+    pub(super) fn changed(&self, change: String) {
+        self.audit(Decision::Changed { change });
+    }
+
+    /// Writes to the audit log that this request has not proved its sender. The client may have claimed to be `user`.
+    pub(super) fn login_failed(&self, user: Option<&str>, reason: &str) {
+        self.audit(Decision::LoginFailed { mechanism: "HTTP", user: user.map(str::to_owned), reason: reason.into() });
+    }
+
+    /// Sends a Kafka request to this broker, in the caller's name.
+    pub(super) async fn call<R: Request>(&self, request: &R, version: i16) -> Result<R::Response, ApiError> {
+        Ok(self.client.call(&self.requester, request, version).await?)
+    }
+
+    /// Sends a Kafka request to one of the cluster's brokers, which may be this one, in the caller's name.
+    pub(super) async fn ask<R: Request>(
+        &self,
+        to: BrokerId,
+        request: &R,
+        version: i16,
+    ) -> Result<R::Response, ApiError> {
+        if to == self.shared.node.settings.broker_id {
+            return self.call(request, version).await;
+        }
+        Ok(self.others.call(&self.requester, to, request, version).await?)
+    }
+}
+
+impl Deref for Caller {
+    type Target = State;
+
+    fn deref(&self) -> &State {
+        &self.state
+    }
+}
+
+impl FromRequest for Caller {
+    type Error = ApiError;
+    type Future = Ready<Result<Self, ApiError>>;
+
+    fn from_request(request: &HttpRequest, _: &mut Payload) -> Self::Future {
+        ready(request.extensions().get::<Self>().cloned().ok_or_else(ApiError::unchecked))
+    }
+}

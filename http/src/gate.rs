@@ -1,0 +1,131 @@
+//! The checks that every request passes before its handler, in this order: `Host`, route, `Origin`, login, permission.
+
+use std::rc::Rc;
+use std::time::Duration;
+
+use actix_web::body::MessageBody;
+use actix_web::dev::{ServiceRequest, ServiceResponse};
+use actix_web::http::header::{ACCEPT, HOST, HeaderValue, ORIGIN, USER_AGENT, WWW_AUTHENTICATE};
+use actix_web::http::{Method, StatusCode, Version};
+use actix_web::middleware::Next;
+use actix_web::web::Data;
+use actix_web::{Error, HttpMessage, HttpRequest, ResponseError};
+use millrace_server::inbox::parcel::Requester;
+use millrace_types::acl::ResourceType;
+use millrace_types::{Principal, SecurityProtocol};
+
+use super::caller::Caller;
+use super::error::ApiError;
+use super::login::{self, header};
+use super::rights::{self, Need};
+use super::server::Connection;
+use super::site::Site;
+use super::{State, fallback};
+
+/// The time limit for the body and the handler of a request. Without it, a client could pass the checks, and send its
+/// body long after its permission has been revoked.
+const TIMEOUT: Duration = Duration::from_secs(90);
+
+/// Passes a request to its handler if it may be served, and answers it with the refusal otherwise.
+pub(super) async fn admit(
+    request: ServiceRequest,
+    next: Next<impl MessageBody + 'static>,
+) -> Result<ServiceResponse, Error> {
+    let challenge = challenge(request.request());
+    let mut response = match check(request.request()).await {
+        Ok(true) => {
+            let answered = tokio::time::timeout(TIMEOUT, next.call(request)).await;
+            answered.map_err(|_| ApiError::too_slow(TIMEOUT))??.map_into_boxed_body()
+        }
+        Ok(false) => {
+            let response = fallback::not_served(request.request().clone()).await;
+            request.into_response(response)
+        }
+        Err(refusal) => request.into_response(refusal.error_response()),
+    };
+    if response.status() == StatusCode::UNAUTHORIZED {
+        response.headers_mut().insert(WWW_AUTHENTICATE, HeaderValue::from_static(challenge));
+    }
+    Ok(response)
+}
+
+/// Returns `false` if there is no such route. For a request that may be served, stores its [`Caller`].
+async fn check(request: &HttpRequest) -> Result<bool, ApiError> {
+    let site = request.app_data::<Data<Site>>().ok_or_else(ApiError::unchecked)?;
+    let connection = request.conn_data::<Rc<Connection>>();
+    let caller = connection.and_then(|connection| stranger(request, connection));
+    let record = |refusal: &ApiError| caller.iter().for_each(|caller| caller.login_failed(None, refusal.message()));
+    check_host(site, request).inspect_err(record)?;
+    // The router matches the decoded path, so the permission must be looked up by the same text.
+    let path = request.match_info().as_str();
+    let Some(need) = rights::need(request.method().as_str(), path) else { return Ok(false) };
+    check_origin(site, request).inspect_err(record)?;
+    let (Some(mut caller), Some(connection)) = (caller, connection) else {
+        return if need == Need::Nothing { Ok(true) } else { Err(ApiError::unchecked()) };
+    };
+    match login::identify(&caller, site, connection, request, need).await {
+        Ok(principal) => {
+            (caller.requester.principal, caller.is_admitted) = (principal, true);
+            connection.is_known.set(true);
+        }
+        Err(_) if need == Need::Nothing => {}
+        Err(refusal) => return Err(refusal),
+    }
+    let shared = &caller.shared;
+    if shared.lacks_acls() && !shared.node.settings.authorizer.allows_everything(&caller.requester.principal) {
+        if need != Need::Nothing {
+            return Err(ApiError::login_undecided("the broker has not loaded its ACLs yet"));
+        }
+        caller.is_admitted = false;
+    }
+    match need {
+        Need::Nothing | Need::Login => {}
+        Need::Cluster(operation) => caller.require_on_cluster(operation)?,
+        Need::Topic(operation) => caller.require(operation, ResourceType::Topic, &rights::topic(path))?,
+    }
+    request.extensions_mut().insert(caller);
+    Ok(true)
+}
+
+/// Returns the sender of a request before its login is checked.
+fn stranger(request: &HttpRequest, connection: &Connection) -> Option<Caller> {
+    Some(Caller {
+        state: request.app_data::<Data<State>>()?.clone(),
+        requester: Requester { principal: Principal::anonymous(), host: connection.ip.to_string().into() },
+        is_admitted: false,
+        request: format!("{} {}", request.method(), request.path()),
+        agent: header(request, USER_AGENT).unwrap_or_default().to_owned(),
+    })
+}
+
+/// Refuses a request that is meant for another host. HTTP/1.0 may omit `Host`, since browsers always send it.
+fn check_host(site: &Site, request: &HttpRequest) -> Result<(), ApiError> {
+    match header(request, HOST) {
+        Some("") => Err(ApiError::no_host()),
+        None if request.version() > Version::HTTP_10 => Err(ApiError::no_host()),
+        Some(host) if !site.is_own_host(host) => Err(ApiError::foreign(host)),
+        _ => Ok(()),
+    }
+}
+
+/// Refuses a change that a foreign web page has asked for. A browser would add the user's certificate to it.
+///
+/// With PLAINTEXT, a request proves no identity that a page could borrow. There, the handlers require a JSON body or
+/// a method for which the browser asks this interface first.
+fn check_origin(site: &Site, request: &HttpRequest) -> Result<(), ApiError> {
+    let is_checked = site.protocol != SecurityProtocol::Plaintext && request.method() != Method::GET;
+    let host = header(request, HOST).unwrap_or_default();
+    match header(request, ORIGIN) {
+        Some(origin) if is_checked && !site.is_own_origin(origin, host) => Err(ApiError::foreign_origin(origin, host)),
+        _ => Ok(()),
+    }
+}
+
+/// Returns the `WWW-Authenticate` header for a 401. Some programs send their password only after a Basic challenge.
+/// A browser would open its own password dialog for one, and would keep that password beyond a logout.
+fn challenge(request: &HttpRequest) -> &'static str {
+    let is_browser = request.headers().contains_key("sec-fetch-mode")
+        || request.headers().contains_key(login::CSRF_HEADER)
+        || header(request, ACCEPT).is_some_and(|types| types.starts_with("text/html,application/xhtml"));
+    if is_browser { r#"Session realm="Millrace""# } else { r#"Basic realm="Millrace", charset="UTF-8""# }
+}

@@ -1,0 +1,85 @@
+//! The HTTP admin interface: health, metrics, the cluster as JSON, and a web console that shows it.
+//!
+//! [`gate`] finds the user of each request and checks its permission. Handlers translate HTTP into Kafka requests in
+//! that user's name. These go to this broker ([`millrace_server::own_client::local`]), or to the broker that holds the requested
+//! state ([`millrace_server::own_client::remote`]). So any broker can answer for the whole cluster. Changes of membership have no
+//! Kafka request, and go to the metadata store directly ([`millrace_server::own_client::metadata`]).
+
+#![forbid(unsafe_code)]
+
+mod brokers;
+mod caller;
+mod configs;
+mod console;
+mod error;
+pub mod explain;
+mod fallback;
+mod force;
+mod gate;
+mod group_list;
+mod groups;
+mod head;
+mod health;
+mod log_dirs;
+mod login;
+pub mod membership;
+mod metrics;
+mod offsets;
+mod openapi;
+pub mod operation;
+mod partitions;
+mod port;
+mod refusals;
+mod rights;
+mod routes;
+mod security;
+mod server;
+mod session;
+mod site;
+pub mod status;
+#[cfg(test)]
+mod tests;
+pub mod topics;
+pub mod waiting;
+
+use std::sync::Arc;
+
+use actix_web::web::Data;
+use metrics_exporter_prometheus::PrometheusHandle;
+use millrace_server::error::StartError;
+use millrace_server::own_client::local::LocalClient;
+use millrace_server::own_client::remote::RemoteClient;
+use millrace_server::server_state::ServerState;
+
+use login::Logins;
+pub use port::Port;
+use routes::configure;
+pub use server::Server;
+
+/// The maximum number of connections of the HTTP interface.
+const CONNECTIONS_MAX: usize = 256;
+
+/// The state that all handlers share.
+pub(crate) struct State {
+    /// The state that all threads of the broker share.
+    shared: Arc<ServerState>,
+    /// The client for this broker.
+    client: LocalClient,
+    /// The client for the other brokers.
+    others: RemoteClient,
+    /// The Prometheus recorder that renders `/metrics`.
+    recorder: PrometheusHandle,
+    /// The sessions of the console, and the passwords that were checked recently.
+    logins: Logins,
+}
+
+/// Starts the HTTP interface, with one thread of its own.
+///
+/// # Errors
+/// When that thread cannot be started.
+pub fn start(port: &Port, shared: &Arc<ServerState>, recorder: PrometheusHandle) -> Result<Server, StartError> {
+    let (client, others) = (LocalClient::new(Arc::clone(shared)), RemoteClient::new(Arc::clone(shared)));
+    let state = Data::new(State { shared: Arc::clone(shared), client, others, recorder, logins: Logins::new() });
+    let connections = CONNECTIONS_MAX.min(shared.descriptors.http);
+    port.serve(connections, Some(Arc::clone(shared)), move |config| configure(config.app_data(state)))
+}

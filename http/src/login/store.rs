@@ -1,0 +1,120 @@
+//! The memory of logins: recently checked passwords, and the sessions of the console.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use base64::Engine;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use millrace_metadata::Image;
+use millrace_server::random;
+use millrace_types::{Instant, ScramMechanism, Secret};
+use parking_lot::Mutex;
+use ring::hmac;
+
+use super::Digest;
+use super::sessions::Sessions;
+
+/// How long a correct password is remembered. This spares a program the cost of PBKDF2 for each of its requests.
+const REMEMBERED: Duration = Duration::from_secs(300);
+
+/// The most passwords that are remembered. Further ones are checked each time.
+const REMEMBERED_MAX: usize = 1_024;
+
+/// Holds no password and no token, only their hashes under a key that never leaves this process.
+#[derive(Debug)]
+pub(crate) struct Logins {
+    key: hmac::Key,
+    /// The time at which each remembered password was checked.
+    checked: Mutex<BTreeMap<Digest, Instant>>,
+    sessions: Mutex<Sessions>,
+}
+
+impl Logins {
+    pub(crate) fn new() -> Self {
+        let key = hmac::Key::new(hmac::HMAC_SHA256, &random::bytes::<32>());
+        Self { key, checked: Mutex::default(), sessions: Mutex::default() }
+    }
+
+    /// Returns the digest under which a password is remembered. It covers the user's stored credentials, so a
+    /// remembered password is of no use once these change.
+    pub(super) fn of_password(&self, image: &Image, user: &str, password: &Secret) -> Digest {
+        self.digest("password", [&self.credentials(image, user), user.as_bytes(), password.expose().as_bytes()])
+    }
+
+    pub(super) fn is_remembered(&self, now: Instant, password: &Digest) -> bool {
+        self.checked.lock().get(password).is_some_and(|checked| now.since(*checked) < REMEMBERED)
+    }
+
+    pub(super) fn remember(&self, now: Instant, password: Digest) {
+        let mut checked = self.checked.lock();
+        checked.retain(|_, checked| now.since(*checked) < REMEMBERED);
+        if checked.len() < REMEMBERED_MAX {
+            checked.insert(password, now);
+        }
+    }
+
+    /// Begins a session for a user whose password was checked against `image`. Returns the token for its cookie.
+    pub(crate) fn begin_session(&self, now: Instant, image: &Image, user: &str) -> Secret {
+        let token = Secret::new(URL_SAFE_NO_PAD.encode(random::bytes::<32>()));
+        self.sessions.lock().begin(now, self.of_token(token.expose()), user, self.credentials(image, user));
+        token
+    }
+
+    /// Returns the user of the session with this token, unless the session has ended.
+    pub(super) fn session_user(&self, now: Instant, image: &Image, token: &str) -> Option<String> {
+        self.sessions.lock().user(now, &self.of_token(token), |user| self.credentials(image, user))
+    }
+
+    pub(crate) fn end_session(&self, token: &str) {
+        self.sessions.lock().end(&self.of_token(token));
+    }
+
+    pub(crate) fn session_count(&self, now: Instant) -> usize {
+        self.sessions.lock().count(now)
+    }
+
+    /// Returns the CSRF token of a session. Scripts may read it, since the session's own token does not follow from it.
+    pub(crate) fn csrf_token(&self, token: &str) -> String {
+        URL_SAFE_NO_PAD.encode(self.digest("csrf", [token.as_bytes()]))
+    }
+
+    fn of_token(&self, token: &str) -> Digest {
+        self.digest("session", [token.as_bytes()])
+    }
+
+    fn credentials(&self, image: &Image, user: &str) -> Digest {
+        let stored = ScramMechanism::EVERY.iter().map(|mechanism| image.security().credential(user, *mechanism));
+        self.digest("credentials", stored.map(|one| one.map_or(&[][..], |one| one.stored_key.expose().as_slice())))
+    }
+
+    fn digest<'a>(&self, purpose: &'a str, parts: impl IntoIterator<Item = &'a [u8]>) -> Digest {
+        let mut context = hmac::Context::with_key(&self.key);
+        for part in std::iter::once(purpose.as_bytes()).chain(parts) {
+            // The lengths keep the user `ab` with the password `c` apart from the user `a` with the password `bc`.
+            context.update(&part.len().to_be_bytes());
+            context.update(part);
+        }
+        let mut digest = Digest::default();
+        digest.copy_from_slice(context.sign().as_ref());
+        digest
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn passwords_are_remembered_for_a_time_and_up_to_a_bound() {
+        let logins = Logins::new();
+        let digest = |number: usize| logins.digest("test", [&number.to_be_bytes()[..]]);
+        (0..=REMEMBERED_MAX).for_each(|number| logins.remember(Instant::ZERO, digest(number)));
+        assert!(logins.is_remembered(Instant::ZERO, &digest(0)));
+        assert!(!logins.is_remembered(Instant::ZERO, &digest(REMEMBERED_MAX)));
+        let later = Instant::ZERO.after(REMEMBERED);
+        assert!(!logins.is_remembered(later, &digest(0)));
+        logins.remember(later, digest(REMEMBERED_MAX));
+        assert!(logins.is_remembered(later, &digest(REMEMBERED_MAX)));
+        assert_ne!(logins.digest("test", [&b"ab"[..], b"c"]), logins.digest("test", [&b"a"[..], b"bc"]));
+    }
+}

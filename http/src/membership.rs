@@ -1,0 +1,132 @@
+//! The routes that change the set of brokers: operations, finalizing an upgrade, and forgetting a broker.
+
+use actix_web::http::StatusCode;
+use actix_web::http::header::ORIGIN;
+use actix_web::web::{Json, Path, ServiceConfig};
+use actix_web::{HttpMessage, HttpRequest, HttpResponse, ResponseError, delete, get, post};
+use millrace_metadata::membership::{MembershipCommand, MembershipResult};
+use millrace_metadata::{Command, CommandResult, ItemError};
+use millrace_server::own_client::metadata::submit;
+use millrace_types::{BrokerId, ErrorCode};
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use super::caller::Caller;
+use super::error::{ApiError, ErrorBody};
+use super::operation::{NewOperation, Operation};
+
+/// The result of finalizing an upgrade.
+#[derive(Debug, Serialize, Deserialize, ToSchema)]
+pub struct Finalized {
+    /// The cluster's feature level.
+    pub feature_level: u16,
+}
+
+/// Adds the routes of this module.
+pub(super) fn routes(config: &mut ServiceConfig) {
+    config.service((begin, list_operations, describe_operation, cancel, finalize, forget));
+}
+
+/// Begins an operation, or returns the one in progress with the same aim.
+#[utoipa::path(context_path = "/api/v1", tag = "cluster", request_body = NewOperation,
+    responses((status = 202, body = Operation), (status = 409, body = ErrorBody),
+        (status = "default", body = ErrorBody)))]
+#[post("/cluster/operations")]
+pub(crate) async fn begin(caller: Caller, wanted: Json<NewOperation>) -> Result<HttpResponse, ApiError> {
+    let kind = wanted.aim().map_err(|fault| ApiError::bad(&fault))?;
+    match change(&caller, MembershipCommand::Begin { kind, bytes_per_second: wanted.bytes_per_second }).await? {
+        MembershipResult::Begun(number) => Ok(HttpResponse::Accepted().json(find(&caller, number)?)),
+        MembershipResult::Done | MembershipResult::Admitted(_) | MembershipResult::Reserved(_) => Err(unexpected()),
+    }
+}
+
+/// The operations in progress and those that have recently ended, by number.
+#[utoipa::path(context_path = "/api/v1", tag = "cluster", responses((status = 200, body = [Operation])))]
+#[get("/cluster/operations")]
+pub(crate) async fn list_operations(caller: Caller) -> Json<Vec<Operation>> {
+    Json(operations(&caller))
+}
+
+/// One operation with its progress.
+#[utoipa::path(context_path = "/api/v1", tag = "cluster", params(("number", description = "The operation's number")),
+    responses((status = 200, body = Operation), (status = "default", body = ErrorBody)))]
+#[get("/cluster/operations/{number}")]
+pub(crate) async fn describe_operation(caller: Caller, number: Path<u64>) -> Result<Json<Operation>, ApiError> {
+    find(&caller, *number).map(Json)
+}
+
+/// Cancels an operation. Partitions that have finished moving stay where they are; those still moving return to their
+/// original brokers.
+#[utoipa::path(context_path = "/api/v1", tag = "cluster", params(("number", description = "The operation's number")),
+    responses((status = 200, body = Operation), (status = "default", body = ErrorBody)))]
+#[delete("/cluster/operations/{number}")]
+pub(crate) async fn cancel(caller: Caller, number: Path<u64>) -> Result<Json<Operation>, ApiError> {
+    let cancelled = change(&caller, MembershipCommand::Cancel(*number)).await;
+    match (cancelled, find(&caller, *number)) {
+        (Err(refusal), Err(missing)) if refusal.status_code() == StatusCode::CONFLICT => Err(missing),
+        (cancelled, found) => cancelled.and(found).map(Json),
+    }
+}
+
+/// Finalizes an upgrade. Afterwards the previous release cannot run in this cluster.
+#[utoipa::path(context_path = "/api/v1", tag = "cluster",
+    responses((status = 200, body = Finalized), (status = 409, body = ErrorBody),
+        (status = "default", body = ErrorBody)))]
+#[post("/cluster/finalize")]
+pub(crate) async fn finalize(caller: Caller, request: HttpRequest) -> Result<Json<Finalized>, ApiError> {
+    // Protect against cross-site requests. A browser lets any web page send a POST to another site, but with a JSON
+    // content type it first asks that site for permission (a CORS preflight). So require JSON if the request comes from
+    // a browser, which the `Origin` header shows.
+    if request.headers().contains_key(ORIGIN) && request.content_type() != "application/json" {
+        return Err(ApiError::bad(&"a request from a web page needs the content type application/json"));
+    }
+    change(&caller, MembershipCommand::Finalize).await?;
+    Ok(Json(Finalized { feature_level: caller.shared.node.directory.image().membership().feature_level }))
+}
+
+/// Removes a broker at once. Refused while it hosts a replica or a witness, or is an acceptor (votes on metadata
+/// changes).
+#[utoipa::path(context_path = "/api/v1", tag = "cluster", params(("id", description = "The broker's id")),
+    responses((status = 204), (status = 409, body = ErrorBody), (status = "default", body = ErrorBody)))]
+#[delete("/brokers/{id}")]
+pub(crate) async fn forget(caller: Caller, id: Path<i32>) -> Result<HttpResponse, ApiError> {
+    change(&caller, MembershipCommand::Forget(BrokerId(*id))).await?;
+    Ok(HttpResponse::NoContent().finish())
+}
+
+async fn change(caller: &Caller, command: MembershipCommand) -> Result<MembershipResult, ApiError> {
+    let described = format!("membership change {command:?}");
+    match submit(&caller.shared, Command::Membership(command)).await {
+        CommandResult::Membership(result) => {
+            caller.changed(described);
+            Ok(result)
+        }
+        CommandResult::Failed(error) => Err(ApiError::of_membership(error)),
+        _ => Err(unexpected()),
+    }
+}
+
+fn unexpected() -> ApiError {
+    let message = "the metadata store has answered with the result of another command";
+    ApiError::of_membership(ItemError::new(ErrorCode::UnknownServerError, message))
+}
+
+fn operations(caller: &Caller) -> Vec<Operation> {
+    let directory = &caller.shared.node.directory;
+    let image = directory.image();
+    let mut operations: Vec<Operation> =
+        Operation::running(&image, directory).chain(Operation::ended(&image)).collect();
+    operations.sort_by_key(|operation| operation.number);
+    operations
+}
+
+fn find(caller: &Caller, number: u64) -> Result<Operation, ApiError> {
+    operations(caller).into_iter().find(|operation| operation.number == number).ok_or_else(|| {
+        let message = if (1..=caller.shared.node.directory.image().membership().last_operation).contains(&number) {
+            format!("operation {number} has ended, and the cluster keeps only more recent ones")
+        } else {
+            format!("there is no operation {number}")
+        };
+        ApiError::missing(ErrorCode::ResourceNotFound, message)
+    })
+}

@@ -1,0 +1,121 @@
+//! Lists, creates and deletes ACLs.
+
+use std::str::FromStr;
+
+use actix_web::web::{Json, Query};
+use actix_web::{HttpResponse, delete, get, post};
+use kafka_protocol::messages::create_acls_request::AclCreation;
+use kafka_protocol::messages::delete_acls_request::DeleteAclsFilter;
+use kafka_protocol::messages::{CreateAclsRequest, DeleteAclsRequest, DescribeAclsRequest};
+use millrace_types::acl::{Operation, PatternType, Permission, ResourceType, WILDCARD};
+use millrace_types::{ErrorCode, UnknownName};
+use serde::{Deserialize, Serialize};
+use utoipa::{IntoParams, ToSchema};
+
+use super::text;
+use crate::caller::Caller;
+use crate::error::{ApiError, ErrorBody};
+
+/// The code that matches every value of a field in Kafka's ACL filters.
+const ANY: i8 = 1;
+
+/// An ACL. The names of kinds and operations are Kafka's, in any letter case.
+#[derive(Debug, Serialize, Deserialize, ToSchema, IntoParams)]
+#[serde(deny_unknown_fields)]
+#[into_params(parameter_in = Query)]
+pub(crate) struct AclRule {
+    /// The user, as `User:alice`, or `User:*` for all.
+    principal: String,
+    /// The operation, such as `READ`.
+    operation: String,
+    /// `TOPIC`, `GROUP`, `TRANSACTIONAL_ID` or `CLUSTER`.
+    resource_type: String,
+    /// The name of the resource, a prefix of names, or `*`. The cluster's name is `kafka-cluster`.
+    resource_name: String,
+    /// `LITERAL`, which is the default, or `PREFIXED`.
+    pattern_type: Option<String>,
+    /// The client's IP address, or `*`, which is the default.
+    host: Option<String>,
+    /// `ALLOW`, which is the default, or `DENY`.
+    permission: Option<String>,
+}
+
+impl AclRule {
+    fn encode(&self) -> Result<AclCreation, ApiError> {
+        fn parse<T: FromStr<Err = UnknownName>>(name: &str) -> Result<T, ApiError> {
+            name.parse().map_err(|error| ApiError::bad(&error))
+        }
+        Ok(AclCreation::default()
+            .with_principal(text(&self.principal))
+            .with_operation(parse::<Operation>(&self.operation)?.code())
+            .with_resource_type(parse::<ResourceType>(&self.resource_type)?.code())
+            .with_resource_name(text(&self.resource_name))
+            .with_resource_pattern_type(self.pattern_type.as_deref().map_or(Ok(PatternType::Literal), parse)?.code())
+            .with_host(text(self.host.as_deref().unwrap_or(WILDCARD)))
+            .with_permission_type(self.permission.as_deref().map_or(Ok(Permission::Allow), parse)?.code()))
+    }
+}
+
+/// All ACLs.
+#[utoipa::path(context_path = "/api/v1", tag = "security",
+    responses((status = 200, body = [AclRule]), (status = "default", body = ErrorBody)))]
+#[get("/acls")]
+pub(crate) async fn list(caller: Caller) -> Result<Json<Vec<AclRule>>, ApiError> {
+    let request = DescribeAclsRequest::default()
+        .with_resource_type_filter(ANY)
+        .with_resource_name_filter(None)
+        .with_pattern_type_filter(ANY)
+        .with_principal_filter(None)
+        .with_host_filter(None)
+        .with_operation(ANY)
+        .with_permission_type(ANY);
+    let response = caller.call(&request, 3).await?;
+    ApiError::check(response.error_code, response.error_message.as_deref())?;
+    let all = response.resources.iter().flat_map(|resource| resource.acls.iter().map(move |acl| (resource, acl)));
+    let rules = all.filter_map(|(resource, acl)| {
+        Some(AclRule {
+            principal: acl.principal.to_string(),
+            operation: Operation::from_code(acl.operation)?.to_string(),
+            resource_type: ResourceType::from_code(resource.resource_type)?.to_string(),
+            resource_name: resource.resource_name.to_string(),
+            pattern_type: Some(PatternType::from_code(resource.pattern_type)?.to_string()),
+            host: Some(acl.host.to_string()),
+            permission: Some(Permission::from_code(acl.permission_type)?.to_string()),
+        })
+    });
+    Ok(Json(rules.collect()))
+}
+
+/// Creates an ACL, unless it exists.
+#[utoipa::path(context_path = "/api/v1", tag = "security", request_body = AclRule,
+    responses((status = 204), (status = "default", body = ErrorBody)))]
+#[post("/acls")]
+pub(crate) async fn create(caller: Caller, rule: Json<AclRule>) -> Result<HttpResponse, ApiError> {
+    for result in caller.call(&CreateAclsRequest::default().with_creations(vec![rule.encode()?]), 3).await?.results {
+        ApiError::check(result.error_code, result.error_message.as_deref())?;
+    }
+    Ok(HttpResponse::NoContent().finish())
+}
+
+/// Deletes exactly the ACL that the query describes. A field that is left out has its default, and is no wildcard.
+#[utoipa::path(context_path = "/api/v1", tag = "security", params(AclRule),
+    responses((status = 204), (status = "default", body = ErrorBody)))]
+#[delete("/acls")]
+pub(crate) async fn delete(caller: Caller, rule: Query<AclRule>) -> Result<HttpResponse, ApiError> {
+    let acl = rule.encode()?;
+    let filter = DeleteAclsFilter::default()
+        .with_resource_type_filter(acl.resource_type)
+        .with_resource_name_filter(Some(acl.resource_name))
+        .with_pattern_type_filter(acl.resource_pattern_type)
+        .with_principal_filter(Some(acl.principal))
+        .with_host_filter(Some(acl.host))
+        .with_operation(acl.operation)
+        .with_permission_type(acl.permission_type);
+    for result in caller.call(&DeleteAclsRequest::default().with_filters(vec![filter]), 3).await?.filter_results {
+        ApiError::check(result.error_code, result.error_message.as_deref())?;
+        let missing = || ApiError::missing(ErrorCode::ResourceNotFound, "there is no such ACL".to_owned());
+        let deleted = result.matching_acls.first().ok_or_else(missing)?;
+        ApiError::check(deleted.error_code, deleted.error_message.as_deref())?;
+    }
+    Ok(HttpResponse::NoContent().finish())
+}

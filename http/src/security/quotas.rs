@@ -1,0 +1,58 @@
+//! Lists and changes client quotas.
+
+use std::collections::BTreeMap;
+
+use actix_web::web::Json;
+use actix_web::{HttpResponse, get, patch};
+use kafka_protocol::messages::alter_client_quotas_request::{EntityData, EntryData, OpData};
+use kafka_protocol::messages::{AlterClientQuotasRequest, DescribeClientQuotasRequest};
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use super::text;
+use crate::caller::Caller;
+use crate::error::{ApiError, ErrorBody};
+
+/// The quotas of some clients.
+#[derive(Debug, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct Quotas {
+    /// The clients, by `user`, `client-id`, both, or `ip`. `null` stands for each name without a quota of its own.
+    entity: BTreeMap<String, Option<String>>,
+    /// The limits on each broker, by names such as `producer_byte_rate`. In a change, `null` removes a limit.
+    quotas: BTreeMap<String, Option<f64>>,
+}
+
+/// All quotas.
+#[utoipa::path(context_path = "/api/v1", tag = "security",
+    responses((status = 200, body = [Quotas]), (status = "default", body = ErrorBody)))]
+#[get("/quotas")]
+pub(crate) async fn list(caller: Caller) -> Result<Json<Vec<Quotas>>, ApiError> {
+    let response = caller.call(&DescribeClientQuotasRequest::default(), 1).await?;
+    ApiError::check(response.error_code, response.error_message.as_deref())?;
+    let all = response.entries.into_iter().flatten().map(|entry| {
+        let parts = entry.entity.into_iter();
+        let entity = parts.map(|part| (part.entity_type.to_string(), part.entity_name.map(|name| name.to_string())));
+        let quotas = entry.values.iter().map(|quota| (quota.key.to_string(), Some(quota.value)));
+        Quotas { entity: entity.collect(), quotas: quotas.collect() }
+    });
+    Ok(Json(all.collect()))
+}
+
+/// Sets and removes quotas of some clients. Quotas that the request does not name stay.
+#[utoipa::path(context_path = "/api/v1", tag = "security", request_body = Quotas,
+    responses((status = 204), (status = "default", body = ErrorBody)))]
+#[patch("/quotas")]
+pub(crate) async fn alter(caller: Caller, change: Json<Quotas>) -> Result<HttpResponse, ApiError> {
+    let parts = change.entity.iter().map(|(kind, name)| {
+        EntityData::default().with_entity_type(text(kind)).with_entity_name(name.as_deref().map(text))
+    });
+    let steps = change.quotas.iter().map(|(key, limit)| {
+        OpData::default().with_key(text(key)).with_value(limit.unwrap_or_default()).with_remove(limit.is_none())
+    });
+    let entry = EntryData::default().with_entity(parts.collect()).with_ops(steps.collect());
+    for result in caller.call(&AlterClientQuotasRequest::default().with_entries(vec![entry]), 1).await?.entries {
+        ApiError::check(result.error_code, result.error_message.as_deref())?;
+    }
+    Ok(HttpResponse::NoContent().finish())
+}

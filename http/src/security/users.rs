@@ -1,0 +1,97 @@
+//! Lists users, sets their passwords, and deletes them.
+
+use actix_web::web::{Bytes, Json, Path};
+use actix_web::{HttpResponse, delete, get, post};
+use kafka_protocol::messages::alter_user_scram_credentials_request::{
+    ScramCredentialDeletion, ScramCredentialUpsertion,
+};
+use kafka_protocol::messages::{AlterUserScramCredentialsRequest, DescribeUserScramCredentialsRequest};
+use millrace_protocol::scram::salted_password;
+use millrace_server::random;
+use millrace_types::{ErrorCode, ScramMechanism, Secret};
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use super::text;
+use crate::caller::Caller;
+use crate::error::{ApiError, ErrorBody};
+use crate::login;
+
+/// A user.
+#[derive(Debug, Serialize, ToSchema)]
+pub(crate) struct User {
+    /// The name, without `User:`.
+    name: String,
+    /// The SCRAM mechanisms for which the user has a credential.
+    mechanisms: Vec<&'static str>,
+}
+
+/// A user to create, or a new password for an existing one.
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct NewUser {
+    /// The name, without `User:`.
+    name: String,
+    /// The password. Only salted keys of it are stored.
+    password: String,
+}
+
+/// The users, in the order of their names.
+#[utoipa::path(context_path = "/api/v1", tag = "security",
+    responses((status = 200, body = [User]), (status = "default", body = ErrorBody)))]
+#[get("/users")]
+pub(crate) async fn list(caller: Caller) -> Result<Json<Vec<User>>, ApiError> {
+    let response = caller.call(&DescribeUserScramCredentialsRequest::default().with_users(None), 0).await?;
+    ApiError::check(response.error_code, response.error_message.as_deref())?;
+    let users = response.results.iter().map(|user| {
+        let mechanisms = user.credential_infos.iter().filter_map(|info| ScramMechanism::from_code(info.mechanism));
+        User { name: user.user.to_string(), mechanisms: mechanisms.map(ScramMechanism::name).collect() }
+    });
+    Ok(Json(users.collect()))
+}
+
+/// Creates a user, or changes its password. The password is valid for both SCRAM mechanisms, PLAIN and HTTP.
+#[utoipa::path(context_path = "/api/v1", tag = "security", request_body = NewUser,
+    responses((status = 204), (status = "default", body = ErrorBody)))]
+#[post("/users")]
+pub(crate) async fn set(caller: Caller, user: Json<NewUser>) -> Result<HttpResponse, ApiError> {
+    let NewUser { name, password } = user.into_inner();
+    let password = Secret::new(password);
+    if password.expose().is_empty() {
+        return Err(ApiError::bad(&"a password must not be empty"));
+    }
+    let credential = move |mechanism: &ScramMechanism| {
+        let (salt, iterations) = (random::bytes::<32>(), ScramMechanism::MIN_ITERATIONS);
+        let salted = salted_password(*mechanism, password.expose().as_bytes(), &salt, iterations);
+        ScramCredentialUpsertion::default()
+            .with_name(text(&name))
+            .with_mechanism(mechanism.code())
+            .with_iterations(iterations.cast_signed())
+            .with_salt(Bytes::copy_from_slice(&salt))
+            .with_salted_password(Bytes::copy_from_slice(salted.expose()))
+    };
+    let upsertions = login::on_worker(&caller, move || ScramMechanism::EVERY.iter().map(credential).collect()).await?;
+    alter(&caller, &AlterUserScramCredentialsRequest::default().with_upsertions(upsertions)).await
+}
+
+/// Deletes a user's credentials, which ends its sessions. Its ACLs and quotas stay.
+#[utoipa::path(context_path = "/api/v1", tag = "security", params(("name", description = "The user's name")),
+    responses((status = 204), (status = "default", body = ErrorBody)))]
+#[delete("/users/{name}")]
+pub(crate) async fn delete(caller: Caller, name: Path<String>) -> Result<HttpResponse, ApiError> {
+    let image = caller.shared.node.directory.image();
+    let stored = ScramMechanism::EVERY.iter().filter(|one| image.security().credential(&name, **one).is_some());
+    let deletion = ScramCredentialDeletion::default().with_name(text(&name));
+    let deletions: Vec<_> = stored.map(|mechanism| deletion.clone().with_mechanism(mechanism.code())).collect();
+    if deletions.is_empty() {
+        return Err(ApiError::missing(ErrorCode::ResourceNotFound, format!("there is no user {name}")));
+    }
+    alter(&caller, &AlterUserScramCredentialsRequest::default().with_deletions(deletions)).await
+}
+
+async fn alter(caller: &Caller, request: &AlterUserScramCredentialsRequest) -> Result<HttpResponse, ApiError> {
+    for result in caller.call(request, 0).await?.results {
+        ApiError::check(result.error_code, result.error_message.as_deref())?;
+    }
+    Ok(HttpResponse::NoContent().finish())
+}

@@ -1,0 +1,71 @@
+//! The loop that accepts HTTP connections and bounds their number.
+
+use std::collections::BTreeMap;
+use std::pin::pin;
+use std::rc::Rc;
+use std::time::Duration;
+
+use futures_util::future::LocalBoxFuture;
+use millrace_server::metrics::audit::HTTP_CONNECTIONS_EVICTED;
+use tokio::net::TcpListener;
+use tokio::task::{AbortHandle, JoinSet};
+use tokio::time::{sleep, timeout};
+
+use super::connection::{Connection, Wire, to_evict};
+use super::{Options, handshake};
+
+/// The time limit for pending requests when the server stops.
+const DRAIN: Duration = Duration::from_secs(1);
+
+/// The pause after a failed accept. The usual cause is a lack of file descriptors, which does not end at once.
+const RETRY: Duration = Duration::from_millis(100);
+
+/// Answers the requests of one connection until it ends.
+pub(super) type Answering = LocalBoxFuture<'static, ()>;
+
+/// Accepts connections and passes each to `answer`, until `stopped` completes.
+pub(super) async fn run(
+    listener: TcpListener,
+    options: Rc<Options>,
+    answer: Rc<dyn Fn(Wire) -> Answering>,
+    stopped: impl Future<Output = ()>,
+) {
+    let mut stopped = pin!(stopped);
+    let mut tasks = JoinSet::new();
+    let mut open: BTreeMap<u64, (Rc<Connection>, AbortHandle)> = BTreeMap::new();
+    for number in 0_u64.. {
+        // An evicted connection counts until its task has ended, since it holds its file descriptor until then.
+        let has_room = tasks.len() < options.connections_max + usize::from(options.faces_strangers);
+        let accepted = tokio::select! {
+            biased;
+            () = &mut stopped => break,
+            Some(ended) = tasks.join_next() => {
+                ended.ok().and_then(|number| open.remove(&number));
+                continue;
+            }
+            accepted = listener.accept(), if has_room => accepted,
+        };
+        let Ok((socket, client)) = accepted else {
+            sleep(RETRY).await;
+            continue;
+        };
+        let connection = Rc::new(Connection::new(client.ip()));
+        let (options_of_task, answer, own) = (Rc::clone(&options), Rc::clone(&answer), Rc::clone(&connection));
+        let task = tasks.spawn_local(async move {
+            if let Some(stream) = handshake::open(socket, &own, &options_of_task).await {
+                answer(Wire::new(stream, own, options_of_task.faces_strangers)).await;
+            }
+            number
+        });
+        open.insert(number, (connection, task));
+        if open.len() > options.connections_max {
+            let all: Vec<_> = open.iter().map(|(number, (connection, _))| (*number, &**connection)).collect();
+            if let Some((_, task)) = to_evict(&all).and_then(|number| open.remove(&number)) {
+                task.abort();
+                metrics::counter!(HTTP_CONNECTIONS_EVICTED).increment(1);
+            }
+        }
+    }
+    drop(listener);
+    let _late = timeout(DRAIN, async { while tasks.join_next().await.is_some() {} }).await;
+}

@@ -1,0 +1,182 @@
+//! A connection of the HTTP interface, and the choice of the connection that must make room for a new one.
+
+use std::cell::{Cell, OnceCell};
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+use std::io;
+use std::net::{IpAddr, Ipv6Addr};
+use std::pin::Pin;
+use std::rc::Rc;
+use std::task::{Context, Poll, ready};
+
+use millrace_types::Principal;
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+
+/// The most requests that a client may send ahead of their turn. The HTTP library parses all that fit into its read
+/// buffer. Without this bound, their headers would take more than 10 MB for each connection.
+const PIPELINED_MAX: usize = 32;
+
+/// Every request contains these bytes in its first line.
+const VERSION: &[u8] = b"HTTP/1.";
+
+/// The progress of the search for the next request in the received bytes.
+///
+/// A request is [`VERSION`] and the next empty line. `VERSION` alone would count too many, since headers may contain
+/// it, as in `Via: HTTP/1.1 proxy`.
+#[derive(Debug, Clone, Copy)]
+enum Search {
+    /// The received bytes end with this many bytes of [`VERSION`].
+    Version(usize),
+    /// The search is within a line of a request's head.
+    InLine,
+    /// The search is at the start of a line of a request's head.
+    LineStart,
+}
+
+/// The facts about a connection that its requests need.
+#[derive(Debug)]
+pub(crate) struct Connection {
+    /// The client's address.
+    pub(crate) ip: IpAddr,
+    /// The user that the client's certificate names, or the reason why it names none. Empty without a certificate.
+    pub(crate) certified: OnceCell<Result<Principal, String>>,
+    /// Whether a request on this connection has had a valid login.
+    pub(crate) is_known: Cell<bool>,
+    /// An upper bound of the number of requests that have arrived, and whose handling has not begun.
+    pipelined: Cell<usize>,
+}
+
+impl Connection {
+    pub(crate) fn new(ip: IpAddr) -> Self {
+        Self { ip: ip.to_canonical(), certified: OnceCell::new(), is_known: Cell::new(false), pipelined: Cell::new(0) }
+    }
+
+    /// Notes that the handling of a request begins.
+    pub(super) fn begin_request(&self) {
+        self.pipelined.update(|count| count.saturating_sub(1));
+    }
+
+    /// Returns the address by which connections are counted. One IPv6 client usually has a whole /64 network.
+    fn network(&self) -> IpAddr {
+        match self.ip {
+            IpAddr::V6(ip) => Ipv6Addr::from_bits(ip.to_bits() >> 64 << 64).into(),
+            v4 @ IpAddr::V4(_) => v4,
+        }
+    }
+}
+
+/// Chooses the connection to close when there are too many. `open` has them with their numbers, oldest first.
+///
+/// The choice is the oldest connection of the address that has the most, so a flood displaces its own connections.
+/// Connections that have logged in are spared while strangers hold more than a quarter of all.
+pub(super) fn to_evict(open: &[(u64, &Connection)]) -> Option<u64> {
+    let is_stranger = |connection: &Connection| !connection.is_known.get();
+    let spares_known = 4 * open.iter().filter(|(_, connection)| is_stranger(connection)).count() > open.len();
+    let mut networks: BTreeMap<IpAddr, (usize, Reverse<u64>)> = BTreeMap::new();
+    for (number, connection) in open.iter().filter(|(_, connection)| !spares_known || is_stranger(connection)) {
+        networks.entry(connection.network()).or_insert((0, Reverse(*number))).0 += 1;
+    }
+    networks.into_values().max().map(|(_, Reverse(oldest))| oldest)
+}
+
+/// A byte stream, with or without TLS.
+pub(super) trait Stream: AsyncRead + AsyncWrite + Unpin {}
+
+impl<T: AsyncRead + AsyncWrite + Unpin> Stream for T {}
+
+/// A stream with its [`Connection`], which the HTTP library passes on to each request.
+pub(super) struct Wire {
+    stream: Box<dyn Stream>,
+    pub(super) connection: Rc<Connection>,
+    /// `None` if requests are not counted.
+    search: Option<Search>,
+}
+
+impl Wire {
+    /// If `is_bounded` is set, reading fails when the client sends too many requests ahead.
+    pub(super) fn new(stream: Box<dyn Stream>, connection: Rc<Connection>, is_bounded: bool) -> Self {
+        Self { stream, connection, search: is_bounded.then_some(Search::Version(0)) }
+    }
+
+    fn count_requests(&mut self, received: &[u8]) -> io::Result<()> {
+        let Some(search) = &mut self.search else { return Ok(()) };
+        for byte in received {
+            *search = match (*search, byte) {
+                (Search::Version(matched), _) if VERSION.get(matched) != Some(byte) => {
+                    Search::Version(usize::from(VERSION.first() == Some(byte)))
+                }
+                (Search::Version(matched), _) if matched + 1 < VERSION.len() => Search::Version(matched + 1),
+                (Search::LineStart, b'\n') => {
+                    self.connection.pipelined.update(|count| count + 1);
+                    Search::Version(0)
+                }
+                (Search::InLine, b'\n') | (Search::LineStart, b'\r') => Search::LineStart,
+                _ => Search::InLine,
+            };
+        }
+        if self.connection.pipelined.get() > PIPELINED_MAX {
+            return Err(io::Error::other("too many pipelined requests"));
+        }
+        Ok(())
+    }
+}
+
+impl AsyncRead for Wire {
+    fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+        let before = buffer.filled().len();
+        ready!(Pin::new(&mut self.stream).poll_read(cx, buffer))
+            .inspect_err(|error| _ = super::handshake::report(error, &self.connection))?;
+        Poll::Ready(self.count_requests(buffer.filled().get(before..).unwrap_or_default()))
+    }
+}
+
+impl AsyncWrite for Wire {
+    fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+        Pin::new(&mut self.stream).poll_write(cx, bytes)
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_flush(cx)
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_shutdown(cx)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Returns the position of the evicted connection. An address with a `+` has logged in.
+    fn evicted(addresses: &str) -> Option<u64> {
+        let connection = |address: &str| {
+            let connection = Connection::new(address.trim_matches('+').parse().unwrap());
+            connection.is_known.set(address.starts_with('+'));
+            connection
+        };
+        let connections: Vec<_> = addresses.split(' ').map(connection).collect();
+        to_evict(&(0..).zip(&connections).collect::<Vec<_>>())
+    }
+
+    #[test]
+    fn requests_are_counted_across_reads_until_they_are_handled() {
+        let connection = Rc::new(Connection::new([127, 0, 0, 1].into()));
+        let mut wire = Wire::new(Box::new(tokio::io::empty()), Rc::clone(&connection), true);
+        let with_proxy = "PUT /H HHTTP/1.1\r\nVia: HTTP/1.1 proxy\r\nContent-Length: 4\r\n\r\n{\n\n}";
+        let mut requests = [with_proxy, "GET / HTTP/1.0\n\n"].into_iter().cycle();
+        let mut send = || requests.next().unwrap().as_bytes().chunks(3).all(|bytes| wire.count_requests(bytes).is_ok());
+        assert!((0..PIPELINED_MAX).all(|_| send()));
+        connection.begin_request();
+        assert_eq!([send(), send()], [true, false]);
+    }
+
+    #[test]
+    fn a_flood_displaces_its_own_oldest_connection() {
+        assert_eq!(evicted("10.0.0.1 10.0.0.9 ::ffff:10.0.0.9 10.0.0.2"), Some(1));
+        assert_eq!(evicted("10.0.0.1 fd00::1 fd00::2"), Some(1), "one /64 network");
+        assert_eq!(evicted("10.0.0.1 10.0.0.2 10.0.0.3"), Some(0));
+        assert_eq!(evicted("+10.0.0.1 +10.0.0.1 +10.0.0.1 10.0.0.2 10.0.0.3"), Some(3), "users are spared");
+        assert_eq!(evicted("+10.0.0.1 +10.0.0.1 +10.0.0.1 10.0.0.2"), Some(0), "but they cannot take every place");
+    }
+}

@@ -1,0 +1,220 @@
+//! Lists, creates, describes, configures and deletes topics.
+
+use std::collections::BTreeMap;
+
+use actix_web::web::{Json, Path, Query};
+use actix_web::{HttpResponse, delete, get, patch, post};
+use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
+use kafka_protocol::messages::delete_topics_request::DeleteTopicState;
+use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
+use kafka_protocol::messages::metadata_response::MetadataResponseTopic;
+use kafka_protocol::messages::{CreateTopicsRequest, DeleteTopicsRequest, MetadataRequest, TopicName};
+use kafka_protocol::protocol::StrBytes;
+use millrace_types::ErrorCode;
+use millrace_types::acl::{Operation, ResourceType};
+use serde::{Deserialize, Serialize};
+use utoipa::{IntoParams, ToSchema};
+use uuid::Uuid;
+
+use super::caller::Caller;
+use super::configs::{self, ConfigValue};
+use super::error::{ApiError, ErrorBody};
+
+/// The timeout of requests that change topics, in milliseconds.
+const TIMEOUT_MS: i32 = 30_000;
+
+/// A topic in a list.
+#[derive(Debug, Serialize, Deserialize, ToSchema)]
+pub struct TopicSummary {
+    /// The topic's name.
+    pub name: String,
+    /// Its topic id.
+    id: Uuid,
+    /// Whether the cluster stores its own state in it.
+    internal: bool,
+    /// Number of partitions.
+    partitions: usize,
+    /// Number of replicas of each partition.
+    pub replication_factor: usize,
+}
+
+/// A topic that was only validated.
+#[derive(Debug, Serialize, ToSchema)]
+pub(crate) struct CheckedTopic {
+    /// The topic's name.
+    name: String,
+    /// Number of partitions it would have.
+    partitions: usize,
+    /// Number of replicas of each partition.
+    replication_factor: usize,
+}
+
+/// A topic.
+#[derive(Debug, Serialize, ToSchema)]
+pub(crate) struct TopicDescription {
+    /// The fields that also appear in the list of topics.
+    #[serde(flatten)]
+    summary: TopicSummary,
+    /// Every setting, with the value in effect. Empty for a user without DESCRIBE_CONFIGS on the topic.
+    configs: Vec<ConfigValue>,
+}
+
+/// A topic to create.
+#[derive(Debug, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct NewTopic {
+    /// The topic's name.
+    name: String,
+    /// Number of partitions; by default the broker's `num.partitions`.
+    partitions: Option<i32>,
+    /// Number of replicas; by default the broker's `default.replication.factor`.
+    replication_factor: Option<i16>,
+    /// Settings that differ from the broker's.
+    #[serde(default)]
+    configs: BTreeMap<String, String>,
+    /// Only validate the topic, without creating it.
+    #[serde(default)]
+    validate_only: bool,
+}
+
+/// Settings to change: a value sets the key, `null` removes the topic's own value.
+#[derive(Debug, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct TopicChange {
+    /// The settings by key.
+    configs: BTreeMap<String, Option<String>>,
+}
+
+/// The options of a list of topics.
+#[derive(Debug, Deserialize, IntoParams)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct ListOptions {
+    /// Include topics with the cluster's own state.
+    #[serde(default)]
+    internal: bool,
+}
+
+/// The topics that the user may describe, in the order of their names.
+#[utoipa::path(context_path = "/api/v1", tag = "topics", params(ListOptions),
+    responses((status = 200, body = [TopicSummary]), (status = "default", body = ErrorBody)))]
+#[get("/topics")]
+pub(crate) async fn list(caller: Caller, options: Query<ListOptions>) -> Result<Json<Vec<TopicSummary>>, ApiError> {
+    // Read the metadata image directly: the list needs no leaders, and a Metadata request would encode and decode
+    // thousands of partitions.
+    let image = caller.shared.node.directory.image();
+    let wanted = image.topics().filter(|topic| options.internal || !topic.internal);
+    let visible = wanted.filter(|topic| caller.may(Operation::Describe, ResourceType::Topic, &topic.name));
+    let topics = visible.map(|topic| TopicSummary {
+        name: topic.name.to_string(),
+        id: topic.id.0,
+        internal: topic.internal,
+        partitions: topic.partitions.len(),
+        replication_factor: topic.partitions.first().map_or(0, |first| first.present_replicas().len()),
+    });
+    Ok(Json(topics.collect()))
+}
+
+/// Creates a topic, or with `validate_only` only checks whether it can be created.
+#[utoipa::path(context_path = "/api/v1", tag = "topics", request_body = NewTopic,
+    responses((status = 201, description = "The topic is created", body = TopicSummary),
+        (status = 200, description = "The topic is valid, and was not created", body = CheckedTopic), (status = "default", body = ErrorBody)))]
+#[post("/topics")]
+pub(crate) async fn create(caller: Caller, topic: Json<NewTopic>) -> Result<HttpResponse, ApiError> {
+    let topic = topic.into_inner();
+    let config = |(key, value): (String, String)| {
+        CreatableTopicConfig::default()
+            .with_value(Some(configs::plain(&key, value)))
+            .with_name(StrBytes::from_string(key))
+    };
+    let wanted = CreatableTopic::default()
+        .with_name(topic_name(&topic.name))
+        .with_num_partitions(topic.partitions.unwrap_or(-1))
+        .with_replication_factor(topic.replication_factor.unwrap_or(-1))
+        .with_configs(topic.configs.into_iter().map(config).collect());
+    let request = CreateTopicsRequest::default()
+        .with_topics(vec![wanted])
+        .with_timeout_ms(TIMEOUT_MS)
+        .with_validate_only(topic.validate_only);
+    let response = caller.call(&request, 7).await?;
+    let created = response.topics.first().ok_or_else(|| ApiError::bad(&"the broker's response has no topic"))?;
+    ApiError::check(created.error_code, created.error_message.as_deref())?;
+    let name = topic.name;
+    let partitions = usize::try_from(created.num_partitions).unwrap_or(0);
+    let replication_factor = usize::try_from(created.replication_factor).unwrap_or(0);
+    Ok(if topic.validate_only {
+        HttpResponse::Ok().json(CheckedTopic { name, partitions, replication_factor })
+    } else {
+        caller.changed(format!("created topic {name}"));
+        let internal = false;
+        let id = created.topic_id;
+        HttpResponse::Created().json(TopicSummary { name, id, internal, partitions, replication_factor })
+    })
+}
+
+/// A topic with its settings.
+#[utoipa::path(context_path = "/api/v1", tag = "topics", params(("name", description = "The topic's name")),
+    responses((status = 200, body = TopicDescription), (status = "default", body = ErrorBody)))]
+#[get("/topics/{name}")]
+pub(crate) async fn describe(caller: Caller, name: Path<String>) -> Result<Json<TopicDescription>, ApiError> {
+    let topic = metadata(&caller, &name).await?;
+    let configs = configs::of_topic(&caller, &name).await?;
+    Ok(Json(TopicDescription { summary: summary(&topic), configs }))
+}
+
+/// Changes settings of a topic.
+#[utoipa::path(context_path = "/api/v1", tag = "topics", params(("name", description = "The topic's name")),
+    request_body = TopicChange,
+    responses((status = 200, body = [ConfigValue]), (status = "default", body = ErrorBody)))]
+#[patch("/topics/{name}")]
+pub(crate) async fn alter(
+    caller: Caller,
+    name: Path<String>,
+    change: Json<TopicChange>,
+) -> Result<Json<Vec<ConfigValue>>, ApiError> {
+    let keys = change.configs.keys().map(String::as_str).collect::<Vec<_>>().join(", ");
+    configs::alter_topic(&caller, &name, change.into_inner().configs).await?;
+    caller.changed(format!("changed settings of topic {name}: {keys}"));
+    Ok(Json(configs::of_topic(&caller, &name).await?))
+}
+
+/// Deletes a topic with its data.
+#[utoipa::path(context_path = "/api/v1", tag = "topics", params(("name", description = "The topic's name")),
+    responses((status = 204), (status = "default", body = ErrorBody)))]
+#[delete("/topics/{name}")]
+pub(crate) async fn delete(caller: Caller, name: Path<String>) -> Result<HttpResponse, ApiError> {
+    let topic = DeleteTopicState::default().with_name(Some(topic_name(&name)));
+    let request = DeleteTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(TIMEOUT_MS);
+    let response = caller.call(&request, 6).await?;
+    for deleted in &response.responses {
+        ApiError::check(deleted.error_code, deleted.error_message.as_deref())?;
+    }
+    caller.changed(format!("deleted topic {name}"));
+    Ok(HttpResponse::NoContent().finish())
+}
+
+/// Returns the metadata of one topic. A missing topic is an error, and is not auto-created.
+pub(super) async fn metadata(caller: &Caller, name: &str) -> Result<MetadataResponseTopic, ApiError> {
+    let topic = MetadataRequestTopic::default().with_name(Some(topic_name(name)));
+    let request = MetadataRequest::default().with_topics(Some(vec![topic])).with_allow_auto_topic_creation(false);
+    let response = caller.call(&request, 12).await?;
+    let Some(topic) = response.topics.into_iter().next() else {
+        return Err(ApiError::missing(ErrorCode::UnknownTopicOrPartition, format!("there is no topic {name}")));
+    };
+    ApiError::check(topic.error_code, None)?;
+    Ok(topic)
+}
+
+/// Converts a string to the protocol codec's `TopicName`.
+pub(super) fn topic_name(name: &str) -> TopicName {
+    TopicName(StrBytes::from_string(name.to_owned()))
+}
+
+fn summary(topic: &MetadataResponseTopic) -> TopicSummary {
+    TopicSummary {
+        name: topic.name.as_ref().map(|name| name.to_string()).unwrap_or_default(),
+        id: topic.topic_id,
+        internal: topic.is_internal,
+        partitions: topic.partitions.len(),
+        replication_factor: topic.partitions.first().map_or(0, |partition| partition.replica_nodes.len()),
+    }
+}

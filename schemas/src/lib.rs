@@ -1,0 +1,3 @@
+//! Schemas in Avro, Protobuf and JSON Schema, and the registry that stores them.
+
+#![forbid(unsafe_code)]

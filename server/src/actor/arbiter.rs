@@ -1,0 +1,269 @@
+//! The state shared by the actors of one arbiter (a thread that runs actors), and the delivery of their messages.
+//!
+//! Each actor runs one core: a deterministic state machine, such as a replica or a client connection. A message to a
+//! core of the same arbiter goes straight into that core's event queue ([`Mail`]), and wakes no other thread. Messages
+//! to other threads are collected until all actors that are ready have had their turn, and leave in batches.
+
+use std::cell::{OnceCell, RefCell};
+use std::collections::{BTreeMap, HashMap};
+use std::rc::Rc;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use millrace_cluster::leaders::MAX_ELECTIONS;
+use millrace_node::coordinator::{CoordinatorEvent, CoordinatorId};
+use millrace_node::host::{Address, Context, Message, MetadataInput, Stage, Supervisor, Undeliverable};
+use millrace_replica::{ConnectionId, ReplicaEvent};
+use millrace_types::TopicPartition;
+use tokio::sync::Notify;
+
+use super::connections::Connections;
+use super::crowd::Crowd;
+use super::elections::Elections;
+use super::forcing::Forcing;
+use super::host::ArbiterHost;
+use super::journal_thread::JournalThread;
+use super::mail::Mail;
+use super::pace::Pace;
+use super::sessions::SessionsHandle;
+use super::storage_queue::StorageQueue;
+use super::timers::Timers;
+use crate::inbox::countdown::Countdown;
+use crate::inbox::parcel::Parcel;
+use crate::server_state::ServerState;
+
+/// New calls (requests from another core) are refused while a core's event queue holds at least this many events.
+pub const CALL_BOUND: usize = 4_096;
+
+/// Followers of a busy partition learn of a commit with its next records, or after this time.
+const WATERMARK_DELAY: Duration = Duration::from_millis(200);
+
+/// The state that the actors of one arbiter share. It never leaves the arbiter's thread.
+pub(super) struct Local {
+    /// Index of this arbiter, starting at 0.
+    pub(super) number: usize,
+    pub(super) shared: Arc<ServerState>,
+    pub(super) context: Context,
+    /// The timers of all actors but the partitions.
+    pub(super) timers: Timers,
+    /// The timers of the partitions. They have a queue of their own, so that no other timer waits behind thousands.
+    pub(super) replica_timers: Timers,
+    /// Keeps busy connections from starving the other actors of this arbiter.
+    pub(super) pace: Rc<Pace>,
+    /// Keeps thousands of partitions from doing the same.
+    pub(super) crowd: Rc<Crowd>,
+    pub(super) elections: RefCell<Elections>,
+    pub(super) storage: Rc<StorageQueue>,
+    pub(super) connections: Connections,
+    /// The event queues of this arbiter's replicas and witnesses (voters that store no records).
+    pub(super) replicas: RefCell<HashMap<TopicPartition, Rc<Mail<ReplicaEvent>>>>,
+    /// The event queues of this arbiter's coordinators of groups and transactions.
+    pub(super) coordinators: RefCell<BTreeMap<CoordinatorId, Rc<Mail<CoordinatorEvent>>>>,
+    /// The event queue of the metadata store. This field and `journal` are set only on the arbiter that runs the store.
+    pub(super) metadata: OnceCell<Rc<Mail<MetadataInput>>>,
+    pub(super) journal: OnceCell<JournalThread>,
+    /// Handle to the actor of the peer sessions. Set only on the arbiter that runs that actor.
+    pub(super) sessions: OnceCell<Rc<SessionsHandle>>,
+    pub(super) forcing: Forcing,
+    supervisor: RefCell<Supervisor>,
+    /// Held while the supervisor works on a stage of the shutdown. Dropping it tells the shutdown that this arbiter has
+    /// finished the stage.
+    stage_countdown: RefCell<Option<Countdown>>,
+    /// The messages for other arbiters, indexed by destination arbiter.
+    outbox: Vec<RefCell<Vec<Parcel>>>,
+    /// Wakes the task that sends the outbox and the work for the storage threads.
+    has_output: Notify,
+}
+
+impl Local {
+    /// Creates the state of an arbiter that has no actors yet.
+    pub(super) fn new(number: usize, shared: Arc<ServerState>) -> Rc<Self> {
+        let (inbox, parked) = (Arc::clone(shared.inbox(number)), shared.meters.storage_parked.clone());
+        let context = Context {
+            front: Arc::clone(&shared.node),
+            me: shared.me(),
+            disk: Arc::clone(&shared.disk),
+            journal: shared.storage.journal().clone(),
+            room: Arc::clone(&shared.room),
+            timing: millrace_raft::Settings { watermark_delay: WATERMARK_DELAY, ..Default::default() },
+            has_peers: shared.peer_queues.is_some(),
+        };
+        Rc::new(Self {
+            number,
+            context,
+            timers: Timers::new(),
+            replica_timers: Timers::new(),
+            pace: Rc::default(),
+            crowd: Rc::default(),
+            elections: RefCell::default(),
+            storage: StorageQueue::new(shared.storage.clone(), inbox, parked),
+            connections: Connections::new(shared.node.settings.connections_max_idle),
+            replicas: RefCell::default(),
+            coordinators: RefCell::default(),
+            metadata: OnceCell::new(),
+            journal: OnceCell::new(),
+            sessions: OnceCell::new(),
+            forcing: Forcing::default(),
+            supervisor: RefCell::default(),
+            stage_countdown: RefCell::default(),
+            outbox: (0..shared.placement.arbiters()).map(|_| RefCell::default()).collect(),
+            has_output: Notify::new(),
+            shared,
+        })
+    }
+
+    /// Sends a message to a core on any arbiter.
+    pub(super) fn send(self: &Rc<Self>, message: Message) {
+        match self.arbiter_of(message.address()) {
+            Ok(arbiter) if arbiter == self.number => self.deliver(message),
+            Ok(arbiter) => self.outbox[arbiter].borrow_mut().push(Parcel::Message(message)),
+            Err(why) => message.refuse(why, &mut ArbiterHost(self)),
+        }
+    }
+
+    fn arbiter_of(&self, core: Address) -> Result<usize, Undeliverable> {
+        let placement = self.shared.placement;
+        Ok(match core {
+            Address::Replica(partition) => placement.partition(&partition),
+            Address::Connection(id) => placement.connection(id),
+            Address::Metadata => placement.metadata(),
+            Address::Sessions | Address::Leaders | Address::Gossip | Address::Calls => {
+                if self.context.has_peers {
+                    placement.sessions()
+                } else {
+                    self.number
+                }
+            }
+            // Check for a coordinator on this arbiter first. It must still get its messages after its internal topic
+            // was removed from the metadata, when the lookup below would fail.
+            Address::Coordinator(id) if self.coordinators.borrow().contains_key(&id) => self.number,
+            Address::Coordinator(id) => {
+                let image = self.shared.node.directory.image();
+                placement.partition(&id.partition(&image).ok_or(Undeliverable::NoInternalTopic)?)
+            }
+        })
+    }
+
+    /// Delivers a message to a core of this arbiter. If the core's queue is full, calls (requests that expect an
+    /// answer) are refused, but other messages are still accepted.
+    ///
+    /// Those other messages cannot pile up: their number is bounded by the jobs, calls and fetches in progress.
+    pub(super) fn deliver(self: &Rc<Self>, message: Message) {
+        if message.caller().is_some() && self.is_busy(message.address()) {
+            return self.refuse(message, Undeliverable::Busy);
+        }
+        match message {
+            Message::Replica(partition, event) if let Some(mail) = self.replicas.borrow().get(&partition) => {
+                mail.push(event)
+            }
+            Message::Connection(id, event) if let Some(mail) = self.connections.mail(id) => mail.push(event),
+            Message::Coordinator(id, event) if let Some(mail) = self.coordinators.borrow().get(&id) => mail.push(event),
+            Message::Metadata(input) if let Some(mail) = self.metadata.get() => mail.push(input),
+            Message::Sessions(event) if let Some(sessions) = self.sessions.get() => sessions.push(event),
+            Message::Leaders(event) if let Some(sessions) = self.sessions.get() => sessions.push_to_leaders(event),
+            Message::Calls(event) if let Some(sessions) = self.sessions.get() => sessions.push_to_calls(event),
+            Message::Supervisor(partition, event) => {
+                self.supervise(|supervisor, host| supervisor.handle(partition, event, host));
+            }
+            message => self.refuse(message, Undeliverable::Gone),
+        }
+    }
+
+    fn is_busy(&self, core: Address) -> bool {
+        match core {
+            Address::Replica(partition) => {
+                self.replicas.borrow().get(&partition).is_some_and(|mail| mail.len() >= CALL_BOUND)
+            }
+            Address::Coordinator(id) => {
+                self.coordinators.borrow().get(&id).is_some_and(|mail| mail.len() >= CALL_BOUND)
+            }
+            Address::Metadata => self.metadata.get().is_some_and(|mail| mail.len() >= CALL_BOUND),
+            Address::Leaders => {
+                self.sessions.get().is_some_and(|sessions| sessions.waiting_for_leaders() >= MAX_ELECTIONS)
+            }
+            Address::Calls => self.sessions.get().is_some_and(|sessions| sessions.waiting_for_calls() >= CALL_BOUND),
+            Address::Connection(_) | Address::Sessions | Address::Gossip => false,
+        }
+    }
+
+    fn refuse(self: &Rc<Self>, message: Message, why: Undeliverable) {
+        if message.caller().is_some() {
+            self.shared.meters.calls_refused.increment(1);
+        }
+        message.refuse(why, &mut ArbiterHost(self));
+    }
+
+    /// Has the output for other threads sent after the turns of the actors that are ready now. Those threads then wake
+    /// once for a whole request or frame, and its flushes make one group.
+    pub(super) fn send_later(&self) {
+        if self.storage.has_work() || self.outbox.iter().any(|batch| !batch.borrow().is_empty()) {
+            self.has_output.notify_one();
+        }
+    }
+
+    /// Does the sending for [`Local::send_later`]; never returns.
+    pub(super) async fn keep_sending(self: Rc<Self>) {
+        loop {
+            self.has_output.notified().await;
+            self.send_output();
+            self.send_later();
+        }
+    }
+
+    /// Sends the messages for other arbiters and the work for the storage threads. If a destination's inbox is full,
+    /// the calls (requests that expect an answer) among the messages are refused with `ThreadBusy`.
+    fn send_output(self: &Rc<Self>) {
+        for (arbiter, batch) in self.outbox.iter().enumerate().filter(|(_, batch)| !batch.borrow().is_empty()) {
+            let refused = self.shared.inbox(arbiter).send_batch(&mut batch.borrow_mut());
+            refused.into_iter().for_each(|call| self.refuse(call, Undeliverable::ThreadBusy));
+        }
+        self.storage.send();
+    }
+
+    /// Runs `act` on the supervisor, which starts and stops this arbiter's partitions and coordinators.
+    ///
+    /// If the supervisor has then finished the current shutdown stage, drops `stage_countdown` so that the shutdown
+    /// continues.
+    pub(super) fn supervise(self: &Rc<Self>, act: impl FnOnce(&mut Supervisor, &mut ArbiterHost<'_>)) {
+        let mut supervisor = self.supervisor.borrow_mut();
+        act(&mut supervisor, &mut ArbiterHost(self));
+        let is_done = supervisor.is_stage_done();
+        drop(supervisor);
+        if is_done && let Some(countdown) = self.stage_countdown.take() {
+            // The next stage relies on the messages of this one.
+            self.send_output();
+            drop(countdown);
+        }
+        self.send_later();
+    }
+
+    /// Begins a shutdown stage, and drops `countdown` when the stage is complete.
+    pub(super) fn begin_stage(self: &Rc<Self>, stage: Stage, countdown: Countdown) {
+        self.stage_countdown.replace(Some(countdown));
+        self.supervise(|supervisor, host| supervisor.begin(stage, host));
+    }
+
+    /// Publishes the lengths of the queues, for `/metrics`.
+    pub(super) fn count(&self) {
+        let replicas: usize = self.replicas.borrow().values().map(|mail| mail.len()).sum();
+        let coordinators: usize = self.coordinators.borrow().values().map(|mail| mail.len()).sum();
+        let metadata = self.metadata.get().map_or(0, |mail| mail.len());
+        let counted = self.shared.counted(self.number);
+        let sessions = self.sessions.get().map_or(0, |sessions| sessions.waiting());
+        let waiting = replicas + coordinators + metadata + sessions + self.connections.waiting();
+        counted.events.store(waiting, Ordering::Relaxed);
+        counted.timers.store(self.timers.len() + self.replica_timers.len(), Ordering::Relaxed);
+        let load = self.connections.load();
+        counted.requests.store(load.requests, Ordering::Relaxed);
+        counted.request_bytes.store(load.bytes, Ordering::Relaxed);
+        counted.produces.store(load.produces, Ordering::Relaxed);
+        counted.produce_bytes.store(load.produce_bytes, Ordering::Relaxed);
+        counted.fetches.store(load.fetches, Ordering::Relaxed);
+    }
+
+    /// Returns the id for a new connection of this arbiter.
+    pub(super) fn next_connection(&self) -> ConnectionId {
+        self.shared.placement.connection_id(self.number, self.connections.next_sequence())
+    }
+}

@@ -1,0 +1,44 @@
+//! The settings that identify a broker: its data directory, id and rack. The id may come from the data directory, and
+//! the rack from the cluster file.
+
+use std::path::PathBuf;
+
+use millrace_metadata::config::BrokerConfig;
+use millrace_types::BrokerId;
+
+use super::{Config, Members};
+use crate::error::StartError;
+
+impl Config {
+    /// The data directory as an absolute path, for messages.
+    pub fn absolute_data_dir(&self) -> PathBuf {
+        std::path::absolute(&self.data_dir).unwrap_or_else(|_| self.data_dir.clone())
+    }
+
+    /// The id that the operator has set; `None` if it is the default.
+    pub(crate) fn configured_id(&self) -> Option<BrokerId> {
+        self.broker.get("node.id").or_else(|| self.broker.get("broker.id")).map(|_| own_id(&self.broker))
+    }
+
+    /// Sets `node.id` to `id`, the broker id that belongs to the data directory, so that all cores and tools see it.
+    pub(crate) fn set_id(&mut self, id: BrokerId) -> Result<(), StartError> {
+        let id = id.to_string();
+        self.broker = BrokerConfig::new(self.broker.iter().chain([("node.id", id.as_str())]))
+            .map_err(|source| StartError::InvalidValue { place: "data directory".to_owned(), source })?;
+        Ok(())
+    }
+}
+
+pub(crate) fn own_id(broker: &BrokerConfig) -> BrokerId {
+    BrokerId(i32::try_from(broker.number("node.id")).unwrap_or(i32::MAX))
+}
+
+/// Copies this broker's rack from the cluster file to `broker.rack`, unless that key is set, so that tools which read
+/// the broker's configuration see the rack.
+pub(super) fn with_rack(broker: BrokerConfig, members: Option<&Members>) -> Result<BrokerConfig, StartError> {
+    const KEY: &str = "broker.rack";
+    let told = members.and_then(|members| members.brokers.get(&own_id(&broker))?.rack.as_deref());
+    let Some(rack) = told.filter(|_| broker.value(KEY).is_none_or(|rack| rack.is_empty())) else { return Ok(broker) };
+    BrokerConfig::new(broker.iter().chain([(KEY, rack)]))
+        .map_err(|source| StartError::InvalidValue { place: "cluster file".to_owned(), source })
+}

@@ -1,0 +1,87 @@
+//! Checks the settings of SASL listeners before the broker starts.
+
+use millrace_metadata::config::BrokerConfig;
+use millrace_node::login::LoginSettings;
+use millrace_types::{SaslMechanism, SecurityProtocol};
+
+use super::Config;
+use super::layers::Values;
+use crate::error::StartError;
+use crate::net::address::is_loopback;
+
+const MECHANISMS: &str = "sasl.enabled.mechanisms";
+
+/// The keys that OAUTHBEARER needs. Without issuer and audience, a token for any other service of the same identity
+/// provider would be accepted (security S8).
+const TOKEN_KEYS: [&str; 3] =
+    ["sasl.oauthbearer.jwks.endpoint.url", "sasl.oauthbearer.expected.issuer", "sasl.oauthbearer.expected.audience"];
+
+/// Records a fault for each SASL listener that has a mechanism with which no client could log in.
+pub(super) fn check_all<'a>(
+    values: &mut Values,
+    broker: &BrokerConfig,
+    listeners: impl Iterator<Item = (&'a str, SecurityProtocol)>,
+) {
+    for (name, _) in listeners.filter(|(_, protocol)| protocol.has_sasl()) {
+        values.noted(MECHANISMS, check(broker, name));
+    }
+}
+
+/// Checks that clients can log in with each mechanism of the SASL listener `listener`.
+pub(super) fn check(broker: &BrokerConfig, listener: &str) -> Result<(), StartError> {
+    let own = broker.of_listener(listener);
+    let refused =
+        |reason: String| StartError::Contradiction(format!("`{MECHANISMS}` of listener {listener}: {reason}"));
+    let mechanisms: Result<Vec<SaslMechanism>, _> = own.list(MECHANISMS).iter().map(|name| name.parse()).collect();
+    let mechanisms = mechanisms.map_err(|error| refused(error.to_string()))?;
+    if mechanisms.is_empty() {
+        return Err(refused("the list is empty, so nobody could log in".to_owned()));
+    }
+    let is_unset = |key: &&str| own.value(key).is_none_or(|value| value.trim_matches([',', ' ']).is_empty());
+    let missing: Vec<&str> = TOKEN_KEYS.into_iter().filter(is_unset).collect();
+    if mechanisms.contains(&SaslMechanism::OAuthBearer) && !missing.is_empty() {
+        return Err(refused(format!("OAUTHBEARER needs `{}`", missing.join("`, `"))));
+    }
+    Ok(())
+}
+
+impl Config {
+    /// Warns of each listener to which passwords or tokens cross a network in clear.
+    pub fn warn_of_clear_logins(&self) {
+        let is_clear = |name: &str| self.protocol(name) == SecurityProtocol::SaslPlaintext;
+        for listener in self.listeners.iter().filter(|one| is_clear(&one.name) && !is_loopback(&one.host)) {
+            let mechanisms = LoginSettings::new(&self.broker.of_listener(&listener.name)).mechanisms;
+            for mechanism in mechanisms.into_iter().filter(|mechanism| mechanism.scram().is_none()) {
+                tracing::warn!(
+                    %listener,
+                    %mechanism,
+                    "clients send their passwords or tokens without TLS; use SASL_SSL, or only SCRAM in {MECHANISMS}"
+                );
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn fault(values: &[(&str, &str)]) -> Option<String> {
+        check(&BrokerConfig::new(values.iter().copied()).unwrap(), "OUTSIDE").err().map(|error| error.to_string())
+    }
+
+    #[test]
+    fn a_mechanism_that_cannot_work_is_refused() {
+        assert_eq!(fault(&[]), None);
+        assert_eq!(fault(&[("listener.name.other.sasl.enabled.mechanisms", "GSSAPI")]), None);
+        let kerberos = fault(&[(MECHANISMS, "PLAIN,GSSAPI")]).unwrap();
+        assert!(kerberos.contains(r#"listener OUTSIDE: "GSSAPI" is not a known SASL mechanism"#), "{kerberos}");
+        assert!(fault(&[(MECHANISMS, "")]).unwrap().contains("nobody could log in"));
+        let mut values = vec![("listener.name.outside.sasl.enabled.mechanisms", "OAUTHBEARER")];
+        for key in TOKEN_KEYS {
+            assert!(fault(&values).unwrap().contains(&format!("needs `{key}`")), "{key}");
+            values.push((key, "set"));
+        }
+        assert_eq!(fault(&values), None);
+    }
+}

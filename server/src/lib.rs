@@ -1,0 +1,35 @@
+//! The server: the actors that host the cores, the listeners, the peer sockets, the configuration and the metrics.
+//!
+//! The public items serve the crates of the HTTP interface, the command line and the broker. They are not a stable API.
+
+#![forbid(unsafe_code)]
+#![allow(clippy::len_without_is_empty, reason = "the lengths of queues are read for metrics only")]
+
+pub mod actor;
+mod audit;
+pub mod clock;
+pub mod config;
+pub mod descriptors;
+mod election_log;
+pub mod error;
+mod follower;
+pub mod http_client;
+pub mod inbox;
+pub mod life;
+mod listener;
+pub mod logging;
+mod login_workers;
+pub mod metrics;
+pub mod net;
+mod oauth;
+pub mod output;
+pub mod own_client;
+pub mod peer;
+mod pulse;
+pub mod random;
+mod repeated_log;
+pub mod server_state;
+pub mod signals;
+pub mod terminal;
+pub mod tls;
+mod workers;

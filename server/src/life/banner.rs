@@ -1,0 +1,149 @@
+//! The text that a broker prints when it is ready, and the default names of cluster and host.
+
+use std::fmt::Write;
+use std::path::Path;
+
+use millrace_client::pem::shell_word;
+use millrace_metadata::PeerAddress;
+use millrace_metadata::security::Authorizer;
+use millrace_storage::Identity;
+use millrace_types::SecurityProtocol;
+use uuid::Uuid;
+
+use crate::config::{Config, security_dir};
+use crate::net::address::ListenerAddress;
+use crate::net::address::is_loopback;
+
+/// Returns the startup banner: the broker's addresses with their actual ports, and example commands.
+pub(crate) fn text(
+    config: &Config,
+    identity: &Identity,
+    bound: &[ListenerAddress],
+    admin: Option<&str>,
+    peer: Option<&PeerAddress>,
+) -> String {
+    let version = env!("CARGO_PKG_VERSION");
+    let broker = config.broker.number("node.id");
+    let mut text = format!("Millrace {version}, broker {broker} of cluster {}\n", identity.cluster_id);
+    // Writing to a string does not fail.
+    for address in bound {
+        let _ = writeln!(text, "listening on {address}");
+    }
+    if let Some(admin) = admin {
+        let _ = writeln!(text, "admin on {admin}");
+    }
+    if let Some(peer) = peer {
+        let _ = writeln!(text, "peers on {peer}");
+    }
+    let _ = writeln!(text, "data in {}", config.absolute_data_dir().display());
+    if let Some(first) = bound.first() {
+        let host = match first.host.as_str() {
+            "" | "0.0.0.0" | "::" => "localhost".to_owned(),
+            host if host.contains(':') => format!("[{host}]"),
+            host => host.to_owned(),
+        };
+        let at = format!("{host}:{}", first.port);
+        text.push_str(&client_commands(config, first, &at));
+    }
+    if let Some(admin) = admin {
+        let url = admin.replace("//0.0.0.0:", "//localhost:").replace("//[::]:", "//localhost:");
+        let ca = if config.admin_protocol.has_tls() { "--cacert CA_FILE " } else { "" };
+        let user = if config.admin_protocol.has_sasl() { "--user NAME " } else { "" };
+        let _ = write!(text, "\n  curl {ca}{user}{url}/api/v1/topics\n  {url} in a browser");
+    }
+    if let Some(peer) = peer {
+        let _ = write!(text, "\n\n{}", join_command(config, broker, peer));
+    }
+    text
+}
+
+/// Returns a heading and example commands for a client of `listener`, which it reaches at `at`.
+fn client_commands(config: &Config, listener: &ListenerAddress, at: &str) -> String {
+    let (protocol, keys) = (config.protocol(&listener.name), config.broker.of_listener(&listener.name));
+    let mut settings = vec![format!("security.protocol={protocol}")];
+    if protocol.has_tls() {
+        settings.push("ssl.ca.location=CA_FILE".to_owned());
+    }
+    if protocol.has_sasl() {
+        let mechanism =
+            keys.list("sasl.enabled.mechanisms").into_iter().next().unwrap_or_default().to_ascii_uppercase();
+        let login = if mechanism == "OAUTHBEARER" { "" } else { "\n  sasl.username=USER\n  sasl.password=PASSWORD" };
+        settings.push(format!("sasl.mechanism={mechanism}{login}"));
+    }
+    if config.security_of(&listener.name).tls.is_some_and(|tls| tls.needs_client_certificate()) {
+        settings.extend(["ssl.certificate.location=CERTIFICATE_FILE", "ssl.key.location=KEY_FILE"].map(str::to_owned));
+    }
+    let (mut heading, mut kcat, mut own) = (String::new(), "", "");
+    if protocol != SecurityProtocol::Plaintext {
+        heading = format!(
+            "\nClients of {} need these settings, here in client.conf:\n  {}\n",
+            listener.name,
+            settings.join("\n  ")
+        );
+        (kcat, own) = (" -F client.conf", " --client-config client.conf");
+    }
+    format!(
+        "{heading}\nTry next:\n  echo hello | kcat{kcat} -b {at} -t greetings -P\n  kcat{kcat} -b {at} -t greetings -C -e\n  \
+         millrace produce{own} --bootstrap {at} greetings\n  millrace consume{own} --bootstrap {at} greetings"
+    )
+}
+
+/// Returns a heading and an example command line that adds another broker to this cluster.
+fn join_command(config: &Config, broker: i64, peer: &PeerAddress) -> String {
+    let keys = [
+        "cluster.key.file",
+        "peer.tls",
+        "peer.ssl.keystore.location",
+        "peer.ssl.key.location",
+        "peer.ssl.truststore.location",
+    ];
+    let (folder, is_local) = (config.broker.get("security.dir"), is_loopback(&peer.host));
+    let implied_key = folder.map(|folder| Path::new(folder).join(security_dir::CLUSTER_KEY));
+    let is_implied =
+        |key: &str| key == "cluster.key.file" && config.broker.get(key).map(Path::new) == implied_key.as_deref();
+    let set = |key: &str| Some(format!(" --set {}", shell_word(&format!("{key}={}", config.broker.value(key)?))));
+    let mut join = format!("millrace serve --join {peer}");
+    join.extend(keys.into_iter().filter(|key| !is_implied(key)).filter_map(set));
+    // Each broker protects only its own listeners, so a new one without these settings would open the whole cluster.
+    let is_restricted = Authorizer::of(&config.broker).is_enabled() || config.has_secured_listener();
+    match folder {
+        Some(folder) => join += &format!(" --secure {}", shell_word(if is_local { folder } else { "ITS_FOLDER" })),
+        None if is_restricted => return format!("Add a broker with the same security settings:\n  {join} ..."),
+        None => {}
+    }
+    if !is_local {
+        return format!("Add a broker on another machine:\n  {join} --listen :9092");
+    }
+    let own = format!("--listen 127.0.0.1:0 --admin 127.0.0.1:0 --data-dir millrace-data-{}", broker + 1);
+    format!("Add a broker on this machine:\n  {join} {own}")
+}
+
+/// Returns a cluster id in Kafka's format: 16 bytes in 22 characters of URL-safe Base64 without padding.
+pub(crate) fn cluster_id(id: Uuid) -> String {
+    const ALPHABET: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
+    let bits = id.as_u128();
+    let digit = |at: u32| {
+        // The last Base64 digit holds the remaining two bits, padded with four zero bits.
+        let six = if at < 21 { bits >> (122 - 6 * at) } else { bits << 4 };
+        char::from(ALPHABET[usize::try_from(six & 63).unwrap_or(0)])
+    };
+    (0..22).map(digit).collect()
+}
+
+/// Returns the machine's host name. It is advertised to clients when a listener binds every interface.
+pub fn host_name() -> String {
+    let name = rustix::system::uname().nodename().to_string_lossy().into_owned();
+    if name.is_empty() { "localhost".to_owned() } else { name }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_cluster_id_is_url_safe_base64() {
+        assert_eq!(cluster_id(Uuid::nil()), "A".repeat(22));
+        assert_eq!(cluster_id(Uuid::from_u128(u128::MAX)), format!("{}w", "_".repeat(21)));
+        assert_eq!(cluster_id(Uuid::from_bytes(*b"abcdefghijklmnop")), "YWJjZGVmZ2hpamtsbW5vcA");
+    }
+}

@@ -1,0 +1,200 @@
+//! The first step of startup: determines the cluster and the broker id that the data directory belongs to (membership
+//! J1, J2, J9).
+//!
+//! Seeds are the addresses in `--join`. A blank directory is one that belongs to no cluster yet.
+//!
+//! | the directory | without seeds | with seeds |
+//! | --- | --- | --- |
+//! | empty or blank | founds a cluster, alone or by the cluster file | joins or founds with the seeds, unless a file is given |
+//! | has founded alone | starts | asks the seeds first, and may give up its cluster |
+//! | any other | starts | starts |
+
+use std::path::Path;
+use std::sync::Arc;
+
+use millrace_cluster::Contact;
+use millrace_cluster::join::{Binding, JoinOptions, Loner, LonerDecision};
+use millrace_metadata::membership::Founder;
+use millrace_metadata::{Broker, BrokerRole, Image, Local, Replay};
+use millrace_storage::joining::{self, Blank, CoFounder, Joined, Standing};
+use millrace_storage::{
+    DataDir, DataDirError, Disk, Identity, Journal, JournalOptions, LockedDir, METADATA_DIR, NewIdentity, OverlayDisk,
+    TOPICS_DIR,
+};
+use millrace_types::DirectoryId;
+
+use super::peer_port::{self, PeerPort};
+use super::{banner, knocking, restored};
+use crate::config::{Config, MemberRole, own_id};
+use crate::error::StartError;
+use crate::net::address::ListenerAddress;
+use crate::random;
+
+/// A data directory that belongs to a cluster.
+pub(super) struct Entered {
+    pub(super) data_dir: DataDir,
+    /// Whether this is the first start on a restored directory.
+    pub(super) is_restored: bool,
+    /// `None` if the peer port is turned off.
+    pub(super) port: Option<PeerPort>,
+    pub(super) role: BrokerRole,
+    /// The other brokers' addresses, as learned while joining. Empty unless this broker has just joined.
+    pub(super) contacts: Vec<Contact>,
+}
+
+/// Locks the data directory.
+pub(super) fn lock(config: &Config) -> Result<LockedDir, StartError> {
+    LockedDir::lock(&config.data_dir).map_err(|source| unusable(config, source))
+}
+
+/// Binds the peer port, and waits until the data directory belongs to a cluster. Sets `node.id` to the broker id stored
+/// in that directory. `bound` holds the addresses of the client listeners.
+pub(super) async fn enter(
+    config: &mut Config,
+    locked: LockedDir,
+    bound: &[ListenerAddress],
+) -> Result<Entered, StartError> {
+    let disk = locked.disk();
+    let (identity, blank) = match joining::standing(&**disk).map_err(|source| unusable(config, source))? {
+        Standing::Removed(_) => return Err(StartError::Removed { path: config.absolute_data_dir() }),
+        Standing::Bound(identity) => (Some(identity), None),
+        Standing::Blank(blank) => (None, Some(blank)),
+        Standing::Empty => (None, None),
+    };
+    let image = identity.as_ref().filter(|_| config.members.is_none()).and_then(|_| preview(disk));
+    let own = identity.as_ref().zip(image.as_ref());
+    let mut registered = own.and_then(|(identity, image)| registration(image, identity.directory_id));
+    let port = peer_port::bind(config, bound, registered.and_then(|own| Some(own.peer.as_ref()?.port)))?;
+    let mut contacts = Vec::new();
+    if let Some(port) = port.as_ref().filter(|_| config.members.is_none() && !config.peering.seeds.is_empty()) {
+        let blank = match (&identity, blank) {
+            (Some(identity), _) => give_up_false_start(config, &**disk, identity, image.as_ref(), port).await?,
+            (None, Some(blank)) => Some(blank),
+            (None, None) => Some(Blank { directory_id: DirectoryId(random::uuid()), names: None }),
+        };
+        if let Some(blank) = blank {
+            registered = None;
+            contacts = join(config, &**disk, blank, port).await?;
+        }
+    }
+    let data_dir = open(config, locked)?;
+    settle_id(config, data_dir.identity(), registered)?;
+    let is_founder = data_dir.identity().joined.is_none();
+    let is_alone = image.as_ref().is_some_and(|image| is_founder && image.brokers().len() <= 1);
+    data_dir.examine_journal().map_err(StartError::SharedJournal)?;
+    let is_restored = data_dir.restored()?.is_some();
+    restored::announce(config, &data_dir, is_alone || data_dir.is_fresh())?;
+    if let Some(port) = &port {
+        port.tls.become_member(own_id(&config.broker), &data_dir.identity().cluster_id)?;
+    }
+    let role = config.peering.role.map(MemberRole::of_log).or_else(|| registered.map(|own| own.role));
+    Ok(Entered { data_dir, is_restored, port, role: role.unwrap_or_default(), contacts })
+}
+
+/// Replays the metadata journal without changing it. Returns `None` after an error, which startup reports later, when
+/// it opens the journal for writing.
+pub fn preview(disk: &Arc<dyn Disk>) -> Option<Image> {
+    let has_logs = !disk.list(Path::new(TOPICS_DIR)).map_or_else(|error| error.is_not_found(), |logs| logs.is_empty());
+    let overlay: Arc<dyn Disk> = Arc::new(OverlayDisk::new(Arc::clone(disk)));
+    overlay.create_dir(Path::new(METADATA_DIR)).ok()?;
+    let options = JournalOptions { create: true, ..JournalOptions::default() };
+    let (_, records, _) = Journal::open(&overlay, Path::new(METADATA_DIR), "metadata", options).ok()?;
+    let mut replay = Replay::new(Local::default());
+    records.iter().try_for_each(|record| replay.feed(record)).ok()?;
+    // An empty metadata journal although partition logs exist means that the journal was lost. Return `None` in that
+    // case, so that the directory is not mistaken for that of an empty cluster.
+    Some(replay.restore().ok()?.image).filter(|image| image.epoch() > 0 || !has_logs)
+}
+
+fn registration(image: &Image, directory: DirectoryId) -> Option<&Broker> {
+    image.brokers().values().find(|broker| broker.directory == directory)
+}
+
+/// Abandons this directory's cluster if the broker founded it alone and it has no topics (membership J9).
+///
+/// It does so only if the seeds (the brokers in `--join`) belong to another cluster, or if this directory is a copy of
+/// one in their cluster. Returns the directory's new state, without a cluster, or `None` if the broker keeps its
+/// cluster.
+async fn give_up_false_start(
+    config: &Config,
+    disk: &dyn Disk,
+    identity: &Identity,
+    image: Option<&Image>,
+    port: &PeerPort,
+) -> Result<Option<Blank>, StartError> {
+    let Identity { directory_id, cluster_id, joined, .. } = identity;
+    let image = image.filter(|_| joined.is_none());
+    let Some(loner) = image.and_then(|image| Loner::of(image, cluster_id, *directory_id, port.address.clone())) else {
+        return Ok(None);
+    };
+    match knocking::ask_seeds(config, port, &loner).await? {
+        LonerDecision::Yield => {
+            tracing::warn!(cluster_id, "giving up this broker's own empty cluster to join the cluster of its seeds");
+            Ok(Some(joining::give_up_cluster(disk, *directory_id, DirectoryId(random::uuid()))?))
+        }
+        LonerDecision::Refuse(seed, other) => {
+            let (path, own) = (config.absolute_data_dir(), cluster_id.clone());
+            Err(StartError::SeedOfOtherCluster { path, own, seed: seed.to_string(), other })
+        }
+        LonerDecision::RefuseCopy(seed) => {
+            Err(StartError::CopiedDirectory { path: config.absolute_data_dir(), seed: seed.to_string() })
+        }
+        LonerDecision::Start | LonerDecision::Wait(_) => Ok(None),
+    }
+}
+
+/// Founds or joins a cluster, and records the cluster id and broker id in the data directory. Returns the members'
+/// addresses.
+async fn join(config: &Config, disk: &dyn Disk, blank: Blank, port: &PeerPort) -> Result<Vec<Contact>, StartError> {
+    joining::store_blank(disk, blank)?;
+    let options = JoinOptions {
+        directory: blank.directory_id,
+        names: blank.names,
+        address: port.address.clone(),
+        id: config.configured_id(),
+        seeds: config.peering.seeds.clone(),
+        new_cluster_id: banner::cluster_id(random::uuid()),
+    };
+    tracing::info!(address = %port.address, "looking for the cluster of the seeds");
+    let Binding { cluster_id, broker, founder, founders, contacts } = knocking::join(disk, port, options).await?;
+    let is_founder = !founders.is_empty();
+    let stored = |one: Founder| CoFounder { directory_id: one.directory, host: one.peer.host, port: one.peer.port };
+    let joined = Joined { broker_id: broker, founder, founders: founders.into_iter().map(stored).collect() };
+    joining::bind(disk, blank.directory_id, cluster_id.clone(), joined)?;
+    tracing::info!(cluster_id, id = %broker, is_founder, "this broker has entered a cluster");
+    Ok(contacts)
+}
+
+/// Opens the directory. If it belongs to no cluster yet, it gets the cluster id from the cluster file, or else a new
+/// random one.
+fn open(config: &Config, locked: LockedDir) -> Result<DataDir, StartError> {
+    let named = config.members.as_ref().map(|members| members.cluster_id.clone());
+    let cluster_id = named.clone().unwrap_or_else(|| banner::cluster_id(random::uuid()));
+    let identity = NewIdentity { directory_id: DirectoryId(random::uuid()), cluster_id };
+    let data_dir = locked.open(identity).map_err(|source| unusable(config, source))?;
+    let found = &data_dir.identity().cluster_id;
+    if let Some(expected) = named.filter(|named| named != found) {
+        return Err(StartError::WrongCluster { path: config.absolute_data_dir(), found: found.clone(), expected });
+    }
+    Ok(data_dir)
+}
+
+/// Takes the broker id from the directory, unless the configuration has one.
+fn settle_id(config: &mut Config, identity: &Identity, registered: Option<&Broker>) -> Result<(), StartError> {
+    let joined = identity.joined.as_ref().map(|joined| joined.broker_id);
+    let configured = own_id(&config.broker);
+    let is_fixed = config.configured_id().is_some() || config.members.is_some();
+    match joined.or_else(|| registered.map(|own| own.id)).filter(|stored| *stored != configured) {
+        Some(stored) if !is_fixed => config.set_id(stored),
+        Some(stored) if joined.is_some() => {
+            Err(StartError::WrongBroker { path: config.absolute_data_dir(), stored, configured })
+        }
+        // Either the stored and configured ids agree, or only the metadata journal has a different id. That mismatch is
+        // reported later, when the journal is replayed.
+        _ => Ok(()),
+    }
+}
+
+fn unusable(config: &Config, source: DataDirError) -> StartError {
+    StartError::DataDir { path: config.absolute_data_dir(), source }
+}

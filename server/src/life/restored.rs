@@ -1,0 +1,53 @@
+//! Starts a broker on a restored data directory (`docs/internals/restored.md`).
+
+use std::time::Duration;
+
+use millrace_storage::DataDir;
+use millrace_storage::restored::{self, Evidence};
+
+use super::majority;
+use super::reminder::Reminder;
+use crate::config::Config;
+use crate::error::StartError;
+use crate::server_state::ServerState;
+
+/// How often a restored broker checks whether the cluster has registered it.
+const INTERVAL: Duration = Duration::from_millis(5);
+
+/// Logs that the directory is restored. A broker that `is_alone` has nobody to catch up with, and starts as it is.
+///
+/// # Errors
+/// The broker knows no other one, but another one knows a later state of it: the copy is older than the cluster.
+pub(super) fn announce(config: &Config, data_dir: &DataDir, is_alone: bool) -> Result<(), StartError> {
+    let Some(evidence) = data_dir.restored()? else { return Ok(()) };
+    if !is_alone {
+        tracing::warn!(
+            why = %evidence,
+            "the data directory is restored and may have forgotten promises: it keeps its records, but counts for no \
+             majority until it has caught up"
+        );
+        return Ok(());
+    }
+    restored::unmark(&**data_dir.disk())?;
+    if let Evidence::Refused(_) = evidence {
+        return Err(StartError::Superseded { path: config.absolute_data_dir() });
+    }
+    tracing::info!(why = %evidence, "the data directory is restored; the only broker continues from its state");
+    Ok(())
+}
+
+/// Waits until the cluster has registered the restored broker, which publishes no metadata before that.
+pub(super) async fn until_registered(shared: &ServerState) {
+    let mut reminder = Reminder::new(shared.clock.instant());
+    while shared.node.directory.image().cluster_id().is_empty() {
+        if reminder.is_due(shared.clock.instant()) {
+            tracing::warn!(
+                unreachable = majority::unreachable(shared),
+                "not serving clients: a restored data directory needs a majority of intact acceptors, or else all \
+                 brokers. Its original must not run. If brokers are lost for good, start this one with --set \
+                 unclean.recovery.strategy=after:10000, which gives up the changes that only they know"
+            );
+        }
+        tokio::time::sleep(INTERVAL).await;
+    }
+}

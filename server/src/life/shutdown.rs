@@ -1,0 +1,225 @@
+//! Stops a broker after a signal. It is safe to end the process after each of these steps:
+//!
+//! ```text
+//! hand over leadership -> redirect clients -> stop accepting -> answer pending requests -> close connections -> stop coordinators
+//! -> close the sockets to other brokers -> stop replicas (flush) -> stop storage threads -> clean-shutdown marker -> stop arbiters
+//! ```
+//!
+//! Clients learn the new leaders before their connections are closed. This broker's followers keep fetching until the
+//! peer sockets are closed. If they stopped earlier, the leaders on other brokers would keep waiting for them.
+//!
+//! Another Ctrl-C ends the process at once; the next start then recovers as after a crash.
+
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use actix_rt::task::JoinHandle;
+use millrace_node::host::Stage;
+use millrace_storage::restored::{Evidence, mark};
+use millrace_storage::{DataDir, StorageThreads, joining};
+
+use crate::actor::threads::Arbiters;
+use crate::inbox::countdown::{Countdown, countdown};
+use crate::inbox::parcel::Parcel;
+use crate::peer::thread::PeerThreads;
+use crate::repeated_log;
+use crate::error::StartError;
+use crate::server_state::{Expulsion, ServerState};
+
+/// The time limit at shutdown for answering pending requests and closing the connections.
+const DRAIN: Duration = Duration::from_secs(2);
+
+/// The time limit at shutdown for handing over leaderships and learning the new leaders. Partitions not handed over in
+/// time get a new leader through a normal election.
+const HAND_OVER: Duration = Duration::from_secs(5);
+
+/// How long a stopping broker keeps answering clients once it knows the new leaders, to redirect them.
+///
+/// Common clients pause for 0.1 to 5 seconds after a closed connection, but follow a redirect at once. This time is
+/// long enough for active producers and consumers to send a request and be redirected.
+const REDIRECT: Duration = Duration::from_secs(1);
+
+/// How often to check whether clients are still connected, and whether the new leaders are known.
+const CHECK_INTERVAL: Duration = Duration::from_millis(50);
+
+/// The time limit at shutdown for passing on the replicas' last messages to the other brokers.
+const DRAIN_PEERS: Duration = Duration::from_secs(1);
+
+/// The time limit for flushing the replicas at shutdown. If it expires, the stop is not clean, and the next start runs
+/// recovery.
+const FLUSH: Duration = Duration::from_secs(60);
+
+/// The parts of a running broker.
+pub struct Running {
+    /// The state that all threads of the broker share.
+    pub shared: Arc<ServerState>,
+    /// The tasks that accept connections.
+    pub(crate) accepting: Vec<JoinHandle<()>>,
+    /// The arbiters.
+    pub(crate) arbiters: Arbiters,
+    /// The storage threads.
+    pub(crate) storage: StorageThreads,
+    /// The threads of the peer sockets, unless `peer.listener` is off.
+    pub(crate) peers: Option<PeerThreads>,
+    /// The data directory; its lock is held until the process ends.
+    pub(crate) data_dir: DataDir,
+}
+
+impl Running {
+    /// Records in the data directory why the cluster has expelled this broker, if it has, so that the next start knows.
+    ///
+    /// # Errors
+    /// When the directory is outdated and cannot be marked as restored.
+    pub fn note_expulsion(&self) -> Result<Option<Expulsion>, StartError> {
+        let expulsion = self.shared.expulsion();
+        if expulsion == Some(Expulsion::Removed) {
+            note_removal(&self.data_dir);
+        }
+        if let Some(Expulsion::Outdated { known }) = expulsion {
+            tracing::error!(
+                "another broker knows a later state of this data directory; starting again as a restored one"
+            );
+            mark(&**self.data_dir.disk(), Evidence::Refused(known))?;
+        }
+        Ok(expulsion)
+    }
+
+    /// Stops the broker; returns whether the stop was clean. `stop_http` runs once the leaderships are handed over.
+    pub async fn stop(self, stop_http: impl Future<Output = ()>) -> bool {
+        self.shared.set_ready(false);
+        if self.shared.has_other_brokers() && self.shared.expulsion().is_none() {
+            leave(&self.shared).await;
+        }
+        for task in &self.accepting {
+            task.abort();
+        }
+        stop_http.await;
+        let drained = everywhere(&self.shared, DRAIN, Parcel::StopConnections).await;
+        if !drained {
+            tracing::info!("closing connections with pending requests");
+            send_to_all(&self.shared, || Parcel::KillConnections);
+        }
+        let settled = everywhere(&self.shared, DRAIN, |done| Parcel::Stop(Stage::StopCoordinators, done)).await;
+        if let Some(peers) = self.peers {
+            close_peers(&self.shared, peers).await;
+        }
+        let flushed = everywhere(&self.shared, FLUSH, |done| Parcel::Stop(Stage::StopReplicas, done)).await && settled;
+        let storage = self.storage;
+        let stopped = actix_rt::task::spawn_blocking(move || storage.handle().stop()).await;
+        let durable = flushed && self.shared.is_flushed() && matches!(stopped, Ok(Ok(())));
+        let clean = durable && marked(&self.data_dir);
+        self.shared.pulse.stop();
+        self.arbiters.stop();
+        self.shared.audit.close();
+        repeated_log::write_counts();
+        clean
+    }
+}
+
+/// Records in the data directory that the cluster has removed this broker. A later start is then refused even if the
+/// removal never reached the local metadata journal.
+fn note_removal(data_dir: &DataDir) {
+    tracing::warn!(
+        "this broker was removed from the cluster and stops; its data directory is kept, and may be deleted"
+    );
+    if let Err(error) = joining::mark_removed(&**data_dir.disk(), data_dir.identity().directory_id) {
+        tracing::warn!(%error, "cannot note the removal in the data directory; the cluster refuses a later start");
+    }
+}
+
+/// Hands over the leaderships, and gives clients time to move to the new leaders.
+async fn leave(shared: &ServerState) {
+    let directory = &shared.node.directory;
+    let mut led = directory.partitions_where(|view| view.leader_epoch().is_some());
+    let mut limit = pin!(tokio::time::sleep(HAND_OVER));
+    if !everywhere(shared, HAND_OVER, |done| Parcel::Stop(Stage::HandOver, done)).await {
+        tracing::warn!("not all partitions were handed over to other leaders");
+    }
+    // A handover ends with the resignation. The election follows, and its flushes can take longer than `REDIRECT`.
+    let elected = until(|| {
+        led.retain(|view| {
+            directory.leader(&view.partition).is_none() && directory.partition(&view.partition).is_some()
+        });
+        led.is_empty()
+    });
+    let redirected = async {
+        tokio::select! {
+            () = elected => {}
+            () = &mut limit => {}
+        }
+        tokio::time::sleep(REDIRECT).await;
+    };
+    // Idle clients send no request, so they are not redirected and stay connected.
+    tokio::select! {
+        () = redirected => {}
+        () = until(|| shared.limits.total() == 0) => {}
+    }
+}
+
+/// Waits until `condition` holds. Before each check, the other tasks of this thread handle their sockets' events.
+///
+/// The listeners are such tasks. A handover can end before they have run, and a client in the kernel's backlog is not
+/// counted yet.
+async fn until(mut condition: impl FnMut() -> bool) {
+    loop {
+        tokio::time::sleep(CHECK_INTERVAL).await;
+        tokio::task::yield_now().await;
+        if condition() {
+            return;
+        }
+    }
+}
+
+/// Sends the last messages of the replicas, such as leader resignations, then closes the peer sockets.
+async fn close_peers(shared: &ServerState, peers: PeerThreads) {
+    // `Parcel::Sample` normally asks for metrics, but here it only serves as a barrier. Once an arbiter has handled it,
+    // that arbiter has already passed on its replicas' messages.
+    let sent = everywhere(shared, DRAIN_PEERS, Parcel::Sample).await;
+    let drained = everywhere(shared, DRAIN_PEERS, Parcel::DrainSessions).await;
+    let closed = actix_rt::task::spawn_blocking(move || peers.stop()).await.is_ok();
+    if !(sent && drained && closed) {
+        tracing::warn!("the last messages to other brokers may be lost");
+    }
+}
+
+fn marked(data_dir: &DataDir) -> bool {
+    match data_dir.mark_clean() {
+        Ok(()) => true,
+        Err(error) => {
+            tracing::warn!(%error, "the clean-shutdown marker cannot be written");
+            false
+        }
+    }
+}
+
+/// Sends the message that `parcel` builds to every arbiter, and waits until all have handled it. Returns `false` if
+/// `limit` expires first.
+async fn everywhere(shared: &ServerState, limit: Duration, parcel: impl Fn(Countdown) -> Parcel) -> bool {
+    let (pending, done) = countdown();
+    send_to_all(shared, || parcel(pending.clone()));
+    drop(pending);
+    tokio::time::timeout(limit, done.wait()).await.is_ok()
+}
+
+fn send_to_all(shared: &ServerState, parcel: impl Fn() -> Parcel) {
+    for arbiter in 0..shared.placement.arbiters() {
+        shared.inbox(arbiter).send(parcel());
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_client_in_the_backlog_is_accepted_before_the_clients_are_counted() {
+        actix_rt::System::new().block_on(async {
+            let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+            let _client = std::net::TcpStream::connect(listener.local_addr().unwrap()).unwrap();
+            let accepting = actix_rt::spawn(async move { listener.accept().await });
+            until(|| true).await;
+            assert!(accepting.is_finished());
+        });
+    }
+}

@@ -1,0 +1,251 @@
+//! Starts a broker in a safe order. Each stage is a type, so that the caller can start the HTTP interface in between.
+//!
+//! ```text
+//! lock the data directory -> bind listeners -> join a cluster (if `--join` is set and the directory has none)
+//! -> write-ahead log (this start's Boot record is durable) -> replay the shared journal and the metadata
+//! -> storage threads -> arbiters -> sessions with other brokers -> register, open the logs, elect -> accept connections
+//! ```
+//!
+//! Clients that connect before the last step are not refused, since that would cost them a retry delay. The kernel
+//! accepts their connections, and the broker answers them after the last step.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use metrics_exporter_prometheus::PrometheusHandle;
+use millrace_cluster::{Contact, Directory};
+use millrace_metadata::{Image, Local, PeerAddress};
+use millrace_node::host::{HostedMetadata, Remembered};
+use millrace_node::login::TokenVerifier;
+use millrace_node::{FrontState, Settings};
+use millrace_raft::ReplicaKey;
+use millrace_storage::wal::Wal;
+use millrace_storage::{DataDir, JournalOptions, LockedDir, SharedJournalOptions, StorageOptions, StorageThreads};
+use millrace_types::{Incarnation, TopicPartition};
+
+use super::entering::{self, Entered};
+use super::shutdown::Running;
+use super::{banner, duplicate, initial_users, janitor, majority, metadata, orphans, peers, restored};
+use crate::actor::journal_thread::JournalThread;
+use crate::actor::threads::Arbiters;
+use crate::audit::AuditLog;
+use crate::clock::Clock;
+use crate::config::{Config, own_id};
+use crate::error::StartError;
+use crate::listener::Listener;
+use crate::logging::Filter;
+use crate::net::address::ListenerAddress;
+use crate::net::strangers::Strangers;
+use crate::server_state::{Parts, ServerState};
+use crate::{metrics, oauth, random};
+
+/// How long a standalone broker waits at startup for all its partitions to have leaders. After that it serves the
+/// partitions that have one.
+const LEADERS: Duration = Duration::from_secs(30);
+
+/// How long a cluster member waits at startup for partition leaders. It waits less than a standalone broker, since it
+/// can direct clients to leaders on other brokers.
+const CLUSTER_LEADERS: Duration = Duration::from_secs(5);
+
+/// A broker that has locked its data directory and bound its listeners.
+pub struct Bound {
+    clock: Clock,
+    recorder: PrometheusHandle,
+    tokens: Arc<dyn TokenVerifier>,
+    locked: LockedDir,
+    listeners: Vec<Listener>,
+}
+
+/// A broker that has entered its cluster, and has not opened its logs yet.
+pub struct Member {
+    clock: Clock,
+    recorder: PrometheusHandle,
+    tokens: Arc<dyn TokenVerifier>,
+    entered: Entered,
+    listeners: Vec<Listener>,
+}
+
+/// A broker whose threads run, and which does not accept clients yet.
+pub struct Opened {
+    /// The broker. It can be asked through its state already.
+    pub running: Running,
+    /// Renders the metrics.
+    pub recorder: PrometheusHandle,
+    listeners: Vec<Listener>,
+    peer: Option<PeerAddress>,
+    /// Whether the data directory is restored, and whether it may be a copy.
+    doubts: (bool, bool),
+}
+
+impl Bound {
+    /// Locks the data directory and binds the listeners.
+    ///
+    /// # Errors
+    /// When the directory or an address is in use or unusable.
+    pub fn new(config: &Config) -> Result<Self, StartError> {
+        let clock = Clock::start();
+        let recorder = metrics::install()?;
+        let tokens = oauth::start(config)?;
+        let locked = entering::lock(config)?;
+        let bind = |address: &ListenerAddress| Listener::bind(address.clone(), config.security_of(&address.name));
+        let listeners = config.listeners.iter().map(bind).collect::<Result<Vec<_>, _>>()?;
+        Ok(Self { clock, recorder, tokens, locked, listeners })
+    }
+
+    /// Enters the cluster, and writes the broker's id into `config`. A joining broker may wait without a limit.
+    ///
+    /// # Errors
+    /// When the cluster does not admit the broker.
+    pub async fn enter(self, config: &mut Config) -> Result<Member, StartError> {
+        let Self { clock, recorder, tokens, locked, listeners } = self;
+        let entered = entering::enter(config, locked, &addresses(&listeners)).await?;
+        Ok(Member { clock, recorder, tokens, entered, listeners })
+    }
+}
+
+impl Member {
+    /// Replays the stored state and starts the threads.
+    ///
+    /// # Errors
+    /// When the stored state cannot be read, or a thread cannot be started.
+    pub fn open(self, config: &Config, filter: Filter) -> Result<Opened, StartError> {
+        let Self { clock, recorder, tokens, entered, listeners } = self;
+        let bound = addresses(&listeners);
+    let (mut wal, mut remembered) = open(&entered, clock)?;
+    let options = storage_options(config, &entered.data_dir, &wal)?;
+    let (store, journal) = metadata::open(config, &entered, &wal, &bound)?;
+    let Entered { data_dir, port, contacts, .. } = entered;
+    let peer = port.as_ref().map(|port| port.address.clone());
+    let disk = Arc::clone(data_dir.disk());
+    let me = ReplicaKey { broker: own_id(&config.broker), directory: data_dir.identity().directory_id };
+    let found = orphans::find(&*disk, store.image(), &wal, me)?;
+    orphans::forget(&found, &*disk, &mut wal, &mut remembered)?;
+    let store = store.with_left_behind(found.left_behind());
+    let doubts = (store.is_restored(), duplicate::needs_acceptance(store.image(), me));
+    let audit = AuditLog::start(&config.broker, me.broker, clock)?;
+    let mut node = front(config, wal.starts().current.incarnation, store.image(), contacts);
+    node.tokens = Some(tokens);
+    janitor::read_disk_space(&*disk, node.directory.space());
+    filter.serve(&node.loggers);
+
+    let identity = peers::Identity::of(&data_dir, &wal);
+    let storage_bound = options.queue_capacity;
+    let storage = StorageThreads::start(options, wal).map_err(StartError::Thread)?;
+    let shared = ServerState::new(Parts {
+        clock,
+        audit,
+        strangers: Strangers::of(&config.broker),
+        arbiters: config.arbiters,
+        node: Arc::new(node),
+        storage: storage.handle(),
+        storage_bound,
+        disk,
+        directory_id: data_dir.identity().directory_id,
+        members: config.members.clone(),
+        peer_tls: port.as_ref().map(|port| port.tls.clone()),
+        internal_listener: bound.first().map_or("", |address| &address.name).into(),
+    });
+    let journal = JournalThread::start(journal, Arc::clone(shared.inbox(shared.placement.metadata())));
+    let journal = journal.map_err(StartError::Thread)?;
+    let sessions = peers::sessions(&shared, identity);
+    let arbiters = Arbiters::start(&shared, (HostedMetadata::new(store, remembered), journal), sessions);
+    let arbiters = arbiters.map_err(StartError::Thread)?;
+    let peers = peers::sockets(&shared, config, &data_dir, port)?;
+
+    orphans::remove(&found, &shared.disk, &shared.storage);
+    super::set_aside::start(&shared);
+    janitor::start(&shared, recorder.clone());
+        let running = Running { shared, accepting: Vec::new(), arbiters, storage, peers, data_dir };
+        Ok(Opened { running, recorder, listeners, peer, doubts })
+    }
+}
+
+impl Opened {
+    /// Waits for leaders, then accepts clients. Returns the banner, which names the HTTP interface's URL `admin`.
+    pub async fn serve(self, config: &Config, admin: Option<&str>) -> (Running, String) {
+        let Self { mut running, listeners, peer, doubts, .. } = self;
+        let shared = &running.shared;
+        tokio::select! {
+            () = led(shared, config, &running.data_dir, doubts) => {}
+            () = shared.until_expelled() => {}
+        }
+        let banner = banner::text(config, running.data_dir.identity(), &addresses(&listeners), admin, peer.as_ref());
+        let may_serve = shared.expulsion().is_none();
+        running.accepting = listeners.into_iter().filter(|_| may_serve).flat_map(|one| one.accept(shared)).collect();
+        shared.set_ready(may_serve);
+        (running, banner)
+    }
+}
+
+fn addresses(listeners: &[Listener]) -> Vec<ListenerAddress> {
+    listeners.iter().map(|listener| listener.address.clone()).collect()
+}
+
+/// Creates the state that all client connections share. The other brokers' addresses come from `replayed`, the stored
+/// metadata, and from `contacts`, which were learned while joining.
+fn front(config: &Config, incarnation: Incarnation, replayed: &Image, contacts: Vec<Contact>) -> FrontState {
+    let log_dir = config.absolute_data_dir().display().to_string();
+    let settings = Arc::new(Settings::new(&config.broker, incarnation, log_dir));
+    let local = Local { broker: Some(settings.broker_id), config: config.broker.clone() };
+    let directory = Arc::new(Directory::new(Image::new(local)));
+    directory.contacts().follow(&directory.image(), replayed);
+    for contact in contacts {
+        directory.contacts().hear_of(contact);
+    }
+    FrontState::new(directory, settings, random::seed())
+}
+
+/// Waits, for a limited time, until the partitions of this broker have leaders, and its initial users exist.
+///
+/// If the broker entered its cluster through seeds, it first waits, without a time limit, until it has
+/// registered and the cluster is open to clients. A broker that `is_restored` waits for its registration too. With
+/// `needs_acceptance` it also waits for a session with another broker, in case its data directory is a copy.
+async fn led(
+    shared: &Arc<ServerState>,
+    config: &Config,
+    data_dir: &DataDir,
+    (is_restored, needs_acceptance): (bool, bool),
+) {
+    if is_restored {
+        restored::until_registered(shared).await;
+    }
+    if data_dir.identity().joined.is_some() {
+        majority::until_open(shared).await;
+    }
+    if needs_acceptance && !is_restored {
+        duplicate::until_accepted(shared).await;
+    }
+    let patience = if shared.has_other_brokers() { CLUSTER_LEADERS } else { LEADERS };
+    if tokio::time::timeout(patience, shared.starting.wait()).await.is_err() {
+        let missing = shared.starting.missing();
+        tracing::warn!(missing, "some partitions have no leader yet; the others are served");
+    }
+    initial_users::until_created(shared, config, data_dir.is_fresh()).await;
+    initial_users::warn_if_unenforced(shared);
+    super::redundancy::start(shared);
+}
+
+/// Replays the shared journal, and returns it with the other options of the storage threads.
+fn storage_options(config: &Config, data_dir: &DataDir, wal: &Wal) -> Result<StorageOptions, StartError> {
+    let max_bytes = u64::try_from(config.broker.number("storage.journal.max.bytes")).unwrap_or(0);
+    let opened = data_dir.open_journal(SharedJournalOptions { max_bytes, ..SharedJournalOptions::default() }, wal);
+    let (journal, replayed) = opened.map_err(StartError::SharedJournal)?;
+    if replayed.bytes > 0 {
+        tracing::info!(bytes = replayed.bytes, "replayed the shared journal");
+    }
+    let flush_threads = usize::try_from(config.broker.number("storage.flush.threads")).unwrap_or(1).max(1);
+    Ok(StorageOptions { flush_threads, journal, ..StorageOptions::default() })
+}
+
+/// Opens the write-ahead log and records this process start in it. Returns the log and each replica's stored state.
+fn open(entered: &Entered, clock: Clock) -> Result<(Wal, BTreeMap<TopicPartition, Remembered>), StartError> {
+    let data_dir = &entered.data_dir;
+    let options = JournalOptions { create: data_dir.is_fresh(), ..JournalOptions::default() };
+    let wal = data_dir.open_wal(options, random::seed(), clock.now().wall)?;
+    // The logs have lost no written data if the last stop flushed them, or if the machine has not rebooted since: the
+    // page cache survives even a killed process. A snapshot has not taken the page cache along.
+    let clean = data_dir.was_clean() || (wal.starts().same_boot() && !entered.is_restored);
+    let remembered = wal.partitions().map(|(partition, state)| (partition, Remembered::of(state, clean))).collect();
+    Ok((wal, remembered))
+}

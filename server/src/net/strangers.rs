@@ -1,0 +1,260 @@
+//! Limits the strangers: the connections that have not finished their TLS handshake and login (security S24).
+//!
+//! A new connection is never refused because of these limits. Instead, the stranger that has made no progress for the
+//! longest time is closed. So stalled connections cannot lock out a client, even one with the same address.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use millrace_metadata::config::BrokerConfig;
+use parking_lot::Mutex;
+use tokio::sync::oneshot;
+
+/// The limit on the buffers of all strangers together. Above it, the stranger with the largest buffers is closed.
+const MAX_BYTES: usize = 64 << 20;
+
+/// The number of a stranger's steps that count as progress. A TLS handshake and a SCRAM login together have fewer.
+const STEPS: u32 = 10;
+
+/// Strangers may always have this many connections, so that a few clients that start together do not close each other.
+const MIN_SHARE: usize = 8;
+
+/// The limit because of which a stranger is closed.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Limit {
+    Time,
+    Total,
+    PerAddress,
+    Memory,
+}
+
+impl Limit {
+    /// Returns the limit's configuration key, or a word if it has none.
+    pub(crate) const fn name(self) -> &'static str {
+        match self {
+            Self::Time => "connection.authentication.timeout.ms",
+            Self::Total => "max.unauthenticated.connections",
+            Self::PerAddress => "max.unauthenticated.connections.per.ip",
+            Self::Memory => "memory",
+        }
+    }
+}
+
+/// Yields the limit because of which a stranger must be closed. It fails once the [`Stranger`] is dropped.
+pub(crate) type Dismissal = oneshot::Receiver<Limit>;
+
+/// The strangers of a broker.
+#[derive(Debug)]
+pub struct Strangers {
+    /// The time that a stranger has for its handshake and its login.
+    pub(crate) timeout: Duration,
+    total: usize,
+    per_address: usize,
+    table: Mutex<Table>,
+}
+
+/// Invariant: `by_address` has exactly the keys of `entries` and no empty set, and `bytes` is the sum over `entries`.
+#[derive(Debug, Default)]
+struct Table {
+    /// The strangers in the order of their last progress. Each progress gives a stranger a new key.
+    entries: BTreeMap<u64, Entry>,
+    by_address: BTreeMap<IpAddr, BTreeSet<u64>>,
+    bytes: usize,
+    last_key: u64,
+}
+
+#[derive(Debug)]
+struct Entry {
+    address: IpAddr,
+    bytes: usize,
+    dismiss: oneshot::Sender<Limit>,
+}
+
+impl Table {
+    fn insert(&mut self, entry: Entry) -> u64 {
+        self.last_key += 1;
+        self.bytes += entry.bytes;
+        self.by_address.entry(entry.address).or_default().insert(self.last_key);
+        self.entries.insert(self.last_key, entry);
+        self.last_key
+    }
+
+    fn remove(&mut self, key: u64) -> Option<Entry> {
+        let entry = self.entries.remove(&key)?;
+        self.bytes -= entry.bytes;
+        if self.by_address.get_mut(&entry.address).is_some_and(|keys| keys.remove(&key) && keys.is_empty()) {
+            self.by_address.remove(&entry.address);
+        }
+        Some(entry)
+    }
+
+    fn dismiss(&mut self, key: u64, limit: Limit) {
+        if let Some(entry) = self.remove(key) {
+            // An error means that the connection has ended already.
+            let _ended = entry.dismiss.send(limit);
+        }
+    }
+}
+
+impl Strangers {
+    pub(crate) fn of(config: &BrokerConfig) -> Arc<Self> {
+        let count = |limit: Limit| usize::try_from(config.number(limit.name())).unwrap_or(1);
+        let timeout = Duration::from_millis(config.number(Limit::Time.name()).unsigned_abs());
+        let (total, per_address) = (count(Limit::Total), count(Limit::PerAddress));
+        Arc::new(Self { timeout, total, per_address, table: Mutex::default() })
+    }
+
+    /// Adds a new connection from `address`, and dismisses another stranger if a limit is reached.
+    ///
+    /// `connections` has the limits on client connections, in total and from one address. Strangers get at most half of
+    /// each, since a new client is refused at those limits.
+    pub(crate) fn admit(self: &Arc<Self>, address: IpAddr, connections: [usize; 2]) -> (Stranger, Dismissal) {
+        let [total, per_address] = connections.map(|limit| MIN_SHARE.max(limit / 2));
+        let (total, per_address) = (self.total.min(total), self.per_address.min(per_address));
+        let (address, mut table) = (address.to_canonical(), self.table.lock());
+        let same = table.by_address.get(&address).filter(|keys| keys.len() >= per_address);
+        if let Some(&oldest) = same.and_then(BTreeSet::first) {
+            table.dismiss(oldest, Limit::PerAddress);
+        }
+        while let Some(&oldest) = table.entries.keys().next()
+            && table.entries.len() >= total
+        {
+            table.dismiss(oldest, Limit::Total);
+        }
+        let (dismiss, dismissal) = oneshot::channel();
+        let key = table.insert(Entry { address, bytes: 0, dismiss });
+        (Stranger { all: Arc::clone(self), key, bytes: 0, steps: 0 }, dismissal)
+    }
+
+    /// Returns the number of strangers, and the bytes of their buffers.
+    pub fn load(&self) -> (usize, usize) {
+        let table = self.table.lock();
+        (table.entries.len(), table.bytes)
+    }
+}
+
+/// Counts one connection as a stranger until it is dropped.
+#[derive(Debug)]
+pub(crate) struct Stranger {
+    all: Arc<Strangers>,
+    key: u64,
+    bytes: usize,
+    steps: u32,
+}
+
+impl Stranger {
+    /// Records a step of the handshake or the login. The stranger becomes the last one to be closed for a new one.
+    pub(crate) fn progress(&mut self) {
+        if self.steps < STEPS {
+            self.steps += 1;
+            let mut table = self.all.table.lock();
+            if let Some(entry) = table.remove(self.key) {
+                self.key = table.insert(entry);
+            }
+        }
+    }
+
+    /// Records that the connection's buffers have `bytes` now.
+    pub(crate) fn holds(&mut self, bytes: usize) {
+        if std::mem::replace(&mut self.bytes, bytes) == bytes {
+            return;
+        }
+        let table = &mut *self.all.table.lock();
+        let Some(entry) = table.entries.get_mut(&self.key) else { return };
+        table.bytes = table.bytes - std::mem::replace(&mut entry.bytes, bytes) + bytes;
+        while table.bytes > MAX_BYTES
+            && let Some((&largest, _)) = table.entries.iter().rev().max_by_key(|(_, entry)| entry.bytes)
+        {
+            table.dismiss(largest, Limit::Memory);
+        }
+    }
+}
+
+impl Drop for Stranger {
+    fn drop(&mut self) {
+        self.all.table.lock().remove(self.key);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn strangers(total: usize, per_address: usize) -> Arc<Strangers> {
+        let limits = [(Limit::Total, total), (Limit::PerAddress, per_address)];
+        Strangers::of(&BrokerConfig::new(limits.map(|(limit, value)| (limit.name(), value.to_string()))).unwrap())
+    }
+
+    fn address(last: u8) -> IpAddr {
+        IpAddr::from([10, 0, 0, last])
+    }
+
+    #[test]
+    fn the_stranger_that_has_stalled_longest_makes_room() {
+        let all = strangers(3, 2);
+        let [mut other, mut first, mut second] = [2, 1, 1].map(|last| all.admit(address(last), [100; 2]));
+        first.0.progress();
+        let mut third = all.admit("::ffff:10.0.0.1".parse().unwrap(), [100; 2]);
+        assert_eq!(second.1.try_recv(), Ok(Limit::PerAddress));
+        assert!(other.1.try_recv().is_err() && first.1.try_recv().is_err());
+        let _fourth = all.admit(address(3), [100; 2]);
+        assert_eq!(other.1.try_recv(), Ok(Limit::Total));
+        assert!(third.1.try_recv().is_err());
+    }
+
+    #[test]
+    fn strangers_leave_half_of_the_connections_to_known_clients() {
+        for (connections, expected) in [([40, 1_000], 20), ([1_000, 30], 15), ([2, 2], MIN_SHARE)] {
+            let all = strangers(500, 500);
+            let _crowd: Vec<_> = (0..50).map(|_| all.admit(address(1), connections)).collect();
+            assert_eq!(all.load().0, expected);
+        }
+    }
+
+    #[test]
+    fn endless_steps_are_no_progress() {
+        let all = strangers(2, 2);
+        let [mut busy, mut calm] = [1, 2].map(|last| all.admit(address(last), [100; 2]));
+        (0..STEPS).for_each(|_| busy.0.progress());
+        calm.0.progress();
+        busy.0.progress();
+        let _new = all.admit(address(3), [100; 2]);
+        assert_eq!(busy.1.try_recv(), Ok(Limit::Total));
+    }
+
+    #[test]
+    fn a_random_walk_keeps_the_bounds_and_counts_exactly_the_live_strangers() {
+        let (all, mut live, mut seed) = (strangers(20, 6), Vec::<(Stranger, Dismissal, u8)>::new(), 7_usize);
+        let mut random = |below: usize| {
+            seed = seed.wrapping_mul(1_103_515_245).wrapping_add(12_345);
+            (seed >> 8) % below
+        };
+        for _ in 0..5_000 {
+            let (at, last) = (random(live.len().max(1)), u8::try_from(random(5)).unwrap());
+            match (random(5), live.get_mut(at)) {
+                (0, Some(_)) => drop(live.swap_remove(at)),
+                (1, Some(one)) => one.0.progress(),
+                (2, Some(one)) => one.0.holds(random(32) << 20),
+                _ => {
+                    let (stranger, dismissal) = all.admit(address(last), [100; 2]);
+                    live.push((stranger, dismissal, last));
+                }
+            }
+            let largest = live.iter().map(|one| one.0.bytes).max().unwrap_or(0);
+            let mut for_memory = Vec::new();
+            live.retain_mut(|one| {
+                let limit = one.1.try_recv().ok();
+                for_memory.extend((limit == Some(Limit::Memory)).then_some(one.0.bytes));
+                limit.is_none()
+            });
+            let bytes = live.iter().map(|one| one.0.bytes).sum();
+            assert_eq!(all.load(), (live.len(), bytes));
+            assert!(live.len() <= 20 && bytes <= MAX_BYTES && live.iter().filter(|one| one.2 == last).count() <= 6);
+            assert!(for_memory.iter().all(|bytes| *bytes == largest), "only the largest is closed for memory");
+        }
+        drop(live);
+        assert!(all.table.lock().by_address.is_empty());
+    }
+}

@@ -1,0 +1,28 @@
+//! Lets the broker submit metadata commands for which Kafka has no request, such as admitting a new broker or beginning
+//! a drain.
+
+use std::time::Duration;
+
+use millrace_metadata::{Command, CommandResult, ItemError};
+use millrace_types::ErrorCode;
+use tokio::sync::oneshot;
+
+use crate::inbox::parcel::{OwnCommand, Parcel};
+use crate::server_state::ServerState;
+
+/// How long to wait for the result. The metadata log has a shorter timeout of its own, so it normally fails first.
+/// Callers then get the metadata log's error, which names the cause.
+const TIMEOUT: Duration = Duration::from_secs(15);
+
+/// Submits `command` to the metadata store and waits for its result. After a success, this broker's copy of the
+/// metadata contains the change. The store's queue bounds the number of pending commands.
+pub async fn submit(shared: &ServerState, command: Command) -> CommandResult {
+    let (reply, result) = oneshot::channel();
+    shared.inbox(shared.placement.metadata()).send(Parcel::Command(Box::new(OwnCommand { command, reply })));
+    let (code, cause) = match tokio::time::timeout(TIMEOUT, result).await {
+        Ok(Ok(result)) => return result,
+        Ok(Err(_)) => (ErrorCode::BrokerNotAvailable, "The broker is stopping."),
+        Err(_) => (ErrorCode::RequestTimedOut, "The metadata store has not answered in time."),
+    };
+    CommandResult::Failed(ItemError::new(code, format!("{cause} The change may still take effect.")))
+}
