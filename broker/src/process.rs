@@ -9,8 +9,8 @@ use millrace_server::config::Config;
 use millrace_server::descriptors;
 use millrace_server::error::StartError;
 use millrace_server::logging::{self, Filter};
-use millrace_server::server_state::Expulsion;
 use millrace_server::signals::Signals;
+use millrace_server::state::Expulsion;
 
 use crate::start::{Started, start, stop_http};
 
@@ -40,12 +40,12 @@ async fn serve(config: Config, filter: Filter) -> Result<bool, StartError> {
             return Ok(false);
         }
     };
-    if running.shared.expulsion().is_none() {
+    if running.shared.life.expulsion().is_none() {
         print(banner);
     }
     let signal = tokio::select! {
         signal = signals.wait() => Some(signal),
-        () = running.shared.until_expelled() => None,
+        () = running.shared.life.until_expelled() => None,
     };
     if let Some(signal) = &signal {
         tracing::info!(%signal, "stopping; press Ctrl-C again after a second to end at once");

@@ -5,11 +5,13 @@ use actix_web::web::Json;
 use kafka_protocol::messages::describe_cluster_response::DescribeClusterBroker;
 use kafka_protocol::messages::{DescribeClusterRequest, DescribeClusterResponse};
 use millrace_cluster::sessions::PeerStatus;
+use millrace_types::acl::Operation;
 use serde::Serialize;
 use utoipa::ToSchema;
 
 use super::caller::Caller;
 use super::error::{ApiError, ErrorBody};
+use crate::route::{Need, Route};
 
 /// The cluster.
 #[derive(Debug, Serialize, ToSchema)]
@@ -80,11 +82,16 @@ impl From<&PeerStatus> for Session {
     }
 }
 
+/// Returns the routes of this module.
+pub(crate) fn routes() -> Vec<Route> {
+    vec![Route::new(cluster, Need::Cluster(Operation::Describe)), Route::new(list, Need::Cluster(Operation::Describe))]
+}
+
 /// The cluster.
-#[utoipa::path(context_path = "/api/v1", tag = "cluster",
+#[utoipa::path(tag = "cluster",
     responses((status = 200, body = Cluster), (status = "default", body = ErrorBody)))]
-#[get("/cluster")]
-pub(crate) async fn cluster(caller: Caller) -> Result<Json<Cluster>, ApiError> {
+#[get("/api/v1/cluster")]
+async fn cluster(caller: Caller) -> Result<Json<Cluster>, ApiError> {
     let described = describe(&caller).await?;
     let image = caller.shared.node.directory.image();
     Ok(Json(Cluster {
@@ -97,10 +104,10 @@ pub(crate) async fn cluster(caller: Caller) -> Result<Json<Cluster>, ApiError> {
 }
 
 /// The brokers.
-#[utoipa::path(context_path = "/api/v1", tag = "cluster",
+#[utoipa::path(tag = "cluster",
     responses((status = 200, body = [Broker]), (status = "default", body = ErrorBody)))]
-#[get("/brokers")]
-pub(crate) async fn list(caller: Caller) -> Result<Json<Vec<Broker>>, ApiError> {
+#[get("/api/v1/brokers")]
+async fn list(caller: Caller) -> Result<Json<Vec<Broker>>, ApiError> {
     let described = describe(&caller).await?;
     Ok(Json(brokers(&caller, described)))
 }
@@ -114,7 +121,7 @@ async fn describe(caller: &Caller) -> Result<DescribeClusterResponse, ApiError> 
 
 /// Returns the registered brokers, plus any broker in the cluster file that has not registered.
 fn brokers(caller: &Caller, described: DescribeClusterResponse) -> Vec<Broker> {
-    let report = caller.shared.peer_report();
+    let report = caller.shared.peers.report();
     let session = |id: i32| {
         let status = report.sessions.iter().find(|(broker, _)| broker.0 == id);
         status.map(|(_, status)| Session::from(status))

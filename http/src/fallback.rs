@@ -2,15 +2,16 @@
 
 use actix_web::http::StatusCode;
 use actix_web::http::header::{ALLOW, HeaderValue};
+use actix_web::web::Data;
 use actix_web::{HttpRequest, HttpResponse, ResponseError};
 
 use super::error::ApiError;
-use super::openapi;
+use super::route::Rules;
 
 /// Answers 404 for an unknown path, or 405 if the path exists but does not support the request's method.
 pub(super) async fn not_served(request: HttpRequest) -> HttpResponse {
     let (method, path) = (request.method(), request.path());
-    let allowed = openapi::methods(path);
+    let allowed = request.app_data::<Data<Rules>>().map(|rules| rules.methods(path)).unwrap_or_default();
     if allowed.is_empty() {
         let message = format!("there is no {path}; GET /openapi.json lists all paths");
         return ApiError::new(StatusCode::NOT_FOUND, "NOT_FOUND", message).error_response();

@@ -7,6 +7,7 @@ use actix_web::post;
 use actix_web::web::{Json, Path};
 use millrace_replica::{ForceRefusal, Forced};
 use millrace_server::inbox::parcel::{ForceRequest, Parcel};
+use millrace_types::acl::Operation;
 use millrace_types::{BrokerId, ErrorCode, TopicPartition};
 use serde::{Deserialize, Serialize};
 use tokio::sync::oneshot;
@@ -14,6 +15,7 @@ use utoipa::ToSchema;
 
 use super::caller::Caller;
 use super::error::{ApiError, ErrorBody};
+use crate::route::{Need, Route};
 
 /// How long the HTTP request waits for the replica to write the forced configuration to the write-ahead log.
 const TIMEOUT: Duration = Duration::from_secs(30);
@@ -52,15 +54,20 @@ pub(crate) struct ForcedConfiguration {
     log_end_epoch: i32,
 }
 
+/// Returns the routes of this module.
+pub(crate) fn routes() -> Vec<Route> {
+    vec![Route::new(force, Need::Cluster(Operation::Alter))]
+}
+
 /// Makes a partition continue without its lost voters. Only the brokers in `voters` vote from now on, and records that
 /// only the other replicas have are lost.
 ///
 /// Refused while the partition has a leader, or had one in the last 10 s.
-#[utoipa::path(context_path = "/api/v1", tag = "topics", request_body = ForcedVoters,
+#[utoipa::path(tag = "topics", request_body = ForcedVoters,
     params(("name", description = "The topic's name"), ("partition", description = "The partition's number")),
     responses((status = 200, body = ForcedConfiguration), (status = 409, body = ErrorBody), (status = "default", body = ErrorBody)))]
-#[post("/topics/{name}/partitions/{partition}/force-configuration")]
-pub(crate) async fn force(
+#[post("/api/v1/topics/{name}/partitions/{partition}/force-configuration")]
+async fn force(
     caller: Caller,
     path: Path<(String, i32)>,
     wanted: Json<ForcedVoters>,
@@ -96,8 +103,8 @@ pub(crate) async fn force(
 async fn ask(caller: &Caller, partition: TopicPartition, voters: &[i32]) -> Result<Forced, ApiError> {
     let (reply, answer) = oneshot::channel();
     let voters = voters.iter().copied().map(BrokerId).collect();
-    let arbiter = caller.shared.placement.partition(&partition);
-    caller.shared.inbox(arbiter).send(Parcel::Force(ForceRequest { partition, voters, reply }));
+    let arbiter = caller.shared.arbiters.placement.partition(&partition);
+    caller.shared.arbiters.inbox(arbiter).send(Parcel::Force(ForceRequest { partition, voters, reply }));
     match tokio::time::timeout(TIMEOUT, answer).await {
         Ok(Ok(Ok(forced))) => Ok(forced),
         Ok(Ok(Err(refusal))) => Err(conflict(name(&refusal), &refusal.to_string())),

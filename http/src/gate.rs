@@ -17,7 +17,7 @@ use millrace_types::{Principal, SecurityProtocol};
 use super::caller::Caller;
 use super::error::ApiError;
 use super::login::{self, header};
-use super::rights::{self, Need};
+use super::route::{self, Need, Rules};
 use super::server::Connection;
 use super::site::Site;
 use super::{State, fallback};
@@ -58,7 +58,8 @@ async fn check(request: &HttpRequest) -> Result<bool, ApiError> {
     check_host(site, request).inspect_err(record)?;
     // The router matches the decoded path, so the permission must be looked up by the same text.
     let path = request.match_info().as_str();
-    let Some(need) = rights::need(request.method().as_str(), path) else { return Ok(false) };
+    let rules = request.app_data::<Data<Rules>>().ok_or_else(ApiError::unchecked)?;
+    let Some(need) = rules.need(request.method().as_str(), path) else { return Ok(false) };
     check_origin(site, request).inspect_err(record)?;
     let (Some(mut caller), Some(connection)) = (caller, connection) else {
         return if need == Need::Nothing { Ok(true) } else { Err(ApiError::unchecked()) };
@@ -81,7 +82,7 @@ async fn check(request: &HttpRequest) -> Result<bool, ApiError> {
     match need {
         Need::Nothing | Need::Login => {}
         Need::Cluster(operation) => caller.require_on_cluster(operation)?,
-        Need::Topic(operation) => caller.require(operation, ResourceType::Topic, &rights::topic(path))?,
+        Need::Topic(operation) => caller.require(operation, ResourceType::Topic, &route::topic(path))?,
     }
     request.extensions_mut().insert(caller);
     Ok(true)

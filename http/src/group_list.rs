@@ -15,6 +15,7 @@ use utoipa::ToSchema;
 use super::caller::Caller;
 use super::error::{ApiError, ErrorBody};
 use super::groups::GroupSummary;
+use crate::route::{Need, Route};
 
 /// The groups of all brokers.
 #[derive(Debug, Serialize, ToSchema)]
@@ -36,11 +37,16 @@ pub(crate) struct UnknownGroups {
     reason: String,
 }
 
+/// Returns the routes of this module.
+pub(crate) fn routes() -> Vec<Route> {
+    vec![Route::new(list, Need::Login)]
+}
+
 /// The groups of all brokers. Groups of a broker that does not answer are reported as unknown.
-#[utoipa::path(context_path = "/api/v1", tag = "groups",
+#[utoipa::path(tag = "groups",
     responses((status = 200, body = GroupList), (status = "default", body = ErrorBody)))]
-#[get("/groups")]
-pub(crate) async fn list(caller: Caller) -> Json<GroupList> {
+#[get("/api/v1/groups")]
+async fn list(caller: Caller) -> Json<GroupList> {
     let caller = &caller;
     let asked = coordinators(caller).into_iter().map(|(coordinator, partitions)| async move {
         let listed = match coordinator {

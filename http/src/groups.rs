@@ -18,6 +18,7 @@ use utoipa::ToSchema;
 use super::caller::Caller;
 use super::error::{ApiError, ErrorBody};
 use super::offsets::{LATEST, Partitions, offsets};
+use crate::route::{Need, Route};
 
 /// A group in a list.
 #[derive(Debug, Serialize, ToSchema)]
@@ -78,11 +79,16 @@ pub(crate) struct CommittedOffset {
     lag: Option<i64>,
 }
 
+/// Returns the routes of this module.
+pub(crate) fn routes() -> Vec<Route> {
+    vec![Route::new(describe, Need::Login)]
+}
+
 /// A group with its members, its offsets and its lag.
-#[utoipa::path(context_path = "/api/v1", tag = "groups", params(("id", description = "The group's id")),
+#[utoipa::path(tag = "groups", params(("id", description = "The group's id")),
     responses((status = 200, body = GroupDescription), (status = "default", body = ErrorBody)))]
-#[get("/groups/{id}")]
-pub(crate) async fn describe(caller: Caller, id: Path<String>) -> Result<Json<GroupDescription>, ApiError> {
+#[get("/api/v1/groups/{id}")]
+async fn describe(caller: Caller, id: Path<String>) -> Result<Json<GroupDescription>, ApiError> {
     caller.require(Operation::Describe, ResourceType::Group, &id)?;
     let group_id = GroupId(StrBytes::from_string(id.into_inner()));
     let missing = || {

@@ -6,6 +6,7 @@ use serde::Serialize;
 use utoipa::ToSchema;
 
 use super::caller::Caller;
+use crate::route::{Need, Route};
 
 /// The state of the broker.
 #[derive(Debug, Serialize, ToSchema)]
@@ -15,6 +16,11 @@ pub(super) struct Health {
     /// The reason why the broker is not ready. Only a user with DESCRIBE on the cluster gets it.
     #[serde(skip_serializing_if = "Option::is_none")]
     reason: Option<String>,
+}
+
+/// Returns the routes of this module.
+pub(crate) fn routes() -> Vec<Route> {
+    vec![Route::new(live, Need::Nothing), Route::new(ready, Need::Nothing)]
 }
 
 /// Whether the process runs.

@@ -30,7 +30,7 @@ pub mod operation;
 mod partitions;
 mod port;
 mod refusals;
-mod rights;
+mod route;
 mod routes;
 mod security;
 mod server;
@@ -49,7 +49,7 @@ use metrics_exporter_prometheus::PrometheusHandle;
 use millrace_server::error::StartError;
 use millrace_server::own_client::local::LocalClient;
 use millrace_server::own_client::remote::RemoteClient;
-use millrace_server::server_state::ServerState;
+use millrace_server::state::ServerState;
 
 use login::Logins;
 pub use port::Port;
@@ -80,6 +80,6 @@ pub(crate) struct State {
 pub fn start(port: &Port, shared: &Arc<ServerState>, recorder: PrometheusHandle) -> Result<Server, StartError> {
     let (client, others) = (LocalClient::new(Arc::clone(shared)), RemoteClient::new(Arc::clone(shared)));
     let state = Data::new(State { shared: Arc::clone(shared), client, others, recorder, logins: Logins::new() });
-    let connections = CONNECTIONS_MAX.min(shared.descriptors.http);
+    let connections = CONNECTIONS_MAX.min(shared.clients.descriptors.http);
     port.serve(connections, Some(Arc::clone(shared)), move |config| configure(config.app_data(state)))
 }

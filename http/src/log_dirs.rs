@@ -3,11 +3,13 @@
 use actix_web::get;
 use actix_web::web::Json;
 use kafka_protocol::messages::DescribeLogDirsRequest;
+use millrace_types::acl::Operation;
 use serde::Serialize;
 use utoipa::ToSchema;
 
 use super::caller::Caller;
 use super::error::{ApiError, ErrorBody};
+use crate::route::{Need, Route};
 
 /// A data directory.
 #[derive(Debug, Serialize, ToSchema)]
@@ -35,11 +37,16 @@ pub(crate) struct PartitionSize {
     bytes: i64,
 }
 
+/// Returns the routes of this module.
+pub(crate) fn routes() -> Vec<Route> {
+    vec![Route::new(list, Need::Cluster(Operation::Describe))]
+}
+
 /// The data directories of this broker.
-#[utoipa::path(context_path = "/api/v1", tag = "cluster",
+#[utoipa::path(tag = "cluster",
     responses((status = 200, body = [LogDir]), (status = "default", body = ErrorBody)))]
-#[get("/log-dirs")]
-pub(crate) async fn list(caller: Caller) -> Result<Json<Vec<LogDir>>, ApiError> {
+#[get("/api/v1/log-dirs")]
+async fn list(caller: Caller) -> Result<Json<Vec<LogDir>>, ApiError> {
     let response = caller.call(&DescribeLogDirsRequest::default().with_topics(None), 4).await?;
     ApiError::check(response.error_code, None)?;
     let mut directories = Vec::new();

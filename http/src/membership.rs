@@ -2,11 +2,12 @@
 
 use actix_web::http::StatusCode;
 use actix_web::http::header::ORIGIN;
-use actix_web::web::{Json, Path, ServiceConfig};
+use actix_web::web::{Json, Path};
 use actix_web::{HttpMessage, HttpRequest, HttpResponse, ResponseError, delete, get, post};
 use millrace_metadata::membership::{MembershipCommand, MembershipResult};
 use millrace_metadata::{Command, CommandResult, ItemError};
 use millrace_server::own_client::metadata::submit;
+use millrace_types::acl;
 use millrace_types::{BrokerId, ErrorCode};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -14,6 +15,7 @@ use utoipa::ToSchema;
 use super::caller::Caller;
 use super::error::{ApiError, ErrorBody};
 use super::operation::{NewOperation, Operation};
+use crate::route::{Need, Route};
 
 /// The result of finalizing an upgrade.
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
@@ -22,17 +24,24 @@ pub struct Finalized {
     pub feature_level: u16,
 }
 
-/// Adds the routes of this module.
-pub(super) fn routes(config: &mut ServiceConfig) {
-    config.service((begin, list_operations, describe_operation, cancel, finalize, forget));
+/// Returns the routes of this module.
+pub(crate) fn routes() -> Vec<Route> {
+    vec![
+        Route::new(begin, Need::Cluster(acl::Operation::Alter)),
+        Route::new(list_operations, Need::Cluster(acl::Operation::Describe)),
+        Route::new(describe_operation, Need::Cluster(acl::Operation::Describe)),
+        Route::new(cancel, Need::Cluster(acl::Operation::Alter)),
+        Route::new(finalize, Need::Cluster(acl::Operation::Alter)),
+        Route::new(forget, Need::Cluster(acl::Operation::Alter)),
+    ]
 }
 
 /// Begins an operation, or returns the one in progress with the same aim.
-#[utoipa::path(context_path = "/api/v1", tag = "cluster", request_body = NewOperation,
+#[utoipa::path(tag = "cluster", request_body = NewOperation,
     responses((status = 202, body = Operation), (status = 409, body = ErrorBody),
         (status = "default", body = ErrorBody)))]
-#[post("/cluster/operations")]
-pub(crate) async fn begin(caller: Caller, wanted: Json<NewOperation>) -> Result<HttpResponse, ApiError> {
+#[post("/api/v1/cluster/operations")]
+async fn begin(caller: Caller, wanted: Json<NewOperation>) -> Result<HttpResponse, ApiError> {
     let kind = wanted.aim().map_err(|fault| ApiError::bad(&fault))?;
     match change(&caller, MembershipCommand::Begin { kind, bytes_per_second: wanted.bytes_per_second }).await? {
         MembershipResult::Begun(number) => Ok(HttpResponse::Accepted().json(find(&caller, number)?)),
@@ -41,26 +50,26 @@ pub(crate) async fn begin(caller: Caller, wanted: Json<NewOperation>) -> Result<
 }
 
 /// The operations in progress and those that have recently ended, by number.
-#[utoipa::path(context_path = "/api/v1", tag = "cluster", responses((status = 200, body = [Operation])))]
-#[get("/cluster/operations")]
-pub(crate) async fn list_operations(caller: Caller) -> Json<Vec<Operation>> {
+#[utoipa::path(tag = "cluster", responses((status = 200, body = [Operation])))]
+#[get("/api/v1/cluster/operations")]
+async fn list_operations(caller: Caller) -> Json<Vec<Operation>> {
     Json(operations(&caller))
 }
 
 /// One operation with its progress.
-#[utoipa::path(context_path = "/api/v1", tag = "cluster", params(("number", description = "The operation's number")),
+#[utoipa::path(tag = "cluster", params(("number", description = "The operation's number")),
     responses((status = 200, body = Operation), (status = "default", body = ErrorBody)))]
-#[get("/cluster/operations/{number}")]
-pub(crate) async fn describe_operation(caller: Caller, number: Path<u64>) -> Result<Json<Operation>, ApiError> {
+#[get("/api/v1/cluster/operations/{number}")]
+async fn describe_operation(caller: Caller, number: Path<u64>) -> Result<Json<Operation>, ApiError> {
     find(&caller, *number).map(Json)
 }
 
 /// Cancels an operation. Partitions that have finished moving stay where they are; those still moving return to their
 /// original brokers.
-#[utoipa::path(context_path = "/api/v1", tag = "cluster", params(("number", description = "The operation's number")),
+#[utoipa::path(tag = "cluster", params(("number", description = "The operation's number")),
     responses((status = 200, body = Operation), (status = "default", body = ErrorBody)))]
-#[delete("/cluster/operations/{number}")]
-pub(crate) async fn cancel(caller: Caller, number: Path<u64>) -> Result<Json<Operation>, ApiError> {
+#[delete("/api/v1/cluster/operations/{number}")]
+async fn cancel(caller: Caller, number: Path<u64>) -> Result<Json<Operation>, ApiError> {
     let cancelled = change(&caller, MembershipCommand::Cancel(*number)).await;
     match (cancelled, find(&caller, *number)) {
         (Err(refusal), Err(missing)) if refusal.status_code() == StatusCode::CONFLICT => Err(missing),
@@ -69,11 +78,11 @@ pub(crate) async fn cancel(caller: Caller, number: Path<u64>) -> Result<Json<Ope
 }
 
 /// Finalizes an upgrade. Afterwards the previous release cannot run in this cluster.
-#[utoipa::path(context_path = "/api/v1", tag = "cluster",
+#[utoipa::path(tag = "cluster",
     responses((status = 200, body = Finalized), (status = 409, body = ErrorBody),
         (status = "default", body = ErrorBody)))]
-#[post("/cluster/finalize")]
-pub(crate) async fn finalize(caller: Caller, request: HttpRequest) -> Result<Json<Finalized>, ApiError> {
+#[post("/api/v1/cluster/finalize")]
+async fn finalize(caller: Caller, request: HttpRequest) -> Result<Json<Finalized>, ApiError> {
     // Protect against cross-site requests. A browser lets any web page send a POST to another site, but with a JSON
     // content type it first asks that site for permission (a CORS preflight). So require JSON if the request comes from
     // a browser, which the `Origin` header shows.
@@ -86,10 +95,10 @@ pub(crate) async fn finalize(caller: Caller, request: HttpRequest) -> Result<Jso
 
 /// Removes a broker at once. Refused while it hosts a replica or a witness, or is an acceptor (votes on metadata
 /// changes).
-#[utoipa::path(context_path = "/api/v1", tag = "cluster", params(("id", description = "The broker's id")),
+#[utoipa::path(tag = "cluster", params(("id", description = "The broker's id")),
     responses((status = 204), (status = 409, body = ErrorBody), (status = "default", body = ErrorBody)))]
-#[delete("/brokers/{id}")]
-pub(crate) async fn forget(caller: Caller, id: Path<i32>) -> Result<HttpResponse, ApiError> {
+#[delete("/api/v1/brokers/{id}")]
+async fn forget(caller: Caller, id: Path<i32>) -> Result<HttpResponse, ApiError> {
     change(&caller, MembershipCommand::Forget(BrokerId(*id))).await?;
     Ok(HttpResponse::NoContent().finish())
 }

@@ -15,11 +15,13 @@ use millrace_server::inbox::parcel::Parcel;
 use millrace_server::inbox::{COMPLETION_BOUND, PARCEL_BOUND};
 use millrace_server::metrics::{self as names, figure};
 use millrace_server::peer::handoff::SOCKET_QUEUE_BOUND;
-use millrace_server::server_state::{Counted, ServerState};
+use millrace_server::state::{Counted, PeerState, ServerState, StorageState};
 use millrace_storage::{DetectedBy, mapped_count};
 use millrace_types::TopicPartition;
+use millrace_types::acl::Operation;
 
 use super::caller::Caller;
+use crate::route::{Need, Route};
 
 /// The maximum number of topics whose sizes are shown, to bound the size of a scrape.
 const TOPICS_SHOWN: usize = 1_000;
@@ -27,24 +29,29 @@ const TOPICS_SHOWN: usize = 1_000;
 /// How long to wait until the arbiters have updated their statistics.
 const SAMPLE_TIMEOUT: Duration = Duration::from_millis(500);
 
+/// Returns the routes of this module.
+pub(crate) fn routes() -> Vec<Route> {
+    vec![Route::new(render, Need::Cluster(Operation::Describe))]
+}
+
 /// Prometheus metrics.
 #[utoipa::path(tag = "health", responses((status = 200, content_type = "text/plain", body = String)))]
 #[get("/metrics")]
-pub(crate) async fn render(caller: Caller) -> HttpResponse {
+async fn render(caller: Caller) -> HttpResponse {
     // Ask each arbiter thread to publish its queue lengths. If one does not answer in time, its values from the
     // previous scrape are shown.
     let (pending, done) = countdown();
-    for arbiter in 0..caller.shared.placement.arbiters() {
-        caller.shared.inbox(arbiter).send(Parcel::Sample(pending.clone()));
+    for arbiter in 0..caller.shared.arbiters.placement.arbiters() {
+        caller.shared.arbiters.inbox(arbiter).send(Parcel::Sample(pending.clone()));
     }
     drop(pending);
     let _late = tokio::time::timeout(SAMPLE_TIMEOUT, done.wait()).await;
     sample(&caller.shared);
-    sample_storage(&caller.shared);
+    sample_storage(&caller.shared.storage);
     sample_upkeep(&caller.shared);
-    sample_compaction(&caller.shared);
-    sample_peers(&caller.shared);
-    names::quotas::sample(&caller.shared.node.quotas, caller.shared.in_flight.waits());
+    sample_compaction(&caller.shared.storage);
+    sample_peers(&caller.shared.peers);
+    names::quotas::sample(&caller.shared.node.quotas, caller.shared.clients.in_flight.waits());
     sample_replication(&caller.shared);
     // Operators wait for this gauge to be 0, so it must exist even if there has never been such a connection.
     gauge!(names::peer_tls::PEER_PLAIN_CONNECTIONS).increment(0);
@@ -56,11 +63,11 @@ pub(crate) async fn render(caller: Caller) -> HttpResponse {
 }
 
 fn sample(shared: &ServerState) {
-    for arbiter in 0..shared.placement.arbiters() {
+    for arbiter in 0..shared.arbiters.placement.arbiters() {
         let label = arbiter.to_string();
-        let (parcels, completions) = shared.inbox(arbiter).depth();
-        let connections = shared.load(arbiter).load(Relaxed);
-        let counted = shared.counted(arbiter);
+        let (parcels, completions) = shared.arbiters.inbox(arbiter).depth();
+        let connections = shared.arbiters.load(arbiter).load(Relaxed);
+        let counted = shared.arbiters.counted(arbiter);
         gauge!(names::ARBITER_EVENTS, "arbiter" => label.clone()).set(figure(counted.events.load(Relaxed)));
         gauge!(names::ARBITER_TIMERS, "arbiter" => label.clone()).set(figure(counted.timers.load(Relaxed)));
         gauge!(names::ARBITER_PARCELS, "arbiter" => label.clone()).set(figure(parcels));
@@ -71,16 +78,16 @@ fn sample(shared: &ServerState) {
     let directory = &shared.node.directory;
     let settings = &shared.node.settings;
     let image = directory.image();
-    gauge!(names::ARBITERS_HUNG).set(figure(shared.pulse.silent()));
-    gauge!(names::REPLICAS_HUNG).set(figure(shared.pulse.hung()));
-    gauge!(names::REPLICAS_FULL).set(figure(shared.pulse.full()));
+    gauge!(names::ARBITERS_HUNG).set(figure(shared.arbiters.pulse.silent()));
+    gauge!(names::REPLICAS_HUNG).set(figure(shared.arbiters.pulse.hung()));
+    gauge!(names::REPLICAS_FULL).set(figure(shared.arbiters.pulse.full()));
     gauge!(names::ARBITER_EVENTS_BOUND).set(figure(CALL_BOUND));
     gauge!(names::ARBITER_PARCELS_BOUND).set(figure(PARCEL_BOUND));
     gauge!(names::ARBITER_COMPLETIONS_BOUND).set(figure(COMPLETION_BOUND));
     gauge!(names::BROKER_READY).set(if shared.is_ready() { 1.0 } else { 0.0 });
-    gauge!(names::CONNECTIONS).set(figure(shared.limits.total()));
+    gauge!(names::CONNECTIONS).set(figure(shared.clients.limits.total()));
     gauge!(names::CONNECTIONS_BOUND).set(figure(settings.limits.max_connections()));
-    let (strangers, stranger_bytes) = shared.strangers.load();
+    let (strangers, stranger_bytes) = shared.clients.strangers.load();
     gauge!(names::tls::UNAUTHENTICATED_CONNECTIONS).set(figure(strangers));
     gauge!(names::tls::UNAUTHENTICATED_BYTES).set(figure(stranger_bytes));
     gauge!(names::MAPPED_FILES).set(figure(mapped_count()));
@@ -104,10 +111,14 @@ fn sample(shared: &ServerState) {
 /// Publishes the requests in flight summed over all arbiters, since per-arbiter values mean nothing to an operator.
 fn sample_requests(shared: &ServerState) {
     let sum = |of: fn(&Counted) -> &AtomicUsize| {
-        figure((0..shared.placement.arbiters()).map(|arbiter| of(shared.counted(arbiter)).load(Relaxed)).sum())
+        figure(
+            (0..shared.arbiters.placement.arbiters())
+                .map(|arbiter| of(shared.arbiters.counted(arbiter)).load(Relaxed))
+                .sum(),
+        )
     };
-    gauge!(names::REQUESTS_ARRIVING_BYTES).set(figure(shared.arriving.bytes()));
-    gauge!(names::REQUESTS_BYTES_BOUND).set(figure(shared.arriving.bound()));
+    gauge!(names::REQUESTS_ARRIVING_BYTES).set(figure(shared.clients.arriving.bytes()));
+    gauge!(names::REQUESTS_BYTES_BOUND).set(figure(shared.clients.arriving.bound()));
     gauge!(names::REQUESTS_IN_FLIGHT).set(sum(|counted| &counted.requests));
     gauge!(names::REQUESTS_IN_FLIGHT_BYTES).set(sum(|counted| &counted.request_bytes));
     gauge!(names::PRODUCE_WAITING).set(sum(|counted| &counted.produces));
@@ -115,26 +126,26 @@ fn sample_requests(shared: &ServerState) {
     gauge!(names::FETCH_WAITING).set(sum(|counted| &counted.fetches));
 }
 
-fn sample_storage(shared: &ServerState) {
-    let stats = shared.storage.stats().snapshot();
+fn sample_storage(storage: &StorageState) {
+    let stats = storage.threads.stats().snapshot();
     gauge!(names::STORAGE_QUEUE, "queue" => "flush").set(figure(stats.flushes_waiting));
     gauge!(names::STORAGE_QUEUE, "queue" => "put").set(figure(stats.wal_writes_waiting));
     gauge!(names::STORAGE_QUEUE, "queue" => "job").set(figure(stats.jobs_waiting));
-    gauge!(names::STORAGE_QUEUE_BOUND).set(figure(shared.storage_bound));
+    gauge!(names::STORAGE_QUEUE_BOUND).set(figure(storage.bound));
     gauge!(names::STORAGE_STORE_CLOSED).set(if stats.wal_closed { 1.0 } else { 0.0 });
     counter!(names::STORAGE_COMMITS).absolute(stats.wal_flushes);
     counter!(names::STORAGE_FLUSH_GROUPS).absolute(stats.groups);
     counter!(names::STORAGE_FLUSH_GROUPS_FAILED).absolute(stats.failed_groups);
     counter!(names::STORAGE_FLUSH_MICROS).absolute(stats.flush_micros);
     counter!(names::STORAGE_FLUSHED_FILES).absolute(stats.grouped_files);
-    let (journaled, checkpoints) = shared.storage.journal().counts();
+    let (journaled, checkpoints) = storage.threads.journal().counts();
     counter!(names::STORAGE_JOURNAL_BYTES).absolute(journaled);
     counter!(names::STORAGE_CHECKPOINTS).absolute(checkpoints);
     counter!(names::STORAGE_FLUSHES).absolute(stats.grouped_jobs);
 }
 
-fn sample_compaction(shared: &ServerState) {
-    let stats = shared.upkeep.cleaner().stats();
+fn sample_compaction(storage: &StorageState) {
+    let stats = storage.upkeep.cleaner().stats();
     let size = |count: u64| figure(usize::try_from(count).unwrap_or(usize::MAX));
     counter!(names::COMPACTION_FAILURES).absolute(stats.failures);
     gauge!(names::COMPACTION_MAP_BYTES).set(size(stats.map_bytes));
@@ -146,7 +157,7 @@ fn sample_compaction(shared: &ServerState) {
 }
 
 fn sample_upkeep(shared: &ServerState) {
-    let upkeep = shared.upkeep.snapshot();
+    let upkeep = shared.storage.upkeep.snapshot();
     let directory = &shared.node.directory;
     let image = directory.image();
     let hosted = image.topics().flat_map(|topic| {
@@ -168,12 +179,12 @@ fn sample_upkeep(shared: &ServerState) {
     }
 }
 
-fn sample_peers(shared: &ServerState) {
-    let Some((orders, arrivals)) = &shared.peer_queues else { return };
+fn sample_peers(peers: &PeerState) {
+    let Some((orders, arrivals)) = &peers.queues else { return };
     gauge!(names::PEER_ORDERS).set(figure(orders.len()));
     gauge!(names::PEER_ORDERS_BOUND).set(figure(SOCKET_QUEUE_BOUND));
     gauge!(names::PEER_ARRIVALS).set(figure(arrivals.len()));
-    let report = shared.peer_report();
+    let report = peers.report();
     gauge!(names::PEER_WAITING_REPLICAS).set(figure(report.waiting));
     for (broker, status) in &report.sessions {
         let broker = broker.to_string();

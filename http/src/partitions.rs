@@ -4,6 +4,7 @@ use actix_web::get;
 use actix_web::web::{Json, Path};
 use futures_util::future::join;
 use millrace_types::TopicPartition;
+use millrace_types::acl::Operation;
 use serde::Serialize;
 use utoipa::ToSchema;
 
@@ -11,6 +12,7 @@ use super::caller::Caller;
 use super::error::{ApiError, ErrorBody};
 use super::offsets::{EARLIEST, LATEST, Offsets, Partitions, offsets};
 use super::topics::metadata;
+use crate::route::{Need, Route};
 
 /// A partition.
 #[derive(Debug, Serialize, ToSchema)]
@@ -53,11 +55,16 @@ pub(crate) struct LocalReplica {
     log_end_epoch: i32,
 }
 
+/// Returns the routes of this module.
+pub(crate) fn routes() -> Vec<Route> {
+    vec![Route::new(list, Need::Topic(Operation::Describe))]
+}
+
 /// The partitions of a topic.
-#[utoipa::path(context_path = "/api/v1", tag = "topics", params(("name", description = "The topic's name")),
+#[utoipa::path(tag = "topics", params(("name", description = "The topic's name")),
     responses((status = 200, body = [Partition]), (status = "default", body = ErrorBody)))]
-#[get("/topics/{name}/partitions")]
-pub(crate) async fn list(caller: Caller, name: Path<String>) -> Result<Json<Vec<Partition>>, ApiError> {
+#[get("/api/v1/topics/{name}/partitions")]
+async fn list(caller: Caller, name: Path<String>) -> Result<Json<Vec<Partition>>, ApiError> {
     let name = name.into_inner();
     let topic = metadata(&caller, &name).await?;
     let numbers = topic.partitions.iter().map(|partition| partition.partition_index).collect();

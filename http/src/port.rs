@@ -8,7 +8,7 @@ use millrace_metadata::security::Authorizer;
 use millrace_server::config::{Config, demands_login};
 use millrace_server::error::StartError;
 use millrace_server::life::preflight::admin_tls;
-use millrace_server::server_state::ServerState;
+use millrace_server::state::ServerState;
 use millrace_server::tls::ServerTls;
 use millrace_types::SecurityProtocol;
 

@@ -1,13 +1,12 @@
 //! The table of routes.
 
 use actix_web::middleware::{DefaultHeaders, from_fn};
-use actix_web::web::{self, JsonConfig, PathConfig, PayloadConfig, QueryConfig, ServiceConfig};
+use actix_web::web::{self, Data, JsonConfig, PathConfig, PayloadConfig, QueryConfig, ServiceConfig};
 
 use super::error::ApiError;
-use super::{
-    brokers, console, explain, fallback, force, gate, group_list, groups, head, health, log_dirs, membership, metrics,
-    openapi, partitions, security, session, status, topics,
-};
+use super::openapi::{self, Describe};
+use super::route::{Route, Rules};
+use super::{fallback, gate, head, session};
 
 /// The maximum size of a request body, in bytes.
 const BODY_MAX: usize = 1 << 20;
@@ -23,27 +22,35 @@ const HEADERS: [(&str, &str); 6] = [
     ("x-frame-options", "DENY"),
 ];
 
-/// Configures the routes, behind the checks of [`gate`]. A new route also needs a row in `rights.rs`.
+/// Returns all routes.
+pub(crate) fn all() -> Vec<Route> {
+    let modules = [
+        crate::brokers::routes(),
+        crate::console::routes(),
+        crate::explain::routes(),
+        crate::force::routes(),
+        crate::group_list::routes(),
+        crate::groups::routes(),
+        crate::health::routes(),
+        crate::log_dirs::routes(),
+        crate::membership::routes(),
+        crate::metrics::routes(),
+        crate::openapi::routes(),
+        crate::partitions::routes(),
+        crate::security::acls::routes(),
+        crate::security::quotas::routes(),
+        crate::security::users::routes(),
+        crate::session::routes(),
+        crate::status::routes(),
+        crate::topics::routes(),
+    ];
+    modules.into_iter().flatten().collect()
+}
+
+/// Configures the routes, behind the checks of [`gate`].
 pub(super) fn configure(config: &mut ServiceConfig) {
-    let api = web::scope("/api/v1")
-        .service(brokers::cluster)
-        .service(brokers::list)
-        .service(status::cluster_status)
-        .configure(membership::routes)
-        .service(topics::list)
-        .service(topics::create)
-        .service(topics::describe)
-        .service(topics::alter)
-        .service(topics::delete)
-        .service(partitions::list)
-        .service((explain::explain_topic, explain::explain_partition))
-        .service(force::force)
-        .service(group_list::list)
-        .service(groups::describe)
-        .service(log_dirs::list)
-        .service((session::describe, session::begin, session::end))
-        .configure(security::routes)
-        .default_service(web::to(fallback::not_served));
+    let (rules, handlers): (Vec<_>, Vec<_>) = all().into_iter().map(|route| (route.rule, route.register)).unzip();
+    config.app_data(Data::new(Rules(rules))).app_data(Data::new(Describe(|| openapi::describe(all()))));
     let all = web::scope("")
         .wrap(from_fn(gate::admit))
         .wrap(from_fn(head::as_get))
@@ -52,14 +59,7 @@ pub(super) fn configure(config: &mut ServiceConfig) {
         .app_data(JsonConfig::default().limit(BODY_MAX).error_handler(|error, _| ApiError::bad(&error).into()))
         .app_data(PathConfig::default().error_handler(|error, _| ApiError::bad(&error).into()))
         .app_data(QueryConfig::default().error_handler(|error, _| ApiError::bad(&error).into()))
-        .service(health::live)
-        .service(health::ready)
-        .service(metrics::render)
-        .service(openapi::document)
-        .service(console::page)
-        .service(console::script)
-        .service(console::style)
-        .service(api)
+        .configure(|config| handlers.into_iter().for_each(|register| register(config)))
         .default_service(web::to(fallback::not_served));
     // A request target that is not a path, as in `OPTIONS *`, matches no scope and needs this fallback.
     config.service(all).default_service(web::to(fallback::not_served));

@@ -12,6 +12,7 @@ use super::caller::Caller;
 use super::error::{ApiError, ErrorBody};
 use super::login::{self, cookie};
 use super::site::Site;
+use crate::route::{Need, Route};
 
 /// The most bytes of a login, which a stranger may send.
 pub(super) const LOGIN_MAX: usize = 8 << 10;
@@ -53,19 +54,24 @@ pub(crate) struct SessionOptions {
     topic: Option<String>,
 }
 
+/// Returns the routes of this module.
+pub(crate) fn routes() -> Vec<Route> {
+    vec![Route::new(describe, Need::Login), Route::new(begin, Need::Nothing), Route::new(end, Need::Login)]
+}
+
 /// The sender of this request, and its permissions.
-#[utoipa::path(context_path = "/api/v1", tag = "security", params(SessionOptions),
+#[utoipa::path(tag = "security", params(SessionOptions),
     responses((status = 200, body = Session), (status = "default", body = ErrorBody)))]
-#[get("/session")]
-pub(crate) async fn describe(caller: Caller, request: HttpRequest, options: Query<SessionOptions>) -> Json<Session> {
+#[get("/api/v1/session")]
+async fn describe(caller: Caller, request: HttpRequest, options: Query<SessionOptions>) -> Json<Session> {
     Json(session(&caller, options.topic.as_deref(), cookie::token(&caller, &request)))
 }
 
 /// Logs in, and sets the cookie of a new session. Programs send their password with each request instead.
-#[utoipa::path(context_path = "/api/v1", tag = "security", request_body = Login,
+#[utoipa::path(tag = "security", request_body = Login,
     responses((status = 200, body = Session), (status = "default", body = ErrorBody)))]
-#[post("/session")]
-pub(crate) async fn begin(
+#[post("/api/v1/session")]
+async fn begin(
     mut caller: Caller,
     site: Data<Site>,
     request: HttpRequest,
@@ -88,10 +94,10 @@ pub(crate) async fn begin(
 }
 
 /// Logs out: ends the session of the request's cookie.
-#[utoipa::path(context_path = "/api/v1", tag = "security",
+#[utoipa::path(tag = "security",
     responses((status = 204), (status = "default", body = ErrorBody)))]
-#[delete("/session")]
-pub(crate) async fn end(caller: Caller, request: HttpRequest) -> HttpResponse {
+#[delete("/api/v1/session")]
+async fn end(caller: Caller, request: HttpRequest) -> HttpResponse {
     cookie::token(&caller, &request).into_iter().for_each(|token| caller.logins.end_session(token));
     HttpResponse::NoContent().insert_header((SET_COOKIE, cookie::remove(&caller))).finish()
 }

@@ -9,13 +9,15 @@ use actix_web::web::Json;
 use millrace_cluster::{Directory, GossipedLoad, Liveness};
 use millrace_metadata::membership::OperationKind;
 use millrace_metadata::{Acceptor, Image, PeerAddress, outdated_brokers, short_topics};
-use millrace_server::server_state::ServerState;
+use millrace_server::state::ServerState;
+use millrace_types::acl;
 use millrace_types::{BrokerId, TopicPartition};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use super::caller::Caller;
 use super::operation::Operation;
+use crate::route::{Need, Route};
 
 /// The state of the cluster, as one broker sees it.
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
@@ -106,10 +108,15 @@ struct Counts {
     leaderships: u64,
 }
 
+/// Returns the routes of this module.
+pub(crate) fn routes() -> Vec<Route> {
+    vec![Route::new(cluster_status, Need::Cluster(acl::Operation::Describe))]
+}
+
 /// The brokers, the acceptors, the feature level and the operations.
-#[utoipa::path(context_path = "/api/v1", tag = "cluster", responses((status = 200, body = ClusterStatus)))]
-#[get("/cluster/status")]
-pub(crate) async fn cluster_status(caller: Caller) -> Json<ClusterStatus> {
+#[utoipa::path(tag = "cluster", responses((status = 200, body = ClusterStatus)))]
+#[get("/api/v1/cluster/status")]
+async fn cluster_status(caller: Caller) -> Json<ClusterStatus> {
     let (shared, directory) = (&caller.shared, &caller.shared.node.directory);
     let image = directory.image();
     let (membership, acceptors) = (image.membership(), image.acceptors());
@@ -117,7 +124,7 @@ pub(crate) async fn cluster_status(caller: Caller) -> Json<ClusterStatus> {
     let counts = counts(&image, directory);
     // Also list the peers that this broker is connected to or is dialing. A broker from the cluster file is dialed even
     // before it appears in the metadata log.
-    let report = shared.peer_report();
+    let report = shared.peers.report();
     let dialed = report.sessions.iter().map(|(id, _)| *id).filter(|id| !image.membership().has_removed_id(*id));
     let named = image.brokers().keys().chain(membership.admitted.keys()).copied();
     let ids: BTreeSet<BrokerId> = named.chain(acceptors.iter().map(|one| one.broker)).chain(dialed).collect();
@@ -149,7 +156,7 @@ fn warnings(image: &Image, directory: &Directory) -> Vec<String> {
 /// Whether this broker reaches a majority of the acceptors (the voters of the metadata log). An acceptor whose broker
 /// now runs on a different data directory does not count.
 pub(super) fn has_majority(shared: &ServerState, image: &Image) -> bool {
-    let report = shared.peer_report();
+    let report = shared.peers.report();
     let processes = report.sessions.iter().filter_map(|(_, status)| status.session).chain([shared.me()]);
     let reachable = processes.map(|process| Acceptor { broker: process.key.broker, directory: process.key.directory });
     2 * reachable.filter(|one| image.acceptors().contains(one)).count() > image.acceptors().len()

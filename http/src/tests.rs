@@ -15,7 +15,7 @@ use super::*;
 
 /// Returns the operations of the OpenAPI document: method and path.
 fn documented() -> BTreeSet<(String, String)> {
-    let document = serde_json::to_value(openapi::describe()).expect("the document is JSON");
+    let document = serde_json::to_value(openapi::describe(routes::all())).expect("the document is JSON");
     let paths = document["paths"].as_object().expect("paths").clone();
     let operations = |(path, operations): (String, Value)| {
         let methods: Vec<String> = operations.as_object().expect("operations").keys().cloned().collect();
@@ -46,8 +46,8 @@ async fn routes_document_and_manual_agree() {
     for (method, path) in documented() {
         let response = call_service(&app, request(&method, &path).to_request()).await;
         assert_ne!(response.status(), StatusCode::NOT_FOUND, "{method} {path}");
-        let other = call_service(&app, request("PUT", &path).to_request()).await;
-        assert_eq!(other.status(), StatusCode::METHOD_NOT_ALLOWED, "PUT {path}");
+        let other = call_service(&app, request("TRACE", &path).to_request()).await;
+        assert_eq!(other.status(), StatusCode::METHOD_NOT_ALLOWED, "TRACE {path}");
         let allowed = other.headers().get("Allow").expect("Allow").to_str().expect("text").to_owned();
         assert!(allowed.split(", ").any(|allowed| allowed == method), "{allowed} lacks {method}");
         assert_eq!(allowed.contains("HEAD"), allowed.contains("GET"), "{path}");
@@ -97,20 +97,35 @@ async fn a_request_to_another_host_is_rejected() {
     }
 }
 
+fn rules() -> route::Rules {
+    route::Rules(routes::all().into_iter().map(|route| route.rule).collect())
+}
+
 #[test]
-fn every_route_declares_its_permission() {
-    let declared = rights::ROUTES.iter().map(|(method, path, _)| ((*method).to_owned(), (*path).to_owned()));
-    assert_eq!(documented(), declared.collect());
-    for (method, path, need) in rights::ROUTES {
-        assert_eq!(rights::need(method, path), Some(*need), "an earlier row hides {method} {path}");
-        assert!(!matches!(need, rights::Need::Topic(_)) || rights::topic(path) == "{name}", "{path}");
+fn no_route_hides_the_permission_of_another() {
+    let rules = rules();
+    for route::Rule { method, path, need } in &rules.0 {
+        assert_eq!(rules.need(method, path), Some(*need), "an earlier route hides {method} {path}");
+        assert!(!matches!(need, route::Need::Topic(_)) || route::topic(path) == "{name}", "{path}");
+    }
+}
+
+#[test]
+fn the_allowed_methods_are_those_of_the_routes() {
+    let rules = rules();
+    assert_eq!(rules.methods("/health/live"), ["GET", "HEAD"]);
+    assert_eq!(rules.methods("/api/v1/topics"), ["GET", "HEAD", "POST"]);
+    assert_eq!(rules.methods("/api/v1/topics/any"), ["GET", "HEAD", "PATCH", "DELETE"]);
+    for path in ["", "*", "/api/v1", "/api/v1/topics/", "/api/v1/topics/any/", "/api/v1/topics/any/partitions/0"] {
+        assert!(rules.methods(path).is_empty(), "{path}");
     }
 }
 
 #[actix_web::test]
 async fn a_route_without_a_declared_permission_is_not_reached() {
     let forgotten = actix_web::web::scope("").route("/forgotten", actix_web::web::get().to(async || "reached"));
-    let app = App::new().app_data(site()).service(forgotten.wrap(actix_web::middleware::from_fn(gate::admit)));
+    let app = App::new().app_data(site()).app_data(Data::new(rules()));
+    let app = app.service(forgotten.wrap(actix_web::middleware::from_fn(gate::admit)));
     let response = call_service(&init_service(app).await, request("GET", "/forgotten").to_request()).await;
     assert_eq!(response.status(), StatusCode::NOT_FOUND);
 }

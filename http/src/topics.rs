@@ -19,6 +19,7 @@ use uuid::Uuid;
 use super::caller::Caller;
 use super::configs::{self, ConfigValue};
 use super::error::{ApiError, ErrorBody};
+use crate::route::{Need, Route};
 
 /// The timeout of requests that change topics, in milliseconds.
 const TIMEOUT_MS: i32 = 30_000;
@@ -94,11 +95,22 @@ pub(crate) struct ListOptions {
     internal: bool,
 }
 
+/// Returns the routes of this module.
+pub(crate) fn routes() -> Vec<Route> {
+    vec![
+        Route::new(list, Need::Login),
+        Route::new(create, Need::Login),
+        Route::new(describe, Need::Topic(Operation::Describe)),
+        Route::new(alter, Need::Topic(Operation::AlterConfigs)),
+        Route::new(delete, Need::Topic(Operation::Delete)),
+    ]
+}
+
 /// The topics that the user may describe, in the order of their names.
-#[utoipa::path(context_path = "/api/v1", tag = "topics", params(ListOptions),
+#[utoipa::path(tag = "topics", params(ListOptions),
     responses((status = 200, body = [TopicSummary]), (status = "default", body = ErrorBody)))]
-#[get("/topics")]
-pub(crate) async fn list(caller: Caller, options: Query<ListOptions>) -> Result<Json<Vec<TopicSummary>>, ApiError> {
+#[get("/api/v1/topics")]
+async fn list(caller: Caller, options: Query<ListOptions>) -> Result<Json<Vec<TopicSummary>>, ApiError> {
     // Read the metadata image directly: the list needs no leaders, and a Metadata request would encode and decode
     // thousands of partitions.
     let image = caller.shared.node.directory.image();
@@ -115,11 +127,11 @@ pub(crate) async fn list(caller: Caller, options: Query<ListOptions>) -> Result<
 }
 
 /// Creates a topic, or with `validate_only` only checks whether it can be created.
-#[utoipa::path(context_path = "/api/v1", tag = "topics", request_body = NewTopic,
+#[utoipa::path(tag = "topics", request_body = NewTopic,
     responses((status = 201, description = "The topic is created", body = TopicSummary),
         (status = 200, description = "The topic is valid, and was not created", body = CheckedTopic), (status = "default", body = ErrorBody)))]
-#[post("/topics")]
-pub(crate) async fn create(caller: Caller, topic: Json<NewTopic>) -> Result<HttpResponse, ApiError> {
+#[post("/api/v1/topics")]
+async fn create(caller: Caller, topic: Json<NewTopic>) -> Result<HttpResponse, ApiError> {
     let topic = topic.into_inner();
     let config = |(key, value): (String, String)| {
         CreatableTopicConfig::default()
@@ -152,21 +164,21 @@ pub(crate) async fn create(caller: Caller, topic: Json<NewTopic>) -> Result<Http
 }
 
 /// A topic with its settings.
-#[utoipa::path(context_path = "/api/v1", tag = "topics", params(("name", description = "The topic's name")),
+#[utoipa::path(tag = "topics", params(("name", description = "The topic's name")),
     responses((status = 200, body = TopicDescription), (status = "default", body = ErrorBody)))]
-#[get("/topics/{name}")]
-pub(crate) async fn describe(caller: Caller, name: Path<String>) -> Result<Json<TopicDescription>, ApiError> {
+#[get("/api/v1/topics/{name}")]
+async fn describe(caller: Caller, name: Path<String>) -> Result<Json<TopicDescription>, ApiError> {
     let topic = metadata(&caller, &name).await?;
     let configs = configs::of_topic(&caller, &name).await?;
     Ok(Json(TopicDescription { summary: summary(&topic), configs }))
 }
 
 /// Changes settings of a topic.
-#[utoipa::path(context_path = "/api/v1", tag = "topics", params(("name", description = "The topic's name")),
+#[utoipa::path(tag = "topics", params(("name", description = "The topic's name")),
     request_body = TopicChange,
     responses((status = 200, body = [ConfigValue]), (status = "default", body = ErrorBody)))]
-#[patch("/topics/{name}")]
-pub(crate) async fn alter(
+#[patch("/api/v1/topics/{name}")]
+async fn alter(
     caller: Caller,
     name: Path<String>,
     change: Json<TopicChange>,
@@ -178,10 +190,10 @@ pub(crate) async fn alter(
 }
 
 /// Deletes a topic with its data.
-#[utoipa::path(context_path = "/api/v1", tag = "topics", params(("name", description = "The topic's name")),
+#[utoipa::path(tag = "topics", params(("name", description = "The topic's name")),
     responses((status = 204), (status = "default", body = ErrorBody)))]
-#[delete("/topics/{name}")]
-pub(crate) async fn delete(caller: Caller, name: Path<String>) -> Result<HttpResponse, ApiError> {
+#[delete("/api/v1/topics/{name}")]
+async fn delete(caller: Caller, name: Path<String>) -> Result<HttpResponse, ApiError> {
     let topic = DeleteTopicState::default().with_name(Some(topic_name(&name)));
     let request = DeleteTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(TIMEOUT_MS);
     let response = caller.call(&request, 6).await?;

@@ -15,7 +15,7 @@ use crate::metrics::logins::CONNECTIONS_ANONYMOUS;
 use crate::net::accept_rate::AcceptRate;
 use crate::net::address::ListenerAddress;
 use crate::net::limits::Exceeded;
-use crate::server_state::ServerState;
+use crate::state::ServerState;
 use crate::tls::ListenerSecurity;
 
 /// The maximum number of connections that the kernel queues until they are accepted.
@@ -102,7 +102,7 @@ async fn accept(listener: TcpListener, name: Arc<str>, security: ListenerSecurit
     }
     let rate = AcceptRate::new();
     loop {
-        while shared.hang_ups.waiting() >= shared.descriptors.waiting && !shared.leaves_clients() {
+        while shared.clients.hang_ups.waiting() >= shared.clients.descriptors.waiting && !shared.leaves_clients() {
             tokio::time::sleep(CROWDED_PAUSE).await;
         }
         match listener.accept().await {
@@ -135,15 +135,15 @@ fn admit(
     shared: &ServerState,
 ) -> io::Result<()> {
     let limits = &shared.node.settings.limits;
-    let (wanted, possible) = (limits.max_connections(), shared.descriptors.clients);
-    let permit = shared.limits.acquire(client.ip(), wanted.min(possible), limits.max_connections_per_ip());
+    let (wanted, possible) = (limits.max_connections(), shared.clients.descriptors.clients);
+    let permit = shared.clients.limits.acquire(client.ip(), wanted.min(possible), limits.max_connections_per_ip());
     let permit = match permit {
         Ok(permit) => permit,
         Err(exceeded) => {
             match exceeded {
                 Exceeded::Total if possible < wanted => {
                     shared.meters.refused_in_all.increment(1);
-                    shared.descriptors.report_refusal();
+                    shared.clients.descriptors.report_refusal();
                 }
                 Exceeded::Total => shared.meters.refused_in_all.increment(1),
                 Exceeded::PerAddress => shared.meters.refused_per_ip.increment(1),
@@ -156,14 +156,14 @@ fn admit(
     // Disable Nagle's algorithm: each response is written whole, so waiting for more data would only add latency.
     stream.set_nodelay(true)?;
     let stream = stream.into_std()?;
-    let hang_up = shared.hang_ups.add(&stream)?;
+    let hang_up = shared.clients.hang_ups.add(&stream)?;
     let is_open = security.protocol == SecurityProtocol::Plaintext;
     let connections = [wanted.min(possible), limits.max_connections_per_ip()];
-    let stranger = (!is_open).then(|| shared.strangers.admit(client.ip(), connections));
+    let stranger = (!is_open).then(|| shared.clients.strangers.admit(client.ip(), connections));
     let accepted =
         Accepted { stream, client, listener: Arc::clone(name), security: security.clone(), stranger, permit, hang_up };
     shared.meters.connections_accepted.increment(1);
-    let arbiter = shared.least_loaded();
-    shared.inbox(arbiter).send(Parcel::Accept(Box::new(accepted)));
+    let arbiter = shared.arbiters.least_loaded();
+    shared.arbiters.inbox(arbiter).send(Parcel::Accept(Box::new(accepted)));
     Ok(())
 }

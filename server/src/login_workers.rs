@@ -57,11 +57,7 @@ impl LoginWorkers {
     }
 
     /// Runs `job` on a worker thread when it is the turn of `client`. Returns `None` if the queue has no room for it.
-    pub async fn run<T: Send + 'static>(
-        &self,
-        client: IpAddr,
-        job: impl FnOnce() -> T + Send + 'static,
-    ) -> Option<T> {
+    pub async fn run<T: Send + 'static>(&self, client: IpAddr, job: impl FnOnce() -> T + Send + 'static) -> Option<T> {
         self.enqueue(client).await.ok()?.run(job).await
     }
 

@@ -73,7 +73,13 @@ pub(crate) async fn on_worker<T: Send + 'static>(
     job: impl FnOnce() -> T + Send + 'static,
 ) -> Result<T, ApiError> {
     let ip = caller.requester.host.parse().unwrap_or(IpAddr::V4(Ipv4Addr::UNSPECIFIED));
-    caller.shared.logins.run(ip, job).await.ok_or_else(|| ApiError::login_undecided("too many logins are waiting"))
+    caller
+        .shared
+        .workers
+        .logins
+        .run(ip, job)
+        .await
+        .ok_or_else(|| ApiError::login_undecided("too many logins are waiting"))
 }
 
 /// Records `reason` in the audit log. The client gets one text for all reasons, after a delay that slows down guessing.

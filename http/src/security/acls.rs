@@ -15,6 +15,7 @@ use utoipa::{IntoParams, ToSchema};
 use super::text;
 use crate::caller::Caller;
 use crate::error::{ApiError, ErrorBody};
+use crate::route::{Need, Route};
 
 /// The code that matches every value of a field in Kafka's ACL filters.
 const ANY: i8 = 1;
@@ -56,11 +57,20 @@ impl AclRule {
     }
 }
 
+/// Returns the routes of this module.
+pub(crate) fn routes() -> Vec<Route> {
+    vec![
+        Route::new(list, Need::Cluster(Operation::Describe)),
+        Route::new(create, Need::Cluster(Operation::Alter)),
+        Route::new(delete, Need::Cluster(Operation::Alter)),
+    ]
+}
+
 /// All ACLs.
-#[utoipa::path(context_path = "/api/v1", tag = "security",
+#[utoipa::path(tag = "security",
     responses((status = 200, body = [AclRule]), (status = "default", body = ErrorBody)))]
-#[get("/acls")]
-pub(crate) async fn list(caller: Caller) -> Result<Json<Vec<AclRule>>, ApiError> {
+#[get("/api/v1/acls")]
+async fn list(caller: Caller) -> Result<Json<Vec<AclRule>>, ApiError> {
     let request = DescribeAclsRequest::default()
         .with_resource_type_filter(ANY)
         .with_resource_name_filter(None)
@@ -87,10 +97,10 @@ pub(crate) async fn list(caller: Caller) -> Result<Json<Vec<AclRule>>, ApiError>
 }
 
 /// Creates an ACL, unless it exists.
-#[utoipa::path(context_path = "/api/v1", tag = "security", request_body = AclRule,
+#[utoipa::path(tag = "security", request_body = AclRule,
     responses((status = 204), (status = "default", body = ErrorBody)))]
-#[post("/acls")]
-pub(crate) async fn create(caller: Caller, rule: Json<AclRule>) -> Result<HttpResponse, ApiError> {
+#[post("/api/v1/acls")]
+async fn create(caller: Caller, rule: Json<AclRule>) -> Result<HttpResponse, ApiError> {
     for result in caller.call(&CreateAclsRequest::default().with_creations(vec![rule.encode()?]), 3).await?.results {
         ApiError::check(result.error_code, result.error_message.as_deref())?;
     }
@@ -98,10 +108,10 @@ pub(crate) async fn create(caller: Caller, rule: Json<AclRule>) -> Result<HttpRe
 }
 
 /// Deletes exactly the ACL that the query describes. A field that is left out has its default, and is no wildcard.
-#[utoipa::path(context_path = "/api/v1", tag = "security", params(AclRule),
+#[utoipa::path(tag = "security", params(AclRule),
     responses((status = 204), (status = "default", body = ErrorBody)))]
-#[delete("/acls")]
-pub(crate) async fn delete(caller: Caller, rule: Query<AclRule>) -> Result<HttpResponse, ApiError> {
+#[delete("/api/v1/acls")]
+async fn delete(caller: Caller, rule: Query<AclRule>) -> Result<HttpResponse, ApiError> {
     let acl = rule.encode()?;
     let filter = DeleteAclsFilter::default()
         .with_resource_type_filter(acl.resource_type)

@@ -6,12 +6,14 @@ use actix_web::web::Json;
 use actix_web::{HttpResponse, get, patch};
 use kafka_protocol::messages::alter_client_quotas_request::{EntityData, EntryData, OpData};
 use kafka_protocol::messages::{AlterClientQuotasRequest, DescribeClientQuotasRequest};
+use millrace_types::acl::Operation;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use super::text;
 use crate::caller::Caller;
 use crate::error::{ApiError, ErrorBody};
+use crate::route::{Need, Route};
 
 /// The quotas of some clients.
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
@@ -23,11 +25,19 @@ pub(crate) struct Quotas {
     quotas: BTreeMap<String, Option<f64>>,
 }
 
+/// Returns the routes of this module.
+pub(crate) fn routes() -> Vec<Route> {
+    vec![
+        Route::new(list, Need::Cluster(Operation::DescribeConfigs)),
+        Route::new(alter, Need::Cluster(Operation::AlterConfigs)),
+    ]
+}
+
 /// All quotas.
-#[utoipa::path(context_path = "/api/v1", tag = "security",
+#[utoipa::path(tag = "security",
     responses((status = 200, body = [Quotas]), (status = "default", body = ErrorBody)))]
-#[get("/quotas")]
-pub(crate) async fn list(caller: Caller) -> Result<Json<Vec<Quotas>>, ApiError> {
+#[get("/api/v1/quotas")]
+async fn list(caller: Caller) -> Result<Json<Vec<Quotas>>, ApiError> {
     let response = caller.call(&DescribeClientQuotasRequest::default(), 1).await?;
     ApiError::check(response.error_code, response.error_message.as_deref())?;
     let all = response.entries.into_iter().flatten().map(|entry| {
@@ -40,10 +50,10 @@ pub(crate) async fn list(caller: Caller) -> Result<Json<Vec<Quotas>>, ApiError> 
 }
 
 /// Sets and removes quotas of some clients. Quotas that the request does not name stay.
-#[utoipa::path(context_path = "/api/v1", tag = "security", request_body = Quotas,
+#[utoipa::path(tag = "security", request_body = Quotas,
     responses((status = 204), (status = "default", body = ErrorBody)))]
-#[patch("/quotas")]
-pub(crate) async fn alter(caller: Caller, change: Json<Quotas>) -> Result<HttpResponse, ApiError> {
+#[patch("/api/v1/quotas")]
+async fn alter(caller: Caller, change: Json<Quotas>) -> Result<HttpResponse, ApiError> {
     let parts = change.entity.iter().map(|(kind, name)| {
         EntityData::default().with_entity_type(text(kind)).with_entity_name(name.as_deref().map(text))
     });

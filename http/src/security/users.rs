@@ -8,6 +8,7 @@ use kafka_protocol::messages::alter_user_scram_credentials_request::{
 use kafka_protocol::messages::{AlterUserScramCredentialsRequest, DescribeUserScramCredentialsRequest};
 use millrace_protocol::scram::salted_password;
 use millrace_server::random;
+use millrace_types::acl::Operation;
 use millrace_types::{ErrorCode, ScramMechanism, Secret};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -16,6 +17,7 @@ use super::text;
 use crate::caller::Caller;
 use crate::error::{ApiError, ErrorBody};
 use crate::login;
+use crate::route::{Need, Route};
 
 /// A user.
 #[derive(Debug, Serialize, ToSchema)]
@@ -36,11 +38,20 @@ pub(crate) struct NewUser {
     password: String,
 }
 
+/// Returns the routes of this module.
+pub(crate) fn routes() -> Vec<Route> {
+    vec![
+        Route::new(list, Need::Cluster(Operation::Describe)),
+        Route::new(set, Need::Cluster(Operation::Alter)),
+        Route::new(delete, Need::Cluster(Operation::Alter)),
+    ]
+}
+
 /// The users, in the order of their names.
-#[utoipa::path(context_path = "/api/v1", tag = "security",
+#[utoipa::path(tag = "security",
     responses((status = 200, body = [User]), (status = "default", body = ErrorBody)))]
-#[get("/users")]
-pub(crate) async fn list(caller: Caller) -> Result<Json<Vec<User>>, ApiError> {
+#[get("/api/v1/users")]
+async fn list(caller: Caller) -> Result<Json<Vec<User>>, ApiError> {
     let response = caller.call(&DescribeUserScramCredentialsRequest::default().with_users(None), 0).await?;
     ApiError::check(response.error_code, response.error_message.as_deref())?;
     let users = response.results.iter().map(|user| {
@@ -51,10 +62,10 @@ pub(crate) async fn list(caller: Caller) -> Result<Json<Vec<User>>, ApiError> {
 }
 
 /// Creates a user, or changes its password. The password is valid for both SCRAM mechanisms, PLAIN and HTTP.
-#[utoipa::path(context_path = "/api/v1", tag = "security", request_body = NewUser,
+#[utoipa::path(tag = "security", request_body = NewUser,
     responses((status = 204), (status = "default", body = ErrorBody)))]
-#[post("/users")]
-pub(crate) async fn set(caller: Caller, user: Json<NewUser>) -> Result<HttpResponse, ApiError> {
+#[post("/api/v1/users")]
+async fn set(caller: Caller, user: Json<NewUser>) -> Result<HttpResponse, ApiError> {
     let NewUser { name, password } = user.into_inner();
     let password = Secret::new(password);
     if password.expose().is_empty() {
@@ -75,10 +86,10 @@ pub(crate) async fn set(caller: Caller, user: Json<NewUser>) -> Result<HttpRespo
 }
 
 /// Deletes a user's credentials, which ends its sessions. Its ACLs and quotas stay.
-#[utoipa::path(context_path = "/api/v1", tag = "security", params(("name", description = "The user's name")),
+#[utoipa::path(tag = "security", params(("name", description = "The user's name")),
     responses((status = 204), (status = "default", body = ErrorBody)))]
-#[delete("/users/{name}")]
-pub(crate) async fn delete(caller: Caller, name: Path<String>) -> Result<HttpResponse, ApiError> {
+#[delete("/api/v1/users/{name}")]
+async fn delete(caller: Caller, name: Path<String>) -> Result<HttpResponse, ApiError> {
     let image = caller.shared.node.directory.image();
     let stored = ScramMechanism::EVERY.iter().filter(|one| image.security().credential(&name, **one).is_some());
     let deletion = ScramCredentialDeletion::default().with_name(text(&name));

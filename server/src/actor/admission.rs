@@ -40,7 +40,7 @@ pub(super) fn serve(local: &Rc<Local>, accepted: Accepted) {
         Err(error) => return tracing::warn!(%client, %error, "cannot set up a client connection"),
     };
     let shared = &local.shared;
-    let arrival = Arrival::new(Arc::clone(&shared.arriving), hang_up.number());
+    let arrival = Arrival::new(Arc::clone(&shared.clients.arriving), hang_up.number());
     let socket = Socket::new(stream, shared.node.settings.socket_request_max_bytes, arrival, shared.clock);
     let origin = Origin::plaintext(listener, client.ip().to_canonical().to_string().into());
     let origin = Origin { protocol: security.protocol, ..origin };
@@ -59,7 +59,9 @@ impl Entrant {
     async fn enter(mut self, security: ListenerSecurity, mut stranger: Stranger, dismissal: Dismissal) {
         let (shared, socket) = (Arc::clone(&self.local.shared), Rc::clone(&self.socket));
         let mut dismissed = pin!(async {
-            tokio::time::timeout(shared.strangers.timeout, dismissal).await.map_or(Some(Limit::Time), Result::ok)
+            tokio::time::timeout(shared.clients.strangers.timeout, dismissal)
+                .await
+                .map_or(Some(Limit::Time), Result::ok)
         });
         if let Some(tls) = &security.tls {
             let result = tokio::select! {
@@ -69,7 +71,7 @@ impl Entrant {
                     let detail = format!("the handshake is unfinished, and this limit is reached: {}", limit.name());
                     return self.report(Failure::new("limit", &detail));
                 }
-                result = handshake::accept(socket.tcp(), tls, &shared.handshakes, &mut stranger) => result,
+                result = handshake::accept(socket.tcp(), tls, &shared.workers.handshakes, &mut stranger) => result,
             };
             match result {
                 Ok(Some(established)) => {

@@ -31,7 +31,7 @@ use super::storage_queue::StorageQueue;
 use super::timers::Timers;
 use crate::inbox::countdown::Countdown;
 use crate::inbox::parcel::Parcel;
-use crate::server_state::ServerState;
+use crate::state::ServerState;
 
 /// New calls (requests from another core) are refused while a core's event queue holds at least this many events.
 pub const CALL_BOUND: usize = 4_096;
@@ -79,15 +79,15 @@ pub(super) struct Local {
 impl Local {
     /// Creates the state of an arbiter that has no actors yet.
     pub(super) fn new(number: usize, shared: Arc<ServerState>) -> Rc<Self> {
-        let (inbox, parked) = (Arc::clone(shared.inbox(number)), shared.meters.storage_parked.clone());
+        let (inbox, parked) = (Arc::clone(shared.arbiters.inbox(number)), shared.meters.storage_parked.clone());
         let context = Context {
             front: Arc::clone(&shared.node),
             me: shared.me(),
-            disk: Arc::clone(&shared.disk),
-            journal: shared.storage.journal().clone(),
-            room: Arc::clone(&shared.room),
+            disk: Arc::clone(&shared.storage.disk),
+            journal: shared.storage.threads.journal().clone(),
+            room: Arc::clone(&shared.peers.room),
             timing: millrace_raft::Settings { watermark_delay: WATERMARK_DELAY, ..Default::default() },
-            has_peers: shared.peer_queues.is_some(),
+            has_peers: shared.peers.queues.is_some(),
         };
         Rc::new(Self {
             number,
@@ -97,7 +97,7 @@ impl Local {
             pace: Rc::default(),
             crowd: Rc::default(),
             elections: RefCell::default(),
-            storage: StorageQueue::new(shared.storage.clone(), inbox, parked),
+            storage: StorageQueue::new(shared.storage.threads.clone(), inbox, parked),
             connections: Connections::new(shared.node.settings.connections_max_idle),
             replicas: RefCell::default(),
             coordinators: RefCell::default(),
@@ -107,7 +107,7 @@ impl Local {
             forcing: Forcing::default(),
             supervisor: RefCell::default(),
             stage_countdown: RefCell::default(),
-            outbox: (0..shared.placement.arbiters()).map(|_| RefCell::default()).collect(),
+            outbox: (0..shared.arbiters.placement.arbiters()).map(|_| RefCell::default()).collect(),
             has_output: Notify::new(),
             shared,
         })
@@ -123,7 +123,7 @@ impl Local {
     }
 
     fn arbiter_of(&self, core: Address) -> Result<usize, Undeliverable> {
-        let placement = self.shared.placement;
+        let placement = self.shared.arbiters.placement;
         Ok(match core {
             Address::Replica(partition) => placement.partition(&partition),
             Address::Connection(id) => placement.connection(id),
@@ -215,7 +215,7 @@ impl Local {
     /// the calls (requests that expect an answer) among the messages are refused with `ThreadBusy`.
     fn send_output(self: &Rc<Self>) {
         for (arbiter, batch) in self.outbox.iter().enumerate().filter(|(_, batch)| !batch.borrow().is_empty()) {
-            let refused = self.shared.inbox(arbiter).send_batch(&mut batch.borrow_mut());
+            let refused = self.shared.arbiters.inbox(arbiter).send_batch(&mut batch.borrow_mut());
             refused.into_iter().for_each(|call| self.refuse(call, Undeliverable::ThreadBusy));
         }
         self.storage.send();
@@ -249,7 +249,7 @@ impl Local {
         let replicas: usize = self.replicas.borrow().values().map(|mail| mail.len()).sum();
         let coordinators: usize = self.coordinators.borrow().values().map(|mail| mail.len()).sum();
         let metadata = self.metadata.get().map_or(0, |mail| mail.len());
-        let counted = self.shared.counted(self.number);
+        let counted = self.shared.arbiters.counted(self.number);
         let sessions = self.sessions.get().map_or(0, |sessions| sessions.waiting());
         let waiting = replicas + coordinators + metadata + sessions + self.connections.waiting();
         counted.events.store(waiting, Ordering::Relaxed);
@@ -264,6 +264,6 @@ impl Local {
 
     /// Returns the id for a new connection of this arbiter.
     pub(super) fn next_connection(&self) -> ConnectionId {
-        self.shared.placement.connection_id(self.number, self.connections.next_sequence())
+        self.shared.arbiters.placement.connection_id(self.number, self.connections.next_sequence())
     }
 }

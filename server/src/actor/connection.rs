@@ -52,7 +52,7 @@ pub(super) fn start(
         readiness,
         latencies: Latencies::default(),
         counted: Counted::new(local),
-        user_bytes: UserBytes::new(&local.shared.in_flight, move || waker.schedule()),
+        user_bytes: UserBytes::new(&local.shared.clients.in_flight, move || waker.schedule()),
         silent_for: 0,
         has_more: false,
         congested: false,

@@ -23,7 +23,7 @@ use super::arbiter::Local;
 use super::storage_queue::Work;
 use super::timers::Fire;
 use super::{coordinator, open_logs, partition};
-use crate::server_state::Expulsion;
+use crate::state::Expulsion;
 
 /// Implements the host traits for the arbiter of the calling thread.
 pub(super) struct ArbiterHost<'a>(pub(super) &'a Rc<Local>);
@@ -54,7 +54,7 @@ impl DiskIo for ArbiterHost<'_> {
     }
 
     fn open_logs(&mut self, logs: Vec<LogToOpen>) {
-        self.0.shared.starting.add(logs.len());
+        self.0.shared.life.starting.add(logs.len());
         open_logs::open(self.0, logs);
     }
 
@@ -63,13 +63,18 @@ impl DiskIo for ArbiterHost<'_> {
     }
 
     fn completer(&self) -> Completer {
-        let inbox = Arc::clone(self.0.shared.inbox(self.0.number));
+        let inbox = Arc::clone(self.0.shared.arbiters.inbox(self.0.number));
         Arc::new(move |message| inbox.complete(message.into()))
     }
 
     fn log_config(&self, config: LogConfig) -> LogConfig {
         let (shared, journal) = (&self.0.shared, self.0.context.journal.clone());
-        LogConfig { journal, open_segments: shared.open_segments.clone(), upkeep: shared.upkeep.clone(), ..config }
+        LogConfig {
+            journal,
+            open_segments: shared.storage.open_segments.clone(),
+            upkeep: shared.storage.upkeep.clone(),
+            ..config
+        }
     }
 }
 
@@ -81,7 +86,7 @@ impl Network for ArbiterHost<'_> {
     }
 
     fn send_datagram(&mut self, to: BrokerId, payload: Bytes) {
-        if let Some((sockets, _)) = &self.0.shared.peer_queues {
+        if let Some((sockets, _)) = &self.0.shared.peers.queues {
             sockets.send_datagram(to, payload);
         }
     }
@@ -130,9 +135,9 @@ impl Threads for ArbiterHost<'_> {
 
     fn compute(&mut self, pool: Pool, id: ConnectionId, job: impl FnOnce() -> ConnectionEvent + Send + 'static) {
         let workers = match pool {
-            Pool::Checks => &self.0.shared.checks,
-            Pool::Responses => &self.0.shared.builds,
-            Pool::Logins => return self.0.connections.check_login(id, &self.0.shared.logins, job),
+            Pool::Checks => &self.0.shared.workers.checks,
+            Pool::Responses => &self.0.shared.workers.builds,
+            Pool::Logins => return self.0.connections.check_login(id, &self.0.shared.workers.logins, job),
         };
         self.0.connections.compute(id, (workers, self.0.shared.node.quotas.exist()), job);
     }
@@ -142,7 +147,7 @@ impl Observer for ArbiterHost<'_> {
     fn image_published(&mut self) {
         // An image is a snapshot of the cluster metadata. Even the first one that is published contains this broker's
         // registration, so the broker counts as registered from now on.
-        self.0.shared.starting.set_registered();
+        self.0.shared.life.starting.set_registered();
     }
 
     fn log_opened(&mut self, _partition: TopicPartition, result: Result<(&Log, &Recovery), &LogError>) {
@@ -154,11 +159,11 @@ impl Observer for ArbiterHost<'_> {
     }
 
     fn log_left_unflushed(&mut self) {
-        self.0.shared.set_unflushed();
+        self.0.shared.life.set_unflushed();
     }
 
     fn replica_start_ended(&mut self) {
-        self.0.shared.starting.sub();
+        self.0.shared.life.starting.sub();
     }
 
     fn started_twice(&mut self, partition: TopicPartition) {
@@ -180,8 +185,8 @@ impl Observer for ArbiterHost<'_> {
         let shared = &self.0.shared;
         match reason.later_state(shared.me().incarnation) {
             _ if !by_remote => {}
-            Some(known) => shared.expel(Expulsion::Outdated { known }),
-            None if reason == Refusal::Removed => return shared.expel(Expulsion::Removed),
+            Some(known) => shared.life.expel(Expulsion::Outdated { known }),
+            None if reason == Refusal::Removed => return shared.life.expel(Expulsion::Removed),
             None => {}
         }
         if let Some(sessions) = self.0.sessions.get() {

@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 
 use super::arbiter::Local;
 use super::storage_queue::Work;
-use crate::server_state::ServerState;
+use crate::state::ServerState;
 
 /// The number of logs that one job opens. Jobs are kept small because fetches that read from disk use the same storage
 /// threads, and may have to wait for one such job.
@@ -35,8 +35,11 @@ pub(super) fn open(local: &Local, logs: Vec<LogToOpen>) {
 fn job(shared: &Arc<ServerState>, logs: Vec<LogToOpen>) -> StorageJob {
     let shared = Arc::clone(shared);
     StorageJob::new("open logs", move || {
-        let opened = logs.into_iter().map(|log| log.open(&shared.disk, shared.clock.now())).collect();
-        shared.inbox(shared.placement.metadata()).complete(Message::Metadata(MetadataInput::Opened(opened)).into());
+        let opened = logs.into_iter().map(|log| log.open(&shared.storage.disk, shared.clock.now())).collect();
+        shared
+            .arbiters
+            .inbox(shared.arbiters.placement.metadata())
+            .complete(Message::Metadata(MetadataInput::Opened(opened)).into());
     })
 }
 

@@ -88,7 +88,7 @@ impl PartitionActor {
             shared.replication.tell(now, (name, view.partition), &before, &self.counters, &consensus.status());
         }
         let disk = if self.hosted.is_stopped() { (false, false) } else { (view.is_hung(), view.is_full()) };
-        shared.pulse.replica(std::mem::replace(&mut self.disk, disk), disk);
+        shared.arbiters.pulse.replica(std::mem::replace(&mut self.disk, disk), disk);
     }
 }
 

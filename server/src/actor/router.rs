@@ -40,7 +40,7 @@ impl Router {
     /// Handles a bounded number of storage completions. Returns `true` if it hit the bound, so more may be waiting.
     fn completions(&self) -> bool {
         for _ in 0..COMPLETIONS_PER_TURN {
-            match self.local.shared.inbox(self.local.number).take_completion() {
+            match self.local.shared.arbiters.inbox(self.local.number).take_completion() {
                 Some(Completion::Message(message)) => self.local.send(*message),
                 Some(Completion::WalWritten(written)) => {
                     let (write, result) = *written;
@@ -54,7 +54,7 @@ impl Router {
 
     fn parcels(&mut self) {
         let local = &self.local;
-        local.shared.inbox(local.number).take_parcels(&mut self.batch);
+        local.shared.arbiters.inbox(local.number).take_parcels(&mut self.batch);
         for parcel in self.batch.drain(..) {
             match parcel {
                 Parcel::Message(message) => local.deliver(message),
@@ -86,7 +86,7 @@ impl Actor for Router {
     type Context = Context<Self>;
 
     fn started(&mut self, context: &mut Self::Context) {
-        let inbox = Arc::clone(self.local.shared.inbox(self.local.number));
+        let inbox = Arc::clone(self.local.shared.arbiters.inbox(self.local.number));
         let _stream = Self::add_stream(WakeUps(inbox), context);
     }
 }
@@ -100,7 +100,7 @@ impl StreamHandler<()> for Router {
         }
         self.local.send_later();
         if more {
-            self.local.shared.inbox(self.local.number).wake();
+            self.local.shared.arbiters.inbox(self.local.number).wake();
         }
     }
 
@@ -121,7 +121,7 @@ async fn sweep(local: Rc<Local>) {
 /// replicas when another arbiter hangs. Never returns.
 async fn beat(local: Rc<Local>) {
     loop {
-        let pulse = &local.shared.pulse;
+        let pulse = &local.shared.arbiters.pulse;
         pulse.beat(local.number);
         local.supervise(|supervisor, host| supervisor.set_process_hangs(pulse.is_silent(), host));
         tokio::time::sleep(BEAT).await;

@@ -18,13 +18,13 @@ pub(super) struct Seat {
 
 impl Seat {
     pub(super) fn take(local: &Rc<Local>, permit: Permit, hang_up: HangUp) -> Self {
-        local.shared.load(local.number).fetch_add(1, Ordering::Relaxed);
+        local.shared.arbiters.load(local.number).fetch_add(1, Ordering::Relaxed);
         Self { local: Rc::clone(local), _permit: permit, _hang_up: hang_up }
     }
 }
 
 impl Drop for Seat {
     fn drop(&mut self) {
-        self.local.shared.load(self.local.number).fetch_sub(1, Ordering::Relaxed);
+        self.local.shared.arbiters.load(self.local.number).fetch_sub(1, Ordering::Relaxed);
     }
 }

@@ -21,7 +21,7 @@ use crate::clock::Clock;
 use crate::inbox::countdown::Countdown;
 use crate::metrics::figure;
 use crate::peer::handoff::{Arrival, Arrivals, SocketQueue};
-use crate::server_state::PeerReport;
+use crate::state::PeerReport;
 
 /// How often the session statistics for metrics and the HTTP interface are published while no session changes.
 const REPORT_INTERVAL: Duration = Duration::from_millis(100);
@@ -278,7 +278,7 @@ impl Behaviour for SessionsActor {
             self.handle.next_report.set(now.instant.after(REPORT_INTERVAL));
             local.shared.meters.routed_calls.set(figure(self.hosted.pending_calls()));
             let core = self.hosted.core();
-            local.shared.set_peer_report(PeerReport { sessions: core.status().collect(), waiting: core.waiting() });
+            local.shared.peers.set_report(PeerReport { sessions: core.status().collect(), waiting: core.waiting() });
         }
         if self.handle.waiting() == 0 {
             self.handle.draining.borrow_mut().clear();

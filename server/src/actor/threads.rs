@@ -12,7 +12,7 @@ use super::router::Router;
 use super::sessions::SessionsParts;
 use super::{metadata, sessions};
 use crate::pulse;
-use crate::server_state::ServerState;
+use crate::state::ServerState;
 
 /// The arbiters of a broker.
 #[derive(Debug)]
@@ -31,13 +31,13 @@ impl Arbiters {
     ) -> io::Result<Self> {
         let mut arbiters = Vec::new();
         let mut metadata = Some(metadata);
-        for number in 0..shared.placement.arbiters() {
+        for number in 0..shared.arbiters.placement.arbiters() {
             let arbiter = Arbiter::try_new()?;
             let shared = Arc::clone(shared);
-            let hosted = if number == shared.placement.metadata() { metadata.take() } else { None };
-            let sessions = if number == shared.placement.sessions() { sessions.take() } else { None };
+            let hosted = if number == shared.arbiters.placement.metadata() { metadata.take() } else { None };
+            let sessions = if number == shared.arbiters.placement.sessions() { sessions.take() } else { None };
             let alive = arbiter.spawn_fn(move || {
-                shared.pulse.begin(number);
+                shared.arbiters.pulse.begin(number);
                 let local = Local::new(number, shared);
                 Router::start(std::rc::Rc::clone(&local));
                 if let Some(sessions) = sessions {
@@ -53,9 +53,9 @@ impl Arbiters {
             arbiters.push(arbiter);
         }
         let server = Arc::clone(shared);
-        pulse::start(Arc::clone(&shared.pulse), shared.clock, move || {
+        pulse::start(Arc::clone(&shared.arbiters.pulse), shared.clock, move || {
             if server.leaves_clients() {
-                server.hang_ups.hang_up_all();
+                server.clients.hang_ups.hang_up_all();
             }
         })?;
         Ok(Self(arbiters))

@@ -11,7 +11,7 @@ use millrace_metadata::Image;
 use millrace_raft::ReplicaKey;
 
 use super::reminder::Reminder;
-use crate::server_state::{Expulsion, ServerState};
+use crate::state::{Expulsion, PeerState, ServerState};
 
 /// How long the only acceptor waits at startup for another broker to accept or refuse it. The others may be down.
 const PATIENCE: Duration = Duration::from_secs(1);
@@ -32,9 +32,9 @@ pub(super) fn needs_acceptance(stored: &Image, me: ReplicaKey) -> bool {
 pub(super) async fn until_accepted(shared: &Arc<ServerState>) {
     let start = shared.clock.instant();
     let mut reminder = Reminder::new(start);
-    while !is_accepted(shared) {
+    while !is_accepted(&shared.peers) {
         let now = shared.clock.instant();
-        if !shared.was_refused_as_duplicate() && now >= start.after(PATIENCE) {
+        if !shared.life.was_refused_as_duplicate() && now >= start.after(PATIENCE) {
             actix_rt::spawn(stop_if_refused(Arc::clone(shared)));
             return;
         }
@@ -49,15 +49,15 @@ pub(super) async fn until_accepted(shared: &Arc<ServerState>) {
 }
 
 async fn stop_if_refused(shared: Arc<ServerState>) {
-    while !is_accepted(&shared) {
-        if shared.was_refused_as_duplicate() {
-            return shared.expel(Expulsion::Superseded);
+    while !is_accepted(&shared.peers) {
+        if shared.life.was_refused_as_duplicate() {
+            return shared.life.expel(Expulsion::Superseded);
         }
         tokio::time::sleep(SERVING_INTERVAL).await;
     }
 }
 
 /// Whether this process has ever had a session with another broker.
-fn is_accepted(shared: &ServerState) -> bool {
-    shared.peer_report().sessions.iter().any(|(_, status)| status.sessions > 0)
+fn is_accepted(peers: &PeerState) -> bool {
+    peers.report().sessions.iter().any(|(_, status)| status.sessions > 0)
 }

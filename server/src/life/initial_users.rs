@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use crate::config::Config;
-use crate::server_state::ServerState;
+use crate::state::ServerState;
 
 /// How often the metadata is checked for users.
 const INTERVAL: Duration = Duration::from_millis(2);
@@ -21,7 +21,7 @@ pub(super) async fn until_created(shared: &ServerState, config: &Config, is_fres
     let is_pending = || {
         let image = shared.node.directory.image();
         // A cluster without its first entry may be waiting for brokers that are started after this one is ready.
-        let is_new = is_fresh && (image.epoch() > 0 || !shared.has_other_brokers());
+        let is_new = is_fresh && (image.epoch() > 0 || !shared.peers.has_other_brokers());
         !image.security().has_had_users() && (image.membership().is_finalized() || is_new)
     };
     let wait = async {

@@ -12,7 +12,7 @@ use millrace_storage::{Disk, StorageJob};
 use super::majority;
 use crate::metrics::{SHARE_SESSIONS, figure};
 use crate::repeated_log;
-use crate::server_state::ServerState;
+use crate::state::ServerState;
 
 /// How often the free disk space is read. Copies rely on the figure to keep the reserve of the disk.
 const SPACE_INTERVAL: Duration = Duration::from_millis(250);
@@ -51,13 +51,13 @@ pub(crate) fn start(shared: &Arc<ServerState>, recorder: PrometheusHandle) {
 /// Reads the free space on a storage thread, one job at a time, so that a hanging disk does not fill the queue.
 async fn watch_disk_space(shared: Arc<ServerState>) {
     loop {
-        let (disk, space) = (Arc::clone(&shared.disk), Arc::clone(shared.node.directory.space()));
+        let (disk, space) = (Arc::clone(&shared.storage.disk), Arc::clone(shared.node.directory.space()));
         let (running, ended) = tokio::sync::oneshot::channel::<()>();
         let job = StorageJob::new("disk space", move || {
             read_disk_space(&*disk, &space);
             drop(running);
         });
-        match shared.storage.run(job) {
+        match shared.storage.threads.run(job) {
             Ok(()) => drop(ended.await),
             Err(error) => tracing::debug!(%error, "cannot queue the free disk space check; it runs again later"),
         }

@@ -7,7 +7,7 @@ use std::time::Duration;
 use millrace_types::BrokerId;
 
 use super::reminder::Reminder;
-use crate::server_state::ServerState;
+use crate::state::ServerState;
 
 /// How often to check whether a majority of the brokers is reachable.
 const INTERVAL: Duration = Duration::from_millis(500);
@@ -18,10 +18,10 @@ const OPENING_INTERVAL: Duration = Duration::from_millis(5);
 /// Logs which brokers this broker is waiting for, and starts a task that logs when it reaches or loses a majority. The
 /// task is silent while the broker is alone.
 pub(crate) fn start(shared: &Arc<ServerState>) {
-    if shared.has_other_brokers() {
+    if shared.peers.has_other_brokers() {
         tracing::info!(others = unreachable(shared), "waiting for a majority of the brokers");
     }
-    if shared.peer_queues.is_some() {
+    if shared.peers.queues.is_some() {
         actix_rt::spawn(watch(Arc::clone(shared)));
     }
 }
@@ -32,13 +32,13 @@ async fn watch(shared: Arc<ServerState>) {
         tokio::time::sleep(INTERVAL).await;
         let now = shared.clock.instant();
         let Some(why) = shared.without_majority() else {
-            if reminder.take().is_some() && shared.has_other_brokers() {
+            if reminder.take().is_some() && shared.peers.has_other_brokers() {
                 tracing::info!("a majority of the brokers is reachable");
             }
             continue;
         };
         if reminder.get_or_insert_with(|| Reminder::new(now)).is_due(now) {
-            let file = if shared.members.is_some() { "every cluster file has" } else { "they can connect to" };
+            let file = if shared.peers.members.is_some() { "every cluster file has" } else { "they can connect to" };
             tracing::warn!(
                 unreachable = unreachable(&shared),
                 own = address(&shared, shared.node.settings.broker_id),
@@ -75,7 +75,7 @@ pub(super) async fn until_open(shared: &ServerState) {
 
 /// Lists the brokers without a session, with their addresses.
 pub(super) fn unreachable(shared: &ServerState) -> String {
-    let report = shared.peer_report();
+    let report = shared.peers.report();
     let unreachable = report.sessions.iter().filter(|(_, status)| status.session.is_none()).map(|(broker, status)| {
         let refused = if status.refused > 0 { ", refused" } else { "" };
         format!("{broker} at {}{refused}", address(shared, *broker))
@@ -84,6 +84,7 @@ pub(super) fn unreachable(shared: &ServerState) -> String {
 }
 
 fn address(shared: &ServerState, broker: BrokerId) -> String {
-    let listed = shared.members.as_ref().and_then(|members| members.load().address(broker).map(ToString::to_string));
+    let listed =
+        shared.peers.members.as_ref().and_then(|members| members.load().address(broker).map(ToString::to_string));
     listed.or_else(|| Some(shared.node.directory.contacts().get(broker)?.address.to_string())).unwrap_or_default()
 }

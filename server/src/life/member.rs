@@ -24,7 +24,7 @@ use crate::own_client::relayed;
 use crate::peer::knock::{self, ADMISSION, MAX_KNOCKS};
 use crate::peer::reception::Visitor;
 use crate::peer::tls::PeerTls;
-use crate::server_state::{Expulsion, ServerState};
+use crate::state::{Expulsion, ServerState};
 
 /// How often the broker checks for missing sessions and for its removal.
 const TICK: Duration = Duration::from_millis(100);
@@ -103,11 +103,11 @@ impl Door {
         let mut knocks = FuturesUnordered::new();
         let mut ticks = interval(TICK);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        while shared.expulsion().is_none() {
+        while shared.life.expulsion().is_none() {
             tokio::select! {
                 _ = ticks.tick() => {
                     if directory.image().membership().has_removed(shared.directory_id) {
-                        return shared.expel(Expulsion::Removed);
+                        return shared.life.expel(Expulsion::Removed);
                     }
                     for to in greeter.due(shared.clock.instant(), directory) {
                         knocks.push(async move { (knock::knock(tls, &to, greeting).await, to) });
@@ -120,10 +120,10 @@ impl Door {
                         tracing::warn!(at = %to, why, "another broker refuses this one");
                     }
                     if greeted.is_duplicate {
-                        shared.set_refused_as_duplicate();
+                        shared.life.set_refused_as_duplicate();
                     }
                     if greeted.is_removed {
-                        shared.expel(Expulsion::Removed);
+                        shared.life.expel(Expulsion::Removed);
                     }
                 }
             }
@@ -131,7 +131,7 @@ impl Door {
     }
 
     fn follow_contacts(&self, has_news: bool) {
-        if let Some((_, arrivals)) = self.shared.peer_queues.as_ref().filter(|_| has_news) {
+        if let Some((_, arrivals)) = self.shared.peers.queues.as_ref().filter(|_| has_news) {
             arrivals.push(SessionsEvent::BrokersChanged);
         }
     }

@@ -23,7 +23,7 @@ use crate::peer::knock::MAX_KNOCKS;
 use crate::peer::links::Common;
 use crate::peer::thread::{Parts, PeerThreads};
 use crate::random;
-use crate::server_state::{PeerReport, ServerState};
+use crate::state::{PeerReport, ServerState};
 
 /// The generation of the metadata log. It is constant, since no operation increments it.
 const GENERATION: u32 = 0;
@@ -72,7 +72,7 @@ impl Identity {
 
 /// Builds everything needed to start the sessions with other brokers; `None` if `peer.listener` is off.
 pub(crate) fn sessions(shared: &ServerState, identity: Identity) -> Option<SessionsParts> {
-    let (queue, arrivals) = shared.peer_queues.as_ref()?;
+    let (queue, arrivals) = shared.peers.queues.as_ref()?;
     let settings = &shared.node.settings;
     let tuned = tuned(settings);
     let local = LocalBroker {
@@ -85,10 +85,10 @@ pub(crate) fn sessions(shared: &ServerState, identity: Identity) -> Option<Sessi
     };
     let directory = Arc::clone(&shared.node.directory);
     let leaders = Leaders::new(settings.broker_id, Arc::clone(&directory), settings.leader_patience);
-    let file = shared.members.as_ref().map(|members| members.load_full());
+    let file = shared.peers.members.as_ref().map(|members| members.load_full());
     let brokers = file.iter().flat_map(|members| members.brokers.keys().copied());
     let core = Sessions::new(&local, brokers, &identity.seen, &tuned, directory, random::seed());
-    shared.set_peer_report(PeerReport { sessions: core.status().collect(), waiting: 0 });
+    shared.peers.set_report(PeerReport { sessions: core.status().collect(), waiting: 0 });
     let hosted = HostedSessions::new(core, leaders);
     Some(SessionsParts {
         hosted,
@@ -109,7 +109,7 @@ pub(crate) fn sockets(
     data_dir: &DataDir,
     port: Option<PeerPort>,
 ) -> Result<Option<PeerThreads>, StartError> {
-    let (Some((queue, arrivals)), Some(PeerPort { listener, address, tls })) = (&shared.peer_queues, port) else {
+    let (Some((queue, arrivals)), Some(PeerPort { listener, address, tls })) = (&shared.peers.queues, port) else {
         return Ok(None);
     };
     let (me, identity) = (shared.me(), data_dir.identity());
@@ -121,22 +121,22 @@ pub(crate) fn sockets(
     let common = Common {
         arrivals: Arc::clone(arrivals),
         meters: shared.meters.peers.clone(),
-        pulse: Arc::clone(&shared.pulse),
+        pulse: Arc::clone(&shared.arbiters.pulse),
         clock: shared.clock,
-        ends: Arc::clone(&shared.peer_ends),
+        ends: Arc::clone(&shared.peers.ends),
         directory: Arc::clone(&shared.node.directory),
         tls,
     };
     let parts = Parts {
         listener,
-        members: shared.members.clone(),
+        members: shared.peers.members.clone(),
         visitors,
         queue: Arc::clone(queue),
         common,
         cluster_id: identity.cluster_id.clone(),
         broker: shared.me().key.broker,
         shards: shared.node.settings.replica_fetchers,
-        arbiters: shared.placement.arbiters(),
+        arbiters: shared.arbiters.placement.arbiters(),
     };
     PeerThreads::start(parts).map(Some).map_err(StartError::Thread)
 }

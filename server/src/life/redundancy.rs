@@ -14,7 +14,7 @@ use millrace_replica::PartitionView;
 use millrace_types::{BrokerId, Instant, Offset};
 
 use super::reminder::Reminder;
-use crate::server_state::ServerState;
+use crate::state::ServerState;
 
 /// How often a starting broker checks its redundancy.
 const INTERVAL: Duration = Duration::from_millis(100);
@@ -39,7 +39,7 @@ struct Awaited {
 
 /// Makes the first check, and starts the task that goes on. Call it before the broker counts as ready.
 pub(super) fn start(shared: &Arc<ServerState>) {
-    if shared.peer_queues.is_none() {
+    if shared.peers.queues.is_none() {
         return;
     }
     let mut last = None;
@@ -71,7 +71,7 @@ fn check(shared: &ServerState, last: &mut Option<(Awaited, Instant)>) -> bool {
     if let Some((Awaited { reason, .. }, _)) = last.take_if(|(_, since)| since.after(PATIENCE) <= now) {
         tracing::warn!(reason, "the broker counts as ready although the cluster has gained no redundancy for 30 s");
     }
-    shared.set_awaited(last.as_ref().map(|(awaited, _)| awaited.reason.clone()));
+    shared.life.set_awaited(last.as_ref().map(|(awaited, _)| awaited.reason.clone()));
     last.is_some()
 }
 

@@ -9,7 +9,7 @@ use super::majority;
 use super::reminder::Reminder;
 use crate::config::Config;
 use crate::error::StartError;
-use crate::server_state::ServerState;
+use crate::state::ServerState;
 
 /// How often a restored broker checks whether the cluster has registered it.
 const INTERVAL: Duration = Duration::from_millis(5);

@@ -7,7 +7,7 @@ use millrace_storage::{SetAside, StorageJob};
 use tokio::sync::oneshot;
 
 use crate::metrics::{SET_ASIDE_FILES, figure};
-use crate::server_state::ServerState;
+use crate::state::{ServerState, StorageState};
 
 /// How often the files are listed. An operator ends the alarm by removing them.
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -20,7 +20,7 @@ pub(super) fn start(shared: &Arc<ServerState>) {
 async fn watch(shared: Arc<ServerState>) {
     let mut is_first = true;
     loop {
-        if let Some(files) = list(&shared).await {
+        if let Some(files) = list(&shared.storage).await {
             if std::mem::take(&mut is_first) && !files.is_empty() {
                 tracing::error!(
                     files = files.len(),
@@ -36,10 +36,10 @@ async fn watch(shared: Arc<ServerState>) {
     }
 }
 
-async fn list(shared: &ServerState) -> Option<Vec<SetAside>> {
-    let (disk, (done, listed)) = (Arc::clone(&shared.disk), oneshot::channel());
-    shared
-        .storage
+async fn list(storage: &StorageState) -> Option<Vec<SetAside>> {
+    let (disk, (done, listed)) = (Arc::clone(&storage.disk), oneshot::channel());
+    storage
+        .threads
         .run(StorageJob::new("list set-aside records", move || drop(done.send(SetAside::list(&*disk)))))
         .ok()?;
     listed.await.ok()?.ok()

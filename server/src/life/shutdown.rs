@@ -20,12 +20,12 @@ use millrace_storage::restored::{Evidence, mark};
 use millrace_storage::{DataDir, StorageThreads, joining};
 
 use crate::actor::threads::Arbiters;
+use crate::error::StartError;
 use crate::inbox::countdown::{Countdown, countdown};
 use crate::inbox::parcel::Parcel;
 use crate::peer::thread::PeerThreads;
 use crate::repeated_log;
-use crate::error::StartError;
-use crate::server_state::{Expulsion, ServerState};
+use crate::state::{ArbiterState, Expulsion, ServerState};
 
 /// The time limit at shutdown for answering pending requests and closing the connections.
 const DRAIN: Duration = Duration::from_secs(2);
@@ -72,7 +72,7 @@ impl Running {
     /// # Errors
     /// When the directory is outdated and cannot be marked as restored.
     pub fn note_expulsion(&self) -> Result<Option<Expulsion>, StartError> {
-        let expulsion = self.shared.expulsion();
+        let expulsion = self.shared.life.expulsion();
         if expulsion == Some(Expulsion::Removed) {
             note_removal(&self.data_dir);
         }
@@ -87,29 +87,31 @@ impl Running {
 
     /// Stops the broker; returns whether the stop was clean. `stop_http` runs once the leaderships are handed over.
     pub async fn stop(self, stop_http: impl Future<Output = ()>) -> bool {
-        self.shared.set_ready(false);
-        if self.shared.has_other_brokers() && self.shared.expulsion().is_none() {
+        self.shared.life.set_ready(false);
+        if self.shared.peers.has_other_brokers() && self.shared.life.expulsion().is_none() {
             leave(&self.shared).await;
         }
         for task in &self.accepting {
             task.abort();
         }
         stop_http.await;
-        let drained = everywhere(&self.shared, DRAIN, Parcel::StopConnections).await;
+        let drained = everywhere(&self.shared.arbiters, DRAIN, Parcel::StopConnections).await;
         if !drained {
             tracing::info!("closing connections with pending requests");
-            send_to_all(&self.shared, || Parcel::KillConnections);
+            send_to_all(&self.shared.arbiters, || Parcel::KillConnections);
         }
-        let settled = everywhere(&self.shared, DRAIN, |done| Parcel::Stop(Stage::StopCoordinators, done)).await;
+        let settled =
+            everywhere(&self.shared.arbiters, DRAIN, |done| Parcel::Stop(Stage::StopCoordinators, done)).await;
         if let Some(peers) = self.peers {
-            close_peers(&self.shared, peers).await;
+            close_peers(&self.shared.arbiters, peers).await;
         }
-        let flushed = everywhere(&self.shared, FLUSH, |done| Parcel::Stop(Stage::StopReplicas, done)).await && settled;
+        let flushed =
+            everywhere(&self.shared.arbiters, FLUSH, |done| Parcel::Stop(Stage::StopReplicas, done)).await && settled;
         let storage = self.storage;
         let stopped = actix_rt::task::spawn_blocking(move || storage.handle().stop()).await;
-        let durable = flushed && self.shared.is_flushed() && matches!(stopped, Ok(Ok(())));
+        let durable = flushed && self.shared.life.is_flushed() && matches!(stopped, Ok(Ok(())));
         let clean = durable && marked(&self.data_dir);
-        self.shared.pulse.stop();
+        self.shared.arbiters.pulse.stop();
         self.arbiters.stop();
         self.shared.audit.close();
         repeated_log::write_counts();
@@ -133,7 +135,7 @@ async fn leave(shared: &ServerState) {
     let directory = &shared.node.directory;
     let mut led = directory.partitions_where(|view| view.leader_epoch().is_some());
     let mut limit = pin!(tokio::time::sleep(HAND_OVER));
-    if !everywhere(shared, HAND_OVER, |done| Parcel::Stop(Stage::HandOver, done)).await {
+    if !everywhere(&shared.arbiters, HAND_OVER, |done| Parcel::Stop(Stage::HandOver, done)).await {
         tracing::warn!("not all partitions were handed over to other leaders");
     }
     // A handover ends with the resignation. The election follows, and its flushes can take longer than `REDIRECT`.
@@ -153,7 +155,7 @@ async fn leave(shared: &ServerState) {
     // Idle clients send no request, so they are not redirected and stay connected.
     tokio::select! {
         () = redirected => {}
-        () = until(|| shared.limits.total() == 0) => {}
+        () = until(|| shared.clients.limits.total() == 0) => {}
     }
 }
 
@@ -172,11 +174,11 @@ async fn until(mut condition: impl FnMut() -> bool) {
 }
 
 /// Sends the last messages of the replicas, such as leader resignations, then closes the peer sockets.
-async fn close_peers(shared: &ServerState, peers: PeerThreads) {
+async fn close_peers(arbiters: &ArbiterState, peers: PeerThreads) {
     // `Parcel::Sample` normally asks for metrics, but here it only serves as a barrier. Once an arbiter has handled it,
     // that arbiter has already passed on its replicas' messages.
-    let sent = everywhere(shared, DRAIN_PEERS, Parcel::Sample).await;
-    let drained = everywhere(shared, DRAIN_PEERS, Parcel::DrainSessions).await;
+    let sent = everywhere(arbiters, DRAIN_PEERS, Parcel::Sample).await;
+    let drained = everywhere(arbiters, DRAIN_PEERS, Parcel::DrainSessions).await;
     let closed = actix_rt::task::spawn_blocking(move || peers.stop()).await.is_ok();
     if !(sent && drained && closed) {
         tracing::warn!("the last messages to other brokers may be lost");
@@ -195,16 +197,16 @@ fn marked(data_dir: &DataDir) -> bool {
 
 /// Sends the message that `parcel` builds to every arbiter, and waits until all have handled it. Returns `false` if
 /// `limit` expires first.
-async fn everywhere(shared: &ServerState, limit: Duration, parcel: impl Fn(Countdown) -> Parcel) -> bool {
+async fn everywhere(arbiters: &ArbiterState, limit: Duration, parcel: impl Fn(Countdown) -> Parcel) -> bool {
     let (pending, done) = countdown();
-    send_to_all(shared, || parcel(pending.clone()));
+    send_to_all(arbiters, || parcel(pending.clone()));
     drop(pending);
     tokio::time::timeout(limit, done.wait()).await.is_ok()
 }
 
-fn send_to_all(shared: &ServerState, parcel: impl Fn() -> Parcel) {
-    for arbiter in 0..shared.placement.arbiters() {
-        shared.inbox(arbiter).send(parcel());
+fn send_to_all(arbiters: &ArbiterState, parcel: impl Fn() -> Parcel) {
+    for arbiter in 0..arbiters.placement.arbiters() {
+        arbiters.inbox(arbiter).send(parcel());
     }
 }
 

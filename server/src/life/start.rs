@@ -21,7 +21,9 @@ use millrace_node::login::TokenVerifier;
 use millrace_node::{FrontState, Settings};
 use millrace_raft::ReplicaKey;
 use millrace_storage::wal::Wal;
-use millrace_storage::{DataDir, JournalOptions, LockedDir, SharedJournalOptions, StorageOptions, StorageThreads};
+use millrace_storage::{
+    DataDir, JournalOptions, LockedDir, OpenSegments, SharedJournalOptions, StorageOptions, StorageThreads, Upkeep,
+};
 use millrace_types::{Incarnation, TopicPartition};
 
 use super::entering::{self, Entered};
@@ -37,7 +39,7 @@ use crate::listener::Listener;
 use crate::logging::Filter;
 use crate::net::address::ListenerAddress;
 use crate::net::strangers::Strangers;
-use crate::server_state::{Parts, ServerState};
+use crate::state::{Parts, ServerState, StorageState};
 use crate::{metrics, oauth, random};
 
 /// How long a standalone broker waits at startup for all its partitions to have leaders. After that it serves the
@@ -111,51 +113,56 @@ impl Member {
     /// When the stored state cannot be read, or a thread cannot be started.
     pub fn open(self, config: &Config, filter: Filter) -> Result<Opened, StartError> {
         let Self { clock, recorder, tokens, entered, listeners } = self;
-        let bound = addresses(&listeners);
-    let (mut wal, mut remembered) = open(&entered, clock)?;
-    let options = storage_options(config, &entered.data_dir, &wal)?;
-    let (store, journal) = metadata::open(config, &entered, &wal, &bound)?;
-    let Entered { data_dir, port, contacts, .. } = entered;
-    let peer = port.as_ref().map(|port| port.address.clone());
-    let disk = Arc::clone(data_dir.disk());
-    let me = ReplicaKey { broker: own_id(&config.broker), directory: data_dir.identity().directory_id };
-    let found = orphans::find(&*disk, store.image(), &wal, me)?;
-    orphans::forget(&found, &*disk, &mut wal, &mut remembered)?;
-    let store = store.with_left_behind(found.left_behind());
-    let doubts = (store.is_restored(), duplicate::needs_acceptance(store.image(), me));
-    let audit = AuditLog::start(&config.broker, me.broker, clock)?;
-    let mut node = front(config, wal.starts().current.incarnation, store.image(), contacts);
-    node.tokens = Some(tokens);
-    janitor::read_disk_space(&*disk, node.directory.space());
-    filter.serve(&node.loggers);
+        let listening = addresses(&listeners);
+        let (mut wal, mut remembered) = open(&entered, clock)?;
+        let options = storage_options(config, &entered.data_dir, &wal)?;
+        let (store, journal) = metadata::open(config, &entered, &wal, &listening)?;
+        let Entered { data_dir, port, contacts, .. } = entered;
+        let peer = port.as_ref().map(|port| port.address.clone());
+        let disk = Arc::clone(data_dir.disk());
+        let me = ReplicaKey { broker: own_id(&config.broker), directory: data_dir.identity().directory_id };
+        let found = orphans::find(&*disk, store.image(), &wal, me)?;
+        orphans::forget(&found, &*disk, &mut wal, &mut remembered)?;
+        let store = store.with_left_behind(found.left_behind());
+        let doubts = (store.is_restored(), duplicate::needs_acceptance(store.image(), me));
+        let audit = AuditLog::start(&config.broker, me.broker, clock)?;
+        let mut node = front(config, wal.starts().current.incarnation, store.image(), contacts);
+        node.tokens = Some(tokens);
+        janitor::read_disk_space(&*disk, node.directory.space());
+        filter.serve(&node.loggers);
 
-    let identity = peers::Identity::of(&data_dir, &wal);
-    let storage_bound = options.queue_capacity;
-    let storage = StorageThreads::start(options, wal).map_err(StartError::Thread)?;
-    let shared = ServerState::new(Parts {
-        clock,
-        audit,
-        strangers: Strangers::of(&config.broker),
-        arbiters: config.arbiters,
-        node: Arc::new(node),
-        storage: storage.handle(),
-        storage_bound,
-        disk,
-        directory_id: data_dir.identity().directory_id,
-        members: config.members.clone(),
-        peer_tls: port.as_ref().map(|port| port.tls.clone()),
-        internal_listener: bound.first().map_or("", |address| &address.name).into(),
-    });
-    let journal = JournalThread::start(journal, Arc::clone(shared.inbox(shared.placement.metadata())));
-    let journal = journal.map_err(StartError::Thread)?;
-    let sessions = peers::sessions(&shared, identity);
-    let arbiters = Arbiters::start(&shared, (HostedMetadata::new(store, remembered), journal), sessions);
-    let arbiters = arbiters.map_err(StartError::Thread)?;
-    let peers = peers::sockets(&shared, config, &data_dir, port)?;
+        let identity = peers::Identity::of(&data_dir, &wal);
+        let (bound, upkeep) = (options.queue_capacity, Upkeep::new(node.settings.scrub_bytes_per_second));
+        let storage = StorageThreads::start(options, wal).map_err(StartError::Thread)?;
+        let shared = ServerState::new(Parts {
+            clock,
+            audit,
+            strangers: Strangers::of(&config.broker),
+            arbiters: config.arbiters,
+            node: Arc::new(node),
+            storage: StorageState {
+                threads: storage.handle(),
+                bound,
+                disk,
+                open_segments: OpenSegments::default(),
+                upkeep,
+            },
+            directory_id: data_dir.identity().directory_id,
+            members: config.members.clone(),
+            peer_tls: port.as_ref().map(|port| port.tls.clone()),
+            internal_listener: listening.first().map_or("", |address| &address.name).into(),
+        });
+        let journal =
+            JournalThread::start(journal, Arc::clone(shared.arbiters.inbox(shared.arbiters.placement.metadata())));
+        let journal = journal.map_err(StartError::Thread)?;
+        let sessions = peers::sessions(&shared, identity);
+        let arbiters = Arbiters::start(&shared, (HostedMetadata::new(store, remembered), journal), sessions);
+        let arbiters = arbiters.map_err(StartError::Thread)?;
+        let peers = peers::sockets(&shared, config, &data_dir, port)?;
 
-    orphans::remove(&found, &shared.disk, &shared.storage);
-    super::set_aside::start(&shared);
-    janitor::start(&shared, recorder.clone());
+        orphans::remove(&found, &shared.storage.disk, &shared.storage.threads);
+        super::set_aside::start(&shared);
+        janitor::start(&shared, recorder.clone());
         let running = Running { shared, accepting: Vec::new(), arbiters, storage, peers, data_dir };
         Ok(Opened { running, recorder, listeners, peer, doubts })
     }
@@ -168,12 +175,12 @@ impl Opened {
         let shared = &running.shared;
         tokio::select! {
             () = led(shared, config, &running.data_dir, doubts) => {}
-            () = shared.until_expelled() => {}
+            () = shared.life.until_expelled() => {}
         }
         let banner = banner::text(config, running.data_dir.identity(), &addresses(&listeners), admin, peer.as_ref());
-        let may_serve = shared.expulsion().is_none();
+        let may_serve = shared.life.expulsion().is_none();
         running.accepting = listeners.into_iter().filter(|_| may_serve).flat_map(|one| one.accept(shared)).collect();
-        shared.set_ready(may_serve);
+        shared.life.set_ready(may_serve);
         (running, banner)
     }
 }
@@ -216,9 +223,9 @@ async fn led(
     if needs_acceptance && !is_restored {
         duplicate::until_accepted(shared).await;
     }
-    let patience = if shared.has_other_brokers() { CLUSTER_LEADERS } else { LEADERS };
-    if tokio::time::timeout(patience, shared.starting.wait()).await.is_err() {
-        let missing = shared.starting.missing();
+    let patience = if shared.peers.has_other_brokers() { CLUSTER_LEADERS } else { LEADERS };
+    if tokio::time::timeout(patience, shared.life.starting.wait()).await.is_err() {
+        let missing = shared.life.starting.missing();
         tracing::warn!(missing, "some partitions have no leader yet; the others are served");
     }
     initial_users::until_created(shared, config, data_dir.is_fresh()).await;

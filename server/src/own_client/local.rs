@@ -14,7 +14,7 @@ use tokio::sync::{Semaphore, oneshot};
 
 use crate::inbox::parcel::{LocalRequest, Parcel, Requester};
 use crate::own_client::codec::{self, CodecError};
-use crate::server_state::ServerState;
+use crate::state::ServerState;
 
 /// The maximum number of requests in progress at a time; further ones wait.
 const CONCURRENT: usize = 64;
@@ -74,8 +74,8 @@ impl LocalClient {
         let (requester, (reply, response)) = (requester.clone(), oneshot::channel());
         let answered = async {
             let _permit = self.permits.acquire().await.map_err(|_| LocalError::Refused)?;
-            let arbiter = self.next.fetch_add(1, Ordering::Relaxed) % self.shared.placement.arbiters();
-            self.shared.inbox(arbiter).send(Parcel::Local(LocalRequest { requester, frame, reply }));
+            let arbiter = self.next.fetch_add(1, Ordering::Relaxed) % self.shared.arbiters.placement.arbiters();
+            self.shared.arbiters.inbox(arbiter).send(Parcel::Local(LocalRequest { requester, frame, reply }));
             response.await.map_err(|_| LocalError::Refused)
         };
         tokio::time::timeout(TIMEOUT, answered).await.map_err(|_| LocalError::Timeout)?

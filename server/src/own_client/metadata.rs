@@ -8,7 +8,7 @@ use millrace_types::ErrorCode;
 use tokio::sync::oneshot;
 
 use crate::inbox::parcel::{OwnCommand, Parcel};
-use crate::server_state::ServerState;
+use crate::state::ServerState;
 
 /// How long to wait for the result. The metadata log has a shorter timeout of its own, so it normally fails first.
 /// Callers then get the metadata log's error, which names the cause.
@@ -18,7 +18,10 @@ const TIMEOUT: Duration = Duration::from_secs(15);
 /// metadata contains the change. The store's queue bounds the number of pending commands.
 pub async fn submit(shared: &ServerState, command: Command) -> CommandResult {
     let (reply, result) = oneshot::channel();
-    shared.inbox(shared.placement.metadata()).send(Parcel::Command(Box::new(OwnCommand { command, reply })));
+    shared
+        .arbiters
+        .inbox(shared.arbiters.placement.metadata())
+        .send(Parcel::Command(Box::new(OwnCommand { command, reply })));
     let (code, cause) = match tokio::time::timeout(TIMEOUT, result).await {
         Ok(Ok(result)) => return result,
         Ok(Err(_)) => (ErrorCode::BrokerNotAvailable, "The broker is stopping."),

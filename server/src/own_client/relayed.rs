@@ -13,7 +13,7 @@ use tokio::time::timeout;
 use super::local::LocalClient;
 use crate::inbox::parcel::Requester;
 use crate::peer::reception::Visitor;
-use crate::server_state::ServerState;
+use crate::state::ServerState;
 
 /// The time limit for reading the request, serving it and writing the response. The sender has given up by then.
 const TIMEOUT: Duration = Duration::from_secs(3);

@@ -27,7 +27,7 @@ use crate::peer::stream::PeerStream;
 use crate::peer::thread::address_of;
 use crate::peer::tls::PeerTls;
 use crate::peer::tls::advice::{OTHER_BROKER, advice};
-use crate::server_state::ServerState;
+use crate::state::ServerState;
 
 /// The maximum number of concurrent requests. Further requests wait, and the wait counts toward their timeout.
 const CONCURRENT: usize = 16;
@@ -88,7 +88,7 @@ impl RemoteClient {
         let answered = async {
             // The semaphore is never closed, so the result always holds a permit.
             let _permit = self.permits.acquire().await;
-            match self.shared.peer_tls.as_ref().filter(|_| is_finalized) {
+            match self.shared.peers.tls.as_ref().filter(|_| is_finalized) {
                 Some(tls) => self.ask_peer_port(tls, requester, broker, &frame).await,
                 None => self.ask_listener(broker, &frame).await,
             }
@@ -105,7 +105,7 @@ impl RemoteClient {
         request: &Bytes,
     ) -> Result<Bytes, RemoteError> {
         let directory = &self.shared.node.directory;
-        let address = address_of(self.shared.members.as_deref(), directory, broker);
+        let address = address_of(self.shared.peers.members.as_deref(), directory, broker);
         let address = address.ok_or_else(|| RemoteError::NoAddress(broker, "its peer port".to_owned()))?;
         let relay = Relay {
             cluster_id: directory.image().cluster_id().to_owned(),

@@ -1,7 +1,7 @@
 //! Tests of a listener's TLS settings, with handshakes in memory.
 
 #[allow(dead_code, unreachable_pub, reason = "the tests of the process use the rest")]
-#[path = "../../broker/tests/common/pki.rs"]
+#[path = "../../../broker/tests/common/pki.rs"]
 pub(crate) mod pki;
 
 use std::path::Path;

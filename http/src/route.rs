@@ -1,0 +1,118 @@
+//! A route: its handler, its description and the permission that it needs.
+//!
+//! The attributes of a handler give its method, path and OpenAPI description. The function `routes` of the handler's
+//! module adds the permission. The router, the gate and the OpenAPI document are all built from that.
+
+use std::sync::LazyLock;
+
+use actix_web::dev::{HttpServiceFactory, Path, ResourceDef};
+use actix_web::web::ServiceConfig;
+use millrace_types::acl::Operation;
+use utoipa::__dev::{SchemaReferences, Tags};
+use utoipa::openapi::{self, HttpMethod, RefOr, Schema};
+
+/// The condition under which a request reaches its handler.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Need {
+    /// The route is open to strangers.
+    Nothing,
+    /// Any user may ask. The handler, or the Kafka request that it sends, checks or filters by the user's ACLs.
+    Login,
+    /// This operation on the cluster.
+    Cluster(Operation),
+    /// This operation on the topic that the path names.
+    Topic(Operation),
+}
+
+/// A handler with everything that the interface must know about it.
+pub(crate) struct Route {
+    /// The permission, the method and the path.
+    pub(crate) rule: Rule,
+    /// The OpenAPI description, and the schemas that it names.
+    pub(crate) describe: fn() -> Description,
+    /// Adds the handler to a router.
+    pub(crate) register: Box<dyn FnOnce(&mut ServiceConfig)>,
+}
+
+/// The requests that a route matches, and the permission that they need.
+#[derive(Debug)]
+pub(crate) struct Rule {
+    pub(crate) method: &'static str,
+    /// A template such as `/api/v1/topics/{name}`.
+    pub(crate) path: String,
+    pub(crate) need: Need,
+}
+
+/// The part of the OpenAPI document that belongs to one route.
+pub(crate) struct Description {
+    pub(crate) methods: Vec<HttpMethod>,
+    pub(crate) operation: openapi::path::Operation,
+    pub(crate) schemas: Vec<(String, RefOr<Schema>)>,
+}
+
+impl Route {
+    /// Declares `handler`, which has the attribute `utoipa::path` and one such as `get`.
+    pub(crate) fn new<H>(handler: H, need: Need) -> Self
+    where
+        H: HttpServiceFactory + utoipa::Path + SchemaReferences + Tags<'static> + 'static,
+    {
+        let method = match H::methods().first() {
+            Some(HttpMethod::Post) => "POST",
+            Some(HttpMethod::Put) => "PUT",
+            Some(HttpMethod::Patch) => "PATCH",
+            Some(HttpMethod::Delete) => "DELETE",
+            _ => "GET",
+        };
+        let describe = || {
+            let (mut operation, mut schemas) = (H::operation(), Vec::new());
+            operation.tags = Some(H::tags().into_iter().map(str::to_owned).collect());
+            H::schemas(&mut schemas);
+            Description { methods: H::methods(), operation, schemas }
+        };
+        let register = Box::new(|config: &mut ServiceConfig| {
+            config.service(handler);
+        });
+        Self { rule: Rule { method, path: H::path(), need }, describe, register }
+    }
+}
+
+/// The rules of all routes. A request that matches no rule never reaches a handler.
+#[derive(Debug)]
+pub(crate) struct Rules(pub(crate) Vec<Rule>);
+
+impl Rules {
+    /// Returns the permission that a request needs, or `None` if there is no such route.
+    pub(crate) fn need(&self, method: &str, path: &str) -> Option<Need> {
+        self.0.iter().find(|rule| rule.method == method && matches(&rule.path, path)).map(|rule| rule.need)
+    }
+
+    /// Returns the methods that `path` supports, for the `Allow` header. The list is empty for an unknown path.
+    pub(crate) fn methods(&self, path: &str) -> Vec<&'static str> {
+        let is_served = |method: &&str| self.need(if *method == "HEAD" { "GET" } else { method }, path).is_some();
+        ["GET", "HEAD", "POST", "PUT", "PATCH", "DELETE"].into_iter().filter(is_served).collect()
+    }
+}
+
+/// Whether a path matches a template such as `/api/v1/topics/{name}`.
+fn matches(template: &str, path: &str) -> bool {
+    let (mut template, mut path) = (template.split('/'), path.split('/'));
+    loop {
+        match (template.next(), path.next()) {
+            (None, None) => return true,
+            (Some(parameter), Some(part)) if parameter.starts_with('{') && !part.is_empty() => {}
+            (Some(a), Some(b)) if a == b => {}
+            _ => return false,
+        }
+    }
+}
+
+/// Returns the topic in the path of a route that needs a permission on a topic.
+///
+/// The router has decoded the path once, and a handler's parameter is decoded a second time. So `%%36%31` names the
+/// topic `a`. The permission must be checked for that name, so this function uses the handlers' decoder.
+pub(crate) fn topic(path: &str) -> String {
+    static TOPIC: LazyLock<ResourceDef> = LazyLock::new(|| ResourceDef::prefix("/api/v1/topics/{name}"));
+    let mut parameters = Path::new(path);
+    TOPIC.capture_match_info(&mut parameters);
+    parameters.load().unwrap_or_default()
+}

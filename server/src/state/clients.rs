@@ -1,0 +1,43 @@
+//! The limits that all client connections share.
+
+use std::sync::Arc;
+
+use millrace_node::Settings;
+
+use crate::descriptors::Shares;
+use crate::net::arriving::Arriving;
+use crate::net::hang_up::HangUps;
+use crate::net::in_flight::InFlight;
+use crate::net::limits::Limits;
+use crate::net::strangers::Strangers;
+
+/// The limits that all client connections share.
+#[derive(Debug)]
+pub struct ClientState {
+    /// The number of client connections, and its limits.
+    pub limits: Arc<Limits>,
+    /// The connections that have not finished their TLS handshake and login, and their limits.
+    pub strangers: Arc<Strangers>,
+    /// How the process's file descriptors are divided between connections and files. This also limits the connections.
+    pub descriptors: Shares,
+    /// Lets another thread close the client connections when their arbiters hang.
+    pub(crate) hang_ups: Arc<HangUps>,
+    /// Limits the total memory that large client requests use.
+    pub arriving: Arc<Arriving>,
+    /// Limits the bytes of each user's unanswered Produce requests.
+    pub in_flight: Arc<InFlight>,
+}
+
+impl ClientState {
+    pub(super) fn new(settings: &Settings, strangers: Arc<Strangers>) -> Self {
+        let hang_ups = Arc::<HangUps>::default();
+        Self {
+            limits: Arc::default(),
+            strangers,
+            descriptors: Shares::of_process(),
+            arriving: Arc::new(Arriving::new(settings.queued_max_request_bytes, Arc::clone(&hang_ups))),
+            hang_ups,
+            in_flight: InFlight::new(settings.principal_max_in_flight_bytes),
+        }
+    }
+}

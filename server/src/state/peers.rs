@@ -1,0 +1,69 @@
+//! The other brokers, and the queues to them.
+
+use std::sync::Arc;
+
+use arc_swap::ArcSwap;
+use millrace_cluster::sessions::PeerStatus;
+use millrace_replica::{ROOM_BOUND, Room};
+use millrace_types::BrokerId;
+
+use super::arbiters::ArbiterState;
+use crate::config::Members;
+use crate::peer::ends::Ends;
+use crate::peer::handoff::{Arrivals, SocketQueue};
+use crate::peer::tls::PeerTls;
+
+/// The other brokers, and the queues to them.
+#[derive(Debug)]
+pub struct PeerState {
+    /// The brokers of the cluster file; `None` without one.
+    pub(crate) members: Option<Arc<ArcSwap<Members>>>,
+    /// The queues to and from the threads of the peer sockets; `None` if `peer.listener` is off.
+    pub queues: Option<(Arc<SocketQueue>, Arc<Arrivals>)>,
+    /// The protection of connections to other brokers; `None` if `peer.listener` is off.
+    pub(crate) tls: Option<PeerTls>,
+    /// Lets any thread check whether a peer has closed its connections.
+    pub(crate) ends: Arc<Ends>,
+    /// The memory budget for messages queued for other brokers.
+    pub(crate) room: Arc<Room>,
+    report: ArcSwap<PeerReport>,
+}
+
+impl PeerState {
+    pub(super) fn new(members: Option<Members>, tls: Option<PeerTls>, arbiters: &ArbiterState) -> Self {
+        let (placement, inbox) = (arbiters.placement, arbiters.inbox(arbiters.placement.sessions()));
+        let queues = || (Arc::new(SocketQueue::new(placement.arbiters())), Arrivals::new(Arc::clone(inbox)));
+        Self {
+            members: members.map(|members| Arc::new(ArcSwap::from_pointee(members))),
+            queues: tls.is_some().then(queues),
+            tls,
+            ends: Arc::default(),
+            room: Arc::new(Room::new(ROOM_BOUND)),
+            report: ArcSwap::default(),
+        }
+    }
+
+    /// Returns the latest report about the sessions with other brokers.
+    pub fn report(&self) -> Arc<PeerReport> {
+        self.report.load_full()
+    }
+
+    /// Publishes a report about the sessions with other brokers.
+    pub(crate) fn set_report(&self, report: PeerReport) {
+        self.report.store(Arc::new(report));
+    }
+
+    /// Whether the cluster has other brokers now, reachable or not.
+    pub(crate) fn has_other_brokers(&self) -> bool {
+        !self.report.load().sessions.is_empty()
+    }
+}
+
+/// The latest report about the sessions with other brokers.
+#[derive(Debug, Clone, Default)]
+pub struct PeerReport {
+    /// The session status of each peer broker.
+    pub sessions: Vec<(BrokerId, PeerStatus)>,
+    /// The number of replicas that have yet to be notified that their leader is unreachable.
+    pub waiting: usize,
+}

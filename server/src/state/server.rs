@@ -1,0 +1,166 @@
+//! All parts of the shared state, and the questions that need several of them.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use millrace_raft::{ReplicaInstance, ReplicaKey};
+use millrace_types::{BrokerId, DirectoryId};
+
+use super::arbiters::ArbiterState;
+use super::clients::ClientState;
+use super::life::LifeState;
+use super::peers::PeerState;
+use super::storage::StorageState;
+use super::workers::WorkerState;
+use crate::audit::AuditLog;
+use crate::clock::Clock;
+use crate::config::Members;
+use crate::election_log::Replication;
+use crate::metrics::Meters;
+use crate::net::strangers::Strangers;
+use crate::peer::tls::PeerTls;
+
+/// The state that all threads of one broker share. A function that needs one part borrows only that part.
+#[derive(Debug)]
+pub struct ServerState {
+    /// The monotonic clock and the wall clock.
+    pub clock: Clock,
+    /// The state that all client connections share: cluster metadata, partition views, settings and fetch sessions.
+    pub node: Arc<millrace_node::FrontState>,
+    /// The audit log.
+    pub audit: AuditLog,
+    /// The metrics of the serving path.
+    pub(crate) meters: Meters,
+    /// Metrics and rate-limited logging for elections and changes of in-sync replicas.
+    pub(crate) replication: Replication,
+    /// Identity of the data directory.
+    pub(crate) directory_id: DirectoryId,
+    /// The listener whose addresses appear in responses to the broker's own requests.
+    pub internal_listener: Arc<str>,
+    /// The arbiters.
+    pub arbiters: ArbiterState,
+    /// The data directory and its threads.
+    pub storage: StorageState,
+    /// The limits of client connections.
+    pub clients: ClientState,
+    /// The other brokers.
+    pub peers: PeerState,
+    /// The worker threads.
+    pub workers: WorkerState,
+    /// The progress from start to stop.
+    pub life: LifeState,
+}
+
+/// The parts of [`ServerState`] that exist before the arbiters.
+pub(crate) struct Parts {
+    /// The monotonic clock and the wall clock.
+    pub(crate) clock: Clock,
+    /// The audit log.
+    pub(crate) audit: AuditLog,
+    /// The limits of connections that are not authenticated yet.
+    pub(crate) strangers: Arc<Strangers>,
+    /// Number of arbiters.
+    pub(crate) arbiters: usize,
+    /// The state that all client connections share.
+    pub(crate) node: Arc<millrace_node::FrontState>,
+    /// The data directory and its threads.
+    pub(crate) storage: StorageState,
+    /// Identity of the data directory.
+    pub(crate) directory_id: DirectoryId,
+    /// The brokers of the cluster file; `None` without one.
+    pub(crate) members: Option<Members>,
+    /// The protection of connections to other brokers; `None` if `peer.listener` is off.
+    pub(crate) peer_tls: Option<PeerTls>,
+    /// The listener whose addresses appear in responses to the broker's own requests.
+    pub(crate) internal_listener: Arc<str>,
+}
+
+impl ServerState {
+    /// Returns this process's identity in partition consensus: broker id, directory id and incarnation.
+    pub fn me(&self) -> ReplicaInstance {
+        let settings = &self.node.settings;
+        let key = ReplicaKey { broker: settings.broker_id, directory: self.directory_id };
+        ReplicaInstance { key, incarnation: settings.incarnation }
+    }
+
+    /// Creates the state before any thread starts.
+    pub(crate) fn new(parts: Parts) -> Arc<Self> {
+        let arbiters = ArbiterState::new(parts.arbiters);
+        Arc::new(Self {
+            clock: parts.clock,
+            audit: parts.audit,
+            meters: Meters::new(),
+            replication: Replication::new(),
+            directory_id: parts.directory_id,
+            internal_listener: parts.internal_listener,
+            storage: parts.storage,
+            clients: ClientState::new(&parts.node.settings, parts.strangers),
+            peers: PeerState::new(parts.members, parts.peer_tls, &arbiters),
+            workers: WorkerState::default(),
+            life: LifeState::default(),
+            node: parts.node,
+            arbiters,
+        })
+    }
+
+    /// Lets segment files use the file descriptors that client connections do not currently need.
+    pub(crate) fn share_descriptors(&self) {
+        self.storage.disk.set_open_files(self.clients.descriptors.files(self.clients.limits.total()));
+    }
+
+    /// Finds brokers whose connections have ended, although the sessions actor still treats them as reachable.
+    ///
+    /// Client requests for partition leaders then wait until that actor has handled the disconnect, so that they are
+    /// not told of a dead leader.
+    pub(crate) fn look_for_lost_brokers(&self) {
+        if self.peers.has_other_brokers() {
+            let lost = self.peers.ends.take_closed().into_iter();
+            lost.for_each(|broker| self.node.directory.note_disconnect(self.clock.instant(), broker));
+        }
+    }
+
+    /// Whether clients can be served: not during start and stop, and not while the disk hangs.
+    pub fn is_ready(&self) -> bool {
+        self.life.ready.load(Ordering::Acquire) && self.arbiters.pulse.is_well()
+    }
+
+    /// Whether ACLs are on, but this broker has not loaded them yet. A broker with a new data directory has no metadata
+    /// until it reaches a majority. Meanwhile, `allow.everyone.if.no.acl.found` would allow everything (security S14).
+    pub fn lacks_acls(&self) -> bool {
+        self.node.settings.authorizer.is_enabled() && self.node.directory.image().cluster_id().is_empty()
+    }
+
+    /// Whether client connections must be closed, because this broker hangs and others may serve the clients.
+    pub(crate) fn leaves_clients(&self) -> bool {
+        self.arbiters.pulse.is_silent() && self.peers.has_other_brokers()
+    }
+
+    /// Returns an explanation if the reachable brokers, counting this broker, are not a majority. Returns `None` if
+    /// they are a majority.
+    ///
+    /// A broker that is still joining does not count, so adding a broker never makes the existing ones fail their
+    /// readiness check.
+    pub(crate) fn without_majority(&self) -> Option<String> {
+        let (image, report) = (self.node.directory.image(), self.peers.report());
+        let is_listed =
+            |id: BrokerId| self.peers.members.as_ref().is_some_and(|file| file.load().address(id).is_some());
+        let counts = |id: BrokerId| image.cluster_id().is_empty() || image.broker(id).is_some() || is_listed(id);
+        let others = report.sessions.iter().filter(|(id, _)| counts(*id));
+        let brokers = others.clone().count() + 1;
+        let (reachable, majority) =
+            (others.filter(|(_, status)| status.session.is_some()).count() + 1, brokers / 2 + 1);
+        (reachable < majority).then(|| {
+            format!(
+                "{reachable} of {brokers} brokers are reachable, including this one, and a majority needs {majority}"
+            )
+        })
+    }
+
+    /// The reason why a load balancer or an orchestrator should not count on this broker; `None` if it may.
+    pub fn why_not_ready(&self) -> Option<String> {
+        let starting = (!self.is_ready()).then(|| "starting or stopping".to_owned());
+        let halted = || self.node.directory.observed().halt().map(|why| format!("the metadata log has stopped: {why}"));
+        let awaited = || self.life.awaited.load().as_deref().cloned();
+        halted().or(starting).or_else(|| self.without_majority()).or_else(awaited)
+    }
+}
