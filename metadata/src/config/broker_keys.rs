@@ -30,7 +30,7 @@ pub const BROKER_KEYS: &[Key] = &[
     key(
         "admin.listener",
         Kind::Text(Some("127.0.0.1:9644"), Valid::Any),
-        "Address of the HTTP admin interface, empty for no interface. Without a login (see 'admin.security.protocol'), it must be a loopback address.",
+        "Address of the HTTP admin interface, empty for no interface. Without a login (see 'admin.security.protocol'), it must be a loopback address unless 'admin.open' is set.",
     )
     .decided_at_start(),
     key(
@@ -88,6 +88,12 @@ pub const BROKER_KEYS: &[Key] = &[
         "Time after the last broker was upgraded at which the upgrade is finalized and can no longer be undone; -1 to wait for 'millrace cluster finalize'.",
     )
     .unit(Unit::Millis),
+    key(
+        "cluster.id",
+        Kind::Text(None, Valid::NotEmpty),
+        "The id of the cluster, if this broker founds one; random by default. An existing cluster keeps its id. No two clusters may have the same.",
+    )
+    .decided_at_start(),
     key(
         "cluster.join",
         Kind::List("", Valid::Any),
@@ -357,6 +363,12 @@ pub const BROKER_KEYS: &[Key] = &[
         int(1, 2_000),
         "The most partitions in the answer to one DescribeTopicPartitions request. The client requests the others with the returned cursor.",
     ),
+    key(
+        "monitoring.listener",
+        Kind::Text(Some(""), Valid::Any),
+        "Address that serves only /health/live, /health/ready and /metrics, without TLS or a login; empty for none. It may be any address, and :PORT selects all IPv4 interfaces.",
+    )
+    .decided_at_start(),
     key("node.id", Kind::Int(optional(0, INT)), "The broker's id in its cluster. Without it a broker keeps its id, and one that joins gets a new one.")
         .synonyms(&[Synonym { key: "broker.id", factor: 1 }])
         .decided_at_start(),

@@ -23,6 +23,11 @@ pub const SECURITY_KEYS: &[Key] = &[
         "Names under which the HTTP interface may be reached, besides IP addresses, localhost and the hosts of 'advertised.listeners'.",
     ),
     key(
+        "admin.open",
+        Kind::Boolean(false),
+        "Whether other machines may use the HTTP interface without a login, for development. 'admin.listener' is then 0.0.0.0:9644 by default.",
+    ),
+    key(
         "admin.security.protocol",
         Kind::Text(Some("PLAINTEXT"), Valid::NotEmpty),
         "The protection of the HTTP interface, with the names of Kafka's protocols: SASL_SSL is HTTPS with a login. Its listener name is 'admin'.",
