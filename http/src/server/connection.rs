@@ -9,6 +9,8 @@ use std::pin::Pin;
 use std::rc::Rc;
 use std::task::{Context, Poll, ready};
 
+use millrace_server::config::ADMIN_LISTENER;
+use millrace_server::tls::Failure;
 use millrace_types::Principal;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
@@ -63,6 +65,13 @@ impl Connection {
             v4 @ IpAddr::V4(_) => v4,
         }
     }
+}
+
+/// Logs `error` if it is one of TLS, such as a refused certificate or a fatal alert. Returns its cause in words.
+pub(super) fn report(error: &io::Error, connection: &Connection) -> Option<String> {
+    let Failure { reason, detail } = error.get_ref()?.downcast_ref::<rustls::Error>()?.clone().into();
+    tracing::warn!(client = %connection.ip, listener = ADMIN_LISTENER, reason, detail, "a TLS connection has failed");
+    Some(detail)
 }
 
 /// Chooses the connection to close when there are too many. `open` has them with their numbers, oldest first.
@@ -125,7 +134,7 @@ impl AsyncRead for Wire {
     fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         let before = buffer.filled().len();
         ready!(Pin::new(&mut self.stream).poll_read(cx, buffer))
-            .inspect_err(|error| _ = super::handshake::report(error, &self.connection))?;
+            .inspect_err(|error| _ = report(error, &self.connection))?;
         Poll::Ready(self.count_requests(buffer.filled().get(before..).unwrap_or_default()))
     }
 }

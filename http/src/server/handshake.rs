@@ -5,14 +5,14 @@ use std::time::Duration;
 
 use millrace_node::audit::{AuditEvent, Decision};
 use millrace_server::config::ADMIN_LISTENER;
-use millrace_server::tls::{Failure, ServerTls};
+use millrace_server::tls::ServerTls;
 use millrace_types::Principal;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsAcceptor;
 
 use super::Options;
-use super::connection::{Connection, Stream};
+use super::connection::{Connection, Stream, report};
 
 /// The time limit for a handshake.
 const TIMEOUT: Duration = Duration::from_secs(5);
@@ -43,13 +43,6 @@ pub(super) async fn open(socket: TcpStream, connection: &Connection, options: &O
         decision: Decision::LoginFailed { mechanism: "TLS", user: None, reason },
     });
     None
-}
-
-/// Logs `error` if it is one of TLS, such as a refused certificate or a fatal alert. Returns its cause in words.
-pub(super) fn report(error: &io::Error, connection: &Connection) -> Option<String> {
-    let Failure { reason, detail } = error.get_ref()?.downcast_ref::<rustls::Error>()?.clone().into();
-    tracing::warn!(client = %connection.ip, listener = ADMIN_LISTENER, reason, detail, "a TLS connection has failed");
-    Some(detail)
 }
 
 async fn shake_hands(mut socket: TcpStream, connection: &Connection, tls: &ServerTls) -> io::Result<Box<dyn Stream>> {

@@ -22,11 +22,10 @@ use super::connections::Connections;
 use super::crowd::Crowd;
 use super::elections::Elections;
 use super::forcing::Forcing;
-use super::host::ArbiterHost;
 use super::journal_thread::JournalThread;
 use super::mail::Mail;
 use super::pace::Pace;
-use super::sessions::SessionsHandle;
+use super::sessions_handle::SessionsHandle;
 use super::storage_queue::StorageQueue;
 use super::timers::Timers;
 use crate::inbox::countdown::Countdown;
@@ -75,6 +74,9 @@ pub(super) struct Local {
     /// Wakes the task that sends the outbox and the work for the storage threads.
     has_output: Notify,
 }
+
+/// The arbiter of the calling thread as the host of cores. `host.rs` implements the traits.
+pub(super) struct ArbiterHost<'a>(pub(super) &'a Rc<Local>);
 
 impl Local {
     /// Creates the state of an arbiter that has no actors yet.

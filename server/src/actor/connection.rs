@@ -13,9 +13,8 @@ use millrace_node::wire::Frame;
 use millrace_replica::ConnectionId;
 use millrace_types::Now;
 
-use super::arbiter::Local;
+use super::arbiter::{ArbiterHost, Local};
 use super::counted::Counted;
-use super::host::ArbiterHost;
 use super::mail::Mail;
 use super::seat::Seat;
 use super::turn::{self, After, Behaviour};

@@ -8,8 +8,7 @@ use millrace_node::host::{HostedCoordinator, Message, Undeliverable};
 use millrace_node::transaction::TransactionCoordinatorStats;
 use millrace_types::Now;
 
-use super::arbiter::Local;
-use super::host::ArbiterHost;
+use super::arbiter::{ArbiterHost, Local};
 use super::mail::Mail;
 use super::turn::{self, After, Behaviour};
 use crate::metrics::{Meters, figure};

@@ -19,14 +19,11 @@ use millrace_replica::{ConnectionId, ForceRefusal, Forced};
 use millrace_storage::{FlushWork, Log, LogConfig, LogError, Recovery, StorageJob};
 use millrace_types::{BrokerId, Instant, SaslMechanism, TopicPartition};
 
-use super::arbiter::Local;
+use super::arbiter::ArbiterHost;
 use super::storage_queue::Work;
 use super::timers::Fire;
 use super::{coordinator, open_logs, partition};
 use crate::state::Expulsion;
-
-/// Implements the host traits for the arbiter of the calling thread.
-pub(super) struct ArbiterHost<'a>(pub(super) &'a Rc<Local>);
 
 impl Host for ArbiterHost<'_> {
     fn context(&self) -> &Context {

@@ -11,9 +11,8 @@ use millrace_replica::ConnectionId;
 use millrace_types::Now;
 use tokio::sync::oneshot;
 
-use super::arbiter::Local;
+use super::arbiter::{ArbiterHost, Local};
 use super::counted::Counted;
-use super::host::ArbiterHost;
 use super::mail::Mail;
 use super::turn::{self, After, Behaviour};
 use crate::inbox::parcel::{LocalRequest, Requester};

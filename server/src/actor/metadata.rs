@@ -6,8 +6,7 @@ use millrace_node::host::{HostedMetadata, MetadataInput};
 use millrace_node::metadata_store::MetadataEvent;
 use millrace_types::Now;
 
-use super::arbiter::Local;
-use super::host::ArbiterHost;
+use super::arbiter::{ArbiterHost, Local};
 use super::journal_thread::JournalThread;
 use super::mail::Mail;
 use super::turn::{self, After, Behaviour};

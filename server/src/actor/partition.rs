@@ -8,8 +8,7 @@ use millrace_raft::{Counters, RoleKind};
 use millrace_replica::ReplicaEvent;
 use millrace_types::{Instant, Now};
 
-use super::arbiter::Local;
-use super::host::ArbiterHost;
+use super::arbiter::{ArbiterHost, Local};
 use super::mail::Mail;
 use super::timers::Timers;
 use super::turn::{self, After, Behaviour};

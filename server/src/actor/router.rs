@@ -9,8 +9,7 @@ use millrace_node::host::Message;
 use millrace_replica::ReplicaEvent;
 use tokio::task::yield_now;
 
-use super::arbiter::Local;
-use super::host::ArbiterHost;
+use super::arbiter::{ArbiterHost, Local};
 use super::{admission, local_connection, own_command};
 use crate::inbox::WakeUps;
 use crate::inbox::parcel::{Completion, ForceRequest, Parcel};

@@ -14,12 +14,15 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::path::Path;
 
+use millrace_metadata::config::BrokerConfig;
 use millrace_node::ProducerIds;
 use millrace_types::BrokerId;
 use toml::Spanned;
 use toml::de::{DeTable, DeValue};
 
+use super::id::own_id;
 use super::members::{Member, MemberRole, Members, PeerAddress};
+use super::peering::PeerListener;
 use super::place::Source;
 use crate::error::StartError;
 
@@ -27,6 +30,17 @@ use crate::error::StartError;
 const MAX_ID: i32 = ProducerIds::MAX_BROKER;
 /// The longest cluster id, in bytes. It is sent in the handshake between brokers.
 const MAX_CLUSTER_ID: usize = 255;
+
+/// Loads the cluster members from `cluster.file`; `None` if that key is not set.
+pub(super) fn members(config: &BrokerConfig) -> Result<Option<Members>, StartError> {
+    let Some(file) = config.value("cluster.file") else { return Ok(None) };
+    let bind = match PeerListener::of(config)? {
+        PeerListener::At(address) => Some(address),
+        PeerListener::Default | PeerListener::Off => None,
+    };
+    let file = read(Path::new(&file))?;
+    file.members(own_id(config), bind, config.value("broker.rack").as_deref()).map(Some)
+}
 
 /// The parsed cluster file, with the file location of each broker's entry for error messages.
 #[derive(Debug)]

@@ -4,16 +4,11 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::path::Path;
 use std::str::FromStr;
 
 use millrace_metadata::BrokerRole;
-use millrace_metadata::config::BrokerConfig;
 use millrace_types::BrokerId;
 
-use super::peering::PeerListener;
-use super::{cluster_file, own_id};
-use crate::error::StartError;
 use crate::net::address::{AddressError, ListenerAddress};
 
 /// An address for connections between brokers, as `host:port`.
@@ -124,17 +119,6 @@ impl Members {
     pub fn address(&self, broker: BrokerId) -> Option<&PeerAddress> {
         self.brokers.get(&broker).map(|member| &member.peer)
     }
-}
-
-/// Loads the cluster members from `cluster.file`; `None` if that key is not set.
-pub(super) fn of(config: &BrokerConfig) -> Result<Option<Members>, StartError> {
-    let Some(file) = config.value("cluster.file") else { return Ok(None) };
-    let bind = match PeerListener::of(config)? {
-        PeerListener::At(address) => Some(address),
-        PeerListener::Default | PeerListener::Off => None,
-    };
-    let file = cluster_file::read(Path::new(&file))?;
-    file.members(own_id(config), bind, config.value("broker.rack").as_deref()).map(Some)
 }
 
 #[cfg(test)]

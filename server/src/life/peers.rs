@@ -20,7 +20,7 @@ use crate::actor::sessions::SessionsParts;
 use crate::config::Config;
 use crate::error::StartError;
 use crate::peer::knock::MAX_KNOCKS;
-use crate::peer::links::Common;
+use crate::peer::common::Common;
 use crate::peer::thread::{Parts, PeerThreads};
 use crate::random;
 use crate::state::{PeerReport, ServerState};

@@ -21,8 +21,8 @@ use millrace_types::{BrokerId, Instant};
 use tokio::net::UdpSocket;
 use tokio::sync::watch;
 
+use super::control::Io;
 use super::names::Known;
-use super::thread::Io;
 use crate::config::PeerAddress;
 use crate::metrics::{
     GOSSIP_CHALLENGES, GOSSIP_RECEIVED, GOSSIP_RECEIVED_BYTES, GOSSIP_REFUSED, GOSSIP_SENT, GOSSIP_SENT_BYTES,

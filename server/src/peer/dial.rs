@@ -11,12 +11,12 @@ use tokio::net::TcpStream;
 use tokio::sync::watch;
 use tokio::time::timeout;
 
+use super::control::Io;
 use super::link::prepare;
-use super::links::Opened;
 use super::names::Known;
+use super::opened::Opened;
 use super::reception::Reception;
 use super::stream::PeerStream;
-use super::thread::Io;
 use super::tls::advice::{CLOSED, OTHER_BROKER, advice};
 
 /// The time limit for connecting and for the TLS handshake together. The sessions actor, which requests the connections,

@@ -17,7 +17,7 @@ use millrace_types::{BrokerId, Instant};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-use super::links::Opened;
+use super::opened::Opened;
 use crate::inbox::Inbox;
 use crate::metrics::GOSSIP_UNSENT;
 

@@ -22,8 +22,8 @@ use tokio::sync::Notify;
 use tokio::task::yield_now;
 use tokio::time::{Interval, MissedTickBehavior, interval};
 
+use super::common::Common;
 use super::handoff::{Arrival, Budget};
-use super::links::{Common, Links};
 use super::stream::PeerStream;
 use super::tls::advice::advice;
 use super::tls::{Certified, PeerTls};
@@ -139,21 +139,21 @@ impl Link {
         verdict.is_some()
     }
 
-    /// Serves the connection until it ends.
-    pub(super) async fn run(&self, links: &Links, stream: PeerStream) {
+    /// Serves the connection until it ends. Calls `forget` before the sessions actor learns of the end.
+    pub(super) async fn run(&self, common: &Common, stream: PeerStream, forget: impl FnOnce()) {
         match stream {
             PeerStream::Plain(mut stream) => {
-                self.watch(&links.common, &stream);
+                self.watch(common, &stream);
                 let plain = metrics::gauge!(PEER_PLAIN_CONNECTIONS);
                 plain.increment(1);
-                self.serve(links, stream.split(), Turn::new(usize::MAX)).await;
+                self.serve(common, stream.split(), Turn::new(usize::MAX), forget).await;
                 plain.decrement(1);
             }
             PeerStream::Tls(secured) => {
                 let (socket, certified) = *secured;
-                self.watch(&links.common, socket.get_ref().0.get_ref());
+                self.watch(common, socket.get_ref().0.get_ref());
                 self.certified.replace(Some(certified));
-                self.serve(links, tokio::io::split(socket), Turn::new(TLS_TURN_BYTES)).await;
+                self.serve(common, tokio::io::split(socket), Turn::new(TLS_TURN_BYTES), forget).await;
             }
         }
     }
@@ -164,8 +164,13 @@ impl Link {
         }
     }
 
-    async fn serve(&self, links: &Links, (read, write): (impl AsyncRead + Unpin, impl AsyncWrite + Unpin), turn: Turn) {
-        let common = &links.common;
+    async fn serve(
+        &self,
+        common: &Common,
+        (read, write): (impl AsyncRead + Unpin, impl AsyncWrite + Unpin),
+        turn: Turn,
+        forget: impl FnOnce(),
+    ) {
         let ended = {
             let mut writing = pin!(self.writing(common, write, turn));
             let (ended, wrote) = tokio::select! {
@@ -189,7 +194,7 @@ impl Link {
             // Requests for leaders now wait until the sessions actor has handled the close, and name no dead leader.
             common.directory.note_disconnect(common.clock.instant(), self.broker);
         }
-        links.forget(self.id);
+        forget();
         if self.end.get() != End::Drain {
             self.tell(common, PeerEvent::Closed { connection: self.id });
         }

@@ -3,23 +3,16 @@
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::rc::Rc;
-use std::sync::Arc;
 use std::time::Duration;
 
-use millrace_cluster::Directory;
-use millrace_cluster::sessions::{LinkId, SessionsEvent, SocketEffect};
-use millrace_types::BrokerId;
-use tokio::sync::OwnedSemaphorePermit;
+use millrace_cluster::sessions::{LinkId, SocketEffect};
 use tokio::task::{spawn_local, yield_now};
 
-use super::ends::Ends;
-use super::handoff::{Arrivals, Batch, ThreadQueue};
+use super::common::Common;
+use super::handoff::{Batch, ThreadQueue};
 use super::link::Link;
-use super::stream::PeerStream;
-use super::tls::PeerTls;
-use crate::clock::Clock;
-use crate::metrics::PeerMeters;
-use crate::pulse::{BEAT, Pulse};
+use super::opened::Opened;
+use crate::pulse::BEAT;
 
 /// How long the connections get to send their queued frames when the thread stops.
 const DRAIN: Duration = Duration::from_secs(1);
@@ -29,42 +22,6 @@ const POLL: Duration = Duration::from_millis(5);
 
 /// How often to check whether the cluster keys or the trusted CAs have changed.
 const TRUST_INTERVAL: Duration = Duration::from_millis(250);
-
-/// The parts of the broker that every thread of the peer sockets uses.
-#[derive(Clone)]
-pub(crate) struct Common {
-    /// Events for the sessions actor.
-    pub(crate) arrivals: Arc<Arrivals>,
-    pub(crate) meters: PeerMeters,
-    /// Tells whether an arbiter hangs.
-    pub(crate) pulse: Arc<Pulse>,
-    pub(crate) clock: Clock,
-    /// Lets other threads check whether a peer has closed its connections.
-    pub(crate) ends: Arc<Ends>,
-    /// This broker's view of the cluster.
-    pub(crate) directory: Arc<Directory>,
-    /// The cluster keys and certificates.
-    pub(crate) tls: PeerTls,
-}
-
-impl Common {
-    /// Whether an arbiter hangs. If so, this broker drops all peer connections so that its peers consider it dead.
-    pub(super) fn is_mute(&self) -> bool {
-        self.pulse.is_silent()
-    }
-}
-
-/// A new connection, on its way to the thread that serves it.
-#[derive(Debug)]
-pub(crate) struct Opened {
-    pub(super) id: LinkId,
-    pub(super) broker: BrokerId,
-    pub(super) stream: PeerStream,
-    /// The event that tells the sessions actor of the connection.
-    pub(super) event: SessionsEvent,
-    /// Counts an accepted connection against the limit of those.
-    pub(super) permit: Option<OwnedSemaphorePermit>,
-}
 
 /// The connections of one thread.
 pub(super) struct Links {
@@ -111,13 +68,13 @@ impl Links {
         self.common.meters.connections.increment(1);
         self.common.arrivals.push(event);
         spawn_local(async move {
-            link.run(&links, stream).await;
+            link.run(&links.common, stream, || links.forget(id)).await;
             drop(permit);
         });
     }
 
     /// Removes a connection that has ended.
-    pub(super) fn forget(&self, id: LinkId) {
+    fn forget(&self, id: LinkId) {
         self.common.ends.remove(id);
         if self.links.borrow_mut().remove(&id).is_some() {
             self.common.meters.connections.decrement(1);

@@ -14,9 +14,9 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::task::yield_now;
 use tokio::time::sleep;
 
-use super::links::Opened;
+use super::control::Io;
+use super::opened::Opened;
 use super::reception::Visitor;
-use super::thread::Io;
 use super::tls::advice::OTHER_BROKER;
 
 /// The maximum number of accepted connections. New connections beyond this limit are closed.
