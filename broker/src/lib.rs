@@ -1,9 +1,13 @@
-//! The broker: the server (`server/`) and its HTTP interface (`http/`), started together.
+//! A Millrace broker: the server (`server/`) and its HTTP interface (`http/`), started together.
+//!
+//! [`Broker`] runs one inside a test or another program. [`process`] runs one as the binary `millrace` does.
 
 #![forbid(unsafe_code)]
 
+mod embedded;
 pub mod process;
 mod start;
 
+pub use embedded::Broker;
 pub use millrace_server::error::StartError;
 pub use millrace_server::{config, metrics};

@@ -9,6 +9,7 @@ use millrace_server::config::Config;
 use millrace_server::descriptors;
 use millrace_server::error::StartError;
 use millrace_server::logging::{self, Filter};
+use millrace_server::metrics::Recorder;
 use millrace_server::signals::Signals;
 use millrace_server::state::Expulsion;
 
@@ -23,17 +24,18 @@ pub fn run(config: Config) -> Result<(), StartError> {
     config.warn_of_clear_logins();
     logging::abort_on_panic();
     descriptors::raise_limit();
-    let ended = System::new().block_on(serve(config, filter));
+    let recorder = Recorder::new()?;
+    let ended = recorder.around(|| System::new().block_on(serve(config, &recorder, filter)));
     logging::finish();
     if ended? { Err(start_again()) } else { Ok(()) }
 }
 
 /// Returns whether the broker must start again, because its data directory has turned out to be restored.
-async fn serve(config: Config, filter: Filter) -> Result<bool, StartError> {
+async fn serve(config: Config, recorder: &Recorder, filter: Filter) -> Result<bool, StartError> {
     let mut signals = Signals::listen().map_err(StartError::Signals)?;
     let path = config.absolute_data_dir();
-    let Started { running, http, banner } = tokio::select! {
-        started = start(config, filter) => started?,
+    let Started { running, http, banner, .. } = tokio::select! {
+        started = start(config, recorder, Some(filter)) => started?,
         signal = signals.wait() => {
             // It is safe to exit now: nothing was acknowledged yet, and the next start runs recovery.
             tracing::info!(%signal, "received a signal during startup; exiting");

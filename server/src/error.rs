@@ -29,6 +29,9 @@ pub enum StartError {
         /// The error of the operating system.
         source: io::Error,
     },
+    /// The temporary data directory of a broker inside another program cannot be created.
+    #[error("cannot create a temporary data directory")]
+    TemporaryDirectory(#[source] io::Error),
     /// The configuration has several errors.
     #[error("the configuration has {} faults:{}", .0.len(), lines(.0))]
     Several(Vec<StartError>),

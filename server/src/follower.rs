@@ -30,7 +30,7 @@ impl Follower {
             return false;
         }
         let value = Arc::downgrade(value);
-        if let Err(error) = std::thread::Builder::new().name(name.to_owned()).spawn(move || follow(&value, &end)) {
+        if let Err(error) = crate::metrics::spawn(name, move || follow(&value, &end)) {
             tracing::warn!(%error, name, "cannot start a thread: changed keys and certificates need a restart");
         }
         true

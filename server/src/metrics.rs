@@ -8,25 +8,20 @@ mod latencies;
 pub mod logins;
 pub mod peer_tls;
 pub mod quotas;
+mod recorder;
 mod row;
 pub mod tls;
 mod transactions;
 
 use kafka_protocol::messages::ApiKey;
 use metrics::{Counter, Gauge, Histogram};
-use metrics_exporter_prometheus::{Matcher, PrometheusBuilder, PrometheusHandle};
 use millrace_cluster::sessions::Refusal;
 
-use crate::error::StartError;
-
 pub(crate) use latencies::Latencies;
+pub use recorder::{Recorder, spawn};
 use row::rows;
 pub use row::{Kind, Metric};
 use transactions::TransactionMeters;
-
-/// Upper bounds of the buckets of request times, in seconds.
-const REQUEST_BUCKETS: [f64; 14] =
-    [0.000_1, 0.000_25, 0.000_5, 0.001, 0.002_5, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 5.0];
 
 /// The rows of this file and of its submodules.
 const TABLES: &[&[Metric]] =
@@ -452,25 +447,6 @@ impl Meters {
             histogram.record(seconds);
         }
     }
-}
-
-/// Installs the recorder for `/metrics`, once per process.
-///
-/// # Errors
-/// When the process already has a recorder.
-pub(crate) fn install() -> Result<PrometheusHandle, StartError> {
-    let recorder = PrometheusBuilder::new()
-        .set_buckets_for_metric(Matcher::Full(REQUEST_SECONDS.to_owned()), &REQUEST_BUCKETS)
-        .and_then(PrometheusBuilder::install_recorder)
-        .map_err(|error| StartError::Metrics(error.to_string()))?;
-    for Metric { name, kind, unit, doc, .. } in all() {
-        match kind {
-            Kind::Counter => metrics::describe_counter!(name, unit, doc),
-            Kind::Gauge => metrics::describe_gauge!(name, unit, doc),
-            Kind::Histogram => metrics::describe_histogram!(name, unit, doc),
-        }
-    }
-    Ok(recorder)
 }
 
 /// Converts a count to the `f64` that gauges take.

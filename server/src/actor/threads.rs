@@ -11,6 +11,7 @@ use super::journal_thread::JournalThread;
 use super::router::Router;
 use super::sessions::SessionsParts;
 use super::{metadata, sessions};
+use crate::metrics::Recorder;
 use crate::pulse;
 use crate::state::ServerState;
 
@@ -26,6 +27,7 @@ impl Arbiters {
     /// When a thread cannot be started.
     pub(crate) fn start(
         shared: &Arc<ServerState>,
+        recorder: &Recorder,
         metadata: (HostedMetadata, JournalThread),
         mut sessions: Option<SessionsParts>,
     ) -> io::Result<Self> {
@@ -36,7 +38,7 @@ impl Arbiters {
             let shared = Arc::clone(shared);
             let hosted = if number == shared.arbiters.placement.metadata() { metadata.take() } else { None };
             let sessions = if number == shared.arbiters.placement.sessions() { sessions.take() } else { None };
-            let alive = arbiter.spawn_fn(move || {
+            let begin = move || {
                 shared.arbiters.pulse.begin(number);
                 let local = Local::new(number, shared);
                 Router::start(std::rc::Rc::clone(&local));
@@ -46,7 +48,9 @@ impl Arbiters {
                 if let Some((store, journal)) = hosted {
                     metadata::start(&local, store, journal);
                 }
-            });
+            };
+            let recorder = recorder.clone();
+            let alive = arbiter.spawn_fn(move || drop(actix_rt::spawn(recorder.keep(begin))));
             if !alive {
                 return Err(io::Error::other("an arbiter ended at its start"));
             }

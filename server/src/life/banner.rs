@@ -37,13 +37,7 @@ pub(crate) fn text(
     }
     let _ = writeln!(text, "data in {}", config.absolute_data_dir().display());
     if let Some(first) = bound.first() {
-        let host = match first.host.as_str() {
-            "" | "0.0.0.0" | "::" => "localhost".to_owned(),
-            host if host.contains(':') => format!("[{host}]"),
-            host => host.to_owned(),
-        };
-        let at = format!("{host}:{}", first.port);
-        text.push_str(&client_commands(config, first, &at));
+        text.push_str(&client_commands(config, first, &first.dialed()));
     }
     if let Some(admin) = admin {
         let url = admin.replace("//0.0.0.0:", "//localhost:").replace("//[::]:", "//localhost:");

@@ -13,7 +13,6 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use metrics_exporter_prometheus::PrometheusHandle;
 use millrace_cluster::{Contact, Directory};
 use millrace_metadata::{Image, Local, PeerAddress};
 use millrace_node::host::{HostedMetadata, Remembered};
@@ -37,10 +36,11 @@ use crate::config::{Config, own_id};
 use crate::error::StartError;
 use crate::listener::Listener;
 use crate::logging::Filter;
+use crate::metrics::Recorder;
 use crate::net::address::ListenerAddress;
 use crate::net::strangers::Strangers;
 use crate::state::{Parts, ServerState, StorageState};
-use crate::{metrics, oauth, random};
+use crate::{oauth, random};
 
 /// How long a standalone broker waits at startup for all its partitions to have leaders. After that it serves the
 /// partitions that have one.
@@ -53,7 +53,6 @@ const CLUSTER_LEADERS: Duration = Duration::from_secs(5);
 /// A broker that has locked its data directory and bound its listeners.
 pub struct Bound {
     clock: Clock,
-    recorder: PrometheusHandle,
     tokens: Arc<dyn TokenVerifier>,
     locked: LockedDir,
     listeners: Vec<Listener>,
@@ -62,7 +61,6 @@ pub struct Bound {
 /// A broker that has entered its cluster, and has not opened its logs yet.
 pub struct Member {
     clock: Clock,
-    recorder: PrometheusHandle,
     tokens: Arc<dyn TokenVerifier>,
     entered: Entered,
     listeners: Vec<Listener>,
@@ -72,8 +70,6 @@ pub struct Member {
 pub struct Opened {
     /// The broker. It can be asked through its state already.
     pub running: Running,
-    /// Renders the metrics.
-    pub recorder: PrometheusHandle,
     listeners: Vec<Listener>,
     peer: Option<PeerAddress>,
     /// Whether the data directory is restored, and whether it may be a copy.
@@ -87,12 +83,11 @@ impl Bound {
     /// When the directory or an address is in use or unusable.
     pub fn new(config: &Config) -> Result<Self, StartError> {
         let clock = Clock::start();
-        let recorder = metrics::install()?;
         let tokens = oauth::start(config)?;
         let locked = entering::lock(config)?;
         let bind = |address: &ListenerAddress| Listener::bind(address.clone(), config.security_of(&address.name));
         let listeners = config.listeners.iter().map(bind).collect::<Result<Vec<_>, _>>()?;
-        Ok(Self { clock, recorder, tokens, locked, listeners })
+        Ok(Self { clock, tokens, locked, listeners })
     }
 
     /// Enters the cluster, and writes the broker's id into `config`. A joining broker may wait without a limit.
@@ -100,19 +95,19 @@ impl Bound {
     /// # Errors
     /// When the cluster does not admit the broker.
     pub async fn enter(self, config: &mut Config) -> Result<Member, StartError> {
-        let Self { clock, recorder, tokens, locked, listeners } = self;
+        let Self { clock, tokens, locked, listeners } = self;
         let entered = entering::enter(config, locked, &addresses(&listeners)).await?;
-        Ok(Member { clock, recorder, tokens, entered, listeners })
+        Ok(Member { clock, tokens, entered, listeners })
     }
 }
 
 impl Member {
-    /// Replays the stored state and starts the threads.
+    /// Replays the stored state and starts the threads. With a `filter`, clients can change the log levels.
     ///
     /// # Errors
     /// When the stored state cannot be read, or a thread cannot be started.
-    pub fn open(self, config: &Config, filter: Filter) -> Result<Opened, StartError> {
-        let Self { clock, recorder, tokens, entered, listeners } = self;
+    pub fn open(self, config: &Config, recorder: &Recorder, filter: Option<Filter>) -> Result<Opened, StartError> {
+        let Self { clock, tokens, entered, listeners } = self;
         let listening = addresses(&listeners);
         let (mut wal, mut remembered) = open(&entered, clock)?;
         let options = storage_options(config, &entered.data_dir, &wal)?;
@@ -129,7 +124,7 @@ impl Member {
         let mut node = front(config, wal.starts().current.incarnation, store.image(), contacts);
         node.tokens = Some(tokens);
         janitor::read_disk_space(&*disk, node.directory.space());
-        filter.serve(&node.loggers);
+        filter.into_iter().for_each(|filter| filter.serve(&node.loggers));
 
         let identity = peers::Identity::of(&data_dir, &wal);
         let (bound, upkeep) = (options.queue_capacity, Upkeep::new(node.settings.scrub_bytes_per_second));
@@ -156,19 +151,31 @@ impl Member {
             JournalThread::start(journal, Arc::clone(shared.arbiters.inbox(shared.arbiters.placement.metadata())));
         let journal = journal.map_err(StartError::Thread)?;
         let sessions = peers::sessions(&shared, identity);
-        let arbiters = Arbiters::start(&shared, (HostedMetadata::new(store, remembered), journal), sessions);
+        let arbiters = Arbiters::start(&shared, recorder, (HostedMetadata::new(store, remembered), journal), sessions);
         let arbiters = arbiters.map_err(StartError::Thread)?;
         let peers = peers::sockets(&shared, config, &data_dir, port)?;
 
         orphans::remove(&found, &shared.storage.disk, &shared.storage.threads);
         super::set_aside::start(&shared);
-        janitor::start(&shared, recorder.clone());
+        janitor::start(&shared, recorder.handle());
         let running = Running { shared, accepting: Vec::new(), arbiters, storage, peers, data_dir };
-        Ok(Opened { running, recorder, listeners, peer, doubts })
+        Ok(Opened { running, listeners, peer, doubts })
     }
 }
 
 impl Opened {
+    /// Returns the addresses of the client listeners, with the ports that were bound.
+    #[must_use]
+    pub fn listeners(&self) -> Vec<ListenerAddress> {
+        addresses(&self.listeners)
+    }
+
+    /// Returns the address for other brokers, unless `peer.listener` is off.
+    #[must_use]
+    pub const fn peer(&self) -> Option<&PeerAddress> {
+        self.peer.as_ref()
+    }
+
     /// Waits for leaders, then accepts clients. Returns the banner, which names the HTTP interface's URL `admin`.
     pub async fn serve(self, config: &Config, admin: Option<&str>) -> (Running, String) {
         let Self { mut running, listeners, peer, doubts, .. } = self;

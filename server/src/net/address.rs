@@ -77,6 +77,16 @@ impl fmt::Display for ListenerAddress {
 }
 
 impl ListenerAddress {
+    /// Returns `host:port`, at which a client on this machine reaches the listener.
+    #[must_use]
+    pub fn dialed(&self) -> String {
+        match self.host.as_str() {
+            "" | "0.0.0.0" | "::" => format!("localhost:{}", self.port),
+            host if host.contains(':') => format!("[{host}]:{}", self.port),
+            host => format!("{host}:{}", self.port),
+        }
+    }
+
     /// Whether the host is a wildcard address (`0.0.0.0` or `::`).
     #[must_use]
     pub fn is_wildcard(&self) -> bool {

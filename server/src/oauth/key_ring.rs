@@ -96,7 +96,7 @@ impl KeyRing {
         let ring = Self { known: Arc::clone(&reader.known), wanted, _alive: alive };
         let first = if is_file { refresh } else { Duration::ZERO };
         let follow = move || reader.follow(first, refresh, &requests, &ended);
-        std::thread::Builder::new().name("jwks".to_owned()).spawn(follow).map_err(JwksError::Thread)?;
+        crate::metrics::spawn("jwks", follow).map_err(JwksError::Thread)?;
         Ok(ring)
     }
 

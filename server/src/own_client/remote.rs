@@ -23,8 +23,8 @@ use tokio::sync::Semaphore;
 
 use crate::inbox::parcel::Requester;
 use crate::own_client::codec::{self, CodecError};
-use crate::peer::stream::PeerStream;
 use crate::peer::control::address_of;
+use crate::peer::stream::PeerStream;
 use crate::peer::tls::PeerTls;
 use crate::peer::tls::advice::{OTHER_BROKER, advice};
 use crate::state::ServerState;

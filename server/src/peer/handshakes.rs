@@ -22,7 +22,7 @@ impl Handshakes {
     pub(crate) fn start() -> io::Result<Self> {
         let runtime = Builder::new_current_thread().build()?;
         let (handle, (stop, stopped)) = (runtime.handle().clone(), oneshot::channel());
-        std::thread::Builder::new().name("handshakes".to_owned()).spawn(move || drop(runtime.block_on(stopped)))?;
+        crate::metrics::spawn("handshakes", move || drop(runtime.block_on(stopped)))?;
         Ok(Self { thread: Some((handle, stop)) })
     }
 

@@ -14,12 +14,12 @@ use millrace_types::BrokerId;
 use tokio::sync::mpsc;
 use tokio::task::{LocalSet, spawn_local};
 
+use super::common::Common;
+use super::control::Io;
 use super::datagrams::Datagrams;
 use super::dial::dial;
 use super::handoff::{Batch, CONTROL_THREAD, SocketQueue};
 use super::handshakes::Handshakes;
-use super::common::Common;
-use super::control::Io;
 use super::links::Links;
 use super::listen::listen;
 use super::names::Names;
@@ -142,4 +142,3 @@ async fn control(parts: Parts, handshakes: Handshakes) {
     listening.abort();
     io.links.close_all().await;
 }
-

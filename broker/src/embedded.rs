@@ -1,0 +1,182 @@
+//! A broker inside another program, such as a test.
+
+use std::sync::mpsc::{SyncSender, sync_channel};
+use std::thread::JoinHandle;
+
+use actix_rt::System;
+use millrace_server::config::{Config, Flags};
+use millrace_server::error::StartError;
+use millrace_server::metrics::Recorder;
+use tempfile::TempDir;
+use tokio::sync::oneshot;
+
+use crate::start::{Addresses, Started, start, stop_http};
+
+/// The keys that differ from those of the binary unless they are set, so that brokers of parallel tests do not collide.
+const FREE_PORTS: [&str; 3] = ["listeners", "admin.listener", "peer.listener"];
+
+/// A broker that runs on threads of this process, and stops cleanly when it is dropped.
+///
+/// It installs no signal handler, panic hook, log subscriber or metrics recorder for the process, and reads no
+/// environment variable. Its log lines go to the program's `tracing` subscriber. Any number of brokers can run at once.
+///
+/// ```no_run
+/// let broker = millrace_broker::Broker::start(&[("num.partitions", "3")])?;
+/// let address = broker.bootstrap(); // for any Kafka client
+/// # Ok::<(), millrace_broker::StartError>(())
+/// ```
+#[derive(Debug)]
+pub struct Broker {
+    addresses: Addresses,
+    /// Dropping the sender stops the broker, whose thread then ends.
+    running: Option<(oneshot::Sender<()>, JoinHandle<()>)>,
+    /// The data directory, unless the configuration names one.
+    _temporary: Option<TempDir>,
+}
+
+impl Broker {
+    /// Starts a broker with the configuration keys `config`, and returns when it serves clients.
+    ///
+    /// By default it listens on free ports of 127.0.0.1, and keeps its data in a temporary directory. With
+    /// `cluster.join` set to another broker's [`Self::peer`], it blocks until it has joined that one's cluster.
+    ///
+    /// # Errors
+    /// When a key or value is invalid, or an address or the data directory cannot be used.
+    pub fn start(config: &[(&str, &str)]) -> Result<Self, StartError> {
+        let is_set = |wanted: &str| config.iter().any(|(key, _)| key.eq_ignore_ascii_case(wanted));
+        let has_directory = is_set("log.dir") || is_set("log.dirs");
+        let temporary = (!has_directory).then(|| TempDir::with_prefix("millrace-")).transpose();
+        let temporary = temporary.map_err(StartError::TemporaryDirectory)?;
+        let directory = temporary.iter().map(|folder| ("log.dir", folder.path().display().to_string()));
+        let ports = FREE_PORTS.into_iter().filter(|key| !is_set(key)).map(|key| (key, "127.0.0.1:0".to_owned()));
+        let given = config.iter().map(|(key, value)| (*key, (*value).to_owned()));
+        let values = directory.chain(ports).chain(given).map(|(key, value)| ("--set", key.to_owned(), value));
+        let config = Config::load(&Flags { config: None, values: values.collect() }, std::iter::empty())?;
+
+        let recorder = Recorder::new()?;
+        let ((report, started), (stop, stopped)) = (sync_channel(1), oneshot::channel());
+        let run = move || recorder.around(|| System::new().block_on(serve(config, &recorder, report, stopped)));
+        let thread = std::thread::Builder::new().name("broker".to_owned()).spawn(run).map_err(StartError::Thread)?;
+        let ended = |_| StartError::Thread(std::io::Error::other("the broker's thread has panicked"));
+        let addresses = started.recv().map_err(ended)??;
+        Ok(Self { addresses, running: Some((stop, thread)), _temporary: temporary })
+    }
+
+    /// Returns `host:port` of the first listener for Kafka clients.
+    #[must_use]
+    pub fn bootstrap(&self) -> &str {
+        self.addresses.listeners.first().map_or("", String::as_str)
+    }
+
+    /// Returns the URL of the HTTP interface, unless `admin.listener` is empty.
+    #[must_use]
+    pub fn admin_url(&self) -> Option<&str> {
+        self.addresses.admin.as_deref()
+    }
+
+    /// Returns `host:port` for other brokers, unless `peer.listener` is off.
+    #[must_use]
+    pub fn peer(&self) -> Option<&str> {
+        self.addresses.peer.as_deref()
+    }
+}
+
+impl Drop for Broker {
+    fn drop(&mut self) {
+        let Some((stop, thread)) = self.running.take() else { return };
+        drop(stop);
+        if thread.join().is_err() {
+            tracing::error!("the broker's thread has panicked");
+        }
+    }
+}
+
+/// Starts the broker and reports the result. Serves until `stopped` ends, or the cluster expels the broker.
+async fn serve(
+    config: Config,
+    recorder: &Recorder,
+    report: SyncSender<Result<Addresses, StartError>>,
+    stopped: oneshot::Receiver<()>,
+) {
+    let Started { running, http, addresses, .. } = match start(config, recorder, None).await {
+        Ok(started) => started,
+        Err(error) => return drop(report.send(Err(error))),
+    };
+    drop(report.send(Ok(addresses)));
+    tokio::select! {
+        _ = stopped => {}
+        () = running.shared.life.until_expelled() => {}
+    }
+    if let Err(error) = running.note_expulsion() {
+        tracing::error!(%error, "cannot note the expulsion in the data directory");
+    }
+    running.stop(stop_http(http)).await;
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::{Read, Write};
+    use std::net::TcpStream;
+    use std::time::Duration;
+
+    use super::*;
+
+    fn http(broker: &Broker, request: &str, body: &str) -> String {
+        let mut stream = TcpStream::connect(broker.admin_url().unwrap().trim_start_matches("http://")).unwrap();
+        let head = format!("content-type: application/json\r\ncontent-length: {}", body.len());
+        write!(stream, "{request} HTTP/1.0\r\n{head}\r\n\r\n{body}").unwrap();
+        let mut response = String::new();
+        stream.read_to_string(&mut response).unwrap();
+        response
+    }
+
+    /// Returns the threads and the open files of this process.
+    fn resources() -> [Vec<String>; 2] {
+        let list = |folder| std::fs::read_dir(folder).unwrap().flatten().map(|entry| entry.path());
+        let threads = list("/proc/self/task").filter_map(|task| std::fs::read_to_string(task.join("comm")).ok());
+        let files = list("/proc/self/fd").filter_map(|fd| std::fs::read_link(fd).ok());
+        [
+            threads.collect(),
+            files
+                .map(|file| file.display().to_string())
+                .filter(|file| file.starts_with('/') && !file.starts_with("/proc"))
+                .collect(),
+        ]
+    }
+
+    /// This is the only test of its program, since it counts the threads of the process.
+    #[tokio::test]
+    async fn brokers_run_side_by_side_and_leave_nothing_behind() {
+        let before = resources();
+        let refusal = Broker::start(&[("num.partitions", "many")]).unwrap_err().to_string();
+        assert!(refusal.contains("num.partitions"), "{refusal}");
+
+        let folder = tempfile::tempdir().unwrap();
+        let kept = [("log.dir", folder.path().to_str().unwrap())];
+        let (first, second) = (Broker::start(&kept).unwrap(), Broker::start(&[]).unwrap());
+        assert!(http(&first, "POST /api/v1/topics", r#"{"name":"kept"}"#).contains(" 201 "));
+        let counts_creation = |broker| {
+            let metrics = http(broker, "GET /metrics", "");
+            metrics
+                .lines()
+                .any(|line| line.contains("CreateTopics") && line.contains("_total") && !line.ends_with(" 0"))
+        };
+        assert!(counts_creation(&first) && !counts_creation(&second), "each broker has its own metrics");
+        let joined = Broker::start(&[("cluster.join", second.peer().unwrap())]).unwrap();
+        assert!(http(&joined, "GET /api/v1/brokers", "").contains(second.bootstrap().rsplit(':').next().unwrap()));
+
+        let address = first.bootstrap().to_owned();
+        drop(first);
+        assert!(TcpStream::connect(address).is_err());
+        let again = Broker::start(&kept).unwrap();
+        assert!(http(&again, "GET /api/v1/topics/kept", "").contains(" 200 "));
+
+        drop((again, joined, second));
+        let ended = async {
+            while resources() != before {
+                tokio::time::sleep(Duration::from_millis(20)).await;
+            }
+        };
+        assert!(tokio::time::timeout(Duration::from_secs(30), ended).await.is_ok(), "left: {:?}", resources());
+    }
+}
