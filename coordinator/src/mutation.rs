@@ -4,15 +4,15 @@
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Mutation {
-    /// Groups G3: a member gets a partition that another member has not given up yet.
+    /// Groups A3: a member gets a partition that another member has not given up yet.
     GiveUnreleasedPartition,
-    /// Groups G4: a heartbeat that does not list the member's partitions counts as giving them up.
+    /// Groups A4: a heartbeat that does not list the member's partitions counts as giving them up.
     SilenceReleasesPartitions,
-    /// Groups G4: a member that has missed the response with its new epoch is fenced.
+    /// Groups A4: a member that has missed the response with its new epoch is fenced.
     FenceAfterLostResponse,
-    /// Groups G5: a member may commit with an old epoch for a partition that it has lost since.
+    /// Groups A5: a member may commit with an old epoch for a partition that it has lost since.
     CommitByFormerOwner,
-    /// Groups G7: a second process takes over the instance id of a static member that has not left.
+    /// Groups A7: a second process takes over the instance id of a static member that has not left.
     ReplaceLiveStaticMember,
     /// Transactions T13: an offset of a transaction overwrites a plain commit whose record comes later in the log.
     StagedOffsetWinsByMarker,
@@ -36,31 +36,31 @@ pub enum Mutation {
     ServeOlderConnections,
     /// Transactions T14: each new coordinator gives an open transaction its whole timeout again.
     RestartTimeoutAtLoad,
-    /// Share groups S1: acknowledgements and locks are not written to the log.
+    /// Share groups D1: acknowledgements and locks are not written to the log.
     KeepDeliveryInMemory,
-    /// Share groups S2: a member may acknowledge a record that is not locked for it.
+    /// Share groups D2: a member may acknowledge a record that is not locked for it.
     AcknowledgeWithoutLock,
-    /// Share groups S3: records are acquired from an offer that begins after undelivered ones.
+    /// Share groups D3: records are acquired from an offer that begins after undelivered ones.
     TakeOfferBehindPosition,
-    /// Share groups S4: a record is delivered again although it has reached the delivery limit.
+    /// Share groups D4: a record is delivered again although it has reached the delivery limit.
     DeliverWithoutLimit,
-    /// Share groups S5: a coordinator whose metadata is behind drops the state of a topic that it does not know yet.
+    /// Share groups D5: a coordinator whose metadata is behind drops the state of a topic that it does not know yet.
     ForgetUnknownShareTopic,
-    /// Share groups S6: a consumer group is created with the id of a share group.
+    /// Share groups D6: a consumer group is created with the id of a share group.
     TwoGroupsWithOneId,
-    /// Share groups S7: a record at its last delivery comes together with other records.
+    /// Share groups D7: a record at its last delivery comes together with other records.
     DeliverSuspectsTogether,
-    /// Share groups S8: a group keeps its position although the new leader's log has other records below it.
+    /// Share groups D8: a group keeps its position although the new leader's log has other records below it.
     KeepPositionAfterLoss,
-    /// Share groups S9: a deposed leader acquires and acknowledges records.
+    /// Share groups D9: a deposed leader acquires and acknowledges records.
     ServeDeposedLeader,
-    /// Share groups S10: `share.auto.offset.reset` also applies to a partition that was added to the topic later.
+    /// Share groups D10: `share.auto.offset.reset` also applies to a partition that was added to the topic later.
     SkipAddedPartition,
-    /// Share groups S11: a repeated call is refused because its releases have taken effect already.
+    /// Share groups D11: a repeated call is refused because its releases have taken effect already.
     RefuseRepeatedRelease,
-    /// Share groups S11: records whose answer was lost stay locked, and their delivery counts.
+    /// Share groups D11: records whose answer was lost stay locked, and their delivery counts.
     CountLostDelivery,
-    /// Share groups S12: the end of a connection also releases the locks that its member has taken over another one.
+    /// Share groups D12: the end of a connection also releases the locks that its member has taken over another one.
     CloseReleasesAllLocks,
     /// Security S12: a member that subscribes by pattern receives a topic that it may not describe.
     AssignHiddenTopic,

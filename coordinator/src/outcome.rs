@@ -31,7 +31,7 @@ pub struct Outcome<R = GroupResponse> {
     /// The records to append, in this order.
     pub records: Vec<Record>,
     /// Ranges of `records` that must each be appended in one batch, because a crash must not leave a part of them
-    /// (groups G1). The ranges are in ascending order.
+    /// (groups A1). The ranges are in ascending order.
     pub atomic: Vec<Range<usize>>,
     /// The batches of transactions to append after `records`, in this order.
     pub transactional: Vec<TransactionalWrite>,

@@ -52,7 +52,7 @@ pub enum ReplicaEvent {
         upto: Offset,
         /// The leader epoch when the flush began.
         epoch: LeaderEpoch,
-        /// The outcome. After a failure the log takes no writes until the process restarts (consensus rules, 2.2).
+        /// The outcome. After a failure the log takes no writes until the process restarts (rule W7).
         result: Result<(), DiskError>,
     },
     /// Records of the write-ahead log are durable, or could not be written.

@@ -236,7 +236,7 @@ impl LogWriter {
     }
 
     /// Poisons the log after a failed write or flush. The affected records may be lost and must never count as durable,
-    /// so the log takes no writes until the process restarts (consensus rules, 2.2).
+    /// so the log takes no writes until the process restarts (rule W7).
     pub(crate) fn fail(&mut self, why: &DiskError) -> LogFailed {
         tracing::error!(partition = %self.log.partition(), error = %why, "a write or flush failed");
         self.log.poison(why);

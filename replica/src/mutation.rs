@@ -1,6 +1,6 @@
 //! Rules of durability and of replication that a test can break on purpose, to prove that the tests notice.
 
-/// A rule that a test breaks on purpose (consensus rules, 2.2).
+/// A rule that a test breaks on purpose (rule W7).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Mutation {

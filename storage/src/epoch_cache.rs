@@ -5,7 +5,7 @@
 use millrace_types::{LeaderEpoch, Offset};
 
 /// The leader epochs of a log with their start offsets, oldest first. An epoch has an entry even if its leader appended
-/// no records (consensus rule 1.4).
+/// no records (rule W1).
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct EpochCache {
     entries: Vec<(LeaderEpoch, Offset)>,
@@ -59,7 +59,7 @@ impl EpochCache {
         Some(self.entries.get(after.checked_sub(1)?)?.0)
     }
 
-    /// Drops the epochs that are newer than `epoch` or start above the truncation offset `to` (rule T2). Returns
+    /// Drops the epochs that are newer than `epoch` or start above the truncation offset `to` (rule W5). Returns
     /// whether any were dropped.
     pub(crate) fn truncate(&mut self, to: Offset, epoch: LeaderEpoch) -> bool {
         let before = self.entries.len();
@@ -74,7 +74,7 @@ impl EpochCache {
     }
 
     /// Drops the epochs that ended below the log start offset. The last epoch that began below that offset stays, since
-    /// the first record may belong to it (consensus rule 1.4).
+    /// the first record may belong to it (rule W1).
     pub(crate) fn raise_start(&mut self, start: Offset) {
         let below = self.entries.partition_point(|entry| entry.1 < start);
         self.entries.drain(..below.saturating_sub(1));

@@ -7,7 +7,7 @@
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Mutation {
-    /// A truncation is not flushed before the next append, so a crash can bring removed records back (rule T1).
+    /// A truncation is not flushed before the next append, so a crash can bring removed records back (rule W4).
     NoDurableTruncation,
     /// The replicas of a restored data directory are not marked as recovering (rule R22).
     RestoredReplicasCount,
@@ -21,7 +21,7 @@ pub enum Mutation {
     TruncateWithoutZeroing,
     /// Records that recovery finds in the page cache count as flushed without a flush.
     NoFdatasyncAfterScan,
-    /// A recovery that drops an epoch does not write a `Truncated` record (rule T2).
+    /// A recovery that drops an epoch does not write a `Truncated` record (rule W5).
     NoTruncRecord,
     /// A recovery accepts a leader epoch that is lower than the previous one.
     AcceptDecreasingEpoch,
@@ -62,7 +62,7 @@ pub enum Mutation {
     SnapshotNotFlushed,
     /// A journal switches to a new snapshot file without syncing the directory.
     SnapshotNameNotSynced,
-    /// The write-ahead log keeps the leader epochs that a truncation has removed (rule T2).
+    /// The write-ahead log keeps the leader epochs that a truncation has removed (rule W5).
     TruncVoidsNothing,
     /// A process uses its incarnation number, which counts the broker's starts, before that number is durable.
     IncarnationNotFlushed,

@@ -1,7 +1,7 @@
 //! Remembers a failed flush. Once it is set, the log or journal refuses every further write.
 //!
 //! After a failed `fdatasync`, Linux marks the dirty pages clean. The next call then reports success, although the
-//! bytes never reached the disk. So a failure is final until the process restarts (consensus rules, 2.2).
+//! bytes never reached the disk. So a failure is final until the process restarts (rule W7).
 
 use std::path::Path;
 use std::sync::{Arc, OnceLock};

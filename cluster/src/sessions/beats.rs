@@ -1,4 +1,4 @@
-//! Beats: a counter that a process makes durable at intervals, and then tells its peers (rule P10).
+//! Beats: a counter that a process makes durable at intervals, and then tells its peers (rule N10).
 //!
 //! A snapshot of a running broker lists the same starts as its original, but it lacks the later beats. Each start names
 //! the last beat before it, so a peer that has heard a later one refuses the hello.

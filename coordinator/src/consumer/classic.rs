@@ -1,4 +1,4 @@
-//! Serves members that use the classic protocol in a group that uses the consumer protocol (groups G9).
+//! Serves members that use the classic protocol in a group that uses the consumer protocol (groups A9).
 //!
 //! Such a member sees its member epoch as the generation. It is never the group's leader, so it never computes an
 //! assignment. `REBALANCE_IN_PROGRESS` makes it join again, and each `JoinGroup` reconciles it by one step.

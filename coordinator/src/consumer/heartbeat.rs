@@ -70,7 +70,7 @@ pub(crate) fn check_heartbeat(
     }
 }
 
-/// Returns `member` with the changes of `request`. A field that the request leaves out is unchanged (groups G4).
+/// Returns `member` with the changes of `request`. A field that the request leaves out is unchanged (groups A4).
 pub(crate) fn member_of(request: &ConsumerHeartbeat, mut member: ConsumerMember) -> ConsumerMember {
     member.instance_id = request.instance_id.clone().or(member.instance_id);
     member.rack = request.rack.clone().or(member.rack);
@@ -148,7 +148,7 @@ impl ConsumerGroup {
         }
     }
 
-    /// Whether another process may take over the instance id of the member `id` (groups G7). A static member of the
+    /// Whether another process may take over the instance id of the member `id` (groups A7). A static member of the
     /// classic protocol never announces that it leaves, so it can always be replaced.
     #[mutation(ReplaceLiveStaticMember => true)]
     fn has_released_instance(&self, id: &str) -> bool {
@@ -192,7 +192,7 @@ impl ConsumerGroup {
     }
 }
 
-/// Whether a request with an outdated epoch is explained by a lost response (groups G4). The member must use its
+/// Whether a request with an outdated epoch is explained by a lost response (groups A4). The member must use its
 /// previous epoch, and must not claim a partition that it has lost.
 #[mutation(FenceAfterLostResponse => false)]
 fn has_missed_response(current: &CurrentValue, epoch: i32, owned: Option<&Partitions>) -> bool {

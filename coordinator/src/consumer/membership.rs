@@ -56,7 +56,7 @@ impl ConsumerGroup {
         }
     }
 
-    /// Gives the place and the partitions of the static member `old` to its next process, `new` (groups G7).
+    /// Gives the place and the partitions of the static member `old` to its next process, `new` (groups A7).
     pub(super) fn replace_static(&mut self, old: &Arc<str>, new: &Arc<str>, work: &mut Work<'_>) {
         if self.members.contains_key(new) {
             self.remove_members(std::slice::from_ref(new), work);
@@ -78,7 +78,7 @@ impl ConsumerGroup {
         self.follow_patterns(work);
         self.raise_epoch(work);
         if !self.has_members() {
-            // No heartbeat will come to compute the assignment of an empty group (groups G2).
+            // No heartbeat will come to compute the assignment of an empty group (groups A2).
             self.assign(work);
         }
     }

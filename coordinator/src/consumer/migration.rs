@@ -1,4 +1,4 @@
-//! Translates the members of a classic group into those of a group with the consumer protocol, and back (groups G9).
+//! Translates the members of a classic group into those of a group with the consumer protocol, and back (groups A9).
 
 use std::sync::Arc;
 

@@ -60,7 +60,7 @@ impl ConsumerGroup {
     }
 }
 
-/// Whether the member has owned `partition` without a break since `epoch` (groups G5, KIP-1251). A commit with that
+/// Whether the member has owned `partition` without a break since `epoch` (groups A5, KIP-1251). A commit with that
 /// epoch cannot overwrite the progress of another owner, even if the member's epoch has risen since.
 #[mutation(CommitByFormerOwner => true)]
 fn has_owned_since(current: &CurrentValue, partition: TopicPartition, epoch: i32) -> bool {

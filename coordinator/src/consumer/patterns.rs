@@ -1,4 +1,4 @@
-//! Resolves the regular expressions of subscriptions to topic names (groups G8).
+//! Resolves the regular expressions of subscriptions to topic names (groups A8).
 //!
 //! Matching thousands of names would delay the other groups of the shard, so a search runs in slices between requests.
 //! After a change of the topics, only the new names are matched.

@@ -1,4 +1,4 @@
-//! Moves one member towards its target assignment, without ever giving a partition to two members (groups G3).
+//! Moves one member towards its target assignment, without ever giving a partition to two members (groups A3).
 //!
 //! A member first gives up the partitions that are not in its target, and stays in its epoch meanwhile. Then it enters
 //! the epoch of the target assignment. It receives each new partition as soon as the previous owner has given it up.
@@ -78,7 +78,7 @@ impl ConsumerGroup {
         self.targets.get(id).into_iter().flatten().any(|partition| lacks(partition) && self.is_free_for(id, partition))
     }
 
-    /// Whether no other member owns `partition` or still has to give it up (groups G3).
+    /// Whether no other member owns `partition` or still has to give it up (groups A3).
     #[mutation(GiveUnreleasedPartition => true)]
     fn is_free_for(&self, id: &str, partition: &TopicPartition) -> bool {
         self.owners.get(partition).is_none_or(|owner| **owner == *id)

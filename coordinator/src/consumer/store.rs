@@ -130,7 +130,7 @@ impl ConsumerGroup {
         set(&mut self.current, id, current);
     }
 
-    /// Prepares a replayed group for requests. No epoch changes, so a new coordinator causes no rebalance (groups G6).
+    /// Prepares a replayed group for requests. No epoch changes, so a new coordinator causes no rebalance (groups A6).
     ///
     /// If the log has lost single records, the members that are incomplete are removed. They then join again.
     pub(crate) fn loaded(&mut self, work: &mut Work<'_>) {

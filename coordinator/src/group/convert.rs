@@ -1,4 +1,4 @@
-//! Switches a group between the classic protocol and the consumer protocol (KIP-848, groups G9). The committed offsets
+//! Switches a group between the classic protocol and the consumer protocol (KIP-848, groups A9). The committed offsets
 //! belong to the group under either protocol.
 
 use millrace_types::ErrorCode;

@@ -26,7 +26,7 @@ impl GroupShard {
         act(&mut self.shares, &mut Env { now, config: &self.config, catalog: &*self.catalog, out })
     }
 
-    /// Whether `id` belongs to a share group, so that no other kind of group may use it (share groups S6). Listing,
+    /// Whether `id` belongs to a share group, so that no other kind of group may use it (share groups D6). Listing,
     /// describing and deleting a group would otherwise be ambiguous.
     #[mutation(TwoGroupsWithOneId => false)]
     pub(super) fn is_share_group(&self, id: &str) -> bool {

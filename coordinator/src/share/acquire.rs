@@ -31,7 +31,7 @@ fn suspect_from(limit: i16) -> i16 {
     (limit - limit / 2).max(2).min(limit - 1).max(1)
 }
 
-/// Whether a record that has been delivered `count` times is kept apart from the others (share groups S7).
+/// Whether a record that has been delivered `count` times is kept apart from the others (share groups D7).
 #[mutation(DeliverSuspectsTogether => false)]
 fn is_suspect(count: i16, limit: i16) -> bool {
     count >= suspect_from(limit)
@@ -42,7 +42,7 @@ fn is_last(run: &Run, limit: i16) -> bool {
     run.lock.is_none() && run.count >= limit - 1 && is_suspect(run.count, limit)
 }
 
-/// An offer is used only if it begins at or before the first record that waits for delivery (share groups S3). Taking a
+/// An offer is used only if it begins at or before the first record that waits for delivery (share groups D3). Taking a
 /// later offer would pass over records that the leader has not read.
 #[mutation(TakeOfferBehindPosition => true)]
 fn leaves_nothing_out(offer: &Offer, position: Offset) -> bool {

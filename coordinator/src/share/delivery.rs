@@ -82,20 +82,20 @@ impl Run {
     }
 }
 
-/// Without a limit, a record that crashes its consumers would be delivered for ever (share groups S4).
+/// Without a limit, a record that crashes its consumers would be delivered for ever (share groups D4).
 #[mutation(DeliverWithoutLimit => true)]
 fn may_be_delivered_again(count: i16, limit: i16) -> bool {
     count < limit
 }
 
-/// Only the holder of a lock may acknowledge the record (share groups S2). A member whose lock has expired could
+/// Only the holder of a lock may acknowledge the record (share groups D2). A member whose lock has expired could
 /// otherwise release a record that another member is processing.
 #[mutation(AcknowledgeWithoutLock => true)]
 fn is_locked_by(run: &Run, member: &str) -> bool {
     run.lock.as_ref().is_some_and(|lock| &*lock.owner == member)
 }
 
-/// Whether a member may release records that it does not hold, which changes nothing (share groups S11). A call whose
+/// Whether a member may release records that it does not hold, which changes nothing (share groups D11). A call whose
 /// answer was lost may have released them, and another member may have acquired them since.
 #[mutation(RefuseRepeatedRelease => false)]
 fn may_release_again(run: &Run, is_repeat: bool) -> bool {

@@ -75,13 +75,13 @@ impl Work<'_, '_> {
 }
 
 /// Whether the `held` records never reached their member, because the answer of an earlier call was lost (share groups
-/// S11). They would stay locked for nothing, and lose one of their deliveries.
+/// D11). They would stay locked for nothing, and lose one of their deliveries.
 #[mutation(CountLostDelivery => false)]
 fn was_never_sent(held: &Lock, caller: &Lock) -> bool {
     held.owner == caller.owner && held.response.is_some() && held.response == caller.response
 }
 
-/// Whether the `held` records are released when the session of `caller` ends (share groups S12). A broker can notice
+/// Whether the `held` records are released when the session of `caller` ends (share groups D12). A broker can notice
 /// the end of a connection long after the member has opened another one, and has acquired records over it.
 #[mutation(CloseReleasesAllLocks => held.owner == caller.owner)]
 fn ends_with_session(held: &Lock, caller: &Lock) -> bool {

@@ -44,7 +44,7 @@ impl Leader {
         Self { epoch, ..Self::default() }
     }
 
-    /// Whether a caller with this `epoch` has been replaced (share groups S9). Its log may have other records at the
+    /// Whether a caller with this `epoch` has been replaced (share groups D9). Its log may have other records at the
     /// same offsets.
     #[mutation(ServeDeposedLeader => false)]
     pub(super) fn has_replaced(&self, epoch: LeaderEpoch) -> bool {
@@ -56,7 +56,7 @@ impl Leader {
         epoch < self.epoch || (epoch == self.epoch && self.process.is_some())
     }
 
-    /// Returns the offset up to which the log of another leader has the same records (share groups S8). Two logs are
+    /// Returns the offset up to which the log of another leader has the same records (share groups D8). Two logs are
     /// equal up to the earlier end of their last common epoch.
     #[mutation(KeepPositionAfterLoss => Offset::MAX)]
     fn common_end(&self, epoch: LeaderEpoch, theirs: &[(LeaderEpoch, Offset)]) -> Offset {

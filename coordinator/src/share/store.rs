@@ -94,7 +94,7 @@ fn knows_of_topic(version: i64, delivery: &Delivery) -> bool {
     version >= delivery.known_at
 }
 
-/// Whether a partition's state needs a new record (share groups S1). Replies wait for the records before them, so this
+/// Whether a partition's state needs a new record (share groups D1). Replies wait for the records before them, so this
 /// makes an acknowledgement durable before it is answered.
 #[mutation(KeepDeliveryInMemory => delivery.stored_bytes == 0)]
 fn needs_record(delivery: &Delivery) -> bool {
@@ -169,7 +169,7 @@ impl ShareGroup {
         Some(delivery.first_partitions).filter(|count| at.topic == topic && *count > 0)
     }
 
-    /// Whether `partition` was added to a topic that the group was reading (share groups S10). All its records are
+    /// Whether `partition` was added to a topic that the group was reading (share groups D10). All its records are
     /// newer than the group's start, and producers can write them before a member hears of the partition.
     #[mutation(SkipAddedPartition => false)]
     pub(super) fn was_added(&self, partition: TopicPartition) -> bool {

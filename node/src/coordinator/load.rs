@@ -2,7 +2,7 @@
 //! the load began.
 //!
 //! That offset may be above the high watermark. The coordinator serves no requests until all records below that offset
-//! are committed. Otherwise a response could reflect a record that a later leader lacks (consensus rules, section 9).
+//! are committed. Otherwise a response could reflect a record that a later leader lacks (rule W9).
 //!
 //! Compaction may replace segments during a load. That does no harm as long as it only drops older values, since every
 //! key keeps its last record. If it removes tombstones or transaction markers, the load begins again (compaction K18).

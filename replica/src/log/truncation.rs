@@ -1,5 +1,5 @@
 //! Truncates a follower's log in three steps: write the intent to the WAL, truncate the segments, write the completion
-//! to the WAL. Appends resume only after the last step (host duty 5 in `millrace_raft`, rule T1).
+//! to the WAL. Appends resume only after the last step (host duty 5 in `millrace_raft`, rule W4).
 
 use millrace_raft::{EpochStart, Record};
 use millrace_storage::wal;

@@ -1,4 +1,4 @@
-//! Invariant I34: a partition has one consumer in its group, from its assignment until its revocation (groups G3).
+//! Invariant I34: a partition has one consumer in its group, from its assignment until its revocation (groups A3).
 //!
 //! Invariant I21: a group accepts offsets only from its members, and a classic group only from its live generation.
 //!

@@ -94,7 +94,7 @@ impl Member {
         }
     }
 
-    /// Compares the member's assignment with the temporary topics that exist (groups G8).
+    /// Compares the member's assignment with the temporary topics that exist (groups A8).
     fn follow_topics(&mut self, cx: &mut Context<'_>) {
         let assignment = self.core.assignment();
         self.unfollowed = None;

@@ -59,7 +59,7 @@ pub enum DiskError {
         /// The error of the operating system.
         source: Arc<io::Error>,
     },
-    /// An earlier flush failed, so the durability of later writes cannot be guaranteed (consensus rules, 2.2).
+    /// An earlier flush failed, so the durability of later writes cannot be guaranteed (rule W7).
     #[error("{}: closed for writing since a flush failed: {cause}", path.display())]
     Poisoned {
         /// The file that refuses the write.

@@ -9,7 +9,7 @@
 //! | `background` | work that nothing waits for: finishing sealed segments, removal of files | the same, by the kind of the job |
 //!
 //! No job waits for a job in another queue. A failed flush is reported to every job in its group and never retried
-//! (consensus rules, 2.2). After a group flush, the new flushed offsets are appended to the WAL and become durable with
+//! (rule W7). After a group flush, the new flushed offsets are appended to the WAL and become durable with
 //! the next WAL flush. Acknowledgements do not wait for that WAL flush.
 
 mod group;

@@ -179,7 +179,7 @@ impl Found {
     /// Rewrites in place the records that are not known to be durable, so that the next flush covers them.
     ///
     /// If a flush failed in the previous process, their pages may be marked clean in the page cache although they are
-    /// missing on the disk. No flush would write them unless they are made dirty again (consensus rules, 2.2).
+    /// missing on the disk. No flush would write them unless they are made dirty again (rule W7).
     ///
     /// Returns `false` if the kernel has dropped such a page since the scan, so that older bytes were written.
     fn rewrite(&self) -> Result<bool, DiskError> {

@@ -13,7 +13,7 @@ impl Log {
         self.published.epochs.read().clone()
     }
 
-    /// Starts this replica's own leader epoch `epoch` at the log end offset (consensus rule 1.4). The caller must make
+    /// Starts this replica's own leader epoch `epoch` at the log end offset (rule W1). The caller must make
     /// the returned WAL record durable before relying on the epoch.
     pub fn begin_epoch(&mut self, epoch: LeaderEpoch) -> wal::Record {
         let start = self.log_end();

@@ -131,7 +131,7 @@ impl Log {
         self.producers.summaries()
     }
 
-    /// Closes the log for writes after a failed flush, until the process restarts (consensus rules, 2.2).
+    /// Closes the log for writes after a failed flush, until the process restarts (rule W7).
     #[mutation(RetryFailedFlush => self.flush.retry())]
     pub fn poison(&mut self, why: &DiskError) {
         self.poison.set(why);

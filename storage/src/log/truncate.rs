@@ -1,4 +1,4 @@
-//! Truncates the end of a log durably, so that removed records cannot reappear after a crash (consensus rules, 1.7).
+//! Truncates the end of a log durably, so that removed records cannot reappear after a crash (rule W3).
 
 use std::sync::Arc;
 
@@ -21,7 +21,7 @@ use crate::wal;
 #[must_use = "the records must be durable before the truncation is applied"]
 pub struct Truncation {
     /// WAL records to make durable, in one write, before the truncation is applied. They let recovery finish the
-    /// truncation after a crash (rule T1).
+    /// truncation after a crash (rule W4).
     pub records: Vec<wal::Record>,
     /// The log end offset after the truncation: the start of a batch, at or below the requested offset, or the log
     /// start offset.
@@ -47,7 +47,7 @@ impl Log {
     }
 
     /// Like [`Log::truncate_to`], but keeps the epochs up to `epoch`. A follower uses this when the leader reports a
-    /// diverging epoch (consensus rule 1.4).
+    /// diverging epoch (rule W1).
     ///
     /// # Errors
     /// As [`Log::truncate_to`].

@@ -42,7 +42,7 @@ impl<'a> Epochs<'a> {
 
 /// Merges the epochs from the WAL (`known`) with the epochs found in `batches`; both lists are sorted. On a conflict,
 /// the batches win. A WAL epoch is dropped if it starts above `end`, or above the first record of a newer epoch. The
-/// returned flag tells whether any epoch was dropped (rule T2).
+/// returned flag tells whether any epoch was dropped (rule W5).
 pub(super) fn merge(
     known: &[(LeaderEpoch, Offset)],
     batches: &[(LeaderEpoch, Offset)],

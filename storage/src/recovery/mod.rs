@@ -37,7 +37,7 @@ pub struct Known {
     /// as they are.
     pub epoch: Option<LeaderEpoch>,
     /// The target offset and last leader epoch of a truncation that a crash may have interrupted. Opening the log
-    /// finishes that truncation (rule T1).
+    /// finishes that truncation (rule W4).
     pub truncating: Option<(Offset, LeaderEpoch)>,
     /// Whether records may have been acknowledged before they were flushed.
     pub volatile: bool,
@@ -45,7 +45,7 @@ pub struct Known {
     /// only the process crashed and the page cache survived.
     pub clean: bool,
     /// Whether a flush of this log has failed since the machine booted. If so, recovery truncates the log at its
-    /// flushed offset: later records may be in the page cache only (consensus rules, 2.2).
+    /// flushed offset: later records may be in the page cache only (rule W7).
     pub suspect: bool,
     /// How far the log is compacted.
     pub compacted: wal::CompactionState,
@@ -79,7 +79,7 @@ pub struct Recovery {
     /// The tail that recovery truncated, if any.
     pub truncated: Option<TruncatedTail>,
     /// WAL records that describe what recovery has truncated. They must be durable before the replica appends,
-    /// acknowledges or votes (rule T2).
+    /// acknowledges or votes (rule W5).
     pub records: Vec<wal::Record>,
     /// Number of bytes whose checksums recovery has verified.
     pub scanned_bytes: u64,

@@ -372,7 +372,7 @@ impl Opening<'_> {
         Ok(opened)
     }
 
-    /// Returns the `Truncated` WAL record if recovery truncated the log, dropped an epoch (rule T2) or finished a
+    /// Returns the `Truncated` WAL record if recovery truncated the log, dropped an epoch (rule W5) or finished a
     /// truncation.
     ///
     /// After a failed flush the record is returned even if nothing was truncated, since it clears the log's `suspect`

@@ -1,4 +1,4 @@
-//! Truncating a log on the disk, so that the removed records do not come back after a second crash (rule T1).
+//! Truncating a log on the disk, so that the removed records do not come back after a second crash (rule W4).
 
 use millrace_mutation::mutation;
 use millrace_types::Offset;

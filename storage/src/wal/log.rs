@@ -40,7 +40,7 @@ pub enum WalError {
     /// The WAL's journal is missing, corrupt or on a failing disk.
     ///
     /// A lost WAL is never replaced by an empty one, because the broker would forget its votes. Such a data directory
-    /// has to be recreated, with another identity (consensus rules, 2.1).
+    /// has to be recreated, with another identity (rule W6).
     #[error(transparent)]
     Journal(#[from] JournalError),
     /// A record cannot be decoded.

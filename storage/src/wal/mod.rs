@@ -1,4 +1,4 @@
-//! The write-ahead log (WAL) of a broker: the hard state of all its partitions, in one journal (consensus rules, 2.1).
+//! The write-ahead log (WAL) of a broker: the hard state of all its partitions, in one journal (rule W6).
 //!
 //! Hard state is the state that must survive a crash: votes, leader epochs, truncations, flushed offsets. Because all
 //! partitions share one journal, a single flush can persist the votes of thousands of partitions. A write of up to 1

@@ -1,5 +1,4 @@
-//! The records of the write-ahead log: everything a broker must make durable before it acts on it (consensus rules,
-//! 2.1).
+//! The records of the write-ahead log: everything a broker must make durable before it acts on it (rule W6).
 
 use millrace_types::{BrokerId, DirectoryId, Incarnation, LeaderEpoch, Offset, Timestamp, TopicPartition};
 
@@ -48,7 +47,7 @@ pub struct ProcessStart {
     /// Identifies the boot of the operating system. If two process starts have the same boot id, the page cache
     /// survived between them.
     pub boot_id: String,
-    /// Distinguishes two copies of one data directory (consensus rules, 2.5). The upper half is random, and the lower
+    /// Distinguishes two copies of one data directory (rule W8). The upper half is random, and the lower
     /// half is the last [`Beat`] of the previous process.
     pub nonce: u64,
 }
@@ -56,7 +55,7 @@ pub struct ProcessStart {
 /// The latest process start of a peer that this broker has seen.
 ///
 /// If the peer later reports an earlier start, or the same start number with another nonce, this broker refuses it.
-/// Either case means that the peer's data directory was restored or copied (consensus rules, 2.5).
+/// Either case means that the peer's data directory was restored or copied (rule W8).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct SeenStart {
     /// The other broker.
@@ -138,7 +137,7 @@ pub enum Record {
         voted_for: Option<(BrokerId, DirectoryId)>,
     },
     /// A leader epoch begins at an offset. This is stored here because a new leader writes no control record to the
-    /// partition's log (consensus rules, 1.4).
+    /// partition's log (rule W1).
     Epoch {
         /// The partition.
         tp: TopicPartition,
@@ -157,7 +156,7 @@ pub enum Record {
         nonce: u32,
     },
     /// The log was truncated. This cancels the earlier `Epoch` records that are newer than `epoch` or start above `to`
-    /// (consensus rules, 1.7).
+    /// (rule W3).
     Truncated {
         /// The partition.
         tp: TopicPartition,
@@ -170,7 +169,7 @@ pub enum Record {
     /// it finishes the truncation.
     ///
     /// Without this record, a crash could leave some of the truncated records behind, and they would be read as part of
-    /// the log (consensus rules, 1.7).
+    /// the log (rule W3).
     Truncating {
         /// The partition.
         tp: TopicPartition,
@@ -187,7 +186,7 @@ pub enum Record {
         configuration: Configuration,
     },
     /// Whether the replica may have acknowledged records before flushing them. If so, a power loss can lose
-    /// acknowledged records (consensus rules, 2.4).
+    /// acknowledged records (rule R11).
     Volatile {
         /// The partition.
         tp: TopicPartition,
@@ -205,13 +204,13 @@ pub enum Record {
     /// A flush of the log failed.
     ///
     /// Records above the flushed offset may read back from the page cache and still be missing on the disk, and a later
-    /// flush would report success (consensus rules, 2.2). Recovery within the same boot of the operating system
+    /// flush would report success (rule W7). Recovery within the same boot of the operating system
     /// truncates the log to the flushed offset. A later `Truncated` record or a reboot cancels this record.
     Suspect {
         /// The partition.
         tp: TopicPartition,
     },
-    /// Whether the replica may have lost acknowledged records (consensus rules, 2.4). Its votes and acknowledgements do
+    /// Whether the replica may have lost acknowledged records (rule R11). Its votes and acknowledgements do
     /// not count until it has fetched the records again. The flag is persisted because a later startup could not detect
     /// the loss.
     Recovering {

@@ -10,7 +10,7 @@ use super::record::{Beat, CompactionState, Configuration, ProcessStart, Record, 
 /// Number of recent process starts to keep.
 ///
 /// When it connects to a peer, a broker sends these starts, plus the one that the peer last recorded. The peer can then
-/// detect a data directory that was restored or copied (consensus rules, 2.5).
+/// detect a data directory that was restored or copied (rule W8).
 pub(super) const STARTS_KEPT: usize = 32;
 
 /// The hard state of one partition.
@@ -27,7 +27,7 @@ pub struct HardState {
     /// The log end offset and last epoch after the latest truncation.
     ///
     /// Cleared once records above that offset are flushed. They were appended only after the truncation was durable, so
-    /// it need not be remembered any longer (consensus rules, 1.7).
+    /// it need not be remembered any longer (rule W3).
     pub truncated: Option<(Offset, LeaderEpoch)>,
     /// The target log end offset and last epoch of a truncation that was begun but may not have finished.
     pub truncating: Option<(Offset, LeaderEpoch)>,
@@ -203,7 +203,7 @@ impl HardState {
                 (self.lost_cache, self.missed_loss) = (false, false);
             }
             // Ignore flushed offsets that follow a failed flush: the kernel then reports success even for pages that it
-            // never wrote (consensus rules, 2.2).
+            // never wrote (rule W7).
             Record::Flushed { .. } if self.suspect => {}
             Record::Flushed { upto, .. } => {
                 self.flushed = self.flushed.max(Some(*upto));
@@ -285,7 +285,7 @@ impl HardState {
 }
 
 /// Whether the entry `known` (epoch, start offset) survives a truncation. It is dropped if it is newer than `epoch` or
-/// starts above the new log end offset `to` (rule T2).
+/// starts above the new log end offset `to` (rule W5).
 #[mutation(TruncVoidsNothing => true)]
 fn survives_truncation(known: (LeaderEpoch, Offset), to: Offset, epoch: LeaderEpoch) -> bool {
     known.0 <= epoch && known.1 <= to

@@ -96,7 +96,7 @@ fn fits(pattern: &str, part: &str) -> bool {
 }
 
 /// Joins `folder` and `word`, with `.` and `..` resolved.
-fn join(folder: &str, word: &str) -> String {
+pub(super) fn join(folder: &str, word: &str) -> String {
     let mut parts: Vec<&str> = folder.split('/').filter(|part| !part.is_empty()).collect();
     for part in word.split('/') {
         match part {

@@ -11,6 +11,7 @@ mod function_length;
 mod head;
 mod lexer;
 mod mutation_table;
+mod rule_numbers;
 mod size;
 mod source;
 mod unsafe_code;
@@ -101,6 +102,7 @@ fn violations(project: &Project) -> Vec<Violation> {
     found.extend(cycles::check(project));
     found.extend(doc_paths::check(project));
     found.extend(mutation_table::check(project));
+    found.extend(rule_numbers::check(project));
     found.extend(blob::check(&project.tree));
     found.extend(changelog::check(project));
     found

@@ -70,7 +70,7 @@ impl Peer {
     /// Whether an attempt with the same or a higher number has already connected for the hello's shard (connection
     /// slot).
     ///
-    /// An older connection must never replace a newer one (rule P3 in `docs/peer_protocol.md`).
+    /// An older connection must never replace a newer one (rule N3 in `docs/peer_protocol.md`).
     #[mutation(AcceptOldConnection => false)]
     fn has_later_connection(&self, hello: &Hello) -> bool {
         let latest = self.links.get(usize::from(hello.shard)).map_or(u64::MAX, |link| link.attempt);

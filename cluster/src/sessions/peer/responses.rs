@@ -3,7 +3,7 @@
 //! A leader sends a reminder to a follower that has not fetched for a while (rule R17), and the follower repeats its
 //! fetch. On a slow network the first response may still be in flight. A duplicate would delay the next response and
 //! cause another reminder, so the same records would be sent over and over. Dropping the duplicate is safe: either the
-//! first response arrives, or its loss is reported (rule P7) and the follower fetches again.
+//! first response arrives, or its loss is reported (rule N7) and the follower fetches again.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;

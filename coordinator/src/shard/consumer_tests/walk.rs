@@ -181,7 +181,7 @@ impl Walk {
         }
     }
 
-    /// Removes some of the records that compaction may remove, and loads a new shard (compaction K18, groups G6).
+    /// Removes some of the records that compaction may remove, and loads a new shard (compaction K18, groups A6).
     fn fail_over(&mut self, number: u8) {
         let log = std::mem::take(&mut self.stage.log);
         let last: BTreeMap<_, _> = log.iter().enumerate().map(|(at, record)| (&record.key, at)).collect();

@@ -88,7 +88,7 @@ pub(super) fn subscribed(request: ConsumerGroupHeartbeatRequest, topic: &str) ->
     request.with_subscribed_topic_names(Some(vec![TopicName(text(topic))]))
 }
 
-/// A static member hands its partitions over to another member (groups G3 to G5, G7).
+/// A static member hands its partitions over to another member (groups A3 to A5, A7).
 pub(super) async fn hand_over(desk: Desk) -> Result<(), Stop> {
     let violated = |text: &str| Err(Stop::Violated("owners", text.to_owned()));
     desk.find_coordinator(Line::Main).await?;
