@@ -88,7 +88,7 @@ impl ShareGroups {
 }
 
 /// Whether cluster metadata of this `version` would contain the topic of `delivery` unless it was deleted (share groups
-/// S5). A new coordinator's metadata may be behind. Dropping the state then would deliver accepted records again.
+/// D5). A new coordinator's metadata may be behind. Dropping the state then would deliver accepted records again.
 #[mutation(ForgetUnknownShareTopic => true)]
 fn knows_of_topic(version: i64, delivery: &Delivery) -> bool {
     version >= delivery.known_at
