@@ -155,13 +155,11 @@ mod tests {
         let kept = [("log.dir", folder.path().to_str().unwrap())];
         let (first, second) = (Broker::start(&kept).unwrap(), Broker::start(&[]).unwrap());
         assert!(http(&first, "POST /api/v1/topics", r#"{"name":"kept"}"#).contains(" 201 "));
-        let counts_creation = |broker| {
-            let metrics = http(broker, "GET /metrics", "");
-            metrics
-                .lines()
-                .any(|line| line.contains("CreateTopics") && line.contains("_total") && !line.ends_with(" 0"))
-        };
-        assert!(counts_creation(&first) && !counts_creation(&second), "each broker has its own metrics");
+        let mut client = TcpStream::connect(first.bootstrap()).unwrap();
+        client.write_all(b"\0\0\0\x0a\0\x12\0\0\0\0\0\x01\xff\xff").unwrap();
+        client.read_exact(&mut [0; 8]).unwrap();
+        let has_client = |broker| http(broker, "GET /metrics", "").lines().any(|line| line == "millrace_connections 1");
+        assert!(has_client(&first) && !has_client(&second), "each broker has its own metrics");
         let joined = Broker::start(&[("cluster.join", second.peer().unwrap())]).unwrap();
         assert!(http(&joined, "GET /api/v1/brokers", "").contains(second.bootstrap().rsplit(':').next().unwrap()));
 
