@@ -54,7 +54,7 @@ pub use command::{
 pub use entry::{Change, Entry, EntryError, NewAssignments, TopicRecord};
 pub use identity::{Acceptor, Proposal, Proposer};
 pub use image::{ClientMetrics, GroupConfigs, Image, Local};
-pub use name::{CONSUMER_OFFSETS, TRANSACTION_STATE, check_topic_name, is_internal, is_reserved};
+pub use name::{CONSUMER_OFFSETS, SCHEMAS, TRANSACTION_STATE, check_topic_name, is_internal, is_reserved};
 pub use outcome::{CommandResult, CreatedTopic, DeletedTopic, ItemError, Outcome};
 pub use placement::{Placement, place};
 pub use plan::{Planned, outdated_brokers, plan};

@@ -6,6 +6,9 @@ pub const CONSUMER_OFFSETS: &str = "__consumer_offsets";
 /// The internal topic that stores the state of transactions.
 pub const TRANSACTION_STATE: &str = "__transaction_state";
 
+/// The topic in which the schema registry keeps its state, while it is on.
+pub const SCHEMAS: &str = "_schemas";
+
 /// The topic in which Kafka keeps share groups. Millrace stores nothing in it. It still counts as internal, because
 /// clients omit it from topic lists and pattern subscriptions.
 const SHARE_GROUP_STATE: &str = "__share_group_state";

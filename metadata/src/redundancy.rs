@@ -3,7 +3,7 @@
 use std::fmt;
 
 use crate::image::Image;
-use crate::name::{CONSUMER_OFFSETS, TRANSACTION_STATE};
+use crate::name::{CONSUMER_OFFSETS, SCHEMAS, TRANSACTION_STATE};
 use crate::topic::{Assignment, Topic};
 
 /// An internal topic with fewer replicas than its configured replication factor.
@@ -31,7 +31,7 @@ pub fn short_topics(image: &Image) -> Vec<ShortTopic> {
         let aim = if image.membership().is_finalized() { factor.min(possible) } else { 0 };
         (replicas < factor).then_some(ShortTopic { name, replicas, factor, aim })
     };
-    [CONSUMER_OFFSETS, TRANSACTION_STATE].into_iter().filter(|_| brokers > 1).filter_map(short).collect()
+    [CONSUMER_OFFSETS, TRANSACTION_STATE, SCHEMAS].into_iter().filter(|_| brokers > 1).filter_map(short).collect()
 }
 
 impl ShortTopic {

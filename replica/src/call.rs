@@ -56,6 +56,9 @@ pub enum PartitionOp {
         /// [`PartitionView::verification_token`](crate::PartitionView::verification_token), before the coordinator
         /// confirmed the transaction.
         token: Option<VerificationToken>,
+        /// The offset that the first record must get. If the log ends elsewhere, the produce fails with
+        /// `OFFSET_OUT_OF_RANGE`. A writer that has read the log up to here thereby knows that it has missed nothing.
+        at: Option<Offset>,
         /// Selects the replicas that must have the batches before the produce is acknowledged.
         acks: Acks,
         /// The time at which the produce fails with `REQUEST_TIMED_OUT`.

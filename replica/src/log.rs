@@ -54,8 +54,8 @@ pub(crate) struct LogFailed;
 /// The content of a leader's append.
 #[derive(Debug)]
 pub(crate) enum Entry {
-    /// A producer's batch, with the token that it needs if it begins a transaction.
-    Batches(ValidBatches, Option<VerificationToken>),
+    /// A producer's batch, with the token that it needs if it begins a transaction, and the offset that it must get.
+    Batches(ValidBatches, Option<VerificationToken>, Option<Offset>),
     /// The end of a transaction. With a token, the producer must not have written since the token was taken.
     Marker(Marker, Option<VerificationToken>),
 }
@@ -133,7 +133,7 @@ impl LogWriter {
     /// Appends a producer's batch or a marker in this epoch.
     pub(crate) fn append(&mut self, entry: Entry, epoch: LeaderEpoch, now: Now) -> Result<Appended, AppendError> {
         let appended = match entry {
-            Entry::Batches(batches, token) => self.log.append_verified(batches, token, epoch, now),
+            Entry::Batches(batches, token, _) => self.log.append_verified(batches, token, epoch, now),
             Entry::Marker(marker, None) => self.log.append_marker(marker, epoch, now),
             Entry::Marker(marker, Some(token)) => self.log.append_verified_marker(marker, token, epoch, now),
         };

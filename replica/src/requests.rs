@@ -98,8 +98,8 @@ impl Requests {
                     refuse(out, from, ErrorCode::NotLeaderOrFollower);
                 }
             }
-            (PartitionOp::Produce { batches, token, acks, deadline }, Phase::Opened | Phase::Running) => {
-                return self.produce(now, from, (Entry::Batches(batches, token), acks, deadline), state, out);
+            (PartitionOp::Produce { batches, token, at, acks, deadline }, Phase::Opened | Phase::Running) => {
+                return self.produce(now, from, (Entry::Batches(batches, token, at), acks, deadline), state, out);
             }
             (PartitionOp::WriteMarker { marker, token, deadline }, Phase::Opened | Phase::Running) => {
                 return self.produce(now, from, (Entry::Marker(marker, token), Acks::All, deadline), state, out);
@@ -145,7 +145,11 @@ impl Requests {
             }
         };
         let (bytes, is_marker) = match &entry {
-            Entry::Batches(batches, _) => (batches.size(), false),
+            Entry::Batches(_, _, Some(at)) if *at != state.log.stored().log_end() => {
+                refuse(out, from, ErrorCode::OffsetOutOfRange);
+                return Next::Nothing;
+            }
+            Entry::Batches(batches, ..) => (batches.size(), false),
             Entry::Marker(..) => (0, true),
         };
         let appended = match state.log.append(entry, epoch, now) {
@@ -310,7 +314,7 @@ impl Requests {
 /// Turns an append back into the operation that asked for it, so that it can wait for the end of a leadership transfer.
 fn operation(entry: Entry, acks: Acks, deadline: Instant) -> PartitionOp {
     match entry {
-        Entry::Batches(batches, token) => PartitionOp::Produce { batches, token, acks, deadline },
+        Entry::Batches(batches, token, at) => PartitionOp::Produce { batches, token, at, acks, deadline },
         Entry::Marker(marker, token) => PartitionOp::WriteMarker { marker, token, deadline },
     }
 }

@@ -3,7 +3,7 @@
 use std::fmt::Write as _;
 
 use super::key::{Key, Kind, Number, Scope, Unit, Update, Valid};
-use super::{BROKER_KEYS, CLIENT_METRICS_KEYS, GROUP_KEYS, LOG_KEYS, REPLICA_KEYS, SECURITY_KEYS, TOPIC_KEYS};
+use super::{BROKER_KEYS, CLIENT_METRICS_KEYS, GROUP_KEYS, LOG_KEYS, REGISTRY_KEYS, REPLICA_KEYS, SECURITY_KEYS, TOPIC_KEYS};
 
 /// All keys as Markdown, in one table for each kind of resource.
 #[must_use]
@@ -15,6 +15,7 @@ pub fn markdown() -> String {
         ("Broker", BROKER_KEYS),
         ("Replication", REPLICA_KEYS),
         ("Security", SECURITY_KEYS),
+        ("Schema registry", REGISTRY_KEYS),
         ("Client metrics subscriptions", CLIENT_METRICS_KEYS),
         ("Groups", GROUP_KEYS),
     ];

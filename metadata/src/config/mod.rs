@@ -1,9 +1,8 @@
 //! The configuration keys, and the layers of configuration from which their values are resolved.
 //!
 //! The keys have Kafka's names, units and defaults, unless the description of a key differs. The tables [`TOPIC_KEYS`],
-//! [`BROKER_KEYS`], [`REPLICA_KEYS`], [`SECURITY_KEYS`],
-//! [`LOG_KEYS`], [`CLIENT_METRICS_KEYS`] and [`GROUP_KEYS`] are the only source
-//! for DescribeConfigs, for configuration files and for the documentation.
+//! [`BROKER_KEYS`], [`REPLICA_KEYS`], [`SECURITY_KEYS`], [`REGISTRY_KEYS`], [`LOG_KEYS`], [`CLIENT_METRICS_KEYS`] and
+//! [`GROUP_KEYS`] are the only source for DescribeConfigs, for configuration files and for the documentation.
 
 mod broker_config;
 mod broker_keys;
@@ -16,6 +15,7 @@ mod key;
 mod layers;
 mod log_keys;
 mod markdown;
+mod registry_keys;
 mod replica_keys;
 mod security_keys;
 mod settings;
@@ -35,6 +35,7 @@ pub use key::{ConfigError, Key, Kind, Number, Only, Scope, Synonym, Unit, Update
 pub use layers::{Candidate, DynamicConfigs, Layers, Source};
 pub use log_keys::LOG_KEYS;
 pub use markdown::markdown;
+pub use registry_keys::REGISTRY_KEYS;
 pub use replica_keys::{RACK_AWARE_SELECTOR, REPLICA_KEYS};
 pub use security_keys::{SECURITY_KEYS, listener_key, mechanism_prefix};
 pub use settings::{AckPolicy, Compression, Defaults, TimestampType, TopicSettings, UncleanRecovery, WitnessPlacement};
@@ -46,7 +47,7 @@ pub fn topic_key(name: &str) -> Option<&'static Key> {
     TOPIC_KEYS.iter().find(|key| key.name == name)
 }
 
-/// The broker key `name`, from [`BROKER_KEYS`], [`REPLICA_KEYS`], [`SECURITY_KEYS`] or [`LOG_KEYS`].
+/// The broker key `name`, from [`broker_keys()`].
 #[must_use]
 pub fn broker_key(name: &str) -> Option<&'static Key> {
     broker_keys().find(|key| key.name == name)
@@ -60,7 +61,7 @@ pub fn startup_key(name: &str) -> Option<&'static Key> {
 
 /// All broker keys: those of the process, and the defaults for topics.
 pub fn broker_keys() -> impl Iterator<Item = &'static Key> {
-    BROKER_KEYS.iter().chain(REPLICA_KEYS).chain(SECURITY_KEYS).chain(LOG_KEYS)
+    BROKER_KEYS.iter().chain(REPLICA_KEYS).chain(SECURITY_KEYS).chain(REGISTRY_KEYS).chain(LOG_KEYS)
 }
 
 #[cfg(test)]

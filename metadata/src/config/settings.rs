@@ -2,7 +2,7 @@
 
 use super::key::{after, list};
 use super::layers::Layers;
-use crate::name::{CONSUMER_OFFSETS, TRANSACTION_STATE};
+use crate::name::{CONSUMER_OFFSETS, SCHEMAS, TRANSACTION_STATE};
 use std::collections::BTreeMap;
 
 /// The settings of a topic.
@@ -236,6 +236,8 @@ pub struct Defaults {
     pub transaction_topic_segment_bytes: i32,
     /// `min.insync.replicas` of `__transaction_state`.
     pub transaction_topic_min_in_sync: i32,
+    /// Whether this broker serves the schema registry.
+    pub schema_registry: bool,
     /// Milliseconds by which an in-sync replica may be behind.
     pub replica_lag_max_ms: i64,
     /// The free bytes that new replicas leave on the disk; `None` to choose them by the size of the disk.
@@ -259,8 +261,16 @@ impl Defaults {
         match name {
             CONSUMER_OFFSETS => self.offsets_topic_replication_factor,
             TRANSACTION_STATE => self.transaction_topic_replication_factor,
+            _ if self.is_of_registry(name) => self.offsets_topic_replication_factor,
             _ => 0,
         }
+    }
+
+    /// Whether the schema registry owns the topic `name`. While the registry is off, its topic is an ordinary one, which
+    /// a mirror or another registry may fill.
+    #[must_use]
+    pub fn is_of_registry(&self, name: &str) -> bool {
+        self.schema_registry && name == SCHEMAS
     }
 
     /// The defaults on a broker with these `layers`.
@@ -279,6 +289,8 @@ impl Defaults {
             transaction_topic_replication_factor: short("transaction.state.log.replication.factor"),
             transaction_topic_segment_bytes: int("transaction.state.log.segment.bytes"),
             transaction_topic_min_in_sync: int("transaction.state.log.min.isr"),
+            schema_registry: layers.broker_flag("schema.registry.enable")
+                || layers.broker_value("schema.registry.listener").is_some_and(|address| !address.is_empty()),
             replica_lag_max_ms: layers.broker_number("replica.lag.time.max.ms"),
             move_reserve_bytes: u64::try_from(layers.broker_number("replica.move.reserve.bytes")).ok(),
             witness_placement: WitnessPlacement::parse(&layers.broker_value("witness.placement").unwrap_or_default()),

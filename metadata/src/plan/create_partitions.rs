@@ -42,6 +42,7 @@ pub(super) fn plan(image: &Image, request: CreatePartitions) -> Planned {
 fn add(image: &Image, request: &NewPartitions, total: &mut usize) -> Result<NewAssignments, ItemError> {
     let unknown = ErrorCode::UnknownTopicOrPartition;
     let topic = image.topic(&request.name).ok_or_else(|| ItemError::new(unknown, unknown.message()))?;
+    super::internal_topic::check_not_of_registry(image, &topic.name)?;
     if holds_state(&topic.name) {
         // A group's coordinator is chosen by the hash of the group's name modulo the number of partitions. Adding
         // partitions would move groups away from their stored offsets.

@@ -92,6 +92,7 @@ impl Draft<'_> {
             let text = format!("Topic '{name}' already exists.");
             return Err(ItemError::new(ErrorCode::TopicAlreadyExists, text));
         }
+        internal_topic::check_not_of_registry(self.image, name)?;
         let here = || self.names.get(&Colliding(Arc::from(name))).map(|colliding| &colliding.0);
         let other = self.image.colliding(name).or_else(here);
         match other {

@@ -51,6 +51,7 @@ fn delete(image: &Image, topic: &TopicRef, deleted: &mut BTreeSet<TopicId>) -> O
             image.topic_by_id(*id).ok_or_else(|| ItemError::new(code, code.message()))?
         }
     };
+    super::internal_topic::check_not_of_registry(image, &found.name)?;
     if holds_state(&found.name) {
         let text = format!("Topic '{}' is internal to the cluster and cannot be deleted.", found.name);
         return Err(ItemError::new(ErrorCode::InvalidTopicException, text));

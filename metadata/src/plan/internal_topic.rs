@@ -13,7 +13,7 @@ use crate::entry::{Change, TopicRecord};
 use crate::image::Image;
 use crate::membership::{Move, Operation, OperationKind};
 use crate::moves::{Absent, Load, Planner};
-use crate::name::{CONSUMER_OFFSETS, TRANSACTION_STATE, holds_state, is_internal};
+use crate::name::{CONSUMER_OFFSETS, SCHEMAS, TRANSACTION_STATE, holds_state, is_internal};
 use crate::named::Named;
 use crate::outcome::{CommandResult, ItemError};
 use crate::placement::{Placement, Witnesses, place};
@@ -27,12 +27,15 @@ pub(super) fn plan(image: &Image, ids: &mut TopicIds, name: &str) -> Planned {
         let code = ErrorCode::UnknownTopicOrPartition;
         return Planned::refused(code, "This cluster does not use the topic.");
     }
-    if !holds_state(name) {
+    if !holds_state(name) && !image.defaults().is_of_registry(name) {
         return Planned::refused(ErrorCode::InvalidTopicException, "The topic is not an internal topic.");
     }
     if name == TRANSACTION_STATE && !image.membership().is_finalized() {
         let text = "Transactions need a finalized upgrade. Upgrade all brokers, then run `millrace cluster finalize`.";
         return Planned::refused(ErrorCode::UnsupportedVersion, text);
+    }
+    if name == SCHEMAS && !image.membership().is_finalized() {
+        return Planned::refused(ErrorCode::UnsupportedVersion, topic_config::NOT_FINALIZED);
     }
     if let Some(topic) = image.topic(name) {
         let result = CommandResult::InternalTopic { id: topic.id, partitions: topic.partition_count() };
@@ -41,6 +44,7 @@ pub(super) fn plan(image: &Image, ids: &mut TopicIds, name: &str) -> Planned {
     let defaults = image.defaults();
     let count = match name {
         TRANSACTION_STATE => defaults.transaction_topic_partitions,
+        SCHEMAS => 1,
         _ => defaults.offsets_topic_partitions,
     };
     let factor = match (image.data_brokers().count(), defaults.internal_replication_factor(name)) {
@@ -69,9 +73,10 @@ pub(super) fn plan(image: &Image, ids: &mut TopicIds, name: &str) -> Planned {
 ///
 /// A coordinator sends markers once its decision is committed. `__transaction_state` therefore flushes every record, or
 /// a power loss could erase a decision that some partitions have carried out (transactions T1).
+/// So does `_schemas`, or a power loss could free an id that records already carry.
 fn fixed_configs(name: &str) -> &'static [(&'static str, &'static str)] {
     match name {
-        TRANSACTION_STATE => &[("cleanup.policy", "compact"), ("flush.messages", "1")],
+        TRANSACTION_STATE | SCHEMAS => &[("cleanup.policy", "compact"), ("flush.messages", "1")],
         _ if holds_state(name) => &[("cleanup.policy", "compact")],
         _ => &[],
     }
@@ -79,13 +84,23 @@ fn fixed_configs(name: &str) -> &'static [(&'static str, &'static str)] {
 
 /// Refuses `overrides` of an internal topic that lack one of its fixed settings.
 pub(super) fn check_fixed(name: &str, overrides: &BTreeMap<String, String>) -> Result<(), ItemError> {
-    match fixed_configs(name).iter().find(|(key, value)| overrides.get(*key).map(String::as_str) != Some(value)) {
+    let fixed = if holds_state(name) { fixed_configs(name) } else { &[] };
+    match fixed.iter().find(|(key, value)| overrides.get(*key).map(String::as_str) != Some(value)) {
         Some((key, value)) => Err(ItemError::new(
             ErrorCode::InvalidConfig,
             format!("The internal topic '{name}' must keep {key}={value}."),
         )),
         None => Ok(()),
     }
+}
+
+/// Refuses a client's change of the topic that the schema registry owns.
+pub(super) fn check_not_of_registry(image: &Image, name: &str) -> Result<(), ItemError> {
+    if !image.defaults().is_of_registry(name) {
+        return Ok(());
+    }
+    let text = format!("Topic '{name}' belongs to the schema registry. Clients cannot change it while that is on.");
+    Err(ItemError::new(ErrorCode::InvalidTopicException, text))
 }
 
 /// Gives an existing internal topic its fixed settings. Release 0.1.0 let clients create `__transaction_state` as an

@@ -62,6 +62,7 @@ fn topic(image: &Image, name: &str, operation: &ConfigOperation) -> Result<Optio
         let text = format!("The topic '{name}' does not exist.");
         return Err(ItemError::new(ErrorCode::UnknownTopicOrPartition, text));
     };
+    super::internal_topic::check_not_of_registry(image, name)?;
     let wanted = changed(&topic.overrides, operation, topic_key)?;
     let overrides = topic_config::check(name, wanted, image)?;
     super::internal_topic::check_fixed(name, &overrides)?;

@@ -8,6 +8,7 @@ mod delete_topics;
 mod operations;
 mod reassignments;
 mod registration;
+mod schemas_topic;
 
 use millrace_types::{BrokerId, ErrorCode};
 

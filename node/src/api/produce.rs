@@ -16,7 +16,7 @@ use millrace_metadata::config::{Compression, TimestampType as TopicTimestampType
 use millrace_protocol::{BatchLimits, CheckJob, Codec, Levels, TimestampType};
 use millrace_replica::{Acks, MAX_BATCH};
 use millrace_types::acl::Operation;
-use millrace_types::{ErrorCode, Instant, TopicPartition};
+use millrace_types::{ErrorCode, Instant, Offset, TopicPartition};
 
 use self::respond::Verdict;
 use self::verify::Verifier;
@@ -72,7 +72,10 @@ fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
         producing.topic(topic.name, topic.topic_id);
         for data in topic.partition_data {
             // The checks are in Kafka's order: permission, the topic exists, the acks are valid, it is not internal.
-            let target = found.and_then(|topic| Ok(Target { acks: acks?, deadline, topic: writable(topic)? }));
+            let target = found.and_then(|topic| {
+                let is_conditional = image.defaults().is_of_registry(&topic.name);
+                Ok(Target { acks: acks?, deadline, topic: writable(cx, topic, is_conditional)?, is_conditional })
+            });
             match target.map_err(Verdict::refused).and_then(|target| accept(cx, target, data.index, data.records)) {
                 Ok((append, check)) => producing.take(cx, append, check),
                 Err(verdict) => producing.record_verdict(cx.version, data.index, verdict),
@@ -87,11 +90,14 @@ struct Target<'a> {
     acks: Acks,
     deadline: Instant,
     topic: &'a Topic,
+    is_conditional: bool,
 }
 
-/// Returns an error for internal topics, to which clients may not write.
-fn writable(topic: &Topic) -> Result<&Topic, ErrorCode> {
-    if topic.internal { Err(ErrorCode::InvalidTopicException) } else { Ok(topic) }
+/// Returns an error for internal topics, to which clients may not write. Only a broker writes the topic of the schema
+/// registry, and each of its batches names the offset that it must get.
+fn writable<'a>(cx: &Context<'_>, topic: &'a Topic, is_of_registry: bool) -> Result<&'a Topic, ErrorCode> {
+    let is_closed = topic.internal || is_of_registry && !cx.connection.principal.is_broker();
+    if is_closed { Err(ErrorCode::InvalidTopicException) } else { Ok(topic) }
 }
 
 /// Checks that partition `number` can accept a write. Returns the append's parameters and the job that validates
@@ -115,8 +121,15 @@ fn accept(
         return Err(Verdict::refused(ErrorCode::NotEnoughReplicas));
     }
     let records = records.unwrap_or_default();
+    let (at, records) = if target.is_conditional { take_base_offset(&records) } else { (None, records) };
     let check = CheckJob::new(records, limits(target.topic, cx.version), cx.now.wall);
-    Ok((Append { partition, acks: target.acks, deadline: target.deadline }, check))
+    Ok((Append { partition, acks: target.acks, deadline: target.deadline, at }, check))
+}
+
+/// Returns the base offset that a batch names, and the batch with the base offset 0 that its validation demands.
+fn take_base_offset(batch: &[u8]) -> (Option<Offset>, Bytes) {
+    let mut batch = batch.to_vec();
+    (batch.first_chunk_mut::<8>().map(|field| Offset::from_be_bytes(std::mem::take(field))), batch.into())
 }
 
 /// Returns the validation rules for a batch, derived from the topic's settings and the request version.

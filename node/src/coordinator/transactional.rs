@@ -72,7 +72,7 @@ pub(super) fn operation(write: TransactionalWrite, now: Now, deadline: Instant) 
             let batch =
                 records.iter().fold(batch, |batch, record| batch.push(Some(&record.key), record.value.as_deref()));
             let batches = finish(batch.transactional(), now)?;
-            Ok(PartitionOp::Produce { batches, token: Some(verified), acks: Acks::All, deadline })
+            Ok(PartitionOp::Produce { batches, token: Some(verified), at: None, acks: Acks::All, deadline })
         }
     }
 }

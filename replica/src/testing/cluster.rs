@@ -292,7 +292,7 @@ impl Cluster {
     /// Sends a produce to broker `at`. Returns the token of the call.
     pub fn produce(&mut self, at: usize, records: Bytes, acks: Acks, deadline: Instant) -> u64 {
         let batches = ValidBatches::check(records, &BatchLimits::default(), START_WALL).expect("valid");
-        self.call(at, PartitionOp::Produce { batches, token: None, acks, deadline })
+        self.call(at, PartitionOp::Produce { batches, token: None, at: None, acks, deadline })
     }
 
     /// Calls the replica on broker `at`. Returns the token of the call.

@@ -78,7 +78,7 @@ impl Copies {
         let batch = builder.producer(id, 0, 0).transactional().push(Some(key), value).build().expect("a batch");
         let batches = ValidBatches::check(batch, &BatchLimits::default(), START_WALL).expect("valid");
         let token = self.cluster.view(at).verification_token(flow);
-        self.cluster.call(at, PartitionOp::Produce { batches, token: Some(token), acks, deadline })
+        self.cluster.call(at, PartitionOp::Produce { batches, token: Some(token), at: None, acks, deadline })
     }
 
     /// Writes through the leader, and waits for the acknowledgement.

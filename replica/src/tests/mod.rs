@@ -66,7 +66,7 @@ impl Scene {
 
     fn produce_with(&mut self, records: Bytes, acks: Acks, deadline: Instant) -> u64 {
         let batches = ValidBatches::check(records, &BatchLimits::default(), START_WALL).expect("valid");
-        self.call(PartitionOp::Produce { batches, token: None, acks, deadline })
+        self.call(PartitionOp::Produce { batches, token: None, at: None, acks, deadline })
     }
 
     /// Produces one record with acks=all and no deadline; returns the call's token.

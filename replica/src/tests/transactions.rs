@@ -24,7 +24,7 @@ fn produce(sequence: i32, token: VerificationToken) -> PartitionOp {
     let batch = BatchBuilder::new(START_WALL, Codec::None).producer(PRODUCER.id, PRODUCER.epoch, sequence);
     let batch = batch.transactional().push(None, Some(b"value")).build().expect("a batch");
     let batches = ValidBatches::check(batch, &BatchLimits::default(), START_WALL).expect("valid");
-    PartitionOp::Produce { batches, token: Some(token), acks: Acks::All, deadline: Instant::NEVER }
+    PartitionOp::Produce { batches, token: Some(token), at: None, acks: Acks::All, deadline: Instant::NEVER }
 }
 
 fn abort(decided_at: Offset) -> PartitionOp {

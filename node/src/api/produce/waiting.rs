@@ -6,7 +6,7 @@ use kafka_protocol::messages::produce_response::{PartitionProduceResponse, Topic
 use kafka_protocol::messages::{ProduceResponse, TopicName};
 use millrace_protocol::{BatchError, CheckJob, ValidBatches};
 use millrace_replica::{Acks, PartitionOp};
-use millrace_types::{Instant, TopicPartition};
+use millrace_types::{Instant, Offset, TopicPartition};
 use uuid::Uuid;
 
 use super::respond::{self, Verdict};
@@ -28,6 +28,8 @@ pub(super) struct Append {
     pub(super) partition: TopicPartition,
     pub(super) acks: Acks,
     pub(super) deadline: Instant,
+    /// The offset that the batch must get, if its append is conditional.
+    pub(super) at: Option<Offset>,
 }
 
 /// The topic index and partition index of an entry in the response.
@@ -113,12 +115,12 @@ impl Producing {
     /// Sends a batch to its replica or stores its refusal, unless it waits for the transaction coordinator.
     fn proceed(&mut self, cx: &mut Context<'_>, admission: Admission) {
         match admission {
-            Admission::Send(Batch { append: Append { partition, acks, deadline }, place, batches }, token) => {
+            Admission::Send(Batch { append: Append { partition, acks, deadline, at }, place, batches }, token) => {
                 let first = token.map(|_| BatchId::of(batches.header()));
                 if let Some(first) = first {
                     cx.connection.first_batches.add(cx.now.instant, partition, first);
                 }
-                let op = PartitionOp::Produce { batches, token, acks, deadline };
+                let op = PartitionOp::Produce { batches, token, at, acks, deadline };
                 self.slots.push(Slot { token: cx.call_partition(partition, op), partition, place, first });
             }
             Admission::Refuse(batch, verdict) => {

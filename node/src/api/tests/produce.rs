@@ -3,10 +3,10 @@
 use bytes::Bytes;
 use kafka_protocol::messages::ProduceRequest;
 use kafka_protocol::messages::produce_response::PartitionProduceResponse;
-use millrace_metadata::{Broker, Command};
+use millrace_metadata::{Broker, Command, SCHEMAS};
 use millrace_protocol::{BatchBuilder, Codec};
 use millrace_replica::{ConnectionId, MAX_BATCH};
-use millrace_types::{BrokerId, ErrorCode, Offset};
+use millrace_types::{BrokerId, ErrorCode, Offset, Principal, TopicPartition};
 use uuid::Uuid;
 
 use crate::testing::{START_WALL, World, batch, fetch, produce, sequenced};
@@ -31,6 +31,27 @@ fn one(
 
 fn code(response: &PartitionProduceResponse) -> ErrorCode {
     ErrorCode::from_code(response.error_code)
+}
+
+#[test]
+fn only_a_broker_writes_the_registrys_topic_and_only_at_the_offset_that_it_names() {
+    let mut world = World::with_config(1, &[("schema.registry.enable", "true")]);
+    world.change(Command::EnsureInternalTopic { name: SCHEMAS.to_owned() });
+    let id = world.shared.directory.image().topic(SCHEMAS).expect("the topic is created").id;
+    world.start_replica(TopicPartition::new(id, 0));
+    world.run();
+    let (client, broker) = (world.connect(), world.connect_as(Principal::broker()));
+    let mut write = |connection, at: Offset| {
+        let record = BatchBuilder::new(START_WALL, Codec::None).push(Some(b"key"), None);
+        let mut bytes = record.build().expect("a batch").to_vec();
+        bytes[..8].copy_from_slice(&at.to_be_bytes());
+        let response = one(&mut world, connection, 9, &produce(-1, SCHEMAS, &[(0, bytes.into())]));
+        (code(&response), response.base_offset)
+    };
+    assert_eq!(write(client, 0), (ErrorCode::InvalidTopicException, -1));
+    let conflict = (ErrorCode::OffsetOutOfRange, -1);
+    let expected = [conflict, (ErrorCode::None, 0), conflict, (ErrorCode::None, 1)];
+    assert_eq!([1, 0, 0, 1].map(|at| write(broker, at)), expected);
 }
 
 #[test]

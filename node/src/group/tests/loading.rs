@@ -76,7 +76,7 @@ fn unknown_records_are_skipped() {
         .push(Some(b"\x00\x02\x00\x01g"), Some(b"\x00\x03\x7f"));
     let batches = foreign.build().expect("it is built");
     let batches = ValidBatches::check(batches, &BatchLimits::default(), 0).expect("it is valid");
-    let op = PartitionOp::Produce { batches, token: None, acks: Acks::All, deadline: Instant::NEVER };
+    let op = PartitionOp::Produce { batches, token: None, at: None, acks: Acks::All, deadline: Instant::NEVER };
     host.world.call(host.partition, 1_000_000, op);
     host.world.answers.clear();
     assert!(is_committed(&host.answer(commit(&[(1, 6)], ""))));

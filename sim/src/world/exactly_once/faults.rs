@@ -152,7 +152,7 @@ impl World {
             return;
         };
         let op =
-            PartitionOp::Produce { batches, token: None, acks: Acks::All, deadline: now.instant.after(CALL_TIMEOUT) };
+            PartitionOp::Produce { batches, token: None, at: None, acks: Acks::All, deadline: now.instant.after(CALL_TIMEOUT) };
         self.broker(at, Event::Message(Message::Replica(partition, ReplicaEvent::Call { from: NOBODY, op })));
         self.history.aged_ids.push(id);
     }

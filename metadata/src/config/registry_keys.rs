@@ -1,0 +1,19 @@
+//! The keys of the schema registry.
+
+use super::broker_keys::key;
+use super::key::{Key, Kind, Valid};
+
+/// The keys of the schema registry, sorted by name.
+pub const REGISTRY_KEYS: &[Key] = &[
+    key(
+        "schema.registry.enable",
+        Kind::Boolean(false),
+        "Whether the broker serves the schema registry under /registry of the HTTP interface. The registry then owns the topic _schemas, and clients cannot change it. Give all brokers the same value.",
+    ),
+    key(
+        "schema.registry.listener",
+        Kind::Text(Some(""), Valid::Any),
+        "Address that serves only the schema registry, with the protection of the HTTP interface; empty for none. An address also switches the registry on.",
+    )
+    .decided_at_start(),
+];

@@ -1,0 +1,51 @@
+//! Tests of the topic of the schema registry.
+
+use super::*;
+use crate::command::{
+    ConfigOperation, ConfigResource, CreatePartitions, DeleteTopics, NewPartitions, ResourceChange, SetConfigs,
+    TopicRef,
+};
+use crate::name::SCHEMAS;
+
+fn ensure() -> Command {
+    Command::EnsureInternalTopic { name: SCHEMAS.to_owned() }
+}
+
+/// Tries each change that a client can ask for, and returns whether it has changed the metadata.
+fn changes(cluster: &mut Cluster) -> [bool; 3] {
+    let (name, validate_only) = (SCHEMAS.to_owned(), false);
+    let operation = ConfigOperation::Replace(vec![("retention.ms".to_owned(), Some("1".to_owned()))]);
+    let resources = vec![ResourceChange { resource: ConfigResource::Topic(name.clone()), operation }];
+    let topics = vec![NewPartitions { name: name.clone(), count: 2, assignments: None }];
+    let commands = [
+        Command::SetConfigs(SetConfigs { resources, validate_only }),
+        Command::CreatePartitions(CreatePartitions { topics, validate_only }),
+        Command::DeleteTopics(DeleteTopics { topics: vec![TopicRef::Name(name)] }),
+    ];
+    commands.map(|command| {
+        let before = cluster.image.epoch();
+        cluster.run(command);
+        cluster.image.epoch() != before
+    })
+}
+
+#[test]
+fn without_the_registry_it_is_an_ordinary_topic() {
+    let mut cluster = Cluster::new(3, &[]);
+    assert!(matches!(cluster.run(ensure()), CommandResult::Failed(_)));
+    cluster.create_one(topic(SCHEMAS, 1, 3)).unwrap();
+    assert_eq!(changes(&mut cluster), [true; 3]);
+}
+
+#[test]
+fn the_registry_alone_creates_and_changes_it() {
+    for key in [("schema.registry.enable", "true"), ("schema.registry.listener", ":8081")] {
+        let mut cluster = Cluster::new(3, &[key]);
+        assert_eq!(refused(cluster.create_one(topic(SCHEMAS, 1, 3))).0, ErrorCode::InvalidTopicException);
+        let created = cluster.run(ensure());
+        assert!(matches!(created, CommandResult::InternalTopic { partitions: 1, .. }), "{created:?}");
+        let found = cluster.image.topic(SCHEMAS).unwrap();
+        assert!(found.replication_factor() == 3 && found.settings.compact && !found.settings.delete);
+        assert_eq!(changes(&mut cluster), [false; 3]);
+    }
+}
