@@ -1,3 +1,4 @@
 //! Schemas in Avro, Protobuf and JSON Schema, and the registry that stores them.
 
 #![forbid(unsafe_code)]
+pub mod format;

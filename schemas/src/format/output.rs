@@ -1,0 +1,80 @@
+//! The JSON text of a decoded record, within a limit of size.
+
+use std::fmt::Display;
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+
+use super::error::SchemaError;
+use super::limits::{Budget, DECODED_BYTES, Limit};
+
+pub(super) type Written = Result<(), SchemaError>;
+
+pub(super) struct Output {
+    text: String,
+    budget: Budget,
+}
+
+impl Output {
+    /// The limit grows with the record, so that a search through many small hostile records stays cheap.
+    pub(super) fn for_record(payload: &[u8]) -> Self {
+        let bytes = payload.len().saturating_mul(256).saturating_add(256 << 10).min(DECODED_BYTES.0);
+        Self { text: String::new(), budget: Budget::new(Limit(bytes, DECODED_BYTES.1)) }
+    }
+
+    pub(super) fn finish(self) -> String {
+        self.text
+    }
+
+    /// Counts work that writes nothing against the same limit.
+    pub(super) fn charge(&mut self, bytes: usize) -> Written {
+        self.budget.spend(bytes)
+    }
+
+    pub(super) fn raw(&mut self, json: &str) -> Written {
+        self.budget.spend(json.len())?;
+        self.text.push_str(json);
+        Ok(())
+    }
+
+    /// Starts an item of an array.
+    pub(super) fn item(&mut self) -> Written {
+        if self.text.ends_with(['[', '{']) { Ok(()) } else { self.raw(",") }
+    }
+
+    /// Starts a member of an object.
+    pub(super) fn key(&mut self, key: &str) -> Written {
+        self.item()?;
+        self.string(key)?;
+        self.raw(":")
+    }
+
+    pub(super) fn string(&mut self, text: &str) -> Written {
+        DECODED_BYTES.check(text.len())?;
+        self.raw(&serde_json::to_string(text).unwrap_or_default())
+    }
+
+    pub(super) fn bytes(&mut self, bytes: &[u8]) -> Written {
+        DECODED_BYTES.check(bytes.len())?;
+        self.string(&STANDARD.encode(bytes))
+    }
+
+    /// Writes an integer or a boolean.
+    pub(super) fn plain(&mut self, value: impl Display) -> Written {
+        self.raw(&value.to_string())
+    }
+
+    /// JSON has no numbers that are not finite, so these become strings, as in Protobuf's mapping.
+    pub(super) fn float<F: Into<f64> + serde::Serialize + Copy>(&mut self, value: F) -> Written {
+        match value.into() {
+            f64::INFINITY => self.string("Infinity"),
+            f64::NEG_INFINITY => self.string("-Infinity"),
+            wide if wide.is_nan() => self.string("NaN"),
+            _ => self.raw(&serde_json::to_string(&value).unwrap_or_default()),
+        }
+    }
+}
+
+pub(super) fn utf8(bytes: &[u8]) -> Result<&str, SchemaError> {
+    str::from_utf8(bytes).map_err(|_| SchemaError::record("a string is not UTF-8"))
+}
