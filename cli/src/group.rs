@@ -4,13 +4,13 @@ use std::collections::BTreeMap;
 
 use clap::{Args, Subcommand};
 use millrace_client::{Admin, OffsetAndMetadata, OffsetSpec, TopicPartition};
+use millrace_http::time;
 use serde_json::json;
 
 use super::CliResult;
 use super::connect::{CliError, Connect, EXIT_REFUSED, block_on, partitions_of, settle, table};
 use super::group_describe::describe;
 use super::missing::{Kind, explain};
-use super::time;
 
 /// Flags of `millrace group`.
 #[derive(Debug, Args)]

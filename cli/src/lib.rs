@@ -31,7 +31,6 @@ mod secure;
 mod security;
 mod security_advice;
 mod serve;
-mod time;
 mod topic;
 mod topic_describe;
 mod user;

@@ -29,6 +29,7 @@ mod openapi;
 pub mod operation;
 mod partitions;
 mod port;
+pub mod records;
 mod refusals;
 mod route;
 mod routes;
@@ -39,6 +40,7 @@ mod site;
 pub mod status;
 #[cfg(test)]
 mod tests;
+pub mod time;
 pub mod topics;
 pub mod waiting;
 

@@ -2,11 +2,10 @@
 
 use std::str::FromStr;
 
-use base64::prelude::{BASE64_STANDARD, Engine as _};
 use jiff::Timestamp;
 use millrace_client::{ConsumerRecord, Header};
+use millrace_http::records::form::document;
 use millrace_server::terminal::Text;
-use serde_json::{Map, Value, json};
 
 use crate::escape::unescape;
 
@@ -107,41 +106,15 @@ fn headers(headers: &[Header], null: &str, out: &mut Vec<u8>) {
     }
 }
 
-/// Adds `bytes` to a JSON document. Valid UTF-8 goes into the field `name` as text. Anything else is Base64-encoded and
-/// goes into the field `<name>_base64`.
-fn put(document: &mut Map<String, Value>, name: &str, bytes: Option<&[u8]>) {
-    let (name, value) = match bytes.map(|bytes| std::str::from_utf8(bytes).map_err(|_| bytes)) {
-        None => (name.to_owned(), Value::Null),
-        Some(Ok(text)) => (name.to_owned(), text.into()),
-        Some(Err(bytes)) => (format!("{name}_base64"), BASE64_STANDARD.encode(bytes).into()),
-    };
-    document.insert(name, value);
-}
-
 /// The record as one line of JSON that is safe to print.
 pub(crate) fn json_line(record: &ConsumerRecord) -> Text {
     Text::json(&document(record).to_string())
 }
 
-fn document(record: &ConsumerRecord) -> Value {
-    let header = |header: &Header| {
-        let mut document = Map::from_iter([("key".to_owned(), json!(&*header.key))]);
-        put(&mut document, "value", header.value.as_deref());
-        Value::Object(document)
-    };
-    let mut document = Map::new();
-    document.insert("topic".to_owned(), json!(&*record.topic));
-    document.insert("partition".to_owned(), record.partition.into());
-    document.insert("offset".to_owned(), record.offset.into());
-    document.insert("timestamp".to_owned(), record.timestamp.into());
-    put(&mut document, "key", record.key.as_deref());
-    put(&mut document, "value", record.value.as_deref());
-    document.insert("headers".to_owned(), record.headers.iter().map(header).collect());
-    Value::Object(document)
-}
-
 #[cfg(test)]
 mod tests {
+    use serde_json::{Value, json};
+
     use super::*;
 
     fn record() -> ConsumerRecord {

@@ -12,12 +12,13 @@ use millrace_client::{
     Assignor, ClientError, Consumer, ConsumerConfig, ConsumerRecord, Isolation, OffsetReset, OffsetSpec,
     PartitionDescription, RebalanceListener, TopicPartition,
 };
+use millrace_http::records::form::Start;
 use millrace_server::clock::Clock;
 
 use super::ConsumeArgs;
 use super::format::json_line;
 use super::partitions::{Changes, NOT_ALL_READ, Partitions};
-use super::start::{Offsets, Range, Start, ends, some};
+use super::start::{Offsets, Range, ends, some};
 use crate::connect::{CliError, EXIT_REFUSED, LEADER_WAIT, describe_partitions};
 use crate::outage::{NOTICE, Outage};
 use crate::printer::{self, Printer};

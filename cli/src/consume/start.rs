@@ -1,57 +1,14 @@
 //! Where `millrace consume` begins to read.
 
 use std::collections::BTreeMap;
-use std::str::FromStr;
 
 use millrace_client::{Consumer, OffsetSpec, TopicPartition};
+use millrace_http::records::form::Start;
 
 use crate::connect::CliError;
-use crate::time;
 
 /// Offsets by partition.
 pub(super) type Offsets = BTreeMap<TopicPartition, i64>;
-
-/// The position at which the consumer starts reading.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Start {
-    /// At this offset.
-    At(i64),
-    /// At the first record.
-    Beginning,
-    /// After the last record.
-    End,
-    /// At the last N records of each partition.
-    Last(i64),
-    /// At the first record whose timestamp is at or after this time, in milliseconds since 1970.
-    Time(i64),
-}
-
-impl FromStr for Start {
-    type Err = String;
-
-    fn from_str(text: &str) -> Result<Self, String> {
-        let number = |digits: &str| digits.parse::<i64>().ok().filter(|_| digits.bytes().all(|b| b.is_ascii_digit()));
-        // Accept kcat's spelling `s@TIME` as well as `@TIME`.
-        if let Some(time) = text.strip_prefix("s@").or_else(|| text.strip_prefix('@')) {
-            return time::parse(time).map(Self::Time);
-        }
-        match text {
-            // Accepts the keywords of both Kafka's tools and kcat.
-            "beginning" | "earliest" => return Ok(Self::Beginning),
-            "end" | "latest" => return Ok(Self::End),
-            _ => {}
-        }
-        if let Some(offset) = number(text) {
-            return Ok(Self::At(offset));
-        }
-        if let Some(count) = text.strip_prefix('-').and_then(number) {
-            return Ok(Self::Last(count));
-        }
-        time::parse(text)
-            .map(Self::Time)
-            .map_err(|error| format!("{error}; or an offset, beginning, end, or -N for the last N records"))
-    }
-}
 
 /// The start and end offsets for reading the partitions.
 pub(super) struct Range {
@@ -164,29 +121,6 @@ mod tests {
 
     fn offsets(values: &[i64]) -> Offsets {
         values.iter().zip(0..).map(|(offset, number)| (TopicPartition::new("t", number), *offset)).collect()
-    }
-
-    #[test]
-    fn starts_are_read() {
-        assert_eq!("5".parse(), Ok(Start::At(5)));
-        assert_eq!("-5".parse(), Ok(Start::Last(5)));
-        for (text, start) in [
-            ("beginning", Start::Beginning),
-            ("earliest", Start::Beginning),
-            ("end", Start::End),
-            ("latest", Start::End),
-            ("@1700000000", Start::Time(1_700_000_000_000)),
-            ("@1700000000000", Start::Time(1_700_000_000_000)),
-            ("s@1700000000000", Start::Time(1_700_000_000_000)),
-            ("@2023-11-14T22:13:20Z", Start::Time(1_700_000_000_000)),
-            ("2023-11-14T22:13:20Z", Start::Time(1_700_000_000_000)),
-        ] {
-            assert_eq!(text.parse(), Ok(start), "{text}");
-        }
-        assert!(matches!("-2h".parse(), Ok(Start::Time(_))));
-        for text in ["x", "--5x", "@5", "+5", "", "-"] {
-            assert!(text.parse::<Start>().is_err(), "{text}");
-        }
     }
 
     #[test]

@@ -130,7 +130,9 @@ const RULES: &[Rule] = &[
     Rule { folder: "schemas", uses: &["types", "mutation"], others: None },
     Rule {
         folder: "http",
-        uses: &["types", "protocol", "metadata", "storage", "replica", "cluster", "node", "schemas", "server"],
+        uses: &[
+            "types", "protocol", "metadata", "storage", "replica", "cluster", "node", "client", "schemas", "server",
+        ],
         others: None,
     },
     Rule {

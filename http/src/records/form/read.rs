@@ -17,7 +17,7 @@ const SECONDS: std::ops::Range<i64> = 100_000_000..100_000_000_000;
 ///
 /// # Errors
 /// The line is not a JSON object, or a field is unknown or invalid.
-pub(super) fn read(line: &[u8], mut record: ProducerRecord) -> Result<ProducerRecord, String> {
+pub fn read(line: &[u8], mut record: ProducerRecord) -> Result<ProducerRecord, String> {
     let mut fields: Fields =
         serde_json::from_slice(line).map_err(|error| format!("no JSON object (column {})", error.column()))?;
     (record.key, record.value) = (bytes(&mut fields, "key")?, bytes(&mut fields, "value")?);

@@ -1,4 +1,4 @@
-//! Parses times from the command line: dates, times ago, and seconds or milliseconds since 1970.
+//! Parses times as people write them: dates, times ago, and seconds or milliseconds since 1970.
 
 use std::fmt::Display;
 
@@ -8,8 +8,8 @@ use jiff::{Span, Timestamp};
 use millrace_server::clock::Clock;
 
 /// The accepted time formats, for error messages.
-pub(super) const FORMS: &str = "a date such as 2026-01-31 or 2026-01-31T14:00:00+01:00 (UTC without a zone), a time \
-                                ago such as -2h or -1d12h, or seconds or milliseconds since 1970";
+const FORMS: &str = "a date such as 2026-01-31 or 2026-01-31T14:00:00+01:00 (UTC without a zone), a time \
+                     ago such as -2h or -1d12h, or seconds or milliseconds since 1970";
 
 /// The smallest numeric time accepted, apart from 0. Read as Unix seconds this is March 1973, so a smaller number is
 /// probably a mistake.
@@ -18,11 +18,11 @@ const SMALLEST: i64 = 100_000_000;
 /// How far in the future a time may be, in milliseconds. It matches the brokers' default limit for record timestamps.
 const AHEAD_MAX: i64 = 60 * 60 * 1000;
 
-/// Parses a time into milliseconds since 1970, for clap.
+/// Parses a time into milliseconds since 1970.
 ///
 /// # Errors
 /// The text is not a time, or the time is before 1970 or in the future.
-pub(super) fn parse(text: &str) -> Result<i64, String> {
+pub fn parse(text: &str) -> Result<i64, String> {
     let now = Timestamp::from_millisecond(Clock::start().now().wall).map_err(|error| error.to_string())?;
     parse_at(text, now)
 }
