@@ -12,7 +12,7 @@ use millrace_client::{
     Assignor, ClientError, Consumer, ConsumerConfig, ConsumerRecord, Isolation, OffsetReset, OffsetSpec,
     PartitionDescription, RebalanceListener, TopicPartition,
 };
-use millrace_http::records::form::Start;
+use millrace_http::records::form::{Filter, Start};
 use millrace_server::clock::Clock;
 
 use super::ConsumeArgs;
@@ -51,6 +51,7 @@ const NOT_COMMITTED: &str =
 pub(super) struct Run<'a> {
     args: &'a ConsumeArgs,
     consumer: Consumer,
+    filter: Filter,
     /// Whether the group has given this member its partitions.
     joined: Arc<Joined>,
     /// The number of records that may still be printed before `--max` is reached.
@@ -114,6 +115,7 @@ impl<'a> Run<'a> {
         let mut run = Self {
             args,
             consumer,
+            filter: args.filter(),
             joined: Arc::default(),
             left: args.max.unwrap_or(u64::MAX),
             unread: None,
@@ -279,7 +281,7 @@ impl<'a> Run<'a> {
                 self.given.push((record, u64::MAX));
                 continue;
             }
-            if self.is_wanted(&record) {
+            if self.is_wanted(&record) && self.filter.admits(&record) {
                 let text = &mut self.printer.text;
                 if self.args.connect.json {
                     writeln!(text, "{}", json_line(&record))?;
@@ -411,7 +413,8 @@ fn config(args: &ConsumeArgs) -> ConsumerConfig {
     let early = args.from_beginning || args.exit_at_end || args.offset.is_some_and(|start| start != Start::End);
     config.offset_reset = if early { OffsetReset::Earliest } else { OffsetReset::Latest };
     config.isolation = if args.read_committed { Isolation::ReadCommitted } else { Isolation::ReadUncommitted };
-    if let Some(max) = args.max.and_then(|max| usize::try_from(max).ok()) {
+    // With a filter, any number of records may precede the wanted ones.
+    if let Some(max) = args.max.and_then(|max| usize::try_from(max).ok()).filter(|_| args.filter().is_empty()) {
         config.max_poll_records = config.max_poll_records.min(max.max(1));
     }
     config
