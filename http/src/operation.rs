@@ -129,7 +129,7 @@ pub struct Operation {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct OperationProgress {
     /// The broker that executes the operation.
-    pub(crate) executor: i32,
+    pub executor: i32,
     /// The partitions that must still move. For a drain: the partitions that the broker still leads although another
     /// replica could take over.
     pub partitions_left: u64,
