@@ -10,7 +10,7 @@ use millrace_server::metrics::Recorder;
 use tempfile::TempDir;
 use tokio::sync::oneshot;
 
-use crate::start::{Addresses, Started, start, stop_http};
+use crate::start::{Addresses, Started, start};
 
 /// The keys that differ from those of the binary unless they are set, so that brokers of parallel tests do not collide.
 const FREE_PORTS: [&str; 3] = ["listeners", "admin.listener", "peer.listener"];
@@ -110,7 +110,7 @@ async fn serve(
     if let Err(error) = running.note_expulsion() {
         tracing::error!(%error, "cannot note the expulsion in the data directory");
     }
-    running.stop(stop_http(http)).await;
+    running.stop(http.stop()).await;
 }
 
 #[cfg(test)]

@@ -13,7 +13,7 @@ use millrace_server::metrics::Recorder;
 use millrace_server::signals::Signals;
 use millrace_server::state::Expulsion;
 
-use crate::start::{Started, start, stop_http};
+use crate::start::{Started, start};
 
 /// Runs a broker until a signal ends it, or its cluster removes it.
 ///
@@ -54,7 +54,7 @@ async fn serve(config: Config, recorder: &Recorder, filter: Filter) -> Result<bo
     }
     let expulsion = running.note_expulsion()?;
     let clean = tokio::select! {
-        clean = running.stop(stop_http(http)) => clean,
+        clean = running.stop(http.stop()) => clean,
         () = signals.insisted() => {
             tracing::warn!("ended without a clean stop; the next start recovers the logs");
             logging::finish();

@@ -1,9 +1,8 @@
 //! Starts the server and its HTTP interface together.
 
-use millrace_http::{Port, Server, waiting};
+use millrace_http::{Ports, Servers, waiting};
 use millrace_server::config::Config;
 use millrace_server::error::StartError;
-use millrace_server::life::banner;
 use millrace_server::life::shutdown::Running;
 use millrace_server::life::start::Bound;
 use millrace_server::logging::Filter;
@@ -12,7 +11,7 @@ use millrace_server::metrics::Recorder;
 /// A broker that serves clients.
 pub(crate) struct Started {
     pub(crate) running: Running,
-    pub(crate) http: Option<Server>,
+    pub(crate) http: Servers,
     /// The broker's addresses, and commands to try.
     pub(crate) banner: String,
     pub(crate) addresses: Addresses,
@@ -32,22 +31,16 @@ pub(crate) async fn start(
     filter: Option<Filter>,
 ) -> Result<Started, StartError> {
     let bound = Bound::new(&config)?;
-    let admin = Port::bind(&config, &banner::host_name())?;
-    let member = waiting::answer_during(admin.as_ref(), bound.enter(&mut config)).await?;
+    let ports = Ports::bind(&config)?;
+    let urls = ports.urls();
+    let member = waiting::answer_during(&ports, bound.enter(&mut config)).await?;
     let opened = member.open(&config, recorder, filter)?;
-    let serve = |port| millrace_http::start(port, &opened.running.shared, recorder.handle());
-    let http = admin.as_ref().map(serve).transpose()?;
+    let http = millrace_http::start(&ports, &opened.running.shared, recorder.handle())?;
     let addresses = Addresses {
         listeners: opened.listeners().iter().map(|one| one.dialed()).collect(),
-        admin: admin.as_ref().map(|port| port.url.clone()),
+        admin: urls.iter().find(|(name, _)| *name == "admin").map(|(_, url)| (*url).to_owned()),
         peer: opened.peer().map(ToString::to_string),
     };
-    let (running, banner) = opened.serve(&config, admin.as_ref().map(|port| &*port.url)).await;
+    let (running, banner) = opened.serve(&config, &urls).await;
     Ok(Started { running, http, banner, addresses })
-}
-
-pub(crate) async fn stop_http(http: Option<Server>) {
-    if let Some(http) = http {
-        http.stop().await;
-    }
 }

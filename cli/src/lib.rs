@@ -17,6 +17,7 @@ mod explain;
 mod group;
 mod group_describe;
 mod http;
+mod manual;
 mod missing;
 mod offsets;
 mod outage;
@@ -39,7 +40,7 @@ mod values;
 use std::io::Write;
 use std::process::ExitCode;
 
-use clap::{Parser, Subcommand};
+use clap::{CommandFactory, Parser, Subcommand};
 
 pub use serve::ServeArgs;
 
@@ -98,6 +99,9 @@ pub enum Command {
     /// Print the tables that the documents are generated from.
     #[command(hide = true)]
     Docs(docs::DocsArgs),
+    /// Write the man pages.
+    #[command(hide = true)]
+    Manual(manual::ManualArgs),
 }
 
 /// Runs the command and returns the exit code. `broker` runs a broker until it ends.
@@ -123,6 +127,7 @@ pub fn run(cli: Cli, broker: serve::RunBroker) -> ExitCode {
         Some(Command::Config(args)) => config::run(&args),
         Some(Command::Completion(args)) => completion::run(&args),
         Some(Command::Docs(args)) => docs::run(&args),
+        Some(Command::Manual(args)) => manual::run(&args, Cli::command()).map_err(Into::into),
     };
     match result {
         Ok(()) => ExitCode::SUCCESS,

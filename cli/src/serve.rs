@@ -44,6 +44,10 @@ pub struct ServeArgs {
     /// This broker's folder from `millrace secure`: switches on TLS, logins and ACLs for every interface.
     #[arg(long, value_name = "DIRECTORY")]
     pub secure: Option<String>,
+    /// For development: lets other machines use the console and the HTTP interface without a login, by default at
+    /// 0.0.0.0:9644.
+    #[arg(long)]
+    pub dev: bool,
     /// A file with configuration keys: TOML, or the server.properties of a Kafka broker.
     #[arg(long, value_name = "FILE", env = "MILLRACE_CONFIG")]
     pub config: Option<String>,
@@ -77,6 +81,9 @@ impl ServeArgs {
             if let Some(value) = value {
                 values.push((flag, key.to_owned(), value.clone()));
             }
+        }
+        if self.dev {
+            values.push(("--dev", "admin.open".to_owned(), "true".to_owned()));
         }
         for pair in &self.set {
             // The text after a mistyped separator may be a password, so the error quotes only the key.

@@ -13,7 +13,9 @@ pub(super) async fn not_served(request: HttpRequest) -> HttpResponse {
     let (method, path) = (request.method(), request.path());
     let allowed = request.app_data::<Data<Rules>>().map(|rules| rules.methods(path)).unwrap_or_default();
     if allowed.is_empty() {
-        let message = format!("there is no {path}; GET /openapi.json lists all paths");
+        let has_list = request.app_data::<Data<Rules>>().and_then(|rules| rules.need("GET", "/openapi.json")).is_some();
+        let advice = if has_list { "GET /openapi.json lists all paths" } else { "`admin.listener` has more paths" };
+        let message = format!("there is no {path}; {advice}");
         return ApiError::new(StatusCode::NOT_FOUND, "NOT_FOUND", message).error_response();
     }
     let allowed = allowed.join(", ");

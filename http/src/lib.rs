@@ -24,6 +24,7 @@ mod log_dirs;
 mod login;
 pub mod membership;
 mod metrics;
+mod monitoring_port;
 mod offsets;
 mod openapi;
 pub mod operation;
@@ -46,7 +47,7 @@ pub mod waiting;
 
 use std::sync::Arc;
 
-use actix_web::web::Data;
+use actix_web::web::{Data, ServiceConfig};
 use metrics_exporter_prometheus::PrometheusHandle;
 use millrace_server::error::StartError;
 use millrace_server::own_client::local::LocalClient;
@@ -54,12 +55,15 @@ use millrace_server::own_client::remote::RemoteClient;
 use millrace_server::state::ServerState;
 
 use login::Logins;
-pub use port::Port;
+pub use port::Ports;
 use routes::configure;
-pub use server::Server;
+pub use server::Servers;
 
 /// The maximum number of connections of the HTTP interface.
 const CONNECTIONS_MAX: usize = 256;
+
+/// The maximum number of connections for probes and metrics.
+const MONITORING_CONNECTIONS_MAX: usize = 32;
 
 /// The state that all handlers share.
 pub(crate) struct State {
@@ -75,13 +79,23 @@ pub(crate) struct State {
     logins: Logins,
 }
 
-/// Starts the HTTP interface, with one thread of its own.
+/// Starts the HTTP interface, with one thread for each port.
 ///
 /// # Errors
-/// When that thread cannot be started.
-pub fn start(port: &Port, shared: &Arc<ServerState>, recorder: PrometheusHandle) -> Result<Server, StartError> {
+/// When a thread cannot be started.
+pub fn start(ports: &Ports, shared: &Arc<ServerState>, recorder: PrometheusHandle) -> Result<Servers, StartError> {
     let (client, others) = (LocalClient::new(Arc::clone(shared)), RemoteClient::new(Arc::clone(shared)));
     let state = Data::new(State { shared: Arc::clone(shared), client, others, recorder, logins: Logins::new() });
     let connections = CONNECTIONS_MAX.min(shared.clients.descriptors.http);
-    port.serve(connections, Some(Arc::clone(shared)), move |config| configure(config.app_data(state)))
+    let mut servers = Vec::new();
+    if let Some(port) = &ports.admin {
+        let state = state.clone();
+        servers.push(port.serve(connections, Some(Arc::clone(shared)), |config| configure(config.app_data(state)))?);
+    }
+    if let Some(port) = &ports.monitoring {
+        let (state, is_closed) = (state.clone(), ports.is_closed);
+        let routes = move |config: &mut ServiceConfig| monitoring_port::configure(config.app_data(state), is_closed);
+        servers.push(port.serve(MONITORING_CONNECTIONS_MAX.min(connections), Some(Arc::clone(shared)), routes)?);
+    }
+    Ok(Servers(servers))
 }

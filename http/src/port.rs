@@ -1,4 +1,4 @@
-//! The bound socket of the HTTP interface, with its certificate and its rules for `Host` and `Origin`.
+//! The bound sockets of the HTTP interface, each with its certificate and its rules for `Host` and `Origin`.
 
 use std::net::{SocketAddr, TcpListener};
 use std::sync::Arc;
@@ -8,37 +8,67 @@ use millrace_metadata::security::Authorizer;
 use millrace_server::config::{Config, demands_login};
 use millrace_server::error::StartError;
 use millrace_server::life::preflight::admin_tls;
+use millrace_server::net::address::host_name;
 use millrace_server::state::ServerState;
 use millrace_server::tls::ServerTls;
 use millrace_types::SecurityProtocol;
 
 use super::server::{Options, Server};
-use super::site::Site;
+use super::site::{Hosts, Site};
 
-/// The HTTP interface before it serves.
-pub struct Port {
-    /// The URL of the interface, with the port that was bound.
-    pub url: String,
+/// The HTTP ports of a broker before they serve. A port is `None` if its key is empty.
+pub struct Ports {
+    /// `admin.listener`.
+    pub(super) admin: Option<Port>,
+    /// `monitoring.listener`.
+    pub(super) monitoring: Option<Port>,
+    /// Whether every listener needs a login, and no ACL can grant anything to an anonymous client.
+    pub(super) is_closed: bool,
+}
+
+impl Ports {
+    /// Binds the ports. Port 0 chooses any free one.
+    ///
+    /// # Errors
+    /// When an address cannot be bound, or the certificate cannot be used.
+    pub fn bind(config: &Config) -> Result<Self, StartError> {
+        let (site, tls) = (Site::new(config, &host_name()), admin_tls(config)?);
+        tls.iter().for_each(ServerTls::follow);
+        let admin = config.admin.map(|address| Port::bind(address, site.clone(), tls)).transpose()?;
+        config.admin.into_iter().for_each(|address| warn_of_risks(config, &site, address));
+        let monitoring =
+            config.monitoring.map(|address| Port::bind(address, Site::of_monitoring(), None)).transpose()?;
+        let mut names = config.listeners.iter().map(|listener| listener.name.as_str());
+        let all_log_in = names.all(|name| demands_login(&config.broker, name, config.protocol(name)));
+        Ok(Self { admin, monitoring, is_closed: all_log_in && !Authorizer::of(&config.broker).is_enabled() })
+    }
+
+    /// Returns the name and the URL of each port, with the number that was bound.
+    #[must_use]
+    pub fn urls(&self) -> Vec<(&'static str, &str)> {
+        self.all().map(|(name, port)| (name, port.url.as_str())).collect()
+    }
+
+    pub(super) fn all(&self) -> impl Iterator<Item = (&'static str, &Port)> {
+        let all = [("admin", &self.admin), ("monitoring", &self.monitoring)];
+        all.into_iter().filter_map(|(name, port)| Some((name, port.as_ref()?)))
+    }
+}
+
+/// A bound socket.
+pub(crate) struct Port {
+    url: String,
     pub(super) site: Site,
     listener: TcpListener,
     tls: Option<Arc<ServerTls>>,
 }
 
 impl Port {
-    /// Binds `admin.listener`, unless it is empty. Port 0 chooses any free one. `host_name` is the machine's name.
-    ///
-    /// # Errors
-    /// When the address cannot be bound, or the certificate cannot be used.
-    pub fn bind(config: &Config, host_name: &str) -> Result<Option<Self>, StartError> {
-        let Some(address) = config.admin else { return Ok(None) };
-        let (protocol, tls) = (config.admin_protocol, admin_tls(config)?);
-        tls.iter().for_each(ServerTls::follow);
-        let url = |address: SocketAddr| format!("{}://{address}", if protocol.has_tls() { "https" } else { "http" });
+    fn bind(address: SocketAddr, site: Site, tls: Option<Arc<ServerTls>>) -> Result<Self, StartError> {
+        let url = |address: SocketAddr| format!("{}://{address}", if tls.is_some() { "https" } else { "http" });
         let bound = TcpListener::bind(address).and_then(|listener| Ok((listener.local_addr()?, listener)));
         let (chosen, listener) = bound.map_err(|source| StartError::Bind { address: url(address), source })?;
-        let site = Site::new(config, host_name);
-        warn_of_risks(config, &site, chosen);
-        Ok(Some(Self { url: url(chosen), site, listener, tls }))
+        Ok(Self { url: url(chosen), site, listener, tls })
     }
 
     /// Starts a server for `routes`. It has an audit log if `shared` is given.
@@ -48,8 +78,12 @@ impl Port {
         shared: Option<Arc<ServerState>>,
         routes: impl FnOnce(&mut ServiceConfig) + Send + 'static,
     ) -> Result<Server, StartError> {
-        let options =
-            Options { tls: self.tls.clone(), connections_max, faces_strangers: self.site.demands_login, shared };
+        let options = Options {
+            tls: self.tls.clone(),
+            connections_max,
+            faces_strangers: self.site.hosts != Hosts::Loopback,
+            shared,
+        };
         let site = Data::new(self.site.clone());
         Server::start(&self.listener, options, Box::new(move |config| routes(config.app_data(site))))
     }
@@ -62,6 +96,13 @@ fn warn_of_risks(config: &Config, site: &Site, address: SocketAddr) {
         tracing::warn!(
             "clients must log in, but every process on this machine can administer the cluster through the admin \
              interface; set admin.security.protocol=SASL_SSL, or switch ACLs on"
+        );
+    }
+    if config.broker.flag("admin.open") {
+        tracing::warn!(
+            %address,
+            "the console needs no login (--dev, `admin.open`): everybody who reaches it can read, change and delete \
+             all that an anonymous client may; use this only for development"
         );
     }
     if site.protocol == SecurityProtocol::SaslPlaintext && !address.ip().to_canonical().is_loopback() {

@@ -47,9 +47,14 @@ pub(crate) fn all() -> Vec<Route> {
     modules.into_iter().flatten().collect()
 }
 
-/// Configures the routes, behind the checks of [`gate`].
+/// Configures all routes.
 pub(super) fn configure(config: &mut ServiceConfig) {
-    let (rules, handlers): (Vec<_>, Vec<_>) = all().into_iter().map(|route| (route.rule, route.register)).unzip();
+    behind_gate(config, all());
+}
+
+/// Configures `routes`, behind the checks of [`gate`].
+pub(super) fn behind_gate(config: &mut ServiceConfig, routes: Vec<Route>) {
+    let (rules, handlers): (Vec<_>, Vec<_>) = routes.into_iter().map(|route| (route.rule, route.register)).unzip();
     config.app_data(Data::new(Rules(rules))).app_data(Data::new(Describe(|| openapi::describe(all()))));
     let all = web::scope("")
         .wrap(from_fn(gate::admit))

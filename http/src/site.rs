@@ -18,31 +18,50 @@ pub(crate) struct Site {
     pub(super) protocol: SecurityProtocol,
     /// Whether every client must show a password, a token or a certificate.
     pub(super) demands_login: bool,
+    /// The `Host` headers that are accepted besides `names`.
+    pub(super) hosts: Hosts,
     /// The host names besides `localhost`.
     pub(super) names: Vec<String>,
 }
 
+/// The hosts that a request may name, besides the listed ones.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Hosts {
+    /// `localhost` and the loopback addresses.
+    Loopback,
+    /// Also all other IP addresses.
+    Addresses,
+    /// Every host, for a port that changes nothing and whose callers use names that the broker cannot know.
+    Any,
+}
+
 impl Site {
+    /// Returns the site of `monitoring.listener`.
+    pub(super) const fn of_monitoring() -> Self {
+        Self { protocol: SecurityProtocol::Plaintext, demands_login: false, hosts: Hosts::Any, names: Vec::new() }
+    }
+
     pub(super) fn new(config: &Config, host_name: &str) -> Self {
         let (broker, protocol) = (&config.broker, config.admin_protocol);
         let demands_login = demands_login(broker, ADMIN_LISTENER, protocol);
         let listed = broker.value("admin.host.names").unwrap_or_default();
         let mut names: Vec<String> = listed.split(',').map(|host| name(host.trim()).to_owned()).collect();
-        if demands_login {
+        let hosts = if demands_login || broker.flag("admin.open") { Hosts::Addresses } else { Hosts::Loopback };
+        if hosts == Hosts::Addresses {
             let endpoints = config.advertised.endpoints(&config.listeners, host_name);
             names.extend(endpoints.into_iter().map(|endpoint| endpoint.host));
             let own = broker.value("admin.listener").unwrap_or_default();
             names.extend([name(own.rsplit("://").next().unwrap_or_default()).to_owned(), host_name.to_owned()]);
         }
         names.retain(|name| !name.is_empty());
-        Self { protocol, demands_login, names }
+        Self { protocol, demands_login, hosts, names }
     }
 
-    /// Whether a `Host` header names this interface. Without a login, no address but a loopback one does.
+    /// Whether a `Host` header names this interface.
     pub(super) fn is_own_host(&self, host: &str) -> bool {
         let name = name(host);
-        let is_own_address = name.parse::<IpAddr>().is_ok() && self.demands_login;
-        is_own_address || is_loopback(name) || self.names.iter().any(|own| own.eq_ignore_ascii_case(name))
+        let is_accepted = self.hosts == Hosts::Any || self.hosts == Hosts::Addresses && name.parse::<IpAddr>().is_ok();
+        is_accepted || is_loopback(name) || self.names.iter().any(|own| own.eq_ignore_ascii_case(name))
     }
 
     /// Whether an `Origin` header shows a page that this interface has served under the name `host`.
@@ -73,7 +92,8 @@ mod tests {
     use super::*;
 
     fn site(protocol: SecurityProtocol) -> Site {
-        Site { protocol, demands_login: protocol.has_sasl(), names: vec!["console.example".to_owned()] }
+        let hosts = if protocol.has_sasl() { Hosts::Addresses } else { Hosts::Loopback };
+        Site { protocol, demands_login: protocol.has_sasl(), hosts, names: vec!["console.example".to_owned()] }
     }
 
     #[test]

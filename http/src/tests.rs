@@ -8,7 +8,6 @@ use std::collections::BTreeSet;
 use actix_web::App;
 use actix_web::http::{Method, StatusCode};
 use actix_web::test::{TestRequest, call_service, init_service, read_body_json};
-use millrace_types::SecurityProtocol;
 use serde_json::Value;
 
 use super::*;
@@ -25,7 +24,7 @@ fn documented() -> BTreeSet<(String, String)> {
 }
 
 fn site() -> Data<site::Site> {
-    Data::new(site::Site { protocol: SecurityProtocol::Plaintext, demands_login: false, names: Vec::new() })
+    Data::new(site::Site { hosts: site::Hosts::Loopback, ..site::Site::of_monitoring() })
 }
 
 fn request(method: &str, path: &str) -> TestRequest {

@@ -9,7 +9,9 @@ use actix_web::{HttpResponse, ResponseError, web};
 use millrace_server::error::StartError;
 
 use super::error::ApiError;
-use super::{Port, health};
+use super::health;
+use super::port::{Port, Ports};
+use super::server::{Server, Servers};
 
 /// The minimal interface starts only if joining takes longer than this. Until then, requests wait in the socket's
 /// backlog, and after a fast join the full interface answers them.
@@ -20,30 +22,33 @@ const CONNECTIONS_MAX: usize = 16;
 
 const REASON: &str = "the broker waits to join a cluster; its log names the cause";
 
-/// Runs `entering`, which joins the cluster, and meanwhile serves `port`. The liveness check succeeds; the
+/// Runs `entering`, which joins the cluster, and meanwhile serves `ports`. The liveness check succeeds; the
 /// readiness check and all other requests get 503.
 ///
 /// # Errors
 /// The error of `entering`, or the server's thread cannot be started.
 pub async fn answer_during<T>(
-    port: Option<&Port>,
+    ports: &Ports,
     entering: impl Future<Output = Result<T, StartError>>,
 ) -> Result<T, StartError> {
     let mut entering = pin!(entering);
-    let Some(port) = port else { return entering.await };
     if let Ok(entered) = tokio::time::timeout(PATIENCE, &mut entering).await {
         return entered;
     }
+    let servers = Servers(ports.all().map(|(_, port)| serve(port)).collect::<Result<_, _>>()?);
+    let entered = entering.await;
+    servers.stop().await;
+    entered
+}
+
+fn serve(port: &Port) -> Result<Server, StartError> {
     // The broker knows no users yet. So an interface with a login must treat every client as a stranger.
     let reason = (!port.site.demands_login).then_some(REASON);
-    let server = port.serve(CONNECTIONS_MAX, None, move |config| {
+    port.serve(CONNECTIONS_MAX, None, move |config| {
         let ready = web::to(move || std::future::ready(health::not_ready(reason.map(str::to_owned))));
         let others = web::to(move || std::future::ready(unavailable(reason.unwrap_or("the broker is not ready"))));
         config.service(health::live).route("/health/ready", ready).default_service(others);
-    })?;
-    let entered = entering.await;
-    server.stop().await;
-    entered
+    })
 }
 
 fn unavailable(reason: &str) -> HttpResponse {

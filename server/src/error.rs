@@ -174,7 +174,8 @@ pub enum StartError {
     /// `admin.listener` is not a loopback address. That is refused unless the admin interface demands a login.
     #[error(
         "`admin.listener` is {0}: without a login, the admin interface listens on loopback addresses only \
-         (127.0.0.1 or [::1]); set admin.security.protocol=SASL_SSL, or SSL with ssl.client.auth=required"
+         (127.0.0.1 or [::1]); set admin.security.protocol=SASL_SSL, or SSL with ssl.client.auth=required. For \
+         probes and metrics set `monitoring.listener`, and for development use --dev"
     )]
     AdminNotLoopback(SocketAddr),
     /// An address cannot be bound.

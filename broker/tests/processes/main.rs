@@ -16,6 +16,7 @@ mod client_api;
 mod cluster;
 mod command_line;
 mod console;
+mod container;
 mod deleted_while_opening;
 mod force;
 mod garbage_batches;

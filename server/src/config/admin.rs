@@ -1,16 +1,29 @@
-//! The address and the protection of the HTTP interface.
+//! The address and the protection of the HTTP interface, and the address for probes and metrics.
 
 use std::net::{SocketAddr, ToSocketAddrs};
 
 use millrace_metadata::config::BrokerConfig;
 use millrace_types::SecurityProtocol;
 
+use super::layers::{Origin, Values};
 use crate::error::StartError;
 
 /// The listener name of the HTTP interface, in `listener.name.admin.KEY` and in the audit log.
 pub const ADMIN_LISTENER: &str = "admin";
 
 const KEY: &str = "admin.security.protocol";
+
+const OPEN: &str = "admin.open";
+
+/// Moves the default of `admin.listener` to every interface, if `admin.open` is set.
+pub(super) fn imply_open(values: &mut Values) {
+    let Some(open) = values.known.get(OPEN).filter(|_| values.place("admin.listener").is_none()).cloned() else {
+        return;
+    };
+    if BrokerConfig::check_value(OPEN, &open.value).is_ok_and(|value| value.eq_ignore_ascii_case("true")) {
+        values.set("admin.listener", "0.0.0.0:9644", open.place, Origin::Flag);
+    }
+}
 
 /// Returns the protocol of the HTTP interface. If none is set, an address with `https://` selects SASL_SSL.
 pub(super) fn protocol(broker: &BrokerConfig) -> Result<SecurityProtocol, StartError> {
@@ -28,7 +41,8 @@ pub(super) fn protocol(broker: &BrokerConfig) -> Result<SecurityProtocol, StartE
     Ok(protocol)
 }
 
-/// Resolves `admin.listener`. Returns `None` if it is empty. Without a login, only a loopback address is accepted.
+/// Resolves `admin.listener`. Returns `None` if it is empty. Without a login or `admin.open`, only a loopback
+/// address is accepted.
 pub(super) fn address(broker: &BrokerConfig, protocol: SecurityProtocol) -> Result<Option<SocketAddr>, StartError> {
     let text = broker.value("admin.listener").unwrap_or_default();
     if text.is_empty() {
@@ -37,17 +51,33 @@ pub(super) fn address(broker: &BrokerConfig, protocol: SecurityProtocol) -> Resu
     if protocol.has_sasl() {
         super::logins::check(broker, ADMIN_LISTENER)?;
     }
-    let text = split(&text).1;
-    // A port without a host always means loopback. So switching on the login does not also open the interface.
-    let address = if text.starts_with(':') { format!("127.0.0.1{text}") } else { text.to_owned() };
-    let addresses = address.to_socket_addrs().map_err(|source| StartError::Bind { address, source })?;
-    let addresses: Vec<_> = addresses.collect();
+    let (is_open, demands_login) = (broker.flag(OPEN), demands_login(broker, ADMIN_LISTENER, protocol));
+    if is_open && demands_login {
+        let text = format!("`{OPEN}` (--dev) asks for an interface without a login, but `{KEY}` is {protocol}");
+        return Err(StartError::Contradiction(text));
+    }
+    // A port without a host means loopback also with a login. So switching that on does not also open the interface.
+    let addresses = resolve(split(&text).1, if is_open { "0.0.0.0" } else { "127.0.0.1" })?;
     match addresses.iter().find(|address| !address.ip().to_canonical().is_loopback()) {
-        Some(outside) if !demands_login(broker, ADMIN_LISTENER, protocol) => {
-            Err(StartError::AdminNotLoopback(*outside))
-        }
+        Some(outside) if !is_open && !demands_login => Err(StartError::AdminNotLoopback(*outside)),
         _ => Ok(addresses.first().copied()),
     }
+}
+
+/// Resolves `monitoring.listener`. Returns `None` if it is empty.
+pub(super) fn monitoring(broker: &BrokerConfig) -> Result<Option<SocketAddr>, StartError> {
+    match split(broker.value("monitoring.listener").unwrap_or_default().trim()) {
+        (Some(true), _) => Err(StartError::Contradiction("`monitoring.listener` has no TLS: write HOST:PORT".into())),
+        (_, "") => Ok(None),
+        (_, text) => Ok(resolve(text, "0.0.0.0")?.first().copied()),
+    }
+}
+
+/// Resolves `host:port`. A port alone gets `default_host`.
+fn resolve(text: &str, default_host: &str) -> Result<Vec<SocketAddr>, StartError> {
+    let port = text.strip_prefix(':').unwrap_or(text).parse::<u16>();
+    let address = port.map_or_else(|_| text.to_owned(), |port| format!("{default_host}:{port}"));
+    address.to_socket_addrs().map(Iterator::collect).map_err(|source| StartError::Bind { address, source })
 }
 
 /// Whether every client of a listener must prove who it is, by a SASL login or by a certificate.
@@ -81,6 +111,8 @@ mod tests {
         assert_eq!(load("https://0.0.0.0:1/", &[]).unwrap(), "SASL_SSL 0.0.0.0:1");
         assert_eq!(load("0.0.0.0:1", &[(KEY, "sasl_plaintext")]).unwrap(), "SASL_PLAINTEXT 0.0.0.0:1");
         assert_eq!(load(":1", &[(KEY, "Sasl_Ssl")]).unwrap(), "SASL_SSL 127.0.0.1:1");
+        assert_eq!(load(":1", &[(OPEN, "true")]).unwrap(), "PLAINTEXT 0.0.0.0:1");
+        assert!(load("https://:1", &[(OPEN, "true")]).unwrap_err().contains("without a login"));
         let with = |protocol, certificates| {
             load("0.0.0.0:1", &[(KEY, protocol), ("listener.name.admin.ssl.client.auth", certificates)])
         };

@@ -10,8 +10,16 @@ use super::layers::{Origin, Values, similar};
 /// The prefix of this program's environment variables.
 const PREFIX: &str = "MILLRACE_";
 
-/// Variables that set command-line flags, not configuration keys.
-const OTHERS: [&str; 5] = [
+/// The defaults of a package such as the image, as `KEY=VALUE` between spaces. Every other source overrides them.
+const DEFAULTS: &str = "MILLRACE_DEFAULTS";
+
+/// Selects which of Kafka's variables apply: `auto`, `all` or `none`.
+pub(super) const KAFKA_VARIABLES: &str = "MILLRACE_KAFKA_VARIABLES";
+
+/// Variables that are not named after a configuration key.
+const OTHERS: [&str; 7] = [
+    DEFAULTS,
+    KAFKA_VARIABLES,
     "MILLRACE_CONFIG",
     "MILLRACE_BOOTSTRAP",
     "MILLRACE_BOOTSTRAP_SERVER",
@@ -37,14 +45,21 @@ pub fn variables() -> impl Iterator<Item = (String, String)> {
 
 /// Applies the configuration keys that are set by environment variables. An unknown `MILLRACE_` variable causes only a
 /// warning, since tools such as Kubernetes also add variables.
-pub(super) fn read(environment: impl Iterator<Item = (String, String)>, flags: &Flags, values: &mut Values) {
+pub(super) fn read(environment: &BTreeMap<String, String>, flags: &Flags, values: &mut Values) {
+    for pair in environment.get(DEFAULTS).iter().flat_map(|all| all.split_whitespace()) {
+        let (key, value) = pair.split_once('=').unwrap_or((pair, ""));
+        values.defaults.insert(key.to_owned(), value.to_owned());
+    }
     let of_flags = FLAGS.map(|(name, key)| (name.to_owned(), key));
     let keys: BTreeMap<String, &'static str> =
-        broker_keys().map(|key| (variable(key.name), key.name)).chain(of_flags).collect();
+        broker_keys().map(|key| (variable(PREFIX, key.name), key.name)).chain(of_flags).collect();
     // Sort by name, so that the messages are deterministic. The order also lets a variable named after a key
     // (`MILLRACE_LOG_DIR`) override the one named after its flag (`MILLRACE_DATA_DIR`).
-    let mine: BTreeMap<String, String> =
-        environment.filter(|(name, _)| name.starts_with(PREFIX) && !OTHERS.contains(&name.as_str())).collect();
+    let mine: BTreeMap<String, String> = environment
+        .clone()
+        .into_iter()
+        .filter(|(name, _)| name.starts_with(PREFIX) && !OTHERS.contains(&name.as_str()))
+        .collect();
     let mut listeners: Vec<&str> = ["MILLRACE_LISTEN", "MILLRACE_LISTENERS"]
         .iter()
         .filter_map(|name| mine.get(*name))
@@ -62,7 +77,7 @@ pub(super) fn read(environment: impl Iterator<Item = (String, String)>, flags: &
         if is_of_service(&name, &value) {
             continue;
         }
-        if let Some(key) = key_of_listener(&name, &listeners) {
+        if let Some(key) = key_of_listener(name.trim_start_matches(PREFIX), &listeners) {
             values.set(&key, &value, place, Origin::Environment);
             continue;
         }
@@ -70,24 +85,34 @@ pub(super) fn read(environment: impl Iterator<Item = (String, String)>, flags: &
         if guess == "log.dirs" || why_no_effect(&guess).is_some() {
             values.set(&guess, &value, place, Origin::Environment);
         } else {
-            let hint = similar(&guess).map(|key| format!("; did you mean {}?", variable(&key))).unwrap_or_default();
+            let hint =
+                similar(&guess).map(|key| format!("; did you mean {}?", variable(PREFIX, &key))).unwrap_or_default();
             values.notices.push(format!("{place}: this variable matches no configuration key{hint}"));
         }
     }
 }
 
+/// Sets the keys of `MILLRACE_DEFAULTS` that no other source has set.
+pub(super) fn apply_defaults(values: &mut Values) {
+    for (key, value) in std::mem::take(&mut values.defaults) {
+        if values.place(&key).is_none() {
+            values.set(&key, &value, format!("environment variable {DEFAULTS}"), Origin::Flag);
+        }
+    }
+}
+
 /// Returns the names in a value of `listeners`, in lower case.
-fn listener_names(listeners: &str) -> Vec<String> {
+pub(super) fn listener_names(listeners: &str) -> Vec<String> {
     let names = listeners.split(',').filter_map(|address| address.split_once("://"));
     names.map(|(name, _)| name.trim_matches([' ', '"', '\'']).to_ascii_lowercase()).collect()
 }
 
-/// Returns the key `listener.name.NAME.KEY` that the variable `name` sets.
+/// Returns the key `listener.name.NAME.KEY` that a variable sets. `name` is its name without the prefix.
 ///
 /// An underscore stands for a dot, but is also part of listener names such as `SASL_SSL`. So the names of the
 /// `listeners` are tried first. For any other listener, the shortest ending that is a key of TLS or SASL counts.
-fn key_of_listener(name: &str, listeners: &[String]) -> Option<String> {
-    let rest = name.strip_prefix("MILLRACE_LISTENER_NAME_")?.replace("__", "_").to_ascii_lowercase();
+pub(super) fn key_of_listener(name: &str, listeners: &[String]) -> Option<String> {
+    let rest = name.strip_prefix("LISTENER_NAME_")?.replace("___", "_").replace("__", "_").to_ascii_lowercase();
     let key = |listener: &str, ending: &str| {
         format!("listener.name.{listener}.{}", ending.replace("scram_sha_", "scram-sha-").replace('_', "."))
     };
@@ -108,12 +133,12 @@ fn key_of_listener(name: &str, listeners: &[String]) -> Option<String> {
 }
 
 /// Returns the name of the environment variable for a configuration key.
-fn variable(key: &str) -> String {
-    format!("{PREFIX}{}", key.to_ascii_uppercase().replace(['.', '-'], "_"))
+pub(super) fn variable(prefix: &str, key: &str) -> String {
+    format!("{prefix}{}", key.to_ascii_uppercase().replace(['.', '-'], "_"))
 }
 
-/// Whether this is one of the variables that Kubernetes injects into pods for a Service named `millrace...`.
-fn is_of_service(name: &str, value: &str) -> bool {
+/// Whether this is one of the variables that Kubernetes injects into pods for a Service.
+pub(super) fn is_of_service(name: &str, value: &str) -> bool {
     let is_port = |text: &str| text.parse::<u16>().is_ok();
     if name.ends_with("_SERVICE_HOST") || name.contains("_SERVICE_PORT_") || name.ends_with("_SERVICE_PORT") {
         return true;

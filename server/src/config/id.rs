@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use millrace_metadata::config::BrokerConfig;
 use millrace_types::BrokerId;
 
+use super::cluster_file::MAX_CLUSTER_ID;
 use super::{Config, Members};
 use crate::error::StartError;
 
@@ -31,6 +32,14 @@ impl Config {
 
 pub(crate) fn own_id(broker: &BrokerConfig) -> BrokerId {
     BrokerId(i32::try_from(broker.number("node.id")).unwrap_or(i32::MAX))
+}
+
+/// Refuses a `cluster.id` that the messages between brokers could not hold.
+pub(super) fn check_cluster_id(broker: &BrokerConfig) -> Result<(), StartError> {
+    if broker.get("cluster.id").is_some_and(|id| id.len() > MAX_CLUSTER_ID) {
+        return Err(StartError::Contradiction(format!("`cluster.id` has 1 to {MAX_CLUSTER_ID} bytes")));
+    }
+    Ok(())
 }
 
 /// Copies this broker's rack from the cluster file to `broker.rack`, unless that key is set, so that tools which read

@@ -21,7 +21,8 @@ pub(super) fn settle(values: &mut Values) {
     for (key, setting) in &foreign {
         let refused = match key.as_str() {
             "process.roles" if !value(key).split(',').any(|role| role.trim().eq_ignore_ascii_case("broker")) => Some(
-                "it is the configuration of a controller, and there are only brokers: use the file of a broker"
+                "it is the configuration of a controller, and there are only brokers: use the file of a broker, or give \
+                 this node the roles broker,controller"
                     .to_owned(),
             ),
             "process.roles" if value(key).to_ascii_lowercase().contains("controller") && nothing_left_out => Some(
@@ -52,6 +53,7 @@ pub(super) fn settle(values: &mut Values) {
     }
     if let Some(file) = values.kafkas.clone()
         && values.place("listeners").is_none()
+        && !values.defaults.contains_key("listeners")
     {
         let reason =
             "it is not set: only this machine reaches the broker, at 127.0.0.1:9092; Kafka listens on every interface";

@@ -33,6 +33,8 @@ pub(super) struct Values {
     pub(super) known: BTreeMap<String, Setting>,
     /// Kafka's keys that Millrace does not have.
     pub(super) foreign: BTreeMap<String, Setting>,
+    /// The defaults of a package, which apply after all sources have been read.
+    pub(super) defaults: BTreeMap<String, String>,
     /// The name of the configuration file, if it was written for a Kafka broker.
     pub(super) kafkas: Option<String>,
     /// Whether the configuration file contains PEM text, whose lines could be mistaken for keys.

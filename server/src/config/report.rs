@@ -3,7 +3,7 @@
 use millrace_metadata::config::{Key, broker_keys, listener_key};
 
 use super::layers::{Origin, Values};
-use super::{Config, Flags, access, environment, file, kafka};
+use super::{Config, Flags, access, admin, environment, file, kafka, kafka_addresses, kafka_variables};
 use crate::error::StartError;
 
 /// The result of reading the configuration.
@@ -30,6 +30,17 @@ pub struct InForce {
     pub place: Option<String>,
 }
 
+impl Config {
+    /// Loads the configuration from the file, the process's `environment` and the flags.
+    ///
+    /// # Errors
+    /// Names every key, value and file that cannot be used.
+    pub fn load(flags: &Flags, environment: impl Iterator<Item = (String, String)>) -> Result<Self, StartError> {
+        let Report { config, faults, .. } = Report::new(flags, environment);
+        config.ok_or_else(|| StartError::all(faults))
+    }
+}
+
 impl Report {
     /// Reads the configuration from the file, the process's `environment` and the flags.
     #[must_use]
@@ -38,11 +49,17 @@ impl Report {
         if let Some(path) = &flags.config {
             file::read(path, &mut values);
         }
-        environment::read(environment, flags, &mut values);
+        let environment = environment.collect();
+        environment::read(&environment, flags, &mut values);
         for (flag, key, value) in &flags.values {
             values.set(key, value, format!("flag {flag}"), Origin::Flag);
         }
+        kafka_variables::read(&environment, &mut values);
+        kafka_addresses::find_peers(&mut values);
         kafka::settle(&mut values);
+        kafka_addresses::complete_listeners(&mut values);
+        admin::imply_open(&mut values);
+        environment::apply_defaults(&mut values);
         super::security_dir::imply(&mut values);
         let mut config = Config::new(&mut values);
         if let Some(config) = &mut config {

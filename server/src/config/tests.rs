@@ -1,7 +1,11 @@
 //! Tests of loading the configuration from files, environment variables and flags.
 
-use super::*;
 use std::path::Path;
+
+use super::validated::default_arbiters;
+use super::*;
+use crate::error::StartError;
+use crate::net::address::ListenerAddress;
 
 fn load(file: Option<&str>, environment: &[(&str, &str)], flags: &[(&str, &str)]) -> Result<Config, StartError> {
     let directory = tempfile::tempdir().expect("a temporary directory");

@@ -1,4 +1,4 @@
-//! The text that a broker prints when it is ready, and the default names of cluster and host.
+//! The text that a broker prints when it is ready, and the default name of a cluster.
 
 use std::fmt::Write;
 use std::path::Path;
@@ -19,7 +19,7 @@ pub(crate) fn text(
     config: &Config,
     identity: &Identity,
     bound: &[ListenerAddress],
-    admin: Option<&str>,
+    http: &[(&str, &str)],
     peer: Option<&PeerAddress>,
 ) -> String {
     let version = env!("CARGO_PKG_VERSION");
@@ -29,17 +29,20 @@ pub(crate) fn text(
     for address in bound {
         let _ = writeln!(text, "listening on {address}");
     }
-    if let Some(admin) = admin {
-        let _ = writeln!(text, "admin on {admin}");
+    for (name, url) in http {
+        let _ = writeln!(text, "{name} on {url}");
     }
     if let Some(peer) = peer {
         let _ = writeln!(text, "peers on {peer}");
+    }
+    if !config.kafka_variables.is_empty() {
+        let _ = writeln!(text, "settings from {}", Vec::from_iter(config.kafka_variables.clone()).join(", "));
     }
     let _ = writeln!(text, "data in {}", config.absolute_data_dir().display());
     if let Some(first) = bound.first() {
         text.push_str(&client_commands(config, first, &first.dialed()));
     }
-    if let Some(admin) = admin {
+    if let Some((_, admin)) = http.iter().find(|(name, _)| *name == "admin") {
         let url = admin.replace("//0.0.0.0:", "//localhost:").replace("//[::]:", "//localhost:");
         let ca = if config.admin_protocol.has_tls() { "--cacert CA_FILE " } else { "" };
         let user = if config.admin_protocol.has_sasl() { "--user NAME " } else { "" };
@@ -122,12 +125,6 @@ pub(crate) fn cluster_id(id: Uuid) -> String {
         char::from(ALPHABET[usize::try_from(six & 63).unwrap_or(0)])
     };
     (0..22).map(digit).collect()
-}
-
-/// Returns the machine's host name. It is advertised to clients when a listener binds every interface.
-pub fn host_name() -> String {
-    let name = rustix::system::uname().nodename().to_string_lossy().into_owned();
-    if name.is_empty() { "localhost".to_owned() } else { name }
 }
 
 #[cfg(test)]

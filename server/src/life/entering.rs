@@ -153,7 +153,7 @@ async fn join(config: &Config, disk: &dyn Disk, blank: Blank, port: &PeerPort) -
         address: port.address.clone(),
         id: config.configured_id(),
         seeds: config.peering.seeds.clone(),
-        new_cluster_id: banner::cluster_id(random::uuid()),
+        new_cluster_id: new_cluster_id(config),
     };
     tracing::info!(address = %port.address, "looking for the cluster of the seeds");
     let Binding { cluster_id, broker, founder, founders, contacts } = knocking::join(disk, port, options).await?;
@@ -166,17 +166,25 @@ async fn join(config: &Config, disk: &dyn Disk, blank: Blank, port: &PeerPort) -
 }
 
 /// Opens the directory. If it belongs to no cluster yet, it gets the cluster id from the cluster file, or else a new
-/// random one.
+/// one.
 fn open(config: &Config, locked: LockedDir) -> Result<DataDir, StartError> {
     let named = config.members.as_ref().map(|members| members.cluster_id.clone());
-    let cluster_id = named.clone().unwrap_or_else(|| banner::cluster_id(random::uuid()));
+    let cluster_id = named.clone().unwrap_or_else(|| new_cluster_id(config));
     let identity = NewIdentity { directory_id: DirectoryId(random::uuid()), cluster_id };
     let data_dir = locked.open(identity).map_err(|source| unusable(config, source))?;
     let found = &data_dir.identity().cluster_id;
     if let Some(expected) = named.filter(|named| named != found) {
         return Err(StartError::WrongCluster { path: config.absolute_data_dir(), found: found.clone(), expected });
     }
+    if let Some(configured) = config.broker.get("cluster.id").filter(|configured| configured != found) {
+        tracing::warn!(configured, found, "`cluster.id` has no effect, since the cluster has an id already");
+    }
     Ok(data_dir)
+}
+
+/// Returns the id for a cluster that this broker founds.
+fn new_cluster_id(config: &Config) -> String {
+    config.broker.value("cluster.id").unwrap_or_else(|| banner::cluster_id(random::uuid()))
 }
 
 /// Takes the broker id from the directory, unless the configuration has one.

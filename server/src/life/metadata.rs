@@ -15,7 +15,6 @@ use millrace_storage::wal::Wal;
 use millrace_storage::{Disk, Identity, Journal, JournalOptions, METADATA_DIR};
 use millrace_types::BrokerId;
 
-use super::banner;
 use super::entering::Entered;
 use crate::config::{self, Config, own_id};
 use crate::error::StartError;
@@ -43,7 +42,7 @@ pub(super) fn open(
     let broker = Broker {
         id: own_id(&config.broker),
         rack: config.broker.value("broker.rack").filter(|rack| !rack.is_empty()),
-        endpoints: config.advertised.endpoints(bound, &banner::host_name()),
+        endpoints: config.advertised.endpoints(bound, &crate::net::address::host_name()),
         directory: data_dir.identity().directory_id,
         incarnation: wal.starts().current.incarnation,
         role: entered.role,

@@ -8,7 +8,6 @@ use millrace_metadata::PeerAddress;
 use millrace_metadata::config::BrokerConfig;
 use millrace_metadata::security::Authorizer;
 
-use super::banner;
 use crate::config::{Config, DEFAULT_PEER_PORT, PeerListener};
 use crate::error::StartError;
 use crate::net::address::ListenerAddress;
@@ -143,7 +142,7 @@ fn bind_any(addresses: &[SocketAddr]) -> io::Result<TcpListener> {
 }
 
 fn advertised_host(config: &Config, bound: &[ListenerAddress]) -> String {
-    let host_name = banner::host_name();
+    let host_name = crate::net::address::host_name();
     let first = config.advertised.endpoints(bound, &host_name).into_iter().next().map(|endpoint| endpoint.host);
     // This function is only called for a peer port on a wildcard address, which is meant for other machines. They
     // cannot use a loopback address of the client listener, so they get the machine's host name instead.

@@ -36,11 +36,12 @@ fn addresses(config: &Config) -> Result<(), StartError> {
         PeerListener::Off | PeerListener::Default => None,
     };
     let resolved = |address: &ListenerAddress| BTreeSet::from_iter(address.resolve().unwrap_or_default());
-    let all = config.listeners.iter().chain(peer).flat_map(resolved).chain(config.admin);
+    let all = config.listeners.iter().chain(peer).flat_map(resolved).chain(config.admin).chain(config.monitoring);
     let mut seen = BTreeSet::new();
     match all.filter(|address| address.port() != 0).find(|address| !seen.insert(*address)) {
         Some(twice) => Err(StartError::Contradiction(format!(
-            "{twice} stands twice in `listeners`, `admin.listener` and `peer.listener`: give each its own port"
+            "{twice} stands twice in `listeners`, `admin.listener`, `monitoring.listener` and `peer.listener`: give \
+             each its own port"
         ))),
         None => Ok(()),
     }

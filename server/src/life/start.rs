@@ -176,15 +176,15 @@ impl Opened {
         self.peer.as_ref()
     }
 
-    /// Waits for leaders, then accepts clients. Returns the banner, which names the HTTP interface's URL `admin`.
-    pub async fn serve(self, config: &Config, admin: Option<&str>) -> (Running, String) {
+    /// Waits for leaders, then accepts clients. Returns the banner, which has the names and URLs in `http`.
+    pub async fn serve(self, config: &Config, http: &[(&str, &str)]) -> (Running, String) {
         let Self { mut running, listeners, peer, doubts, .. } = self;
         let shared = &running.shared;
         tokio::select! {
             () = led(shared, config, &running.data_dir, doubts) => {}
             () = shared.life.until_expelled() => {}
         }
-        let banner = banner::text(config, running.data_dir.identity(), &addresses(&listeners), admin, peer.as_ref());
+        let banner = banner::text(config, running.data_dir.identity(), &addresses(&listeners), http, peer.as_ref());
         let may_serve = shared.life.expulsion().is_none();
         running.accepting = listeners.into_iter().filter(|_| may_serve).flat_map(|one| one.accept(shared)).collect();
         shared.life.set_ready(may_serve);

@@ -1,0 +1,102 @@
+//! Derives the addresses that Kafka's variables leave open, so that a Compose file for Kafka starts unchanged: the
+//! quorum's voters become seeds, and the listeners follow from the advertised ones.
+
+use millrace_metadata::config::list;
+
+use super::kafka_variables::name_in;
+use super::layers::{Origin, Setting, Values};
+use crate::net::address::{ListenerAddress, host_name};
+
+const ADVERTISED: &str = "advertised.listeners";
+
+/// Lets the brokers find each other as Kafka's would. Call it while the controller's listener is still listed.
+///
+/// Several voters use their controller's port as the peer port. A single voter is usually alone, so that port stays
+/// closed, and other brokers join it at the default peer port.
+pub(super) fn find_peers(values: &mut Values) {
+    let is_off = text(values, "peer.listener").eq_ignore_ascii_case("off");
+    if is_off || ["cluster.file", "cluster.join"].iter().any(|key| values.place(key).is_some()) {
+        return;
+    }
+    if let Some(Setting { place, .. }) = variable(values, "zookeeper.connect") {
+        values.notice(place, "zookeeper.connect", "this broker starts alone; name other brokers in MILLRACE_JOIN");
+        values.foreign.remove("zookeeper.connect");
+    }
+    let keys = ["controller.quorum.voters", "controller.quorum.bootstrap.servers"];
+    let Some((key, Setting { value, place })) = keys.iter().find_map(|key| Some((*key, variable(values, key)?))) else {
+        return;
+    };
+    let voters: Vec<(&str, &str)> = list(&value).iter().map(|one| one.split_once('@').unwrap_or(("", one))).collect();
+    let is_broker_only = text(values, "process.roles").eq_ignore_ascii_case("broker");
+    let host_of = |names: &str| Some(host(&named(values, ADVERTISED, names)?)).filter(|host| !host.is_empty());
+    let own_host = host_of("inter.broker.listener.name");
+    let (mut listener, mut advertised) = (None, own_host);
+    let seeds = if let [(_, only)] = voters[..] {
+        only.rsplit_once(':').filter(|_| is_broker_only).map(|(host, _)| host.to_owned())
+    } else {
+        if let Some(own) = named(values, "listeners", "controller.listener.names").filter(|_| !is_broker_only) {
+            let id = [text(values, "node.id"), text(values, "broker.id")].into_iter().find(|id| !id.is_empty());
+            let listed = voters.iter().find(|(voter, _)| Some(*voter) == id).map(|(_, own)| (*own).to_owned());
+            advertised = listed.or_else(|| host_of("controller.listener.names")).or(advertised);
+            listener = Some(format!("{}:{}", host(&own), own.port));
+        }
+        Some(voters.iter().map(|(_, address)| *address).collect::<Vec<_>>().join(","))
+    };
+    if seeds.is_some() {
+        values.foreign.remove(key);
+    }
+    for (key, value) in [("cluster.join", seeds), ("peer.listener", listener), ("advertised.peer.listener", advertised)]
+    {
+        if let Some(value) = value.filter(|_| values.place(key).is_none()) {
+            values.set(key, &value, place.clone(), Origin::Flag);
+        }
+    }
+}
+
+/// Completes the client listeners from an advertised list in one of Kafka's variables.
+///
+/// An advertised address without a host gets the machine's name. Without `listeners`, each advertised address gets a
+/// listener with its port, on the host of the default listener. Bitnami's image does not do that, and keeps port 9092.
+pub(super) fn complete_listeners(values: &mut Values) {
+    let Some(Setting { value, place }) = variable(values, ADVERTISED) else { return };
+    let value = value.replace("://:", &format!("://{}:", host_name()));
+    values.set(ADVERTISED, &value, place.clone(), Origin::Flag);
+    if values.place("listeners").is_some() || place.contains("KAFKA_CFG_") {
+        return;
+    }
+    let default = values.defaults.get("listeners").and_then(|all| addresses(all).next());
+    let host = default.map_or_else(|| "127.0.0.1".to_owned(), |address| address.host);
+    let bound = addresses(&value).map(|one| ListenerAddress { host: host.clone(), ..one }.to_string());
+    let bound = bound.collect::<Vec<_>>().join(",");
+    if !bound.is_empty() {
+        values.set("listeners", &bound, place, Origin::Flag);
+    }
+}
+
+fn setting<'a>(values: &'a Values, key: &str) -> Option<&'a Setting> {
+    values.known.get(key).or_else(|| values.foreign.get(key))
+}
+
+/// Returns the setting of `key`, if one of Kafka's variables has made it.
+fn variable(values: &Values, key: &str) -> Option<Setting> {
+    setting(values, key).filter(|setting| name_in(&setting.place).is_some()).cloned()
+}
+
+fn text<'a>(values: &'a Values, key: &str) -> &'a str {
+    setting(values, key).map_or("", |setting| setting.value.trim())
+}
+
+/// Returns the address in the list `key` whose listener the key `names` selects.
+fn named(values: &Values, key: &str, names: &str) -> Option<ListenerAddress> {
+    let names = list(text(values, names));
+    addresses(text(values, key)).find(|address| names.iter().any(|name| name.eq_ignore_ascii_case(&address.name)))
+}
+
+/// Skips invalid addresses, since the check of their key reports them.
+fn addresses(all: &str) -> impl Iterator<Item = ListenerAddress> {
+    list(all).into_iter().filter_map(|address| address.parse().ok())
+}
+
+fn host(address: &ListenerAddress) -> String {
+    if address.host.contains(':') { format!("[{}]", address.host) } else { address.host.clone() }
+}

@@ -1,0 +1,118 @@
+//! The validated configuration of a broker process, and the flags that go into it.
+
+use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
+
+use millrace_metadata::config::BrokerConfig;
+
+use super::keys::Keys;
+use super::layers::Values;
+use super::listeners::{self, Advertised};
+use super::members::Members;
+use super::peering::Peering;
+use super::{admin, cluster_file, id, kafka_variables, logins};
+use crate::logging;
+use crate::net::address::ListenerAddress;
+use crate::tls::peer_stores::PeerStores;
+
+/// The default number of arbiters (threads that serve connections and partitions). With more than two CPU cores, some
+/// are left for storage threads, the admin interface and the kernel's network work.
+pub(super) const fn default_arbiters(cores: usize) -> usize {
+    match cores {
+        0..=2 => cores,
+        3..=15 => cores - 1,
+        16..=47 => cores - 2,
+        _ => cores - 4,
+    }
+}
+
+/// The settings from command-line flags; all others come from the file and the environment.
+#[derive(Debug, Clone, Default)]
+pub struct Flags {
+    /// `--config`: the file.
+    pub config: Option<PathBuf>,
+    /// Configuration keys set by their own flag or by `--set`, as (flag, key, value).
+    pub values: Vec<(&'static str, String, String)>,
+}
+
+/// The validated configuration of a broker process.
+#[derive(Debug, Clone)]
+pub struct Config {
+    /// All configuration keys that are set explicitly.
+    pub broker: BrokerConfig,
+    /// The addresses to bind.
+    pub listeners: Vec<ListenerAddress>,
+    /// The protocol and the certificates of each listener, by its name.
+    pub(super) listener_security: std::collections::BTreeMap<String, crate::tls::ListenerSecurity>,
+    /// The addresses advertised to clients.
+    pub advertised: Advertised,
+    /// Address of the HTTP interface; `None` if it is disabled.
+    pub admin: Option<SocketAddr>,
+    /// The protection of the HTTP interface.
+    pub admin_protocol: millrace_types::SecurityProtocol,
+    /// Address for probes and metrics; `None` if it is disabled.
+    pub monitoring: Option<SocketAddr>,
+    /// The data directory.
+    pub data_dir: PathBuf,
+    /// Threads that serve connections and partitions.
+    pub arbiters: usize,
+    /// The brokers of the cluster file; `None` without one.
+    pub members: Option<Members>,
+    /// The broker's address for other brokers, the addresses in `cluster.join`, and its role.
+    pub peering: Peering,
+    /// The keys of `cluster.key.file`.
+    pub keys: Keys,
+    /// The operator's certificate and CAs for TLS between brokers; `None` if they are derived from the keys.
+    pub(crate) peer_stores: Option<std::sync::Arc<PeerStores>>,
+    /// Warnings about settings that have no effect. Each says where the setting was made and why it is ignored.
+    pub notices: Vec<String>,
+    /// The names of Kafka's environment variables that set a key.
+    pub(crate) kafka_variables: std::collections::BTreeSet<String>,
+}
+
+impl Config {
+    /// Validates the values together. On errors, records them in `values` and returns `None`.
+    pub(super) fn new(values: &mut Values) -> Option<Self> {
+        let broker = values.together();
+        let members = values.noted("cluster.file", cluster_file::members(&broker));
+        let listeners = values.noted("listeners", listeners::bound(&broker));
+        let security =
+            listeners.as_deref().and_then(|all| values.noted("listeners", listeners::security(&broker, all)));
+        let advertised = listeners.as_deref().map(|listeners| Advertised::new(&broker, listeners));
+        let advertised = advertised.and_then(|advertised| values.noted("advertised.listeners", advertised));
+        let admin_protocol = values.noted("admin.security.protocol", admin::protocol(&broker));
+        logins::check_all(values, &broker, security.iter().flatten().map(|(name, one)| (name.as_str(), one.protocol)));
+        let admin = admin_protocol.and_then(|one| values.noted("admin.listener", admin::address(&broker, one)));
+        let monitoring = values.noted("monitoring.listener", admin::monitoring(&broker));
+        values.noted("cluster.id", id::check_cluster_id(&broker));
+        let keys = values.noted("cluster.key.file", Keys::of(&broker));
+        let peer_stores = values.noted("peer.ssl.keystore.location", PeerStores::load(&broker));
+        let level = logging::check(&broker.value("log.level").unwrap_or_default());
+        values.noted("log.level", level);
+        let members = members?;
+        let peering = Peering::new(values, &broker, members.as_ref());
+        let broker = values.noted("broker.rack", id::with_rack(broker, members.as_ref()))?;
+        let cores = std::thread::available_parallelism().map_or(1, usize::from);
+        let arbiters = match usize::try_from(broker.number("num.network.threads")) {
+            Ok(0) | Err(_) => default_arbiters(cores).max(1),
+            Ok(threads) => threads,
+        };
+        Some(Self {
+            admin: admin?,
+            admin_protocol: admin_protocol?,
+            monitoring: monitoring?,
+            data_dir: Path::new(&broker.value("log.dir").unwrap_or_default()).to_owned(),
+            arbiters,
+            members,
+            peering: peering?,
+            keys: keys?,
+            peer_stores: peer_stores?,
+            listeners: listeners?,
+            listener_security: security?,
+            advertised: advertised?,
+            broker,
+            notices: values.notices.clone(),
+            kafka_variables: kafka_variables::in_force(values),
+        })
+    }
+}
