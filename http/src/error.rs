@@ -108,7 +108,7 @@ fn status(code: ErrorCode) -> StatusCode {
 }
 
 /// Returns Kafka's name of an error code.
-fn name(code: ErrorCode) -> String {
+pub(crate) fn name(code: ErrorCode) -> String {
     let mut name = String::new();
     for letter in format!("{code:?}").chars() {
         if letter.is_ascii_uppercase() && !name.is_empty() {

@@ -77,6 +77,8 @@ pub(crate) struct State {
     recorder: PrometheusHandle,
     /// The sessions of the console, and the passwords that were checked recently.
     logins: Logins,
+    /// The limits and the workers of the routes for records.
+    records: records::Capacity,
 }
 
 /// Starts the HTTP interface, with one thread for each port.
@@ -85,7 +87,14 @@ pub(crate) struct State {
 /// When a thread cannot be started.
 pub fn start(ports: &Ports, shared: &Arc<ServerState>, recorder: PrometheusHandle) -> Result<Servers, StartError> {
     let (client, others) = (LocalClient::new(Arc::clone(shared)), RemoteClient::new(Arc::clone(shared)));
-    let state = Data::new(State { shared: Arc::clone(shared), client, others, recorder, logins: Logins::new() });
+    let state = Data::new(State {
+        shared: Arc::clone(shared),
+        client,
+        others,
+        recorder,
+        logins: Logins::new(),
+        records: records::Capacity::default(),
+    });
     let connections = CONNECTIONS_MAX.min(shared.clients.descriptors.http);
     let mut servers = Vec::new();
     if let Some(port) = &ports.admin {

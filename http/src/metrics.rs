@@ -55,6 +55,9 @@ async fn render(caller: Caller) -> HttpResponse {
     sample_replication(&caller.shared);
     // Operators wait for this gauge to be 0, so it must exist even if there has never been such a connection.
     gauge!(names::peer_tls::PEER_PLAIN_CONNECTIONS).increment(0);
+    for (kind, count) in caller.records.readers() {
+        gauge!(names::audit::HTTP_RECORD_READERS, "kind" => kind).set(figure(count));
+    }
     gauge!(names::audit::HTTP_SESSIONS).set(figure(caller.logins.session_count(caller.shared.clock.instant())));
     let mut text = caller.recorder.render();
     // Topic sizes bypass the metrics recorder, since a registered gauge would remain after its topic is deleted.

@@ -37,6 +37,7 @@ pub(crate) fn all() -> Vec<Route> {
         crate::metrics::routes(),
         crate::openapi::routes(),
         crate::partitions::routes(),
+        crate::records::routes(),
         crate::security::acls::routes(),
         crate::security::quotas::routes(),
         crate::security::users::routes(),

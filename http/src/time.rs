@@ -23,11 +23,19 @@ const AHEAD_MAX: i64 = 60 * 60 * 1000;
 /// # Errors
 /// The text is not a time, or the time is before 1970 or in the future.
 pub fn parse(text: &str) -> Result<i64, String> {
-    let now = Timestamp::from_millisecond(Clock::start().now().wall).map_err(|error| error.to_string())?;
-    parse_at(text, now)
+    parse_at(text, now()?, AHEAD_MAX)
 }
 
-fn parse_at(text: &str, now: Timestamp) -> Result<i64, String> {
+/// Like [`parse`], but the time may be in the future.
+pub(crate) fn parse_any(text: &str) -> Result<i64, String> {
+    parse_at(text, now()?, i64::MAX)
+}
+
+fn now() -> Result<Timestamp, String> {
+    Timestamp::from_millisecond(Clock::start().now().wall).map_err(|error| error.to_string())
+}
+
+fn parse_at(text: &str, now: Timestamp, ahead_max: i64) -> Result<i64, String> {
     let text = text.trim();
     let invalid = || format!("{text:?} is not a time; write {FORMS}");
     let found = match number(text) {
@@ -39,7 +47,7 @@ fn parse_at(text: &str, now: Timestamp) -> Result<i64, String> {
     if at < 0 {
         return Err(format!("{text:?} is before 1970 ({found}); write {FORMS}"));
     }
-    if at > now.as_millisecond().saturating_add(AHEAD_MAX) {
+    if at > now.as_millisecond().saturating_add(ahead_max) {
         return Err(format!("{text:?} is in the future: {}, and it is {} now", seconds(found), seconds(now)));
     }
     Ok(at)
@@ -126,7 +134,7 @@ mod tests {
     const HOUR: i64 = 3_600_000;
 
     fn read(text: &str) -> Result<i64, String> {
-        parse_at(text, Timestamp::from_millisecond(NOW).expect("in range"))
+        parse_at(text, Timestamp::from_millisecond(NOW).expect("in range"), AHEAD_MAX)
     }
 
     #[test]

@@ -19,44 +19,44 @@ use crate::common::{Broker, DEADLINE, commit, until};
 
 /// A client of the HTTP interface, with the headers that it adds to each request.
 #[derive(Clone)]
-struct Http {
-    address: SocketAddr,
+pub(crate) struct Http {
+    pub(crate) address: SocketAddr,
     tls: Option<Arc<ClientConfig>>,
-    headers: String,
+    pub(crate) headers: String,
 }
 
 /// A response. Its status is 0 if the connection ended without one.
 #[derive(Debug)]
-struct Answer {
-    status: u16,
+pub(crate) struct Answer {
+    pub(crate) status: u16,
     head: String,
-    body: Value,
+    pub(crate) body: Value,
 }
 
 impl Http {
-    fn to(broker: &Broker) -> Self {
+    pub(crate) fn to(broker: &Broker) -> Self {
         Self { address: broker.admin, tls: None, headers: String::new() }
     }
 
-    fn with(&self, name: &str, value: &str) -> Self {
+    pub(crate) fn with(&self, name: &str, value: &str) -> Self {
         Self { headers: format!("{}{name}: {value}\r\n", self.headers), ..self.clone() }
     }
 
-    fn basic(&self, user: &str, password: &str) -> Self {
+    pub(crate) fn basic(&self, user: &str, password: &str) -> Self {
         self.with("Authorization", &format!("Basic {}", STANDARD.encode(format!("{user}:{password}"))))
     }
 
-    fn get(&self, path: &str) -> Answer {
+    pub(crate) fn get(&self, path: &str) -> Answer {
         self.send("GET", path, &Value::Null)
     }
 
     /// Sends a request. A path without a leading slash is below `/api/v1/`.
-    fn send(&self, method: &str, path: &str, body: &Value) -> Answer {
+    pub(crate) fn send(&self, method: &str, path: &str, body: &Value) -> Answer {
         let (body, base) = (body.to_string(), if path.starts_with('/') { "" } else { "/api/v1/" });
         let host = if self.headers.contains("Host:") { String::new() } else { format!("Host: {}\r\n", self.address) };
+        let kind = if self.headers.contains("Content-Type:") { "" } else { "Content-Type: application/json\r\n" };
         let request = format!(
-            "{method} {base}{path} HTTP/1.1\r\n{host}{}Connection: close\r\nContent-Type: application/json\r\n\
-             Content-Length: {}\r\n\r\n{body}",
+            "{method} {base}{path} HTTP/1.1\r\n{host}{}Connection: close\r\n{kind}Content-Length: {}\r\n\r\n{body}",
             self.headers,
             body.len()
         );
@@ -74,7 +74,7 @@ impl Http {
         Answer { status, head: head.to_owned(), body: serde_json::from_str(body).unwrap_or_else(|_| body.into()) }
     }
 
-    fn allow(&self, user: &str, operation: &str, kind: &str, name: &str) {
+    pub(crate) fn allow(&self, user: &str, operation: &str, kind: &str, name: &str) {
         let principal = format!("User:{user}");
         let acl = json!({"principal": principal, "operation": operation, "resource_type": kind, "resource_name": name});
         let answer = self.send("POST", "acls", &acl);
@@ -82,7 +82,7 @@ impl Http {
     }
 
     /// Logs in as the console does. Returns a client with the cookie, and the CSRF token.
-    fn log_in(&self, user: &str, password: &str) -> (Self, String) {
+    pub(crate) fn log_in(&self, user: &str, password: &str) -> (Self, String) {
         let answer = self.send("POST", "session", &json!({"user": user, "password": password}));
         let cookie = answer.head.lines().find_map(|line| line.strip_prefix("set-cookie: __Host-")).expect("a cookie");
         let (cookie, attributes) = cookie.split_once("; ").expect("attributes");
@@ -101,7 +101,7 @@ fn exchange(mut stream: impl Read + Write, request: &str) -> String {
 
 /// Returns the settings of a broker with ACLs, the super user `root` and the user `alice`. The tests' Kafka client is
 /// anonymous, and may do everything.
-fn settings(folder: &TempDir, protocol: &str) -> Vec<String> {
+pub(crate) fn settings(folder: &TempDir, protocol: &str) -> Vec<String> {
     vec![
         initial_users(folder.path(), &[("root", "root-secret"), ("alice", "alice-secret")]),
         format!("admin.security.protocol={protocol}"),
@@ -121,7 +121,7 @@ fn start(folder: &TempDir, protocol: &str, more: &[&str]) -> Broker {
 }
 
 /// Returns a client for `root`, once the broker has created its first users.
-fn root(stranger: &Http) -> Http {
+pub(crate) fn root(stranger: &Http) -> Http {
     let root = stranger.basic("root", "root-secret");
     until("the users exist", || (root.get("session").status == 200).then_some(()));
     root

@@ -31,6 +31,7 @@ mod peer_tls;
 mod peers;
 mod quotas;
 mod reassign;
+mod records;
 mod redundancy;
 mod restored;
 mod secure;

@@ -67,5 +67,6 @@ pub(super) async fn run(
         }
     }
     drop(listener);
+    open.values().for_each(|(connection, _)| connection.is_closing.set(true));
     let _late = timeout(DRAIN, async { while tasks.join_next().await.is_some() {} }).await;
 }

@@ -44,13 +44,21 @@ pub(crate) struct Connection {
     pub(crate) certified: OnceCell<Result<Principal, String>>,
     /// Whether a request on this connection has had a valid login.
     pub(crate) is_known: Cell<bool>,
+    /// Whether the server stops. A response without an end of its own must end then.
+    pub(crate) is_closing: Cell<bool>,
     /// An upper bound of the number of requests that have arrived, and whose handling has not begun.
     pipelined: Cell<usize>,
 }
 
 impl Connection {
     pub(crate) fn new(ip: IpAddr) -> Self {
-        Self { ip: ip.to_canonical(), certified: OnceCell::new(), is_known: Cell::new(false), pipelined: Cell::new(0) }
+        Self {
+            ip: ip.to_canonical(),
+            certified: OnceCell::new(),
+            is_known: Cell::new(false),
+            is_closing: Cell::new(false),
+            pipelined: Cell::new(0),
+        }
     }
 
     /// Notes that the handling of a request begins.

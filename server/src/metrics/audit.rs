@@ -11,6 +11,8 @@ super::rows! {
         "Lines that had waited for the latest write of the audit log. At most 10,000 of each of the four kinds wait.";
     HTTP_CONNECTIONS_EVICTED = "millrace_http_connections_evicted_total", Counter, Count, "",
         "HTTP connections that were closed to make room for a new one.";
+    HTTP_RECORD_READERS = "millrace_http_record_readers", Gauge, Count, "kind",
+        "HTTP requests that read records: at most 4 searches, 32 tails and 2 timelines.";
     HTTP_SESSIONS = "millrace_http_sessions", Gauge, Count, "",
         "Sessions of the web console on this broker; at most 1,024.";
 }

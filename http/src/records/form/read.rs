@@ -39,9 +39,8 @@ pub fn read(line: &[u8], mut record: ProducerRecord) -> Result<ProducerRecord, S
         Some(_) => return Err("`headers` is not an array".to_owned()),
     };
     record.headers.splice(..0, headers);
-    // Ignore these fields: they only say where the record was consumed from.
-    fields.remove("topic");
-    fields.remove("offset");
+    // Ignore these fields: they only say where the record was consumed from, and what its bytes mean.
+    fields.retain(|name, _| !["topic", "offset", "key_decoded", "value_decoded"].contains(&name.as_str()));
     refuse_rest(&fields).map(|()| record)
 }
 

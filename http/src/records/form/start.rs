@@ -23,12 +23,24 @@ impl FromStr for Start {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
+        Self::parse(text, time::parse)
+    }
+}
+
+impl Start {
+    /// Parses the position at which reading ends. That may be a time in the future.
+    pub(crate) fn parse_end(text: &str) -> Result<Self, String> {
+        Self::parse(text, time::parse_any)
+    }
+
+    fn parse(text: &str, parse_time: fn(&str) -> Result<i64, String>) -> Result<Self, String> {
+        let text = text.trim();
         let number = |digits: &str| digits.parse::<i64>().ok().filter(|_| digits.bytes().all(|b| b.is_ascii_digit()));
         // Accept kcat's spelling `s@TIME` as well as `@TIME`.
         if let Some(time) = text.strip_prefix("s@").or_else(|| text.strip_prefix('@')) {
-            return time::parse(time).map(Self::Time);
+            return parse_time(time).map(Self::Time);
         }
-        match text {
+        match text.to_ascii_lowercase().as_str() {
             // Accepts the keywords of both Kafka's tools and kcat.
             "beginning" | "earliest" => return Ok(Self::Beginning),
             "end" | "latest" => return Ok(Self::End),
@@ -40,7 +52,7 @@ impl FromStr for Start {
         if let Some(count) = text.strip_prefix('-').and_then(number) {
             return Ok(Self::Last(count));
         }
-        time::parse(text)
+        parse_time(text)
             .map(Self::Time)
             .map_err(|error| format!("{error}; or an offset, beginning, end, or -N for the last N records"))
     }

@@ -1,0 +1,39 @@
+//! The body of a response that a task writes piece by piece.
+//!
+//! The HTTP library would keep a whole answer for as long as its client does not read. Here the answer stays with the
+//! task, which holds its place until the client has taken it, and gives up on a client that stalls.
+
+use std::convert::Infallible;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::Stream;
+use tokio::sync::mpsc;
+
+/// The bytes that the HTTP library gets at a time.
+const CHUNK: usize = 64 << 10;
+
+/// How long a client may take for the bytes of one [`Outlet::send`].
+const STALL: Duration = Duration::from_secs(60);
+
+/// The writing end of a body. Dropping it ends the body.
+pub(super) struct Outlet(mpsc::Sender<Bytes>);
+
+impl Outlet {
+    /// Returns the writing end, and the body.
+    pub(super) fn open() -> (Self, impl Stream<Item = Result<Bytes, Infallible>> + 'static) {
+        let (sender, mut chunks) = mpsc::channel(1);
+        (Self(sender), futures_util::stream::poll_fn(move |cx| chunks.poll_recv(cx).map(|chunk| chunk.map(Ok))))
+    }
+
+    /// Waits until the socket has room for `bytes`. Returns `false` if the client has gone or stalls.
+    pub(super) async fn send(&self, bytes: &[u8]) -> bool {
+        let sent = async {
+            for chunk in bytes.chunks(CHUNK) {
+                self.0.send(Bytes::copy_from_slice(chunk)).await.ok()?;
+            }
+            Some(())
+        };
+        tokio::time::timeout(STALL, sent).await.is_ok_and(|sent| sent.is_some())
+    }
+}

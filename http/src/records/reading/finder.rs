@@ -1,0 +1,259 @@
+//! Unpacks and filters batches, and keeps the records that come first in the order of the search. It runs on a worker.
+//!
+//! Within a partition, the order is that of the offsets. Partitions are merged by timestamp. When the answer is full, a
+//! record that comes earlier displaces the last one, and that one's partition goes back to it. So the offsets that
+//! count as read are exactly those whose hits are in the answer, and the next request loses and repeats nothing.
+
+use std::borrow::Cow;
+use std::collections::{BTreeMap, VecDeque};
+use std::ops::Range;
+use std::sync::Arc;
+
+use millrace_protocol::{BatchHeader, Codec, HEADER_LEN, RawRecord, RecordIter};
+use millrace_server::clock::Clock;
+use millrace_types::{Instant, Offset};
+
+use super::cursor::Order;
+use super::hit::{Hit, headers};
+use super::piece::Piece;
+use super::report::{SkippedOffsets, Stopped};
+use crate::records::form::Filter;
+
+/// A record may be this many times larger than an answer. It is then the answer's only record. A larger one is cut.
+const WHOLE_FACTOR: usize = 4;
+
+/// After this many bytes, the worker lets waiting threads run. Its low priority alone leaves it a whole time slice.
+const YIELD_BYTES: u64 = 256 << 10;
+
+/// The bytes that skipped offsets count as at least. That bounds their list.
+const SKIP_BYTES: u64 = 16 << 10;
+
+/// The place of a hit in the answer: the ranks of its timestamp, its partition and its offset.
+type Rank = (i64, i32, i64);
+
+/// What to find, and when to stop.
+#[derive(Debug, Clone)]
+pub(crate) struct Goal {
+    pub(crate) filter: Arc<Filter>,
+    pub(crate) order: Order,
+    pub(crate) records: usize,
+    pub(crate) answer_bytes: usize,
+    /// The bytes to unpack. The batch that exceeds them is the last.
+    pub(crate) read_bytes: u64,
+    pub(crate) deadline: Instant,
+}
+
+#[derive(Debug)]
+struct Progress {
+    unread: Range<Offset>,
+    /// The greatest rank among the timestamps of the hits. A later hit ranks no lower, whatever its timestamp.
+    time: i64,
+    /// Whether no further record of the partition can get into the answer.
+    is_closed: bool,
+}
+
+/// The state of one request's search.
+#[derive(Debug)]
+pub(super) struct Finder {
+    topic: Arc<str>,
+    goal: Goal,
+    clock: Clock,
+    partitions: BTreeMap<i32, Progress>,
+    hits: BTreeMap<Rank, Hit>,
+    hit_bytes: usize,
+    /// Once the answer is full, a hit must rank below this.
+    bar: Option<Rank>,
+    /// The records that were looked at.
+    pub(super) records: u64,
+    /// The bytes of their batches, unpacked.
+    pub(super) bytes: u64,
+    /// These bytes, and a charge for each batch that could not be read.
+    spent: u64,
+    pub(super) skipped: Vec<SkippedOffsets>,
+}
+
+impl Finder {
+    pub(super) fn new(topic: Arc<str>, ranges: &BTreeMap<i32, Range<Offset>>, goal: Goal, clock: Clock) -> Self {
+        let progress = |unread: &Range<Offset>| Progress { unread: unread.clone(), time: i64::MIN, is_closed: false };
+        let partitions = ranges.iter().map(|(partition, range)| (*partition, progress(range))).collect();
+        let (hits, skipped) = Default::default();
+        Self { topic, goal, clock, partitions, hits, hit_bytes: 0, bar: None, records: 0, bytes: 0, spent: 0, skipped }
+    }
+
+    /// Whether further records of `partition` may get into the answer.
+    pub(super) fn wants(&self, partition: i32) -> bool {
+        self.partitions.get(&partition).is_some_and(|it| !it.is_closed && !it.unread.is_empty())
+    }
+
+    pub(super) fn is_done(&self) -> bool {
+        self.is_spent() || !self.partitions.keys().any(|partition| self.wants(*partition))
+    }
+
+    /// Whether the bytes or the time are used up. One batch is read in any case, so that each request makes progress.
+    fn is_spent(&self) -> bool {
+        self.spent >= self.goal.read_bytes || self.spent > 0 && self.clock.instant() >= self.goal.deadline
+    }
+
+    /// Reads a piece, or as much of it as the goal allows.
+    pub(super) fn read(&mut self, piece: &Piece) {
+        let partition = piece.partition;
+        let mut batches = piece.visible();
+        if self.goal.order == Order::Newest {
+            batches.reverse();
+        }
+        for (header, batch) in batches {
+            if self.is_spent() || !self.wants(partition) {
+                return;
+            }
+            let before = self.spent;
+            let offsets = header.base_offset.max(piece.offsets.start)
+                ..header.last_offset().saturating_add(1).min(piece.offsets.end);
+            if let Err(reason) = self.read_batch(partition, (&header, batch), &offsets) {
+                self.skip(partition, &offsets, reason);
+            }
+            if before / YIELD_BYTES != self.spent / YIELD_BYTES {
+                std::thread::yield_now();
+            }
+        }
+        if piece.batches.is_some() {
+            // The piece may end with markers, aborted records, or a gap that compaction has left.
+            self.pass(partition, &piece.offsets);
+        } else if self.wants(partition) && !self.is_spent() {
+            self.skip(partition, &piece.offsets, "the records have been deleted, as by retention".to_owned());
+        }
+    }
+
+    fn read_batch(
+        &mut self,
+        partition: i32,
+        (header, batch): (&BatchHeader, &[u8]),
+        offsets: &Range<Offset>,
+    ) -> Result<(), String> {
+        let unpacked = self.unpack(header, batch)?;
+        let (mut rest, order) = (&*unpacked, self.goal.order);
+        // Only the first records in the search's order can matter. One more than fit tells where to go on.
+        let (mut found, most) = (VecDeque::new(), self.goal.records + 1);
+        let (mut frontier, mut next) = (None, offsets.start);
+        for _ in 0..header.records {
+            let record = RawRecord::take(&mut rest).map_err(|error| format!("a record is malformed: {error}"))?;
+            let offset = header.offset_of(&record);
+            if !(next..offsets.end).contains(&offset) {
+                continue;
+            }
+            next = offset + 1;
+            self.records += 1;
+            if order == Order::Oldest || frontier.is_none() {
+                frontier = Some(order.rank(header.timestamp_of(&record)));
+            }
+            if self.goal.filter.admits_parts(record.key, record.value, || headers(&record)) {
+                if found.len() == most {
+                    found.pop_front();
+                }
+                found.push_back(record);
+                if found.len() == most && order == Order::Oldest {
+                    break;
+                }
+            }
+        }
+        if order == Order::Newest {
+            found.make_contiguous().reverse();
+        }
+        for record in &found {
+            self.offer(partition, header, record);
+        }
+        self.pass(partition, offsets);
+        if let (Some(progress), Some((time, last, _)), Some(frontier)) =
+            (self.partitions.get_mut(&partition), self.bar, frontier)
+        {
+            // Timestamps usually grow with the offsets. If these do not, only the order among partitions suffers.
+            progress.is_closed |= (frontier.max(progress.time), partition) >= (time, last);
+        }
+        Ok(())
+    }
+
+    fn unpack<'a>(&mut self, header: &BatchHeader, batch: &'a [u8]) -> Result<Cow<'a, [u8]>, String> {
+        let codec = header.codec().filter(|_| header.is_checksum_valid(batch)).ok_or("the batch is corrupt")?;
+        let limit = if codec == Codec::None { usize::MAX } else { RecordIter::MAX_DECOMPRESSED };
+        let unpacked = codec.decompress(batch.get(HEADER_LEN..).unwrap_or_default(), limit);
+        let bytes = (HEADER_LEN + unpacked.as_ref().map_or(0, |records| records.len())) as u64;
+        self.bytes += bytes;
+        // A batch that fails may have been unpacked up to the limit first.
+        self.spent += if unpacked.is_ok() { bytes } else { limit as u64 };
+        unpacked.map_err(|error| format!("the batch cannot be unpacked: {error}"))
+    }
+
+    fn offer(&mut self, partition: i32, header: &BatchHeader, record: &RawRecord<'_>) {
+        let Some(progress) = self.partitions.get_mut(&partition).filter(|progress| !progress.is_closed) else { return };
+        let (order, offset) = (self.goal.order, header.offset_of(record));
+        progress.time = progress.time.max(order.rank(header.timestamp_of(record)));
+        let rank = (progress.time, partition, order.rank(offset));
+        if self.bar.is_some_and(|bar| rank > bar) {
+            return self.close_at(partition, offset);
+        }
+        let hit = Hit::new((&self.topic, partition), header, record, WHOLE_FACTOR * self.goal.answer_bytes);
+        self.hit_bytes += hit.bytes;
+        self.hits.insert(rank, hit);
+        while self.hits.len() > self.goal.records || self.hits.len() > 1 && self.hit_bytes > self.goal.answer_bytes {
+            self.drop_last();
+        }
+        if self.hits.len() == self.goal.records {
+            self.bar = self.hits.keys().next_back().copied();
+        }
+    }
+
+    fn drop_last(&mut self) {
+        if let Some((rank, hit)) = self.hits.pop_last() {
+            (self.bar, self.hit_bytes) = (Some(rank), self.hit_bytes - hit.bytes);
+            self.close_at(hit.record.partition, hit.record.offset);
+        }
+    }
+
+    /// Makes the record at `offset` the first that the next request reads.
+    fn close_at(&mut self, partition: i32, offset: Offset) {
+        let Some(progress) = self.partitions.get_mut(&partition) else { return };
+        progress.is_closed = true;
+        match self.goal.order {
+            Order::Oldest => progress.unread.start = offset,
+            Order::Newest => progress.unread.end = offset + 1,
+        }
+    }
+
+    /// Marks the offsets up to the far end of `offsets` as read.
+    fn pass(&mut self, partition: i32, offsets: &Range<Offset>) {
+        let Some(progress) = self.partitions.get_mut(&partition).filter(|progress| !progress.is_closed) else { return };
+        match self.goal.order {
+            Order::Oldest => progress.unread.start = offsets.end,
+            Order::Newest => progress.unread.end = offsets.start,
+        }
+    }
+
+    fn skip(&mut self, partition: i32, offsets: &Range<Offset>, reason: String) {
+        self.skipped.push(SkippedOffsets { partition, from: offsets.start, to: offsets.end, reason });
+        self.spent += SKIP_BYTES;
+        self.pass(partition, offsets);
+    }
+
+    /// Takes the hits out, each with its partition and offset, as JSON.
+    pub(super) fn answer(&mut self) -> Vec<(i32, Offset, String)> {
+        let mut answer = Vec::new();
+        while let Some((_, hit)) = self.hits.pop_first() {
+            answer.push((hit.record.partition, hit.record.offset, hit.json()));
+        }
+        answer
+    }
+
+    /// The offsets of each partition that the next request must read.
+    pub(super) fn unread(&self) -> BTreeMap<i32, Range<Offset>> {
+        self.partitions.iter().map(|(partition, progress)| (*partition, progress.unread.clone())).collect()
+    }
+
+    /// The bound that has ended a search with `found` records before its end.
+    pub(super) fn stopped(&self, found: usize) -> Stopped {
+        match self.bar {
+            _ if found == self.goal.records => Stopped::Limit,
+            Some(_) => Stopped::AnswerBytes,
+            None if self.spent >= self.goal.read_bytes => Stopped::ReadBytes,
+            None => Stopped::Time,
+        }
+    }
+}

@@ -1,0 +1,55 @@
+//! A stretch of one partition, as a fetch has returned it.
+
+use std::collections::BTreeSet;
+use std::ops::Range;
+
+use bytes::Bytes;
+use millrace_protocol::{BatchHeader, HEADER_LEN, MarkerRecord};
+use millrace_types::{Offset, ProducerId, TransactionOutcome};
+
+/// All records that a partition has at some offsets.
+#[derive(Debug)]
+pub(super) struct Piece {
+    pub(super) partition: i32,
+    /// The offsets. They adjoin those of the partition's previous piece. The batches may reach beyond them.
+    pub(super) offsets: Range<Offset>,
+    /// The batches; `None` if the offsets have been deleted from the log.
+    pub(super) batches: Option<Bytes>,
+    /// The first offsets and the producers of the aborted transactions that must stay hidden.
+    pub(super) aborted: Vec<(Offset, ProducerId)>,
+}
+
+/// Returns the complete batches at the start of `bytes`.
+pub(super) fn batches(mut bytes: &[u8]) -> impl Iterator<Item = (BatchHeader, &[u8])> {
+    std::iter::from_fn(move || {
+        let header = BatchHeader::parse(bytes).ok()?;
+        let (batch, rest) = bytes.split_at_checked(header.size())?;
+        bytes = rest;
+        Some((header, batch))
+    })
+}
+
+impl Piece {
+    /// Returns the batches whose records a consumer would see, oldest first.
+    pub(super) fn visible(&self) -> Vec<(BatchHeader, &[u8])> {
+        let mut aborted = self.aborted.clone();
+        aborted.sort_unstable();
+        let (mut aborted, mut hidden) = (aborted.into_iter().peekable(), BTreeSet::new());
+        let is_visible = |(header, batch): &(BatchHeader, &[u8])| {
+            while let Some((_, producer)) = aborted.next_if(|(first, _)| *first <= header.last_offset()) {
+                hidden.insert(producer);
+            }
+            if header.is_control() {
+                let marker = batch.get(HEADER_LEN..).and_then(MarkerRecord::parse);
+                if marker.is_some_and(|marker| marker.outcome == TransactionOutcome::Abort) {
+                    hidden.remove(&header.producer_id);
+                }
+                return false;
+            }
+            let is_aborted = header.is_transactional() && hidden.contains(&header.producer_id);
+            !is_aborted && header.records > 0 && header.last_offset() >= self.offsets.start
+        };
+        let all = batches(self.batches.as_deref().unwrap_or_default());
+        all.take_while(|(header, _)| header.base_offset < self.offsets.end).filter(is_visible).collect()
+    }
+}
