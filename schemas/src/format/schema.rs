@@ -2,11 +2,11 @@
 
 use std::fmt;
 
+use super::avro;
 use super::error::SchemaError;
 use super::limits::{REFERENCES, SCHEMA_BYTES, TOTAL_BYTES};
 use super::source::Source;
 use super::violation::{Violation, Violations};
-use super::avro;
 
 /// The language of a schema.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]

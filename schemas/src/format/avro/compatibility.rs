@@ -113,7 +113,11 @@ fn resolves(reader: &Type, writer: &Type) -> bool {
             reader == writer
                 || matches!(
                     (reader, writer),
-                    (Long, Int) | (Float, Int | Long) | (Double, Int | Long | Float) | (Bytes, String) | (String, Bytes)
+                    (Long, Int)
+                        | (Float, Int | Long)
+                        | (Double, Int | Long | Float)
+                        | (Bytes, String)
+                        | (String, Bytes)
                 )
         }
         (Type::Array(_), Type::Array(_)) | (Type::Map(_), Type::Map(_)) => true,

@@ -202,7 +202,8 @@ impl Parser {
     fn enumeration(&mut self, object: &mut Object, namespace: &str) -> Parsed<TypeId> {
         let name = self.name(object, namespace)?;
         let refuse = |cause: &str| SchemaError::invalid(format!("the enum {} {cause}", name.full));
-        let in_order = object.get("symbols").and_then(strings).ok_or_else(|| refuse("needs an array of \"symbols\""))?;
+        let in_order =
+            object.get("symbols").and_then(strings).ok_or_else(|| refuse("needs an array of \"symbols\""))?;
         let mut set = BTreeSet::new();
         for symbol in &in_order {
             self.check_name(symbol)?;

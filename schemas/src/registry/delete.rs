@@ -1,0 +1,114 @@
+//! Deletes versions and subjects. A soft deletion hides a version, and a permanent one also removes its schema.
+
+use std::collections::BTreeSet;
+
+use serde_json::{Value, json};
+
+use super::context::Context;
+use super::error::{Code, RegistryError};
+use super::model::{Definition, Id, Selector};
+use super::record::{DeleteSubjectValue, Key, Record, RetiredValue, SchemaValue};
+use super::request::Deleted;
+use super::store::{Store, Version};
+
+type Planned = Result<(Vec<Record>, Value), RegistryError>;
+
+pub(super) fn plan(cx: &Context<'_>, subject: &str, version: Option<Selector>, is_permanent: bool) -> Planned {
+    cx.require_writable(Some(subject))?;
+    match version {
+        Some(at) => one_version(cx.store, subject, at, is_permanent),
+        None => whole_subject(cx.store, subject, is_permanent),
+    }
+}
+
+fn one_version(store: &Store, subject: &str, at: Selector, is_permanent: bool) -> Planned {
+    let among = if at == Selector::Latest && !is_permanent { Deleted::Without } else { Deleted::With };
+    let (number, version) = store.select(subject, at, among)?;
+    let name = format!("Subject '{subject}' Version {number}");
+    if version.is_deleted && !is_permanent {
+        return Code::VersionSoftDeleted.refuse(format!("{name} was soft deleted. Set permanent=true to remove it."));
+    }
+    if !version.is_deleted && is_permanent {
+        return Code::VersionNotSoftDeleted.refuse(format!("{name} was not deleted first. Omit permanent=true."));
+    }
+    check_unreferenced(store, subject, &[(number, version)], is_permanent)?;
+    if is_permanent {
+        return Ok((remove(store, subject, &[(number, version)]), json!(number)));
+    }
+    let (id, definition) = (version.id, Definition::clone(&store.schema(version.id)?.definition));
+    let value = SchemaValue { subject: subject.to_owned(), version: number, id, definition, deleted: true };
+    let mut records = vec![store.put(&Key::Schema { subject: subject.to_owned(), version: number }, &value)];
+    if store.versions(subject, Deleted::Without).len() == 1 {
+        records.extend(remove_settings(store, subject));
+    }
+    Ok((records, json!(number)))
+}
+
+fn whole_subject(store: &Store, subject: &str, is_permanent: bool) -> Planned {
+    let (all, live) = (store.subject(subject, Deleted::With)?, store.versions(subject, Deleted::Without));
+    let name = format!("Subject '{subject}'");
+    if live.is_empty() && !is_permanent {
+        return Code::SubjectSoftDeleted.refuse(format!("{name} was soft deleted. Set permanent=true to remove it."));
+    }
+    if !live.is_empty() && is_permanent {
+        return Code::SubjectNotSoftDeleted.refuse(format!("{name} was not deleted first. Omit permanent=true."));
+    }
+    let doomed = if is_permanent { &all } else { &live };
+    check_unreferenced(store, subject, doomed, is_permanent)?;
+    let numbers = doomed.iter().map(|(number, _)| *number).collect();
+    if is_permanent {
+        return Ok((remove(store, subject, doomed), numbers));
+    }
+    // The record replaces an earlier one with its key, so it must cover the versions that are deleted already.
+    let value = DeleteSubjectValue { subject: subject.to_owned(), version: all.last().map_or(0, |(last, _)| *last) };
+    let mut records = vec![store.put(&Key::DeleteSubject { subject: subject.to_owned() }, &value)];
+    records.extend(remove_settings(store, subject));
+    Ok((records, numbers))
+}
+
+/// A soft-deleted schema still decodes records, so its references may be hidden but not removed.
+fn check_unreferenced(
+    store: &Store,
+    subject: &str,
+    doomed: &[(i32, Version)],
+    is_permanent: bool,
+) -> Result<(), RegistryError> {
+    let among = if is_permanent { Deleted::With } else { Deleted::Without };
+    let is_doomed = |(name, number): &(String, i32)| name == subject && doomed.iter().any(|one| one.0 == *number);
+    for (number, _) in doomed {
+        if store.referrers(&(subject.to_owned(), *number)).any(|id| !store.places(id, among).all(is_doomed)) {
+            let message = format!("One or more references exist to version {number} of subject '{subject}'.");
+            return Code::ReferenceExists.refuse(message);
+        }
+    }
+    Ok(())
+}
+
+/// Returns the tombstones of versions. A record for each id that loses its last version comes first.
+fn remove(store: &Store, subject: &str, doomed: &[(i32, Version)]) -> Vec<Record> {
+    let numbers: BTreeSet<i32> = doomed.iter().map(|(number, _)| *number).collect();
+    let ids: BTreeSet<Id> = doomed.iter().map(|(_, version)| version.id).collect();
+    let mut records = Vec::new();
+    for (id, stored) in ids.into_iter().filter_map(|id| Some((id, store.schemas.get(&id)?))) {
+        if stored.places.iter().all(|(name, number)| name == subject && numbers.contains(number)) {
+            records.push(retirement(store, id, stored.definition.digest()));
+        }
+    }
+    for version in &numbers {
+        records.extend(store.tombstones(&Key::Schema { subject: subject.to_owned(), version: *version }));
+    }
+    if store.versions(subject, Deleted::With).len() == doomed.len() {
+        records.extend(store.tombstones(&Key::DeleteSubject { subject: subject.to_owned() }));
+    }
+    records
+}
+
+/// Returns the record that keeps `id` from naming another schema.
+pub(super) fn retirement(store: &Store, id: Id, digest: u64) -> Record {
+    store.put(&Key::Noop { retired: Some(id) }, &RetiredValue { digest })
+}
+
+fn remove_settings(store: &Store, subject: &str) -> Vec<Record> {
+    let subject = Some(subject.to_owned());
+    [store.tombstones(&Key::Config { subject: subject.clone() }), store.tombstones(&Key::Mode { subject })].concat()
+}

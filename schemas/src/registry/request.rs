@@ -1,0 +1,121 @@
+//! The requests of the registry. A subject of `None` stands for the whole registry.
+
+use millrace_types::acl::Operation;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+use super::access::topic_of;
+use super::model::{Id, Level, Mode, Reference, Selector};
+
+/// A schema as a client sends it.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Draft {
+    /// The text. For Protobuf it may also be a descriptor in Base64.
+    pub schema: Option<String>,
+    /// `AVRO` by default.
+    pub schema_type: Option<String>,
+    /// The versions that the schema uses.
+    pub references: Option<Vec<Reference>>,
+    /// The id, for an import. Clients send 0 or -1 for none.
+    pub id: Option<Id>,
+    /// The version, for an import. Clients send 0 or -1 for none.
+    pub version: Option<i32>,
+    /// Refused unless it is empty.
+    pub metadata: Option<Value>,
+    /// Refused unless it is empty.
+    pub rule_set: Option<Value>,
+}
+
+/// Selects by soft deletion.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Deleted {
+    /// Only those that are not deleted.
+    Without,
+    /// All.
+    With,
+    /// Only those that are deleted.
+    Only,
+}
+
+impl Deleted {
+    pub(super) fn admits(self, is_deleted: bool) -> bool {
+        self == Self::With || is_deleted == (self == Self::Only)
+    }
+}
+
+/// A request that changes nothing.
+#[derive(Debug, Clone)]
+pub enum Query {
+    /// The subjects that begin with this text.
+    Subjects(String, Deleted),
+    /// The version numbers of a subject.
+    Versions(String, Deleted),
+    /// A version of a subject.
+    Version(String, Selector, Deleted),
+    /// The ids of the schemas that reference a version.
+    ReferencedBy(String, Selector),
+    /// The schema with this id.
+    Schema(Id),
+    /// The subjects that have this id.
+    SubjectsOf(Id, Deleted),
+    /// The subjects and versions that have this id.
+    VersionsOf(Id, Deleted),
+    /// The version of a subject that equals a schema.
+    Lookup(String, Draft, Deleted),
+    /// Whether a schema is compatible with one version of a subject, or else could be its next version.
+    Compatibility(String, Option<Selector>, Draft),
+    /// The compatibility level. With `true`, a subject without one has that of the registry.
+    Level(Option<String>, bool),
+    /// The mode. With `true`, a subject without one has that of the registry.
+    Mode(Option<String>, bool),
+}
+
+impl Query {
+    /// Whether only a deletion can change a successful answer. Such an answer needs no news from the log.
+    #[must_use]
+    pub const fn is_lasting(&self) -> bool {
+        matches!(self, Self::Schema(_) | Self::Version(_, Selector::Number(_), _) | Self::Lookup(..))
+    }
+}
+
+/// A request that may write records.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub enum Change {
+    /// Makes a schema the next version of a subject, unless the subject has it.
+    Register(String, Draft),
+    /// Deletes one version or a whole subject.
+    Delete {
+        /// The subject.
+        subject: String,
+        /// `None` for all versions.
+        version: Option<Selector>,
+        /// Whether versions that are already soft-deleted are removed for good.
+        is_permanent: bool,
+    },
+    /// Sets or removes a compatibility level.
+    Level(Option<String>, Option<Level>),
+    /// Sets or removes a mode. With `true`, an import may begin although there are schemas.
+    Mode(Option<String>, Option<Mode>, bool),
+}
+
+impl Change {
+    /// Returns the operation that the user needs, and its topic. `None` is the registry's own topic.
+    ///
+    /// An import chooses ids, which all subjects share. So modes and explicit ids are the registry's business.
+    #[must_use]
+    pub fn permission(&self) -> (Operation, Option<&str>) {
+        match self {
+            Self::Register(subject, _) => (Operation::Write, topic_of(subject)),
+            Self::Delete { subject, .. } => (Operation::Delete, topic_of(subject)),
+            Self::Level(subject, _) => (Operation::AlterConfigs, subject.as_deref().and_then(topic_of)),
+            Self::Mode(..) => (Operation::AlterConfigs, None),
+        }
+    }
+
+    /// Whether the change may be planned again although its records may have been written.
+    #[must_use]
+    pub const fn is_repeatable(&self) -> bool {
+        matches!(self, Self::Register(..) | Self::Level(_, Some(_)) | Self::Mode(_, Some(_), _))
+    }
+}

@@ -1,0 +1,73 @@
+//! Tests of the permissions.
+
+use super::*;
+use crate::registry::{Level, Mode};
+
+fn only(operation: Operation, topic: Option<&'static str>) -> impl Fn(Operation, Option<&str>) -> bool {
+    move |wanted, name| wanted == operation && name == topic
+}
+
+fn is_denied(outcome: Outcome) -> bool {
+    matches!(outcome, Err(RegistryError::Denied(..)))
+}
+
+/// The ids are 1 for `common`, 2 for `orders-value`, which references it, and 3 for `salaries-value`.
+fn scene() -> Scene {
+    let mut scene = Scene::default();
+    scene.register("common", record("x")).unwrap();
+    scene.register("orders-value", referring("common", 1)).unwrap();
+    scene.register("salaries-value", record("secret")).unwrap();
+    scene.register("common", record("x y?")).unwrap();
+    scene
+}
+
+#[test]
+fn a_consumer_reads_the_schemas_of_its_topic_with_their_references() {
+    let (mut scene, consumer) = (scene(), only(Operation::Read, Some("orders")));
+    assert_eq!(scene.read_as(&consumer, &subjects(Deleted::With)), Ok(json!(["orders-value"])));
+    let readable = [1, 2, 3, 4].map(|id| scene.read_as(&consumer, &Query::Schema(id)).is_ok());
+    assert_eq!(readable, [true, true, false, false]);
+    assert!(scene.registry.schema(2, &consumer).is_ok() && scene.registry.schema(3, &consumer).is_err());
+    assert_eq!(code(scene.read_as(&consumer, &Query::VersionsOf(3, Deleted::With))), Code::SchemaNotFound);
+    assert_eq!(scene.read_as(&consumer, &Query::SubjectsOf(1, Deleted::With)), Ok(json!([])));
+    assert!(scene.read_as(&consumer, &version("common", 1)).is_ok());
+    let salaries = || "salaries-value".to_owned();
+    let denied = [
+        version("common", 2),
+        version("salaries-value", 1),
+        version("missing-value", 1),
+        Query::Version("common".to_owned(), Selector::Latest, Deleted::With),
+        Query::Versions(salaries(), Deleted::With),
+        Query::ReferencedBy(salaries(), Selector::Latest),
+        Query::Lookup(salaries(), record("secret"), Deleted::With),
+        Query::Compatibility(salaries(), None, record("other")),
+        Query::Compatibility("orders-value".to_owned(), None, referring("salaries-value", 1)),
+        Query::Level(Some(salaries()), true),
+    ];
+    denied.iter().for_each(|query| assert!(is_denied(scene.read_as(&consumer, query)), "{query:?}"));
+    let all = scene.read_as(&only(Operation::Read, None), &subjects(Deleted::With));
+    assert_eq!(all, Ok(json!(["common", "orders-value", "salaries-value"])));
+}
+
+#[test]
+fn a_producer_registers_but_learns_nothing_of_other_versions() {
+    let (mut scene, producer) = (scene(), only(Operation::Write, Some("salaries")));
+    let register = |subject: &str, draft| Change::Register(subject.to_owned(), draft);
+    assert_eq!(scene.change_as(&producer, &register("salaries-value", record("secret"))), placed(3, 1));
+    scene.change(&Change::Level(None, Some(Level::Full))).unwrap();
+    let refusal = scene.change_as(&producer, &register("salaries-value", record("other"))).unwrap_err().to_string();
+    assert!(refusal.contains("incompatible") && !refusal.contains("secret"), "{refusal}");
+    assert!(scene.register("salaries-value", record("other")).unwrap_err().to_string().contains("secret"));
+    assert!(is_denied(scene.read_as(&producer, &version("salaries-value", 1))));
+    scene.change(&Change::Mode(Some("salaries-key".to_owned()), Some(Mode::Import), false)).unwrap();
+    let denied = [
+        register("orders-value", record("x")),
+        register("salaries", record("x")),
+        register("salaries-value", referring("common", 1)),
+        register("salaries-key", Draft { id: Some(99), ..record("x") }),
+        delete("salaries-value", None, false),
+        Change::Level(Some("salaries-value".to_owned()), Some(Level::None)),
+        Change::Mode(Some("salaries-value".to_owned()), Some(Mode::Import), true),
+    ];
+    denied.iter().for_each(|change| assert!(is_denied(scene.change_as(&producer, change)), "{change:?}"));
+}

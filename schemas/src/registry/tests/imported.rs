@@ -1,0 +1,76 @@
+//! Tests with the records of another registry.
+
+use bytes::Bytes;
+
+use super::*;
+use crate::registry::Record;
+
+fn imported(lines: &[(&'static str, &'static str)]) -> Scene {
+    let mut scene = Scene::default();
+    let record = |(key, value): &(&'static str, &'static str)| Record {
+        key: Bytes::from_static(key.as_bytes()),
+        value: (!value.is_empty()).then(|| Bytes::from_static(value.as_bytes())),
+    };
+    scene.log.append(lines.iter().map(record).collect());
+    scene.log.commit();
+    scene
+}
+
+#[test]
+fn the_records_are_those_of_confluent() {
+    let plan = Registry::default().plan(&Change::Register("s".to_owned(), record("")), &everything).unwrap();
+    assert_eq!(plan.records[0].key, r#"{"keytype":"SCHEMA","subject":"s","version":1,"magic":1}"#);
+    let value: Value = serde_json::from_slice(plan.records[0].value.as_ref().unwrap()).unwrap();
+    assert_eq!(value, json!({"subject": "s", "version": 1, "id": 1, "schema": record("").schema, "deleted": false}));
+}
+
+#[test]
+fn a_copied_log_is_an_import() {
+    let mut scene = imported(&[
+        (r#"{"keytype":"NOOP","magic":0}"#, ""),
+        ("no JSON", "{}"),
+        (r#"{"keytype":"CONTEXT","tenant":"default","context":".c","magic":0}"#, "{}"),
+        (r#"{"keytype":"CONFIG","subject":null,"magic":0}"#, r#"{"compatibilityLevel":"FULL","normalize":true}"#),
+        (
+            r#"{"keytype":"SCHEMA","subject":":.c:a","version":1,"magic":1}"#,
+            r#"{"subject":":.c:a","version":1,"id":5,"schema":"\"long\"","deleted":false}"#,
+        ),
+        (
+            r#"{"keytype":"SCHEMA","subject":"a","version":1,"magic":1}"#,
+            r#"{"subject":"a","version":1,"id":5,"references":null,"ruleSet":{"x":1},"schema":"\"int\"","ts":1}"#,
+        ),
+        (
+            r#"{"keytype":"SCHEMA","subject":"b","version":1,"magic":1}"#,
+            r#"{"subject":"b","version":1,"id":9,"schemaType":"AVRO","schema":"no schema","deleted":false}"#,
+        ),
+        (r#"{"keytype":"DELETE_SUBJECT","subject":"a","magic":0}"#, r#"{"subject":"a","version":1}"#),
+    ]);
+    assert_eq!(scene.read(&subjects(Deleted::Without)), Ok(json!(["b"])));
+    assert_eq!(scene.read(&Query::Schema(5)), Ok(json!({"schema": "\"int\"", "ruleSet": {"x": 1}})));
+    assert_eq!(scene.read(&Query::Level(None, false)), Ok(json!({"compatibilityLevel": "FULL"})));
+    let unparsed = Draft { schema: Some("no schema".to_owned()), ..Draft::default() };
+    assert_eq!(scene.register("b", unparsed), placed(9, 1), "its producers go on");
+    assert_eq!(scene.register("c", record("x")), placed(10, 1));
+}
+
+#[test]
+fn a_deleted_schema_does_not_return_under_another_spelling_of_its_key() {
+    let value = r#"{"subject":"a","version":1,"id":1,"schema":"\"int\"","deleted":false}"#;
+    let mut scene = imported(&[
+        (r#"{"subject":"a","version":1,"magic":0,"keytype":"SCHEMA"}"#, value),
+        (r#"{"keytype": "SCHEMA", "subject": "a", "version": 1, "magic": 1}"#, value),
+    ]);
+    scene.change(&delete("a", Some(1), false)).unwrap();
+    scene.change(&delete("a", Some(1), true)).unwrap();
+    scene.restart();
+    assert_eq!(scene.read(&subjects(Deleted::With)), Ok(json!([])));
+}
+
+#[test]
+fn an_id_that_another_registry_has_deleted_is_recorded_with_the_next_change() {
+    let key = r#"{"keytype":"SCHEMA","subject":"a","version":1,"magic":1}"#;
+    let mut scene = imported(&[(key, r#"{"subject":"a","version":1,"id":7,"schema":"\"int\""}"#), (key, "")]);
+    scene.change(&Change::Level(None, Some(crate::registry::Level::Full))).unwrap();
+    scene.restart();
+    assert_eq!(scene.register("a", record("x")), placed(8, 1));
+}
