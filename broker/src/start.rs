@@ -35,7 +35,7 @@ pub(crate) async fn start(
     let urls = ports.urls();
     let member = waiting::answer_during(&ports, bound.enter(&mut config)).await?;
     let opened = member.open(&config, recorder, filter)?;
-    let http = millrace_http::start(&ports, &opened.running.shared, recorder.handle())?;
+    let http = millrace_http::start(&config, &ports, &opened.running.shared, recorder.handle())?;
     let addresses = Addresses {
         listeners: opened.listeners().iter().map(|one| one.dialed()).collect(),
         admin: urls.iter().find(|(name, _)| *name == "admin").map(|(_, url)| (*url).to_owned()),

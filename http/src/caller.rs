@@ -3,16 +3,21 @@
 use std::future::{Ready, ready};
 use std::ops::Deref;
 use std::sync::Arc;
+use std::time::Duration;
 
 use actix_web::dev::Payload;
+use actix_web::http::StatusCode;
 use actix_web::web::Data;
 use actix_web::{FromRequest, HttpMessage, HttpRequest};
 use kafka_protocol::protocol::Request;
+use millrace_cluster::calls::CALL_TIMEOUT;
 use millrace_node::audit::{AuditEvent, Decision};
 use millrace_server::config::ADMIN_LISTENER;
 use millrace_server::inbox::parcel::Requester;
-use millrace_types::BrokerId;
+use millrace_server::own_client::local;
+use millrace_server::own_client::remote::Errand;
 use millrace_types::acl::{CLUSTER, Operation, ResourceType};
+use millrace_types::{BrokerId, Principal};
 
 use super::State;
 use super::error::ApiError;
@@ -31,6 +36,22 @@ pub(crate) struct Caller {
 }
 
 impl Caller {
+    /// The broker itself, to which no ACL applies.
+    pub(super) fn of_broker(state: &Data<State>) -> Self {
+        let requester = Requester { principal: Principal::broker(), host: "127.0.0.1".into() };
+        Self { state: state.clone(), requester, is_admitted: true, request: String::new(), agent: String::new() }
+    }
+
+    /// Fails with 403 if the caller would reach records without the login that every Kafka client needs.
+    pub(super) fn require_record_access(&self) -> Result<(), ApiError> {
+        if self.is_way_around_logins && !self.requester.principal.is_broker() {
+            let message = "Kafka clients must log in, but this interface has no login, so it serves no records. Set \
+                `admin.security.protocol` to SASL_SSL";
+            return Err(ApiError::new(StatusCode::FORBIDDEN, "LOGIN_NOT_CONFIGURED", message.to_owned()));
+        }
+        Ok(())
+    }
+
     /// Whether the ACLs allow the caller an operation. A refusal is not recorded, so lists can be filtered with this.
     pub(super) fn may(&self, operation: Operation, kind: ResourceType, name: &str) -> bool {
         let (node, Requester { principal, host }) = (&self.shared.node, &self.requester);
@@ -78,7 +99,7 @@ impl Caller {
 
     /// Sends a Kafka request to this broker, in the caller's name.
     pub(super) async fn call<R: Request>(&self, request: &R, version: i16) -> Result<R::Response, ApiError> {
-        Ok(self.client.call(&self.requester, request, version).await?)
+        Ok(self.client.call(&self.requester, request, version, local::TIMEOUT).await?)
     }
 
     /// Sends a Kafka request to one of the cluster's brokers, which may be this one, in the caller's name.
@@ -88,10 +109,21 @@ impl Caller {
         request: &R,
         version: i16,
     ) -> Result<R::Response, ApiError> {
+        self.ask_within(to, request, version, CALL_TIMEOUT).await
+    }
+
+    /// Like [`Self::ask`], with a time limit of the caller's choice. Dropping the future cancels the request.
+    pub(super) async fn ask_within<R: Request>(
+        &self,
+        to: BrokerId,
+        request: &R,
+        version: i16,
+        timeout: Duration,
+    ) -> Result<R::Response, ApiError> {
         if to == self.shared.node.settings.broker_id {
-            return self.call(request, version).await;
+            return Ok(self.client.call(&self.requester, request, version, timeout).await?);
         }
-        Ok(self.others.call(&self.requester, to, request, version).await?)
+        Ok(self.others.call(Errand { to, requester: &self.requester, timeout }, request, version).await?)
     }
 }
 

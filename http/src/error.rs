@@ -4,11 +4,12 @@ use std::fmt;
 
 use actix_web::http::StatusCode;
 use actix_web::{HttpResponse, ResponseError};
+use millrace_cluster::calls::CallRefusal;
 use millrace_metadata::ItemError;
+use millrace_server::own_client::error::RemoteError;
 use millrace_server::own_client::local::LocalError;
-use millrace_server::own_client::remote::RemoteError;
 use millrace_types::ErrorCode;
-use serde::Serialize;
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use utoipa::ToSchema;
 
 /// An error response.
@@ -19,7 +20,7 @@ pub(crate) struct ApiError {
 }
 
 /// The body of an error.
-#[derive(Debug, Serialize, ToSchema)]
+#[derive(Debug, Serialize, Deserialize, ToSchema)]
 pub(crate) struct ErrorBody {
     /// Name of the error, such as `UNKNOWN_TOPIC_OR_PARTITION`; Kafka's name where there is one.
     error: String,
@@ -40,6 +41,11 @@ impl ApiError {
     /// The error for an invalid request.
     pub(crate) fn bad(error: &dyn fmt::Display) -> Self {
         Self::new(StatusCode::BAD_REQUEST, "INVALID_REQUEST", error.to_string())
+    }
+
+    /// The error for a fault of the broker.
+    pub(crate) fn internal(message: String) -> Self {
+        Self::new(StatusCode::INTERNAL_SERVER_ERROR, "UNKNOWN_SERVER_ERROR", message)
     }
 
     /// The error for a missing resource.
@@ -135,10 +141,24 @@ impl ResponseError for ApiError {
     }
 }
 
+/// An error travels between brokers as its status and its body.
+impl Serialize for ApiError {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        (self.status.as_u16(), &self.body).serialize(serializer)
+    }
+}
+
+impl<'de> Deserialize<'de> for ApiError {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let (status, body) = <(u16, ErrorBody)>::deserialize(deserializer)?;
+        Ok(Self { status: StatusCode::from_u16(status).map_err(serde::de::Error::custom)?, body })
+    }
+}
+
 impl From<LocalError> for ApiError {
     fn from(error: LocalError) -> Self {
         let (status, name) = match error {
-            LocalError::Timeout => (StatusCode::GATEWAY_TIMEOUT, "REQUEST_TIMED_OUT"),
+            LocalError::Timeout(_) => (StatusCode::GATEWAY_TIMEOUT, "REQUEST_TIMED_OUT"),
             LocalError::Refused | LocalError::Codec(_) => (StatusCode::INTERNAL_SERVER_ERROR, "UNKNOWN_SERVER_ERROR"),
         };
         Self::new(status, name, error.to_string())
@@ -148,10 +168,13 @@ impl From<LocalError> for ApiError {
 impl From<RemoteError> for ApiError {
     fn from(error: RemoteError) -> Self {
         let (status, name) = match error {
-            RemoteError::Timeout(_) => (StatusCode::GATEWAY_TIMEOUT, "REQUEST_TIMED_OUT"),
-            RemoteError::NoAddress(..) | RemoteError::Unreachable(..) => {
+            RemoteError::Timeout(..) => (StatusCode::GATEWAY_TIMEOUT, "REQUEST_TIMED_OUT"),
+            RemoteError::Unreachable(..) | RemoteError::Refused(_, CallRefusal::Busy) => {
                 (StatusCode::SERVICE_UNAVAILABLE, "BROKER_NOT_AVAILABLE")
             }
+            RemoteError::Refused(_, CallRefusal::NotAuthenticated) => (StatusCode::FORBIDDEN, "PEER_NOT_AUTHENTICATED"),
+            RemoteError::Refused(_, CallRefusal::Unsupported) => (StatusCode::CONFLICT, "UNSUPPORTED_VERSION"),
+            RemoteError::Refused(_, CallRefusal::TooLarge) => (StatusCode::PAYLOAD_TOO_LARGE, "MESSAGE_TOO_LARGE"),
             RemoteError::Codec(..) => (StatusCode::INTERNAL_SERVER_ERROR, "UNKNOWN_SERVER_ERROR"),
         };
         Self::new(status, name, error.to_string())

@@ -1,12 +1,13 @@
 //! The HTTP admin interface: health, metrics, the cluster as JSON, and a web console that shows it.
 //!
 //! [`gate`] finds the user of each request and checks its permission. Handlers translate HTTP into Kafka requests in
-//! that user's name. These go to this broker ([`millrace_server::own_client::local`]), or to the broker that holds the requested
-//! state ([`millrace_server::own_client::remote`]). So any broker can answer for the whole cluster. Changes of membership have no
-//! Kafka request, and go to the metadata store directly ([`millrace_server::own_client::metadata`]).
+//! that user's name ([`caller`]). These go to this broker, or as routed calls to the broker that holds the requested
+//! state. So any broker can answer for the whole cluster. Changes of membership have no Kafka request, and go to the
+//! metadata store directly ([`millrace_server::own_client::metadata`]).
 
 #![forbid(unsafe_code)]
 
+mod background;
 mod brokers;
 mod caller;
 mod configs;
@@ -28,8 +29,10 @@ mod monitoring_port;
 mod offsets;
 mod openapi;
 pub mod operation;
+mod paging;
 mod partitions;
 mod port;
+mod questions;
 pub mod records;
 mod refusals;
 mod route;
@@ -49,6 +52,7 @@ use std::sync::Arc;
 
 use actix_web::web::{Data, ServiceConfig};
 use metrics_exporter_prometheus::PrometheusHandle;
+use millrace_server::config::Config;
 use millrace_server::error::StartError;
 use millrace_server::own_client::local::LocalClient;
 use millrace_server::own_client::remote::RemoteClient;
@@ -77,15 +81,24 @@ pub(crate) struct State {
     recorder: PrometheusHandle,
     /// The sessions of the console, and the passwords that were checked recently.
     logins: Logins,
+    /// The handlers of the questions that brokers ask each other.
+    questions: Vec<questions::Question>,
+    /// Whether all Kafka clients must log in, but the users of this interface need not.
+    is_way_around_logins: bool,
     /// The limits and the workers of the routes for records.
     records: records::Capacity,
 }
 
-/// Starts the HTTP interface, with one thread for each port.
+/// Starts the HTTP interface, with one thread for each port and one for the work of [`background`].
 ///
 /// # Errors
 /// When a thread cannot be started.
-pub fn start(ports: &Ports, shared: &Arc<ServerState>, recorder: PrometheusHandle) -> Result<Servers, StartError> {
+pub fn start(
+    config: &Config,
+    ports: &Ports,
+    shared: &Arc<ServerState>,
+    recorder: PrometheusHandle,
+) -> Result<Servers, StartError> {
     let (client, others) = (LocalClient::new(Arc::clone(shared)), RemoteClient::new(Arc::clone(shared)));
     let state = Data::new(State {
         shared: Arc::clone(shared),
@@ -93,6 +106,8 @@ pub fn start(ports: &Ports, shared: &Arc<ServerState>, recorder: PrometheusHandl
         others,
         recorder,
         logins: Logins::new(),
+        questions: background::questions(),
+        is_way_around_logins: config.is_http_a_way_around_logins(),
         records: records::Capacity::default(),
     });
     let connections = CONNECTIONS_MAX.min(shared.clients.descriptors.http);
@@ -106,5 +121,6 @@ pub fn start(ports: &Ports, shared: &Arc<ServerState>, recorder: PrometheusHandl
         let routes = move |config: &mut ServiceConfig| monitoring_port::configure(config.app_data(state), is_closed);
         servers.push(port.serve(MONITORING_CONNECTIONS_MAX.min(connections), Some(Arc::clone(shared)), routes)?);
     }
+    servers.push(server::Server::without_socket(move || background::start(&state))?);
     Ok(Servers(servers))
 }

@@ -7,6 +7,7 @@
 
 pub mod actor;
 mod audit;
+pub mod calls;
 pub mod clock;
 pub mod config;
 pub mod descriptors;

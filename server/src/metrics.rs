@@ -251,7 +251,7 @@ rows! {
     REQUESTS_REFUSED = "millrace_requests_refused_total", Counter, Count, "",
         "Connections closed because of a request that is malformed or not supported, or for lack of a valid login.";
     ROUTED_CALLS = "millrace_routed_calls", Gauge, Count, "",
-        "Calls of transactions and share groups between brokers that wait for an answer; at most 65,536.";
+        "Calls between brokers that wait for an answer: of transactions, share groups and the HTTP interface.";
     SET_ASIDE_FILES = "millrace_set_aside_files", Gauge, Count, "",
         "Files with committed records that their partition has lost. `millrace restore` gets them back.";
     SHARE_SESSIONS = "millrace_share_sessions", Gauge, Count, "",

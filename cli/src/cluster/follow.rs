@@ -12,7 +12,7 @@ use millrace_http::operation::{Operation, OperationProgress, OperationState};
 use millrace_http::status::ClusterStatus;
 use millrace_node::api::reports::{self, OperationReport};
 use millrace_server::clock::Clock;
-use millrace_server::own_client::remote::call_at;
+use millrace_server::own_client::old_releases::call_at;
 
 use super::display::Display;
 use crate::admin::AdminFlags;

@@ -150,7 +150,7 @@ fn read_producer(fields: &mut Fields) -> Result<Producer, PeerWireError> {
     Ok(Producer { id: fields.u64("producer id")?.cast_signed(), epoch: fields.u16("producer epoch")?.cast_signed() })
 }
 
-fn put_text(out: &mut BytesMut, text: &str) {
+pub(super) fn put_text(out: &mut BytesMut, text: &str) {
     put_bytes(out, text.as_bytes());
 }
 
@@ -164,6 +164,6 @@ fn read_bytes(fields: &mut Fields, field: &'static str) -> Result<Bytes, PeerWir
     fields.take(length, field)
 }
 
-fn read_text(fields: &mut Fields, field: &'static str) -> Result<Arc<str>, PeerWireError> {
+pub(super) fn read_text(fields: &mut Fields, field: &'static str) -> Result<Arc<str>, PeerWireError> {
     str::from_utf8(&read_bytes(fields, field)?).map(Arc::from).map_err(|_| PeerWireError::Impossible(field))
 }

@@ -6,6 +6,8 @@
 //!
 //! Each call gets exactly one [`RoutedAnswer`]. Nothing here retries a call; that is left to the caller.
 //!
+//! A [`BrokerCall`] goes to a named broker instead, in the name of a user.
+//!
 //! # The host's duties
 //!
 //! 1. Look up the [`route`] of a new call on the caller's thread. Pass the call to [`Calls`] only if it needs another
@@ -20,8 +22,10 @@ mod event;
 mod route;
 #[cfg(test)]
 mod tests;
+mod to_broker;
 
 pub use self::core::{Calls, MAX_CALLS};
 pub use call::{CALL_TIMEOUT, RoutedAnswer, RoutedCall};
 pub use event::{CallsEffect, CallsEvent};
 pub use route::{Destination, Route, coordinator_partition, route};
+pub use to_broker::{BrokerCall, BrokerMessage, CallRefusal};

@@ -225,6 +225,8 @@ pub enum SessionsEffect {
         /// The message.
         message: PlaneMessage,
     },
+    /// Fail the calls to and from a peer, since their messages may be lost.
+    CallsLost(BrokerId),
     /// Notify the metadata store and the leader table that a peer has become reachable.
     Reachable(ReplicaInstance),
     /// Notify the metadata store and the leader table that a peer has become unreachable.

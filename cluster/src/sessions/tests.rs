@@ -171,6 +171,7 @@ impl Pair {
                 SessionsEffect::Socket(SocketEffect::Close { .. })
                 | SessionsEffect::Reported { .. }
                 | SessionsEffect::Beat(_)
+                | SessionsEffect::CallsLost(_)
                 | SessionsEffect::Reachable(_)
                 | SessionsEffect::Unreachable(_) => {}
             }

@@ -3,6 +3,7 @@
 //! The host runs TLS and verifies signatures. This module has the decisions around it: which connections may be plain,
 //! which statements a certificate covers, and which unidentified connection is closed when there are too many.
 
+mod claims;
 mod lobby;
 mod mode;
 mod name;
@@ -10,7 +11,8 @@ mod relay;
 #[cfg(test)]
 mod tests;
 
+pub use claims::{only_describes, relays_everything};
 pub use lobby::Lobby;
 pub use mode::PeerTlsMode;
 pub use name::CertifiedName;
-pub use relay::{MAX_RELAYED_REQUEST, Relay, RelayRefusal, may_relay};
+pub use relay::{MAX_RELAYED_REQUEST, Relay, RelayRefusal};

@@ -1,11 +1,11 @@
-//! Relayed requests: Kafka requests that one broker sends to another on behalf of a user of its HTTP interface.
+//! Relayed requests: the way in which brokers of protocol 3 ask each other on behalf of a user. Only rolling upgrades
+//! need them.
 //!
 //! Each has a connection of its own to the peer port. The first frame names the user, the second is the request, and
 //! the receiver sends the response. The receiver applies the ACLs of that user (security S23).
 
 use bytes::Bytes;
 use millrace_metadata::Image;
-use millrace_mutation::mutation;
 use millrace_types::{BrokerId, Principal};
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
@@ -15,9 +15,6 @@ use crate::sessions::{relay_body, relay_frame};
 
 /// The largest relayed request, in bytes. A ListOffsets request for 200,000 partitions fits.
 pub const MAX_RELAYED_REQUEST: usize = 4 << 20;
-
-/// The API keys of ListOffsets, OffsetFetch, DescribeGroups, ListGroups and DescribeLogDirs.
-const RELAYED_KEYS: [i16; 5] = [2, 9, 15, 16, 35];
 
 /// The first frame of a relayed request.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -83,14 +80,4 @@ impl Relay {
         }
         self.principal.strip_prefix("User:").map(Principal::user).ok_or(RelayRefusal::Principal)
     }
-}
-
-/// Whether `request`, a Kafka request without its length prefix, may be relayed.
-///
-/// Only requests that read the state of partitions and groups may. On a peer port without TLS anybody can claim any
-/// principal, and could otherwise read records or create users in this way.
-#[must_use]
-#[mutation(RelayAnyRequest => !request.is_empty())]
-pub fn may_relay(request: &[u8]) -> bool {
-    request.first_chunk::<2>().is_some_and(|key| RELAYED_KEYS.contains(&i16::from_be_bytes(*key)))
 }

@@ -179,6 +179,10 @@ impl HostedSessions {
             SessionsEffect::Plane { from, message: PlaneMessage { plane: Plane::Beats, body } } => {
                 self.sessions.hear_beat(from, body);
             }
+            SessionsEffect::Plane { from, message: PlaneMessage { plane: Plane::BrokerCalls, body } } => {
+                host.broker_call_arrived(from.key.broker, body);
+            }
+            SessionsEffect::CallsLost(broker) => host.broker_calls_lost(broker),
             SessionsEffect::Reachable(process) => {
                 let directory = &host.context().front.directory;
                 directory.contacts().confirm(&directory.image(), process);

@@ -84,6 +84,12 @@ pub trait Network {
     ///
     /// Unlike all other work, a datagram may be dropped. The default implementation drops every datagram.
     fn send_datagram(&mut self, _to: BrokerId, _payload: Bytes) {}
+
+    /// Takes a [`BrokerMessage`](millrace_cluster::calls::BrokerMessage). A host that makes no such calls gets none.
+    fn broker_call_arrived(&mut self, _from: BrokerId, _message: Bytes) {}
+
+    /// Fails the host's calls to and from `broker`, since their messages may be lost.
+    fn broker_calls_lost(&mut self, _broker: BrokerId) {}
 }
 
 /// The socket of one client.

@@ -87,6 +87,14 @@ impl Network for ArbiterHost<'_> {
             sockets.send_datagram(to, payload);
         }
     }
+
+    fn broker_call_arrived(&mut self, from: BrokerId, message: Bytes) {
+        self.0.shared.peers.calls.receive(from, message);
+    }
+
+    fn broker_calls_lost(&mut self, broker: BrokerId) {
+        self.0.shared.peers.calls.lose(broker);
+    }
 }
 
 impl Timers for ArbiterHost<'_> {

@@ -3,7 +3,6 @@
 use std::rc::Rc;
 use std::sync::Arc;
 
-use bytes::Bytes;
 use millrace_node::connection::{ConnectionEvent, Origin};
 use millrace_node::host::{ClientSocket, HostedConnection};
 use millrace_node::wire::Frame;
@@ -32,14 +31,14 @@ pub(super) fn serve(local: &Rc<Local>, request: LocalRequest) {
 
 /// The task that waits for the response.
 struct LocalCaller {
-    reply: Option<oneshot::Sender<Bytes>>,
+    reply: Option<oneshot::Sender<Frame>>,
     ended: bool,
 }
 
 impl ClientSocket for LocalCaller {
     fn respond(&mut self, frame: Frame) {
         if let Some(reply) = self.reply.take() {
-            let _timed_out = reply.send(frame.to_bytes());
+            let _timed_out = reply.send(frame);
         }
     }
 

@@ -94,7 +94,11 @@ impl Behaviour for SessionsActor {
         self.sockets.send(&mut self.handle.for_sockets.borrow_mut());
         if now.instant >= self.handle.next_report.get() {
             self.handle.next_report.set(now.instant.after(REPORT_INTERVAL));
-            local.shared.meters.routed_calls.set(figure(self.hosted.pending_calls()));
+            local
+                .shared
+                .meters
+                .routed_calls
+                .set(figure(self.hosted.pending_calls() + local.shared.peers.calls.pending()));
             let core = self.hosted.core();
             local.shared.peers.set_report(PeerReport { sessions: core.status().collect(), waiting: core.waiting() });
         }

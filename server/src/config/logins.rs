@@ -1,11 +1,13 @@
 //! Checks the settings of SASL listeners before the broker starts.
 
 use millrace_metadata::config::BrokerConfig;
+use millrace_metadata::security::Authorizer;
 use millrace_node::login::LoginSettings;
 use millrace_types::{SaslMechanism, SecurityProtocol};
 
-use super::Config;
+use super::admin::demands_login;
 use super::layers::Values;
+use super::{ADMIN_LISTENER, Config};
 use crate::error::StartError;
 use crate::net::address::is_loopback;
 
@@ -46,6 +48,25 @@ pub(super) fn check(broker: &BrokerConfig, listener: &str) -> Result<(), StartEr
 }
 
 impl Config {
+    /// Whether any listener needs a login, that of the HTTP interface included, or ACLs are on.
+    pub(crate) fn has_login_or_acls(&self) -> bool {
+        self.client_logins().any(|needed| needed) || self.has_http_login() || Authorizer::of(&self.broker).is_enabled()
+    }
+
+    /// Whether all client listeners need a login, but the HTTP interface has none.
+    #[must_use]
+    pub fn is_http_a_way_around_logins(&self) -> bool {
+        self.client_logins().all(|needed| needed) && !self.has_http_login()
+    }
+
+    fn client_logins(&self) -> impl Iterator<Item = bool> {
+        self.listeners.iter().map(|one| demands_login(&self.broker, &one.name, self.protocol(&one.name)))
+    }
+
+    fn has_http_login(&self) -> bool {
+        demands_login(&self.broker, ADMIN_LISTENER, self.admin_protocol)
+    }
+
     /// Warns of each listener to which passwords or tokens cross a network in clear.
     pub fn warn_of_clear_logins(&self) {
         let is_clear = |name: &str| self.protocol(name) == SecurityProtocol::SaslPlaintext;

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use millrace_metadata::{Command, CommandResult};
 use millrace_node::host::{Message, Stage, WalWrite};
+use millrace_node::wire::Frame;
 use millrace_replica::{ForceRefusal, Forced};
 use millrace_storage::DiskError;
 use millrace_types::{BrokerId, TopicPartition};
@@ -72,7 +73,7 @@ pub struct LocalRequest {
     /// The encoded request header and body.
     pub(crate) frame: Bytes,
     /// The channel for the response. It is dropped if the broker refuses the request instead of answering it.
-    pub(crate) reply: oneshot::Sender<Bytes>,
+    pub(crate) reply: oneshot::Sender<Frame>,
 }
 
 /// The client on whose behalf the broker sends a request. The ACLs of this client apply (security S22, S23).

@@ -2,7 +2,7 @@
 //! either to join the cluster or to announce an address (membership J3, G7).
 //!
 //! The broker announces its address to each member that it has no session with. It also detects its own removal from
-//! the cluster, and serves the Kafka requests that other brokers relay for their users.
+//! the cluster, and serves the Kafka requests that brokers of old releases relay for their users.
 
 use std::rc::Rc;
 use std::sync::Arc;
@@ -20,7 +20,7 @@ use tokio::time::{MissedTickBehavior, interval, timeout};
 
 use crate::own_client::local::LocalClient;
 use crate::own_client::metadata::submit;
-use crate::own_client::relayed;
+use crate::own_client::old_releases;
 use crate::peer::knock::{self, ADMISSION, MAX_KNOCKS};
 use crate::peer::reception::Visitor;
 use crate::peer::tls::PeerTls;
@@ -68,7 +68,7 @@ impl Door {
 
     async fn serve_one(&self, client: &LocalClient, visitor: Visitor) {
         match Relay::read(&visitor.first) {
-            Some(relay) => relayed::serve(&self.shared, client, visitor, relay).await,
+            Some(relay) => old_releases::serve(&self.shared, client, visitor, relay).await,
             None => knock::serve(&self.tls, visitor, async |knock| Some(self.answer(knock).await)).await,
         }
     }

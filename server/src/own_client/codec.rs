@@ -41,6 +41,11 @@ pub(crate) fn encode<R: Request>(request: &R, version: i16) -> Result<Bytes, Cod
     Ok(frame.freeze())
 }
 
+/// Removes the length prefix of a response.
+pub(crate) fn without_prefix(frame: Bytes) -> Bytes {
+    frame.slice(frame.len().min(4)..)
+}
+
 /// Decodes a response frame whose length prefix has been removed. Array and string lengths are validated first, since
 /// the codec would allocate memory for any length that it reads.
 ///
@@ -97,6 +102,12 @@ mod tests {
         assert!(is_decoded::<DescribeLogDirsRequest>(4));
         assert!(is_decoded::<IncrementalAlterConfigsRequest>(1));
         assert!(is_decoded::<DescribeClusterRequest>(2));
+        assert!(is_decoded::<DescribeProducersRequest>(0));
+        assert!(is_decoded::<DescribeTransactionsRequest>(0));
+        assert!(is_decoded::<ListTransactionsRequest>(2));
+        assert!(is_decoded::<ConsumerGroupDescribeRequest>(1));
+        assert!(is_decoded::<ShareGroupDescribeRequest>(1));
+        assert!(is_decoded::<DescribeShareGroupOffsetsRequest>(0));
     }
 
     /// The frame ends with a varint that announces two billion groups. Without the length check, the codec would

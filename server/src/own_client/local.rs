@@ -7,20 +7,25 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use bytes::{Buf, Bytes};
+use bytes::Bytes;
 use kafka_protocol::protocol::Request;
+use millrace_cluster::calls::CallRefusal;
+use millrace_cluster::trust::only_describes;
+use millrace_node::wire::Frame;
 use thiserror::Error;
 use tokio::sync::{Semaphore, oneshot};
 
+use crate::calls::joined;
 use crate::inbox::parcel::{LocalRequest, Parcel, Requester};
 use crate::own_client::codec::{self, CodecError};
 use crate::state::ServerState;
 
-/// The maximum number of requests in progress at a time; further ones wait.
-const CONCURRENT: usize = 64;
+/// The maximum number of requests in progress at a time; further ones wait. Other brokers may have 768 of them, and
+/// these may be long polls.
+const CONCURRENT: usize = 1_024;
 
-/// How long to wait for a response.
-const TIMEOUT: Duration = Duration::from_secs(30);
+/// How long to wait for a response, unless the caller chooses.
+pub const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Why an in-process request got no response.
 #[derive(Debug, Error)]
@@ -32,8 +37,8 @@ pub enum LocalError {
     #[error("the broker refused the request")]
     Refused,
     /// The broker is too busy, or stopping.
-    #[error("no response within {} s", TIMEOUT.as_secs())]
-    Timeout,
+    #[error("no response within {0:?}")]
+    Timeout(Duration),
 }
 
 /// An in-process client through which the broker sends requests to itself.
@@ -59,25 +64,32 @@ impl LocalClient {
         requester: &Requester,
         request: &R,
         version: i16,
+        timeout: Duration,
     ) -> Result<R::Response, LocalError> {
-        let mut frame = self.exchange(requester, codec::encode(request, version)?).await?;
-        // Skip the 4-byte length prefix, which in-process responses carry too.
-        frame.advance(frame.remaining().min(4));
-        Ok(codec::decode::<R>(frame, version)?)
+        let answered = tokio::time::timeout(timeout, self.exchange(requester, codec::encode(request, version)?));
+        let frame = answered.await.map_err(|_| LocalError::Timeout(timeout))?.ok_or(LocalError::Refused)?;
+        let frame = joined(frame).await.ok_or(LocalError::Refused)?;
+        Ok(codec::decode::<R>(codec::without_prefix(frame), version)?)
     }
 
-    /// Sends an encoded request without a length prefix, and returns the encoded response with one.
+    /// Answers an encoded request that another broker has sent in the name of `requester`.
     ///
     /// # Errors
-    /// When the broker refuses the request or does not answer in time.
-    pub(crate) async fn exchange(&self, requester: &Requester, frame: Bytes) -> Result<Bytes, LocalError> {
+    /// When the other broker may not send this request, or this broker refuses it.
+    pub async fn answer(&self, requester: &Requester, request: Bytes) -> Result<Frame, CallRefusal> {
+        if !only_describes(&request) && !self.shared.peers.relays_everything() {
+            return Err(CallRefusal::NotAuthenticated);
+        }
+        self.exchange(requester, request).await.ok_or(CallRefusal::Unsupported)
+    }
+
+    /// Sends an encoded request without a length prefix. Returns the encoded response with one, or `None` if the broker
+    /// refuses the request.
+    pub(super) async fn exchange(&self, requester: &Requester, frame: Bytes) -> Option<Frame> {
         let (requester, (reply, response)) = (requester.clone(), oneshot::channel());
-        let answered = async {
-            let _permit = self.permits.acquire().await.map_err(|_| LocalError::Refused)?;
-            let arbiter = self.next.fetch_add(1, Ordering::Relaxed) % self.shared.arbiters.placement.arbiters();
-            self.shared.arbiters.inbox(arbiter).send(Parcel::Local(LocalRequest { requester, frame, reply }));
-            response.await.map_err(|_| LocalError::Refused)
-        };
-        tokio::time::timeout(TIMEOUT, answered).await.map_err(|_| LocalError::Timeout)?
+        let _permit = self.permits.acquire().await.ok()?;
+        let arbiter = self.next.fetch_add(1, Ordering::Relaxed) % self.shared.arbiters.placement.arbiters();
+        self.shared.arbiters.inbox(arbiter).send(Parcel::Local(LocalRequest { requester, frame, reply }));
+        response.await.ok()
     }
 }

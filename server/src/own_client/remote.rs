@@ -1,179 +1,110 @@
-//! Sends Kafka requests to the other brokers of the cluster, on behalf of a user.
+//! Sends Kafka requests and questions to the other brokers of the cluster, on behalf of a user.
 //!
-//! Each broker knows the state only of its own partitions and groups, so a cluster-wide response needs requests to the
-//! other brokers. Each request opens a new connection to the target's peer port, and names the user whose ACLs apply
-//! (security S23). The timeout is short, since a hung broker accepts connections but never answers.
-//!
-//! Brokers of release 0.1.0 serve no requests on their peer port. So until the upgrade is finalized, the requests go to
-//! the target's first client listener, without a login.
+//! Each broker knows the state only of its own partitions and groups, so a cluster-wide response needs the others. A
+//! request is a routed call over the session with its broker, and names the user whose ACLs apply (security S23).
 
-use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::{BufMut, Bytes, BytesMut};
+use bytes::Bytes;
 use kafka_protocol::protocol::Request;
-use millrace_client::FrameReader;
-use millrace_cluster::trust::Relay;
+use millrace_cluster::calls::{BrokerCall, CallRefusal};
+use millrace_cluster::sessions::Plane;
+use millrace_cluster::trust::only_describes;
 use millrace_types::BrokerId;
-use thiserror::Error;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::{TcpStream, ToSocketAddrs};
-use tokio::sync::Semaphore;
 
+use super::codec;
+use super::error::RemoteError;
+use super::old_releases::OldBrokers;
+use crate::calls::Failure;
 use crate::inbox::parcel::Requester;
-use crate::own_client::codec::{self, CodecError};
-use crate::peer::control::address_of;
-use crate::peer::stream::PeerStream;
-use crate::peer::tls::PeerTls;
-use crate::peer::tls::advice::{OTHER_BROKER, advice};
 use crate::state::ServerState;
 
-/// The maximum number of concurrent requests. Further requests wait, and the wait counts toward their timeout.
-const CONCURRENT: usize = 16;
-
-/// How long to wait for a response, including the time to connect.
-const TIMEOUT: Duration = Duration::from_secs(2);
-
-/// The maximum size of a response, in bytes.
-const RESPONSE_MAX: usize = 64 << 20;
-
-const CLOSED_BY_LISTENER: &str = "it has closed the connection. If that listener needs TLS or a login, run `millrace \
-    cluster finalize`: brokers then ask each other over the peer port";
-
-/// Why a request to another broker got no response.
-#[derive(Debug, Error)]
-pub enum RemoteError {
-    /// The request cannot be encoded, or the response not decoded.
-    #[error("broker {0}: {1}")]
-    Codec(BrokerId, CodecError),
-    /// The address that the second field describes is not known.
-    #[error("broker {0} advertises no address for {1}")]
-    NoAddress(BrokerId, String),
-    /// The connection failed.
-    #[error("broker {0} at {1}: {2}")]
-    Unreachable(BrokerId, String, String),
-    /// The broker or the network is hung or overloaded.
-    #[error("broker {0} has not answered within {seconds} s", seconds = TIMEOUT.as_secs())]
-    Timeout(BrokerId),
+/// The receiver, the user and the time limit of a request.
+#[derive(Debug, Clone, Copy)]
+pub struct Errand<'a> {
+    /// The broker to ask.
+    pub to: BrokerId,
+    /// The user whose ACLs apply.
+    pub requester: &'a Requester,
+    /// How long to wait for the answer.
+    pub timeout: Duration,
 }
 
 /// Sends requests to other brokers.
 #[derive(Debug)]
 pub struct RemoteClient {
     shared: Arc<ServerState>,
-    permits: Semaphore,
+    old: OldBrokers,
 }
 
 impl RemoteClient {
-    /// Creates a client that finds the other brokers' addresses in the metadata of `shared`.
+    /// Creates a client that uses the sessions of `shared`.
     pub fn new(shared: Arc<ServerState>) -> Self {
-        Self { shared, permits: Semaphore::new(CONCURRENT) }
+        Self { old: OldBrokers::new(Arc::clone(&shared)), shared }
     }
 
-    /// Sends `broker` a request of API version `version` and waits for its response. The request must be of a kind that
-    /// [`millrace_cluster::trust::may_relay`] allows.
+    /// Sends a request of API version `version` and waits for its response.
     ///
     /// # Errors
-    /// When the broker cannot be reached, or does not answer in time.
+    /// When the broker cannot be reached, refuses the request, or does not answer in time.
     pub async fn call<R: Request>(
         &self,
-        requester: &Requester,
-        broker: BrokerId,
+        errand: Errand<'_>,
         request: &R,
         version: i16,
     ) -> Result<R::Response, RemoteError> {
-        let frame = codec::encode(request, version).map_err(|error| RemoteError::Codec(broker, error))?;
-        let is_finalized = self.shared.node.directory.image().membership().is_finalized();
-        let answered = async {
-            // The semaphore is never closed, so the result always holds a permit.
-            let _permit = self.permits.acquire().await;
-            match self.shared.peers.tls.as_ref().filter(|_| is_finalized) {
-                Some(tls) => self.ask_peer_port(tls, requester, broker, &frame).await,
-                None => self.ask_listener(broker, &frame).await,
-            }
+        let malformed = |error| RemoteError::Codec(errand.to, error);
+        let frame = codec::encode(request, version).map_err(malformed)?;
+        let response = if self.takes_calls(errand.to)? {
+            codec::without_prefix(self.send(errand, None, !only_describes(&frame), frame).await?)
+        } else {
+            self.old.ask(errand.requester, errand.to, R::KEY, &frame).await?
         };
-        let frame = tokio::time::timeout(TIMEOUT, answered).await.map_err(|_| RemoteError::Timeout(broker))??;
-        codec::decode::<R>(frame, version).map_err(|error| RemoteError::Codec(broker, error))
+        codec::decode::<R>(response, version).map_err(malformed)
     }
 
-    async fn ask_peer_port(
+    /// Asks the handler of the questions of `kind`. A question `is_guarded` if it carries records or a change.
+    ///
+    /// # Errors
+    /// When the broker cannot be reached, refuses the question, or does not answer in time.
+    pub async fn question(
         &self,
-        tls: &PeerTls,
-        requester: &Requester,
-        broker: BrokerId,
-        request: &Bytes,
+        errand: Errand<'_>,
+        kind: &str,
+        is_guarded: bool,
+        body: Bytes,
     ) -> Result<Bytes, RemoteError> {
-        let directory = &self.shared.node.directory;
-        let address = address_of(self.shared.peers.members.as_deref(), directory, broker);
-        let address = address.ok_or_else(|| RemoteError::NoAddress(broker, "its peer port".to_owned()))?;
-        let relay = Relay {
-            cluster_id: directory.image().cluster_id().to_owned(),
-            from: self.shared.node.settings.broker_id,
-            to: broker,
-            principal: requester.principal.to_string(),
-            host: requester.host.to_string(),
-        };
-        let answered = async {
-            let stream = TcpStream::connect((address.host(), address.port())).await?;
-            stream.set_nodelay(true)?;
-            let mut stream = PeerStream::dialed(tls.clone(), stream).await?;
-            if !stream.may_be(broker, &relay.cluster_id) {
-                return Err(io::Error::other(OTHER_BROKER));
-            }
-            stream.send(&[relay.frame(), with_length(request)?].concat()).await?;
-            stream.frame(RESPONSE_MAX).await
-        };
-        answered.await.map_err(|error| {
-            let reason = match advice(&error) {
-                Some(advice) => advice.to_owned(),
-                None if is_close(&error) => "it has closed the connection; its log may have the reason".to_owned(),
-                None => error.to_string(),
-            };
-            RemoteError::Unreachable(broker, address.to_string(), reason)
-        })
+        if !self.takes_calls(errand.to)? {
+            return Err(RemoteError::Refused(errand.to, CallRefusal::Unsupported));
+        }
+        self.send(errand, Some(kind.into()), is_guarded, body).await
     }
 
-    async fn ask_listener(&self, broker: BrokerId, request: &Bytes) -> Result<Bytes, RemoteError> {
-        let (image, listener) = (self.shared.node.directory.image(), &self.shared.internal_listener);
-        let endpoint = image.broker(broker).and_then(|broker| broker.endpoint(listener));
-        let endpoint = endpoint.ok_or_else(|| RemoteError::NoAddress(broker, format!("the listener {listener}")))?;
-        exchange((endpoint.host.as_str(), endpoint.port), request).await.map_err(|error| {
-            let reason = if is_close(&error) { CLOSED_BY_LISTENER.to_owned() } else { error.to_string() };
-            RemoteError::Unreachable(broker, format!("{}:{}", endpoint.host, endpoint.port), reason)
-        })
+    /// Whether the release of `broker` knows calls to a broker. Fails if there is no session with it.
+    fn takes_calls(&self, broker: BrokerId) -> Result<bool, RemoteError> {
+        let report = self.shared.peers.report();
+        let found = report.sessions.iter().find(|(id, status)| *id == broker && status.session.is_some());
+        let (_, status) = found.ok_or_else(|| RemoteError::Unreachable(broker, "it has no session".to_owned()))?;
+        Ok(status.protocol >= Plane::BrokerCalls.first_protocol())
     }
-}
 
-fn is_close(error: &io::Error) -> bool {
-    matches!(error.kind(), io::ErrorKind::UnexpectedEof | io::ErrorKind::ConnectionReset)
-}
-
-fn with_length(request: &Bytes) -> io::Result<Bytes> {
-    let mut frame = BytesMut::with_capacity(4 + request.len());
-    frame.put_i32(i32::try_from(request.len()).map_err(io::Error::other)?);
-    frame.put_slice(request);
-    Ok(frame.freeze())
-}
-
-/// Sends a request to the broker at `address` (`host:port`). Returns `None` if it does not answer in time.
-pub async fn call_at<R: Request>(address: &str, request: &R, version: i16) -> Option<R::Response> {
-    let frame = codec::encode(request, version).ok()?;
-    let frame = tokio::time::timeout(TIMEOUT, exchange(address, &frame)).await.ok()?.ok()?;
-    codec::decode::<R>(frame, version).ok()
-}
-
-/// Sends `request` on a new connection and returns the response. Adds and strips the length prefixes.
-async fn exchange(address: impl ToSocketAddrs, request: &Bytes) -> io::Result<Bytes> {
-    let mut stream = TcpStream::connect(address).await?;
-    stream.write_all(&with_length(request)?).await?;
-    let mut reader = FrameReader::new(RESPONSE_MAX);
-    loop {
-        if let Some(response) = reader.next_frame().map_err(io::Error::other)? {
-            return Ok(response);
+    async fn send(
+        &self,
+        Errand { to, requester, timeout }: Errand<'_>,
+        question: Option<Arc<str>>,
+        is_guarded: bool,
+        body: Bytes,
+    ) -> Result<Bytes, RemoteError> {
+        if is_guarded && !self.shared.peers.relays_everything() {
+            return Err(RemoteError::Refused(self.shared.node.settings.broker_id, CallRefusal::NotAuthenticated));
         }
-        if stream.read_buf(reader.buffer()).await? == 0 {
-            return Err(io::ErrorKind::UnexpectedEof.into());
-        }
+        let Requester { principal, host } = requester.clone();
+        let answer = self.shared.peers.calls.ask(to, BrokerCall { principal, host, timeout, question, body }).await;
+        answer.map_err(|failure| match failure {
+            Failure::Refused(reason) => RemoteError::Refused(to, reason),
+            Failure::Lost => RemoteError::Unreachable(to, "the connection has ended".to_owned()),
+            Failure::Timeout => RemoteError::Timeout(to, timeout),
+        })
     }
 }

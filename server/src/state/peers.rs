@@ -8,6 +8,7 @@ use millrace_replica::{ROOM_BOUND, Room};
 use millrace_types::BrokerId;
 
 use super::arbiters::ArbiterState;
+use crate::calls::Switchboard;
 use crate::config::Members;
 use crate::peer::ends::Ends;
 use crate::peer::handoff::{Arrivals, SocketQueue};
@@ -26,6 +27,8 @@ pub struct PeerState {
     pub(crate) ends: Arc<Ends>,
     /// The memory budget for messages queued for other brokers.
     pub(crate) room: Arc<Room>,
+    /// The calls to and from other brokers in the name of a user.
+    pub calls: Switchboard,
     report: ArcSwap<PeerReport>,
 }
 
@@ -33,14 +36,21 @@ impl PeerState {
     pub(super) fn new(members: Option<Members>, tls: Option<PeerTls>, arbiters: &ArbiterState) -> Self {
         let (placement, inbox) = (arbiters.placement, arbiters.inbox(arbiters.placement.sessions()));
         let queues = || (Arc::new(SocketQueue::new(placement.arbiters())), Arrivals::new(Arc::clone(inbox)));
+        let queues = tls.is_some().then(queues);
         Self {
+            calls: Switchboard::new(queues.as_ref().map(|(_, arrivals)| Arc::clone(arrivals))),
             members: members.map(|members| Arc::new(ArcSwap::from_pointee(members))),
-            queues: tls.is_some().then(queues),
+            queues,
             tls,
             ends: Arc::default(),
             room: Arc::new(Room::new(ROOM_BOUND)),
             report: ArcSwap::default(),
         }
+    }
+
+    /// Whether calls to and from other brokers may carry records and changes.
+    pub fn relays_everything(&self) -> bool {
+        self.tls.as_ref().is_some_and(PeerTls::relays_everything)
     }
 
     /// Returns the latest report about the sessions with other brokers.

@@ -27,6 +27,8 @@ pub const MAX_FIRST_FRAME: usize = 4 << 10;
 const LAYOUT: u8 = 1;
 /// The size of the frame header in bytes: checksum, layout version and kind.
 const HEADER_LEN: usize = 6;
+/// The code of [`Plane::BrokerCalls`].
+const BROKER_CALLS: u8 = 6;
 pub(super) const CRC_END: usize = LENGTH_LEN + 4;
 
 /// A decoded frame between two brokers.
@@ -60,6 +62,8 @@ pub enum Plane {
     Calls,
     /// The beats, by which brokers notice a restored data directory.
     Beats,
+    /// Routed calls to a named broker, and their answers. Unlike all other planes, it stays off the control connection.
+    BrokerCalls,
 }
 
 impl Plane {
@@ -69,7 +73,7 @@ impl Plane {
         match self {
             Self::Metadata | Self::Leaders => OLDEST_PROTOCOL,
             Self::Operations | Self::Calls => 3,
-            Self::Beats => 4,
+            Self::Beats | Self::BrokerCalls => 4,
         }
     }
 }
@@ -91,6 +95,7 @@ impl PlaneMessage {
             3 => Plane::Operations,
             4 => Plane::Calls,
             5 => Plane::Beats,
+            BROKER_CALLS => Plane::BrokerCalls,
             kind => return Err(PeerWireError::Kind { what: "a plane", kind }),
         };
         let length = fields.rest().len();
@@ -107,6 +112,7 @@ impl PlaneMessage {
             Plane::Operations => 3,
             Plane::Calls => 4,
             Plane::Beats => 5,
+            Plane::BrokerCalls => BROKER_CALLS,
         });
         out.put_slice(&self.body);
         finish(out)
@@ -230,6 +236,15 @@ pub fn keepalive_frame(tick: u64) -> Bytes {
 #[must_use]
 pub fn is_keepalive(frame: &Bytes) -> bool {
     frame.len() == HEADER_LEN + size_of::<u64>() && matches!(decode(frame.clone()), Ok(PeerFrame::Keepalive { .. }))
+}
+
+/// Encodes one piece of a message of [`Plane::BrokerCalls`], with its length prefix.
+pub(crate) fn piece_frame(head: &[u8], piece: &[u8]) -> Bytes {
+    let mut out = begin(Kind::PLANE);
+    out.put_u8(BROKER_CALLS);
+    out.put_slice(head);
+    out.put_slice(piece);
+    finish(out)
 }
 
 /// Encodes one frame of a knock (a request between brokers without a session), with its length prefix. A knock uses a

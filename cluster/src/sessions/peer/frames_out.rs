@@ -4,6 +4,7 @@ use millrace_mutation::mutation;
 use millrace_types::Instant;
 
 use super::output::Output;
+use super::pieces::PIECE_SHARD;
 use super::state::Peer;
 use crate::frame::Frame;
 use crate::sessions::event::{LinkId, SocketEffect};
@@ -25,7 +26,15 @@ impl Peer {
                 self.write(shard, connection, Frame::from(frame), out);
                 continue;
             }
+            // Replicas and calls take turns, so that neither can keep the other from the connection.
+            let may_call = shard == PIECE_SHARD && (self.is_turn_of_calls || link.queue.is_empty());
+            if let Some(frame) = may_call.then(|| self.pieces.pop()).flatten() {
+                self.is_turn_of_calls = false;
+                self.write(shard, connection, Frame::from(frame), out);
+                continue;
+            }
             let Some(batch) = link.queue.fill(&self.settings) else { return };
+            self.is_turn_of_calls |= shard == PIECE_SHARD;
             let frame = batch.finish();
             if shard == self.catch_up_shard() {
                 self.quota.spend(now, frame.len(), self.settings.catch_up_rate);

@@ -6,6 +6,7 @@ mod known_starts;
 mod link;
 mod output;
 mod pace;
+mod pieces;
 mod queue;
 mod responses;
 mod session;

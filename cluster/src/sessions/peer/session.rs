@@ -8,10 +8,11 @@ use millrace_types::{BrokerId, Instant};
 
 use super::link::{Link, LinkState};
 use super::output::Output;
+use super::pieces::PIECE_SHARD;
 use super::responses::Responses;
 use super::shard::{CONTROL, Lost};
 use super::state::Peer;
-use crate::sessions::codec::{PeerFrame, decode};
+use crate::sessions::codec::{PeerFrame, Plane, PlaneMessage, decode};
 use crate::sessions::event::{LinkId, SessionsEffect, SocketEffect};
 
 impl Peer {
@@ -111,6 +112,10 @@ impl Peer {
         (link.unwritten, link.responses) = (0, Responses::default());
         // Messages can be lost in state `Confirming` too: this broker has sent none yet, but the peer may have.
         link.lost |= matches!(link.state, LinkState::Open { .. } | LinkState::Confirming { .. });
+        // Calls that wait for a connection are not lost yet.
+        if shard == PIECE_SHARD && link.open().is_some() && self.pieces.clear() {
+            out.push(SessionsEffect::CallsLost(self.broker));
+        }
         if link.open().is_some() {
             self.counters.resets += 1;
             self.counters.dropped += link.queue.clear() as u64;
@@ -132,6 +137,9 @@ impl Peer {
         if std::mem::take(&mut self.up) {
             tracing::info!(broker = %self.broker, why, "session ended");
             out.replicas.session_down(now, self.broker, self.last_received, out.effects);
+        }
+        if self.pieces.clear() {
+            out.push(SessionsEffect::CallsLost(self.broker));
         }
         for shard in 0..=self.catch_up_shard() {
             let greets = |link: &Link| matches!(link.state, LinkState::Greeting { .. });
@@ -193,25 +201,35 @@ impl Peer {
                 frame @ (PeerFrame::Keepalive { .. } | PeerFrame::Messages(_) | PeerFrame::Plane(_)),
             ) => {
                 self.open(now, shard, connection, out);
-                self.deliver(now, frame, out);
+                self.deliver(now, shard, frame, out);
             }
             (
                 LinkState::Open { .. },
                 frame @ (PeerFrame::Keepalive { .. } | PeerFrame::Messages(_) | PeerFrame::Plane(_)),
             ) => {
-                self.deliver(now, frame, out);
+                self.deliver(now, shard, frame, out);
             }
             _ => self.lose(now, shard, "an unexpected frame", true, out),
         }
     }
 
     /// Delivers the messages of a frame that arrived on an open connection.
-    fn deliver(&mut self, now: Instant, frame: PeerFrame, out: &mut Output<'_>) {
+    fn deliver(&mut self, now: Instant, shard: u8, frame: PeerFrame, out: &mut Output<'_>) {
         self.last_received = now;
         let Some(from) = self.remote.map(|remote| self.replica(remote)) else { return };
         match frame {
             PeerFrame::Messages(messages) if messages.is_empty() => {}
             PeerFrame::Messages(messages) => out.push(SessionsEffect::Deliver { from, messages }),
+            PeerFrame::Plane(PlaneMessage { plane: plane @ Plane::BrokerCalls, body }) => {
+                match self.pieces.receive(body) {
+                    Ok(Some(body)) => out.push(SessionsEffect::Plane { from, message: PlaneMessage { plane, body } }),
+                    Ok(None) => {}
+                    Err(error) => {
+                        tracing::warn!(broker = %self.broker, shard, %error, "closing a peer connection: malformed piece");
+                        self.lose(now, shard, "a malformed frame", true, out);
+                    }
+                }
+            }
             PeerFrame::Plane(message) => out.push(SessionsEffect::Plane { from, message }),
             PeerFrame::Hello(_) | PeerFrame::HelloRefused(_) | PeerFrame::Keepalive { .. } => {}
         }

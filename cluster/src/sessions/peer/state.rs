@@ -11,11 +11,12 @@ use super::known_starts::KnownStarts;
 use super::link::{Link, LinkState};
 use super::output::Output;
 use super::pace::{Health, Jitter, Quota};
+use super::pieces::Pieces;
 use super::queue::is_response;
 use super::responses::fetch_key;
 use super::shard::{CONTROL, MAX_SHARDS, shard_of};
 use crate::sessions::codec::{MAX_MESSAGES, PeerMessage, Plane, PlaneMessage, Start};
-use crate::sessions::event::{PeerEvent, Remembered};
+use crate::sessions::event::{PeerEvent, Remembered, SessionsEffect};
 use crate::sessions::settings::{LocalBroker, PeerSettings};
 
 /// The identity of the peer's process.
@@ -30,6 +31,8 @@ pub(super) struct Remote {
 pub struct PeerStatus {
     /// The peer's directory and incarnation, while a session is up.
     pub session: Option<ReplicaInstance>,
+    /// The newest protocol version of the peer; 0 before its first hello.
+    pub protocol: u16,
     /// The number of connections that have completed their handshake and are open.
     pub open: usize,
     /// The number of connections that are not open.
@@ -73,6 +76,9 @@ pub(crate) struct Peer {
     pub(super) jitter: Jitter,
     pub(super) health: Health,
     pub(super) quota: Quota,
+    pub(super) pieces: Pieces,
+    /// Whether replicas have sent the last frame on the shard that they share with `pieces`.
+    pub(super) is_turn_of_calls: bool,
     pub(super) counters: PeerStatus,
     pub(super) scratch: BytesMut,
     /// The time at which this peer needs its next timer call.
@@ -104,6 +110,8 @@ impl Peer {
             jitter: Jitter::new(seed),
             health: Health::default(),
             quota: Quota::default(),
+            pieces: Pieces::default(),
+            is_turn_of_calls: false,
             counters: PeerStatus::default(),
             scratch: BytesMut::new(),
             timer: Instant::NEVER,
@@ -179,6 +187,7 @@ impl Peer {
     pub(crate) fn status(&self) -> PeerStatus {
         PeerStatus {
             session: self.session(),
+            protocol: self.protocol,
             open: self.links.iter().filter(|link| link.open().is_some()).count(),
             missing: self.links.iter().filter(|link| link.open().is_none()).count(),
             queued_messages: self.links.iter().map(|link| link.queue.len()).sum(),
@@ -248,9 +257,17 @@ impl Peer {
         }
     }
 
-    /// Queues a message for the peer's metadata store or leader table on the control connection.
+    /// Queues a message for the peer's metadata store or leader table on the control connection, or a call to
+    /// the peer on a shard of records.
     pub(crate) fn send_plane(&mut self, now: Instant, message: &PlaneMessage, out: &mut Output<'_>) {
         let may_send = self.up && is_known_plane(message.plane, self.protocol);
+        if message.plane == Plane::BrokerCalls {
+            if !(may_send && self.pieces.push(message.body.clone())) {
+                self.counters.dropped += 1;
+                out.push(SessionsEffect::CallsLost(self.broker));
+            }
+            return;
+        }
         let Some(link) = self.links.first_mut().filter(|_| may_send) else {
             self.counters.dropped += 1;
             return;

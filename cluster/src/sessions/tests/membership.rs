@@ -135,6 +135,16 @@ fn a_copy_of_a_disk_does_not_keep_the_address_of_the_original() {
     assert_eq!(host(), "moved", "the session is with the process that has knocked");
 }
 
+#[test]
+fn a_call_is_lost_at_once_if_the_peer_does_not_know_its_plane() {
+    let is_lost = |protocol| {
+        let message = PlaneMessage { plane: Plane::BrokerCalls, body: Bytes::from_static(b"body") };
+        let effects = step(&mut greeted(protocol), SessionsEvent::SendPlane { to: BrokerId(1), message });
+        effects.iter().any(|effect| matches!(effect, SessionsEffect::CallsLost(BrokerId(1))))
+    };
+    assert_eq!([3, PROTOCOL].map(is_lost), [true, false]);
+}
+
 fn the_first_release_gets_only_planes_that_it_knows() {
     let is_sent = |protocol, plane| {
         let mut side = greeted(protocol);

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use arc_swap::{ArcSwap, ArcSwapOption};
 use millrace_cluster::keys::KeyRing;
-use millrace_cluster::trust::{CertifiedName, PeerTlsMode};
+use millrace_cluster::trust::{CertifiedName, PeerTlsMode, relays_everything};
 use millrace_types::BrokerId;
 use rustls::pki_types::{CertificateDer, UnixTime};
 use tokio::io::BufReader;
@@ -30,6 +30,7 @@ pub(crate) struct PeerTls(Arc<Shared>);
 #[derive(Debug)]
 struct Shared {
     mode: PeerTlsMode,
+    has_login_or_acls: bool,
     keys: Keys,
     stores: Option<Arc<PeerStores>>,
     name: ArcSwap<CertifiedName>,
@@ -51,6 +52,7 @@ impl PeerTls {
     pub(crate) fn new(config: &Config) -> Self {
         Self(Arc::new(Shared {
             mode: config.peering.tls,
+            has_login_or_acls: config.has_login_or_acls(),
             keys: config.keys.clone(),
             stores: config.peer_stores.clone(),
             name: ArcSwap::from_pointee(CertifiedName::Newcomer),
@@ -82,6 +84,10 @@ impl PeerTls {
 
     pub(crate) fn mode(&self) -> PeerTlsMode {
         self.0.mode
+    }
+
+    pub(crate) fn relays_everything(&self) -> bool {
+        relays_everything(self.0.mode, self.0.has_login_or_acls)
     }
 
     /// Returns the current cluster keys; `None` in the mode `off`.

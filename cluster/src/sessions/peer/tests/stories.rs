@@ -140,6 +140,7 @@ fn names(effects: &[SessionsEffect]) -> Vec<&'static str> {
         SessionsEffect::Plane { .. } => "plane",
         SessionsEffect::Reported { .. } => "reported",
         SessionsEffect::Beat(_) => "beat",
+        SessionsEffect::CallsLost(_) => "calls lost",
     };
     effects.iter().map(name).filter(|name| !["timer", "notify"].contains(name)).collect()
 }

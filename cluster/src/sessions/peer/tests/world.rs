@@ -347,7 +347,9 @@ impl World {
                 self.processes[process].wal_write = at;
                 self.after(at - self.now, Action::Store { process, token, seen });
             }
-            SessionsEffect::Beat(_) => unreachable!("these brokers do not beat"),
+            SessionsEffect::Beat(_) | SessionsEffect::CallsLost(_) => {
+                unreachable!("these brokers neither beat nor call")
+            }
             SessionsEffect::Reported { start, .. } => {
                 let disk = self.processes[process].disk;
                 self.disks[disk].reported = Some(start);

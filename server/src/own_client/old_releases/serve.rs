@@ -1,4 +1,4 @@
-//! Serves a Kafka request that another broker relays over the peer port, on behalf of a user of its HTTP interface.
+//! Serves a Kafka request that a broker of protocol 3 relays over the peer port, on behalf of a user of its HTTP interface.
 //!
 //! This broker believes the sender about the user. That is as safe as the peer port: a sender that `peer.tls` admits
 //! could also open a session, and then read every record.
@@ -7,11 +7,11 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use millrace_cluster::trust::{MAX_RELAYED_REQUEST, Relay, may_relay};
+use millrace_cluster::trust::{MAX_RELAYED_REQUEST, Relay, only_describes};
 use tokio::time::timeout;
 
-use super::local::LocalClient;
 use crate::inbox::parcel::Requester;
+use crate::own_client::local::LocalClient;
 use crate::peer::reception::Visitor;
 use crate::state::ServerState;
 
@@ -28,11 +28,12 @@ pub(crate) async fn serve(shared: &ServerState, client: &LocalClient, visitor: V
     let requester = Requester { principal, host: Arc::from(relay.host) };
     let served = async {
         let request = stream.frame(MAX_RELAYED_REQUEST).await?;
-        if !may_relay(&request) {
+        if !only_describes(&request) {
             tracing::warn!(%from, "refused a relayed request of a kind that brokers do not relay");
             return Ok(());
         }
-        stream.send(&client.exchange(&requester, request).await.map_err(io::Error::other)?).await
+        let response = client.exchange(&requester, request).await.ok_or_else(|| io::Error::other("it was refused"))?;
+        stream.send(&response.to_bytes()).await
     };
     if let Err(error) = timeout(TIMEOUT, served).await.unwrap_or_else(|late| Err(late.into())) {
         tracing::debug!(%from, %error, "a relayed request has ended early");

@@ -1,0 +1,74 @@
+//! Passes the messages of calls to the sessions, and bounds the memory of those that are not sent yet.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use millrace_cluster::calls::{BrokerMessage, CallRefusal};
+use millrace_cluster::sessions::{MAX_FRAME, Plane, PlaneMessage, SessionsEvent};
+use millrace_node::wire::Frame;
+use millrace_types::BrokerId;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+
+use crate::peer::handoff::Arrivals;
+
+/// The most bytes of calls and answers that wait in the sessions, for all peers together.
+const MAX_UNSENT: usize = 192 << 20;
+
+/// A longer frame is copied on a worker thread.
+const COPIED_IN_PLACE: usize = 512 << 10;
+
+/// The way to the sessions.
+#[derive(Debug)]
+pub(super) struct Outbox {
+    /// `None` if `peer.listener` is off.
+    sessions: Option<Arc<Arrivals>>,
+    room: Arc<Semaphore>,
+}
+
+/// A message that takes room until the sessions drop it.
+struct Unsent {
+    bytes: Bytes,
+    _room: OwnedSemaphorePermit,
+}
+
+impl AsRef<[u8]> for Unsent {
+    fn as_ref(&self) -> &[u8] {
+        &self.bytes
+    }
+}
+
+impl Outbox {
+    pub(super) fn new(sessions: Option<Arc<Arrivals>>) -> Self {
+        Self { sessions, room: Arc::new(Semaphore::new(MAX_UNSENT)) }
+    }
+
+    /// Waits for room, and sends a call or an answer. Until then, the records of an answer stay in their segments.
+    pub(super) async fn send(&self, to: BrokerId, token: u64, message: BrokerMessage) -> Result<(), CallRefusal> {
+        let frame = message.encode(token);
+        let length = u32::try_from(frame.len()).ok().filter(|_| frame.len() <= MAX_FRAME);
+        let room = Arc::clone(&self.room).acquire_many_owned(length.ok_or(CallRefusal::TooLarge)?);
+        let room = room.await.map_err(|_| CallRefusal::Busy)?;
+        let bytes = joined(frame).await.ok_or(CallRefusal::Busy)?;
+        self.push(to, Bytes::from_owner(Unsent { bytes, _room: room }));
+        Ok(())
+    }
+
+    /// Sends a message without a payload at once. Each call causes at most one of them in each direction.
+    pub(super) fn tell(&self, to: BrokerId, token: u64, message: BrokerMessage) {
+        self.push(to, message.encode(token).to_bytes());
+    }
+
+    fn push(&self, to: BrokerId, body: Bytes) {
+        if let Some(sessions) = &self.sessions {
+            sessions.push(SessionsEvent::SendPlane { to, message: PlaneMessage { plane: Plane::BrokerCalls, body } });
+        }
+    }
+}
+
+/// Copies a frame into one buffer without blocking the calling thread for long. Returns `None` if the process exits.
+pub(crate) async fn joined(frame: Frame) -> Option<Bytes> {
+    if frame.len() <= COPIED_IN_PLACE || frame.chunks().len() == 1 {
+        return Some(frame.to_bytes());
+    }
+    actix_rt::task::spawn_blocking(move || frame.to_bytes()).await.ok()
+}
