@@ -40,18 +40,22 @@ pub(crate) struct Session {
     cluster_operations: Vec<&'static str>,
     /// The operations that are allowed on the topic that the query names.
     topic_operations: Option<Vec<&'static str>>,
+    /// The operations that are allowed on the group that the query names.
+    group_operations: Option<Vec<&'static str>>,
     /// Whether there is a name under which a topic may be created.
     may_create_topics: bool,
     /// The value of the header `X-CSRF-Token`, which changes with the session's cookie need; `null` without a cookie.
     csrf_token: Option<String>,
 }
 
-/// The resource whose permissions are wanted besides those of the cluster.
-#[derive(Debug, Deserialize, IntoParams)]
+/// The resources whose permissions are wanted besides those of the cluster.
+#[derive(Debug, Default, Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct SessionOptions {
     /// The name of a topic, which need not exist.
     topic: Option<String>,
+    /// The id of a group, which need not exist.
+    group: Option<String>,
 }
 
 /// Returns the routes of this module.
@@ -64,7 +68,7 @@ pub(crate) fn routes() -> Vec<Route> {
     responses((status = 200, body = Session), (status = "default", body = ErrorBody)))]
 #[get("/api/v1/session")]
 async fn describe(caller: Caller, request: HttpRequest, options: Query<SessionOptions>) -> Json<Session> {
-    Json(session(&caller, options.topic.as_deref(), cookie::token(&caller, &request)))
+    Json(session(&caller, &options, cookie::token(&caller, &request)))
 }
 
 /// Logs in, and sets the cookie of a new session. Programs send their password with each request instead.
@@ -90,7 +94,8 @@ async fn begin(
     let token = caller.logins.begin_session(caller.shared.clock.instant(), &image, &user);
     (caller.requester.principal, caller.is_admitted) = (Principal::user(&user), true);
     let cookie = cookie::set(&caller, token.expose());
-    Ok(HttpResponse::Ok().insert_header((SET_COOKIE, cookie)).json(session(&caller, None, Some(token.expose()))))
+    let session = session(&caller, &SessionOptions::default(), Some(token.expose()));
+    Ok(HttpResponse::Ok().insert_header((SET_COOKIE, cookie)).json(session))
 }
 
 /// Logs out: ends the session of the request's cookie.
@@ -102,7 +107,7 @@ async fn end(caller: Caller, request: HttpRequest) -> HttpResponse {
     HttpResponse::NoContent().insert_header((SET_COOKIE, cookie::remove(&caller))).finish()
 }
 
-fn session(caller: &Caller, topic: Option<&str>, token: Option<&str>) -> Session {
+fn session(caller: &Caller, options: &SessionOptions, token: Option<&str>) -> Session {
     use Operation::{Alter, AlterConfigs, Create, Delete, Describe, DescribeConfigs, Read, Write};
     let allowed = |operations: &[Operation], kind, name| {
         operations.iter().filter(|operation| caller.may(**operation, kind, name)).map(|one| one.name()).collect()
@@ -112,6 +117,7 @@ fn session(caller: &Caller, topic: Option<&str>, token: Option<&str>) -> Session
     let (principal, host) = (&caller.requester.principal, &caller.requester.host);
     let of_cluster = [Create, Alter, Describe, DescribeConfigs, AlterConfigs];
     let of_topic = [Read, Write, Delete, Alter, Describe, DescribeConfigs, AlterConfigs];
+    let (topic, group) = (options.topic.as_deref(), options.group.as_deref());
     Session {
         principal: principal.to_string(),
         role: match (on_cluster(Alter), on_cluster(Describe)) {
@@ -122,6 +128,7 @@ fn session(caller: &Caller, topic: Option<&str>, token: Option<&str>) -> Session
         acls_enabled: authorizer.is_enabled(),
         cluster_operations: allowed(&of_cluster, ResourceType::Cluster, CLUSTER),
         topic_operations: topic.map(|topic| allowed(&of_topic, ResourceType::Topic, topic)),
+        group_operations: group.map(|group| allowed(&[Read, Delete, Describe], ResourceType::Group, group)),
         may_create_topics: on_cluster(Create)
             || authorizer.allows_any(image.security(), principal, host, Create, ResourceType::Topic),
         csrf_token: token.map(|token| caller.logins.csrf_token(token)),

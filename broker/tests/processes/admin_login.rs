@@ -150,7 +150,7 @@ fn every_route_refuses_strangers_and_users_without_rights() {
     let mut client = broker.connect();
     assert_eq!(client.create_topic("hidden", 1, &[]), 0);
     commit(&mut client, "hidden", "hidden", 0, 0);
-    let open = ["/", "/console.js", "/console.css", "/health/live", "/health/ready"];
+    let open = ["/", "/console.js", "/console.css", "/console/{folder}/{file}", "/health/live", "/health/ready"];
     let document = root.get("/openapi.json").body;
     let paths = document["paths"].as_object().expect("paths").iter();
     let routes = paths.flat_map(|(path, item)| item.as_object().expect("methods").keys().map(move |one| (one, path)));
@@ -159,6 +159,7 @@ fn every_route_refuses_strangers_and_users_without_rights() {
     for (method, template) in routes {
         let send = |client: &Http, name: &str| {
             let path = template.replace("{name}", name).replace("{id}", name).replace("{partition}", "0");
+            let path = path.replace("{folder}/{file}", "shared/api.js");
             client.send(&method, &path.replace("{number}", "1"), &json!({"name": name}))
         };
         let expected = match (&*method, template.trim_start_matches("/api/v1")) {

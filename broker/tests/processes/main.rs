@@ -15,7 +15,6 @@ mod clean_marker;
 mod client_api;
 mod cluster;
 mod command_line;
-mod console;
 mod container;
 mod deleted_while_opening;
 mod force;

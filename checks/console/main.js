@@ -1,0 +1,77 @@
+// Checks the web console in Chromium, on three real brokers. See docs/operating/console.md.
+
+import { execFileSync } from "node:child_process";
+import { resolve } from "node:path";
+import { parseArgs } from "node:util";
+import { chromium } from "playwright-core";
+import { Cluster, until } from "./cluster.js";
+import { fill } from "./data.js";
+import { DETAILS, permissions } from "./details.js";
+import { JOBS, LAST_JOB, doJobs } from "./jobs.js";
+import { measure } from "./large.js";
+import { BROKEN_PAGES, PAGES, look, lookAtPages } from "./pages.js";
+import { Visit } from "./visit.js";
+
+const USAGE = "usage: node main.js BINARY [--only open|secured] [--screenshots FOLDER] [--large [--size N]] [--source]";
+
+const [flag, text] = [{ type: "boolean" }, { type: "string" }];
+const { values: options, positionals } = parseArgs({
+  allowPositionals: true,
+  options: { only: text, screenshots: text, large: flag, size: { ...text, default: "5000" }, source: flag },
+});
+const modes = ["open", "secured"].filter((mode) => mode === (options.only ?? (options.large ? "open" : mode)));
+if (positionals.length !== 1 || modes.length === 0) {
+  console.error(USAGE);
+  process.exit(2);
+}
+
+const healthy = (cluster) =>
+  until("a healthy cluster", async () => (await cluster.ask("GET", "cluster/health")).status === "healthy");
+
+async function check(visit, cluster, mode) {
+  const { screenshots } = options;
+  await fill(cluster);
+  await healthy(cluster);
+  await lookAtPages(visit, PAGES, { prefix: mode, verdict: "healthy", screenshots });
+  await doJobs(visit, cluster, JOBS);
+  for (const [name, work] of Object.entries(DETAILS)) await visit.step(name, () => work(visit, cluster));
+  if (cluster.login) await visit.step("permissions hide pages and actions", () => permissions(visit, cluster));
+  await cluster.tell("kill", 3);
+  await lookAtPages(visit, BROKEN_PAGES, { prefix: `${mode}-broken`, verdict: "Broker 3 is down", screenshots });
+  await visit.step("a partition is explained", async () => {
+    await visit.open("topics/orders?tab=partitions");
+    await visit.see(/under-replicated.*Broker 3/, ".explanation[open]");
+  });
+  await cluster.tell("start", 3);
+  await healthy(cluster);
+  await doJobs(visit, cluster, LAST_JOB);
+  await visit.step("the verdict is unknown without the console's broker", async () => {
+    await cluster.tell("kill", 1);
+    await visit.see("unknown", ".verdict");
+    await visit.see("The broker does not answer", ".causes");
+  });
+}
+
+const executablePath = process.env.CHROMIUM ?? execFileSync("which", ["chromium"], { encoding: "utf8" }).trim();
+const browser = await chromium.launch({ executablePath });
+try {
+  for (const mode of modes) {
+    console.log(`Three brokers, ${mode}`);
+    const cluster = await Cluster.start(resolve(positionals[0]), mode === "secured");
+    try {
+      const visit = await Visit.begin(browser, cluster.url, options);
+      await visit.open("");
+      if (cluster.login) {
+        await visit.step("axe, login", () => look(visit, "login", options.screenshots));
+        await visit.logIn(...cluster.login);
+        await visit.see("Overview", "h1");
+      }
+      await (options.large ? measure(visit, cluster, Number(options.size)) : check(visit, cluster, mode));
+      await visit.page.context().close();
+    } finally {
+      await cluster.stop();
+    }
+  }
+} finally {
+  await browser.close();
+}
