@@ -9,6 +9,7 @@ use smallvec::SmallVec;
 pub struct Frame {
     chunks: SmallVec<[Bytes; 4]>,
     len: usize,
+    error_code: i16,
 }
 
 impl Frame {
@@ -30,6 +31,18 @@ impl Frame {
     pub fn push_front(&mut self, chunk: Bytes) {
         self.len += chunk.len();
         self.chunks.insert(0, chunk);
+    }
+
+    /// Notes the first error code of the Kafka response in this frame, for the metrics.
+    #[must_use]
+    pub fn with_error_code(self, error_code: i16) -> Self {
+        Self { error_code, ..self }
+    }
+
+    /// The code given to [`Self::with_error_code`], or else 0.
+    #[must_use]
+    pub fn error_code(&self) -> i16 {
+        self.error_code
     }
 
     /// The total length of all chunks in bytes.

@@ -6,6 +6,7 @@ use actix_web::http::StatusCode;
 use actix_web::{HttpResponse, ResponseError};
 use millrace_cluster::calls::CallRefusal;
 use millrace_metadata::ItemError;
+pub(crate) use millrace_server::metrics::traffic::error_name as name;
 use millrace_server::own_client::error::RemoteError;
 use millrace_server::own_client::local::LocalError;
 use millrace_types::ErrorCode;
@@ -111,18 +112,6 @@ fn status(code: ErrorCode) -> StatusCode {
         | ErrorCode::NotLeaderOrFollower => StatusCode::SERVICE_UNAVAILABLE,
         _ => StatusCode::INTERNAL_SERVER_ERROR,
     }
-}
-
-/// Returns Kafka's name of an error code.
-pub(crate) fn name(code: ErrorCode) -> String {
-    let mut name = String::new();
-    for letter in format!("{code:?}").chars() {
-        if letter.is_ascii_uppercase() && !name.is_empty() {
-            name.push('_');
-        }
-        name.push(letter.to_ascii_uppercase());
-    }
-    name
 }
 
 impl fmt::Display for ApiError {

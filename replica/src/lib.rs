@@ -60,6 +60,7 @@ mod state;
 pub mod testing;
 #[cfg(test)]
 mod tests;
+mod traffic;
 mod upkeep;
 mod view;
 mod witness;
@@ -73,5 +74,6 @@ pub use replica::{Replica, ReplicaParts};
 pub use room::{ROOM_BOUND, Room};
 pub use settings::{MAX_BATCH, Replication, log_config};
 pub use space::{DiskSpace, SpaceReport};
+pub use traffic::TrafficCounter;
 pub use view::{Generation, Leadership, PartitionView};
 pub use witness::Witness;

@@ -144,13 +144,13 @@ impl Requests {
                 return Next::Nothing;
             }
         };
-        let (bytes, is_marker) = match &entry {
+        let (bytes, records, is_marker) = match &entry {
             Entry::Batches(_, _, Some(at)) if *at != state.log.stored().log_end() => {
                 refuse(out, from, ErrorCode::OffsetOutOfRange);
                 return Next::Nothing;
             }
-            Entry::Batches(batches, ..) => (batches.size(), false),
-            Entry::Marker(..) => (0, true),
+            Entry::Batches(batches, ..) => (batches.size(), batches.records(), false),
+            Entry::Marker(..) => (0, 0, true),
         };
         let appended = match state.log.append(entry, epoch, now) {
             Ok(appended) => appended,
@@ -160,6 +160,9 @@ impl Requests {
                 return failed.map_or_else(Next::GiveUp, |()| Next::Nothing);
             }
         };
+        if !appended.duplicate {
+            state.view.received.add(bytes, records.into());
+        }
         let waits_for_others = acks == Acks::All && !state.is_alone();
         let waiting = Waiting {
             from,

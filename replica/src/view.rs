@@ -7,6 +7,8 @@ use arc_swap::ArcSwap;
 use millrace_storage::LogView;
 use millrace_types::{BrokerId, LeaderEpoch, Offset, TopicPartition, TransactionFlow, VerificationToken};
 
+use crate::traffic::TrafficCounter;
+
 /// A counter that increases whenever the topics, brokers or partition leaders known to this broker change.
 ///
 /// To cache a response, read the counter before building the response. The response stays valid until the counter
@@ -34,6 +36,10 @@ pub struct PartitionView {
     pub partition: TopicPartition,
     /// Segments, offsets and high watermark.
     pub log: LogView,
+    /// The records that this replica has appended as the leader.
+    pub received: TrafficCounter,
+    /// The records that consumers have fetched from this replica.
+    pub sent: TrafficCounter,
     /// The packed [`Leadership`]. This replica appears as the leader only once the start of its epoch is durable.
     leadership: AtomicU64,
     /// Whether this leader may report its latest offset to clients. That requires its high watermark to cover every
@@ -77,6 +83,8 @@ impl PartitionView {
         Self {
             partition,
             log,
+            received: TrafficCounter::default(),
+            sent: TrafficCounter::default(),
             leadership: AtomicU64::new(Leadership::default().packed()),
             reports_latest: AtomicBool::new(false),
             in_sync: AtomicUsize::new(1),

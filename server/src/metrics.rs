@@ -7,10 +7,13 @@ pub mod audit;
 mod latencies;
 pub mod logins;
 pub mod peer_tls;
+pub mod process;
 pub mod quotas;
 mod recorder;
 mod row;
+mod spread;
 pub mod tls;
+pub mod traffic;
 mod transactions;
 
 use kafka_protocol::messages::ApiKey;
@@ -25,7 +28,7 @@ use transactions::TransactionMeters;
 
 /// The rows of this file and of its submodules.
 const TABLES: &[&[Metric]] =
-    &[METRICS, audit::METRICS, logins::METRICS, peer_tls::METRICS, tls::METRICS, quotas::METRICS];
+    &[METRICS, audit::METRICS, logins::METRICS, peer_tls::METRICS, tls::METRICS, quotas::METRICS, process::METRICS, traffic::METRICS];
 
 /// Returns every metric, in the order of the names.
 #[must_use]
@@ -265,7 +268,7 @@ rows! {
     STORAGE_FLUSH_GROUPS = "millrace_storage_flush_groups_total", Counter, Count, "",
         "Groups of logs flushed together.";
     STORAGE_FLUSH_MICROS = "millrace_storage_flush_microseconds_total", Counter, Microseconds, "",
-        "Time spent flushing groups of logs.";
+        "Time spent flushing groups of logs. Prefer millrace_storage_flush_seconds_total.";
     STORAGE_FLUSHED_FILES = "millrace_storage_flushed_files_total", Counter, Count, "",
         "Files that groups have flushed besides the shared journal.";
     STORAGE_FLUSHES = "millrace_storage_flushes_total", Counter, Count, "",
@@ -361,6 +364,8 @@ pub(crate) struct Meters {
     pub(crate) peers: PeerMeters,
     /// Request latencies, indexed by API key ([`REQUEST_SECONDS`]).
     request_seconds: Vec<Histogram>,
+    /// The latencies of Produce requests since the last sample of the history.
+    pub(crate) produce_times: spread::Spread,
 }
 
 /// The cached metric handles of the peer sockets.
@@ -439,12 +444,7 @@ impl Meters {
             replicas_failed: metrics::counter!(REPLICAS_FAILED),
             peers: PeerMeters::new(),
             request_seconds: (0..=highest).map(api).collect(),
-        }
-    }
-
-    fn served(&self, key: i16, seconds: f64) {
-        if let Some(histogram) = usize::try_from(key).ok().and_then(|key| self.request_seconds.get(key)) {
-            histogram.record(seconds);
+            produce_times: spread::Spread::default(),
         }
     }
 }

@@ -5,12 +5,11 @@ use std::fmt;
 
 use bytes::Bytes;
 use kafka_protocol::messages::ApiKey;
-use kafka_protocol::protocol::Encodable;
 
 use super::{Checks, Context, Outbox, Resume, Step};
 use crate::connection_state::{ConnectionState, Origin};
 use crate::responses::{Asked, Question};
-use crate::wire::{self, Frame, WireError};
+use crate::wire::{self, Frame, WireError, Response};
 
 /// A response with at least this many partitions, or items of similar size, is built on a worker thread. A smaller
 /// response takes at most a millisecond to build.
@@ -78,7 +77,7 @@ impl Context<'_> {
     ///
     /// Large responses are cached, and `source` determines how long a cached response stays valid. The cache key is the
     /// API, the version, the listener, the bytes that `request` returns and, while ACLs are on, the client's identity.
-    pub(super) fn answer<R: Encodable>(
+    pub(super) fn answer<R: Response>(
         &self,
         (api, size, source): (ApiKey, usize, Source),
         request: impl FnOnce() -> Bytes,
@@ -100,7 +99,7 @@ impl Context<'_> {
     ///
     /// `prepare` returns two things: bytes that identify the request in the response cache, and a function that builds
     /// the response. Both `prepare` and that function run on a worker thread.
-    pub(super) fn answer_large_request<R: Encodable, M: FnOnce(&Context<'_>) -> R>(
+    pub(super) fn answer_large_request<R: Response, M: FnOnce(&Context<'_>) -> R>(
         &self,
         api: ApiKey,
         prepare: impl FnOnce() -> (Bytes, M) + Send + 'static,
@@ -117,7 +116,7 @@ impl Context<'_> {
         Question { api: api as i16, version: self.version, listener, viewer: self.viewer(), request }
     }
 
-    fn build<R: Encodable, M: FnOnce(&Context<'_>) -> R>(
+    fn build<R: Response, M: FnOnce(&Context<'_>) -> R>(
         &self,
         asked: Asked,
         source: Source,

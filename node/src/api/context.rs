@@ -4,10 +4,10 @@
 use std::sync::Arc;
 
 use kafka_protocol::messages::ApiKey;
-use kafka_protocol::protocol::Encodable;
 use millrace_cluster::Directory;
 use millrace_cluster::leaders::LeaderQuery;
 use millrace_protocol::CheckJob;
+use millrace_protocol::BatchHeader;
 use millrace_replica::{Caller, PartitionOp, ReplyTo};
 use millrace_storage::WarmJob;
 use millrace_types::{Instant, Now, Offset, TopicPartition};
@@ -18,7 +18,7 @@ use crate::call::Call;
 use crate::connection_state::ConnectionState;
 use crate::front_state::FrontState;
 use crate::settings::Settings;
-use crate::wire::{self, WireError};
+use crate::wire::{self, WireError, Response};
 
 /// The audit log cuts client ids to this many characters. One request can cause many events, each with a copy.
 const MAX_AUDITED_CLIENT_ID: usize = 255;
@@ -52,8 +52,24 @@ impl Context<'_> {
     ///
     /// # Errors
     /// When a field is set that the request's version does not have.
-    pub fn reply<R: Encodable>(&self, response: &R) -> Result<Step, WireError> {
+    pub fn reply<R: Response>(&self, response: &R) -> Result<Step, WireError> {
         Ok(Step::Reply(wire::encode_body(response, self.version)?))
+    }
+
+    /// Counts the `batches` of a response, which cover this number of `offsets`, as traffic of `partition`.
+    pub(crate) fn count_sent(&self, partition: &TopicPartition, batches: &[u8], offsets: i64) {
+        let Some(view) = (!batches.is_empty()).then(|| self.directory.partition(partition)).flatten() else { return };
+        let mut records = offsets;
+        // Only compaction leaves offsets without records. Other logs are spared the walk through the batches' pages.
+        if view.compacts() {
+            let (mut rest, mut kept) = (batches, 0);
+            while let Ok(header) = BatchHeader::parse(rest) {
+                kept += i64::from(header.records);
+                rest = rest.get(header.size()..).unwrap_or_default();
+            }
+            records = records.min(kept);
+        }
+        view.sent.add(batches.len(), records);
     }
 
     /// Writes a decision about the current request to the audit log.

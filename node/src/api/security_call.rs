@@ -1,7 +1,7 @@
 //! The steps that the requests about users, ACLs and quotas share: the permission, the command to the metadata store,
 //! and the audit log.
 
-use kafka_protocol::protocol::{Encodable, StrBytes};
+use kafka_protocol::protocol::StrBytes;
 use millrace_metadata::security::{MAX_ITEMS, SecurityCommand, SecurityResult};
 use millrace_metadata::{Command, CommandResult, ItemError, Outcome};
 use millrace_types::ErrorCode;
@@ -12,7 +12,7 @@ use super::metadata_call::{self, error_of};
 use super::{Context, Step};
 use crate::audit::Decision;
 use crate::deadline;
-use crate::wire::WireError;
+use crate::wire::{WireError, Response};
 
 /// Checks that the client may perform `operation` on the cluster, and that its request has not too many items.
 pub(super) fn admit(cx: &mut Context<'_>, operation: Operation, items: usize) -> Outcome<()> {
@@ -63,7 +63,7 @@ pub(super) fn submit(
 /// Carries out a request that creates ACLs, or changes users or quotas.
 ///
 /// `changes` describes an item for the audit log. `respond` gets the outcome of each item, in their order.
-pub(super) fn alter<T, R: Encodable>(
+pub(super) fn alter<T, R: Response>(
     cx: &mut Context<'_>,
     items: impl Iterator<Item = Outcome<T>>,
     command: impl FnOnce(Vec<T>) -> SecurityCommand,

@@ -69,6 +69,10 @@ fn respond(cx: &Context<'_>, outcome: Outcome<'_>) -> Result<Frame, WireError> {
         Err(refusal) => (response.error_code, response.error_message) = explain(refusal),
         Ok((group, parts)) => {
             response.acquisition_lock_timeout_ms = share::lock_duration_ms(cx, group);
+            for part in parts {
+                let acquired = part.acquired.iter().map(|(offsets, _)| offsets.end() - offsets.start() + 1);
+                cx.count_sent(&part.partition, &part.records, acquired.sum());
+            }
             let mut leaders = Leaders::default();
             for parts in parts.chunk_by(|one, other| one.partition.topic == other.partition.topic) {
                 let partitions = parts.iter().map(|part| partition(part, part.leader(cx, &mut leaders))).collect();

@@ -2,9 +2,9 @@
 
 use bytes::Bytes;
 use kafka_protocol::messages::{ApiKey, ApiVersionsResponse, ProduceResponse};
-use kafka_protocol::protocol::{Decodable, Encodable};
+use kafka_protocol::protocol::Decodable;
 
-use crate::wire::{self, Frame};
+use crate::wire::{self, Frame, Response};
 
 /// The place of `throttle_time_ms` in the body of a response.
 enum Place {
@@ -59,7 +59,7 @@ pub(super) fn stamp(key: ApiKey, version: i16, response: &mut Frame, millis: i32
         },
     };
     if at >= head.len() && at + bytes.len() <= response.len() {
-        let mut stamped = Frame::new();
+        let mut stamped = Frame::new().with_error_code(response.error_code());
         let end = at + bytes.len();
         slices(response, 0, at)
             .chain([bytes])
@@ -79,6 +79,6 @@ fn slices(frame: &Frame, from: usize, to: usize) -> impl Iterator<Item = Bytes> 
     })
 }
 
-fn recode<R: Decodable + Encodable>(mut body: Bytes, version: i16, change: impl FnOnce(R) -> R) -> Option<Frame> {
+fn recode<R: Decodable + Response>(mut body: Bytes, version: i16, change: impl FnOnce(R) -> R) -> Option<Frame> {
     wire::encode_body(&change(R::decode(&mut body, version).ok()?), version).ok()
 }

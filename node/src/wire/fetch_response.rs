@@ -10,7 +10,7 @@ use kafka_protocol::messages::fetch_response::{
 };
 use kafka_protocol::protocol::Encodable;
 
-use super::{Frame, WireError};
+use super::{Frame, Response, WireError};
 
 /// From this version on, lengths are compact and tagged fields follow.
 const FLEXIBLE_FROM: i16 = 12;
@@ -24,7 +24,7 @@ const COPY_BELOW: usize = 512;
 pub fn encode_fetch(response: &FetchResponse, version: i16) -> Result<Frame, WireError> {
     let mut writer = Writer::new(version, version >= FLEXIBLE_FROM);
     writer.response(response)?;
-    Ok(writer.finish())
+    Ok(writer.finish().with_error_code(response.first_error()))
 }
 
 /// Writes a response as chunks.

@@ -7,12 +7,13 @@
 mod fetch_response;
 mod header;
 mod reader;
+mod response;
 mod share;
 mod text;
 mod topic_ids;
 
 use bytes::{Bytes, BytesMut};
-use kafka_protocol::protocol::{Encodable, Request};
+use kafka_protocol::protocol::Request;
 use millrace_protocol::lengths::{self, LengthError, MAX_ELEMENTS};
 use thiserror::Error;
 
@@ -20,6 +21,7 @@ pub use fetch_response::encode_fetch;
 pub use header::{RequestHeader, respond};
 pub use millrace_cluster::Frame;
 pub(crate) use reader::Reader;
+pub use response::Response;
 pub use share::encode_share_fetch;
 pub(crate) use share::{decode_share_acknowledge, decode_share_fetch, encode_share_acknowledge, encode_share_offsets};
 pub(crate) use topic_ids::{OFFSET_TOPIC_IDS_FROM, decode_offset_commit, decode_offset_fetch};
@@ -115,10 +117,10 @@ pub fn decode<T: Request>(body: Bytes, version: i16) -> Result<T, WireError> {
 ///
 /// # Errors
 /// When a field is set that `version` does not have.
-pub fn encode_body<R: Encodable>(response: &R, version: i16) -> Result<Frame, WireError> {
+pub fn encode_body<R: Response>(response: &R, version: i16) -> Result<Frame, WireError> {
     let failed = |error: &dyn std::fmt::Display| WireError::Encode { version, reason: error.to_string() };
     let size = response.compute_size(version).map_err(|error| failed(&error))?;
     let mut buffer = BytesMut::with_capacity(size);
     response.encode(&mut buffer, version).map_err(|error| failed(&error))?;
-    Ok(Frame::from(buffer.freeze()))
+    Ok(Frame::from(buffer.freeze()).with_error_code(response.first_error()))
 }

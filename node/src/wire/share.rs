@@ -14,7 +14,7 @@ use kafka_protocol::protocol::{Request, StrBytes};
 use millrace_protocol::take_unsigned;
 
 use super::fetch_response::Writer;
-use super::{Frame, WireError, decode};
+use super::{Frame, Response, WireError, decode};
 
 /// The codec's last version of `ShareFetch` and `ShareAcknowledge`.
 const KNOWN: i16 = 1;
@@ -76,7 +76,7 @@ pub(crate) fn encode_share_acknowledge(
     writer.length(Some(response.node_endpoints.len()))?;
     response.node_endpoints.iter().try_for_each(|endpoint| writer.put(endpoint))?;
     writer.varint(0);
-    Ok(writer.finish())
+    Ok(writer.finish().with_error_code(response.first_error()))
 }
 
 /// Encodes the body of a `DescribeShareGroupOffsets` response. Version 1 has the `lags`, one for each partition in the
@@ -108,7 +108,8 @@ pub(crate) fn encode_share_offsets(groups: &[Group], lags: &[i64], version: i16)
         writer.varint(0);
     }
     writer.varint(0);
-    Ok(writer.finish())
+    let error_code = groups.iter().map(|group| group.error_code).find(|code| *code != 0);
+    Ok(writer.finish().with_error_code(error_code.unwrap_or(0)))
 }
 
 /// Encodes the body of a `ShareFetch` response, which is the same in versions 1 and 2.
@@ -130,7 +131,7 @@ pub fn encode_share_fetch(response: &ShareFetchResponse) -> Result<Frame, WireEr
     writer.length(Some(response.node_endpoints.len()))?;
     response.node_endpoints.iter().try_for_each(|endpoint| writer.put(endpoint))?;
     writer.varint(0);
-    Ok(writer.finish())
+    Ok(writer.finish().with_error_code(response.first_error()))
 }
 
 fn partition(writer: &mut Writer, data: &PartitionData) -> Result<(), WireError> {

@@ -1,11 +1,14 @@
 //! Measures the time from a request's arrival to its response.
 
 use std::collections::VecDeque;
+use std::time::Duration;
 
+use kafka_protocol::messages::ApiKey;
 use millrace_node::wire::Frame;
-use millrace_types::Instant;
+use millrace_types::{ErrorCode, Instant};
 
 use super::Meters;
+use super::traffic::{REQUEST_ERRORS, error_name};
 
 /// The maximum number of request arrival times stored per connection. The entry of a request that gets no response
 /// (acks=0) is removed when a later request is answered.
@@ -35,8 +38,23 @@ impl Latencies {
         let Some(id) = head.and_then(|id| id.try_into().ok()).map(i32::from_be_bytes) else { return };
         while let Some((request, key, begun)) = self.pending.pop_front() {
             if request == id {
-                return meters.served(key, now.since(begun).as_secs_f64());
+                return meters.served(key, now.since(begun), frame.error_code());
             }
+        }
+    }
+}
+
+impl Meters {
+    fn served(&self, key: i16, time: Duration, error_code: i16) {
+        if let Some(histogram) = usize::try_from(key).ok().and_then(|key| self.request_seconds.get(key)) {
+            histogram.record(time.as_secs_f64());
+        }
+        if key == ApiKey::Produce as i16 {
+            self.produce_times.add(time);
+        }
+        if error_code != 0 && let Ok(api) = ApiKey::try_from(key) {
+            let error = error_name(ErrorCode::from_code(error_code));
+            metrics::counter!(REQUEST_ERRORS, "api" => format!("{api:?}"), "error" => error).increment(1);
         }
     }
 }

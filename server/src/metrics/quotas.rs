@@ -11,6 +11,8 @@ super::rows! {
     QUOTA_RATES = "millrace_quota_rates", Gauge, Count, "",
         "Rates of users, client ids and addresses that are being measured. From 65,536 on, new client ids of a user share one rate.";
     QUOTA_THROTTLED_MICROS = "millrace_quota_throttled_microseconds_total", Counter, Microseconds, "quota",
+        "The sum of the waits that a kind of quota has imposed. Prefer millrace_quota_throttled_seconds_total.";
+    QUOTA_THROTTLED_SECONDS = "millrace_quota_throttled_seconds_total", Counter, Seconds, "quota",
         "The sum of the waits that a kind of quota has imposed.";
     QUOTA_THROTTLED = "millrace_quota_throttled_total", Counter, Count, "quota",
         "Requests and new connections on which a kind of quota has imposed a wait.";

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use millrace_raft::{ReplicaInstance, ReplicaKey};
 use millrace_types::{BrokerId, DirectoryId};
@@ -101,6 +102,11 @@ impl ServerState {
             node: parts.node,
             arbiters,
         })
+    }
+
+    /// Returns the 99th percentile of the times of Produce requests since the last call; `None` if there was none.
+    pub fn take_produce_p99(&self) -> Option<Duration> {
+        self.meters.produce_times.take_p99()
     }
 
     /// Lets segment files use the file descriptors that client connections do not currently need.

@@ -12,7 +12,7 @@ pub struct StorageState {
     /// The capacity of each storage queue, in jobs.
     pub bound: usize,
     /// The data directory.
-    pub(crate) disk: Arc<dyn Disk>,
+    pub disk: Arc<dyn Disk>,
     /// The bound on open segment files.
     pub(crate) open_segments: OpenSegments,
     /// The rate of the scrub (the background check of old segments), and the counts of corrupt and repaired records.

@@ -30,6 +30,8 @@ pub(super) struct Outcome {
     /// field `high_watermark` cannot serve that purpose, because it is -1 after an error.
     pub(super) seen: Offset,
     pub(super) records: Bytes,
+    /// The number of offsets that `records` cover, from the fetch offset on.
+    pub(super) offsets: i64,
     /// For a `read_committed` consumer: the aborted transactions that have batches in `records`.
     pub(super) aborted: Vec<AbortedTransaction>,
     /// Whether the fetch offset is at the readable end of the log. `records` can also be empty for another reason: the
@@ -88,6 +90,7 @@ impl Outcome {
             log_start: -1,
             seen: -1,
             records: Bytes::new(),
+            offsets: 0,
             aborted: Vec::new(),
             caught_up: false,
             has_more: false,
@@ -266,6 +269,7 @@ fn slice(
         let (slice, aborted) = read.map_err(|error| read_error(view, &error))?;
         let slice = log.without_empty_runs(slice, end.min(readable));
         outcome.has_more = slice.is_older || slice.next < end.min(readable);
+        outcome.offsets = slice.next.saturating_sub(slice.first.max(from));
         outcome.records = slice.bytes;
         outcome.aborted = aborted;
         outcome.cold = slice.cold;

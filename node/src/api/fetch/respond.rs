@@ -33,6 +33,7 @@ pub(super) fn response<'a>(
             topic_key = Some(&key.topic);
             response.responses.push(topic(&key.topic));
         }
+        outcome.partition.iter().for_each(|partition| cx.count_sent(partition, &outcome.records, outcome.offsets));
         let mut data = partition(key.partition, outcome, committed_only);
         if cx.version >= LEADER_FROM {
             add_leader(cx, outcome, &mut data, &mut leaders);

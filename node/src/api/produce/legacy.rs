@@ -46,5 +46,5 @@ pub(super) fn refuse(cx: &Context<'_>, body: &Bytes) -> Result<Step, WireError> 
     if acks == 0 {
         return Ok(Step::Close("Produce below version 3 is not served"));
     }
-    Ok(Step::Reply(Frame::from(response.freeze())))
+    Ok(Step::Reply(Frame::from(response.freeze()).with_error_code(ErrorCode::UnsupportedVersion.code())))
 }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use kafka_protocol::protocol::{Encodable, StrBytes};
+use kafka_protocol::protocol::StrBytes;
 use millrace_coordinator::{GroupRequest, GroupResponse, Refusal, ShareRequest, ShareResponse, ShareTopic};
 use millrace_types::ErrorCode;
 use millrace_types::acl::Operation;
@@ -11,7 +11,7 @@ use super::check_finalized;
 use crate::api::access::Resource;
 use crate::api::groups::{self, Answered, string};
 use crate::api::{Context, Step};
-use crate::wire::{self, WireError};
+use crate::wire::{self, WireError, Response};
 
 /// The coordinator's result for one group.
 pub(in crate::api) type Offsets = Result<Vec<ShareTopic>, Refusal>;
@@ -23,7 +23,7 @@ pub(in crate::api) type Topics<T> = Vec<(Arc<str>, T)>;
 ///
 /// `request` builds the request to the coordinator from the permitted `topics`. `respond` builds the response from the
 /// coordinator's result and the refused topics.
-pub(in crate::api) fn change<T: Send + 'static, R: Encodable + 'static>(
+pub(in crate::api) fn change<T: Send + 'static, R: Response + 'static>(
     cx: &mut Context<'_>,
     (operation, group): (Operation, &str),
     topics: Topics<T>,

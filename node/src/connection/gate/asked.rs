@@ -8,11 +8,11 @@ use kafka_protocol::messages::{
     ApiKey, ApiVersionsResponse, SaslAuthenticateRequest, SaslAuthenticateResponse, SaslHandshakeRequest,
     SaslHandshakeResponse,
 };
-use kafka_protocol::protocol::{Encodable, StrBytes};
+use kafka_protocol::protocol::StrBytes;
 use millrace_types::{ErrorCode, Instant, SaslMechanism};
 
 use crate::api;
-use crate::wire::{self, Frame, RequestHeader};
+use crate::wire::{self, Frame, RequestHeader, Response};
 
 /// The text of every failed login. A text that named the cause would tell strangers which users exist.
 const FAILED: &str = "Authentication failed: invalid user name, password or token";
@@ -93,7 +93,7 @@ impl Asked {
         }
     }
 
-    fn respond(&self, response: &impl Encodable) -> Option<Frame> {
+    fn respond(&self, response: &impl Response) -> Option<Frame> {
         let (key, version) = self.served()?;
         let body = wire::encode_body(response, version).ok()?;
         wire::respond(key, version, self.header.as_ref()?.correlation_id, body).ok()

@@ -1,0 +1,16 @@
+//! The metrics of the process: its version, its memory and its time.
+
+super::rows! {
+    BUILD_INFO = "millrace_build_info", Gauge, Count, "version",
+        "Always 1. The label has the version of the broker.";
+    PROCESS_CPU = "millrace_process_cpu_seconds_total", Counter, Seconds, "",
+        "Processor time of all threads, in the process and in the kernel.";
+    PROCESS_MEMORY = "millrace_process_memory_bytes", Gauge, Bytes, "",
+        "Resident memory without mapped files. The kernel cannot reclaim it.";
+    PROCESS_RESIDENT_MEMORY = "millrace_process_resident_memory_bytes", Gauge, Bytes, "",
+        "Resident memory including mapped segments, which are part of the page cache.";
+    PROCESS_START_TIME = "millrace_process_start_time_seconds", Gauge, Seconds, "",
+        "The time of the broker's start, since 1970.";
+    STORAGE_FLUSH_SECONDS = "millrace_storage_flush_seconds_total", Counter, Seconds, "",
+        "Time spent flushing groups of logs.";
+}
