@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use clap::{Args, Subcommand};
 use millrace_client::{Admin, OffsetAndMetadata, OffsetSpec, TopicPartition};
+use millrace_http::groups::Target;
 use millrace_http::time;
 use serde_json::json;
 
@@ -47,6 +48,7 @@ enum GroupCommand {
     #[command(after_help = "Examples:\n  millrace group reset-offsets readers --to-earliest --dry-run\n  \
                             millrace group reset-offsets readers --topic orders --to-timestamp -2h\n  \
                             millrace group reset-offsets readers --to-timestamp 2026-01-31T14:00:00+01:00")]
+    #[command(alias = "reset")]
     ResetOffsets(ResetArgs),
 }
 
@@ -62,7 +64,7 @@ struct ResetArgs {
     partition: Vec<i32>,
     #[command(flatten)]
     to: ResetTo,
-    /// Show the new offsets without committing them.
+    /// Show the new offsets without committing them. This also works while the group has members.
     #[arg(long)]
     dry_run: bool,
 }
@@ -92,6 +94,14 @@ struct ResetTo {
     /// Forwards by this number of records, or backwards if it is negative.
     #[arg(long, value_name = "RECORDS", allow_negative_numbers = true)]
     shift_by: Option<i64>,
+}
+
+impl ResetTo {
+    fn target(&self) -> Target {
+        let given = self.to_offset.map(Target::Offset).or_else(|| self.shift_by.map(Target::Shift));
+        let end = if self.to_earliest { Target::Earliest } else { Target::Latest };
+        given.or_else(|| self.to_timestamp.map(Target::Time)).unwrap_or(end)
+    }
 }
 
 /// Runs the command.
@@ -148,7 +158,10 @@ async fn reset(connect: &Connect, admin: &Admin, args: &ResetArgs) -> Result<(),
             "group {} has {count} members; stop them first, since they would overwrite the offsets",
             args.group
         );
-        return Err(CliError::with_code(EXIT_REFUSED, text));
+        if !args.dry_run {
+            return Err(CliError::with_code(EXIT_REFUSED, text));
+        }
+        super::complain(&text);
     }
     let committed = admin.group_offsets(&args.group).await?;
     let partitions = match &args.topic {
@@ -159,7 +172,7 @@ async fn reset(connect: &Connect, admin: &Admin, args: &ResetArgs) -> Result<(),
         let hint = "name the topic with --topic";
         return Err(CliError::missing(format!("group {} has no committed offsets; {hint}", args.group)));
     }
-    let targets = targets(admin, &args.to, &partitions, &committed).await?;
+    let targets = targets(admin, args.to.target(), &partitions, &committed).await?;
     for (partition, offset) in &targets {
         let before = committed.get(partition).map(|committed| committed.offset);
         let document = json!({
@@ -185,30 +198,20 @@ async fn reset(connect: &Connect, admin: &Admin, args: &ResetArgs) -> Result<(),
 /// Returns the offsets to commit, each clamped between its partition's start and end offsets.
 async fn targets(
     admin: &Admin,
-    to: &ResetTo,
+    to: Target,
     partitions: &[TopicPartition],
     committed: &BTreeMap<TopicPartition, OffsetAndMetadata>,
 ) -> Result<BTreeMap<TopicPartition, i64>, CliError> {
     let starts = find(admin, partitions, OffsetSpec::Earliest).await?;
     let ends = find(admin, partitions, OffsetSpec::Latest).await?;
-    let by_time = match to.to_timestamp {
-        Some(timestamp) => find(admin, partitions, OffsetSpec::Timestamp(timestamp)).await?,
-        None => BTreeMap::new(),
+    let by_time = match to {
+        Target::Time(timestamp) => find(admin, partitions, OffsetSpec::Timestamp(timestamp)).await?,
+        _ => BTreeMap::new(),
     };
     let target = |partition: &TopicPartition| {
-        let (start, end) = (starts.get(partition).copied()?, ends.get(partition).copied()?);
-        let wanted = if to.to_earliest {
-            start
-        } else if let Some(offset) = to.to_offset {
-            offset
-        } else if let Some(shift) = to.shift_by {
-            let from = committed.get(partition).map_or(start, |committed| committed.offset);
-            from.saturating_add(shift)
-        } else {
-            // Fall back to the end offset if no record has that timestamp or a later one.
-            by_time.get(partition).copied().filter(|offset| *offset >= 0).unwrap_or(end)
-        };
-        Some((partition.clone(), wanted.clamp(start, end.max(start))))
+        let log = *starts.get(partition)?..=*ends.get(partition)?;
+        let committed = committed.get(partition).map(|committed| committed.offset);
+        Some((partition.clone(), to.offset(log, committed, by_time.get(partition).copied().unwrap_or(-1))))
     };
     Ok(partitions.iter().filter_map(target).collect())
 }

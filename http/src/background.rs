@@ -13,6 +13,8 @@ use super::questions::Question;
 pub(super) fn questions() -> Vec<Question> {
     let modules: Vec<Vec<Question>> = vec![
         // Each module that answers questions has a line here.
+        crate::history::questions(),
+        crate::lag::leaders::questions(),
     ];
     modules.into_iter().flatten().collect()
 }

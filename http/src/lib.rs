@@ -14,17 +14,20 @@ mod configs;
 mod console;
 mod error;
 pub mod explain;
+mod exposition;
 mod fallback;
 mod force;
 mod gate;
-mod group_list;
-mod groups;
+pub mod groups;
 mod head;
 mod health;
+mod history;
+mod lag;
 mod log_dirs;
 mod login;
 pub mod membership;
 mod metrics;
+pub mod missing;
 mod monitoring_port;
 mod offsets;
 mod openapi;
@@ -87,9 +90,13 @@ pub(crate) struct State {
     is_way_around_logins: bool,
     /// The limits and the workers of the routes for records.
     records: records::Capacity,
+    /// The samples of traffic and lag.
+    history: history::History,
+    /// The first unread records that this broker has found for groups.
+    searcher: lag::leaders::Searcher,
 }
 
-/// Starts the HTTP interface, with one thread for each port and one for the work of [`background`].
+/// Starts the HTTP interface, with one thread for each port, one for [`history`], and one for [`background`].
 ///
 /// # Errors
 /// When a thread cannot be started.
@@ -109,6 +116,8 @@ pub fn start(
         questions: background::questions(),
         is_way_around_logins: config.is_http_a_way_around_logins(),
         records: records::Capacity::default(),
+        history: history::History::default(),
+        searcher: Arc::default(),
     });
     let connections = CONNECTIONS_MAX.min(shared.clients.descriptors.http);
     let mut servers = Vec::new();
@@ -121,6 +130,11 @@ pub fn start(
         let routes = move |config: &mut ServiceConfig| monitoring_port::configure(config.app_data(state), is_closed);
         servers.push(port.serve(MONITORING_CONNECTIONS_MAX.min(connections), Some(Arc::clone(shared)), routes)?);
     }
-    servers.push(server::Server::without_socket(move || background::start(&state))?);
+    let broker = caller::Caller::of_broker(&state);
+    servers.push(server::Server::without_socket("history", |stopped| history::run(broker, stopped))?);
+    servers.push(server::Server::without_socket("http-background", async move |stopped| {
+        background::start(&state);
+        stopped.await;
+    })?);
     Ok(Servers(servers))
 }

@@ -1,6 +1,5 @@
 //! `/metrics`: renders the counters, and samples values such as queue lengths at scrape time.
 
-use std::fmt::Write;
 use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
@@ -21,10 +20,8 @@ use millrace_types::TopicPartition;
 use millrace_types::acl::Operation;
 
 use super::caller::Caller;
+use crate::exposition;
 use crate::route::{Need, Route};
-
-/// The maximum number of topics whose sizes are shown, to bound the size of a scrape.
-const TOPICS_SHOWN: usize = 1_000;
 
 /// How long to wait until the arbiters have updated their statistics.
 const SAMPLE_TIMEOUT: Duration = Duration::from_millis(500);
@@ -60,8 +57,7 @@ async fn render(caller: Caller) -> HttpResponse {
     }
     gauge!(names::audit::HTTP_SESSIONS).set(figure(caller.logins.session_count(caller.shared.clock.instant())));
     let mut text = caller.recorder.render();
-    // Topic sizes bypass the metrics recorder, since a registered gauge would remain after its topic is deleted.
-    topic_sizes(&caller.shared, &mut text);
+    exposition::write(&caller.shared, &caller.history, &mut text);
     HttpResponse::Ok().content_type("text/plain; version=0.0.4; charset=utf-8").body(text)
 }
 
@@ -212,24 +208,4 @@ fn sample_replication(shared: &ServerState) {
     gauge!(names::PARTITIONS_AT_MIN_IN_SYNC).set(figure(standing.at_min_in_sync));
     gauge!(names::PARTITIONS_REASSIGNING).set(figure(standing.reassigning));
     gauge!(names::REPLICA_MAX_LAG).set(figure(usize::try_from(standing.max_lag).unwrap_or(usize::MAX)));
-}
-
-fn topic_sizes(shared: &ServerState, text: &mut String) {
-    let directory = &shared.node.directory;
-    let image = directory.image();
-    let mut lines = String::new();
-    for topic in image.topics().take(TOPICS_SHOWN) {
-        let partitions = 0..topic.partition_count();
-        let sizes = partitions.filter_map(|number| directory.partition(&TopicPartition::new(topic.id, number)));
-        let size: u64 = sizes.map(|view| view.log.size_bytes()).sum();
-        // The name of a topic needs no escaping: it has only letters, digits, '.', '_' and '-'. The result of
-        // `writeln!` is ignored, since writing to a string does not fail.
-        let _ = writeln!(lines, "{}{{topic=\"{}\"}} {size}", names::TOPIC_LOG_BYTES, topic.name);
-    }
-    if lines.is_empty() {
-        return;
-    }
-    if let Some(metric) = names::METRICS.iter().find(|metric| metric.name == names::TOPIC_LOG_BYTES) {
-        let _ = write!(text, "\n# HELP {0} {1}\n# TYPE {0} gauge\n{lines}", metric.name, metric.doc);
-    }
 }

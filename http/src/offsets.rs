@@ -35,7 +35,7 @@ pub(super) async fn offsets(caller: &Caller, wanted: &Partitions, timestamp: i64
 }
 
 /// Groups the partitions by their leader; those without one are left out.
-fn by_leader(caller: &Caller, wanted: &Partitions) -> BTreeMap<BrokerId, Partitions> {
+pub(super) fn by_leader(caller: &Caller, wanted: &Partitions) -> BTreeMap<BrokerId, Partitions> {
     let directory = &caller.shared.node.directory;
     let image = directory.image();
     let mut leaders: BTreeMap<BrokerId, Partitions> = BTreeMap::new();

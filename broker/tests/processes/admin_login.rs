@@ -166,7 +166,7 @@ fn every_route_refuses_strangers_and_users_without_rights() {
             (_, path) if open.contains(&path) => (200, 200),
             ("POST", "/session") => (400, 400),
             ("DELETE", "/session") => (401, 204),
-            ("GET", "/session" | "/openapi.json" | "/topics" | "/groups") => (401, 200),
+            ("GET", "/session" | "/openapi.json" | "/topics" | "/groups" | "/transactions") => (401, 200),
             _ => (401, 403),
         };
         let (existing, missing) = (send(&alice, "hidden"), send(&alice, "absent"));

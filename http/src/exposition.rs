@@ -1,0 +1,146 @@
+//! The series of `/metrics` that bypass the recorder. The recorder would keep the series of a deleted topic or group for
+//! ever, and its counters hold only whole numbers.
+
+use std::cmp::Reverse;
+use std::fmt::{Display, Write};
+
+use millrace_server::metrics::{self as names, Kind, Metric, process, quotas, traffic};
+use millrace_server::state::ServerState;
+use millrace_types::TopicPartition;
+
+use crate::history::History;
+
+/// The most topics, and the most groups, that have series. It bounds the size of a scrape.
+const SHOWN: usize = 1_000;
+
+/// The unit of the processor times in `/proc`, which is the same on every Linux of today.
+const TICKS_PER_SECOND: f64 = 100.0;
+
+struct Text<'a> {
+    out: &'a mut String,
+    metrics: Vec<Metric>,
+}
+
+impl Text<'_> {
+    /// Writes the series of a metric with at most one label, each given as the label's value and a number.
+    fn write<'v>(&mut self, name: &str, series: impl IntoIterator<Item = (&'v str, impl Display)>) {
+        let Some(Metric { kind, labels, doc, .. }) = self.metrics.iter().find(|metric| metric.name == name) else {
+            return;
+        };
+        // Writing to a string does not fail.
+        for (at, (label, value)) in series.into_iter().enumerate() {
+            if at == 0 {
+                let kind = if *kind == Kind::Counter { "counter" } else { "gauge" };
+                let _ = write!(self.out, "\n# HELP {name} {doc}\n# TYPE {name} {kind}\n");
+            }
+            let _ = match *labels {
+                "" => writeln!(self.out, "{name} {value}"),
+                key => writeln!(self.out, "{name}{{{key}=\"{}\"}} {value}", escape(label)),
+            };
+        }
+    }
+
+    fn write_one(&mut self, name: &str, value: Option<impl Display>) {
+        self.write(name, value.map(|value| ("", value)));
+    }
+}
+
+/// A group id may have any character.
+fn escape(label: &str) -> String {
+    label.replace('\\', "\\\\").replace('"', "\\\"").replace('\n', "\\n")
+}
+
+/// Appends the series to `out`.
+pub(crate) fn write(shared: &ServerState, history: &History, out: &mut String) {
+    let text = &mut Text { out, metrics: names::all() };
+    topics(shared, history, text);
+    groups(shared, history, text);
+    process(shared, text);
+    text.write_one(
+        process::STORAGE_FLUSH_SECONDS,
+        Some(shared.storage.threads.stats().snapshot().flush_micros as f64 / 1e6),
+    );
+    let throttled = shared.node.quotas.throttled();
+    text.write(quotas::QUOTA_THROTTLED_SECONDS, throttled.map(|waits| (waits.quota, waits.time.as_secs_f64())));
+}
+
+fn topics(shared: &ServerState, history: &History, text: &mut Text<'_>) {
+    let (directory, counted) = (&shared.node.directory, history.traffic(shared));
+    let image = directory.image();
+    let sizes = image.topics().take(SHOWN).map(|topic| {
+        let views =
+            (0..topic.partition_count()).filter_map(|at| directory.partition(&TopicPartition::new(topic.id, at)));
+        (&*topic.name, views.map(|view| view.log.size_bytes()).sum::<u64>())
+    });
+    text.write(names::TOPIC_LOG_BYTES, sizes);
+    let named = counted.topics.iter().filter_map(|(id, counts)| Some((&*image.topic_by_id(*id)?.name, *counts)));
+    let mut busiest: Vec<_> = named.collect();
+    busiest.sort_unstable_by_key(|(name, [bytes_in, _, bytes_out, _])| (Reverse(bytes_in + bytes_out), *name));
+    let metrics = [
+        traffic::TOPIC_RECEIVED_BYTES,
+        traffic::TOPIC_RECEIVED_RECORDS,
+        traffic::TOPIC_SENT_BYTES,
+        traffic::TOPIC_SENT_RECORDS,
+    ];
+    for (at, metric) in metrics.into_iter().enumerate() {
+        text.write(metric, busiest.iter().take(SHOWN).map(|(name, counts)| (*name, counts[at])));
+    }
+    let [_, received, _, sent] = counted.total;
+    text.write_one(traffic::RECEIVED_RECORDS, Some(received));
+    text.write_one(traffic::SENT_RECORDS, Some(sent));
+}
+
+fn groups(shared: &ServerState, history: &History, text: &mut Text<'_>) {
+    let Some(sample) = history.sample(shared.clock.instant()) else { return };
+    // An id can have 32 kB, and clients choose it.
+    let short = sample.groups.iter().filter(|(group, _)| u8::try_from(group.id.len()).is_ok());
+    let mut lags: Vec<_> = short.map(|(group, _)| (group.id.as_str(), group.total())).collect();
+    lags.sort_unstable_by_key(|(id, lag)| (Reverse((lag.seconds.map(|seconds| seconds as u64), lag.records)), *id));
+    lags.truncate(SHOWN);
+    text.write(traffic::GROUP_LAG_RECORDS, lags.iter().filter_map(|(id, lag)| Some((*id, lag.records?))));
+    text.write(traffic::GROUP_LAG_SECONDS, lags.iter().filter_map(|(id, lag)| Some((*id, lag.seconds?))));
+    text.write_one(traffic::TRANSACTION_OLDEST_AGE, sample.oldest_transaction_seconds);
+}
+
+/// Writes the series of the process. Those from `/proc` are left out where it is missing.
+fn process(shared: &ServerState, text: &mut Text<'_>) {
+    text.write(process::BUILD_INFO, [(env!("CARGO_PKG_VERSION"), 1)]);
+    let now = shared.clock.now();
+    let started = now.wall as f64 / 1e3 - now.instant.as_micros() as f64 / 1e6;
+    text.write_one(process::PROCESS_START_TIME, Some(started.round()));
+    let read = |file: &str| std::fs::read_to_string(format!("/proc/self/{file}")).unwrap_or_default();
+    let status = read("status");
+    text.write_one(process::PROCESS_MEMORY, memory(&status, "RssAnon:"));
+    text.write_one(process::PROCESS_RESIDENT_MEMORY, memory(&status, "VmRSS:"));
+    text.write_one(process::PROCESS_CPU, processor_seconds(&read("stat")));
+}
+
+fn memory(status: &str, field: &str) -> Option<u64> {
+    let kibibytes = status.lines().find_map(|line| line.strip_prefix(field))?.split_whitespace().next()?;
+    kibibytes.parse::<u64>().ok()?.checked_mul(1_024)
+}
+
+/// The fields 14 and 15 are the times. The second field is the name of the program, and may have any character.
+fn processor_seconds(stat: &str) -> Option<f64> {
+    let mut times = stat.rsplit_once(')')?.1.split_whitespace().skip(11).map(|ticks| ticks.parse::<f64>().ok());
+    Some((times.next()?? + times.next()??) / TICKS_PER_SECOND)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_group_id_cannot_leave_its_label() {
+        let mut out = String::new();
+        Text { out: &mut out, metrics: names::all() }.write(traffic::GROUP_LAG_RECORDS, [("a\"} 1\nb\\", 2)]);
+        assert!(out.ends_with(" gauge\nmillrace_group_lag_records{group=\"a\\\"} 1\\nb\\\\\"} 2\n"), "{out}");
+    }
+
+    #[test]
+    fn the_files_of_the_kernel_are_read() {
+        assert_eq!(processor_seconds("7 (a) b (c) S 1 7 7 0 -1 4194304 99 0 0 0 250 75 8 9 20 0"), Some(3.25));
+        assert_eq!(memory("VmRSS:\t 9 kB\nRssAnon:\t    2 kB\n", "RssAnon:"), Some(2_048));
+        assert_eq!((processor_seconds(""), memory("", "VmRSS:")), (None, None));
+    }
+}

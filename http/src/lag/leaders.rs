@@ -1,0 +1,134 @@
+//! Asks the leaders of partitions for the first unread records, with one question to each. Only offsets and timestamps
+//! travel between the brokers.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use actix_web::ResponseError;
+use actix_web::http::StatusCode;
+use bytes::Bytes;
+use futures_util::future::{join, join_all};
+use millrace_server::state::ServerState;
+use millrace_types::acl::{Operation, ResourceType};
+use millrace_types::{BrokerId, Offset, TopicPartition};
+use tokio::sync::Mutex;
+
+use super::coordinators::PATIENCE;
+use super::unread::{Findings, Found};
+use crate::caller::Caller;
+use crate::error::ApiError;
+use crate::offsets::{EARLIEST, LATEST, Partitions, offsets};
+use crate::questions::{Question, from_json, to_json};
+
+const KIND: &str = "unread";
+
+/// How long a leader reads logs for one question. Afterwards it answers with what it remembers.
+const SEARCH_TIME: Duration = Duration::from_millis(800);
+
+/// The question: offsets by partition. An offset below the log's start means the start.
+type Asked = Vec<(TopicPartition, BTreeSet<Offset>)>;
+/// The answer, in the order of the question: the high watermark, and a finding for each offset.
+type Answer = Vec<Option<(Offset, Vec<Found>)>>;
+
+/// The findings of this broker. Its lock also lets only one question read logs at a time.
+pub(crate) type Searcher = Arc<Mutex<Findings>>;
+
+/// The first unread record of a partition.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Unread {
+    pub(crate) high_watermark: Offset,
+    pub(crate) found: Found,
+}
+
+/// Returns the questions of this module.
+pub(crate) fn questions() -> Vec<Question> {
+    vec![Question::describing(KIND, answer)]
+}
+
+/// Returns the first unread record after each place. Places whose leader does not answer are left out.
+pub(super) async fn ask(
+    caller: &Caller,
+    places: impl Iterator<Item = (TopicPartition, Offset)>,
+) -> BTreeMap<(TopicPartition, Offset), Unread> {
+    let mut by_partition: BTreeMap<TopicPartition, BTreeSet<Offset>> = BTreeMap::new();
+    for (partition, offset) in places {
+        by_partition.entry(partition).or_default().insert(offset);
+    }
+    let mut by_leader: BTreeMap<BrokerId, Asked> = BTreeMap::new();
+    for (partition, offsets) in by_partition {
+        if let Some(leader) = caller.shared.node.directory.leader(&partition) {
+            by_leader.entry(leader.broker).or_default().push((partition, offsets));
+        }
+    }
+    let answers = join_all(by_leader.iter().map(|(leader, asked)| ask_leader(caller, *leader, asked))).await;
+    let mut unread = BTreeMap::new();
+    for (asked, answer) in by_leader.into_values().zip(answers) {
+        for ((partition, offsets), answer) in asked.into_iter().zip(answer) {
+            let Some((high_watermark, findings)) = answer else { continue };
+            let entry = |(offset, found)| ((partition, offset), Unread { high_watermark, found });
+            unread.extend(offsets.into_iter().zip(findings).map(entry));
+        }
+    }
+    unread
+}
+
+async fn ask_leader(caller: &Caller, leader: BrokerId, asked: &Asked) -> Answer {
+    match caller.question_within(leader, KIND, to_json(asked), PATIENCE).await {
+        Ok(answer) => from_json(&answer).unwrap_or_default(),
+        Err(error) if error.status_code() == StatusCode::CONFLICT => ask_older_release(caller, asked).await,
+        Err(error) => {
+            tracing::debug!(%leader, %error, "a leader has not told the lag of its partitions");
+            Answer::new()
+        }
+    }
+}
+
+/// A leader of an older release knows no questions. It can tell only the ends of its logs.
+async fn ask_older_release(caller: &Caller, asked: &Asked) -> Answer {
+    let image = caller.shared.node.directory.image();
+    let named = |at: &TopicPartition| Some((image.topic_by_id(at.topic)?.name.to_string(), at.partition));
+    let mut wanted = Partitions::new();
+    for (topic, partition) in asked.iter().filter_map(|(partition, _)| named(partition)) {
+        wanted.entry(topic).or_default().push(partition);
+    }
+    let (starts, ends) = join(offsets(caller, &wanted, EARLIEST), offsets(caller, &wanted, LATEST)).await;
+    let answer = |(partition, offsets): &(TopicPartition, BTreeSet<Offset>)| {
+        let key = named(partition)?;
+        let (start, end) = (*starts.get(&key)?, *ends.get(&key)?);
+        let found = |offset: &Offset| Found { next: start.max(*offset).min(end), timestamp: None };
+        Some((end, offsets.iter().map(found).collect()))
+    };
+    asked.iter().map(answer).collect()
+}
+
+/// Answers for the topics that the caller may describe, which is also the permission for a search by timestamp.
+async fn answer(caller: Caller, body: Bytes) -> Result<Bytes, ApiError> {
+    let mut findings = Arc::clone(&caller.searcher).lock_owned().await;
+    let search = move || {
+        let (shared, asked) = (&caller.shared, from_json::<Asked>(&body)?);
+        let (image, deadline) = (shared.node.directory.image(), shared.clock.instant().after(SEARCH_TIME));
+        let one = |(partition, offsets): &(TopicPartition, BTreeSet<Offset>)| {
+            let topic = image.topic_by_id(partition.topic)?;
+            caller.may(Operation::Describe, ResourceType::Topic, &topic.name).then_some(())?;
+            search(shared, &mut findings, (partition, offsets), || shared.clock.instant() < deadline)
+        };
+        Ok(to_json(&asked.iter().map(one).collect::<Answer>()))
+    };
+    actix_rt::task::spawn_blocking(search).await.map_err(|error| ApiError::internal(error.to_string()))?
+}
+
+fn search(
+    shared: &ServerState,
+    findings: &mut Findings,
+    (partition, offsets): (&TopicPartition, &BTreeSet<Offset>),
+    has_time: impl Fn() -> bool,
+) -> Option<(Offset, Vec<Found>)> {
+    let view = shared.node.directory.partition(partition)?;
+    let (now, start, end) = (shared.clock.instant(), view.log.log_start(), view.log.high_watermark());
+    if view.leader_epoch().is_none() || !view.reports_latest() || view.hides(end) {
+        return None;
+    }
+    let log = (*partition, &view.log, view.compacts());
+    Some((end, offsets.iter().map(|offset| findings.find(now, log, (start.max(*offset), end), &has_time)).collect()))
+}

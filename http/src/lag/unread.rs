@@ -1,0 +1,226 @@
+//! Finds the first record that a group has not read, in the log of a leader. It may block on the disk.
+
+use std::collections::HashMap;
+use std::time::Duration;
+
+use millrace_protocol::{BatchHeader, RawRecord, RecordIter, TimestampType};
+use millrace_storage::{AbortedTransaction, LogView};
+use millrace_types::{Instant, Offset, Timestamp, TopicPartition};
+use serde::{Deserialize, Serialize};
+
+/// The bytes of a read after the first one, which takes a single batch.
+const READ_BYTES: usize = 256 << 10;
+/// A finding that no question has used for once or twice this time is forgotten.
+const GENERATION: Duration = Duration::from_secs(15);
+/// The most findings of one generation.
+const FINDINGS_MAX: usize = 50_000;
+/// How long a finding in a compacted log holds, since compaction may remove its record.
+const COMPACTED_VALIDITY: Duration = Duration::from_secs(60);
+
+/// The result of a search from an offset.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Found {
+    /// The offset of the first record for consumers, or else the offset at which the search has ended.
+    pub(crate) next: Offset,
+    /// The timestamp of that record, which is negative if it has none; `None` if no record was found.
+    pub(crate) timestamp: Option<Timestamp>,
+}
+
+/// Remembers recent findings, so that the log is not read again for a group that has not moved.
+#[derive(Debug, Default)]
+pub(crate) struct Findings {
+    current: HashMap<(TopicPartition, Offset), (Found, Instant)>,
+    previous: HashMap<(TopicPartition, Offset), (Found, Instant)>,
+    begun: Option<Instant>,
+}
+
+impl Findings {
+    /// Returns the first record in `from..end`. A search ends when `has_time` is false, and the next one continues it.
+    pub(super) fn find(
+        &mut self,
+        now: Instant,
+        (partition, log, is_compacted): (TopicPartition, &LogView, bool),
+        (from, end): (Offset, Offset),
+        has_time: impl Fn() -> bool,
+    ) -> Found {
+        if from >= end {
+            return Found { next: end, timestamp: None };
+        }
+        if self.begun.is_none_or(|begun| now.since(begun) >= GENERATION) {
+            (self.previous, self.begun) = (std::mem::take(&mut self.current), Some(now));
+        }
+        let (key, stable) = ((partition, from), log.last_stable_offset());
+        let known = self.current.get(&key).or_else(|| self.previous.get(&key)).copied();
+        let known =
+            known.filter(|(found, at)| found.next <= end && !(is_compacted && now.since(*at) > COMPACTED_VALIDITY));
+        let (found, at) = match known {
+            Some(known @ (Found { timestamp: Some(_), .. }, _)) => known,
+            _ => (search(log, known.map_or(from, |(found, _)| found.next), end, has_time), now),
+        };
+        // A record of an open transaction may still be aborted.
+        let is_final = found.next < stable || found.timestamp.is_none() && found.next == stable;
+        if is_final && self.current.len() < FINDINGS_MAX {
+            self.current.insert(key, (found, at));
+        }
+        found
+    }
+}
+
+/// Skips markers and aborted records from `next` on. Ends early at corrupt records.
+fn search(log: &LogView, mut next: Offset, end: Offset, has_time: impl Fn() -> bool) -> Found {
+    let mut max_bytes = 1;
+    while next < end && has_time() {
+        let stable = log.last_stable_offset().min(end);
+        let read = if next < stable {
+            log.read_committed((next, stable), max_bytes, true)
+        } else {
+            log.read_records(next, end, max_bytes, true).map(|slice| (slice, Vec::new()))
+        };
+        let Ok((slice, aborted)) = read else { break };
+        if let Some(job) = slice.cold {
+            job.run();
+            continue;
+        }
+        let mut rest = &*slice.bytes;
+        while let Ok(header) = BatchHeader::parse(rest)
+            && let Some((batch, later)) = rest.split_at_checked(header.size())
+        {
+            if is_delivered(&header, &aborted)
+                && let Some(found) = first_record(&header, batch, next)
+            {
+                return found;
+            }
+            rest = later;
+        }
+        if slice.next <= next {
+            break;
+        }
+        (next, max_bytes) = (slice.next, READ_BYTES);
+    }
+    Found { next: next.min(end), timestamp: None }
+}
+
+fn is_delivered(header: &BatchHeader, aborted: &[AbortedTransaction]) -> bool {
+    let covers = |one: &AbortedTransaction| {
+        one.producer_id == header.producer_id && (one.first_offset..one.marker_offset).contains(&header.base_offset)
+    };
+    header.records > 0 && !header.is_control() && !(header.is_transactional() && aborted.iter().any(covers))
+}
+
+/// Returns the first record of `batch` at or after `from`; `None` if compaction has removed them all.
+fn first_record(header: &BatchHeader, batch: &[u8], from: Offset) -> Option<Found> {
+    let is_stamped = header.timestamp_type() == TimestampType::LogAppendTime;
+    let by_header = Found {
+        next: from.max(header.base_offset),
+        timestamp: Some(if is_stamped { header.max_timestamp } else { header.base_timestamp }),
+    };
+    // Most commits lie between batches, where the header has the timestamp and nothing needs to be decompressed.
+    let is_complete = header.records > header.last_offset_delta && header.delete_horizon().is_none();
+    if is_complete && (is_stamped || from <= header.base_offset) {
+        return Some(by_header);
+    }
+    let Ok(plain) = header.plain_records(batch, RecordIter::MAX_DECOMPRESSED) else {
+        return Some(Found { timestamp: Some(-1), ..by_header });
+    };
+    let mut rest = &*plain;
+    let mut records = (0..header.records).map_while(|_| RawRecord::take(&mut rest).ok());
+    let record = records.find(|record| header.offset_of(record) >= from)?;
+    Some(Found { next: header.offset_of(&record), timestamp: Some(header.timestamp_of(&record)) })
+}
+
+#[cfg(test)]
+mod tests {
+    use std::path::Path;
+    use std::sync::Arc;
+
+    use millrace_protocol::{BatchBuilder, BatchLimits, Codec, ValidBatches};
+    use millrace_storage::{Disk, FaultPlan, Known, Log, LogConfig, SimDisk};
+    use millrace_types::{Marker, Now, Producer, TopicId, TransactionFlow, TransactionOutcome, VerificationToken};
+
+    use super::*;
+
+    const PARTITION: TopicPartition = TopicPartition { topic: TopicId(uuid::Uuid::nil()), partition: 0 };
+
+    struct Leader(Log, Findings);
+
+    impl Leader {
+        fn new() -> Self {
+            let disk: Arc<dyn Disk> = Arc::new(SimDisk::new(1, FaultPlan::default()));
+            let config = LogConfig { segment_bytes: 1 << 20, ..LogConfig::default() };
+            let log = Log::open(&disk, Path::new("t-0"), PARTITION, config, &Known::default(), Now::default());
+            Self(log.expect("opens").0, Findings::default())
+        }
+
+        /// Appends a compressed batch. With a producer, it begins a transaction.
+        fn write(&mut self, producer: Option<i64>, timestamps: &[Timestamp]) {
+            let mut batch = BatchBuilder::new(timestamps[0], Codec::Lz4);
+            if let Some(id) = producer {
+                batch = batch.producer(id, 0, 0).transactional();
+            }
+            let batch = timestamps.iter().fold(batch, |batch, at| batch.push_at(*at, None, Some(b"value")));
+            let valid = ValidBatches::check(batch.build().expect("built"), &BatchLimits::default(), 0).expect("valid");
+            let token = VerificationToken { leader_epoch: 1, log_end: self.0.log_end(), flow: TransactionFlow::V1 };
+            self.0.append_verified(valid, Some(token), 1, Now::default()).expect("appended");
+        }
+
+        fn end(&mut self, id: i64, outcome: TransactionOutcome) {
+            let (producer, flow) = (Producer { id, epoch: 0 }, TransactionFlow::V1);
+            let marker = Marker { producer, outcome, flow, coordinator_epoch: 1, decided_at: None };
+            self.0.append_marker(marker, 1, Now::default()).expect("appended");
+        }
+
+        fn find_at(
+            &mut self,
+            (second, is_compacted): (u64, bool),
+            from: Offset,
+            has_time: bool,
+        ) -> (Offset, Option<i64>) {
+            let (view, end, now) = (self.0.view(), self.0.log_end(), Instant::from_micros(second * 1_000_000));
+            view.set_high_watermark(end);
+            let found = self.1.find(now, (PARTITION, &view, is_compacted), (from, end), || has_time);
+            (found.next, found.timestamp)
+        }
+
+        fn find(&mut self, from: Offset) -> (Offset, Option<i64>) {
+            self.find_at((0, false), from, true)
+        }
+    }
+
+    #[test]
+    fn the_first_unread_record_has_its_own_timestamp_also_inside_a_batch() {
+        let mut leader = Leader::new();
+        leader.write(None, &[30, 10, 30]);
+        leader.write(None, &[40, 50]);
+        let found = [0, 1, 2, 3, 4, 5, 99].map(|from| leader.find(from));
+        assert_eq!(
+            found,
+            [(0, Some(30)), (1, Some(10)), (2, Some(30)), (3, Some(40)), (4, Some(50)), (5, None), (5, None)]
+        );
+    }
+
+    #[test]
+    fn markers_and_aborted_records_are_not_unread() {
+        let mut leader = Leader::new();
+        leader.write(Some(7), &[10]);
+        leader.end(7, TransactionOutcome::Commit);
+        assert_eq!([leader.find(0), leader.find(1)], [(0, Some(10)), (2, None)]);
+        leader.write(Some(8), &[20, 21]);
+        assert_eq!(leader.find(1), (2, Some(20)), "an open transaction may commit");
+        leader.end(8, TransactionOutcome::Abort);
+        assert_eq!(leader.find(1), (5, None));
+        leader.write(None, &[30]);
+        assert_eq!([leader.find(1), leader.find(3)], [(5, Some(30)); 2]);
+    }
+
+    #[test]
+    fn a_group_that_has_not_moved_costs_no_read() {
+        let mut leader = Leader::new();
+        leader.write(None, &[10]);
+        assert_eq!(leader.find_at((0, false), 0, false), (0, None), "nothing is known, and there is no time to read");
+        assert_eq!(leader.find(0), (0, Some(10)));
+        for second in (10..=90).step_by(10) {
+            assert_eq!(leader.find_at((second, false), 0, false), (0, Some(10)), "after {second} s");
+        }
+        assert_eq!(leader.find_at((90, true), 0, false), (0, None), "compaction may have removed the record");
+    }
+}
