@@ -2,11 +2,11 @@
 
 use std::fmt;
 
-use super::avro;
 use super::error::SchemaError;
 use super::limits::{REFERENCES, SCHEMA_BYTES, TOTAL_BYTES};
 use super::source::Source;
 use super::violation::{Violation, Violations};
+use super::{avro, json, json_text, protobuf};
 
 /// The language of a schema.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -55,6 +55,8 @@ pub struct Schema {
 #[derive(Debug)]
 enum Model {
     Avro(avro::Model),
+    Protobuf(protobuf::Model),
+    Json(json::Model),
 }
 
 impl Schema {
@@ -85,7 +87,14 @@ impl Schema {
                 let (model, canonical) = avro::parse(text, references, strict)?;
                 Ok(Self { text: text.to_owned(), canonical, model: Model::Avro(model) })
             }
-            _ => Err(SchemaError::invalid(format!("the format {format} is not supported"))),
+            Format::Protobuf => {
+                let (model, text, canonical) = protobuf::parse(text, references)?;
+                Ok(Self { text, canonical, model: Model::Protobuf(model) })
+            }
+            Format::Json => {
+                let (model, canonical) = json::parse(text, references)?;
+                Ok(Self { text: text.to_owned(), canonical, model: Model::Json(model) })
+            }
         }
     }
 
@@ -93,6 +102,8 @@ impl Schema {
     pub fn format(&self) -> Format {
         match self.model {
             Model::Avro(_) => Format::Avro,
+            Model::Protobuf(_) => Format::Protobuf,
+            Model::Json(_) => Format::Json,
         }
     }
 
@@ -108,7 +119,10 @@ impl Schema {
 
     /// The `FileDescriptorProto` of a Protobuf schema, in base64.
     pub fn serialized(&self) -> Option<&str> {
-        None
+        match &self.model {
+            Model::Protobuf(model) => Some(&model.serialized),
+            Model::Avro(_) | Model::Json(_) => None,
+        }
     }
 
     /// Lists the reasons why this schema cannot read all data of `writer`. The list is empty if it can.
@@ -116,6 +130,15 @@ impl Schema {
         let mut found = Violations::default();
         let finished = match (&self.model, &writer.model) {
             (Model::Avro(reader), Model::Avro(writer)) => avro::compare(reader, writer, &mut found),
+            (Model::Protobuf(reader), Model::Protobuf(writer)) => {
+                protobuf::compare(&reader.file, &writer.file, &mut found)
+            }
+            (Model::Json(reader), Model::Json(writer)) => json::compare(reader, writer, &mut found),
+            _ => {
+                found
+                    .add("/", format!("the reader's format is {} and the writer's {}", self.format(), writer.format()));
+                Ok(())
+            }
         };
         found.extend(finished.err().as_ref().map(Violation::undecided));
         found.0
@@ -125,6 +148,8 @@ impl Schema {
     pub fn decode(&self, payload: &[u8]) -> Result<String, SchemaError> {
         match &self.model {
             Model::Avro(model) => avro::decode(model, payload),
+            Model::Protobuf(model) => protobuf::decode(&model.file, payload),
+            Model::Json(_) => json_text::decode(payload),
         }
     }
 }
