@@ -90,9 +90,10 @@ pub(crate) fn run(options: &Crash) -> Result<RunResult, BenchError> {
         )));
     }
     let folder = Folder::make(options.folder.as_deref(), "crash").map_err(failed(1, "make the folder of"))?;
+    let ports: Vec<_> = (options.port..).step_by(2).take(options.brokers.into()).map(|port| (port, port + 1)).collect();
     let (mut launches, bootstrap) = match &options.bootstrap {
         Some(bootstrap) => (Launch::parse_all(&options.broker)?, bootstrap.clone()),
-        None => millrace_launches(options, &folder)?,
+        None => Launch::cluster(&options.millrace, "crash", folder.path(), &ports, &options.set)?,
     };
     launches.iter_mut().for_each(|launch| launch.log.clone_from(&options.log));
     let ids = launches.iter().map(|launch| launch.id).collect();
@@ -100,24 +101,4 @@ pub(crate) fn run(options: &Crash) -> Result<RunResult, BenchError> {
     started.await_answers()?;
     let target = Target { label: "crash".to_owned(), bootstrap, pids: Vec::new(), data_dirs: Vec::new() };
     run::run_killing(&target, &Workload::Scenario(options.scenario.clone()), options.output.quiet, Some(&mut started))
-}
-
-/// Writes a cluster file, and returns the brokers' command lines and their bootstrap addresses.
-fn millrace_launches(options: &Crash, folder: &Folder) -> Result<(Vec<Launch>, String), BenchError> {
-    let address = |id: u16, offset: u16| format!("127.0.0.1:{}", options.port + 2 * (id - 1) + offset);
-    let path = |name: &str| folder.path().join(name).display().to_string();
-    let ids = 1..=options.brokers;
-    let listed: String =
-        ids.clone().map(|id| format!("[[brokers]]\nid = {id}\npeer = \"{}\"\n", address(id, 1))).collect();
-    std::fs::write(path("cluster.toml"), format!("cluster_id = \"crash\"\n{listed}"))
-        .map_err(failed(1, "write the cluster file of"))?;
-    let launch = |id: u16| {
-        let (program, number) = (options.millrace.display().to_string(), id.to_string());
-        let files = ["--cluster-file", &path("cluster.toml"), "--data-dir", &path(&number)];
-        let start = [&program, "serve", "--broker-id", &number, "--listen", &address(id, 0), "--admin", ""];
-        let settings = options.set.iter().flat_map(|setting| ["--set", setting]);
-        let command = start.into_iter().chain(files).chain(settings).map(str::to_owned).collect();
-        Launch { id: id.into(), command, log: None }
-    };
-    Ok((ids.clone().map(launch).collect(), ids.map(|id| address(id, 0)).collect::<Vec<_>>().join(",")))
 }

@@ -1,7 +1,7 @@
 //! An in-memory broker for tests of complete runs. It has one topic with one log per partition, and no durability.
 
 use std::collections::BTreeMap;
-use std::io::{Read, Write};
+use std::io::Write;
 use std::net::{TcpListener, TcpStream};
 use std::sync::atomic::{AtomicI16, Ordering};
 use std::sync::{Arc, Condvar, Mutex};
@@ -83,11 +83,7 @@ impl FakeBroker {
     /// Handles requests until the client closes the connection.
     fn serve(&self, mut stream: TcpStream) {
         let mut session = BTreeMap::new();
-        let mut length = [0; 4];
-        while stream.read_exact(&mut length).is_ok() {
-            let mut frame = vec![0; usize::try_from(i32::from_be_bytes(length)).unwrap()];
-            stream.read_exact(&mut frame).unwrap();
-            let mut frame = Bytes::from(frame);
+        while let Ok(mut frame) = millrace_kit::wire::read_frame(&mut stream) {
             let key = ApiKey::try_from(i16::from_be_bytes([frame[0], frame[1]])).unwrap();
             let version = i16::from_be_bytes([frame[2], frame[3]]);
             let header = RequestHeader::decode(&mut frame, key.request_header_version(version)).unwrap();

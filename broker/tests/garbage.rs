@@ -18,18 +18,6 @@ const MEMORY: u64 = 300 << 20;
 /// Error code of a version that is not served.
 const UNSUPPORTED_VERSION: i16 = 35;
 
-/// A small random generator (xorshift) that yields the same bytes in every run.
-struct Noise(u64);
-
-impl Noise {
-    fn byte(&mut self) -> u8 {
-        self.0 ^= self.0 << 13;
-        self.0 ^= self.0 >> 7;
-        self.0 ^= self.0 << 17;
-        self.0.to_be_bytes()[0]
-    }
-}
-
 #[test]
 fn invalid_bytes_close_only_their_connection() {
     let directory = tempdir().expect("a directory");
@@ -44,17 +32,18 @@ fn invalid_bytes_close_only_their_connection() {
         client.stream.write_all(&bytes).expect("sent");
         assert!(client.is_closed(), "{bytes:?}");
     }
-    let mut noise = Noise(0x9E37_79B9_7F4A_7C15);
+    let mut dice = common::Dice::new(1, 0);
+    let mut byte = || dice.bits().to_be_bytes()[0];
     for _ in 0..200 {
         let mut client = broker.connect();
-        let length = usize::from(noise.byte()) * 4 + 1;
+        let length = usize::from(byte()) * 4 + 1;
         let mut frame = Vec::new();
         frame.put_i32(i32::try_from(length).expect("fits"));
         // Use plausible API keys and versions, so that the broker goes on to decode the random bodies.
-        frame.put_i16(i16::from(noise.byte() % 50));
-        frame.put_i16(i16::from(noise.byte() % 10));
+        frame.put_i16(i16::from(byte() % 50));
+        frame.put_i16(i16::from(byte() % 10));
         while frame.len() < length + 4 {
-            frame.put_u8(noise.byte());
+            frame.put_u8(byte());
         }
         frame.truncate(length + 4);
         // Any response is allowed, or none; the broker must only survive the request.

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use crate::clock;
 use crate::error::BenchError;
-use crate::owned::Process;
+use crate::owned;
 
 /// Exit code of a build whose toolchain is missing (`EX_UNAVAILABLE`).
 const UNAVAILABLE: i32 = 69;
@@ -72,9 +72,9 @@ impl Driver {
         let mut command = Command::new(&self.program);
         command.arg("run").arg(&self.build).args([bootstrap, topic, &rate.to_string()]);
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(log);
-        let mut process = Process::start(&mut command).map_err(self.failed("start"))?;
+        let mut process = owned::start(&mut command).map_err(self.failed("start"))?;
         let results = Arc::<Results>::default();
-        let (input, output) = (process.input(), process.output());
+        let (input, output, _) = process.pipes();
         let written = Arc::clone(&results);
         let reader = std::thread::spawn(move || written.read(output));
         Ok(Running { name: self.name.clone(), process, input, results, reader })
@@ -149,7 +149,7 @@ impl Results {
 #[derive(Debug)]
 pub(super) struct Running {
     name: String,
-    process: Process,
+    process: millrace_kit::Process,
     input: Option<ChildStdin>,
     results: Arc<Results>,
     reader: JoinHandle<()>,
@@ -217,7 +217,7 @@ mod tests {
 
     #[test]
     fn an_unknown_client_is_refused_with_a_list_of_the_known_ones() {
-        let folder = crate::owned::Folder::make(None, "drivers").unwrap();
+        let folder = owned::Folder::make(None, "drivers").unwrap();
         std::fs::create_dir(folder.path().join("one")).unwrap();
         std::fs::write(folder.path().join("one/drive"), "").unwrap();
         std::fs::write(folder.path().join("README.md"), "").unwrap();

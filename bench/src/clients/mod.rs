@@ -8,7 +8,7 @@ mod driver;
 mod options;
 mod result;
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::time::Duration;
 
 use crate::child::failed;
@@ -67,9 +67,10 @@ impl<'a> TestCluster<'a> {
         let folder = Folder::make(None, "clients").map_err(failed(0, "make the folder of"))?;
         let logs = options.logs.clone().unwrap_or_else(|| folder.path().to_owned());
         std::fs::create_dir_all(&logs).map_err(failed(0, "make the folder for the logs of"))?;
-        let brokers = Brokers::start(launches(options, folder.path(), &logs)?)?;
-        let addresses: Vec<String> = (0..BROKERS).map(|index| address(options.port + index)).collect();
-        let cluster = Self { options, bootstrap: addresses.join(","), logs, brokers, _folder: folder };
+        let ports: Vec<_> = (options.port..options.port + BROKERS).map(|port| (port, port + BROKERS)).collect();
+        let (mut all, bootstrap) = Launch::cluster(&options.millrace, "clients", folder.path(), &ports, &options.set)?;
+        all.iter_mut().for_each(|launch| launch.log = Some(logs.join(format!("broker-{}.log", launch.id))));
+        let cluster = Self { options, bootstrap, logs, brokers: Brokers::start(all)?, _folder: folder };
         cluster.watched().create(3, &[("min.insync.replicas".to_owned(), "2".to_owned())])?;
         cluster.watched().in_order(usize::from(BROKERS))?;
         Ok(cluster)
@@ -118,33 +119,4 @@ impl<'a> TestCluster<'a> {
         let trial = Trial { leader, longest_ms, recovered, return_ms: client.longest_ms() };
         Ok((trial, client.stop()?))
     }
-}
-
-fn address(port: u16) -> String {
-    format!("127.0.0.1:{port}")
-}
-
-/// Returns the brokers' command lines, and writes their cluster file.
-fn launches(options: &Clients, folder: &Path, logs: &Path) -> Result<Vec<Launch>, BenchError> {
-    let file = folder.join("cluster.toml");
-    let peers = (0..BROKERS).map(|index| {
-        format!("[[brokers]]\nid = {}\npeer = \"{}\"\n", index + 1, address(options.port + BROKERS + index))
-    });
-    std::fs::write(&file, format!("cluster_id = \"clients\"\n{}", peers.collect::<String>()))
-        .map_err(failed(0, "write the cluster file of"))?;
-    let launch = |index: u16| {
-        let id = i32::from(index) + 1;
-        let mut command = vec![options.millrace.display().to_string(), "serve".to_owned()];
-        let mut add = |flag: &str, value: String| command.extend([flag.to_owned(), value]);
-        add("--broker-id", id.to_string());
-        add("--cluster-file", file.display().to_string());
-        add("--data-dir", folder.join(id.to_string()).display().to_string());
-        add("--listen", address(options.port + index));
-        add("--admin", String::new());
-        for pair in &options.set {
-            add("--set", pair.clone());
-        }
-        Launch { id, command, log: Some(logs.join(format!("broker-{id}.log"))) }
-    };
-    Ok((0..BROKERS).map(launch).collect())
 }

@@ -5,13 +5,14 @@ use std::path::PathBuf;
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
-use rustix::process::Signal;
+use millrace_kit::launch::{cluster_file, enlist, isolated, serve, with_descriptors};
+use millrace_kit::{Process, Signal, poll};
 
 use super::Growth;
-use crate::child::failed;
+use crate::child::{self, failed};
 use crate::error::BenchError;
-use crate::failover::{PATIENCE, Watched, pause};
-use crate::owned::{Folder, Process};
+use crate::failover::{PATIENCE, Watched};
+use crate::owned::Folder;
 use crate::process::{BrokerUse, Meter};
 use crate::raw::{Cluster, Connection};
 
@@ -35,7 +36,7 @@ pub(super) struct Broker {
     program: PathBuf,
     id: u16,
     port: u16,
-    setup: Setup,
+    launch: Command,
     process: Process,
     /// The broker's folder. Declared after `process`, so that the broker is killed before the folder is deleted.
     folder: Folder,
@@ -67,22 +68,20 @@ impl Broker {
         let folder = folder.map_err(failed("make the folder of"))?;
         let program = std::path::absolute(&options.millrace).map_err(failed("find the program of"))?;
         let port = |id| options.port + 2 * (id - 1);
-        let listed = (1..=size).map(|id| format!("[[brokers]]\nid = {id}\npeer = \"127.0.0.1:{}\"\n", port(id) + 1));
-        let cluster = format!("cluster_id = \"growth\"\n{}", listed.collect::<String>());
-        std::fs::write(folder.path().join("cluster.toml"), cluster).map_err(failed("write the cluster file of"))?;
-        let process = launch(&program, id, port(id), setup, &folder)?;
-        Ok(Self { program, id, port: port(id), setup, process, folder })
+        let listed = cluster_file("growth", (1..=size).map(|id| (id.into(), format!("127.0.0.1:{}", port(id) + 1))));
+        let path = |name| folder.path().join(name);
+        let mut launch = serve(&program, &path("data"), &format!("127.0.0.1:{}", port(id)), "", setup.settings);
+        enlist(&mut launch, id.into(), &path("cluster.toml"), &listed).map_err(failed("write the cluster file of"))?;
+        let mut launch = setup.descriptors.map(|most| with_descriptors(most, &launch)).unwrap_or(launch);
+        let process = child::start(id, &mut launch, &path("log"))?;
+        Ok(Self { program, id, port: port(id), launch, process, folder })
     }
 
     /// Waits until the broker responds to clients.
     pub(super) fn await_ready(&self) -> Result<Cluster, BenchError> {
-        let deadline = Instant::now() + PATIENCE;
-        loop {
-            match Cluster::open(&self.address()) {
-                Err(_) if Instant::now() < deadline => pause(POLL),
-                outcome => return outcome,
-            }
-        }
+        let open = || Cluster::open(&self.address());
+        // One more attempt gives the error.
+        poll(PATIENCE, POLL, || open().ok()).map_or_else(open, Ok)
     }
 
     /// The address for clients.
@@ -103,16 +102,13 @@ impl Broker {
     /// Ends the process with `signal`, and returns how long that took.
     pub(super) fn stop(&mut self, signal: Signal) -> Result<Duration, BenchError> {
         let begun = Instant::now();
-        self.process.signal(signal).map_err(failed(1, "signal"))?;
-        match self.process.wait(LIMIT).map_err(failed(1, "wait for"))? {
-            Some(_) => Ok(begun.elapsed()),
-            None => Err(BenchError::Timeout { what: "the broker has not exited".to_owned(), seconds: LIMIT.as_secs() }),
-        }
+        child::signal(self.id, &mut self.process, signal)?;
+        child::await_exit(self.id.into(), &mut self.process, LIMIT).map(|_| begun.elapsed())
     }
 
     /// Starts the process again.
     pub(super) fn start_again(&mut self) -> Result<(), BenchError> {
-        self.process = launch(&self.program, self.id, self.port, self.setup, &self.folder)?;
+        self.process = child::start(self.id, &mut self.launch, &self.folder.path().join("log"))?;
         Ok(())
     }
 
@@ -147,25 +143,11 @@ impl Broker {
     /// Standard input comes from the file named by `input`, if given. Standard output goes to a file called "output".
     /// Both are in the broker's folder.
     pub(super) fn command(&self, arguments: &[&str], input: Option<&str>) -> Result<Duration, BenchError> {
-        let file = |name| File::create(self.path(name)).map_err(failed(1, "make a file for the command line of"));
         let input = input.map_or(Ok(Stdio::null()), |name| File::open(self.path(name)).map(Stdio::from));
-        let mut command = Command::new(&self.program);
+        let mut command = isolated(&self.program);
         command.args(arguments).args(["--bootstrap", &self.address(), "--timeout", "60"]);
-        command.stdin(input.map_err(failed(1, "read the input for"))?).stdout(file("output")?).stderr(file("errors")?);
-        let begun = Instant::now();
-        let mut process = Process::start(&mut command).map_err(failed(1, "start the command line of"))?;
-        let status = process.wait(LIMIT).map_err(failed(1, "wait for the command line of"))?;
-        let took = begun.elapsed();
-        let what = || format!("`millrace {}`", arguments.iter().take(2).copied().collect::<Vec<_>>().join(" "));
-        match status {
-            Some(status) if status.success() => Ok(took),
-            Some(status) => {
-                let errors = std::fs::read_to_string(self.path("errors")).unwrap_or_default();
-                let first = errors.lines().next().unwrap_or_default();
-                Err(BenchError::Options(format!("{} failed with {status}: {first}", what())))
-            }
-            None => Err(BenchError::Timeout { what: what(), seconds: LIMIT.as_secs() }),
-        }
+        command.stdin(input.map_err(failed(1, "read the input for"))?);
+        child::run(&mut command, &arguments[..arguments.len().min(2)].join(" "), self.folder.path(), LIMIT)
     }
 
     /// Number of lines in the output of the last command.
@@ -173,25 +155,4 @@ impl Broker {
         let text = std::fs::read(self.path("output")).map_err(failed(1, "read the output of the command line of"))?;
         Ok(text.split(|byte| *byte == b'\n').count().saturating_sub(1))
     }
-}
-
-fn launch(program: &PathBuf, id: u16, port: u16, setup: Setup, folder: &Folder) -> Result<Process, BenchError> {
-    let log = File::options().append(true).create(true).open(folder.path().join("log"));
-    let mut command = match setup.descriptors {
-        Some(most) => {
-            let mut shell = Command::new("sh");
-            // `exec` replaces the shell with the broker, so the child's process id is the broker's.
-            shell.args(["-c", "ulimit -n $0 && exec \"$@\"", &most.to_string()]).arg(program);
-            shell
-        }
-        None => Command::new(program),
-    };
-    command.args(["serve", "--listen", &format!("127.0.0.1:{port}"), "--admin", "", "--data-dir"]);
-    command.arg(folder.path().join("data")).arg("--cluster-file").arg(folder.path().join("cluster.toml"));
-    command.args(["--broker-id", &id.to_string()]);
-    for setting in setup.settings {
-        command.args(["--set", setting]);
-    }
-    command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(log.map_err(failed(1, "open the log of"))?);
-    Process::start(&mut command).map_err(failed(1, "start"))
 }

@@ -10,7 +10,7 @@ use millrace_client::{ProducerConfig, ProducerRecord};
 
 use super::broker::{Broker, LIMIT, Setup};
 use super::table::Figure;
-use super::{Growth, TOPIC_PARTITIONS, fill};
+use super::{Growth, fill, wide_topics};
 use crate::child::failed;
 use crate::error::BenchError;
 use crate::failover::Load;
@@ -25,10 +25,7 @@ pub(super) fn request_all(options: &Growth, size: u32) -> Result<Vec<Figure>, Be
     let broker = Broker::start(options, Setup::default())?;
     let mut cluster = broker.await_ready()?;
     fill::topic(&mut cluster, "written", 1, &[])?;
-    for (number, first) in (0..size).step_by(TOPIC_PARTITIONS as usize).enumerate() {
-        let partitions = TOPIC_PARTITIONS.min(size - first);
-        fill::topic(&mut cluster, &format!("wide-{number}"), super::partitions(partitions)?, &[])?;
-    }
+    wide_topics(size).try_for_each(|(name, partitions)| fill::topic(&mut cluster, &name, partitions, &[]))?;
     let record = ProducerRecord::to("written").partition(0).value("x");
     let load = Load::start(ProducerConfig::new(&broker.address()), record, RATE)?;
     let request = encode(&MetadataRequest::default().with_topics(None), METADATA)?;

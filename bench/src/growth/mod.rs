@@ -76,3 +76,11 @@ fn print(job: Job, size: u32, figures: &Result<Vec<Figure>, BenchError>) {
 fn partitions(size: u32) -> Result<i32, BenchError> {
     i32::try_from(size).map_err(|_| BenchError::Options(format!("{size} partitions are too many")))
 }
+
+/// Splits `size` partitions into topics that one request can create. Yields the name and the partitions of each.
+fn wide_topics(size: u32) -> impl Iterator<Item = (String, i32)> {
+    let topic = move |first: u32| {
+        (format!("wide-{}", first / TOPIC_PARTITIONS), TOPIC_PARTITIONS.min(size - first).cast_signed())
+    };
+    (0..size).step_by(TOPIC_PARTITIONS as usize).map(topic)
+}

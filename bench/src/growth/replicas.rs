@@ -7,7 +7,7 @@ use rustix::process::Signal;
 
 use super::broker::{Broker, LIMIT, Setup};
 use super::table::Figure;
-use super::{Growth, TOPIC_PARTITIONS, partitions};
+use super::{Growth, wide_topics};
 use crate::error::BenchError;
 use crate::failover::pause;
 
@@ -24,9 +24,8 @@ pub(super) fn lead(options: &Growth, size: u32) -> Result<Vec<Figure>, BenchErro
     let mut brokers = Broker::start_cluster(options, Setup::default(), BROKERS)?;
     let empty = brokers[0].usage()?.anonymous_mib;
     let (mut cluster, mut topics, begun) = (brokers[0].await_ready()?, Vec::new(), Instant::now());
-    for first in (0..size).step_by(TOPIC_PARTITIONS as usize) {
-        let name = format!("wide-{first}");
-        cluster.create_plain(&name, partitions(TOPIC_PARTITIONS.min(size - first))?, BROKERS.cast_signed(), &[])?;
+    for (name, partitions) in wide_topics(size) {
+        cluster.create_plain(&name, partitions, BROKERS.cast_signed(), &[])?;
         topics.push(name);
     }
     let created = Figure::within("creation, until all have a leader", until_led(&brokers, &topics, begun))?;

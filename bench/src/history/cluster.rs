@@ -1,13 +1,12 @@
 //! The brokers of a run: their processes, files and admin interfaces.
 
 use std::collections::BTreeMap;
-use std::fs::File;
-use std::io::{self, Read, Write};
+use std::io;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Stdio};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use rustix::process::Signal;
+use millrace_kit::launch::{cluster_file, enlist, isolated, log_to, serve};
+use millrace_kit::{Process, Signal, http};
 
 use super::network::{Network, Node};
 use super::replicas::differing;
@@ -21,6 +20,15 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(30);
 /// Polling interval while waiting for a broker to reach an expected state.
 pub(crate) const POLL: Duration = Duration::from_millis(20);
 
+const SETTINGS: &[&str] = &[
+    // Let the background scan for corruption (the scrub) read 32 MiB/s, so that it finds the injected corruption before
+    // the run ends.
+    "log.scrub.bytes.per.second=33554432",
+    "log.retention.check.interval.ms=1000",
+    "offsets.topic.num.partitions=4",
+    "min.insync.replicas=2",
+];
+
 /// The brokers of a run, numbered from 1. Dropping the cluster kills them and, unless `keep` is set, deletes their
 /// files.
 #[derive(Debug)]
@@ -29,17 +37,13 @@ pub(crate) struct Cluster {
     program: PathBuf,
     folder: PathBuf,
     keep: bool,
-    settings: Vec<String>,
-    processes: BTreeMap<Node, Child>,
+    brokers: Node,
+    processes: BTreeMap<Node, Process>,
 }
 
 impl Drop for Cluster {
     fn drop(&mut self) {
-        for process in self.processes.values_mut() {
-            // An error means that the process has already ended.
-            let _ignored = process.kill();
-            let _ignored = process.wait();
-        }
+        self.processes.clear();
         if !self.keep {
             let _ignored = std::fs::remove_dir_all(&self.folder);
         }
@@ -59,29 +63,11 @@ impl Cluster {
         keep: bool,
         brokers: Node,
     ) -> Result<Self, BenchError> {
-        let settings = [
-            // Let the background scan for corruption (the scrub) read 32 MiB/s, so that it finds the injected
-            // corruption before the run ends.
-            "log.scrub.bytes.per.second=33554432",
-            "log.retention.check.interval.ms=1000",
-            "offsets.topic.num.partitions=4",
-            "min.insync.replicas=2",
-        ];
-        let settings = settings.map(str::to_owned).to_vec();
         let (program, folder) = (program.to_owned(), folder.to_owned());
         std::fs::create_dir_all(&folder).map_err(failed(0, "make the folder of"))?;
-        let mut cluster = Self { network, program, folder, keep, settings, processes: BTreeMap::new() };
-        for id in 1..=brokers {
-            cluster.write_cluster_file(id, brokers).map_err(failed(id, "write the cluster file of"))?;
-            cluster.launch(id)?;
-        }
+        let mut cluster = Self { network, program, folder, keep, brokers, processes: BTreeMap::new() };
+        cluster.ids().try_for_each(|id| cluster.launch(id))?;
         Ok(cluster)
-    }
-
-    fn write_cluster_file(&self, id: Node, brokers: Node) -> io::Result<()> {
-        let line = |to| format!("[[brokers]]\nid = {to}\npeer = \"{}\"\n", self.network.peer(id, to));
-        let lines: String = (1..=brokers).map(line).collect();
-        std::fs::write(self.folder.join(format!("{id}.toml")), format!("cluster_id = \"history\"\n{lines}"))
     }
 
     /// Starts the process of a broker.
@@ -89,16 +75,13 @@ impl Cluster {
     /// # Errors
     /// The program does not run.
     pub(crate) fn launch(&mut self, id: Node) -> Result<(), BenchError> {
-        let log = File::options().append(true).create(true).open(self.log(id)).map_err(failed(id, "log of"))?;
-        let mut command = self.network.command(id, &self.program);
-        command.args(["serve", "--broker-id", &id.to_string(), "--cluster-file"]);
-        command.arg(self.folder.join(format!("{id}.toml"))).arg("--data-dir").arg(self.data(id));
-        command.args(["--listen", &self.network.addresses.client(id), "--admin", &self.network.addresses.admin(id)]);
-        for setting in &self.settings {
-            command.args(["--set", setting]);
-        }
-        let command = command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(log);
-        self.processes.insert(id, command.spawn().map_err(failed(id, "start"))?);
+        let (addresses, file) = (&self.network.addresses, self.folder.join(format!("{id}.toml")));
+        let mut command = serve(&self.program, &self.data(id), &addresses.client(id), &addresses.admin(id), SETTINGS);
+        let listed = cluster_file("history", self.ids().map(|to| (to.into(), self.network.peer(id, to))));
+        enlist(&mut command, id.into(), &file, &listed).map_err(failed(id, "write the cluster file of"))?;
+        // A run handles signals itself, since it must also remove its network. So this is no `owned::start`.
+        let process = log_to(&mut self.network.inside(id, command), &self.log(id)).and_then(Process::start);
+        self.processes.insert(id, process.map_err(failed(id, "start"))?);
         Ok(())
     }
 
@@ -134,7 +117,7 @@ impl Cluster {
 
     /// Ids of all brokers.
     pub(crate) fn ids(&self) -> impl Iterator<Item = Node> + use<> {
-        1..=self.processes.keys().copied().max().unwrap_or(0)
+        1..=self.brokers
     }
 
     /// Sends a signal to a broker's process.
@@ -142,7 +125,7 @@ impl Cluster {
     /// # Errors
     /// The process does not exist.
     pub(crate) fn signal(&mut self, id: Node, signal: Signal) -> Result<(), BenchError> {
-        child::signal(id, self.process(id)?, signal)
+        self.process(id)?.signal(signal).map_err(failed(id, "signal"))
     }
 
     /// Returns the exit status of a broker's process, or `None` while it runs.
@@ -150,10 +133,10 @@ impl Cluster {
     /// # Errors
     /// The system call fails.
     pub(crate) fn ended(&mut self, id: Node) -> Result<Option<std::process::ExitStatus>, BenchError> {
-        self.process(id)?.try_wait().map_err(failed(id, "wait for"))
+        self.process(id)?.ended().map_err(failed(id, "wait for"))
     }
 
-    fn process(&mut self, id: Node) -> Result<&mut Child, BenchError> {
+    fn process(&mut self, id: Node) -> Result<&mut Process, BenchError> {
         self.processes.get_mut(&id).ok_or_else(|| BenchError::Options(format!("broker {id} was never started")))
     }
 
@@ -166,23 +149,13 @@ impl Cluster {
         for id in self.ids() {
             self.signal(id, Signal::TERM)?;
         }
-        let deadline = Instant::now() + STOP_TIMEOUT;
         let mut faults = Vec::new();
         for id in self.ids() {
-            let status = loop {
-                match self.ended(id)? {
-                    Some(status) => break status,
-                    None if Instant::now() < deadline => std::thread::sleep(POLL),
-                    None => {
-                        let what = format!("broker {id} has not stopped");
-                        return Err(BenchError::Timeout { what, seconds: STOP_TIMEOUT.as_secs() });
-                    }
-                }
-            };
+            let status = child::await_exit(id.into(), self.process(id)?, STOP_TIMEOUT)?;
             if !status.success() {
                 faults.push(format!("broker {id} stopped with {status}"));
             }
-            let check = std::process::Command::new(&self.program).arg("check").arg(self.data(id)).output();
+            let check = isolated(&self.program).arg("check").arg(self.data(id)).output();
             let check = check.map_err(failed(id, "check"))?;
             if !check.status.success() {
                 faults.push(format!("broker {id}: {}", String::from_utf8_lossy(&check.stdout).trim()));
@@ -199,34 +172,8 @@ impl Cluster {
 /// # Errors
 /// There is no response, or its status is not 200.
 pub(crate) fn get(network: &Network, id: Node, path: &str) -> io::Result<String> {
-    let mut stream = network.connect_admin(id)?;
-    stream.set_read_timeout(Some(RESPONSE_TIMEOUT))?;
-    stream.set_write_timeout(Some(RESPONSE_TIMEOUT))?;
-    let head = format!("GET {path} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n");
-    stream.write_all(head.as_bytes())?;
-    let mut response = Vec::new();
-    stream.read_to_end(&mut response)?;
-    let response = String::from_utf8_lossy(&response);
-    let (head, body) = response.split_once("\r\n\r\n").ok_or(io::ErrorKind::UnexpectedEof)?;
-    let is_ok = head.split(' ').nth(1) == Some("200");
-    if is_ok { Ok(body.to_owned()) } else { Err(io::Error::other(head.lines().next().unwrap_or_default().to_owned())) }
-}
-
-/// Returns the sum of a metric over all labels. `text` is the response of `/metrics`.
-pub(crate) fn metric(text: &str, name: &str) -> u64 {
-    let matches = |line: &&str| line.strip_prefix(name).is_some_and(|rest| rest.starts_with(['{', ' ']));
-    let values = text.lines().filter(matches).filter_map(|line| line.rsplit(' ').next()?.parse::<f64>().ok());
-    values.sum::<f64>() as u64
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_metric_is_summed_over_its_labels() {
-        let text =
-            "# TYPE a_total counter\na_total{cause=\"start\"} 2\na_total{cause=\"scrub\"} 3\na_total_bytes 50\nb 1\n";
-        assert_eq!((metric(text, "a_total"), metric(text, "b"), metric(text, "c")), (5, 1, 0));
+    match http::request(network.connect_admin(id)?, RESPONSE_TIMEOUT, "GET", path, "")? {
+        (200, body) => Ok(body),
+        (status, _) => Err(io::Error::other(format!("HTTP status {status}"))),
     }
 }

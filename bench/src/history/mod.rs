@@ -7,7 +7,6 @@
 
 mod check;
 mod cluster;
-mod draw;
 mod event;
 mod faults;
 mod load;

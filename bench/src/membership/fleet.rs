@@ -1,19 +1,19 @@
 //! The broker processes of one scenario (a `Story`), and the commands that an operator gives them.
 
 use std::collections::BTreeMap;
-use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use rustix::process::Signal;
+use millrace_kit::launch::{cluster_file, enlist, isolated, serve};
+use millrace_kit::{Process, Signal, poll};
 use serde_json::Value;
 
 use super::Membership;
-use crate::child::failed;
+use crate::child::{self, failed};
 use crate::error::BenchError;
-use crate::failover::{PATIENCE, pause};
-use crate::owned::{Folder, Process};
+use crate::failover::PATIENCE;
+use crate::owned::Folder;
 use crate::raw::Cluster;
 
 /// The maximum number of brokers in a scenario.
@@ -57,8 +57,8 @@ impl Fleet {
 
     /// Starts broker `n`, which joins a running broker if there is one, and waits until it answers clients.
     pub(super) fn start(&mut self, n: u16) -> Result<(), BenchError> {
-        let mut command = Command::new(&self.program);
-        command.args(["serve", "--broker-id", &n.to_string(), "--peer", &self.socket(n, 1)]);
+        let mut command = self.serve(n, &self.program);
+        command.args(["--broker-id", &n.to_string(), "--peer", &self.socket(n, 1)]);
         if let Some(seed) = self.running.keys().next() {
             command.args(["--join", &self.socket(*seed, 1)]);
         }
@@ -70,26 +70,22 @@ impl Fleet {
     /// first.
     pub(super) fn start_listed(&mut self, n: u16, program: &Path) -> Result<(), BenchError> {
         if let Some(process) = self.running.get_mut(&n) {
-            process.signal(Signal::TERM).map_err(failed(n, "signal"))?;
+            child::signal(n, process, Signal::TERM)?;
             self.await_exit(n)?;
         }
-        let file = self.folder.path().join(format!("{n}.toml"));
-        let brokers = [1, 2, 3].map(|id| format!("[[brokers]]\nid = {id}\npeer = \"{}\"\n", self.socket(id, 1)));
-        let text = format!("cluster_id = \"listed\"\n{}", brokers.concat());
-        std::fs::write(&file, text).map_err(failed(n, "write the cluster file of"))?;
-        let mut command = Command::new(program);
-        command.args(["serve", "--broker-id", &n.to_string(), "--cluster-file"]).arg(file);
+        let (mut command, file) = (self.serve(n, program), self.folder.path().join(format!("{n}.toml")));
+        let listed = cluster_file("listed", (1..).zip([1, 2, 3].map(|id| self.socket(id, 1))));
+        enlist(&mut command, n.into(), &file, &listed).map_err(failed(n, "write the cluster file of"))?;
         self.spawn(n, command)
     }
 
+    fn serve(&self, n: u16, program: &Path) -> Command {
+        let settings = [self.settings, &["group.initial.rebalance.delay.ms=0"]].concat();
+        serve(program, &self.folder.path().join(n.to_string()), &self.address(n), &self.socket(n, 2), &settings)
+    }
+
     fn spawn(&mut self, n: u16, mut command: Command) -> Result<(), BenchError> {
-        command.args(["--listen", &self.address(n), "--admin", &self.socket(n, 2)]);
-        command.args(self.settings.iter().flat_map(|setting| ["--set", setting]));
-        command.args(["--set", "group.initial.rebalance.delay.ms=0", "--data-dir"]);
-        command.arg(self.folder.path().join(n.to_string()));
-        let log = File::options().append(true).create(true).open(self.log(n)).map_err(failed(n, "open the log of"))?;
-        command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(log);
-        self.running.insert(n, Process::start(&mut command).map_err(failed(n, "start"))?);
+        self.running.insert(n, child::start(n, &mut command, &self.log(n))?);
         Ok(())
     }
 
@@ -102,7 +98,7 @@ impl Fleet {
     /// that.
     pub(super) fn kill(&mut self, n: u16) -> Result<Process, BenchError> {
         let mut process = self.take(n)?;
-        process.signal(Signal::KILL).map_err(failed(n, "signal"))?;
+        child::signal(n, &mut process, Signal::KILL)?;
         Ok(process)
     }
 
@@ -118,13 +114,8 @@ impl Fleet {
 
     /// Waits until broker `n` has exited by itself, as a removed broker does.
     pub(super) fn await_exit(&mut self, n: u16) -> Result<(), BenchError> {
-        match self.take(n)?.wait(PATIENCE).map_err(failed(n, "wait for"))? {
-            Some(status) if status.success() => Ok(()),
-            Some(status) => Err(BenchError::Options(format!("broker {n} has ended with {status}"))),
-            None => {
-                Err(BenchError::Timeout { what: format!("broker {n} has not exited"), seconds: PATIENCE.as_secs() })
-            }
-        }
+        let status = child::await_exit(n.into(), &mut self.take(n)?, PATIENCE)?;
+        if status.success() { Ok(()) } else { Err(BenchError::Options(format!("broker {n} has ended with {status}"))) }
     }
 
     fn take(&mut self, n: u16) -> Result<Process, BenchError> {
@@ -158,18 +149,9 @@ impl Fleet {
 
     /// Runs `millrace` with `line`, split at spaces, as its arguments. Returns the standard output.
     pub(super) fn command(&self, line: &str) -> Result<String, BenchError> {
-        let [out, err] = ["out", "err"].map(|name| self.folder.path().join(name));
-        let io = |source| BenchError::Io { address: format!("millrace {line}"), operation: "run", source };
-        let mut command = Command::new(&self.program);
-        command.args(line.split_whitespace()).stdin(Stdio::null());
-        command.stdout(File::create(&out).map_err(io)?).stderr(File::create(&err).map_err(io)?);
-        let status = Process::start(&mut command).and_then(|mut process| process.wait(PATIENCE)).map_err(io)?;
-        if status.is_some_and(|status| status.success()) {
-            return std::fs::read_to_string(out).map_err(io);
-        }
-        let said = std::fs::read_to_string(err).map_err(io)?;
-        let how = if status.is_some() { "failed" } else { "did not end" };
-        Err(BenchError::Options(format!("`millrace {line}` {how}: {}", said.trim())))
+        let (mut command, folder) = (isolated(&self.program), self.folder.path());
+        child::run(command.args(line.split_whitespace()).stdin(Stdio::null()), line, folder, PATIENCE)?;
+        std::fs::read_to_string(folder.join("output")).map_err(failed(1, "read the output of the command line of"))
     }
 
     /// Prints the end of each broker's log, since the folder is about to be deleted.
@@ -187,12 +169,6 @@ impl Fleet {
 
 /// Waits until `holds` returns true. After a timeout, fails with `what` as the message.
 fn until(what: &str, mut holds: impl FnMut() -> bool) -> Result<(), BenchError> {
-    let deadline = Instant::now() + PATIENCE;
-    while !holds() {
-        if Instant::now() > deadline {
-            return Err(BenchError::Timeout { what: what.to_owned(), seconds: PATIENCE.as_secs() });
-        }
-        pause(Duration::from_millis(100));
-    }
-    Ok(())
+    let late = || BenchError::Timeout { what: what.to_owned(), seconds: PATIENCE.as_secs() };
+    poll(PATIENCE, Duration::from_millis(100), || holds().then_some(())).ok_or_else(late)
 }

@@ -11,7 +11,7 @@ use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::messages::metadata_response::{MetadataResponse, MetadataResponseBroker};
 use kafka_protocol::messages::{ApiVersionsRequest, CreateTopicsRequest, DeleteTopicsRequest};
 use kafka_protocol::messages::{BrokerId, ElectLeadersRequest, ListOffsetsRequest, MetadataRequest, TopicName};
-use kafka_protocol::protocol::StrBytes;
+pub(crate) use millrace_kit::text;
 use millrace_types::{ErrorCode, Offset};
 
 use super::connection::protocol;
@@ -305,11 +305,6 @@ pub(crate) fn offsets(
         offsets.insert(partition.partition_index, partition.offset);
     }
     Ok(offsets)
-}
-
-/// Converts a string to the string type of `kafka-protocol`.
-pub(crate) fn text(text: &str) -> StrBytes {
-    StrBytes::from_string(text.to_owned())
 }
 
 fn check_code(operation: &str, code: i16) -> Result<(), BenchError> {

@@ -4,9 +4,9 @@ use std::io::{self, IoSlice, Read, Write};
 use std::net::{TcpStream, ToSocketAddrs};
 use std::time::Duration;
 
-use bytes::{BufMut, Bytes, BytesMut};
-use kafka_protocol::messages::RequestHeader;
-use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion, Request, StrBytes};
+use bytes::{Bytes, BytesMut};
+use kafka_protocol::protocol::Request;
+use millrace_kit::wire;
 
 use super::login::log_in;
 use super::stream::Stream;
@@ -94,13 +94,9 @@ impl Connection {
         let mut frame = encode(request, version)?;
         set_correlation(&mut frame, self.correlation);
         self.sender.send(&frame, &[])?;
-        let mut response = Bytes::copy_from_slice(self.receiver.receive(self.correlation)?);
-        let malformed =
-            |error: &dyn std::fmt::Display| protocol(&self.sender.address, format!("invalid response: {error}"));
-        if <R::Response as HeaderVersion>::header_version(version) > 0 {
-            skip_tags(&mut response).map_err(|error| malformed(&error))?;
-        }
-        <R::Response as Decodable>::decode(&mut response, version).map_err(|error| malformed(&error))
+        let response = Bytes::copy_from_slice(self.receiver.receive(self.correlation)?);
+        wire::decode::<R>(response, version)
+            .map_err(|error| protocol(self.address(), format!("invalid response: {error}")))
     }
 }
 
@@ -178,43 +174,14 @@ pub(crate) fn encode<R: Request>(request: &R, version: i16) -> Result<BytesMut, 
 
 /// Like [`encode`], with another client id.
 pub(crate) fn encode_as<R: Request>(client_id: &str, request: &R, version: i16) -> Result<BytesMut, BenchError> {
-    let header = RequestHeader::default()
-        .with_request_api_key(R::KEY)
-        .with_request_api_version(version)
-        .with_client_id(Some(StrBytes::from_string(client_id.to_owned())));
-    let mut frame = BytesMut::new();
-    frame.put_i32(0);
-    let encoded = header
-        .encode(&mut frame, <R as HeaderVersion>::header_version(version))
-        .and_then(|()| request.encode(&mut frame, version));
-    encoded.map_err(|error| BenchError::Options(format!("cannot encode a request: {error}")))?;
-    let length =
-        i32::try_from(frame.len() - 4).map_err(|_| BenchError::Options("a request is longer than 2 GiB".to_owned()))?;
-    put_i32(&mut frame, 0, length);
-    Ok(frame)
+    let frame = wire::encode(client_id, request, version, 0);
+    frame.map_err(|error| BenchError::Options(format!("cannot encode a request: {error}")))
 }
 
 /// Writes the correlation id into a request frame.
 pub(crate) fn set_correlation(frame: &mut [u8], correlation: i32) {
-    put_i32(frame, CORRELATION_AT, correlation);
-}
-
-/// Overwrites the four bytes at position `at` of the frame.
-fn put_i32(frame: &mut [u8], at: usize, value: i32) {
-    if let Some(bytes) = frame.get_mut(at..at + 4) {
-        bytes.copy_from_slice(&value.to_be_bytes());
-    }
-}
-
-/// Skips the tagged fields of a flexible response header. Brokers send none there, so any tagged field is an error.
-fn skip_tags(response: &mut Bytes) -> Result<(), &'static str> {
-    match response.first() {
-        Some(0) => {
-            drop(response.split_to(1));
-            Ok(())
-        }
-        Some(_) => Err("tagged fields in the header"),
-        None => Err("no header"),
+    if let Some(bytes) = frame.get_mut(CORRELATION_AT..CORRELATION_AT + 4) {
+        bytes.copy_from_slice(&correlation.to_be_bytes());
     }
 }
 

@@ -11,9 +11,6 @@ use millrace_types::Now;
 /// The API key of Metadata, as it follows the length in a frame. This is the library's first request after its login.
 const METADATA_KEY: [u8; 2] = [0, 3];
 
-/// The size limit of a response during the login.
-const RESPONSE_BYTES_MAX: u32 = 1 << 20;
-
 /// Logs in once. The session is never renewed, so a run must be shorter than the broker's limit for sessions.
 pub(super) fn log_in(
     address: &str,
@@ -33,11 +30,7 @@ pub(super) fn log_in(
             Some(NetOutput::Write { frame, .. }) if frame.get(4..6) == Some(&METADATA_KEY) => return Ok(()),
             Some(NetOutput::Write { connection, frame }) => {
                 writer.write_all(&frame)?;
-                let mut length = [0; 4];
-                reader.read_exact(&mut length)?;
-                let mut response = vec![0; u32::from_be_bytes(length).min(RESPONSE_BYTES_MAX) as usize];
-                reader.read_exact(&mut response)?;
-                core.frame(now, connection, response.into());
+                core.frame(now, connection, millrace_kit::wire::read_frame(reader)?);
             }
             Some(NetOutput::Close { .. }) | None => return Err(io::Error::other("the broker has refused the login")),
         }

@@ -59,11 +59,7 @@ pub fn ask(address: &str, way: Way<'_>, bytes: &[u8]) -> Option<Vec<u8>> {
 
 fn exchange(mut stream: impl Read + Write, bytes: &[u8]) -> Option<Vec<u8>> {
     stream.write_all(bytes).ok()?;
-    let mut prefix = [0; 4];
-    stream.read_exact(&mut prefix).ok()?;
-    let mut frame = vec![0; usize::try_from(u32::from_be_bytes(prefix)).expect("it fits")];
-    stream.read_exact(&mut frame).expect("a whole frame");
-    Some(frame)
+    super::wire::read_frame(&mut stream).ok().map(Vec::from)
 }
 
 /// Accepts any server, so that only the broker's checks can end a handshake.

@@ -1,6 +1,5 @@
 //! Broker processes that join a cluster, found one together, move, and are refused (`docs/internals/joining.md`).
 use std::collections::BTreeSet;
-use std::io::Write;
 use std::net::{SocketAddr, TcpStream};
 use std::path::Path;
 use std::process::Command;
@@ -214,18 +213,16 @@ fn a_broker_answers_its_supervisor_while_it_waits_for_a_seed() {
     let admin = crate::common::lasting_address();
     let waiting = joined.begin(2, &[1], &["--set", &format!("admin.listener={admin}")]);
     let get = |path: &str| {
-        let mut stream = crate::common::until("the port is bound", || TcpStream::connect(&admin).ok());
-        stream.set_read_timeout(Some(crate::common::DEADLINE)).expect("set");
-        write!(stream, "GET {path} HTTP/1.1\r\nHost: {admin}\r\nConnection: close\r\n\r\n").expect("sent");
-        std::io::read_to_string(stream).expect("an answer")
+        let stream = until("the port is bound", || TcpStream::connect(&admin).ok());
+        crate::common::http::request(stream, crate::common::DEADLINE, "GET", path, "").expect("an answer")
     };
-    assert!(get("/health/live").starts_with("HTTP/1.1 200"));
-    for answer in [get("/health/ready"), get("/api/v1/topics")] {
-        assert!(answer.starts_with("HTTP/1.1 503") && answer.contains("waits to join"), "{answer}");
+    assert_eq!(get("/health/live").0, 200);
+    for (status, answer) in [get("/health/ready"), get("/api/v1/topics")] {
+        assert!(status == 503 && answer.contains("waits to join"), "{answer}");
     }
     joined.run(1, &[], &[]);
     joined.ready(2, waiting);
-    assert!(get("/api/v1/topics").starts_with("HTTP/1.1 200"));
+    assert_eq!(get("/api/v1/topics").0, 200);
 }
 
 #[test]

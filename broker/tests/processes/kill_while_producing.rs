@@ -9,15 +9,15 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::common::numbers::{Draw, PARTITIONS, Progress, TOPIC, check, consume, finish, produce, setting};
-use crate::common::{Broker, Starting};
+use crate::common::numbers::{PARTITIONS, Progress, TOPIC, check, consume, finish, produce, setting};
+use crate::common::{Broker, Dice, Starting};
 use tempfile::tempdir;
 
 /// Restarts the broker. In some rounds it is first killed during its start.
-fn restart(address: &str, directory: &Path, draw: &mut Draw) -> Broker {
-    for _ in 0..draw.below(3) {
+fn restart(address: &str, directory: &Path, dice: &mut Dice) -> Broker {
+    for _ in 0..dice.below(3) {
         // This timeout only randomizes the point of the startup at which the broker is killed.
-        let patience = Duration::from_micros(draw.below(60_000));
+        let patience = Duration::from_micros(dice.below(60_000));
         match Starting::begin(address, directory, &[]).within(patience) {
             Ok(broker) => return broker,
             Err(starting) => drop(starting),
@@ -28,7 +28,7 @@ fn restart(address: &str, directory: &Path, draw: &mut Draw) -> Broker {
 
 fn survives(flush_messages: &str, growth: u64) {
     let (rounds, seed) = (setting("MILLRACE_KILL_ROUNDS", 3), setting("MILLRACE_KILL_SEED", 1));
-    let mut draw = Draw::new(seed);
+    let mut dice = Dice::new(seed, 0);
     let directory = tempdir().expect("a directory");
     let address = crate::common::lasting_address();
     let mut broker = Broker::start_at(&address, directory.path(), &[]);
@@ -42,10 +42,10 @@ fn survives(flush_messages: &str, growth: u64) {
     let producer = produce(&address, &progress);
     let mut acknowledged = 0;
     for _ in 0..rounds {
-        let more = usize::try_from(1 + draw.below(growth)).expect("small");
+        let more = usize::try_from(1 + dice.below(growth)).expect("small");
         acknowledged = progress.await_acknowledged(acknowledged + more);
         broker.kill();
-        broker = restart(&address, directory.path(), &mut draw);
+        broker = restart(&address, directory.path(), &mut dice);
     }
     progress.await_acknowledged(acknowledged + 1);
     let (acknowledged, sent) = finish(&progress, producer);

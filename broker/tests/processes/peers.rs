@@ -23,11 +23,9 @@ pub(crate) fn await_all_sessions(cluster: &Cluster, count: usize) {
 
 /// Starts a broker that does not belong to the cluster.
 fn stranger(directory: &Path, id: usize, cluster_id: &str, brokers: Vec<(usize, String)>) -> crate::common::Broker {
-    let file = directory.join("stranger.toml");
-    std::fs::write(&file, cluster_file(cluster_id, brokers)).expect("written");
-    let mut command = command(&directory.join("data"), &[]);
-    command.arg("--cluster-file").arg(file).args(["--broker-id", &id.to_string()]);
-    Starting::run(command).within(DEADLINE).unwrap_or_else(|starting| starting.give_up())
+    let (mut command, file) = (command(&directory.join("data"), &[]), directory.join("stranger.toml"));
+    crate::common::launch::enlist(&mut command, id, &file, &cluster_file(cluster_id, brokers)).expect("written");
+    Starting::run(command).ready()
 }
 
 fn refused(broker: &crate::common::Broker, other: usize) -> bool {

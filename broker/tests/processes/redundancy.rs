@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use crate::common::cluster::{Cluster, SharedTopic};
 use crate::common::joined::{Joined, status};
-use crate::common::{Broker, DEADLINE, Starting, command, commit, text, until, with_signals};
+use crate::common::{Broker, Starting, command, commit, text, until, with_signals};
 
 fn ready(broker: &Broker) -> (u16, Value) {
     broker.json("GET", "/health/ready", "")
@@ -84,7 +84,7 @@ fn a_restarted_broker_is_ready_when_its_replicas_are_in_sync() {
 fn a_broker_whose_metadata_log_has_stopped_is_not_ready() {
     let directory = tempfile::tempdir().expect("a directory");
     let starting = Starting::run(with_signals("--ignore-signal=XFSZ", &command(directory.path(), &[])));
-    let broker = starting.within(DEADLINE).unwrap_or_else(|late| late.give_up());
+    let broker = starting.ready();
     await_ready(&broker);
     // With this limit of the size of files, every write to the journal fails.
     let process = Pid::from_raw(i32::try_from(broker.id()).expect("small"));

@@ -8,7 +8,7 @@ use kafka_protocol::messages::{CreateTopicsRequest, TopicName};
 
 use crate::common::cluster::{Cluster, SharedTopic};
 use crate::common::joined::Joined;
-use crate::common::{Broker, DEADLINE, Starting, program, text, until};
+use crate::common::{Broker, Starting, program, text, until};
 
 const TOPIC: SharedTopic<'static> = SharedTopic { name: "t", partitions: 1, configs: &[("min.insync.replicas", "2")] };
 
@@ -41,10 +41,6 @@ fn values(broker: &Broker, topic: &str) -> Vec<String> {
     values
 }
 
-fn ready(starting: Starting) -> Broker {
-    starting.within(DEADLINE).unwrap_or_else(|late| late.give_up())
-}
-
 /// Returns stopped brokers, of which 3 has missed the record "acknowledged" and what `more` does. The snapshot of
 /// broker 2 lacks both.
 fn after_outage(more: impl FnOnce(&Cluster)) -> Cluster {
@@ -71,7 +67,7 @@ fn a_copied_or_declared_snapshot_forms_no_majority_with_a_broker_that_was_away()
         shell(&cluster.directory(2), &restore);
         let [two, three] = [2, 3].map(|id| Starting::run(cluster.command(id)));
         two.logged("not serving clients: a restored data directory");
-        let all = [Starting::run(cluster.command(1)), two, three].map(ready);
+        let all = [Starting::run(cluster.command(1)), two, three].map(Starting::ready);
         assert_eq!(values(&all[1], "t"), ["early", "acknowledged"]);
         assert_eq!(values(&all[1], "late"), ["acknowledged"]);
     }
@@ -100,7 +96,7 @@ fn restored_replicas_elect_no_leader_while_the_acceptors_have_a_majority() {
     }
     [1, 4].into_iter().for_each(|id| cluster.kill(id));
     shell(&cluster.directory(4), "rm -r 4; mv snapshot 4");
-    let [_three, four] = [3, 4].map(|id| Starting::run(cluster.command(id))).map(ready);
+    let [_three, four] = [3, 4].map(|id| Starting::run(cluster.command(id))).map(Starting::ready);
     cluster.restart(1);
     for topic in ["t", "late"] {
         assert_eq!(values(&four, topic), ["acknowledged"], "{topic}");
@@ -122,7 +118,7 @@ fn a_peer_notices_a_snapshot_by_its_beats() {
     shell(&cluster.directory(2), UNNOTICED);
     let two = Starting::run(cluster.command(2));
     two.logged("the data directory is restored");
-    let _two = ready(two);
+    let _two = two.ready();
     cluster.await_in_sync(1, "t", 3);
 }
 
@@ -130,7 +126,7 @@ fn a_peer_notices_a_snapshot_by_its_beats() {
 fn records_that_an_unnoticed_snapshot_loses_are_set_aside_and_got_back() {
     let mut cluster = after_outage(|_| {});
     shell(&cluster.directory(2), UNNOTICED);
-    let [two, three] = [2, 3].map(|id| Starting::run(cluster.command(id))).map(ready);
+    let [two, three] = [2, 3].map(|id| Starting::run(cluster.command(id))).map(Starting::ready);
     write(&[&two, &three], "t", "late");
     cluster.restart(1);
     assert!(cluster.broker(1).logged("they are set aside").contains("ERROR"));
@@ -157,7 +153,7 @@ fn records_that_an_unnoticed_snapshot_loses_are_set_aside_and_got_back() {
 fn a_metadata_log_that_an_unnoticed_snapshot_splits_stops() {
     let cluster = after_outage(create_late);
     shell(&cluster.directory(2), UNNOTICED);
-    let [_two, three] = [2, 3].map(|id| Starting::run(cluster.command(id))).map(ready);
+    let [_two, three] = [2, 3].map(|id| Starting::run(cluster.command(id))).map(Starting::ready);
     assert_eq!(three.connect().create_replicated("other", 1, 1, &[]), 0);
     let one = Starting::run(cluster.command(1));
     one.logged("the metadata log is split");
@@ -180,7 +176,7 @@ fn a_whole_cluster_or_its_only_broker_comes_up_on_copies() {
             shell(&joined.directory(*place), &format!("mv {place} old; cp -a old {place}; rm -r old"));
         }
         let starting: Vec<Starting> = places.iter().map(|place| joined.begin(*place, &[], &[])).collect();
-        let brokers: Vec<Broker> = starting.into_iter().map(ready).collect();
+        let brokers: Vec<Broker> = starting.into_iter().map(Starting::ready).collect();
         for topic in ["one", "all"] {
             write(&brokers.iter().collect::<Vec<_>>(), topic, "new");
             assert_eq!(values(&brokers[0], topic), ["kept", "new"], "{topic} on {count} brokers");
@@ -197,7 +193,7 @@ fn an_operator_lets_restored_brokers_continue_without_one_that_is_lost() {
         command.args(["--set", "unclean.recovery.strategy=after:200"]);
         Starting::run(command)
     };
-    let [one, two] = [1, 2].map(start).map(ready);
+    let [one, two] = [1, 2].map(start).map(Starting::ready);
     write(&[&one, &two], "t", "late");
     assert_eq!(values(&one, "t"), ["early", "acknowledged", "late"]);
 }

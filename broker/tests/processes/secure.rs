@@ -10,7 +10,7 @@ use millrace_client::Security;
 
 use crate::common::joined::Joined;
 use crate::common::numbers::{self, PARTITIONS, Progress, TOPIC};
-use crate::common::{Broker, DEADLINE, Starting, command, lasting_address, program, until};
+use crate::common::{Broker, Starting, command, lasting_address, program, until};
 
 /// The directory of `millrace secure`.
 struct Secured(tempfile::TempDir);
@@ -96,7 +96,7 @@ fn one_switch_secures_a_broker_and_no_secret_is_left_in_clear() {
     assert!(failed(&wrong).contains("own folder in brokers/"));
     let mut serve = command(data.path(), &["log.level=trace", "log.segment.initial.bytes=65536"]);
     serve.args(["--secure", &secured.path("brokers/localhost")]);
-    let broker = Starting::run(serve).within(DEADLINE).unwrap_or_else(|late| late.give_up());
+    let broker = Starting::run(serve).ready();
     let address = broker.address.to_string();
     for words in ["user add ANONYMOUS --generate", "user add * --generate", "user list --user "] {
         failed(&secured.as_administrator(&address, words));

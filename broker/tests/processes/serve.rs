@@ -298,15 +298,8 @@ fn each_listener_returns_its_own_address() {
 #[test]
 fn few_descriptors_serve_many_partitions_and_leave_the_admin_interface_reachable() {
     let directory = tempdir().expect("a directory");
-    let whole = command(directory.path(), &[]);
-    let mut limited = Command::new("sh");
-    limited.args(["-c", "ulimit -n 256 && exec \"$0\" \"$@\""]).arg(whole.get_program()).args(whole.get_args());
-    for (name, _) in whole.get_envs().filter(|(_, value)| value.is_none()) {
-        limited.env_remove(name);
-    }
-    limited.stdin(Stdio::null());
-    let started = Starting::run(limited).within(Duration::from_secs(30));
-    let broker = started.unwrap_or_else(|starting| starting.give_up());
+    let limited = crate::common::launch::with_descriptors(256, &command(directory.path(), &[]));
+    let broker = Starting::run(limited).within(Duration::from_secs(30)).unwrap_or_else(|late| late.give_up());
     let mut client = broker.connect();
     // Set `flush.messages` to `i64::MAX`, so that all 600 partitions keep unflushed records.
     assert_eq!(client.create_topic("many", 600, &[("flush.messages", "9223372036854775807")]), 0);
@@ -369,8 +362,7 @@ fn repeated_signals_of_supervisors_still_cause_a_clean_stop() {
     for ending in [Signal::TERM, Signal::HUP, Signal::QUIT] {
         let directory = tempdir().expect("a directory");
         let command = crate::common::with_signals("--default-signal=HUP", &command(directory.path(), &[]));
-        let broker = Starting::run(command).within(crate::common::DEADLINE);
-        let mut broker = broker.unwrap_or_else(|starting| starting.give_up());
+        let mut broker = Starting::run(command).ready();
         while broker.is_running() {
             broker.send(ending);
         }
@@ -383,8 +375,7 @@ fn repeated_signals_of_supervisors_still_cause_a_clean_stop() {
 fn an_ignored_sighup_stays_ignored() {
     let directory = tempdir().expect("a directory");
     let command = crate::common::with_signals("--ignore-signal=HUP", &command(directory.path(), &[]));
-    let broker = Starting::run(command).within(crate::common::DEADLINE);
-    let mut broker = broker.unwrap_or_else(|starting| starting.give_up());
+    let mut broker = Starting::run(command).ready();
     broker.send(Signal::HUP);
     let mut client = broker.connect();
     assert_eq!(client.create_topic("t", 1, &[]), 0, "the broker still serves");

@@ -5,15 +5,14 @@ use std::net::{SocketAddr, TcpStream};
 use std::path::Path;
 use std::sync::Arc;
 
-use bytes::{Buf, Bytes};
 use kafka_protocol::messages::{FetchRequest, SaslAuthenticateRequest, SaslHandshakeRequest};
-use kafka_protocol::protocol::{Decodable, HeaderVersion, Request};
+use kafka_protocol::protocol::Request;
 use rustls::version::{TLS12, TLS13};
 use rustls::{ClientConfig, ClientConnection, StreamOwned};
 use tempfile::tempdir;
 
 use crate::common::pki::Ca;
-use crate::common::{Broker, Client, api_versions, fetch_request, frame, produce_request, text, until};
+use crate::common::{Broker, Client, api_versions, fetch_request, frame, produce_request, text, until, wire};
 
 const MIB: u64 = 1 << 20;
 
@@ -66,13 +65,7 @@ impl Tls {
     }
 
     fn receive<R: Request>(&mut self, version: i16) -> std::io::Result<R::Response> {
-        let mut length = [0; 4];
-        self.0.read_exact(&mut length)?;
-        let mut body = vec![0; u32::from_be_bytes(length) as usize];
-        self.0.read_exact(&mut body)?;
-        let mut body = Bytes::from(body);
-        body.advance(if R::Response::header_version(version) >= 1 { 5 } else { 4 });
-        Ok(R::Response::decode(&mut body, version).expect("a response"))
+        wire::decode::<R>(wire::read_frame(&mut self.0)?.slice(4..), version)
     }
 
     fn call<R: Request>(&mut self, request: &R, version: i16) -> std::io::Result<R::Response> {

@@ -80,14 +80,10 @@ fn a_flood_of_refusals_displaces_neither_changes_nor_other_clients() {
 /// The model is a count for each event: an occurrence is written once, or else it is reported as dropped.
 #[test]
 fn every_event_of_a_random_walk_is_written_or_reported_as_dropped() {
-    let mut state = crate::random::seed() | 1;
-    println!("seed {state}");
-    let mut below = |bound: u64| {
-        state ^= state << 13;
-        state ^= state >> 7;
-        state ^= state << 17;
-        state % bound
-    };
+    let seed = crate::random::seed();
+    println!("seed {seed}");
+    let mut dice = millrace_kit::Dice::new(seed, 0);
+    let mut below = |bound| dice.below(bound);
     let (mut queue, mut now, mut dropped, mut lines) = (Queue::default(), 0, 0, 0);
     let mut unwritten = BTreeMap::<AuditEvent, u64>::new();
     for step in (0..20_000).rev() {

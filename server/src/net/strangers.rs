@@ -226,11 +226,9 @@ mod tests {
 
     #[test]
     fn a_random_walk_keeps_the_bounds_and_counts_exactly_the_live_strangers() {
-        let (all, mut live, mut seed) = (strangers(20, 6), Vec::<(Stranger, Dismissal, u8)>::new(), 7_usize);
-        let mut random = |below: usize| {
-            seed = seed.wrapping_mul(1_103_515_245).wrapping_add(12_345);
-            (seed >> 8) % below
-        };
+        let (all, mut live) = (strangers(20, 6), Vec::<(Stranger, Dismissal, u8)>::new());
+        let mut numbers = millrace_types::Random::new(7);
+        let mut random = |below| numbers.below(below);
         for _ in 0..5_000 {
             let (at, last) = (random(live.len().max(1)), u8::try_from(random(5)).unwrap());
             match (random(5), live.get_mut(at)) {

@@ -1,12 +1,9 @@
 //! Tests of a listener's TLS settings, with handshakes in memory.
 
-#[allow(dead_code, unreachable_pub, reason = "the tests of the process use the rest")]
-#[path = "../../../broker/tests/common/pki.rs"]
-pub(crate) mod pki;
-
 use std::path::Path;
 use std::sync::Arc;
 
+use millrace_kit::pki::{Ca, parameters};
 use millrace_metadata::config::BrokerConfig;
 use millrace_types::SecurityProtocol::{self, SaslSsl, Ssl};
 use rustls::version::{TLS12, TLS13};
@@ -15,7 +12,6 @@ use rustls::{ClientConfig, ClientConnection, HandshakeKind};
 use super::handshake::{Established, Handshake};
 use super::{Failure, ServerTls};
 use crate::follower::Followed;
-use pki::{Ca, parameters};
 
 pub(crate) fn load(protocol: SecurityProtocol, settings: &[(&str, &str)]) -> Result<Arc<ServerTls>, String> {
     ServerTls::load(&BrokerConfig::new(settings.iter().copied()).unwrap(), "A", protocol).map_err(|why| why.to_string())

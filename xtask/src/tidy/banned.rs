@@ -12,13 +12,20 @@ const CORES: &[&str] =
 ///
 /// A path that is also in `CORES` may not read the clock. All other code gets the time as an argument.
 const CLOCKS: &[&str] =
-    &["server/src/clock.rs", "storage/src/flusher/", "client/src/", "bench/", "sim/src/main.rs", "xtask/"];
+    &["server/src/clock.rs", "storage/src/flusher/", "client/src/", "kit/", "bench/", "sim/src/main.rs", "xtask/"];
 /// Paths whose code may print to the terminal.
-const TERMINALS: &[&str] =
-    &["broker/src/main.rs", "broker/src/process.rs", "cli/src/", "bench/", "sim/src/main.rs", "xtask/"];
+const TERMINALS: &[&str] = &[
+    "broker/src/main.rs",
+    "broker/src/process.rs",
+    "cli/src/",
+    "kit/src/broker.rs",
+    "bench/",
+    "sim/src/main.rs",
+    "xtask/",
+];
 /// Folders whose code may call `thread::sleep`. That code waits for other processes, and polling is the only way to do
 /// so.
-const POLLS: &[&str] = &["broker/tests/common/", "bench/", "xtask/"];
+const POLLS: &[&str] = &["kit/src/waiting.rs", "bench/", "xtask/"];
 
 /// The files in which a ban applies.
 enum Place {

@@ -142,7 +142,9 @@ const RULES: &[Rule] = &[
     },
     Rule {
         folder: "broker",
-        uses: &["types", "protocol", "metadata", "storage", "cluster", "node", "client", "server", "http", "cli"],
+        uses: &[
+            "types", "protocol", "metadata", "storage", "cluster", "node", "client", "kit", "server", "http", "cli",
+        ],
         others: None,
     },
     Rule {
@@ -158,11 +160,13 @@ const RULES: &[Rule] = &[
             "cluster",
             "node",
             "client",
+            "kit",
         ],
         others: None,
     },
     Rule { folder: "client", uses: &["types", "protocol"], others: None },
-    Rule { folder: "bench", uses: &["types", "client"], others: None },
+    Rule { folder: "kit", uses: &["protocol"], others: None },
+    Rule { folder: "bench", uses: &["types", "client", "kit"], others: None },
     Rule {
         folder: "sim",
         uses: &[

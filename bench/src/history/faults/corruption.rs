@@ -5,7 +5,7 @@ use std::io;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
-use super::super::draw::Draw;
+use millrace_kit::Dice;
 
 /// Byte position of the length field in a batch. The length excludes the batch's first `BEFORE_LENGTH_ENDS` bytes.
 const LENGTH_AT: usize = 8;
@@ -96,14 +96,14 @@ pub(crate) fn used(file: &File) -> io::Result<u64> {
 ///
 /// # Errors
 /// The file cannot be written.
-pub(crate) fn corrupt(kind: Corruption, segment: &Segment, draw: &mut Draw) -> io::Result<String> {
+pub(crate) fn corrupt(kind: Corruption, segment: &Segment, dice: &mut Dice) -> io::Result<String> {
     let file = OpenOptions::new().read(true).write(true).open(&segment.path)?;
-    let place = draw.below(segment.used);
+    let place = dice.below(segment.used);
     let description = match kind {
         Corruption::Flip => {
             let mut byte = [0];
             file.read_exact_at(&mut byte, place)?;
-            let bit = draw.below(8);
+            let bit = dice.below(8);
             file.write_all_at(&[byte[0] ^ 1 << bit], place)?;
             format!("bit {bit} of byte {place} flipped")
         }
@@ -169,17 +169,17 @@ mod tests {
         let data = folder();
         let segment = segments(&data, true).unwrap().remove(0);
         let before = std::fs::read(&segment.path).unwrap();
-        let mut draw = Draw::new(1, 0);
-        corrupt(Corruption::Flip, &segment, &mut draw).unwrap();
+        let mut dice = Dice::new(1, 0);
+        corrupt(Corruption::Flip, &segment, &mut dice).unwrap();
         let flipped = std::fs::read(&segment.path).unwrap();
         let bits: u32 = before.iter().zip(&flipped).map(|(a, b)| (a ^ b).count_ones()).sum();
         assert_eq!(bits, 1);
-        corrupt(Corruption::Tail, &segment, &mut draw).unwrap();
+        corrupt(Corruption::Tail, &segment, &mut dice).unwrap();
         let torn = std::fs::read(&segment.path).unwrap();
         assert!(torn.len() == 100 && torn[99] == 0, "the last byte is zero");
-        corrupt(Corruption::Zero, &segment, &mut draw).unwrap();
+        corrupt(Corruption::Zero, &segment, &mut dice).unwrap();
         assert_eq!(std::fs::read(&segment.path).unwrap(), [0; 100]);
-        corrupt(Corruption::Truncate, &segment, &mut draw).unwrap();
+        corrupt(Corruption::Truncate, &segment, &mut dice).unwrap();
         assert!(std::fs::read(&segment.path).unwrap().len() < 100);
         std::fs::remove_dir_all(data).unwrap();
     }

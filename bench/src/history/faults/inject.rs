@@ -5,12 +5,13 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use millrace_client::Admin;
+use millrace_kit::Dice;
+use millrace_kit::http::metric;
 use rustix::process::Signal;
 use serde::Serialize;
 use tokio::time::{Instant, sleep, sleep_until};
 
-use super::super::cluster::{Cluster, POLL, get, metric};
-use super::super::draw::Draw;
+use super::super::cluster::{Cluster, POLL, get};
 use super::super::event::{Op, Phase};
 use super::super::load::{GROUP, INJECTOR, Load, TOPIC};
 use super::super::network::{CLIENTS, Node, Route};
@@ -181,7 +182,7 @@ impl Injector {
 
     /// Flips a bit while the broker is running, and waits for the repair.
     async fn flip_while_running(&self, broker: Node, fault: &Planned) -> Result<(), BenchError> {
-        let before = self.metrics(broker).await.map_or(0, |text| metric(&text, FOUND));
+        let before = self.metrics(broker).await.map_or(0, |text| metric(&text, FOUND) as u64);
         let Some(description) = self.corrupt(broker, Corruption::Flip, fault)? else { return Ok(()) };
         self.await_repair(broker, description, before).await
     }
@@ -189,9 +190,9 @@ impl Injector {
     /// Corrupts a random segment of `broker`. Returns a description of the change, or `None` if no segment is suitable.
     fn corrupt(&self, broker: Node, kind: Corruption, fault: &Planned) -> Result<Option<String>, BenchError> {
         let data = self.cluster().data(broker);
-        let mut draw = Draw::new(fault.bits, 0);
+        let mut dice = Dice::new(fault.bits, 0);
         let done = segments(&data, kind != Corruption::Tail).and_then(|segments: Vec<Segment>| {
-            draw.choose(&segments).cloned().map(|segment| corrupt(kind, &segment, &mut draw)).transpose()
+            dice.choose(&segments).cloned().map(|segment| corrupt(kind, &segment, &mut dice)).transpose()
         });
         let done = done.map_err(|source| BenchError::Io {
             address: data.display().to_string(),
@@ -214,8 +215,8 @@ impl Injector {
         let begun = Instant::now();
         loop {
             let text = self.metrics(broker).await.unwrap_or_default();
-            let (found, repaired) = (metric(&text, FOUND), metric(&text, REPAIRED));
-            let is_repaired = found > before && repaired >= found && metric(&text, WAITING) == 0;
+            let (found, repaired) = (metric(&text, FOUND) as u64, metric(&text, REPAIRED) as u64);
+            let is_repaired = found > before && repaired >= found && metric(&text, WAITING) == 0.0;
             if is_repaired || begun.elapsed() > PATIENCE {
                 self.count(|tally| {
                     tally.found += found.saturating_sub(before);
@@ -296,8 +297,8 @@ impl Injector {
 
     /// Disturbs the network connections of a broker for some time.
     async fn network(&self, broker: Node, fault: &Planned) {
-        let mut draw = Draw::new(fault.bits, 1);
-        let (pairs, route) = self.affected(broker, fault.kind, &mut draw);
+        let mut dice = Dice::new(fault.bits, 1);
+        let (pairs, route) = self.affected(broker, fault.kind, &mut dice);
         self.record(Phase::Info, &format!("{route:?} on {pairs:?}"));
         let routes = Arc::clone(&self.cluster().network().routes);
         for (from, to) in pairs {
@@ -308,22 +309,22 @@ impl Injector {
     }
 
     /// Returns the (from, to) pairs of nodes that a network fault affects, and the cut, delay or loss to apply to them.
-    fn affected(&self, broker: Node, kind: Kind, draw: &mut Draw) -> (Vec<(Node, Node)>, Route) {
+    fn affected(&self, broker: Node, kind: Kind, dice: &mut Dice) -> (Vec<(Node, Node)>, Route) {
         let mut others: Vec<Node> = (1..=self.brokers).filter(|other| *other != broker).collect();
-        draw.shuffle(&mut others);
-        if draw.one_in(3) {
+        dice.shuffle(&mut others);
+        if dice.one_in(3) {
             others.truncate(1);
         }
         // If client traffic also passes through the faulty network, one fault in three affects the clients too.
-        if draw.one_in(3) && self.cluster().network().carries_clients() {
+        if dice.one_in(3) && self.cluster().network().carries_clients() {
             others.push(CLIENTS);
         }
         let route = match kind {
-            Kind::Delay => Route { delay: Duration::from_millis(draw.between(5, 150)), ..Route::default() },
-            Kind::Loss => Route { loss: draw.between(2, 25) as f64 / 100.0, ..Route::default() },
+            Kind::Delay => Route { delay: Duration::from_millis(dice.between(5, 150)), ..Route::default() },
+            Kind::Loss => Route { loss: dice.between(2, 25) as f64 / 100.0, ..Route::default() },
             _ => Route { is_cut: true, ..Route::default() },
         };
-        let is_out = draw.one_in(2);
+        let is_out = dice.one_in(2);
         let pairs = others.into_iter().flat_map(|other| [(broker, other), (other, broker)]);
         let pairs = pairs.filter(|(from, _)| kind != Kind::OneWay || (*from == broker) == is_out);
         (pairs.collect(), route)

@@ -6,9 +6,9 @@ pub(crate) mod inject;
 use std::time::Duration;
 
 use clap::ValueEnum;
+use millrace_kit::Dice;
 use serde::Serialize;
 
-use super::draw::Draw;
 use super::network::Node;
 
 /// A kind of fault.
@@ -105,25 +105,25 @@ const QUIET_MS: (u64, u64) = (500, 3_000);
 pub(crate) fn plan(seed: u64, kinds: &[Kind], shape: Shape) -> [Vec<Planned>; 2] {
     [true, false].map(|of_processes| {
         let kinds: Vec<Kind> = kinds.iter().copied().filter(|kind| kind.is_of_processes() == of_processes).collect();
-        lane(Draw::new(seed, u64::from(of_processes)), &kinds, shape)
+        lane(Dice::new(seed, u64::from(of_processes)), &kinds, shape)
     })
 }
 
-fn lane(mut draw: Draw, kinds: &[Kind], shape: Shape) -> Vec<Planned> {
+fn lane(mut dice: Dice, kinds: &[Kind], shape: Shape) -> Vec<Planned> {
     let mut planned = Vec::new();
     let mut round: Vec<Kind> = Vec::new();
     let mut at = Duration::ZERO;
     loop {
         if round.is_empty() {
             round = kinds.to_vec();
-            draw.shuffle(&mut round);
+            dice.shuffle(&mut round);
         }
         let Some(kind) = round.pop() else { return planned };
-        at += Duration::from_millis(draw.between(QUIET_MS.0, QUIET_MS.1));
+        at += Duration::from_millis(dice.between(QUIET_MS.0, QUIET_MS.1));
         let (least, most) = kind.lasts();
-        let lasts = Duration::from_millis(draw.between(least, most));
-        let target = target(&mut draw, shape);
-        let bits = draw.bits();
+        let lasts = Duration::from_millis(dice.between(least, most));
+        let target = target(&mut dice, shape);
+        let bits = dice.bits();
         if at + lasts > shape.length {
             return planned;
         }
@@ -132,11 +132,11 @@ fn lane(mut draw: Draw, kinds: &[Kind], shape: Shape) -> Vec<Planned> {
     }
 }
 
-fn target(draw: &mut Draw, shape: Shape) -> Target {
-    match draw.below(4) {
-        0 => Target::Broker(1 + draw.below(u64::from(shape.brokers)) as Node),
+fn target(dice: &mut Dice, shape: Shape) -> Target {
+    match dice.below(4) {
+        0 => Target::Broker(1 + dice.below(u64::from(shape.brokers)) as Node),
         1 => Target::Coordinator,
-        _ => Target::Leader(draw.below(shape.partitions.unsigned_abs().into()) as i32),
+        _ => Target::Leader(dice.below(shape.partitions.unsigned_abs().into()) as i32),
     }
 }
 

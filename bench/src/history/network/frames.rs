@@ -13,9 +13,9 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, sync_channel};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
+use millrace_kit::Dice;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 
-use super::super::draw::Draw;
 use super::{Node, Routes};
 
 /// Size of the `struct virtio_net_hdr` that a tap device puts before each frame. This header describes offloaded work,
@@ -70,7 +70,7 @@ impl Switch {
                 node,
                 ends: Arc::clone(&ends),
                 routes: Arc::clone(routes),
-                draw: Draw::new(seed, u64::from(node)),
+                dice: Dice::new(seed, u64::from(node)),
                 late: late.clone(),
                 stop: Arc::clone(&stop),
             };
@@ -86,7 +86,7 @@ struct Port {
     node: Node,
     ends: Arc<BTreeMap<Node, File>>,
     routes: Arc<Routes>,
-    draw: Draw,
+    dice: Dice,
     late: SyncSender<Late>,
     stop: Arc<AtomicBool>,
 }
@@ -115,7 +115,7 @@ impl Port {
     fn pass(&mut self, to: Node, number: u64, frame: &[u8]) {
         let route = self.routes.get(self.node, to);
         let parts = 1_000_000;
-        if route.is_cut || (self.draw.below(parts) as f64) < route.loss * parts as f64 {
+        if route.is_cut || (self.dice.below(parts) as f64) < route.loss * parts as f64 {
             return;
         }
         if route.delay.is_zero() {

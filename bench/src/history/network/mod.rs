@@ -93,11 +93,11 @@ impl Network {
         }
     }
 
-    /// Returns a command that runs `program` in the network of a broker.
-    pub(crate) fn command(&self, broker: Node, program: &std::path::Path) -> Command {
+    /// Returns a command that runs `command` in the network of a broker.
+    pub(crate) fn inside(&self, broker: Node, command: Command) -> Command {
         match &self.medium {
-            Medium::Namespaces(namespaces) => namespaces.command(broker, program),
-            Medium::Relays { .. } => Command::new(program),
+            Medium::Namespaces(namespaces) => namespaces.inside(broker, &command),
+            Medium::Relays { .. } => command,
         }
     }
 

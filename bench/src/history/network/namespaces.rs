@@ -122,12 +122,10 @@ impl Namespaces {
         File::options().read(true).write(true).open(format!("/dev/tap{}", number.trim()))
     }
 
-    /// Returns a command that runs `program` in a broker's namespace.
-    pub(super) fn command(&self, broker: Node, program: &Path) -> Command {
-        let mut command = Command::new("ip");
+    /// Returns a command that runs `command` in a broker's namespace.
+    pub(super) fn inside(&self, broker: Node, command: &Command) -> Command {
         // `ip netns exec` replaces itself with the program, so the child's process id is the broker's.
-        command.args(["netns", "exec", &self.names.namespace(broker)]).arg(program);
-        command
+        millrace_kit::launch::through("ip", &["netns", "exec", &self.names.namespace(broker)], command)
     }
 
     /// Connects to an address inside a broker's namespace.

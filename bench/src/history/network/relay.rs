@@ -7,6 +7,7 @@
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use millrace_kit::Dice;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::net::{TcpListener, TcpStream};
@@ -14,7 +15,6 @@ use tokio::sync::mpsc::{Receiver, Sender, channel};
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
-use super::super::draw::Draw;
 use super::{Addresses, Node, Routes};
 use crate::error::BenchError;
 
@@ -54,9 +54,9 @@ impl Relays {
                 let address = addresses.relay(from, to);
                 let listener = TcpListener::bind(&address).await;
                 let listener = listener.map_err(|source| BenchError::Io { address, operation: "listen on", source })?;
-                let draw = Draw::new(seed, u64::from(from) << 8 | u64::from(to));
-                let draw = Arc::new(Mutex::new(draw));
-                let direction = Direction { from, to, routes: Arc::clone(routes), draw };
+                let dice = Dice::new(seed, u64::from(from) << 8 | u64::from(to));
+                let dice = Arc::new(Mutex::new(dice));
+                let direction = Direction { from, to, routes: Arc::clone(routes), dice };
                 relays.0.push(tokio::spawn(accept(listener, addresses.peer(to), direction)));
             }
         }
@@ -70,7 +70,7 @@ struct Direction {
     from: Node,
     to: Node,
     routes: Arc<Routes>,
-    draw: Arc<Mutex<Draw>>,
+    dice: Arc<Mutex<Dice>>,
 }
 
 impl Direction {
@@ -82,7 +82,7 @@ impl Direction {
     fn arrival(&self) -> Instant {
         let route = self.routes.get(self.from, self.to);
         let parts = 1_000_000;
-        let drawn = self.draw.lock().unwrap_or_else(PoisonError::into_inner).below(parts);
+        let drawn = self.dice.lock().unwrap_or_else(PoisonError::into_inner).below(parts);
         let is_lost = (drawn as f64) < route.loss * parts as f64;
         Instant::now() + route.delay + if is_lost { RETRANSMISSION } else { Duration::ZERO }
     }
@@ -156,7 +156,7 @@ mod tests {
         let relay = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = relay.local_addr().unwrap();
         let direction =
-            Direction { from: 1, to: 2, routes: Arc::clone(routes), draw: Arc::new(Mutex::new(Draw::new(1, 0))) };
+            Direction { from: 1, to: 2, routes: Arc::clone(routes), dice: Arc::new(Mutex::new(Dice::new(1, 0))) };
         let task = tokio::spawn(accept(relay, target.local_addr().unwrap().to_string(), direction));
         let near = TcpStream::connect(address).await.unwrap();
         let (far, _) = target.accept().await.unwrap();

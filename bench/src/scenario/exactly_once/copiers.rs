@@ -2,9 +2,11 @@
 
 use std::process::{Command, Stdio};
 
+use millrace_kit::Process;
+
 use super::Copier;
 use crate::error::BenchError;
-use crate::owned::Process;
+use crate::owned;
 
 /// The running copiers. They are killed when this value is dropped.
 pub(super) struct Copiers {
@@ -43,7 +45,7 @@ impl Copiers {
 
 fn spawn(copier: &Copier) -> Result<Process, BenchError> {
     let mut command = Command::new(std::env::current_exe().map_err(failed)?);
-    Process::start(command.args(copier.arguments()).stdin(Stdio::piped()).stdout(Stdio::null())).map_err(failed)
+    owned::start(command.args(copier.arguments()).stdin(Stdio::piped()).stdout(Stdio::null())).map_err(failed)
 }
 
 fn failed(source: std::io::Error) -> BenchError {

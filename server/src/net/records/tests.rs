@@ -2,12 +2,12 @@
 
 use std::io::{Read, Write};
 
+use millrace_kit::pki::Ca;
 use millrace_types::SecurityProtocol;
 use rustls::ClientConnection;
 
 use super::*;
 use crate::net::frame::FrameReader;
-use crate::tls::tests::pki::Ca;
 use crate::tls::tests::{connect, listener};
 
 const TLS13_GCM: &str = "TLS_AES_256_GCM_SHA384";
@@ -79,11 +79,8 @@ fn reader() -> FrameReader {
 fn a_random_walk_with_key_updates_moves_every_byte_in_both_directions() {
     let pattern: Bytes = (0..=250).cycle().take(200_000).collect();
     for (number, suite) in SUITES.into_iter().enumerate() {
-        let mut seed = number;
-        let mut random = |below: usize| {
-            seed = seed.wrapping_mul(1_103_515_245).wrapping_add(12_345);
-            (seed >> 8) % below
-        };
+        let mut numbers = millrace_types::Random::new(number as u64);
+        let mut random = |below| numbers.below(below);
         let ((mut server, mut client), mut reader) = (pair(suite), reader());
         reader.set_frugal(number % 2 == 0);
         for round in 0..30 {

@@ -1,10 +1,11 @@
-//! Starts a cluster of broker processes, with topics on all of them.
+//! Starts broker processes that a cluster file lists, with topics on all of them.
 
-use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
-use kafka_protocol::messages::{MetadataRequest, TopicName};
-use tempfile::TempDir;
+use std::process::Command;
 
-use super::{Broker, Client, DEADLINE, Starting, command_at, lasting_address, text, until};
+use crate::broker::{Broker, Starting};
+use crate::joined::Joined;
+pub use crate::launch::cluster_file;
+use crate::waiting::until;
 
 /// Id of the cluster.
 pub const CLUSTER: &str = "several";
@@ -21,11 +22,8 @@ pub struct SharedTopic<'a> {
 
 /// A test cluster of broker processes, with ids starting at 1.
 pub struct Cluster {
-    root: TempDir,
-    clients: Vec<String>,
-    peers: Vec<String>,
-    settings: Vec<String>,
-    brokers: Vec<Option<Broker>>,
+    places: Joined,
+    count: usize,
 }
 
 impl Cluster {
@@ -65,22 +63,15 @@ impl Cluster {
 
     /// Starts `count` brokers. `last` holds extra lines for the last broker's entry in the cluster file.
     fn begin_by(count: usize, last: &str, settings: &[&str], way: impl Fn(usize, usize, &str) -> String) -> Self {
-        let root = tempfile::tempdir().expect("a directory");
-        let clients: Vec<String> = (0..count).map(|_| lasting_address()).collect();
-        let peers: Vec<String> = (0..count).map(|_| lasting_address()).collect();
+        let places = Joined::places(count, settings);
         for id in 1..=count {
-            let seen = |(other, address): (usize, &String)| {
-                (other, if other == id { address.clone() } else { way(id, other, address) })
-            };
-            let file = cluster_file(CLUSTER, (1..).zip(&peers).map(seen)) + last;
-            std::fs::write(root.path().join(format!("{id}.toml")), file).expect("written");
+            let seen = |to| (to, if to == id { places.peer(to).to_owned() } else { way(id, to, places.peer(to)) });
+            let file = cluster_file(CLUSTER, (1..=count).map(seen)) + last;
+            std::fs::write(places.directory(id).with_extension("toml"), file).expect("written");
         }
-        let settings = settings.iter().map(|setting| (*setting).to_owned()).collect();
-        let mut cluster = Self { root, clients, peers, settings, brokers: (0..count).map(|_| None).collect() };
-        let starting: Vec<Starting> = (1..=count).map(|id| cluster.begin(id)).collect();
-        for (at, starting) in starting.into_iter().enumerate() {
-            cluster.brokers[at] = Some(starting.within(DEADLINE).unwrap_or_else(|starting| starting.give_up()));
-        }
+        let mut cluster = Self { places, count };
+        let starting: Vec<Starting> = (1..=count).map(|id| Starting::run(cluster.command(id))).collect();
+        (1..).zip(starting).for_each(|(id, starting)| cluster.places.ready(id, starting));
         cluster
     }
 
@@ -100,93 +91,82 @@ impl Cluster {
     }
 
     /// Returns the command that runs a broker.
-    pub fn command(&self, id: usize) -> std::process::Command {
-        let settings: Vec<&str> = self.settings.iter().map(String::as_str).collect();
-        let mut command = command_at(&self.clients[id - 1], &self.root.path().join(id.to_string()), &settings);
-        command.arg("--cluster-file").arg(self.root.path().join(format!("{id}.toml")));
-        command.args(["--broker-id", &id.to_string()]);
+    pub fn command(&self, id: usize) -> Command {
+        let mut command = self.places.serve(id);
+        command.args(["--broker-id", &id.to_string(), "--cluster-file"]).arg(self.directory(id).with_extension("toml"));
         command
-    }
-
-    fn begin(&self, id: usize) -> Starting {
-        Starting::run(self.command(id))
     }
 
     /// Returns the data directory of a broker.
     pub fn directory(&self, id: usize) -> std::path::PathBuf {
-        self.root.path().join(id.to_string())
+        self.places.directory(id)
     }
 
     /// Returns the address at which other brokers connect to broker `id`.
     pub fn peer(&self, id: usize) -> &str {
-        &self.peers[id - 1]
+        self.places.peer(id)
     }
 
     /// Returns the bootstrap addresses for clients.
     pub fn bootstrap(&self) -> String {
-        self.clients.join(",")
+        (1..=self.count).map(|id| self.places.client(id)).collect::<Vec<_>>().join(",")
     }
 
     /// Returns a running broker.
     pub fn broker(&self, id: usize) -> &Broker {
-        self.brokers[id - 1].as_ref().expect("it runs")
+        self.places.broker(id)
     }
 
     /// Ends a broker as `kill -9` does.
     pub fn kill(&mut self, id: usize) {
-        self.brokers[id - 1].take().expect("it runs").kill();
+        self.places.take(id).kill();
     }
 
     /// Returns the sum of a broker's metric over all its labels.
     pub fn metric(&self, id: usize, name: &str) -> f64 {
         let (status, text) = self.broker(id).http("GET", "/metrics", "");
         assert_eq!(status, 200);
-        let of_it = |line: &&str| line.strip_prefix(name).is_some_and(|rest| rest.starts_with(['{', ' ']));
-        text.lines().filter(of_it).filter_map(|line| line.rsplit(' ').next()?.parse::<f64>().ok()).sum()
+        crate::http::metric(&text, name)
     }
 
     /// Stops a broker cleanly.
     pub fn stop(&mut self, id: usize) {
-        assert!(self.brokers[id - 1].take().expect("it runs").stop().success(), "a clean stop of broker {id}");
+        assert!(self.places.take(id).stop().success(), "a clean stop of broker {id}");
     }
 
     /// Starts a broker again.
     pub fn restart(&mut self, id: usize) {
-        let starting = self.begin(id).within(DEADLINE);
-        self.brokers[id - 1] = Some(starting.unwrap_or_else(|starting| starting.give_up()));
+        self.restart_by(id, []);
     }
 
     /// Starts a broker again, with another advertised address.
     pub fn restart_advertising(&mut self, id: usize, address: &str) {
-        let mut command = self.command(id);
-        command.args(["--advertise", address]);
-        self.brokers[id - 1] = Some(Starting::run(command).within(DEADLINE).unwrap_or_else(|late| late.give_up()));
+        self.restart_by(id, ["--advertise", address]);
     }
 
     /// Starts a broker again, with further settings as `key=value`.
     pub fn restart_with(&mut self, id: usize, settings: &[&str]) {
+        self.restart_by(id, settings.iter().flat_map(|setting| ["--set", setting]));
+    }
+
+    fn restart_by<'a>(&mut self, id: usize, arguments: impl IntoIterator<Item = &'a str>) {
         let mut command = self.command(id);
-        command.args(settings.iter().flat_map(|setting| ["--set", setting]));
-        self.brokers[id - 1] = Some(Starting::run(command).within(DEADLINE).unwrap_or_else(|late| late.give_up()));
+        command.args(arguments);
+        self.places.ready(id, Starting::run(command));
     }
 
     /// Waits until a running broker reports a leader of the partition, and returns that leader. The broker in `not`, if
     /// any, is neither asked nor accepted as the leader.
     pub fn leader(&self, topic: &str, partition: usize, not: Option<usize>) -> usize {
         until("a leader", || {
-            let asked = (1..=self.brokers.len()).filter(|id| Some(*id) != not && self.brokers[*id - 1].is_some());
+            let asked = self.places.running().into_iter().filter(|id| Some(*id) != not);
             asked.filter_map(|id| self.leader_by(id, topic, partition)).find(|leader| Some(*leader) != not)
         })
     }
 
     /// Returns the leader of a partition according to broker `id`.
     pub fn leader_by(&self, id: usize, topic: &str, partition: usize) -> Option<usize> {
-        let mut client = Client::connect(self.broker(id).address);
-        let topic = MetadataRequestTopic::default().with_name(Some(TopicName(text(topic))));
-        let request = MetadataRequest::default().with_topics(Some(vec![topic])).with_allow_auto_topic_creation(false);
-        let response = client.call(&request, 12);
-        let partition = response.topics.first()?.partitions.get(partition)?;
-        usize::try_from(partition.leader_id.0).ok()
+        usize::try_from(self.broker(id).connect().metadata(topic).partitions.get(partition)?.leader_id.0).ok()
     }
 
     /// Returns the partitions of a topic according to broker `id`.
@@ -216,10 +196,4 @@ impl Cluster {
         let found = brokers.as_array().expect("a list").iter().find(|broker| broker["id"] == other);
         found.map_or(serde_json::Value::Null, |broker| broker["session"].clone())
     }
-}
-
-/// The text of a cluster file.
-pub fn cluster_file(cluster: &str, brokers: impl IntoIterator<Item = (usize, String)>) -> String {
-    let broker = |(id, address): (usize, String)| format!("[[brokers]]\nid = {id}\npeer = \"{address}\"\n");
-    format!("cluster_id = \"{cluster}\"\n{}", brokers.into_iter().map(broker).collect::<String>())
 }

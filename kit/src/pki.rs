@@ -12,7 +12,9 @@ pub struct Ca(CertifiedIssuer<'static, KeyPair>);
 
 /// A certificate with its private key.
 pub struct Identity {
+    /// The certificate.
     pub certificate: rcgen::Certificate,
+    /// The private key.
     pub key: KeyPair,
 }
 
@@ -27,12 +29,14 @@ pub fn parameters(name: &str, hosts: &[&str]) -> CertificateParams {
 }
 
 impl Ca {
+    /// Creates a CA with the subject `CN=name,O=tests`.
     pub fn new(name: &str) -> Self {
         let mut parameters = parameters(name, &[]);
         parameters.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         Self(CertifiedIssuer::self_signed(parameters, KeyPair::generate().expect("a key")).expect("signed"))
     }
 
+    /// Returns the CA's certificate.
     pub fn pem(&self) -> String {
         self.0.pem()
     }
@@ -42,6 +46,7 @@ impl Ca {
         replace(path, &self.pem())
     }
 
+    /// Issues a certificate for a new key.
     pub fn issue(&self, parameters: &CertificateParams) -> Identity {
         let key = KeyPair::generate().expect("a key");
         Identity { certificate: parameters.signed_by(&key, &self.0).expect("signed"), key }
@@ -88,10 +93,12 @@ impl Ca {
 }
 
 impl Identity {
+    /// Returns the certificate for rustls.
     pub fn der(&self) -> CertificateDer<'static> {
         self.certificate.der().clone()
     }
 
+    /// Returns the key for rustls.
     pub fn private_key(&self) -> PrivateKeyDer<'static> {
         PrivateKeyDer::Pkcs8(self.key.serialize_der().into())
     }

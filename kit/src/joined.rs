@@ -1,13 +1,14 @@
 //! Starts broker processes that find each other by `--join`, without a cluster file.
 
 use std::path::PathBuf;
-use std::process::{Command, ExitStatus};
-use std::time::Duration;
+use std::process::Command;
 
 use serde_json::Value;
 use tempfile::TempDir;
 
-use super::{Broker, DEADLINE, Starting, command_at, lasting_address, until, wait};
+use crate::binary::{command_at, lasting_address};
+use crate::broker::{Broker, Starting};
+use crate::waiting::until;
 
 /// A slot for one broker: its addresses, and its process while that runs.
 struct Place {
@@ -60,13 +61,18 @@ impl Joined {
 
     /// Returns the command that runs the broker of `place`, with the brokers of the places `seeds` as its seeds.
     pub fn command(&self, place: usize, seeds: &[usize], arguments: &[&str]) -> Command {
-        let settings: Vec<&str> = self.settings.iter().map(String::as_str).collect();
-        let mut command = command_at(&self.places[place - 1].client, &self.directory(place), &settings);
+        let mut command = self.serve(place);
         command.args(["--peer", self.peer(place)]).args(arguments);
         for seed in seeds {
             command.args(["--join", self.peer(*seed)]);
         }
         command
+    }
+
+    /// Returns the part of a broker's command that does not depend on how it finds the others.
+    pub(crate) fn serve(&self, place: usize) -> Command {
+        let settings: Vec<&str> = self.settings.iter().map(String::as_str).collect();
+        command_at(self.client(place), &self.directory(place), &settings)
     }
 
     /// Starts a broker, and does not wait for it. Pass the result to [`Joined::ready`] to wait for it.
@@ -76,7 +82,7 @@ impl Joined {
 
     /// Waits until the broker of `place` serves clients.
     pub fn ready(&mut self, place: usize, starting: Starting) {
-        self.places[place - 1].broker = Some(starting.within(DEADLINE).unwrap_or_else(|late| late.give_up()));
+        self.places[place - 1].broker = Some(starting.ready());
     }
 
     /// Starts a broker, or starts it again, and waits until it serves clients.
@@ -109,6 +115,11 @@ impl Joined {
         self.root.path().join(place.to_string())
     }
 
+    /// Returns the client address of a place.
+    pub fn client(&self, place: usize) -> &str {
+        &self.places[place - 1].client
+    }
+
     /// Returns the peer address of a place.
     pub fn peer(&self, place: usize) -> &str {
         &self.places[place - 1].peer
@@ -116,7 +127,7 @@ impl Joined {
 
     /// Returns the client addresses of the running brokers.
     pub fn bootstrap(&self) -> String {
-        self.running().iter().map(|place| self.places[place - 1].client.as_str()).collect::<Vec<_>>().join(",")
+        self.running().iter().map(|place| self.client(*place)).collect::<Vec<_>>().join(",")
     }
 
     /// Returns the state of the cluster according to the broker of `place`.
@@ -159,27 +170,4 @@ pub fn await_sessions(brokers: &[&Broker]) {
         brokers.iter().all(reaches)
     };
     until("all brokers reach each other", || brokers.iter().all(reaches_all).then_some(()));
-}
-
-impl Starting {
-    /// Waits for a log line that contains `text`, and returns it.
-    pub fn logged(&self, text: &str) -> String {
-        until(text, || self.log.lock().expect("no panic").iter().find(|line| line.contains(text)).cloned())
-    }
-
-    /// Waits at most `patience` for the first line of the broker's startup output.
-    pub fn await_banner(&mut self, patience: Duration) {
-        self.banner.extend(self.lines.recv_timeout(patience));
-    }
-
-    /// Sends SIGTERM, and waits for the end of the process.
-    pub fn stop(self) -> ExitStatus {
-        super::signal(self.process.0.id(), rustix::process::Signal::TERM);
-        self.end()
-    }
-
-    /// Waits for the end of the process.
-    pub fn end(mut self) -> ExitStatus {
-        wait(&mut self.process.0)
-    }
 }

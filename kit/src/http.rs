@@ -1,0 +1,50 @@
+//! Requests to a broker's HTTP interface, without TLS or a login.
+
+use std::io::{self, Read, Write};
+use std::net::TcpStream;
+use std::time::Duration;
+
+/// Sends one request with a JSON body, and returns the status and the body. `patience` limits each read and write.
+pub fn request(
+    mut stream: TcpStream,
+    patience: Duration,
+    method: &str,
+    path: &str,
+    body: &str,
+) -> io::Result<(u16, String)> {
+    stream.set_read_timeout(Some(patience))?;
+    stream.set_write_timeout(Some(patience))?;
+    let head = format!("{method} {path} HTTP/1.1\r\nHost: {}\r\nConnection: close", stream.peer_addr()?);
+    let text = format!("{head}\r\nContent-Type: application/json\r\nContent-Length: {}\r\n\r\n{body}", body.len());
+    stream.write_all(text.as_bytes())?;
+    let mut response = Vec::new();
+    // A server that rejects the body may close without reading all of it, which resets the connection.
+    match stream.read_to_end(&mut response) {
+        Err(error) if error.kind() != io::ErrorKind::ConnectionReset => return Err(error),
+        _ => {}
+    }
+    let response = String::from_utf8_lossy(&response);
+    let parse = |(head, body): (&str, &str)| Some((head.split(' ').nth(1)?.parse().ok()?, body.to_owned()));
+    response
+        .split_once("\r\n\r\n")
+        .and_then(parse)
+        .ok_or_else(|| io::Error::other(format!("no response: {response:?}")))
+}
+
+/// Returns the sum of a metric over all labels. `text` is the response of `/metrics`.
+pub fn metric(text: &str, name: &str) -> f64 {
+    let matches = |line: &&str| line.strip_prefix(name).is_some_and(|rest| rest.starts_with(['{', ' ']));
+    text.lines().filter(matches).filter_map(|line| line.rsplit(' ').next()?.parse::<f64>().ok()).sum()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_metric_is_summed_over_its_labels() {
+        let text =
+            "# TYPE a_total counter\na_total{cause=\"start\"} 2\na_total{cause=\"scrub\"} 3\na_total_bytes 50\nb 1\n";
+        assert_eq!((metric(text, "a_total"), metric(text, "b"), metric(text, "c")), (5.0, 1.0, 0.0));
+    }
+}

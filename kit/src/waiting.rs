@@ -1,0 +1,38 @@
+//! Waits for conditions and for other processes.
+
+use std::process::{Child, ExitStatus};
+use std::time::{Duration, Instant};
+
+use rustix::process::{Pid, Signal, kill_process};
+
+/// The timeout of every wait in a test, long enough for a busy machine.
+pub const DEADLINE: Duration = Duration::from_secs(60);
+
+/// Calls `condition` every `interval` until it returns a value. Returns `None` after `patience`.
+pub fn poll<T>(patience: Duration, interval: Duration, mut condition: impl FnMut() -> Option<T>) -> Option<T> {
+    let begun = Instant::now();
+    loop {
+        match condition() {
+            None if begun.elapsed() < patience => std::thread::sleep(interval),
+            outcome => return outcome,
+        }
+    }
+}
+
+/// Calls `condition` repeatedly until it returns a value.
+pub fn until<T>(what: &str, condition: impl FnMut() -> Option<T>) -> T {
+    poll(DEADLINE, Duration::from_millis(1), condition).unwrap_or_else(|| panic!("{what}: not within {DEADLINE:?}"))
+}
+
+/// Waits for the end of a process.
+pub fn wait(child: &mut Child) -> ExitStatus {
+    poll(DEADLINE, Duration::from_millis(5), || child.try_wait().expect("a child")).unwrap_or_else(|| {
+        let _gone = child.kill();
+        panic!("the process does not end")
+    })
+}
+
+/// Sends a signal to a child process that has not been reaped yet.
+pub fn signal(process: u32, signal: Signal) {
+    kill_process(Pid::from_raw(process.cast_signed()).expect("a pid"), signal).expect("it runs");
+}
