@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::time::Instant;
 
-use crate::{cargo, docs, licences, seeds, tidy};
+use crate::{cargo, docs, licences, script, seeds, tidy};
 
 /// Crates that may not depend on any of [`IMPURE_DEPENDENCIES`], directly or indirectly.
 const PURE_CRATES: &[&str] = &[
@@ -24,8 +24,13 @@ const IMPURE_DEPENDENCIES: &[&str] = &["actix", "actix-rt", "actix-web", "tokio"
 pub(crate) fn run(root: &Path, skip_tests: bool) -> Result<(), String> {
     step("rustfmt", || cargo::run(root, &["fmt", "--all", "--", "--check"], &[]))?;
     step("tidy", || tidy::run(root))?;
-    step("clippy", || {
-        cargo::run(root, &["clippy", "--workspace", "--all-targets", "--locked", "--", "-D", "warnings"], &[])
+    // The linters mostly download, so they run beside the compiler.
+    std::thread::scope(|scope| {
+        let linters = scope.spawn(|| step("linters", || lint(root)));
+        step("clippy", || {
+            cargo::run(root, &["clippy", "--workspace", "--all-targets", "--locked", "--", "-D", "warnings"], &[])
+        })?;
+        linters.join().unwrap_or_else(|_| Err("the thread of the linters has panicked".to_owned()))
     })?;
     step("purity of the cores", || purity(root))?;
     if !skip_tests {
@@ -34,6 +39,11 @@ pub(crate) fn run(root: &Path, skip_tests: bool) -> Result<(), String> {
     step("licences, bans and sources", || licences::run(root))?;
     step("generated documents", || docs::run(root, true))?;
     if skip_tests { Ok(()) } else { step("fresh seeds", || seeds::few(root)) }
+}
+
+/// Checks the files that are not Rust.
+pub(crate) fn lint(root: &Path) -> Result<(), String> {
+    script::run(root, "checks/lint.sh", &[])
 }
 
 /// Formats the sources and writes the generated documents.

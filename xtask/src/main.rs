@@ -11,6 +11,7 @@ mod mutations;
 mod package;
 mod programs;
 mod release;
+mod script;
 mod seeds;
 mod sim;
 mod simulator;
@@ -45,6 +46,8 @@ enum Command {
     FreshSeeds,
     /// Check the form of the sources: file heads, sizes, banned calls, dependency lists, paths in documents.
     Tidy,
+    /// Check the Python, JavaScript and shell files. Installs the pinned linters into target/checks.
+    Lint,
     /// Check licences, banned crates and sources of all dependencies against deny.toml.
     Licences,
     /// Write the generated parts of the documents.
@@ -59,8 +62,8 @@ enum Command {
     Sim(sim::Sweep),
     /// Break every rule on purpose, and print the test that notices it. Fails if no test notices a broken rule.
     Mutations,
-    /// Build the binary for installation into target/package, with its symbols in a separate file.
-    Package,
+    /// Build the binary, the Debian package, the image and the Helm chart into target/package.
+    Package(package::Options),
     /// Format the sources and write the generated documents.
     Fix,
 }
@@ -73,12 +76,13 @@ fn main() -> ExitCode {
         Command::ReleaseCheck(options) => release::run(&root, &options),
         Command::FreshSeeds => seeds::few(&root),
         Command::Tidy => tidy::run(&root),
+        Command::Lint => ci::lint(&root),
         Command::Licences => licences::run(&root),
         Command::Api => api::run(&root),
         Command::Docs { check } => docs::run(&root, check),
         Command::Sim(sweep) => sweep.run(&root),
         Command::Mutations => mutations::run(&root),
-        Command::Package => package::run(&root),
+        Command::Package(options) => package::run(&root, &options),
         Command::Fix => ci::fix(&root),
     };
     match result {

@@ -1,6 +1,7 @@
 //! The checks before a release: everything that is too long for the gate.
 
-use std::path::Path;
+use std::cell::OnceCell;
+use std::path::{Path, PathBuf};
 use std::time::Instant;
 
 use clap::{Args, ValueEnum};
@@ -8,7 +9,7 @@ use clap::{Args, ValueEnum};
 use crate::ci::step;
 use crate::programs::{Job, Programs, all_passed, run_all};
 use crate::simulator::Simulator;
-use crate::{api, cargo, fuzz, mutations, seeds};
+use crate::{api, cargo, fuzz, mutations, package, script, seeds};
 
 /// Parts of the names of ignored tests that the part `ignored` leaves out: tools, programs that other tests start, and
 /// the searches that the part `mutations` runs.
@@ -29,6 +30,22 @@ enum Part {
     Fuzz,
     /// Run the ignored tests.
     Ignored,
+    /// Validate the OpenAPI document.
+    Openapi,
+    /// Use the schema registry with the serializers of confluent-kafka.
+    Schemas,
+    /// Do the daily jobs in the console, with Chromium.
+    Console,
+    /// Check metrics, alerts and dashboards with Prometheus.
+    Monitoring,
+    /// Check the Debian package, and install, upgrade and purge it.
+    Deb,
+    /// Build the image, and run it as Testcontainers and Compose do.
+    Image,
+    /// Install, scale and upgrade the Helm chart against a real API server.
+    Chart,
+    /// Run `cargo install` from a clone, and then the quickstart.
+    Install,
 }
 
 /// The options of `release-check`.
@@ -42,6 +59,9 @@ pub(crate) struct Options {
     /// Seconds for each fuzz target.
     #[arg(long, default_value_t = 60)]
     fuzz_seconds: u64,
+    /// The binary for the parts from `openapi` to `chart` [default: a new one, as `cargo xtask package` builds it].
+    #[arg(long, value_name = "FILE")]
+    binary: Option<PathBuf>,
     #[command(flatten)]
     simulator: Simulator,
 }
@@ -49,10 +69,12 @@ pub(crate) struct Options {
 /// Runs the selected parts, and prints one line for each at the end.
 pub(crate) fn run(root: &Path, options: &Options) -> Result<(), String> {
     let parts = if options.parts.is_empty() { Part::value_variants() } else { &options.parts[..] };
+    let built = OnceCell::new();
+    let binary = || built.get_or_init(|| package::program(root, options.binary.as_deref())).clone();
     let mut summary = Vec::new();
     let outcome = all_passed(parts.iter().map(|part| {
-        let (name, start) = (format!("{part:?}").to_lowercase(), Instant::now());
-        let result = step(&name, || part.run(root, options));
+        let (name, start) = (part.name(), Instant::now());
+        let result = step(&name, || part.run(root, options, &binary));
         let verdict = if result.is_ok() { "ok" } else { "FAILED" };
         summary.push(format!("{name:<10} {verdict:<6} {:>5} s", start.elapsed().as_secs()));
         result
@@ -62,7 +84,11 @@ pub(crate) fn run(root: &Path, options: &Options) -> Result<(), String> {
 }
 
 impl Part {
-    fn run(self, root: &Path, options: &Options) -> Result<(), String> {
+    fn name(self) -> String {
+        format!("{self:?}").to_lowercase()
+    }
+
+    fn run(self, root: &Path, options: &Options, binary: &dyn Fn() -> Result<PathBuf, String>) -> Result<(), String> {
         let simulator = || options.simulator.build(root);
         match self {
             Self::Api => {
@@ -78,6 +104,14 @@ impl Part {
             Self::Seeds => seeds::sweep(root, &simulator()?, Some(options.seeds)),
             Self::Fuzz => fuzz::run(root, options.fuzz_seconds),
             Self::Ignored => ignored(&Programs::build(root)?),
+            Self::Openapi
+            | Self::Schemas
+            | Self::Console
+            | Self::Monitoring
+            | Self::Deb
+            | Self::Image
+            | Self::Chart => script::run(root, "checks/run.sh", &[self.name().as_ref(), binary()?.as_ref()]),
+            Self::Install => script::run(root, "checks/run.sh", &["install".as_ref()]),
         }
     }
 }
