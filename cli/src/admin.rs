@@ -1,21 +1,26 @@
-//! The flags of the commands that use a broker's admin interface, and their requests to it.
+//! The flags of the commands that use the routes of the admin interface, and their requests: over HTTP, or through a
+//! Kafka connection.
 
 use std::time::Duration;
 
 use clap::Args;
+use millrace_http::commands::Command;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
 use super::connect::{CliError, EXIT_MISSING, EXIT_REFUSED, EXIT_UNREACHABLE};
 use super::http::{self, Interface};
-use super::security::SecurityFlags;
-use super::security_advice;
+use super::security::{SecurityFlags, Settings};
+use super::{kafka_route, security_advice};
 
-/// Flags for the admin interface, the output format and the timeout.
+/// Flags for the cluster's address, the output format and the timeout.
 #[derive(Debug, Clone, Args)]
 pub(super) struct AdminFlags {
-    /// Admin addresses, separated by commas; the first that answers is used [default: admin.url of --client-config, or
-    /// 127.0.0.1:9644].
+    /// Addresses of the cluster for Kafka clients, separated by commas; any live broker answers [default: admin.url or
+    /// else bootstrap.servers of --client-config, or the admin interface at 127.0.0.1:9644].
+    #[arg(long, env = "MILLRACE_BOOTSTRAP", global = true)]
+    bootstrap: Option<String>,
+    /// Addresses of admin interfaces to use in place of --bootstrap, separated by commas; the first that answers is used.
     #[arg(long, value_name = "ADDRESSES", value_delimiter = ',', global = true)]
     admin: Vec<String>,
     /// Print JSON, one document per line.
@@ -40,7 +45,21 @@ impl AdminFlags {
         Self { timeout: self.timeout.min(seconds), ..self.clone() }
     }
 
-    /// Sends a request for `path` below `/api/v1/` to the first address that answers.
+    /// The same flags for the brokers with the Kafka addresses `bootstrap`.
+    pub(super) fn through(&self, bootstrap: String) -> Self {
+        Self { bootstrap: Some(bootstrap), admin: Vec::new(), ..self.clone() }
+    }
+
+    /// Returns the Kafka addresses to use; `None` if requests go to an admin interface.
+    fn bootstrap<'a>(&'a self, settings: &'a Settings) -> Option<&'a str> {
+        // Treat an empty value as not given, since Docker Compose passes unset variables as empty ones.
+        let flag = self.bootstrap.as_deref().filter(|addresses| !addresses.trim().is_empty());
+        let of_file = settings.bootstrap.as_deref().filter(|_| settings.admin.is_none());
+        flag.or(of_file).filter(|_| self.admin.is_empty())
+    }
+
+    /// Sends a request to the first address that answers. A relative `path` is below `/api/v1/`. This blocks, so it must
+    /// not be called in an async function.
     ///
     /// A request that got no answer may still have taken effect. Sending it to the next address is safe, because all
     /// requests of these commands are idempotent.
@@ -55,9 +74,15 @@ impl AdminFlags {
     ) -> Result<T, CliError> {
         let mut failure = CliError::new("--admin names no address");
         let settings = self.security.settings()?;
+        let path = if path.starts_with('/') { path.to_owned() } else { format!("/api/v1/{path}") };
+        if let Some(bootstrap) = self.bootstrap(settings) {
+            let command = Command { method: method.to_owned(), path, body: body.cloned() };
+            let (status, body) = kafka_route::request(bootstrap, settings, self.timeout(), &command)?;
+            return read(bootstrap, status, body);
+        }
         for url in http::addresses(&self.admin, settings) {
             let interface = Interface::new(&url, settings, self.timeout())?;
-            match interface.request(method, &format!("/api/v1/{path}"), body) {
+            match interface.request(method, &path, body) {
                 Ok((status, body)) => return read(interface.address, status, body),
                 // All brokers have the same users, so another one would refuse the login too.
                 Err(error) if error.code == EXIT_REFUSED => return Err(error),

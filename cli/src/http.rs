@@ -163,7 +163,9 @@ impl<'a> Interface<'a> {
                 format!("{address} does not use HTTPS\n  Write --admin http://{address}.")
             }
             Some(refusal) => return refusal.into(),
-            None => format!("{address}: {error}\n  Is a broker's admin interface there? Name it with --admin."),
+            None => format!(
+                "{address}: {error}\n  Is a broker's admin interface there? Name it with --admin, or the cluster with --bootstrap."
+            ),
         };
         CliError::with_code(EXIT_UNREACHABLE, text)
     }

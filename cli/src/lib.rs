@@ -17,6 +17,7 @@ mod explain;
 mod group;
 mod group_describe;
 mod http;
+mod kafka_route;
 mod manual;
 mod missing;
 mod offsets;

@@ -6,7 +6,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use kafka_protocol::messages::{RequestKind, ResponseKind};
+use bytes::Bytes;
+use kafka_protocol::messages::{DescribeClusterRequest, RequestKind, ResponseKind};
 use millrace_types::{ErrorCode, Offset, ScramMechanism};
 use tokio::sync::oneshot;
 
@@ -191,6 +192,23 @@ impl Admin {
     /// No broker has responded in time.
     pub async fn describe_cluster(&self) -> Result<ClusterDescription> {
         Ok(read::metadata(self.call(Target::Any, AdminRequest::Metadata(Some(&[]))).await?)?.0)
+    }
+
+    /// Sends any broker a DescribeCluster request with a tagged field, and returns the same field of the response. The
+    /// command line of Millrace uses this; it is no stable interface.
+    #[doc(hidden)]
+    pub async fn exchange_tag(&self, tag: i32, value: Bytes) -> Result<Option<Bytes>> {
+        const API: &str = "DescribeCluster";
+        let request = DescribeClusterRequest::default().with_unknown_tagged_field(tag, value);
+        let ResponseKind::DescribeCluster(mut response) =
+            self.send(Target::Any, RequestKind::DescribeCluster(request)).await?
+        else {
+            return Err(ClientError::protocol(API, "a response to another request"));
+        };
+        match ErrorCode::from_code(response.error_code) {
+            ErrorCode::None => Ok(response.unknown_tagged_fields.remove(&tag)),
+            code => Err(ClientError::broker(API, code)),
+        }
     }
 
     /// Returns the configuration of each resource. The request for a broker's configuration goes to that broker.

@@ -11,10 +11,11 @@ use super::questions::Question;
 
 /// Returns the handlers of all questions that brokers ask each other.
 pub(super) fn questions() -> Vec<Question> {
-    let modules: Vec<Vec<Question>> = vec![
-        // Each module that answers questions has a line here.
+    let modules = [
+        crate::broker_details::questions(),
         crate::history::questions(),
         crate::lag::leaders::questions(),
+        crate::verdict::questions(),
     ];
     modules.into_iter().flatten().collect()
 }
@@ -22,6 +23,7 @@ pub(super) fn questions() -> Vec<Question> {
 /// Starts the tasks. They end with the calling thread's runtime.
 pub(super) fn start(state: &Data<State>) {
     actix_rt::spawn(serve_calls(state.clone()));
+    actix_rt::spawn(crate::commands::serve(state.clone(), crate::routes::configure_commands));
 }
 
 async fn serve_calls(state: Data<State>) {

@@ -1,14 +1,17 @@
 //! The cluster and its brokers.
 
 use actix_web::get;
-use actix_web::web::Json;
+use actix_web::web::{Json, Path};
+use futures_util::future::{join, join_all};
 use kafka_protocol::messages::describe_cluster_response::DescribeClusterBroker;
 use kafka_protocol::messages::{DescribeClusterRequest, DescribeClusterResponse};
 use millrace_cluster::sessions::PeerStatus;
 use millrace_types::acl::Operation;
+use millrace_types::{BrokerId, ErrorCode};
 use serde::Serialize;
 use utoipa::ToSchema;
 
+use super::broker_details::{Details, Figures, details, figures};
 use super::caller::Caller;
 use super::error::{ApiError, ErrorBody};
 use crate::route::{Need, Route};
@@ -41,6 +44,24 @@ pub(crate) struct Broker {
     rack: Option<String>,
     /// The session between the listed broker and the responding broker; none for the responding broker itself.
     session: Option<Session>,
+}
+
+/// A broker in the list of brokers.
+#[derive(Debug, Serialize, ToSchema)]
+pub(crate) struct BrokerRow {
+    #[serde(flatten)]
+    broker: Broker,
+    #[serde(flatten)]
+    figures: Figures,
+}
+
+/// A broker with its settings and clients.
+#[derive(Debug, Serialize, ToSchema)]
+pub(crate) struct BrokerDescription {
+    #[serde(flatten)]
+    row: BrokerRow,
+    #[serde(flatten)]
+    details: Details,
 }
 
 /// The state of the session between two brokers.
@@ -84,7 +105,11 @@ impl From<&PeerStatus> for Session {
 
 /// Returns the routes of this module.
 pub(crate) fn routes() -> Vec<Route> {
-    vec![Route::new(cluster, Need::Cluster(Operation::Describe)), Route::new(list, Need::Cluster(Operation::Describe))]
+    vec![
+        Route::new(cluster, Need::Cluster(Operation::Describe)),
+        Route::new(list, Need::Cluster(Operation::Describe)),
+        Route::new(describe_broker, Need::Cluster(Operation::Describe)),
+    ]
 }
 
 /// The cluster.
@@ -105,11 +130,26 @@ async fn cluster(caller: Caller) -> Result<Json<Cluster>, ApiError> {
 
 /// The brokers.
 #[utoipa::path(tag = "cluster",
-    responses((status = 200, body = [Broker]), (status = "default", body = ErrorBody)))]
+    responses((status = 200, body = [BrokerRow]), (status = "default", body = ErrorBody)))]
 #[get("/api/v1/brokers")]
-async fn list(caller: Caller) -> Result<Json<Vec<Broker>>, ApiError> {
+async fn list(caller: Caller) -> Result<Json<Vec<BrokerRow>>, ApiError> {
     let described = describe(&caller).await?;
-    Ok(Json(brokers(&caller, described)))
+    Ok(Json(join_all(brokers(&caller, described).into_iter().map(|broker| row(&caller, broker))).await))
+}
+
+/// One broker, with its settings and its clients.
+#[utoipa::path(tag = "cluster", params(("id", description = "The broker's id")),
+    responses((status = 200, body = BrokerDescription), (status = "default", body = ErrorBody)))]
+#[get("/api/v1/brokers/{id}")]
+async fn describe_broker(caller: Caller, id: Path<i32>) -> Result<Json<BrokerDescription>, ApiError> {
+    let found = brokers(&caller, describe(&caller).await?).into_iter().find(|broker| broker.id == *id);
+    let missing = || ApiError::missing(ErrorCode::BrokerIdNotRegistered, format!("there is no broker {}", *id));
+    let (row, details) = join(row(&caller, found.ok_or_else(missing)?), details(&caller, BrokerId(*id))).await;
+    Ok(Json(BrokerDescription { row, details }))
+}
+
+async fn row(caller: &Caller, broker: Broker) -> BrokerRow {
+    BrokerRow { figures: figures(caller, BrokerId(broker.id)).await, broker }
 }
 
 async fn describe(caller: &Caller) -> Result<DescribeClusterResponse, ApiError> {

@@ -11,6 +11,7 @@ use actix_web::web::Data;
 use actix_web::{FromRequest, HttpMessage, HttpRequest};
 use kafka_protocol::protocol::Request;
 use millrace_cluster::calls::CALL_TIMEOUT;
+use millrace_cluster::trust::only_describes;
 use millrace_node::audit::{AuditEvent, Decision};
 use millrace_server::config::ADMIN_LISTENER;
 use millrace_server::inbox::parcel::Requester;
@@ -21,6 +22,9 @@ use millrace_types::{BrokerId, Principal};
 
 use super::State;
 use super::error::ApiError;
+
+/// How long a user waits for another broker to describe something. The response then shows that part as unknown.
+const DESCRIBE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The sender of a request, with the state that all handlers share.
 #[derive(Clone)]
@@ -109,7 +113,9 @@ impl Caller {
         request: &R,
         version: i16,
     ) -> Result<R::Response, ApiError> {
-        self.ask_within(to, request, version, CALL_TIMEOUT).await
+        let is_awaited = to != self.shared.node.settings.broker_id && !self.requester.principal.is_broker();
+        let timeout = if is_awaited && only_describes(&R::KEY.to_be_bytes()) { DESCRIBE_TIMEOUT } else { CALL_TIMEOUT };
+        self.ask_within(to, request, version, timeout).await
     }
 
     /// Like [`Self::ask`], with a time limit of the caller's choice. Dropping the future cancels the request.

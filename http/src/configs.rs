@@ -1,4 +1,4 @@
-//! Settings of topics.
+//! Settings of topics and brokers.
 
 use std::collections::BTreeMap;
 
@@ -7,28 +7,29 @@ use kafka_protocol::messages::incremental_alter_configs_request::{AlterConfigsRe
 use kafka_protocol::messages::{DescribeConfigsRequest, IncrementalAlterConfigsRequest};
 use kafka_protocol::protocol::StrBytes;
 use millrace_metadata::config::topic_key;
-use millrace_types::acl::{Operation, ResourceType};
-use serde::Serialize;
+use millrace_types::acl::{CLUSTER, Operation, ResourceType};
+use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use super::caller::Caller;
 use super::error::ApiError;
 
-/// The resource type "topic" in Kafka's protocol.
+/// The resource types "topic" and "broker" in Kafka's protocol.
 const TOPIC: i8 = 2;
+const BROKER: i8 = 4;
 /// The operation codes of Kafka's `IncrementalAlterConfigs`.
 const SET: i8 = 0;
 const DELETE: i8 = 1;
 
 /// One setting.
-#[derive(Debug, Serialize, ToSchema)]
+#[derive(Debug, Serialize, Deserialize, ToSchema)]
 pub(crate) struct ConfigValue {
     /// The key.
     key: String,
     /// The value in effect; `null` for a secret or a null.
     value: Option<String>,
     /// Where the value comes from: `topic`, `broker`, `cluster`, `static` or `default`.
-    source: &'static str,
+    source: String,
     /// Whether it can only be changed by a restart.
     read_only: bool,
 }
@@ -38,8 +39,20 @@ pub(super) async fn of_topic(caller: &Caller, name: &str) -> Result<Vec<ConfigVa
     if !caller.may(Operation::DescribeConfigs, ResourceType::Topic, name) {
         return Ok(Vec::new());
     }
+    describe(caller, TOPIC, name).await
+}
+
+/// Returns every setting of this broker, or none if the caller may not read them.
+pub(super) async fn of_this_broker(caller: &Caller) -> Result<Vec<ConfigValue>, ApiError> {
+    if !caller.may(Operation::DescribeConfigs, ResourceType::Cluster, CLUSTER) {
+        return Ok(Vec::new());
+    }
+    describe(caller, BROKER, &caller.shared.node.settings.broker_id.to_string()).await
+}
+
+async fn describe(caller: &Caller, kind: i8, name: &str) -> Result<Vec<ConfigValue>, ApiError> {
     let resource = DescribeConfigsResource::default()
-        .with_resource_type(TOPIC)
+        .with_resource_type(kind)
         .with_resource_name(StrBytes::from_string(name.to_owned()))
         .with_configuration_keys(None);
     let request = DescribeConfigsRequest::default().with_resources(vec![resource]);
@@ -50,7 +63,7 @@ pub(super) async fn of_topic(caller: &Caller, name: &str) -> Result<Vec<ConfigVa
         values.extend(result.configs.into_iter().map(|config| ConfigValue {
             key: config.name.to_string(),
             value: config.value.map(|value| value.to_string()),
-            source: source(config.config_source),
+            source: source(config.config_source).to_owned(),
             read_only: config.read_only,
         }));
     }

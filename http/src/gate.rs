@@ -51,15 +51,17 @@ pub(super) async fn admit(
 
 /// Returns `false` if there is no such route. For a request that may be served, stores its [`Caller`].
 async fn check(request: &HttpRequest) -> Result<bool, ApiError> {
+    // A command from a Kafka connection comes with the user who has logged in there.
+    let known = request.extensions_mut().remove::<Caller>();
+    if let Some(caller) = known {
+        return need_of(request)?.map_or(Ok(false), |need| permit(request, caller, need));
+    }
     let site = request.app_data::<Data<Site>>().ok_or_else(ApiError::unchecked)?;
     let connection = request.conn_data::<Rc<Connection>>();
     let caller = connection.and_then(|connection| stranger(request, connection));
     let record = |refusal: &ApiError| caller.iter().for_each(|caller| caller.login_failed(None, refusal.message()));
     check_host(site, request).inspect_err(record)?;
-    // The router matches the decoded path, so the permission must be looked up by the same text.
-    let path = request.match_info().as_str();
-    let rules = request.app_data::<Data<Rules>>().ok_or_else(ApiError::unchecked)?;
-    let Some(need) = rules.need(request.method().as_str(), path) else { return Ok(false) };
+    let Some(need) = need_of(request)? else { return Ok(false) };
     check_origin(site, request).inspect_err(record)?;
     let (Some(mut caller), Some(connection)) = (caller, connection) else {
         return if need == Need::Nothing { Ok(true) } else { Err(ApiError::unchecked()) };
@@ -72,7 +74,19 @@ async fn check(request: &HttpRequest) -> Result<bool, ApiError> {
         Err(_) if need == Need::Nothing => {}
         Err(refusal) => return Err(refusal),
     }
-    let shared = &caller.shared;
+    permit(request, caller, need)
+}
+
+/// Returns the permission that a request needs; `None` if there is no such route.
+fn need_of(request: &HttpRequest) -> Result<Option<Need>, ApiError> {
+    let rules = request.app_data::<Data<Rules>>().ok_or_else(ApiError::unchecked)?;
+    // The router matches the decoded path, so the permission must be looked up by the same text.
+    Ok(rules.need(request.method().as_str(), request.match_info().as_str()))
+}
+
+/// Checks the permission of an identified caller, and stores the caller in the request.
+fn permit(request: &HttpRequest, mut caller: Caller, need: Need) -> Result<bool, ApiError> {
+    let (shared, path) = (&caller.shared, request.match_info().as_str());
     if shared.lacks_acls() && !shared.node.settings.authorizer.allows_everything(&caller.requester.principal) {
         if need != Need::Nothing {
             return Err(ApiError::login_undecided("the broker has not loaded its ACLs yet"));

@@ -8,8 +8,10 @@
 #![forbid(unsafe_code)]
 
 mod background;
+mod broker_details;
 mod brokers;
 mod caller;
+pub mod commands;
 mod configs;
 mod console;
 mod error;
@@ -48,7 +50,9 @@ pub mod status;
 #[cfg(test)]
 mod tests;
 pub mod time;
+mod topic_list;
 pub mod topics;
+pub mod verdict;
 pub mod waiting;
 
 use std::sync::Arc;
@@ -84,6 +88,8 @@ pub(crate) struct State {
     recorder: PrometheusHandle,
     /// The sessions of the console, and the passwords that were checked recently.
     logins: Logins,
+    /// The last survey of the cluster's health.
+    surveys: verdict::Surveys,
     /// The handlers of the questions that brokers ask each other.
     questions: Vec<questions::Question>,
     /// Whether all Kafka clients must log in, but the users of this interface need not.
@@ -113,6 +119,7 @@ pub fn start(
         others,
         recorder,
         logins: Logins::new(),
+        surveys: verdict::Surveys::default(),
         questions: background::questions(),
         is_way_around_logins: config.is_http_a_way_around_logins(),
         records: records::Capacity::default(),

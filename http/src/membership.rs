@@ -26,14 +26,15 @@ pub struct Finalized {
 
 /// Returns the routes of this module.
 pub(crate) fn routes() -> Vec<Route> {
-    vec![
+    let routes = [
         Route::new(begin, Need::Cluster(acl::Operation::Alter)),
         Route::new(list_operations, Need::Cluster(acl::Operation::Describe)),
         Route::new(describe_operation, Need::Cluster(acl::Operation::Describe)),
         Route::new(cancel, Need::Cluster(acl::Operation::Alter)),
         Route::new(finalize, Need::Cluster(acl::Operation::Alter)),
         Route::new(forget, Need::Cluster(acl::Operation::Alter)),
-    ]
+    ];
+    routes.map(Route::for_commands).into()
 }
 
 /// Begins an operation, or returns the one in progress with the same aim.

@@ -135,21 +135,27 @@ pub struct OperationProgress {
     pub partitions_left: u64,
     /// The bytes that must still be copied.
     pub bytes_left: u64,
+    /// The bytes to copy in all. A broker that has started during the operation counts from then on.
+    #[serde(default)]
+    pub bytes_total: u64,
     /// The estimated time until the end; `null` while there is no rate to estimate from.
     pub seconds_left: Option<u64>,
     /// The cause, if the operation cannot advance.
     pub waits_for: Option<String>,
 }
 
-impl From<Progress> for OperationProgress {
-    fn from(Progress { executor, partitions_left, bytes_left, time_left, waits_for }: Progress) -> Self {
+impl OperationProgress {
+    fn of(directory: &Directory, number: u64) -> Option<Self> {
+        let Progress { executor, partitions_left, bytes_left, time_left, waits_for } =
+            directory.observed().progress(number)?;
         let seconds_left = time_left.map(|left| left.as_secs().saturating_add(u64::from(left.subsec_nanos() > 0)));
-        Self { executor: executor.0, partitions_left, bytes_left, seconds_left, waits_for }
+        let bytes_total = directory.observed().most_bytes_left(number).max(bytes_left);
+        Some(Self { executor: executor.0, partitions_left, bytes_left, bytes_total, seconds_left, waits_for })
     }
 }
 
 impl Operation {
-    fn new(logged: &membership::Operation, state: OperationState, progress: Option<Progress>) -> Self {
+    fn new(logged: &membership::Operation, state: OperationState, progress: Option<OperationProgress>) -> Self {
         let (kind, with, replicas, reduce_replicas) = match logged.kind {
             OperationKind::Drain { .. } => (Kind::Drain, None, None, false),
             OperationKind::Decommission { reduce_replicas, .. } => (Kind::Decommission, None, None, reduce_replicas),
@@ -167,14 +173,14 @@ impl Operation {
             bytes_per_second: logged.bytes_per_second,
             state,
             moved: logged.moved,
-            progress: progress.map(OperationProgress::from),
+            progress,
         }
     }
 
     /// The operations in progress, by number.
     pub(super) fn running<'a>(image: &'a Image, directory: &'a Directory) -> impl Iterator<Item = Self> + 'a {
         let operations = image.membership().operations.values();
-        operations.map(|one| Self::new(one, OperationState::Running, directory.observed().progress(one.number)))
+        operations.map(|one| Self::new(one, OperationState::Running, OperationProgress::of(directory, one.number)))
     }
 
     /// The operations that have recently ended, in the order of their ends.

@@ -28,6 +28,8 @@ pub(crate) enum Need {
 pub(crate) struct Route {
     /// The permission, the method and the path.
     pub(crate) rule: Rule,
+    /// Whether the command line may also reach it through a Kafka connection.
+    pub(crate) serves_commands: bool,
     /// The OpenAPI description, and the schemas that it names.
     pub(crate) describe: fn() -> Description,
     /// Adds the handler to a router.
@@ -72,7 +74,13 @@ impl Route {
         let register = Box::new(|config: &mut ServiceConfig| {
             config.service(handler);
         });
-        Self { rule: Rule { method, path: H::path(), need }, describe, register }
+        Self { rule: Rule { method, path: H::path(), need }, serves_commands: false, describe, register }
+    }
+
+    /// Lets the command line reach the route through a Kafka connection, as that connection's user. So every Kafka client
+    /// reaches it, also where the HTTP interface listens only on loopback.
+    pub(crate) fn for_commands(self) -> Self {
+        Self { serves_commands: true, ..self }
     }
 }
 

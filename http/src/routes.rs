@@ -43,7 +43,9 @@ pub(crate) fn all() -> Vec<Route> {
         crate::security::users::routes(),
         crate::session::routes(),
         crate::status::routes(),
+        crate::topic_list::routes(),
         crate::topics::routes(),
+        crate::verdict::routes(),
     ];
     modules.into_iter().flatten().collect()
 }
@@ -69,4 +71,9 @@ pub(super) fn behind_gate(config: &mut ServiceConfig, routes: Vec<Route>) {
         .default_service(web::to(fallback::not_served));
     // A request target that is not a path, as in `OPTIONS *`, matches no scope and needs this fallback.
     config.service(all).default_service(web::to(fallback::not_served));
+}
+
+/// Configures the routes that the command line reaches through a Kafka connection.
+pub(super) fn configure_commands(config: &mut ServiceConfig) {
+    behind_gate(config, all().into_iter().filter(|route| route.serves_commands).collect());
 }

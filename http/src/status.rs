@@ -110,7 +110,7 @@ struct Counts {
 
 /// Returns the routes of this module.
 pub(crate) fn routes() -> Vec<Route> {
-    vec![Route::new(cluster_status, Need::Cluster(acl::Operation::Describe))]
+    vec![Route::new(cluster_status, Need::Cluster(acl::Operation::Describe)).for_commands()]
 }
 
 /// The brokers, the acceptors, the feature level and the operations.

@@ -1,19 +1,23 @@
-//! Lists, creates, describes, configures and deletes topics.
+//! Creates, describes, configures and deletes topics.
 
 use std::collections::BTreeMap;
 
-use actix_web::web::{Json, Path, Query};
+use actix_web::web::{Json, Path};
 use actix_web::{HttpResponse, delete, get, patch, post};
+use kafka_protocol::messages::create_partitions_request::CreatePartitionsTopic;
 use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use kafka_protocol::messages::delete_topics_request::DeleteTopicState;
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::messages::metadata_response::MetadataResponseTopic;
-use kafka_protocol::messages::{CreateTopicsRequest, DeleteTopicsRequest, MetadataRequest, TopicName};
+use kafka_protocol::messages::{
+    CreatePartitionsRequest, CreateTopicsRequest, DeleteTopicsRequest, MetadataRequest, TopicName,
+};
 use kafka_protocol::protocol::StrBytes;
+use millrace_metadata::Topic;
 use millrace_types::ErrorCode;
 use millrace_types::acl::{Operation, ResourceType};
 use serde::{Deserialize, Serialize};
-use utoipa::{IntoParams, ToSchema};
+use utoipa::ToSchema;
 use uuid::Uuid;
 
 use super::caller::Caller;
@@ -34,9 +38,21 @@ pub struct TopicSummary {
     /// Whether the cluster stores its own state in it.
     internal: bool,
     /// Number of partitions.
-    partitions: usize,
+    pub(super) partitions: usize,
     /// Number of replicas of each partition.
     pub replication_factor: usize,
+}
+
+impl TopicSummary {
+    pub(super) fn of(topic: &Topic) -> Self {
+        Self {
+            name: topic.name.to_string(),
+            id: topic.id.0,
+            internal: topic.internal,
+            partitions: topic.partitions.len(),
+            replication_factor: topic.partitions.first().map_or(0, |first| first.present_replicas().len()),
+        }
+    }
 }
 
 /// A topic that was only validated.
@@ -78,52 +94,24 @@ pub(crate) struct NewTopic {
     validate_only: bool,
 }
 
-/// Settings to change: a value sets the key, `null` removes the topic's own value.
+/// A change of a topic. At least one field is needed.
 #[derive(Debug, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct TopicChange {
-    /// The settings by key.
-    configs: BTreeMap<String, Option<String>>,
-}
-
-/// The options of a list of topics.
-#[derive(Debug, Deserialize, IntoParams)]
-#[serde(deny_unknown_fields)]
-pub(crate) struct ListOptions {
-    /// Include topics with the cluster's own state.
-    #[serde(default)]
-    internal: bool,
+    /// The settings by key: a value sets the key, `null` removes the topic's own value. Needs ALTER_CONFIGS.
+    configs: Option<BTreeMap<String, Option<String>>>,
+    /// The new number of partitions, which can only grow. Needs ALTER.
+    partitions: Option<i32>,
 }
 
 /// Returns the routes of this module.
 pub(crate) fn routes() -> Vec<Route> {
     vec![
-        Route::new(list, Need::Login),
         Route::new(create, Need::Login),
         Route::new(describe, Need::Topic(Operation::Describe)),
-        Route::new(alter, Need::Topic(Operation::AlterConfigs)),
+        Route::new(alter, Need::Login),
         Route::new(delete, Need::Topic(Operation::Delete)),
     ]
-}
-
-/// The topics that the user may describe, in the order of their names.
-#[utoipa::path(tag = "topics", params(ListOptions),
-    responses((status = 200, body = [TopicSummary]), (status = "default", body = ErrorBody)))]
-#[get("/api/v1/topics")]
-async fn list(caller: Caller, options: Query<ListOptions>) -> Result<Json<Vec<TopicSummary>>, ApiError> {
-    // Read the metadata image directly: the list needs no leaders, and a Metadata request would encode and decode
-    // thousands of partitions.
-    let image = caller.shared.node.directory.image();
-    let wanted = image.topics().filter(|topic| options.internal || !topic.internal);
-    let visible = wanted.filter(|topic| caller.may(Operation::Describe, ResourceType::Topic, &topic.name));
-    let topics = visible.map(|topic| TopicSummary {
-        name: topic.name.to_string(),
-        id: topic.id.0,
-        internal: topic.internal,
-        partitions: topic.partitions.len(),
-        replication_factor: topic.partitions.first().map_or(0, |first| first.present_replicas().len()),
-    });
-    Ok(Json(topics.collect()))
 }
 
 /// Creates a topic, or with `validate_only` only checks whether it can be created.
@@ -173,7 +161,7 @@ async fn describe(caller: Caller, name: Path<String>) -> Result<Json<TopicDescri
     Ok(Json(TopicDescription { summary: summary(&topic), configs }))
 }
 
-/// Changes settings of a topic.
+/// Changes settings of a topic, or adds partitions to it.
 #[utoipa::path(tag = "topics", params(("name", description = "The topic's name")),
     request_body = TopicChange,
     responses((status = 200, body = [ConfigValue]), (status = "default", body = ErrorBody)))]
@@ -183,10 +171,40 @@ async fn alter(
     name: Path<String>,
     change: Json<TopicChange>,
 ) -> Result<Json<Vec<ConfigValue>>, ApiError> {
-    let keys = change.configs.keys().map(String::as_str).collect::<Vec<_>>().join(", ");
-    configs::alter_topic(&caller, &name, change.into_inner().configs).await?;
-    caller.changed(format!("changed settings of topic {name}: {keys}"));
+    let TopicChange { configs: settings, partitions } = change.into_inner();
+    if settings.is_some() || partitions.is_none() {
+        caller.require(Operation::AlterConfigs, ResourceType::Topic, &name)?;
+    }
+    match (&settings, partitions) {
+        (None, None) => return Err(ApiError::bad(&"the request needs `configs` or `partitions`")),
+        (_, None) => {}
+        (_, Some(count)) => {
+            caller.require(Operation::Alter, ResourceType::Topic, &name)?;
+            // A count that will be refused must not leave the settings changed.
+            grow(&caller, &name, count, true).await?;
+        }
+    }
+    if let Some(settings) = settings {
+        let keys = settings.keys().map(String::as_str).collect::<Vec<_>>().join(", ");
+        configs::alter_topic(&caller, &name, settings).await?;
+        caller.changed(format!("changed settings of topic {name}: {keys}"));
+    }
+    if let Some(count) = partitions {
+        grow(&caller, &name, count, false).await?;
+        caller.changed(format!("gave topic {name} {count} partitions"));
+    }
     Ok(Json(configs::of_topic(&caller, &name).await?))
+}
+
+/// Raises the number of a topic's partitions to `count`. The present number is no error, so a request can be repeated.
+async fn grow(caller: &Caller, name: &str, count: i32, validate_only: bool) -> Result<(), ApiError> {
+    if caller.shared.node.directory.image().topic(name).is_some_and(|topic| topic.partition_count() == count) {
+        return Ok(());
+    }
+    let topic = CreatePartitionsTopic::default().with_name(topic_name(name)).with_count(count).with_assignments(None);
+    let request = CreatePartitionsRequest::default().with_topics(vec![topic]).with_timeout_ms(TIMEOUT_MS);
+    let response = caller.call(&request.with_validate_only(validate_only), 3).await?;
+    response.results.iter().try_for_each(|result| ApiError::check(result.error_code, result.error_message.as_deref()))
 }
 
 /// Deletes a topic with its data.

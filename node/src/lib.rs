@@ -9,6 +9,7 @@
 pub mod api;
 pub mod audit;
 mod call;
+pub mod command;
 pub mod connection;
 mod connection_state;
 pub mod coordinator;

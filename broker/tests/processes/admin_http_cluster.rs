@@ -199,7 +199,7 @@ fn a_broker_alone_answers_every_command_of_membership() {
     assert_eq!(client.create_topic("t", 1, &[]), 0);
     client.await_leaders("t");
     run(&broker, "cluster finalize", 0, &["feature level 2 is finalized"]);
-    run(&broker, "cluster status", 0, &["acceptors 1: a majority is reachable", "active"]);
+    run(&broker, "cluster status", 0, &["healthy\n", "acceptors: broker 1; a majority is reachable", "active"]);
     run(&broker, "cluster rebalance --json", 0, &[r#""state":"done""#]);
     run(&broker, "cluster cancel 1", 5, &["Operation 1 has already finished."]);
     run(&broker, "cluster cancel 2", 4, &["there is no operation 2"]);
@@ -283,7 +283,7 @@ fn a_broker_without_a_majority_refuses_administration_clearly_and_serves_clients
     await_health(&cluster, 1, "unavailable");
     let broker = cluster.broker(1);
     run(broker, "explain t 0", 0, &["2 of its 3 voters are needed", "ends at offset 5", "Start brokers 2 and 3."]);
-    run(broker, "cluster status", 0, &["acceptors 1, 2, 3: no majority is reachable"]);
+    run(broker, "cluster status", 0, &["acceptors: brokers 1, 2, 3; no majority is reachable"]);
     let cause = "only with a majority of the brokers 1, 2, 3, but broker 1 cannot reach 2, 3";
     run(broker, "cluster drain 1", 3, &[cause]);
     let (status, error) = broker.json("POST", "/api/v1/topics", r#"{"name": "new"}"#);

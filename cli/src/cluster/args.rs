@@ -16,7 +16,7 @@ pub struct ClusterArgs {
 
 #[derive(Debug, Subcommand)]
 pub(super) enum ClusterCommand {
-    /// Show the brokers, the acceptors, the feature level and the operations.
+    /// Show the health, the brokers, the acceptors, the feature level and the operations.
     Status,
     /// Move all leaderships off a broker, as before maintenance. It keeps its replicas, and leads again after its next
     /// start or `undrain`.

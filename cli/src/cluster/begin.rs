@@ -42,7 +42,7 @@ pub(super) fn run(flags: &AdminFlags, mut wanted: Vec<NewOperation>, no_wait: bo
         if !no_wait {
             let mut signals = Signals::listen()?;
             announce(&status, &operations);
-            let (mut display, mut follower) = (Display::new(flags.json), Follower::new(flags, &status));
+            let (mut display, follower) = (Display::new(flags.json), Follower::new(flags, &status));
             let result = tokio::select! {
                 result = follower.follow(&mut operations, &mut display) => result,
                 signal = signals.wait() => Err(CliError::ended_by(signal)),

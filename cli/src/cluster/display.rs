@@ -164,6 +164,7 @@ mod tests {
                 executor: 1,
                 partitions_left,
                 bytes_left,
+                bytes_total: bytes_left,
                 seconds_left,
                 waits_for: None,
             }),

@@ -1,12 +1,13 @@
-//! `millrace cluster status`: the brokers, the acceptors, the feature level and the operations.
+//! `millrace cluster status`: the health, the brokers, the acceptors, the feature level and the operations.
 
 use indicatif::DecimalBytes;
 use millrace_http::status::{BrokerStatus, ClusterStatus};
+use millrace_http::verdict::{Status, Verdict};
 use serde_json::json;
 
 use super::display::verdict;
 use crate::admin::AdminFlags;
-use crate::connect::{CliError, print, table};
+use crate::connect::{CliError, EXIT_REFUSED, print, table};
 
 /// The number of ended operations that the text shows.
 const ENDED_MAX: usize = 5;
@@ -17,7 +18,27 @@ const ENDED_MAX: usize = 5;
 /// The broker cannot be reached. A cluster without a majority is no error; the status shows it.
 pub(super) fn run(flags: &AdminFlags) -> Result<(), CliError> {
     let status: ClusterStatus = flags.ask("GET", "cluster/status", None)?;
-    print(flags.json, &json!(status), || text(&status))
+    let health = match flags.ask::<Verdict>("GET", "cluster/health", None) {
+        Ok(health) => Some(health),
+        // The user may describe the cluster, so only a broker of an older release refuses.
+        Err(error) if error.code == EXIT_REFUSED => None,
+        Err(error) => return Err(error),
+    };
+    let mut document = json!(status);
+    document["health"] = json!(health);
+    print(flags.json, &document, || [health.as_ref().map(health_lines).unwrap_or_default(), text(&status)].concat())
+}
+
+/// Returns the status with the worst cause, and a line for each further cause and each advice.
+fn health_lines(Verdict { status, causes }: &Verdict) -> Vec<String> {
+    let name = |status: &Status| json!(status).as_str().unwrap_or_default().to_owned();
+    if causes.is_empty() {
+        return vec![name(status)];
+    }
+    let lines = causes
+        .iter()
+        .flat_map(|one| [format!("{}: {}", name(&one.status), one.summary), format!("  > {}", one.advice)]);
+    lines.chain([String::new()]).collect()
 }
 
 fn text(status: &ClusterStatus) -> Vec<String> {
@@ -35,7 +56,11 @@ fn text(status: &ClusterStatus) -> Vec<String> {
     let mut lines = vec![
         format!("cluster {}, as broker {} sees it", status.cluster_id, status.broker_id),
         format!("feature level {}: {upgrade}", status.feature_level),
-        format!("acceptors {}: {majority}", list(&status.acceptors)),
+        format!(
+            "acceptors: broker{} {}; {majority}",
+            if status.acceptors.len() == 1 { "" } else { "s" },
+            list(&status.acceptors)
+        ),
     ];
     if !status.open {
         lines.push("the cluster serves no client until a majority of its founders has joined".to_owned());
@@ -98,7 +123,7 @@ mod tests {
             "brokers": [joining], "operations": [], "ended_operations": [],
         });
         let text = text(&serde_json::from_value(status).expect("a status")).join("\n");
-        for part in ["not upgraded: 2, 3", "acceptors 1, 2, 3: no majority", "serves no client"] {
+        for part in ["not upgraded: 2, 3", "acceptors: brokers 1, 2, 3; no majority", "serves no client"] {
             assert!(text.contains(part), "{part}: {text}");
         }
         let cells: Vec<&str> = text.lines().last().expect("a row").split_whitespace().collect();

@@ -194,6 +194,7 @@ fn whole_error(response: &ResponseKind) -> Option<ErrorCode> {
         )),
         ResponseKind::ConsumerGroupHeartbeat(response) => response.error_code,
         ResponseKind::ListGroups(response) => response.error_code,
+        ResponseKind::DescribeCluster(response) => response.error_code,
         ResponseKind::DescribeGroups(response) => first(uniform(response.groups.iter().map(|group| group.error_code))),
         ResponseKind::DeleteGroups(response) => first(uniform(response.results.iter().map(|group| group.error_code))),
         ResponseKind::OffsetDelete(response) => response.error_code,

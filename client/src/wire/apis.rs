@@ -68,6 +68,7 @@ apis!(
     DeleteRecords,
     InitProducerId,
     OffsetForLeaderEpoch,
+    DescribeCluster,
     DescribeConfigs,
     IncrementalAlterConfigs,
     CreatePartitions,

@@ -63,7 +63,8 @@ pub struct Progress {
 pub struct Observed {
     set_aside: RwLock<BTreeMap<BrokerId, Vec<TopicPartition>>>,
     gossip: RwLock<BTreeMap<BrokerId, Gossiped>>,
-    progress: RwLock<BTreeMap<u64, Progress>>,
+    /// The last report about each operation, and the most bytes that any report has had left.
+    progress: RwLock<BTreeMap<u64, (Progress, u64)>>,
     space: RwLock<BTreeMap<BrokerId, SpaceReport>>,
     halt: OnceLock<Halt>,
 }
@@ -94,12 +95,19 @@ impl Observed {
     /// The progress of the operation `number`; `None` until its executor has reported.
     #[must_use]
     pub fn progress(&self, number: u64) -> Option<Progress> {
-        self.progress.read().get(&number).cloned()
+        self.progress.read().get(&number).map(|(progress, _)| progress.clone())
+    }
+
+    /// The most bytes that the operation `number` has had left to copy since this broker has started.
+    #[must_use]
+    pub fn most_bytes_left(&self, number: u64) -> u64 {
+        self.progress.read().get(&number).map_or(0, |(_, most)| *most)
     }
 
     /// Publishes the progress of an operation.
     pub fn set_progress(&self, number: u64, progress: Progress) {
-        self.progress.write().insert(number, progress);
+        let most = self.most_bytes_left(number).max(progress.bytes_left);
+        self.progress.write().insert(number, (progress, most));
     }
 
     /// The last report of another broker about its disk space.

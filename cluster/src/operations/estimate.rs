@@ -19,8 +19,10 @@ impl Estimate {
     /// Records the `partitions` and `bytes` that are left, and returns the estimated time left, or `None` without
     /// recent progress.
     ///
-    /// Each partition counts as `REPLICA_BYTES` of extra work, since moving an empty partition takes time too.
-    pub(super) fn sample(&mut self, now: Instant, partitions: u64, bytes: u64) -> Option<Duration> {
+    /// Each partition counts as `REPLICA_BYTES` of extra work, since moving an empty partition takes time too. But
+    /// such partitions move first and fast, which says nothing about records. So `bytes` never take less time than at
+    /// the operation's limit of `rate` bytes per second.
+    pub(super) fn sample(&mut self, now: Instant, partitions: u64, bytes: u64, rate: u64) -> Option<Duration> {
         let left = bytes.saturating_add(partitions.saturating_mul(REPLICA_BYTES));
         while self.samples.get(1).is_some_and(|(at, _)| at.after(WINDOW) <= now) {
             self.samples.pop_front();
@@ -28,12 +30,25 @@ impl Estimate {
         self.samples.push_back((now, left));
         let (since, before) = self.samples.front().copied()?;
         let done = before.checked_sub(left).filter(|done| *done > 0)?;
-        Duration::try_from_secs_f64(now.since(since).as_secs_f64() * left as f64 / done as f64).ok()
+        let at_recent_pace = now.since(since).as_secs_f64() * left as f64 / done as f64;
+        Duration::try_from_secs_f64(at_recent_pace.max(bytes as f64 / rate.max(1) as f64)).ok()
     }
 
     /// Whether the remaining work has not shrunk during the last `WINDOW`.
     pub(super) fn is_stalled(&self) -> bool {
         let ends = self.samples.front().zip(self.samples.back());
         ends.is_some_and(|((since, before), (now, left))| since.after(WINDOW) <= *now && left >= before)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn empty_partitions_that_have_moved_do_not_shorten_the_time_of_a_throttled_copy() {
+        let (mut estimate, at) = (Estimate::default(), |seconds| Instant::ZERO.after(Duration::from_secs(seconds)));
+        assert_eq!(estimate.sample(at(0), 40, 30_000_000, 500_000), None);
+        assert_eq!(estimate.sample(at(2), 6, 29_000_000, 500_000), Some(Duration::from_secs(58)));
     }
 }

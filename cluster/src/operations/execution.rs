@@ -115,7 +115,7 @@ impl Execution {
         }
         if self.next_report <= scene.now {
             self.next_report = scene.now.after(scene.settings.interval);
-            self.report(scene, operation.number, (&own, first), survey, out);
+            self.report(scene, operation, (&own, first), survey, out);
         }
         deadline.min(self.next_report)
     }
@@ -201,7 +201,7 @@ impl Execution {
     fn report(
         &mut self,
         scene: Scene<'_>,
-        number: u64,
+        operation: &Operation,
         (own, first): (&[Moving<'_>], Option<&Operation>),
         survey: &Survey,
         out: &mut Vec<OperationsEffect>,
@@ -215,12 +215,16 @@ impl Execution {
         let lacking = own.iter().map(|(partition, known)| survey.lacking(*partition, known));
         let bytes_left = lacking.fold(self.queue.bytes(), u64::saturating_add);
         let partitions_left = (self.queue.len() + own.len()) as u64 + unplaced.map_or(0, |(_, count)| count);
-        let time_left = self.estimate.sample(scene.now, partitions_left, bytes_left);
+        let time_left = self.estimate.sample(scene.now, partitions_left, bytes_left, scene.rate_of(operation));
         let waits_for = match first {
             Some(first) => Some(format!("Operation {}, a {}, goes first.", first.number, first.kind.name())),
             None => self.waits_for(scene, own, &survey.space(scene), unplaced.map(|(partition, _)| partition)),
         };
-        scene.report(number, Progress { executor: scene.me, partitions_left, bytes_left, time_left, waits_for }, out);
+        scene.report(
+            operation.number,
+            Progress { executor: scene.me, partitions_left, bytes_left, time_left, waits_for },
+            out,
+        );
     }
 
     /// Describes for the operator why the operation cannot advance; `None` if it can (L6).

@@ -5,7 +5,7 @@
 //! the messages of all partitions into frames (`peer/`). It also notifies local replicas when a session begins or ends,
 //! and limits how many of them campaign at once (`campaigns.rs`).
 //!
-//! The frames and the rules N1 to N10 are in `docs/peer_protocol.md`. The reason for not using Kafka's Fetch is in
+//! The frames and the rules N1 to N11 are in `docs/peer_protocol.md`. The reason for not using Kafka's Fetch is in
 //! `docs/adr/0025-sessions-of-our-own-between-brokers.md`.
 //!
 //! # The host's duties

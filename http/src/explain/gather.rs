@@ -6,7 +6,7 @@ use std::ops::Range;
 use futures_util::future::join_all;
 use kafka_protocol::messages::DescribeLogDirsRequest;
 use kafka_protocol::messages::describe_log_dirs_request::DescribableLogDirTopic;
-use millrace_cluster::{Directory, Liveness};
+use millrace_cluster::Directory;
 use millrace_metadata::config::AckPolicy;
 use millrace_metadata::{Assignment, Image, Topic};
 use millrace_node::api::reports::{self, ReplicaReport};
@@ -38,10 +38,8 @@ pub(super) async fn gather(caller: &Caller, image: &Image, topic: &Topic, number
     let assignments = || numbers.clone().filter_map(|number| Some((number, topic.assignment(number)?)));
     let ids: BTreeSet<BrokerId> = assignments().flat_map(|(_, one)| one.involved()).chain([me]).collect();
     let gossip = |id: BrokerId| directory.observed().gossip(id).map(|gossip| gossip.liveness);
-    // Also ask brokers that this one has no session with, unless gossip finds them down. The request goes to the client
-    // port, not the peer port. So if such a broker answers, it runs, and only the peer connection is broken.
-    let asked = ids.iter().copied().filter(|id| directory.is_reachable(*id) || gossip(*id) != Some(Liveness::Down));
-    let answers = asked.map(|id| {
+    // A request to a broker without a session fails at once. If another broker reaches it, a note says so.
+    let answers = ids.iter().copied().map(|id| {
         let numbers = assignments().filter(|(_, one)| one.has_replica(id)).map(|(number, _)| number).collect();
         async move { (id, ask(caller, id, &topic.name, numbers).await) }
     });

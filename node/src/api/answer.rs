@@ -9,7 +9,7 @@ use kafka_protocol::messages::ApiKey;
 use super::{Checks, Context, Outbox, Resume, Step};
 use crate::connection_state::{ConnectionState, Origin};
 use crate::responses::{Asked, Question};
-use crate::wire::{self, Frame, WireError, Response};
+use crate::wire::{self, Frame, Response, WireError};
 
 /// A response with at least this many partitions, or items of similar size, is built on a worker thread. A smaller
 /// response takes at most a millisecond to build.

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use kafka_protocol::messages::ApiKey;
 use millrace_cluster::Directory;
 use millrace_cluster::leaders::LeaderQuery;
-use millrace_protocol::CheckJob;
 use millrace_protocol::BatchHeader;
+use millrace_protocol::CheckJob;
 use millrace_replica::{Caller, PartitionOp, ReplyTo};
 use millrace_storage::WarmJob;
 use millrace_types::{Instant, Now, Offset, TopicPartition};
@@ -18,7 +18,7 @@ use crate::call::Call;
 use crate::connection_state::ConnectionState;
 use crate::front_state::FrontState;
 use crate::settings::Settings;
-use crate::wire::{self, WireError, Response};
+use crate::wire::{self, Response, WireError};
 
 /// The audit log cuts client ids to this many characters. One request can cause many events, each with a copy.
 const MAX_AUDITED_CLIENT_ID: usize = 255;

@@ -5,12 +5,15 @@ use bytes::Bytes;
 use kafka_protocol::messages::describe_cluster_response::DescribeClusterBroker;
 use kafka_protocol::messages::{ApiKey, BrokerId, DescribeClusterRequest, DescribeClusterResponse};
 use kafka_protocol::protocol::StrBytes;
+use millrace_cluster::calls::RoutedAnswer;
 use millrace_types::ErrorCode;
 use millrace_types::acl::Operation;
 
 use super::access::Resource;
 use super::reports::{self, OperationReport};
-use super::{Api, Context, Step, authorized, lookup};
+use super::{Api, Context, Resume, Step, Waiting, authorized, lookup};
+use crate::call::Answer;
+use crate::command::{COMMAND_TAG, ClientCommand, MAX_COMMAND};
 use crate::wire::{self, WireError};
 
 /// The API `DescribeCluster`.
@@ -23,6 +26,9 @@ const CONTROLLERS: i8 = 2;
 
 fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
     let request: DescribeClusterRequest = wire::decode(body, cx.version)?;
+    if let Some(command) = request.unknown_tagged_fields.get(&COMMAND_TAG) {
+        return run(cx, command.clone());
+    }
     let with_reports = request.unknown_tagged_fields.contains_key(&reports::TAG);
     let error = match request.endpoint_type {
         // The reports about operations name topics, so they need a permission although the list of brokers does not.
@@ -32,11 +38,7 @@ fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
         _ => Some(ErrorCode::UnsupportedEndpointType),
     };
     if let Some(error) = error {
-        let response = DescribeClusterResponse::default()
-            .with_error_code(error.code())
-            .with_error_message(Some(StrBytes::from_static_str(error.message())))
-            .with_controller_id(BrokerId(-1));
-        return cx.reply(&response);
+        return cx.reply(&failed(error));
     }
     let image = cx.image();
     let listener = &cx.connection.origin.listener;
@@ -69,6 +71,41 @@ fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
         response.unknown_tagged_fields = OperationReport::write_all(&OperationReport::all(cx.directory));
     }
     cx.reply(&response)
+}
+
+fn failed(error: ErrorCode) -> DescribeClusterResponse {
+    DescribeClusterResponse::default()
+        .with_error_code(error.code())
+        .with_error_message(Some(StrBytes::from_static_str(error.message())))
+        .with_controller_id(BrokerId(-1))
+}
+
+/// Passes a command to the host, which checks the user's permissions for it.
+fn run(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
+    if body.len() > MAX_COMMAND {
+        return cx.reply(&failed(ErrorCode::MessageTooLarge));
+    }
+    let (principal, host) = (cx.connection.principal.clone(), cx.connection.origin.client_host.clone());
+    let token = cx.out.token();
+    // The copy lets go of the request's buffer, which may be much larger.
+    cx.out.commands.push((token, ClientCommand { principal, host, body: Bytes::copy_from_slice(&body) }));
+    Ok(Step::Wait(Box::new(Running)))
+}
+
+/// A request that waits for the result of its command.
+struct Running;
+
+impl Waiting for Running {
+    fn resume(&mut self, cx: &mut Context<'_>, _token: u64, answer: Answer) -> Result<Resume, WireError> {
+        let response = match answer.routed() {
+            RoutedAnswer::Data(result) => {
+                DescribeClusterResponse::default().with_unknown_tagged_field(COMMAND_TAG, result)
+            }
+            RoutedAnswer::Failed(error) => failed(error),
+            _ => failed(ErrorCode::UnknownServerError),
+        };
+        cx.reply(&response).map(Resume::from)
+    }
 }
 
 #[cfg(test)]

@@ -7,6 +7,7 @@ use millrace_types::TopicPartition;
 use super::BuildJob;
 use crate::audit::AuditEvent;
 use crate::call::Call;
+use crate::command::ClientCommand;
 
 /// The calls, cancellations and jobs that handlers queued during one step. Each list is in queueing order.
 #[derive(Debug, Default)]
@@ -26,6 +27,8 @@ pub(crate) struct Outbox {
     pub(crate) checks: Vec<(u64, CheckJob)>,
     /// Large responses to build on a worker thread.
     pub(crate) builds: Vec<(u64, BuildJob)>,
+    /// Commands for the host to run.
+    pub(crate) commands: Vec<(u64, ClientCommand)>,
     /// Events for the audit log.
     pub(crate) audits: Vec<AuditEvent>,
     last_token: u64,

@@ -12,7 +12,7 @@ use super::metadata_call::{self, error_of};
 use super::{Context, Step};
 use crate::audit::Decision;
 use crate::deadline;
-use crate::wire::{WireError, Response};
+use crate::wire::{Response, WireError};
 
 /// Checks that the client may perform `operation` on the cluster, and that its request has not too many items.
 pub(super) fn admit(cx: &mut Context<'_>, operation: Operation, items: usize) -> Outcome<()> {

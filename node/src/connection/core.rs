@@ -114,6 +114,13 @@ impl Connection {
         self.gate.expects_bare_token()
     }
 
+    /// Returns the client id, the principal and the address of the client, once it has logged in and sent a request.
+    #[must_use]
+    pub fn client_name(&self) -> Option<[Arc<str>; 3]> {
+        let client_id = self.state.client_id.clone().filter(|_| self.is_authenticated())?;
+        Some([client_id, self.state.principal.as_str().into(), Arc::clone(&self.state.origin.client_host)])
+    }
+
     /// Whether the connection has only Produce requests in flight, and still holds some of their records. Records are
     /// held back from the replicas while a worker thread validates a batch, or a coordinator verifies a transaction.
     /// They are also held back while the connection is muted.
@@ -266,6 +273,10 @@ impl Connection {
             }
             out.push(ConnectionEffect::Call { token, call });
         }
+        for (token, command) in self.outbox.commands.drain(..) {
+            self.tokens.insert(token, number);
+            out.push(ConnectionEffect::Command { token, command: Box::new(command) });
+        }
         for (token, job) in self.outbox.warms.drain(..) {
             self.tokens.insert(token, number);
             out.push(ConnectionEffect::Warm { token, job });
@@ -344,6 +355,7 @@ impl Connection {
         }
         self.outbox.calls.clear();
         self.outbox.expected.clear();
+        self.outbox.commands.clear();
         self.outbox.warms.clear();
         self.outbox.checks.clear();
         self.outbox.builds.clear();
@@ -396,6 +408,9 @@ impl Core for Connection {
     }
 }
 
+/// The most characters of a client id that a connection keeps.
+const MAX_CLIENT_ID: usize = 255;
+
 fn context<'a>(
     shared: &'a Arc<FrontState>,
     connection: &'a mut ConnectionState,
@@ -403,6 +418,7 @@ fn context<'a>(
     header: &'a RequestHeader,
     now: Now,
 ) -> Context<'a> {
+    connection.client_id.get_or_insert_with(|| header.client_id.chars().take(MAX_CLIENT_ID).collect::<String>().into());
     Context {
         now,
         directory: &shared.directory,

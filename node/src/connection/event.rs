@@ -10,6 +10,7 @@ use millrace_types::{Instant, SaslMechanism, TopicPartition};
 use crate::api::BuildJob;
 use crate::audit::AuditEvent;
 use crate::call::{Answer, Call};
+use crate::command::ClientCommand;
 use crate::login::{LoginJob, LoginResult, Verdict};
 use crate::wire::{Frame, WireError};
 
@@ -98,6 +99,13 @@ pub enum ConnectionEffect {
     },
     /// Check a password or a token on a worker thread. Completes as [`ConnectionEvent::Verified`].
     Verify(LoginJob),
+    /// Run a command, and deliver its result as [`ConnectionEvent::Answer`] with the `Data` of [`Answer::Routed`].
+    Command {
+        /// Identifies the answer.
+        token: u64,
+        /// The command.
+        command: Box<ClientCommand>,
+    },
     /// Count the end of a login in the metrics. The mechanism is `None` if the client has named no enabled one.
     LoginEnded(Option<SaslMechanism>, LoginResult),
     /// Deliver [`ConnectionEvent::Timer`] at this moment; replaces the previous timer.

@@ -56,6 +56,8 @@ pub struct ConnectionState {
     pub origin: Origin,
     /// The identity whose permissions and quotas apply: that of the SASL login, or else that of `origin`.
     pub principal: Principal,
+    /// The beginning of the client id of the first request.
+    pub(crate) client_id: Option<Arc<str>>,
     /// The remembered ACL decisions for `principal`.
     pub(crate) decisions: Decisions,
     /// The client's quotas, and the wait that they have imposed.
@@ -77,6 +79,7 @@ impl ConnectionState {
             serial: 0,
             principal: origin.principal.clone(),
             origin,
+            client_id: None,
             decisions: Decisions::default(),
             throttle: Throttle::default(),
             watches: Watches::default(),

@@ -346,7 +346,13 @@ impl<S: Shard> Coordinator<S> {
             } else {
                 let Some(batches) = serve.next_batch(now, &self.view) else { return };
                 serve.appending = Some(token);
-                batches.map(|batches| PartitionOp::Produce { batches, token: None, at: None, acks: Acks::All, deadline })
+                batches.map(|batches| PartitionOp::Produce {
+                    batches,
+                    token: None,
+                    at: None,
+                    acks: Acks::All,
+                    deadline,
+                })
             };
             match op {
                 Ok(op) => out.push(CoordinatorEffect::Call { token, call: Call::Partition(self.view.partition, op) }),

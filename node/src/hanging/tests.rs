@@ -40,7 +40,8 @@ impl Scene {
         let batch = batch.push(None, Some(b"x")).build().unwrap();
         let batches = ValidBatches::check(batch, &BatchLimits::default(), self.world.now.wall).unwrap();
         let token = self.world.view(self.partition).verification_token(TransactionFlow::V1);
-        let op = PartitionOp::Produce { batches, token: Some(token), at: None, acks: Acks::All, deadline: Instant::NEVER };
+        let op =
+            PartitionOp::Produce { batches, token: Some(token), at: None, acks: Acks::All, deadline: Instant::NEVER };
         self.world.call(self.partition, 0, op);
         self.world.answers.clear();
     }

@@ -53,6 +53,7 @@ impl HostedConnection {
                 ConnectionEffect::Build { token, job } => {
                     host.compute(Pool::Responses, id, move || ConnectionEvent::Built { token, body: job.run() });
                 }
+                ConnectionEffect::Command { token, command } => host.run_command(id, token, *command),
                 ConnectionEffect::Verify(job) => {
                     host.compute(Pool::Logins, id, move || ConnectionEvent::Verified(job.run()));
                 }

@@ -9,10 +9,12 @@ use millrace_cluster::sessions::{Refusal, SocketEffect};
 use millrace_raft::{ReplicaInstance, Settings};
 use millrace_replica::{ConnectionId, ForceRefusal, Forced, Part, Room};
 use millrace_storage::{Disk, FlushWork, Log, LogConfig, LogError, Recovery, SharedJournal, StorageJob};
-use millrace_types::{BrokerId, Instant, SaslMechanism, TopicPartition};
+use millrace_types::{BrokerId, ErrorCode, Instant, SaslMechanism, TopicPartition};
 
 use super::{Address, HostedCoordinator, HostedPartition, JournalWrite, LogToOpen, Message, WalWrite};
 use crate::audit::AuditEvent;
+use crate::call::Answer;
+use crate::command::ClientCommand;
 use crate::connection::ConnectionEvent;
 use crate::front_state::FrontState;
 use crate::login::LoginResult;
@@ -141,6 +143,12 @@ pub trait Threads {
     /// Runs a long computation on a worker thread, and delivers its result. The host may drop the job if the connection
     /// ends.
     fn compute(&mut self, pool: Pool, id: ConnectionId, job: impl FnOnce() -> ConnectionEvent + Send + 'static);
+
+    /// Runs a client's command, and answers the connection `id` under `token`. By default every command is refused.
+    fn run_command(&mut self, id: ConnectionId, token: u64, _command: ClientCommand) {
+        let answer = Answer::Gone(ErrorCode::UnsupportedVersion);
+        self.send(Message::Connection(id, ConnectionEvent::Answer { token, answer }));
+    }
 }
 
 /// Callbacks that notify the host of events. The broker uses them for readiness and metrics, the simulator for checking

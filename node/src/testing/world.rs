@@ -397,7 +397,7 @@ impl World {
                 ConnectionEffect::Verify(job) => {
                     self.messages.push_back(Message::Connection(id, ConnectionEvent::Verified(job.run())));
                 }
-                ConnectionEffect::LoginEnded(..) => {}
+                ConnectionEffect::LoginEnded(..) | ConnectionEffect::Command { .. } => {}
                 ConnectionEffect::Audit(event) => self.audits.push(*event),
                 ConnectionEffect::Close(why) => drop(self.closed.insert(id, why)),
             }

@@ -23,6 +23,7 @@ use crate::metrics::logins::Anonymous;
 use crate::net::frame::FrameError;
 use crate::net::in_flight::UserBytes;
 use crate::net::presence::Presence;
+use crate::net::roster::Listed;
 use crate::net::socket::{Incoming, Socket};
 use crate::net::strangers::Stranger;
 
@@ -57,6 +58,7 @@ pub(super) fn start(
         congested: false,
         end: End::Open,
         stranger,
+        listed: None,
         _seat: seat,
         _anonymous: anonymous,
     };
@@ -129,6 +131,8 @@ struct Client {
     end: End,
     /// Counts the connection against the limits of strangers, until its SASL login is done.
     stranger: Option<Stranger>,
+    /// Counts the connection in the list of clients, from its first request on.
+    listed: Option<Listed>,
     _seat: Seat,
     _anonymous: Option<Anonymous>,
 }
@@ -223,6 +227,9 @@ impl Client {
 
     fn end_turn(&mut self, core: &Connection) -> After {
         self.note_login(core);
+        if self.listed.is_none() {
+            self.listed = core.client_name().map(|name| self.local.shared.clients.roster.add(name));
+        }
         self.socket.flush();
         self.sweep(core);
         let load = core.load();

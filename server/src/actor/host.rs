@@ -6,8 +6,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use millrace_cluster::calls::RoutedAnswer;
 use millrace_cluster::sessions::{Refusal, SocketEffect};
+use millrace_node::Answer;
 use millrace_node::audit::AuditEvent;
+use millrace_node::command::ClientCommand;
 use millrace_node::connection::ConnectionEvent;
 use millrace_node::host::{
     Address, Completer, Context, DiskIo, Host, HostedCoordinator, HostedPartition, JournalWrite, LogToOpen, Message,
@@ -17,7 +20,7 @@ use millrace_node::login::LoginResult;
 use millrace_raft::ReplicaInstance;
 use millrace_replica::{ConnectionId, ForceRefusal, Forced};
 use millrace_storage::{FlushWork, Log, LogConfig, LogError, Recovery, StorageJob};
-use millrace_types::{BrokerId, Instant, SaslMechanism, TopicPartition};
+use millrace_types::{BrokerId, ErrorCode, Instant, SaslMechanism, TopicPartition};
 
 use super::arbiter::ArbiterHost;
 use super::storage_queue::Work;
@@ -136,6 +139,17 @@ impl Threads for ArbiterHost<'_> {
 
     fn start_coordinator(&mut self, hosted: HostedCoordinator) {
         coordinator::start(self.0, hosted);
+    }
+
+    fn run_command(&mut self, id: ConnectionId, token: u64, command: ClientCommand) {
+        let (local, result) = (Rc::clone(self.0), self.0.shared.clients.commands.submit(command));
+        actix_rt::spawn(async move {
+            // Clients retry after this error, so a command survives a full queue and a broker that stops.
+            let answer = Answer::Routed(
+                result.await.map_or(RoutedAnswer::Failed(ErrorCode::RequestTimedOut), RoutedAnswer::Data),
+            );
+            local.send(Message::Connection(id, ConnectionEvent::Answer { token, answer }));
+        });
     }
 
     fn compute(&mut self, pool: Pool, id: ConnectionId, job: impl FnOnce() -> ConnectionEvent + Send + 'static) {

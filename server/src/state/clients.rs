@@ -4,11 +4,13 @@ use std::sync::Arc;
 
 use millrace_node::Settings;
 
+use crate::calls::Commands;
 use crate::descriptors::Shares;
 use crate::net::arriving::Arriving;
 use crate::net::hang_up::HangUps;
 use crate::net::in_flight::InFlight;
 use crate::net::limits::Limits;
+use crate::net::roster::Roster;
 use crate::net::strangers::Strangers;
 
 /// The limits that all client connections share.
@@ -26,6 +28,10 @@ pub struct ClientState {
     pub arriving: Arc<Arriving>,
     /// Limits the bytes of each user's unanswered Produce requests.
     pub in_flight: Arc<InFlight>,
+    /// The connections by client.
+    pub roster: Arc<Roster>,
+    /// The commands that wait for the HTTP thread.
+    pub commands: Commands,
 }
 
 impl ClientState {
@@ -34,6 +40,8 @@ impl ClientState {
         Self {
             limits: Arc::default(),
             strangers,
+            roster: Arc::default(),
+            commands: Commands::new(),
             descriptors: Shares::of_process(),
             arriving: Arc::new(Arriving::new(settings.queued_max_request_bytes, Arc::clone(&hang_ups))),
             hang_ups,

@@ -1,4 +1,4 @@
-//! Carries the messages of calls to a broker in pieces, on the first shard of records.
+//! Carries the messages of calls to a broker in pieces, on the first shard of records (N11).
 //!
 //! Such a message can hold megabytes of records, so it stays off the control connection. Its pieces take turns with
 //! those of other messages and with the frames of replicas. So a long message delays none of them for long.

@@ -11,7 +11,7 @@ use super::check_finalized;
 use crate::api::access::Resource;
 use crate::api::groups::{self, Answered, string};
 use crate::api::{Context, Step};
-use crate::wire::{self, WireError, Response};
+use crate::wire::{self, Response, WireError};
 
 /// The coordinator's result for one group.
 pub(in crate::api) type Offsets = Result<Vec<ShareTopic>, Refusal>;

@@ -54,7 +54,9 @@ fn deliver(shared: &Arc<FrontState>, frame: Bytes) -> Fate {
                 ConnectionEffect::Warm { token, .. } => events.push(ConnectionEvent::Warmed { token }),
                 ConnectionEffect::Verify(_) | ConnectionEffect::LoginEnded(..) => panic!("the listener has no SASL"),
                 ConnectionEffect::Timer(_) => events.insert(0, ConnectionEvent::Timer),
-                ConnectionEffect::CancelWatch { .. } | ConnectionEffect::Audit(_) => {}
+                ConnectionEffect::CancelWatch { .. }
+                | ConnectionEffect::Audit(_)
+                | ConnectionEffect::Command { .. } => {}
             }
         }
     }

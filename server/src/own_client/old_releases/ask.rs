@@ -8,7 +8,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{BufMut, Bytes, BytesMut};
-use kafka_protocol::protocol::Request;
 use millrace_client::FrameReader;
 use millrace_cluster::calls::CallRefusal;
 use millrace_cluster::trust::Relay;
@@ -18,7 +17,6 @@ use tokio::net::{TcpStream, ToSocketAddrs};
 use tokio::sync::Semaphore;
 
 use crate::inbox::parcel::Requester;
-use crate::own_client::codec;
 use crate::own_client::error::RemoteError;
 use crate::peer::control::address_of;
 use crate::peer::stream::PeerStream;
@@ -134,13 +132,6 @@ fn with_length(request: &Bytes) -> io::Result<Bytes> {
     frame.put_i32(i32::try_from(request.len()).map_err(io::Error::other)?);
     frame.put_slice(request);
     Ok(frame.freeze())
-}
-
-/// Sends a request to the broker at `address` (`host:port`). Returns `None` if it does not answer in time.
-pub async fn call_at<R: Request>(address: &str, request: &R, version: i16) -> Option<R::Response> {
-    let frame = codec::encode(request, version).ok()?;
-    let frame = tokio::time::timeout(TIMEOUT, exchange(address, &frame)).await.ok()?.ok()?;
-    codec::decode::<R>(frame, version).ok()
 }
 
 /// Sends `request` on a new connection and returns the response. Adds and strips the length prefixes.

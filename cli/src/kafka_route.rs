@@ -1,0 +1,47 @@
+//! Sends a request of the HTTP interface through a Kafka connection, so that a command needs only `--bootstrap`.
+
+use std::time::Duration;
+
+use millrace_client::ClientConfig;
+use millrace_http::commands::Command;
+use millrace_node::command::COMMAND_TAG;
+use serde_json::Value;
+
+use super::connect::{CliError, EXIT_REFUSED};
+use super::security::Settings;
+
+/// The time limit of one attempt. It is longer than any handler waits, and the next attempt takes another broker.
+const ATTEMPT: Duration = Duration::from_secs(20);
+
+/// Sends `command` to any live broker of the cluster at `bootstrap`. Returns the status and the body of the response.
+///
+/// The client repeats a request whose connection ends, which is safe since all these requests are idempotent.
+///
+/// # Errors
+/// No broker answers in time, or it refuses the login or has an older release.
+pub(super) fn request(
+    bootstrap: &str,
+    settings: &Settings,
+    timeout: Duration,
+    command: &Command,
+) -> Result<(u16, Value), CliError> {
+    let mut config = ClientConfig::new(bootstrap);
+    config.client_id = "millrace-cli".to_owned();
+    (config.api_timeout, config.request_timeout) = (timeout, timeout.min(ATTEMPT));
+    let command = serde_json::to_vec(command).map_err(|error| CliError::new(error.to_string()))?;
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    let answer = runtime.block_on(async {
+        let admin = settings.security.secure(config).connect().await?;
+        admin.exchange_tag(COMMAND_TAG, command.into()).await
+    });
+    runtime.shutdown_background();
+    let Some(answer) = answer? else {
+        let text = format!("{bootstrap}: the broker has an older release\n  Name its admin interface with --admin.");
+        return Err(CliError::with_code(EXIT_REFUSED, text));
+    };
+    let read = answer.split_first_chunk::<2>().and_then(|(status, body)| {
+        let body = if body.is_empty() { Value::Null } else { serde_json::from_slice(body).ok()? };
+        Some((u16::from_be_bytes(*status), body))
+    });
+    read.ok_or_else(|| CliError::new(format!("{bootstrap}: this release cannot read the response")))
+}

@@ -1,0 +1,84 @@
+//! Serves the requests that the command line sends through a Kafka connection, for the user of that connection.
+//!
+//! Such a request reaches the same handler as over HTTP, but only if its route is marked for commands.
+
+use actix_http::{Payload, Request};
+use actix_service::{IntoServiceFactory, Service, ServiceFactory};
+use actix_web::body::{MessageBody, to_bytes};
+use actix_web::dev::{AppConfig, ServiceResponse};
+use actix_web::http::header::{CONTENT_TYPE, HeaderValue};
+use actix_web::web::{Data, ServiceConfig};
+use actix_web::{App, Error, HttpMessage, ResponseError};
+use bytes::Bytes;
+use futures_util::StreamExt;
+use futures_util::stream::poll_fn;
+use millrace_node::command::ClientCommand;
+use millrace_server::inbox::parcel::Requester;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+use super::State;
+use super::caller::Caller;
+use super::error::ApiError;
+
+/// The most commands that run at a time.
+const CONCURRENT: usize = 16;
+
+/// A request, which travels as JSON. The result is the HTTP status (2 bytes) and the body of the response.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct Command {
+    /// The HTTP method.
+    pub method: String,
+    /// The path, with its query.
+    pub path: String,
+    /// The body.
+    pub body: Option<Value>,
+}
+
+/// Runs the commands of Kafka clients with `routes`, until the broker stops.
+pub(super) async fn serve(state: Data<State>, routes: impl FnOnce(&mut ServiceConfig)) {
+    let Some(mut commands) = state.shared.clients.commands.take() else { return };
+    let app = App::new().app_data(state.clone()).configure(routes);
+    let Ok(service) = app.into_factory().new_service(AppConfig::default()).await else { return };
+    let (state, service) = (&state, &service);
+    let all =
+        poll_fn(|context| commands.poll_recv(context)).for_each_concurrent(CONCURRENT, |(command, reply)| async move {
+            let (status, body) = match request(state, command) {
+                Ok(request) => respond(service, request).await,
+                Err(error) => (error.status_code().as_u16(), to_bytes(error.error_response().into_body()).await.ok()),
+            };
+            let _has_left = reply.send([&status.to_be_bytes()[..], &body.unwrap_or_default()[..]].concat().into());
+        });
+    all.await;
+}
+
+fn request(state: &Data<State>, ClientCommand { principal, host, body }: ClientCommand) -> Result<Request, ApiError> {
+    let Command { method, path, body } = serde_json::from_slice(&body).map_err(|error| ApiError::bad(&error))?;
+    let body = Bytes::from(body.map(|body| body.to_string()).unwrap_or_default());
+    let mut request: Request = Request::with_payload(Payload::from(body));
+    let head = request.head_mut();
+    head.method = method.parse().map_err(|error| ApiError::bad(&error))?;
+    head.uri = path.parse().map_err(|error| ApiError::bad(&error))?;
+    head.headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
+    let caller = Caller {
+        requester: Requester { principal, host },
+        request: format!("{method} {}", request.path()),
+        agent: "a Kafka connection".to_owned(),
+        ..Caller::of_broker(state)
+    };
+    request.extensions_mut().insert(caller);
+    Ok(request)
+}
+
+async fn respond<B: MessageBody>(
+    service: &impl Service<Request, Response = ServiceResponse<B>, Error = Error>,
+    request: Request,
+) -> (u16, Option<Bytes>) {
+    match service.call(request).await {
+        Ok(response) => (response.status().as_u16(), to_bytes(response.into_body()).await.ok()),
+        Err(error) => {
+            let response = error.error_response();
+            (response.status().as_u16(), to_bytes(response.into_body()).await.ok())
+        }
+    }
+}

@@ -1,0 +1,102 @@
+//! The facts about its own health that each broker tells the others.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use actix_web::web::block;
+use bytes::Bytes;
+use futures_util::future::join_all;
+use millrace_cluster::Directory;
+use millrace_replica::PartitionView;
+use millrace_types::acl::Operation;
+use millrace_types::{BrokerId, Offset, TopicPartition};
+use serde::{Deserialize, Serialize};
+
+use crate::caller::Caller;
+use crate::error::ApiError;
+use crate::questions::{Question, from_json, to_json};
+
+const KIND: &str = "health";
+
+/// The verdict must not wait long for a slow broker.
+const TIMEOUT: Duration = Duration::from_secs(2);
+
+/// A fault of a replica's disk, from best to worst.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(super) enum Fault {
+    Hung,
+    Corrupt,
+    Full,
+    Failed,
+}
+
+/// The state of one broker that only this broker knows.
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct Report {
+    /// The registered brokers with which it has no session.
+    pub(super) unreachable: Vec<BrokerId>,
+    /// The reason why its metadata log has stopped.
+    pub(super) halt: Option<String>,
+    /// The free bytes and the size of its disk.
+    pub(super) disk: Option<(u64, u64)>,
+    /// The worst fault of each of its replicas that has one, by topic id and partition number.
+    pub(super) faults: BTreeMap<uuid::Uuid, BTreeMap<i32, Fault>>,
+}
+
+impl Report {
+    pub(super) fn fault(&self, at: TopicPartition) -> Option<Fault> {
+        self.faults.get(&at.topic.0)?.get(&at.partition).copied()
+    }
+
+    fn of(directory: &Directory) -> Self {
+        let mut faults: BTreeMap<_, BTreeMap<_, _>> = BTreeMap::new();
+        for view in directory.partitions_where(|view| fault(view).is_some()) {
+            let at = view.partition;
+            faults.entry(at.topic.0).or_default().extend(fault(&view).map(|fault| (at.partition, fault)));
+        }
+        Self {
+            unreachable: directory
+                .image()
+                .brokers()
+                .keys()
+                .copied()
+                .filter(|id| !directory.is_reachable(*id))
+                .collect(),
+            halt: directory.observed().halt().map(ToString::to_string),
+            disk: directory.space().free().zip(directory.space().total()),
+            faults,
+        }
+    }
+}
+
+fn fault(view: &PartitionView) -> Option<Fault> {
+    let faults = [
+        (view.readable_end() != Offset::MAX, Fault::Failed),
+        (view.is_full(), Fault::Full),
+        (!view.log.quarantined().is_empty(), Fault::Corrupt),
+        (view.is_hung(), Fault::Hung),
+    ];
+    faults.into_iter().find_map(|(has, fault)| has.then_some(fault))
+}
+
+/// Returns the questions that this module answers.
+pub(crate) fn questions() -> Vec<Question> {
+    vec![Question::describing(KIND, answer)]
+}
+
+async fn answer(caller: Caller, _: Bytes) -> Result<Bytes, ApiError> {
+    caller.require_on_cluster(Operation::Describe)?;
+    let directory = std::sync::Arc::clone(&caller.shared.node.directory);
+    block(move || to_json(&Report::of(&directory))).await.map_err(|error| ApiError::internal(error.to_string()))
+}
+
+/// Asks all brokers. One that is down, slow or of an old release is left out.
+pub(super) async fn gather(broker: &Caller) -> BTreeMap<BrokerId, Report> {
+    let image = broker.shared.node.directory.image();
+    let ask = async |id: BrokerId| {
+        let answer = broker.question_within(id, KIND, Bytes::new(), TIMEOUT).await.ok()?;
+        Some((id, from_json::<Report>(&answer).ok()?))
+    };
+    join_all(image.brokers().keys().map(|id| ask(*id))).await.into_iter().flatten().collect()
+}
