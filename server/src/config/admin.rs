@@ -64,11 +64,11 @@ pub(super) fn address(broker: &BrokerConfig, protocol: SecurityProtocol) -> Resu
     }
 }
 
-/// Resolves `monitoring.listener`. Returns `None` if it is empty.
+/// Resolves `monitoring.listener`. Returns `None` if it is empty or `off`.
 pub(super) fn monitoring(broker: &BrokerConfig) -> Result<Option<SocketAddr>, StartError> {
     match split(broker.value("monitoring.listener").unwrap_or_default().trim()) {
         (Some(true), _) => Err(StartError::Contradiction("`monitoring.listener` has no TLS: write HOST:PORT".into())),
-        (_, "") => Ok(None),
+        (_, text) if text.is_empty() || text.eq_ignore_ascii_case("off") => Ok(None),
         (_, text) => Ok(resolve(text, "0.0.0.0")?.first().copied()),
     }
 }

@@ -2,6 +2,7 @@
 
 use millrace_metadata::config::{list, why_no_effect};
 
+use super::kafka_variables::name_in;
 use super::layers::{Setting, Values};
 use crate::error::StartError;
 use crate::net::address::ListenerAddress;
@@ -16,6 +17,11 @@ pub(super) fn settle(values: &mut Values) {
     leave_out_controller(values);
     let nothing_left_out =
         all.is_some() && all.as_deref() == values.known.get("listeners").map(|one| one.value.as_str());
+    // Roles in a variable say nothing about listeners from another source.
+    let is_variable = |setting: Option<&Setting>| setting.is_some_and(|setting| name_in(&setting.place).is_some());
+    let is_same_source =
+        !is_variable(values.foreign.get("process.roles")) || is_variable(values.known.get("listeners"));
+    let nothing_left_out = nothing_left_out && is_same_source;
     let foreign = std::mem::take(&mut values.foreign);
     let value = |key: &str| foreign.get(key).map_or("", |setting| setting.value.trim());
     for (key, setting) in &foreign {

@@ -13,24 +13,11 @@ use crate::error::{StartError, chain};
 const OF_A_BROKER: [&str; 5] =
     ["advertised.listeners", "controller.quorum.voters", "listeners", "node.id", "process.roles"];
 
-/// The beginnings of keys that clients have too, or that locate, delete or protect data. A shell may have their
-/// variables for other programs, so they apply only if the variables describe a broker.
-const UNCERTAIN: [&str; 14] = [
-    "allow.",
-    "authorizer.",
-    "broker.id",
-    "compression.",
-    "connections.",
-    "controller.",
-    "fetch.",
-    "listener.",
-    "log.",
-    "offsets.retention.",
-    "sasl.",
-    "security.",
-    "ssl.",
-    "super.",
-];
+/// The beginnings of keys that clients have too, that say which broker this is, or that locate, delete or protect data.
+/// A shell may have their variables for other programs, so they apply only if the variables describe this broker.
+const UNCERTAIN: &str = "admin. advertised. allow. audit. authorizer. broker. cluster.file cluster.join cluster.key \
+    compression. connections. controller. fetch. initial. listener log. monitoring. node. offsets.retention. peer. \
+    process. sasl. security. ssl. super. zookeeper.";
 
 /// Applies Kafka's variables among `environment`. Call it after all other sources but the defaults.
 pub(super) fn read(environment: &BTreeMap<String, String>, values: &mut Values) {
@@ -45,16 +32,18 @@ pub(super) fn read(environment: &BTreeMap<String, String>, values: &mut Values) 
         }
     }
     let keys = by_key(environment, values);
-    let is_for_broker = mode == "all" || OF_A_BROKER.iter().any(|key| keys.contains_key(*key));
+    // A broker with listeners of its own is another one than that of `KAFKA_LISTENERS`.
+    let is_another = keys.contains_key("listeners") && values.place("listeners").is_some();
+    let is_for_broker = mode == "all" || !is_another && OF_A_BROKER.iter().any(|key| keys.contains_key(*key));
     // All overrides are found first, so that two of these variables for one setting do not count as one.
     let overrides: Vec<Option<String>> = keys.keys().map(|key| set_elsewhere(values, key)).collect();
+    let mut uncertain = Vec::new();
     for ((key, (name, value)), elsewhere) in keys.into_iter().zip(overrides) {
         let place = format!("environment variable {name}");
         if let Some(other) = elsewhere {
             values.notice(place, &key, &format!("{other} overrides it"));
-        } else if !is_for_broker && UNCERTAIN.iter().any(|start| key.starts_with(start)) {
-            let reason = format!("it may be meant for another program; set KAFKA_LISTENERS or {KAFKA_VARIABLES}=all");
-            values.notice(place, &key, &reason);
+        } else if !is_for_broker && UNCERTAIN.split_whitespace().any(|start| key.starts_with(start)) {
+            uncertain.push(name);
         } else {
             let faults = values.faults.len();
             values.set(&key, value, place, Origin::Properties);
@@ -62,6 +51,10 @@ pub(super) fn read(environment: &BTreeMap<String, String>, values: &mut Values) 
                 values.notices.extend(values.faults.drain(faults..).map(|fault| chain(&fault)));
             }
         }
+    }
+    if !uncertain.is_empty() {
+        let reason = format!("it may be meant for another program; {KAFKA_VARIABLES}=all applies it");
+        values.notices.push(format!("environment variable {}: {reason}", uncertain.join(", ")));
     }
 }
 

@@ -90,7 +90,11 @@ fn the_variables_of_other_programs_neither_refuse_a_start_nor_touch_data() {
     let shell = "KAFKA_LOG_DIRS=/kafka KAFKA_LOG_RETENTION_HOURS=1 KAFKA_COMPRESSION_TYPE=gzip KAFKA_BROKER_ID=9 \
         KAFKA_NUM_PARTITIONS=4 KAFKA_MESSAGE_MAX_BYTES=many";
     let untouched = "log.dir=/var/lib/millrace log.retention.hours= compression.type= broker.id=";
-    assert_eq!(sets(shell, &format!("{untouched} num.partitions=4")).matches("variable KAFKA_").count(), 5);
+    assert_eq!(sets(shell, &format!("{untouched} num.partitions=4")).matches(" KAFKA_").count(), 5);
+    let other_broker = "KAFKA_LISTENERS=A://:1,C://:2 KAFKA_ADVERTISED_LISTENERS=A://kafka:1 KAFKA_NODE_ID=1 \
+        KAFKA_PROCESS_ROLES=broker,controller KAFKA_CONTROLLER_QUORUM_VOTERS=1@a:2,2@b:2 MILLRACE_LISTEN=:3";
+    sets(&format!("{shell} {other_broker}"), &format!("{untouched} advertised.listeners= node.id= cluster.join="));
+    sets("MILLRACE_KAFKA_VARIABLES=all KAFKA_PROCESS_ROLES=broker,controller MILLRACE_LISTEN=:3", "listeners=:3");
     assert_eq!(sets(&format!("{shell} KAFKA_NODE_ID=1 MILLRACE_KAFKA_VARIABLES=None"), untouched), "");
     for certain in ["KAFKA_LISTENERS=:1", "MILLRACE_KAFKA_VARIABLES=all"] {
         assert!(load(&format!("{shell} {certain}")).expect_err(certain).contains("KAFKA_MESSAGE_MAX_BYTES"));
