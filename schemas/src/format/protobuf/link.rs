@@ -53,6 +53,23 @@ fn is_base64(text: &str) -> bool {
     text.trim().bytes().all(|byte| byte.is_ascii_alphanumeric() || b"+/=\r\n".contains(&byte))
 }
 
+fn parse_text(clean: &str) -> Linked<FileDescriptorProto> {
+    let parsed = protox::file::File::from_source("schema", clean).map_err(|error| {
+        // Only the debug form has the line and the column. The parser reports an invalid import as an invalid group.
+        let cause = format!("{error:?}").replacen("schema:", "line ", 1);
+        SchemaError::invalid(cause.replace("invalid group name", "invalid name of a group or path of an import"))
+    })?;
+    let mut file = FileDescriptorProto { name: None, ..parsed.into() };
+    // Confluent's registry knows its own options without their import.
+    let uses_meta = ["file", "message", "field", "enum", "enum_value"]
+        .iter()
+        .any(|kind| clean.contains(&format!("(.confluent.{kind}_meta)")));
+    if uses_meta && file.package() != "confluent" && !file.dependency.iter().any(|path| path.ends_with(built_in::META)) {
+        file.dependency.push(built_in::META.to_owned());
+    }
+    Ok(file)
+}
+
 fn with_header(file: &[u8], header: &FileDescriptorProto) -> Linked<Vec<u8>> {
     Ok([header.encode_to_vec(), wire::without(file, &HEADER)?].concat())
 }
@@ -62,7 +79,6 @@ struct Unlinked {
     bytes: Vec<u8>,
     header: Box<FileDescriptorProto>,
     locations: Option<SourceCodeInfo>,
-    uses_meta: bool,
 }
 
 impl Unlinked {
@@ -71,7 +87,7 @@ impl Unlinked {
         let syntax = syntax.filter(|syntax| syntax == "proto3");
         let header =
             FileDescriptorProto { name, dependency, public_dependency, weak_dependency, syntax, ..Default::default() };
-        Self { bytes, header: Box::new(header), locations: file.source_code_info, uses_meta: false }
+        Self { bytes, header: Box::new(header), locations: file.source_code_info }
     }
 
     fn well_known(path: &str) -> Option<Self> {
@@ -112,21 +128,17 @@ impl<'a> Linker<'a> {
 
     fn read(&mut self, text: &str) -> Linked<Unlinked> {
         let from_text = !is_base64(text);
-        let (file, bytes, uses_meta) = if from_text {
-            let clean = scan::prepare(text, &mut self.tokens)?;
-            // Only the debug form of the error has the line and the column.
-            let parsed = protox::file::File::from_source("schema", &clean)
-                .map_err(|error| SchemaError::invalid(format!("{error:?}").replacen("schema:", "line ", 1)))?;
-            let file = FileDescriptorProto { name: None, ..parsed.into() };
+        let (file, bytes) = if from_text {
+            let file = parse_text(&scan::prepare(text, &mut self.tokens)?)?;
             let bytes = file.encode_to_vec();
-            (file, bytes, clean.contains("(.confluent."))
+            (file, bytes)
         } else {
             let neither = || SchemaError::invalid("the schema is neither Protobuf text nor a descriptor in base64");
             let encoded = text.trim().trim_end_matches('=').replace(['\r', '\n'], "");
             let bytes = STANDARD_NO_PAD.decode(encoded).map_err(|_| neither())?;
             let bytes = wire::without(&bytes, &[SOURCE_LOCATIONS]).map_err(|_| neither())?;
             wire::check_nesting(&bytes, 0, &mut self.tokens)?;
-            (FileDescriptorProto::decode(&bytes[..]).map_err(|_| neither())?, bytes, false)
+            (FileDescriptorProto::decode(&bytes[..]).map_err(|_| neither())?, bytes)
         };
         // Some clients register their copy of descriptor.proto. The library works only with its own.
         if file.package() == "google.protobuf"
@@ -136,7 +148,7 @@ impl<'a> Linker<'a> {
             return Ok(own);
         }
         self.guard.file(&file, from_text)?;
-        Ok(Unlinked { uses_meta, ..Unlinked::new(file, bytes) })
+        Ok(Unlinked::new(file, bytes))
     }
 
     fn open(&mut self, path: &str) -> Linked<Unlinked> {
@@ -188,10 +200,6 @@ impl<'a> Linker<'a> {
         let is_import = |index: &i32| usize::try_from(*index).is_ok_and(|index| index < header.dependency.len());
         if !public.iter().chain(&header.weak_dependency).all(is_import) {
             return Err(SchemaError::invalid("a public or weak import is none of the imports"));
-        }
-        // Schemas from Confluent's tools use its options without the import.
-        if file.uses_meta && path != built_in::META {
-            visible.extend(self.import(built_in::META)?);
         }
         self.add(path, file, visible).map(|()| exports)
     }

@@ -74,7 +74,7 @@ fn invalid_schemas_are_refused_with_the_cause() {
             ("syntax = 'proto3';\nmessage A {\n B b = 1; }", "line 3: name 'B' is not defined"),
             ("syntax = 'proto3'; message A { int32 a = 1; int32 b = 1; }", "'1' is already used"),
             ("edition = '2023';", "edition"),
-            ("import '/etc/passwd';", "import"),
+            ("import '../up.proto';", "path of an import"),
             ("import 'other.proto';", "\"other.proto\" is neither built in nor referenced"),
             ("option a = 'b;\n';", "line 1: a string does not end"),
             ("message A { option map_entry = true; }", "needs a valid key"),
