@@ -16,6 +16,7 @@ pub(super) fn questions() -> Vec<Question> {
         crate::history::questions(),
         crate::lag::leaders::questions(),
         crate::verdict::questions(),
+        crate::registry::questions(),
     ];
     modules.into_iter().flatten().collect()
 }
@@ -24,6 +25,7 @@ pub(super) fn questions() -> Vec<Question> {
 pub(super) fn start(state: &Data<State>) {
     actix_rt::spawn(serve_calls(state.clone()));
     actix_rt::spawn(crate::commands::serve(state.clone(), crate::routes::configure_commands));
+    actix_rt::spawn(crate::registry::run(Caller::of_broker(state)));
 }
 
 async fn serve_calls(state: Data<State>) {

@@ -40,6 +40,7 @@ mod port;
 mod questions;
 pub mod records;
 mod refusals;
+pub mod registry;
 mod route;
 mod routes;
 mod security;
@@ -100,6 +101,8 @@ pub(crate) struct State {
     history: history::History,
     /// The first unread records that this broker has found for groups.
     searcher: lag::leaders::Searcher,
+    /// The schema registry, if it is on.
+    registry: Option<registry::Host>,
 }
 
 /// Starts the HTTP interface, with one thread for each port, one for [`history`], and one for [`background`].
@@ -125,12 +128,21 @@ pub fn start(
         records: records::Capacity::default(),
         history: history::History::default(),
         searcher: Arc::default(),
+        registry: shared.node.directory.image().defaults().schema_registry.then(registry::Host::start).transpose()?,
     });
-    let connections = CONNECTIONS_MAX.min(shared.clients.descriptors.http);
+    let sharing = ports.admin.iter().chain(&ports.registry).count().max(1);
+    let connections = CONNECTIONS_MAX.min(shared.clients.descriptors.http / sharing);
     let mut servers = Vec::new();
     if let Some(port) = &ports.admin {
         let state = state.clone();
         servers.push(port.serve(connections, Some(Arc::clone(shared)), |config| configure(config.app_data(state)))?);
+    }
+    if let Some(port) = &ports.registry {
+        let state = state.clone();
+        let routes = move |config: &mut ServiceConfig| {
+            routes::behind_gate(config.app_data(state).app_data(registry::AtRoot), registry::routes());
+        };
+        servers.push(port.serve(connections, Some(Arc::clone(shared)), routes)?);
     }
     if let Some(port) = &ports.monitoring {
         let (state, is_closed) = (state.clone(), ports.is_closed);

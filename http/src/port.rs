@@ -20,6 +20,8 @@ use super::site::{Hosts, Site};
 pub struct Ports {
     /// `admin.listener`.
     pub(super) admin: Option<Port>,
+    /// `schema.registry.listener`.
+    pub(super) registry: Option<Port>,
     /// `monitoring.listener`.
     pub(super) monitoring: Option<Port>,
     /// Whether every listener needs a login, and no ACL can grant anything to an anonymous client.
@@ -34,13 +36,14 @@ impl Ports {
     pub fn bind(config: &Config) -> Result<Self, StartError> {
         let (site, tls) = (Site::new(config, &host_name()), admin_tls(config)?);
         tls.iter().for_each(ServerTls::follow);
-        let admin = config.admin.map(|address| Port::bind(address, site.clone(), tls)).transpose()?;
-        config.admin.into_iter().for_each(|address| warn_of_risks(config, &site, address));
+        let bind = |address| Port::bind(address, site.clone(), tls.clone());
+        let (admin, registry) = (config.admin.map(bind).transpose()?, config.registry.map(bind).transpose()?);
+        config.admin.or(config.registry).into_iter().for_each(|address| warn_of_risks(config, &site, address));
         let monitoring =
             config.monitoring.map(|address| Port::bind(address, Site::of_monitoring(), None)).transpose()?;
         let mut names = config.listeners.iter().map(|listener| listener.name.as_str());
         let all_log_in = names.all(|name| demands_login(&config.broker, name, config.protocol(name)));
-        Ok(Self { admin, monitoring, is_closed: all_log_in && !Authorizer::of(&config.broker).is_enabled() })
+        Ok(Self { admin, registry, monitoring, is_closed: all_log_in && !Authorizer::of(&config.broker).is_enabled() })
     }
 
     /// Returns the name and the URL of each port, with the number that was bound.
@@ -50,7 +53,7 @@ impl Ports {
     }
 
     pub(super) fn all(&self) -> impl Iterator<Item = (&'static str, &Port)> {
-        let all = [("admin", &self.admin), ("monitoring", &self.monitoring)];
+        let all = [("admin", &self.admin), ("registry", &self.registry), ("monitoring", &self.monitoring)];
         all.into_iter().filter_map(|(name, port)| Some((name, port.as_ref()?)))
     }
 }

@@ -31,7 +31,7 @@ pub(crate) struct Route {
     /// Whether the command line may also reach it through a Kafka connection.
     pub(crate) serves_commands: bool,
     /// The OpenAPI description, and the schemas that it names.
-    pub(crate) describe: fn() -> Description,
+    pub(crate) describe: Box<dyn FnOnce() -> Description>,
     /// Adds the handler to a router.
     pub(crate) register: Box<dyn FnOnce(&mut ServiceConfig)>,
 }
@@ -65,12 +65,12 @@ impl Route {
             Some(HttpMethod::Delete) => "DELETE",
             _ => "GET",
         };
-        let describe = || {
+        let describe = Box::new(|| {
             let (mut operation, mut schemas) = (H::operation(), Vec::new());
             operation.tags = Some(H::tags().into_iter().map(str::to_owned).collect());
             H::schemas(&mut schemas);
             Description { methods: H::methods(), operation, schemas }
-        };
+        });
         let register = Box::new(|config: &mut ServiceConfig| {
             config.service(handler);
         });

@@ -38,6 +38,7 @@ pub(crate) fn all() -> Vec<Route> {
         crate::openapi::routes(),
         crate::partitions::routes(),
         crate::records::routes(),
+        crate::registry::routes(),
         crate::security::acls::routes(),
         crate::security::quotas::routes(),
         crate::security::users::routes(),
@@ -61,6 +62,7 @@ pub(super) fn behind_gate(config: &mut ServiceConfig, routes: Vec<Route>) {
     config.app_data(Data::new(Rules(rules))).app_data(Data::new(Describe(|| openapi::describe(all()))));
     let all = web::scope("")
         .wrap(from_fn(gate::admit))
+        .wrap(from_fn(crate::registry::translate))
         .wrap(from_fn(head::as_get))
         .wrap(HEADERS.into_iter().fold(DefaultHeaders::new(), DefaultHeaders::add))
         .app_data(PayloadConfig::new(session::LOGIN_MAX))

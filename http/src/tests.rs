@@ -29,7 +29,7 @@ fn site() -> Data<site::Site> {
 
 fn request(method: &str, path: &str) -> TestRequest {
     let method = Method::from_bytes(method.as_bytes()).expect("a method");
-    let path = path.replace("{name}", "x").replace("{id}", "x");
+    let path = path.replace("{name}", "x").replace("{id}", "x").replace("{subject}", "x").replace("{version}", "1");
     let path = path.replace("{folder}/{file}", "shared/api.js");
     TestRequest::with_uri(&path).method(method).insert_header(("Host", "localhost"))
 }
@@ -52,7 +52,11 @@ async fn routes_document_and_manual_agree() {
         assert!(allowed.split(", ").any(|allowed| allowed == method), "{allowed} lacks {method}");
         assert_eq!(allowed.contains("HEAD"), allowed.contains("GET"), "{path}");
         let body: Value = read_body_json(other).await;
-        assert_eq!(body["error"], "METHOD_NOT_ALLOWED", "{body}");
+        let is_confluents = path.starts_with("/registry");
+        assert!(
+            if is_confluents { body["error_code"] == 405 } else { body["error"] == "METHOD_NOT_ALLOWED" },
+            "{body}"
+        );
     }
 }
 

@@ -171,13 +171,13 @@ pub enum StartError {
     /// Settings contradict each other.
     #[error("{0}")]
     Contradiction(String),
-    /// `admin.listener` is not a loopback address. That is refused unless the admin interface demands a login.
+    /// The key has an address other than loopback. That is refused unless the admin interface demands a login.
     #[error(
-        "`admin.listener` is {0}: without a login, the admin interface listens on loopback addresses only \
+        "`{0}` is {1}: without a login, the admin interface listens on loopback addresses only \
          (127.0.0.1 or [::1]); set admin.security.protocol=SASL_SSL, or SSL with ssl.client.auth=required. For \
          probes and metrics set `monitoring.listener`, and for development use --dev"
     )]
-    AdminNotLoopback(SocketAddr),
+    AdminNotLoopback(&'static str, SocketAddr),
     /// An address cannot be bound.
     #[error("cannot listen on {address}")]
     Bind {

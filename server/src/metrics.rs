@@ -10,6 +10,7 @@ pub mod peer_tls;
 pub mod process;
 pub mod quotas;
 mod recorder;
+pub mod registry;
 mod row;
 mod spread;
 pub mod tls;
@@ -27,8 +28,17 @@ pub use row::{Kind, Metric};
 use transactions::TransactionMeters;
 
 /// The rows of this file and of its submodules.
-const TABLES: &[&[Metric]] =
-    &[METRICS, audit::METRICS, logins::METRICS, peer_tls::METRICS, tls::METRICS, quotas::METRICS, process::METRICS, traffic::METRICS];
+const TABLES: &[&[Metric]] = &[
+    METRICS,
+    audit::METRICS,
+    logins::METRICS,
+    peer_tls::METRICS,
+    tls::METRICS,
+    quotas::METRICS,
+    registry::METRICS,
+    process::METRICS,
+    traffic::METRICS,
+];
 
 /// Returns every metric, in the order of the names.
 #[must_use]

@@ -159,7 +159,8 @@ fn every_route_refuses_strangers_and_users_without_rights() {
     for (method, template) in routes {
         let send = |client: &Http, name: &str| {
             let path = template.replace("{name}", name).replace("{id}", name).replace("{partition}", "0");
-            let path = path.replace("{folder}/{file}", "shared/api.js");
+            let path =
+                path.replace("{folder}/{file}", "shared/api.js").replace("{subject}", name).replace("{version}", "1");
             client.send(&method, &path.replace("{number}", "1"), &json!({"name": name}))
         };
         let expected = match (&*method, template.trim_start_matches("/api/v1")) {
@@ -167,6 +168,7 @@ fn every_route_refuses_strangers_and_users_without_rights() {
             ("POST", "/session") => (400, 400),
             ("DELETE", "/session") => (401, 204),
             ("GET", "/session" | "/openapi.json" | "/topics" | "/groups" | "/transactions") => (401, 200),
+            (_, path) if path.starts_with("/registry") => (401, 404),
             _ => (401, 403),
         };
         let (existing, missing) = (send(&alice, "hidden"), send(&alice, "absent"));

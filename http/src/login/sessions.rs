@@ -122,7 +122,7 @@ mod tests {
             let (user, password) = ((number % 3).to_string(), id(passwords[number % 3]));
             if action == 0 {
                 passwords[number % 3] += 1;
-                model.retain(|other, _| other % 3 != number % 3);
+                model.retain(|other: &usize, _| other % 3 != number % 3);
             } else if action < 4 {
                 sessions.end(&id(number));
                 model.remove(&number);

@@ -1,8 +1,10 @@
 //! The requests of the registry. A subject of `None` stands for the whole registry.
 
+use std::fmt;
+
 use millrace_types::acl::Operation;
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use super::access::topic_of;
 use super::model::{Id, Level, Mode, Reference, Selector};
@@ -117,5 +119,20 @@ impl Change {
     #[must_use]
     pub const fn is_repeatable(&self) -> bool {
         matches!(self, Self::Register(..) | Self::Level(_, Some(_)) | Self::Mode(_, Some(_), _))
+    }
+}
+
+/// Describes the change without the text of a schema, for the audit log.
+impl fmt::Display for Change {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let scope =
+            |subject: &Option<String>| subject.as_ref().map_or_else(|| "all".to_owned(), |name| format!("'{name}'"));
+        match self {
+            Self::Register(subject, _) => write!(f, "register under '{subject}'"),
+            Self::Delete { subject, is_permanent: true, .. } => write!(f, "delete permanently from '{subject}'"),
+            Self::Delete { subject, .. } => write!(f, "delete from '{subject}'"),
+            Self::Level(subject, level) => write!(f, "set the compatibility of {} to {}", scope(subject), json!(level)),
+            Self::Mode(subject, mode, _) => write!(f, "set the mode of {} to {}", scope(subject), json!(mode)),
+        }
     }
 }

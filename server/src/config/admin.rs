@@ -32,21 +32,23 @@ pub(super) fn protocol(broker: &BrokerConfig) -> Result<SecurityProtocol, StartE
     let Some(name) = broker.get(KEY) else {
         return Ok(if wants_tls == Some(true) { SecurityProtocol::SaslSsl } else { SecurityProtocol::Plaintext });
     };
-    let protocol: SecurityProtocol =
-        name.parse().map_err(|error| StartError::Contradiction(format!("`{KEY}`: {error}")))?;
-    if wants_tls.is_some_and(|wants_tls| wants_tls != protocol.has_tls()) {
-        let text = format!("`admin.listener` is {address}, but `{KEY}` is {protocol}: write the address as HOST:PORT");
-        return Err(StartError::Contradiction(text));
-    }
-    Ok(protocol)
+    name.parse().map_err(|error| StartError::Contradiction(format!("`{KEY}`: {error}")))
 }
 
-/// Resolves `admin.listener`. Returns `None` if it is empty. Without a login or `admin.open`, only a loopback
+/// Resolves the address under `key`. Returns `None` if it is empty. Without a login or `admin.open`, only a loopback
 /// address is accepted.
-pub(super) fn address(broker: &BrokerConfig, protocol: SecurityProtocol) -> Result<Option<SocketAddr>, StartError> {
-    let text = broker.value("admin.listener").unwrap_or_default();
+pub(super) fn address(
+    broker: &BrokerConfig,
+    key: &'static str,
+    protocol: SecurityProtocol,
+) -> Result<Option<SocketAddr>, StartError> {
+    let text = broker.value(key).unwrap_or_default();
     if text.is_empty() {
         return Ok(None);
+    }
+    if split(&text).0.is_some_and(|wants_tls| wants_tls != protocol.has_tls()) {
+        let text = format!("`{key}` is {text}, but `{KEY}` is {protocol}: write the address as HOST:PORT");
+        return Err(StartError::Contradiction(text));
     }
     if protocol.has_sasl() {
         super::logins::check(broker, ADMIN_LISTENER)?;
@@ -59,7 +61,7 @@ pub(super) fn address(broker: &BrokerConfig, protocol: SecurityProtocol) -> Resu
     // A port without a host means loopback also with a login. So switching that on does not also open the interface.
     let addresses = resolve(split(&text).1, if is_open { "0.0.0.0" } else { "127.0.0.1" })?;
     match addresses.iter().find(|address| !address.ip().to_canonical().is_loopback()) {
-        Some(outside) if !is_open && !demands_login => Err(StartError::AdminNotLoopback(*outside)),
+        Some(outside) if !is_open && !demands_login => Err(StartError::AdminNotLoopback(key, *outside)),
         _ => Ok(addresses.first().copied()),
     }
 }
@@ -102,7 +104,7 @@ mod tests {
     fn load(listener: &str, others: &[(&str, &str)]) -> Result<String, String> {
         let broker = BrokerConfig::new([&[("admin.listener", listener)], others].concat()).unwrap();
         let protocol = protocol(&broker).map_err(|error| error.to_string())?;
-        let address = address(&broker, protocol).map_err(|error| error.to_string())?;
+        let address = address(&broker, "admin.listener", protocol).map_err(|error| error.to_string())?;
         Ok(format!("{protocol} {}", address.unwrap()))
     }
 

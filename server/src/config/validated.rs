@@ -50,6 +50,8 @@ pub struct Config {
     pub admin: Option<SocketAddr>,
     /// The protection of the HTTP interface.
     pub admin_protocol: millrace_types::SecurityProtocol,
+    /// Address of the schema registry alone, with the protection of the HTTP interface; `None` if it is disabled.
+    pub registry: Option<SocketAddr>,
     /// Address for probes and metrics; `None` if it is disabled.
     pub monitoring: Option<SocketAddr>,
     /// The data directory.
@@ -82,7 +84,8 @@ impl Config {
         let advertised = advertised.and_then(|advertised| values.noted("advertised.listeners", advertised));
         let admin_protocol = values.noted("admin.security.protocol", admin::protocol(&broker));
         logins::check_all(values, &broker, security.iter().flatten().map(|(name, one)| (name.as_str(), one.protocol)));
-        let admin = admin_protocol.and_then(|one| values.noted("admin.listener", admin::address(&broker, one)));
+        let [admin, registry] = ["admin.listener", "schema.registry.listener"]
+            .map(|key| admin_protocol.and_then(|one| values.noted(key, admin::address(&broker, key, one))));
         let monitoring = values.noted("monitoring.listener", admin::monitoring(&broker));
         values.noted("cluster.id", id::check_cluster_id(&broker));
         let keys = values.noted("cluster.key.file", Keys::of(&broker));
@@ -100,6 +103,7 @@ impl Config {
         Some(Self {
             admin: admin?,
             admin_protocol: admin_protocol?,
+            registry: registry?,
             monitoring: monitoring?,
             data_dir: Path::new(&broker.value("log.dir").unwrap_or_default()).to_owned(),
             arbiters,

@@ -25,7 +25,7 @@ pub fn faults(config: &Config) -> Vec<StartError> {
 /// When the certificate cannot be used.
 pub fn admin_tls(config: &Config) -> Result<Option<Arc<ServerTls>>, StartError> {
     let (broker, protocol) = (&config.broker, config.admin_protocol);
-    let has_tls = config.admin.is_some() && protocol.has_tls();
+    let has_tls = config.admin.or(config.registry).is_some() && protocol.has_tls();
     has_tls.then(|| ServerTls::load(broker, ADMIN_LISTENER, protocol)).transpose()
 }
 
@@ -36,12 +36,17 @@ fn addresses(config: &Config) -> Result<(), StartError> {
         PeerListener::Off | PeerListener::Default => None,
     };
     let resolved = |address: &ListenerAddress| BTreeSet::from_iter(address.resolve().unwrap_or_default());
-    let all = config.listeners.iter().chain(peer).flat_map(resolved).chain(config.admin).chain(config.monitoring);
+    let all = config
+        .listeners
+        .iter()
+        .chain(peer)
+        .flat_map(resolved)
+        .chain([config.admin, config.registry, config.monitoring].into_iter().flatten());
     let mut seen = BTreeSet::new();
     match all.filter(|address| address.port() != 0).find(|address| !seen.insert(*address)) {
         Some(twice) => Err(StartError::Contradiction(format!(
-            "{twice} stands twice in `listeners`, `admin.listener`, `monitoring.listener` and `peer.listener`: give \
-             each its own port"
+            "{twice} stands twice in `listeners`, `admin.listener`, `schema.registry.listener`, `monitoring.listener` \
+             and `peer.listener`: give each its own port"
         ))),
         None => Ok(()),
     }

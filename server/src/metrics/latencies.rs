@@ -52,7 +52,9 @@ impl Meters {
         if key == ApiKey::Produce as i16 {
             self.produce_times.add(time);
         }
-        if error_code != 0 && let Ok(api) = ApiKey::try_from(key) {
+        if error_code != 0
+            && let Ok(api) = ApiKey::try_from(key)
+        {
             let error = error_name(ErrorCode::from_code(error_code));
             metrics::counter!(REQUEST_ERRORS, "api" => format!("{api:?}"), "error" => error).increment(1);
         }

@@ -31,7 +31,8 @@ impl Spread {
     pub(crate) fn take_p99(&self) -> Option<Duration> {
         let counts = self.0.each_ref().map(|count| count.swap(0, Relaxed));
         let mut slower = counts.iter().sum::<u64>() / 100;
-        let bucket = counts.iter().rposition(|count| slower.checked_sub(*count).map(|rest| slower = rest).is_none())? as u64;
+        let bucket =
+            counts.iter().rposition(|count| slower.checked_sub(*count).map(|rest| slower = rest).is_none())? as u64;
         let shift = (bucket / STEPS).saturating_sub(1);
         Some(Duration::from_micros((bucket - shift * STEPS + 1) << shift))
     }

@@ -5,9 +5,10 @@
 //! count as read are exactly those whose hits are in the answer, and the next request loses and repeats nothing.
 
 use std::borrow::Cow;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Range;
 use std::sync::Arc;
+use std::time::Duration;
 
 use millrace_protocol::{BatchHeader, Codec, HEADER_LEN, RawRecord, RecordIter};
 use millrace_server::clock::Clock;
@@ -18,6 +19,11 @@ use super::hit::{Hit, headers};
 use super::piece::Piece;
 use super::report::{SkippedOffsets, Stopped};
 use crate::records::form::Filter;
+use crate::registry::{Decoder, schema_id};
+
+/// The bounds of decoding the hits of one answer with their schemas.
+const DECODED_BYTES: usize = 8 << 20;
+const DECODING_TIME: Duration = Duration::from_secs(2);
 
 /// A record may be this many times larger than an answer. It is then the answer's only record. A larger one is cut.
 const WHOLE_FACTOR: usize = 4;
@@ -233,11 +239,25 @@ impl Finder {
         self.pass(partition, offsets);
     }
 
-    /// Takes the hits out, each with its partition and offset, as JSON.
-    pub(super) fn answer(&mut self) -> Vec<(i32, Offset, String)> {
-        let mut answer = Vec::new();
+    /// The ids of the schemas that the hits name.
+    pub(super) fn schema_ids(&self) -> BTreeSet<i32> {
+        let parts = self.hits.values().flat_map(|hit| [&hit.record.key, &hit.record.value]);
+        parts.filter_map(|part| schema_id(part.as_deref()?)).collect()
+    }
+
+    /// Takes the hits out, each with its partition and offset, as JSON. A few bytes can decode to many, so later hits
+    /// stay undecoded when the decoded text or its time reaches a bound.
+    pub(super) fn answer(&mut self, decoder: &Decoder) -> Vec<(i32, Offset, String)> {
+        let (mut answer, mut decoded_bytes, clock) = (Vec::new(), 0, self.clock);
+        let deadline = clock.instant().after(DECODING_TIME);
+        let mut decode = |bytes: &[u8]| {
+            let decoded =
+                (decoded_bytes < DECODED_BYTES && clock.instant() < deadline).then(|| decoder.decode(bytes))??;
+            decoded_bytes += decoded.json.len();
+            Some(decoded)
+        };
         while let Some((_, hit)) = self.hits.pop_first() {
-            answer.push((hit.record.partition, hit.record.offset, hit.json()));
+            answer.push((hit.record.partition, hit.record.offset, hit.json(&mut decode)));
         }
         answer
     }

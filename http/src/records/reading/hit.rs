@@ -8,6 +8,7 @@ use millrace_protocol::{BatchHeader, RawRecord};
 use serde_json::{Value, json};
 
 use crate::records::form::document;
+use crate::registry::{Decoded, add_decoded};
 
 /// The bytes that a record's own fields take in JSON and in memory, at most.
 const RECORD_BYTES: usize = 512;
@@ -69,8 +70,11 @@ impl Hit {
         Self { record, bytes: weight(key, value, kept()), truncated }
     }
 
-    pub(super) fn json(self) -> String {
+    pub(super) fn json(self, decode: impl FnMut(&[u8]) -> Option<Decoded>) -> String {
         let mut document = document(&self.record);
+        if self.truncated.is_none() {
+            add_decoded(&mut document, &self.record, decode);
+        }
         if let (Some(fields), Some(sizes)) = (document.as_object_mut(), self.truncated) {
             fields.insert("truncated".to_owned(), sizes);
         }

@@ -59,7 +59,8 @@ pub(crate) async fn scan(
             break;
         }
     }
-    let (hits, finder) = workers.work(move || (finder.answer(), finder)).await?;
+    let decoder = crate::registry::decoder(&topic.caller, finder.schema_ids()).await;
+    let (hits, finder) = workers.work(move || (finder.answer(&decoder), finder)).await?;
     let (unread, unreachable) = (finder.unread(), fetcher.unreachable);
     let is_end = unread.iter().all(|(partition, range)| range.is_empty() || unreachable.contains_key(partition));
     let stopped = if is_end { Stopped::End } else { finder.stopped(hits.len()) };

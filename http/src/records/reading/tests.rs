@@ -96,7 +96,7 @@ fn page(logs: &[Log], unread: &mut BTreeMap<i32, Range<Offset>>, goal: &Goal) ->
             finder.read(&Piece { partition, offsets, batches: Some(batches), aborted });
         }
     }
-    let hits = finder.answer();
+    let hits = finder.answer(&crate::registry::Decoder::default());
     assert_ne!(std::mem::replace(unread, finder.unread()), *unread, "a request must make progress");
     (hits, finder)
 }

@@ -1,0 +1,83 @@
+//! Decodes keys and values that begin with the id of their schema.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use millrace_client::ConsumerRecord;
+use millrace_schemas::format::Schema;
+use millrace_schemas::registry::{self, Id};
+use serde::Serialize;
+use serde_json::{Value, json};
+
+use super::follow::catch_up;
+use super::log::Log;
+use super::query::{self, access};
+use crate::caller::Caller;
+
+/// The most schemas of one decoder.
+const IDS_MAX: usize = 100;
+
+/// How long records wait for a schema that this broker does not know yet. They are shown without it afterwards.
+const PATIENCE: Duration = Duration::from_secs(1);
+
+/// A key or value, decoded with its schema.
+#[derive(Debug, Clone, Serialize)]
+pub struct Decoded {
+    /// The id of the schema.
+    pub schema_id: i32,
+    /// `AVRO`, `PROTOBUF` or `JSON`.
+    #[serde(rename = "type")]
+    pub format: &'static str,
+    /// The content as JSON text.
+    pub json: String,
+}
+
+/// Parsed schemas by id.
+#[derive(Debug, Clone, Default)]
+pub struct Decoder(pub BTreeMap<Id, Arc<Schema>>);
+
+impl Decoder {
+    /// Returns `None` unless `bytes` name one of the schemas, and match it.
+    #[must_use]
+    pub fn decode(&self, bytes: &[u8]) -> Option<Decoded> {
+        let (schema_id, payload) = registry::schema_id(bytes)?;
+        let schema = self.0.get(&schema_id)?;
+        Some(Decoded { schema_id, format: schema.format().name(), json: schema.decode(payload).ok()? })
+    }
+}
+
+/// Adds `key_decoded` and `value_decoded` to the JSON object of `record`, for the parts that `decode` can read.
+pub fn add_decoded(document: &mut Value, record: &ConsumerRecord, mut decode: impl FnMut(&[u8]) -> Option<Decoded>) {
+    for (name, part) in [("key_decoded", &record.key), ("value_decoded", &record.value)] {
+        if let Some(decoded) = part.as_deref().and_then(&mut decode) {
+            document[name] = json!(decoded);
+        }
+    }
+}
+
+/// Returns the id that a key or value names, if it has the form for that.
+#[must_use]
+pub fn schema_id(bytes: &[u8]) -> Option<Id> {
+    registry::schema_id(bytes).map(|(id, _)| id).filter(|id| *id > 0)
+}
+
+/// Returns those of the schemas `ids` that the caller may read. There are none while the registry is off.
+pub(crate) async fn decoder(caller: &Caller, ids: BTreeSet<Id>) -> Decoder {
+    let ids: Vec<Id> = ids.into_iter().take(IDS_MAX).collect();
+    let Some(host) = query::host(caller).ok().filter(|_| !ids.is_empty() && Log::exists(caller)) else {
+        return Decoder::default();
+    };
+    let find = async || {
+        let (ids, access) = (ids.clone(), access(caller));
+        let found = host.run(move |registry| {
+            Decoder(ids.into_iter().filter_map(|id| Some((id, registry.schema(id, &access).ok()?))).collect())
+        });
+        found.await.unwrap_or_default()
+    };
+    let known = find().await;
+    if known.0.len() < ids.len() && matches!(tokio::time::timeout(PATIENCE, catch_up(caller, host)).await, Ok(Ok(()))) {
+        return find().await;
+    }
+    known
+}

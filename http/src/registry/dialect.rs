@@ -1,0 +1,46 @@
+//! Makes the parts that all routes share look like Confluent's registry: its paths, and its form of errors.
+
+use actix_web::Error;
+use actix_web::body::{MessageBody, to_bytes};
+use actix_web::dev::{ServiceRequest, ServiceResponse};
+use actix_web::http::Uri;
+use actix_web::http::header::{CONTENT_TYPE, HeaderValue};
+use actix_web::middleware::Next;
+use serde_json::Value;
+
+use super::refusal::{self, Refusal};
+use crate::questions::to_json;
+
+/// The path of the registry in the HTTP interface.
+pub(super) const PREFIX: &str = "/registry";
+
+/// Marks a port that serves the registry without [`PREFIX`].
+pub(crate) struct AtRoot;
+
+/// Gives a request for the registry the path of its route, and converts a refusal of the gate or the router.
+pub(crate) async fn translate(
+    mut request: ServiceRequest,
+    next: Next<impl MessageBody + 'static>,
+) -> Result<ServiceResponse, Error> {
+    let below = if request.app_data::<AtRoot>().is_some() { Some(request.path()) } else { below(request.path()) };
+    let Some(path) = below else { return Ok(next.call(request).await?.map_into_boxed_body()) };
+    // Confluent's registry ignores a slash at the end, and some clients send one.
+    if let Ok(uri) = format!("{PREFIX}{}?{}", path.trim_end_matches('/'), request.query_string()).parse::<Uri>() {
+        request.match_info_mut().get_mut().update(&uri);
+        request.head_mut().uri = uri;
+    }
+    let response = next.call(request).await?.map_into_boxed_body();
+    if response.headers().get(CONTENT_TYPE).is_none_or(|kind| kind != "application/json") {
+        return Ok(response);
+    }
+    let (request, response) = response.into_parts();
+    let (mut head, body) = response.into_parts();
+    let error: Value = serde_json::from_slice(&to_bytes(body).await.unwrap_or_default()).unwrap_or_default();
+    let body = to_json(&Refusal::of_status(head.status(), error["message"].as_str().unwrap_or_default()));
+    head.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(refusal::CONTENT_TYPE));
+    Ok(ServiceResponse::new(request, head.set_body(body).map_into_boxed_body()))
+}
+
+fn below(path: &str) -> Option<&str> {
+    path.strip_prefix(PREFIX).filter(|rest| rest.is_empty() || rest.starts_with('/'))
+}

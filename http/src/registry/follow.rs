@@ -1,0 +1,101 @@
+//! Keeps the core up to date with the log: once a second, and before an answer that must be current.
+
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use millrace_schemas::registry::{Code, Page, Position, Registry};
+use tokio::time::sleep;
+
+use super::host::{Host, Round};
+use super::log::{self, Fetched, Log};
+use super::refusal::Refusal;
+use crate::caller::Caller;
+use crate::offsets::{EARLIEST, LATEST};
+
+/// The time between two rounds that no request has asked for.
+const INTERVAL: Duration = Duration::from_secs(1);
+
+/// The most schemas that are parsed in advance after such a round.
+const PREPARED: usize = 200;
+
+/// How long a round waits for a leader. An election takes a fraction of this.
+const PATIENCE: Duration = Duration::from_secs(3);
+
+/// The pause before another attempt to reach the leader.
+pub(super) const PAUSE: Duration = Duration::from_millis(25);
+
+/// Follows the log for as long as the broker runs, if the registry is on. It does not create the topic.
+pub(crate) async fn run(broker: Caller) {
+    let Some(host) = &broker.registry else { return };
+    let mut had_failed = false;
+    loop {
+        if Log::exists(&broker) {
+            let outcome = catch_up(&broker, host).await;
+            if let (Err(cause), false) = (&outcome, had_failed) {
+                tracing::warn!(%cause, "the schema registry cannot read its topic");
+            }
+            had_failed = outcome.is_err();
+            let _busy = host.run(|registry| registry.prepare(PREPARED)).await;
+        }
+        sleep(INTERVAL).await;
+    }
+}
+
+/// Returns when the core has all records that were committed before the call. Concurrent calls share a round.
+pub(super) async fn catch_up(caller: &Caller, host: &Host) -> Result<(), Refusal> {
+    let begun_before = host.rounds.load(Ordering::Acquire);
+    let mut round = host.round.lock().await;
+    if round.number <= begun_before {
+        let (number, clock) = (host.rounds.fetch_add(1, Ordering::AcqRel) + 1, caller.shared.clock);
+        let deadline = clock.instant().after(PATIENCE);
+        let outcome = loop {
+            match read_to_end(caller, host, &mut round).await {
+                Err(refusal) if refusal.is_unavailable() && clock.instant() < deadline => sleep(PAUSE).await,
+                outcome => break outcome,
+            }
+        };
+        if outcome.as_ref().is_err_and(Refusal::is_unavailable) {
+            host.run(|registry| registry.is_loading().then(|| registry.reload())).await?;
+        }
+        (round.number, round.failure) = (number, outcome.err());
+    }
+    round.failure.clone().map_or(Ok(()), Err)
+}
+
+async fn read_to_end(caller: &Caller, host: &Host, round: &mut Round) -> Result<(), Refusal> {
+    let log = Log::open(caller).await?;
+    let (source, end) = (Some((log.topic, log.leader.epoch)), log.offset(LATEST).await?);
+    if round.source.is_some_and(|(topic, _)| topic != log.topic) {
+        host.run(Registry::reload).await?;
+        round.source = None;
+    }
+    loop {
+        let (from, is_loading) = host.run(|registry| (registry.position(), registry.is_loading())).await?;
+        // After a loss of committed records, a new leader's log may end at the same offset with other records.
+        if !is_loading && from.offset >= end && round.source == source {
+            return Ok(());
+        }
+        let page = match log.fetch(from).await? {
+            Fetched::Batches(batches) => {
+                let page = host.run(move |_| log::page(batches, from, end)).await?;
+                page.map_err(|error| Refusal::of(Code::Store, format!("The topic _schemas is corrupt: {error}")))?
+            }
+            Fetched::Elsewhere if from.offset == 0 => {
+                Page { records: Vec::new(), next: Position { offset: log.offset(EARLIEST).await?, ..from }, end }
+            }
+            Fetched::Elsewhere => {
+                tracing::warn!(offset = from.offset, "_schemas has lost records; the schema registry reads it again");
+                host.run(Registry::reload).await?;
+                continue;
+            }
+        };
+        if page.next.offset <= from.offset && from.offset < end {
+            return Err(Refusal::unavailable("its leader has sent no records"));
+        }
+        round.source = source;
+        let skipped = host.run(move |registry| registry.replay(&page)).await??;
+        if skipped > 0 {
+            tracing::warn!(skipped, "the schema registry skips records of contexts, and those that it cannot read");
+        }
+    }
+}

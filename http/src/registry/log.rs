@@ -1,0 +1,156 @@
+//! The topic `_schemas`: its creation, and the Kafka requests that the broker sends to its leader in its own name.
+
+use bytes::{Buf, Bytes};
+use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
+use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
+use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
+use kafka_protocol::messages::{FetchRequest, ListOffsetsRequest, ProduceRequest};
+use millrace_cluster::Leader;
+use millrace_metadata::{Command, CommandResult, SCHEMAS};
+use millrace_protocol::{BatchBuilder, BatchHeader, Codec, RecordError, RecordIter};
+use millrace_schemas::registry::{Code, Page, Position, Record};
+use millrace_server::own_client::metadata::submit;
+use millrace_types::{ErrorCode, Offset, TopicId, TopicPartition};
+
+use super::refusal::Refusal;
+use crate::caller::Caller;
+use crate::topics::topic_name;
+
+/// The most bytes of one fetch, unless a batch is larger.
+const PAGE_BYTES: i32 = 1 << 20;
+
+/// A page ends after the batch with which its records exceed this size, since compression could hide any size.
+const UNPACKED_BYTES: usize = 8 << 20;
+
+/// How long an append waits for its commit.
+const COMMIT_TIMEOUT_MS: i32 = 5_000;
+
+/// The partition and its leader, as this broker knows them now.
+pub(super) struct Log {
+    broker: Caller,
+    pub(super) topic: TopicId,
+    pub(super) leader: Leader,
+}
+
+/// The outcome of a fetch.
+pub(super) enum Fetched {
+    Batches(Bytes),
+    /// The leader's log does not have the position.
+    Elsewhere,
+}
+
+impl Log {
+    pub(super) fn exists(caller: &Caller) -> bool {
+        caller.shared.node.directory.image().topic(SCHEMAS).is_some()
+    }
+
+    /// Finds the leader. Creates the topic first, or gives one that clients have filled the settings that it needs.
+    pub(super) async fn open(caller: &Caller) -> Result<Self, Refusal> {
+        let directory = &caller.shared.node.directory;
+        let known = directory.image().topic(SCHEMAS).cloned();
+        if let Some(count) = known.as_ref().map(|topic| topic.partition_count()).filter(|count| *count != 1) {
+            let text = format!("The topic {SCHEMAS} has {count} partitions, but the registry needs exactly one.");
+            return Err(Refusal::of(Code::Store, text));
+        }
+        let flushes = |value: &String| value == "1";
+        let fit = known.filter(|topic| topic.settings.compact && !topic.settings.delete);
+        let topic = match fit.filter(|topic| topic.overrides.get("flush.messages").is_some_and(flushes)) {
+            Some(topic) => topic.id,
+            None => match submit(&caller.shared, Command::EnsureInternalTopic { name: SCHEMAS.to_owned() }).await {
+                CommandResult::InternalTopic { id, .. } => id,
+                CommandResult::Failed(error) => {
+                    let text = format!("The topic {SCHEMAS} cannot be set up: {}", error.message);
+                    return Err(Refusal::of(Code::Store, text));
+                }
+                _ => return Err(Refusal::unavailable("it was not created")),
+            },
+        };
+        let leader = directory.leader(&TopicPartition::new(topic, 0));
+        let leader = leader.ok_or_else(|| Refusal::unavailable("it has no leader"))?;
+        Ok(Self { broker: Caller::of_broker(&caller.state), topic, leader })
+    }
+
+    /// Returns the offset at one of the special timestamps of `ListOffsets`. A new leader names no end before it knows
+    /// all that its predecessors have committed.
+    pub(super) async fn offset(&self, timestamp: i64) -> Result<Offset, Refusal> {
+        let wanted = ListOffsetsPartition::default().with_timestamp(timestamp);
+        let wanted = wanted.with_current_leader_epoch(self.leader.epoch);
+        let topic = ListOffsetsTopic::default().with_name(topic_name(SCHEMAS)).with_partitions(vec![wanted]);
+        let request = ListOffsetsRequest::default().with_replica_id((-1).into()).with_topics(vec![topic]);
+        let response = self.broker.ask(self.leader.broker, &request, 7).await;
+        let response = response.map_err(|error| Refusal::of_call(&error, Refusal::unavailable))?;
+        let found = response.topics.into_iter().flat_map(|topic| topic.partitions).next().ok_or_else(no_partition)?;
+        check(found.error_code).map(|()| found.offset)
+    }
+
+    pub(super) async fn fetch(&self, from: Position) -> Result<Fetched, Refusal> {
+        let wanted = FetchPartition::default().with_fetch_offset(from.offset).with_last_fetched_epoch(from.epoch);
+        let wanted = wanted.with_current_leader_epoch(self.leader.epoch).with_partition_max_bytes(PAGE_BYTES);
+        let topic = FetchTopic::default().with_topic(topic_name(SCHEMAS)).with_partitions(vec![wanted]);
+        let request = FetchRequest::default().with_max_bytes(PAGE_BYTES).with_topics(vec![topic]);
+        let response = self.broker.ask(self.leader.broker, &request, 12).await;
+        let response = response.map_err(|error| Refusal::of_call(&error, Refusal::unavailable))?;
+        check(response.error_code)?;
+        let found =
+            response.responses.into_iter().flat_map(|topic| topic.partitions).next().ok_or_else(no_partition)?;
+        if found.error_code == ErrorCode::OffsetOutOfRange.code() || found.diverging_epoch.epoch >= 0 {
+            return Ok(Fetched::Elsewhere);
+        }
+        check(found.error_code).map(|()| Fetched::Batches(found.records.unwrap_or_default()))
+    }
+
+    /// Appends `records` to this broker's replica if it leads and its log ends at `at`, and waits for their commit.
+    pub(super) async fn append(&self, at: Offset, records: &[Record]) -> Result<(), Refusal> {
+        let empty = BatchBuilder::new(self.broker.shared.clock.now().wall, Codec::None);
+        let batch = records.iter().fold(empty, |batch, record| batch.push(Some(&record.key), record.value.as_deref()));
+        let batch = batch.build().map_err(|error| Refusal::of(Code::Store, error.to_string()))?;
+        // The base offset is the first field of a batch, and the checksum does not cover it.
+        let batch = [&at.to_be_bytes()[..], batch.get(size_of::<Offset>()..).unwrap_or_default()].concat();
+        let data = PartitionProduceData::default().with_records(Some(batch.into()));
+        let topic = TopicProduceData::default().with_name(topic_name(SCHEMAS)).with_partition_data(vec![data]);
+        let request = ProduceRequest::default().with_acks(-1).with_timeout_ms(COMMIT_TIMEOUT_MS);
+        let response = self.broker.call(&request.with_topic_data(vec![topic]), 9).await;
+        let topics = response.map_err(|error| Refusal::uncertain(error.message()))?.responses;
+        let found = topics.into_iter().flat_map(|topic| topic.partition_responses).next();
+        match found.map_or(ErrorCode::UnknownServerError, |found| ErrorCode::from_code(found.error_code)) {
+            ErrorCode::None => Ok(()),
+            ErrorCode::OffsetOutOfRange => Err(Refusal::unavailable("an earlier change is not committed yet")),
+            code @ ErrorCode::NotEnoughReplicas => Err(Refusal::unavailable(code.message())),
+            code @ (ErrorCode::MessageTooLarge | ErrorCode::RecordListTooLarge) => {
+                Err(Refusal::of(Code::TooLarge, format!("The topic {SCHEMAS} refuses the change: {}", code.message())))
+            }
+            code => Err(Refusal::uncertain(code.message())),
+        }
+    }
+}
+
+fn check(code: i16) -> Result<(), Refusal> {
+    match ErrorCode::from_code(code) {
+        ErrorCode::None => Ok(()),
+        code => Err(Refusal::unavailable(code.message())),
+    }
+}
+
+fn no_partition() -> Refusal {
+    Refusal::unavailable("the leader's response lacks the partition")
+}
+
+/// Unpacks the batches that were fetched at `from`. The last one may be incomplete.
+pub(super) fn page(mut batches: Bytes, from: Position, end: Offset) -> Result<Page, RecordError> {
+    let (mut page, mut bytes) = (Page { records: Vec::new(), next: from, end }, 0);
+    while let Some(header) = BatchHeader::parse(&batches).ok().filter(|header| header.size() <= batches.len()) {
+        for record in RecordIter::new(&batches)? {
+            let millrace_protocol::Record { offset, key, value, .. } = record?;
+            bytes += size_of::<Record>() + key.iter().chain(&value).map(Bytes::len).sum::<usize>();
+            if offset >= from.offset {
+                page.records.push(key.filter(|_| !header.is_control()).map(|key| Record { key, value }));
+            }
+        }
+        page.next = Position { offset: header.last_offset() + 1, epoch: header.leader_epoch };
+        batches.advance(header.size());
+        if bytes > UNPACKED_BYTES {
+            break;
+        }
+    }
+    Ok(page)
+}

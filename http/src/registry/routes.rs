@@ -1,0 +1,160 @@
+//! Confluent's routes. They differ only in the request that they make, so they are a table.
+
+use actix_web::web::{self, Payload, ServiceConfig};
+use actix_web::{HttpRequest, HttpResponse};
+use bytes::Bytes;
+use millrace_schemas::format::Format;
+use millrace_schemas::registry::{Change, Query};
+use serde_json::{Value, json};
+use utoipa::openapi::path::{OperationBuilder, ParameterBuilder, ParameterIn};
+use utoipa::openapi::request_body::RequestBodyBuilder;
+use utoipa::openapi::{Content, HttpMethod, Object, Required, ResponseBuilder, Type};
+
+use super::asked::Asked;
+use super::dialect::PREFIX;
+use super::refusal::{CONTENT_TYPE, Refusal};
+use super::{query, write};
+use crate::caller::Caller;
+use crate::questions::to_json;
+use crate::route::{Description, Need, Route, Rule};
+
+enum Wanted {
+    Constant(Value),
+    Query(Query),
+    /// Only the text of the schema that the query finds.
+    Text(Query),
+    Change(Change),
+}
+
+type Read = fn(&Asked) -> Result<Wanted, Refusal>;
+
+/// The method, the path, the summary, and the request.
+const TABLE: &[(&str, &str, &str, Read)] = &[
+    ("GET", "", "An empty object, if the registry is on", |_| Ok(Wanted::Constant(json!({})))),
+    ("GET", "/contexts", "The only context", |_| Ok(Wanted::Constant(json!(["."])))),
+    ("GET", "/schemas/types", "The formats", |_| Ok(Wanted::Constant(json!(Format::ALL.map(Format::name))))),
+    ("GET", "/schemas/ids/{id}", "A schema", |a| Ok(Wanted::Query(Query::Schema(a.id()?)))),
+    ("GET", "/schemas/ids/{id}/schema", "The text of a schema", |a| Ok(Wanted::Text(Query::Schema(a.id()?)))),
+    ("GET", "/schemas/ids/{id}/subjects", "The subjects of a schema", |a| {
+        Ok(Wanted::Query(Query::SubjectsOf(a.id()?, a.deleted())))
+    }),
+    ("GET", "/schemas/ids/{id}/versions", "The subjects and versions of a schema", |a| {
+        Ok(Wanted::Query(Query::VersionsOf(a.id()?, a.deleted())))
+    }),
+    ("GET", "/subjects", "The subjects", |a| Ok(Wanted::Query(Query::Subjects(a.prefix(), a.deleted())))),
+    ("POST", "/subjects/{subject}", "Finds the version that equals a schema", |a| {
+        Ok(Wanted::Query(Query::Lookup(a.subject()?, a.draft()?, a.deleted())))
+    }),
+    ("DELETE", "/subjects/{subject}", "Deletes a subject", delete),
+    ("GET", "/subjects/{subject}/versions", "The version numbers", |a| {
+        Ok(Wanted::Query(Query::Versions(a.subject()?, a.deleted())))
+    }),
+    ("POST", "/subjects/{subject}/versions", "Registers a schema", |a| {
+        Ok(Wanted::Change(Change::Register(a.subject()?, a.draft()?)))
+    }),
+    ("GET", "/subjects/{subject}/versions/{version}", "A version", |a| version(a).map(Wanted::Query)),
+    ("DELETE", "/subjects/{subject}/versions/{version}", "Deletes a version", delete),
+    ("GET", "/subjects/{subject}/versions/{version}/schema", "The text of a version", |a| version(a).map(Wanted::Text)),
+    ("GET", "/subjects/{subject}/versions/{version}/referencedby", "The ids that reference a version", |a| {
+        Ok(Wanted::Query(Query::ReferencedBy(a.subject()?, a.version()?)))
+    }),
+    ("POST", "/compatibility/subjects/{subject}/versions", "Checks a schema as the next version", compatibility),
+    ("POST", "/compatibility/subjects/{subject}/versions/{version}", "Checks a schema with a version", compatibility),
+    ("GET", "/config", "The default compatibility level", level),
+    ("PUT", "/config", "Sets the default compatibility level", set_level),
+    ("DELETE", "/config", "Resets the default compatibility level", reset_level),
+    ("GET", "/config/{subject}", "The compatibility level of a subject", level),
+    ("PUT", "/config/{subject}", "Sets the compatibility level of a subject", set_level),
+    ("DELETE", "/config/{subject}", "Resets the compatibility level of a subject", reset_level),
+    ("GET", "/mode", "The default mode", mode),
+    ("PUT", "/mode", "Sets the default mode", set_mode),
+    ("GET", "/mode/{subject}", "The mode of a subject", mode),
+    ("PUT", "/mode/{subject}", "Sets the mode of a subject", set_mode),
+    ("DELETE", "/mode/{subject}", "Resets the mode of a subject", |a| {
+        Ok(Wanted::Change(Change::Mode(a.scope()?, None, false)))
+    }),
+];
+
+fn version(asked: &Asked) -> Result<Query, Refusal> {
+    Ok(Query::Version(asked.subject()?, asked.version()?, asked.deleted()))
+}
+
+fn delete(asked: &Asked) -> Result<Wanted, Refusal> {
+    let (subject, version) = (asked.subject()?, asked.optional_version()?);
+    Ok(Wanted::Change(Change::Delete { subject, version, is_permanent: asked.flag("permanent") }))
+}
+
+fn compatibility(asked: &Asked) -> Result<Wanted, Refusal> {
+    Ok(Wanted::Query(Query::Compatibility(asked.subject()?, asked.optional_version()?, asked.draft()?)))
+}
+
+fn level(asked: &Asked) -> Result<Wanted, Refusal> {
+    Ok(Wanted::Query(Query::Level(asked.scope()?, asked.flag("defaultToGlobal"))))
+}
+
+fn set_level(asked: &Asked) -> Result<Wanted, Refusal> {
+    Ok(Wanted::Change(Change::Level(asked.scope()?, Some(asked.level()?))))
+}
+
+fn reset_level(asked: &Asked) -> Result<Wanted, Refusal> {
+    Ok(Wanted::Change(Change::Level(asked.scope()?, None)))
+}
+
+fn mode(asked: &Asked) -> Result<Wanted, Refusal> {
+    Ok(Wanted::Query(Query::Mode(asked.scope()?, asked.flag("defaultToGlobal"))))
+}
+
+fn set_mode(asked: &Asked) -> Result<Wanted, Refusal> {
+    Ok(Wanted::Change(Change::Mode(asked.scope()?, Some(asked.mode()?), asked.flag("force"))))
+}
+
+/// Returns the routes of this module.
+pub(crate) fn routes() -> Vec<Route> {
+    let route = |&(method, path, summary, read): &(&'static str, &'static str, &'static str, Read)| {
+        let (described, matched) = match method {
+            "POST" => (HttpMethod::Post, web::post()),
+            "PUT" => (HttpMethod::Put, web::put()),
+            "DELETE" => (HttpMethod::Delete, web::delete()),
+            _ => (HttpMethod::Get, web::get()),
+        };
+        let handler = matched.to(move |caller: Caller, request, payload| serve(read, caller, request, payload));
+        Route {
+            rule: Rule { method, path: format!("{PREFIX}{path}"), need: Need::Login },
+            describe: Box::new(move || describe(described, path, summary)),
+            register: Box::new(move |config: &mut ServiceConfig| _ = config.route(&format!("{PREFIX}{path}"), handler)),
+        }
+    };
+    TABLE.iter().map(route).collect()
+}
+
+async fn serve(read: Read, caller: Caller, request: HttpRequest, payload: Payload) -> Result<HttpResponse, Refusal> {
+    query::host(&caller)?;
+    let asked = Asked::read(&request, payload).await?;
+    let ((offset, limit), as_descriptor) = (asked.window()?, asked.wants_descriptor());
+    let json = move |answer: Value| match answer {
+        Value::Array(all) => to_json(&all.into_iter().skip(offset).take(limit).collect::<Vec<_>>()),
+        other => to_json(&other),
+    };
+    let text = |answer: Value| Bytes::from(answer["schema"].as_str().unwrap_or_default().to_owned());
+    let body = match read(&asked)? {
+        Wanted::Constant(answer) => json(answer),
+        Wanted::Query(wanted) => query::answer(&caller, wanted, as_descriptor, json).await?,
+        Wanted::Text(wanted) => query::answer(&caller, wanted, as_descriptor, text).await?,
+        Wanted::Change(change) => to_json(&write::change(&caller, &change).await?),
+    };
+    Ok(HttpResponse::Ok().content_type(CONTENT_TYPE).body(body))
+}
+
+fn describe(method: HttpMethod, path: &str, summary: &str) -> Description {
+    let response = |text: &str| ResponseBuilder::new().description(text).content(CONTENT_TYPE, Content::default());
+    let mut operation = OperationBuilder::new().tag("registry").summary(Some(summary));
+    operation = operation.response("200", response("The response of Confluent's Schema Registry API.").build());
+    operation = operation.response("default", response("An object with `error_code` and `message`.").build());
+    for name in path.split('/').filter_map(|part| part.strip_prefix('{')?.strip_suffix('}')) {
+        let parameter = ParameterBuilder::new().name(name).parameter_in(ParameterIn::Path).required(Required::True);
+        operation = operation.parameter(parameter.schema(Some(Object::with_type(Type::String))).build());
+    }
+    let body = RequestBodyBuilder::new().content(CONTENT_TYPE, Content::default()).build();
+    let operation = operation.request_body(matches!(method, HttpMethod::Post | HttpMethod::Put).then_some(body));
+    Description { methods: vec![method], operation: operation.build(), schemas: Vec::new() }
+}

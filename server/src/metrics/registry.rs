@@ -1,0 +1,6 @@
+//! The metrics of the schema registry.
+
+super::rows! {
+    REGISTRY_QUEUED = "millrace_registry_queued_jobs", Gauge, Count, "",
+        "Jobs that waited for the schema registry's thread when the latest one arrived; at most 256.";
+}
