@@ -8,7 +8,7 @@ use millrace_http::commands::Command;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
-use super::connect::{CliError, EXIT_MISSING, EXIT_REFUSED, EXIT_UNREACHABLE};
+use super::connect::{CliError, Connect, EXIT_MISSING, EXIT_REFUSED, EXIT_UNREACHABLE};
 use super::http::{self, Interface};
 use super::security::{SecurityFlags, Settings};
 use super::{kafka_route, security_advice};
@@ -35,6 +35,12 @@ pub(super) struct AdminFlags {
 }
 
 impl AdminFlags {
+    /// The flags for the cluster and the login of a Kafka client.
+    pub(super) fn of(connect: &Connect) -> Self {
+        let (bootstrap, timeout) = (Some(connect.client().bootstrap.join(",")), connect.timeout().as_secs());
+        Self { bootstrap, admin: Vec::new(), json: connect.json, timeout, security: connect.security.clone() }
+    }
+
     /// How long the command waits for an answer.
     pub(super) const fn timeout(&self) -> Duration {
         Duration::from_secs(self.timeout)

@@ -51,7 +51,7 @@ pub(super) struct Connect {
     #[arg(long, value_name = "SECONDS", value_parser = clap::value_parser!(u64).range(1..=86_400), global = true)]
     timeout: Option<u64>,
     #[command(flatten)]
-    security: SecurityFlags,
+    pub(super) security: SecurityFlags,
 }
 
 impl Connect {

@@ -29,6 +29,7 @@ mod produce;
 mod progress;
 mod quota;
 mod restore;
+mod schema;
 mod secure;
 mod security;
 mod security_advice;
@@ -81,6 +82,8 @@ pub enum Command {
     Produce(produce::ProduceArgs),
     /// Print the records of a topic.
     Consume(consume::ConsumeArgs),
+    /// List, show, register, check and delete the schemas of the registry.
+    Schema(schema::SchemaArgs),
     /// Create the certificates, the cluster key and the first administrator of a cluster.
     Secure(secure::SecureArgs),
     /// Add, list and delete users, and change their passwords.
@@ -119,6 +122,7 @@ pub fn run(cli: Cli, broker: serve::RunBroker) -> ExitCode {
         Some(Command::Group(args)) => group::run(&args),
         Some(Command::Produce(args)) => produce::run(&args),
         Some(Command::Consume(args)) => consume::run(&args),
+        Some(Command::Schema(args)) => schema::run(&args),
         Some(Command::Secure(args)) => secure::run(&args),
         Some(Command::User(args)) => user::run(&args),
         Some(Command::Acl(args)) => acl::run(&args),

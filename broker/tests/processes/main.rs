@@ -33,6 +33,7 @@ mod quotas;
 mod reassign;
 mod records;
 mod redundancy;
+mod registry;
 mod restored;
 mod secure;
 mod secured_client;

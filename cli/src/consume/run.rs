@@ -16,6 +16,7 @@ use millrace_http::records::form::{Filter, Start};
 use millrace_server::clock::Clock;
 
 use super::ConsumeArgs;
+use super::decode::Schemas;
 use super::format::json_line;
 use super::partitions::{Changes, NOT_ALL_READ, Partitions};
 use super::start::{Offsets, Range, ends, some};
@@ -52,6 +53,8 @@ pub(super) struct Run<'a> {
     args: &'a ConsumeArgs,
     consumer: Consumer,
     filter: Filter,
+    /// `None` without `--decode`.
+    schemas: Option<Schemas>,
     /// Whether the group has given this member its partitions.
     joined: Arc<Joined>,
     /// The number of records that may still be printed before `--max` is reached.
@@ -102,6 +105,7 @@ impl<'a> Run<'a> {
         let admin = args.connect.admin().await?;
         let described = describe_partitions(&admin, &args.topic, &args.partition).await?;
         admin.close().await;
+        let schemas = if args.decode { Some(Schemas::connect(&args.connect).await?) } else { None };
         let consumer = args.connect.secure(config(args))?.connect().await?;
         let clock = Clock::start();
         let partition = |one: &PartitionDescription| TopicPartition::new(args.topic.as_str(), one.partition);
@@ -116,6 +120,7 @@ impl<'a> Run<'a> {
             args,
             consumer,
             filter: args.filter(),
+            schemas,
             joined: Arc::default(),
             left: args.max.unwrap_or(u64::MAX),
             unread: None,
@@ -274,6 +279,11 @@ impl<'a> Run<'a> {
     }
 
     async fn print(&mut self, records: Vec<ConsumerRecord>) -> Result<(), CliError> {
+        if let Some(schemas) = &mut self.schemas {
+            // If the command ends while it waits for a schema, none of these records is committed.
+            self.given = records.iter().map(|record| (record.clone(), u64::MAX)).collect();
+            schemas.learn(&records).await?;
+        }
         let (begin, mut count) = (self.printer.position(), 0);
         self.given.clear();
         for record in records {
@@ -281,12 +291,14 @@ impl<'a> Run<'a> {
                 self.given.push((record, u64::MAX));
                 continue;
             }
-            if self.is_wanted(&record) && self.filter.admits(&record) {
+            let decoded = self.schemas.as_ref().map(|schemas| schemas.decoded(&record));
+            let shown = decoded.as_ref().unwrap_or(&record);
+            if self.is_wanted(&record) && self.filter.admits(shown) {
                 let text = &mut self.printer.text;
                 if self.args.connect.json {
-                    writeln!(text, "{}", json_line(&record))?;
+                    writeln!(text, "{}", self.schemas.as_ref().map_or_else(|| json_line(&record), |all| all.json_line(&record)))?;
                 } else {
-                    self.args.format.write(&record, self.args.null.as_deref().unwrap_or_default(), text);
+                    self.args.format.write(shown, self.args.null.as_deref().unwrap_or_default(), text);
                 }
                 self.left -= 1;
                 count += 1;

@@ -15,7 +15,10 @@ use crate::caller::Caller;
 pub(super) fn host(caller: &Caller) -> Result<&Host, Refusal> {
     let off = "The schema registry is off. Start all brokers with schema.registry.enable=true.";
     let host = caller.registry.as_ref().ok_or_else(|| Refusal::of_status(StatusCode::NOT_FOUND, off))?;
-    caller.require_record_access()?;
+    // A command that arrives through a Kafka connection has passed that connection's login.
+    if caller.requester.principal.is_anonymous() {
+        caller.require_record_access()?;
+    }
     Ok(host)
 }
 

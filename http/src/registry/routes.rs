@@ -120,6 +120,7 @@ pub(crate) fn routes() -> Vec<Route> {
         let handler = matched.to(move |caller: Caller, request, payload| serve(read, caller, request, payload));
         Route {
             rule: Rule { method, path: format!("{PREFIX}{path}"), need: Need::Login },
+            serves_commands: true,
             describe: Box::new(move || describe(described, path, summary)),
             register: Box::new(move |config: &mut ServiceConfig| _ = config.route(&format!("{PREFIX}{path}"), handler)),
         }
