@@ -155,7 +155,7 @@ fn list_versions(flags: &AdminFlags, subject: &str, deleted: bool) -> Result<(),
         if flags.json {
             print(true, &version, String::new)?;
         }
-        let format = version["schemaType"].as_str().unwrap_or(Format::Avro.name());
+        let format = version["schemaType"].as_str().unwrap_or("AVRO");
         rows.push(vec![number.to_string(), version["id"].to_string(), format.to_owned()]);
     }
     if flags.json { Ok(()) } else { print(false, &Value::Null, || table(&rows)) }
