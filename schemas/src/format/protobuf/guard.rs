@@ -35,12 +35,15 @@ pub(super) struct Guard {
     definitions: Budget,
     /// The simple name of each extended message, with the number. Two types for one number would cause a panic.
     extensions: BTreeSet<(String, i32)>,
+    /// The simple names of groups and of map entries. The library cannot read an option that is both.
+    groups: BTreeSet<String>,
+    map_entries: BTreeSet<String>,
     from_text: bool,
 }
 
 impl Guard {
     pub(super) fn new() -> Self {
-        Self { definitions: Budget::new(PROTOBUF_DEFINITIONS), extensions: BTreeSet::new(), from_text: true }
+        Self { definitions: Budget::new(PROTOBUF_DEFINITIONS), extensions: BTreeSet::new(), groups: BTreeSet::new(), map_entries: BTreeSet::new(), from_text: true }
     }
 
     pub(super) fn file(&mut self, file: &FileDescriptorProto, from_text: bool) -> Checked {
@@ -66,7 +69,10 @@ impl Guard {
                 FULL_NAME_BYTES.check(method.input_type().len().max(method.output_type().len()))?;
             }
         }
-        Ok(())
+        match self.groups.intersection(&self.map_entries).next() {
+            Some(name) => Err(SchemaError::invalid(format!("{name} is both a group and a map entry"))),
+            None => Ok(()),
+        }
     }
 
     /// Returns the full name.
@@ -98,12 +104,19 @@ impl Guard {
         if scope == "google.protobuf" && name.ends_with("Options") {
             return Err(SchemaError::invalid(format!("the message {name} is built in and cannot be defined again")));
         }
-        map_entry(message, &name)?;
+        if is_map_entry(message) {
+            check_map_entry(message, &name)?;
+            self.map_entries.insert(message.name().to_owned());
+        }
         let reserved = message.reserved_range.iter().map(|range| (range.start(), range.end()));
         let extensions = message.extension_range.iter().map(|range| (range.start(), range.end()));
         ranges(reserved.chain(extensions).map(|(start, end)| (start, end.saturating_sub(1))).collect(), &name)?;
         message.extension_range.iter().try_for_each(|range| self.options(options_of!(range)))?;
         message.field.iter().try_for_each(|field| self.field(field, &name))?;
+        // Such a field could share its number with an extension of another type.
+        if let Some(field) = message.field.iter().find(|field| field.extendee.is_some()) {
+            return Err(SchemaError::invalid(format!("the field {name}.{} claims to be an extension", field.name())));
+        }
         for oneof in &message.oneof_decl {
             self.define(&name, oneof.name(), options_of!(oneof))?;
         }
@@ -120,7 +133,7 @@ impl Guard {
 
     fn extension(&mut self, extension: &FieldDescriptorProto, scope: &str) -> Checked {
         self.field(extension, scope)?;
-        let (extended, number) = (extension.extendee().rsplit('.').next().unwrap_or_default(), extension.number());
+        let (extended, number) = (simple_name(extension.extendee()), extension.number());
         if !self.extensions.insert((extended.to_owned(), number)) {
             return Err(SchemaError::invalid(format!("two extensions of {extended} have the number {number}")));
         }
@@ -130,11 +143,18 @@ impl Guard {
     fn field(&mut self, field: &FieldDescriptorProto, scope: &str) -> Checked {
         let name = self.define(scope, field.name(), options_of!(field))?;
         FULL_NAME_BYTES.check(field.type_name().len().max(field.extendee().len()))?;
+        if field.r#type() == Type::Group {
+            self.groups.insert(simple_name(field.type_name()).to_owned());
+        }
         if field.r#type() == Type::Bytes && !is_escaped(field.default_value().as_bytes()) {
             return Err(SchemaError::invalid(format!("the default of {name} has an invalid escape")));
         }
         Ok(())
     }
+}
+
+fn simple_name(name: &str) -> &str {
+    name.rsplit_once('.').map_or(name, |(_, simple)| simple)
 }
 
 fn identifier(name: &str) -> Checked {
@@ -167,13 +187,14 @@ fn ranges(mut inclusive: Vec<(i32, i32)>, owner: &str) -> Checked {
     Ok(())
 }
 
-fn map_entry(message: &DescriptorProto, name: &str) -> Checked {
+fn is_map_entry(message: &DescriptorProto) -> bool {
     let in_text = options_of!(message).iter().any(|option| {
         option.name.iter().any(|part| part.name_part == "map_entry") && option.identifier_value() != "false"
     });
-    if !in_text && !message.options.as_ref().is_some_and(|options| options.map_entry()) {
-        return Ok(());
-    }
+    in_text || message.options.as_ref().is_some_and(|options| options.map_entry())
+}
+
+fn check_map_entry(message: &DescriptorProto, name: &str) -> Checked {
     let is_plain = |field: &FieldDescriptorProto, number| {
         field.number() == number && field.label() == Label::Optional && field.oneof_index.is_none()
     };

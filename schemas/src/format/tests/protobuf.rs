@@ -67,6 +67,7 @@ fn comments_and_spellings_do_not_count_and_all_else_does() {
 #[test]
 fn invalid_schemas_are_refused_with_the_cause() {
     let extend = "import 'google/protobuf/descriptor.proto'; extend google.protobuf.FileOptions";
+    let entry = "option map_entry = true; optional int32 k = 1; optional int32 v = 2;";
     check_refusals(
         Protobuf,
         &[
@@ -81,6 +82,7 @@ fn invalid_schemas_are_refused_with_the_cause() {
             ("message A { reserved 1 to 5, 5; }", "overlap"),
             ("package google.protobuf; message FileOptions { optional string deprecated = 23; }", "built in"),
             (&format!("{extend} {{ optional int32 a = 5000; repeated bool b = 5000; }}"), "two extensions"),
+            (&format!("{extend} {{ repeated group G = 5000 {{ {entry} }} }} option (g) = {{ k: 1 }};"), "both a group"),
             ("nonsense", "neither Protobuf text nor a descriptor"),
         ],
     );
@@ -96,6 +98,7 @@ fn invalid_schemas_are_refused_with_the_cause() {
         (field(&[&b"\x28\x0c"[..], &delimited(7, "\\xaé".as_bytes())].concat()), "invalid escape"),
         (field(&[&b"\x28\x0a"[..], &delimited(6, b".M")].concat()), "another scope"),
         ([field(b"\x20\x02"), delimited(12, b"proto3")].concat(), "required"),
+        (field(&delimited(2, b".M")), "claims to be an extension"),
         (delimited(8, &delimited(999, b"")), "uninterpreted"),
     ] {
         check_refusals(Protobuf, &[(&STANDARD.encode(descriptor), error)]);
