@@ -1,4 +1,4 @@
-//! `millrace docs`: prints the reference table of configuration keys, metrics or supported APIs as Markdown.
+//! `millrace docs`: prints the reference table of configuration keys, metrics, supported APIs or alerts as Markdown.
 
 use std::io::Write;
 
@@ -22,6 +22,8 @@ enum Table {
     Metrics,
     /// Every supported API with its versions.
     Apis,
+    /// Every alert.
+    Alerts,
 }
 
 /// Prints the table as markdown.
@@ -33,6 +35,7 @@ pub(super) fn run(args: &DocsArgs) -> CliResult {
         Table::Config => millrace_metadata::config::markdown(),
         Table::Metrics => metrics(),
         Table::Apis => apis(),
+        Table::Alerts => crate::monitoring::alerts::markdown()?,
     };
     Ok(writeln!(std::io::stdout(), "{text}")?)
 }

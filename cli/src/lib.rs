@@ -20,6 +20,7 @@ mod http;
 mod kafka_route;
 mod manual;
 mod missing;
+mod monitoring;
 mod offsets;
 mod outage;
 mod partition;
@@ -98,6 +99,8 @@ pub enum Command {
     Restore(restore::RestoreArgs),
     /// Check a configuration file and print the resulting values.
     Config(config::ConfigArgs),
+    /// Print alert rules for Prometheus, and boards for Grafana.
+    Monitoring(monitoring::MonitoringArgs),
     /// Print a completion script for a shell.
     Completion(completion::CompletionArgs),
     /// Print the tables that the documents are generated from.
@@ -130,6 +133,7 @@ pub fn run(cli: Cli, broker: serve::RunBroker) -> ExitCode {
         Some(Command::Check(args)) => check::run(&args),
         Some(Command::Restore(args)) => restore::run(&args),
         Some(Command::Config(args)) => config::run(&args),
+        Some(Command::Monitoring(args)) => monitoring::run(&args),
         Some(Command::Completion(args)) => completion::run(&args),
         Some(Command::Docs(args)) => docs::run(&args),
         Some(Command::Manual(args)) => manual::run(&args, Cli::command()).map_err(Into::into),
