@@ -129,7 +129,8 @@ pub(super) fn run(SchemaArgs { flags, command }: &SchemaArgs) -> CliResult {
         SchemaCommand::List { subject: None, deleted } => list_subjects(flags, *deleted),
         SchemaCommand::List { subject: Some(subject), deleted } => list_versions(flags, subject, *deleted),
         SchemaCommand::Get { subject, version, id } => {
-            let of_subject = || format!("{}/versions/{}", path(subject.as_deref().unwrap_or_default()), segment(version));
+            let of_subject =
+                || format!("{}/versions/{}", path(subject.as_deref().unwrap_or_default()), segment(version));
             get(flags, &id.map_or_else(of_subject, |id| format!("/registry/schemas/ids/{id}")))
         }
         SchemaCommand::Register(args) => register(flags, args),
@@ -195,7 +196,8 @@ fn delete(flags: &AdminFlags, subject: &str, version: Option<u32>, is_permanent:
     };
     let numbers = deleted.as_array().cloned().unwrap_or_else(|| vec![deleted.clone()]);
     let list = numbers.iter().map(Value::to_string).collect::<Vec<_>>().join(", ");
-    let (how, noun) = (if is_permanent { " permanently" } else { "" }, if numbers.len() == 1 { "version" } else { "versions" });
+    let (how, noun) =
+        (if is_permanent { " permanently" } else { "" }, if numbers.len() == 1 { "version" } else { "versions" });
     let document = json!({"subject": subject, "versions": numbers, "permanent": is_permanent});
     print(flags.json, &document, || format!("Deleted {noun} {list} of {subject}{how}."))
 }
@@ -206,7 +208,8 @@ mod tests {
 
     #[test]
     fn the_format_and_the_references_are_read_as_people_write_them() {
-        let texts = ["// x\nsyntax = \"proto3\";", "\"int\"", r#"{"type": "object"}"#, r#"{"type":"record","fields":[]}"#];
+        let texts =
+            ["// x\nsyntax = \"proto3\";", "\"int\"", r#"{"type": "object"}"#, r#"{"type":"record","fields":[]}"#];
         assert_eq!(texts.map(guess), [Format::Protobuf, Format::Avro, Format::Json, Format::Avro]);
         let parts = |text| reference(text).map(|one| format!("{} {} {}", one.name, one.subject, one.version));
         assert_eq!(parts("https://a/b?c=d=money:2").as_deref(), Ok("https://a/b?c=d money 2"));

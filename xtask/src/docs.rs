@@ -16,8 +16,12 @@ use std::process::Command;
 use crate::programs::Programs;
 
 /// Documents with a generated part, and the argument of `millrace docs` that prints it.
-const DOCUMENTS: &[(&str, &str)] =
-    &[("docs/operating/config.md", "config"), ("docs/operating/metrics.md", "metrics"), ("docs/protocol.md", "apis"), ("docs/operating/monitoring.md", "alerts")];
+const DOCUMENTS: &[(&str, &str)] = &[
+    ("docs/operating/config.md", "config"),
+    ("docs/operating/metrics.md", "metrics"),
+    ("docs/protocol.md", "apis"),
+    ("docs/operating/monitoring.md", "alerts"),
+];
 const END: &str = "<!-- end of the generated part -->";
 
 /// Regenerates the generated parts of the documents. If `check` is set, writes nothing and fails if a part is out of

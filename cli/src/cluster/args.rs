@@ -18,6 +18,9 @@ pub struct ClusterArgs {
 pub(super) enum ClusterCommand {
     /// Show the health, the brokers, the acceptors, the feature level and the operations.
     Status,
+    /// Print the peer addresses of the reachable brokers, as `millrace serve --join` takes them.
+    #[command(after_help = "Example:\n  millrace serve --join \"$(millrace cluster seeds --bootstrap broker1:9092)\"")]
+    Seeds,
     /// Move all leaderships off a broker, as before maintenance. It keeps its replicas, and leads again after its next
     /// start or `undrain`.
     Drain {

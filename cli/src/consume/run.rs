@@ -296,7 +296,11 @@ impl<'a> Run<'a> {
             if self.is_wanted(&record) && self.filter.admits(shown) {
                 let text = &mut self.printer.text;
                 if self.args.connect.json {
-                    writeln!(text, "{}", self.schemas.as_ref().map_or_else(|| json_line(&record), |all| all.json_line(&record)))?;
+                    writeln!(
+                        text,
+                        "{}",
+                        self.schemas.as_ref().map_or_else(|| json_line(&record), |all| all.json_line(&record))
+                    )?;
                 } else {
                     self.args.format.write(shown, self.args.null.as_deref().unwrap_or_default(), text);
                 }
