@@ -84,7 +84,6 @@ async fn write(
     request: &HttpRequest,
     body: Body,
 ) -> Result<Vec<Outcome>, Refusal> {
-    // ACCESS caller.require_record_access().map_err(refusal)?;
     caller.require(Operation::Write, ResourceType::Topic, name).map_err(refusal)?;
     let kind = login::header(request, CONTENT_TYPE).and_then(|kind| kind.split(';').next()).unwrap_or_default();
     let is_json = match kind.trim().to_ascii_lowercase().as_str() {

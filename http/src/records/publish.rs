@@ -62,7 +62,6 @@ pub(super) fn routes() -> Vec<Route> {
         (status = "default", description = "An error", body = ErrorBody)))]
 #[post("/api/v1/topics/{name}/records")]
 async fn publish(caller: Caller, name: Path<String>, body: Json<NewRecords>) -> Result<Json<Produced>, ApiError> {
-    // ACCESS caller.require_record_access()?;
     let (topic, documents) = (Topic::open(caller, &name)?, body.into_inner().records);
     let outcomes = produce(&topic, documents, |document, record| form::read(document.get().as_bytes(), record)).await?;
     let result = |outcome: Outcome| match outcome {

@@ -95,7 +95,6 @@ pub(super) fn routes() -> Vec<Route> {
         (status = "default", description = "An error", body = ErrorBody)))]
 #[get("/api/v1/topics/{name}/records")]
 async fn search(caller: Caller, name: Path<String>, request: HttpRequest) -> Result<HttpResponse, ApiError> {
-    // ACCESS caller.require_record_access()?;
     let query = Query::of(&request, &[&SHARED[..], &["to", "order", "limit"]].concat())?;
     let topic = Topic::open(caller, &name)?;
     let mut cursor = query.cursor_in(&topic, Some(query.order.unwrap_or(Order::Oldest)))?;

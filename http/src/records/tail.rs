@@ -77,7 +77,6 @@ pub(super) fn routes() -> Vec<Route> {
         (status = "default", description = "An error", body = ErrorBody)))]
 #[get("/api/v1/topics/{name}/tail")]
 async fn follow(caller: Caller, name: Path<String>, request: HttpRequest) -> Result<HttpResponse, ApiError> {
-    // ACCESS caller.require_record_access()?;
     let mut query = Query::of(&request, &SHARED)?;
     if let Some(id) = login::header(&request, "last-event-id").filter(|id| !id.is_empty()) {
         query.cursor = Some(id.to_owned());

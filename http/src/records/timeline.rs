@@ -65,7 +65,6 @@ pub(super) fn routes() -> Vec<Route> {
         (status = "default", description = "An error", body = ErrorBody)))]
 #[get("/api/v1/topics/{name}/timeline")]
 async fn show(caller: Caller, name: Path<String>, request: HttpRequest) -> Result<Json<Timeline>, ApiError> {
-    // ACCESS caller.require_record_access()?;
     let query = Query::of(&request, &["partition", "from", "to"])?;
     let between = (time(query.from, Start::Beginning)?, time(query.to, Start::End)?);
     let source = Source::new(Topic::open(caller, &name)?, false);

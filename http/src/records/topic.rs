@@ -25,6 +25,7 @@ pub(crate) struct Topic {
 impl Topic {
     /// Looks a topic up. The caller's permission must have been checked, since the error tells what exists.
     pub(super) fn open(caller: Caller, name: &str) -> Result<Self, ApiError> {
+        caller.require_record_access()?;
         let image = caller.shared.node.directory.image();
         let missing = || ApiError::missing(ErrorCode::UnknownTopicOrPartition, format!("there is no topic {name}"));
         let topic = image.topic(name).ok_or_else(missing)?;
