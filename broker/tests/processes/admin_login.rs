@@ -177,8 +177,11 @@ fn every_route_refuses_strangers_and_users_without_rights() {
             assert_eq!(existing.body.to_string().replace("hidden", "absent"), missing.body.to_string());
             assert!(!missing.body.to_string().contains("hidden"), "{method} {template}: {missing:?}");
         }
-        let answer = send(&root, "hidden");
-        assert!(matches!(answer.status, 200..300 | 400 | 404 | 409), "{method} {template}: {answer:?}");
+        // The body of a tail has no end, and the routes of the REST Proxy take only their own content types.
+        let is_tail = template.ends_with("/tail");
+        let answer = if is_tail { root.send("HEAD", "topics/hidden/tail", &Value::Null) } else { send(&root, "hidden") };
+        let is_proxy = template.starts_with("/topics/") && answer.status == 415;
+        assert!(is_proxy || matches!(answer.status, 200..300 | 400 | 404 | 409), "{method} {template}: {answer:?}");
     }
     assert_eq!(alice.get("/api/v1/%63luster").status, 403, "another spelling of a path is the same route");
     let lines = audited(broker, &folder);
@@ -188,6 +191,7 @@ fn every_route_refuses_strangers_and_users_without_rights() {
     assert_line(&lines, &json!({"principal": "User:ANONYMOUS", "request": "GET /metrics", "decision": "login_failed"}));
     assert_line(&lines, &json!({"principal": "User:root", "change": "deleted topic hidden"}));
     assert_line(&lines, &json!({"request": "POST /api/v1/cluster/finalize", "decision": "allowed"}));
+    assert_line(&lines, &json!({"request": "GET /api/v1/topics/hidden/records", "decision": "allowed"}));
 }
 
 #[test]

@@ -10,7 +10,8 @@ use serde_json::{Value, json};
 
 use crate::admin_login::{Http, root, settings};
 use crate::common::cluster::{Cluster, SharedTopic};
-use crate::common::{DEADLINE, program, text, until};
+use crate::common::users::initial_users;
+use crate::common::{Broker, DEADLINE, program, text, until};
 
 /// The events of a tail.
 struct Tail {
@@ -123,6 +124,21 @@ fn records_are_produced_searched_and_followed_through_any_broker() {
     assert_eq!(tail.next("end")["reason"], "topic_deleted");
     cluster.create(1, &SharedTopic { name: "single", partitions: 3, configs: &[] }, 1);
     assert!(roots[0].get(&again).body["message"].as_str().is_some_and(|text| text.contains("was deleted")));
+}
+
+#[test]
+fn an_interface_without_a_login_serves_no_records_if_clients_need_one() {
+    let folder = tempfile::tempdir().expect("a directory");
+    let users = initial_users(folder.path(), &[("alice", "alice-secret")]);
+    let settings = ["listener.security.protocol.map=PLAINTEXT:SASL_PLAINTEXT", &users];
+    let broker = Broker::start(&folder.path().join("data"), &settings);
+    let (http, records) = (Http::to(&broker), json!({"records": [{}]}));
+    assert_eq!(http.send("POST", "topics", &json!({"name": "t"})).status, 201);
+    let reads = ["records", "tail", "timeline"].map(|route| http.send("HEAD", &format!("topics/t/{route}"), &Value::Null).status);
+    assert_eq!(reads, [403; 3]);
+    assert_eq!(http.send("POST", "topics/t/records", &records).body["error"], "LOGIN_NOT_CONFIGURED");
+    let proxy = http.with("Content-Type", "application/vnd.kafka.binary.v2+json");
+    assert_eq!(proxy.send("POST", "/topics/t", &records).body["error_code"], 40301);
 }
 
 /// Writes the records 0 to 29 to `orders`, with one second between them.

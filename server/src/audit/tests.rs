@@ -50,6 +50,12 @@ fn start(path: &Path) -> Result<AuditLog, StartError> {
 }
 
 #[test]
+fn a_reader_of_records_cannot_fill_the_files_of_changes() {
+    let reading = text(access(true, "t"));
+    assert!(!line::is_administrative(&reading) && line::is_administrative(&reading.replace("READ", "DELETE")));
+}
+
+#[test]
 fn client_text_is_escaped_and_cut() {
     let name = "a\"}\n{\"decision\":\"changed\"\\\u{1b}[2J\u{202e}\u{1f980}";
     let line = text(access(false, name));
