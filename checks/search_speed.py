@@ -47,7 +47,7 @@ def search(cluster: Cluster, topic: str, query: str, stop: threading.Event | Non
         status, page = cluster.http("GET", f"/api/v1/topics/{topic}/records?{query}&cursor={cursor}")
         if status != 200 or page["records"] or page["unreachable"] or page["skipped"]:
             raise RuntimeError(f"{query}: {status} {page}")
-        read, cursor = read + page["read"]["bytes"], page["cursor"] or ""
+        read, cursor = read + int(page["read"]["bytes"]), page["cursor"] or ""
         if stop.is_set() if stop else not cursor:
             return read
 
