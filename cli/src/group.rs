@@ -6,11 +6,12 @@ use clap::{Args, Subcommand};
 use millrace_client::{Admin, OffsetAndMetadata, OffsetSpec, TopicPartition};
 use millrace_http::groups::Target;
 use millrace_http::time;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::CliResult;
 use super::connect::{CliError, Connect, EXIT_REFUSED, block_on, partitions_of, settle, table};
 use super::group_describe::describe;
+use super::lag::{self, age, records};
 use super::missing::{Kind, explain};
 
 /// Flags of `millrace group`.
@@ -24,7 +25,7 @@ pub struct GroupArgs {
 
 #[derive(Debug, Subcommand)]
 enum GroupCommand {
-    /// List the groups.
+    /// List the groups, with their lag of at most ten seconds ago.
     #[command(after_help = "Example:\n  millrace group list --json")]
     List,
     /// Show members, committed offsets and lag of groups.
@@ -133,14 +134,29 @@ async fn dispatch(connect: &Connect, admin: &Admin, command: &GroupCommand) -> R
 
 async fn list(connect: &Connect, admin: &Admin) -> Result<(), CliError> {
     let groups = admin.list_groups().await?;
-    if connect.json {
-        return groups.iter().try_for_each(|group| {
-            let document = json!({"group": group.group, "protocol_type": group.protocol_type, "state": group.state});
-            connect.print(&document, String::new)
-        });
+    let sampled = lag::measured(admin, "groups", connect.timeout()).await;
+    let sampled = sampled["groups"].as_array().into_iter().flatten();
+    let sampled: BTreeMap<&str, &Value> = sampled.filter_map(|row| Some((row["id"].as_str()?, row))).collect();
+    let mut rows = vec![["GROUP", "STATE", "TYPE", "LAG", "BEHIND"].map(str::to_owned).to_vec()];
+    for group in groups {
+        let row = sampled.get(group.group.as_str()).copied().unwrap_or(&Value::Null);
+        let (lag, at_most, seconds) = (row["lag"].as_i64(), row["lag_at_most"] == true, row["lag_seconds"].as_f64());
+        if connect.json {
+            let document = json!({
+                "group": group.group,
+                "protocol_type": group.protocol_type,
+                "state": group.state,
+                "lag": lag,
+                "lag_at_most": at_most,
+                "lag_seconds": seconds,
+            });
+            connect.print(&document, String::new)?;
+        }
+        rows.push(vec![group.group, group.state, group.protocol_type, records(lag, at_most), age(seconds)]);
     }
-    let mut rows = vec![vec!["GROUP".to_owned(), "STATE".to_owned(), "TYPE".to_owned()]];
-    rows.extend(groups.into_iter().map(|group| vec![group.group, group.state, group.protocol_type]));
+    if connect.json {
+        return Ok(());
+    }
     connect.print(&json!(null), || table(&rows))
 }
 

@@ -1,14 +1,19 @@
-//! `millrace group describe`: shows members, committed offsets and lag. The end offsets for all groups are fetched in a
-//! single lookup.
+//! `millrace group describe`: shows members, committed offsets and lag.
+//!
+//! The Kafka protocol gives the lag in offsets, with one lookup for all groups. A Millrace broker also tells the seconds,
+//! and leaves out markers and aborted records.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Instant;
 
 use futures_util::{StreamExt, stream};
 use millrace_client::admin::{GroupDescription, MemberDescription};
 use millrace_client::{Admin, ClientError, OffsetAndMetadata, OffsetSpec, TopicPartition};
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::connect::{CliError, Connect, EXIT_MISSING, Failures, table};
+use super::http::segment;
+use super::lag::{self, age, number, records};
 use super::missing::{Kind, explain};
 use super::offsets::{self, Found};
 
@@ -27,12 +32,23 @@ struct Row {
     committed: Option<i64>,
     /// The partition's end offset; -1 if unknown, for example because the topic was deleted.
     end: i64,
+    /// The offset from which the lag counts; `None` if it is unknown.
+    next: Option<i64>,
+    seconds: Option<f64>,
     member: Option<String>,
 }
 
 impl Row {
     fn lag(&self) -> Option<i64> {
-        self.committed.filter(|_| self.end >= 0).map(|committed| (self.end - committed).max(0))
+        self.next.filter(|_| self.end >= 0).map(|next| (self.end - next).max(0))
+    }
+
+    /// Takes the offsets from a row of `GET /groups/{id}`, so that all figures are of one moment.
+    fn take(&mut self, measured: &Value) {
+        if let (Some(end), Some(next)) = (measured["high_watermark"].as_i64(), measured["next_offset"].as_i64()) {
+            self.committed = measured["offset"].as_i64().filter(|offset| *offset >= 0);
+            (self.end, self.next, self.seconds) = (end, Some(next), measured["lag_seconds"].as_f64());
+        }
     }
 }
 
@@ -55,9 +71,23 @@ pub(super) async fn describe(connect: &Connect, admin: &Admin, names: &[String])
             found => groups.extend(failures.keep(found)),
         }
     }
-    let ends = ends(connect, admin, &groups).await?;
+    let [starts, ends] = bounds(connect, admin, &groups).await?;
+    let (begun, mut is_measured) = (Instant::now(), true);
     for group in &groups {
-        print(connect, &group.described, &group.rows(&ends.offsets))?;
+        let mut rows = group.rows(&starts.offsets, &ends.offsets);
+        let mut measured = Value::Null;
+        // One timeout covers all groups, since a leader that hangs delays each of them.
+        if let Some(left) = connect.timeout().checked_sub(begun.elapsed()) {
+            measured = lag::measured(admin, &format!("groups/{}", segment(&group.described.group)), left).await;
+        } else if std::mem::take(&mut is_measured) {
+            super::complain("the lag in seconds of further groups is left out; --timeout allows more time");
+        }
+        for one in measured["offsets"].as_array().into_iter().flatten() {
+            let key = (one["topic"].as_str(), one["partition"].as_i64());
+            let place = |row: &Row| (Some(&*row.partition.topic), Some(i64::from(row.partition.partition))).cmp(&key);
+            rows.binary_search_by(place).into_iter().for_each(|at| rows[at].take(one));
+        }
+        print(connect, &group.described, &rows, measured["catch_up_seconds"].as_f64())?;
     }
     failures.keep(ends.failed.map_or(Ok(()), Err));
     failures.end()
@@ -71,17 +101,19 @@ async fn group(admin: &Admin, name: &str) -> Result<Group, ClientError> {
     if described.state == "Dead" && committed.is_empty() { Err(missing()) } else { Ok(Group { described, committed }) }
 }
 
-/// Returns the end offsets of the partitions that `groups` consume, omitting missing and leaderless partitions.
-async fn ends(connect: &Connect, admin: &Admin, groups: &[Group]) -> Result<Found, CliError> {
+/// Returns the start and end offsets of the partitions that `groups` consume, omitting missing and leaderless ones.
+async fn bounds(connect: &Connect, admin: &Admin, groups: &[Group]) -> Result<[Found; 2], CliError> {
     let wanted: BTreeSet<&TopicPartition> = groups.iter().flat_map(Group::partitions).collect();
     let topics: BTreeSet<&str> = wanted.iter().map(|partition| &*partition.topic).collect();
     if topics.is_empty() {
-        return Ok(Found::default());
+        return Ok(Default::default());
     }
     let topics = admin.describe_topics(&topics.into_iter().collect::<Vec<_>>()).await?;
     let mut led = offsets::led(topics.iter().filter_map(|(_, topic)| topic.as_ref().ok()));
     led.retain(|partition| wanted.contains(partition));
-    offsets::find(connect, admin, &led, OffsetSpec::Latest).await
+    let ends = offsets::find(connect, admin, &led, OffsetSpec::Latest).await?;
+    led.retain(|partition| ends.offsets.contains_key(partition));
+    Ok([offsets::find(connect, admin, &led, OffsetSpec::Earliest).await?, ends])
 }
 
 impl Group {
@@ -90,28 +122,40 @@ impl Group {
         self.committed.keys().chain(self.described.members.iter().flat_map(|member| &member.assignment))
     }
 
-    fn rows(&self, ends: &BTreeMap<TopicPartition, i64>) -> Vec<Row> {
+    fn rows(&self, starts: &BTreeMap<TopicPartition, i64>, ends: &BTreeMap<TopicPartition, i64>) -> Vec<Row> {
         let mut members: BTreeMap<&TopicPartition, Option<&str>> =
             self.partitions().map(|partition| (partition, None)).collect();
         for member in &self.described.members {
             members.extend(member.assignment.iter().map(|partition| (partition, Some(member.member_id.as_str()))));
         }
-        let row = |(partition, member): (&TopicPartition, Option<&str>)| Row {
-            partition: partition.clone(),
-            committed: self.committed.get(partition).map(|committed| committed.offset),
-            end: ends.get(partition).copied().unwrap_or(-1),
-            member: member.map(str::to_owned),
+        let row = |(partition, member): (&TopicPartition, Option<&str>)| {
+            let committed = self.committed.get(partition).map(|committed| committed.offset);
+            Row {
+                partition: partition.clone(),
+                committed,
+                end: ends.get(partition).copied().unwrap_or(-1),
+                next: committed.max(starts.get(partition).copied()),
+                seconds: None,
+                member: member.map(str::to_owned),
+            }
         };
         members.into_iter().map(row).collect()
     }
 }
 
-fn print(connect: &Connect, group: &GroupDescription, rows: &[Row]) -> Result<(), CliError> {
+fn print(connect: &Connect, group: &GroupDescription, rows: &[Row], catch_up: Option<f64>) -> Result<(), CliError> {
+    let lag: Option<i64> = rows.iter().map(Row::lag).sum();
+    let seconds = rows.iter().try_fold(0.0, |oldest: f64, row| Some(oldest.max(row.seconds?)));
+    let at_most = rows.iter().any(|row| row.committed.is_none());
     let document = json!({
         "group": group.group,
         "state": group.state,
         "assignor": group.assignor,
         "coordinator": group.coordinator,
+        "total_lag": lag,
+        "lag_at_most": at_most,
+        "lag_seconds": seconds,
+        "catch_up_seconds": catch_up,
         "members": group.members.iter().map(member_json).collect::<Vec<_>>(),
         "partitions": rows.iter().map(|row| json!({
             "topic": &*row.partition.topic,
@@ -119,29 +163,35 @@ fn print(connect: &Connect, group: &GroupDescription, rows: &[Row]) -> Result<()
             "committed": row.committed,
             "end": row.end,
             "lag": row.lag(),
+            "lag_at_most": row.committed.is_none(),
+            "lag_seconds": row.seconds,
             "member": row.member,
         })).collect::<Vec<_>>(),
     });
-    connect.print(&document, || text(group, rows))
+    let mut total = format!("lag {}  behind {}", records(lag, at_most), age(seconds));
+    if catch_up.is_some_and(|seconds| seconds > 0.0) {
+        total += &format!("  catches up in {}", age(catch_up));
+    }
+    connect.print(&document, || text(group, &total, rows))
 }
 
-fn text(group: &GroupDescription, rows: &[Row]) -> Vec<String> {
-    let heads = ["TOPIC", "PARTITION", "COMMITTED", "END", "LAG", "MEMBER"];
+fn text(group: &GroupDescription, total: &str, rows: &[Row]) -> Vec<String> {
+    let heads = ["TOPIC", "PARTITION", "COMMITTED", "END", "LAG", "MEMBER", "BEHIND"];
     let mut cells: Vec<Vec<String>> = vec![heads.iter().map(ToString::to_string).collect()];
-    let number = |value: Option<i64>| value.map_or_else(|| "-".to_owned(), |value| value.to_string());
     cells.extend(rows.iter().map(|row| {
         vec![
             row.partition.topic.to_string(),
             row.partition.partition.to_string(),
             number(row.committed),
             number(Some(row.end).filter(|end| *end >= 0)),
-            number(row.lag()),
+            records(row.lag(), row.committed.is_none()),
             row.member.clone().unwrap_or_else(|| "-".to_owned()),
+            age(row.seconds),
         ]
     }));
-    let members = group.members.len();
+    let (members, coordinator) = (group.members.len(), group.coordinator);
     let head =
-        format!("group {}  state {}  members {members}  coordinator {}", group.group, group.state, group.coordinator);
+        format!("group {}  state {}  members {members}  coordinator {coordinator}  {total}", group.group, group.state);
     [vec![head], table(&cells)].concat()
 }
 
@@ -161,7 +211,14 @@ mod tests {
 
     #[test]
     fn without_a_log_end_the_lag_is_unknown() {
-        let row = |committed, end| Row { partition: TopicPartition::new("t", 0), committed, end, member: None };
+        let row = |next, end| Row {
+            partition: TopicPartition::new("t", 0),
+            committed: None,
+            end,
+            next,
+            seconds: None,
+            member: None,
+        };
         assert_eq!(row(Some(3), 10).lag(), Some(7));
         assert_eq!(row(Some(3), -1).lag(), None);
         assert_eq!(row(None, 10).lag(), None);

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use millrace_client::ClientConfig;
+use millrace_client::{Admin, ClientConfig};
 use millrace_http::commands::Command;
 use millrace_node::command::COMMAND_TAG;
 use serde_json::Value;
@@ -28,20 +28,28 @@ pub(super) fn request(
     let mut config = ClientConfig::new(bootstrap);
     config.client_id = "millrace-cli".to_owned();
     (config.api_timeout, config.request_timeout) = (timeout, timeout.min(ATTEMPT));
-    let command = serde_json::to_vec(command).map_err(|error| CliError::new(error.to_string()))?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let answer = runtime.block_on(async {
         let admin = settings.security.secure(config).connect().await?;
-        admin.exchange_tag(COMMAND_TAG, command.into()).await
+        exchange(&admin, command).await
     });
     runtime.shutdown_background();
-    let Some(answer) = answer? else {
+    answer?.ok_or_else(|| {
         let text = format!("{bootstrap}: the broker has an older release\n  Name its admin interface with --admin.");
-        return Err(CliError::with_code(EXIT_REFUSED, text));
-    };
+        CliError::with_code(EXIT_REFUSED, text)
+    })
+}
+
+/// Sends `command` over the connections of `admin`. Returns `None` if the broker takes no commands.
+///
+/// # Errors
+/// No broker answers in time.
+pub(super) async fn exchange(admin: &Admin, command: &Command) -> Result<Option<(u16, Value)>, CliError> {
+    let command = serde_json::to_vec(command).map_err(|error| CliError::new(error.to_string()))?;
+    let Some(answer) = admin.exchange_tag(COMMAND_TAG, command.into()).await? else { return Ok(None) };
     let read = answer.split_first_chunk::<2>().and_then(|(status, body)| {
         let body = if body.is_empty() { Value::Null } else { serde_json::from_slice(body).ok()? };
         Some((u16::from_be_bytes(*status), body))
     });
-    read.ok_or_else(|| CliError::new(format!("{bootstrap}: this release cannot read the response")))
+    read.map(Some).ok_or_else(|| CliError::new("this release cannot read the broker's response"))
 }

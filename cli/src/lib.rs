@@ -18,6 +18,7 @@ mod group;
 mod group_describe;
 mod http;
 mod kafka_route;
+mod lag;
 mod manual;
 mod missing;
 mod monitoring;
@@ -37,6 +38,7 @@ mod security_advice;
 mod serve;
 mod topic;
 mod topic_describe;
+mod transaction;
 mod user;
 mod values;
 
@@ -79,6 +81,8 @@ pub enum Command {
     Partition(partition::PartitionArgs),
     /// List, describe and delete consumer groups, and reset their offsets.
     Group(group::GroupArgs),
+    /// List and describe the incomplete transactions.
+    Transaction(transaction::TransactionArgs),
     /// Send the lines of standard input as records.
     Produce(produce::ProduceArgs),
     /// Print the records of a topic.
@@ -123,6 +127,7 @@ pub fn run(cli: Cli, broker: serve::RunBroker) -> ExitCode {
         Some(Command::Explain(args)) => explain::run(&args),
         Some(Command::Partition(args)) => partition::run(&args),
         Some(Command::Group(args)) => group::run(&args),
+        Some(Command::Transaction(args)) => transaction::run(&args),
         Some(Command::Produce(args)) => produce::run(&args),
         Some(Command::Consume(args)) => consume::run(&args),
         Some(Command::Schema(args)) => schema::run(&args),

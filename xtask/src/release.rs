@@ -38,6 +38,8 @@ enum Part {
     Console,
     /// Check metrics, alerts and dashboards with Prometheus.
     Monitoring,
+    /// Check the samples and the points of the graphs across kills and restarts.
+    Graphs,
     /// Check the Debian package, and install, upgrade and purge it.
     Deb,
     /// Build the image, and run it as Testcontainers and Compose do.
@@ -108,6 +110,7 @@ impl Part {
             | Self::Schemas
             | Self::Console
             | Self::Monitoring
+            | Self::Graphs
             | Self::Deb
             | Self::Image
             | Self::Chart => script::run(root, "checks/run.sh", &[self.name().as_ref(), binary()?.as_ref()]),

@@ -203,6 +203,7 @@ fn a_user_sees_on_every_broker_what_its_acls_allow() {
     let cluster = Cluster::start(2, &topics, &settings.iter().map(String::as_str).collect::<Vec<_>>());
     let stranger = Http::to(cluster.broker(1));
     let (root, alice) = (root(&stranger), stranger.basic("alice", "alice-secret"));
+    until("a record", || (1..=2).find_map(|id| cluster.broker(id).connect().produce("other", 0, &["x"]).ok()));
     // The hashes of these names put a visible and a hidden group into each partition of `__consumer_offsets`.
     for (group, topic) in [("a", "mine"), ("a", "other"), ("b", "mine"), ("c", "mine"), ("d", "mine")] {
         commit(&mut coordinator(&cluster, group), group, topic, 0, 0);
@@ -223,6 +224,7 @@ fn a_user_sees_on_every_broker_what_its_acls_allow() {
         assert_eq!(names(&alice.get("topics?internal=true").body, "name"), ["mine"]);
     }
     assert_eq!(names(&root.get("groups").body["groups"], "id").len(), 4);
+    samples_leave_out_what_the_acls_hide(&root, &alice);
     assert_eq!(alice.get("topics/mine").body["configs"], json!([]));
     assert_eq!((alice.get("topics/mine/partitions").status, alice.get("topics/mine/explain").status), (200, 403));
     root.allow("alice", "describe", "cluster", "kafka-cluster");
@@ -236,6 +238,25 @@ fn a_user_sees_on_every_broker_what_its_acls_allow() {
     cluster.broker(2).send(rustix::process::Signal::KILL);
     until("the majority is lost", || alice.get("/health/ready").body.get("reason").map(drop));
     assert_eq!(stranger.get("/health/ready").body, json!({"status": "not ready"}));
+}
+
+/// The group `a` also reads the topic `other`, whose record must not count for alice.
+fn samples_leave_out_what_the_acls_hide(root: &Http, alice: &Http) {
+    let rows = |client: &Http| client.get("groups").body["groups"].clone();
+    until("a sample with the record", || (rows(root)[0]["lag"] == 1 && rows(root)[1]["lag"] == 0).then_some(()));
+    let (a, b) = (&rows(alice)[0], &rows(alice)[1]);
+    assert_eq!((&a["lag"], &a["topics"], &a["trend"]), (&json!(0), &json!(["mine"]), &json!([])), "{a}");
+    assert_ne!(b["trend"], json!([]), "{b}");
+    let has_points = |client: &Http, group: &str| {
+        let history = client.get(&format!("history?group={group}&range=24h")).body;
+        history["series"]["lag"].as_array().expect("points").iter().any(Value::is_number)
+    };
+    until("the points", || (has_points(root, "a") && has_points(alice, "b")).then_some(()));
+    assert!(!has_points(alice, "a"));
+    assert_eq!(["history?group=c", "history?topic=other"].map(|path| alice.get(path).status), [403; 2]);
+    let reset =
+        |topic: &str| alice.send("PATCH", "groups/a/offsets", &json!({"to": "0", "topics": [topic], "dry_run": true}));
+    assert_eq!(["mine", "other", "absent"].map(|topic| reset(topic).status), [200, 403, 403]);
 }
 
 #[test]

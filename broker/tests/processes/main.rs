@@ -23,6 +23,7 @@ mod garbage_batches;
 mod garbage_requests;
 mod join;
 mod kill_while_producing;
+mod lag;
 mod login;
 mod majority;
 mod operations;

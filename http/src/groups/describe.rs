@@ -82,7 +82,7 @@ pub(crate) struct CommittedOffset {
 }
 
 pub(super) fn route() -> Route {
-    Route::new(describe_group, Need::Login)
+    Route::new(describe_group, Need::Login).for_commands()
 }
 
 /// A group with its members, its offsets and its lag.

@@ -72,7 +72,7 @@ pub(crate) struct GroupFilter {
 }
 
 pub(super) fn route() -> Route {
-    Route::new(list_groups, Need::Login)
+    Route::new(list_groups, Need::Login).for_commands()
 }
 
 /// The groups of all brokers. Groups of a broker that does not answer are reported as unknown.

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use actix_web::get;
-use actix_web::web::Json;
+use actix_web::web::{Json, Query};
 use futures_util::future::{join_all, join3};
 use kafka_protocol::messages::DescribeProducersRequest;
 use kafka_protocol::messages::describe_producers_request::TopicRequest;
@@ -12,7 +12,7 @@ use millrace_metadata::TRANSACTION_STATE;
 use millrace_types::acl::{Operation, ResourceType};
 use millrace_types::{BrokerId, Offset, ProducerId};
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
+use utoipa::{IntoParams, ToSchema};
 
 use crate::caller::Caller;
 use crate::error::ErrorBody;
@@ -74,15 +74,24 @@ pub struct HeldPartition {
     pub records_held_back: Option<i64>,
 }
 
+/// The filter of the list.
+#[derive(Debug, Deserialize, IntoParams)]
+pub(crate) struct TransactionFilter {
+    /// Only the transaction with this transactional id.
+    id: Option<String>,
+}
+
 pub(super) fn route() -> Route {
-    Route::new(list_transactions, Need::Login)
+    Route::new(list_transactions, Need::Login).for_commands()
 }
 
 /// The incomplete transactions that the user may describe, oldest first.
-#[utoipa::path(tag = "groups", responses((status = 200, body = TransactionList), (status = "default", body = ErrorBody)))]
+#[utoipa::path(tag = "groups", params(TransactionFilter),
+    responses((status = 200, body = TransactionList), (status = "default", body = ErrorBody)))]
 #[get("/api/v1/transactions")]
-async fn list_transactions(caller: Caller) -> Json<TransactionList> {
+async fn list_transactions(caller: Caller, filter: Query<TransactionFilter>) -> Json<TransactionList> {
     let (mut open, missing) = all(&caller).await;
+    open.retain(|one| filter.id.as_ref().is_none_or(|id| id == one.transactional_id.as_str()));
     let total = open.len();
     open.sort_by_key(|one| one.transaction_start_time_ms);
     open.truncate(TRANSACTIONS_MAX);
