@@ -48,7 +48,7 @@ impl Caller {
 
     /// Fails with 403 if the caller would reach records without the login that every Kafka client needs.
     pub(super) fn require_record_access(&self) -> Result<(), ApiError> {
-        if self.is_way_around_logins && !self.requester.principal.is_broker() {
+        if self.is_way_around_logins && self.requester.principal.is_anonymous() {
             let message = "Kafka clients must log in, but this interface has no login, so it serves no records. Set \
                 `admin.security.protocol` to SASL_SSL";
             return Err(ApiError::new(StatusCode::FORBIDDEN, "LOGIN_NOT_CONFIGURED", message.to_owned()));

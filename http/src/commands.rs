@@ -53,6 +53,10 @@ pub(super) async fn serve(state: Data<State>, routes: impl FnOnce(&mut ServiceCo
 }
 
 fn request(state: &Data<State>, ClientCommand { principal, host, body }: ClientCommand) -> Result<Request, ApiError> {
+    if state.has_login && principal.is_anonymous() {
+        let message = "the admin interface needs a login, and this Kafka connection has none. Log in, or use --admin";
+        return Err(ApiError::no_login(message));
+    }
     let Command { method, path, body } = serde_json::from_slice(&body).map_err(|error| ApiError::bad(&error))?;
     let body = Bytes::from(body.map(|body| body.to_string()).unwrap_or_default());
     let mut request: Request = Request::with_payload(Payload::from(body));

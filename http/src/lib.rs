@@ -95,6 +95,8 @@ pub(crate) struct State {
     questions: Vec<questions::Question>,
     /// Whether all Kafka clients must log in, but the users of this interface need not.
     is_way_around_logins: bool,
+    /// Whether every user of this interface must log in.
+    has_login: bool,
     /// The limits and the workers of the routes for records.
     records: records::Capacity,
     /// The samples of traffic and lag.
@@ -125,6 +127,7 @@ pub fn start(
         surveys: verdict::Surveys::default(),
         questions: background::questions(),
         is_way_around_logins: config.is_http_a_way_around_logins(),
+        has_login: config.has_http_login(),
         records: records::Capacity::default(),
         history: history::History::default(),
         searcher: Arc::default(),

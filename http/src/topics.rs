@@ -169,14 +169,15 @@ async fn describe(caller: Caller, name: Path<String>) -> Result<Json<TopicDescri
 async fn alter(
     caller: Caller,
     name: Path<String>,
-    change: Json<TopicChange>,
-) -> Result<Json<Vec<ConfigValue>>, ApiError> {
-    let TopicChange { configs: settings, partitions } = change.into_inner();
-    if settings.is_some() || partitions.is_none() {
+    change: Result<Json<TopicChange>, actix_web::Error>,
+) -> Result<Json<Vec<ConfigValue>>, actix_web::Error> {
+    // As on every route, a missing permission is reported before a fault of the body.
+    if !change.as_ref().is_ok_and(|change| change.configs.is_none() && change.partitions.is_some()) {
         caller.require(Operation::AlterConfigs, ResourceType::Topic, &name)?;
     }
+    let TopicChange { configs: settings, partitions } = change?.into_inner();
     match (&settings, partitions) {
-        (None, None) => return Err(ApiError::bad(&"the request needs `configs` or `partitions`")),
+        (None, None) => return Err(ApiError::bad(&"the request needs `configs` or `partitions`").into()),
         (_, None) => {}
         (_, Some(count)) => {
             caller.require(Operation::Alter, ResourceType::Topic, &name)?;

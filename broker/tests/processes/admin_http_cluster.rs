@@ -355,4 +355,10 @@ fn a_third_broker_names_the_pair_that_is_cut() {
         let (_, explained) = get(&cluster, 3, "topics/t/explain");
         (explained["partitions"][0]["summary"] == "It waits for a session between brokers 1 and 2.").then_some(())
     });
+    for id in 1..=3 {
+        until("the cut is a cause, and no broker is down", || {
+            let verdict = get(&cluster, id, "cluster/health").1.to_string();
+            (verdict.contains("Brokers 1 and 2 run, but have no session") && !verdict.contains("is down")).then_some(())
+        });
+    }
 }

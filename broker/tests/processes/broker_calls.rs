@@ -133,6 +133,11 @@ fn records_pass_between_open_brokers_and_no_call_gets_around_acls() {
     let paths = ["/api/v1/cluster/status", "/api/v1/log-dirs", "not a path"];
     assert_eq!(paths.map(|path| status_by_kafka(cluster.broker(3), path)), [200, 404, 400]);
 
+    // An open Kafka listener is no way around the login of the HTTP interface.
+    cluster.kill(3);
+    cluster.restart_with(3, &["admin.security.protocol=SASL_PLAINTEXT"]);
+    assert_eq!(status_by_kafka(cluster.broker(3), paths[0]), 401);
+
     cluster.kill(3);
     cluster.restart_with(3, &["authorizer.class.name=standard"]);
     assert_eq!(status_by_kafka(cluster.broker(3), paths[0]), 403);

@@ -109,6 +109,23 @@ fn one_switch_secures_a_broker_and_no_secret_is_left_in_clear() {
     until("the audit log has the new user", || {
         std::fs::read_to_string(data.path().join("audit.log")).ok().filter(|log| log.contains("alice"))
     });
+    assert!(succeeded(&secured.as_administrator(&address, "cluster status")).contains("acceptors: broker 1;"));
+    let mut alice = program();
+    alice.args([
+        "cluster",
+        "drain",
+        "1",
+        "--bootstrap",
+        &address,
+        "--user",
+        "alice",
+        "--tls-ca",
+        &secured.path("clients/ca.pem"),
+    ]);
+    let refusal = failed(
+        &alice.env("MILLRACE_PASSWORD", added["password"].as_str().expect("a password")).output().expect("it runs"),
+    );
+    assert!(refusal.contains("User:alice") && refusal.contains("ALTER"), "{refusal}");
     let key = secured.read("brokers/localhost/broker.pem");
     let key = key.lines().skip_while(|line| !line.contains("PRIVATE KEY")).nth(1).expect("a key");
     let (password, cluster_key) = (secured.password(), secured.read("cluster.key"));

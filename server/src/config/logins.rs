@@ -63,7 +63,9 @@ impl Config {
         self.listeners.iter().map(|one| demands_login(&self.broker, &one.name, self.protocol(&one.name)))
     }
 
-    fn has_http_login(&self) -> bool {
+    /// Whether every user of the HTTP interface must log in.
+    #[must_use]
+    pub fn has_http_login(&self) -> bool {
         demands_login(&self.broker, ADMIN_LISTENER, self.admin_protocol)
     }
 
