@@ -21,17 +21,19 @@ fn folders() -> MutexGuard<'static, BTreeSet<PathBuf>> {
     FOLDERS.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// Waits for SIGINT or SIGTERM. Then it kills the processes, deletes the folders and exits.
+/// Waits for SIGINT or SIGTERM.
+pub(crate) async fn interrupted() {
+    let (Ok(mut interrupt), Ok(mut terminate)) = (signal(SignalKind::interrupt()), signal(SignalKind::terminate()))
+    else {
+        return std::future::pending().await;
+    };
+    tokio::select! { _ = interrupt.recv() => {}, _ = terminate.recv() => {} }
+}
+
+/// Waits for such a signal. Then it kills the processes, deletes the folders and exits.
 fn end_on_signal() {
     let Ok(runtime) = tokio::runtime::Builder::new_current_thread().enable_all().build() else { return };
-    let received = runtime.block_on(async {
-        let (mut interrupt, mut terminate) =
-            (signal(SignalKind::interrupt()).ok()?, signal(SignalKind::terminate()).ok()?);
-        tokio::select! { it = interrupt.recv() => it, it = terminate.recv() => it }
-    });
-    if received.is_none() {
-        return;
-    }
+    runtime.block_on(interrupted());
     Process::kill_all(|| {
         let folders = folders();
         folders.iter().for_each(|folder| drop(std::fs::remove_dir_all(folder)));

@@ -53,8 +53,7 @@ fn invalid_bytes_close_only_their_connection() {
     }
     broker.is_sound(MEMORY);
     assert_eq!(broker.connect().call(&common::api_versions(), 3).error_code, 0);
-    let (_, metrics) = broker.http("GET", "/metrics", "");
-    assert!(metrics.contains("millrace_frames_invalid_total 7\n"), "{metrics}");
+    assert_eq!(broker.metric("millrace_frames_invalid_total"), 7.0);
 }
 
 #[test]
@@ -66,10 +65,7 @@ fn announced_bytes_use_no_memory_until_they_arrive() {
         client.stream.write_all(&100_000_000i32.to_be_bytes()).expect("sent");
         client.stream.write_all(&[0; 100]).expect("sent");
     }
-    until("all are served", || {
-        let (_, metrics) = broker.http("GET", "/metrics", "");
-        metrics.contains("millrace_connections 200\n").then_some(())
-    });
+    until("all are served", || (broker.metric("millrace_connections") == 200.0).then_some(()));
     assert_eq!(broker.connect().call(&common::api_versions(), 3).error_code, 0);
     // The length prefixes add up to 20 GB, which the broker must not allocate.
     broker.is_sound(MEMORY);
@@ -96,8 +92,7 @@ fn incomplete_requests_use_bounded_memory_and_do_not_block_others() {
     }
     // The 30 clients have announced 3 GB of requests and sent up to 480 MB. The broker must stay below `MEMORY`.
     broker.is_sound(MEMORY);
-    let (_, metrics) = broker.http("GET", "/metrics", "");
-    assert!(metrics.contains("millrace_requests_bytes_bound 33554432\n"), "{metrics}");
+    assert_eq!(broker.metric("millrace_requests_bytes_bound"), 33_554_432.0);
 }
 
 #[test]
@@ -226,10 +221,7 @@ fn thousands_of_half_open_connections_leave_room_for_others() {
     client.await_leaders("t");
     assert_eq!(client.produce("t", 0, &["served"]), Ok(0));
     drop(clients);
-    until("the others are gone", || {
-        let (_, metrics) = broker.http("GET", "/metrics", "");
-        metrics.contains("millrace_connections 1\n").then_some(())
-    });
+    until("the others are gone", || (broker.metric("millrace_connections") == 1.0).then_some(()));
     broker.is_sound(MEMORY);
 }
 

@@ -1,7 +1,7 @@
 //! A broker that runs as a child process of a test.
 
 use std::io::{BufRead, BufReader};
-use std::net::{SocketAddr, TcpStream};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpStream};
 use std::path::Path;
 use std::process::{Command, ExitStatus, Stdio};
 use std::sync::{Arc, Mutex, mpsc};
@@ -14,12 +14,14 @@ use crate::client::Client;
 use crate::process::Process;
 use crate::waiting::{DEADLINE, until};
 
+const NOWHERE: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
+
 /// A broker's process; it is killed when the value is dropped.
 pub struct Broker {
     process: Process,
     /// The first listener's address.
     pub address: SocketAddr,
-    /// The admin interface's address.
+    /// The admin interface's address. Its port is 0 if the interface is off.
     pub admin: SocketAddr,
     /// The output of the broker before it was ready.
     pub banner: Vec<String>,
@@ -120,6 +122,13 @@ impl Broker {
         crate::http::request(stream, DEADLINE, method, path, body).expect("a response")
     }
 
+    /// Returns the sum of a metric over all its labels, or the one series that `name` selects with all its labels.
+    pub fn metric(&self, name: &str) -> f64 {
+        let (status, text) = self.http("GET", "/metrics", "");
+        assert_eq!(status, 200, "{text}");
+        crate::http::metric(&text, name)
+    }
+
     /// Sends a request to the admin interface; returns the status and the body's JSON.
     pub fn json(&self, method: &str, path: &str, body: &str) -> (u16, serde_json::Value) {
         let (status, body) = self.http(method, path, body);
@@ -153,8 +162,7 @@ impl Starting {
                 kept.lock().expect("no panic").push(line);
             }
         });
-        let address = SocketAddr::from(([127, 0, 0, 1], 0));
-        Self(Broker { process, address, admin: address, banner: Vec::new(), output: Mutex::new(lines), log })
+        Self(Broker { process, address: NOWHERE, admin: NOWHERE, banner: Vec::new(), output: Mutex::new(lines), log })
     }
 
     /// Waits until the broker is ready.
@@ -173,11 +181,12 @@ impl Starting {
                 Err(mpsc::RecvTimeoutError::Disconnected) => self.give_up(),
             }
         }
-        let address = |before: &str| -> SocketAddr {
-            let line = self.0.banner.iter().find_map(|line| line.strip_prefix(before)).expect(before);
-            line.rsplit('/').next().expect("an address").parse().expect("an address")
+        let address = |before: &str| -> Option<SocketAddr> {
+            let line = self.0.banner.iter().find_map(|line| line.strip_prefix(before))?;
+            Some(line.rsplit('/').next()?.parse().expect("an address"))
         };
-        (self.0.address, self.0.admin) = (address("listening on "), address("admin on "));
+        (self.0.address, self.0.admin) =
+            (address("listening on ").expect("a listener"), address("admin on ").unwrap_or(NOWHERE));
         Ok(self.0)
     }
 

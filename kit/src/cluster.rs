@@ -124,9 +124,7 @@ impl Cluster {
 
     /// Returns the sum of a broker's metric over all its labels.
     pub fn metric(&self, id: usize, name: &str) -> f64 {
-        let (status, text) = self.broker(id).http("GET", "/metrics", "");
-        assert_eq!(status, 200);
-        crate::http::metric(&text, name)
+        self.broker(id).metric(name)
     }
 
     /// Stops a broker cleanly.

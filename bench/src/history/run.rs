@@ -8,7 +8,6 @@ use std::time::Duration;
 use millrace_client::admin::NewTopic;
 use millrace_client::{Admin, PartitionDescription};
 use tokio::runtime::Builder;
-use tokio::signal::unix::{SignalKind, signal};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
@@ -20,6 +19,7 @@ use super::network::Network;
 use super::options::Run;
 use super::verdict::Verdict;
 use crate::error::BenchError;
+use crate::owned::interrupted;
 
 /// Time limit for the start of the cluster, and for its recovery after all faults.
 const PATIENCE: Duration = Duration::from_secs(60);
@@ -53,14 +53,6 @@ pub(crate) fn run(options: &Run) -> Result<(), BenchError> {
     runtime.shutdown_timeout(Duration::from_secs(5));
     let is_good = outcome?;
     if is_good { Ok(()) } else { Err(BenchError::Anomalies) }
-}
-
-async fn interrupted() {
-    let (Ok(mut interrupt), Ok(mut terminate)) = (signal(SignalKind::interrupt()), signal(SignalKind::terminate()))
-    else {
-        return std::future::pending().await;
-    };
-    tokio::select! { _ = interrupt.recv() => {}, _ = terminate.recv() => {} }
 }
 
 /// The brokers, clients and faults of a run.

@@ -10,9 +10,7 @@ use std::time::{Duration, Instant};
 use crate::common::cluster::{Cluster, SharedTopic};
 use crate::common::numbers::{PARTITIONS, Progress, TOPIC, check, consume, finish, produce, runtime, setting};
 use crate::common::transactions::Writer;
-use crate::common::{Broker, Client, Dice, text, until};
-use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
-use kafka_protocol::messages::{MetadataRequest, TopicName};
+use crate::common::{Broker, Client, Dice, until};
 
 /// A cluster with a topic that needs two of three replicas in sync.
 fn three() -> Cluster {
@@ -129,9 +127,8 @@ fn transactions_stay_atomic_while_brokers_are_killed() {
 
 /// Returns the error code and the leader of partition 0 in the metadata.
 fn named_leader(client: &mut Client) -> (i16, i32) {
-    let topic = MetadataRequestTopic::default().with_name(Some(TopicName(text(TOPIC))));
-    let response = client.call(&MetadataRequest::default().with_topics(Some(vec![topic])), 12);
-    let row = response.topics[0].partitions.iter().find(|row| row.partition_index == 0).expect("the partition");
+    let row =
+        client.metadata(TOPIC).partitions.into_iter().find(|row| row.partition_index == 0).expect("the partition");
     (row.error_code, row.leader_id.0)
 }
 

@@ -245,9 +245,7 @@ fn refusal(shell: &Shell, line: &str, code: i32) -> String {
 
 /// Returns the number of requests that the broker has answered.
 fn requests(broker: &Broker) -> u64 {
-    let (_, metrics) = broker.http("GET", "/metrics", "");
-    let counts = metrics.lines().filter(|line| line.starts_with("millrace_request_seconds_count"));
-    counts.filter_map(|line| line.rsplit(' ').next()?.parse::<u64>().ok()).sum()
+    broker.metric("millrace_request_seconds_count") as u64
 }
 
 #[test]

@@ -5,7 +5,7 @@ use std::net::TcpStream;
 
 use tempfile::tempdir;
 
-use crate::common::{Broker, DEADLINE, Starting, command, until};
+use crate::common::{Broker, Starting, command, until};
 
 /// Returns the whole response of the monitoring port to a request under a foreign host name.
 fn probe(broker: &Broker, path: &str) -> String {
@@ -26,7 +26,7 @@ fn a_container_takes_kafkas_variables_and_answers_probes() {
     let directory = tempdir().expect("a directory");
     let mut first = command(directory.path(), &["monitoring.listener=127.0.0.1:0"]);
     first.arg("--dev").envs([("CLUSTER_ID", "first"), ("KAFKA_NODE_ID", "7"), ("KAFKA_HEAP_OPTS", "-Xmx1G")]);
-    let broker = Starting::run(first).within(DEADLINE).unwrap_or_else(|starting| starting.give_up());
+    let broker = Starting::run(first).ready();
     assert!(broker.banner[0].ends_with("broker 7 of cluster first"), "{:?}", broker.banner);
     assert!(broker.banner.contains(&"settings from CLUSTER_ID, KAFKA_NODE_ID".to_owned()), "{:?}", broker.banner);
     broker.logged("KAFKA_HEAP_OPTS");

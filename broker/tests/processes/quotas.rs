@@ -19,11 +19,6 @@ fn set_quota(broker: &Broker, entity_type: &str, key: &str, value: Option<f64>) 
     assert_eq!(response.entries[0].error_code, 0, "{response:?}");
 }
 
-fn metric(broker: &Broker, name: &str) -> f64 {
-    let (_, all) = broker.http("GET", "/metrics", "");
-    all.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' ')?.parse().ok()).unwrap_or(0.0)
-}
-
 /// Returns a connection that is muted for many minutes.
 fn muted(broker: &Broker) -> Client {
     let mut client = broker.connect();
@@ -50,7 +45,7 @@ fn a_muted_connection_is_not_idle_and_does_not_delay_a_shutdown() {
     patient.send(&produce_request("t", 0, &["patient"], 1), 9);
     assert!(broker.connect().is_closed(), "a younger connection that is not muted reaches the idle limit");
     assert_eq!(broker.connect().fetch("t", 0, 1, 0).1, 1, "a muted connection is not read");
-    assert_eq!(metric(&broker, r#"millrace_quota_throttled_total{quota="producer_byte_rate"}"#), 1.0);
+    assert_eq!(broker.metric(r#"millrace_quota_throttled_total{quota="producer_byte_rate"}"#), 1.0);
     set_quota(&broker, "client-id", "producer_byte_rate", None);
     assert_eq!(patient.receive::<ProduceRequest>(9).1.throttle_time_ms, 0);
     set_quota(&broker, "client-id", "producer_byte_rate", Some(100.0));
@@ -66,7 +61,7 @@ fn a_muted_connection_ends_with_its_client_unless_records_are_unread() {
     let (mut hasty, gone) = (muted(&broker), muted(&broker));
     hasty.send(&produce_request("t", 0, &["without acknowledgement"], 0), 9);
     drop((hasty, gone));
-    until("one connection has ended", || (metric(&broker, "millrace_connections") == 1.0).then_some(()));
+    until("one connection has ended", || (broker.metric("millrace_connections") == 1.0).then_some(()));
     set_quota(&broker, "client-id", "producer_byte_rate", None);
     until("the unread record is appended", || (broker.connect().fetch("t", 0, 2, 0).1 == 3).then_some(()));
 }
@@ -83,7 +78,7 @@ fn thread_time_and_new_connections_are_limited() {
     set_quota(&broker, "ip", "connection_creation_rate", Some(1.0));
     let served = (0..100).take_while(|_| broker.connect().try_call(&api_versions(), 3).is_some()).count();
     assert!((10..100).contains(&served), "{served} connections were served");
-    assert_eq!(metric(&broker, r#"millrace_quota_throttled_total{quota="connection_creation_rate"}"#), 1.0);
+    assert_eq!(broker.metric(r#"millrace_quota_throttled_total{quota="connection_creation_rate"}"#), 1.0);
 }
 
 /// Returns a connection of the user `alice`, or `None` if the broker is not ready for logins yet.
@@ -112,7 +107,7 @@ fn the_requests_of_a_user_at_its_bound_wait_and_keep_their_order() {
         let (correlation, response) = clients[client].receive::<ProduceRequest>(9);
         assert_eq!((correlation, response.responses[0].partition_responses[0].base_offset), (id, id.into()));
     }
-    assert!(metric(&broker, "millrace_principal_in_flight_waits_total") > 0.0);
+    assert!(broker.metric("millrace_principal_in_flight_waits_total") > 0.0);
 }
 
 #[test]
@@ -124,11 +119,11 @@ fn the_records_of_a_user_do_not_pile_up_behind_a_waiting_fetch() {
     let [mut client, mut other] = [(); 2].map(|()| until("alice is logged in", || logged_in(&broker)));
     assert_eq!(client.create_topic("t", 2, &[]), 0);
     client.await_leaders("t");
-    let before = metric(&broker, "millrace_network_received_bytes_total");
+    let before = broker.metric("millrace_network_received_bytes_total");
     let produce = |id| frame(&produce_request("t", 0, &["x"], -1), 9, id);
     let read = [frame(&fetch_request("t", 1, 0, 600_000), 12, 0), produce(1)].concat();
     client.stream.write_all(&[read.clone(), produce(2).to_vec()].concat()).expect("sent");
-    let received = || metric(&broker, "millrace_network_received_bytes_total") as usize - before as usize;
+    let received = || broker.metric("millrace_network_received_bytes_total") as usize - before as usize;
     until("the first Produce is read", || (received() >= read.len()).then_some(()));
     assert_eq!(received(), read.len());
     other.call(&produce_request("t", 1, &["ends the fetch"], -1), 9);

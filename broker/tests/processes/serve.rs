@@ -129,12 +129,8 @@ fn a_client_that_reads_late_gets_every_response() {
     // Send 60 fetches without reading any response. The responses exceed the kernel's buffers plus the broker's limit
     // on unsent bytes, so the broker must pause until the client reads.
     let sent: Vec<i32> = (0..60).map(|_| client.send(&fetch_request("t", 0, 0, 0), 12)).collect();
-    until("the broker has stopped accepting requests", || {
-        let (_, metrics) = broker.http("GET", "/metrics", "");
-        let line = metrics.lines().find(|line| line.starts_with("millrace_network_sent_bytes_total "))?;
-        let bytes: u64 = line.rsplit(' ').next()?.parse().ok()?;
-        (bytes > 4 << 20).then_some(())
-    });
+    let is_paused = || broker.metric("millrace_network_sent_bytes_total") > f64::from(4 << 20);
+    until("the broker has stopped accepting requests", || is_paused().then_some(()));
     for id in sent {
         let (received, response) = client.receive::<FetchRequest>(12);
         assert_eq!(received, id);
@@ -268,20 +264,12 @@ fn a_used_port_is_reported() {
 fn each_listener_returns_its_own_address() {
     let directory = tempdir().expect("a directory");
     let listeners = "listeners=A://127.0.0.1:0,B://[::1]:0";
-    let mut child = crate::common::program()
-        .args(["--admin", "", "--set", listeners, "--data-dir"])
-        .arg(directory.path())
-        .stdout(Stdio::piped())
-        .spawn()
-        .expect("the binary runs");
-    let mut lines = std::io::BufRead::lines(std::io::BufReader::new(child.stdout.take().expect("piped")));
-    let mut addresses: Vec<std::net::SocketAddr> = Vec::new();
-    while addresses.len() < 2 {
-        let line = lines.next().expect("two listeners").expect("text");
-        if let Some(address) = line.strip_prefix("listening on ") {
-            addresses.push(address.rsplit('/').next().expect("an address").parse().expect("an address"));
-        }
-    }
+    let mut command = crate::common::program();
+    command.args(["--admin", "", "--set", listeners, "--data-dir"]).arg(directory.path());
+    let broker = Starting::run(command).ready();
+    let lines = broker.banner.iter().filter_map(|line| line.strip_prefix("listening on ")?.rsplit('/').next());
+    let addresses: Vec<std::net::SocketAddr> = lines.map(|line| line.parse().expect("an address")).collect();
+    assert_eq!(addresses.len(), 2);
     for address in addresses {
         let mut client = Client::connect(address);
         let response = client.call(&kafka_protocol::messages::MetadataRequest::default().with_topics(None), 12);
@@ -291,8 +279,6 @@ fn each_listener_returns_its_own_address() {
                 .into();
         assert_eq!(address_of_broker, address);
     }
-    child.kill().expect("it runs");
-    child.wait().expect("it ends");
 }
 
 #[test]
@@ -311,10 +297,7 @@ fn few_descriptors_serve_many_partitions_and_leave_the_admin_interface_reachable
     }
     // Of the broker's 256 file descriptors, 152 are available for client connections. Connect more clients than that.
     let _others: Vec<Client> = (0..200).map(|_| broker.connect()).collect();
-    until("every place is taken", || {
-        let (_, metrics) = broker.http("GET", "/metrics", "");
-        metrics.contains("millrace_connections 152\n").then_some(())
-    });
+    until("every place is taken", || (broker.metric("millrace_connections") == 152.0).then_some(()));
     assert_eq!(broker.http("GET", "/health/live", "").0, 200);
     assert_eq!(client.produce("many", 0, &["value"]), Ok(2));
     assert!(broker.stop().success());

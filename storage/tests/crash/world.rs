@@ -27,15 +27,11 @@ const DIR: &str = "topics/00000000-0000-0000-0000-000000000007-0";
 const WALL: i64 = 1_700_000_000_000;
 const LIVES: u64 = 6;
 
-/// A SplitMix64 random number generator.
-struct Chance(u64);
+struct Chance(millrace_types::Random);
 
 impl Chance {
     fn next(&mut self) -> u64 {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mixed = (self.0 ^ (self.0 >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        let mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        mixed ^ (mixed >> 31)
+        self.0.number()
     }
 
     fn below(&mut self, bound: u64) -> u64 {
@@ -98,7 +94,7 @@ fn partition() -> TopicPartition {
 
 /// Runs one seed.
 pub(crate) fn run_seed(seed: u64, broken: Break) -> Result<(), String> {
-    let mut chance = Chance(seed);
+    let mut chance = Chance(millrace_types::Random::new(seed));
     let config = LogConfig {
         segment_bytes: 6_000 + chance.below(4) * 9_000,
         initial_segment_bytes: 4096,
