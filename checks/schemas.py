@@ -26,6 +26,7 @@ from google.protobuf import descriptor_pb2, descriptor_pool, message_factory, te
 from brokers import Cluster, free_port, until
 
 ON = ["schema.registry.enable=true"]
+PARTITIONS = "/api/v1/topics/_schemas/partitions"
 WRITERS = 16
 KILLS = 6
 
@@ -165,7 +166,8 @@ def check_json(cluster: Cluster, writer: SchemaRegistryClient, reader: SchemaReg
     first, second = {"price": {"cents": 1}}, {"price": {"cents": 2}, "note": "n"}
     written = [(JSONSerializer(old, writer), first), (JSONSerializer(new, writer), second)]
     expect(round_trip(cluster, "json", written, JSONDeserializer(new, None, reader), first), [first, second])
-    expect(refusal(lambda: writer.register_schema("json-value", closed(money, price=price, note={"type": "null"}))), 409)
+    broken = closed(money, price=price, note={"type": "null"})
+    expect(refusal(lambda: writer.register_schema("json-value", broken)), 409)
 
 
 def check_administration(one: SchemaRegistryClient, other: SchemaRegistryClient) -> None:
@@ -251,8 +253,7 @@ def race(binary: str) -> None:
         try:
             for _ in range(KILLS):
                 await_answers()
-                path = "/api/v1/topics/_schemas/partitions"
-                leader = cluster.brokers[until("a leader", lambda: cluster.http("GET", path)[1][0]["leader"]) - 1]
+                leader = cluster.brokers[until("a leader", lambda: cluster.http("GET", PARTITIONS)[1][0]["leader"]) - 1]
                 leader.kill()
                 await_answers()
                 cluster.start(leader)

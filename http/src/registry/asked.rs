@@ -7,6 +7,7 @@ use actix_web::web::{self, Payload};
 use actix_web::{HttpMessage, HttpRequest};
 use bytes::Bytes;
 use millrace_schemas::registry::{self, Code, Deleted, Draft, Id, Level, Mode, Selector};
+use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Map, Value};
 
@@ -15,8 +16,16 @@ use super::refusal::Refusal;
 /// The most bytes of a body. Quoting may double the size of the largest schema.
 const BODY_MAX: usize = 2 << 20;
 
+/// The parts of the path, decoded.
+#[derive(Deserialize)]
+struct Path {
+    subject: Option<String>,
+    version: Option<String>,
+    id: Option<String>,
+}
+
 pub(super) struct Asked {
-    path: BTreeMap<String, String>,
+    path: Path,
     parameters: BTreeMap<String, String>,
     body: Bytes,
 }
@@ -40,30 +49,26 @@ impl Asked {
         Ok(Self { path: request.match_info().load().map_err(bad)?, parameters: parameters.into_inner(), body })
     }
 
-    fn part(&self, name: &str) -> &str {
-        self.path.get(name).map_or("", String::as_str)
-    }
-
     pub(super) fn subject(&self) -> Result<String, Refusal> {
-        Ok(registry::subject(self.part("subject"))?)
+        Ok(registry::subject(self.path.subject.as_deref().unwrap_or_default())?)
     }
 
     /// Returns the subject, if the path has one.
     pub(super) fn scope(&self) -> Result<Option<String>, Refusal> {
-        self.path.get("subject").map(|_| self.subject()).transpose()
+        self.path.subject.as_ref().map(|_| self.subject()).transpose()
     }
 
     pub(super) fn version(&self) -> Result<Selector, Refusal> {
-        Ok(Selector::parse(self.part("version"))?)
+        Ok(Selector::parse(self.path.version.as_deref().unwrap_or_default())?)
     }
 
     /// Returns the version, if the path has one.
     pub(super) fn optional_version(&self) -> Result<Option<Selector>, Refusal> {
-        self.path.get("version").map(|_| self.version()).transpose()
+        self.path.version.as_ref().map(|_| self.version()).transpose()
     }
 
     pub(super) fn id(&self) -> Result<Id, Refusal> {
-        let text = self.part("id");
+        let text = self.path.id.as_deref().unwrap_or_default();
         text.parse().map_err(|_| Refusal::of(Code::SchemaNotFound, format!("Schema {text:.40} not found.")))
     }
 

@@ -86,7 +86,7 @@ async fn read_to_end(caller: &Caller, host: &Host, round: &mut Round) -> Result<
             Fetched::Elsewhere => {
                 tracing::warn!(offset = from.offset, "_schemas has lost records; the schema registry reads it again");
                 host.run(Registry::reload).await?;
-                continue;
+                return Err(Refusal::unavailable("its leader has other records than this broker has read"));
             }
         };
         if page.next.offset <= from.offset && from.offset < end {
