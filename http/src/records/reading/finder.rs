@@ -21,9 +21,8 @@ use super::report::{SkippedOffsets, Stopped};
 use crate::records::form::Filter;
 use crate::registry::{Decoder, schema_id};
 
-/// The bounds of decoding the hits of one answer with their schemas.
-const DECODED_BYTES: usize = 8 << 20;
-const DECODING_TIME: Duration = Duration::from_secs(2);
+/// How long the hits of one answer are decoded with their schemas.
+const DECODING_TIME: Duration = Duration::from_secs(1);
 
 /// A record may be this many times larger than an answer. It is then the answer's only record. A larger one is cut.
 const WHOLE_FACTOR: usize = 4;
@@ -69,6 +68,8 @@ pub(super) struct Finder {
     hit_bytes: usize,
     /// Once the answer is full, a hit must rank below this.
     bar: Option<Rank>,
+    /// Whether decoding has run out of time.
+    is_late: bool,
     /// The records that were looked at.
     pub(super) records: u64,
     /// The bytes of their batches, unpacked.
@@ -83,7 +84,7 @@ impl Finder {
         let progress = |unread: &Range<Offset>| Progress { unread: unread.clone(), time: i64::MIN, is_closed: false };
         let partitions = ranges.iter().map(|(partition, range)| (*partition, progress(range))).collect();
         let (hits, skipped) = Default::default();
-        Self { topic, goal, clock, partitions, hits, hit_bytes: 0, bar: None, records: 0, bytes: 0, spent: 0, skipped }
+        Self { topic, goal, clock, partitions, hits, hit_bytes: 0, bar: None, is_late: false, records: 0, bytes: 0, spent: 0, skipped }
     }
 
     /// Whether further records of `partition` may get into the answer.
@@ -245,19 +246,24 @@ impl Finder {
         parts.filter_map(|part| schema_id(part.as_deref()?)).collect()
     }
 
-    /// Takes the hits out, each with its partition and offset, as JSON. A few bytes can decode to many, so later hits
-    /// stay undecoded when the decoded text or its time reaches a bound.
+    /// Takes the hits out, each with its partition and offset, as JSON. A few bytes can decode to many, so the answer
+    /// may be full before the last hit. The others are then left to the next request.
     pub(super) fn answer(&mut self, decoder: &Decoder) -> Vec<(i32, Offset, String)> {
-        let (mut answer, mut decoded_bytes, clock) = (Vec::new(), 0, self.clock);
-        let deadline = clock.instant().after(DECODING_TIME);
-        let mut decode = |bytes: &[u8]| {
-            let decoded =
-                (decoded_bytes < DECODED_BYTES && clock.instant() < deadline).then(|| decoder.decode(bytes))??;
-            decoded_bytes += decoded.json.len();
-            Some(decoded)
-        };
-        while let Some((_, hit)) = self.hits.pop_first() {
-            answer.push((hit.record.partition, hit.record.offset, hit.json(&mut decode)));
+        let (mut answer, mut bytes) = (Vec::new(), 0);
+        let deadline = if decoder.0.is_empty() { Instant::NEVER } else { self.clock.instant().after(DECODING_TIME) };
+        while let Some(first) = self.hits.first_entry().filter(|_| !self.is_late) {
+            let hit = first.get();
+            let json = hit.json(decoder, WHOLE_FACTOR * self.goal.answer_bytes);
+            bytes += json.len();
+            if bytes > self.goal.answer_bytes && !answer.is_empty() {
+                break;
+            }
+            answer.push((hit.record.partition, hit.record.offset, json));
+            first.remove();
+            self.is_late = self.clock.instant() >= deadline;
+        }
+        while !self.hits.is_empty() {
+            self.drop_last();
         }
         answer
     }
@@ -271,6 +277,7 @@ impl Finder {
     pub(super) fn stopped(&self, found: usize) -> Stopped {
         match self.bar {
             _ if found == self.goal.records => Stopped::Limit,
+            _ if self.is_late => Stopped::Time,
             Some(_) => Stopped::AnswerBytes,
             None if self.spent >= self.goal.read_bytes => Stopped::ReadBytes,
             None => Stopped::Time,

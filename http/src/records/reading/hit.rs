@@ -8,7 +8,7 @@ use millrace_protocol::{BatchHeader, RawRecord};
 use serde_json::{Value, json};
 
 use crate::records::form::document;
-use crate::registry::{Decoded, add_decoded};
+use crate::registry::{Decoder, add_decoded};
 
 /// The bytes that a record's own fields take in JSON and in memory, at most.
 const RECORD_BYTES: usize = 512;
@@ -70,13 +70,16 @@ impl Hit {
         Self { record, bytes: weight(key, value, kept()), truncated }
     }
 
-    pub(super) fn json(self, decode: impl FnMut(&[u8]) -> Option<Decoded>) -> String {
-        let mut document = document(&self.record);
-        if self.truncated.is_none() {
-            add_decoded(&mut document, &self.record, decode);
-        }
-        if let (Some(fields), Some(sizes)) = (document.as_object_mut(), self.truncated) {
-            fields.insert("truncated".to_owned(), sizes);
+    /// Returns the JSON. It has the decoded key and value as far as they fit into `whole_max` bytes.
+    pub(super) fn json(&self, decoder: &Decoder, whole_max: usize) -> String {
+        let (mut document, mut room) = (document(&self.record), whole_max.saturating_sub(self.bytes));
+        match &self.truncated {
+            Some(sizes) => document["truncated"] = sizes.clone(),
+            None => add_decoded(&mut document, &self.record, |bytes| {
+                let decoded = decoder.decode(bytes)?;
+                room = room.checked_sub(json_length(Some(decoded.json.as_bytes())))?;
+                Some(decoded)
+            }),
         }
         document.to_string()
     }

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use millrace_protocol::{BatchBuilder, BatchHeader, Codec, RecordFields, marker_batch};
+use millrace_schemas::format::{Format, Schema};
 use millrace_server::clock::Clock;
 use millrace_types::{Instant, Marker, Offset, Producer, Random, TransactionFlow, TransactionOutcome};
 use serde_json::Value;
@@ -16,6 +17,7 @@ use super::lane::Lane;
 use super::piece::Piece;
 use super::report::Stopped;
 use crate::records::form::Filter;
+use crate::registry::Decoder;
 
 /// A partition, and the records that a `read_committed` consumer would see in it.
 #[derive(Default)]
@@ -96,7 +98,7 @@ fn page(logs: &[Log], unread: &mut BTreeMap<i32, Range<Offset>>, goal: &Goal) ->
             finder.read(&Piece { partition, offsets, batches: Some(batches), aborted });
         }
     }
-    let hits = finder.answer(&crate::registry::Decoder::default());
+    let hits = finder.answer(&Decoder::default());
     assert_ne!(std::mem::replace(unread, finder.unread()), *unread, "a request must make progress");
     (hits, finder)
 }
@@ -172,4 +174,21 @@ fn a_bomb_and_a_corrupt_batch_are_skipped_and_a_huge_record_is_cut() {
     let (_, _, record) = next();
     assert_eq!(record["truncated"]["headers"], 20_000);
     assert_eq!(record["headers"].as_array().map(Vec::len), Some(64));
+}
+
+#[test]
+fn decoded_text_counts_towards_the_size_of_an_answer() {
+    let schema = format!(r#"{{"type": "enum", "name": "E", "symbols": ["{}"]}}"#, "A".repeat(4_000));
+    let decoder = Decoder([(1, Arc::new(Schema::parse(Format::Avro, &schema, &[]).unwrap()))].into());
+    let batch = (0..5).fold(BatchBuilder::new(0, Codec::None), |batch, _| batch.push(None, Some(&[0, 0, 0, 0, 1, 0])));
+    let piece = Piece { partition: 0, offsets: 0..5, batches: batch.build().ok(), aborted: Vec::new() };
+    // A record that decodes to more than four answers is shown without its decoded form.
+    for (answer_bytes, count, is_decoded) in [(10_000, 2, true), (1_000, 1, false)] {
+        let goal = Goal { answer_bytes, ..goal(Order::Oldest) };
+        let mut finder = Finder::new("t".into(), &[(0, 0..5)].into(), goal, Clock::start());
+        finder.read(&piece);
+        let hits = finder.answer(&decoder);
+        assert_eq!((hits.len(), finder.unread()[&0].start), (count, count as i64));
+        assert!(hits.iter().all(|hit| hit.2.contains("value_decoded") == is_decoded));
+    }
 }
