@@ -76,6 +76,8 @@ def check_open(kubelet: Kubelet, binary: str) -> None:
     advice = "First run: millrace cluster decommission 3"
     release.refuses_to_shrink(3, advice)
     release.refuses(advice, "rollback", release.name, "1")
+    # Helm leaves a refused rollback pending, until another one succeeds.
+    run("helm", "rollback", release.name, "2")
     run(binary, "cluster", "decommission", "3", bootstrap)
     release.upgrade("replicas=3")
     passed("upgrade and rollback refuse to shrink before the decommission")
@@ -86,6 +88,16 @@ def check_open(kubelet: Kubelet, binary: str) -> None:
     assert all(broker.process.returncode == 0 for broker in three)
     consume(release.client, "checked")
     passed("a new configuration restarts one pod at a time, at new addresses")
+
+    for number in 0, 3:
+        volume = kubelet.engine.volume(f"data-millrace-{number}")
+        volume.rename(volume.with_suffix(".lost"))
+    before = release.brokers()
+    kubelet.api.request("DELETE", "pods/millrace-0")
+    until("a new pod", lambda: release.brokers() - before)
+    release.upgrade("replicas=4")
+    consume(release.client, "checked")
+    passed("a member and a removed broker return with empty volumes")
     release.uninstall()
 
 
