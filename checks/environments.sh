@@ -13,8 +13,9 @@ python_environment() {
   if ! cmp -s checks/requirements.txt "$folder/installed"; then
     need python3 "install Python 3.11 or later, with venv and pip (apt-get install python3-venv python3-pip)"
     python3 -m venv --clear --without-pip "$folder"
-    python3 -m pip --python "$folder/bin/python" install --quiet --no-compile --disable-pip-version-check \
-      --requirement checks/requirements.txt
+    # pip alone needs several times as long as uv for this list.
+    python3 -m pip --python "$folder/bin/python" install --quiet --disable-pip-version-check uv==0.13.15
+    "$folder/bin/uv" pip install --quiet --no-cache --python "$folder/bin/python" --requirement checks/requirements.txt
     cp checks/requirements.txt "$folder/installed"
   fi
   export PATH=$folder/bin:$PATH

@@ -8,9 +8,11 @@ source checks/environments.sh
 python_files() {
   python_environment
   cd checks
-  ruff check --quiet --no-cache .
-  ruff format --quiet --no-cache --diff .
-  mypy --no-error-summary --cache-dir "$environments/mypy" .
+  local failed=0
+  ruff check --quiet --no-cache . || failed=1
+  ruff format --quiet --no-cache --diff . || failed=1
+  mypy --no-error-summary --cache-dir "$environments/mypy" . || failed=1
+  return "$failed"
 }
 
 javascript_files() {
