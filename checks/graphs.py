@@ -45,7 +45,9 @@ def fill(cluster: Cluster, topics: int, groups: int) -> None:
     for first in range(0, topics, 500):
         cluster.run("topic", "create", *(f"idle-{n}" for n in range(first, min(first + 500, topics))))
     # The first sample after a start has a shorter step.
-    until("a sample", lambda: all(metric(cluster, b, "millrace_transaction_oldest_age_seconds") for b in cluster.brokers))
+    until(
+        "a sample", lambda: all(metric(cluster, b, "millrace_transaction_oldest_age_seconds") for b in cluster.brokers)
+    )
     for partition in range(3):
         cluster.run("produce", "t", "--partition", str(partition), text="record\n" * RECORDS)
 
