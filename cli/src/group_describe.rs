@@ -4,11 +4,12 @@
 //! and leaves out markers and aborted records.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::Instant;
 
 use futures_util::{StreamExt, stream};
 use millrace_client::admin::{GroupDescription, MemberDescription};
 use millrace_client::{Admin, ClientError, OffsetAndMetadata, OffsetSpec, TopicPartition};
+use millrace_server::clock::Clock;
+use millrace_types::Instant;
 use serde_json::{Value, json};
 
 use super::connect::{CliError, Connect, EXIT_MISSING, Failures, table};
@@ -72,12 +73,12 @@ pub(super) async fn describe(connect: &Connect, admin: &Admin, names: &[String])
         }
     }
     let [starts, ends] = bounds(connect, admin, &groups).await?;
-    let (begun, mut is_measured) = (Instant::now(), true);
+    let (clock, mut is_measured) = (Clock::start(), true);
     for group in &groups {
         let mut rows = group.rows(&starts.offsets, &ends.offsets);
         let mut measured = Value::Null;
         // One timeout covers all groups, since a leader that hangs delays each of them.
-        if let Some(left) = connect.timeout().checked_sub(begun.elapsed()) {
+        if let Some(left) = connect.timeout().checked_sub(clock.instant().since(Instant::ZERO)) {
             measured = lag::measured(admin, &format!("groups/{}", segment(&group.described.group)), left).await;
         } else if std::mem::take(&mut is_measured) {
             super::complain("the lag in seconds of further groups is left out; --timeout allows more time");

@@ -11,6 +11,7 @@ mod completion;
 mod config;
 mod connect;
 mod consume;
+mod dispatch;
 mod docs;
 mod escape;
 mod explain;
@@ -43,10 +44,10 @@ mod user;
 mod values;
 
 use std::io::Write;
-use std::process::ExitCode;
 
-use clap::{CommandFactory, Parser, Subcommand};
+use clap::{Parser, Subcommand};
 
+pub use dispatch::run;
 pub use serve::ServeArgs;
 
 /// The result of a command. An error is printed on one line, followed by its causes.
@@ -113,48 +114,6 @@ pub enum Command {
     /// Write the man pages.
     #[command(hide = true)]
     Manual(manual::ManualArgs),
-}
-
-/// Runs the command and returns the exit code. `broker` runs a broker until it ends.
-#[must_use]
-pub fn run(cli: Cli, broker: serve::RunBroker) -> ExitCode {
-    let result = match cli.command {
-        None => serve::run(&cli.serve, broker),
-        Some(Command::Serve(args)) => serve::run(&args, broker),
-        Some(Command::Topic(args)) => topic::run(&args),
-        Some(Command::Broker(args)) => broker::run(&args),
-        Some(Command::Cluster(args)) => cluster::run(&args),
-        Some(Command::Explain(args)) => explain::run(&args),
-        Some(Command::Partition(args)) => partition::run(&args),
-        Some(Command::Group(args)) => group::run(&args),
-        Some(Command::Transaction(args)) => transaction::run(&args),
-        Some(Command::Produce(args)) => produce::run(&args),
-        Some(Command::Consume(args)) => consume::run(&args),
-        Some(Command::Schema(args)) => schema::run(&args),
-        Some(Command::Secure(args)) => secure::run(&args),
-        Some(Command::User(args)) => user::run(&args),
-        Some(Command::Acl(args)) => acl::run(&args),
-        Some(Command::Quota(args)) => quota::run(&args),
-        Some(Command::Check(args)) => check::run(&args),
-        Some(Command::Restore(args)) => restore::run(&args),
-        Some(Command::Config(args)) => config::run(&args),
-        Some(Command::Monitoring(args)) => monitoring::run(&args),
-        Some(Command::Completion(args)) => completion::run(&args),
-        Some(Command::Docs(args)) => docs::run(&args),
-        Some(Command::Manual(args)) => manual::run(&args, Cli::command()).map_err(Into::into),
-    };
-    match result {
-        Ok(()) => ExitCode::SUCCESS,
-        Err(error) => {
-            let text = millrace_server::error::chain(&*error);
-            if !text.is_empty() {
-                complain(&text);
-            }
-            let code = error.downcast_ref::<connect::CliError>().map_or(1, |error| error.code);
-            millrace_server::signals::end_by(code);
-            ExitCode::from(code)
-        }
-    }
 }
 
 /// Prints a message on standard error. A failure is ignored, since there is no other place to report it.

@@ -47,6 +47,7 @@ mod security;
 mod server;
 mod session;
 mod site;
+mod start;
 pub mod status;
 #[cfg(test)]
 mod tests;
@@ -58,24 +59,15 @@ pub mod waiting;
 
 use std::sync::Arc;
 
-use actix_web::web::{Data, ServiceConfig};
 use metrics_exporter_prometheus::PrometheusHandle;
-use millrace_server::config::Config;
-use millrace_server::error::StartError;
 use millrace_server::own_client::local::LocalClient;
 use millrace_server::own_client::remote::RemoteClient;
 use millrace_server::state::ServerState;
 
 use login::Logins;
 pub use port::Ports;
-use routes::configure;
 pub use server::Servers;
-
-/// The maximum number of connections of the HTTP interface.
-const CONNECTIONS_MAX: usize = 256;
-
-/// The maximum number of connections for probes and metrics.
-const MONITORING_CONNECTIONS_MAX: usize = 32;
+pub use start::start;
 
 /// The state that all handlers share.
 pub(crate) struct State {
@@ -105,58 +97,4 @@ pub(crate) struct State {
     searcher: lag::leaders::Searcher,
     /// The schema registry, if it is on.
     registry: Option<registry::Host>,
-}
-
-/// Starts the HTTP interface, with one thread for each port, one for [`history`], and one for [`background`].
-///
-/// # Errors
-/// When a thread cannot be started.
-pub fn start(
-    config: &Config,
-    ports: &Ports,
-    shared: &Arc<ServerState>,
-    recorder: PrometheusHandle,
-) -> Result<Servers, StartError> {
-    let (client, others) = (LocalClient::new(Arc::clone(shared)), RemoteClient::new(Arc::clone(shared)));
-    let state = Data::new(State {
-        shared: Arc::clone(shared),
-        client,
-        others,
-        recorder,
-        logins: Logins::new(),
-        surveys: verdict::Surveys::default(),
-        questions: background::questions(),
-        is_way_around_logins: config.is_http_a_way_around_logins(),
-        has_login: config.has_http_login(),
-        records: records::Capacity::default(),
-        history: history::History::default(),
-        searcher: Arc::default(),
-        registry: shared.node.directory.image().defaults().schema_registry.then(registry::Host::start).transpose()?,
-    });
-    let sharing = ports.admin.iter().chain(&ports.registry).count().max(1);
-    let connections = CONNECTIONS_MAX.min(shared.clients.descriptors.http / sharing);
-    let mut servers = Vec::new();
-    if let Some(port) = &ports.admin {
-        let state = state.clone();
-        servers.push(port.serve(connections, Some(Arc::clone(shared)), |config| configure(config.app_data(state)))?);
-    }
-    if let Some(port) = &ports.registry {
-        let state = state.clone();
-        let routes = move |config: &mut ServiceConfig| {
-            routes::behind_gate(config.app_data(state).app_data(registry::AtRoot), registry::routes());
-        };
-        servers.push(port.serve(connections, Some(Arc::clone(shared)), routes)?);
-    }
-    if let Some(port) = &ports.monitoring {
-        let (state, is_closed) = (state.clone(), ports.is_closed);
-        let routes = move |config: &mut ServiceConfig| monitoring_port::configure(config.app_data(state), is_closed);
-        servers.push(port.serve(MONITORING_CONNECTIONS_MAX.min(connections), Some(Arc::clone(shared)), routes)?);
-    }
-    let broker = caller::Caller::of_broker(&state);
-    servers.push(server::Server::without_socket("history", |stopped| history::run(broker, stopped))?);
-    servers.push(server::Server::without_socket("http-background", async move |stopped| {
-        background::start(&state);
-        stopped.await;
-    })?);
-    Ok(Servers(servers))
 }

@@ -8,8 +8,10 @@ use std::collections::BTreeSet;
 use actix_web::App;
 use actix_web::http::{Method, StatusCode};
 use actix_web::test::{TestRequest, call_service, init_service, read_body_json};
+use actix_web::web::Data;
 use serde_json::Value;
 
+use super::routes::configure;
 use super::*;
 
 /// Returns the operations of the OpenAPI document: method and path.

@@ -105,7 +105,8 @@ fn row(figures: Option<GroupFigures>, summary: GroupSummary) -> GroupRow {
     let lag = figures.as_ref().map(|figures| figures.lag);
     GroupRow {
         summary,
-        members: figures.as_ref().map(|figures| figures.members),
+        // The Kafka protocol refuses to describe the members of a group that is assigned a hidden topic.
+        members: figures.as_ref().filter(|figures| figures.is_whole).map(|figures| figures.members),
         topics: figures.iter().flat_map(|figures| &figures.topics).map(ToString::to_string).collect(),
         lag: lag.and_then(|lag| lag.records),
         lag_at_most: lag.is_some_and(|lag| lag.at_most),

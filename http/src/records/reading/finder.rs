@@ -84,7 +84,20 @@ impl Finder {
         let progress = |unread: &Range<Offset>| Progress { unread: unread.clone(), time: i64::MIN, is_closed: false };
         let partitions = ranges.iter().map(|(partition, range)| (*partition, progress(range))).collect();
         let (hits, skipped) = Default::default();
-        Self { topic, goal, clock, partitions, hits, hit_bytes: 0, bar: None, is_late: false, records: 0, bytes: 0, spent: 0, skipped }
+        Self {
+            topic,
+            goal,
+            clock,
+            partitions,
+            hits,
+            hit_bytes: 0,
+            bar: None,
+            is_late: false,
+            records: 0,
+            bytes: 0,
+            spent: 0,
+            skipped,
+        }
     }
 
     /// Whether further records of `partition` may get into the answer.
