@@ -111,17 +111,8 @@ fn one_switch_secures_a_broker_and_no_secret_is_left_in_clear() {
     });
     assert!(succeeded(&secured.as_administrator(&address, "cluster status")).contains("acceptors: broker 1;"));
     let mut alice = program();
-    alice.args([
-        "cluster",
-        "drain",
-        "1",
-        "--bootstrap",
-        &address,
-        "--user",
-        "alice",
-        "--tls-ca",
-        &secured.path("clients/ca.pem"),
-    ]);
+    alice.args(["cluster", "finalize", "--bootstrap", &address, "--user", "alice"]);
+    alice.args(["--tls-ca", &secured.path("clients/ca.pem")]);
     let refusal = failed(
         &alice.env("MILLRACE_PASSWORD", added["password"].as_str().expect("a password")).output().expect("it runs"),
     );

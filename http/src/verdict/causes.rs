@@ -102,7 +102,7 @@ fn words(trouble: &Trouble, count: u64) -> Words {
             format!("Brokers {one} and {other} run, but have no session with each other"),
             "Check that they reach each other's peer address, and look for refusals in their logs.".to_owned(),
         ),
-        Trouble::Disk(id, fault) => disk(id, fault, &they("is", "are")),
+        Trouble::Disk(id, fault) => disk(id, fault, count),
         Trouble::NoLeader => ("no-leader", None, format!("{} no leader", they("has", "have")), explain()),
         Trouble::Unwritable => {
             ("unwritable", None, format!("{} writes with acks=all", they("refuses", "refuse")), explain())
@@ -132,7 +132,7 @@ fn words(trouble: &Trouble, count: u64) -> Words {
 
 const MAKE_ROOM: &str = "Enlarge the disk, or lower retention.bytes or retention.ms of the largest topics.";
 
-fn disk(id: BrokerId, fault: Fault, they_are: &str) -> Words {
+fn disk(id: BrokerId, fault: Fault, count: u64) -> Words {
     let repair = || format!("Read the errors in the log of broker {id}, and check its disk.");
     let (kind, state, advice) = match fault {
         Fault::Failed => ("disk-failed", "has failed", format!("{} Then restart it.", repair())),
@@ -140,7 +140,8 @@ fn disk(id: BrokerId, fault: Fault, they_are: &str) -> Words {
         Fault::Corrupt => ("corrupt-records", "has corrupt records", repair()),
         Fault::Hung => ("disk-hung", "hangs", repair()),
     };
-    (kind, Some(id), format!("The disk of broker {id} {state}: {they_are} affected"), advice)
+    let effect = if count == 0 { String::new() } else { format!(": {} affected", partitions(count, "is", "are")) };
+    (kind, Some(id), format!("The disk of broker {id} {state}{effect}"), advice)
 }
 
 /// Returns "1 partition" or "1,200 partitions" with the fitting form of a verb.

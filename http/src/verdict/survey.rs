@@ -19,6 +19,9 @@ use crate::status::has_majority;
 /// How long a survey is reused while no leader, in-sync set or session changes.
 const LIFE: Duration = Duration::from_secs(1);
 
+/// A disk with fewer free bytes is full, even if no replica has been refused for long enough to say so.
+const FULL: u64 = 1 << 20;
+
 /// A disk counts as nearly full if less than one part in so many is free.
 const NEARLY_FULL: u64 = 50;
 
@@ -124,8 +127,11 @@ impl Survey {
             troubles.extend(report.halt.clone().map(|why| Trouble::Halted(*id, why)));
             let cut = report.unreachable.iter().filter(|other| !down.contains(other));
             troubles.extend(cut.map(|other| Trouble::Cut(*id.min(other), *id.max(other))));
-            let tight = report.disk.filter(|(free, total)| *free < total / NEARLY_FULL && report.faults.is_empty());
-            troubles.extend(tight.map(|(free, _)| Trouble::NearlyFull(*id, free)));
+            troubles.extend(match report.disk {
+                Some((free, _)) if free < FULL => Some(Trouble::Disk(*id, Fault::Full)),
+                Some((free, total)) if free < total / NEARLY_FULL && report.faults.is_empty() => Some(Trouble::NearlyFull(*id, free)),
+                _ => None,
+            });
         }
         self.troubles.extend(troubles.into_iter().map(|trouble| (trouble, Affected::default())));
     }
