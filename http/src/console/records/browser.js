@@ -27,13 +27,10 @@ function show(changes) {
   else go(hash);
 }
 
-/** The broker takes a time as `consume --offset` does, with @ before it. A plain number is an offset. */
-const position = (text) => (/^(-\d+(\.\d+)?\s*[a-z]|\d{4}-)/i.test(text ?? "") ? `@${text}` : text);
-
 function queryOf({ key, contains, from, to, partition, header, field: member, order, isolation }, isTail) {
   const filters = { key, contains, partition, header, field: member, isolation };
   if (isTail) return filters;
-  return { ...filters, from: position(from), to: position(to), order: order ?? (from ? "oldest" : "newest") };
+  return { ...filters, from, to, order: order ?? (from ? "oldest" : "newest") };
 }
 
 function Timeline({ topic }) {

@@ -120,10 +120,13 @@ export class Tail extends Reader {
     const response = await send(withQuery(at`topics/${this.topic}/tail`, this.query), { signal, headers });
     this.isConnected = true;
     this.onChange();
+    // Not every record has an id. It is shown once an id covers it, so that a resumed tail does not repeat it.
+    const uncovered = [];
     for await (const { event, id, data } of events(response)) {
       if (signal.aborted) return;
+      if (event === "record") uncovered.push(JSON.parse(data));
+      if (id) uncovered.splice(0).forEach((record) => this.add(record));
       this.cursor = id ?? this.cursor;
-      if (event === "record") this.add(JSON.parse(data));
       if (event === "notice") this.note(JSON.parse(data));
       if (event === "end") throw new Error(`The tail has ended: ${JSON.parse(data).message}`);
       this.timer ??= setTimeout(() => {
