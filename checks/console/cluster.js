@@ -69,7 +69,9 @@ export class Cluster {
   /** Starts kcat, which runs until the cluster stops. */
   kcat(words) {
     const settings = Object.entries(this.librdkafka).flatMap(([key, value]) => ["-X", `${key}=${value}`]);
-    const client = spawn("kcat", [...settings, ...words], { stdio: ["pipe", "ignore", "ignore"] });
+    const client = spawn("kcat", [...settings, ...words], { stdio: ["pipe", "ignore", "pipe"] });
+    client.log = "";
+    client.stderr.on("data", (text) => { client.log += text; });
     this.clients.push(client);
     return client;
   }

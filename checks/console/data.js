@@ -1,5 +1,6 @@
 // The topics, records, groups, schemas and users that the check looks at.
 
+import assert from "node:assert/strict";
 import { randomBytes } from "node:crypto";
 import { until } from "./cluster.js";
 
@@ -48,9 +49,18 @@ async function addGroups(cluster) {
 }
 
 /** kcat commits at the end of its input, which never comes. It reads in blocks, so a few lines would not be sent. */
-function openTransaction(cluster) {
+async function openTransaction(cluster) {
   const settings = ["-X", "transactional.id=checkout-7", "-X", "transaction.timeout.ms=900000"];
-  cluster.kcat([...settings, "-P", "-t", "ledger", "-p", "0"]).stdin.write("an entry of the ledger\n".repeat(500));
+  let client;
+  await until("an open transaction", async () => {
+    // The first transaction makes the cluster create its topic, and kcat waits only a few seconds for that.
+    if (!client || client.log.includes("init_transactions(): Timed out")) {
+      client = cluster.kcat([...settings, "-P", "-t", "ledger", "-p", "0"]);
+      client.stdin.write("an entry of the ledger\n".repeat(500));
+    }
+    assert.equal(client.exitCode, null, `kcat has ended: ${client.log}`);
+    return (await cluster.ask("GET", "transactions")).transactions[0]?.partitions[0];
+  });
 }
 
 export async function fill(cluster) {
@@ -59,9 +69,9 @@ export async function fill(cluster) {
   await create("orders", 3, 3, { "retention.ms": "3d" });
   await Promise.all([create("odd", 1), create("payments", 1), create("ledger", 1), create("live", 1)]);
   // A decommission must copy the partitions that have no second replica.
-  await create("archive", 3, 1);
-  const blob = (_, number) => ({ partition: number % 3, value: randomBytes(7500).toString("base64") });
-  await cluster.produce("archive", Array.from({ length: 600 }, blob));
+  await create("archive", 12, 1);
+  const blob = (_, number) => ({ partition: number % 12, value: randomBytes(7500).toString("base64") });
+  await cluster.produce("archive", Array.from({ length: 1200 }, blob));
   await cluster.produce("orders", Array.from({ length: ORDERS }, (_, number) => order(number)));
   await cluster.produce("odd", [
     { key: HTML, value: HTML, headers: [{ key: HTML, value: HTML }] },
@@ -71,10 +81,8 @@ export async function fill(cluster) {
     { key: "binary", value_base64: "//4AAQ==" },
   ]);
   await cluster.ask("POST", "users", { name: HTML, password: "a long password" });
-  openTransaction(cluster);
+  await openTransaction(cluster);
   await Promise.all([addSchemas(cluster), addGroups(cluster)]);
-  await until("an open transaction", async () =>
-    (await cluster.ask("GET", "transactions")).transactions[0]?.partitions[0]);
   await until("samples of all groups", async () => {
     const { groups } = await cluster.ask("GET", "groups?limit=10");
     return groups.length === 4 && groups.every(({ lag }) => lag !== null);

@@ -55,7 +55,7 @@ async function refreshKeepsState(visit, cluster) {
 async function searchContinues(visit) {
   await visit.open("topics/orders?header=source%3Dweb&field=/customer/id%3D5");
   const hits = Array.from({ length: ORDERS }, (_, number) => number).filter((n) => n % 2 === 1 && n % 97 === 5);
-  await visit.see(new RegExp(`^${hits.length} records of .*Nothing is left`), ".progress-line");
+  await visit.see(new RegExp(`^${hits.length} records found.*Nothing is left`), ".progress-line");
   await visit.open("topics/orders?from=0");
   await visit.click("Continue");
   await visit.see(/^200 records/, ".progress-line");

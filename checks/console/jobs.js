@@ -15,7 +15,7 @@ async function findByKey(visit) {
   await visit.type("order-1234\n");
   const value = await visit.see('"number": 1234', "pre");
   assert.match(await value.innerText(), new RegExp(`^\\{\n  "id": ${LONG_ID},\n[^]*"total": 34.10,`));
-  await visit.see(`1 record of ${ORDERS.toLocaleString("en")} read`);
+  await visit.see(`1 record found. ${ORDERS.toLocaleString("en")} read`);
 }
 
 async function findByTime(visit) {

@@ -99,7 +99,7 @@ export class Visit {
       const text = (await this.page.locator("body").innerText()).slice(0, 3000);
       console.log(`FAIL ${name} at ${this.page.url()}\n${error.stack}\n${this.faults.splice(0).join("\n")}\n${text}`);
       process.exitCode = 1;
-      await this.page.reload();
+      await this.page.keyboard.press("Escape");
     }
   }
 

@@ -7,10 +7,10 @@ import { ROWS_MAX, Search, Tail } from "./readers.js";
 import { Row } from "./row.js";
 
 function searchStatus({ rows, dropped, read, remaining, isRunning, isDone }) {
-  const end = isDone ? "Nothing is left to read." : remaining === null ? "" : `${count(remaining)} are left to read.`;
+  const end = isDone ? "Nothing is left to read." : remaining === null ? "" : `${count(remaining)} left to read.`;
   return [
     h("strong", null, isRunning ? "Searching: " : "", plural(rows.length + dropped, "record")),
-    ` of ${count(read.records)} read (${bytes(read.bytes)}). ${end}`,
+    ` found. ${count(read.records)} read (${bytes(read.bytes)}). ${end}`,
     dropped > 0 && ` The first ${count(dropped)} are no longer shown.`,
   ];
 }
@@ -69,7 +69,8 @@ export class Results extends Component {
     const none = isTail ? "New records appear here." : isDone ? "There is no such record." : "No record so far.";
     return h("div", { class: "results", "aria-busy": isRunning && !isTail },
       h("div", { class: "bar" },
-        h("p", { class: "progress-line" }, isTail ? tailStatus(reader) : searchStatus(reader)),
+        h("p", { class: "progress-line", role: isTail ? undefined : "status" },
+          isTail ? tailStatus(reader) : searchStatus(reader)),
         h("div", { class: "actions" },
           !isDone && button(isRunning ? stop : resume, toggle),
           button("Download", save, { disabled: rows.length === 0 }))),

@@ -124,7 +124,7 @@ export class Chart extends Component {
   }
 
   render({ title, times, series, format, onPick, summary }, { time, asTable }) {
-    const chosen = times.indexOf(time);
+    const chosen = time === null ? -1 : Math.max(times.findLastIndex((one) => one <= time), 0);
     // The newest sample may not have arrived from every broker yet. An older one is not the present.
     const newest = series[0].values.findLastIndex(isKnown);
     const index = chosen >= 0 ? chosen : newest >= Math.max(times.length - 3, 0) ? newest : times.length - 1;
@@ -135,7 +135,7 @@ export class Chart extends Component {
       h("div", { class: "chart-head" }, h("h2", null, title),
         button("Table", () => this.setState({ asTable: !asTable }), toggle)),
       h("p", { class: "legend" }, chosen < 0 && summary ? summary : series.map(reading),
-        chosen >= 0 && h("span", { class: "when" }, dateTime(time))),
+        chosen >= 0 && h("span", { class: "when" }, dateTime(times[chosen]))),
       asTable ? this.table() : this.plot(index, chosen >= 0));
   }
 }

@@ -7,6 +7,9 @@ const REFRESH_MS = 5000;
 /** A broker that has not answered for this long counts as silent, so that a frozen one does not look healthy. */
 const LATE_MS = 10_000;
 
+/** A slow route rests this many times as long as it took, so that open consoles do not keep a broker busy. */
+const REST_FACTOR = 3;
+
 const entries = new Map();
 let render = () => {};
 /** null while the user is logged in or needs no login; else the note for the login page. */
@@ -53,6 +56,7 @@ async function load(entry) {
   if (status === 401) return logOut(session() ? "The session has ended." : "");
   // After a passing fault the old data stays, marked as stale. Data that is gone or forbidden does not.
   Object.assign(entry, answer, { pending: null }, status < 500 && { data: undefined });
+  entry.restsUntil = answer.error ? 0 : performance.now() + REST_FACTOR * (performance.now() - entry.since);
   if (entry.path === "session") setCsrfToken(entry.data?.csrf_token);
   draw();
 }
@@ -61,7 +65,7 @@ function tick() {
   if (document.hidden) return;
   for (const entry of entries.values()) {
     // Asking again after a 403 would only add refusals to the audit log.
-    if (!entry.pending && entry.error?.status !== 403) load(entry);
+    if (!entry.pending && entry.error?.status !== 403 && performance.now() > entry.restsUntil) load(entry);
     if (entry.pending && performance.now() - entry.since > LATE_MS) {
       entry.error = new Error("The broker does not answer.");
       draw();
