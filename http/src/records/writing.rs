@@ -5,6 +5,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
+use actix_web::ResponseError;
 use actix_web::http::StatusCode;
 use futures_util::future::join_all;
 use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
@@ -171,6 +172,12 @@ impl<'a> Writer<'a> {
     fn settle(&mut self, mut sent: BTreeMap<i32, usize>, response: Result<ProduceResponse, ApiError>) {
         let reason =
             response.as_ref().err().map_or("the leader's answer lacks the partition", ApiError::message).to_owned();
+        let code = match response.as_ref().err().map(ApiError::status_code) {
+            Some(StatusCode::GATEWAY_TIMEOUT) => ErrorCode::RequestTimedOut,
+            Some(StatusCode::FORBIDDEN) => ErrorCode::ClusterAuthorizationFailed,
+            Some(StatusCode::CONFLICT) => ErrorCode::UnsupportedVersion,
+            _ => ErrorCode::BrokerNotAvailable,
+        };
         let response = response.unwrap_or_default();
         if let Ok(wait @ 1..) = u64::try_from(response.throttle_time_ms) {
             let caller = &self.topic.caller;
@@ -181,7 +188,7 @@ impl<'a> Writer<'a> {
                 self.settle_batch(answer, count);
             }
         }
-        sent.into_keys().for_each(|partition| self.give_up(partition, ErrorCode::BrokerNotAvailable, &reason));
+        sent.into_keys().for_each(|partition| self.give_up(partition, code, &reason));
     }
 
     fn settle_batch(&mut self, answer: &PartitionProduceResponse, count: usize) {

@@ -178,12 +178,12 @@ fn a_bomb_and_a_corrupt_batch_are_skipped_and_a_huge_record_is_cut() {
 
 #[test]
 fn decoded_text_counts_towards_the_size_of_an_answer() {
-    let schema = format!(r#"{{"type": "enum", "name": "E", "symbols": ["{}"]}}"#, "A".repeat(4_000));
+    let schema = format!(r#"{{"type": "enum", "name": "E", "symbols": ["{}"]}}"#, "A".repeat(1_000));
     let decoder = Decoder([(1, Arc::new(Schema::parse(Format::Avro, &schema, &[]).unwrap()))].into());
     let batch = (0..5).fold(BatchBuilder::new(0, Codec::None), |batch, _| batch.push(None, Some(&[0, 0, 0, 0, 1, 0])));
     let piece = Piece { partition: 0, offsets: 0..5, batches: batch.build().ok(), aborted: Vec::new() };
     // A record that decodes to more than four answers is shown without its decoded form.
-    for (answer_bytes, count, is_decoded) in [(10_000, 2, true), (1_000, 1, false)] {
+    for (answer_bytes, count, is_decoded) in [(3_000, 2, true), (300, 1, false)] {
         let goal = Goal { answer_bytes, ..goal(Order::Oldest) };
         let mut finder = Finder::new("t".into(), &[(0, 0..5)].into(), goal, Clock::start());
         finder.read(&piece);
