@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use serde_json::Value;
 
 use super::containers::{self, Pairing};
-use super::model::{ANY, ARRAY, BOOLEAN, Case, KINDS, Kinds, Model, NULL, Node, NodeId, OBJECT, kind_of};
+use super::model::{ANY, ARRAY, BOOLEAN, Case, KINDS, Kinds, Model, NULL, Node, NodeId, OBJECT, STRING, kind_of};
 use super::sameness::Sameness;
 use super::scalars;
 use crate::format::error::SchemaError;
@@ -45,6 +45,7 @@ pub(in crate::format) fn compare(reader: &Model, writer: &Model, found: &mut Vio
         sameness: Sameness::new(&reader.nodes, &writer.nodes),
         answers: BTreeMap::new(),
         assumed: Vec::new(),
+        last_branch: BTreeMap::new(),
         budget: Budget::new(STEPS),
     };
     found.extend(comparison.includes(reader.root, vec![writer.root], 0)?.0);
@@ -60,6 +61,8 @@ struct Comparison<'a> {
     answers: BTreeMap<Question, Violations>,
     /// The questions without violations, in the order of their start. Each may rest on the earlier ones.
     assumed: Vec<Question>,
+    /// The branch that accepted the previous case, by the first branch of its choice.
+    last_branch: BTreeMap<NodeId, usize>,
     budget: Budget,
 }
 
@@ -86,8 +89,7 @@ impl<'a> Comparison<'a> {
         let earlier = self.assumed.len();
         self.answers.insert(question.clone(), Violations::default());
         self.assumed.push(question.clone());
-        let everything = Case { nodes: Vec::new(), kind: ANY, value: None, may_overlap: false };
-        let case = self.narrow(&everything, &question.2)?;
+        let case = self.narrow(&Case::of(ANY), &question.2)?;
         let found = self.divide(reader, &case, 0, depth + 1)?;
         if !found.0.is_empty() {
             for withdrawn in self.assumed.drain(earlier..) {
@@ -201,6 +203,10 @@ impl<'a> Comparison<'a> {
                     found.extend(self.accepts(*dependent, &with_name, depth + 1)?.0);
                 }
             }
+            if let Some(names) = reader.child("propertyNames") {
+                let written = self.narrow(&Case::of(STRING), &case.children("propertyNames"))?;
+                found.extend(self.divide(names, &written, 0, depth + 1)?.0);
+            }
             containers::properties(reader, case, &mut self.budget, &mut found)?
         };
         for Pairing { reader, writers, subject } in pairings {
@@ -236,9 +242,12 @@ impl<'a> Comparison<'a> {
             }
         }
         let mut closest: Option<Violations> = None;
-        for &branch in &fitting {
+        // Versions mostly keep the order of their branches, so the search goes on where the previous one ended.
+        let start = fitting.first().and_then(|first| self.last_branch.get(first)).copied().unwrap_or(0);
+        for (index, &branch) in fitting.iter().enumerate().cycle().skip(start).take(fitting.len()) {
             let inner = self.accepts(branch, case, depth + 1)?;
             if inner.0.is_empty() {
+                self.last_branch.insert(fitting[0], index);
                 return Ok(found);
             }
             closest = closest.filter(|closest| closest.0.len() <= inner.0.len()).or(Some(inner));

@@ -54,9 +54,6 @@ pub(super) fn properties(
             subject: subject.clone(),
         }));
     }
-    if let Some(reader) = reader.child("propertyNames") {
-        pairings.push(Pairing { reader, writers: case.children("propertyNames"), subject: "names".to_owned() });
-    }
     undeclared(reader, case, budget, &mut pairings)?;
     Ok(pairings)
 }

@@ -76,11 +76,11 @@ const FORMS: [(Form, &[&str]); 16] = [
     (Form::Plain(Check::Count), &["minLength", "maxLength", "minItems", "maxItems"]),
     (Form::Plain(Check::Count), &["minProperties", "maxProperties", "minContains", "maxContains"]),
     (Form::Plain(Check::Positive), &["multipleOf"]),
-    (Form::Plain(Check::Text), &["pattern"]),
-    (Form::Plain(Check::Boolean), &["uniqueItems"]),
+    (Form::Plain(Check::Text), &["pattern", "$dynamicAnchor"]),
+    (Form::Plain(Check::Boolean), &["uniqueItems", "$recursiveAnchor"]),
     (Form::Plain(Check::Names), &["required"]),
     (Form::Plain(Check::NamedNames), &["dependentRequired"]),
-    (Form::Other(Check::Text), &["$schema", "$id", "$anchor", "$dynamicAnchor", "title", "description", "format"]),
+    (Form::Other(Check::Text), &["$schema", "$id", "$anchor", "title", "description", "format"]),
     (Form::Other(Check::Boolean), &["readOnly", "writeOnly", "deprecated"]),
 ];
 

@@ -98,6 +98,11 @@ pub(super) struct Case<'a> {
 }
 
 impl<'a> Case<'a> {
+    /// All values of some kinds.
+    pub(super) fn of(kind: Kinds) -> Self {
+        Self { nodes: Vec::new(), kind, value: None, may_overlap: false }
+    }
+
     pub(super) fn all(&self) -> impl Iterator<Item = &'a Node> {
         self.nodes.iter().map(|(_, node)| *node)
     }

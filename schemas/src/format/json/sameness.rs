@@ -27,8 +27,12 @@ impl<'a> Sameness<'a> {
         while let Some(&(pair, parent)) = pairs.get(next) {
             let (first, second) = (&self.first[pair.0], &self.second[pair.1]);
             let known = self.known.get(&pair).copied();
-            budget.spend(1 + first.shape.len().min(second.shape.len()) / BYTES_PER_STEP)?;
+            let is_read = known.is_none() && first.shape.len() == second.shape.len();
+            let reading = if is_read { first.shape.len() / BYTES_PER_STEP } else { 0 };
+            budget.spend(1 + reading)?;
             if !known.unwrap_or_else(|| first.shape == second.shape) {
+                // Each value of a large enum asks about the same pair again.
+                self.known.extend((reading > 0).then_some((pair, false)));
                 for index in std::iter::successors(parent, |&index: &usize| pairs[index].1) {
                     self.known.insert(pairs[index].0, false);
                 }

@@ -20,6 +20,9 @@ const OPTION_DEPTH: Limit = Limit(12, "levels of nesting in an option");
 const RANGES: Limit = Limit(1000, "ranges of numbers in a message or enum");
 /// Some checks of the library are quadratic.
 const PROTOBUF_DEFINITIONS: Limit = Limit(20_000, DEFINITIONS.1);
+const LOOKUP_BYTES_PER_DEFINITION: usize = 1024;
+/// The library searches all values of an enum for each default.
+const DEFINITIONS_PER_ENUM_DEFAULT: usize = 10;
 
 type Checked = Result<(), SchemaError>;
 
@@ -43,7 +46,13 @@ pub(super) struct Guard {
 
 impl Guard {
     pub(super) fn new() -> Self {
-        Self { definitions: Budget::new(PROTOBUF_DEFINITIONS), extensions: BTreeSet::new(), groups: BTreeSet::new(), map_entries: BTreeSet::new(), from_text: true }
+        Self {
+            definitions: Budget::new(PROTOBUF_DEFINITIONS),
+            extensions: BTreeSet::new(),
+            groups: BTreeSet::new(),
+            map_entries: BTreeSet::new(),
+            from_text: true,
+        }
     }
 
     pub(super) fn file(&mut self, file: &FileDescriptorProto, from_text: bool) -> Checked {
@@ -77,7 +86,9 @@ impl Guard {
 
     /// Returns the full name.
     fn define(&mut self, scope: &str, name: &str, options: &[UninterpretedOption]) -> Result<String, SchemaError> {
-        self.definitions.spend(1)?;
+        // Each type and option in a definition is looked up in each enclosing scope.
+        let lookup = scope.len() * scope.split('.').count() / LOOKUP_BYTES_PER_DEFINITION;
+        self.definitions.spend(1 + lookup * (1 + options.len()))?;
         identifier(name)?;
         self.options(options)?;
         let full = if scope.is_empty() { name.to_owned() } else { format!("{scope}.{name}") };
@@ -143,6 +154,9 @@ impl Guard {
     fn field(&mut self, field: &FieldDescriptorProto, scope: &str) -> Checked {
         let name = self.define(scope, field.name(), options_of!(field))?;
         FULL_NAME_BYTES.check(field.type_name().len().max(field.extendee().len()))?;
+        if field.default_value.is_some() && !field.type_name().is_empty() {
+            self.definitions.spend(DEFINITIONS_PER_ENUM_DEFAULT)?;
+        }
         if field.r#type() == Type::Group {
             self.groups.insert(simple_name(field.type_name()).to_owned());
         }

@@ -1,6 +1,6 @@
 //! JSON Schema: identity, refusals, references and compatibility.
 
-use super::helpers::{check_changes, check_refusals, decoded, parse, valid, violations};
+use super::helpers::{check_changes, check_refusals, decoded, joined, parse, valid, violations};
 use crate::format::Format::Json;
 
 pub(super) const TREE: &str = "{'$id':'https://example.com/a/tree.json','type':'object','required':['id'],
@@ -105,6 +105,7 @@ fn changes_of_content_models() {
         ("'dependencies':{'a':['b','c']}", "'dependentRequired':{'a':['b']}", "", "requires 'c' with 'a'"),
         ("'dependencies':{'a':{'required':['b']}}", "'dependentSchemas':{'a':{}}", "", "requires 'b'"),
         ("'propertyNames':{'maxLength':3}", "'propertyNames':{'maxLength':4}", "", "maxLength"),
+        ("", "'propertyNames':{'type':'string'}", "", ""),
         ("'items':{'type':'integer'}", "'items':{'type':'number'}", "", "#/items: "),
         ("'items':[{}],'additionalItems':false", "'prefixItems':[{},{'type':'null'}],'items':false", "", "item 1"),
         ("'items':[{}]", "'items':[{},{'type':'null'}]", "any value for item 1", ""),
@@ -150,6 +151,19 @@ fn a_failed_branch_withdraws_the_answers_that_rested_on_it() {
         valid(Json, &format!("{{'$defs':{{'a':{a},'b':{b}}},'properties':{{{properties}}}}}"))
     };
     assert!(violations(&with("integer"), &with("number")).contains("#/$defs/a/properties/v"));
+}
+
+#[test]
+fn large_enums_and_unions_are_decided() {
+    let listed =
+        |first: &str| valid(Json, &format!("{{'enum':['{first}',{}]}}", joined(8000, ",", |n| format!("'v{n}'"))));
+    assert_eq!(violations(&listed("a"), &listed("b")), "#: the reader's enum or const lacks \"b\"");
+    let events = |length: usize| {
+        let fields = joined(20, ",", |index| format!("'p{index}':{{'type':'string','maxLength':{length}}}"));
+        let event = |tag| format!("{{'type':'object','properties':{{'tag':{{'const':{tag}}},{fields}}}}}");
+        valid(Json, &format!("{{'oneOf':[{}]}}", joined(120, ",", event)))
+    };
+    assert_eq!(violations(&events(6), &events(5)), "");
 }
 
 #[test]

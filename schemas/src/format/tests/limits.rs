@@ -67,6 +67,7 @@ fn the_deepest_protobuf_is_parsed_behind_the_longest_chain_of_imports() {
 fn protobuf_that_would_multiply_memory_or_stack_is_refused() {
     let long = "é".repeat(20_000);
     valid(Protobuf, &format!("// {long}\n/* {long} */ option java_package = '{long}';"));
+    let fields = |count, options: &str| joined(count, " ", |n| format!("optional E f{n} = {} {options};", n + 1));
     let option = |value: String| format!("{OPTION} message M {{ option (o){value}; }}");
     check_refusals(
         Protobuf,
@@ -78,6 +79,11 @@ fn protobuf_that_would_multiply_memory_or_stack_is_refused() {
             (&format!("extend {} {{ }}", "a . ".repeat(1000)), "bytes in a name"),
             (&format!("package {}; message M {{ }}", "a".repeat(511)), "bytes in a full name"),
             ("message M { extensions 1, 2, 3, 4, 5, 6, 7, 8, 9 [a = 1]; }", "share options"),
+            (
+                &format!("package {}a; message M {{ {} }}", "abcdefghijklmn.".repeat(31), fields(2000, "")),
+                "definitions",
+            ),
+            (&format!("message M {{ {} }}", fields(2000, "[default = A]")), "definitions"),
             (&";".repeat(250_001), "tokens"),
         ],
     );
