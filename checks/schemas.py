@@ -6,7 +6,6 @@ import http.client
 import itertools
 import json
 import random
-import ssl
 import sys
 import threading
 import time
@@ -232,6 +231,8 @@ def race(binary: str) -> None:
             # Half of the schemas are also registered by other writers.
             text = record("R", **{f"f{number}_{dice.choice([writer, WRITERS])}": "int"})
             subject, broker = f"{dice.choice(['kept', 'gone'])}-{writer}-{number}", dice.choice(cluster.brokers)
+            if broker.process is None:
+                continue
             path = f"/registry/subjects/{subject}"
             try:
                 status, body = cluster.http("POST", f"{path}/versions", {"schema": text}, broker)
@@ -242,7 +243,8 @@ def race(binary: str) -> None:
                 for query in ["", "?permanent=true"] if subject.startswith("gone") else []:
                     cluster.http("DELETE", path + query, broker=broker)
             except (OSError, http.client.HTTPException):
-                continue
+                # A starting broker refuses connections, and needs the processor more than this loop does.
+                has_ended.wait(0.1)
 
     def await_answers() -> None:
         wanted = len(answers) + 60
@@ -286,7 +288,7 @@ def mirror(binary: str) -> None:
         registry = SchemaRegistryClient({"url": f"{cluster.brokers[0].url}/registry"})
         expect([registry.register_schema("old", avro(text)) for text in ['{"type":"int"}', '"long"']], [41, 42])
         configs = cluster.http("GET", "/api/v1/topics/_schemas")[1]["configs"]
-        expect([one["value"] for one in configs if one["name"] == "cleanup.policy"], ["compact"])
+        expect([one["value"] for one in configs if one["key"] == "cleanup.policy"], ["compact"])
         expect(len(send(cluster, "_schemas", [(key, None)])), 1)
 
 
@@ -298,8 +300,7 @@ def user(cluster: Cluster, name: str, *acl: str) -> Iterator[SchemaRegistryClien
     own, cluster.login = cluster.login, (name, "a long password")
     until("the ACL", lambda: cluster.http("GET", "/registry/config/t-value", broker=cluster.brokers[2])[0] == 404)
     cluster.login = own
-    trust = ssl.create_default_context(cafile=cluster.ca)
-    options = {"url": f"{cluster.brokers[2].url}/registry", "ssl.ca.location": trust}
+    options = {"url": f"{cluster.brokers[2].url}/registry", "ssl.ca.location": str(cluster.ca)}
     with SchemaRegistryClient({**options, "basic.auth.user.info": f"{name}:a long password"}) as client:
         yield client
 

@@ -53,5 +53,6 @@ fn any_broker_registers_and_decodes_also_after_the_leader_has_died() {
     cluster.kill(leader);
     assert_eq!(register(&cluster, leader % 3 + 1, "t-value", "\"float\""), (200, json!({"id": 4, "version": 3})));
     assert_eq!(run(&cluster, "schema get t-value", ""), (0, "\"float\"\n".to_owned()));
-    assert_eq!(run(&cluster, "schema get --id 3", "").0, 4);
+    assert_eq!(cluster.broker(leader % 3 + 1).json("GET", "/registry/schemas/ids/3", "").1["error_code"], 40403);
+    assert_eq!(run(&cluster, "schema get --id 5", "").0, 4);
 }
