@@ -175,7 +175,7 @@ fn register(flags: &AdminFlags, args: &FileArgs) -> Result<(), CliError> {
 }
 
 fn check(flags: &AdminFlags, args: &FileArgs) -> Result<(), CliError> {
-    let path = format!("/registry/compatibility/subjects/{}/versions", segment(&args.subject));
+    let path = format!("/registry/compatibility/subjects/{}/versions?verbose=true", segment(&args.subject));
     let verdict: Value = flags.ask("POST", &path, Some(&args.body()?))?;
     if verdict["is_compatible"] == true {
         return print(flags.json, &verdict, || format!("The schema is compatible with {}.", args.subject));

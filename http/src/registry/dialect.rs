@@ -3,7 +3,7 @@
 use actix_web::Error;
 use actix_web::body::{MessageBody, to_bytes};
 use actix_web::dev::{ServiceRequest, ServiceResponse};
-use actix_web::http::Uri;
+use actix_web::http::{StatusCode, Uri};
 use actix_web::http::header::{CONTENT_TYPE, HeaderValue};
 use actix_web::middleware::Next;
 use serde_json::Value;
@@ -13,6 +13,8 @@ use crate::questions::to_json;
 
 /// The path of the registry in the HTTP interface.
 pub(super) const PREFIX: &str = "/registry";
+
+const NO_ROUTE: &str = "The schema registry does not have this route.";
 
 /// Marks a port that serves the registry without [`PREFIX`].
 pub(crate) struct AtRoot;
@@ -36,7 +38,8 @@ pub(crate) async fn translate(
     let (request, response) = response.into_parts();
     let (mut head, body) = response.into_parts();
     let error: Value = serde_json::from_slice(&to_bytes(body).await.unwrap_or_default()).unwrap_or_default();
-    let body = to_json(&Refusal::of_status(head.status(), error["message"].as_str().unwrap_or_default()));
+    let message = if head.status() == StatusCode::NOT_FOUND { Some(NO_ROUTE) } else { error["message"].as_str() };
+    let body = to_json(&Refusal::of_status(head.status(), message.unwrap_or_default()));
     head.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(refusal::CONTENT_TYPE));
     Ok(ServiceResponse::new(request, head.set_body(body).map_into_boxed_body()))
 }

@@ -132,7 +132,12 @@ async fn serve(read: Read, caller: Caller, request: HttpRequest, payload: Payloa
     query::host(&caller)?;
     let asked = Asked::read(&request, payload).await?;
     let ((offset, limit), as_descriptor) = (asked.window()?, asked.wants_descriptor());
+    let is_verbose = asked.flag("verbose");
     let json = move |answer: Value| match answer {
+        Value::Object(mut fields) if !is_verbose => {
+            fields.remove("messages");
+            to_json(&fields)
+        }
         Value::Array(all) => to_json(&all.into_iter().skip(offset).take(limit).collect::<Vec<_>>()),
         other => to_json(&other),
     };
