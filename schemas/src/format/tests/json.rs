@@ -142,15 +142,16 @@ fn changes_of_combined_and_recursive_schemas() {
 
 #[test]
 fn a_failed_branch_withdraws_the_answers_that_rested_on_it() {
+    // In the first branch of `p`, the property of `b` passes only because `n` is assumed to. Then `q` asks again.
     let with = |kind: &str| {
-        let a = format!("{{'properties':{{'b':{{'$ref':'#/$defs/b'}},'v':{{'type':'{kind}'}}}}}}");
+        let a = format!("{{'properties':{{'n':{{'$ref':'#/$defs/b','properties':{{'v':{{'type':'{kind}'}}}}}}}}}}");
         let b = "{'properties':{'a':{'$ref':'#/$defs/a'}}}";
         let first = "{'anyOf':[{'properties':{'x':{'$ref':'#/$defs/a'}}},{'type':'object','maxProperties':KIND}]}";
         let first = first.replace("KIND", &kind.len().to_string());
         let properties = format!("'p':{{'allOf':[{first}],'maxProperties':1}},'q':{{'$ref':'#/$defs/b'}}");
         valid(Json, &format!("{{'$defs':{{'a':{a},'b':{b}}},'properties':{{{properties}}}}}"))
     };
-    assert!(violations(&with("integer"), &with("number")).contains("#/$defs/a/properties/v"));
+    assert!(violations(&with("integer"), &with("number")).starts_with("#/$defs/a/properties/n/properties/v: "));
 }
 
 #[test]
