@@ -92,6 +92,35 @@ pub(crate) fn used(file: &File) -> io::Result<u64> {
     Ok(at)
 }
 
+/// A corruption, with the bytes that the segment had before.
+pub(crate) struct Damage {
+    pub(crate) description: String,
+    segment: Segment,
+    intact: Vec<u8>,
+}
+
+impl Damage {
+    /// Corrupts a segment.
+    ///
+    /// # Errors
+    /// The file cannot be read or written.
+    pub(crate) fn inflict(kind: Corruption, segment: Segment, dice: &mut Dice) -> io::Result<Self> {
+        let intact = batches(&segment)?;
+        Ok(Self { description: corrupt(kind, &segment, dice)?, segment, intact })
+    }
+
+    /// Whether the segment has its former bytes again.
+    pub(crate) fn is_undone(&self) -> bool {
+        batches(&self.segment).is_ok_and(|bytes| bytes == self.intact)
+    }
+}
+
+fn batches(segment: &Segment) -> io::Result<Vec<u8>> {
+    let mut bytes = vec![0; usize::try_from(segment.used).map_err(io::Error::other)?];
+    File::open(&segment.path)?.read_exact_at(&mut bytes, 0)?;
+    Ok(bytes)
+}
+
 /// Corrupts a segment, and returns a description.
 ///
 /// # Errors

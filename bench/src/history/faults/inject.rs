@@ -15,7 +15,7 @@ use super::super::cluster::{Cluster, POLL, get};
 use super::super::event::{Op, Phase};
 use super::super::load::{GROUP, INJECTOR, Load, TOPIC};
 use super::super::network::{CLIENTS, Node, Route};
-use super::corruption::{Corruption, Segment, corrupt, segments};
+use super::corruption::{Corruption, Damage, Segment, segments};
 use super::{Kind, Planned, Target};
 use crate::error::BenchError;
 
@@ -163,10 +163,14 @@ impl Injector {
         self.await_ready(broker).await?;
         // If the end of a log was overwritten with zeros, do not wait for a repair. Above the flushed offset, zeroed
         // records look like records that were never written, so the broker may never report corruption.
-        if let Some(description) = corrupted.filter(|_| corruption != Some(Corruption::Tail)) {
-            self.await_repair(broker, description, 0).await?;
+        let Some(damage) = corrupted.filter(|_| corruption != Some(Corruption::Tail)) else { return Ok(()) };
+        // After a kill, the start writes recent records again from the shared journal, before anything checks them.
+        if damage.is_undone() && self.metrics(broker).await.is_some_and(|text| metric(&text, FOUND) == 0.0) {
+            self.record(Phase::Info, &format!("broker {broker}: its start has overwritten the corruption"));
+            self.count(|tally| tally.damaged -= 1);
+            return Ok(());
         }
-        Ok(())
+        self.await_repair(broker, damage.description, 0).await
     }
 
     async fn pause(&self, broker: Node, lasts: Duration) -> Result<(), BenchError> {
@@ -183,23 +187,23 @@ impl Injector {
     /// Flips a bit while the broker is running, and waits for the repair.
     async fn flip_while_running(&self, broker: Node, fault: &Planned) -> Result<(), BenchError> {
         let before = self.metrics(broker).await.map_or(0, |text| metric(&text, FOUND) as u64);
-        let Some(description) = self.corrupt(broker, Corruption::Flip, fault)? else { return Ok(()) };
-        self.await_repair(broker, description, before).await
+        let Some(damage) = self.corrupt(broker, Corruption::Flip, fault)? else { return Ok(()) };
+        self.await_repair(broker, damage.description, before).await
     }
 
-    /// Corrupts a random segment of `broker`. Returns a description of the change, or `None` if no segment is suitable.
-    fn corrupt(&self, broker: Node, kind: Corruption, fault: &Planned) -> Result<Option<String>, BenchError> {
+    /// Corrupts a random segment of `broker`. Returns `None` if no segment is suitable.
+    fn corrupt(&self, broker: Node, kind: Corruption, fault: &Planned) -> Result<Option<Damage>, BenchError> {
         let data = self.cluster().data(broker);
         let mut dice = Dice::new(fault.bits, 0);
         let done = segments(&data, kind != Corruption::Tail).and_then(|segments: Vec<Segment>| {
-            dice.choose(&segments).cloned().map(|segment| corrupt(kind, &segment, &mut dice)).transpose()
+            dice.choose(&segments).cloned().map(|segment| Damage::inflict(kind, segment, &mut dice)).transpose()
         });
         let done = done.map_err(|source| BenchError::Io {
             address: data.display().to_string(),
             operation: "corrupt",
             source,
         })?;
-        if let Some(description) = &done {
+        if let Some(Damage { description, .. }) = &done {
             self.record(Phase::Info, &format!("broker {broker}: {description}"));
             let is_tail = kind == Corruption::Tail;
             self.count(|tally| *if is_tail { &mut tally.tails } else { &mut tally.damaged } += 1);
