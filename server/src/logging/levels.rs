@@ -3,7 +3,7 @@
 use millrace_node::loggers::{Level, Levels, Loggers, ROOT};
 use tracing_subscriber::EnvFilter;
 
-use super::filter;
+use super::filter::filter;
 
 /// Replaces the filter of the log lines; returns false when that fails.
 pub(super) type Set = Box<dyn Fn(EnvFilter) -> bool + Send>;

@@ -1,0 +1,96 @@
+//! Reads `log.level`.
+
+use millrace_metadata::config::list;
+use tracing_subscriber::EnvFilter;
+
+/// The levels for `log.level`.
+const LEVELS: [&str; 6] = ["off", "error", "warn", "info", "debug", "trace"];
+
+/// Default filter directives for the HTTP server. Without them, actix would log a line for each of its threads, and an
+/// error for each invalid request. `log.level` can override them.
+const HTTP_SERVER: &str = "actix_server=warn,actix_http::h1::dispatcher=off";
+
+/// Targets that inherit the log level of another target, unless the filter names them. In earlier releases their code
+/// had that target, and filters written for those releases must keep working.
+const HEIRS: [(&str, &str); 4] = [
+    ("millrace_node", "millrace_cluster"),
+    ("millrace_node", "millrace_replica"),
+    ("millrace_broker", "millrace_server"),
+    ("millrace_broker::http", "millrace_http"),
+];
+
+/// Returns the directives that [`HEIRS`] get from `directive`, each with a comma.
+fn inherited(directive: &str) -> impl Iterator<Item = String> {
+    let (target, level) = directive.split_once('=').unwrap_or_default();
+    HEIRS.into_iter().filter_map(move |(former, heir)| {
+        let module =
+            target.strip_prefix(former).or_else(|| former.starts_with(&format!("{target}::")).then_some(""))?;
+        (module.is_empty() || module.starts_with("::")).then(|| format!("{heir}{module}={level},"))
+    })
+}
+
+/// Returns the filter for `log.level`.
+pub(super) fn filter(text: &str) -> Result<EnvFilter, String> {
+    let directives = list(text);
+    // Reject unknown levels: `EnvFilter` would take a misspelled level for a target name, and silence all other
+    // targets. Filters with a span (`[...]`) are not checked, since a span may contain commas.
+    let slip = directives.iter().find_map(|directive| {
+        let level = directive.rsplit_once('=').map_or(*directive, |(_, level)| level);
+        (!LEVELS.iter().any(|known| known.eq_ignore_ascii_case(level))).then_some(level)
+    });
+    if let Some(level) = slip.filter(|_| !text.contains('[')) {
+        let levels = LEVELS.join(", ");
+        return Err(format!(
+            "`{level}` is no level; write one of {levels}, alone or as TARGET=LEVEL, such as info,millrace_node=debug"
+        ));
+    }
+    let inherited = directives.iter().flat_map(|directive| inherited(directive));
+    // The user's directives come last, so that they override the defaults for the same target.
+    let text = format!("{HTTP_SERVER},{}{}", inherited.collect::<String>(), directives.join(","));
+    EnvFilter::try_new(text).map_err(|error| error.to_string())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn valid_filters_are_accepted() {
+        for text in
+            ["info", "DEBUG", "off", "info,millrace_node=debug", "warn, millrace_broker=trace,", "info,[span]=debug"]
+        {
+            assert!(filter(text).is_ok(), "{text}");
+        }
+    }
+
+    #[test]
+    fn a_filter_for_the_node_covers_its_former_modules() {
+        let filter = filter("info,millrace_node=debug,millrace_replica=warn").expect("valid").to_string();
+        for directive in ["millrace_node=debug", "millrace_cluster=debug", "millrace_replica=warn"] {
+            assert!(filter.contains(directive), "{filter}");
+        }
+        assert!(!filter.contains("millrace_replica=debug"), "{filter}");
+    }
+
+    #[test]
+    fn a_filter_for_the_broker_covers_its_former_modules() {
+        let of = |directive| inherited(directive).collect::<String>();
+        assert_eq!(of("millrace_broker=debug"), "millrace_server=debug,millrace_http=debug,");
+        assert_eq!(of("millrace_broker::peer=trace"), "millrace_server::peer=trace,");
+        assert!(of("millrace_broker::http::gate=off").contains("millrace_http::gate=off,"));
+        assert_eq!(of("debug") + &of("millrace_brokers=debug"), "");
+    }
+
+    #[test]
+    fn an_invalid_level_is_rejected_with_a_list_of_the_valid_ones() {
+        for (text, word) in
+            [("bogus", "bogus"), ("info,millrace_node", "millrace_node"), ("millrace_node=loud", "loud")]
+        {
+            let error = filter(text).expect_err(text);
+            assert!(
+                error.contains(&format!("`{word}` is no level; write one of off, error, warn, info, debug, trace")),
+                "{error}"
+            );
+        }
+    }
+}
