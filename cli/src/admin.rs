@@ -8,7 +8,9 @@ use millrace_http::commands::Command;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
-use super::connect::{CliError, Connect, EXIT_MISSING, EXIT_REFUSED, EXIT_UNREACHABLE};
+use super::connect::Connect;
+use super::error::CliError;
+use super::exit_code::{EXIT_MISSING, EXIT_REFUSED, EXIT_UNREACHABLE};
 use super::http::{self, Interface};
 use super::security::{SecurityFlags, Settings};
 use super::{kafka_route, security_advice};

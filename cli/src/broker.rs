@@ -10,7 +10,8 @@ use millrace_client::{Admin, Broker, ClientConfig, ClientError, Secured};
 use serde_json::json;
 
 use super::CliResult;
-use super::connect::{CliError, Connect, block_on, table};
+use super::connect::{Connect, block_on, table};
+use super::error::CliError;
 
 /// The time after which a broker without a response is shown as unreachable.
 const PATIENCE: Duration = Duration::from_secs(3);

@@ -7,7 +7,8 @@ use millrace_server::life::preflight;
 use serde_json::json;
 
 use super::CliResult;
-use super::connect::{CliError, print, table};
+use super::connect::{print, table};
+use super::error::CliError;
 
 /// Arguments of `millrace config`.
 #[derive(Debug, Args)]

@@ -1,4 +1,4 @@
-//! Common code of the commands that connect to a cluster: bootstrap flags, output, errors and exit codes.
+//! Common code of the commands that connect to a cluster: bootstrap flags, output, and the run of a command.
 
 use std::collections::BTreeMap;
 use std::future::Future;
@@ -6,27 +6,15 @@ use std::io::Write;
 use std::time::Duration;
 
 use clap::Args;
-use millrace_client::{Admin, ClientConfig, ClientError, OtherProtocol, PartitionDescription, Secured, TopicPartition};
-use millrace_server::signals::{Ending, Signals};
+use millrace_client::{Admin, ClientConfig, PartitionDescription, Secured, TopicPartition};
+use millrace_server::signals::Signals;
 use millrace_server::terminal::Text;
-use millrace_types::ErrorCode;
 
 use super::CliResult;
+use super::error::CliError;
 use super::missing::{Kind, explain};
 use super::security::SecurityFlags;
-use super::security_advice;
 pub(super) use millrace_server::terminal::table;
-
-/// Exit code for a cluster that cannot be reached.
-pub(super) const EXIT_UNREACHABLE: u8 = 3;
-/// Exit code for a topic, partition or group that does not exist.
-pub(super) const EXIT_MISSING: u8 = 4;
-/// Exit code for a request that the cluster refused for any other reason.
-pub(super) const EXIT_REFUSED: u8 = 5;
-
-/// The hint printed when a partition has no leader.
-const NO_LEADER: &str =
-    "A majority of its replicas has to run: start their brokers. `millrace topic describe TOPIC` shows where they are.";
 
 /// How long a command waits for a partition leader that was already missing or unreachable when the command started.
 /// `--timeout` overrides it. Commands wait equally long for an unreachable cluster.
@@ -124,124 +112,6 @@ pub(super) fn print<T: Into<Text>>(
 ) -> Result<(), CliError> {
     let text = if as_json { Text::json(&json.to_string()) } else { text().into() };
     Ok(writeln!(std::io::stdout().lock(), "{text}")?)
-}
-
-/// Why a command failed, with the process's exit code.
-#[derive(Debug, Clone, thiserror::Error)]
-#[error("{message}")]
-pub(super) struct CliError {
-    /// The exit code: 1 for a local failure, 3 to 5 for a failure of the cluster or the network, above 128 for a
-    /// signal. `millrace check` has codes of its own.
-    pub(super) code: u8,
-    message: String,
-}
-
-impl CliError {
-    /// A local failure, with exit code 1.
-    #[must_use]
-    pub(super) fn new(message: impl Into<String>) -> Self {
-        Self { code: 1, message: message.into() }
-    }
-
-    /// A failure with the given exit code.
-    #[must_use]
-    pub(super) fn with_code(code: u8, message: impl Into<String>) -> Self {
-        Self { code, message: message.into() }
-    }
-
-    /// The error for a topic, partition or group that does not exist.
-    #[must_use]
-    pub(super) fn missing(message: impl Into<String>) -> Self {
-        Self { code: EXIT_MISSING, message: message.into() }
-    }
-
-    /// Creates the error for a command that was ended by a signal. It carries an exit code but no message.
-    #[must_use]
-    pub(super) fn ended_by(signal: Ending) -> Self {
-        Self { code: signal.exit_code(), message: String::new() }
-    }
-
-    /// Wraps a client error. The message is prefixed with `what`, which names the item that failed, such as a topic.
-    #[must_use]
-    pub(super) fn about(what: &str, error: &ClientError) -> Self {
-        let (code, hint) = advice(error);
-        let hint = if hint.is_empty() { String::new() } else { format!("\n  {hint}") };
-        Self { code, message: format!("{what}: {error}{hint}") }
-    }
-}
-
-impl From<ClientError> for CliError {
-    fn from(error: ClientError) -> Self {
-        let (code, hint) = advice(&error);
-        let hint = if hint.is_empty() { String::new() } else { format!("\n  {hint}") };
-        Self { code, message: format!("{error}{hint}") }
-    }
-}
-
-impl From<std::io::Error> for CliError {
-    fn from(error: std::io::Error) -> Self {
-        // It is not an error if a reader such as `head` closes the pipe early.
-        let code = u8::from(error.kind() != std::io::ErrorKind::BrokenPipe);
-        Self { code, message: error.to_string() }
-    }
-}
-
-/// Returns the exit code of an error, and advice for the user.
-pub(super) fn advice(error: &ClientError) -> (u8, &'static str) {
-    match error {
-        ClientError::NoBroker { reason, .. } if reason.contains("closed by the broker") => (
-            EXIT_UNREACHABLE,
-            "The broker runs, but closes the connection. Its log has the reason. Does it need --client-config?",
-        ),
-        ClientError::NoBroker { .. } | ClientError::Disconnected { .. } => (
-            EXIT_UNREACHABLE,
-            "Is a broker running there? Start one with `millrace serve`, or name another with --bootstrap.",
-        ),
-        ClientError::NotKafka { protocol: OtherProtocol::Http, .. } => (
-            EXIT_UNREACHABLE,
-            "--bootstrap names the port for Kafka clients, 9092 by default; the web console and the admin interface have another.",
-        ),
-        ClientError::NotKafka { protocol: OtherProtocol::Tls, .. } => (EXIT_UNREACHABLE, security_advice::USE_TLS),
-        ClientError::Security { problem, .. } => security_advice::of_problem(*problem),
-        ClientError::NotKafka { .. } => (EXIT_UNREACHABLE, "Name a broker's address with --bootstrap."),
-        ClientError::AdvertisedUnreachable { .. } | ClientError::OtherCluster { .. } => (
-            EXIT_UNREACHABLE,
-            "Set the brokers' advertised addresses to ones that this machine reaches: `millrace serve --advertise`.",
-        ),
-        ClientError::BrokerUnreachable { .. } => (
-            EXIT_UNREACHABLE,
-            "Start that broker, or let it advertise an address that this machine reaches: `millrace serve --advertise`.",
-        ),
-        ClientError::NoLeader { .. } => (EXIT_UNREACHABLE, NO_LEADER),
-        ClientError::Timeout { cause: Some(cause), .. } | ClientError::NotDelivered { cause, .. } => advice(cause),
-        ClientError::Timeout { cause: None, .. } => (
-            EXIT_UNREACHABLE,
-            "A broker answers, but the cluster has not completed the request: a majority of its brokers has to run. `millrace broker list` shows \
-             which do; --timeout waits longer.",
-        ),
-        ClientError::Config { .. } => (1, ""),
-        ClientError::UnknownPartition { .. } => (EXIT_MISSING, "`millrace topic describe TOPIC` lists the partitions."),
-        ClientError::Broker { code, .. } => match code {
-            ErrorCode::UnknownTopicOrPartition => {
-                (EXIT_MISSING, "`millrace topic list` lists the topics, `millrace topic create TOPIC` creates one.")
-            }
-            ErrorCode::TopicAlreadyExists => (EXIT_REFUSED, "Use --if-not-exists to accept an existing topic."),
-            ErrorCode::InvalidReplicationFactor => (EXIT_REFUSED, "There must be as many brokers as replicas."),
-            ErrorCode::InvalidConfig => (EXIT_REFUSED, "`millrace topic describe TOPIC` lists the keys."),
-            ErrorCode::NonEmptyGroup => {
-                (EXIT_REFUSED, "Stop its members first; `millrace group describe GROUP` lists them.")
-            }
-            ErrorCode::GroupIdNotFound => (EXIT_MISSING, "`millrace group list` lists the groups."),
-            ErrorCode::CoordinatorNotAvailable => (
-                EXIT_UNREACHABLE,
-                "The partition of __consumer_offsets that keeps the group has no leader; `millrace topic describe \
-                 __consumer_offsets` shows where its replicas are.",
-            ),
-            ErrorCode::MessageTooLarge => (EXIT_REFUSED, "The topic's max.message.bytes is the limit."),
-            other => (EXIT_REFUSED, security_advice::of_code(*other)),
-        },
-        _ => (EXIT_REFUSED, ""),
-    }
 }
 
 /// Runs a command until it finishes or a signal arrives.
@@ -373,18 +243,6 @@ pub(super) async fn describe_partitions(
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn exit_codes_tell_the_reason() {
-        let missing = ClientError::Broker { api: "Metadata", code: ErrorCode::UnknownTopicOrPartition, message: None };
-        assert_eq!(CliError::from(missing.clone()).code, EXIT_MISSING);
-        let late = ClientError::Timeout { what: "x", cause: Some(Box::new(missing)) };
-        assert_eq!(CliError::from(late).code, EXIT_MISSING, "the cause decides");
-        let gone = ClientError::Disconnected { address: "b:1".into() };
-        let error = CliError::from(gone);
-        assert_eq!(error.code, EXIT_UNREACHABLE);
-        assert!(error.to_string().contains("--bootstrap"), "{error}");
-    }
 
     #[test]
     fn settings_are_split_at_the_first_sign() {

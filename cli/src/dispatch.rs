@@ -5,8 +5,8 @@ use std::process::ExitCode;
 use clap::CommandFactory;
 
 use super::{
-    Cli, Command, acl, broker, check, cluster, complain, completion, config, connect, consume, docs, explain, group,
-    manual, monitoring, partition, produce, quota, restore, schema, secure, serve, topic, transaction, user,
+    Cli, Command, acl, broker, check, cluster, complain, completion, config, consume, docs, explain, group, manual,
+    monitoring, partition, produce, quota, restore, schema, secure, serve, topic, transaction, user,
 };
 
 /// Runs the command and returns the exit code. `broker` runs a broker until it ends.
@@ -44,7 +44,7 @@ pub fn run(cli: Cli, broker: serve::RunBroker) -> ExitCode {
             if !text.is_empty() {
                 complain(&text);
             }
-            let code = error.downcast_ref::<connect::CliError>().map_or(1, |error| error.code);
+            let code = error.downcast_ref::<crate::error::CliError>().map_or(1, |error| error.code);
             millrace_server::signals::end_by(code);
             ExitCode::from(code)
         }

@@ -9,7 +9,9 @@ use millrace_http::time;
 use serde_json::{Value, json};
 
 use super::CliResult;
-use super::connect::{CliError, Connect, EXIT_REFUSED, block_on, partitions_of, settle, table};
+use super::connect::{Connect, block_on, partitions_of, settle, table};
+use super::error::CliError;
+use super::exit_code::EXIT_REFUSED;
 use super::group_describe::describe;
 use super::lag::{self, age, records};
 use super::missing::{Kind, explain};

@@ -12,7 +12,9 @@ use millrace_server::clock::Clock;
 use millrace_types::Instant;
 use serde_json::{Value, json};
 
-use super::connect::{CliError, Connect, EXIT_MISSING, Failures, table};
+use super::connect::{Connect, Failures, table};
+use super::error::CliError;
+use super::exit_code::EXIT_MISSING;
 use super::http::segment;
 use super::lag::{self, age, number, records};
 use super::missing::{Kind, explain};

@@ -13,7 +13,8 @@ use ureq::Error;
 use ureq::http::Request;
 use ureq::http::uri::Authority;
 
-use super::connect::{CliError, EXIT_MISSING, EXIT_REFUSED, EXIT_UNREACHABLE};
+use super::error::CliError;
+use super::exit_code::{EXIT_MISSING, EXIT_REFUSED, EXIT_UNREACHABLE};
 use super::security::Settings;
 use super::security_advice::{LOG_IN, USE_TLS};
 

@@ -7,7 +7,8 @@ use millrace_http::commands::Command;
 use millrace_node::command::COMMAND_TAG;
 use serde_json::Value;
 
-use super::connect::{CliError, EXIT_REFUSED};
+use super::error::CliError;
+use super::exit_code::EXIT_REFUSED;
 use super::security::Settings;
 
 /// The time limit of one attempt. It is longer than any handler waits, and the next attempt takes another broker.

@@ -4,7 +4,7 @@ use millrace_client::admin::Outcomes;
 use millrace_client::{Admin, ClientError};
 use millrace_types::ErrorCode;
 
-use super::connect::CliError;
+use super::error::CliError;
 
 /// Whether the missing item is a topic or a group.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -5,7 +5,8 @@ use std::collections::BTreeMap;
 use millrace_client::admin::TopicDescription;
 use millrace_client::{Admin, OffsetSpec, TopicPartition};
 
-use super::connect::{CliError, Connect, LEADER_WAIT};
+use super::connect::{Connect, LEADER_WAIT};
+use super::error::CliError;
 
 /// The result of a lookup: offsets by partition, and the first failure.
 #[derive(Debug, Default)]

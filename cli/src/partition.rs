@@ -7,7 +7,9 @@ use clap::{Args, Subcommand};
 use serde_json::{Value, json};
 
 use super::CliResult;
-use super::connect::{CliError, EXIT_MISSING, EXIT_REFUSED, print, table};
+use super::connect::{print, table};
+use super::error::CliError;
+use super::exit_code::{EXIT_MISSING, EXIT_REFUSED};
 use super::http::{Interface, addresses, segment};
 use super::security::{SecurityFlags, Settings};
 

@@ -8,7 +8,7 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use clap::Args;
 use millrace_types::Secret;
 
-use super::connect::CliError;
+use super::error::CliError;
 
 /// The size limit of a password from standard input.
 const PASSWORD_BYTES_MAX: usize = 4096;

@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use millrace_server::output;
 use tokio::task::JoinHandle;
 
-use super::connect::CliError;
+use super::error::CliError;
 
 /// A buffered writer for standard output that writes on another thread.
 #[derive(Debug, Default)]

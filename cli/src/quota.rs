@@ -9,7 +9,8 @@ use millrace_types::quota::{EntityName, QuotaEntity, QuotaKey};
 use serde_json::{Value, json};
 
 use super::CliResult;
-use super::connect::{CliError, Connect, block_on, table};
+use super::connect::{Connect, block_on, table};
+use super::error::CliError;
 use super::values::{bytes_per_second, user_name};
 
 /// Each quota with the name of its flag.

@@ -11,7 +11,9 @@ use serde_json::{Value, json};
 
 use super::CliResult;
 use super::admin::AdminFlags;
-use super::connect::{CliError, EXIT_MISSING, EXIT_REFUSED, print, quietly};
+use super::connect::{print, quietly};
+use super::error::CliError;
+use super::exit_code::{EXIT_MISSING, EXIT_REFUSED};
 use super::http::segment;
 
 /// Flags of `millrace schema`.

@@ -9,7 +9,7 @@ use millrace_client::Security;
 use millrace_client::properties::Properties;
 use millrace_types::{SaslMechanism, Secret, SecurityProtocol};
 
-use super::connect::CliError;
+use super::error::CliError;
 use super::password;
 
 const PROTOCOL: &str = "security.protocol";

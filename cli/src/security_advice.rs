@@ -3,7 +3,7 @@
 use millrace_client::SecurityProblem;
 use millrace_types::ErrorCode;
 
-use super::connect::{EXIT_REFUSED, EXIT_UNREACHABLE};
+use super::exit_code::{EXIT_REFUSED, EXIT_UNREACHABLE};
 
 /// The advice for a port with TLS.
 pub(super) const USE_TLS: &str = "Use --client-config FILE or --tls-ca FILE; `millrace secure` writes such files.";

@@ -8,7 +8,9 @@ use millrace_types::ErrorCode;
 use serde_json::json;
 
 use super::CliResult;
-use super::connect::{CliError, Connect, EXIT_REFUSED, block_on, key_value, settle, table};
+use super::connect::{Connect, block_on, key_value, settle, table};
+use super::error::CliError;
+use super::exit_code::EXIT_REFUSED;
 use super::missing::{Kind, explain};
 use super::topic_describe::{describe, topic_json};
 

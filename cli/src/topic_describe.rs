@@ -6,7 +6,8 @@ use millrace_client::admin::{ConfigEntry, Resource, TopicDescription};
 use millrace_client::{Admin, OffsetSpec, TopicPartition};
 use serde_json::json;
 
-use super::connect::{CliError, Connect, Failures, table};
+use super::connect::{Connect, Failures, table};
+use super::error::CliError;
 use super::missing::{Kind, explain};
 use super::offsets;
 

@@ -6,7 +6,9 @@ use serde_json::json;
 
 use super::CliResult;
 use super::admin::AdminFlags;
-use super::connect::{CliError, EXIT_UNREACHABLE, print, quietly, table};
+use super::connect::{print, quietly, table};
+use super::error::CliError;
+use super::exit_code::EXIT_UNREACHABLE;
 use super::lag::{age, number};
 
 /// Flags of `millrace transaction`.

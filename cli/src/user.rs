@@ -7,7 +7,9 @@ use millrace_types::{ErrorCode, ScramMechanism};
 use serde_json::json;
 
 use super::CliResult;
-use super::connect::{CliError, Connect, EXIT_REFUSED, block_on, settle, table};
+use super::connect::{Connect, block_on, settle, table};
+use super::error::CliError;
+use super::exit_code::EXIT_REFUSED;
 use super::password::NewPassword;
 use super::values::user_name;
 

@@ -9,7 +9,7 @@ use millrace_types::acl::Operation::{DescribeConfigs, IdempotentWrite, Read, Wri
 use millrace_types::acl::ResourceType::{Cluster, Group, Topic, TransactionalId};
 use millrace_types::acl::{ANY_USER, Acl, CLUSTER, Operation, PatternType, Permission, ResourceType, WILDCARD};
 
-use crate::connect::CliError;
+use crate::error::CliError;
 use crate::values::user_name;
 
 /// A set of permissions on all resources.

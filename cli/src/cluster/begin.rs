@@ -10,7 +10,9 @@ use serde_json::json;
 use super::display::{Display, title, verdict};
 use super::follow::Follower;
 use crate::admin::AdminFlags;
-use crate::connect::{CliError, EXIT_MISSING, EXIT_REFUSED, print, run_to_end};
+use crate::connect::{print, run_to_end};
+use crate::error::CliError;
+use crate::exit_code::{EXIT_MISSING, EXIT_REFUSED};
 use crate::{CliResult, complain};
 
 /// Begins an operation for each request. If the cluster refuses one, the remaining requests are not sent, but the

@@ -11,7 +11,8 @@ use millrace_types::Instant;
 use serde_json::json;
 
 use crate::complain;
-use crate::connect::{CliError, print};
+use crate::connect::print;
+use crate::error::CliError;
 
 /// The minimum interval between two progress lines of an operation. A new reason for waiting is printed at once.
 const LINE_INTERVAL: Duration = Duration::from_secs(5);

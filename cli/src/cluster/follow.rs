@@ -10,7 +10,8 @@ use millrace_server::clock::Clock;
 
 use super::display::Display;
 use crate::admin::AdminFlags;
-use crate::connect::{CliError, EXIT_UNREACHABLE};
+use crate::error::CliError;
+use crate::exit_code::EXIT_UNREACHABLE;
 
 /// The pause between two polls.
 const INTERVAL: Duration = Duration::from_millis(200);

@@ -7,7 +7,9 @@ use serde_json::json;
 
 use super::display::verdict;
 use crate::admin::AdminFlags;
-use crate::connect::{CliError, EXIT_REFUSED, print, table};
+use crate::connect::{print, table};
+use crate::error::CliError;
+use crate::exit_code::EXIT_REFUSED;
 
 /// The number of ended operations that the text shows.
 const ENDED_MAX: usize = 5;

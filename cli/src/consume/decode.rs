@@ -12,7 +12,9 @@ use millrace_server::terminal::Text;
 use serde_json::Value;
 
 use crate::admin::AdminFlags;
-use crate::connect::{CliError, Connect, EXIT_MISSING};
+use crate::connect::Connect;
+use crate::error::CliError;
+use crate::exit_code::EXIT_MISSING;
 use crate::http::segment;
 
 /// The most ids that are remembered. Binary records can look as if each named another one.

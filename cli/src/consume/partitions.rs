@@ -9,7 +9,8 @@ use millrace_client::{ClientError, PartitionDescription, TopicPartition};
 
 use super::ConsumeArgs;
 use super::start::some;
-use crate::connect::{CliError, EXIT_UNREACHABLE, advice};
+use crate::error::{CliError, advice};
+use crate::exit_code::EXIT_UNREACHABLE;
 use crate::outage::NOTICE;
 
 /// The start of the error message when `--exit-at-end` gives up.

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use millrace_client::{Consumer, OffsetSpec, TopicPartition};
 use millrace_http::records::form::Start;
 
-use crate::connect::CliError;
+use crate::error::CliError;
 
 /// Offsets by partition.
 pub(super) type Offsets = BTreeMap<TopicPartition, i64>;

@@ -12,7 +12,7 @@ use serde_json::json;
 use super::ProduceArgs;
 use super::input::Input;
 use super::line::Form;
-use crate::connect::CliError;
+use crate::error::CliError;
 use crate::outage::Outage;
 use crate::printer::Printer;
 use crate::progress::Progress;

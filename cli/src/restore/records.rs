@@ -13,8 +13,8 @@ use millrace_storage::SetAside;
 use millrace_types::{Offset, ProducerId, TransactionOutcome};
 
 use crate::complain;
-use crate::connect::CliError;
 use crate::consume::format::json_line;
+use crate::error::CliError;
 
 /// The transaction markers of each producer, in the order of their offsets.
 type Markers = BTreeMap<ProducerId, VecDeque<(Offset, TransactionOutcome)>>;

@@ -13,7 +13,7 @@ use millrace_types::{Principal, ScramMechanism, Secret};
 use super::files::{self, Access};
 use super::hosts::Hosts;
 use super::instructions::{Dialect, settings};
-use crate::connect::CliError;
+use crate::error::CliError;
 
 /// Checks the name of a user. It becomes part of file names and of `super.users`, so few characters are allowed.
 pub(super) fn name(text: &str) -> Result<String, String> {

@@ -12,7 +12,7 @@ use time::{Date, Duration, OffsetDateTime};
 
 use super::files;
 use super::hosts::Hosts;
-use crate::connect::CliError;
+use crate::error::CliError;
 
 /// The file with the certificate and the key of the CA. With both in one file, a crash cannot separate them.
 pub(super) const FILE: &str = "authority.pem";

@@ -7,7 +7,7 @@ use std::path::Path;
 
 use millrace_types::Secret;
 
-use crate::connect::CliError;
+use crate::error::CliError;
 
 /// The users of the machine who may read a file.
 #[derive(Debug, Clone, Copy)]

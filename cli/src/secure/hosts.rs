@@ -9,7 +9,7 @@ use rustls::pki_types::DnsName;
 use x509_parser::extensions::GeneralName;
 
 use super::files;
-use crate::connect::CliError;
+use crate::error::CliError;
 
 /// Names that every certificate has, so that commands on the broker's own machine work with their default address.
 const LOOPBACK: [&str; 3] = ["localhost", "127.0.0.1", "::1"];

@@ -1,0 +1,147 @@
+//! The error of a command, with its exit code and advice.
+
+use millrace_client::{ClientError, OtherProtocol};
+use millrace_server::signals::Ending;
+use millrace_types::ErrorCode;
+
+use super::exit_code::{EXIT_MISSING, EXIT_REFUSED, EXIT_UNREACHABLE};
+use super::security_advice;
+
+/// The hint printed when a partition has no leader.
+const NO_LEADER: &str =
+    "A majority of its replicas has to run: start their brokers. `millrace topic describe TOPIC` shows where they are.";
+
+/// Why a command failed, with the process's exit code.
+#[derive(Debug, Clone, thiserror::Error)]
+#[error("{message}")]
+pub(super) struct CliError {
+    /// The exit code: 1 for a local failure, 3 to 5 for a failure of the cluster or the network, above 128 for a
+    /// signal. `millrace check` has codes of its own.
+    pub(super) code: u8,
+    message: String,
+}
+
+impl CliError {
+    /// A local failure, with exit code 1.
+    #[must_use]
+    pub(super) fn new(message: impl Into<String>) -> Self {
+        Self { code: 1, message: message.into() }
+    }
+
+    /// A failure with the given exit code.
+    #[must_use]
+    pub(super) fn with_code(code: u8, message: impl Into<String>) -> Self {
+        Self { code, message: message.into() }
+    }
+
+    /// The error for a topic, partition or group that does not exist.
+    #[must_use]
+    pub(super) fn missing(message: impl Into<String>) -> Self {
+        Self { code: EXIT_MISSING, message: message.into() }
+    }
+
+    /// Creates the error for a command that was ended by a signal. It carries an exit code but no message.
+    #[must_use]
+    pub(super) fn ended_by(signal: Ending) -> Self {
+        Self { code: signal.exit_code(), message: String::new() }
+    }
+
+    /// Wraps a client error. The message is prefixed with `what`, which names the item that failed, such as a topic.
+    #[must_use]
+    pub(super) fn about(what: &str, error: &ClientError) -> Self {
+        let (code, hint) = advice(error);
+        let hint = if hint.is_empty() { String::new() } else { format!("\n  {hint}") };
+        Self { code, message: format!("{what}: {error}{hint}") }
+    }
+}
+
+impl From<ClientError> for CliError {
+    fn from(error: ClientError) -> Self {
+        let (code, hint) = advice(&error);
+        let hint = if hint.is_empty() { String::new() } else { format!("\n  {hint}") };
+        Self { code, message: format!("{error}{hint}") }
+    }
+}
+
+impl From<std::io::Error> for CliError {
+    fn from(error: std::io::Error) -> Self {
+        // It is not an error if a reader such as `head` closes the pipe early.
+        let code = u8::from(error.kind() != std::io::ErrorKind::BrokenPipe);
+        Self { code, message: error.to_string() }
+    }
+}
+
+/// Returns the exit code of an error, and advice for the user.
+pub(super) fn advice(error: &ClientError) -> (u8, &'static str) {
+    match error {
+        ClientError::NoBroker { reason, .. } if reason.contains("closed by the broker") => (
+            EXIT_UNREACHABLE,
+            "The broker runs, but closes the connection. Its log has the reason. Does it need --client-config?",
+        ),
+        ClientError::NoBroker { .. } | ClientError::Disconnected { .. } => (
+            EXIT_UNREACHABLE,
+            "Is a broker running there? Start one with `millrace serve`, or name another with --bootstrap.",
+        ),
+        ClientError::NotKafka { protocol: OtherProtocol::Http, .. } => (
+            EXIT_UNREACHABLE,
+            "--bootstrap names the port for Kafka clients, 9092 by default; the web console and the admin interface have another.",
+        ),
+        ClientError::NotKafka { protocol: OtherProtocol::Tls, .. } => (EXIT_UNREACHABLE, security_advice::USE_TLS),
+        ClientError::Security { problem, .. } => security_advice::of_problem(*problem),
+        ClientError::NotKafka { .. } => (EXIT_UNREACHABLE, "Name a broker's address with --bootstrap."),
+        ClientError::AdvertisedUnreachable { .. } | ClientError::OtherCluster { .. } => (
+            EXIT_UNREACHABLE,
+            "Set the brokers' advertised addresses to ones that this machine reaches: `millrace serve --advertise`.",
+        ),
+        ClientError::BrokerUnreachable { .. } => (
+            EXIT_UNREACHABLE,
+            "Start that broker, or let it advertise an address that this machine reaches: `millrace serve --advertise`.",
+        ),
+        ClientError::NoLeader { .. } => (EXIT_UNREACHABLE, NO_LEADER),
+        ClientError::Timeout { cause: Some(cause), .. } | ClientError::NotDelivered { cause, .. } => advice(cause),
+        ClientError::Timeout { cause: None, .. } => (
+            EXIT_UNREACHABLE,
+            "A broker answers, but the cluster has not completed the request: a majority of its brokers has to run. `millrace broker list` shows \
+             which do; --timeout waits longer.",
+        ),
+        ClientError::Config { .. } => (1, ""),
+        ClientError::UnknownPartition { .. } => (EXIT_MISSING, "`millrace topic describe TOPIC` lists the partitions."),
+        ClientError::Broker { code, .. } => match code {
+            ErrorCode::UnknownTopicOrPartition => {
+                (EXIT_MISSING, "`millrace topic list` lists the topics, `millrace topic create TOPIC` creates one.")
+            }
+            ErrorCode::TopicAlreadyExists => (EXIT_REFUSED, "Use --if-not-exists to accept an existing topic."),
+            ErrorCode::InvalidReplicationFactor => (EXIT_REFUSED, "There must be as many brokers as replicas."),
+            ErrorCode::InvalidConfig => (EXIT_REFUSED, "`millrace topic describe TOPIC` lists the keys."),
+            ErrorCode::NonEmptyGroup => {
+                (EXIT_REFUSED, "Stop its members first; `millrace group describe GROUP` lists them.")
+            }
+            ErrorCode::GroupIdNotFound => (EXIT_MISSING, "`millrace group list` lists the groups."),
+            ErrorCode::CoordinatorNotAvailable => (
+                EXIT_UNREACHABLE,
+                "The partition of __consumer_offsets that keeps the group has no leader; `millrace topic describe \
+                 __consumer_offsets` shows where its replicas are.",
+            ),
+            ErrorCode::MessageTooLarge => (EXIT_REFUSED, "The topic's max.message.bytes is the limit."),
+            other => (EXIT_REFUSED, security_advice::of_code(*other)),
+        },
+        _ => (EXIT_REFUSED, ""),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn exit_codes_tell_the_reason() {
+        let missing = ClientError::Broker { api: "Metadata", code: ErrorCode::UnknownTopicOrPartition, message: None };
+        assert_eq!(CliError::from(missing.clone()).code, EXIT_MISSING);
+        let late = ClientError::Timeout { what: "x", cause: Some(Box::new(missing)) };
+        assert_eq!(CliError::from(late).code, EXIT_MISSING, "the cause decides");
+        let gone = ClientError::Disconnected { address: "b:1".into() };
+        let error = CliError::from(gone);
+        assert_eq!(error.code, EXIT_UNREACHABLE);
+        assert!(error.to_string().contains("--bootstrap"), "{error}");
+    }
+}
