@@ -32,11 +32,6 @@ pub(crate) struct Order {
 }
 
 impl Paging {
-    /// Whether the request has any of the parameters.
-    pub(crate) const fn is_used(&self) -> bool {
-        self.q.is_some() || self.sort.is_some() || self.offset.is_some() || self.limit.is_some()
-    }
-
     /// Whether the row with this name passes `q`.
     pub(crate) fn matches(&self, name: &str) -> bool {
         self.q.as_deref().is_none_or(|text| name.to_lowercase().contains(&text.trim().to_lowercase()))

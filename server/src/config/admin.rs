@@ -6,10 +6,8 @@ use millrace_metadata::config::BrokerConfig;
 use millrace_types::SecurityProtocol;
 
 use super::layers::{Origin, Values};
+use super::logins::{ADMIN_LISTENER, demands_login};
 use crate::error::StartError;
-
-/// The listener name of the HTTP interface, in `listener.name.admin.KEY` and in the audit log.
-pub const ADMIN_LISTENER: &str = "admin";
 
 const KEY: &str = "admin.security.protocol";
 
@@ -80,12 +78,6 @@ fn resolve(text: &str, default_host: &str) -> Result<Vec<SocketAddr>, StartError
     let port = text.strip_prefix(':').unwrap_or(text).parse::<u16>();
     let address = port.map_or_else(|_| text.to_owned(), |port| format!("{default_host}:{port}"));
     address.to_socket_addrs().map(Iterator::collect).map_err(|source| StartError::Bind { address, source })
-}
-
-/// Whether every client of a listener must prove who it is, by a SASL login or by a certificate.
-pub fn demands_login(broker: &BrokerConfig, listener: &str, protocol: SecurityProtocol) -> bool {
-    let certificates = broker.of_listener(listener).value("ssl.client.auth").unwrap_or_default();
-    protocol.has_sasl() || protocol.has_tls() && certificates.trim().eq_ignore_ascii_case("required")
 }
 
 /// Splits the scheme off an address. The first result is `true` for `https://`, and `false` for `http://`.

@@ -20,7 +20,7 @@ use millrace_types::BrokerId;
 use toml::Spanned;
 use toml::de::{DeTable, DeValue};
 
-use super::id::own_id;
+use super::id::{MAX_CLUSTER_ID, own_id};
 use super::members::{Member, MemberRole, Members, PeerAddress};
 use super::peering::PeerListener;
 use super::place::Source;
@@ -28,8 +28,6 @@ use crate::error::StartError;
 
 /// The highest allowed broker id. The limit exists because a broker's id must fit into the producer ids it issues.
 const MAX_ID: i32 = ProducerIds::MAX_BROKER;
-/// The longest cluster id, in bytes. It is sent in the handshake between brokers.
-pub(super) const MAX_CLUSTER_ID: usize = 255;
 
 /// Loads the cluster members from `cluster.file`; `None` if that key is not set.
 pub(super) fn members(config: &BrokerConfig) -> Result<Option<Members>, StartError> {

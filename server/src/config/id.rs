@@ -6,9 +6,11 @@ use std::path::PathBuf;
 use millrace_metadata::config::BrokerConfig;
 use millrace_types::BrokerId;
 
-use super::cluster_file::MAX_CLUSTER_ID;
 use super::{Config, Members};
 use crate::error::StartError;
+
+/// The longest cluster id, in bytes. It is sent in the handshake between brokers.
+pub(super) const MAX_CLUSTER_ID: usize = 255;
 
 impl Config {
     /// The data directory as an absolute path, for messages.

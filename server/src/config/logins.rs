@@ -5,11 +5,13 @@ use millrace_metadata::security::Authorizer;
 use millrace_node::login::LoginSettings;
 use millrace_types::{SaslMechanism, SecurityProtocol};
 
-use super::admin::demands_login;
+use super::Config;
 use super::layers::Values;
-use super::{ADMIN_LISTENER, Config};
 use crate::error::StartError;
 use crate::net::address::is_loopback;
+
+/// The listener name of the HTTP interface, in `listener.name.admin.KEY` and in the audit log.
+pub const ADMIN_LISTENER: &str = "admin";
 
 const MECHANISMS: &str = "sasl.enabled.mechanisms";
 
@@ -45,6 +47,12 @@ pub(super) fn check(broker: &BrokerConfig, listener: &str) -> Result<(), StartEr
         return Err(refused(format!("OAUTHBEARER needs `{}`", missing.join("`, `"))));
     }
     Ok(())
+}
+
+/// Whether every client of a listener must prove who it is, by a SASL login or by a certificate.
+pub fn demands_login(broker: &BrokerConfig, listener: &str, protocol: SecurityProtocol) -> bool {
+    let certificates = broker.of_listener(listener).value("ssl.client.auth").unwrap_or_default();
+    protocol.has_sasl() || protocol.has_tls() && certificates.trim().eq_ignore_ascii_case("required")
 }
 
 impl Config {
