@@ -5,7 +5,7 @@ use actix_web::dev::{ServiceRequest, ServiceResponse};
 use actix_web::middleware::{Next, from_fn};
 use actix_web::web::{self, ServiceConfig};
 use actix_web::{Error, HttpMessage};
-use millrace_types::acl::{CLUSTER, Operation, ResourceType};
+use millrace_types::acl::{Acl, CLUSTER, Operation, ResourceType};
 
 use crate::caller::Caller;
 use crate::error::ApiError;
@@ -24,6 +24,13 @@ pub(crate) fn configure(config: &mut ServiceConfig, is_closed: bool) {
     config.service(web::scope("").wrap(filter).configure(|config| routes::behind_gate(config, open)));
 }
 
+/// Whether an ACL on the cluster names the anonymous user. Rules for everybody mean those who have logged in.
+fn is_named(caller: &Caller) -> bool {
+    let (node, anonymous) = (&caller.shared.node, caller.requester.principal.as_str());
+    let names = |acl: &Acl| acl.resource_type == ResourceType::Cluster && acl.principal == anonymous;
+    node.settings.authorizer.is_enabled() && node.directory.image().security().acls().iter().any(names)
+}
+
 /// Removes the series with names, unless an anonymous client may describe the cluster.
 async fn hide_names(
     request: ServiceRequest,
@@ -32,7 +39,8 @@ async fn hide_names(
 ) -> Result<ServiceResponse, Error> {
     let (request, response) = next.call(request).await?.into_parts();
     let may_describe = |caller: &Caller| caller.may(Operation::Describe, ResourceType::Cluster, CLUSTER);
-    let shows_names = !is_closed && request.extensions().get::<Caller>().is_some_and(may_describe);
+    let shows_names =
+        request.extensions().get::<Caller>().is_some_and(|it| may_describe(it) && (!is_closed || is_named(it)));
     if shows_names {
         return Ok(ServiceResponse::new(request, response.map_into_boxed_body()));
     }

@@ -24,7 +24,7 @@ pub struct Ports {
     pub(super) registry: Option<Port>,
     /// `monitoring.listener`.
     pub(super) monitoring: Option<Port>,
-    /// Whether every listener needs a login, and no ACL can grant anything to an anonymous client.
+    /// Whether every listener for Kafka clients needs a login.
     pub(super) is_closed: bool,
 }
 
@@ -43,7 +43,7 @@ impl Ports {
             config.monitoring.map(|address| Port::bind(address, Site::of_monitoring(), None)).transpose()?;
         let mut names = config.listeners.iter().map(|listener| listener.name.as_str());
         let all_log_in = names.all(|name| demands_login(&config.broker, name, config.protocol(name)));
-        Ok(Self { admin, registry, monitoring, is_closed: all_log_in && !Authorizer::of(&config.broker).is_enabled() })
+        Ok(Self { admin, registry, monitoring, is_closed: all_log_in })
     }
 
     /// Returns the name and the URL of each port, with the number that was bound.

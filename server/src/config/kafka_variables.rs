@@ -19,6 +19,10 @@ const UNCERTAIN: &str = "admin. advertised. allow. audit. authorizer. broker. cl
     compression. connections. controller. fetch. initial. listener log. monitoring. node. offsets.retention. peer. \
     process. sasl. security. ssl. super. zookeeper.";
 
+/// The beginnings of keys that delete data. Earlier releases ignored their variables, so they apply only to a data
+/// directory that the variables name themselves.
+const DELETING: [&str; 4] = ["log.cleaner.", "log.cleanup.", "log.retention.", "offsets.retention."];
+
 /// Applies Kafka's variables among `environment`. Call it after all other sources but the defaults.
 pub(super) fn read(environment: &BTreeMap<String, String>, values: &mut Values) {
     let mode = environment.get(KAFKA_VARIABLES).map(|mode| mode.trim().to_ascii_lowercase()).unwrap_or_default();
@@ -35,6 +39,11 @@ pub(super) fn read(environment: &BTreeMap<String, String>, values: &mut Values) 
     // A broker with listeners of its own is another one than that of `KAFKA_LISTENERS`.
     let is_another = keys.contains_key("listeners") && values.place("listeners").is_some();
     let is_for_broker = mode == "all" || !is_another && OF_A_BROKER.iter().any(|key| keys.contains_key(*key));
+    let may_delete = mode == "all" || keys.contains_key("log.dirs") && set_elsewhere(values, "log.dirs").is_none();
+    let is_uncertain = |key: &str| {
+        !is_for_broker && UNCERTAIN.split_whitespace().any(|start| key.starts_with(start))
+            || !may_delete && DELETING.iter().any(|start| key.starts_with(start))
+    };
     // All overrides are found first, so that two of these variables for one setting do not count as one.
     let overrides: Vec<Option<String>> = keys.keys().map(|key| set_elsewhere(values, key)).collect();
     let mut uncertain = Vec::new();
@@ -42,7 +51,7 @@ pub(super) fn read(environment: &BTreeMap<String, String>, values: &mut Values) 
         let place = format!("environment variable {name}");
         if let Some(other) = elsewhere {
             values.notice(place, &key, &format!("{other} overrides it"));
-        } else if !is_for_broker && UNCERTAIN.split_whitespace().any(|start| key.starts_with(start)) {
+        } else if is_uncertain(&key) {
             uncertain.push(name);
         } else {
             let faults = values.faults.len();

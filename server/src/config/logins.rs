@@ -67,6 +67,16 @@ impl Config {
         self.client_logins().all(|needed| needed) && !self.has_http_login()
     }
 
+    /// Refuses `admin.open` beside listeners that all need a login. A stranger could create a user there, and log in.
+    pub(super) fn check_open_interface(&self) -> Result<(), StartError> {
+        if self.broker.flag("admin.open") && self.is_http_a_way_around_logins() {
+            let text = "`admin.open` (--dev) would let anybody create a user, but all listeners need a login: leave it \
+                        out, and set admin.security.protocol=SASL_SSL to reach the console from other machines";
+            return Err(StartError::Contradiction(text.to_owned()));
+        }
+        Ok(())
+    }
+
     fn client_logins(&self) -> impl Iterator<Item = bool> {
         self.listeners.iter().map(|one| demands_login(&self.broker, &one.name, self.protocol(&one.name)))
     }
@@ -99,6 +109,18 @@ mod tests {
 
     fn fault(values: &[(&str, &str)]) -> Option<String> {
         check(&BrokerConfig::new(values.iter().copied()).unwrap(), "OUTSIDE").err().map(|error| error.to_string())
+    }
+
+    #[test]
+    fn an_open_interface_is_refused_where_all_clients_log_in() {
+        let load = |listeners: &str| {
+            let values = [("admin.open", "true"), ("listeners", listeners)];
+            let values = values.map(|(key, value)| ("--set", key.to_owned(), value.to_owned())).to_vec();
+            Config::load(&crate::config::Flags { config: None, values }, std::iter::empty())
+        };
+        assert!(load("PLAINTEXT://127.0.0.1:1,SASL_PLAINTEXT://127.0.0.1:2").is_ok());
+        let refusal = crate::error::chain(&load("SASL_PLAINTEXT://127.0.0.1:2").unwrap_err());
+        assert!(refusal.contains("would let anybody create a user"), "{refusal}");
     }
 
     #[test]

@@ -64,6 +64,7 @@ impl Report {
         let mut config = Config::new(&mut values);
         if let Some(config) = &mut config {
             access::check(&mut values, config);
+            values.noted("admin.open", config.check_open_interface());
         }
         let config = config.filter(|_| values.faults.is_empty());
         let in_force = config.as_ref().map(|config| in_force(config, &values)).unwrap_or_default();

@@ -96,6 +96,8 @@ fn the_variables_of_other_programs_neither_refuse_a_start_nor_touch_data() {
     sets(&format!("{shell} {other_broker}"), &format!("{untouched} advertised.listeners= node.id= cluster.join="));
     sets("MILLRACE_KAFKA_VARIABLES=all KAFKA_PROCESS_ROLES=broker,controller MILLRACE_LISTEN=:3", "listeners=:3");
     assert_eq!(sets(&format!("{shell} KAFKA_NODE_ID=1 MILLRACE_KAFKA_VARIABLES=None"), untouched), "");
+    assert!(sets("KAFKA_NODE_ID=1 KAFKA_LOG_RETENTION_HOURS=1", "node.id=1 log.retention.hours=").contains("HOURS"));
+    sets("KAFKA_NODE_ID=1 KAFKA_LOG_RETENTION_HOURS=1 KAFKA_LOG_DIRS=/kafka", "log.retention.hours=1");
     for certain in ["KAFKA_LISTENERS=:1", "MILLRACE_KAFKA_VARIABLES=all"] {
         assert!(load(&format!("{shell} {certain}")).expect_err(certain).contains("KAFKA_MESSAGE_MAX_BYTES"));
     }
