@@ -52,6 +52,19 @@ async function refreshKeepsState(visit, cluster) {
   assert.equal(await visit.page.evaluate(() => document.activeElement.value), "half typed");
 }
 
+async function sortAndPage(visit) {
+  await visit.open("topics");
+  await visit.click("Partitions");
+  await visit.see("orders", "tbody tr:nth-child(2)");
+  await visit.page.reload();
+  await visit.see("orders", "tbody tr:nth-child(2)");
+  await visit.click("Partitions");
+  await visit.see("archive", "tbody tr:last-child");
+  await visit.open("brokers/2?tab=settings");
+  await visit.click("Next");
+  await visit.see(/^51 to 100 of/, ".foot");
+}
+
 async function searchContinues(visit) {
   await visit.open("topics/orders?header=source%3Dweb&field=/customer/id%3D5");
   const hits = Array.from({ length: ORDERS }, (_, number) => number).filter((n) => n % 2 === 1 && n % 97 === 5);
@@ -98,7 +111,7 @@ async function changeTopic(visit, cluster) {
   await visit.click("Settings");
   await visit.see(/retention.ms12 h/, "tbody tr:first-child");
   await visit.click("Change retention.ms");
-  await visit.page.getByLabel("Value").fill("7d");
+  await visit.page.getByLabel("Value", { exact: true }).fill("7d");
   await visit.type("\n");
   await visit.see(/retention.ms7 d 604800000/, "tbody tr:first-child");
   await visit.click("Delete");
@@ -171,6 +184,7 @@ export const DETAILS = {
   "names, records and schemas with HTML stay text": textStaysText,
   "null, empty, binary and decoded values, and the download": bytesStayBytes,
   "a refresh keeps selection, focus and typed text": refreshKeepsState,
+  "lists are sorted and paged, and the address holds that": sortAndPage,
   "a search filters, continues, and follows the timeline": searchContinues,
   "a tail keeps 1,000 rows, and resumes": tailIsBounded,
   "create, produce to, grow, configure and delete a topic": changeTopic,
@@ -206,5 +220,9 @@ export async function permissions(visit, cluster) {
   await cluster.ask("POST", "users", { name: "reader", password: "another password" });
   await visit.see("The session has ended.");
   await visit.logIn(...cluster.login);
-  await visit.see("Overview", "h1");
+  await visit.click("Security");
+  await visit.click("Grant rights to reader");
+  await visit.type("live\tstaff");
+  await visit.click("Grant");
+  await visit.see(/reader(?=.*read on group staff).*on topic live/, "tr");
 }

@@ -11,7 +11,7 @@ async function findByKey(visit) {
   await visit.click("Topics");
   await visit.see("Topics", "h1");
   await visit.click("orders");
-  await visit.page.getByLabel("Key").click();
+  await visit.page.getByLabel("Key", { exact: true }).click();
   await visit.type("order-1234\n");
   const value = await visit.see('"number": 1234', "pre");
   assert.match(await value.innerText(), new RegExp(`^\\{\n  "id": ${LONG_ID},\n[^]*"total": 34.10,`));
@@ -21,7 +21,7 @@ async function findByKey(visit) {
 async function findByTime(visit) {
   await visit.page.getByRole("combobox").click();
   await visit.type("orders\n");
-  await visit.page.getByLabel("From").click();
+  await visit.page.getByLabel("From", { exact: true }).click();
   const local = (number) => new Date(FIRST_ORDER_MS + 1000 * number).toLocaleString("sv", { timeZone: "Asia/Kolkata" });
   await visit.type(`${local(700)}\t${local(703)}\n`);
   await visit.see(/^3 records/, ".progress-line");

@@ -57,7 +57,7 @@ export class Visit {
   }
 
   async logIn(user, password) {
-    await this.page.getByLabel("User").fill(user);
+    await this.page.getByLabel("User", { exact: true }).fill(user);
     await this.page.getByLabel("Password").fill(password);
     await this.page.keyboard.press("Enter");
   }

@@ -20,7 +20,7 @@ export const timeTop = (largest) =>
   [2, 10, 30, 60, 120, 240, 600, 1200, 1800, 3600, 7200, 14_400, 43_200, 86_400].find((top) => top >= largest)
   ?? 172_800 * Math.ceil(largest / 172_800);
 
-/** Draws each run of known values as a line over a faint area. */
+/** Draws each run of known values as a line over a faint area, and a value between two gaps as a dot. */
 function line(values, top) {
   const runs = [[]];
   values.forEach((value, at) => {
@@ -32,6 +32,7 @@ function line(values, top) {
   return [
     h("path", { class: "area", d: paths.map(([path, left]) => `${path}V${SIZE}H${left}Z`).join("") }),
     h("path", { class: "line", d: paths.map(([path]) => path).join("") }),
+    h("path", { class: "line dots", d: runs.filter((run) => run.length === 1).map((run) => `M${run}h0`).join("") }),
   ];
 }
 

@@ -21,7 +21,7 @@ export function inUnits(key, value) {
 function shownValue({ key, value }) {
   if (value === null || value === "") return quiet(value === null ? "not set, or secret" : "empty");
   const units = inUnits(key, value);
-  return units ? h("span", null, units, " ", quiet(mono(value))) : mono(value);
+  return units ? h("span", null, units, " ", h("span", { class: "mono exact" }, value)) : mono(value);
 }
 
 const source = (name) => (name === "default" ? quiet(name) : tag(name === "static" ? "start-up" : name, "info"));

@@ -58,8 +58,7 @@ function Pager({ total }) {
 /** Cards have no column heads to click, so narrow screens get this menu. */
 function sortMenu(columns, sort) {
   const option = (column) =>
-    h("option", { value: column.sort, selected: field(column.sort) === field(sort) },
-      `By ${column.title.toLowerCase()}`);
+    h("option", { value: column.sort, selected: field(column.sort) === field(sort) }, `Sort: ${column.title}`);
   return h("select", { class: "narrow", "aria-label": "Order", onChange: (event) => sortBy(event.target.value) },
     columns.filter((column) => column?.sort).map(option));
 }
