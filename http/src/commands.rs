@@ -16,6 +16,7 @@ use millrace_node::command::ClientCommand;
 use millrace_server::inbox::parcel::Requester;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
+use serde_json::value::RawValue;
 
 use super::State;
 use super::caller::Caller;
@@ -26,13 +27,13 @@ const CONCURRENT: usize = 16;
 
 /// A request, which travels as JSON. The result is the HTTP status (2 bytes) and the body of the response.
 #[derive(Debug, Serialize, Deserialize)]
-pub struct Command {
+pub struct Command<B = Value> {
     /// The HTTP method.
     pub method: String,
     /// The path, with its query.
     pub path: String,
     /// The body.
-    pub body: Option<Value>,
+    pub body: Option<B>,
 }
 
 /// Runs the commands of Kafka clients with `routes`, until the broker stops.
@@ -52,13 +53,18 @@ pub(super) async fn serve(state: Data<State>, routes: impl FnOnce(&mut ServiceCo
     all.await;
 }
 
+/// The body stays text. As a tree it could take 100 times its size, before any check of permissions.
+fn read(command: &[u8]) -> Result<Command<&RawValue>, ApiError> {
+    serde_json::from_slice(command).map_err(|error| ApiError::bad(&error))
+}
+
 fn request(state: &Data<State>, ClientCommand { principal, host, body }: ClientCommand) -> Result<Request, ApiError> {
     if state.has_login && principal.is_anonymous() {
         let message = "the admin interface needs a login, and this Kafka connection has none. Log in, or use --admin";
         return Err(ApiError::no_login(message));
     }
-    let Command { method, path, body } = serde_json::from_slice(&body).map_err(|error| ApiError::bad(&error))?;
-    let body = Bytes::from(body.map(|body| body.to_string()).unwrap_or_default());
+    let Command { method, path, body } = read(&body)?;
+    let body = body.map(|body| Bytes::copy_from_slice(body.get().as_bytes())).unwrap_or_default();
     let mut request: Request = Request::with_payload(Payload::from(body));
     let head = request.head_mut();
     head.method = method.parse().map_err(|error| ApiError::bad(&error))?;
@@ -84,5 +90,17 @@ async fn respond<B: MessageBody>(
             let response = error.error_response();
             (response.status().as_u16(), to_bytes(response.into_body()).await.ok())
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_body_of_a_command_is_passed_on_as_text() {
+        let body = |command: &'static str| read(command.as_bytes()).ok().map(|it| it.body.map(RawValue::get));
+        assert_eq!(body(r#"{"method":"PUT","path":"/","body":[ 1.0e0 ]}"#), Some(Some("[ 1.0e0 ]")));
+        assert_eq!(body(r#"{"method":"GET","path":"/","body":null}"#), Some(None));
     }
 }

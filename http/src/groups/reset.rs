@@ -13,7 +13,7 @@ use kafka_protocol::messages::offset_commit_request::{OffsetCommitRequestPartiti
 use millrace_types::ErrorCode;
 use millrace_types::acl::{Operation, ResourceType};
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
+use serde_json::value::RawValue;
 use utoipa::ToSchema;
 
 use super::summary::{self, group_id, no_group};
@@ -80,11 +80,20 @@ pub(super) fn route() -> Route {
 #[utoipa::path(tag = "groups", params(("id", description = "The group's id")), request_body = Reset,
     responses((status = 200, body = ResetResult), (status = "default", body = ErrorBody)))]
 #[patch("/api/v1/groups/{id}/offsets")]
-async fn reset_offsets(caller: Caller, id: Path<String>, body: Json<Value>) -> Result<Json<ResetResult>, ApiError> {
+async fn reset_offsets(
+    caller: Caller,
+    id: Path<String>,
+    body: Json<Box<RawValue>>,
+) -> Result<Json<ResetResult>, ApiError> {
+    #[derive(Deserialize)]
+    struct Intent {
+        dry_run: bool,
+    }
     // The permission comes first, so that a refusal does not depend on the rest of the body.
-    let operation = if body.get("dry_run") == Some(&Value::Bool(true)) { Operation::Describe } else { Operation::Read };
+    let is_dry = serde_json::from_str(body.get()).is_ok_and(|intent: Intent| intent.dry_run);
+    let operation = if is_dry { Operation::Describe } else { Operation::Read };
     caller.require(operation, ResourceType::Group, &id)?;
-    let reset: Reset = serde_json::from_value(body.into_inner()).map_err(|error| ApiError::bad(&error))?;
+    let reset: Reset = serde_json::from_str(body.get()).map_err(|error| ApiError::bad(&error))?;
     let group = summary::load(&caller, &id).await?.map(|(_, group)| group);
     let plan = plan(&caller, &id, &reset, group.as_ref())?;
     let image = caller.shared.node.directory.image();

@@ -14,6 +14,7 @@ use serde_json::value::RawValue;
 use serde_json::{Value, json};
 use utoipa::ToSchema;
 
+use super::documents::list;
 use super::topic::Topic;
 use super::writing::{Outcome, produce};
 use crate::caller::Caller;
@@ -31,6 +32,7 @@ const PLAIN: &str = "application/vnd.kafka.v2+json";
 pub(crate) struct ProxyRecords {
     /// Each may have `key`, `value` and `partition`.
     #[schema(value_type = Vec<Object>)]
+    #[serde(deserialize_with = "list")]
     records: Vec<ProxyRecord>,
 }
 

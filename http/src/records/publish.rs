@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use utoipa::ToSchema;
 
+use super::documents::{checked, list};
 use super::form;
 use super::topic::Topic;
 use super::writing::{Outcome, produce};
@@ -20,6 +21,7 @@ use crate::route::{Need, Route};
 pub(crate) struct NewRecords {
     /// Each may have `key` or `key_base64`, `value` or `value_base64`, `headers`, `partition` and `timestamp`.
     #[schema(value_type = Vec<Object>)]
+    #[serde(deserialize_with = "list")]
     records: Vec<Box<RawValue>>,
 }
 
@@ -63,7 +65,8 @@ pub(super) fn routes() -> Vec<Route> {
 #[post("/api/v1/topics/{name}/records")]
 async fn publish(caller: Caller, name: Path<String>, body: Json<NewRecords>) -> Result<Json<Produced>, ApiError> {
     let (topic, documents) = (Topic::open(caller, &name)?, body.into_inner().records);
-    let outcomes = produce(&topic, documents, |document, record| form::read(document.get().as_bytes(), record)).await?;
+    let convert = |document: Box<RawValue>, record| form::read(checked(document.get().as_bytes())?, record);
+    let outcomes = produce(&topic, documents, convert).await?;
     let result = |outcome: Outcome| match outcome {
         Ok((partition, offset)) => RecordResult::Written { partition, offset },
         Err((code, message)) => RecordResult::Failed { error: error::name(code), message },

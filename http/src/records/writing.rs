@@ -19,9 +19,6 @@ use millrace_types::{BrokerId, ErrorCode, Instant, Offset};
 use super::topic::{NO_LEADER, RETRY, Topic};
 use crate::error::ApiError;
 
-/// The most records of one request.
-const RECORDS_MAX: usize = 10_000;
-
 /// Up to this many records are read on the HTTP thread, so that they do not wait for a worker behind searches.
 const FEW: usize = 100;
 
@@ -56,9 +53,6 @@ pub(super) async fn produce<T: Send + 'static>(
     convert: impl Fn(T, ProducerRecord) -> Result<ProducerRecord, String> + Send + 'static,
 ) -> Result<Vec<Outcome>, ApiError> {
     let (name, count) = (topic.name.clone(), documents.len());
-    if count > RECORDS_MAX {
-        return Err(ApiError::bad(&format!("a request has at most {RECORDS_MAX} records, not {count}")));
-    }
     let convert_all = move || {
         let one = |(at, document)| convert(document, ProducerRecord::to(name.clone())).map_err(|reason| (at, reason));
         documents.into_iter().enumerate().map(one).collect::<Result<Vec<_>, (usize, String)>>()

@@ -6,6 +6,7 @@ use actix_web::http::StatusCode;
 use actix_web::web::{self, Payload};
 use actix_web::{HttpMessage, HttpRequest};
 use bytes::Bytes;
+use millrace_schemas::format::json_values;
 use millrace_schemas::registry::{self, Code, Deleted, Draft, Id, Level, Mode, Selector};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
@@ -15,6 +16,9 @@ use super::refusal::Refusal;
 
 /// The most bytes of a body. Quoting may double the size of the largest schema.
 const BODY_MAX: usize = 2 << 20;
+
+/// The most JSON values of a body, which is read before any check of permissions. A reference takes four.
+const VALUES_MAX: usize = 2_000;
 
 /// The parts of the path, decoded.
 #[derive(Deserialize)]
@@ -108,6 +112,9 @@ impl Asked {
     }
 
     fn json<T: DeserializeOwned>(&self) -> Result<T, Refusal> {
+        if json_values(&self.body) > VALUES_MAX {
+            return Err(Refusal::of(Code::TooLarge, format!("The request has more than {VALUES_MAX} JSON values.")));
+        }
         serde_json::from_slice(&self.body).map_err(|error| {
             let status = if error.is_data() { StatusCode::UNPROCESSABLE_ENTITY } else { StatusCode::BAD_REQUEST };
             Refusal::of_status(status, format!("The body is not the JSON object that this route takes: {error}"))
@@ -133,5 +140,24 @@ impl Asked {
     pub(super) fn mode(&self) -> Result<Mode, Refusal> {
         let fields: Map<String, Value> = self.json()?;
         Ok(Mode::parse(fields.get("mode").and_then(Value::as_str).unwrap_or_default())?)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_body_with_many_values_is_refused_but_a_long_schema_is_not() {
+        let asked = |body: String| Asked {
+            path: Path { subject: None, version: None, id: None },
+            parameters: BTreeMap::new(),
+            body: body.into(),
+        };
+        let dense = asked(format!(r#"{{"metadata":[{}0]}}"#, r#"{"":0},"#.repeat(VALUES_MAX)));
+        for refusal in [dense.draft().err(), dense.level().err(), dense.mode().err()] {
+            assert!(format!("{refusal:?}").contains("JSON values"), "{refusal:?}");
+        }
+        assert!(asked(format!(r#"{{"schema":"{}"}}"#, r#"{\"\":0},"#.repeat(VALUES_MAX))).draft().is_ok());
     }
 }

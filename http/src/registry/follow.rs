@@ -66,6 +66,9 @@ async fn read_to_end(caller: &Caller, host: &Host, round: &mut Round) -> Result<
     let log = Log::open(caller).await?;
     let (source, end) = (Some((log.topic, log.leader.epoch)), log.offset(LATEST).await?);
     if round.source.is_some_and(|(topic, _)| topic != log.topic) {
+        tracing::error!(
+            "_schemas was deleted and its schemas are lost; give all brokers the same schema.registry.enable"
+        );
         host.run(Registry::reload).await?;
         round.source = None;
     }

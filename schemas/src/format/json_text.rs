@@ -1,10 +1,17 @@
-//! JSON text within the limit of depth.
+//! JSON text within the limits of depth and of values.
 
 use serde_json::Value;
 use serde_json::value::RawValue;
 
 use super::error::SchemaError;
-use super::limits::{DECODED_BYTES, JSON_DEPTH, Limit};
+use super::limits::{DECODED_BYTES, JSON_DEPTH, JSON_VALUES, Limit};
+use super::source::Source;
+
+/// Refuses a schema whose trees, with those of its references, would take too much memory.
+pub(super) fn check_values(text: &str, references: &[Source]) -> Result<(), SchemaError> {
+    let texts = references.iter().map(|source| source.text.as_str()).chain([text]);
+    JSON_VALUES.check(texts.map(|text| json_values(text.as_bytes())).sum())
+}
 
 /// Parses a schema. The objects of the result are sorted by key.
 pub(super) fn parse(text: &str) -> Result<Value, SchemaError> {
@@ -21,22 +28,32 @@ pub(super) fn decode(payload: &[u8]) -> Result<String, SchemaError> {
     Ok(json.get().to_owned())
 }
 
+/// Returns an upper bound of the values in JSON text, without allocating.
+///
+/// A value of 5 bytes can take 700 as part of a [`Value`], so a limit on the text's size does not bound that tree well.
+pub fn json_values(text: &[u8]) -> usize {
+    1 + outside_strings(text).filter(|byte| b"[{,".contains(byte)).count()
+}
+
 /// Counts the brackets outside of strings in double quotes.
 pub(super) fn check_depth(text: &[u8], opening: &[u8], closing: &[u8], limit: Limit) -> Result<(), SchemaError> {
-    let (mut depth, mut in_string, mut escaped) = (0_usize, false, false);
-    for byte in text {
-        match byte {
-            _ if escaped => escaped = false,
-            b'\\' if in_string => escaped = true,
-            b'"' => in_string = !in_string,
-            _ if in_string => {}
-            _ if opening.contains(byte) => {
-                depth += 1;
-                limit.check(depth)?;
-            }
-            _ if closing.contains(byte) => depth = depth.saturating_sub(1),
-            _ => {}
+    let mut depth = 0_usize;
+    for byte in outside_strings(text) {
+        if opening.contains(byte) {
+            depth += 1;
+            limit.check(depth)?;
+        } else if closing.contains(byte) {
+            depth = depth.saturating_sub(1);
         }
     }
     Ok(())
+}
+
+fn outside_strings(text: &[u8]) -> impl Iterator<Item = &u8> {
+    let (mut in_string, mut escaped) = (false, false);
+    text.iter().filter(move |byte| {
+        in_string ^= **byte == b'"' && !escaped;
+        escaped = in_string && **byte == b'\\' && !escaped;
+        !in_string
+    })
 }

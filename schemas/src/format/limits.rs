@@ -13,6 +13,7 @@ pub(super) const SCHEMA_BYTES: Limit = Limit(MAX_SCHEMA_BYTES, "bytes in a schem
 pub(super) const TOTAL_BYTES: Limit = Limit(MAX_TOTAL_BYTES, "bytes in a schema with its references");
 pub(super) const REFERENCES: Limit = Limit(MAX_REFERENCES, "references");
 pub(super) const JSON_DEPTH: Limit = Limit(120, "levels of nested JSON");
+pub(super) const JSON_VALUES: Limit = Limit(150_000, "JSON values in a schema with its references");
 /// A namespace is copied into each name within it, so long names would multiply the size of a schema.
 pub(super) const NAME_BYTES: Limit = Limit(1024, "bytes in a name");
 pub(super) const DEFINITIONS: Limit = Limit(50_000, "definitions in a schema with its references");

@@ -82,6 +82,9 @@ impl Schema {
         if text.trim().is_empty() {
             return Err(SchemaError::invalid("the schema is empty"));
         }
+        if format != Format::Protobuf {
+            json_text::check_values(text, references)?;
+        }
         match format {
             Format::Avro => {
                 let (model, canonical) = avro::parse(text, references, strict)?;

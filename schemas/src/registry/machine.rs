@@ -115,7 +115,8 @@ impl Registry {
         }
         let skipped = records.iter().flatten().filter(|record| target.store.apply(record).is_none()).count();
         target.position = *next;
-        if let Some(loaded) = self.loading.take_if(|_| next.offset >= *end) {
+        if let Some(mut loaded) = self.loading.take_if(|_| next.offset >= *end) {
+            loaded.store.inherit_ids(&self.current.store);
             (self.current, self.parsed) = (loaded, Parsed::default());
         }
         Ok(skipped)

@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::error::{Code, RegistryError};
-use crate::format::Format;
+use crate::format::{Format, json_values};
 
 /// The number by which records name their schema.
 pub type Id = i32;
@@ -100,7 +100,8 @@ impl Definition {
     /// An estimate of the bytes in memory.
     pub(super) fn size(&self) -> usize {
         let references = self.references.iter().map(|one| 256 + one.name.len() + 2 * one.subject.len());
-        let rules = self.metadata.iter().chain(&self.rule_set).map(|value| 32 * value.to_string().len());
+        let rules = self.metadata.iter().chain(&self.rule_set).map(Value::to_string);
+        let rules = rules.map(|text| text.len() + 700 * json_values(text.as_bytes()));
         256 + self.schema.len() + references.chain(rules).sum::<usize>()
     }
 

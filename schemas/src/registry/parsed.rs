@@ -6,11 +6,14 @@ use std::sync::Arc;
 use super::error::{Code, RegistryError};
 use super::model::{Definition, Reference, fnv};
 use super::store::{Store, Stored};
-use crate::format::{MAX_REFERENCES, MAX_TOTAL_BYTES, Schema, Source};
+use crate::format::{MAX_REFERENCES, MAX_TOTAL_BYTES, Schema, Source, json_values};
 
 /// The most parsed schemas that are kept, and the most bytes of their text.
 const KEPT_MAX: usize = 256;
 const KEPT_BYTES_MAX: usize = 4 << 20;
+
+/// Dense JSON counts as this much text for each value, because a parsed schema keeps parts of it as trees.
+const VALUE_BYTES: usize = 16;
 
 /// Other registries have accepted schemas that are not quite valid. Those stay usable, but no new one is taken.
 #[derive(Clone, Copy)]
@@ -57,8 +60,10 @@ pub(super) fn parse(
         Strictness::New => Schema::parse,
         Strictness::Stored => Schema::parse_lenient,
     };
+    let weight = |text: &str| text.len().max(VALUE_BYTES * json_values(text.as_bytes()));
+    let bytes = weight(&definition.schema) + sources.found.iter().map(|source| weight(&source.text)).sum::<usize>();
     match parse(definition.format()?, &definition.schema, &sources.found) {
-        Ok(schema) => Ok((schema, definition.schema.len() + sources.bytes)),
+        Ok(schema) => Ok((schema, bytes)),
         Err(error) => Code::InvalidSchema.refuse(format!("Invalid schema: {error}")),
     }
 }

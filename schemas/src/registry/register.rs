@@ -10,6 +10,7 @@ use super::model::{Definition, Id, Mode};
 use super::parsed::{self, Strictness};
 use super::record::{Key, Record, SchemaValue};
 use super::request::{Deleted, Draft};
+use super::store::Stored;
 use crate::format::Schema;
 
 /// The most versions of a subject, soft-deleted ones included. It bounds the work of a transitive check.
@@ -87,10 +88,16 @@ fn check_new(cx: &mut Context<'_>, subject: &str, definition: &Definition) -> Re
     ))
 }
 
-/// Returns the id that the schema has under any subject, or else one that no schema has ever had.
+/// Whether a new version may take `id`. It would show the stored text, whose comments the canonical form lacks.
+fn may_share(cx: &mut Context<'_>, id: Id, definition: &Definition, canonical: &Canonical<'_>) -> bool {
+    let has_text = |stored: &Stored| stored.definition.schema == definition.schema;
+    cx.is_same(id, definition, canonical) && (cx.store.schemas.get(&id).is_some_and(has_text) || cx.may_read_any([id]))
+}
+
+/// Returns an id that the schema may share with another subject, or else one that no schema has ever had.
 fn choose_id(cx: &mut Context<'_>, definition: &Definition, schema: &Schema) -> Result<Id, RegistryError> {
     let (store, canonical) = (cx.store, Canonical::of(schema));
-    let known = store.schemas.keys().copied().find(|id| cx.is_same(*id, definition, &canonical));
+    let known = store.schemas.keys().copied().find(|id| may_share(cx, *id, definition, &canonical));
     let id = known.or_else(|| store.highest_id().checked_add(1));
     id.map_or_else(|| Code::NotPermitted.refuse(format!("The registry has used the last id, {}.", Id::MAX)), Ok)
 }
@@ -104,7 +111,7 @@ fn check_import(
 ) -> Result<(), RegistryError> {
     cx.require(Operation::Write, None)?;
     let is_free = if cx.store.schemas.contains_key(&id) {
-        cx.is_same(id, definition, &Canonical::of(schema))
+        may_share(cx, id, definition, &Canonical::of(schema))
     } else {
         cx.store.retired.get(&id).is_none_or(|digest| *digest == definition.digest())
     };

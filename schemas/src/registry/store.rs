@@ -12,6 +12,10 @@ use super::error::{Code, RegistryError};
 use super::model::{Definition, Id, Level, Mode, Selector, is_in_context};
 use super::record::{self, ConfigValue, DeleteSubjectValue, Key, ModeValue, Record, RetiredValue, SchemaValue};
 use super::request::Deleted;
+use crate::format::json_values;
+
+/// The most JSON values in the key or the value of a record. Both are read as trees.
+const VALUES_MAX: usize = 10_000;
 
 /// The estimated bytes of a retired id.
 const RETIRED_BYTES: usize = 48;
@@ -45,7 +49,7 @@ pub(super) struct Store {
     pub(super) modes: BTreeMap<Option<String>, Mode>,
     /// The digests of the ids whose last version was deleted permanently.
     pub(super) retired: BTreeMap<Id, u64>,
-    /// The retired ids that have no record of their own yet, because another registry has deleted them.
+    /// The retired ids that have no record of their own yet, because another registry deleted them or the log lost them.
     pub(super) unrecorded: BTreeSet<Id>,
     /// The bytes under which the log has each key. Compaction compares bytes, and writers differ in field order.
     spellings: BTreeMap<Key, Vec<Bytes>>,
@@ -56,6 +60,9 @@ pub(super) struct Store {
 impl Store {
     /// Applies the next record of the log. Returns `None` if the record has no meaning here.
     pub(super) fn apply(&mut self, Record { key: spelling, value }: &Record) -> Option<()> {
+        if value.iter().chain([spelling]).any(|json| json_values(json) > VALUES_MAX) {
+            return None;
+        }
         let key: Key = serde_json::from_slice(spelling).ok()?;
         if key.subject().is_some_and(is_in_context) {
             return None;
@@ -149,6 +156,18 @@ impl Store {
     fn retire(&mut self, id: Id, digest: u64) {
         if self.retired.insert(id, digest).is_none() {
             self.bytes += RETIRED_BYTES;
+        }
+    }
+
+    /// Retires the ids of an earlier state that this one lacks: its log was replaced, or has lost records.
+    pub(super) fn inherit_ids(&mut self, earlier: &Self) {
+        for id in earlier.schemas.keys().chain(earlier.retired.keys()) {
+            if self.schemas.contains_key(id) || self.retired.contains_key(id) {
+                continue;
+            }
+            let present = earlier.schemas.get(id).map(|stored| stored.definition.digest());
+            self.retire(*id, present.or_else(|| earlier.retired.get(id).copied()).unwrap_or_default());
+            self.unrecorded.insert(*id);
         }
     }
 

@@ -64,7 +64,8 @@ fn parse_text(clean: &str) -> Linked<FileDescriptorProto> {
     let uses_meta = ["file", "message", "field", "enum", "enum_value"]
         .iter()
         .any(|kind| clean.contains(&format!("(.confluent.{kind}_meta)")));
-    if uses_meta && file.package() != "confluent" && !file.dependency.iter().any(|path| path.ends_with(built_in::META)) {
+    if uses_meta && file.package() != "confluent" && !file.dependency.iter().any(|path| path.ends_with(built_in::META))
+    {
         file.dependency.push(built_in::META.to_owned());
     }
     Ok(file)

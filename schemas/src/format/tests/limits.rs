@@ -156,3 +156,13 @@ fn hostile_records_are_refused() {
     let wide = valid(Protobuf, &format!("syntax = 'proto3'; message W {{ repeated W w = 1; {fields} }}"));
     assert!(decoded(&wide, &[vec![0], b"\x0a\0".repeat(200)].concat()).contains("bytes in a decoded"));
 }
+
+#[test]
+fn json_values_are_counted_before_a_tree_is_built() {
+    assert_eq!(crate::format::json_values(br#"{"a,[{\"":[1,"\\",2]}"#), 5);
+    let half = format!("{{'type':'string','x':[{}0]}}", "{'':0},".repeat(40_000));
+    for format in [Avro, Json] {
+        valid(format, &half);
+        assert!(parse(format, &half, &[("a", &half)]).unwrap_err().to_string().contains("150000 JSON values"));
+    }
+}

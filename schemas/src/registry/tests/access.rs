@@ -71,3 +71,24 @@ fn a_producer_registers_but_learns_nothing_of_other_versions() {
     ];
     denied.iter().for_each(|change| assert!(is_denied(scene.change_as(&producer, change)), "{change:?}"));
 }
+
+#[test]
+fn a_schema_of_the_same_structure_does_not_reveal_a_hidden_text() {
+    let proto = |comment: &str| Draft {
+        schema: Some(format!("syntax = \"proto3\"; /* {comment} */ message M {{ int32 a = 1; }}")),
+        schema_type: Some("PROTOBUF".to_owned()),
+        ..Draft::default()
+    };
+    let register = |subject: &str, draft| Change::Register(subject.to_owned(), draft);
+    let user = |operation: Operation, topic: Option<&str>| topic == Some("mine") || operation == Operation::Write;
+    let mut scene = Scene::default();
+    assert_eq!(scene.register("secret-value", proto("hidden")), placed(1, 1));
+    assert_eq!(scene.change_as(&user, &register("mine-value", proto("own"))), placed(2, 1));
+    assert_eq!(scene.read_as(&user, &version("mine-value", 1)).unwrap()["schema"], json!(proto("own").schema));
+    assert_eq!(code(scene.read_as(&user, &Query::Schema(1))), Code::SchemaNotFound);
+    assert_eq!(scene.change_as(&user, &register("readable-value", proto("third"))), placed(2, 1));
+    assert_eq!(scene.change_as(&user, &register("equal-value", proto("hidden"))), placed(1, 1));
+    scene.change(&Change::Mode(Some("mine-key".to_owned()), Some(Mode::Import), false)).unwrap();
+    let import = register("mine-key", Draft { id: Some(1), ..proto("own") });
+    assert_eq!(code(scene.change_as(&user, &import)), Code::NotPermitted);
+}

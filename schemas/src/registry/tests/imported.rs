@@ -74,3 +74,16 @@ fn an_id_that_another_registry_has_deleted_is_recorded_with_the_next_change() {
     scene.restart();
     assert_eq!(scene.register("a", record("x")), placed(8, 1));
 }
+
+#[test]
+fn a_record_with_too_many_values_is_skipped() {
+    let mut scene = Scene::default();
+    let rows = [("few", 1, 10), ("many", 2, 10_000)].map(|(subject, id, count)| {
+        let key = json!({"keytype": "SCHEMA", "subject": subject, "version": 1});
+        let value = json!({"subject": subject, "version": 1, "id": id, "schema": "{}", "metadata": vec![0; count]});
+        crate::registry::Record { key: key.to_string().into(), value: Some(value.to_string().into()) }
+    });
+    scene.log.append(rows.into());
+    scene.log.commit();
+    assert_eq!(scene.read(&subjects(Deleted::With)), Ok(json!(["few"])));
+}

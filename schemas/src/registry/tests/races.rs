@@ -165,3 +165,20 @@ fn a_registry_that_has_missed_a_tombstone_starts_over() {
     scene.log.follow(&mut absent);
     assert_eq!(absent.read(&subjects(Deleted::With), false, &everything), Ok(json!([])));
 }
+
+#[test]
+fn ids_go_on_after_the_log_is_replaced() {
+    let mut scene = Scene::default();
+    scene.register("a", record("x")).unwrap();
+    scene.register("b", record("y")).unwrap();
+    scene.log.follow(&mut scene.registry);
+    for _ in 0..2 {
+        scene.log = Log::default();
+        scene.registry.reload();
+        assert_eq!(code(scene.read(&Query::Schema(2))), Code::SchemaNotFound);
+    }
+    // Any change records the lost ids, so a broker that has never seen them avoids them too.
+    scene.change(&Change::Level(None, Some(Level::None))).unwrap();
+    scene.restart();
+    assert_eq!(scene.register("c", record("z")), placed(3, 1));
+}
