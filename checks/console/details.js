@@ -222,7 +222,7 @@ export async function permissions(visit, cluster) {
   await visit.logIn(...cluster.login);
   await visit.click("Security");
   await visit.click("Grant rights to reader");
-  await visit.type("live\tstaff");
+  await visit.type("\tlive\tstaff");
   await visit.click("Grant");
   await visit.see(/reader(?=.*read on group staff).*on topic live/, "tr");
 }

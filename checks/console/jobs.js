@@ -86,7 +86,8 @@ async function manageUser(visit, cluster) {
   await visit.type("reader\treader's password\treader's password");
   if (cluster.login) await visit.type("\tC\torders\tbilling");
   await visit.click("Create");
-  await visit.see(cluster.login ? /reader(?=.*read on group billing).*read on topic orders/ : "reader", "tr");
+  const rights = /reader(?=.*read on group billing).*read ?describe on topic orders/;
+  await visit.see(cluster.login ? rights : "reader", "tr");
 }
 
 async function openTransaction(visit) {

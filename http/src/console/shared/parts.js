@@ -2,7 +2,7 @@
 
 import { h } from "../vendor/preact.mjs";
 import { address, changed, linkTo, parameters } from "./address.js";
-import { UNKNOWN, capitalized } from "./format.js";
+import { UNKNOWN, capitalized, isKnown } from "./format.js";
 
 export const quiet = (...content) => h("span", { class: "quiet" }, ...content);
 export const mono = (text) => h("span", { class: "mono" }, text);
@@ -39,9 +39,13 @@ export const rowAction = (text, subject, onClick) =>
 export const Empty = ({ children }) => h("p", { class: "empty" }, children);
 export const Note = ({ tone = "warn", children }) => h("p", { class: `note ${tone}` }, children);
 
+function absence({ broker, reason }) {
+  const needsName = isKnown(broker) && !reason.includes(`broker ${broker}`);
+  return ` ${capitalized(needsName ? `broker ${broker}: ${reason}` : reason)}.`;
+}
+
 /** Names the brokers that an answer lacks. */
-export const missingNote = (missing) => missing?.length > 0 && h(Note, null,
-  "This is incomplete. ", missing.map(({ broker, reason }) => `Broker ${broker ?? UNKNOWN}: ${reason}. `));
+export const missingNote = (missing) => missing?.length > 0 && h(Note, null, "This is incomplete.", missing.map(absence));
 
 /** Shows an entry of the store: its error, a placeholder, or the result of the function `children` for its data. */
 export function Loaded({ from: { data, error }, children }) {

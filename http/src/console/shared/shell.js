@@ -73,7 +73,8 @@ function User() {
 
 export function Shell({ sections, section, children }) {
   const { state, line, causes } = verdict();
-  const words = state === "unknown" ? "Health unknown" : `Cluster ${state}`;
+  // One partition without a leader makes the state `unavailable`, while the rest of the cluster may work.
+  const words = { unknown: "Health unknown", unavailable: "Outage" }[state] ?? `Cluster ${state}`;
   const pill = state && h("span", { class: `badge ${toneOf(state)}` }, words);
   const entry = (one) => (one.needs?.some(mayOnCluster) ?? true)
     && h("a", { href: `#/${one.id}`, "aria-current": one === section ? "page" : undefined },
