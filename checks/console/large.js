@@ -39,7 +39,14 @@ function timeAppearance() {
   });
 }
 
-/** Each time is that of a whole load, with the console's own files. The slowest run counts. */
+/** Runs in the page. Follows a link within the console. */
+function follow(hash) {
+  const start = performance.now();
+  location.hash = hash;
+  return new Promise((resolve) => addEventListener("hashchange", () => resolve(start), { once: true }));
+}
+
+/** Times whole loads, with the console's own files, and then a link within the console. The slowest counts. */
 export async function measure(visit, cluster, size) {
   await fill(cluster);
   await grow(cluster, size);
@@ -56,9 +63,14 @@ export async function measure(visit, cluster, size) {
         await page.goto(`${visit.url}/#/${hash}`);
         times.push(Math.round(await page.evaluate(() => window.appeared)));
       }
+      await visit.open("nowhere");
+      const start = await page.evaluate(follow, `#/${hash}`);
+      await page.evaluate(timeAppearance);
+      const linked = Math.round(await page.evaluate(() => window.appeared) - start);
+      const figures = `loads ${times.join(", ")} ms, link ${linked} ms`;
       assert.deepEqual(await page.locator(".note").filter({ hasNotText: "ACLs are off" }).allInnerTexts(), []);
-      assert(Math.max(...times) <= LIMIT_MS, `${times.join(", ")} ms`);
-      return `${times.join(", ")} ms`;
+      assert(Math.max(...times, linked) <= LIMIT_MS, figures);
+      return figures;
     });
   }
 }

@@ -45,7 +45,8 @@ function absence({ broker, reason }) {
 }
 
 /** Names the brokers that an answer lacks. */
-export const missingNote = (missing) => missing?.length > 0 && h(Note, null, "This is incomplete.", missing.map(absence));
+export const missingNote = (missing) =>
+  missing?.length > 0 && h(Note, null, "This is incomplete.", missing.map(absence));
 
 /** Shows an entry of the store: its error, a placeholder, or the result of the function `children` for its data. */
 export function Loaded({ from: { data, error }, children }) {
