@@ -63,7 +63,7 @@ pub(crate) struct SearchResult {
 pub(crate) struct SearchWork {
     /// The records that were looked at.
     records: u64,
-    /// The bytes of their batches, unpacked.
+    /// The bytes of their batches, unpacked, and of the JSON that was decoded for the filter.
     bytes: u64,
     /// The offsets that were searched.
     partitions: Vec<SearchedOffsets>,

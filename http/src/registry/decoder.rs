@@ -11,12 +11,10 @@ use serde::Serialize;
 use serde_json::{Value, json};
 
 use super::follow::catch_up;
+use super::host::Host;
 use super::log::Log;
 use super::query::{self, access};
 use crate::caller::Caller;
-
-/// The most schemas of one decoder.
-const IDS_MAX: usize = 100;
 
 /// How long records wait for a schema that this broker does not know yet. They are shown without it afterwards.
 const PATIENCE: Duration = Duration::from_secs(1);
@@ -38,6 +36,9 @@ pub struct Decoded {
 pub struct Decoder(pub BTreeMap<Id, Arc<Schema>>);
 
 impl Decoder {
+    /// The most schemas of one decoder in a broker.
+    pub(crate) const IDS_MAX: usize = 100;
+
     /// Returns `None` unless `bytes` name one of the schemas, and match it.
     #[must_use]
     pub fn decode(&self, bytes: &[u8]) -> Option<Decoded> {
@@ -62,22 +63,39 @@ pub fn schema_id(bytes: &[u8]) -> Option<Id> {
     registry::schema_id(bytes).map(|(id, _)| id).filter(|id| *id > 0)
 }
 
-/// Returns those of the schemas `ids` that the caller may read. There are none while the registry is off.
-pub(crate) async fn decoder(caller: &Caller, ids: BTreeSet<Id>) -> Decoder {
-    let ids: Vec<Id> = ids.into_iter().take(IDS_MAX).collect();
-    let Some(host) = query::host(caller).ok().filter(|_| !ids.is_empty() && Log::exists(caller)) else {
-        return Decoder::default();
-    };
-    let find = async || {
-        let (ids, access) = (ids.clone(), access(caller));
-        let found = host.run(move |registry| {
-            Decoder(ids.into_iter().filter_map(|id| Some((id, registry.schema(id, &access).ok()?))).collect())
-        });
-        found.await.unwrap_or_default()
-    };
-    let known = find().await;
-    if known.0.len() < ids.len() && matches!(tokio::time::timeout(PATIENCE, catch_up(caller, host)).await, Ok(Ok(()))) {
-        return find().await;
+/// Finds the schemas of records that were written before its creation, so it waits for the registry's log only once.
+pub(crate) struct Lookup<'a> {
+    caller: &'a Caller,
+    /// `None` while the registry is off, or has never had a schema.
+    host: Option<&'a Host>,
+    /// Whether that wait has succeeded.
+    is_current: Option<bool>,
+}
+
+impl<'a> Lookup<'a> {
+    pub(crate) fn new(caller: &'a Caller) -> Self {
+        Self { caller, host: query::host(caller).ok().filter(|_| Log::exists(caller)), is_current: None }
     }
-    known
+
+    /// Whether there can be any schema.
+    pub(crate) const fn is_on(&self) -> bool {
+        self.host.is_some()
+    }
+
+    /// Returns those of the schemas `ids` that the caller may read, and whether it is certain that there are no more.
+    pub(crate) async fn find(&mut self, ids: BTreeSet<Id>) -> (Decoder, bool) {
+        let (caller, ids) = (self.caller, ids.into_iter().take(Decoder::IDS_MAX).collect::<Vec<Id>>());
+        let Some(host) = self.host.filter(|_| !ids.is_empty()) else { return (Decoder::default(), true) };
+        loop {
+            let (wanted, access) = (ids.clone(), access(caller));
+            let found = host.run(move |registry| {
+                Decoder(wanted.into_iter().filter_map(|id| Some((id, registry.schema(id, &access).ok()?))).collect())
+            });
+            let Ok(known) = found.await else { return (Decoder::default(), false) };
+            if let Some(is_certain) = if known.0.len() == ids.len() { Some(true) } else { self.is_current } {
+                return (known, is_certain);
+            }
+            self.is_current = Some(matches!(tokio::time::timeout(PATIENCE, catch_up(caller, host)).await, Ok(Ok(()))));
+        }
+    }
 }

@@ -7,6 +7,9 @@ use millrace_client::ConsumerRecord;
 
 use super::pointer;
 
+/// A key and a value.
+type Parts<'a> = [Option<&'a [u8]>; 2];
+
 /// The conditions of a search. A record must meet all of them.
 #[derive(Debug, Clone, Default)]
 pub struct Filter {
@@ -57,13 +60,40 @@ impl Filter {
     where
         H: Iterator<Item = (&'a [u8], Option<&'a [u8]>)>,
     {
+        self.admits_decoded([key, value], [None, None], headers)
+    }
+
+    /// The same for a key and a value that may also have a decoded form. Either form can meet a condition.
+    #[inline]
+    pub(crate) fn admits_decoded<'a, H>(&self, stored: Parts<'_>, decoded: Parts<'_>, headers: impl Fn() -> H) -> bool
+    where
+        H: Iterator<Item = (&'a [u8], Option<&'a [u8]>)>,
+    {
+        let ([key, value], [key_json, value_json]) = (stored, decoded);
+        let has_key = |wanted: &[u8]| key == Some(wanted) || key_json.is_some_and(|json| is_value(json, wanted));
         let has_header = |wanted: &HeaderCondition| headers().any(|(name, value)| wanted.admits(name, value));
-        let has_text = |text: &Substring| text.is_in(value) || text.is_in(key) || headers().any(|it| text.is_in(it.1));
-        self.key.as_deref().is_none_or(|wanted| key == Some(wanted))
+        let has_text = |text: &Substring| {
+            [value, key, value_json, key_json].into_iter().any(|it| text.is_in(it))
+                || headers().any(|it| text.is_in(it.1))
+        };
+        let has_field = |field: &FieldCondition| [value, value_json].into_iter().flatten().any(|it| field.admits(it));
+        self.key.as_deref().is_none_or(has_key)
             && self.headers.iter().all(has_header)
             && self.contains.iter().all(has_text)
-            && self.fields.iter().all(|field| value.is_some_and(|value| field.admits(value)))
+            && self.fields.iter().all(has_field)
     }
+
+    /// Whether a condition looks at the key, and whether one looks at the value.
+    pub(crate) const fn reads(&self) -> [bool; 2] {
+        let reads_both = !self.contains.is_empty();
+        [reads_both || self.key.is_some(), reads_both || !self.fields.is_empty()]
+    }
+}
+
+/// A string is compared by its content, with or without quotes. Any other value is compared by its text, so that a
+/// large id is never rounded.
+fn is_value(json: &[u8], wanted: &[u8]) -> bool {
+    json == wanted || pointer::string(json).is_some_and(|content| *content == *wanted)
 }
 
 impl HeaderCondition {
@@ -79,14 +109,11 @@ impl Substring {
 }
 
 impl FieldCondition {
-    /// A string is compared by its content, with or without quotes. Any other value is compared by its text, so that
-    /// a large id is never rounded.
     fn admits(&self, value: &[u8]) -> bool {
         // The serializers for JSON Schema put a zero byte and the schema's id before the document.
         let document = if let [0, _, _, _, _, document @ ..] = value { document } else { value };
         let Some(found) = pointer::find(document, &self.path) else { return false };
-        let Some(wanted) = self.value.as_deref().map(str::as_bytes) else { return true };
-        found == wanted || pointer::string(found).is_some_and(|content| *content == *wanted)
+        self.value.as_ref().is_none_or(|wanted| is_value(found, wanted.as_bytes()))
     }
 }
 
@@ -146,6 +173,18 @@ mod tests {
         }
         assert!(!admits("/1", &vec![b'['; 1 << 16]) && !admits("/id", b"id"));
         assert!("$.id=1".parse::<FieldCondition>().is_err() && "=1".parse::<FieldCondition>().is_err());
+    }
+
+    #[test]
+    fn each_condition_may_be_met_by_the_stored_or_by_the_decoded_form() {
+        let (stored, decoded) = (["k", "raw"], [r#""ann""#, r#"{"id":7}"#]);
+        let [stored, decoded] = [stored, decoded].map(|parts| parts.map(|part| Some(part.as_bytes())));
+        for (key, is_met) in [("k", true), ("ann", true), ("\"ann\"", true), ("an", false)] {
+            let (contains, fields) = (vec!["raw".into(), "id".into()], vec!["/id=7".parse().unwrap()]);
+            let filter = Filter { key: Some(key.into()), contains, fields, headers: Vec::new() };
+            assert_eq!(filter.admits_decoded(stored, decoded, std::iter::empty), is_met, "{key}");
+            assert!(!filter.admits_decoded(stored, [None, None], std::iter::empty));
+        }
     }
 
     #[test]

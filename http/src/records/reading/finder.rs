@@ -15,9 +15,10 @@ use millrace_server::clock::Clock;
 use millrace_types::{Instant, Offset};
 
 use super::cursor::Order;
+use super::decoding::{Decoding, Missing};
 use super::hit::{Hit, headers};
 use super::piece::Piece;
-use super::report::{SkippedOffsets, Stopped};
+use super::report::{Reasons, SkippedOffsets, Stopped};
 use crate::records::form::Filter;
 use crate::registry::{Decoder, schema_id};
 
@@ -33,6 +34,9 @@ const YIELD_BYTES: u64 = 256 << 10;
 /// The bytes that skipped offsets count as at least. That bounds their list.
 const SKIP_BYTES: u64 = 16 << 10;
 
+/// The most records of a batch that wait to be decoded. The batch is walked again for the others.
+const CANDIDATES_MAX: usize = 4_096;
+
 /// The place of a hit in the answer: the ranks of its timestamp, its partition and its offset.
 type Rank = (i64, i32, i64);
 
@@ -43,7 +47,7 @@ pub(crate) struct Goal {
     pub(crate) order: Order,
     pub(crate) records: usize,
     pub(crate) answer_bytes: usize,
-    /// The bytes to unpack. The batch that exceeds them is the last.
+    /// The bytes to unpack and to decode. The batch or the decoded record that exceeds them is the last.
     pub(crate) read_bytes: u64,
     pub(crate) deadline: Instant,
 }
@@ -55,6 +59,26 @@ struct Progress {
     time: i64,
     /// Whether no further record of the partition can get into the answer.
     is_closed: bool,
+}
+
+/// A record that the filter admits, or may admit once it is decoded.
+struct Candidate<'a> {
+    record: RawRecord<'a>,
+    is_hit: bool,
+    /// Its place among the records that were looked at, from 1 and oldest first.
+    number: u64,
+}
+
+/// The result of one walk through a batch.
+#[derive(Default)]
+struct Selection<'a> {
+    /// In the order of the search.
+    candidates: VecDeque<Candidate<'a>>,
+    /// Whether there may be more behind the last.
+    is_cut: bool,
+    /// The records that were looked at, and the rank of the timestamp of the last in the search's order.
+    records: u64,
+    frontier: Option<i64>,
 }
 
 /// The state of one request's search.
@@ -72,11 +96,20 @@ pub(super) struct Finder {
     is_late: bool,
     /// The records that were looked at.
     pub(super) records: u64,
-    /// The bytes of their batches, unpacked.
+    /// The bytes of their batches, unpacked, and of the JSON that was decoded for the filter.
     pub(super) bytes: u64,
     /// These bytes, and a charge for each batch that could not be read.
     spent: u64,
+    /// The value of `spent` when other threads were last let run.
+    yielded: u64,
+    /// Whether any offset is decided.
+    has_moved: bool,
     pub(super) skipped: Vec<SkippedOffsets>,
+    pub(super) decoding: Decoding,
+    /// The schemas that must be looked up before the search can go on.
+    pub(super) missing: Option<Missing>,
+    /// The partitions that need a schema which could not be looked up.
+    pub(super) unreachable: Reasons,
 }
 
 impl Finder {
@@ -96,7 +129,12 @@ impl Finder {
             records: 0,
             bytes: 0,
             spent: 0,
+            yielded: 0,
+            has_moved: false,
             skipped,
+            decoding: Decoding::default(),
+            missing: None,
+            unreachable: Reasons::new(),
         }
     }
 
@@ -109,12 +147,35 @@ impl Finder {
         self.is_spent() || !self.partitions.keys().any(|partition| self.wants(*partition))
     }
 
-    /// Whether the bytes or the time are used up. One batch is read in any case, so that each request makes progress.
+    /// Whether the bytes or the time are used up. Each request makes some progress in any case.
     fn is_spent(&self) -> bool {
-        self.spent >= self.goal.read_bytes || self.spent > 0 && self.clock.instant() >= self.goal.deadline
+        self.has_moved && (self.spent >= self.goal.read_bytes || self.clock.instant() >= self.goal.deadline)
     }
 
-    /// Reads a piece, or as much of it as the goal allows.
+    /// Reads and removes pieces, until the goal allows no more or schemas are [`Self::missing`].
+    pub(super) fn read_all(&mut self, pieces: &mut VecDeque<Piece>) {
+        while let Some(piece) = pieces.front().filter(|_| !self.is_spent()) {
+            self.read(piece);
+            if self.missing.is_some() {
+                return;
+            }
+            pieces.pop_front();
+        }
+    }
+
+    /// Takes the schemas that were `found` for the missing ids. Unless it `is_certain` that there are no more, a record
+    /// with another id could be a hit, so its partition is left to the next request.
+    pub(super) fn learn(&mut self, missing: Missing, found: Decoder, is_certain: bool) {
+        let asked = if is_certain { missing.ids } else { found.0.keys().copied().collect() };
+        if !asked.contains(&missing.first) {
+            self.partitions.entry(missing.partition).and_modify(|progress| progress.is_closed = true);
+            let reason = format!("the filter needs the schema {}, but the registry does not answer", missing.first);
+            self.unreachable.insert(missing.partition, reason);
+        }
+        self.decoding.learn(asked, found);
+    }
+
+    /// Reads the unread part of a piece, or as much of it as the goal allows.
     pub(super) fn read(&mut self, piece: &Piece) {
         let partition = piece.partition;
         let mut batches = piece.visible();
@@ -125,14 +186,17 @@ impl Finder {
             if self.is_spent() || !self.wants(partition) {
                 return;
             }
-            let before = self.spent;
             let offsets = header.base_offset.max(piece.offsets.start)
                 ..header.last_offset().saturating_add(1).min(piece.offsets.end);
-            if let Err(reason) = self.read_batch(partition, (&header, batch), &offsets) {
-                self.skip(partition, &offsets, reason);
+            if self.unread_of(partition, &offsets).is_empty() {
+                continue;
             }
-            if before / YIELD_BYTES != self.spent / YIELD_BYTES {
-                std::thread::yield_now();
+            if let Err(reason) = self.read_batch(partition, (&header, batch), &offsets) {
+                self.skip(partition, &self.unread_of(partition, &offsets), reason);
+            }
+            self.pause();
+            if !self.unread_of(partition, &offsets).is_empty() {
+                return;
             }
         }
         if piece.batches.is_some() {
@@ -143,6 +207,18 @@ impl Finder {
         }
     }
 
+    fn unread_of(&self, partition: i32, offsets: &Range<Offset>) -> Range<Offset> {
+        let within = |it: &Progress| offsets.start.max(it.unread.start)..offsets.end.min(it.unread.end);
+        self.partitions.get(&partition).map_or(0..0, within)
+    }
+
+    fn pause(&mut self) {
+        if self.spent - self.yielded >= YIELD_BYTES {
+            self.yielded = self.spent;
+            std::thread::yield_now();
+        }
+    }
+
     fn read_batch(
         &mut self,
         partition: i32,
@@ -150,10 +226,27 @@ impl Finder {
         offsets: &Range<Offset>,
     ) -> Result<(), String> {
         let unpacked = self.unpack(header, batch)?;
-        let (mut rest, order) = (&*unpacked, self.goal.order);
+        loop {
+            let unread = self.unread_of(partition, offsets);
+            let selection = self.select(header, &unpacked, &unread)?;
+            self.decide(partition, header, &selection, &unread);
+            let is_read = self.unread_of(partition, offsets).is_empty();
+            if is_read || self.missing.is_some() || !self.wants(partition) || self.is_spent() {
+                return Ok(());
+            }
+        }
+    }
+
+    /// Returns the first records at `offsets` that the filter admits, or may admit once they are decoded.
+    fn select<'a>(
+        &self,
+        header: &BatchHeader,
+        mut rest: &'a [u8],
+        offsets: &Range<Offset>,
+    ) -> Result<Selection<'a>, String> {
         // Only the first records in the search's order can matter. One more than fit tells where to go on.
-        let (mut found, most) = (VecDeque::new(), self.goal.records + 1);
-        let (mut frontier, mut next) = (None, offsets.start);
+        let (order, mut most) = (self.goal.order, self.goal.records + 1);
+        let (mut selection, mut next) = (Selection::default(), offsets.start);
         for _ in 0..header.records {
             let record = RawRecord::take(&mut rest).map_err(|error| format!("a record is malformed: {error}"))?;
             let offset = header.offset_of(&record);
@@ -161,34 +254,73 @@ impl Finder {
                 continue;
             }
             next = offset + 1;
-            self.records += 1;
-            if order == Order::Oldest || frontier.is_none() {
-                frontier = Some(order.rank(header.timestamp_of(&record)));
+            selection.records += 1;
+            if order == Order::Oldest || selection.frontier.is_none() {
+                selection.frontier = Some(order.rank(header.timestamp_of(&record)));
             }
-            if self.goal.filter.admits_parts(record.key, record.value, || headers(&record)) {
-                if found.len() == most {
-                    found.pop_front();
+            let is_hit = self.goal.filter.admits_parts(record.key, record.value, || headers(&record));
+            if is_hit || self.decoding.ids(&record) != [None, None] {
+                most = if is_hit { most } else { most.max(CANDIDATES_MAX) };
+                if selection.candidates.len() == most {
+                    selection.candidates.pop_front();
+                    selection.is_cut = true;
                 }
-                found.push_back(record);
-                if found.len() == most && order == Order::Oldest {
+                selection.candidates.push_back(Candidate { record, is_hit, number: selection.records });
+                if selection.candidates.len() == most && order == Order::Oldest {
+                    selection.is_cut = true;
                     break;
                 }
             }
         }
         if order == Order::Newest {
-            found.make_contiguous().reverse();
+            selection.candidates.make_contiguous().reverse();
         }
-        for record in &found {
-            self.offer(partition, header, record);
+        Ok(selection)
+    }
+
+    /// Offers the hits among the candidates, and marks the offsets that are decided as read.
+    fn decide(&mut self, partition: i32, header: &BatchHeader, selection: &Selection<'_>, offsets: &Range<Offset>) {
+        let Selection { candidates, records, frontier, is_cut } = selection;
+        let mut decided = 0;
+        for Candidate { record, is_hit, .. } in candidates {
+            if !is_hit && (self.is_spent() || !self.wants(partition)) {
+                break;
+            }
+            if !is_hit && let Some(first) = self.decoding.unasked(record) {
+                let ids = self.decoding.first_ids(candidates.range(decided..).map(|it| &it.record));
+                self.missing = Some(Missing { partition, first, ids });
+                break;
+            }
+            if *is_hit || self.admits_decoded(record) {
+                self.offer(partition, header, record);
+            }
+            (decided, self.has_moved) = (decided + 1, true);
         }
+        if *is_cut || decided < candidates.len() {
+            if let Some(last) = candidates.range(..decided).next_back() {
+                let offset = header.offset_of(&last.record);
+                self.records += if self.goal.order == Order::Oldest { last.number } else { records + 1 - last.number };
+                self.pass(partition, &(offset..offset + 1));
+            }
+            return;
+        }
+        self.records += records;
         self.pass(partition, offsets);
         if let (Some(progress), Some((time, last, _)), Some(frontier)) =
-            (self.partitions.get_mut(&partition), self.bar, frontier)
+            (self.partitions.get_mut(&partition), self.bar, *frontier)
         {
             // Timestamps usually grow with the offsets. If these do not, only the order among partitions suffers.
             progress.is_closed |= (frontier.max(progress.time), partition) >= (time, last);
         }
-        Ok(())
+    }
+
+    fn admits_decoded(&mut self, record: &RawRecord<'_>) -> bool {
+        let texts = self.decoding.decode(record);
+        let bytes: u64 = texts.iter().flatten().map(|text| text.len() as u64).sum();
+        (self.bytes, self.spent) = (self.bytes + bytes, self.spent + bytes);
+        self.pause();
+        let decoded = texts.each_ref().map(|text| text.as_deref().map(str::as_bytes));
+        self.goal.filter.admits_decoded([record.key, record.value], decoded, || headers(record))
     }
 
     fn unpack<'a>(&mut self, header: &BatchHeader, batch: &'a [u8]) -> Result<Cow<'a, [u8]>, String> {
@@ -240,6 +372,7 @@ impl Finder {
 
     /// Marks the offsets up to the far end of `offsets` as read.
     fn pass(&mut self, partition: i32, offsets: &Range<Offset>) {
+        self.has_moved = true;
         let Some(progress) = self.partitions.get_mut(&partition).filter(|progress| !progress.is_closed) else { return };
         match self.goal.order {
             Order::Oldest => progress.unread.start = offsets.end,

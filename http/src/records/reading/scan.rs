@@ -1,6 +1,6 @@
 //! Reads ranges of offsets until a goal is reached, fetching the next batches while a worker filters the present ones.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
 use std::pin::pin;
 
@@ -9,12 +9,16 @@ use futures_util::future::{Either, select};
 use millrace_client::core::producer::partitioner::partition_of_key;
 use millrace_types::Offset;
 
+use super::decoding::Decoding;
 use super::fetcher::Fetcher;
 use super::finder::Finder;
 pub(crate) use super::finder::Goal;
+use super::piece::Piece;
 use super::report::{Reasons, SkippedOffsets, Stopped};
 use super::source::Source;
 use crate::error::ApiError;
+use crate::records::capacity::Capacity;
+use crate::registry::Lookup;
 
 /// The result of a scan.
 #[derive(Debug)]
@@ -26,7 +30,7 @@ pub(crate) struct Found {
     pub(crate) stopped: Stopped,
     /// The records that were looked at.
     pub(crate) records: u64,
-    /// The bytes of their batches, unpacked.
+    /// The bytes of their batches, unpacked, and of the JSON that was decoded for the filter.
     pub(crate) bytes: u64,
     pub(crate) skipped: Vec<SkippedOffsets>,
     pub(crate) unreachable: Reasons,
@@ -40,14 +44,14 @@ pub(crate) async fn scan(
     let (topic, deadline) = (&source.topic, goal.deadline);
     let workers = &topic.caller.records;
     let mut fetcher = Fetcher::new(source, ranges, goal.order, likely(goal.filter.key.as_deref(), topic.partitions()?));
+    let mut lookup = Lookup::new(&topic.caller);
+    let decoding = if lookup.is_on() { Decoding::of(&goal.filter) } else { Decoding::default() };
     let mut finder = Finder::new(topic.name.clone(), ranges, goal, topic.caller.shared.clock);
+    finder.decoding = decoding;
     let mut pieces = fetcher.next(deadline).await?;
     while !pieces.is_empty() {
         fetcher.lanes.retain(|partition, _| finder.wants(*partition));
-        let reading = pin!(workers.work(move || {
-            pieces.iter().for_each(|piece| finder.read(piece));
-            finder
-        }));
+        let reading = pin!(read(workers, &mut lookup, finder, pieces.into()));
         (finder, pieces) = match select(reading, pin!(fetcher.next(deadline))).await {
             Either::Left((read, fetching)) => match read? {
                 read if read.is_done() => (read, Vec::new()),
@@ -59,13 +63,33 @@ pub(crate) async fn scan(
             break;
         }
     }
-    let decoder = crate::registry::decoder(&topic.caller, finder.schema_ids()).await;
-    let (hits, finder) = workers.work(move || (finder.answer(&decoder), finder)).await?;
-    let (unread, unreachable) = (finder.unread(), fetcher.unreachable);
+    let (decoder, _) = lookup.find(finder.schema_ids()).await;
+    let (hits, mut finder) = workers.work(move || (finder.answer(&decoder), finder)).await?;
+    let (unread, mut unreachable) = (finder.unread(), fetcher.unreachable);
+    unreachable.append(&mut finder.unreachable);
     let is_end = unread.iter().all(|(partition, range)| range.is_empty() || unreachable.contains_key(partition));
     let stopped = if is_end { Stopped::End } else { finder.stopped(hits.len()) };
     let Finder { records, bytes, skipped, .. } = finder;
     Ok(Found { hits, unread, stopped, records, bytes, skipped, unreachable })
+}
+
+/// Reads `pieces` on a worker, and looks up the schemas that the filter needs for them.
+async fn read(
+    workers: &Capacity,
+    lookup: &mut Lookup<'_>,
+    mut finder: Finder,
+    mut pieces: VecDeque<Piece>,
+) -> Result<Finder, ApiError> {
+    loop {
+        let reading = workers.work(move || {
+            finder.read_all(&mut pieces);
+            (finder, pieces)
+        });
+        (finder, pieces) = reading.await?;
+        let Some(missing) = finder.missing.take() else { return Ok(finder) };
+        let (found, is_certain) = lookup.find(missing.ids.clone()).await;
+        finder.learn(missing, found, is_certain);
+    }
 }
 
 /// Returns the partitions that clients choose for a key: by murmur2 as in Java, and by CRC-32 as in librdkafka.

@@ -1,6 +1,6 @@
 //! Pages through random logs with the real lanes and the real finder, and compares the result with the logs.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -12,6 +12,7 @@ use millrace_types::{Instant, Marker, Offset, Producer, Random, TransactionFlow,
 use serde_json::Value;
 
 use super::cursor::Order;
+use super::decoding::Decoding;
 use super::finder::{Finder, Goal};
 use super::lane::Lane;
 use super::piece::Piece;
@@ -191,4 +192,61 @@ fn decoded_text_counts_towards_the_size_of_an_answer() {
         assert_eq!((hits.len(), finder.unread()[&0].start), (count, count as i64));
         assert!(hits.iter().all(|hit| hit.2.contains("value_decoded") == is_decoded));
     }
+}
+
+/// Searches one batch for the text `SHIPPED`. Each value is the id of a schema and the index of a symbol. The user may
+/// read the schemas below 1,000, where the index 1 means that text. Returns the offsets found, and the last finder.
+fn shipped(values: &[(i32, u8)], goal: Goal, is_certain: bool) -> (Vec<Offset>, Finder) {
+    let text = format!(r#"{{"type": "enum", "name": "E", "symbols": ["{}", "SHIPPED"]}}"#, "A".repeat(1_000));
+    let schema = Arc::new(Schema::parse(Format::Avro, &text, &[]).unwrap());
+    let value = |(id, index): &(i32, u8)| [&[0][..], &id.to_be_bytes()[..], &[index * 2][..]].concat();
+    let batch = values.iter().fold(BatchBuilder::new(0, Codec::None), |batch, it| batch.push(None, Some(&value(it))));
+    let (batches, end) = (batch.build().ok(), values.len() as i64);
+    let goal = Goal { filter: Arc::new(Filter { contains: vec!["SHIPPED".into()], ..Filter::default() }), ..goal };
+    let (mut unread, mut found) = (BTreeMap::from([(0, 0..end)]), Vec::new());
+    loop {
+        let mut finder = Finder::new("t".into(), &unread, goal.clone(), Clock::start());
+        finder.decoding = Decoding::of(&goal.filter);
+        let piece = Piece { partition: 0, offsets: unread[&0].clone(), batches: batches.clone(), aborted: Vec::new() };
+        let mut pieces = VecDeque::from([piece]);
+        finder.read_all(&mut pieces);
+        while let Some(missing) = finder.missing.take() {
+            let readable = Decoder(missing.ids.range(..1_000).map(|id| (*id, Arc::clone(&schema))).collect());
+            finder.learn(missing, readable, is_certain);
+            finder.read_all(&mut pieces);
+        }
+        let slack = 2 * batches.as_ref().unwrap().len() as u64 + 1_002;
+        assert!(finder.bytes <= goal.read_bytes.saturating_add(slack), "decoding has passed the bound");
+        found.extend(finder.answer(&Decoder::default()).iter().map(|hit| hit.1));
+        if finder.unread()[&0].is_empty() || !finder.unreachable.is_empty() {
+            return (found, finder);
+        }
+        assert_ne!(std::mem::replace(&mut unread, finder.unread()), unread, "a request must make progress");
+    }
+}
+
+#[test]
+fn a_filter_finds_decoded_text_once_with_any_number_of_schemas_and_within_its_bounds() {
+    // More candidates than one walk keeps, and more schemas than one decoder holds. Each seventh schema is hidden.
+    let value = |at: i32| (if at % 7 == 0 { 1_000 } else { 1 + at / 30 }, u8::from(at % 10 > 0));
+    let values: Vec<(i32, u8)> = (0..4_500).map(value).collect();
+    for order in [Order::Oldest, Order::Newest] {
+        let mut expected: Vec<Offset> = (0..4_500).filter(|at| at % 7 > 0 && at % 10 > 0).collect();
+        expected.sort_by_key(|offset| order.rank(*offset));
+        let whole = Goal { records: 4_000, answer_bytes: 4 << 20, ..goal(order) };
+        let (found, finder) = shipped(&values, whole.clone(), true);
+        assert_eq!((&found, finder.records), (&expected, 4_500));
+        assert!(finder.bytes > 385 * 1_002, "decoded bytes count as read");
+        assert_eq!(shipped(&values, goal(order), true).0, expected);
+        assert_eq!(shipped(&values, Goal { read_bytes: 200_000, ..whole }, true).0, expected);
+        let (found, finder) = shipped(&[(1, 1); 3], Goal { deadline: Instant::ZERO, ..goal(order) }, true);
+        assert_eq!((found.len(), finder.records), (3, 1), "a late request decodes one record");
+    }
+}
+
+#[test]
+fn a_search_does_not_pass_a_record_whose_schema_cannot_be_looked_up() {
+    let (found, finder) = shipped(&[(1, 1), (1_000, 1), (1, 1)], goal(Order::Oldest), false);
+    assert_eq!((found, finder.unread()[&0].clone()), (vec![0], 1..3));
+    assert!(finder.unreachable[&0].contains("schema 1000"));
 }
