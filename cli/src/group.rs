@@ -13,7 +13,7 @@ use super::connect::{Connect, block_on, partitions_of, settle, table};
 use super::error::CliError;
 use super::exit_code::EXIT_REFUSED;
 use super::group_describe::describe;
-use super::lag::{self, age, records};
+use super::lag::{self, behind, records};
 use super::missing::{Kind, explain};
 
 /// Flags of `millrace group`.
@@ -143,6 +143,7 @@ async fn list(connect: &Connect, admin: &Admin) -> Result<(), CliError> {
     for group in groups {
         let row = sampled.get(group.group.as_str()).copied().unwrap_or(&Value::Null);
         let (lag, at_most, seconds) = (row["lag"].as_i64(), row["lag_at_most"] == true, row["lag_seconds"].as_f64());
+        let (at_least, seconds_at_least) = (row["lag_at_least"] == true, row["lag_seconds_at_least"] == true);
         if connect.json {
             let document = json!({
                 "group": group.group,
@@ -150,11 +151,14 @@ async fn list(connect: &Connect, admin: &Admin) -> Result<(), CliError> {
                 "state": group.state,
                 "lag": lag,
                 "lag_at_most": at_most,
+                "lag_at_least": at_least,
                 "lag_seconds": seconds,
+                "lag_seconds_at_least": seconds_at_least,
             });
             connect.print(&document, String::new)?;
         }
-        rows.push(vec![group.group, group.state, group.protocol_type, records(lag, at_most), age(seconds)]);
+        let (lag, seconds) = (records(lag, at_most, at_least), behind(seconds, at_most, seconds_at_least));
+        rows.push(vec![group.group, group.state, group.protocol_type, lag, seconds]);
     }
     if connect.json {
         return Ok(());

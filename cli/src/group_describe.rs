@@ -16,7 +16,7 @@ use super::connect::{Connect, Failures, table};
 use super::error::CliError;
 use super::exit_code::EXIT_MISSING;
 use super::http::segment;
-use super::lag::{self, age, number, records};
+use super::lag::{self, age, behind, number, records};
 use super::missing::{Kind, explain};
 use super::offsets::{self, Found};
 
@@ -147,17 +147,20 @@ impl Group {
 }
 
 fn print(connect: &Connect, group: &GroupDescription, rows: &[Row], catch_up: Option<f64>) -> Result<(), CliError> {
-    let lag: Option<i64> = rows.iter().map(Row::lag).sum();
-    let seconds = rows.iter().try_fold(0.0, |oldest: f64, row| Some(oldest.max(row.seconds?)));
+    let (lag, at_least) = lag::total(rows.iter().map(Row::lag), i64::saturating_add);
+    let (seconds, seconds_at_least) = lag::total(rows.iter().map(|row| row.seconds), f64::max);
     let at_most = rows.iter().any(|row| row.committed.is_none());
     let document = json!({
         "group": group.group,
         "state": group.state,
         "assignor": group.assignor,
         "coordinator": group.coordinator,
-        "total_lag": lag,
+        "total_lag": lag.filter(|_| !at_least),
+        "lag": lag,
+        "lag_at_least": at_least,
         "lag_at_most": at_most,
         "lag_seconds": seconds,
+        "lag_seconds_at_least": seconds_at_least,
         "catch_up_seconds": catch_up,
         "members": group.members.iter().map(member_json).collect::<Vec<_>>(),
         "partitions": rows.iter().map(|row| json!({
@@ -171,7 +174,7 @@ fn print(connect: &Connect, group: &GroupDescription, rows: &[Row], catch_up: Op
             "member": row.member,
         })).collect::<Vec<_>>(),
     });
-    let mut total = format!("lag {}  behind {}", records(lag, at_most), age(seconds));
+    let mut total = format!("lag {}  behind {}", records(lag, at_most, at_least), behind(seconds, at_most, seconds_at_least));
     if catch_up.is_some_and(|seconds| seconds > 0.0) {
         total += &format!("  catches up in {}", age(catch_up));
     }
@@ -187,7 +190,7 @@ fn text(group: &GroupDescription, total: &str, rows: &[Row]) -> Vec<String> {
             row.partition.partition.to_string(),
             number(row.committed),
             number(Some(row.end).filter(|end| *end >= 0)),
-            records(row.lag(), row.committed.is_none()),
+            records(row.lag(), row.committed.is_none(), false),
             row.member.clone().unwrap_or_else(|| "-".to_owned()),
             age(row.seconds),
         ]

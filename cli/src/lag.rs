@@ -23,8 +23,33 @@ pub(super) fn number(value: Option<i64>) -> String {
 }
 
 /// Formats a lag in records as one word, so that a script can split the row.
-pub(super) fn records(lag: Option<i64>, at_most: bool) -> String {
-    format!("{}{}", if at_most && lag.is_some_and(|lag| lag > 0) { "<=" } else { "" }, number(lag))
+pub(super) fn records(lag: Option<i64>, at_most: bool, at_least: bool) -> String {
+    format!("{}{}", if lag.is_some_and(|lag| lag > 0) { mark(at_most, at_least) } else { "" }, number(lag))
+}
+
+/// Formats the lag of a group in seconds as one word.
+pub(super) fn behind(seconds: Option<f64>, at_most: bool, at_least: bool) -> String {
+    format!("{}{}", mark(at_most && at_least, at_least), age(seconds))
+}
+
+const fn mark(at_most: bool, at_least: bool) -> &'static str {
+    match (at_most, at_least) {
+        (true, true) => "~",
+        (true, false) => "<=",
+        (false, true) => ">=",
+        (false, false) => "",
+    }
+}
+
+/// Combines the known `parts`, and tells whether that is only a lower bound. A bound of 0 says nothing, and is unknown.
+pub(super) fn total<T: Default + PartialOrd>(
+    parts: impl Iterator<Item = Option<T>> + Clone,
+    combine: impl Fn(T, T) -> T,
+) -> (Option<T>, bool) {
+    let is_partial = parts.clone().any(|part| part.is_none());
+    let total = Some(parts.flatten().fold(T::default(), combine)).filter(|total| !is_partial || *total > T::default());
+    let at_least = is_partial && total.is_some();
+    (total, at_least)
 }
 
 /// Formats seconds as one word, with at most two units.
@@ -46,6 +71,14 @@ mod tests {
     fn ages_and_upper_bounds_are_single_words() {
         let ages = [0.4, 59.9, 60.0, 3_661.0, 200_000.0].map(|seconds| age(Some(seconds)));
         assert_eq!(ages, ["0s", "59s", "1m00s", "1h01m", "2d07h"]);
-        assert_eq!([Some(7), Some(0), None].map(|lag| records(lag, true)), ["<=7", "0", "-"]);
+        assert_eq!([Some(7), Some(0), None].map(|lag| records(lag, true, false)), ["<=7", "0", "-"]);
+    }
+
+    #[test]
+    fn an_unknown_partition_makes_a_total_a_lower_bound() {
+        let sum = |parts: [Option<i64>; 2]| total(parts.into_iter(), i64::saturating_add);
+        let sums = [[Some(3), Some(4)], [Some(7), None], [Some(0), None], [Some(0), Some(0)]].map(sum);
+        assert_eq!(sums.map(|(lag, at_least)| records(lag, false, at_least)), ["7", ">=7", "-", "0"]);
+        assert_eq!([false, true].map(|at_most| behind(Some(7_200.0), at_most, true)), [">=2h00m", "~2h00m"]);
     }
 }

@@ -36,6 +36,8 @@ pub(crate) struct TopicRow {
     groups: usize,
     /// The unread records of the group that is furthest behind.
     lag: Option<i64>,
+    /// Whether `lag` leaves out a partition whose lag is unknown, so that it is a lower bound.
+    lag_at_least: bool,
 }
 
 /// The options of a list of topics.
@@ -73,13 +75,15 @@ async fn list_topics(
     let visible = wanted.filter(|topic| caller.may(Operation::Describe, ResourceType::Topic, &topic.name));
     let rows = visible.map(|topic| {
         let figures = figures.get(&topic.name).copied().unwrap_or_default();
+        let lag = figures.lag.filter(|lag| *lag > 0 || !figures.lacks_lag);
         TopicRow {
             summary: TopicSummary::of(topic),
             health: survey.health(&topic.name),
             bytes: figures.bytes,
             bytes_in_per_second: figures.bytes_in_per_second,
             groups: figures.groups,
-            lag: figures.lag,
+            lag,
+            lag_at_least: figures.lacks_lag && lag.is_some(),
         }
     });
     let mut rows: Vec<TopicRow> = rows.collect();

@@ -136,6 +136,24 @@ fn lag_is_true_in_routes_commands_samples_and_metrics() {
     let found = get(&cluster, "groups/billing");
     assert_eq!((&found["offsets"][0]["high_watermark"], &found["total_lag"]), (&json!(3), &json!(0)), "{found}");
     assert_eq!((&found["lag_seconds"], &found["catch_up_seconds"]), (&json!(0.0), &json!(0.0)));
+    check_unknown_age(&cluster);
+}
+
+/// A record without a timestamp must not hide the age in the group's other partition.
+fn check_unknown_age(cluster: &Cluster) {
+    let mut request = produce_request("t", 0, &["replaced"], -1);
+    let batch = BatchBuilder::new(0, Codec::None).push_at(0, None, Some(b"v"));
+    request.topic_data[0].partition_data[0].records = Some(batch.build().expect("small"));
+    let response = cluster.broker(cluster.leader("t", 0, None)).connect().call(&request, 9);
+    assert_eq!(response.responses[0].partition_responses[0].error_code, 0);
+    let mut client = coordinator(cluster, "timeless");
+    commit(&mut client, "timeless", "t", 0, 4);
+    commit(&mut client, "timeless", "t", 1, 0);
+    for found in [get(cluster, "groups/timeless"), document(cluster, "group describe timeless --json")] {
+        assert_eq!((&found["total_lag"], age(&found["lag_seconds"])), (&json!(5), 4_000), "{found}");
+        assert!(found["lag_seconds_at_least"] == true && found["lag_at_least"] == false, "{found}");
+    }
+    assert!(run(cluster, "group describe timeless").contains("lag 5  behind >=1h"));
 }
 
 async fn begin_transaction(cluster: &Cluster) -> TransactionalProducer {

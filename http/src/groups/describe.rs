@@ -35,10 +35,16 @@ pub(crate) struct GroupDescription {
     offsets: Vec<CommittedOffset>,
     /// The total lag in records; `null` while the lag of a partition is unknown.
     total_lag: Option<i64>,
+    /// The lag in records of the partitions where it is known.
+    lag: Option<i64>,
     /// Whether a partition has no commit, so that the lag is an upper bound.
     lag_at_most: bool,
-    /// The greatest lag of a partition in seconds; `null` while that of a partition is unknown.
+    /// The greatest lag of a partition in seconds, among those where it is known.
     lag_seconds: Option<f64>,
+    /// Whether `lag` leaves out a partition whose lag is unknown, so that it is a lower bound.
+    lag_at_least: bool,
+    /// Whether `lag_seconds` leaves out a partition whose age is unknown, so that it is a lower bound.
+    lag_seconds_at_least: bool,
     /// The time until the lag is 0, at the speed of the last minute; `null` unless the lag has fallen.
     catch_up_seconds: Option<f64>,
 }
@@ -125,10 +131,13 @@ async fn describe_group(caller: Caller, id: Path<String>) -> Result<Json<GroupDe
         assignor: group.protocol_data.to_string(),
         members: group.members.into_iter().map(member).collect(),
         offsets: positions.into_iter().map(|position| row(position, now)).collect(),
-        total_lag: lag.records,
+        total_lag: lag.all_records(),
+        lag: lag.records,
+        lag_at_least: lag.records_at_least,
+        lag_seconds_at_least: lag.seconds_at_least,
         lag_at_most: lag.at_most,
         lag_seconds: lag.seconds,
-        catch_up_seconds: lag.records.and_then(|records| catch_up_seconds(records, trend)),
+        catch_up_seconds: lag.all_records().and_then(|records| catch_up_seconds(records, trend)),
     }))
 }
 

@@ -48,6 +48,10 @@ pub(crate) struct GroupRow {
     lag_at_most: bool,
     /// The age of the oldest record at which the group stands.
     lag_seconds: Option<f64>,
+    /// Whether `lag` leaves out a partition whose lag is unknown, so that it is a lower bound.
+    lag_at_least: bool,
+    /// Whether `lag_seconds` leaves out a partition whose age is unknown, so that it is a lower bound.
+    lag_seconds_at_least: bool,
     /// The lag in the last 30 samples, oldest first; empty for a group without a history.
     trend: Vec<Option<f64>>,
 }
@@ -111,6 +115,8 @@ fn row(figures: Option<GroupFigures>, summary: GroupSummary) -> GroupRow {
         lag: lag.and_then(|lag| lag.records),
         lag_at_most: lag.is_some_and(|lag| lag.at_most),
         lag_seconds: lag.and_then(|lag| lag.seconds),
+        lag_at_least: lag.is_some_and(|lag| lag.records_at_least),
+        lag_seconds_at_least: lag.is_some_and(|lag| lag.seconds_at_least),
         trend: figures.map(|figures| figures.trend).unwrap_or_default(),
     }
 }

@@ -35,6 +35,8 @@ pub(crate) struct TopicFigures {
     pub(crate) groups: usize,
     /// The lag in this topic of the group that is furthest behind, in records.
     pub(crate) lag: Option<i64>,
+    /// Whether the lag of a group in one of the partitions is unknown.
+    pub(crate) lacks_lag: bool,
 }
 
 /// The figures of a group in the last sample of its coordinator.
@@ -67,6 +69,7 @@ pub(crate) async fn topics(caller: &Caller) -> BTreeMap<Arc<str>, TopicFigures> 
         for (topic, lag) in topics.iter().filter(|_| caller.may(Operation::Describe, ResourceType::Group, id)) {
             let (_, figures) = by_id.entry(*topic).or_default();
             (figures.groups, figures.lag) = (figures.groups + 1, figures.lag.max(lag.records));
+            figures.lacks_lag |= lag.all_records().is_none();
         }
     }
     let image = caller.shared.node.directory.image();

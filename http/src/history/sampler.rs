@@ -134,8 +134,9 @@ impl Sampler {
     fn record_groups(&mut self, groups: Vec<GroupLag>) -> Vec<(GroupLag, Vec<Option<f64>>)> {
         let row = |group: &GroupLag| {
             let lag = group.total();
-            let records = lag.records.map(|records| records as f64);
-            Row { key: group.id.clone(), weight: records.unwrap_or(0.0) as f32, values: vec![records, lag.seconds] }
+            // In a chart, a partial sum would look as if the group were catching up.
+            let records = lag.all_records().map(|records| records as f64);
+            Row { key: group.id.clone(), weight: lag.records.unwrap_or(0) as f32, values: vec![records, lag.seconds] }
         };
         let rows: Vec<Row> = groups.iter().map(row).collect();
         let mut tables = self.broker.history.tables.lock();

@@ -40,22 +40,43 @@ pub(crate) struct Position {
 }
 
 /// The lag in one or more partitions. `None` means unknown.
-#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Lag {
     pub(crate) records: Option<i64>,
     pub(crate) seconds: Option<f64>,
     /// Whether a partition has no commit, so that its member may be anywhere in the log.
     pub(crate) at_most: bool,
+    /// Whether `records` leaves out a partition whose lag is unknown.
+    pub(crate) records_at_least: bool,
+    /// Whether `seconds` leaves out a partition whose age is unknown.
+    pub(crate) seconds_at_least: bool,
 }
 
 impl Lag {
-    /// Adds up the records, and takes the greatest age. A sum with an unknown part is unknown.
+    /// Adds up the records, and takes the greatest age. With an unknown part, the others give a lower bound, so that one
+    /// partition cannot hide a group that is far behind. A bound of 0 says nothing, and is unknown.
     pub(crate) fn total(parts: impl Iterator<Item = Self>) -> Self {
-        parts.fold(Self { records: Some(0), seconds: Some(0.0), at_most: false }, |total, part| Self {
-            records: total.records.zip(part.records).map(|(total, part)| total.saturating_add(part)),
-            seconds: total.seconds.zip(part.seconds).map(|(total, part)| total.max(part)),
-            at_most: total.at_most || part.at_most,
-        })
+        let (mut records, mut seconds, mut at_most) = (0_i64, 0.0_f64, false);
+        let (mut lacks_records, mut lacks_seconds) = (false, false);
+        for part in parts {
+            records = records.saturating_add(part.records.unwrap_or(0));
+            seconds = seconds.max(part.seconds.unwrap_or(0.0));
+            at_most |= part.at_most;
+            lacks_records |= part.records.is_none() || part.records_at_least;
+            lacks_seconds |= part.seconds.is_none() || part.seconds_at_least;
+        }
+        Self {
+            records: (records > 0 || !lacks_records).then_some(records),
+            seconds: (seconds > 0.0 || !lacks_seconds).then_some(seconds),
+            at_most,
+            records_at_least: lacks_records && records > 0,
+            seconds_at_least: lacks_seconds && seconds > 0.0,
+        }
+    }
+
+    /// Returns the records if those of every partition are known.
+    pub(crate) fn all_records(self) -> Option<i64> {
+        self.records.filter(|_| !self.records_at_least)
     }
 }
 
@@ -65,7 +86,7 @@ impl Position {
         // Producers that set no timestamp write -1 or 0, which would be an age of decades.
         let written = self.unread.and_then(|unread| unread.found.timestamp).filter(|timestamp| *timestamp > 0);
         let seconds = if records == Some(0) { Some(0.0) } else { written.map(|written| age(written, now)) };
-        Lag { records, seconds, at_most: self.committed.is_none() }
+        Lag { records, seconds, at_most: self.committed.is_none(), ..Lag::default() }
     }
 
     fn place(&self) -> (TopicPartition, Offset) {
@@ -156,13 +177,18 @@ mod tests {
     }
 
     #[test]
-    fn a_total_has_all_records_and_the_greatest_age_or_is_unknown() {
+    fn a_total_has_all_records_and_the_greatest_age_or_is_a_lower_bound() {
         let (read, behind) = (lag(Some(9), Some((10, None))), lag(Some(3), Some((3, Some(90_000)))));
         let uncommitted = lag(None, Some((0, Some(40_000))));
         let total = Lag::total([read, behind, uncommitted].into_iter());
-        assert_eq!(read, Lag { records: Some(0), seconds: Some(0.0), at_most: false });
-        assert_eq!(total, Lag { records: Some(17), seconds: Some(60.0), at_most: true });
-        let unknown = Lag::total([behind, lag(Some(3), None)].into_iter());
-        assert_eq!((unknown.records, unknown.seconds), (None, None));
+        assert_eq!(read, Lag { records: Some(0), seconds: Some(0.0), ..Lag::default() });
+        assert_eq!(total, Lag { records: Some(17), seconds: Some(60.0), at_most: true, ..Lag::default() });
+        let (leaderless, timeless) = (lag(Some(3), None), lag(Some(3), Some((3, Some(0)))));
+        let bound = Lag::total([behind, leaderless].into_iter());
+        assert_eq!(bound, Lag { records_at_least: true, seconds_at_least: true, ..behind });
+        assert_eq!((Lag::total([bound, read].into_iter()), bound.all_records()), (bound, None));
+        let ageless = Lag::total([timeless, behind].into_iter());
+        assert_eq!(ageless, Lag { records: Some(14), seconds_at_least: true, ..behind });
+        assert_eq!(Lag::total([read, leaderless].into_iter()), Lag::default(), "at least 0 is unknown");
     }
 }
