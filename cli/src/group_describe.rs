@@ -174,7 +174,8 @@ fn print(connect: &Connect, group: &GroupDescription, rows: &[Row], catch_up: Op
             "member": row.member,
         })).collect::<Vec<_>>(),
     });
-    let mut total = format!("lag {}  behind {}", records(lag, at_most, at_least), behind(seconds, at_most, seconds_at_least));
+    let mut total =
+        format!("lag {}  behind {}", records(lag, at_most, at_least), behind(seconds, at_most, seconds_at_least));
     if catch_up.is_some_and(|seconds| seconds > 0.0) {
         total += &format!("  catches up in {}", age(catch_up));
     }

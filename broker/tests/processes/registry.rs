@@ -47,7 +47,11 @@ fn any_broker_registers_and_decodes_also_after_the_leader_has_died() {
     assert_eq!(found["records"][0]["value_decoded"], json!({"schema_id": 1, "type": "AVRO", "json": "21"}));
     for (filter, count) in [("contains=21", 1), ("contains=21&order=newest", 1), ("contains=22", 0), ("key=21", 0)] {
         let (_, found) = cluster.broker(3).json("GET", &format!("/api/v1/topics/t/records?{filter}"), "");
-        assert_eq!((found["records"].as_array().map(Vec::len), &found["cursor"]), (Some(count), &Value::Null), "{found}");
+        assert_eq!(
+            (found["records"].as_array().map(Vec::len), &found["cursor"]),
+            (Some(count), &Value::Null),
+            "{found}"
+        );
     }
     assert_eq!(run(&cluster, "consume t -e --decode", ""), (0, "21\n".to_owned()));
     assert_eq!(run(&cluster, "consume t -e", ""), (0, "\0\0\0\0\x01*\n".to_owned()));
