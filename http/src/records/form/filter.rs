@@ -38,7 +38,7 @@ pub struct Substring(Box<Finder<'static>>);
 #[derive(Debug, Clone)]
 pub struct FieldCondition {
     path: Vec<String>,
-    value: Option<String>,
+    value: Option<Substring>,
 }
 
 impl Filter {
@@ -112,8 +112,13 @@ impl FieldCondition {
     fn admits(&self, value: &[u8]) -> bool {
         // The serializers for JSON Schema put a zero byte and the schema's id before the document.
         let document = if let [0, _, _, _, _, document @ ..] = value { document } else { value };
+        // A document without escapes has the wanted value literally. Looking for it is much faster than the walk.
+        let is_absent = |wanted: &Substring| !wanted.is_in(Some(document)) && memchr::memchr(b'\\', document).is_none();
+        if self.value.as_ref().is_some_and(is_absent) {
+            return false;
+        }
         let Some(found) = pointer::find(document, &self.path) else { return false };
-        self.value.as_ref().is_none_or(|wanted| is_value(found, wanted.as_bytes()))
+        self.value.as_ref().is_none_or(|wanted| is_value(found, wanted.0.needle()))
     }
 }
 
@@ -144,6 +149,7 @@ impl FromStr for FieldCondition {
 
     fn from_str(text: &str) -> Result<Self, String> {
         let (pointer, value) = split(text);
+        let value = value.as_deref().map(Substring::from);
         // Read as one name, a path such as `$.customer.id` would find nothing, and nobody would know why.
         if pointer.is_empty() || !pointer.starts_with('/') && pointer.contains(['.', '[']) {
             return Err(format!("{pointer:?} is no JSON pointer; write a condition such as /customer/id=42"));
