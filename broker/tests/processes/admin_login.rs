@@ -179,7 +179,8 @@ fn every_route_refuses_strangers_and_users_without_rights() {
         }
         // The body of a tail has no end, and the routes of the REST Proxy take only their own content types.
         let is_tail = template.ends_with("/tail");
-        let answer = if is_tail { root.send("HEAD", "topics/hidden/tail", &Value::Null) } else { send(&root, "hidden") };
+        let answer =
+            if is_tail { root.send("HEAD", "topics/hidden/tail", &Value::Null) } else { send(&root, "hidden") };
         let is_proxy = template.starts_with("/topics/") && answer.status == 415;
         assert!(is_proxy || matches!(answer.status, 200..300 | 400 | 404 | 409), "{method} {template}: {answer:?}");
     }

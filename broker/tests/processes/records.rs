@@ -134,7 +134,8 @@ fn an_interface_without_a_login_serves_no_records_if_clients_need_one() {
     let broker = Broker::start(&folder.path().join("data"), &settings);
     let (http, records) = (Http::to(&broker), json!({"records": [{}]}));
     assert_eq!(http.send("POST", "topics", &json!({"name": "t"})).status, 201);
-    let reads = ["records", "tail", "timeline"].map(|route| http.send("HEAD", &format!("topics/t/{route}"), &Value::Null).status);
+    let reads = ["records", "tail", "timeline"]
+        .map(|route| http.send("HEAD", &format!("topics/t/{route}"), &Value::Null).status);
     assert_eq!(reads, [403; 3]);
     assert_eq!(http.send("POST", "topics/t/records", &records).body["error"], "LOGIN_NOT_CONFIGURED");
     let proxy = http.with("Content-Type", "application/vnd.kafka.binary.v2+json");

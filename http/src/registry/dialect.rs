@@ -3,8 +3,8 @@
 use actix_web::Error;
 use actix_web::body::{MessageBody, to_bytes};
 use actix_web::dev::{ServiceRequest, ServiceResponse};
-use actix_web::http::{StatusCode, Uri};
 use actix_web::http::header::{CONTENT_TYPE, HeaderValue};
+use actix_web::http::{StatusCode, Uri};
 use actix_web::middleware::Next;
 use serde_json::Value;
 

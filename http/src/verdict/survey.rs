@@ -129,7 +129,9 @@ impl Survey {
             troubles.extend(cut.map(|other| Trouble::Cut(*id.min(other), *id.max(other))));
             troubles.extend(match report.disk {
                 Some((free, _)) if free < FULL => Some(Trouble::Disk(*id, Fault::Full)),
-                Some((free, total)) if free < total / NEARLY_FULL && report.faults.is_empty() => Some(Trouble::NearlyFull(*id, free)),
+                Some((free, total)) if free < total / NEARLY_FULL && report.faults.is_empty() => {
+                    Some(Trouble::NearlyFull(*id, free))
+                }
                 _ => None,
             });
         }

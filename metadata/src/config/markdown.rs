@@ -3,7 +3,9 @@
 use std::fmt::Write as _;
 
 use super::key::{Key, Kind, Number, Scope, Unit, Update, Valid};
-use super::{BROKER_KEYS, CLIENT_METRICS_KEYS, GROUP_KEYS, LOG_KEYS, REGISTRY_KEYS, REPLICA_KEYS, SECURITY_KEYS, TOPIC_KEYS};
+use super::{
+    BROKER_KEYS, CLIENT_METRICS_KEYS, GROUP_KEYS, LOG_KEYS, REGISTRY_KEYS, REPLICA_KEYS, SECURITY_KEYS, TOPIC_KEYS,
+};
 
 /// All keys as Markdown, in one table for each kind of resource.
 #[must_use]

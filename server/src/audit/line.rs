@@ -78,7 +78,8 @@ pub(super) fn of_dropped(broker: BrokerId, time: Timestamp, count: u64) -> Strin
 /// Access to records over HTTP does not count. Otherwise any reader could push the record of a change out of the files.
 pub(super) fn is_administrative(line: &str) -> bool {
     let records = [r#""operation":"READ","resource_type":"TOPIC""#, r#""operation":"WRITE","resource_type":"TOPIC""#];
-    line.contains(r#""decision":"allowed""#) && !records.iter().any(|access| line.contains(access)) || line.contains(r#""decision":"changed""#)
+    line.contains(r#""decision":"allowed""#) && !records.iter().any(|access| line.contains(access))
+        || line.contains(r#""decision":"changed""#)
 }
 
 fn line(broker: BrokerId, time: Timestamp, fields: &[(&str, &str)], count: u64) -> String {

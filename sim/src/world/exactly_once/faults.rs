@@ -151,8 +151,13 @@ impl World {
         else {
             return;
         };
-        let op =
-            PartitionOp::Produce { batches, token: None, at: None, acks: Acks::All, deadline: now.instant.after(CALL_TIMEOUT) };
+        let op = PartitionOp::Produce {
+            batches,
+            token: None,
+            at: None,
+            acks: Acks::All,
+            deadline: now.instant.after(CALL_TIMEOUT),
+        };
         self.broker(at, Event::Message(Message::Replica(partition, ReplicaEvent::Call { from: NOBODY, op })));
         self.history.aged_ids.push(id);
     }
