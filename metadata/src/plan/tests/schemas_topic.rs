@@ -5,6 +5,7 @@ use crate::command::{
     ConfigOperation, ConfigResource, CreatePartitions, DeleteTopics, NewPartitions, ResourceChange, SetConfigs,
     TopicRef,
 };
+use crate::membership::{FEATURE_LEVEL, MembershipChange};
 use crate::name::SCHEMAS;
 
 fn ensure() -> Command {
@@ -42,6 +43,9 @@ fn the_registry_alone_creates_and_changes_it() {
     for key in [("schema.registry.enable", "true"), ("schema.registry.listener", ":8081")] {
         let mut cluster = Cluster::new(3, &[key]);
         assert_eq!(refused(cluster.create_one(topic(SCHEMAS, 1, 3))).0, ErrorCode::InvalidTopicException);
+        assert!(matches!(cluster.run(ensure()), CommandResult::Failed(_)), "compaction needs a finalized upgrade");
+        let finalized = crate::Change::Membership(MembershipChange::SetFeature(FEATURE_LEVEL));
+        apply(&mut cluster.image, &crate::Entry::new(vec![finalized])).unwrap();
         let created = cluster.run(ensure());
         assert!(matches!(created, CommandResult::InternalTopic { partitions: 1, .. }), "{created:?}");
         let found = cluster.image.topic(SCHEMAS).unwrap();
