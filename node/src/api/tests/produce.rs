@@ -36,6 +36,7 @@ fn code(response: &PartitionProduceResponse) -> ErrorCode {
 #[test]
 fn only_a_broker_writes_the_registrys_topic_and_only_at_the_offset_that_it_names() {
     let mut world = World::with_config(1, &[("schema.registry.enable", "true")]);
+    world.finalize();
     world.change(Command::EnsureInternalTopic { name: SCHEMAS.to_owned() });
     let id = world.shared.directory.image().topic(SCHEMAS).expect("the topic is created").id;
     world.start_replica(TopicPartition::new(id, 0));
