@@ -75,7 +75,7 @@ class Filters extends Component {
       h("div", { class: "fields" },
         input("key", "Key", "exactly"),
         input("contains", "Contains", "any text"),
-        input("from", "From", "-15m, 14:30 or an offset"),
+        input("from", "From", "-15m, 14:30, offset"),
         input("to", "Before", "2026-01-31 15:00")),
       h("div", { class: "fields", hidden: !showsAll },
         input("partition", "Partitions", "0,2,5-9"),

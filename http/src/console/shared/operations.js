@@ -3,7 +3,7 @@
 import { h } from "../vendor/preact.mjs";
 import { ask } from "./api.js";
 import { confirmChange, field, openForm } from "./dialog.js";
-import { bytes, capitalized, count, duration, isKnown, plural } from "./format.js";
+import { bytes, capitalized, duration, isKnown, plural } from "./format.js";
 import { Card, Meter, Note, badge, rowAction, sentence } from "./parts.js";
 import { mayOnCluster } from "./store.js";
 import { Table } from "./table.js";
@@ -24,7 +24,7 @@ function progressOf({ number, kind, state, moved, progress }) {
   const time = seconds ? `, ${duration(seconds)} left` : "";
   return [
     h("span", { class: "gauge" }, h(Meter, { share, role: "progressbar", label: `Progress of operation ${number}` }),
-      `${bytes(bytesLeft)} to copy, ${count(moved)} of ${plural(moved + left, "partition")} moved${time}`),
+      `${bytes(bytesLeft)} to copy, ${plural(left, "partition")} to move${time}`),
     cause,
   ];
 }
