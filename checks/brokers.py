@@ -90,6 +90,8 @@ class Broker:
     def kill(self) -> None:
         """Ends the process by SIGKILL."""
         if self.process:
+            if code := self.process.poll():
+                print(f"{self.url} had ended with {code}:\n{self.log.read_text()[-4000:]}", file=sys.stderr)
             self.process.kill()
             self.process.wait()
             self.process = None

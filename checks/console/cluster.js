@@ -43,7 +43,9 @@ export class Cluster {
 
   /** Sends a request as the administrator, and returns its JSON. */
   async ask(method, path, data) {
-    const response = await this.api.fetch(path, { method, data, timeout: DEADLINE_MS });
+    // Playwright reuses a connection after any pause, even while the broker closes it as idle.
+    const headers = { connection: "close" };
+    const response = await this.api.fetch(path, { method, data, headers, timeout: DEADLINE_MS });
     const text = await response.text();
     assert(response.ok(), `${method} ${path}: ${response.status()} ${text}`);
     return text ? JSON.parse(text) : null;
