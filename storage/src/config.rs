@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use millrace_protocol::TimestampType;
-use millrace_types::TopicPartition;
+use millrace_types::{FolderId, TierSettings, TopicPartition};
 
 use crate::disk::Disk;
 use crate::segment::{Home, OpenSegments};
@@ -46,6 +46,23 @@ impl Default for CompactionConfig {
     }
 }
 
+/// The sizes of the units in the store. Only tests change them.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct TierSizes {
+    /// The bytes of a block, unless one batch is larger.
+    pub block: u32,
+    /// The bytes of batches in an object, unless one block is larger.
+    pub object: u32,
+    /// The number of entries at which a manifest moves them into a page.
+    pub page: u32,
+}
+
+impl Default for TierSizes {
+    fn default() -> Self {
+        Self { block: 1 << 20, object: 128 << 20, page: 1_024 }
+    }
+}
+
 /// Settings of a log. Sizes are in bytes, times in milliseconds.
 #[derive(Debug, Clone)]
 pub struct LogConfig {
@@ -64,6 +81,12 @@ pub struct LogConfig {
     pub retention_bytes: i64,
     /// The settings of compaction; `None` if the log is not compacted.
     pub compaction: Option<CompactionConfig>,
+    /// The settings of tiered storage; `None` if the topic has no folder in the store.
+    pub tier: Option<Arc<TierSettings>>,
+    /// The sizes of the units in the store.
+    pub tier_sizes: TierSizes,
+    /// The latest folder that the topic has given up.
+    pub gone_folder: FolderId,
     /// Maximum size of a batch (`max.message.bytes`).
     pub max_message_bytes: usize,
     /// Bytes of log between two entries of the offset index (`index.interval.bytes`).
@@ -105,6 +128,9 @@ impl Default for LogConfig {
             retention_ms: 7 * 24 * 3_600_000,
             retention_bytes: -1,
             compaction: None,
+            tier: None,
+            tier_sizes: TierSizes::default(),
+            gone_folder: 0,
             max_message_bytes: 1024 * 1024 + 12,
             index_interval_bytes: 4096,
             flush_messages: 1,

@@ -12,6 +12,7 @@ mod cleaner;
 mod compaction;
 mod config;
 mod corruption;
+mod custody;
 mod disk;
 mod epoch_cache;
 mod error;
@@ -36,7 +37,7 @@ pub use aborted::AbortedTransaction;
 pub use check::{Finding, LogCheck, Severity, check_log};
 pub use cleaner::{Cleaner, CleanerStats, Ticket};
 pub use compaction::{Pass, PassEnd, PassResult};
-pub use config::{CompactionConfig, LogConfig};
+pub use config::{CompactionConfig, LogConfig, TierSizes};
 pub use corruption::Corruption;
 pub use disk::{CrashKind, Fault, FaultPlan, Operation, OverlayDisk, RealDisk, SimDisk, mapped_count};
 pub use disk::{DirEntry, Disk, DiskError, File, FileRef, Space};
@@ -52,14 +53,15 @@ pub use layout::{LockedDir, PartitionRemoval, joining, parse_partition_dir, part
 pub use layout::{SET_ASIDE_DIR, SetAside, sync_removals};
 pub use log::{Appended, Log, Maintenance, PrepareJob, Prepared};
 pub use log::{BatchSearch, FirstBatches, SegmentCheck, SetAsideJob, Truncation, TruncationDone, TruncationJob};
+pub use log::{Export, ExportError, SnapshotJob, TailJob};
 pub use poison::Poison;
-pub use producer_state::{OpenTransaction, ProducerSummary};
+pub use producer_state::{OpenTransaction, ProducerSummary, is_snapshot};
 pub use recovery::{Known, Recovery, TruncatedTail};
-pub use segment::OpenSegments;
+pub use segment::{OpenSegments, Walk, Walked, search_batches};
 pub use shared_journal::{JOURNAL_DIR, Replayed, SharedJournal, SharedJournalOptions};
 pub use upkeep::{
     CorruptRange, DetectedBy, ScrubPosition, ScrubTurn, SegmentRepair, Upkeep, UpkeepJob, UpkeepResult, UpkeepSnapshot,
     intact_prefix,
 };
 pub use upkeep::{Rebuild, RebuildStep};
-pub use view::{ByTime, LogView, ReadError, Slice, WarmJob};
+pub use view::{ByTime, LogView, ReadError, Slice, WarmJob, leading_empty};

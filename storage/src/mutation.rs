@@ -148,6 +148,12 @@ pub enum Mutation {
     KeepTruncatedAborts,
     /// A repair borrows the records of an aborted transaction that the log does not list as aborted.
     BorrowUnlistedAborts,
+    /// Local retention deletes segments that are not in the store yet (rule B6).
+    EvictAboveTiered,
+    /// A replica begins at the tail without its leader's producers (rule B8).
+    ResetWithoutProducers,
+    /// Compaction takes records that are not in the store yet (rule B17).
+    CompactAboveTiered,
 }
 
 millrace_types::mutation_switch!(Mutation);

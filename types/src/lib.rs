@@ -14,6 +14,7 @@ mod named;
 pub mod quota;
 mod random;
 mod secret;
+mod tiering;
 mod time;
 mod transaction;
 
@@ -24,5 +25,6 @@ pub use login::{Principal, SaslMechanism, ScramMechanism, SecurityProtocol};
 pub use named::UnknownName;
 pub use random::Random;
 pub use secret::Secret;
+pub use tiering::{FolderId, TierSettings, Tiered};
 pub use time::{Instant, Now, Timestamp};
 pub use transaction::{Marker, Producer, TransactionFlow, TransactionOutcome, VerificationToken};

@@ -78,7 +78,7 @@ pub fn check_log(
     let home = config.home(disk, dir, tp);
     let was_interrupted = finish_interrupted(&home)?;
     let files = Files::list(disk, dir)?;
-    let segments = files.scan(disk, dir, known.log_start.unwrap_or(0))?;
+    let segments = files.scan(disk, dir, known.local_start())?;
     let (log, recovery) = Log::open(disk, dir, tp, config.clone(), known, now)?;
     let mut check = LogCheck {
         start: log.log_start(),

@@ -12,7 +12,7 @@ use super::mapping::{Mapping, Work};
 use super::plan::{Backlog, Plan};
 use super::reader::Stop;
 use crate::cleaner::Ticket;
-use crate::exchange::Permit;
+use crate::custody::Permit;
 use crate::producer_state::{list_snapshots, rebuild};
 use crate::segment::Segment;
 use crate::wal::CompactionState;

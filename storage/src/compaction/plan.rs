@@ -9,8 +9,8 @@ use millrace_protocol::RecordIter;
 use millrace_types::{Offset, Timestamp, TopicPartition};
 
 use crate::config::{CompactionConfig, LogConfig};
+use crate::custody::Permit;
 use crate::epoch_cache::EpochCache;
-use crate::exchange::Permit;
 use crate::index::NO_MAX;
 use crate::segment::Segment;
 use crate::view::LogView;
@@ -104,7 +104,7 @@ impl Plan {
         now: Timestamp,
     ) -> Option<Self> {
         let config = log_config.compaction?;
-        let (start, stable) = (view.log_start(), stable_end(&view).min(flushed));
+        let (start, stable) = (view.log_start(), stable_end(&view).min(flushed).min(tiered_end(&view, log_config)));
         let is_old = |segment: &Segment| {
             config.min_lag_ms == 0 || segment.content().read().max_timestamp() <= now.saturating_sub(config.min_lag_ms)
         };
@@ -191,6 +191,18 @@ impl Plan {
 #[mutation(CompactToLogEnd => view.log_end())]
 fn stable_end(view: &LogView) -> Offset {
     view.last_stable_offset()
+}
+
+/// The end of the records that compaction may take from a tiered log. An upload appends to the copy in the store, so it
+/// must still find every tombstone (rule B17).
+#[mutation(CompactAboveTiered => Offset::MAX)]
+fn tiered_end(view: &LogView, config: &LogConfig) -> Offset {
+    match config.tier.as_ref().filter(|tier| tier.copies) {
+        _ if view.local_start() > view.log_start() => 0,
+        Some(tier) if tier.folder == view.tiered().folder => view.tiered().offset,
+        Some(_) => 0,
+        None => Offset::MAX,
+    }
 }
 
 fn size<'a>(segments: impl Iterator<Item = &'a Arc<Segment>>) -> u64 {

@@ -6,7 +6,6 @@
 //! log always has either all old segments or all new ones.
 
 mod commit;
-mod gate;
 mod note;
 mod writer;
 
@@ -17,10 +16,10 @@ use millrace_protocol::{BatchHeader, HEADER_LEN};
 use millrace_types::{LeaderEpoch, Offset};
 
 use crate::aborted::AbortedTransaction;
+use crate::custody::Permit;
 use crate::disk::DiskError;
 use crate::segment::{Content, Segment};
 
-pub(crate) use gate::{ExchangeGate, Permit};
 pub(crate) use note::{NOTE, finish_interrupted, is_staged};
 pub(crate) use writer::WRITE_BUFFER;
 use writer::Writer;
@@ -76,7 +75,7 @@ impl Exchange {
     pub fn push_gap(&mut self, offsets: Range<Offset>, epoch: LeaderEpoch) -> Result<(), DiskError> {
         if let Some((gap, gap_epoch)) = &mut self.gap
             && gap.end == offsets.start
-            && gate::is_one_filler((gap.start, *gap_epoch), (offsets.end, epoch))
+            && writer::is_one_filler((gap.start, *gap_epoch), (offsets.end, epoch))
         {
             gap.end = offsets.end;
             return Ok(());

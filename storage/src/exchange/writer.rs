@@ -2,6 +2,7 @@
 
 use millrace_mutation::mutation;
 use millrace_protocol::BatchHeader;
+use millrace_types::{LeaderEpoch, Offset};
 
 use super::note::staged_path;
 use crate::aborted::AbortedTransaction;
@@ -111,4 +112,11 @@ impl Writer {
 #[mutation(ExchangeNotFlushed => Ok(()))]
 fn flush_staged(file: &FileRef) -> Result<(), DiskError> {
     file.flush()
+}
+
+/// Whether one filler may span from offset `start` to offset `end`, each given with its leader epoch. A filler has one
+/// epoch, and recovery and the scrub compare it with the epochs of the log (compaction K2).
+#[mutation(FillerOverEpochs => end.0 - start.0 <= i64::from(i32::MAX))]
+pub(super) fn is_one_filler(start: (Offset, LeaderEpoch), end: (Offset, LeaderEpoch)) -> bool {
+    start.1 == end.1 && end.0 - start.0 <= i64::from(i32::MAX)
 }

@@ -5,7 +5,8 @@ use std::ops::Range;
 use millrace_types::Offset;
 
 use super::Log;
-use crate::exchange::{Exchange, Permit};
+use crate::custody::Permit;
+use crate::exchange::Exchange;
 use crate::wal::{self, CompactionState};
 
 impl Log {
@@ -43,6 +44,6 @@ impl Log {
     }
 
     pub(super) fn permit(&self) -> Permit {
-        self.exchanges.permit(&self.home, &self.published, &self.poison)
+        self.custody.permit(&self.home, &self.published, &self.poison)
     }
 }

@@ -10,6 +10,7 @@ mod compaction;
 mod deleted_batches;
 mod epochs;
 mod exchange;
+mod export;
 mod flush;
 mod open;
 mod prepare;
@@ -17,6 +18,8 @@ mod removal;
 mod retention;
 mod roll;
 mod set_aside;
+mod tail;
+mod tiers;
 mod transactions;
 mod truncate;
 mod upkeep;
@@ -28,29 +31,31 @@ use millrace_types::{LeaderEpoch, Offset, TopicPartition};
 
 use crate::compaction::Backlog;
 use crate::config::LogConfig;
+use crate::custody::Custody;
 use crate::disk::DiskError;
-use crate::exchange::ExchangeGate;
 use crate::poison::Poison;
-use crate::producer_state::{ProducerState, ProducerSummary};
+use crate::producer_state::ProducerState;
 use crate::segment::{Home, Segment};
 use crate::view::{LogView, PublishedLog};
 use crate::wal::CompactionState;
 
 pub use append::Appended;
 pub use deleted_batches::{BatchSearch, FirstBatches};
+pub use export::{Export, ExportError};
 use flush::FlushState;
 use prepare::Ahead;
 pub use prepare::{PrepareJob, Prepared};
 use removal::Removal;
 pub use retention::Maintenance;
 pub use set_aside::SetAsideJob;
+pub use tail::{SnapshotJob, TailJob};
 pub use truncate::{Truncation, TruncationDone, TruncationJob};
 pub use upkeep::SegmentCheck;
 
 /// The log of one partition.
 ///
 /// Invariants:
-/// - `log start <= flushed <= log end`;
+/// - `log start <= local start <= flushed <= log end`;
 /// - only the last segment takes appends;
 /// - every byte below the published log end offset is written;
 /// - the epoch cache, the producer state and the indexes are functions of the batches below the log end offset and of
@@ -74,7 +79,7 @@ pub struct Log {
     /// How far the scrub, the background check for corruption, has read this log.
     scrub_at: upkeep::ScrubAt,
     removal: Removal,
-    exchanges: ExchangeGate,
+    custody: Custody,
     compacted: CompactionState,
     backlog: Backlog,
     committed: committed::Committed,
@@ -119,16 +124,12 @@ impl Log {
         &self.config
     }
 
-    /// Replaces the settings, but keeps `journal`, `open_segments` and `upkeep`, which all logs share.
+    /// Replaces the settings, but keeps `journal`, `tier_sizes`, `open_segments` and `upkeep`, which all logs share.
     pub fn set_config(&mut self, config: LogConfig) {
         self.published.set_max_message_bytes(config.batch_limit());
         let (open_segments, upkeep) = (self.config.open_segments.clone(), self.config.upkeep.clone());
-        self.config = LogConfig { journal: self.config.journal.clone(), open_segments, upkeep, ..config };
-    }
-
-    /// The known producers, in the order of their ids.
-    pub fn producers(&self) -> impl Iterator<Item = ProducerSummary> + '_ {
-        self.producers.summaries()
+        let (journal, tier_sizes) = (self.config.journal.clone(), self.config.tier_sizes);
+        self.config = LogConfig { journal, tier_sizes, open_segments, upkeep, ..config };
     }
 
     /// Closes the log for writes after a failed flush, until the process restarts (rule W7).

@@ -14,9 +14,10 @@ use super::removal::Removal;
 use super::roll::GROWTH_MAX;
 use crate::compaction::Backlog;
 use crate::config::LogConfig;
+use crate::custody::Custody;
 use crate::disk::{Disk, DiskError};
 use crate::error::LogError;
-use crate::exchange::{ExchangeGate, finish_interrupted};
+use crate::exchange::finish_interrupted;
 use crate::flush_work::FlushWork;
 use crate::poison::Poison;
 use crate::recovery::{Known, Recovery, open};
@@ -51,6 +52,8 @@ impl Log {
         };
         let mut flush = FlushState::new(opened.flushed);
         let published = PublishedLog::new(opened.segments, opened.epochs, opened.start, opened.end);
+        published.set_tier(known.tier.truncated(opened.end));
+        published.set_high_watermark(published.local_start());
         published.set_max_message_bytes(config.batch_limit());
         if let Some(corruption) = &recovery.corruption {
             published.corruption.store(Some(Arc::new(corruption.clone())));
@@ -90,7 +93,7 @@ impl Log {
             grown_from: opened.end,
             scrub_at: None,
             removal,
-            exchanges: ExchangeGate::default(),
+            custody: Custody::default(),
             compacted,
             backlog: Backlog::of(&compacted),
             committed: Committed::default(),

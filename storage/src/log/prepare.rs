@@ -64,7 +64,23 @@ pub(super) struct Ahead {
     written_back: (Offset, u64),
 }
 
+/// Lets a job write producer snapshots in turn with the job that finishes sealed segments.
+#[derive(Debug)]
+pub(super) struct SnapshotTurn(Arc<Backlog>, u64);
+
+impl SnapshotTurn {
+    /// Durably writes a snapshot, unless the log was truncated since the turn was issued.
+    pub(super) fn write(&self, home: &Home, offset: Offset, bytes: &[u8]) -> Result<(), DiskError> {
+        let generation = self.0.generation.lock();
+        if *generation == self.1 { write_snapshot(home, offset, bytes) } else { Ok(()) }
+    }
+}
+
 impl Ahead {
+    pub(super) fn snapshot_turn(&self) -> SnapshotTurn {
+        SnapshotTurn(self.backlog.clone(), self.generation)
+    }
+
     /// Creates the state and queues `unfinished`, the sealed segments that recovery found without a usable sidecar.
     pub(super) fn new(unfinished: Vec<Arc<Segment>>) -> Self {
         let seals = unfinished.into_iter().map(|segment| Seal { generation: 0, segment, snapshot: None }).collect();

@@ -10,6 +10,7 @@ use millrace_types::{Instant, Offset};
 use parking_lot::Mutex;
 
 use super::Log;
+use crate::custody::Custody;
 use crate::flusher::StorageJob;
 use crate::segment::{FileKind, Home, Segment, file_name};
 
@@ -47,7 +48,7 @@ impl Removal {
     /// the old file names, so the reset removes all old files itself.
     pub(super) fn void(&mut self) {
         let waiting = self.waiting.drain(..).map(|(_, segment)| segment);
-        waiting.chain(self.due.lock().segments.drain(..)).for_each(|segment| segment.end_life());
+        waiting.chain(self.due.lock().segments.drain(..)).for_each(|segment| Custody::take_back(&segment));
     }
 
     /// The job that removes the files that are due at `now`.
@@ -72,7 +73,7 @@ impl Due {
     /// Removes the files of the next segment in the queue. Returns whether more segments are queued.
     fn remove_next(&mut self, home: &Home) -> bool {
         let Some(segment) = self.segments.pop_front() else { return false };
-        // Also remove the producer snapshots at this segment's offsets: they are below the log start offset, so
+        // Also remove the producer snapshots at this segment's offsets: they are below the local start, so
         // recovery never uses them.
         let odd = self.odd_snapshot.take_if(|offset| *offset < segment.next());
         let snapshots = [Some(segment.base()), odd].into_iter().flatten();
@@ -86,21 +87,14 @@ impl Due {
 }
 
 impl Log {
-    /// Drops the sealed segments that lie entirely below the log start offset, including a segment that was still
+    /// Drops the sealed segments that lie entirely below the local start, including a segment that was still
     /// active when that offset was raised. Their files are removed `file.delete.delay.ms` later.
     pub(super) fn drop_below_start(&mut self, now: Instant) {
-        // An exchange gives the name of its first old segment to a file that also holds later offsets. Removing that
-        // name would lose them, so wait until the list of segments shows the outcome.
-        let Some(_held) = self.exchanges.try_hold().filter(|_| !self.poison.is_set()) else { return };
-        let start = self.log_start();
-        let segments = self.published.segments.load_full();
-        let below = segments.iter().take(segments.len() - 1).take_while(|segment| segment.next() <= start).count();
-        let Some(first) = segments.get(below).filter(|_| below > 0) else { return };
-        self.flush.forget_below(first.base());
+        let dropped = self.custody.drop_below(&self.published, &self.poison, self.local_start());
+        let Some(last) = dropped.last() else { return };
+        self.flush.forget_below(last.next());
         let delay = Duration::from_millis(u64::try_from(self.config.file_delete_delay_ms).unwrap_or(0));
-        let removed = segments.iter().take(below).map(|segment| (now.after(delay), Arc::clone(segment)));
-        self.removal.waiting.extend(removed);
-        self.published.set_segments(segments.get(below..).unwrap_or_default().to_vec());
+        self.removal.waiting.extend(dropped.into_iter().map(|segment| (now.after(delay), segment)));
     }
 
     /// Returns jobs that remove the files whose deletion delay has passed, and that free unused preallocated space.

@@ -141,7 +141,7 @@ impl Log {
 
 /// Returns the time from which retention measures a segment's age: its greatest record timestamp or, if it has no
 /// timestamps, the time at which it was created or opened.
-fn newest(segment: &Arc<Segment>) -> Timestamp {
+pub(super) fn newest(segment: &Arc<Segment>) -> Timestamp {
     let timestamp = segment.content().read().max_timestamp();
     if timestamp < 0 { segment.opened_at() } else { timestamp }
 }

@@ -5,9 +5,14 @@ use millrace_types::{LeaderEpoch, Marker, Now, VerificationToken};
 
 use super::{Appended, Log};
 use crate::error::AppendError;
-use crate::producer_state::{MarkerCheck, Transition};
+use crate::producer_state::{MarkerCheck, ProducerSummary, Transition};
 
 impl Log {
+    /// The known producers, in the order of their ids.
+    pub fn producers(&self) -> impl Iterator<Item = ProducerSummary> + '_ {
+        self.producers.summaries()
+    }
+
     /// Appends the marker that ends a producer's transaction, as the leader of `epoch`.
     ///
     /// If the log has the marker already, nothing is written and the result is a duplicate. Its offsets are then those

@@ -3,16 +3,17 @@
 use std::sync::Arc;
 
 use millrace_mutation::mutation;
-use millrace_types::{LeaderEpoch, Offset};
+use millrace_types::{LeaderEpoch, Offset, Tiered};
 
 use super::Log;
 use crate::aborted::AbortedList;
 use crate::corruption::Corruption;
+use crate::custody::Custody;
 use crate::disk::DiskError;
 use crate::error::LogError;
 use crate::producer_state::{ProducerState, list_snapshots, rebuild};
 use crate::recovery::{flush_truncated, sync_removed, zero_from};
-use crate::recovery::{remove_segment, remove_segments_but, remove_snapshots_above};
+use crate::recovery::{remove_segment, remove_segments_but, remove_snapshot, remove_snapshots_above};
 use crate::segment::{Content, FileKind, Home, Segment, file_name};
 use crate::wal;
 
@@ -27,12 +28,21 @@ pub struct Truncation {
     /// start offset.
     pub to: Offset,
     epoch: LeaderEpoch,
-    /// `Some` for a reset, which drops all records and restarts the log at `to`. The inner value is the last leader
-    /// epoch that began before `to`, with its start offset, if there is one.
-    reset: Option<Option<(LeaderEpoch, Offset)>>,
-    /// Whether the log is truncated at its first corrupt offset. Recovery stopped loading segments there, so the
-    /// directory may hold later segment files that the log does not know.
-    to_corruption: bool,
+    kind: Kind,
+}
+
+#[derive(Debug)]
+enum Kind {
+    /// Drops the records from `to` on.
+    Suffix,
+    /// Truncates at the first corrupt offset. Recovery stopped loading segments there, so the directory may hold later
+    /// segment files that the log does not know.
+    Corruption,
+    /// Drops all records and restarts the log at `to`. The value is the last leader epoch that began before `to`, with
+    /// its start offset, if there is one.
+    Reset(Option<(LeaderEpoch, Offset)>),
+    /// Drops all segments and continues the log at `to`, with the epochs that began on the way (rule B8).
+    Skip(wal::TierState, Vec<(LeaderEpoch, Offset)>),
 }
 
 impl Log {
@@ -53,14 +63,14 @@ impl Log {
     /// As [`Log::truncate_to`].
     pub fn truncate_to_epoch(&mut self, to: Offset, epoch: LeaderEpoch) -> Result<Truncation, LogError> {
         self.check_truncatable()?;
-        let (start, end) = (self.log_start(), self.log_end());
+        let (start, end) = (self.local_start(), self.log_end());
         if to < start || to > end {
             return Err(LogError::OutOfRange { offset: to, start, end });
         }
         let to = self.batch_start(to)?.max(start);
         let epoch = epoch.min(self.latest_epoch);
         let record = wal::Record::Truncating { tp: self.partition, to, epoch };
-        Ok(Truncation { records: vec![record], to, epoch, reset: None, to_corruption: false })
+        Ok(Truncation { records: vec![record], to, epoch, kind: Kind::Suffix })
     }
 
     /// Plans a reset, which drops all records and restarts the log at `start`, above or below its current end.
@@ -77,7 +87,22 @@ impl Log {
             vec![wal::Record::Truncating { tp, to: start, epoch: 0 }, wal::Record::LogStart { tp, offset: start }];
         records.extend(below.map(|(epoch, start)| wal::Record::Epoch { tp, epoch, start }));
         let epoch = below.map_or(0, |known| known.0);
-        Ok(Truncation { records, to: start, epoch, reset: Some(below), to_corruption: false })
+        Ok(Truncation { records, to: start, epoch, kind: Kind::Reset(below) })
+    }
+
+    /// Plans to continue the log at `tail`, above its end, because the store has the records in between. `epochs` begin
+    /// among them. Run the job of [`Log::store_tail`] first, and then go on as after [`Log::truncate_to`].
+    ///
+    /// # Errors
+    /// When the log is corrupt or poisoned.
+    pub fn skip_to(&mut self, tail: Tiered, epochs: Vec<(LeaderEpoch, Offset)>) -> Result<Truncation, LogError> {
+        self.check_truncatable()?;
+        let (tp, state) = (self.partition, wal::TierState { tiered: tail, local_start: tail.offset });
+        // No `Truncating` is needed: recovery removes all segments below the local start.
+        let starts = epochs.iter().map(|&(epoch, start)| wal::Record::Epoch { tp, epoch, start });
+        let records = starts.chain([wal::Record::Tiered { tp, state }]).collect();
+        let epoch = epochs.last().map_or(self.latest_epoch, |last| last.0);
+        Ok(Truncation { records, to: tail.offset, epoch, kind: Kind::Skip(state, epochs) })
     }
 
     /// Plans the truncation of a corrupt log at its first corrupt offset; the records above are fetched again from
@@ -90,13 +115,13 @@ impl Log {
         self.published.corruption.load().as_ref()?;
         let (tp, to, epoch) = (self.partition, self.log_end(), self.latest_epoch);
         let records = vec![wal::Record::Truncating { tp, to, epoch }];
-        Some(Truncation { records, to, epoch, reset: None, to_corruption: true })
+        Some(Truncation { records, to, epoch, kind: Kind::Corruption })
     }
 
     /// Checks that the log can be truncated. Also cancels exchanges of segments, since the plan of a truncation is
     /// valid only for the present batches.
     fn check_truncatable(&self) -> Result<(), LogError> {
-        self.exchanges.revoke();
+        self.custody.revoke();
         if let Some(corruption) = &*self.published.corruption.load() {
             return Err(LogError::Corrupt(Box::new(Corruption::clone(corruption))));
         }
@@ -139,28 +164,29 @@ impl Log {
     pub fn begin_truncation(&mut self, truncation: Truncation) -> TruncationJob {
         let to = truncation.to;
         self.ahead.void();
-        self.exchanges.revoke();
+        self.custody.revoke();
         self.compacted.truncate(to);
         self.committed.upto = self.committed.upto.min(to);
         // If `known` is `Some`, the job removes every segment file that is not in that list. For a corrupt log, the
         // list holds the current segments, so the job removes the files that recovery did not load. For a reset, the
         // list is empty. This also removes leftover files of deleted segments, whose names new segments may reuse.
         let current = || self.segments().iter().map(|segment| segment.base()).collect();
-        let known = if truncation.reset.is_some() { Some(Vec::new()) } else { truncation.to_corruption.then(current) };
-        if truncation.reset.is_some() {
+        let drops_all = matches!(truncation.kind, Kind::Reset(_) | Kind::Skip(..));
+        let known = drops_all.then(Vec::new).or_else(|| matches!(truncation.kind, Kind::Corruption).then(current));
+        if drops_all {
             self.removal.void();
         }
-        self.published.set_end(if truncation.reset.is_some() { self.log_start() } else { to });
+        self.hide_dropped(&truncation);
         let mut kept = self.segments();
-        // A reset or a truncation to the log start offset leaves no record, so all segments are dropped. The first
+        // A reset or a truncation to the local start leaves no record, so all segments are dropped. The first
         // segment cannot simply be truncated, because the log start offset may lie inside a batch.
-        let keeps_none = to == self.log_start() || truncation.reset.is_some();
+        let keeps_none = to == self.local_start() || drops_all;
         let keeps = if keeps_none { 0 } else { kept.iter().take_while(|s| s.base() < to).count() };
         let later = kept.split_off(keeps);
         // A sealed segment that ends at `to` stays as it is, corrupt or not.
         let sealed = kept.last().filter(|last| last.is_sealed() && last.next() == to).cloned();
         for segment in later.iter().chain(kept.last().filter(|_| sealed.is_none())) {
-            segment.end_life();
+            Custody::take_back(segment);
         }
         let (index_interval_bytes, limit) = (self.config.index_interval_bytes, self.config.segment_limit());
         let has_new_segment = kept.is_empty() || sealed.is_some();
@@ -172,19 +198,11 @@ impl Log {
             self.active = Arc::clone(last);
         }
         self.flush.truncate(to, &kept);
-        match truncation.reset {
-            None => drop(self.published.epochs.write().truncate(to, truncation.epoch)),
-            Some(below) => {
-                self.flush.reset(to);
-                self.published.reset(to);
-                self.published.epochs.write().reset(below);
-            }
-        }
-        self.latest_epoch = self.published.epochs.read().latest();
+        self.continue_at(&truncation);
         self.published.set_segments(kept.clone());
         self.published.corruption.store(None);
         self.grown_from = to;
-        self.published.truncate_quarantine(if truncation.reset.is_some() { Offset::MIN } else { to });
+        self.published.truncate_quarantine(if drops_all { Offset::MIN } else { to });
         let max_producers = self.config.max_producers;
         TruncationJob {
             home: self.home.clone(),
@@ -199,6 +217,36 @@ impl Log {
             max_producers,
             markers_from: self.compacted.markers_from(self.log_start()),
         }
+    }
+
+    /// Keeps readers away from the segments that `truncation` is about to drop.
+    fn hide_dropped(&self, truncation: &Truncation) {
+        let lowered = self.published.tier().truncated(truncation.to);
+        let (tier, end) = match truncation.kind {
+            Kind::Suffix | Kind::Corruption => (lowered, truncation.to),
+            Kind::Reset(_) => (lowered, self.log_start()),
+            Kind::Skip(state, _) => (state, truncation.to),
+        };
+        self.published.set_tier(tier);
+        self.published.set_end(end);
+    }
+
+    /// Sets the offsets and epochs with which the log goes on after `truncation`.
+    fn continue_at(&mut self, truncation: &Truncation) {
+        let to = truncation.to;
+        match &truncation.kind {
+            Kind::Suffix | Kind::Corruption => drop(self.published.epochs.write().truncate(to, truncation.epoch)),
+            Kind::Reset(below) => {
+                self.flush.reset(to);
+                self.published.reset(to);
+                self.published.epochs.write().reset(*below);
+            }
+            Kind::Skip(_, epochs) => {
+                self.flush.reset(to);
+                epochs.iter().for_each(|&(epoch, start)| self.add_epoch(epoch, start));
+            }
+        }
+        self.latest_epoch = self.published.epochs.read().latest();
     }
 
     /// Applies the result of a truncation job and returns the `Truncated` WAL record, which must be durable before the
@@ -267,10 +315,14 @@ impl TruncationJob {
         let to = self.truncation.to;
         self.release()?;
         // After a reset the earlier producer state is unknown, so all producer snapshots are removed.
-        let snapshots_above = if self.truncation.reset.is_some() { -1 } else { to };
+        let snapshots_above = if matches!(self.truncation.kind, Kind::Reset(_)) { -1 } else { to };
         if let Some(known) = &self.known {
             remove_snapshots_above(&self.home, snapshots_above)?;
             remove_segments_but(&self.home, known)?;
+        }
+        if matches!(self.truncation.kind, Kind::Skip(..)) {
+            let mut older = list_snapshots(&self.home).into_iter().filter(|offset| *offset < to);
+            older.try_for_each(|offset| remove_snapshot(&self.home, offset))?;
         }
         let last = self.kept.last().filter(|_| !self.has_new_segment);
         if let Some(last) = last {

@@ -56,7 +56,7 @@ impl Log {
     pub fn check_from(&mut self, offset: Offset, next: Option<&ScrubPosition>, now: Now) -> SegmentCheck {
         let segments = self.segments();
         let holds = |segment: &&Arc<Segment>| (segment.base()..segment.next()).contains(&offset);
-        let Some(segment) = segments.iter().find(holds).filter(|segment| segment.next() > self.log_start()) else {
+        let Some(segment) = segments.iter().find(holds).filter(|segment| segment.next() > self.local_start()) else {
             return SegmentCheck::Gone;
         };
         if Arc::ptr_eq(segment, &self.active) {
@@ -84,7 +84,7 @@ impl Log {
     /// Otherwise the scrub would move through small logs in quick succession, and keep waking an idle broker.
     #[must_use]
     pub fn scrub_steps(&self) -> u32 {
-        let has_flushed = self.flushed_offset() > self.log_start();
+        let has_flushed = self.flushed_offset() > self.local_start();
         let steps = self.size_bytes().div_ceil(crate::upkeep::STEP).clamp(1, MAX_STEPS);
         if has_flushed { u32::try_from(steps).unwrap_or(1) } else { 0 }
     }
@@ -108,7 +108,7 @@ impl Log {
     /// all.
     #[must_use]
     pub fn remaining(&self, corrupt: &CorruptRange) -> Option<Range<Offset>> {
-        let rest = corrupt.from.max(self.log_start())..corrupt.to.min(self.log_end());
+        let rest = corrupt.from.max(self.local_start())..corrupt.to.min(self.log_end());
         (!rest.is_empty()).then_some(rest)
     }
 
@@ -118,7 +118,7 @@ impl Log {
         let segments = self.segments();
         let segment = segments.into_iter().find(|segment| segment.base() == corrupt.segment && segment.is_sealed())?;
         let is_there = segment.next() <= self.flushed_offset() && corrupt.position + corrupt.len <= segment.used();
-        if corrupt.to <= self.log_start() || !is_there {
+        if corrupt.to <= self.local_start() || !is_there {
             return None;
         }
         self.published.quarantine(corrupt.from..corrupt.to);

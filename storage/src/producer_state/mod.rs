@@ -20,6 +20,7 @@ use crate::error::AppendError;
 
 use entry::Entry;
 pub(crate) use rebuild::{find_aborted, has_snapshot, list_snapshots, rebuild};
+pub use snapshot::is_snapshot;
 pub(crate) use snapshot::{decode_snapshot, encode_snapshot};
 pub use summary::ProducerSummary;
 pub use transaction::OpenTransaction;

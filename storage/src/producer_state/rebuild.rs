@@ -11,7 +11,7 @@ use crate::aborted::AbortedList;
 use crate::disk::DiskError;
 use crate::segment::{FileKind, Home, Segment, file_name, parse_file_name, read_whole};
 
-/// Rebuilds the producer state at offset `upto`, where one of `segments` begins or ends. `snapshots` are the offsets of
+/// Rebuilds the producer state at offset `upto`, where a batch of `segments` begins or ends. `snapshots` are the offsets of
 /// the existing snapshots, sorted. If a snapshot cannot be read, an older one is used.
 ///
 /// Snapshots below the first segment are ignored. The batches right after such a snapshot have been deleted, so its
@@ -35,7 +35,7 @@ pub(crate) fn rebuild(
     let snapshots = snapshots.iter().copied().rev().filter(|offset| (first..=upto).contains(offset));
     let (mut state, from) = newest_snapshot(home, snapshots, markers_from);
     for segment in segments.iter().filter(|segment| segment.next() > from && segment.base() < upto) {
-        replay(&mut state, segment, from, max_producers)?;
+        replay(&mut state, segment, from..upto, max_producers)?;
     }
     Ok(state)
 }
@@ -62,7 +62,7 @@ pub(crate) fn find_aborted(
             Some((offsets, state)) if offsets.end == segment.base() => (offsets.start, state),
             _ => (segment.base(), rebuild(home, segments, segment.base(), max_producers, snapshots, markers_from)?),
         };
-        let aborted = replay(&mut state, segment, segment.base(), max_producers)?;
+        let aborted = replay(&mut state, segment, segment.base()..Offset::MAX, max_producers)?;
         segment.content().write().set_aborted(aborted);
         replayed = Some((start..segment.next(), state));
     }
@@ -71,11 +71,11 @@ pub(crate) fn find_aborted(
     Ok(replayed.filter(|(offsets, _)| is_final(offsets)).map(|(_, state)| state))
 }
 
-/// Applies the segment's batches from offset `from` on to `state`. Returns the transactions that they abort.
+/// Applies the segment's batches in `offsets` to `state`. Returns the transactions that they abort.
 fn replay(
     state: &mut ProducerState,
     segment: &Arc<Segment>,
-    from: Offset,
+    offsets: Range<Offset>,
     max_producers: usize,
 ) -> Result<AbortedList, DiskError> {
     let mut aborted = AbortedList::default();
@@ -84,7 +84,7 @@ fn replay(
     }
     let mut walk = segment.walk()?;
     while let Some(walked) = walk.next()? {
-        if walked.header.base_offset >= from {
+        if offsets.contains(&walked.header.base_offset) {
             // Only a transaction marker's payload is needed, since it holds the outcome.
             let payload = if walked.header.is_control() { walk.payload(&walked)? } else { &[] };
             if let Some(Transition::Aborted(transaction)) = state.update(&walked.header, payload, max_producers) {

@@ -129,3 +129,9 @@ fn take_entry(body: &mut &[u8], version: u16) -> Option<(i64, Entry)> {
     let transaction_start = (start >= 0).then_some(start);
     Some((id, Entry { epoch, window, last_timestamp, last_offset, coordinator_epoch, decided_at, transaction_start }))
 }
+
+/// Whether `bytes` are an intact producer snapshot at `offset`.
+#[must_use]
+pub fn is_snapshot(offset: Offset, bytes: &[u8]) -> bool {
+    decode_snapshot(offset, bytes).is_ok()
+}

@@ -81,7 +81,7 @@ pub(crate) fn remove_segments_but(home: &Home, known: &[Offset]) -> Result<(), D
 }
 
 /// Removes the producer snapshot at `offset`.
-pub(super) fn remove_snapshot(home: &Home, offset: Offset) -> Result<(), DiskError> {
+pub(crate) fn remove_snapshot(home: &Home, offset: Offset) -> Result<(), DiskError> {
     home.disk.remove_if_there(&home.dir.join(file_name(offset, FileKind::Snapshot)))
 }
 

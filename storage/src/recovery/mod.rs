@@ -18,7 +18,7 @@ use crate::flush_work::FlushWork;
 use crate::wal::{self, HardState};
 
 pub(crate) use epochs::Epochs;
-pub(crate) use files::{remove_segment, remove_segments_but, remove_snapshots_above};
+pub(crate) use files::{remove_segment, remove_segments_but, remove_snapshot, remove_snapshots_above};
 pub(crate) use open::open;
 pub(crate) use scan::{Bad, Expected, scan};
 pub(crate) use truncate::{flush_truncated, sync_removed, zero_from};
@@ -49,6 +49,8 @@ pub struct Known {
     pub suspect: bool,
     /// How far the log is compacted.
     pub compacted: wal::CompactionState,
+    /// The tiered offset and the local start.
+    pub tier: wal::TierState,
 }
 
 impl Known {
@@ -69,7 +71,13 @@ impl Known {
             clean: clean && !state.missed_loss,
             suspect: state.suspect,
             compacted: state.compacted,
+            tier: state.tier,
         }
+    }
+
+    /// The first offset that the disk must have.
+    pub(crate) fn local_start(&self) -> Offset {
+        self.log_start.unwrap_or(0).max(self.tier.local_start)
     }
 }
 

@@ -77,7 +77,7 @@ fn try_open(
     known: &Known,
     now: Now,
 ) -> Result<Option<Opened>, LogError> {
-    let start = known.log_start.unwrap_or(0).max(0);
+    let start = known.local_start();
     let files = Files::list(home)?;
     let listed = files.is_some();
     let files = files.unwrap_or_default();
@@ -193,7 +193,7 @@ impl Opening<'_> {
         self.bound().1 == UNFLUSHED && self.tail.as_ref().is_some_and(|tail| tail.bad.extent > 0)
     }
 
-    /// Removes the segments that lie entirely below the log start offset. They were deleted before the restart, but
+    /// Removes the segments that lie entirely below the local start. They were deleted before the restart, but
     /// their files still exist.
     fn remove_below(&self, bases: &mut Vec<Offset>, start: Offset) -> Result<(), DiskError> {
         let below = bases.windows(2).take_while(|pair| pair.last().is_some_and(|next| *next <= start)).count();
@@ -285,7 +285,7 @@ impl Opening<'_> {
 
     /// Whether flushed records are missing if the log ends at `end`. Deleted records do not count.
     fn lacks_flushed(&self, end: Offset) -> bool {
-        end < self.flushed() && self.flushed() > self.known.log_start.unwrap_or(0)
+        end < self.flushed() && self.flushed() > self.known.local_start()
     }
 
     /// Called when no valid batch follows offset `self.next`. Records corruption if flushed records are missing.
@@ -303,7 +303,7 @@ impl Opening<'_> {
     }
 
     /// Records corruption if the loaded segments end below the flushed offset. Otherwise empties the log if they end
-    /// below the log start offset `start`, or if an interrupted truncation was to remove all records.
+    /// below the local start `start`, or if an interrupted truncation was to remove all records.
     fn check_end(&mut self, start: Offset) -> Result<(), DiskError> {
         let position = self.segments.last().map_or(0, |segment| segment.used());
         let file = file_name(self.segments.last().map_or(start, |segment| segment.base()), FileKind::Log);
@@ -338,6 +338,8 @@ impl Opening<'_> {
         let (mut epochs, dropped) = merge(&self.known.epochs, &self.batch_epochs(), end);
         let latest = epochs.latest();
         let records = self.truncation_record(partition, (end, latest), dropped).into_iter().collect();
+        let flushed = self.flushed_after_scan(start, end);
+        let start = self.known.log_start.unwrap_or(0).max(0);
         epochs.raise_start(start);
         let snapshots = std::mem::take(&mut self.snapshots);
         let odd_snapshot = snapshots.last().copied().filter(|offset| !self.has(*offset));
@@ -347,7 +349,6 @@ impl Opening<'_> {
             Some(producers) => producers,
             None => rebuild(self.home, &self.segments, end, max_producers, &snapshots, markers_from)?,
         };
-        let flushed = self.flushed_after_scan(start, end);
         let suffix_lost = self.lacks_acknowledged();
         let truncated = self.tail.as_ref().filter(|_| self.corruption.is_none()).map(|tail| TruncatedTail {
             to: end,

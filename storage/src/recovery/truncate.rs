@@ -83,10 +83,11 @@ impl Opening<'_> {
     }
 
     /// Returns the offsets of the producer snapshots worth keeping: the newest one at or below the log end offset, and
-    /// each one at a segment's base offset.
+    /// each one at a segment's base offset or at the local start.
     pub(super) fn useful_snapshots(&self, files: &Files) -> Vec<Offset> {
         let below = files.snapshots.range(..=self.next);
         let newest = below.clone().next_back();
-        below.filter(|offset| Some(*offset) == newest || self.has(**offset)).copied().collect()
+        let is_first = |offset| offset > 0 && offset == self.known.tier.local_start;
+        below.filter(|offset| Some(*offset) == newest || self.has(**offset) || is_first(**offset)).copied().collect()
     }
 }

@@ -31,8 +31,10 @@ pub(crate) use home::Home;
 pub(crate) use names::{COMMITTED, FileKind, SPARE, file_name, parse_file_name};
 pub use open::OpenSegments;
 pub(crate) use read::{Found, Range as ReadRange};
+pub use search::search_batches;
 pub(crate) use search::{Pages, Searched, Sought, Stamped};
-pub(crate) use walk::{FileWalk, Walk, Walked};
+pub(crate) use walk::FileWalk;
+pub use walk::{Walk, Walked};
 pub(crate) use whole_file::{read_whole, sidecar_head, write_whole};
 
 /// A segment. Its owner appends to it, and any number of readers read it. Its file is closed when it is not used, see

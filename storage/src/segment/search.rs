@@ -1,7 +1,7 @@
 //! Searching one segment by timestamp.
 
 use std::collections::VecDeque;
-use std::ops::Range;
+use std::ops::{ControlFlow, Range};
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -108,28 +108,8 @@ impl Segment {
                 return Ok(Searched::Done(sought.among(&doubted)));
             }
             let Some(bytes) = self.batches(at..end, pages)? else { return Ok(Searched::Cold) };
-            for walked in Walk::new(&bytes) {
-                let header = &walked.header;
-                if header.base_offset >= sought.upto {
-                    return Ok(Searched::Done(sought.among(&doubted)));
-                }
-                let is_newer = header.latest_timestamp() >= sought.timestamp;
-                // A transaction marker often has the log's greatest timestamp. It is then the answer, as in Kafka.
-                let is_hidden = header.is_control() && !sought.greatest;
-                let is_passed = header.last_offset() < sought.from || is_hidden || header.records == 0;
-                if is_passed || (!is_newer && header.has_max_timestamp()) {
-                    continue;
-                }
-                if doubted.len() > MAX_DOUBTED {
-                    doubted.pop_front();
-                }
-                doubted.push_back(bytes.slice(walked.position..walked.end()));
-                if is_newer {
-                    if let Some(found) = sought.among(&doubted) {
-                        return Ok(Searched::Done(Some(found)));
-                    }
-                    doubted.clear();
-                }
+            if let ControlFlow::Break(found) = sought.scan(&bytes, &mut doubted) {
+                return Ok(Searched::Done(found));
             }
             at = end;
         }
@@ -199,7 +179,53 @@ impl Segment {
     }
 }
 
+/// Returns the timestamp, offset and leader epoch of the first record among `offsets` of `batches` that is not older
+/// than `since`. Without `since`, finds the first record with the greatest timestamp.
+#[must_use]
+pub fn search_batches(batches: &Bytes, since: Option<Timestamp>, offsets: Range<Offset>) -> Option<Stamped> {
+    let search = |timestamp| {
+        let sought = Sought { timestamp, greatest: since.is_none(), from: offsets.start, upto: offsets.end };
+        let mut doubted = VecDeque::new();
+        sought.scan(batches, &mut doubted).break_value().unwrap_or_else(|| sought.among(&doubted))
+    };
+    if let Some(since) = since {
+        return search(since);
+    }
+    // The first batch is searched by itself, since the timestamp in its header may be that of a deleted record.
+    let whole = Walk::new(batches).filter(|one| one.header.records > 0 && offsets.contains(&one.header.base_offset));
+    let greatest = whole.map(|one| one.header.latest_timestamp()).max();
+    [Some(0), greatest].into_iter().flatten().filter_map(search).reduce(newer)
+}
+
 impl Sought {
+    /// Continues a search in `bytes`. `doubted` holds the earlier batches that may contain the record.
+    fn scan(&self, bytes: &Bytes, doubted: &mut VecDeque<Bytes>) -> ControlFlow<Option<Stamped>> {
+        for walked in Walk::new(bytes) {
+            let header = &walked.header;
+            if header.base_offset >= self.upto {
+                return ControlFlow::Break(self.among(doubted));
+            }
+            let is_newer = header.latest_timestamp() >= self.timestamp;
+            // A transaction marker often has the log's greatest timestamp. It is then the answer, as in Kafka.
+            let is_hidden = header.is_control() && !self.greatest;
+            let is_passed = header.last_offset() < self.from || is_hidden || header.records == 0;
+            if is_passed || (!is_newer && header.has_max_timestamp()) {
+                continue;
+            }
+            if doubted.len() > MAX_DOUBTED {
+                doubted.pop_front();
+            }
+            doubted.push_back(bytes.slice(walked.position..walked.end()));
+            if is_newer {
+                if let Some(found) = self.among(doubted) {
+                    return ControlFlow::Break(Some(found));
+                }
+                doubted.clear();
+            }
+        }
+        ControlFlow::Continue(())
+    }
+
     /// Searches `batches`, which are sorted by offset, for the wanted record.
     fn among(&self, batches: &VecDeque<Bytes>) -> Option<Stamped> {
         let mut found = batches.iter().filter_map(|batch| self.within(batch));

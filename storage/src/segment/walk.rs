@@ -7,29 +7,32 @@ use crate::disk::{DiskError, ReadAhead};
 
 /// A batch found while iterating over batch headers.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Walked {
+pub struct Walked {
     /// The batch's position in the scanned bytes.
-    pub(crate) position: usize,
+    pub position: usize,
     /// The batch's header.
-    pub(crate) header: BatchHeader,
+    pub header: BatchHeader,
 }
 
 impl Walked {
     /// Position after the batch.
-    pub(crate) fn end(&self) -> usize {
+    #[must_use]
+    pub fn end(&self) -> usize {
         self.position + self.header.size()
     }
 }
 
 /// Yields one batch after the other, up to the first incomplete one.
 #[derive(Debug)]
-pub(crate) struct Walk<'a> {
+pub struct Walk<'a> {
     bytes: &'a [u8],
     position: usize,
 }
 
 impl<'a> Walk<'a> {
-    pub(crate) const fn new(bytes: &'a [u8]) -> Self {
+    /// Walks from the start of `bytes`.
+    #[must_use]
+    pub const fn new(bytes: &'a [u8]) -> Self {
         Self { bytes, position: 0 }
     }
 

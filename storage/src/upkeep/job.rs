@@ -189,7 +189,7 @@ pub(super) fn read_intact(view: &LogView, from: Offset, upto: Offset) -> (Bytes,
             Ok(slice)
                 if slice.first <= from
                     && BatchHeader::parse(&slice.bytes)
-                        .is_ok_and(|first| first.records > 0 || from >= view.log_start()) =>
+                        .is_ok_and(|first| first.records > 0 || from >= view.local_start()) =>
             {
                 let (len, next) = intact_prefix(&slice.bytes, slice.first);
                 let corrupt_at = (len < slice.bytes.len()).then_some(next);

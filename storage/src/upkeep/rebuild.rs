@@ -67,7 +67,8 @@ pub struct Rebuild {
 
 impl Rebuild {
     pub(crate) fn new(exchange: Exchange, published: Arc<PublishedLog>, own_from: Offset) -> Self {
-        let (offsets, log_start, epochs) = (exchange.offsets(), published.start(), published.epochs.read().clone());
+        let (offsets, log_start, epochs) =
+            (exchange.offsets(), published.local_start(), published.epochs.read().clone());
         Self {
             exchange,
             published,

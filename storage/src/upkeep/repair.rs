@@ -21,6 +21,7 @@ use parking_lot::Mutex;
 
 use super::check::verify;
 use super::{CorruptRange, UpkeepResult};
+use crate::custody::{Custody, Lease};
 use crate::disk::{DiskError, FileRef};
 use crate::epoch_cache::EpochCache;
 use crate::segment::{Content, FileKind, Home, Segment, file_name};
@@ -56,8 +57,7 @@ struct Inner {
     home: Home,
     published: Arc<PublishedLog>,
     segment: Arc<Segment>,
-    /// The segment's count of truncations and removals when the repair began.
-    life: u64,
+    lease: Lease,
     corrupt: CorruptRange,
     epochs: EpochCache,
     /// The first offset to fetch: the start of the corrupt range, or the log start offset if it was higher when the
@@ -71,9 +71,19 @@ struct Inner {
 
 impl SegmentRepair {
     pub(crate) fn new(home: Home, published: Arc<PublishedLog>, segment: Arc<Segment>, corrupt: CorruptRange) -> Self {
-        let (life, epochs) = (segment.life(), published.epochs.read().clone());
-        let (needed, first) = (corrupt.from.max(published.start()), AtomicI64::new(corrupt.from));
-        Self(Arc::new(Inner { home, published, segment, life, corrupt, epochs, needed, first, file: Mutex::new(None) }))
+        let (lease, epochs) = (Custody::lease(&segment), published.epochs.read().clone());
+        let (needed, first) = (corrupt.from.max(published.local_start()), AtomicI64::new(corrupt.from));
+        Self(Arc::new(Inner {
+            home,
+            published,
+            segment,
+            lease,
+            corrupt,
+            epochs,
+            needed,
+            first,
+            file: Mutex::new(None),
+        }))
     }
 
     /// The corrupt range that is repaired.
@@ -91,7 +101,7 @@ impl SegmentRepair {
     /// Whether the segment was truncated or deleted in the meantime: then there is nothing left to repair.
     #[must_use]
     pub fn is_late(&self) -> bool {
-        self.0.segment.life() != self.0.life()
+        self.0.lease.is_over()
     }
 
     /// Verifies `records`, which are complete batches from another replica, and writes them to the replacement file.
@@ -117,13 +127,6 @@ impl SegmentRepair {
 }
 
 impl Inner {
-    /// The segment's count of truncations and removals when the repair began. If it changes, the repair is abandoned,
-    /// so that it cannot bring removed records back.
-    #[mutation(RepairTooLate => self.segment.life())]
-    fn life(&self) -> u64 {
-        self.life
-    }
-
     /// Position after the corrupt range.
     fn end(&self) -> u64 {
         self.corrupt.position + self.corrupt.len
@@ -254,7 +257,7 @@ impl Inner {
         let content = if self.skips() { Some(self.skip(&file, position)?) } else { None };
         flush_repaired(&file)?;
         self.release()?;
-        match self.segment.replace_file(&self.path(), self.life(), content)? {
+        match self.lease.replace_file(&self.path(), content)? {
             Ok(true) => {
                 self.published.release(self.corrupt.from..self.corrupt.to);
                 Ok(UpkeepResult::Repaired)

@@ -18,7 +18,7 @@ impl LogView {
     /// # Errors
     /// See [`ReadError`].
     pub fn read(&self, from: Offset, upto: Offset, max_bytes: usize, at_least_one: bool) -> Result<Slice, ReadError> {
-        self.read_since(self.log_start(), (from, upto), max_bytes, at_least_one)
+        self.read_since(self.local_start(), (from, upto), max_bytes, at_least_one)
     }
 
     /// As [`LogView::read`], but also returns records below the log start offset that a segment still holds.
@@ -35,7 +35,7 @@ impl LogView {
     /// The lowest offset still stored in the log's segments. It may be below the log start offset.
     #[must_use]
     pub fn first_kept(&self) -> Offset {
-        let start = self.log_start();
+        let start = self.local_start();
         self.published.segments.load().first().map_or(start, |segment| segment.base().min(start))
     }
 
@@ -53,7 +53,8 @@ impl LogView {
             return Err(ReadError::Corrupt(Box::new(Corruption::clone(corruption))));
         }
         if from < start || from > end {
-            return Err(ReadError::OutOfRange { start, end });
+            let is_remote = (self.log_start()..start).contains(&from);
+            return Err(if is_remote { ReadError::Remote } else { ReadError::OutOfRange { start, end } });
         }
         let upto = upto.min(end);
         let empty = Slice { first: from, next: from, ..Slice::default() };

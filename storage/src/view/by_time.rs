@@ -75,7 +75,7 @@ impl LogView {
         upto: Offset,
         pages: Pages,
     ) -> Result<Searched<Option<Stamped>>, DiskError> {
-        let (from, upto) = (self.log_start(), upto.min(self.log_end()));
+        let (from, upto) = (self.local_start(), upto.min(self.log_end()));
         let sought = Sought { timestamp, greatest, from, upto };
         for segment in self.published.segments.load().iter() {
             if segment.base() >= upto {
@@ -94,7 +94,7 @@ impl LogView {
 
     /// The greatest timestamp of the records below offset `upto`, or [`NO_MAX`] if there is none.
     fn greatest(&self, upto: Offset, pages: Pages) -> Result<Searched<Timestamp>, DiskError> {
-        let (start, upto) = (self.log_start(), upto.min(self.log_end()));
+        let (start, upto) = (self.local_start(), upto.min(self.log_end()));
         let mut max = NO_MAX;
         for segment in self.published.segments.load().iter() {
             if segment.base() < upto && segment.next() > start {

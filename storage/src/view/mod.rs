@@ -11,12 +11,13 @@ mod unstable;
 use std::ops::Range;
 use std::sync::Arc;
 
-use millrace_types::{LeaderEpoch, Offset, Timestamp};
+use millrace_types::{LeaderEpoch, Offset, Tiered, Timestamp};
 
 use crate::epoch_cache::EpochCache;
 
 pub use by_time::ByTime;
 pub(crate) use published::{PublishedLog, Segments};
+pub use records::leading_empty;
 pub use slice::{ReadError, Slice, WarmJob};
 
 /// A log as its readers see it. Clones share it; every method may be called from any thread.
@@ -38,6 +39,25 @@ impl LogView {
     #[must_use]
     pub fn log_start(&self) -> Offset {
         self.published.start()
+    }
+
+    /// The first offset on this disk. The records from the log start offset up to it are only in the store.
+    #[must_use]
+    pub fn local_start(&self) -> Offset {
+        self.published.local_start()
+    }
+
+    /// The records that this replica knows to be in the store.
+    #[must_use]
+    pub fn tiered(&self) -> Tiered {
+        self.published.tier().tiered
+    }
+
+    /// The size of the sealed segments whose records are all in the store.
+    #[must_use]
+    pub fn uploaded_bytes(&self) -> u64 {
+        let (segments, tiered) = (self.published.segments.load(), self.tiered().offset);
+        segments.array_windows().take_while(|[_, next]| next.base() <= tiered).map(|[segment, _]| segment.used()).sum()
     }
 
     /// The offset the next record gets.
@@ -73,7 +93,7 @@ impl LogView {
         self.published.max_message_bytes()
     }
 
-    /// Total size of the record batches in bytes, excluding unused preallocated space.
+    /// Total size of the local record batches in bytes, excluding unused preallocated space.
     #[must_use]
     pub fn size_bytes(&self) -> u64 {
         self.published.size()

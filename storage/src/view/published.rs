@@ -5,14 +5,14 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, AtomicU64, AtomicUsize, Ordering};
 
 use arc_swap::{ArcSwap, ArcSwapOption};
-use millrace_types::Offset;
+use millrace_types::{Offset, Tiered};
 use parking_lot::RwLock;
 
 use super::unstable::Unstable;
 use crate::corruption::Corruption;
 use crate::epoch_cache::EpochCache;
 use crate::segment::Segment;
-use crate::wal::CompactionState;
+use crate::wal::{CompactionState, TierState};
 
 /// Segments in the order of their base offsets; the last one takes appends.
 pub(crate) type Segments = Vec<Arc<Segment>>;
@@ -29,6 +29,9 @@ pub(crate) struct PublishedLog {
     /// Start offset of the first quarantined range; `i64::MAX` if there is none.
     first_quarantined: AtomicI64,
     start: AtomicI64,
+    /// See [`TierState::local_start`].
+    evicted: AtomicI64,
+    tiered: RwLock<Tiered>,
     end: AtomicI64,
     high_watermark: AtomicI64,
     pub(crate) unstable: Unstable,
@@ -53,6 +56,8 @@ impl PublishedLog {
             quarantined: RwLock::default(),
             first_quarantined: AtomicI64::new(Offset::MAX),
             start: AtomicI64::new(start),
+            evicted: AtomicI64::new(0),
+            tiered: RwLock::default(),
             end: AtomicI64::new(end),
             high_watermark: AtomicI64::new(start),
             unstable: Unstable::default(),
@@ -64,6 +69,20 @@ impl PublishedLog {
 
     pub(crate) fn start(&self) -> Offset {
         self.start.load(Ordering::Acquire)
+    }
+
+    pub(crate) fn local_start(&self) -> Offset {
+        self.start().max(self.evicted.load(Ordering::Acquire))
+    }
+
+    pub(crate) fn tier(&self) -> TierState {
+        TierState { tiered: *self.tiered.read(), local_start: self.evicted.load(Ordering::Acquire) }
+    }
+
+    /// Publishes the local start. This comes before the segments below it are dropped.
+    pub(crate) fn set_tier(&self, state: TierState) {
+        *self.tiered.write() = state.tiered;
+        self.evicted.store(state.local_start, Ordering::Release);
     }
 
     pub(crate) fn end(&self) -> Offset {

@@ -61,7 +61,8 @@ impl LogView {
     #[mutation(ServeEmptyRuns => slice)]
     pub fn without_empty_runs(&self, slice: Slice, upto: Offset) -> Slice {
         let compared = self.published.compared();
-        if slice.first >= compared {
+        // A replica that began at the tail may not know how far the remote records are compacted.
+        if slice.first >= compared.max(self.local_start()) {
             return slice;
         }
         let bytes = &slice.bytes;
@@ -102,7 +103,8 @@ impl LogView {
 
 /// Returns the size and the end offset of the batches at the start of `batches` that have no records for a reader at
 /// `from`. A batch with a wrong checksum does not count, because its record count may be the corrupt part.
-fn leading_empty(batches: &[u8], from: Offset) -> Option<(usize, Offset)> {
+#[must_use]
+pub fn leading_empty(batches: &[u8], from: Offset) -> Option<(usize, Offset)> {
     let empty = Walk::new(batches).take_while(|walked| {
         let (header, (batch, later)) = (&walked.header, batches[walked.position..].split_at(walked.header.size()));
         (header.records == 0 || stalls_reader(header, batch, later, from)) && header.is_checksum_valid(batch)

@@ -75,6 +75,9 @@ pub enum ReadError {
         /// The log end offset.
         end: Offset,
     },
+    /// The offset is in the log, but below the local start.
+    #[error("the offset is only in the remote store")]
+    Remote,
     /// The disk failed.
     #[error(transparent)]
     Storage(#[from] DiskError),
@@ -97,7 +100,9 @@ impl ReadError {
     pub const fn error_code(&self) -> ErrorCode {
         match self {
             Self::OutOfRange { .. } => ErrorCode::OffsetOutOfRange,
-            Self::Storage(_) | Self::Quarantined { .. } | Self::Corrupt(_) => ErrorCode::KafkaStorageError,
+            Self::Remote | Self::Storage(_) | Self::Quarantined { .. } | Self::Corrupt(_) => {
+                ErrorCode::KafkaStorageError
+            }
         }
     }
 }

@@ -25,16 +25,17 @@
 //! | 14 WitnessEnd | `WitnessEnd` | tp, end i64 |
 //! | 15 Told | `Reported` | broker i32, incarnation u64, nonce u64 |
 //! | 16 Compacted | `Compacted` | tp, cleaned i64, compared i64, purged i64, optional horizon i64 |
+//! | 17 Tiered | `Tiered` | tp, folder u64, tiered offset i64, local start i64 |
 //! | 128 Copied | a field of the `Compacted` before it | offset i64, epoch i32 |
 //! | 129 Beat | `Beat` | directory 16, incarnation u64, count u32 |
 //! | 130 EpochNonce | `EpochNonce` | tp, epoch i32, nonce u32 |
 
-use millrace_types::{BrokerId, DirectoryId, LeaderEpoch, Offset, TopicId, TopicPartition};
+use millrace_types::{BrokerId, DirectoryId, LeaderEpoch, Offset, Tiered, TopicId, TopicPartition};
 use thiserror::Error;
 use uuid::Uuid;
 
 use super::record::{
-    Beat, CompactionState, Configuration, ProcessStart, Record, ReportedStart, SeenStart, Voter, VoterRole,
+    Beat, CompactionState, Configuration, ProcessStart, Record, ReportedStart, SeenStart, TierState, Voter, VoterRole,
 };
 
 const VERSION: u8 = 1;
@@ -47,7 +48,7 @@ const BEAT: u8 = 129;
 const EPOCH_NONCE: u8 = 130;
 
 /// Names of the record kinds, as used in the file format and in errors. Kind `n` is at index `n - 1`.
-const NAMES: [&str; 16] = [
+const NAMES: [&str; 17] = [
     "Vote",
     "Epoch",
     "Trunc",
@@ -64,6 +65,7 @@ const NAMES: [&str; 16] = [
     "WitnessEnd",
     "Told",
     "Compacted",
+    "Tiered",
 ];
 
 /// Why the bytes of a record cannot be decoded.
@@ -120,6 +122,18 @@ impl Writer<'_> {
     fn beat(&mut self, beat: &Beat) -> u8 {
         self.bytes(beat.directory.0.as_bytes()).bytes(&beat.incarnation.to_le_bytes()).bytes(&beat.count.to_le_bytes());
         BEAT
+    }
+
+    fn tiered(&mut self, tp: TopicPartition, state: &TierState) -> u8 {
+        self.tp(tp).bytes(&state.tiered.folder.to_le_bytes()).bytes(&state.tiered.offset.to_le_bytes());
+        self.bytes(&state.local_start.to_le_bytes());
+        17
+    }
+
+    fn reported(&mut self, start: &ReportedStart) -> u8 {
+        self.bytes(&start.broker.0.to_le_bytes());
+        self.bytes(&start.incarnation.to_le_bytes()).bytes(&start.nonce.to_le_bytes());
+        15
     }
 
     /// Writes the body of a `Compacted` record, and returns its kind.
@@ -209,11 +223,8 @@ fn encode_body(record: &Record, out: &mut Writer<'_>) -> Result<u8, TooLong> {
         }
         Record::WitnessEnd { tp, end } => out.offset(14, *tp, *end),
         Record::Compacted { tp, state } => out.compacted(*tp, state),
-        Record::Reported(reported) => {
-            out.bytes(&reported.broker.0.to_le_bytes());
-            out.bytes(&reported.incarnation.to_le_bytes()).bytes(&reported.nonce.to_le_bytes());
-            15
-        }
+        Record::Tiered { tp, state } => out.tiered(*tp, state),
+        Record::Reported(start) => out.reported(start),
         Record::EpochNonce { tp, epoch, nonce } => out.epoch_nonce(*tp, *epoch, *nonce),
         Record::Beat(beat) => out.beat(beat),
     })
@@ -366,6 +377,10 @@ fn decode_body(kind: u8, body: &mut Reader<'_>) -> Option<Record> {
             let (cleaned, compared, purged) = (body.i64()?, body.i64()?, body.i64()?);
             let horizon = if body.flag()? { Some(body.i64()?) } else { None };
             Record::Compacted { tp, state: CompactionState { cleaned, compared, purged, horizon, copied: None } }
+        }
+        17 => {
+            let tiered = Tiered { folder: body.u64()?, offset: body.i64()? };
+            Record::Tiered { tp, state: TierState { tiered, local_start: body.i64()? } }
         }
         EPOCH_NONCE => Record::EpochNonce { tp, epoch: body.i32()?, nonce: body.u32()? },
         _ => return None,

@@ -14,6 +14,6 @@ mod tests;
 pub use codec::DecodeError;
 pub use log::{NewStart, Wal, WalContents, WalError};
 pub use record::{
-    Beat, CompactionState, Configuration, ProcessStart, Record, ReportedStart, SeenStart, Voter, VoterRole,
+    Beat, CompactionState, Configuration, ProcessStart, Record, ReportedStart, SeenStart, TierState, Voter, VoterRole,
 };
 pub use state::{HardState, ProcessStarts};

@@ -1,6 +1,6 @@
 //! The records of the write-ahead log: everything a broker must make durable before it acts on it (rule W6).
 
-use millrace_types::{BrokerId, DirectoryId, Incarnation, LeaderEpoch, Offset, Timestamp, TopicPartition};
+use millrace_types::{BrokerId, DirectoryId, Incarnation, LeaderEpoch, Offset, Tiered, Timestamp, TopicPartition};
 
 /// The role of a member in its partition's configuration.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -124,6 +124,23 @@ impl CompactionState {
     }
 }
 
+/// Which records of a log are in the store, and which have left the disk (rule B6).
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub struct TierState {
+    /// The records in the store.
+    pub tiered: Tiered,
+    /// The records below this offset are not on the disk. It has no meaning below the log start offset.
+    pub local_start: Offset,
+}
+
+impl TierState {
+    /// The state after a truncation to `to`. The store does not have the records that are appended there next.
+    pub(crate) fn truncated(self, to: Offset) -> Self {
+        let tiered = Tiered { offset: self.tiered.offset.min(to), ..self.tiered };
+        Self { tiered, local_start: self.local_start.min(to) }
+    }
+}
+
 /// A record of the write-ahead log.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Record {
@@ -241,6 +258,13 @@ pub enum Record {
         /// The state.
         state: CompactionState,
     },
+    /// The tiered offset and the local start. It replaces the previous such record.
+    Tiered {
+        /// The partition.
+        tp: TopicPartition,
+        /// The state.
+        state: TierState,
+    },
     /// The replica was deleted.
     Forget {
         /// The partition.
@@ -277,6 +301,7 @@ impl Record {
             | Self::LogStart { tp, .. }
             | Self::WitnessEnd { tp, .. }
             | Self::Compacted { tp, .. }
+            | Self::Tiered { tp, .. }
             | Self::Suspect { tp }
             | Self::Forget { tp } => Some(*tp),
             Self::ProcessStart(_) | Self::Seen(_) | Self::Reported(_) | Self::Beat(_) => None,

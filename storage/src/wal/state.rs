@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use millrace_mutation::mutation;
 use millrace_types::{BrokerId, DirectoryId, Incarnation, LeaderEpoch, Offset, TopicPartition, restoration_of};
 
-use super::record::{Beat, CompactionState, Configuration, ProcessStart, Record, ReportedStart, SeenStart};
+use super::record::{Beat, CompactionState, Configuration, ProcessStart, Record, ReportedStart, SeenStart, TierState};
 
 /// Number of recent process starts to keep.
 ///
@@ -59,6 +59,8 @@ pub struct HardState {
     pub configuration: Option<Configuration>,
     /// How far the log is compacted.
     pub compacted: CompactionState,
+    /// The tiered offset and the local start.
+    pub tier: TierState,
 }
 
 /// The starts of the broker's process on this data directory.
@@ -120,6 +122,7 @@ impl State {
             | Record::Suspect { tp }
             | Record::WitnessEnd { tp, .. }
             | Record::Compacted { tp, .. }
+            | Record::Tiered { tp, .. }
             | Record::LogStart { tp, .. } => self.partitions.entry(*tp).or_default().apply(record),
         }
     }
@@ -173,7 +176,8 @@ impl State {
 }
 
 impl HardState {
-    fn apply(&mut self, record: &Record) {
+    /// Updates the state with a record of its partition.
+    pub fn apply(&mut self, record: &Record) {
         match record {
             Record::Vote { epoch, voted_for, .. } if *epoch >= self.epoch => {
                 self.epoch = *epoch;
@@ -213,6 +217,7 @@ impl HardState {
             Record::LogStart { offset, .. } => self.raise_log_start(*offset),
             Record::WitnessEnd { end, .. } => self.witness_end = Some(*end),
             Record::Compacted { state, .. } => self.compacted = *state,
+            Record::Tiered { state, .. } => self.tier = *state,
             // An older epoch or configuration than the known one changes nothing.
             Record::Vote { .. } | Record::Configuration { .. } => {}
             // These records do not update a single partition's hard state.
@@ -241,6 +246,7 @@ impl HardState {
         self.flushed = self.flushed.map(|flushed| flushed.min(to));
         self.witness_end = self.witness_end.map(|end| end.min(to));
         self.compacted.truncate(to);
+        self.tier = self.tier.truncated(to);
         // A log that is reset may begin below its old start.
         self.log_start = self.log_start.map(|start| start.min(to));
     }
@@ -275,6 +281,7 @@ impl HardState {
         // Releases without compaction refuse this kind of record, so it is written only for compacted logs.
         let compacted = Some(self.compacted).filter(|state| *state != CompactionState::default());
         records.extend(compacted.map(|state| Record::Compacted { tp, state }));
+        records.extend((self.tier != TierState::default()).then_some(Record::Tiered { tp, state: self.tier }));
         records.extend(self.volatile.then_some(Record::Volatile { tp, volatile: true }));
         records.extend(self.recovering.then_some(Record::Recovering { tp, recovering: true }));
         records.extend(self.flushed.map(|upto| Record::Flushed { tp, upto }));

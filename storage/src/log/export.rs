@@ -1,0 +1,144 @@
+//! Reads sealed segments for their upload, and verifies every batch (rule B3).
+
+use std::ops::Range;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use millrace_protocol::BatchHeader;
+use millrace_types::Offset;
+use thiserror::Error;
+
+use super::{Log, SnapshotJob};
+use crate::aborted::AbortedTransaction;
+use crate::error::LogError;
+use crate::segment::{Segment, Walk};
+use crate::view::{LogView, PublishedLog, ReadError, Slice};
+
+/// How often a read loads the same pages before it gives up.
+const MAX_LOADS: usize = 8;
+
+/// The records of one sealed segment from some offset on. Its methods may block on disk I/O.
+#[derive(Debug)]
+pub struct Export {
+    /// The offsets.
+    pub offsets: Range<Offset>,
+    published: Arc<PublishedLog>,
+    segment: Arc<Segment>,
+    snapshot: SnapshotJob,
+}
+
+/// Why records cannot be exported.
+#[derive(Debug, Error)]
+pub enum ExportError {
+    /// A batch has a wrong checksum, offset or epoch.
+    #[error("the batch at offset {0} is corrupt")]
+    Corrupt(Offset),
+    /// The segment was deleted or compacted, or its pages do not stay in memory. Another attempt may succeed.
+    #[error("the segment has changed while it was read")]
+    Changed,
+    /// A read has failed.
+    #[error(transparent)]
+    Read(#[from] ReadError),
+    /// The producer snapshot is unavailable.
+    #[error(transparent)]
+    Snapshot(#[from] LogError),
+}
+
+impl Log {
+    /// The end of the records that never change: they are committed and flushed, and so are their markers.
+    #[must_use]
+    pub fn final_end(&self) -> Offset {
+        self.view().last_stable_offset().min(self.flush.decided())
+    }
+
+    /// Returns the sealed segments that end within `offsets`, from the start of `offsets` on.
+    pub fn exports(&self, offsets: Range<Offset>) -> impl Iterator<Item = Export> + '_ {
+        let segments = self.published.segments.load_full();
+        let first = segments.partition_point(|segment| segment.base() <= offsets.start).saturating_sub(1);
+        (first..segments.len() - 1).map_while(move |at| {
+            let segment = segments.get(at).filter(|segment| segment.next() <= offsets.end)?.clone();
+            Some(Export {
+                offsets: offsets.start.max(segment.base())..segment.next(),
+                published: self.published.clone(),
+                snapshot: self.snapshot_at(segment.next()),
+                segment,
+            })
+        })
+    }
+}
+
+impl Export {
+    /// The size of the whole segment.
+    #[must_use]
+    pub fn size(&self) -> u64 {
+        self.segment.used()
+    }
+
+    /// Returns the batches from the one that holds `from`: up to `max_bytes`, and at least one. `visit` sees each.
+    ///
+    /// # Errors
+    /// See [`ExportError`].
+    pub fn read(
+        &self,
+        from: Offset,
+        max_bytes: usize,
+        mut visit: impl FnMut(&BatchHeader, &[u8]),
+    ) -> Result<Slice, ExportError> {
+        let (view, slice) = (self.view(), self.load(from, max_bytes)?);
+        let (mut due, mut end) = (from, 0);
+        for walked in Walk::new(&slice.bytes) {
+            let (header, batch) = (&walked.header, &slice.bytes[walked.position..walked.end()]);
+            let may_overlap = due == self.offsets.start && (due <= view.log_start() || header.records == 0);
+            let continues = header.base_offset == due || (may_overlap && header.base_offset < due);
+            let fits = continues && (due..self.offsets.end).contains(&header.last_offset());
+            if !fits || view.epoch_at(due) != Some(header.leader_epoch) || !header.is_checksum_valid(batch) {
+                return Err(ExportError::Corrupt(due));
+            }
+            visit(header, batch);
+            (due, end) = (header.last_offset() + 1, walked.end());
+        }
+        if end > 0 && (due, end) == (slice.next, slice.bytes.len()) {
+            Ok(slice)
+        } else {
+            Err(ExportError::Corrupt(due))
+        }
+    }
+
+    fn load(&self, from: Offset, max_bytes: usize) -> Result<Slice, ExportError> {
+        for _ in 0..MAX_LOADS {
+            match self.view().read(from, self.offsets.end, max_bytes, true) {
+                Ok(Slice { cold: Some(job), .. }) => job.run(),
+                Err(ReadError::OutOfRange { .. }) => break,
+                Err(ReadError::Quarantined { .. }) => return Err(ExportError::Corrupt(from)),
+                result => return Ok(result?),
+            }
+        }
+        Err(ExportError::Changed)
+    }
+
+    /// The aborted transactions that overlap `offsets`.
+    ///
+    /// # Errors
+    /// See [`ExportError`].
+    pub fn aborted(&self, offsets: Range<Offset>) -> Result<Vec<AbortedTransaction>, ExportError> {
+        Ok(self.view().load_aborted(offsets).map_err(ReadError::from)?)
+    }
+
+    /// The producer snapshot at the end.
+    ///
+    /// # Errors
+    /// See [`ExportError`].
+    pub fn snapshot(&self) -> Result<Bytes, ExportError> {
+        Ok(self.snapshot.read()?)
+    }
+
+    /// Whether the segment is still in the log. If not, earlier results may be of other segments.
+    #[must_use]
+    pub fn is_current(&self) -> bool {
+        self.published.holds(std::slice::from_ref(&self.segment))
+    }
+
+    fn view(&self) -> LogView {
+        LogView::new(self.published.clone())
+    }
+}

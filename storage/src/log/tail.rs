@@ -1,0 +1,116 @@
+//! The producer snapshot at the local start, which stands for all records that are only in the store (rule B8).
+
+use bytes::Bytes;
+use millrace_mutation::mutation;
+use millrace_types::Offset;
+
+use super::Log;
+use super::prepare::SnapshotTurn;
+use crate::error::LogError;
+use crate::producer_state::{decode_snapshot, encode_snapshot, list_snapshots, rebuild};
+use crate::recovery::remove_snapshot;
+use crate::segment::{FileKind, Home, file_name, read_whole};
+use crate::view::LogView;
+
+/// Finds the producer snapshot at the start of a segment. It may block on disk I/O.
+#[derive(Debug)]
+pub struct SnapshotJob {
+    home: Home,
+    view: LogView,
+    turn: SnapshotTurn,
+    offset: Offset,
+    max_producers: usize,
+    markers_from: Offset,
+}
+
+/// Stores another log's producer snapshot. It may block on disk I/O.
+#[derive(Debug)]
+pub struct TailJob {
+    home: Home,
+    turn: SnapshotTurn,
+    offset: Offset,
+    snapshot: Bytes,
+}
+
+impl Log {
+    /// Returns the job that finds the producer snapshot at `offset`.
+    #[must_use]
+    pub fn snapshot_at(&self, offset: Offset) -> SnapshotJob {
+        SnapshotJob {
+            home: self.home.clone(),
+            view: self.view(),
+            turn: self.ahead.snapshot_turn(),
+            offset,
+            max_producers: self.config.max_producers,
+            markers_from: self.compacted.markers_from(self.log_start()),
+        }
+    }
+
+    /// Returns the job that stores the `snapshot` at `offset`, for [`Log::skip_to`].
+    #[must_use]
+    pub fn store_tail(&self, offset: Offset, snapshot: Bytes) -> TailJob {
+        TailJob { home: self.home.clone(), turn: self.ahead.snapshot_turn(), offset, snapshot }
+    }
+}
+
+impl SnapshotJob {
+    /// Returns the snapshot.
+    ///
+    /// # Errors
+    /// Its file is missing or corrupt, and the records before it cannot be read.
+    pub fn read(&self) -> Result<Bytes, LogError> {
+        self.stored().map_or_else(|| self.replay(), Ok)
+    }
+
+    /// Makes sure that the snapshot is durable, so that the records before it may leave the disk.
+    ///
+    /// # Errors
+    /// As [`SnapshotJob::read`], or the disk fails.
+    pub fn secure(&self) -> Result<(), LogError> {
+        match self.stored() {
+            Some(_) => self.home.disk.sync_dir(&self.home.dir)?,
+            None => self.turn.write(&self.home, self.offset, &self.replay()?)?,
+        }
+        Ok(())
+    }
+
+    fn stored(&self) -> Option<Bytes> {
+        let bytes =
+            read_whole(&self.home.disk, &self.home.dir.join(file_name(self.offset, FileKind::Snapshot))).ok()?;
+        decode_snapshot(self.offset, &bytes).is_ok().then_some(bytes)
+    }
+
+    fn replay(&self) -> Result<Bytes, LogError> {
+        let Self { home, view, offset, .. } = self;
+        let (segments, start) = (view.segments(), view.local_start());
+        if *offset < start || view.quarantined().iter().any(|corrupt| corrupt.start < *offset && corrupt.end > start) {
+            let dir = home.dir.display();
+            return Err(LogError::Layout(format!("{dir}: the records below offset {offset} are deleted or corrupt")));
+        }
+        let state = rebuild(home, &segments, *offset, self.max_producers, &list_snapshots(home), self.markers_from)?;
+        Ok(encode_snapshot(*offset, &state).into())
+    }
+}
+
+impl TailJob {
+    /// Makes the snapshot durable, and with it the log's directory.
+    ///
+    /// # Errors
+    /// The snapshot is corrupt, or the disk fails. The log is unchanged.
+    pub fn run(self) -> Result<(), LogError> {
+        let Home { disk, dir, .. } = &self.home;
+        decode_snapshot(self.offset, &self.snapshot).map_err(|error| LogError::Layout(error.to_string()))?;
+        disk.create_dir(dir)?;
+        dir.ancestors().skip(1).try_for_each(|ancestor| disk.sync_dir(ancestor))?;
+        if let Err(error) = self.turn.write(&self.home, self.offset, &self.bytes()) {
+            remove_snapshot(&self.home, self.offset)?;
+            return Err(error.into());
+        }
+        Ok(())
+    }
+
+    #[mutation(ResetWithoutProducers => encode_snapshot(self.offset, &Default::default()).into())]
+    fn bytes(&self) -> Bytes {
+        self.snapshot.clone()
+    }
+}
