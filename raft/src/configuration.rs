@@ -14,6 +14,18 @@ use crate::quorum;
 /// elections never use up a generation's epochs.
 pub(crate) const EPOCHS_PER_GENERATION: LeaderEpoch = 1 << 20;
 
+/// The first generation whose epochs all lie above `epoch`.
+#[must_use]
+pub const fn generation_above(epoch: LeaderEpoch) -> u32 {
+    (epoch / EPOCHS_PER_GENERATION).unsigned_abs() + 1
+}
+
+/// The epoch in which a partition is restored into `generation` (rule B18): the last one before it, or 0.
+#[must_use]
+pub fn restore_epoch(generation: u32) -> LeaderEpoch {
+    (LeaderEpoch::try_from(generation).unwrap_or(LeaderEpoch::MAX).saturating_mul(EPOCHS_PER_GENERATION) - 1).max(0)
+}
+
 /// The role of a voter: with or without records.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum VoterRole {
@@ -76,6 +88,17 @@ impl Configuration {
     pub const fn first(voters: Vec<Voter>) -> Self {
         let version = if voters.is_empty() { 0 } else { 1 };
         Self { id: ConfigurationId { generation: 0, epoch: 0, version }, voters, learners: Vec::new() }
+    }
+
+    /// As [`Configuration::first`], in `generation`. That of a restored partition lies above the epochs of its log.
+    #[must_use]
+    pub fn of_generation(generation: u32, voters: Vec<Voter>) -> Self {
+        let mut first = Self::first(voters);
+        if !first.voters.is_empty() {
+            // With epoch 0 the configuration would count as forced, and its first election could give up records.
+            (first.id.generation, first.id.epoch) = (generation, restore_epoch(generation));
+        }
+        first
     }
 
     /// Whether `key` is the only voter.

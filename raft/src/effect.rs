@@ -1,6 +1,6 @@
 //! The output of the core: requests and reports to its host.
 
-use millrace_types::{LeaderEpoch, Offset};
+use millrace_types::{LeaderEpoch, Offset, Tiered};
 
 use crate::configuration::{Change, Configuration};
 use crate::identity::ReplicaKey;
@@ -65,7 +65,7 @@ pub enum Effect {
         message: Message,
     },
     /// Send a fetch response with the records from its `position` to its `upto`. A host that sends fewer records must
-    /// call [`FetchResponse::limit`].
+    /// call [`FetchResponse::limit`]. [`crate::FetchBody::Tail`] gets a producer snapshot instead.
     Serve {
         /// The receiver.
         to: ReplicaKey,
@@ -94,6 +94,14 @@ pub enum Effect {
         start: Offset,
         /// The epoch of the last deleted record.
         below: Option<EpochStart>,
+    },
+    /// Durably continue the log at `tail`, with the producer snapshot of the fetch response that the host has just
+    /// delivered. [`crate::Event::TruncationDone`] reports completion, [`crate::Event::AppendRefused`] an unchanged log.
+    Skip {
+        /// The new local start and log end offset.
+        tail: Tiered,
+        /// The epochs that begin on the way.
+        markers: Vec<EpochStart>,
     },
     /// Delete the records below `start`, because another replica has deleted them. [`crate::Event::LogStart`] reports
     /// that the deletion is durable; a follower does not fetch until then.

@@ -7,6 +7,7 @@ use crate::configuration::{Change, Configuration};
 use crate::identity::{ReplicaInstance, ReplicaKey};
 use crate::message::Envelope;
 use crate::settings::Settings;
+use crate::tiers::Tiers;
 
 /// An input to the Raft state machine of a replica.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -40,7 +41,7 @@ pub enum Event {
         /// The flushed offset.
         upto: Offset,
     },
-    /// A truncation or reset of the log is durable.
+    /// A truncation, reset or skip of the log is durable.
     TruncationDone {
         /// The new log end offset: the requested offset, rounded down to a batch boundary.
         end: Offset,
@@ -54,6 +55,8 @@ pub enum Event {
     Compacted(Compacted),
     /// Reports whether the log is a partial copy that may go on from another source.
     Prefix(Option<Prefix>),
+    /// Reports which records are on the disk, and which in the store.
+    Tiers(Tiers),
     /// Sets whether records of the log are corrupt, or suspected of it.
     Corrupt(bool),
     /// The broker of the given replica has become reachable, for the first time or after an outage.

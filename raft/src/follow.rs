@@ -52,6 +52,12 @@ impl Raft {
                 self.state.log.begin_append(response);
                 out.push(Effect::Append { from, upto: end });
             }
+            FetchBody::Tail { tail, .. } if self.state.is_witness() || tail.offset <= self.state.log.end() => {}
+            FetchBody::Tail { tail, markers } => {
+                self.state.copying.begin(Some((response.epoch, response.compacted)));
+                self.state.log.begin_skip(markers.clone());
+                out.push(Effect::Skip { tail: *tail, markers: markers.clone() });
+            }
             FetchBody::Diverging { epoch, end } => self.state.drop_diverging(*epoch, *end, out),
             FetchBody::Reset { start, below } => {
                 self.state.copying.begin(Some((response.epoch, response.compacted)));
@@ -93,7 +99,7 @@ impl Raft {
 
     /// Handles an append that failed on a full disk. The follower stops fetching until the host asks it to resume.
     pub(crate) fn append_refused(&mut self) {
-        if self.state.log.end_append().is_some()
+        if self.state.log.refused()
             && let Role::Follower(follower) = &mut self.role
         {
             follower.append_refused();
@@ -148,7 +154,9 @@ impl State {
     fn drop_diverging(&mut self, epoch: LeaderEpoch, end: Offset, out: &mut Vec<Effect>) {
         let before = self.log.end();
         let left = self.log.truncate_to_leader(epoch, end);
-        if left.offset < before && self.is_compacted_beyond(left.offset) {
+        // Below the local start there is no segment to truncate, and no producer state to go on from (rule B7).
+        let is_remote = left.offset < self.log.tiers().local_start;
+        if is_remote || (left.offset < before && self.is_compacted_beyond(left.offset)) {
             let start = self.log.start();
             self.copying.begin(None);
             self.reset_log(start, self.log.epochs().newest_below(start), out);

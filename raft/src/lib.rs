@@ -53,6 +53,8 @@
 //!     records below [`Compacted::purged`] if the count of removals has changed since the response was built. A
 //!     follower stores the offsets of [`FetchResponse::compacted`] durably before it appends the records. It delivers
 //!     [`Event::Prefix`] before the [`Event::Appended`] that changes it.
+//! 12. *Tier.* Deliver [`Event::Tiers`] before records leave the disk. Send [`FetchBody::Tail`] with the producer
+//!     snapshot at its offset. For [`Effect::Skip`], make that snapshot durable first, then epochs and local start at once.
 //!
 //! A host may lose or delay any message, deliver it twice, and crash at any point: safety does not depend on time.
 //!
@@ -98,12 +100,13 @@ mod state;
 mod status;
 #[cfg(test)]
 mod tests;
+mod tiers;
 mod transitions;
 mod vote_requests;
 mod voting;
 
 pub use compacted::{Compacted, Prefix};
-pub use configuration::{Change, Configuration, ConfigurationId, Voter, VoterRole};
+pub use configuration::{Change, Configuration, ConfigurationId, Voter, VoterRole, generation_above, restore_epoch};
 pub use counters::{Begin, Counters, End};
 pub use effect::{Effect, Record};
 pub use event::Event;
@@ -119,3 +122,4 @@ pub use role::{ChangeBlocked, RoleKind};
 pub use settings::{AckPolicy, FlushMode, Settings, UncleanRecovery};
 pub use state::Restored;
 pub use status::{Refusal, Status};
+pub use tiers::Tiers;

@@ -5,7 +5,7 @@
 //! and the sender's incarnation once.
 
 use millrace_mutation::mutation;
-use millrace_types::{Incarnation, LeaderEpoch, Offset};
+use millrace_types::{Incarnation, LeaderEpoch, Offset, Tiered};
 
 use crate::compacted::{Compacted, Prefix};
 use crate::configuration::{Configuration, ConfigurationId};
@@ -178,6 +178,8 @@ pub struct FetchRequest {
     pub prefix: Option<Prefix>,
     /// The last [`FetchResponse::keeps_tombstones`] that the follower knows. `None` if its release has no such field.
     pub keeps_tombstones: Option<bool>,
+    /// The last [`FetchResponse::tiered`] that the follower has got in this epoch.
+    pub tiered: Option<Tiered>,
 }
 
 /// Reports the follower's durable position.
@@ -222,6 +224,8 @@ pub struct FetchResponse {
     /// Whether the follower must keep all tombstones and markers, because a member is copying the log. That copy can
     /// then go on if this follower becomes the leader.
     pub keeps_tombstones: bool,
+    /// The tiered offset, if the leader has confirmed one that the follower does not know (rule B6).
+    pub tiered: Option<Tiered>,
     /// The result of the fetch.
     pub body: FetchBody,
 }
@@ -257,6 +261,14 @@ pub enum FetchBody {
         /// The newest epoch that begins below `start`.
         below: Option<EpochStart>,
     },
+    /// The follower's log matches, and the store has its next records. It skips them (rule B8). The host sends the
+    /// producer snapshot at `tail` alongside the message.
+    Tail {
+        /// The follower's new local start and log end offset, and the folder with the records below it.
+        tail: Tiered,
+        /// The epochs that begin among the skipped records.
+        markers: Vec<EpochStart>,
+    },
 }
 
 impl FetchBody {
@@ -264,7 +276,7 @@ impl FetchBody {
     #[must_use]
     pub fn markers(&self) -> &[EpochStart] {
         match self {
-            Self::Records { markers, .. } => markers,
+            Self::Records { markers, .. } | Self::Tail { markers, .. } => markers,
             Self::Reset { below, .. } => below.as_slice(),
             Self::NotLeader | Self::Diverging { .. } => &[],
         }
@@ -273,7 +285,7 @@ impl FetchBody {
     /// Like [`FetchBody::markers`], for changing them.
     pub fn markers_mut(&mut self) -> &mut [EpochStart] {
         match self {
-            Self::Records { markers, .. } => markers,
+            Self::Records { markers, .. } | Self::Tail { markers, .. } => markers,
             Self::Reset { below, .. } => below.as_mut_slice(),
             Self::NotLeader | Self::Diverging { .. } => &mut [],
         }
@@ -299,6 +311,7 @@ impl FetchResponse {
             configuration: None,
             compacted: Compacted::default(),
             keeps_tombstones: false,
+            tiered: None,
             body: FetchBody::NotLeader,
         }
     }
@@ -306,7 +319,7 @@ impl FetchResponse {
     /// Removes the records, epoch starts and leader's offsets from the response, but keeps the configuration.
     pub(crate) fn with_members_alone(self) -> Self {
         let body = FetchBody::Records { upto: self.position.offset, markers: Vec::new(), spans: Vec::new() };
-        Self { body, compacted: Compacted::default(), ..self.without_log() }
+        Self { body, compacted: Compacted::default(), tiered: None, ..self.without_log() }
     }
 
     /// Clears the leader's offsets from a response to a non-member. It may be a removed witness, whose position nobody

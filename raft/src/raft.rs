@@ -56,6 +56,7 @@ impl Raft {
             Event::LogStart { start } => self.state.log.start_durable(start),
             Event::Compacted(compacted) => self.state.copying.set_own(compacted),
             Event::Prefix(prefix) => self.state.copying.set_prefix(prefix),
+            Event::Tiers(tiers) => self.state.log.set_tiers(tiers),
             Event::Corrupt(is_corrupt) => self.state.copying.set_corrupt(is_corrupt),
             Event::SessionUp(replica) => self.session_up(replica, out),
             Event::SessionDown { broker, last_frame } => self.session_down(now, broker, last_frame),
@@ -89,7 +90,7 @@ impl Raft {
         for next in self.state.writes.done(token) {
             match next {
                 Continuation::Start => self.state.started(),
-                Continuation::Send { to, message } => self.state.send(to, message, out),
+                Continuation::Send { to, message } => self.state.send(to, *message, out),
                 Continuation::SelfVote(epoch) => self.own_vote_durable(now, epoch, out),
                 Continuation::Markers(epoch) => self.state.log.epochs_durable(epoch),
                 Continuation::Configure(configuration) => self.configured(configuration, out),

@@ -1,6 +1,6 @@
 //! Read-only queries of the core, for its host.
 
-use millrace_types::{Instant, LeaderEpoch, Offset};
+use millrace_types::{Instant, LeaderEpoch, Offset, Tiered};
 
 use crate::compacted::{Compacted, Prefix};
 use crate::configuration::{Configuration, Voter, VoterRole};
@@ -10,6 +10,7 @@ use crate::message::FetchRequest;
 use crate::position::{Acknowledged, EpochStart, Position};
 use crate::raft::Raft;
 use crate::role::{ChangeBlocked, Role, RoleKind, fetch_request};
+use crate::tiers::Tiers;
 
 /// The reason why a replica refuses an append.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -251,6 +252,19 @@ impl Raft {
     #[must_use]
     pub const fn compacted(&self) -> Compacted {
         self.state.copying.own()
+    }
+
+    /// The host's last report on the tiers.
+    #[must_use]
+    pub const fn tiers(&self) -> &Tiers {
+        self.state.log.tiers()
+    }
+
+    /// The tiered offset that the leader of this epoch has sent, as far as this log is known to be committed (rule B6).
+    #[must_use]
+    pub fn learned_tiered(&self) -> Option<Tiered> {
+        let learned = self.state.log.learned_tiered(self.epoch())?;
+        Some(Tiered { offset: learned.offset.min(self.high_watermark()), ..learned })
     }
 
     /// Whether the log is empty because the leader has removed tombstones or markers above `offset`, where the log may

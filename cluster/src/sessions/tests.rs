@@ -268,6 +268,7 @@ fn a_fetch_from_a_missing_replica_gets_not_leader() {
         prefix: None,
         nonce: 0,
         keeps_tombstones: None,
+        tiered: None,
     };
     let ask = |pair: &mut Pair, to: ReplicaKey| {
         let (message, records) = (Message::Fetch(request), Bytes::new());

@@ -86,6 +86,7 @@ impl Follower {
     pub(crate) fn apply_response(&mut self, response: &FetchResponse, log: &mut Log, out: &mut Vec<Effect>) {
         self.is_elector |= response.unanimous;
         self.recover_to = self.recover_to.or_else(|| recovery_target(response));
+        log.learn_tiered(response);
         log.raise_high_watermark(response.high_watermark);
         if log.raise_start(response.log_start) {
             out.push(Effect::RaiseLogStart { start: log.start() });
@@ -165,5 +166,6 @@ pub(crate) fn fetch_request(state: &State) -> FetchRequest {
         compared: if compared > end { compared } else { 0 },
         prefix: state.copying.prefix(),
         keeps_tombstones: Some(state.copying.keeps_tombstones()),
+        tiered: state.log.learned_tiered(state.epoch()),
     }
 }

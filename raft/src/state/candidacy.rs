@@ -6,6 +6,7 @@ use millrace_mutation::mutation;
 use millrace_types::{Instant, Random};
 
 use super::State;
+use crate::configuration::restore_epoch;
 use crate::identity::ReplicaKey;
 use crate::message::VoteRequest;
 use crate::settings::UncleanRecovery;
@@ -50,9 +51,10 @@ impl State {
         self.election.was_leaderless_for(patience, now)
     }
 
-    /// Whether the partition is new as far as this replica knows: it has seen no epoch and no forced configuration.
+    /// Whether the partition is new as far as this replica knows: it has seen no election and no forced configuration.
     fn is_new_partition(&self) -> bool {
-        self.epoch() == 0 && self.configuration().id.generation == 0
+        let id = self.configuration().id;
+        self.epoch() <= restore_epoch(id.generation) && (id.generation == 0 || id.epoch == restore_epoch(id.generation))
     }
 
     fn preferred_leader(&self) -> Option<ReplicaKey> {

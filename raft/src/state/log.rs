@@ -4,7 +4,7 @@
 //! end.
 
 use millrace_mutation::mutation;
-use millrace_types::{LeaderEpoch, Offset};
+use millrace_types::{LeaderEpoch, Offset, Tiered};
 
 use super::epoch_cache::EpochCache;
 use super::restored::Restored;
@@ -13,12 +13,15 @@ use crate::effect::Effect;
 use crate::message::{FetchRequest, FetchResponse};
 use crate::position::{Acknowledged, EpochStart, Position, Span};
 use crate::settings::FlushMode;
+use crate::tiers::Tiers;
 
 /// A change of the log that the host carries out. Nothing else happens to the log until it is done.
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum Pending {
     /// The records of this response are being appended.
     Append(Box<FetchResponse>),
+    /// The log skips to the tail, past the starts of these epochs (rule B8).
+    Skip(Vec<EpochStart>),
     /// The log is being truncated (rule R8).
     Truncate,
     /// The log is being emptied.
@@ -43,6 +46,9 @@ pub(crate) struct Log {
     volatile: Volatile,
     /// The offset from which the latest truncation or reset drops records that the leader does not have.
     diverged_at: Option<Offset>,
+    tiers: Tiers,
+    /// The tiered offset that the leader of an epoch has sent while this log matched its own.
+    learned: Option<(LeaderEpoch, Tiered)>,
 }
 
 impl Log {
@@ -57,6 +63,8 @@ impl Log {
             epochs: EpochCache::restored(&found.epochs),
             pending: None,
             diverged_at: None,
+            tiers: Tiers::default(),
+            learned: None,
             volatile: if found.volatile { Volatile::Set } else { Volatile::Clear },
         }
     }
@@ -90,6 +98,32 @@ impl Log {
 
     pub(crate) const fn epochs(&self) -> &EpochCache {
         &self.epochs
+    }
+
+    pub(crate) const fn tiers(&self) -> &Tiers {
+        &self.tiers
+    }
+
+    pub(crate) const fn set_tiers(&mut self, tiers: Tiers) {
+        self.tiers = tiers;
+    }
+
+    pub(crate) fn learned_tiered(&self, epoch: LeaderEpoch) -> Option<Tiered> {
+        self.learned.filter(|learned| learned.0 == epoch).map(|learned| learned.1)
+    }
+
+    pub(crate) fn learn_tiered(&mut self, response: &FetchResponse) {
+        self.learned = response.tiered.map(|tiered| (response.epoch, tiered)).or(self.learned);
+    }
+
+    /// Marks a skip to the tail as pending. The log stays as it is until the host has made the skip durable.
+    pub(crate) fn begin_skip(&mut self, markers: Vec<EpochStart>) {
+        self.pending = Some(Pending::Skip(markers));
+    }
+
+    /// Ends an append or a skip that has failed. Returns whether one was pending.
+    pub(crate) fn refused(&mut self) -> bool {
+        self.pending.take_if(|pending| matches!(pending, Pending::Append(_) | Pending::Skip(_))).is_some()
     }
 
     /// Whether an append, truncation or reset is in progress.
@@ -307,7 +341,7 @@ impl Log {
         match &self.pending {
             Some(Pending::Truncate) => Some(Effect::Truncate { to: offset, epoch }),
             Some(Pending::Reset { below }) => Some(Effect::Reset { start: self.start, below: *below }),
-            Some(Pending::Append(_)) | None => None,
+            Some(Pending::Append(_) | Pending::Skip(_)) | None => None,
         }
     }
 
@@ -316,6 +350,12 @@ impl Log {
         match self.pending.take() {
             Some(Pending::Truncate) => self.truncate(end, self.epochs.latest()),
             Some(Pending::Reset { below }) => self.epochs.mark_durable(below.map_or(0, |known| known.epoch)),
+            Some(Pending::Skip(markers)) => {
+                if let Some(last) = self.extend(end, &markers).last() {
+                    self.epochs.mark_durable(last.epoch);
+                }
+                (self.flushed, self.high_watermark) = (end, end);
+            }
             pending => self.pending = pending,
         }
     }

@@ -128,7 +128,7 @@ impl State {
     #[mutation(VoteBeforeWrite => self.send(to, message, out))]
     pub(crate) fn send_when_durable(&mut self, to: ReplicaKey, message: Message, out: &mut Vec<Effect>) {
         if self.writes.is_pending() {
-            self.writes.then(Continuation::Send { to, message });
+            self.writes.then(Continuation::Send { to, message: Box::new(message) });
         } else {
             self.send(to, message, out);
         }

@@ -15,7 +15,7 @@ pub(crate) enum Continuation {
     /// Join the consensus.
     Start,
     /// Send a vote response.
-    Send { to: ReplicaKey, message: Message },
+    Send { to: ReplicaKey, message: Box<Message> },
     /// Count the candidate's own vote in this epoch, and request the other votes.
     SelfVote(LeaderEpoch),
     /// Mark the epoch markers up to this epoch as durable.

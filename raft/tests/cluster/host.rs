@@ -197,6 +197,7 @@ impl World {
                 self.hosts[at].log.reset(start);
                 self.begin_truncation(at, start);
             }
+            Effect::Skip { .. } => unreachable!("these logs have one tier"),
             Effect::RaiseLogStart { start } => {
                 let (when, incarnation) = (self.next_write(at), self.hosts[at].incarnation);
                 self.at(when, Planned::StartDurable { at, incarnation, start });

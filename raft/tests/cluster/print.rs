@@ -25,6 +25,7 @@ pub(crate) fn effect(of: ReplicaKey, effect: &Effect, role: &str, traces_message
         Effect::Configured(configuration) => format!("{of} configuration {}", self::configuration(configuration)),
         Effect::ChangeRefused(_) => format!("{of} refuses the change"),
         Effect::TransferRefused { to } => format!("{of} does not hand over to {to}"),
+        Effect::Skip { tail, .. } => format!("{of} skip to {}", tail.offset),
         Effect::RaiseLogStart { start } => format!("{of} log start {start}"),
         Effect::Append { from, upto } => format!("{of} appends {from}..{upto}"),
         Effect::Write { records, .. } if traces_messages => {
@@ -97,6 +98,7 @@ fn fetch(request: &FetchRequest) -> String {
 fn answer(response: &FetchResponse) -> String {
     match &response.body {
         FetchBody::NotLeader => format!("not leader, epoch {}", response.epoch),
+        FetchBody::Tail { tail, .. } => format!("tail at {}", tail.offset),
         FetchBody::Diverging { epoch, end } => format!("diverging, epoch {epoch} ends at {end}"),
         FetchBody::Reset { start, .. } => format!("reset to {start}"),
         FetchBody::Records { upto, markers, .. } => {

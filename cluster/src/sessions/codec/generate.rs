@@ -7,7 +7,7 @@ use millrace_raft::{
     VoteResponse, Voter, VoterRole,
 };
 use millrace_replica::testing::Dice;
-use millrace_types::{BrokerId, DirectoryId, TopicId, TopicPartition};
+use millrace_types::{BrokerId, DirectoryId, Tiered, TopicId, TopicPartition};
 use uuid::Uuid;
 
 use super::{Hello, PeerMessage, Refusal, Start};
@@ -125,6 +125,7 @@ fn fetch(dice: &mut Dice) -> FetchRequest {
         compared: offset(dice),
         prefix: some(dice, |dice| millrace_raft::Prefix { clean_to: offset(dice), epoch: epoch(dice) }),
         keeps_tombstones: some(dice, flip),
+        tiered: some(dice, tiered),
         nonce: nonce(dice),
     }
 }
@@ -132,6 +133,10 @@ fn fetch(dice: &mut Dice) -> FetchRequest {
 fn compacted(dice: &mut Dice) -> Compacted {
     some(dice, |dice| Compacted { cleaned: 0, compared: offset(dice), purged: offset(dice), removals: number(dice) })
         .unwrap_or_default()
+}
+
+fn tiered(dice: &mut Dice) -> Tiered {
+    Tiered { folder: offset(dice).unsigned_abs(), offset: offset(dice) }
 }
 
 fn fetch_response(dice: &mut Dice, body: FetchBody) -> FetchResponse {
@@ -147,6 +152,7 @@ fn fetch_response(dice: &mut Dice, body: FetchBody) -> FetchResponse {
         configuration: some(dice, configuration),
         compacted: Compacted { cleaned: offset(dice), ..compacted(dice) },
         keeps_tombstones: flip(dice),
+        tiered: some(dice, tiered),
         body,
     }
 }
@@ -174,7 +180,10 @@ pub(crate) fn message(dice: &mut Dice, kind: u64) -> PeerMessage {
         6 => Message::FetchResponse(fetch_response(dice, FetchBody::NotLeader)),
         7 => {
             let markers = several(dice, 3, epoch_start);
-            let body = FetchBody::Records { upto: offset(dice), markers, spans: Vec::new() };
+            let body = match some(dice, tiered) {
+                Some(tail) => FetchBody::Tail { tail, markers },
+                None => FetchBody::Records { upto: offset(dice), markers, spans: Vec::new() },
+            };
             records_of = records(dice);
             Message::FetchResponse(fetch_response(dice, body))
         }

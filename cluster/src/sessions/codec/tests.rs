@@ -170,6 +170,7 @@ fn response(body: FetchBody) -> Message {
         configuration: None,
         compacted: Compacted::default(),
         keeps_tombstones: false,
+        tiered: None,
         body,
     })
 }
@@ -202,6 +203,7 @@ fn samples() -> Vec<(&'static str, Message)> {
         prefix: None,
         nonce: 0,
         keeps_tombstones: None,
+        tiered: None,
     };
     let compacted = Compacted { cleaned: 0, compared: 60, purged: 50, removals: 2 };
     let Message::FetchResponse(reset) = response(FetchBody::Reset { start: 7, below: None }) else { unreachable!() };

@@ -2,7 +2,7 @@
 
 use litemap::LiteMap;
 use millrace_mutation::mutation;
-use millrace_types::{LeaderEpoch, Offset};
+use millrace_types::{LeaderEpoch, Offset, Tiered};
 
 use super::Leader;
 use super::compaction::can_replace_logs;
@@ -63,7 +63,8 @@ impl Leader {
         if is_witness {
             self.sent_to_witness = self.sent_to_witness.max(upto);
         }
-        if !is_witness && upto > Some(response.position.offset) {
+        let is_tail = matches!(response.body, FetchBody::Tail { .. });
+        if is_tail || (!is_witness && upto > Some(response.position.offset)) {
             out.push(Effect::Serve { to, response });
         } else {
             state.send(to, Message::FetchResponse(response), out);
@@ -87,6 +88,8 @@ impl Leader {
             } else {
                 return None;
             }
+        } else if let Some(tail) = state.tail_for(follower.key, request) {
+            tail
         } else if self.must_copy_anew(follower.key, request, state) {
             // The follower keeps its own log start offset if that is higher. It may be the only reachable replica that
             // knows of a deletion.
@@ -169,6 +172,7 @@ impl Leader {
             || ends_recovery
             || request.keeps_tombstones.is_some_and(|keeps| keeps != state.copying.keeps_tombstones())
             || state.has_newer_members(request)
+            || state.newer_tiered(follower.key, request).is_some()
     }
 
     pub(crate) fn response(
@@ -184,6 +188,20 @@ impl Leader {
 }
 
 impl State {
+    /// Lets a data replica whose log matches this one skip the records that are in the store (rule B8).
+    fn tail_for(&self, follower: ReplicaKey, request: &FetchRequest) -> Option<FetchBody> {
+        let tail = self.log.tiers().tail_for(request.log_start, request.position.offset)?;
+        let is_skipped = |marker: &EpochStart| marker.epoch > request.position.epoch && marker.start <= tail.offset;
+        let has_log = !self.configuration().is_witness(follower);
+        has_log.then(|| FetchBody::Tail { tail, markers: self.log.epochs().starts().filter(is_skipped).collect() })
+    }
+
+    /// The tiered offset, if the follower needs it and knows another one.
+    fn newer_tiered(&self, follower: ReplicaKey, request: &FetchRequest) -> Option<Tiered> {
+        let announced = self.log.tiers().announced();
+        announced.filter(|_| announced != request.tiered && !self.configuration().is_witness(follower))
+    }
+
     /// Whether to send the configuration to the follower: its copy is outdated, and no further change is pending here.
     fn has_newer_members(&self, request: &FetchRequest) -> bool {
         request.configuration < self.configuration().id && !self.members.is_changing()
@@ -212,6 +230,7 @@ impl State {
             configuration: self.has_newer_members(request).then(|| self.configuration().clone()),
             compacted: if reads_compacted && has_log { own } else { Compacted::default() },
             keeps_tombstones: self.copying.keeps_tombstones(),
+            tiered: self.newer_tiered(follower.key, request),
             body,
         }
     }

@@ -2,6 +2,7 @@
 
 use bytes::{BufMut, BytesMut};
 use millrace_raft::{Ack, Compacted, EpochStart, FetchBody, FetchRequest, FetchResponse, Prefix};
+use millrace_types::Tiered;
 
 use super::{
     Kind, put_acknowledged, put_compacted, put_configuration, put_configuration_id, put_position, read_acknowledged,
@@ -12,12 +13,14 @@ use crate::sessions::codec::PeerWireError;
 use crate::sessions::codec::fields::{Fields, flags, put_count, put_key};
 
 const EPOCH_START_LEN: usize = 12;
+/// Announces the tiered offset, in place of the kind of a body. The flags of a response are all taken.
+const TIERED: u8 = 5;
 
 pub(super) fn write_fetch(out: &mut BytesMut, request: &FetchRequest) {
     out.put_u8(Kind::FETCH);
     let FetchRequest { recovering, unfit, copying, compared, prefix, keeps_tombstones: keeps, nonce, .. } = *request;
     let has = (copying.is_some(), compared > 0, prefix.is_some(), keeps.is_some(), nonce != 0);
-    out.put_u8(flags([recovering, unfit, has.0, has.1, has.2, has.3, has.4]));
+    out.put_u8(flags([recovering, unfit, has.0, has.1, has.2, has.3, has.4, request.tiered.is_some()]));
     out.put_i32(request.epoch);
     put_position(out, request.position);
     put_acknowledged(out, request.acknowledged);
@@ -42,10 +45,22 @@ pub(super) fn write_fetch(out: &mut BytesMut, request: &FetchRequest) {
     if nonce != 0 {
         out.put_u32(nonce);
     }
+    if let Some(tiered) = request.tiered {
+        put_tiered(out, tiered);
+    }
+}
+
+fn put_tiered(out: &mut BytesMut, tiered: Tiered) {
+    out.put_u64(tiered.folder);
+    out.put_i64(tiered.offset);
+}
+
+fn read_tiered(fields: &mut Fields) -> Result<Tiered, PeerWireError> {
+    Ok(Tiered { folder: fields.u64("folder")?, offset: fields.offset("tiered offset")? })
 }
 
 pub(super) fn read_fetch(fields: &mut Fields) -> Result<FetchRequest, PeerWireError> {
-    let flags = fields.flags(0b111_1111, "flags of a fetch")?;
+    let flags = fields.flags(u8::MAX, "flags of a fetch")?;
     Ok(FetchRequest {
         recovering: flags & 1 != 0,
         unfit: flags & 2 != 0,
@@ -60,6 +75,7 @@ pub(super) fn read_fetch(fields: &mut Fields) -> Result<FetchRequest, PeerWireEr
         prefix: fields.when(flags & 16 != 0, read_prefix)?,
         keeps_tombstones: fields.when(flags & 32 != 0, |fields| Ok(fields.flags(1, "keeps tombstones")? == 1))?,
         nonce: fields.when(flags & 64 != 0, |fields| fields.u32("nonce"))?.unwrap_or(0),
+        tiered: fields.when(flags & 128 != 0, read_tiered)?,
     })
 }
 
@@ -112,6 +128,10 @@ pub(super) fn write_response(out: &mut BytesMut, response: &FetchResponse, recor
     if is_cleaned {
         out.put_i64(response.compacted.cleaned);
     }
+    if let Some(tiered) = response.tiered {
+        out.put_u8(TIERED);
+        put_tiered(out, tiered);
+    }
     write_body(out, &response.body, has_nonces, records)
 }
 
@@ -123,16 +143,23 @@ fn write_body(out: &mut BytesMut, body: &FetchBody, has_nonces: bool, records: u
             out.put_u32(marker.nonce);
         }
     };
+    let put_contents = |out: &mut BytesMut| {
+        put_count(out, body.markers().len());
+        body.markers().iter().for_each(|marker| put_marker(out, *marker));
+        put_count(out, records);
+    };
     match body {
         FetchBody::NotLeader => out.put_u8(0),
-        FetchBody::Records { upto, markers, .. } => {
+        FetchBody::Records { upto, .. } => {
             out.put_u8(1);
             out.put_i64(*upto);
-            put_count(out, markers.len());
-            for marker in markers {
-                put_marker(out, *marker);
-            }
-            put_count(out, records);
+            put_contents(out);
+            return true;
+        }
+        FetchBody::Tail { tail, .. } => {
+            out.put_u8(4);
+            put_tiered(out, *tail);
+            put_contents(out);
             return true;
         }
         FetchBody::Diverging { epoch, end } => {
@@ -155,6 +182,7 @@ fn write_body(out: &mut BytesMut, body: &FetchBody, has_nonces: bool, records: u
 /// Reads a fetch response. Its records are returned in `records`, as a slice of the received frame.
 pub(super) fn read_response(fields: &mut Fields, records: &mut Frame) -> Result<FetchResponse, PeerWireError> {
     let flags = fields.flags(u8::MAX, "flags of a fetch response")?;
+    let kind;
     Ok(FetchResponse {
         unanimous: flags & 4 != 0,
         epoch: fields.epoch("epoch")?,
@@ -171,24 +199,33 @@ pub(super) fn read_response(fields: &mut Fields, records: &mut Frame) -> Result<
             Compacted { cleaned: cleaned.unwrap_or(0), ..compacted }
         },
         keeps_tombstones: flags & 64 != 0,
-        body: read_body(fields, flags & 128 != 0, records)?,
+        tiered: {
+            let first = fields.u8("body")?;
+            let tiered = fields.when(first == TIERED, read_tiered)?;
+            kind = if first == TIERED { fields.u8("body")? } else { first };
+            tiered
+        },
+        body: read_body(fields, kind, flags & 128 != 0, records)?,
     })
 }
 
-fn read_body(fields: &mut Fields, has_nonces: bool, records: &mut Frame) -> Result<FetchBody, PeerWireError> {
+fn read_body(fields: &mut Fields, kind: u8, has_nonces: bool, records: &mut Frame) -> Result<FetchBody, PeerWireError> {
     let read_marker = |fields: &mut Fields| {
         let (epoch, start) = (fields.epoch("marker")?, fields.offset("marker")?);
         Ok(EpochStart { epoch, start, nonce: fields.when(has_nonces, |fields| fields.u32("nonce"))?.unwrap_or(0) })
     };
-    Ok(match fields.u8("body")? {
+    let mut read_contents = |fields: &mut Fields| {
+        let count = fields.count(EPOCH_START_LEN, "markers")?;
+        let markers = (0..count).map(|_| read_marker(fields)).collect::<Result<_, _>>()?;
+        let length = fields.count(1, "records")?;
+        *records = Frame::from(fields.take(length, "records")?);
+        Ok::<_, PeerWireError>(markers)
+    };
+    Ok(match kind {
         0 => FetchBody::NotLeader,
         1 => {
             let upto = fields.offset("end of the records")?;
-            let count = fields.count(EPOCH_START_LEN, "markers")?;
-            let markers = (0..count).map(|_| read_marker(fields)).collect::<Result<_, _>>()?;
-            let length = fields.count(1, "records")?;
-            *records = Frame::from(fields.take(length, "records")?);
-            FetchBody::Records { upto, markers, spans: Vec::new() }
+            FetchBody::Records { upto, markers: read_contents(fields)?, spans: Vec::new() }
         }
         2 => FetchBody::Diverging { epoch: fields.epoch("epoch")?, end: fields.offset("end of the epoch")? },
         3 => {
@@ -196,6 +233,7 @@ fn read_body(fields: &mut Fields, has_nonces: bool, records: &mut Frame) -> Resu
             let flags = fields.flags(1, "flags of a reset")?;
             FetchBody::Reset { start, below: fields.when(flags == 1, read_marker)? }
         }
+        4 => FetchBody::Tail { tail: read_tiered(fields)?, markers: read_contents(fields)? },
         kind => return Err(PeerWireError::Kind { what: "an answer", kind }),
     })
 }

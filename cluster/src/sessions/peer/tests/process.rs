@@ -200,6 +200,7 @@ pub(crate) fn message(slot: usize, from: usize, serial: i64, records: Frame) -> 
             prefix: None,
             nonce: 0,
             keeps_tombstones: None,
+            tiered: None,
         })
     } else {
         Message::FetchResponse(FetchResponse {
@@ -214,6 +215,7 @@ pub(crate) fn message(slot: usize, from: usize, serial: i64, records: Frame) -> 
             configuration: None,
             compacted: millrace_raft::Compacted::default(),
             keeps_tombstones: false,
+            tiered: None,
             body: FetchBody::Records { upto: 0, markers: Vec::new(), spans: Vec::new() },
         })
     };
