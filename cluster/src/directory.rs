@@ -13,6 +13,7 @@ use std::sync::Arc;
 use arc_swap::ArcSwap;
 use millrace_metadata::Image;
 use millrace_replica::{DiskSpace, Generation, PartitionView, ReplyTo};
+use millrace_tier::StoreHealth;
 use millrace_types::{BrokerId, Instant, LeaderEpoch, TopicPartition};
 use parking_lot::RwLock;
 
@@ -42,6 +43,7 @@ pub struct Directory {
     contacts: Contacts,
     observed: Observed,
     space: Arc<DiskSpace>,
+    store: Arc<StoreHealth>,
     generation: Generation,
 }
 
@@ -58,6 +60,7 @@ impl Directory {
             contacts: Contacts::default(),
             observed: Observed::default(),
             space: Arc::default(),
+            store: Arc::default(),
             generation,
         }
     }
@@ -85,6 +88,12 @@ impl Directory {
     #[must_use]
     pub const fn observed(&self) -> &Observed {
         &self.observed
+    }
+
+    /// Whether this broker's remote store is that of the cluster.
+    #[must_use]
+    pub const fn store(&self) -> &Arc<StoreHealth> {
+        &self.store
     }
 
     /// The space on this broker's disk.

@@ -6,6 +6,7 @@ use bytes::Bytes;
 use millrace_raft::{Change, Envelope, Message, ReplicaInstance, ReplicaKey, Voter};
 use millrace_storage::wal;
 use millrace_storage::{DiskError, FlushWork, LogConfig, StorageJob};
+use millrace_tier::{Lane, Outcome, Request, Ticket};
 use millrace_types::{BrokerId, DirectoryId, Instant, LeaderEpoch, Offset};
 use thiserror::Error;
 
@@ -64,6 +65,8 @@ pub enum ReplicaEvent {
     },
     /// A storage thread has finished a [`ReplicaEffect::Job`].
     JobDone(JobResult),
+    /// A [`ReplicaEffect::Store`] has ended.
+    Stored(Ticket, Outcome),
     /// The timer set by the latest `Timer` effect has fired.
     Timer,
     /// The topic's settings changed.
@@ -152,6 +155,15 @@ pub enum ReplicaEffect {
     Job(DiskJob),
     /// Do a job on a storage thread, such as the removal of files. No event reports its end.
     DetachedJob(StorageJob),
+    /// Call the remote store; completes as [`ReplicaEvent::Stored`]. A leader has at most two calls under way.
+    Store {
+        /// Identifies the call in its event.
+        ticket: Ticket,
+        /// The lane.
+        lane: Lane,
+        /// The request.
+        request: Request,
+    },
     /// Send the answer to a call.
     Answer {
         /// The caller.

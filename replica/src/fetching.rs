@@ -53,6 +53,10 @@ impl Fetching {
         state: &mut State,
         out: &mut Vec<ReplicaEffect>,
     ) -> bool {
+        if matches!(response.body, FetchBody::Tail { .. }) {
+            self.records = (state.lifecycle.phase() == Phase::Running).then_some(records);
+            return self.records.is_some();
+        }
         let FetchBody::Records { markers, spans, .. } = &mut response.body else { return true };
         if !records.is_empty() && state.lifecycle.phase() != Phase::Running {
             // A stopping replica drops fetched records. It stops only once its log is fully flushed, which would never
@@ -94,6 +98,16 @@ impl Fetching {
     /// The size of the records of the response that is being processed.
     pub(crate) fn bytes(&self) -> u64 {
         self.records.as_ref().map_or(0, |records| records.len() as u64)
+    }
+
+    /// The producer snapshot of the response that is being processed.
+    pub(crate) fn take_snapshot(&mut self) -> Bytes {
+        self.records.take().unwrap_or_default()
+    }
+
+    /// Schedules the next fetch after a failed skip.
+    pub(crate) const fn pause_until(&mut self, at: Instant) {
+        self.refetch_at = at;
     }
 
     /// Called after Raft has processed the fetch response.

@@ -141,7 +141,7 @@ impl HardState {
             log_end: log.log_end(),
             flushed: log.flushed_offset(),
             epochs: known.map(|known| self.marker(*known)).collect(),
-            high_watermark: log.log_start(),
+            high_watermark: log.local_start(),
             volatile: self.volatile,
             recovering: self.recovering || recovery.suffix_lost || recovery.corruption.is_some(),
             truncated: !recovery.records.is_empty() || recovery.corruption.is_some(),

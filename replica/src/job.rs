@@ -5,10 +5,12 @@
 
 use std::fmt;
 
+use bytes::Bytes;
 use millrace_storage::{
-    BatchSearch, DiskError, FirstBatches, Pass, PassResult, PrepareJob, Prepared, SetAsideJob, StorageJob,
-    TruncationDone, TruncationJob, UpkeepJob, UpkeepResult, WarmJob,
+    BatchSearch, DiskError, FirstBatches, LogError, Pass, PassResult, PrepareJob, Prepared, SetAsideJob, SnapshotJob,
+    StorageJob, TailJob, TruncationDone, TruncationJob, UpkeepJob, UpkeepResult, WarmJob,
 };
+use millrace_tier::{Pack, Packed, Ticket};
 use millrace_types::{LeaderEpoch, Timestamp};
 
 /// The result of a [`DiskJob`].
@@ -26,6 +28,14 @@ pub enum JobResult {
     Searched(LeaderEpoch, FirstBatches),
     /// Committed records were set aside before a truncation, or could not be.
     SetAside(Result<(), DiskError>),
+    /// Segments were read for their upload.
+    Packed(Ticket, Packed),
+    /// The producer snapshot at the next local start is durable, or is not.
+    Secured(Result<(), LogError>),
+    /// The producer snapshot for the fetch response with this token was read.
+    Snapshot(u64, Result<Bytes, LogError>),
+    /// The producer snapshot at the tail was stored, or could not be.
+    TailStored(Result<(), LogError>),
     /// Records for a follower were read into the page cache.
     Warmed {
         /// Identifies the fetch response that waits for the records.
@@ -70,6 +80,22 @@ impl DiskJob {
 
     pub(crate) fn set_aside(job: SetAsideJob) -> Self {
         Self { is_background: true, ..Self::new("set aside", move || JobResult::SetAside(job.run())) }
+    }
+
+    pub(crate) fn pack(ticket: Ticket, pack: Pack) -> Self {
+        Self { is_background: true, ..Self::new("pack objects", move || JobResult::Packed(ticket, pack.run())) }
+    }
+
+    pub(crate) fn secure(job: SnapshotJob) -> Self {
+        Self { is_background: true, ..Self::new("secure producers", move || JobResult::Secured(job.secure())) }
+    }
+
+    pub(crate) fn snapshot(token: u64, job: SnapshotJob) -> Self {
+        Self::new("read producers", move || JobResult::Snapshot(token, job.read()))
+    }
+
+    pub(crate) fn store_tail(job: TailJob) -> Self {
+        Self::new("store producers", move || JobResult::TailStored(job.run()))
     }
 
     pub(crate) fn warm(token: u64, job: WarmJob) -> Self {

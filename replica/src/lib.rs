@@ -24,6 +24,7 @@
 //! | `leadership.rs`, `fitness.rs` | publishing the leader; whether another replica should lead |
 //! | `members.rs`, `force.rs` | steps to the intended voters; a configuration that an operator forces |
 //! | `reservation.rs`, `space.rs` | a replica without a vote copies only while the broker's disk keeps its reserve |
+//! | `tiering.rs` | uploads to the store, and the deletion of uploaded segments |
 //! | `upkeep.rs` | the search for corrupt records, and their repair from other replicas |
 //! | `state.rs`, `lifecycle.rs` | the state that these parts share: consensus, log, published view, phase |
 //! | `witness/` | the core of a witness |
@@ -60,6 +61,7 @@ mod state;
 pub mod testing;
 #[cfg(test)]
 mod tests;
+mod tiering;
 mod traffic;
 mod upkeep;
 mod view;

@@ -8,6 +8,7 @@
 //! | `set_aside.rs` | the copy of committed records that a truncation would destroy |
 //! | `recovery.rs` | the results of opening the log, and the repair of a corrupt end |
 //! | `retention.rs` | the log start offset, and when old records are deleted |
+//! | `tiers.rs` | the tiered offset and the local start |
 //! | `compaction.rs` | when the log is compacted, and the steps of a pass |
 //! | `scrub.rs` | checks of flushed records |
 //! | `copied.rs` | how far the logs were compacted from which records are copied |
@@ -20,6 +21,7 @@ mod recovery;
 mod retention;
 mod scrub;
 mod set_aside;
+mod tiers;
 mod truncation;
 mod writes;
 
@@ -226,7 +228,7 @@ impl LogWriter {
 
     /// Whether no flush, truncation or write is under way.
     pub(crate) fn is_idle(&self) -> bool {
-        !self.flushing.is_running() && !self.truncating.is_running() && self.writes.is_empty()
+        !self.flushing.is_running() && !self.truncating.has_job() && self.writes.is_empty()
     }
 
     /// Fails if the log is poisoned by an earlier failed write. The failed write may have been for this log alone, or

@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use millrace_raft::{Configuration, Event, Raft, ReplicaInstance, Settings};
 use millrace_storage::{DiskError, Log, LogConfig, Recovery};
+use millrace_tier::{StoreHealth, Uploader};
 use millrace_types::{Instant, Now, Offset, TopicPartition};
 
 use self::invariants::Before;
@@ -32,6 +33,7 @@ use crate::serving::Serving;
 use crate::settings::Replication;
 use crate::space::DiskSpace;
 use crate::state::State;
+use crate::tiering::Tiering;
 use crate::upkeep::Upkeep;
 use crate::view::PartitionView;
 
@@ -63,6 +65,8 @@ pub struct ReplicaParts {
     pub room: Arc<Room>,
     /// The free space of the broker's disk, which its copies share.
     pub space: Arc<DiskSpace>,
+    /// Whether the broker's remote store is that of the cluster.
+    pub store: Arc<StoreHealth>,
 }
 
 /// The state machine of one replica.
@@ -75,6 +79,9 @@ pub struct Replica {
     reservation: Reservation,
     serving: Serving,
     upkeep: Upkeep,
+    /// Only replicas with tiered storage pay for it.
+    tiering: Option<Box<Tiering>>,
+    store: Arc<StoreHealth>,
     fitness: Fitness,
     members: Members,
     force: Force,
@@ -108,6 +115,8 @@ impl Replica {
             reservation: Reservation::new(parts.space),
             serving: Serving::new(parts.fetch_max_bytes, parts.room),
             upkeep: Upkeep::default(),
+            tiering: None,
+            store: parts.store,
             fitness: Fitness::default(),
             members: Members::default(),
             force: Force::default(),
@@ -135,6 +144,12 @@ impl Replica {
     #[must_use]
     pub const fn consensus(&self) -> &Raft {
         &self.state.raft
+    }
+
+    /// The producers that the log knows.
+    #[must_use]
+    pub fn producers(&self) -> Vec<millrace_storage::ProducerSummary> {
+        self.state.log.stored().producers().collect()
     }
 
     /// Whether the replica is stopping or has stopped because it was reassigned away and is no longer a member. The
@@ -187,6 +202,11 @@ impl Replica {
             ReplicaEvent::Flushed { upto, result, .. } => self.flushed(now, upto, result, out),
             ReplicaEvent::WriteDone { token, result } => self.write_done(now, token, result, out),
             ReplicaEvent::JobDone(result) => self.job_done(now, result, out),
+            ReplicaEvent::Stored(ticket, outcome) => {
+                if let Some(uploader) = self.uploader() {
+                    uploader.answered(ticket, outcome);
+                }
+            }
             ReplicaEvent::Timer => self.timer = Instant::NEVER,
             ReplicaEvent::Configure { log, replication } => self.configure(now, *log, replication, out),
             ReplicaEvent::Peer { envelope, records } => self.receive(now, *envelope, records, out),
@@ -248,8 +268,30 @@ impl Replica {
             },
             JobResult::Searched(epoch, found) => self.requests.searched(epoch, found, &mut self.state, out),
             JobResult::SetAside(result) => self.state.log.set_aside_done(now, result, out),
+            JobResult::Packed(ticket, packed) => {
+                packed.corrupt_at().into_iter().for_each(|offset| self.upkeep.check_later(offset));
+                if let Some(uploader) = self.uploader() {
+                    uploader.packed(ticket, packed);
+                }
+            }
+            JobResult::Secured(result) => {
+                if let Some(tiering) = &mut self.tiering {
+                    tiering.secured(now, result, &self.state);
+                }
+            }
+            JobResult::Snapshot(token, snapshot) => self.serving.send_tail(token, snapshot, &self.state, out),
+            JobResult::TailStored(stored) => {
+                if let Some(pause) = self.state.log.tail_stored(stored, out) {
+                    self.fetching.pause_until(now.instant.after(pause));
+                    self.deliver_running(now, Event::AppendRefused, out);
+                }
+            }
             JobResult::Warmed { token } => self.serving.warmed(token, &self.state, &mut self.upkeep, out),
         }
+    }
+
+    fn uploader(&mut self) -> Option<&mut Uploader> {
+        self.tiering.as_mut()?.uploader()
     }
 
     fn flushed(&mut self, now: Now, upto: Offset, result: Result<(), DiskError>, out: &mut Vec<ReplicaEffect>) {
@@ -276,6 +318,8 @@ impl Replica {
                 self.raise_log_start(now, start, out);
                 self.requests.log_start_durable(token);
             }
+            Ok(Written::Tiered(state)) => self.state.log.set_tier_state(now, state),
+            Ok(Written::Skip) => self.state.log.truncate(out),
             Ok(Written::Other) => {}
             Err(failed) => {
                 self.requests.write_failed(token, out);

@@ -16,7 +16,7 @@ use bytes::Bytes;
 use millrace_mutation::mutation;
 use millrace_protocol::BatchHeader;
 use millrace_raft::{Compacted, Envelope, FetchBody, FetchResponse, Message, ReplicaKey};
-use millrace_storage::ReadError;
+use millrace_storage::{LogError, ReadError};
 use millrace_types::{Instant, Now, Offset};
 
 use crate::event::ReplicaEffect;
@@ -115,7 +115,40 @@ impl Serving {
         }
     }
 
+    /// Sends the response `token`, which lets a follower begin at the tail, with its producer snapshot. After a failure
+    /// the follower fetches again when this leader repeats `BeginEpoch` (rule R17).
+    pub(crate) fn send_tail(
+        &mut self,
+        token: u64,
+        snapshot: Result<Bytes, LogError>,
+        state: &State,
+        out: &mut Vec<ReplicaEffect>,
+    ) {
+        let Some(Response { to, response, .. }) = self.warming.remove(&token).filter(|one| one.is_valid(state)) else {
+            return;
+        };
+        match snapshot {
+            Ok(records) => {
+                out.push(ReplicaEffect::Send { to, message: Message::FetchResponse(response), records, catch_up: true })
+            }
+            Err(error) => {
+                tracing::warn!(partition = %state.partition(), %error, "the producers for a follower cannot be read")
+            }
+        }
+    }
+
+    /// Keeps `response` until a job has ended, and returns the token for that job.
+    fn delay(&mut self, response: Response) -> u64 {
+        self.last_token += 1;
+        self.warming.insert(self.last_token, response);
+        self.last_token
+    }
+
     fn respond(&mut self, response: Response, state: &State, upkeep: &mut Upkeep, out: &mut Vec<ReplicaEffect>) {
+        if let FetchBody::Tail { tail, .. } = response.response.body {
+            let job = state.log.stored().snapshot_at(tail.offset);
+            return out.push(ReplicaEffect::Job(DiskJob::snapshot(self.delay(response), job)));
+        }
         let FetchBody::Records { upto, .. } = response.response.body else {
             debug_assert!(false, "only responses with records are served");
             return;
@@ -127,15 +160,14 @@ impl Serving {
             Ok(slice) => match slice.cold {
                 None => (slice.bytes, slice.next),
                 Some(job) if response.rounds < MAX_WARM_ROUNDS => {
-                    self.last_token += 1;
-                    let token = self.last_token;
-                    self.warming.insert(token, response);
-                    return out.push(ReplicaEffect::Job(DiskJob::warm(token, job)));
+                    return out.push(ReplicaEffect::Job(DiskJob::warm(self.delay(response), job)));
                 }
                 // The records are still not in the page cache after `MAX_WARM_ROUNDS` reads. Send an empty response;
                 // the follower will fetch again.
                 Some(_) => (Bytes::new(), from),
             },
+            // The records have left the disk since the response was built. The next fetch gets the tail.
+            Err(ReadError::Remote) => (Bytes::new(), from),
             Err(error) => not_read(from, &error, state, upkeep),
         };
         let (records, end) = upkeep.intact_part(from, (records, end), state.log.stored());

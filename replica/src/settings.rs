@@ -29,6 +29,8 @@ pub fn log_config(topic: &TopicSettings, image: &Image) -> LogConfig {
         retention_ms: if topic.delete { topic.retention_ms } else { -1 },
         retention_bytes: if topic.delete { topic.retention_bytes } else { -1 },
         compaction: compaction(topic, image),
+        tier: topic.tier.clone(),
+        gone_folder: topic.gone_folder,
         max_message_bytes: usize::try_from(topic.max_message_bytes).unwrap_or(0).min(MAX_BATCH),
         index_interval_bytes: u32::try_from(topic.index_interval_bytes).unwrap_or(0),
         flush_messages: u64::try_from(topic.flush_messages).unwrap_or(1),

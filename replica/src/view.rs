@@ -3,8 +3,9 @@
 use std::sync::atomic::{AtomicBool, AtomicI32, AtomicI64, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 
-use arc_swap::ArcSwap;
+use arc_swap::{ArcSwap, ArcSwapOption};
 use millrace_storage::LogView;
+use millrace_tier::TierStatus;
 use millrace_types::{BrokerId, LeaderEpoch, Offset, TopicPartition, TransactionFlow, VerificationToken};
 
 use crate::traffic::TrafficCounter;
@@ -74,6 +75,7 @@ pub struct PartitionView {
     compacts: AtomicBool,
     /// See [`Self::removals`].
     removals: AtomicU64,
+    tier_status: ArcSwapOption<TierStatus>,
 }
 
 impl PartitionView {
@@ -100,6 +102,7 @@ impl PartitionView {
             waits_for_space: AtomicBool::new(false),
             compacts: AtomicBool::new(false),
             removals: AtomicU64::new(0),
+            tier_status: ArcSwapOption::empty(),
         }
     }
 
@@ -227,6 +230,19 @@ impl PartitionView {
         if (self.compacts(), self.removals()) != (compacts, removals) {
             self.compacts.store(compacts, Ordering::Release);
             self.removals.store(removals, Ordering::Release);
+        }
+    }
+
+    /// The state of the uploads, if this replica leads a partition with tiered storage.
+    #[must_use]
+    pub fn tier_status(&self) -> Option<Arc<TierStatus>> {
+        self.tier_status.load_full().filter(|_| self.leader_epoch().is_some())
+    }
+
+    /// Publishes the state of the uploads.
+    pub fn set_tier_status(&self, status: Option<TierStatus>) {
+        if status.is_some() || self.tier_status.load().is_some() {
+            self.tier_status.store(status.map(Arc::new));
         }
     }
 

@@ -16,6 +16,7 @@ const RULES: &[(&str, &str)] = &[
     ("metadata", "metadata/src/mutation.rs"),
     ("coordinator", "coordinator/src/mutation.rs"),
     ("storage", "storage/src/mutation.rs"),
+    ("tier", "tier/src/mutation.rs"),
 ];
 
 /// The test runs that have to catch the mutations. Each is the folder of a crate, the name of its test program, and the

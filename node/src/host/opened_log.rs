@@ -3,12 +3,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use millrace_raft::{Configuration, ReplicaInstance, Settings, Voter};
+use millrace_raft::{ReplicaInstance, Settings, Voter};
 use millrace_replica::{HardState, ReplicaEvent, ReplicaParts, Replication, Room, log_config};
 use millrace_storage::{Disk, Log, LogConfig, LogError, Recovery, partition_dir};
 use millrace_types::{Now, TopicPartition};
 
 use super::Remembered;
+use super::seeding::first_configuration;
 use crate::front_state::FrontState;
 
 /// The log of a replica that is about to start.
@@ -79,13 +80,14 @@ impl OpenedLog {
             recovery,
             me,
             hard_state,
-            first: Configuration::first(voters),
+            first: first_configuration(&image, partition, voters),
             replication: Replication::of(&topic.settings, &image),
             fetch_max_bytes: node.settings.replica_fetch_max_bytes,
             check_interval: node.settings.retention_check_interval,
             timing: Settings { session_timeout: node.settings.peer_session_timeout, watermark_delay, ..timing },
             room,
             space: Arc::clone(node.directory.space()),
+            store: Arc::clone(node.directory.store()),
         })
     }
 }

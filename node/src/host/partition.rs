@@ -7,6 +7,7 @@ use millrace_cluster::sessions::SessionsEvent;
 use millrace_metadata::Image;
 use millrace_raft::Raft;
 use millrace_replica::{Core, HardState, Part, PartitionView, Replica, ReplicaEffect, ReplicaEvent, Witness};
+use millrace_tier::Call;
 use millrace_types::{ErrorCode, Now, TopicPartition};
 
 use super::announcer::{Announcement, Announcer};
@@ -73,6 +74,14 @@ impl HostedPartition {
                     );
                 }
                 ReplicaEffect::DetachedJob(job) => host.run(job),
+                ReplicaEffect::Store { ticket, lane, request } => {
+                    let complete = host.completer();
+                    let done = Box::new(move |_, outcome| {
+                        complete(Message::Replica(partition, ReplicaEvent::Stored(ticket, outcome)));
+                        Vec::new()
+                    });
+                    host.call_store(Call { lane, request, done });
+                }
                 ReplicaEffect::Answer { to, answer } => reply(to, Answer::Partition(answer), host),
                 ReplicaEffect::Send { to, .. } if !host.context().has_peers => {
                     tracing::error!(%partition, %to, "dropping a replica's message to another broker: this broker runs standalone");
@@ -143,6 +152,15 @@ impl HostedPartition {
         match &self.member {
             Member::Replica(core, _) => core.consensus(),
             Member::Witness(core) => core.consensus(),
+        }
+    }
+
+    /// Returns the producers that a replica knows. A witness knows none.
+    #[must_use]
+    pub fn producers(&self) -> Vec<millrace_storage::ProducerSummary> {
+        match &self.member {
+            Member::Replica(core, _) => core.producers(),
+            Member::Witness(_) => Vec::new(),
         }
     }
 

@@ -76,11 +76,14 @@ pub trait DiskIo {
     fn log_config(&self, config: LogConfig) -> LogConfig;
 }
 
-/// The sockets to other brokers.
+/// The sockets to other brokers, and to the store.
 pub trait Network {
     /// Opens, writes to or closes a connection to another broker. Effects must be carried out in the order in which
     /// they are passed.
     fn peer_socket(&mut self, effect: SocketEffect);
+
+    /// Makes a call to the store of tiered storage, once and with a deadline.
+    fn call_store(&mut self, call: millrace_tier::Call);
 
     /// Sends a gossip datagram, which reaches the other broker as [`super::GossipInput::Datagram`].
     ///

@@ -45,12 +45,22 @@ impl Retention {
         self.interval.min(AT_LEAST) + self.interval / 1024 * part
     }
 
+    /// Runs the next check at once, since the files of dropped segments may be due for removal.
+    pub(super) const fn check_now(&mut self, now: Now) {
+        self.next_check = now.instant;
+    }
+
     pub(super) const fn deadline(&self) -> Instant {
         self.next_check
     }
 }
 
 impl LogWriter {
+    /// The time between two checks of retention.
+    pub(crate) fn check_interval(&self) -> Duration {
+        self.retention.interval.max(MIN_CHECK)
+    }
+
     /// Applies retention once per check interval, and removes old files and idle producers whenever they are due.
     /// Retention may delete only records below `deletable`. With `None`, as on a follower, it deletes no records.
     pub(crate) fn delete_old(&mut self, now: Now, deletable: Option<Offset>, out: &mut Vec<ReplicaEffect>) {
@@ -113,8 +123,7 @@ impl LogWriter {
             return None;
         }
         self.log.raise_start(start, now.instant);
-        // Run the next check at once: files below the new log start offset may be due for removal.
-        self.retention.next_check = now.instant;
+        self.retention.check_now(now);
         Some(self.log.log_start())
     }
 }

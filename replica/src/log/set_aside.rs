@@ -40,7 +40,7 @@ impl LogWriter {
     /// committed too, so all are kept.
     #[mutation(DestroyCommitted)]
     pub(super) fn set_committed_aside(&mut self, from: Offset, out: &mut Vec<ReplicaEffect>) {
-        let from = from.max(self.log.log_start());
+        let from = from.max(self.log.local_start());
         if from < self.log.known_committed().max(self.high_watermark()) {
             let job = self.log.set_aside(from);
             out.push(ReplicaEffect::Job(DiskJob::set_aside(job.clone())));

@@ -1,14 +1,18 @@
 //! Truncates a follower's log in three steps: write the intent to the WAL, truncate the segments, write the completion
 //! to the WAL. Appends resume only after the last step (host duty 5 in `millrace_raft`, rule W4).
 
+use std::time::Duration;
+
+use bytes::Bytes;
 use millrace_raft::{EpochStart, Record};
 use millrace_storage::wal;
 use millrace_storage::{LogError, Truncation, TruncationDone};
-use millrace_types::{ErrorCode, Now, Offset};
+use millrace_types::{ErrorCode, Now, Offset, Tiered};
 
 use super::writes::Purpose;
 use super::{LogFailed, LogWriter};
 use crate::event::ReplicaEffect;
+use crate::hard_state;
 use crate::job::DiskJob;
 
 /// The truncation under way.
@@ -25,8 +29,10 @@ enum Step {
     /// No truncation is under way.
     #[default]
     None,
+    /// Before a skip to the tail, a storage thread stores the producer snapshot there (rule B8).
+    Storing(Tiered, Vec<EpochStart>),
     /// The WAL record of the truncation is being written.
-    Planned(Truncation),
+    Planned(Box<Truncation>),
     /// A storage thread truncates the log.
     Running,
     /// The log is truncated, and the WAL record of the completion is being written.
@@ -39,14 +45,18 @@ impl Truncating {
         matches!(self.step, Step::Running)
     }
 
+    pub(super) const fn has_job(&self) -> bool {
+        matches!(self.step, Step::Storing(..) | Step::Running)
+    }
+
     pub(super) fn begin(&mut self, truncation: Truncation) {
-        self.step = Step::Planned(truncation);
+        self.step = Step::Planned(Box::new(truncation));
     }
 
     /// Takes the truncation whose WAL record is durable.
     pub(super) fn take_planned(&mut self) -> Option<Truncation> {
         match std::mem::take(&mut self.step) {
-            Step::Planned(truncation) => Some(truncation),
+            Step::Planned(truncation) => Some(*truncation),
             step => {
                 self.step = step;
                 None
@@ -97,6 +107,43 @@ impl LogWriter {
                 Ok(records)
             }
             Err(error) => Err(self.truncation_failed(&error)),
+        }
+    }
+
+    /// Begins a skip to `tail`. It ends as a truncation does.
+    pub(crate) fn skip(
+        &mut self,
+        tail: Tiered,
+        markers: Vec<EpochStart>,
+        snapshot: Bytes,
+        out: &mut Vec<ReplicaEffect>,
+    ) {
+        out.push(ReplicaEffect::Job(DiskJob::store_tail(self.log.store_tail(tail.offset, snapshot))));
+        self.truncating.step = Step::Storing(tail, markers);
+    }
+
+    /// Writes a skip down, now that its producer snapshot is durable. If that has failed, the log stays as it is, and
+    /// the result is the pause before the next fetch.
+    pub(crate) fn tail_stored(
+        &mut self,
+        stored: Result<(), LogError>,
+        out: &mut Vec<ReplicaEffect>,
+    ) -> Option<Duration> {
+        let Step::Storing(tail, markers) = std::mem::take(&mut self.truncating.step) else { return None };
+        let (partition, epochs) = (self.log.partition(), markers.iter().map(|one| (one.epoch, one.start)).collect());
+        match stored.and_then(|()| self.log.skip_to(tail, epochs)) {
+            Ok(mut truncation) => {
+                tracing::debug!(%partition, offset = tail.offset, "the replica begins at the tail; the store has the earlier records");
+                let mut records = std::mem::take(&mut truncation.records);
+                records.extend(markers.into_iter().filter_map(|one| hard_state::nonce(partition, &Record::Epoch(one))));
+                self.truncating.begin(truncation);
+                self.writes.write(records, Purpose::Skip, self.flushing.is_running(), out);
+                None
+            }
+            Err(error) => {
+                tracing::warn!(%partition, %error, "the replica cannot begin at the tail, and will try again");
+                Some(self.health.pause())
+            }
         }
     }
 

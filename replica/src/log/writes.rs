@@ -32,6 +32,10 @@ pub(super) enum Purpose {
     Copied,
     /// The new log start offset.
     LogStart { start: Offset },
+    /// The tiered offset and the local start.
+    Tiered(wal::TierState),
+    /// The local start and the epochs of a log that skips to the tail.
+    Skip,
     /// The records that must be durable before compaction exchanges segments.
     Exchange,
     /// The progress of a pass of compaction that is over.
@@ -51,6 +55,10 @@ pub(crate) enum Written {
     LogStart { start: Offset },
     /// The compaction state that copied records need.
     Copied,
+    /// The tiered offset and the local start.
+    Tiered(wal::TierState),
+    /// The log may now skip to the tail.
+    Skip,
     /// A write that needs no follow-up.
     Other,
 }
@@ -68,7 +76,13 @@ pub(super) struct Writes {
 impl Writes {
     /// Asks for `records` to be made durable. If `hold` is set, the write is delayed until the next
     /// [`Writes::release`].
-    fn write(&mut self, records: Vec<wal::Record>, purpose: Purpose, hold: bool, out: &mut Vec<ReplicaEffect>) -> u64 {
+    pub(super) fn write(
+        &mut self,
+        records: Vec<wal::Record>,
+        purpose: Purpose,
+        hold: bool,
+        out: &mut Vec<ReplicaEffect>,
+    ) -> u64 {
         self.last_token += 1;
         let token = self.last_token;
         self.pending.insert(token, purpose);
@@ -89,6 +103,10 @@ impl Writes {
         for (token, _) in self.held.drain(..) {
             self.pending.remove(&token);
         }
+    }
+
+    pub(super) fn last_tier_state(&self) -> Option<wal::TierState> {
+        self.pending.values().rev().find_map(|one| if let Purpose::Tiered(state) = one { Some(*state) } else { None })
     }
 
     /// The token of the oldest pending write.
@@ -191,6 +209,8 @@ impl LogWriter {
                 self.exchange_approved();
                 Written::Other
             }
+            Purpose::Tiered(state) => Written::Tiered(state),
+            Purpose::Skip => Written::Skip,
             Purpose::PassEnded => Written::Other,
             Purpose::LogStart { start } => Written::LogStart { start },
         })

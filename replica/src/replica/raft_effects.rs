@@ -100,6 +100,7 @@ impl Replica {
                 return Some(event);
             }
             Effect::Truncate { .. } | Effect::Reset { .. } => self.state.log.truncate(out),
+            Effect::Skip { tail, markers } => self.state.log.skip(tail, markers, self.fetching.take_snapshot(), out),
             Effect::RaiseLogStart { start } => self.follow_log_start(now, start, out),
             Effect::HighWatermark(high_watermark) => {
                 self.state.log.set_high_watermark(high_watermark);

@@ -10,6 +10,7 @@ use crate::event::ReplicaEffect;
 use crate::leadership;
 use crate::lifecycle::Phase;
 use crate::state::State;
+use crate::tiering::Tiering;
 
 /// The shortest time that a timer is set to.
 const MIN_TIMER: Duration = Duration::from_millis(1);
@@ -34,10 +35,12 @@ impl Replica {
         }
         self.requests.advance(&self.state, out);
         self.requests.expire(now, out);
+        self.tier(now, out);
         if self.state.lifecycle.phase() == Phase::Running && !self.state.log.is_truncating() {
             // Only a leader applies retention. On a follower `deletable` is `None`: a follower deletes records only
             // when its leader reports a higher log start offset.
-            let deletable = self.state.raft.latest().filter(|_| self.state.leads());
+            let is_local = self.tiering.as_ref().is_none_or(|tiering| tiering.retains_locally(self.state.log.stored()));
+            let deletable = self.state.raft.latest().filter(|_| is_local && self.state.leads());
             self.state.log.delete_old(now, deletable, out);
         }
         if self.state.lifecycle.is_running() {
@@ -79,6 +82,23 @@ impl Replica {
             log.suspend_compaction(now, out);
         } else if log.compaction_deadline() <= now.instant {
             log.compact(now, raft.removal_limit(), out);
+        }
+    }
+
+    /// Uploads segments, deletes uploaded ones, and tells Raft which records are where.
+    fn tier(&mut self, now: Now, out: &mut Vec<ReplicaEffect>) {
+        if self.tiering.is_none() && Tiering::concerns(self.state.log.stored()) {
+            self.tiering = Some(Box::new(Tiering::new(self.store.clone())));
+        }
+        let Some(tiering) = &mut self.tiering else { return };
+        if self.state.log.is_truncating() {
+            tiering.interrupt();
+        } else if self.state.lifecycle.phase() == Phase::Running && self.state.log.is_intact() {
+            tiering.settle(now, &mut self.state, self.upkeep.is_corrupt(), out);
+        }
+        let tiers = tiering.tiers(&self.state);
+        if tiers != *self.state.raft.tiers() {
+            self.deliver_running(now, Event::Tiers(tiers), out);
         }
     }
 
@@ -130,6 +150,7 @@ impl Replica {
         if self.state.lifecycle.phase() == Phase::Running && !self.state.log.is_truncating() {
             next = next.min(self.state.log.deadline()).min(self.upkeep.deadline()).min(self.fitness.deadline());
             next = next.min(self.state.log.compaction_deadline());
+            next = next.min(self.tiering.as_ref().map_or(Instant::NEVER, |tiering| tiering.deadline()));
         }
         self.wake_at(timer_for(next, now.instant), out);
     }

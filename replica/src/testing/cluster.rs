@@ -326,6 +326,7 @@ impl Cluster {
                 ReplicaEffect::Send { to, message, records, .. } => self.send(at, to, message, records),
                 ReplicaEffect::TargetReached { epoch, .. } => self.reached.push(epoch),
                 ReplicaEffect::Forced { result, .. } => self.forced.push(result),
+                ReplicaEffect::Store { ticket, request, .. } => self.nodes[at].storage.calls.push((ticket, request)),
                 ReplicaEffect::Timer(due) => self.nodes[at].timer = due,
                 ReplicaEffect::Stopped => self.nodes[at].stopped = true,
                 effect => panic!("storage work: {effect:?}"),

@@ -58,6 +58,10 @@ pub struct Storage {
     pub room: Arc<Room>,
     /// The free space of the disk, as far as a test has published it.
     pub space: Arc<crate::DiskSpace>,
+    /// Whether the remote store is verified.
+    pub store: Arc<millrace_tier::StoreHealth>,
+    /// The calls to the remote store that the test has not answered yet.
+    pub calls: Vec<(millrace_tier::Ticket, millrace_tier::Request)>,
     /// Number of flushes done.
     pub flushes: usize,
     /// The replica key of its broker.
@@ -114,6 +118,8 @@ impl Storage {
             memory: Arc::default(),
             room,
             space: Arc::default(),
+            store: Arc::default(),
+            calls: Vec::new(),
             flushes: 0,
             key,
             run,
@@ -161,6 +167,7 @@ impl Storage {
             timing: millrace_raft::Settings { session_timeout: SESSION_TIMEOUT, ..millrace_raft::Settings::default() },
             room: Arc::clone(&self.room),
             space: Arc::clone(&self.space),
+            store: Arc::clone(&self.store),
         })
     }
 

@@ -21,6 +21,7 @@ mod repair;
 mod reserve;
 mod restored;
 mod stall;
+mod tiering;
 mod transactions;
 
 use std::collections::BTreeMap;

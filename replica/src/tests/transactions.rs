@@ -27,19 +27,19 @@ fn produce(sequence: i32, token: VerificationToken) -> PartitionOp {
     PartitionOp::Produce { batches, token: Some(token), at: None, acks: Acks::All, deadline: Instant::NEVER }
 }
 
-fn abort(decided_at: Offset) -> PartitionOp {
+pub(super) fn abort(decided_at: Offset) -> PartitionOp {
     let (outcome, flow) = (TransactionOutcome::Abort, TransactionFlow::V1);
     let marker = Marker { producer: PRODUCER, outcome, flow, coordinator_epoch: 1, decided_at: Some(decided_at) };
     PartitionOp::WriteMarker { marker, token: None, deadline: Instant::NEVER }
 }
 
-fn answer(cluster: &mut Cluster, at: usize, op: PartitionOp) -> PartitionAnswer {
+pub(super) fn answer(cluster: &mut Cluster, at: usize, op: PartitionOp) -> PartitionAnswer {
     let token = cluster.call(at, op);
     cluster.run_until("an answer", |cluster| cluster.answers.contains_key(&token));
     cluster.answers.remove(&token).expect("an answer")
 }
 
-fn begin(cluster: &mut Cluster, at: usize, sequence: i32) {
+pub(super) fn begin(cluster: &mut Cluster, at: usize, sequence: i32) {
     let token = cluster.view(at).verification_token(TransactionFlow::V1);
     assert!(matches!(answer(cluster, at, produce(sequence, token)), PartitionAnswer::Produced { .. }));
 }
@@ -97,7 +97,7 @@ fn write_plain(cluster: &mut Cluster, at: usize) {
     cluster.run_until("an answer", |cluster| cluster.answers.contains_key(&token));
 }
 
-const fn delete(before: Offset) -> PartitionOp {
+pub(super) const fn delete(before: Offset) -> PartitionOp {
     PartitionOp::DeleteRecords { before, deadline: Instant::NEVER }
 }
 

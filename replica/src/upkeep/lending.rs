@@ -57,7 +57,7 @@ impl Upkeep {
         let response = RepairResponse { token, from, compacted: state.log.compacted() };
         // Compaction may drop deleted records without recording that, so a compacted log does not lend them.
         let first =
-            if response.compacted.compared > 0 { state.view.log.log_start() } else { state.view.log.first_kept() };
+            if response.compacted.compared > 0 { state.view.log.local_start() } else { state.view.log.first_kept() };
         let is_held = (first..upto).contains(&from) && !state.log.is_truncating();
         let lending = &mut self.lending;
         if is_held && lending.reading.len() < MAX_LENDING {

@@ -56,7 +56,7 @@ impl Rebuilding {
     /// Plans the repair of the offsets `corrupt` from `lender`. Returns `None` if this log is not committed or not
     /// flushed far enough yet.
     pub(super) fn begin(now: Now, corrupt: Range<Offset>, lender: Lender, state: &mut State) -> Option<Self> {
-        let (own, start) = (state.log.compacted(), state.log.stored().log_start());
+        let (own, start) = (state.log.compacted(), state.log.stored().local_start());
         let from = corrupt.start.max(start);
         let whole_below =
             if fits_alone(from, own, lender.compacted) { 0 } else { own.purged.max(lender.compacted.purged) };

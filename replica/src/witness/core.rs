@@ -129,7 +129,11 @@ impl Witness {
             Effect::Configured(members) => {
                 tracing::debug!(partition = %self.partition, version = members.id.version, "configuration changed");
             }
-            Effect::Serve { .. } | Effect::Append { .. } | Effect::Truncate { .. } | Effect::Reset { .. } => {
+            Effect::Serve { .. }
+            | Effect::Append { .. }
+            | Effect::Truncate { .. }
+            | Effect::Reset { .. }
+            | Effect::Skip { .. } => {
                 debug_assert!(false, "a witness has no log: {effect:?}");
             }
             // No client reads from a witness, and it never leads.
@@ -226,6 +230,7 @@ impl Core for Witness {
             | ReplicaEvent::Cancel { .. }
             | ReplicaEvent::Flushed { .. }
             | ReplicaEvent::JobDone(_)
+            | ReplicaEvent::Stored(..)
             | ReplicaEvent::Configure { .. }
             | ReplicaEvent::Transfer { .. }
             | ReplicaEvent::Target(_)

@@ -1,0 +1,238 @@
+//! A replica's part in tiered storage: the leader hosts the uploader, and every replica keeps its tiered offset and
+//! deletes the local segments below it (rules B3, B6, B9, B15).
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use millrace_raft::Tiers;
+use millrace_storage::wal::TierState;
+use millrace_storage::{Log, LogError};
+use millrace_tier::{EpochMark, Manifest, Scene, StoreHealth, TierStatus, Trouble, UploadEffect, Uploader};
+use millrace_types::{Instant, Now, Offset, TierSettings, Tiered};
+
+use crate::event::ReplicaEffect;
+use crate::job::DiskJob;
+use crate::state::State;
+
+/// The pause before a replica looks again at a store that is not verified, or at corruption that the store can mend.
+const POLL: Duration = Duration::from_secs(1);
+
+/// The state of a replica whose topic has or had a folder in the store.
+#[derive(Debug)]
+pub(crate) struct Tiering {
+    store: Arc<StoreHealth>,
+    uploader: Option<Box<Uploader>>,
+    /// The base offset of the active segment, and since when that has had records.
+    filling: Option<(Offset, Instant)>,
+    eviction: Eviction,
+    /// The log start offset that was written because the folder is gone.
+    given_up: Offset,
+    /// The offsets from which the published status was computed.
+    shown: Option<[Offset; 3]>,
+    deadline: Instant,
+}
+
+/// The steps by which the local start rises.
+#[derive(Debug, Clone, Copy)]
+enum Eviction {
+    /// Local retention was checked at this time, with this end of the segments that could go.
+    Checked(Instant, Offset),
+    /// A job secures the producer snapshot at the next local start. A truncation makes that `None`.
+    Securing(Option<Offset>),
+    Secured(Offset),
+}
+
+const UNCHECKED: Eviction = Eviction::Checked(Instant::ZERO, -1);
+
+impl Tiering {
+    pub(crate) const fn new(store: Arc<StoreHealth>) -> Self {
+        let deadline = Instant::NEVER;
+        Self { store, uploader: None, filling: None, eviction: UNCHECKED, given_up: 0, shown: None, deadline }
+    }
+
+    /// Whether `log` has or had a folder.
+    pub(crate) fn concerns(log: &Log) -> bool {
+        log.config().tier.is_some() || log.local_start() > log.log_start()
+    }
+
+    pub(crate) const fn deadline(&self) -> Instant {
+        self.deadline
+    }
+
+    /// The uploader, for a result that has arrived.
+    pub(crate) fn uploader(&mut self) -> Option<&mut Uploader> {
+        self.shown = None;
+        self.uploader.as_deref_mut()
+    }
+
+    /// Whether retention may judge by the local segments. They must be the whole log, and a store that was never
+    /// reached must not cost records.
+    pub(crate) fn retains_locally(&self, log: &Log) -> bool {
+        let is_confirmed = self.uploader.as_ref().is_some_and(|uploader| uploader.confirmed().is_some());
+        let needs_store = log.config().tier.as_ref().is_some_and(|tier| tier.copies && !tier.keeps_all_local);
+        log.local_start() == log.log_start() && (is_confirmed || !needs_store)
+    }
+
+    /// Forgets the plans that a truncation makes wrong.
+    pub(crate) const fn interrupt(&mut self) {
+        self.eviction =
+            if matches!(self.eviction, Eviction::Securing(_)) { Eviction::Securing(None) } else { UNCHECKED };
+        self.given_up = 0;
+    }
+
+    pub(crate) fn secured(&mut self, now: Now, result: Result<(), LogError>, state: &State) {
+        self.eviction = match (self.eviction, result) {
+            (Eviction::Securing(Some(start)), Ok(())) => Eviction::Secured(start),
+            (Eviction::Securing(Some(_)), Err(error)) => {
+                tracing::warn!(partition = %state.partition(), %error, "uploaded segments stay on the disk: their producers cannot be saved");
+                Eviction::Checked(now.instant, evictable_end(state))
+            }
+            _ => UNCHECKED,
+        };
+    }
+
+    /// Does all that is due. The log is writable and not being truncated.
+    pub(crate) fn settle(&mut self, now: Now, state: &mut State, is_corrupt: bool, out: &mut Vec<ReplicaEffect>) {
+        let (log, known) = (state.log.stored(), state.log.tier_state());
+        let has_remote = known.local_start > log.log_start();
+        let settings = log.config().tier.clone().filter(|tier| !has_remote || tier.folder == known.tiered.folder);
+        self.deadline = Instant::NEVER;
+        self.uploader.take_if(|uploader| uploader.term().1 != state.raft.epoch());
+        let Some(settings) = settings else {
+            // Metadata that only lacks the folder may be stale, so it must say that the folder is gone.
+            if has_remote && known.tiered.folder <= log.config().gone_folder && self.given_up < known.local_start {
+                self.given_up = known.local_start;
+                state.log.write_log_start(known.local_start, out);
+            }
+            return state.view.set_tier_status(None);
+        };
+        self.uploader.take_if(|uploader| uploader.term().0 != settings.folder);
+        self.seal_if_due(now, &settings, state, out);
+        if self.store.is_verified() {
+            self.upload(now, &settings, state, out);
+            self.note_tiered(&settings, state, out);
+            self.evict(now, &settings, state, is_corrupt, out);
+        } else {
+            self.deadline = self.deadline.min(now.instant.after(POLL));
+        }
+        self.publish(now, &settings, state);
+    }
+
+    /// The report for the consensus.
+    pub(crate) fn tiers(&self, state: &State) -> Tiers {
+        let (log, TierState { tiered, local_start }) = (state.log.stored(), state.log.tier_state());
+        let settings = log.config().tier.as_ref().filter(|tier| tier.folder == tiered.folder);
+        let may_skip = state.is_elected() && settings.is_some_and(|tier| !tier.keeps_all_local);
+        let tail = if may_skip { log.segment_start(tiered.offset).max(local_start) } else { local_start };
+        let uploader = self.uploader.as_ref().filter(|uploader| uploader.term() == (tiered.folder, state.raft.epoch()));
+        Tiers { folder: tiered.folder, local_start, tail, confirmed: uploader.and_then(|uploader| uploader.tiered()) }
+    }
+
+    fn seal_if_due(&mut self, now: Now, settings: &TierSettings, state: &mut State, out: &mut Vec<ReplicaEffect>) {
+        let (log, base) = (state.log.stored(), state.log.stored().sealed_end());
+        let filling = self.filling.filter(|(filled, _)| *filled == base).unwrap_or((base, now.instant));
+        self.filling = (settings.copies && log.log_end() > base.max(log.local_start())).then_some(filling);
+        match self.filling.map(|(_, since)| since.after(Duration::from_millis(settings.segment_ms.unsigned_abs()))) {
+            Some(due) if due <= now.instant => state.log.seal(now, out),
+            due => self.deadline = due.unwrap_or(Instant::NEVER),
+        }
+    }
+
+    fn upload(&mut self, now: Now, settings: &TierSettings, state: &mut State, out: &mut Vec<ReplicaEffect>) {
+        let (raft, log) = (&state.raft, state.log.stored());
+        let has_work = state.leads() && raft.latest().is_some() && log.log_end() > 0;
+        let Some(deleted) = raft.deleted_everywhere().filter(|_| has_work) else { return };
+        let new = || Box::new(Uploader::new(settings, log.partition().partition, raft.epoch()));
+        let marks = || raft.epochs().map(|one| EpochMark { epoch: one.epoch, start: one.start, nonce: one.nonce });
+        let (is_compacting, check_interval) = (state.log.is_compacting(), state.log.check_interval());
+        let scene = Scene { now, log, settings, epochs: &|| marks().collect(), deleted, is_compacting, check_interval };
+        let mut effects = Vec::new();
+        self.deadline = self.deadline.min(self.uploader.get_or_insert_with(new).advance(&scene, &mut effects));
+        for effect in effects {
+            match effect {
+                UploadEffect::Call(ticket, lane, request) => out.push(ReplicaEffect::Store { ticket, lane, request }),
+                UploadEffect::Pack(ticket, pack) => out.push(ReplicaEffect::Job(DiskJob::pack(ticket, pack))),
+                UploadEffect::RaiseStart(start) => state.log.write_log_start(start, out),
+            }
+        }
+    }
+
+    /// Writes the tiered offset that this leader has confirmed, or that this follower has learned.
+    fn note_tiered(&self, settings: &TierSettings, state: &mut State, out: &mut Vec<ReplicaEffect>) {
+        let own = self.uploader.as_ref().and_then(|uploader| uploader.tiered());
+        let tiered =
+            own.map(|offset| Tiered { folder: settings.folder, offset }).or_else(|| state.raft.learned_tiered());
+        let known = state.log.tier_state();
+        if let Some(tiered) = tiered.filter(|tiered| tiered.folder == settings.folder && *tiered != known.tiered) {
+            state.log.write_tier_state(TierState { tiered, ..known }, out);
+        }
+    }
+
+    fn evict(
+        &mut self,
+        now: Now,
+        settings: &TierSettings,
+        state: &mut State,
+        is_corrupt: bool,
+        out: &mut Vec<ReplicaEffect>,
+    ) {
+        let (log, known) = (state.log.stored(), state.log.tier_state());
+        if settings.keeps_all_local || known.tiered.folder != settings.folder || known != log.tier_state() {
+            return;
+        }
+        match self.eviction {
+            Eviction::Securing(_) => {}
+            Eviction::Secured(local_start) => {
+                self.eviction = UNCHECKED;
+                // The tiered offset or the settings may have changed while the job ran.
+                if local_start <= log.evictable(settings, now.wall) {
+                    state.log.write_tier_state(TierState { local_start, ..known }, out);
+                }
+                self.deadline = now.instant;
+            }
+            Eviction::Checked(mut at, upto) => {
+                let interval = state.log.check_interval().min(if is_corrupt { POLL } else { Duration::MAX });
+                if upto != evictable_end(state) || at.after(interval) <= now.instant {
+                    let start = log.evictable(settings, now.wall);
+                    if start > log.local_start() {
+                        self.eviction = Eviction::Securing(Some(start));
+                        return out.push(ReplicaEffect::Job(DiskJob::secure(log.snapshot_at(start))));
+                    }
+                    at = now.instant;
+                    self.eviction = Eviction::Checked(at, evictable_end(state));
+                }
+                self.deadline = self.deadline.min(at.after(interval));
+            }
+        }
+    }
+
+    fn publish(&mut self, now: Now, settings: &TierSettings, state: &State) {
+        if !state.leads() {
+            return state.view.set_tier_status(None);
+        }
+        let (log, tiered, uploader) = (state.log.stored(), state.log.tier_state().tiered, self.uploader.as_deref());
+        let tiered = if tiered.folder == settings.folder { tiered.offset } else { 0 };
+        let from = if settings.copies { tiered } else { Offset::MAX };
+        let trouble = self.store.doubt().map(Trouble::Store).or_else(|| uploader?.trouble().cloned());
+        let offsets = [from, log.log_start(), log.sealed_end()];
+        let is_shown = self.shown.replace(offsets) == Some(offsets);
+        if is_shown && state.view.tier_status().is_some_and(|status| status.trouble == trouble) {
+            return;
+        }
+        let (manifest, waiting) = (uploader.and_then(Uploader::confirmed), log.sealed_from(from));
+        let ago = |time| u64::try_from(now.wall.saturating_sub(time)).unwrap_or(0).saturating_mul(1_000);
+        state.view.set_tier_status(Some(TierStatus {
+            remote_bytes: if log.log_end() == 0 { Some(0) } else { manifest.map(Manifest::bytes) },
+            objects: manifest.map_or(0, Manifest::objects),
+            waiting_bytes: waiting.map_or(0, |(bytes, _)| bytes),
+            waiting_since: waiting.map(|(_, at)| Instant::from_micros(now.instant.as_micros().saturating_sub(ago(at)))),
+            trouble,
+        }));
+    }
+}
+
+/// The offset below which segments can leave the disk. Local retention is checked whenever it changes.
+fn evictable_end(state: &State) -> Offset {
+    let log = state.log.stored();
+    log.tiered().offset.min(log.sealed_end()).min(log.flushed_offset()).min(state.high_watermark())
+}

@@ -1,0 +1,31 @@
+//! Tiered storage: the formats in the store, and the state machines that upload, read and delete.
+//!
+//! Nothing here calls a store. A state machine returns a [`Call`], and its host makes it. The rules B1 to B18 are in
+//! `docs/internals/tiered_storage.md`.
+
+#![forbid(unsafe_code)]
+
+mod health;
+pub mod keeper;
+mod manifest;
+mod memory;
+pub mod mutation;
+mod name;
+mod object;
+mod read;
+pub mod restore;
+mod status;
+mod store;
+mod upload;
+mod wire;
+
+pub use health::StoreHealth;
+pub use manifest::{Entry, EpochMark, Manifest, Page};
+pub use memory::MemoryStore;
+pub use name::{Name, Place};
+pub use object::{Block, Footer};
+pub use read::{Miss, PartId, ReadStats, Reader, RemoteLog, Search};
+pub use status::{TierStatus, Trouble};
+pub use store::{Backoff, Call, Failure, Lane, Listed, Outcome, Request, Response, StoreError};
+pub use upload::{Pack, Packed, Scene, Ticket, UploadEffect, Uploader};
+pub use wire::FormatError;

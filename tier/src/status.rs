@@ -1,0 +1,36 @@
+//! The state of a partition's uploads, as its leader publishes it.
+
+use millrace_types::{Instant, LeaderEpoch, Offset};
+use thiserror::Error;
+
+/// The state of a partition's uploads.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct TierStatus {
+    /// The size of the batches in the store; `None` until the leader has read the manifest.
+    pub remote_bytes: Option<u64>,
+    /// The number of objects with records.
+    pub objects: u64,
+    /// The size of the sealed segments that wait for their upload.
+    pub waiting_bytes: u64,
+    /// Since when the oldest of them has waited under this leader.
+    pub waiting_since: Option<Instant>,
+    /// The reason why uploads or deletions do not advance.
+    pub trouble: Option<Trouble>,
+}
+
+/// The reason why uploads or deletions do not advance.
+#[derive(Debug, Clone, PartialEq, Eq, Error)]
+pub enum Trouble {
+    /// The store fails, is not that of the cluster, or returns a corrupt manifest.
+    #[error("{0}")]
+    Store(String),
+    /// The local records cannot be read.
+    #[error("the local records cannot be uploaded: {0}")]
+    Local(String),
+    /// Another leader has claimed the partition.
+    #[error("the leader of epoch {0} has claimed the partition in the store; another cluster may have restored it")]
+    Fenced(LeaderEpoch),
+    /// Records are in neither tier (rule B7).
+    #[error("offsets {0} to {last} are neither in the store nor on the leader's disk; put the objects back, or delete the records below offset {1}", last = .1 - 1)]
+    Gap(Offset, Offset),
+}

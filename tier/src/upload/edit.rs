@@ -1,0 +1,43 @@
+//! The changes from one manifest to the next. A function returns `None` while it waits for a page.
+
+use std::ops::Range;
+
+use millrace_mutation::mutation;
+use millrace_types::Offset;
+
+use super::line::Line;
+use crate::manifest::{EpochMark, Manifest, Page};
+
+/// Returns `manifest` with only the objects that overlap `offsets`. One end of `offsets` must lie outside of it.
+pub(super) fn keep(manifest: &Manifest, offsets: Range<Offset>, line: &mut Line) -> Option<Manifest> {
+    let overlaps = |base, end| end > offsets.start && base < offsets.end;
+    let mut pages = Vec::new();
+    for page in manifest.pages.iter().filter(|page| overlaps(page.base, page.end)) {
+        if offsets.start <= page.base && page.end <= offsets.end {
+            pages.push(*page);
+        } else {
+            let window = Page { base: offsets.start, end: offsets.end, ..*page };
+            pages.extend(Page::of(page.name, &window.counting(&line.page(page)?)));
+        }
+    }
+    let entries = manifest.entries.iter().filter(|entry| overlaps(entry.base, entry.end));
+    Some(Manifest {
+        log_start: manifest.log_start.max(offsets.start),
+        epochs: manifest.epochs.clone(),
+        pages,
+        entries: entries.map(|entry| entry.cut(offsets.end)).collect(),
+        ..*manifest
+    })
+}
+
+/// The first offset from `from` on at which the manifest has another epoch than a log with `epochs` (rule B7).
+#[mutation(KeepDivergedManifest => None)]
+pub(super) fn divergence(manifest: &Manifest, epochs: &[EpochMark], from: Offset) -> Option<Offset> {
+    let at = |marks: &[EpochMark], offset| marks[..marks.partition_point(|mark| mark.start <= offset)].last().copied();
+    let differs = |offset: &Offset| match (at(&manifest.epochs, *offset), at(epochs, *offset)) {
+        (Some(a), Some(b)) => a.epoch != b.epoch || (a.nonce != b.nonce && a.nonce != 0 && b.nonce != 0),
+        (a, b) => a != b,
+    };
+    let starts = manifest.epochs.iter().chain(epochs).map(|mark| mark.start.max(from));
+    starts.filter(|offset| *offset < manifest.end()).filter(differs).min()
+}

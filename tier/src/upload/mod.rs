@@ -1,0 +1,29 @@
+//! The leader's work on its partition's place in the store: uploads, retention and sweeps.
+//!
+//! ```text
+//! Claim -> Find -> Read -> Cut -> Idle -> Pack -> Put -> Publish -> Confirm -> Idle
+//!            |                      |                       ^          |
+//!            v                      +-- nothing to upload --+          v
+//!          Fenced                                                    Fenced
+//! ```
+//!
+//! | file | holds |
+//! | --- | --- |
+//! | `uploader.rs` | these steps |
+//! | `plan.rs` | which records a round uploads, and which have expired |
+//! | `pack.rs` | the disk job that turns segments into objects |
+//! | `edit.rs` | the changes from one manifest to the next |
+//! | `sweeper.rs` | deletions |
+//! | `line.rs` | one call after the other, each repeated until it succeeds |
+
+mod edit;
+mod event;
+mod line;
+mod pack;
+mod plan;
+mod sweeper;
+mod uploader;
+
+pub use event::{Scene, Ticket, UploadEffect};
+pub use pack::{Pack, Packed};
+pub use uploader::Uploader;

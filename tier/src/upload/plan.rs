@@ -1,0 +1,85 @@
+//! Decides which records a round uploads, and which have expired (rules B3, B14, B17).
+
+use millrace_mutation::mutation;
+use millrace_storage::Log;
+use millrace_types::Offset;
+
+use super::event::Scene;
+use super::line::Line;
+use super::pack::Pack;
+use crate::manifest::{Entry, Manifest};
+
+/// A round takes segments until it has this many objects.
+const ROUND: u64 = 4;
+
+/// How long the copy of a compacted log keeps the keys that the log has deleted for good.
+const DAY_MS: i64 = 24 * 3_600_000;
+
+/// Returns the job for the next objects, and whether they replace all earlier ones.
+pub(super) fn round(manifest: &Manifest, scene: &Scene<'_>) -> Option<(Pack, bool)> {
+    let Scene { log, settings, now, .. } = scene;
+    let (from, sizes) = (manifest.end().max(log.log_start()), log.config().tier_sizes);
+    let compared = log.compaction_state().compared;
+    if !settings.copies {
+        return None;
+    }
+    if settings.keeps_all_local {
+        // Appending compacted records would mix two passes in one copy, and a deleted key could return.
+        let may_append = from >= compared;
+        let least = from.max(compared);
+        let is_due = !scene.is_compacting && (!may_append || is_outgrown(manifest, scene));
+        if is_due && log.segment_start(stable_end(log)) >= least.max(log.log_start() + 1) {
+            return Some((Pack::new(log.exports(log.log_start()..stable_end(log)).collect(), sizes, now.wall)?, true));
+        }
+        if !may_append {
+            return None;
+        }
+    }
+    if from >= log.sealed_end() {
+        return None;
+    }
+    let mut objects = 0;
+    let exports = log.exports(from..stable_end(log)).take_while(|export| {
+        let has_room = objects < ROUND;
+        objects += export.size().div_ceil(sizes.object.into());
+        has_room
+    });
+    Some((Pack::new(exports.collect(), sizes, now.wall)?, false))
+}
+
+/// A footer lists the aborted transactions, so their outcome must be final.
+#[mutation(UploadUnstable => log.log_end())]
+fn stable_end(log: &Log) -> Offset {
+    log.final_end()
+}
+
+/// Whether the copy of a compacted log is twice the log, or has kept deleted keys for a day.
+fn is_outgrown(manifest: &Manifest, scene: &Scene<'_>) -> bool {
+    let compacted = scene.log.compaction_state();
+    let keeps_deleted = manifest.purged < compacted.purged;
+    (keeps_deleted && scene.now.wall.saturating_sub(manifest.copied_at) >= DAY_MS)
+        || (compacted.compared > 0 && manifest.bytes() / 2 > scene.log.size_bytes())
+}
+
+/// Returns the oldest objects that retention deletes, of one page at most.
+pub(super) fn expired(manifest: &Manifest, scene: &Scene<'_>, line: &mut Line) -> Option<Vec<Entry>> {
+    let config = scene.log.config();
+    if scene.settings.keeps_all_local || (config.retention_ms < 0 && config.retention_bytes < 0) {
+        return Some(Vec::new());
+    }
+    let oldest = manifest.pages.first().map_or_else(|| Some(manifest.entries.clone()), |page| line.page(page))?;
+    let size = manifest.bytes().saturating_add(only_local(scene.log, manifest.end()));
+    let mut surplus = size.saturating_sub(u64::try_from(config.retention_bytes).unwrap_or(u64::MAX));
+    let expired = oldest.into_iter().take_while(|entry| {
+        let newest = if entry.max_timestamp < 0 { entry.stored_at } else { entry.max_timestamp };
+        let is_surplus = u64::from(entry.bytes) <= surplus;
+        surplus = surplus.saturating_sub(entry.bytes.into());
+        is_surplus || (0..scene.now.wall.saturating_sub(newest)).contains(&config.retention_ms)
+    });
+    Some(expired.collect())
+}
+
+#[mutation(CountTwice => log.size_bytes())]
+fn only_local(log: &Log, tiered: Offset) -> u64 {
+    log.bytes_from(tiered)
+}

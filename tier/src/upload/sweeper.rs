@@ -1,0 +1,108 @@
+//! Deletes the names below the confirmed manifest that it does not list (rule B14).
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use millrace_mutation::mutation;
+use millrace_types::Instant;
+
+use super::event::Scene;
+use super::line::Line;
+use crate::manifest::{Entry, Manifest};
+use crate::name::Name;
+
+/// The most paths that wait for their deletion. A sweep finds the others.
+const MAX_GARBAGE: usize = 1_024;
+
+/// The deletions of one leader. They have their own line, so that uploads go on if the store refuses them.
+#[derive(Debug)]
+pub(super) struct Sweeper {
+    pub(super) line: Line,
+    garbage: VecDeque<String>,
+    sweep: Option<Sweep>,
+    /// Whether a manifest has dropped objects since the last sweep began.
+    has_dropped: bool,
+    next_whole: Instant,
+}
+
+#[derive(Debug, Default)]
+struct Sweep {
+    /// Whether the sweep goes past the first object that is in use. Dropped objects have the lowest names.
+    is_whole: bool,
+    paths: VecDeque<String>,
+    after: Option<String>,
+    is_listed: bool,
+}
+
+impl Sweeper {
+    pub(super) const fn new(line: Line) -> Self {
+        Self { line, garbage: VecDeque::new(), sweep: None, has_dropped: false, next_whole: Instant::ZERO }
+    }
+
+    pub(super) fn discard(&mut self, path: String) {
+        if self.garbage.len() < MAX_GARBAGE {
+            self.garbage.push_back(path);
+        }
+    }
+
+    pub(super) const fn note_dropped(&mut self) {
+        self.has_dropped = true;
+    }
+
+    pub(super) fn deadline(&self) -> Instant {
+        self.line.deadline(self.next_whole)
+    }
+
+    /// Takes one step. Returns `None` if there is nothing to do now.
+    pub(super) fn step(&mut self, confirmed: Name, manifest: &Manifest, scene: &Scene<'_>) -> Option<()> {
+        let (line, now) = (&mut self.line, scene.now.instant);
+        line.is_ready(now).then_some(())?;
+        let Some(sweep) = &mut self.sweep else {
+            let is_whole = self.next_whole <= now;
+            if let Some(path) = self.garbage.front() {
+                line.delete(path)?;
+                self.garbage.pop_front();
+            } else {
+                (std::mem::take(&mut self.has_dropped) || is_whole).then_some(())?;
+                self.sweep = Some(Sweep { is_whole, ..Sweep::default() });
+            }
+            return Some(());
+        };
+        if let Some(path) = sweep.paths.front() {
+            match Name::of(path).filter(|name| is_settled(*name, confirmed)) {
+                Some(name) if *path == line.place.manifest(name) => line.delete(path)?,
+                Some(name) if *path != line.place.data(name) => {}
+                Some(name) if !lists(manifest, name, line)? => line.delete(path)?,
+                Some(_) if !sweep.is_whole => (sweep.paths, sweep.is_listed) = (VecDeque::new(), true),
+                _ => {}
+            }
+            sweep.paths.pop_front();
+        } else if !sweep.is_listed {
+            let objects = line.list(line.place.folder().to_owned(), &mut sweep.after)?;
+            sweep.paths = objects.into_iter().map(|object| object.path).collect();
+            sweep.is_listed = sweep.after.is_none();
+        } else {
+            if sweep.is_whole {
+                self.next_whole =
+                    now.after(Duration::from_millis(scene.settings.sweep_interval_ms.unsigned_abs().max(1)));
+            }
+            line.succeed();
+            self.sweep = None;
+        }
+        Some(())
+    }
+}
+
+/// A later name may belong to an upload that is under way, of this leader or of the next.
+#[mutation(SweepLaterNames => name != confirmed)]
+fn is_settled(name: Name, confirmed: Name) -> bool {
+    name < confirmed
+}
+
+fn lists(manifest: &Manifest, name: Name, line: &mut Line) -> Option<bool> {
+    let has = |entries: &[Entry]| entries.binary_search_by_key(&name, |entry| entry.name).is_ok();
+    Some(match manifest.pages.get(manifest.pages.partition_point(|page| page.name < name)) {
+        Some(page) => page.name == name || has(&line.page(page)?),
+        None => has(&manifest.entries),
+    })
+}

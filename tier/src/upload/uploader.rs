@@ -1,0 +1,308 @@
+//! The steps by which a leader takes over the manifest and writes the next ones (rules B5, B7, B14).
+
+use std::collections::VecDeque;
+
+use bytes::Bytes;
+use millrace_mutation::mutation;
+use millrace_storage::ExportError;
+use millrace_types::{FolderId, Instant, LeaderEpoch, Offset, TierSettings};
+
+use super::event::{Scene, Ticket, UploadEffect};
+use super::line::Line;
+use super::pack::Packed;
+use super::sweeper::Sweeper;
+use super::{edit, plan};
+use crate::manifest::{Entry, Manifest, Page};
+use crate::name::{Name, Place};
+use crate::status::Trouble;
+use crate::store::{Lane, Outcome};
+
+/// The state of one leader for one folder. It must live as long as the epoch, since it hands out that epoch's names.
+#[derive(Debug)]
+pub struct Uploader {
+    line: Line,
+    sweeper: Sweeper,
+    step: Step,
+    /// The name that was handed out last.
+    name: Name,
+    /// The manifest that was read or confirmed last.
+    manifest: Manifest,
+    /// Its name, if this leader has confirmed it.
+    confirmed: Option<Name>,
+    /// The manifest of the round under way.
+    next: Manifest,
+    /// The highest log start offset that was asked for.
+    raised: Offset,
+    next_retention: Instant,
+}
+
+#[derive(Debug)]
+enum Step {
+    Claim,
+    Find { after: Option<String>, greatest: Option<Name> },
+    Read(Name),
+    Cut,
+    Idle,
+    Pack(Option<Packed>),
+    Put(VecDeque<(Name, Vec<Bytes>)>),
+    Publish,
+    Confirm { after: Option<String> },
+    Fenced,
+}
+
+const FIND: Step = Step::Find { after: None, greatest: None };
+
+impl Uploader {
+    /// The uploader of `partition` for the leader of `epoch`.
+    #[must_use]
+    pub fn new(settings: &TierSettings, partition: i32, epoch: LeaderEpoch) -> Self {
+        let ticket = |is_sweep| Ticket { folder: settings.folder, epoch, is_sweep };
+        let line = |is_sweep| Line::new(ticket(is_sweep), Place::new(&settings.path, partition));
+        Self {
+            line: line(false),
+            sweeper: Sweeper::new(line(true)),
+            step: first_step(),
+            name: Name { epoch, counter: 0 },
+            manifest: Manifest::default(),
+            confirmed: None,
+            next: Manifest::default(),
+            raised: 0,
+            next_retention: Instant::ZERO,
+        }
+    }
+
+    /// The folder and the epoch.
+    #[must_use]
+    pub const fn term(&self) -> (FolderId, LeaderEpoch) {
+        (self.line.ticket.folder, self.name.epoch)
+    }
+
+    /// The manifest that this leader has confirmed last.
+    #[must_use]
+    pub fn confirmed(&self) -> Option<&Manifest> {
+        self.confirmed.map(|_| &self.manifest)
+    }
+
+    /// The tiered offset, once this leader knows it. It is 0 if no replica may rely on the store.
+    #[must_use]
+    pub fn tiered(&self) -> Option<Offset> {
+        if matches!(self.line.trouble, Some(Trouble::Gap(..))) {
+            return Some(0);
+        }
+        self.confirmed().map(|manifest| if manifest.end() > manifest.log_start { manifest.end() } else { 0 })
+    }
+
+    /// The reason why uploads or deletions do not advance.
+    #[must_use]
+    pub fn trouble(&self) -> Option<&Trouble> {
+        self.line.trouble.as_ref().or(self.sweeper.line.trouble.as_ref())
+    }
+
+    /// Takes the outcome of a call.
+    pub fn answered(&mut self, ticket: Ticket, outcome: Outcome) {
+        if let Some(line) = [&mut self.line, &mut self.sweeper.line].into_iter().find(|line| line.ticket == ticket) {
+            line.answered(outcome);
+        }
+    }
+
+    /// Takes the result of a disk job.
+    pub fn packed(&mut self, ticket: Ticket, packed: Packed) {
+        if let (Step::Pack(slot), true) = (&mut self.step, ticket == self.line.ticket) {
+            *slot = Some(packed);
+        }
+    }
+
+    /// Does all that is due. Returns when to call this again at the latest; any change of the scene is a reason too.
+    pub fn advance(&mut self, scene: &Scene<'_>, out: &mut Vec<UploadEffect>) -> Instant {
+        while self.line.is_ready(scene.now.instant) && self.step(scene, out).is_some() {}
+        out.extend(self.line.take_unsent());
+        let retention = Some(self.next_retention).filter(|at| *at > scene.now.instant);
+        let deadline = self.line.deadline(retention.unwrap_or(Instant::NEVER));
+        let Some(confirmed) = self.confirmed.filter(|_| !matches!(self.step, Step::Fenced)) else { return deadline };
+        while self.sweeper.step(confirmed, &self.manifest, scene).is_some() {}
+        out.extend(self.sweeper.line.take_unsent());
+        deadline.min(self.sweeper.deadline())
+    }
+
+    /// Takes one step. Returns `None` if it has to wait.
+    fn step(&mut self, scene: &Scene<'_>, out: &mut Vec<UploadEffect>) -> Option<()> {
+        let (line, own) = (&mut self.line, self.name);
+        self.step = match &mut self.step {
+            Step::Claim => line.put(Lane::Control, line.place.manifest(own), Vec::new).map(|()| FIND)?,
+            Step::Find { after, greatest } => {
+                let names = manifests(line, after)?;
+                *greatest = names.iter().copied().filter(|name| !name.is_claim()).max().or(*greatest);
+                match names.last().filter(|last| **last > own) {
+                    Some(later) => fence(line, *later),
+                    None if after.is_some() => return Some(()),
+                    None => greatest.map_or(Step::Cut, Step::Read),
+                }
+            }
+            // An earlier leader may have replaced that manifest since the listing.
+            Step::Read(name) => line.get(&line.place.manifest(*name), Manifest::decode)?.map_or(FIND, |manifest| {
+                self.manifest = manifest;
+                Step::Cut
+            }),
+            Step::Cut => self.cut(scene, out)?,
+            Step::Idle => self.begin_round(scene, out)?,
+            Step::Pack(packed) => {
+                let Packed(objects) = packed.take()?;
+                self.name_objects(objects, scene)
+            }
+            Step::Put(objects) => match objects.front() {
+                Some((name, parts)) => {
+                    line.put(Lane::Upload, line.place.data(*name), || parts.clone())?;
+                    return objects.pop_front().map(drop);
+                }
+                None => {
+                    self.name.counter += 1;
+                    Step::Publish
+                }
+            },
+            Step::Publish => {
+                line.put(Lane::Control, line.place.manifest(own), || vec![self.next.encode()])?;
+                Step::Confirm { after: None }
+            }
+            Step::Confirm { after } => match successor(&manifests(line, after)?, own) {
+                Some(later) => fence(line, later),
+                None if after.is_some() => return Some(()),
+                None => self.confirm(),
+            },
+            Step::Fenced => return None,
+        };
+        Some(())
+    }
+
+    /// Makes the manifest of earlier leaders agree with the log (rule B7).
+    fn cut(&mut self, scene: &Scene<'_>, out: &mut Vec<UploadEffect>) -> Option<Step> {
+        let (partition, start) = (scene.log.partition(), scene.log.log_start());
+        let (from, end) = (self.manifest.log_start.max(start), self.manifest.end());
+        if let Some(offset) = edit::divergence(&self.manifest, &(scene.epochs)(), from) {
+            // A compacted copy lacks the values that the lost records had replaced.
+            let is_useless = scene.settings.keeps_all_local && offset < self.manifest.compared;
+            self.manifest = edit::keep(&self.manifest, 0..if is_useless { 0 } else { offset }, &mut self.line)?;
+            tracing::error!(%partition, from = offset, to = end, "the store has records that a recovery has given up; they are deleted there too");
+        }
+        if self.manifest.end() <= from {
+            self.manifest = Manifest::default();
+        }
+        let (end, local_start) = (self.manifest.end().max(start), scene.log.local_start());
+        if end < local_start {
+            // Look again after a pause: the operator may put the manifest back, or give the records up.
+            self.line.fail(Trouble::Gap(end, local_start));
+            self.manifest = Manifest::default();
+            return Some(FIND);
+        }
+        self.line.succeed();
+        self.raise_start(self.manifest.log_start, scene, out);
+        Some(Step::Idle)
+    }
+
+    fn raise_start(&mut self, start: Offset, scene: &Scene<'_>, out: &mut Vec<UploadEffect>) {
+        if start > scene.log.log_start() {
+            self.raised = start;
+            out.push(UploadEffect::RaiseStart(start));
+        }
+    }
+
+    fn begin_round(&mut self, scene: &Scene<'_>, out: &mut Vec<UploadEffect>) -> Option<Step> {
+        let start = scene.log.log_start();
+        let is_current = self.confirmed.is_some() && self.manifest.log_start >= start;
+        if is_current && self.raised <= start && self.next_retention <= scene.now.instant {
+            let expired = plan::expired(&self.manifest, scene, &mut self.line)?;
+            self.expire(&expired, scene, out);
+        }
+        // The manifest follows a log start offset only when no later leader can lack it.
+        if scene.deleted < start.max(self.raised) {
+            return None;
+        }
+        // Deletions do not wait for records that cannot be read.
+        let skips_upload = !is_current && matches!(self.line.trouble, Some(Trouble::Local(_)));
+        let round = plan::round(&self.manifest, scene).filter(|_| !skips_upload);
+        if is_current && round.is_none() {
+            self.line.succeed();
+            return None;
+        }
+        let replaces = round.as_ref().is_some_and(|(_, replaces)| *replaces);
+        self.next = if replaces || self.manifest.end() <= start {
+            let (compacted, copied_at) = (scene.log.compaction_state(), scene.now.wall);
+            let (compared, purged) = (compacted.compared, compacted.purged);
+            Manifest { log_start: start, copied_at, compared, purged, ..Manifest::default() }
+        } else {
+            edit::keep(&self.manifest, start..Offset::MAX, &mut self.line)?
+        };
+        self.next.epochs = (scene.epochs)();
+        let Some((pack, _)) = round else { return Some(self.name_objects(Ok(Vec::new()), scene)) };
+        out.push(UploadEffect::Pack(self.line.ticket, pack));
+        Some(Step::Pack(None))
+    }
+
+    /// Raises the log start offset past `expired`. Their entries go with the next manifest, and the objects after that.
+    #[mutation(DeleteBeforeManifest => {
+        expired.iter().for_each(|entry| self.sweeper.discard(self.line.place.data(entry.name)));
+        self.next_retention = scene.now.instant.after(scene.check_interval);
+        self.raise_start(expired.last().map_or(0, |last| last.end), scene, out);
+    })]
+    fn expire(&mut self, expired: &[Entry], scene: &Scene<'_>, out: &mut Vec<UploadEffect>) {
+        match expired.last() {
+            Some(last) => self.raise_start(last.end, scene, out),
+            None => self.next_retention = scene.now.instant.after(scene.check_interval),
+        }
+    }
+
+    /// Enters the objects of a round into the next manifest.
+    fn name_objects(&mut self, objects: Result<Vec<(Entry, Vec<Bytes>)>, ExportError>, scene: &Scene<'_>) -> Step {
+        let Ok(objects) = objects.map_err(|error| self.line.fail(Trouble::Local(error.to_string()))) else {
+            return Step::Idle;
+        };
+        let mut puts = VecDeque::new();
+        for (entry, parts) in objects {
+            self.name.counter += 1;
+            self.next.entries.push(Entry { name: self.name, ..entry });
+            puts.push_back((self.name, parts));
+            if self.next.entries.len() >= scene.log.config().tier_sizes.page as usize {
+                let entries = std::mem::take(&mut self.next.entries);
+                self.name.counter += 1;
+                self.next.pages.extend(Page::of(self.name, &entries));
+                puts.push_back((self.name, vec![Page::encode(&entries)]));
+            }
+        }
+        let end = self.next.end();
+        self.next.epochs.retain(|mark| mark.start < end);
+        Step::Put(puts)
+    }
+
+    fn confirm(&mut self) -> Step {
+        let earlier = std::mem::replace(&mut self.manifest, std::mem::take(&mut self.next));
+        if (earlier.log_start, earlier.copied_at) != (self.manifest.log_start, self.manifest.copied_at) {
+            self.sweeper.note_dropped();
+        }
+        if let Some(name) = self.confirmed.replace(self.name) {
+            self.sweeper.discard(self.line.place.manifest(name));
+        }
+        self.line.succeed();
+        Step::Idle
+    }
+}
+
+/// Of two leaders, each writes before it lists. So at least one of them sees the other.
+#[mutation(NoClaim => FIND)]
+fn first_step() -> Step {
+    Step::Claim
+}
+
+/// The name of a later leader among `names`. That leader may have read an earlier manifest than `own`.
+#[mutation(NoConfirm => None)]
+fn successor(names: &[Name], own: Name) -> Option<Name> {
+    names.last().copied().filter(|last| *last > own)
+}
+
+fn fence(line: &mut Line, later: Name) -> Step {
+    line.trouble = Some(Trouble::Fenced(later.epoch));
+    Step::Fenced
+}
+
+/// The next page of the claims and manifests.
+fn manifests(line: &mut Line, after: &mut Option<String>) -> Option<Vec<Name>> {
+    Some(line.list(line.place.manifests(), after)?.iter().filter_map(|object| Name::of(&object.path)).collect())
+}
