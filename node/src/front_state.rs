@@ -5,6 +5,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicI64, AtomicU64, AtomicUsize};
 
 use millrace_cluster::Directory;
+use millrace_tier::Reader;
 use millrace_types::Now;
 
 use crate::fetch_session::FetchSessions;
@@ -27,6 +28,8 @@ pub struct FrontState {
     pub settings: Arc<Settings>,
     /// The cache of incremental fetch sessions (KIP-227).
     pub fetch_sessions: FetchSessions,
+    /// The reader of remote records, with its cache.
+    pub remote: Reader,
     /// The number of share sessions of all connections (KIP-932).
     pub share_sessions: Arc<AtomicUsize>,
     /// A random number by which the coordinators of share groups tell this process from earlier ones.
@@ -56,6 +59,7 @@ impl FrontState {
         let (responses, warned) = (Responses::default(), AtomicI64::new(i64::MIN));
         Self {
             quotas: Quotas::new(Arc::clone(&directory), &settings),
+            remote: Reader::new(settings.remote_cache_bytes),
             directory,
             settings,
             fetch_sessions,

@@ -25,11 +25,13 @@ pub mod metadata_store;
 pub mod mutation;
 mod producer_ids;
 pub mod quota;
+pub mod remote;
 mod responses;
 mod settings;
 mod standing;
 #[cfg(test)]
 mod testing;
+pub mod tiers;
 pub mod transaction;
 pub mod wire;
 

@@ -41,6 +41,8 @@ pub struct Settings {
     pub connections_max_idle: Option<Duration>,
     /// The maximum bytes in one Fetch response (`fetch.max.bytes`).
     pub fetch_max_bytes: usize,
+    /// The memory for reads from the remote store (`remote.cache.bytes`).
+    pub remote_cache_bytes: usize,
     /// Whether consumers are directed to a follower in their rack (`replica.selector.class`).
     pub rack_aware_reads: bool,
     /// The maximum number of fetch sessions in the cache (`max.incremental.fetch.session.cache.slots`).
@@ -203,6 +205,7 @@ impl Settings {
                 .ok()
                 .map(Duration::from_millis),
             fetch_max_bytes: size("fetch.max.bytes"),
+            remote_cache_bytes: size("remote.cache.bytes"),
             rack_aware_reads: config.value("replica.selector.class").as_deref() == Some(RACK_AWARE_SELECTOR),
             max_incremental_fetch_session_cache_slots: size("max.incremental.fetch.session.cache.slots"),
             max_request_partition_size_limit: size("max.request.partition.size.limit"),

@@ -9,9 +9,10 @@ use actix_web::ResponseError;
 use actix_web::http::StatusCode;
 use bytes::Bytes;
 use futures_util::future::{join, join_all};
+use millrace_node::remote::{Downloads, Tiers};
 use millrace_server::state::ServerState;
 use millrace_types::acl::{Operation, ResourceType};
-use millrace_types::{BrokerId, Offset, TopicPartition};
+use millrace_types::{BrokerId, Instant, Offset, TopicPartition};
 use tokio::sync::Mutex;
 
 use super::coordinators::PATIENCE;
@@ -25,6 +26,8 @@ const KIND: &str = "unread";
 
 /// How long a leader reads logs for one question. Afterwards it answers with what it remembers.
 const SEARCH_TIME: Duration = Duration::from_millis(800);
+/// The last part of that time is not spent on waiting for the store, so that the local logs are read once more.
+const LAST_ROUND: Duration = Duration::from_millis(200);
 
 /// The question: offsets by partition. An offset below the log's start means the start.
 type Asked = Vec<(TopicPartition, BTreeSet<Offset>)>;
@@ -108,19 +111,40 @@ async fn answer(caller: Caller, body: Bytes) -> Result<Bytes, ApiError> {
     let search = move || {
         let (shared, asked) = (&caller.shared, from_json::<Asked>(&body)?);
         let (image, deadline) = (shared.node.directory.image(), shared.clock.instant().after(SEARCH_TIME));
-        let one = |(partition, offsets): &(TopicPartition, BTreeSet<Offset>)| {
-            let topic = image.topic_by_id(partition.topic)?;
-            caller.may(Operation::Describe, ResourceType::Topic, &topic.name).then_some(())?;
-            search(shared, &mut findings, (partition, offsets), || shared.clock.instant() < deadline)
-        };
-        Ok(to_json(&asked.iter().map(one).collect::<Answer>()))
+        loop {
+            let mut downloads = Downloads::default();
+            let one = |(partition, offsets): &(TopicPartition, BTreeSet<Offset>)| {
+                let topic = image.topic_by_id(partition.topic)?;
+                caller.may(Operation::Describe, ResourceType::Topic, &topic.name).then_some(())?;
+                search(shared, &mut findings, &mut downloads, (partition, offsets), || {
+                    shared.clock.instant() < deadline
+                })
+            };
+            let answer: Answer = asked.iter().map(one).collect();
+            if !await_store(shared, downloads, deadline) {
+                return Ok(to_json(&answer));
+            }
+        }
     };
     actix_rt::task::spawn_blocking(search).await.map_err(|error| ApiError::internal(error.to_string()))?
+}
+
+/// Begins the downloads of a round of searches, and waits for the first. Returns whether another round may find more.
+fn await_store(shared: &ServerState, downloads: Downloads, deadline: Instant) -> bool {
+    /// No connection has this id, and only one question reads logs at a time.
+    const WAITER: u64 = u64::MAX;
+    let Some(awaited) = downloads.awaited else { return false };
+    let (reader, now) = (&shared.node.remote, shared.clock.instant());
+    reader.calls(now).into_iter().for_each(|call| shared.store.call(call));
+    let Some(time) = deadline.since(now).checked_sub(LAST_ROUND).filter(|_| !awaited.is_empty()) else { return false };
+    let (wake, woken) = std::sync::mpsc::sync_channel(1);
+    !reader.wait(WAITER, &awaited, move || _ = wake.send(())) || woken.recv_timeout(time).is_ok()
 }
 
 fn search(
     shared: &ServerState,
     findings: &mut Findings,
+    downloads: &mut Downloads,
     (partition, offsets): (&TopicPartition, &BTreeSet<Offset>),
     has_time: impl Fn() -> bool,
 ) -> Option<(Offset, Vec<Found>)> {
@@ -130,5 +154,8 @@ fn search(
         return None;
     }
     let log = (*partition, &view.log, view.compacts());
-    Some((end, offsets.iter().map(|offset| findings.find(now, log, (start.max(*offset), end), &has_time)).collect()))
+    let mut tiers = Tiers { front: &shared.node, view: &view, now, downloads };
+    let mut remote = |offsets, max_bytes| tiers.read(offsets, (max_bytes, true), true).ok();
+    let find = |offset: &Offset| findings.find(now, log, (start.max(*offset), end), &has_time, &mut remote);
+    Some((end, offsets.iter().map(find).collect()))
 }

@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::time::Duration;
 
 use millrace_protocol::{BatchHeader, RawRecord, RecordIter, TimestampType};
-use millrace_storage::{AbortedTransaction, LogView};
+use millrace_storage::{AbortedTransaction, LogView, ReadError, Slice};
 use millrace_types::{Instant, Offset, Timestamp, TopicPartition};
 use serde::{Deserialize, Serialize};
 
@@ -16,6 +16,9 @@ const GENERATION: Duration = Duration::from_secs(15);
 const FINDINGS_MAX: usize = 50_000;
 /// How long a finding in a compacted log holds, since compaction may remove its record.
 const COMPACTED_VALIDITY: Duration = Duration::from_secs(60);
+
+/// Reads committed batches from the cache of remote records, by their offsets and the most bytes.
+pub(super) type ReadRemote<'a> = &'a mut dyn FnMut((Offset, Offset), usize) -> Option<(Slice, Vec<AbortedTransaction>)>;
 
 /// The result of a search from an offset.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -42,6 +45,7 @@ impl Findings {
         (partition, log, is_compacted): (TopicPartition, &LogView, bool),
         (from, end): (Offset, Offset),
         has_time: impl Fn() -> bool,
+        remote: ReadRemote<'_>,
     ) -> Found {
         if from >= end {
             return Found { next: end, timestamp: None };
@@ -55,7 +59,7 @@ impl Findings {
             known.filter(|(found, at)| found.next <= end && !(is_compacted && now.since(*at) > COMPACTED_VALIDITY));
         let (found, at) = match known {
             Some(known @ (Found { timestamp: Some(_), .. }, _)) => known,
-            _ => (search(log, known.map_or(from, |(found, _)| found.next), end, has_time), now),
+            _ => (search(log, known.map_or(from, |(found, _)| found.next), end, has_time, remote), now),
         };
         // A record of an open transaction may still be aborted.
         let is_final = found.next < stable || found.timestamp.is_none() && found.next == stable;
@@ -66,8 +70,8 @@ impl Findings {
     }
 }
 
-/// Skips markers and aborted records from `next` on. Ends early at corrupt records.
-fn search(log: &LogView, mut next: Offset, end: Offset, has_time: impl Fn() -> bool) -> Found {
+/// Skips markers and aborted records from `next` on. Ends early at records that are corrupt or not downloaded yet.
+fn search(log: &LogView, mut next: Offset, end: Offset, has_time: impl Fn() -> bool, remote: ReadRemote<'_>) -> Found {
     let mut max_bytes = 1;
     while next < end && has_time() {
         let stable = log.last_stable_offset().min(end);
@@ -76,7 +80,11 @@ fn search(log: &LogView, mut next: Offset, end: Offset, has_time: impl Fn() -> b
         } else {
             log.read_records(next, end, max_bytes, true).map(|slice| (slice, Vec::new()))
         };
-        let Ok((slice, aborted)) = read else { break };
+        let read = match read {
+            Err(ReadError::Remote) => remote((next, end), max_bytes),
+            local => local.ok(),
+        };
+        let Some((slice, aborted)) = read else { break };
         if let Some(job) = slice.cold {
             job.run();
             continue;
@@ -177,7 +185,7 @@ mod tests {
         ) -> (Offset, Option<i64>) {
             let (view, end, now) = (self.0.view(), self.0.log_end(), Instant::from_micros(second * 1_000_000));
             view.set_high_watermark(end);
-            let found = self.1.find(now, (PARTITION, &view, is_compacted), (from, end), || has_time);
+            let found = self.1.find(now, (PARTITION, &view, is_compacted), (from, end), || has_time, &mut |_, _| None);
             (found.next, found.timestamp)
         }
 

@@ -77,9 +77,11 @@ mod tests {
         assert!(APIS.is_sorted_by(|a, b| (a.key as i16) < (b.key as i16)), "lookup is by binary search");
         for api in APIS {
             let known = api.key.valid_versions();
-            // `wire/share.rs` adds one version to these.
-            let added =
-                matches!(api.key, ApiKey::ShareFetch | ApiKey::ShareAcknowledge | ApiKey::DescribeShareGroupOffsets);
+            // `wire/share.rs` and `list_offsets.rs` add one version to these.
+            let added = matches!(
+                api.key,
+                ApiKey::ShareFetch | ApiKey::ShareAcknowledge | ApiKey::DescribeShareGroupOffsets | ApiKey::ListOffsets
+            );
             assert!(
                 api.max <= known.max + i16::from(added),
                 "{:?} advertises a version the codec does not know",

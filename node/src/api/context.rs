@@ -8,7 +8,7 @@ use millrace_cluster::Directory;
 use millrace_cluster::leaders::LeaderQuery;
 use millrace_protocol::BatchHeader;
 use millrace_protocol::CheckJob;
-use millrace_replica::{Caller, PartitionOp, ReplyTo};
+use millrace_replica::{Caller, PartitionOp, PartitionView, ReplyTo};
 use millrace_storage::WarmJob;
 use millrace_types::{Instant, Now, Offset, TopicPartition};
 
@@ -17,6 +17,7 @@ use crate::audit::{AuditEvent, Decision};
 use crate::call::Call;
 use crate::connection_state::ConnectionState;
 use crate::front_state::FrontState;
+use crate::remote::Tiers;
 use crate::settings::Settings;
 use crate::wire::{self, Response, WireError};
 
@@ -150,6 +151,12 @@ impl Context<'_> {
         let token = self.out.token();
         self.out.warms.push((token, job));
         token
+    }
+
+    /// Returns the records of `view` in both tiers. If a read needs a download, then
+    /// [`downloaded`](super::Waiting::downloaded) is called later.
+    pub(crate) fn tiers<'a>(&'a mut self, view: &'a PartitionView) -> Tiers<'a> {
+        Tiers { front: self.shared, view, now: self.now.instant, downloads: &mut self.out.downloads }
     }
 
     /// Queues a job that validates records on a worker thread; [`checked`](super::Waiting::checked) gets the result.

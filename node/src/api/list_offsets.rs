@@ -1,33 +1,40 @@
 //! `ListOffsets` (key 2): returns the offset for a timestamp, or for one of the special timestamps.
 //!
 //! A lookup by timestamp has to read batches. If they are not in the page cache, a storage thread loads them first, for
-//! a few partitions at a time.
+//! a few partitions at a time. Remote batches are downloaded, for all partitions at once (rule B13).
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use kafka_protocol::messages::list_offsets_request::ListOffsetsPartition;
 use kafka_protocol::messages::list_offsets_response::{ListOffsetsPartitionResponse, ListOffsetsTopicResponse};
 use kafka_protocol::messages::{ApiKey, ListOffsetsRequest, ListOffsetsResponse};
 use millrace_metadata::Image;
+use millrace_replica::PartitionView;
 use millrace_storage::{ByTime, WarmJob};
+use millrace_tier::Search;
 use millrace_types::acl::Operation;
-use millrace_types::{ErrorCode, LeaderEpoch, Offset, Timestamp};
+use millrace_types::{ErrorCode, Instant, LeaderEpoch, Offset, Timestamp};
 
 use super::access::Resource;
 use super::answer::{LARGE, Source};
 use super::{Api, Context, Resume, Step, Waiting, lookup};
 use crate::call::Answer;
+use crate::deadline;
+use crate::remote::Unread;
 use crate::wire::{self, Frame, WireError};
 
 /// The API `ListOffsets`.
-pub(super) const API: Api = Api { key: ApiKey::ListOffsets, min: 1, advertised_min: 1, max: 10, handle };
+pub(super) const API: Api = Api { key: ApiKey::ListOffsets, min: 1, advertised_min: 1, max: 11, handle };
 
 const LATEST: i64 = -1;
 const EARLIEST: i64 = -2;
 const MAX_TIMESTAMP: i64 = -3;
 const EARLIEST_LOCAL: i64 = -4;
 const LATEST_TIERED: i64 = -5;
+const EARLIEST_PENDING_UPLOAD: i64 = -6;
 
 /// First version that knows [`MAX_TIMESTAMP`] (KIP-734).
 const MAX_TIMESTAMP_FROM: i16 = 7;
@@ -35,6 +42,10 @@ const MAX_TIMESTAMP_FROM: i16 = 7;
 const EARLIEST_LOCAL_FROM: i16 = 8;
 /// First version that knows [`LATEST_TIERED`] (KIP-1005).
 const LATEST_TIERED_FROM: i16 = 9;
+/// First version that knows [`EARLIEST_PENDING_UPLOAD`] (KIP-1023).
+const PENDING_UPLOAD_FROM: i16 = 11;
+/// The codec's last version. The next one has the same fields.
+const CODEC_MAX: i16 = 10;
 /// First version with leader epochs (KIP-320).
 const EPOCH_FROM: i16 = 4;
 /// First version that knows `OFFSET_NOT_AVAILABLE` (KIP-207).
@@ -48,9 +59,14 @@ const MAX_COLD: usize = 16;
 /// How many times a lookup tries to load a partition's batches into the page cache before it tells the client to retry.
 /// One try may not be enough, because the pages can be evicted before the lookup reads them.
 const MAX_WARM_ROUNDS: u32 = 3;
+/// How long a request without a timeout waits for the store. This is the default of Kafka's
+/// `remote.list.offsets.request.timeout.ms`.
+const DEFAULT_TIMEOUT_MS: i32 = 30_000;
+/// How long a search goes on after a failure of the store, so that clients do not retry in a tight loop (rule B16).
+const FAILURE_PAUSE: Duration = Duration::from_millis(500);
 
 fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
-    let request: ListOffsetsRequest = wire::decode(body.clone(), cx.version)?;
+    let request: ListOffsetsRequest = wire::decode(body.clone(), cx.version.min(CODEC_MAX))?;
     cx.audit_refusals(Operation::Describe, request.topics.iter().map(|topic| Resource::Topic(&topic.name)));
     let partitions = || request.topics.iter().flat_map(|topic| &topic.partitions);
     let size = partitions().count();
@@ -58,6 +74,7 @@ fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
     // response. The response cache cannot detect that a log has grown. With `Source::Moment`, a cached response is
     // therefore reused only for requests that arrived before the broker began to build it.
     if size >= LARGE && partitions().all(|wanted| matches!(wanted.timestamp, LATEST | EARLIEST | EARLIEST_LOCAL)) {
+        cx.version = cx.version.min(CODEC_MAX);
         let answered = cx.answer(
             (API.key, size, Source::Moment),
             || Bytes::copy_from_slice(&body),
@@ -67,7 +84,7 @@ fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
     }
     let mut listing = Listing::new(request);
     listing.begin(cx);
-    if listing.warming.is_empty() { Ok(Step::Reply(listing.reply(cx)?)) } else { Ok(Step::Wait(Box::new(listing))) }
+    if listing.is_done() { Ok(Step::Reply(listing.reply(cx)?)) } else { Ok(Step::Wait(Box::new(listing))) }
 }
 
 /// The position of a partition entry: `(i, j)` means `topics[i].partitions[j]`, in both request and response.
@@ -85,6 +102,10 @@ struct Listing {
     warming: BTreeMap<u64, (Place, u32)>,
     /// Partitions queued for a page-cache read.
     cold: VecDeque<Place>,
+    /// The searches that wait for the store. After a failure, each has the time at which it ends with an error.
+    remote: BTreeMap<Place, (Search, Option<Instant>)>,
+    /// The end of the wait for the store (KIP-1075).
+    timeout: Instant,
 }
 
 impl Listing {
@@ -94,11 +115,20 @@ impl Listing {
             ListOffsetsTopicResponse::default().with_name(topic.name.clone()).with_partitions(partitions)
         });
         let response = ListOffsetsResponse::default().with_topics(topics.collect());
-        Self { request, response, warming: BTreeMap::new(), cold: VecDeque::new() }
+        Self {
+            request,
+            response,
+            warming: BTreeMap::new(),
+            cold: VecDeque::new(),
+            remote: BTreeMap::new(),
+            timeout: Instant::NEVER,
+        }
     }
 
     /// Looks up the requested offset of every partition.
     fn begin(&mut self, cx: &mut Context<'_>) {
+        let timeout_ms = Some(self.request.timeout_ms).filter(|ms| *ms > 0).unwrap_or(DEFAULT_TIMEOUT_MS);
+        self.timeout = deadline::after_ms(cx.now, timeout_ms);
         let image = cx.image();
         for place in self.refuse(cx) {
             self.look(cx, &image, place, 0);
@@ -110,8 +140,8 @@ impl Listing {
         let image = cx.image();
         for place in self.refuse(cx) {
             let answer = self.find(cx, &image, place).map(|found| match found {
-                Ok(ByTime::Found(found)) => Ok(found),
-                Ok(ByTime::Cold(_)) => Err(ErrorCode::OffsetNotAvailable),
+                Ok(Lookup::Known(found)) => Ok(found),
+                Ok(Lookup::Search { .. }) => Err(ErrorCode::OffsetNotAvailable),
                 Err(error) => Err(error),
             });
             answer.into_iter().for_each(|answer| self.put(cx.version, place, answer));
@@ -143,7 +173,7 @@ impl Listing {
     }
 
     /// Looks up the requested offset for the partition at `place`; `None` if `place` is out of bounds.
-    fn find(&self, cx: &Context<'_>, image: &Image, place: Place) -> Option<Result<ByTime, ErrorCode>> {
+    fn find(&self, cx: &Context<'_>, image: &Image, place: Place) -> Option<Result<Lookup, ErrorCode>> {
         let committed_only = self.request.isolation_level == READ_COMMITTED;
         let topic = self.request.topics.get(place.0)?;
         Some(find(cx, image, &topic.name, topic.partitions.get(place.1)?, committed_only))
@@ -152,13 +182,36 @@ impl Listing {
     /// Looks up the offset of one partition. `rounds` counts the page-cache reads already done for it.
     fn look(&mut self, cx: &mut Context<'_>, image: &Image, place: Place, rounds: u32) {
         let Some(found) = self.find(cx, image, place) else { return };
-        let answer = match found {
+        let waited = self.remote.remove(&place);
+        let (view, since, end) = match found {
+            Ok(Lookup::Search { view, since, end }) => (view, since, end),
+            Ok(Lookup::Known(found)) => return self.put(cx.version, place, Ok(found)),
+            Err(error) => return self.put(cx.version, place, Err(error)),
+        };
+        let ((mut search, fails_at), now) = (waited.unwrap_or_else(|| (Search::new(since), None)), cx.now.instant);
+        let answer = match cx.tiers(&view).search(&mut search, end.min(view.readable_end())) {
             Ok(ByTime::Cold(_)) if rounds >= MAX_WARM_ROUNDS => Err(ErrorCode::OffsetNotAvailable),
             Ok(ByTime::Cold(job)) => return self.warm(cx, place, rounds, job),
+            // No readable record matches, but corruption hides a part of the log. The matching record may be there.
+            Ok(ByTime::Found(None)) if view.hides(end) => Err(ErrorCode::KafkaStorageError),
             Ok(ByTime::Found(found)) => Ok(found),
-            Err(error) => Err(error),
+            Err(Unread::Failed(error)) => Err(error.error_code()),
+            Err(Unread::Remote { has_failed }) => {
+                match fails_at.or_else(|| has_failed.then(|| now.after(FAILURE_PAUSE))) {
+                    Some(at) if now >= at.min(self.timeout) => Err(ErrorCode::KafkaStorageError),
+                    None if now >= self.timeout => Err(ErrorCode::RequestTimedOut),
+                    fails_at => {
+                        self.remote.insert(place, (search, fails_at));
+                        return;
+                    }
+                }
+            }
         };
         self.put(cx.version, place, answer);
+    }
+
+    fn is_done(&self) -> bool {
+        self.warming.is_empty() && self.remote.is_empty()
     }
 
     /// Starts a page-cache read for a partition, or queues the partition if too many reads are pending.
@@ -184,7 +237,7 @@ impl Listing {
     }
 
     fn reply(&self, cx: &Context<'_>) -> Result<Frame, WireError> {
-        wire::encode_body(&self.response, cx.version)
+        wire::encode_body(&self.response, cx.version.min(CODEC_MAX))
     }
 }
 
@@ -203,7 +256,24 @@ impl Waiting for Listing {
         {
             self.look(cx, &image, place, 0);
         }
-        if self.warming.is_empty() { self.reply(cx).map(Resume::Reply) } else { Ok(Resume::Wait) }
+        if self.is_done() { self.reply(cx).map(Resume::Reply) } else { Ok(Resume::Wait) }
+    }
+
+    fn downloaded(&mut self, cx: &mut Context<'_>) -> Result<Resume, WireError> {
+        let image = cx.image();
+        for place in self.remote.keys().copied().collect::<Vec<_>>() {
+            self.look(cx, &image, place, 0);
+        }
+        if self.is_done() { self.reply(cx).map(Resume::Reply) } else { Ok(Resume::Wait) }
+    }
+
+    fn deadline(&self) -> Instant {
+        let ends = self.remote.values().map(|(_, fails_at)| fails_at.map_or(self.timeout, |at| at.min(self.timeout)));
+        ends.min().unwrap_or(Instant::NEVER)
+    }
+
+    fn expire(&mut self, cx: &mut Context<'_>) -> Result<Resume, WireError> {
+        self.downloaded(cx)
     }
 }
 
@@ -224,13 +294,19 @@ fn named_twice(request: &ListOffsetsRequest) -> BTreeSet<(&str, i32)> {
 /// The timestamp, the offset and the leader epoch of a record; `None` when no record matches the timestamp.
 type Found = Option<(Timestamp, Offset, LeaderEpoch)>;
 
+/// The answer for one partition, or the search that finds it.
+enum Lookup {
+    Known(Found),
+    Search { view: Arc<PartitionView>, since: Option<Timestamp>, end: Offset },
+}
+
 fn find(
     cx: &Context<'_>,
     image: &Image,
     topic: &str,
     wanted: &ListOffsetsPartition,
     committed_only: bool,
-) -> Result<ByTime, ErrorCode> {
+) -> Result<Lookup, ErrorCode> {
     let topic = lookup::topic_by_name(image, topic)?;
     let view = lookup::hosted(cx.directory, topic, wanted.partition_index)?;
     let epoch = lookup::led(&view, wanted.current_leader_epoch)?;
@@ -238,7 +314,6 @@ fn find(
     let latest = if committed_only { log.known_last_stable_offset() } else { Some(log.high_watermark()) };
     let end = latest.unwrap_or_else(|| log.log_start());
     let hidden = view.hides(end);
-    let readable = end.min(view.readable_end());
     let epoch_at = |offset: Offset| log.epoch_at(offset).unwrap_or(epoch);
     // The log start offset is always known. All other lookups depend on the high watermark. A new leader's high
     // watermark may be too low until the start of its epoch is committed (KIP-207). The last stable offset is also
@@ -246,25 +321,26 @@ fn find(
     if (!view.reports_latest() || latest.is_none()) && !matches!(wanted.timestamp, EARLIEST | EARLIEST_LOCAL) {
         return Err(ErrorCode::OffsetNotAvailable);
     }
-    let known = |timestamp, offset, epoch| Ok(ByTime::Found(Some((timestamp, offset, epoch))));
-    let found = match wanted.timestamp {
-        LATEST if hidden => return Err(ErrorCode::KafkaStorageError),
-        LATEST => return known(-1, end, epoch),
-        EARLIEST => return known(-1, log.log_start(), epoch_at(log.log_start())),
-        EARLIEST_LOCAL if cx.version >= EARLIEST_LOCAL_FROM => {
-            return known(-1, log.log_start(), epoch_at(log.log_start()));
-        }
-        // There is no tiered storage.
-        LATEST_TIERED if cx.version >= LATEST_TIERED_FROM => return Ok(ByTime::Found(None)),
-        MAX_TIMESTAMP if cx.version >= MAX_TIMESTAMP_FROM && hidden => return Err(ErrorCode::KafkaStorageError),
-        MAX_TIMESTAMP if cx.version >= MAX_TIMESTAMP_FROM => log.max_timestamp(readable),
-        timestamp if timestamp >= 0 => log.offset_for_timestamp(timestamp, readable),
-        _ => return Err(ErrorCode::UnsupportedVersion),
+    let known = |offset: Option<Offset>| Ok(Lookup::Known(offset.map(|offset| (-1, offset, epoch_at(offset)))));
+    let tiered = || {
+        let (tier, tiered) = (topic.settings.tier.as_ref()?, log.tiered());
+        (tier.folder == tiered.folder && tiered.offset > 0).then_some(tiered.offset)
     };
-    match found.map_err(|error| error.error_code())? {
-        // No readable record matches, but corruption hides a part of the log. The matching record may be in that part.
-        ByTime::Found(None) if hidden => Err(ErrorCode::KafkaStorageError),
-        found => Ok(found),
+    match wanted.timestamp {
+        LATEST if hidden => Err(ErrorCode::KafkaStorageError),
+        LATEST => Ok(Lookup::Known(Some((-1, end, epoch)))),
+        EARLIEST => known(Some(log.log_start())),
+        EARLIEST_LOCAL if cx.version >= EARLIEST_LOCAL_FROM => known(Some(log.local_start())),
+        LATEST_TIERED if cx.version >= LATEST_TIERED_FROM => {
+            Ok(Lookup::Known(tiered().map(|end| (-1, end - 1, log.epoch_at(end - 1).unwrap_or(-1)))))
+        }
+        EARLIEST_PENDING_UPLOAD if cx.version >= PENDING_UPLOAD_FROM => {
+            known(tiered().map(|end| end.max(log.log_start())))
+        }
+        MAX_TIMESTAMP if cx.version >= MAX_TIMESTAMP_FROM && hidden => Err(ErrorCode::KafkaStorageError),
+        MAX_TIMESTAMP if cx.version >= MAX_TIMESTAMP_FROM => Ok(Lookup::Search { view, since: None, end }),
+        timestamp if timestamp >= 0 => Ok(Lookup::Search { view, since: Some(timestamp), end }),
+        _ => Err(ErrorCode::UnsupportedVersion),
     }
 }
 

@@ -8,6 +8,7 @@ use super::BuildJob;
 use crate::audit::AuditEvent;
 use crate::call::Call;
 use crate::command::ClientCommand;
+use crate::remote::Downloads;
 
 /// The calls, cancellations and jobs that handlers queued during one step. Each list is in queueing order.
 #[derive(Debug, Default)]
@@ -23,6 +24,8 @@ pub(crate) struct Outbox {
     pub(crate) cancelled: Vec<(u64, TopicPartition)>,
     /// File ranges to load into the page cache.
     pub(crate) warms: Vec<(u64, WarmJob)>,
+    /// The downloads of remote records. Their time of retry stays here until the requests have read again.
+    pub(crate) downloads: Downloads,
     /// Records to check on a worker thread.
     pub(crate) checks: Vec<(u64, CheckJob)>,
     /// Large responses to build on a worker thread.

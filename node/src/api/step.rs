@@ -47,6 +47,15 @@ pub trait Waiting: Send {
         Ok(Resume::Wait)
     }
 
+    /// Called when remote records may have arrived. The request must repeat all reads that wait for the store.
+    ///
+    /// # Errors
+    /// When the response cannot be encoded at the request's version.
+    fn downloaded(&mut self, cx: &mut Context<'_>) -> Result<Resume, WireError> {
+        let _ = cx;
+        Ok(Resume::Wait)
+    }
+
     /// Called when a worker thread has validated the request's records.
     ///
     /// # Errors

@@ -281,6 +281,7 @@ impl Connection {
             self.tokens.insert(token, number);
             out.push(ConnectionEffect::Warm { token, job });
         }
+        out.extend(self.outbox.downloads.awaited.take().map(ConnectionEffect::Download));
         for (token, job) in self.outbox.checks.drain(..) {
             self.tokens.insert(token, number);
             out.push(ConnectionEffect::Check { token, job });
@@ -321,9 +322,18 @@ impl Connection {
         Ok(())
     }
 
+    fn downloaded(&mut self, now: Now, out: &mut Vec<ConnectionEffect>) -> Result<(), Closing> {
+        self.outbox.downloads.retry = None;
+        let mut numbers = self.front..self.begun();
+        numbers.try_for_each(|number| self.resume(now, number, out, |waiting, cx| waiting.downloaded(cx)))
+    }
+
     fn expired(&mut self, now: Now, out: &mut Vec<ConnectionEffect>) -> Result<(), Closing> {
         self.timer = Instant::NEVER;
         self.state.throttle.wake(&self.shared.quotas, now.instant);
+        if self.outbox.downloads.retry.is_some_and(|retry| retry <= now.instant) {
+            self.downloaded(now, out)?;
+        }
         for at in 0..self.requests.len() {
             if self.requests.get(at).is_some_and(|request| request.deadline() <= now.instant) {
                 self.resume(now, self.front + at as u64, out, |waiting, cx| waiting.expire(cx))?;
@@ -336,6 +346,7 @@ impl Connection {
     fn schedule(&mut self, out: &mut Vec<ConnectionEffect>) {
         let earliest = self.requests.iter().map(Request::deadline).fold(self.gate.deadline(), Instant::min);
         let earliest = earliest.min(self.state.throttle.deadline());
+        let earliest = earliest.min(self.outbox.downloads.retry.unwrap_or(Instant::NEVER));
         if earliest < self.timer {
             self.timer = earliest;
             out.push(ConnectionEffect::Timer(earliest));
@@ -386,6 +397,7 @@ impl Core for Connection {
                 Some(number) => self.resume(now, number, out, |waiting, cx| waiting.checked(cx, checked)),
                 None => Ok(()),
             },
+            ConnectionEvent::Downloaded => self.downloaded(now, out),
             ConnectionEvent::Built { token, body } => self.built(token, body),
             ConnectionEvent::Verified(verdict) => {
                 self.gate.verified(verdict);

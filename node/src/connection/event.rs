@@ -5,6 +5,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use millrace_protocol::{BatchError, CheckJob, ValidBatches};
 use millrace_storage::WarmJob;
+use millrace_tier::PartId;
 use millrace_types::{Instant, SaslMechanism, TopicPartition};
 
 use crate::api::BuildJob;
@@ -32,6 +33,8 @@ pub enum ConnectionEvent {
         /// The token of the `Warm` effect.
         token: u64,
     },
+    /// One of the downloads of a `Download` effect has ended.
+    Downloaded,
     /// A worker thread has validated the records of a Produce request.
     Checked {
         /// The token of the `Check` effect.
@@ -83,6 +86,9 @@ pub enum ConnectionEffect {
         /// The read to run on a storage thread.
         job: WarmJob,
     },
+    /// Make the calls of the broker's remote reader, and deliver [`ConnectionEvent::Downloaded`] when the first of
+    /// these downloads has ended.
+    Download(Vec<PartId>),
     /// Check records on a worker thread, since it may take seconds. Completes as [`ConnectionEvent::Checked`].
     Check {
         /// The token that the completion event carries.

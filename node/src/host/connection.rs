@@ -47,6 +47,14 @@ impl HostedConnection {
                 ConnectionEffect::Warm { token, job } => {
                     warm(job, Message::Connection(id, ConnectionEvent::Warmed { token }), host);
                 }
+                ConnectionEffect::Download(awaited) => {
+                    let (reader, complete) = (host.context().front.remote.clone(), host.completer());
+                    let done = move || Message::Connection(id, ConnectionEvent::Downloaded);
+                    if !reader.wait(id.0, &awaited, move || complete(done())) {
+                        host.send(done());
+                    }
+                    reader.calls(now.instant).into_iter().for_each(|call| host.call_store(call));
+                }
                 ConnectionEffect::Check { token, job } => {
                     host.compute(Pool::Checks, id, move || ConnectionEvent::Checked { token, checked: job.run() });
                 }

@@ -19,7 +19,9 @@ use millrace_replica::{
     Caller, ConnectionId, Core, PartitionAnswer, PartitionOp, Replica, ReplicaEffect, ReplicaEvent, ReplyTo, log_config,
 };
 use millrace_storage::{CrashKind, SimDisk, WarmJob};
+use millrace_tier::MemoryStore;
 use millrace_types::{BrokerId, Instant, Now, TopicId, TopicPartition};
+use parking_lot::Mutex;
 
 use super::{BROKER, DIRECTORY, LISTENER, at_ms};
 use crate::api::BuildJob;
@@ -96,6 +98,13 @@ pub(crate) struct World {
     /// The connections' pending jobs, keyed by their number in the storage queue.
     jobs: BTreeMap<u64, (ConnectionId, u64, Job)>,
     next_job: u64,
+    /// The store of tiered storage.
+    pub(crate) store: MemoryStore,
+    /// The reader's calls that are not made yet. They stay here while `store_hangs`.
+    pub(crate) store_calls: VecDeque<millrace_tier::Call>,
+    pub(crate) store_hangs: bool,
+    /// The connections whose downloads have ended.
+    woken: Arc<Mutex<Vec<ConnectionId>>>,
 }
 
 impl World {
@@ -153,6 +162,10 @@ impl World {
             next_connection: 0,
             jobs: BTreeMap::new(),
             next_job: 0,
+            store: MemoryStore::default(),
+            store_calls: VecDeque::new(),
+            store_hangs: false,
+            woken: Arc::default(),
         }
     }
 
@@ -369,7 +382,11 @@ impl World {
                     Message::Replica(partition, event) => self.step_replica(partition, event),
                 }
             }
-            if self.hold || !self.work_once() {
+            if let Some(call) = self.store_calls.pop_front_if(|_| !self.store_hangs) {
+                self.store_calls.extend((call.done)(self.now.instant, self.store.call(&call.request)));
+                let woken = |id| Message::Connection(id, ConnectionEvent::Downloaded);
+                self.messages.extend(self.woken.lock().drain(..).map(woken));
+            } else if self.hold || !self.work_once() {
                 return;
             }
         }
@@ -391,6 +408,11 @@ impl World {
                     self.messages.push_back(Message::Replica(partition, ReplicaEvent::Cancel { from }));
                 }
                 ConnectionEffect::Warm { token, job } => self.ask(id, token, Job::Warm(job)),
+                ConnectionEffect::Download(awaited) => {
+                    let woken = Arc::clone(&self.woken);
+                    assert!(self.shared.remote.wait(id.0, &awaited, move || woken.lock().push(id)));
+                    self.store_calls.extend(self.shared.remote.calls(self.now.instant));
+                }
                 ConnectionEffect::Check { token, job } => self.ask(id, token, Job::Check(job)),
                 ConnectionEffect::Build { token, job } => self.ask(id, token, Job::Build(job)),
                 ConnectionEffect::Timer(at) => drop(self.timers.insert(Addressee::Connection(id), at)),
@@ -454,6 +476,10 @@ impl World {
                 None => {}
                 Some(ReplicaEffect::Answer { to, answer }) => self.answer(to, Answer::Partition(answer)),
                 Some(ReplicaEffect::Timer(at)) => drop(self.timers.insert(Addressee::Replica(partition), at)),
+                Some(ReplicaEffect::Store { ticket, request, .. }) => {
+                    let stored = ReplicaEvent::Stored(ticket, self.store.call(&request));
+                    self.messages.push_back(Message::Replica(partition, stored));
+                }
                 Some(ReplicaEffect::Stopped) => drop(self.stopped.insert(partition)),
                 Some(effect) => panic!("a single replica has no others: {effect:?}"),
             }

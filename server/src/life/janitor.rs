@@ -10,6 +10,7 @@ use millrace_replica::DiskSpace;
 use millrace_storage::{Disk, StorageJob};
 
 use super::majority;
+use super::tier_watch::TierWatch;
 use crate::metrics::{SHARE_SESSIONS, figure};
 use crate::repeated_log;
 use crate::state::ServerState;
@@ -36,13 +37,16 @@ pub(crate) fn start(shared: &Arc<ServerState>, recorder: PrometheusHandle) {
     });
     let sums = Arc::clone(shared);
     actix_rt::spawn(async move {
+        let mut tiers = TierWatch::default();
         loop {
             tokio::time::sleep(UPKEEP_INTERVAL).await;
             recorder.run_upkeep();
             sums.replication.summarise(sums.clock.instant());
             sums.node.sweep_responses();
+            sums.node.remote.sweep(sums.clock.instant());
             sums.node.quotas.sweep(sums.clock.instant());
             metrics::gauge!(SHARE_SESSIONS).set(figure(sums.node.share_sessions.load(Relaxed)));
+            tiers.check(&sums.node.directory, sums.clock.instant());
             repeated_log::write_counts();
         }
     });

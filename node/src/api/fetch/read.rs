@@ -11,6 +11,7 @@ use millrace_types::{BrokerId, ErrorCode, LeaderEpoch, Offset, TopicPartition};
 use super::Target;
 use crate::api::{Context, lookup};
 use crate::fetch_session::TopicKey;
+use crate::remote::{Tiers, Unread};
 
 /// The maximum number of file ranges that one fetch loads into the page cache. Each range is a job for a storage
 /// thread.
@@ -42,6 +43,8 @@ pub(super) struct Outcome {
     pub(super) has_more: bool,
     /// Set if the records are not in the page cache: the job that loads them. `records` is empty in that case.
     pub(super) cold: Option<WarmJob>,
+    /// Whether the records are in the store, and have not arrived yet.
+    pub(super) awaits_store: bool,
     /// The replica that the consumer should read from instead (KIP-392).
     pub(super) preferred: Option<BrokerId>,
     /// Set if the consumer's position diverges from this replica's log: the last leader epoch that both share, and that
@@ -95,6 +98,7 @@ impl Outcome {
             caught_up: false,
             has_more: false,
             cold: None,
+            awaits_store: false,
             preferred: None,
             diverging: None,
             known_epoch: -1,
@@ -153,7 +157,7 @@ pub(super) fn read(
         Err(error) => Err(error),
         Ok(()) => match nearer(cx, image, &view, target, consumer) {
             Some(broker) => Ok(Outcome { preferred: Some(broker), ..Outcome::of(&view) }),
-            None => slice(&view, target, consumer.committed_only, budget),
+            None => slice(cx.tiers(&view), target, consumer.committed_only, budget),
         },
     };
     let failed = |error| Outcome { seen, ..Outcome::failed(Some(partition), error) };
@@ -222,11 +226,12 @@ fn diverging(view: &PartitionView, target: &Target) -> Result<Option<(LeaderEpoc
 }
 
 fn slice(
-    view: &PartitionView,
+    mut tiers: Tiers<'_>,
     target: &Target,
     committed_only: bool,
     budget: &mut Budget,
 ) -> Result<Outcome, ErrorCode> {
+    let view = tiers.view;
     if let Some(parts) = diverging(view, target)? {
         return Ok(Outcome { diverging: Some(parts), ..Outcome::of(view) });
     }
@@ -260,13 +265,17 @@ fn slice(
     };
     let max_bytes = target.wanted.max_bytes.min(budget.left);
     let spent = max_bytes == 0 && !budget.at_least_one;
-    if from < end && !spent && budget.cold < MAX_COLD {
-        let read = if committed_only {
-            log.read_committed((from, end.min(readable)), max_bytes, budget.at_least_one)
-        } else {
-            log.read_records(from, end.min(readable), max_bytes, budget.at_least_one).map(|slice| (slice, Vec::new()))
+    // The download for a remote partition begins even if this response has no room for it (rule B11).
+    if from < end && ((!spent && budget.cold < MAX_COLD) || from < log.local_start()) {
+        let read = tiers.read((from, end.min(readable)), (max_bytes, budget.at_least_one), committed_only);
+        let (slice, aborted) = match read {
+            Ok(read) => read,
+            Err(Unread::Failed(error)) => return Err(read_error(view, &error)),
+            Err(Unread::Remote { has_failed }) => {
+                let error = if has_failed { ErrorCode::KafkaStorageError } else { ErrorCode::None };
+                return Ok(Outcome { error, awaits_store: true, ..outcome });
+            }
         };
-        let (slice, aborted) = read.map_err(|error| read_error(view, &error))?;
         let slice = log.without_empty_runs(slice, end.min(readable));
         outcome.has_more = slice.is_older || slice.next < end.min(readable);
         outcome.offsets = slice.next.saturating_sub(slice.first.max(from));

@@ -3,6 +3,7 @@
 //! ```text
 //! read the targets -> enough, an error, or no wait  -> (warm cold ranges) -> respond
 //!                  -> wait: a partition advances -> read it again ...
+//!                           a download ends      -> read the remote partitions again ...
 //!                           the wait has ended    -> respond
 //! ```
 //!
@@ -10,6 +11,7 @@
 //! it can name the new leader.
 
 use std::collections::{BTreeMap, HashMap};
+use std::time::Duration;
 
 use kafka_protocol::messages::FetchRequest;
 use millrace_types::{ErrorCode, Instant, TopicPartition};
@@ -26,6 +28,10 @@ use crate::wire::WireError;
 /// How many times a fetch tries to load its records into the page cache before it responds without them. One try may
 /// not be enough, because the pages can be evicted before the fetch reads them.
 const MAX_WARM_ROUNDS: u32 = 3;
+
+/// How long a fetch without any records waits for the store, even if it asks for a shorter wait. Otherwise its client
+/// would repeat it in a tight loop. This is the default of Kafka's `remote.fetch.max.wait.ms`.
+const MIN_STORE_WAIT: Duration = Duration::from_millis(500);
 
 /// A fetch in progress.
 ///
@@ -82,6 +88,10 @@ impl Fetching {
                 self.positions.insert(partition, at);
             }
             self.outcomes.push(outcome);
+        }
+        if self.bytes == 0 && self.outcomes.iter().any(|outcome| outcome.awaits_store) {
+            self.deadline = self.deadline.max(cx.now.instant.after(MIN_STORE_WAIT));
+            self.min_bytes = 1;
         }
         let nothing_to_wait_for = self.opened.targets.is_empty() && self.opened.full;
         if nothing_to_wait_for || cx.now.instant >= self.deadline {
@@ -167,7 +177,11 @@ impl Fetching {
         self.budget.left += outcome.size();
         self.budget.at_least_one = self.bytes == 0;
         let image = cx.image();
-        *outcome = read::read(cx, &image, target, &self.consumer, &mut self.budget);
+        let previous = std::mem::replace(outcome, read::read(cx, &image, target, &self.consumer, &mut self.budget));
+        // A failure of the store stands while the reader looks for a new manifest.
+        if previous.awaits_store && outcome.awaits_store && outcome.error == ErrorCode::None {
+            outcome.error = previous.error;
+        }
         self.bytes += outcome.records.len();
     }
 
@@ -267,6 +281,19 @@ impl Waiting for Fetching {
         };
         self.read_again(cx, at);
         if self.warming.is_empty() { self.finish(cx) } else { Ok(Resume::Wait) }
+    }
+
+    fn downloaded(&mut self, cx: &mut Context<'_>) -> Result<Resume, WireError> {
+        let outcomes = self.outcomes.iter().enumerate();
+        let again: Vec<usize> = outcomes.filter(|(_, outcome)| outcome.awaits_store).map(|(at, _)| at).collect();
+        if again.is_empty() || !self.warming.is_empty() {
+            return Ok(Resume::Wait);
+        }
+        for at in again {
+            self.read_again(cx, at);
+        }
+        let is_awaited = self.election.is_some() && self.bytes == 0;
+        if self.is_enough() && !is_awaited { self.finish_or_await_leaders(cx) } else { Ok(Resume::Wait) }
     }
 
     fn hurry(&mut self, now: Instant) {

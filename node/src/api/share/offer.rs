@@ -10,10 +10,12 @@ use millrace_metadata::config::by_duration;
 use millrace_protocol::{BatchHeader, RawRecord};
 use millrace_replica::PartitionView;
 use millrace_storage::{AbortedTransaction, ByTime, ReadError, Slice, WarmJob};
+use millrace_tier::Search;
 use millrace_types::{ErrorCode, LeaderEpoch, Now, Offset, Timestamp};
 
 use super::part::Part;
 use super::waiting::Wanted;
+use crate::remote::{Tiers, Unread};
 
 /// The most bytes that are read from one partition, unless a single batch is larger.
 const MAX_PARTITION_BYTES: usize = 1 << 20;
@@ -91,25 +93,23 @@ impl Offers {
     }
 
     /// Adds the partition's offer to `exchange`, if it has records at the group's position.
-    pub(super) fn add(&mut self, view: &PartitionView, part: &mut Part, exchange: &mut PartitionExchange) {
-        match self.read(view, part, exchange) {
+    pub(super) fn add(&mut self, mut tiers: Tiers<'_>, part: &mut Part, exchange: &mut PartitionExchange) {
+        let has_failed_before = std::mem::take(&mut part.store_fails);
+        match self.read(&mut tiers, part, exchange) {
             // The log start has just moved. The next read begins there.
-            Ok(()) | Err(ReadError::OutOfRange { .. }) => {}
-            Err(error) => part.error = error.error_code(),
+            Ok(()) | Err(Unread::Failed(ReadError::OutOfRange { .. })) => {}
+            Err(Unread::Failed(error)) => part.error = error.error_code(),
+            Err(Unread::Remote { has_failed }) => part.store_fails = has_failed || has_failed_before,
         }
     }
 
-    fn read(
-        &mut self,
-        view: &PartitionView,
-        part: &mut Part,
-        exchange: &mut PartitionExchange,
-    ) -> Result<(), ReadError> {
+    fn read(&mut self, tiers: &mut Tiers<'_>, part: &mut Part, exchange: &mut PartitionExchange) -> Result<(), Unread> {
+        let view = tiers.view;
         let (log, committed_only) = (&view.log, self.reading.committed_only);
         let from = match part.position {
             Some(SharePosition::At(offset)) => Some(offset),
             Some(SharePosition::Unset) => {
-                exchange.initial = self.initial(view)?;
+                exchange.initial = self.initial(tiers, part)?;
                 exchange.epochs.extend(exchange.initial.iter().flat_map(|_| epochs(view, exchange.leader_epoch)));
                 exchange.initial
             }
@@ -137,11 +137,7 @@ impl Offers {
         }
         let (upto, is_first) = (end.min(view.readable_end()), self.bytes == 0);
         let max_bytes = self.max_bytes.saturating_sub(self.bytes).min(MAX_PARTITION_BYTES);
-        let (slice, aborted) = if committed_only {
-            log.read_committed((from, upto), max_bytes, is_first)?
-        } else {
-            (log.read_records(from, upto, max_bytes, is_first)?, Vec::new())
-        };
+        let (slice, aborted) = tiers.read((from, upto), (max_bytes, is_first), committed_only)?;
         let offer = self.list(from, &slice, &aborted);
         if offer.to == from && !slice.bytes.is_empty() {
             // The first batch is corrupt. The group waits here until it is repaired.
@@ -156,7 +152,8 @@ impl Offers {
 
     /// Finds the offset at which a group begins that has never read the partition. Returns `None` if that offset is
     /// not known yet.
-    fn initial(&mut self, view: &PartitionView) -> Result<Option<Offset>, ReadError> {
+    fn initial(&mut self, tiers: &mut Tiers<'_>, part: &mut Part) -> Result<Option<Offset>, Unread> {
+        let view = tiers.view;
         // A new leader's high watermark may be below that of its predecessor.
         let latest = view.reports_latest().then(|| view.log.high_watermark());
         let (since, end) = match (self.reading.reset, latest) {
@@ -165,7 +162,7 @@ impl Offers {
             (Reset::Since(_), _) => return Ok(None),
             (Reset::Latest, _) => return Ok(latest),
         };
-        Ok(match view.log.offset_for_timestamp(since, end)? {
+        Ok(match tiers.search(part.search.get_or_insert_with(|| Search::new(Some(since))), end)? {
             ByTime::Found(found) => Some(found.map_or(end, |(_, offset, _)| offset)),
             ByTime::Cold(job) => {
                 self.cold.push(job);

@@ -8,6 +8,7 @@ use millrace_cluster::Directory;
 use millrace_coordinator::{Acknowledgement, PartitionExchange, PartitionExchanged, SharePosition, Verdict};
 use millrace_metadata::Image;
 use millrace_replica::PartitionView;
+use millrace_tier::Search;
 use millrace_types::acl::Operation;
 use millrace_types::{ErrorCode, Offset, TopicPartition};
 
@@ -44,6 +45,10 @@ pub(in crate::api) struct Part {
     pub(super) told: ErrorCode,
     /// The high watermark before the last read.
     pub(super) seen: Offset,
+    /// The search for the offset at which a new group begins.
+    pub(super) search: Option<Search>,
+    /// Whether the download of the next records has failed. The response reports it, but does not come sooner.
+    pub(super) store_fails: bool,
 }
 
 impl Part {
@@ -62,6 +67,8 @@ impl Part {
             position: None,
             told: ErrorCode::None,
             seen: -1,
+            search: None,
+            store_fails: false,
         }
     }
 

@@ -218,7 +218,7 @@ impl Sharing {
                 continue;
             };
             if let Some(offers) = offers.as_mut().filter(|_| part.fetches) {
-                offers.add(&view, part, &mut exchange);
+                offers.add(cx.tiers(&view), part, &mut exchange);
             }
             exchanges.push((at, exchange));
         }
@@ -281,6 +281,9 @@ impl Sharing {
     }
 
     fn finish(&mut self, cx: &mut Context<'_>) -> Result<Resume, WireError> {
+        for part in self.parts.iter_mut().filter(|part| part.store_fails && part.error == ErrorCode::None) {
+            part.error = ErrorCode::KafkaStorageError;
+        }
         if let Some(session) = cx.connection.share_sessions.get_mut(&self.key) {
             if self.parts.iter().any(|part| !part.acquired.is_empty()) {
                 session.response = cx.out.token();
@@ -344,6 +347,10 @@ impl Waiting for Sharing {
             _ => {}
         }
         Ok(Resume::Wait)
+    }
+
+    fn downloaded(&mut self, cx: &mut Context<'_>) -> Result<Resume, WireError> {
+        if matches!(self.stage, Stage::Idle) { self.go_on(cx) } else { Ok(Resume::Wait) }
     }
 
     /// An exchange has no deadline here. Its answer may bring records that are locked for the member, and the call has

@@ -27,7 +27,7 @@ fn scene() -> (World, ConnectionId) {
     (world, connection)
 }
 
-fn request(wanted: &[(i32, i64, i32)]) -> ListOffsetsRequest {
+pub(super) fn request(wanted: &[(i32, i64, i32)]) -> ListOffsetsRequest {
     let partitions = wanted.iter().map(|(partition, timestamp, epoch)| {
         ListOffsetsPartition::default()
             .with_partition_index(*partition)

@@ -11,5 +11,6 @@ mod init_producer_id;
 mod leaders;
 mod list_offsets;
 mod produce;
+mod remote;
 mod share;
 mod transactions;

@@ -1,6 +1,7 @@
 //! Tests of `ShareFetch` and `ShareAcknowledge` over the wire, with real replicas and the real logic of a coordinator.
 
 mod faults;
+mod remote;
 mod version_2;
 
 use std::collections::BTreeMap;
@@ -61,6 +62,7 @@ impl Scene {
             ("log.cleaner.backoff.ms", "1000"),
             ("authorizer.class.name", "standard"),
             ("allow.everyone.if.no.acl.found", "true"),
+            super::remote::STORE,
         ];
         let mut world = World::with_config(1, &config);
         world.finalize();
@@ -72,12 +74,21 @@ impl Scene {
         let mut shard = GroupShard::new(GroupConfig::default(), 1);
         shard.set_catalog(Arc::new(ImageCatalog::new(world.shared.directory.image())));
         let sessions = ["a", "b", "c"].into_iter().map(|member| (member, (world.connect(), 0))).collect();
-        for member in ["a", "b"] {
-            let topics = Some(vec!["t".into()]);
-            let join = ShareHeartbeat { group: "g".into(), member_id: member.into(), topics, ..Default::default() };
-            shard.handle(world.now, 0, GroupRequest::Share(ShareRequest::Heartbeat(join)), &mut Outcome::default());
-        }
-        Self { world, shard, topic, sessions, callers: Vec::new(), failure: None, loses_answers: false }
+        let mut scene =
+            Self { world, shard, topic, sessions, callers: Vec::new(), failure: None, loses_answers: false };
+        ["a", "b"].into_iter().for_each(|member| scene.join(member));
+        scene
+    }
+
+    fn join(&mut self, member: &str) {
+        let topics = Some(vec!["t".into()]);
+        let join = ShareHeartbeat { group: "g".into(), member_id: member.into(), topics, ..Default::default() };
+        self.shard.handle(
+            self.world.now,
+            0,
+            GroupRequest::Share(ShareRequest::Heartbeat(join)),
+            &mut Outcome::default(),
+        );
     }
 
     /// Lets the coordinator answer its calls and handle its deadlines, until nothing is left to do.

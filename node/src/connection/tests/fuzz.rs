@@ -55,6 +55,7 @@ fn deliver(shared: &Arc<FrontState>, frame: Bytes) -> Fate {
                 ConnectionEffect::Verify(_) | ConnectionEffect::LoginEnded(..) => panic!("the listener has no SASL"),
                 ConnectionEffect::Timer(_) => events.insert(0, ConnectionEvent::Timer),
                 ConnectionEffect::CancelWatch { .. }
+                | ConnectionEffect::Download(_)
                 | ConnectionEffect::Audit(_)
                 | ConnectionEffect::Command { .. } => {}
             }

@@ -1,0 +1,112 @@
+//! Reads and searches a partition in both tiers (rules B10 and B13).
+
+use millrace_replica::PartitionView;
+use millrace_storage::{AbortedTransaction, ByTime, ReadError, Slice};
+use millrace_tier::{Miss, PartId, RemoteLog, Search};
+use millrace_types::{Instant, Offset};
+
+use crate::front_state::FrontState;
+
+/// The reason why a read or a search has no result.
+#[derive(Debug)]
+pub enum Unread {
+    /// The log refuses it.
+    Failed(ReadError),
+    /// It must be repeated after a download.
+    Remote {
+        /// Whether the last attempt of that download has failed.
+        has_failed: bool,
+    },
+}
+
+impl From<ReadError> for Unread {
+    fn from(error: ReadError) -> Self {
+        Self::Failed(error)
+    }
+}
+
+/// The work that reads of remote records leave to their host.
+#[derive(Debug, Default)]
+pub struct Downloads {
+    /// Set if the reader was used, so that its calls must be made: the downloads to wait for.
+    pub awaited: Option<Vec<PartId>>,
+    /// The time at which the reads without a result must be repeated, even if no download has ended.
+    pub retry: Option<Instant>,
+}
+
+/// The records of one replica, on its disk and in the store.
+#[derive(Debug)]
+pub struct Tiers<'a> {
+    /// The state with the broker's reader.
+    pub front: &'a FrontState,
+    /// The replica.
+    pub view: &'a PartitionView,
+    /// The current time.
+    pub now: Instant,
+    /// Collects the work for the host.
+    pub downloads: &'a mut Downloads,
+}
+
+impl Tiers<'_> {
+    /// Reads the batches of one tier, and if `committed_only`, their aborted transactions. The other arguments are
+    /// those of [`millrace_storage::LogView::read_records`].
+    ///
+    /// # Errors
+    /// See [`Unread`].
+    pub fn read(
+        &mut self,
+        (mut from, upto): (Offset, Offset),
+        (max_bytes, at_least_one): (usize, bool),
+        committed_only: bool,
+    ) -> Result<(Slice, Vec<AbortedTransaction>), Unread> {
+        let (log, reader, now) = (&self.view.log, &self.front.remote, self.now);
+        loop {
+            let local = if committed_only {
+                log.read_committed((from, upto), max_bytes, at_least_one)
+            } else {
+                log.read_records(from, upto, max_bytes, at_least_one).map(|slice| (slice, Vec::new()))
+            };
+            if !matches!(local, Err(ReadError::Remote)) {
+                return Ok(local?);
+            }
+            let (slice, aborted) = self.remote(|log| reader.read(now, log, (from, upto), (max_bytes, at_least_one)))?;
+            if !slice.bytes.is_empty() || slice.next <= from {
+                return Ok((slice, if committed_only { aborted } else { Vec::new() }));
+            }
+            from = slice.next;
+        }
+    }
+
+    /// Continues a search by timestamp below `upto`.
+    pub(crate) fn search(&mut self, search: &mut Search, upto: Offset) -> Result<ByTime, Unread> {
+        let (log, reader, now) = (&self.view.log, &self.front.remote, self.now);
+        // The local search comes first. A segment that leaves the disk meanwhile is then searched in the store.
+        let local = match search.since() {
+            Some(timestamp) => log.offset_for_timestamp(timestamp, upto)?,
+            None => log.max_timestamp(upto)?,
+        };
+        match local {
+            ByTime::Found(local) if log.local_start() > log.log_start() => {
+                self.remote(|log| reader.search(now, log, search, upto, local)).map(ByTime::Found)
+            }
+            local => Ok(local),
+        }
+    }
+
+    fn remote<T>(&mut self, read: impl FnOnce(&RemoteLog<'_>) -> Result<T, Miss>) -> Result<T, Unread> {
+        let (image, partition, log) = (self.front.directory.image(), self.view.partition, &self.view.log);
+        let (offsets, tiered) = (log.log_start()..log.local_start(), log.tiered());
+        // If the folder is gone, the replica is about to raise its log start offset (rule B15).
+        let tier = image.topic_by_id(partition.topic).and_then(|topic| topic.settings.tier.as_ref());
+        let folder = &tier.filter(|tier| tier.folder == tiered.folder).ok_or(ReadError::Remote)?.path;
+        let Downloads { awaited, retry } = self.downloads;
+        let awaited = awaited.get_or_insert_default();
+        read(&RemoteLog { partition, folder, offsets, tiered, epoch_at: &|offset| log.epoch_at(offset) }).map_err(
+            |miss| {
+                awaited.extend(miss.awaited);
+                *retry = Some(miss.retry.min(retry.unwrap_or(Instant::NEVER)));
+                Unread::Remote { has_failed: miss.has_failed }
+            },
+        )
+    }
+}

@@ -1,0 +1,256 @@
+//! The cached parts, the queue of downloads, and the one bound on both (rule B12).
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::Arc;
+use std::sync::atomic::AtomicUsize;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
+
+use millrace_types::{Instant, Offset};
+
+use super::part::{Level, Loaded, LogId, Part, PartId, Room};
+use super::{ReadStats, Reader};
+use crate::name::Name;
+use crate::store::Backoff;
+
+/// How long an unread part stays in the cache, and how long a download stays in the queue without a request for it.
+pub(super) const UNREAD: Duration = Duration::from_secs(10);
+/// Unused parts and old failures are forgotten after this time.
+const IDLE: Duration = Duration::from_secs(60);
+/// The first download of the queue fails if it gets no room for this time.
+const STARVED: Duration = Duration::from_secs(30);
+/// The most downloads in flight.
+const MAX_LOADING: usize = 64;
+/// The shortest time between two log lines about failures.
+const LOG_INTERVAL: Duration = Duration::from_secs(10);
+
+pub(super) type Wake = Box<dyn FnOnce() + Send>;
+
+/// A part that is queued, in flight or cached.
+pub(super) struct Slot {
+    pub(super) part: Arc<Part>,
+    pub(super) loaded: Option<Arc<Loaded>>,
+    /// The time of the last request for the part, and once it has arrived, the time of its arrival.
+    pub(super) since: Instant,
+    /// The time from which the loaded part may be evicted.
+    kept_until: Instant,
+    /// When a consumer last read the blocks to their end, and its read-ahead in bytes.
+    pub(super) finished: Option<(Instant, usize)>,
+    waiters: BTreeSet<u64>,
+}
+
+/// Invariants: `used <= stats.capacity`, and the slots of one log and level do not overlap.
+#[derive(Default)]
+pub(super) struct Cache {
+    pub(super) slots: BTreeMap<PartId, Slot>,
+    /// The loaded blocks and the loaded indexes with their sizes, by `kept_until`.
+    blocks: BTreeMap<(Instant, PartId), usize>,
+    indexes: BTreeMap<(Instant, PartId), usize>,
+    index_bytes: usize,
+    /// The size of the parts that are queued or in flight.
+    pending_bytes: usize,
+    used: Arc<AtomicUsize>,
+    queue: VecDeque<PartId>,
+    /// Since when the first download of the queue has lacked room.
+    blocked_since: Option<Instant>,
+    loading: usize,
+    wakes: BTreeMap<u64, Wake>,
+    /// The parts whose last download has failed, each with the time of its next attempt.
+    failures: BTreeMap<(PartId, Name), (Instant, Backoff)>,
+    next_log: Instant,
+    pub(super) stats: ReadStats,
+}
+
+impl Cache {
+    pub(super) fn new(capacity: usize) -> Self {
+        Self { stats: ReadStats { capacity, ..ReadStats::default() }, ..Self::default() }
+    }
+
+    pub(super) fn stats(&self) -> ReadStats {
+        ReadStats { used: self.used.load(Relaxed), queued: self.queue.len(), ..self.stats.clone() }
+    }
+
+    /// Returns the first slot of a log and level that ends above `offset`.
+    pub(super) fn after(&self, log: LogId, level: Level, offset: Offset) -> Option<&Slot> {
+        let ending = |end| PartId { log, level, end };
+        self.slots.range(ending(offset.saturating_add(1))..=ending(Offset::MAX)).next().map(|(_, slot)| slot)
+    }
+
+    /// Queues the download of `part` in place of the slots that it overlaps, unless the queue is full. Returns the
+    /// download to wait for, which is an earlier one if that overlaps.
+    pub(super) fn enqueue(&mut self, now: Instant, part: Part) -> Option<PartId> {
+        let id = part.id;
+        if self.queue.len() >= Reader::MAX_QUEUED {
+            return None;
+        }
+        while let Some(old) = self.after(id.log, id.level, part.base).filter(|old| old.part.base < id.end) {
+            if old.loaded.is_none() {
+                return Some(old.part.id);
+            }
+            self.evict(old.part.id);
+        }
+        self.pending_bytes += part.size();
+        self.queue.push_back(id);
+        let (part, waiters) = (Arc::new(part), BTreeSet::new());
+        self.slots.insert(id, Slot { part, loaded: None, since: now, kept_until: now, finished: None, waiters });
+        Some(id)
+    }
+
+    /// Takes the next download from the queue if it has room. None overtakes another, so every reader gets its turn.
+    pub(super) fn begin(&mut self, now: Instant) -> Option<(Arc<Part>, Room)> {
+        self.drop_abandoned(now);
+        let part = Arc::clone(&self.slots.get(self.queue.front()?).filter(|_| self.loading < MAX_LOADING)?.part);
+        if !self.make_room(now, part.size()) {
+            if now.since(*self.blocked_since.get_or_insert(now)) >= STARVED {
+                self.blocked_since = None;
+                self.pause(now, &part);
+                self.report(
+                    now,
+                    &part,
+                    "remote.cache.bytes is taken by hung downloads or by responses to slow clients",
+                );
+            }
+            return None;
+        }
+        self.queue.pop_front();
+        (self.blocked_since, self.loading) = (None, self.loading + 1);
+        let room = Room::take(&self.used, part.size());
+        self.stats.downloads += 1;
+        self.stats.peak = self.stats.peak.max(self.used.load(Relaxed));
+        Some((part, room))
+    }
+
+    fn drop_abandoned(&mut self, now: Instant) {
+        while let Some(&id) = self.queue.front()
+            && self.slots.get(&id).is_none_or(|slot| now.since(slot.since) >= UNREAD)
+        {
+            self.queue.pop_front();
+            self.blocked_since = None;
+            self.end_wait(id);
+            self.slots.remove(&id);
+        }
+    }
+
+    /// Evicts the parts that were used longest ago. Indexes keep a quarter of the cache, since the loss of one costs
+    /// several calls.
+    fn make_room(&mut self, now: Instant, size: usize) -> bool {
+        let limit = self.stats.capacity.saturating_sub(size);
+        while self.used.load(Relaxed) > limit {
+            let has_surplus = self.index_bytes > limit.min(self.stats.capacity / 4);
+            let index = if has_surplus { self.oldest(&self.indexes, now) } else { None };
+            let Some(victim) = index.or_else(|| self.oldest(&self.blocks, now)) else { return false };
+            self.evict(victim);
+        }
+        true
+    }
+
+    /// Returns the first part of `order` that may be evicted. One that a response holds would free nothing.
+    fn oldest(&self, order: &BTreeMap<(Instant, PartId), usize>, now: Instant) -> Option<PartId> {
+        let holders = |id: &PartId| self.slots.get(id)?.loaded.as_ref().map(Arc::strong_count);
+        order.keys().take_while(|(until, _)| *until <= now).map(|(_, id)| *id).find(|id| holders(id) == Some(1))
+    }
+
+    /// Removes a part if it is loaded.
+    pub(super) fn evict(&mut self, id: PartId) {
+        let Some(slot) = self.slots.get(&id).filter(|slot| slot.loaded.is_some()) else { return };
+        self.blocks.remove(&(slot.kept_until, id));
+        self.index_bytes -= self.indexes.remove(&(slot.kept_until, id)).unwrap_or(0);
+        self.slots.remove(&id);
+    }
+
+    /// Removes the loaded parts of a log from `level` up, so that its next reader lists the manifests again.
+    pub(super) fn forget(&mut self, log: LogId, level: Level) {
+        let parts = PartId { log, level, end: 0 }..=PartId { log, level: Level::Listing, end: Offset::MAX };
+        let ids: Vec<PartId> = self.slots.range(parts).map(|(id, _)| *id).collect();
+        ids.into_iter().for_each(|id| self.evict(id));
+    }
+
+    /// Notes the use of a loaded part, and protects it for `time`, but not beyond [`UNREAD`] after its arrival.
+    pub(super) fn keep(&mut self, now: Instant, id: PartId, time: Duration) {
+        let Some(slot) = self.slots.get_mut(&id).filter(|slot| slot.loaded.is_some()) else { return };
+        let order = if id.level == Level::Blocks { &mut self.blocks } else { &mut self.indexes };
+        order.remove(&(slot.kept_until, id));
+        slot.kept_until = now.after(time).min(slot.since.after(UNREAD)).max(now);
+        order.insert((slot.kept_until, id), slot.part.size());
+    }
+
+    /// The bytes that read-ahead may still take. It leaves half of the cache and of the calls to waiting requests.
+    pub(super) fn spare_bytes(&self, now: Instant) -> usize {
+        if self.blocked_since.is_some() || self.loading + self.queue.len() >= MAX_LOADING / 2 {
+            return 0;
+        }
+        let unread = self.blocks.iter().rev().take_while(|((until, _), _)| *until > now).map(|(_, size)| size);
+        (self.stats.capacity / 2).saturating_sub(self.pending_bytes + unread.sum::<usize>())
+    }
+
+    pub(super) fn wait(&mut self, waiter: u64, awaited: &[PartId], wake: Wake) -> bool {
+        for id in awaited {
+            let Some(slot) = self.slots.get_mut(id).filter(|slot| slot.loaded.is_none()) else { return false };
+            slot.waiters.insert(waiter);
+        }
+        self.wakes.insert(waiter, wake);
+        true
+    }
+
+    fn end_wait(&mut self, id: PartId) -> Vec<Wake> {
+        let Some(slot) = self.slots.get_mut(&id) else { return Vec::new() };
+        self.pending_bytes -= slot.part.size();
+        std::mem::take(&mut slot.waiters).iter().filter_map(|waiter| self.wakes.remove(waiter)).collect()
+    }
+
+    /// Ends a download. The caller runs the returned functions after it has released the lock.
+    pub(super) fn finish(&mut self, now: Instant, part: &Part, loaded: Option<Loaded>) -> Vec<Wake> {
+        self.loading -= 1;
+        let wakes = self.end_wait(part.id);
+        let Some((slot, loaded)) = self.slots.get_mut(&part.id).zip(loaded) else {
+            self.slots.remove(&part.id);
+            return wakes;
+        };
+        (slot.loaded, slot.since) = (Some(Arc::new(loaded)), now);
+        match part.id.level {
+            Level::Blocks => self.stats.downloaded_bytes += part.batch_bytes() as u64,
+            _ => self.index_bytes += part.size(),
+        }
+        self.failures.remove(&failure_key(part));
+        self.keep(now, part.id, UNREAD);
+        wakes
+    }
+
+    /// Returns the time of the next attempt if the last download of `part` has failed.
+    pub(super) fn next_attempt(&self, part: &Part) -> Option<Instant> {
+        self.failures.get(&failure_key(part)).map(|(at, _)| *at)
+    }
+
+    /// Delays the next download of `part` by a pause that begins at `from`, and grows with each failure (rule B16).
+    pub(super) fn pause(&mut self, from: Instant, part: &Part) {
+        if self.failures.len() >= 4 * Reader::MAX_QUEUED {
+            self.failures.pop_first();
+        }
+        let (at, backoff) = self.failures.entry(failure_key(part)).or_default();
+        *at = from.after(backoff.pause());
+    }
+
+    /// Tells the operator of a failure.
+    pub(super) fn report(&mut self, now: Instant, part: &Part, cause: &str) {
+        let object = part.path();
+        self.stats.failures += 1;
+        if now >= self.next_log {
+            self.next_log = now.after(LOG_INTERVAL);
+            tracing::warn!(object, cause, failures = self.stats.failures, "cannot read from the remote store");
+        }
+        self.stats.last_failure = Some((now, format!("cannot read {object}: {cause}")));
+    }
+
+    pub(super) fn sweep(&mut self, now: Instant) {
+        self.drop_abandoned(now);
+        self.failures.retain(|_, (at, _)| now.since(*at) < IDLE);
+        let idle = [&self.blocks, &self.indexes].map(|order| order.keys().take_while(|(at, _)| now.since(*at) >= IDLE));
+        let ids: Vec<PartId> = idle.into_iter().flatten().map(|(_, id)| *id).collect();
+        ids.into_iter().for_each(|id| self.evict(id));
+    }
+}
+
+/// The key has the name, so that the replacement of a missing object is read without a pause.
+const fn failure_key(part: &Part) -> (PartId, Name) {
+    (part.id, part.name)
+}
