@@ -6,7 +6,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use millrace_client::core::login::Credentials;
 use millrace_client::{ClientError, Sasl, SecurityProblem, explain_tls_error};
-use millrace_server::http_client::{self, Protection};
+use millrace_stores::http_client::{self, Protection};
 use millrace_types::Secret;
 use serde_json::Value;
 use ureq::Error;

@@ -7,12 +7,12 @@ use std::time::Duration;
 
 use millrace_client::{ClientError, Tls};
 use millrace_metadata::config::BrokerConfig;
+use millrace_stores::http_client::{self, Protection};
 use thiserror::Error;
 use ureq::Agent;
 use ureq::http::{StatusCode, Uri};
 
 use super::jwk::{self, Key};
-use crate::http_client::{self, Protection};
 
 /// The largest JWKS, in bytes.
 const MAX_BYTES: u64 = 1 << 20;

@@ -11,8 +11,16 @@ const CORES: &[&str] =
 /// disk latency.
 ///
 /// A path that is also in `CORES` may not read the clock. All other code gets the time as an argument.
-const CLOCKS: &[&str] =
-    &["server/src/clock.rs", "storage/src/flusher/", "client/src/", "kit/", "bench/", "sim/src/main.rs", "xtask/"];
+const CLOCKS: &[&str] = &[
+    "server/src/clock.rs",
+    "storage/src/flusher/",
+    "stores/",
+    "client/src/",
+    "kit/",
+    "bench/",
+    "sim/src/main.rs",
+    "xtask/",
+];
 /// Paths whose code may print to the terminal.
 const TERMINALS: &[&str] = &[
     "broker/src/main.rs",

@@ -86,13 +86,18 @@ const RULES: &[Rule] = &[
         ]),
     },
     Rule {
+        folder: "tier",
+        uses: &["types", "protocol", "mutation", "storage"],
+        others: Some(&["bolero", "bytes", "parking_lot", "thiserror", "tracing", "uuid"]),
+    },
+    Rule {
         folder: "replica",
-        uses: &["types", "protocol", "mutation", "raft", "metadata", "storage"],
+        uses: &["types", "protocol", "mutation", "raft", "metadata", "storage", "tier"],
         others: Some(&["arc-swap", "bytes", "thiserror", "tracing", "uuid"]),
     },
     Rule {
         folder: "cluster",
-        uses: &["types", "protocol", "mutation", "raft", "metadata", "storage", "replica"],
+        uses: &["types", "protocol", "mutation", "raft", "metadata", "storage", "tier", "replica"],
         others: Some(&[
             "arc-swap",
             "bolero",
@@ -113,7 +118,18 @@ const RULES: &[Rule] = &[
     },
     Rule {
         folder: "node",
-        uses: &["types", "protocol", "mutation", "raft", "metadata", "coordinator", "storage", "replica", "cluster"],
+        uses: &[
+            "types",
+            "protocol",
+            "mutation",
+            "raft",
+            "metadata",
+            "coordinator",
+            "storage",
+            "tier",
+            "replica",
+            "cluster",
+        ],
         others: Some(&[
             "base64",
             "bolero",
@@ -127,17 +143,22 @@ const RULES: &[Rule] = &[
             "uuid",
         ]),
     },
+    Rule { folder: "stores", uses: &["metadata", "storage", "tier", "client"], others: None },
     Rule { folder: "schemas", uses: &["types", "mutation"], others: None },
     Rule {
         folder: "http",
         uses: &[
-            "types", "protocol", "metadata", "storage", "replica", "cluster", "node", "client", "schemas", "server",
+            "types", "protocol", "metadata", "storage", "tier", "replica", "cluster", "node", "client", "schemas",
+            "server",
         ],
         others: None,
     },
     Rule {
         folder: "cli",
-        uses: &["types", "protocol", "metadata", "storage", "replica", "node", "client", "schemas", "server", "http"],
+        uses: &[
+            "types", "protocol", "metadata", "storage", "tier", "replica", "node", "client", "schemas", "stores",
+            "server", "http",
+        ],
         others: None,
     },
     Rule {
@@ -156,10 +177,12 @@ const RULES: &[Rule] = &[
             "metadata",
             "coordinator",
             "storage",
+            "tier",
             "replica",
             "cluster",
             "node",
             "client",
+            "stores",
             "kit",
         ],
         others: None,
@@ -176,6 +199,7 @@ const RULES: &[Rule] = &[
             "metadata",
             "coordinator",
             "storage",
+            "tier",
             "replica",
             "cluster",
             "node",

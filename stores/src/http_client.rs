@@ -1,4 +1,4 @@
-//! The settings of ureq for all HTTP requests: those of the command line, and those for the keys of tokens.
+//! The settings of ureq for all HTTP requests: those to a store, of the command line, and for the keys of tokens.
 //!
 //! Only the user names the host. So a request follows no redirect, and uses no proxy from the environment. ureq's own
 //! TLS takes no verifier, so the connection gets the TLS of the Kafka client, and both accept the same certificates.
@@ -10,6 +10,8 @@ use std::time::Duration;
 
 use rustls::pki_types::ServerName;
 use rustls::{ClientConfig, ClientConnection, StreamOwned};
+use ureq::config::ConfigBuilder;
+use ureq::typestate::AgentScope;
 use ureq::unversioned::resolver::DefaultResolver;
 use ureq::unversioned::transport::{
     Buffers, ConnectionDetails, Connector, LazyBuffers, NextTimeout, TcpConnector, Transport, TransportAdapter,
@@ -30,14 +32,13 @@ pub enum Protection {
 /// Returns a client whose requests take at most `timeout`, from resolving the host to the last byte. It returns
 /// responses of every status.
 pub fn agent(protection: Protection, timeout: Duration) -> Agent {
-    let config = Agent::config_builder()
-        .proxy(None)
-        .max_redirects(0)
-        .max_idle_connections(0)
-        .http_status_as_error(false)
-        .timeout_global(Some(timeout))
-        .user_agent("millrace");
+    let config = settings().max_idle_connections(0).timeout_global(Some(timeout));
     Agent::with_parts(config.build(), protection, DefaultResolver::default())
+}
+
+/// The settings that all clients share.
+pub(crate) fn settings() -> ConfigBuilder<AgentScope> {
+    Agent::config_builder().proxy(None).max_redirects(0).http_status_as_error(false).user_agent("millrace")
 }
 
 impl Protection {

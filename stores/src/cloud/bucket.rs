@@ -1,0 +1,82 @@
+//! The four calls on a bucket.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use millrace_tier::{Listed, Outcome, Request, Response, StoreError};
+use object_store::list::{PaginatedListOptions, PaginatedListStore};
+use object_store::path::Path;
+use object_store::{GetOptions, ObjectStore, ObjectStoreExt, PutOptions};
+
+use super::transport::{BeyondEnd, DEADLINE, cause, root};
+use crate::store::{Store, or_missing, refused, timed_out, unavailable};
+use crate::web::Web;
+
+/// A prefix in a bucket. The client is not a trait object, so the linker drops the operations that are never called.
+pub(super) struct Bucket<C> {
+    pub(super) client: C,
+    /// The root of the store: empty, or with a slash at its end.
+    pub(super) prefix: String,
+    pub(super) web: Arc<Web>,
+}
+
+impl<C: ObjectStore + PaginatedListStore> Store for Bucket<C> {
+    fn call(&self, request: &Request) -> Outcome {
+        wait(self.web.deadline(request), std::pin::pin!(self.run(request)))
+    }
+}
+
+fn wait(deadline: std::time::Instant, call: std::pin::Pin<&mut dyn Future<Output = Outcome>>) -> Outcome {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build();
+    let runtime = runtime.map_err(|error| unavailable(format!("cannot start a runtime: {error}")))?;
+    // The timer ends the wait for a token that another thread is fetching.
+    let timed = async { tokio::time::timeout_at(deadline.into(), call).await };
+    runtime.block_on(DEADLINE.scope(deadline, timed)).map_err(|_| timed_out())?
+}
+
+impl<C: ObjectStore + PaginatedListStore> Bucket<C> {
+    fn path(&self, path: &str) -> Result<Path, StoreError> {
+        Path::parse(format!("{}{path}", self.prefix)).map_err(|_| refused("the path is invalid"))
+    }
+
+    async fn run(&self, request: &Request) -> Outcome {
+        match request {
+            Request::Put(path, parts) => {
+                let payload = parts.iter().cloned().collect();
+                let put = self.client.put_opts(&self.path(path)?, payload, PutOptions::default()).await;
+                put.map(|_| Response::Done).map_err(|error| cause(&error))
+            }
+            Request::Get(path, range) => {
+                let (path, options) = (self.path(path)?, GetOptions::default().with_range(range.clone()));
+                match async { self.client.get_opts(&path, options).await?.bytes().await }.await {
+                    Err(error) if root(&error).is::<BeyondEnd>() => Ok(Response::Bytes(Bytes::new())),
+                    got => got.map(Response::Bytes).map_err(|error| cause(&error)),
+                }
+            }
+            Request::List { folder, after } => list(&self.client, &self.prefix, folder, after.as_deref()).await,
+            Request::Delete(path) => {
+                let deleted = self.client.delete(&self.path(path)?).await;
+                or_missing(deleted.map_err(|error| cause(&error))).map(|()| Response::Done)
+            }
+        }
+    }
+}
+
+async fn list(client: &dyn PaginatedListStore, prefix: &str, folder: &str, after: Option<&str>) -> Outcome {
+    let full = Some(format!("{prefix}{folder}")).filter(|full| !full.is_empty());
+    let offset = after.filter(|after| *after > folder).map(|after| format!("{prefix}{after}"));
+    let mut options = PaginatedListOptions { offset, ..PaginatedListOptions::default() };
+    // A page may be empty although more follow, and some servers ignore the offset. The deadline ends this loop.
+    loop {
+        let page = client.list_paginated(full.as_deref(), options).await.map_err(|error| cause(&error))?;
+        let inside = page.result.objects.iter().filter_map(|object| {
+            let path = object.location.as_ref().strip_prefix(prefix)?;
+            (path.starts_with(folder) && Some(path) > after).then(|| Listed { path: path.into(), size: object.size })
+        });
+        let (objects, page_token) = (inside.collect::<Vec<_>>(), page.page_token.filter(|token| !token.is_empty()));
+        if !objects.is_empty() || page_token.is_none() {
+            return Ok(Response::Page { objects, has_more: page_token.is_some() });
+        }
+        options = PaginatedListOptions { page_token, ..PaginatedListOptions::default() };
+    }
+}

@@ -1,0 +1,108 @@
+//! The settings of a store.
+
+use std::io;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use millrace_client::ClientError;
+use millrace_metadata::config::BrokerConfig;
+use thiserror::Error;
+
+/// The place of a store, and the way to it.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct StoreOptions {
+    /// `remote.store.url`.
+    pub url: String,
+    /// `remote.credentials` and `remote.credentials.file`.
+    pub credentials: Credentials,
+    /// `remote.store.endpoint`.
+    pub endpoint: Option<String>,
+    /// `remote.store.region`.
+    pub region: Option<String>,
+    /// `remote.store.truststore.location`.
+    pub truststore: Option<PathBuf>,
+    /// `remote.store.timeout.ms`.
+    pub timeout: Duration,
+}
+
+/// The source of credentials. If it fails, no other is tried (rule B16).
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Credentials {
+    /// A file. HDFS and a directory work without one.
+    Static(Option<PathBuf>),
+    /// A token in the file that the provider's environment variables name.
+    WebIdentity,
+    /// The metadata service of the machine or container.
+    Instance,
+}
+
+/// Settings with which no store can be opened. No message repeats a URL or a file's contents, which may hold secrets.
+#[derive(Debug, Error)]
+pub enum OpenError {
+    /// The URL has none of the known forms.
+    #[error(
+        "the store's URL must be s3://bucket/prefix, gs://bucket/prefix, az://account/container/prefix, \
+         webhdfs://user@host:port/path or a directory, without a password, a query or special characters"
+    )]
+    Url,
+    /// The endpoint is not a plain HTTP address.
+    #[error("the store's endpoint must be http://host:port or https://host:port, without a user or a query")]
+    Endpoint,
+    /// The region could not be part of a host name.
+    #[error("the store's region may have only letters, digits and hyphens")]
+    Region,
+    /// The file of credentials cannot be read.
+    #[error("cannot read the store's credentials from {}: {error}", path.display())]
+    File {
+        /// The file.
+        path: PathBuf,
+        /// The error of the operating system.
+        error: io::Error,
+    },
+    /// The credentials are incomplete, or do not fit the store.
+    #[error("the store's credentials are unusable: {0}")]
+    Credentials(String),
+    /// The CAs cannot be loaded.
+    #[error("cannot load the CAs for the store: {0}")]
+    Trust(Box<ClientError>),
+}
+
+impl StoreOptions {
+    /// The store at `url`, with the defaults of all other keys.
+    pub fn new(url: impl Into<String>) -> Self {
+        Self::with(url.into(), &BrokerConfig::default())
+    }
+
+    /// The store that `config` names, if it names one.
+    #[must_use]
+    pub fn of(config: &BrokerConfig) -> Option<Self> {
+        config.value("remote.store.url").filter(|url| !url.is_empty()).map(|url| Self::with(url, config))
+    }
+
+    fn with(url: String, config: &BrokerConfig) -> Self {
+        let text = |key| config.value(key).filter(|value| !value.is_empty());
+        let file = text("remote.credentials.file").map(PathBuf::from);
+        let credentials = text("remote.credentials").and_then(|name| Credentials::named(&name, file));
+        Self {
+            url,
+            credentials: credentials.unwrap_or(Credentials::Static(None)),
+            endpoint: text("remote.store.endpoint"),
+            region: text("remote.store.region"),
+            truststore: text("remote.store.truststore.location").map(PathBuf::from),
+            timeout: Duration::from_millis(config.number("remote.store.timeout.ms").unsigned_abs()),
+        }
+    }
+}
+
+impl Credentials {
+    /// The source for a value of `remote.credentials`. Only `static` uses `file`.
+    #[must_use]
+    pub fn named(name: &str, file: Option<PathBuf>) -> Option<Self> {
+        match name {
+            "static" => Some(Self::Static(file)),
+            "web-identity" => Some(Self::WebIdentity),
+            "instance" => Some(Self::Instance),
+            _ => None,
+        }
+    }
+}

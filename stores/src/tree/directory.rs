@@ -1,0 +1,133 @@
+//! A directory as a store. The first put creates it.
+
+use std::fs;
+use std::io;
+use std::ops::Range;
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use bytes::Bytes;
+use millrace_storage::{DirEntry, Disk, DiskError, RealDisk};
+use millrace_tier::{Outcome, Request, StoreError};
+
+use super::objects::{Files, Objects, STAGING, parents};
+use crate::store::{MAX_GET, Store, not_found, or_missing, refused, too_large, unavailable};
+
+pub(crate) struct Directory {
+    root: PathBuf,
+    objects: Objects,
+    /// Whether [`STAGING`] has been seen. If it is missing afterwards, the filesystem is no longer mounted. The empty
+    /// mount point must then neither pass for an empty store nor receive uploads.
+    was_seen: AtomicBool,
+}
+
+impl Directory {
+    pub(crate) fn new(root: PathBuf) -> Self {
+        Self { root, objects: Objects::default(), was_seen: AtomicBool::new(false) }
+    }
+
+    /// Whether the store has been created. It is an error if it has vanished.
+    fn exists(&self) -> Result<bool, StoreError> {
+        let was_seen = self.was_seen.load(Ordering::Acquire);
+        let exists = self.root.join(STAGING).try_exists().map_err(|error| unusable(&error))?;
+        if was_seen && !exists {
+            return Err(unavailable("the store is unreachable: its directory was unmounted or removed"));
+        }
+        self.was_seen.fetch_or(exists, Ordering::Release);
+        Ok(exists)
+    }
+
+    fn create(&self) -> io::Result<()> {
+        let missing = self.root.ancestors().take_while(|folder| !folder.exists()).count();
+        fs::create_dir_all(self.root.join(STAGING))?;
+        self.root.ancestors().take(missing + 1).try_for_each(|folder| fs::File::open(folder)?.sync_all())
+    }
+
+    /// The disk is opened for each operation, since an open root would prevent unmounting.
+    fn on_disk<T>(&self, work: impl FnOnce(&dyn Disk) -> Result<T, DiskError>) -> Result<T, StoreError> {
+        RealDisk::open(&self.root).and_then(|disk| work(&disk)).map_err(failed)
+    }
+
+    /// Makes the names in `folder` durable, unless a deletion has removed it since.
+    fn sync(&self, folder: &str) -> Result<(), StoreError> {
+        or_missing(self.on_disk(|disk| disk.sync_dir(Path::new(folder))))
+    }
+}
+
+impl Store for Directory {
+    fn call(&self, request: &Request) -> Outcome {
+        if !self.exists()? && matches!(request, Request::Put(..)) {
+            self.create().map_err(|error| unusable(&error))?;
+        }
+        let outcome = self.objects.call(self, request);
+        self.exists().and(outcome)
+    }
+}
+
+impl Files for Directory {
+    fn write(&self, path: &str, parts: &[Bytes]) -> Result<(), StoreError> {
+        let parts: Vec<&[u8]> = parts.iter().map(|part| &part[..]).filter(|part| !part.is_empty()).collect();
+        self.on_disk(|disk| {
+            let file = disk.create(Path::new(path), parts.iter().map(|part| part.len() as u64).sum(), 0)?;
+            file.write_at(0, &parts)?;
+            file.flush()
+        })
+    }
+
+    fn rename(&self, from: &str, to: &str) -> Result<(), StoreError> {
+        self.on_disk(|disk| disk.rename(Path::new(from), Path::new(to)))?;
+        // Another put may have created any of these folders without having synced it yet.
+        parents(to).chain([""]).try_for_each(|folder| self.sync(folder))
+    }
+
+    fn read(&self, path: &str, range: Range<u64>) -> Result<Bytes, StoreError> {
+        let file = RealDisk::open_read_only(&self.root).and_then(|disk| disk.open(Path::new(path), 0));
+        let file = file.map_err(failed)?;
+        let range = range.start.min(file.len())..range.end.min(file.len());
+        if range.end.saturating_sub(range.start) > MAX_GET {
+            return Err(too_large());
+        }
+        // With a mapping, an error of a network filesystem would end the process.
+        file.copy(range).map_err(failed)
+    }
+
+    fn remove(&self, path: &str) -> Result<(), StoreError> {
+        self.on_disk(|disk| disk.remove_file(Path::new(path)))?;
+        self.sync(parents(path).next().unwrap_or(""))
+    }
+
+    fn entries(&self, folder: &str) -> Result<Vec<DirEntry>, StoreError> {
+        self.on_disk(|disk| disk.list(Path::new(folder)))
+    }
+
+    fn create_folder(&self, folder: &str) -> Result<(), StoreError> {
+        self.exists()?;
+        self.on_disk(|disk| match disk.create_dir(Path::new(folder)) {
+            // Others have created and removed the folder meanwhile. The rename notices that.
+            Err(DiskError::Exists { .. }) => Ok(()),
+            created => created,
+        })
+    }
+
+    fn remove_folder(&self, folder: &str) -> bool {
+        fs::remove_dir(self.root.join(folder)).is_ok()
+    }
+}
+
+fn failed(error: DiskError) -> StoreError {
+    match error {
+        DiskError::NotFound { .. } => not_found(),
+        DiskError::Io { source, .. } => unusable(&source),
+        error => unavailable(format!("the store's directory is unusable: {error}")),
+    }
+}
+
+fn unusable(error: &io::Error) -> StoreError {
+    use io::ErrorKind::{NotADirectory, PermissionDenied, ReadOnlyFilesystem};
+    let cause = format!("the store's directory is unusable: {error}");
+    if matches!(error.kind(), PermissionDenied | ReadOnlyFilesystem | NotADirectory) {
+        refused(cause)
+    } else {
+        unavailable(cause)
+    }
+}

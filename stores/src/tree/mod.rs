@@ -1,0 +1,8 @@
+//! Stores on a filesystem: a directory, and HDFS.
+
+mod directory;
+mod hdfs;
+mod objects;
+
+pub(crate) use directory::Directory;
+pub(crate) use hdfs::Hdfs;

@@ -1,0 +1,170 @@
+//! HTTP requests to a store, with a deadline, on connections that are kept alive.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::io::{self, Read};
+use std::sync::OnceLock;
+use std::time::{Duration, Instant};
+
+use bytes::{Buf, Bytes};
+use millrace_client::Tls;
+use millrace_tier::StoreError;
+use parking_lot::Mutex;
+use ureq::config::Config;
+use ureq::http::header::CONTENT_LENGTH;
+use ureq::http::{Method, Request, Response, Uri};
+use ureq::unversioned::resolver::{DefaultResolver, ResolvedSocketAddrs, Resolver};
+use ureq::unversioned::transport::NextTimeout;
+use ureq::{Agent, AsSendBody, Error, SendBody};
+
+use crate::http_client::{self, Protection};
+use crate::options::{OpenError, StoreOptions};
+use crate::store::{MAX_GET, refused, time_limit, timed_out, too_large, unavailable};
+
+/// Bodies of these sizes get their memory from the kernel. For each thread and each class of these sizes, the allocator
+/// would keep up to 4 MiB, which could double the memory of the cache of remote reads.
+const MAPPED: std::ops::RangeInclusive<usize> = 32 << 10..=512 << 10;
+/// The most idle connections: one for each call that a broker makes at once.
+const IDLE_CONNECTIONS: usize = 96;
+/// How long an idle connection or a resolved address is used again. Servers close idle connections from 5 s on.
+const REUSE: Duration = Duration::from_secs(4);
+/// The most bytes that are read from the body of an error.
+const MAX_ERROR: u64 = 64 << 10;
+
+/// The HTTP client of one store.
+#[derive(Debug)]
+pub(crate) struct Web {
+    timeout: Duration,
+    plain: Agent,
+    /// The system's CAs are loaded at the first use, since a machine that needs none may have none.
+    secure: OnceLock<Result<Agent, StoreError>>,
+}
+
+impl Web {
+    /// A client whose requests without TLS have the protection `plain`.
+    pub(crate) fn new(options: &StoreOptions, plain: Protection) -> Result<Self, OpenError> {
+        let timeout = options.timeout;
+        let secure = match &options.truststore {
+            Some(path) => OnceLock::from(Ok(secure_agent(&Tls::new().ca_file(path), timeout)?)),
+            None => OnceLock::new(),
+        };
+        Ok(Self { timeout, plain: agent(plain, timeout), secure })
+    }
+
+    /// The deadline of a call that begins now.
+    pub(crate) fn deadline(&self, request: &millrace_tier::Request) -> Instant {
+        Instant::now() + time_limit(self.timeout, request)
+    }
+
+    /// Sends `request`, and returns the whole response of any status.
+    pub(crate) fn send(&self, request: Request<Vec<Bytes>>, deadline: Instant) -> Result<Response<Bytes>, StoreError> {
+        let (mut head, parts) = request.into_parts();
+        let agent = if head.uri.scheme_str() == Some("https") {
+            let load = || secure_agent(&Tls::new(), self.timeout).map_err(|error| refused(error.to_string()));
+            self.secure.get_or_init(load).as_ref().map_err(Clone::clone)?
+        } else {
+            &self.plain
+        };
+        let response = if matches!(head.method, Method::PUT | Method::POST) {
+            head.headers.insert(CONTENT_LENGTH, parts.iter().map(Bytes::len).sum::<usize>().into());
+            run(agent, Request::from_parts(head, SendBody::from_owned_reader(Parts(parts.into()))), deadline)
+        } else {
+            head.headers.remove(CONTENT_LENGTH);
+            run(agent, Request::from_parts(head, ()), deadline)
+        };
+        response.map_err(|error| match error {
+            Error::BodyExceedsLimit(_) => too_large(),
+            Error::Timeout(_) => timed_out(),
+            // This error repeats the address, whose query may hold a token.
+            Error::BadUri(_) => refused("the address of the request is invalid"),
+            Error::Io(error) if error.get_ref().is_some_and(|inner| inner.is::<rustls::Error>()) => {
+                refused(format!("TLS with the store failed: {error}"))
+            }
+            Error::Io(error) => unavailable(format!("the store is unreachable: {error}")),
+            error => unavailable(format!("the store is unreachable: {error}")),
+        })
+    }
+}
+
+/// The status and the error code of a response. Its other text is left out, since it may repeat keys and tokens.
+pub(crate) fn summary(status: u16, code: &str) -> String {
+    let is_word = (1..=64).contains(&code.len()) && code.bytes().all(|byte| byte.is_ascii_alphanumeric());
+    if is_word { format!("status {status}, {code}") } else { format!("status {status}") }
+}
+
+fn secure_agent(tls: &Tls, timeout: Duration) -> Result<Agent, OpenError> {
+    Ok(agent(Protection::Tls(tls.rustls_config().map_err(|error| OpenError::Trust(Box::new(error)))?), timeout))
+}
+
+fn agent(protection: Protection, timeout: Duration) -> Agent {
+    let config = http_client::settings()
+        .max_idle_connections(IDLE_CONNECTIONS)
+        .max_idle_connections_per_host(IDLE_CONNECTIONS)
+        .max_idle_age(REUSE)
+        .input_buffer_size(64 << 10)
+        .output_buffer_size(64 << 10)
+        .timeout_resolve(Some(timeout))
+        .timeout_connect(Some(timeout))
+        .timeout_per_read(Some(timeout))
+        .timeout_per_write(Some(timeout));
+    Agent::with_parts(config.build(), protection, Addresses::default())
+}
+
+fn run(agent: &Agent, request: Request<impl AsSendBody>, deadline: Instant) -> Result<Response<Bytes>, Error> {
+    let left = deadline.checked_duration_since(Instant::now()).ok_or(Error::Timeout(ureq::Timeout::Global))?;
+    let (head, body) = agent.run(agent.configure_request(request).timeout_global(Some(left)).build())?.into_parts();
+    let (expected, most) =
+        if head.status.is_success() { (body.content_length().unwrap_or(0), MAX_GET) } else { (0, MAX_ERROR) };
+    if expected > MAX_GET {
+        return Err(Error::BodyExceedsLimit(MAX_GET));
+    }
+    let expected = usize::try_from(expected).unwrap_or(0);
+    if MAPPED.contains(&expected)
+        && let Ok(mut mapped) = memmap2::MmapOptions::new().len(expected).populate().map_anon()
+    {
+        let mut reader = body.into_reader();
+        reader.read_exact(&mut mapped)?;
+        // The connection returns to the pool when the end of the body is read.
+        std::io::copy(&mut reader, &mut std::io::sink())?;
+        return Ok(Response::from_parts(head, Bytes::from_owner(mapped)));
+    }
+    let mut bytes = Vec::with_capacity(expected);
+    if body.into_reader().take(most + 1).read_to_end(&mut bytes)? as u64 > MAX_GET {
+        return Err(Error::BodyExceedsLimit(MAX_GET));
+    }
+    // The cache of remote reads counts lengths, so a buffer that has grown must not keep its spare room.
+    Ok(Response::from_parts(head, bytes.into_boxed_slice().into()))
+}
+
+/// The body of a request, which is sent without joining its parts.
+struct Parts(VecDeque<Bytes>);
+
+impl Read for Parts {
+    fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
+        let mut filled = 0;
+        while let Some(part) = self.0.front_mut().filter(|_| filled < into.len()) {
+            filled += part.reader().read(&mut into[filled..])?;
+            if part.is_empty() {
+                self.0.pop_front();
+            }
+        }
+        Ok(filled)
+    }
+}
+
+/// Recently resolved hosts. Without them ureq starts a thread and asks the name server for each request.
+#[derive(Debug, Default)]
+struct Addresses(Mutex<BTreeMap<String, (Instant, ResolvedSocketAddrs)>>);
+
+impl Resolver for Addresses {
+    fn resolve(&self, uri: &Uri, config: &Config, timeout: NextTimeout) -> Result<ResolvedSocketAddrs, Error> {
+        let host = uri.authority().map_or("", |authority| authority.as_str());
+        if let Some((_, addresses)) = self.0.lock().get(host).filter(|(since, _)| since.elapsed() < REUSE) {
+            return Ok(addresses.clone());
+        }
+        let addresses = DefaultResolver::default().resolve(uri, config, timeout)?;
+        let mut known = self.0.lock();
+        known.retain(|_, (since, _)| since.elapsed() < REUSE);
+        known.insert(host.to_owned(), (Instant::now(), addresses.clone()));
+        Ok(addresses)
+    }
+}
