@@ -209,6 +209,9 @@ pub enum StartError {
     /// A disk operation failed.
     #[error(transparent)]
     Disk(#[from] DiskError),
+    /// The settings of the store are unusable.
+    #[error(transparent)]
+    Store(#[from] millrace_stores::OpenError),
     /// A thread cannot be started.
     #[error("cannot start a thread")]
     Thread(#[source] io::Error),

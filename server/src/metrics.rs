@@ -11,8 +11,11 @@ pub mod process;
 pub mod quotas;
 mod recorder;
 pub mod registry;
+pub mod remote_reads;
 mod row;
 mod spread;
+pub mod store;
+pub mod tiers;
 pub mod tls;
 pub mod traffic;
 mod transactions;
@@ -33,9 +36,12 @@ const TABLES: &[&[Metric]] = &[
     audit::METRICS,
     logins::METRICS,
     peer_tls::METRICS,
+    tiers::METRICS,
     tls::METRICS,
     quotas::METRICS,
     registry::METRICS,
+    store::METRICS,
+    remote_reads::METRICS,
     process::METRICS,
     traffic::METRICS,
 ];

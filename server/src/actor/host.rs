@@ -85,6 +85,10 @@ impl Network for ArbiterHost<'_> {
         }
     }
 
+    fn call_store(&mut self, call: millrace_tier::Call) {
+        self.0.shared.store.call(call);
+    }
+
     fn send_datagram(&mut self, to: BrokerId, payload: Bytes) {
         if let Some((sockets, _)) = &self.0.shared.peers.queues {
             sockets.send_datagram(to, payload);

@@ -10,7 +10,7 @@ use super::layers::Values;
 use super::listeners::{self, Advertised};
 use super::members::Members;
 use super::peering::Peering;
-use super::{admin, cluster_file, id, kafka_variables, logins};
+use super::{admin, cluster_file, id, kafka_variables, logins, store};
 use crate::logging;
 use crate::net::address::ListenerAddress;
 use crate::tls::peer_stores::PeerStores;
@@ -95,6 +95,8 @@ impl Config {
         let members = members?;
         let peering = Peering::new(values, &broker, members.as_ref());
         let broker = values.noted("broker.rack", id::with_rack(broker, members.as_ref()))?;
+        let is_alone = members.is_none() && peering.as_ref().is_some_and(|peering| peering.seeds.is_empty());
+        let broker = values.noted(store::URL, store::with_store(broker, is_alone))?;
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
         let arbiters = match usize::try_from(broker.number("num.network.threads")) {
             Ok(0) | Err(_) => default_arbiters(cores).max(1),

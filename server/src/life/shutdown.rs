@@ -107,6 +107,7 @@ impl Running {
         }
         let flushed =
             everywhere(&self.shared.arbiters, FLUSH, |done| Parcel::Stop(Stage::StopReplicas, done)).await && settled;
+        self.shared.store.stop();
         let storage = self.storage;
         let stopped = actix_rt::task::spawn_blocking(move || storage.handle().stop()).await;
         let durable = flushed && self.shared.life.is_flushed() && matches!(stopped, Ok(Ok(())));

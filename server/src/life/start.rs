@@ -39,6 +39,7 @@ use crate::logging::Filter;
 use crate::metrics::Recorder;
 use crate::net::address::ListenerAddress;
 use crate::net::strangers::Strangers;
+use crate::remote::{self, StoreThreads};
 use crate::state::{Parts, ServerState, StorageState};
 use crate::{oauth, random};
 
@@ -109,6 +110,7 @@ impl Member {
     pub fn open(self, config: &Config, recorder: &Recorder, filter: Option<Filter>) -> Result<Opened, StartError> {
         let Self { clock, tokens, entered, listeners } = self;
         let listening = addresses(&listeners);
+        let remote = StoreThreads::open(remote::options(config).as_ref(), clock)?;
         let (mut wal, mut remembered) = open(&entered, clock)?;
         let options = storage_options(config, &entered.data_dir, &wal)?;
         let (store, journal) = metadata::open(config, &entered, &wal, &listening)?;
@@ -142,6 +144,7 @@ impl Member {
                 open_segments: OpenSegments::default(),
                 upkeep,
             },
+            store: remote,
             directory_id: data_dir.identity().directory_id,
             members: config.members.clone(),
             peer_tls: port.as_ref().map(|port| port.tls.clone()),

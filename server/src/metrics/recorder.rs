@@ -10,6 +10,7 @@ use std::thread::{Builder, JoinHandle};
 
 use metrics_exporter_prometheus::{Matcher, PrometheusBuilder, PrometheusHandle, PrometheusRecorder};
 
+use super::store::CALL_TIME;
 use super::{Kind, Metric, REQUEST_SECONDS, all};
 use crate::error::StartError;
 
@@ -34,6 +35,7 @@ impl Recorder {
     pub fn new() -> Result<Self, StartError> {
         let builder = PrometheusBuilder::new()
             .set_buckets_for_metric(Matcher::Full(REQUEST_SECONDS.to_owned()), &REQUEST_BUCKETS)
+            .and_then(|all| all.set_buckets_for_metric(Matcher::Full(CALL_TIME.to_owned()), &REQUEST_BUCKETS))
             .map_err(|error| StartError::Metrics(error.to_string()))?;
         let recorder = builder.build_recorder();
         metrics::with_local_recorder(&recorder, || all().into_iter().for_each(describe));

@@ -20,6 +20,7 @@ use crate::election_log::Replication;
 use crate::metrics::Meters;
 use crate::net::strangers::Strangers;
 use crate::peer::tls::PeerTls;
+use crate::remote::StoreThreads;
 
 /// The state that all threads of one broker share. A function that needs one part borrows only that part.
 #[derive(Debug)]
@@ -42,6 +43,8 @@ pub struct ServerState {
     pub arbiters: ArbiterState,
     /// The data directory and its threads.
     pub storage: StorageState,
+    /// The threads that call the store of tiered storage.
+    pub store: StoreThreads,
     /// The limits of client connections.
     pub clients: ClientState,
     /// The other brokers.
@@ -66,6 +69,8 @@ pub(crate) struct Parts {
     pub(crate) node: Arc<millrace_node::FrontState>,
     /// The data directory and its threads.
     pub(crate) storage: StorageState,
+    /// The threads that call the store of tiered storage.
+    pub(crate) store: StoreThreads,
     /// Identity of the data directory.
     pub(crate) directory_id: DirectoryId,
     /// The brokers of the cluster file; `None` without one.
@@ -95,6 +100,7 @@ impl ServerState {
             directory_id: parts.directory_id,
             internal_listener: parts.internal_listener,
             storage: parts.storage,
+            store: parts.store,
             clients: ClientState::new(&parts.node.settings, parts.strangers),
             peers: PeerState::new(parts.members, parts.peer_tls, &arbiters),
             workers: WorkerState::default(),

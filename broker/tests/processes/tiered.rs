@@ -1,0 +1,97 @@
+//! Tests tiered storage on a directory: uploads, local deletion, remote reads, and replicas that begin at the tail.
+
+use std::path::Path;
+
+use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
+use kafka_protocol::messages::{ListOffsetsRequest, TopicName};
+
+use crate::common::cluster::{Cluster, SharedTopic};
+use crate::common::{Broker, text, until};
+
+const TOPIC: &str = "t";
+const SEGMENT: f64 = 65_536.0;
+const CONFIGS: &[(&str, &str)] =
+    &[("remote.storage.enable", "true"), ("segment.bytes", "65536"), ("local.retention.bytes", "1")];
+const OFTEN: &str = "log.retention.check.interval.ms=100";
+
+fn local_start(leader: &Broker) -> i64 {
+    let partition = ListOffsetsPartition::default().with_timestamp(-4);
+    let topic = ListOffsetsTopic::default().with_name(TopicName(text(TOPIC))).with_partitions(vec![partition]);
+    let request = ListOffsetsRequest::default().with_replica_id((-1).into()).with_topics(vec![topic]);
+    leader.connect().call(&request, 9).topics[0].partitions[0].offset
+}
+
+/// Appends ten segments of three records, and waits until the leader has deleted all but two from its disk.
+fn fill(leader: &Broker, written: &mut Vec<(i64, String)>) {
+    let mut client = leader.connect();
+    for _ in 0..30 {
+        let value = format!("{:04}", written.len()).repeat(5_000);
+        written.push((until("the record is accepted", || client.produce(TOPIC, 0, &[&value]).ok()), value));
+    }
+    until("local segments are deleted", || (local_start(leader) >= written[written.len() - 6].0).then_some(()));
+}
+
+fn reads_back(leader: &Broker, written: &[(i64, String)]) {
+    let read = leader.connect().fetch_all(TOPIC, 0);
+    assert!(read == written, "{} records were written, and {} others are read", written.len(), read.len());
+}
+
+fn bytes_below(path: &Path) -> u64 {
+    match std::fs::read_dir(path) {
+        Ok(entries) => entries.flatten().map(|entry| bytes_below(&entry.path())).sum(),
+        Err(_) => path.metadata().map_or(0, |file| file.len()),
+    }
+}
+
+#[test]
+fn records_outlive_the_local_disks_and_a_new_replica_begins_at_the_tail() {
+    let store = tempfile::tempdir().expect("created");
+    let url = format!("remote.store.url={}", store.path().display());
+    let mut cluster =
+        Cluster::start(3, &[SharedTopic { name: TOPIC, partitions: 1, configs: CONFIGS }], &[&url, OFTEN]);
+    let (first, mut written) = (cluster.leader(TOPIC, 0, None), Vec::new());
+    fill(cluster.broker(first), &mut written);
+    reads_back(cluster.broker(first), &written);
+    for id in 1..=3 {
+        let is_small = || cluster.metric(id, "millrace_topic_log_bytes") <= 2.0 * SEGMENT;
+        until("each replica deletes its segments", || is_small().then_some(()));
+    }
+
+    cluster.kill(first);
+    let second = cluster.leader(TOPIC, 0, Some(first));
+    fill(cluster.broker(second), &mut written);
+    reads_back(cluster.broker(second), &written);
+
+    std::fs::remove_dir_all(cluster.directory(first)).expect("removed");
+    cluster.restart(first);
+    until("the new replica has records", || (cluster.metric(first, "millrace_topic_log_bytes") > 0.0).then_some(()));
+    cluster.await_in_sync(second, TOPIC, 3);
+    let copied = cluster.metric(first, "millrace_peer_received_bytes_total");
+    assert!(copied < 3.0 * SEGMENT, "the new replica has received {copied} bytes");
+
+    // From here on, each acknowledgement needs the new replica.
+    cluster.stop(second);
+    let third = cluster.leader(TOPIC, 0, Some(second));
+    fill(cluster.broker(third), &mut written);
+    reads_back(cluster.broker(third), &written);
+}
+
+#[test]
+fn a_lone_broker_needs_only_the_key_of_the_topic() {
+    let directory = tempfile::tempdir().expect("created");
+    let (broker, store) = (Broker::start(directory.path(), &[OFTEN]), directory.path().join("remote"));
+    assert_eq!(broker.connect().create_topic("local", 1, &[]), 0);
+    assert!(!store.exists() && broker.metric("millrace_store_calls_total") == 0.0);
+
+    assert_eq!(broker.connect().create_topic(TOPIC, 1, CONFIGS), 0);
+    let mut written = Vec::new();
+    fill(&broker, &mut written);
+    assert!(bytes_below(&store) > 480_000 && broker.metric("millrace_store_bytes_total") > 480_000.0);
+    broker.kill();
+    let broker = Broker::start(directory.path(), &[OFTEN]);
+    reads_back(&broker, &written);
+
+    assert!(broker.http("DELETE", "/api/v1/topics/t", "").0 < 300);
+    until("the topic's objects are deleted", || (bytes_below(&store) < 20_000).then_some(()));
+    assert!(broker.stop().success());
+}

@@ -1,0 +1,79 @@
+//! Tests of the lanes, with a store whose puts hang.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use crossbeam_channel::{Receiver, RecvTimeoutError, Sender, bounded};
+use millrace_stores::Store;
+use millrace_tier::{Call, Failure, Lane, Outcome, Request, Response};
+use millrace_types::Instant;
+
+use super::StoreThreads;
+use super::queue::{BOUND, Queue};
+use crate::clock::Clock;
+
+const PATIENCE: Duration = Duration::from_secs(60);
+
+/// A put reports its start, and hangs until the test ends.
+struct Hanging(Sender<()>, Receiver<()>);
+
+impl Store for Hanging {
+    fn call(&self, request: &Request) -> Outcome {
+        if matches!(request, Request::Put(..)) {
+            let _ = (self.0.send(()), self.1.recv());
+        }
+        Ok(Response::Done)
+    }
+}
+
+fn hanging(timeout: Duration) -> (StoreThreads, Receiver<()>, Sender<()>) {
+    let ((start, started), (hold, held)) = (bounded(99), bounded(0));
+    (StoreThreads::new(Some(Arc::new(Hanging(start, held))), timeout, Clock::start()), started, hold)
+}
+
+fn call(lane: Lane, outcomes: &Sender<Outcome>, next: Vec<Call>) -> Call {
+    let request = if lane == Lane::Upload { Request::Put("a".into(), vec![]) } else { Request::Delete("a".into()) };
+    let outcomes = outcomes.clone();
+    Call { lane, request, done: Box::new(move |_, outcome| outcomes.send(outcome).map(|()| next).unwrap_or_default()) }
+}
+
+#[test]
+fn a_hung_lane_is_bounded_and_holds_up_neither_other_lanes_nor_the_stop() {
+    let ((threads, started, _hold), (sender, outcomes)) = (hanging(PATIENCE * 10), bounded(9));
+    for _ in 0..4 {
+        threads.call(call(Lane::Upload, &sender, vec![]));
+        started.recv_timeout(PATIENCE).unwrap();
+    }
+    (0..=BOUND).for_each(|_| threads.call(call(Lane::Upload, &sender, vec![])));
+    assert_eq!(outcomes.try_recv().unwrap().unwrap_err().cause, "65536 calls already wait for the store");
+
+    threads.call(call(Lane::Read, &sender, vec![call(Lane::Delete, &sender, vec![])]));
+    (0..2).for_each(|_| assert_eq!(outcomes.recv_timeout(PATIENCE), Ok(Ok(Response::Done))));
+    assert!(started.is_empty());
+    drop((threads, sender));
+    assert_eq!(outcomes.recv_timeout(PATIENCE), Err(RecvTimeoutError::Disconnected));
+}
+
+#[test]
+fn hung_calls_and_those_behind_them_fail_at_their_deadline() {
+    let ((threads, _started, _hold), (sender, outcomes)) = (hanging(Duration::from_millis(20)), bounded(9));
+    (0..6).for_each(|_| threads.call(call(Lane::Upload, &sender, vec![])));
+    (0..6).for_each(|_| assert_eq!(outcomes.recv_timeout(PATIENCE), Ok(Err(millrace_stores::timed_out()))));
+}
+
+#[test]
+fn a_backlog_does_not_expire_while_the_store_answers() {
+    let (mut queue, (sender, _)) = (Queue::default(), bounded(0));
+    let (at, timeout) = (Instant::from_micros, Duration::from_micros(10));
+    (0..2).for_each(|_| queue.push(at(0), call(Lane::Read, &sender, vec![])));
+    let (ticket, _) = queue.begin(at(0), timeout).unwrap();
+    assert!(queue.end(at(9), ticket, &Ok(Response::Done)).is_some());
+    assert_eq!([18, 19].map(|now| queue.expire(at(now), timeout).len()), [0, 1]);
+}
+
+#[test]
+fn a_broker_without_a_store_refuses_calls() {
+    let (threads, (sender, outcomes)) = (StoreThreads::open(None, Clock::start()).unwrap(), bounded(1));
+    threads.call(call(Lane::Control, &sender, vec![]));
+    assert_eq!(outcomes.recv_timeout(PATIENCE).unwrap().unwrap_err().failure, Failure::Refused);
+}
