@@ -355,6 +355,8 @@ impl Log {
                     self.epochs.mark_durable(last.epoch);
                 }
                 (self.flushed, self.high_watermark) = (end, end);
+                // An offset from before the skip would lower the tiered offset below the local start.
+                self.learned = None;
             }
             pending => self.pending = pending,
         }
