@@ -37,11 +37,11 @@ impl State {
         let is_running = self.lifecycle.is_running();
         let is_truncating = before.is_truncating || self.log.is_truncating();
         // The high watermark may fall only if committed records are truncated. That can happen in three cases:
-        // - An operator has forced a configuration.
+        // - An operator has forced a configuration. A lost voter drops its records before it has that configuration.
         // - The topic acknowledges before flushing, and a sole voter has lost its page cache after this replica copied
         //   the records. This replica cannot tell, since its own configuration may be an older one with more voters.
         // - A follower below the leader's purged offset empties its log to copy the leader's.
-        let is_forced = raft.configuration().id.generation > 0;
+        let is_forced = raft.newest_generation() > 0;
         let is_emptied = raft.is_reset_for_purge(before.high_watermark);
         let may_fall = is_forced || (is_truncating && (raft.is_volatile() || is_emptied));
         // Committed records that are set aside have raised an alarm of their own (rule R23).
@@ -50,7 +50,9 @@ impl State {
         debug_assert!(before <= high_watermark || may_fall, "the high watermark falls: {before} <= {high_watermark}");
         debug_assert!(flushed <= end, "flushed <= log end: {flushed} <= {end}");
         if is_running {
-            debug_assert!(start <= high_watermark, "log start <= high watermark: {start} <= {high_watermark}");
+            // A forced leader can take back deletions. The log start offset falls once the reset is durable.
+            let has_order = start <= high_watermark || (is_forced && is_truncating);
+            debug_assert!(has_order, "log start <= high watermark: {start} <= {high_watermark}");
             debug_assert!(high_watermark <= end, "high watermark <= log end: {high_watermark} <= {end}");
         }
         if is_running && !raft.is_volatile() && !is_truncating && !any_broken() {
