@@ -27,7 +27,7 @@ pub struct Rec {
 pub struct Mirror {
     /// The batches by base offset.
     pub batches: BTreeMap<Offset, Rec>,
-    /// The log start offset.
+    /// The first offset on the disk. The invariant `stored` covers the records between the log start offset and it.
     pub start: Offset,
     /// The log end offset.
     pub end: Offset,
@@ -42,7 +42,7 @@ impl Mirror {
     /// # Errors
     /// The log cannot be read.
     pub fn follow(&mut self, view: &PartitionView) -> Result<Vec<Offset>, String> {
-        let (start, end) = (view.log.log_start(), view.log.log_end());
+        let (start, end) = (view.log.local_start(), view.log.log_end());
         if end < self.end || start > self.end {
             self.batches.retain(|_, batch| batch.last < end);
             self.end = end.min(self.end).max(start);
@@ -120,6 +120,8 @@ pub struct Ghost {
     pub held: BTreeMap<ReplicaKey, Configuration>,
     /// The newest configuration that any replica has ever stored.
     pub newest: Option<Configuration>,
+    /// The first epoch after a forced recovery. The leaders of earlier epochs no longer count.
+    pub forced: LeaderEpoch,
 }
 
 impl Ghost {
@@ -165,12 +167,13 @@ impl Ghost {
     /// Returns the batches that were appended from `base` to the end of `batch` in its epoch, if all are committed.
     ///
     /// The commits of a corrupted leader are not recorded. So any batch below `compared` counts as committed too.
+    /// That also covers the batches that a forced recovery has replaced.
     fn originals(&self, base: Offset, batch: Rec, compared: Offset) -> Option<Vec<(Offset, Rec)>> {
         let (mut originals, mut next) = (Vec::new(), base);
         while next <= batch.last {
             let committed = self.passed.get(&next).or_else(|| self.committed.get(&next)).map(|(known, _)| known);
             let seen = || self.batches.get(&(next, batch.epoch)).filter(|_| next < compared).map(|(known, _)| known);
-            let original = committed.or_else(seen)?;
+            let original = committed.filter(|known| self.forced == 0 || known.epoch == batch.epoch).or_else(seen)?;
             originals.push((next, *original));
             next = original.last + 1;
         }

@@ -6,6 +6,7 @@ use millrace_types::{LeaderEpoch, Offset};
 use uuid::Uuid;
 
 use crate::accounts::Password;
+use crate::coverage::Coverage;
 use crate::invariant::atomic::Transactions;
 use crate::invariant::delivered::Deliveries;
 use crate::invariant::owners::Owners;
@@ -53,6 +54,8 @@ pub struct History {
     pub reached: Reached,
     /// The cases of logins, ACLs and quotas that the run has reached.
     pub guarded: Guarded,
+    /// The cases of tiered storage that the run has reached.
+    pub coverage: Coverage,
     /// The guest of a run with security.
     pub guest: Guest,
     /// The deliveries of a run with a share group.

@@ -7,6 +7,7 @@
 
 pub mod accounts;
 pub mod broker;
+pub mod coverage;
 pub mod dice;
 pub mod ghost;
 pub mod history;
@@ -21,6 +22,7 @@ pub mod trace;
 pub mod workload;
 pub mod world;
 
+pub use coverage::Coverage;
 pub use invariant::delivered::Shared;
 pub use observed::{Guarded, Reached};
 pub use world::{Changes, Counts, Report, run};

@@ -9,7 +9,7 @@ use clap::Parser;
 use millrace_sim::mutation::{self, Catcher};
 use millrace_sim::options::{Kinds, Profile};
 use millrace_sim::sweep::{self, Sweep, Totals};
-use millrace_sim::{Changes, Counts, Guarded, Reached, Shared};
+use millrace_sim::{Changes, Counts, Coverage, Guarded, Reached, Shared};
 
 /// Allocation is the largest cost of a run. Runs take 10% less time with mimalloc than with the system allocator.
 #[global_allocator]
@@ -45,6 +45,9 @@ struct Arguments {
     /// Simulate clusters with a share group.
     #[arg(long, conflicts_with_all = ["cluster", "membership", "exactly_once", "security"])]
     share: bool,
+    /// Simulate clusters with tiered storage.
+    #[arg(long, conflicts_with_all = ["cluster", "membership", "exactly_once", "security", "share"])]
+    tiered: bool,
     /// How many threads run seeds.
     #[arg(long, default_value_t = 1)]
     threads: usize,
@@ -61,8 +64,8 @@ struct Arguments {
     #[arg(long)]
     mutation: Option<String>,
     /// Break each rule in turn, and fail if the simulator misses one that it is expected to detect. With
-    /// `--membership`, `--exactly-once`, `--security` or `--share` these are the rules that only such runs exercise,
-    /// and otherwise all others.
+    /// `--membership`, `--exactly-once`, `--security`, `--share` or `--tiered` these are the rules that only such runs
+    /// exercise, and otherwise all others.
     #[arg(long)]
     all_mutations: bool,
     /// With `--all-mutations`: leave out the rules that only other tests are expected to detect.
@@ -107,6 +110,7 @@ impl Arguments {
             None if self.exactly_once => Profile::ExactlyOnce,
             None if self.security => Profile::Security,
             None if self.share => Profile::Share,
+            None if self.tiered => Profile::Tiered,
             None => Profile::Single,
             Some(0) if self.moves => Profile::Moving(5),
             Some(0) => Profile::Drawn,
@@ -217,7 +221,15 @@ fn run(arguments: &Arguments) -> Result<ExitCode, String> {
         }
     }
     let exceptions = totals.counts.reached.check_exceptions().inspect_err(|why| println!("{why}"));
-    Ok(if totals.failed.is_empty() && exceptions.is_ok() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+    let is_long =
+        (sweep.profile, sweep.kinds) == (Profile::Tiered, Kinds::All) && totals.seeds >= Coverage::COMPLETE_WITHIN;
+    let missing =
+        totals.counts.coverage.missing().filter(|_| is_long).inspect(|case| println!("the sweep has no {case}"));
+    Ok(if totals.failed.is_empty() && exceptions.is_ok() && missing.is_none() {
+        ExitCode::SUCCESS
+    } else {
+        ExitCode::FAILURE
+    })
 }
 
 #[expect(clippy::cast_precision_loss, reason = "a rate for people to read")]
@@ -244,5 +256,8 @@ fn print(totals: &Totals, begin: Instant) {
     }
     if counts.shared != Shared::default() {
         println!("{}", counts.shared);
+    }
+    if counts.coverage != Coverage::default() {
+        println!("{}", counts.coverage);
     }
 }

@@ -8,6 +8,8 @@ mod membership;
 mod security;
 #[cfg(feature = "mutations")]
 mod share;
+#[cfg(feature = "mutations")]
+mod tiered;
 
 use std::fmt;
 
@@ -48,8 +50,10 @@ impl Rule {
     /// Whether `--all-mutations` breaks the rule in runs of the kind `profile`.
     #[must_use]
     pub fn belongs_to(&self, profile: Profile) -> bool {
-        let has_own_rules =
-            matches!(profile, Profile::Membership | Profile::ExactlyOnce | Profile::Security | Profile::Share);
+        let has_own_rules = matches!(
+            profile,
+            Profile::Membership | Profile::ExactlyOnce | Profile::Security | Profile::Share | Profile::Tiered
+        );
         self.only_in == has_own_rules.then_some(profile)
     }
 
@@ -95,7 +99,7 @@ pub fn with_broken<T>(name: Option<&str>, body: impl FnOnce() -> T) -> Result<T,
         if !all().iter().any(|rule| rule.name == name) {
             return Err(format!("no rule {name}; --list shows them"));
         }
-        let storage = named(name, table::STORAGE.iter().chain(exactly_once::STORAGE).copied());
+        let storage = named(name, table::STORAGE.iter().chain(exactly_once::STORAGE).chain(tiered::STORAGE).copied());
         let node = named(name, table::node().chain(exactly_once::NODE.iter().copied()));
         let replica = named(name, table::replica().chain(exactly_once::REPLICA.iter().copied()));
         let replica = replica.or_else(|| named(name, membership::REPLICA.iter().copied()));
@@ -103,8 +107,10 @@ pub fn with_broken<T>(name: Option<&str>, body: impl FnOnce() -> T) -> Result<T,
         let raft = named(name, table::raft().chain(exactly_once::RAFT.iter().copied()));
         let metadata =
             named(name, table::METADATA.iter().chain(membership::METADATA).chain(security::METADATA).copied());
+        let metadata = metadata.or_else(|| named(name, tiered::METADATA.iter().copied()));
         let coordinator = named(name, exactly_once::COORDINATOR.iter().chain(share::COORDINATOR).copied());
         let run = || millrace_storage::mutation::with_broken(storage, body);
+        let run = || millrace_tier::mutation::with_broken(named(name, tiered::TIER.iter().copied()), run);
         let run = || millrace_cluster::mutation::with_broken(peer, run);
         let run = || millrace_coordinator::mutation::with_broken(coordinator, run);
         let run = || millrace_raft::mutation::with_broken(raft, run);
@@ -132,7 +138,7 @@ mod table {
     use millrace_storage::mutation::Mutation as Storage;
 
     use super::Catcher::{self, Simulator, Test};
-    use super::{Profile, Rule, exactly_once, membership, security, share};
+    use super::{Profile, Rule, exactly_once, membership, security, share, tiered};
 
     pub(super) fn all() -> Vec<Rule> {
         let storage = STORAGE.iter().map(|(mutation, catcher)| single(mutation, *catcher));
@@ -162,6 +168,9 @@ mod table {
             .chain(only_in(Profile::Security, security::NODE))
             .chain(only_in(Profile::Security, security::METADATA))
             .chain(only_in(Profile::Share, share::COORDINATOR))
+            .chain(only_in(Profile::Tiered, tiered::TIER))
+            .chain(only_in(Profile::Tiered, tiered::STORAGE))
+            .chain(only_in(Profile::Tiered, tiered::METADATA))
             .collect()
     }
 
@@ -410,7 +419,8 @@ mod tests {
 
     /// The source files that define `Mutation` enums. Every variant must have a row in `table`. The crates `metadata` and
     /// `coordinator` are left out, because the simulator breaks only some of their rules.
-    const LISTS: [&str; 5] = [
+    const LISTS: [&str; 6] = [
+        include_str!("../../tier/src/mutation.rs"),
         include_str!("../../storage/src/mutation.rs"),
         include_str!("../../replica/src/mutation.rs"),
         include_str!("../../node/src/mutation.rs"),
@@ -434,7 +444,8 @@ mod tests {
     fn every_rule_has_one_row() {
         let mut listed: Vec<&str> = LISTS.iter().flat_map(|text| listed(text)).collect();
         let all = all();
-        let metadata = table::METADATA.iter().chain(membership::METADATA).chain(security::METADATA);
+        let metadata =
+            table::METADATA.iter().chain(membership::METADATA).chain(security::METADATA).chain(tiered::METADATA);
         let mut unlisted: Vec<String> = metadata.map(|(mutation, _)| format!("{mutation:?}")).collect();
         unlisted.extend(
             exactly_once::COORDINATOR.iter().chain(share::COORDINATOR).map(|(mutation, _)| format!("{mutation:?}")),

@@ -7,6 +7,7 @@ mod focus;
 mod membership;
 mod security;
 mod share;
+mod tiered;
 
 pub(crate) use cluster::rack_name;
 pub use cluster::{ClusterOptions, Drift, Replaced};
@@ -16,6 +17,7 @@ pub use focus::Focus;
 pub use membership::{Action, Ending, MembershipOptions, Origin};
 pub use security::SecurityOptions;
 pub use share::{MAX_LOCKS, ShareOptions, WORKERS};
+pub use tiered::{SWEEP_INTERVAL_MS, TieredOptions};
 
 use std::fmt;
 
@@ -43,6 +45,8 @@ pub enum Profile {
     Security,
     /// A cluster with a share group.
     Share,
+    /// A cluster with tiered storage.
+    Tiered,
 }
 
 impl Profile {
@@ -58,6 +62,7 @@ impl Profile {
             Self::ExactlyOnce => " --exactly-once".to_owned(),
             Self::Security => " --security".to_owned(),
             Self::Share => " --share".to_owned(),
+            Self::Tiered => " --tiered".to_owned(),
         }
     }
 }
@@ -176,6 +181,8 @@ pub struct Options {
     pub security: Option<SecurityOptions>,
     /// The settings of the share group; `None` if the run has none.
     pub share: Option<ShareOptions>,
+    /// The settings of the store and of tiered topics; `None` if the run has no store.
+    pub tiered: Option<TieredOptions>,
 }
 
 impl Options {
@@ -223,6 +230,9 @@ impl Options {
         }
         if profile == Profile::Share {
             options.draw_share(dice);
+        }
+        if profile == Profile::Tiered {
+            options.draw_tiered(dice, kinds);
         }
         options
     }
@@ -289,6 +299,7 @@ impl Options {
             exactly_once: None,
             security: None,
             share: None,
+            tiered: None,
         }
     }
 

@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
 
 use millrace_sim::options::{Kinds, Profile};
-use millrace_sim::{Changes, Guarded, Reached, Report, Shared};
+use millrace_sim::{Changes, Coverage, Guarded, Reached, Report, Shared};
 
 /// The number of seeds that the tests sweep. For longer sweeps, use `cargo run --profile sim -p millrace-sim`.
 const SWEPT_MOVES: u64 = 8;
@@ -43,8 +43,9 @@ fn checked(seed: u64, profile: Profile) -> Report {
 
 /// Parses a seed file.
 ///
-/// A line is `[moves] [BROKERS] SEED`, `membership SEED`, `exactly-once SEED`, `security SEED` or `share SEED`, and `#`
-/// begins a comment. `BROKERS` is the size of a cluster (0 lets the seed decide), and `moves` forces reassignments.
+/// A line is `[moves] [BROKERS] SEED`, `membership SEED`, `exactly-once SEED`, `security SEED`, `share SEED` or
+/// `tiered SEED`, and `#` begins a comment. `BROKERS` is the size of a cluster (0 lets the seed decide), and `moves`
+/// forces reassignments.
 fn seeds(file: &Path) -> Vec<(u64, Profile)> {
     let text = std::fs::read_to_string(file).unwrap();
     let lines = text.lines().map(|line| line.split('#').next().unwrap_or("").trim()).filter(|line| !line.is_empty());
@@ -60,6 +61,9 @@ fn seeds(file: &Path) -> Vec<(u64, Profile)> {
         }
         if let Some(seed) = line.strip_prefix("share ") {
             return (seed.parse().unwrap(), Profile::Share);
+        }
+        if let Some(seed) = line.strip_prefix("tiered ") {
+            return (seed.parse().unwrap(), Profile::Tiered);
         }
         let (moves, line) = line.strip_prefix("moves ").map_or((false, line), |rest| (true, rest));
         let numbers: Option<Vec<u64>> = line.split(' ').map(|number| number.parse().ok()).collect();
@@ -164,6 +168,17 @@ fn a_share_group_works_in_short_runs() {
     let Shared { decided, exhausted, redelivered, timely, poisoned, added, .. } = shared;
     assert!(![decided, exhausted, redelivered, timely, poisoned, added].contains(&0), "a case is missing: {shared}");
     assert_eq!(run(SHORT_SHARE[0], Profile::Share), reports[0], "the runs of one seed differ");
+}
+
+#[test]
+fn tiered_storage_works_in_the_first_seeds() {
+    let mut coverage = Coverage::default();
+    let is_complete = (0..Coverage::COMPLETE_WITHIN).any(|seed| {
+        coverage += checked(seed, Profile::Tiered).counts.coverage;
+        coverage.missing().is_none()
+    });
+    assert!(is_complete, "a case is missing: {coverage}");
+    assert_eq!(run(5, Profile::Tiered), run(5, Profile::Tiered), "the runs of one seed differ");
 }
 
 #[test]

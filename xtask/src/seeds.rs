@@ -6,8 +6,15 @@ use std::process::Command;
 use crate::programs::{Job, Programs, all_passed, processors};
 
 /// The kinds of simulation: the simulator's option, and the number of seeds in the gate.
-pub(crate) const KINDS: &[(&str, u64)] =
-    &[("", 100), ("--cluster", 30), ("--membership", 75), ("--exactly-once", 15), ("--security", 15), ("--share", 15)];
+pub(crate) const KINDS: &[(&str, u64)] = &[
+    ("", 100),
+    ("--cluster", 30),
+    ("--membership", 75),
+    ("--exactly-once", 15),
+    ("--security", 15),
+    ("--share", 15),
+    ("--tiered", 30),
+];
 
 /// Runs the gate's seeds.
 pub(crate) fn few(root: &Path) -> Result<(), String> {

@@ -31,6 +31,9 @@ pub(crate) struct Sweep {
     /// Add a share group; the seed decides the number of brokers.
     #[arg(long, group = "kind")]
     share: bool,
+    /// Add a store and tiered topics; the seed decides the number of brokers.
+    #[arg(long, group = "kind")]
+    tiered: bool,
     /// Number of threads.
     #[arg(long, default_value_t = 2)]
     threads: usize,
@@ -49,6 +52,7 @@ impl Sweep {
             ("--exactly-once", self.exactly_once),
             ("--security", self.security),
             ("--share", self.share),
+            ("--tiered", self.tiered),
         ];
         let chosen = kinds.iter().find(|(_, is_chosen)| *is_chosen);
         let cluster = chosen.map_or_else(|| format!("--cluster={}", self.brokers), |(kind, _)| (*kind).to_owned());

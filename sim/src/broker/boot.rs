@@ -32,7 +32,7 @@ use super::host::Services;
 use super::process::Process;
 use crate::accounts::initial_users;
 use crate::dice::Dice;
-use crate::options::SecurityOptions;
+use crate::options::{SecurityOptions, TieredOptions};
 
 /// The name of the listener that clients connect to.
 pub(super) const LISTENER: &str = "PLAINTEXT";
@@ -98,6 +98,8 @@ pub struct Start<'a> {
     pub first_flushed: usize,
     /// The settings of logins and ACLs; `None` for a listener without SASL.
     pub security: Option<SecurityOptions>,
+    /// The settings of tiered storage; `None` for a broker without a store.
+    pub tiered: Option<TieredOptions>,
     /// The random source.
     pub dice: Dice,
 }
@@ -170,7 +172,8 @@ pub fn start(mut start: Start<'_>) -> Result<Process, String> {
     let orphans = orphans.map_err(|error| error.to_string())?;
     let store = store.with_left_behind(orphans.left_behind());
     let me = ReplicaInstance { key, incarnation: wal.starts().current.incarnation };
-    let settings = Arc::new(Settings::new(start.config, me.incarnation, "/data".to_owned()));
+    let mut settings = Settings::new(start.config, me.incarnation, "/data".to_owned());
+    settings.remote_cache_bytes = start.tiered.map_or(settings.remote_cache_bytes, |own| own.cache_bytes);
     let local = Local { broker: Some(settings.broker_id), config: start.config.clone() };
     let directory = Arc::new(Directory::new(Image::new(local)));
     directory.contacts().follow(&directory.image(), store.image());
@@ -180,7 +183,7 @@ pub fn start(mut start: Start<'_>) -> Result<Process, String> {
     let peers = sessions(&mut start, (&data_dir.identity().cluster_id, me), &wal, &directory);
     let leaders = Leaders::new(start.broker, Arc::clone(&directory), Some(start.cluster.patience));
     let context = Context {
-        front: Arc::new(FrontState::new(directory, settings, start.dice.number())),
+        front: Arc::new(FrontState::new(directory, Arc::new(settings), start.dice.number())),
         me,
         disk: Arc::clone(data_dir.disk()),
         journal: shared.clone(),
@@ -190,7 +193,8 @@ pub fn start(mut start: Start<'_>) -> Result<Process, String> {
     };
     let sessions = context.has_peers.then(|| HostedSessions::new(peers, leaders));
     let storage = StorageThreads::new(Arc::clone(data_dir.disk()), wal, (journal, shared), start.first_flushed);
-    let services = Services::new(context, storage, start.segment_divisor, start.security);
+    let tier_sizes = start.tiered.map(|own| own.sizes).unwrap_or_default();
+    let services = Services::new(context, storage, start.segment_divisor, tier_sizes, start.security);
     Ok(Process::new(start.number, data_dir, orphans, services, HostedMetadata::new(store, remembered), sessions))
 }
 

@@ -15,6 +15,8 @@ pub struct Clock {
     pub drift: i64,
     /// How far the wall clock is ahead, in milliseconds.
     pub ahead: i64,
+    /// How far the monotonic clock has jumped ahead.
+    pub skipped: Micros,
 }
 
 impl Clock {
@@ -24,13 +26,13 @@ impl Clock {
         let shown = i128::from(at) + i128::from(at) * i128::from(self.drift) / MILLION;
         let shown = u64::try_from(shown).unwrap_or(at);
         let millis = i64::try_from(shown / 1_000).unwrap_or(0);
-        Now { instant: Instant::from_micros(shown), wall: WALL + self.ahead + millis }
+        Now { instant: Instant::from_micros(shown + self.skipped), wall: WALL + self.ahead + millis }
     }
 
     /// Returns the earliest simulation time at which this clock shows `instant`.
     #[must_use]
     pub fn moment(&self, instant: Instant) -> Micros {
-        let shown = i128::from(instant.as_micros());
+        let shown = i128::from(instant.as_micros().saturating_sub(self.skipped));
         let (scaled, rate) = (shown * MILLION, MILLION + i128::from(self.drift));
         let mut at = u64::try_from(scaled / rate).unwrap_or(Micros::MAX);
         while self.now(at).instant < instant {
@@ -47,7 +49,7 @@ mod tests {
     #[test]
     fn a_timer_is_due_at_the_first_moment_that_shows_it() {
         for drift in [-50_000, -3, 0, 7, 20_000] {
-            let clock = Clock { drift, ahead: 0 };
+            let clock = Clock { drift, ..Clock::default() };
             for shown in [1, 999, 1_000_000, 12_345_678_901] {
                 let at = clock.moment(Instant::from_micros(shown));
                 assert!(clock.now(at).instant.as_micros() >= shown);

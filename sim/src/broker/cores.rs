@@ -14,9 +14,10 @@ use millrace_protocol::BatchHeader;
 use millrace_replica::{PartitionOp, ReplicaEvent};
 use millrace_types::{Instant, TopicPartition};
 
-use super::Notice;
 use super::port::{Event, Port};
 use super::process::Process;
+use super::{Notice, Sent};
+use crate::invariant::cached;
 use crate::observed::Violation;
 
 /// The sender address of results from the storage threads.
@@ -38,6 +39,11 @@ impl Process {
             Event::Flushed => results = self.services.storage.flushes_done(port),
             Event::JobDone => results = self.services.storage.job_done(port.now),
             Event::Journaled => results = self.services.storage.journal_done(),
+            Event::Stored(call, outcome) => {
+                self.services.sent.extend((call.done)(port.now.instant, outcome).into_iter().map(Sent::Store));
+                let kept = cached::check_peak(&self.services.context.front.remote.stats());
+                port.notices.extend(kept.err().map(|violation| Notice::Tapped(Err(violation))));
+            }
             Event::Committed => {
                 for (write, result) in self.services.storage.commit_done() {
                     let partition = write.records().first().and_then(|record| record.partition());
@@ -50,6 +56,12 @@ impl Process {
         self.partitions.extend(self.services.new_partitions.drain(..).map(|new| (new.partition(), new)));
         self.coordinators.extend(self.services.new_coordinators.drain(..).map(|new| (new.id(), new)));
         self.continue_stop(port);
+    }
+
+    /// Sends the results that were completed outside of a storage job, such as those of calls to the store.
+    pub(super) fn send_completed(&mut self, port: &mut Port<'_>) {
+        let results = self.services.storage.take_completed();
+        self.services.turn(port, STORAGE, |host| results.into_iter().for_each(|message| host.send(message)));
     }
 
     /// Passes a network event to the core that manages the sessions with other brokers.

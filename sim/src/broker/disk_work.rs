@@ -63,6 +63,8 @@ pub(super) struct StorageThreads {
     /// to the disk, but its simulated duration has not passed yet.
     working: Option<Option<Job>>,
     /// The results of the job in progress, which are delivered at its end.
+    held: Vec<Message>,
+    /// The messages that completers have got.
     results: Arc<Mutex<Vec<Message>>>,
     journal_writes: Vec<JournalWrite>,
     journaling: Option<Running<Vec<JournalWrite>, Vec<Message>>>,
@@ -91,6 +93,7 @@ impl StorageThreads {
             stale: BTreeMap::new(),
             jobs: VecDeque::new(),
             working: None,
+            held: Vec::new(),
             results: Arc::default(),
             journal_writes: Vec::new(),
             journaling: None,
@@ -166,7 +169,7 @@ impl StorageThreads {
         if self.working.is_none() && !self.jobs.is_empty() {
             let mut job = self.jobs.pop_front();
             self.run_job(port.now, job.take_if(|_| port.dice.chance(50)));
-            self.working = Some(job);
+            (self.working, self.held) = (Some(job), self.take_completed());
             port.after_disk_work(Event::JobDone);
         }
         let failed = self.shared.failed();
@@ -225,6 +228,10 @@ impl StorageThreads {
     pub(super) fn job_done(&mut self, now: Now) -> Vec<Message> {
         let job = self.working.take().flatten();
         self.run_job(now, job);
+        std::mem::take(&mut self.held).into_iter().chain(self.take_completed()).collect()
+    }
+
+    pub(super) fn take_completed(&self) -> Vec<Message> {
         std::mem::take(&mut self.results.lock().unwrap_or_else(PoisonError::into_inner))
     }
 

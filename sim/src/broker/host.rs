@@ -17,7 +17,7 @@ use millrace_node::host::{
 };
 use millrace_raft::ReplicaInstance;
 use millrace_replica::{Caller, ConnectionId, Part, PartitionAnswer, PartitionOp, ReplicaEvent, ReplyTo};
-use millrace_storage::{FlushWork, Log, LogConfig, LogError, OpenSegments, Recovery, StorageJob, Upkeep};
+use millrace_storage::{FlushWork, Log, LogConfig, LogError, OpenSegments, Recovery, StorageJob, TierSizes, Upkeep};
 use millrace_types::{BrokerId, Incarnation, Instant, TopicPartition};
 
 use super::disk_work::{Job, StorageThreads};
@@ -69,6 +69,7 @@ pub(super) struct Services {
     upkeep: Upkeep,
     /// The topics' configured segment sizes are divided by this number, so that even short runs roll segments.
     segment_divisor: u64,
+    tier_sizes: TierSizes,
 }
 
 impl Services {
@@ -76,6 +77,7 @@ impl Services {
         context: Context,
         storage: StorageThreads,
         segment_divisor: u64,
+        tier_sizes: TierSizes,
         security: Option<SecurityOptions>,
     ) -> Self {
         Self {
@@ -101,6 +103,7 @@ impl Services {
             echoes: Echoes::default(),
             open_segments: OpenSegments::default(),
             segment_divisor: segment_divisor.max(1),
+            tier_sizes,
         }
     }
 
@@ -239,6 +242,7 @@ impl DiskIo for SimHost<'_, '_> {
             upkeep: self.services.upkeep.clone(),
             segment_bytes: config.segment_bytes / self.services.segment_divisor,
             initial_segment_bytes: config.initial_segment_bytes / self.services.segment_divisor,
+            tier_sizes: self.services.tier_sizes,
             ..config
         }
     }
@@ -250,6 +254,10 @@ impl Network for SimHost<'_, '_> {
             self.port.note(format_args!("closes {connection}: {why}"));
         }
         self.services.sent.push(Sent::Peer(effect));
+    }
+
+    fn call_store(&mut self, call: millrace_tier::Call) {
+        self.services.sent.push(Sent::Store(call));
     }
 
     fn send_datagram(&mut self, to: BrokerId, payload: Bytes) {

@@ -23,7 +23,7 @@ use millrace_metadata::CommandResult;
 use millrace_raft::{Configuration, Status};
 use millrace_replica::{Part, PartitionView, ReplyTo};
 use millrace_types::{BrokerId, TopicPartition};
-pub use port::{Event, Happening, Knocker, Knocking, Net, Port, Wire};
+pub use port::{Event, Happening, Knocker, Knocking, Net, Port, Recovery, Wire};
 pub use process::Process;
 
 use crate::observed::{Guarded, Violation};
@@ -39,6 +39,8 @@ pub enum Sent {
     Peer(SocketEffect),
     /// A gossip datagram to send to the given broker.
     Datagram(BrokerId, Bytes),
+    /// A call to the store.
+    Store(millrace_tier::Call),
 }
 
 /// An event that a broker process reports to the invariant checkers.

@@ -7,6 +7,7 @@ use bytes::Bytes;
 use millrace_cluster::join::{Answers, Knock};
 use millrace_cluster::sessions::{LinkId, SessionsEvent};
 use millrace_node::host::{Address, Message, WalWrite};
+use millrace_tier::{Call, Outcome, Request};
 use millrace_types::{BrokerId, Instant, Now};
 
 use super::{Clock, Notice};
@@ -34,6 +35,8 @@ pub enum Event {
     JobDone,
     /// The metadata journal write in progress completes.
     Journaled,
+    /// The store answers a call.
+    Stored(Call, Outcome),
 }
 
 /// An event on the network between clients and brokers. The `u64` identifies the connection.
@@ -159,6 +162,19 @@ pub enum Knocking {
     Greet,
 }
 
+/// A step of a forced recovery.
+#[derive(Debug, Clone, Copy)]
+pub enum Recovery {
+    /// The surviving broker is cut off, while the others go on.
+    FallBehind,
+    /// The others are cut off from each other.
+    LoseMajority,
+    /// The operator makes the surviving broker the only voter.
+    Force,
+    /// The others meet each other again, once they know the forced leaders. Earlier, both sides would commit.
+    Rejoin,
+}
+
 /// Everything that can happen in a run.
 #[derive(Debug)]
 #[expect(clippy::large_enum_variant, reason = "most events are messages, and a box would allocate for each")]
@@ -179,6 +195,12 @@ pub enum Happening {
     Action,
     /// The broker with this index loses one of its coordinators.
     Unseat(usize),
+    /// A call of the process with this number reaches the store.
+    StoreCall(u64, Call),
+    /// A request reaches the store after its broker has got an answer.
+    LateCall(Request),
+    /// A step is due of the recovery that the broker with this index survives.
+    Recovery(usize, Recovery),
     /// The machine loses power, or the process is killed.
     Crash {
         /// The process.

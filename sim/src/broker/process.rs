@@ -13,7 +13,7 @@ use millrace_node::host::{Address, HostedCoordinator, HostedMetadata, HostedPart
 use millrace_node::metadata_store::{MetadataEvent, Orphans};
 use millrace_raft::{Raft, ReplicaKey};
 use millrace_replica::{ConnectionId, Part, PartitionView};
-use millrace_storage::{DataDir, StorageJob, remove_partition_dir};
+use millrace_storage::{DataDir, ProducerSummary, StorageJob, remove_partition_dir};
 use millrace_types::{BrokerId, DirectoryId, TopicPartition};
 use uuid::Uuid;
 
@@ -101,6 +101,7 @@ impl Process {
 
     /// Starts the queued work of each idle storage thread.
     pub fn work(&mut self, port: &mut Port<'_>) {
+        self.send_completed(port);
         self.services.storage.begin_work(port);
     }
 
@@ -222,6 +223,12 @@ impl Process {
     #[must_use]
     pub fn consensus(&self, partition: TopicPartition) -> Option<&Raft> {
         self.partitions.get(&partition).map(HostedPartition::consensus)
+    }
+
+    /// Returns the producers that the replica of `partition` knows.
+    #[must_use]
+    pub fn producers(&self, partition: TopicPartition) -> Vec<ProducerSummary> {
+        self.partitions.get(&partition).map(HostedPartition::producers).unwrap_or_default()
     }
 
     /// Returns two iterators over this broker's partitions: first its data replicas (running or being opened), then its

@@ -6,7 +6,7 @@ use std::ops::Range;
 use bytes::Bytes;
 use millrace_client::record::{self, Batches, RecordError};
 use millrace_storage::{LogView, ReadError};
-use millrace_types::{Offset, Producer, Timestamp, TransactionOutcome};
+use millrace_types::{LeaderEpoch, Offset, Producer, Timestamp, TransactionOutcome};
 
 use crate::observed::Value;
 
@@ -58,6 +58,12 @@ pub struct Batch {
     pub newest: Timestamp,
     /// The data records. A marker has none.
     pub records: Vec<Record>,
+    /// Their timestamps.
+    pub timestamps: Vec<Timestamp>,
+    /// The leader epoch in which the batch was appended.
+    pub epoch: LeaderEpoch,
+    /// The size in bytes.
+    pub size: u64,
 }
 
 /// The reason why a log cannot be read to its end.
@@ -112,18 +118,27 @@ pub fn read(log: &LogView, offsets: Range<Offset>) -> Result<Vec<Batch>, Unreada
         if slice.bytes.is_empty() {
             return Err(Unreadable::Corrupt(format!("nothing can be read at {next}, the end is {}", offsets.end)));
         }
-        // The bytes are copied, so that the checkers do not keep a segment's memory alive.
-        for batch in Batches::new(Bytes::copy_from_slice(&slice.bytes)) {
-            let batch = batch.and_then(|batch| decode(&batch));
-            let batch = batch.map_err(|error| Unreadable::Corrupt(format!("the batch at {next}: {error}")))?;
-            if batch.offsets.start != next && !(batches.is_empty() && batch.offsets.contains(&next)) {
-                return Err(Unreadable::Corrupt(format!("the batch after {next} has {:?}", batch.offsets)));
-            }
-            next = batch.offsets.end;
-            batches.push(batch);
-        }
+        next = parse(&slice.bytes, next, &mut batches)?;
     }
     Ok(batches)
+}
+
+/// Appends the batches in `bytes`, which continue at offset `next`, to `batches`. Returns the offset after them.
+///
+/// # Errors
+/// A batch is malformed, or the batches have a gap.
+pub fn parse(bytes: &[u8], mut next: Offset, batches: &mut Vec<Batch>) -> Result<Offset, Unreadable> {
+    // The bytes are copied, so that the checkers do not keep a segment's memory alive.
+    for batch in Batches::new(Bytes::copy_from_slice(bytes)) {
+        let batch = batch.and_then(|batch| decode(&batch));
+        let batch = batch.map_err(|error| Unreadable::Corrupt(format!("the batch at {next}: {error}")))?;
+        if batch.offsets.start != next && !(batches.is_empty() && batch.offsets.contains(&next)) {
+            return Err(Unreadable::Corrupt(format!("the batch after {next} has {:?}", batch.offsets)));
+        }
+        next = batch.offsets.end;
+        batches.push(batch);
+    }
+    Ok(next)
 }
 
 fn decode(batch: &record::Batch) -> Result<Batch, RecordError> {
@@ -135,10 +150,11 @@ fn decode(batch: &record::Batch) -> Result<Batch, RecordError> {
         None if header.is_transactional() && !header.is_control() => Kind::Transactional,
         None => Kind::Plain,
     };
-    let mut records = Vec::new();
+    let (mut records, mut timestamps) = (Vec::new(), Vec::new());
     if header.count > 0 && !header.is_control() {
         for record in batch.records(BATCH_MAX)? {
-            let record::Record { offset, key, value, headers, .. } = record?;
+            let record::Record { offset, key, value, headers, timestamp } = record?;
+            timestamps.push(timestamp);
             let tagged = headers.first().map_or(value.as_deref(), |header| header.value.as_deref());
             records.push(Record { offset, id: tagged.and_then(find_tag), key, value });
         }
@@ -156,5 +172,8 @@ fn decode(batch: &record::Batch) -> Result<Batch, RecordError> {
         coordinator_epoch,
         newest: header.max_timestamp,
         records,
+        timestamps,
+        epoch: header.leader_epoch,
+        size: header.total_bytes() as u64,
     })
 }

@@ -11,7 +11,7 @@ mod stable;
 #[cfg(test)]
 pub(crate) mod testing;
 
-pub use batch::{Batch, Kind, Record, Unreadable, find_tag, read, tag};
+pub use batch::{Batch, Kind, Record, Unreadable, find_tag, parse, read, tag};
 pub use deliveries::{DeliveryState, InFlight, ShareChange};
 pub use entry::Entry;
 pub use excuse::Excuse;

@@ -35,5 +35,16 @@ fn batch(word: &str, offset: Offset) -> Batch {
         |(key, value)| Record { offset, key: bytes(key), value: bytes(value), id: Some(offset.cast_unsigned()) };
     let records = rest.split_once('=').map(record).into_iter().collect();
     let (offsets, producer) = (offset..offset + 1, Producer { id, epoch: 0 });
-    Batch { offsets, producer, sequence: -1, kind, coordinator_epoch: None, newest: offset, records }
+    Batch {
+        offsets,
+        producer,
+        sequence: -1,
+        kind,
+        coordinator_epoch: None,
+        newest: offset,
+        records,
+        timestamps: vec![offset],
+        epoch: 0,
+        size: 1,
+    }
 }

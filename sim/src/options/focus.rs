@@ -90,7 +90,7 @@ impl Options {
     }
 
     /// Ends the random faults except for handovers, and lets three replicas commit and elect quickly.
-    fn make_fast(&mut self) {
+    pub(super) fn make_fast(&mut self) {
         self.faults = FaultOptions { transfer_ms: 200, ..FaultOptions::none() };
         (self.delay, self.flush_delay, self.mail_delay, self.safety_ms) = ((50, 200), (500, 3_000), 20, 4_000);
         let cluster = &mut self.cluster;

@@ -65,7 +65,9 @@ impl Admin {
     /// Creates the administrator.
     #[must_use]
     pub fn new(options: &Options, mut dice: Dice) -> Self {
-        let every = dice.pick(&[20_000, 200_000, 1_000_000]);
+        // A tiered topic must live long enough for an upload.
+        let every = if options.tiered.is_some() { 600_000 } else { dice.pick(&[20_000, 200_000, 1_000_000]) };
+        let unused_names = if options.tiered.is_some() { 0 } else { 30 };
         let mut raw = Raw::new(options.cluster.brokers);
         if let Some(own) = options.security {
             raw.log_in(ADMIN, own.mechanism);
@@ -82,7 +84,7 @@ impl Admin {
             doing: None,
             churned: BTreeMap::new(),
             names: 0,
-            names_max: if options.cluster.churned_clients { CHURNED.len() as u64 } else { 30 },
+            names_max: if options.cluster.churned_clients { CHURNED.len() as u64 } else { unused_names },
             next: Instant::ZERO,
             every,
             moves: Moves::new(options),
@@ -97,8 +99,10 @@ impl Admin {
     }
 
     fn begin(&mut self, cx: &mut Context<'_>) -> bool {
+        let tiered = |kind| cx.options.tiered.map(|own| own.topic(kind)).unwrap_or_default();
         if let Some(topic) = self.to_create.last() {
-            let request = create(topic.name, (topic.partitions, topic.replicas as u64), &configs(topic));
+            let configs = [configs(topic), tiered(topic.kind)].concat();
+            let request = create(topic.name, (topic.partitions, topic.replicas as u64), &configs);
             self.doing = Some(Doing::CreatePermanent(topic.name.to_owned()));
             self.raw.ask(cx.now, CREATE, &request);
             return true;
@@ -129,7 +133,7 @@ impl Admin {
                 (known.deleted, known.assigned) = (false, false);
                 let partitions = i32::try_from(self.dice.between(1, 2)).unwrap_or(1);
                 let replicas = if self.brokers == 1 { 1 } else { self.dice.between(self.replicas_min, self.brokers) };
-                self.raw.ask(cx.now, CREATE, &create(name, (partitions, replicas), &[]));
+                self.raw.ask(cx.now, CREATE, &create(name, (partitions, replicas), &tiered(TopicKind::Plain)));
             }
             Doing::Delete(name) => {
                 cx.history.churned.entry(name.clone()).or_default().created = false;

@@ -14,6 +14,7 @@ mod producer;
 mod raw;
 mod sasl;
 mod security;
+mod seeker;
 mod share;
 mod wire;
 
@@ -28,6 +29,7 @@ pub use offsets::CommittedOffsets;
 pub use probe::Probe;
 pub use producer::Producer;
 pub use security::{Role, SECURED_TOPICS, SecurityAdmin, Visitor, is_set_up};
+pub use seeker::Seeker;
 pub use share::{ShareAdmin, Worker};
 pub use wire::Wire;
 

@@ -65,7 +65,7 @@ impl World {
         let Some(part) = self.names.get(&partition).cloned() else { return false };
         let survives = self.is_durable(partition) && self.options.replicas_of(&part.topic) >= 3;
         // A corrupt base offset can mislead a consumer. The copiers would then rightly fail the check of their output.
-        let is_copied = [PAYMENTS, COPIES].contains(&part.topic.as_str());
+        let is_copied = self.options.tiered.is_none() && [PAYMENTS, COPIES].contains(&part.topic.as_str());
         if self.options.cluster.corrupt_machine != Some(at) || !survives || last || is_copied {
             return false;
         }
@@ -138,7 +138,7 @@ impl World {
         self.brokers.iter().find_map(|machine| {
             machine.corrupted.iter().find_map(|partition| {
                 let view = machine.process.as_deref()?.view(*partition)?;
-                let why = ledger::read(&view.log, view.log.log_start()..view.log.high_watermark()).err()?;
+                let why = ledger::read(&view.log, view.log.local_start()..view.log.high_watermark()).err()?;
                 Some(format!("{partition} on {} is corrupted: {why:?}", machine.broker))
             })
         })

@@ -109,6 +109,7 @@ impl World {
             segment_divisor: self.options.segment_divisor,
             first_flushed: self.options.first_flushed,
             security: self.options.security,
+            tiered: self.options.tiered,
             dice,
         });
         let off = machine.power_went_off();

@@ -62,8 +62,12 @@ impl World {
     pub(super) fn begin_safety(&mut self) {
         self.phase = Phase::Safety;
         self.seat_workers();
+        self.seat_seeker();
         for kind in 0..KINDS {
             self.plan_fault(kind);
+        }
+        if self.options.tiered.is_some_and(|own| own.forces) {
+            return self.plan_recovery();
         }
         let length = self.options.safety_ms * 1_000;
         self.after(length, Happening::Calm);

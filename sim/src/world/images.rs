@@ -30,6 +30,7 @@ impl World {
             self.history.check(check(&image));
         }
         self.history.check(removed::check(&image, &self.ghosts));
+        self.watch_folders(&image);
         if image.membership().is_open() {
             let before = self.newest.replace(Arc::clone(&image));
             self.watch_membership(before.as_deref(), &image);

@@ -115,6 +115,6 @@ fn held(machine: &Machine, process: &Process) -> Held {
     let (replicas, witnesses) = process.hosted();
     let entries = machine.disk.list(Path::new(TOPICS_DIR)).unwrap_or_default();
     let directories = entries.iter().filter_map(|entry| parse_partition_dir(&entry.name)).collect();
-    let written = process.views().filter(|view| view.log.log_end() > view.log.log_start()).map(|view| view.partition);
+    let written = process.views().filter(|view| view.log.log_end() > view.log.local_start()).map(|view| view.partition);
     Held { replicas: replicas.collect(), witnesses: witnesses.collect(), written: written.collect(), directories }
 }

@@ -18,6 +18,7 @@ mod setup;
 mod share;
 mod space;
 mod step;
+mod tiered;
 mod verdict;
 mod watch;
 mod wire;
@@ -49,6 +50,7 @@ use machine::Machine;
 use membership::Operator;
 use network::Link;
 use replace::Replacement;
+use tiered::Tiering;
 use wire::Wires;
 
 /// The time of the first event.
@@ -111,6 +113,7 @@ struct World {
     newest: Option<Arc<Image>>,
     operator: Operator,
     exactly_once: ExactlyOnce,
+    tiering: Tiering,
     /// The number of replicas that were deleted after a reassignment.
     retired: u64,
     /// The time since which each partition has had no leader. Tracked only after the faults end.

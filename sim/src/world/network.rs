@@ -118,6 +118,7 @@ impl World {
                 Sent::Closed(link) => self.send_down(link, Net::Lost(link)),
                 Sent::Datagram(to, payload) => self.send_datagram(at, to, payload),
                 Sent::Peer(effect) => self.send_wired(at, process, effect),
+                Sent::Store(call) => self.call_store(at, process, call),
             }
         }
     }

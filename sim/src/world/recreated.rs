@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use millrace_metadata::CONSUMER_OFFSETS;
+use millrace_metadata::{CONSUMER_OFFSETS, TRANSACTION_STATE};
 use millrace_replica::PartitionView;
 use millrace_types::{Offset, TopicPartition};
 
 use super::World;
-use super::verdict::{read_all, read_from};
+use super::verdict::read_from;
 use crate::invariant::recreated::Recreated;
 use crate::observed::Part;
 use crate::workload::{CHURNED, SECURED_TOPICS};
@@ -24,9 +24,12 @@ impl World {
         }
         let Some(process) = &self.brokers[at].process else { return };
         let image = process.image();
-        let mut lasting = SECURED_TOPICS.into_iter().chain([CONSUMER_OFFSETS]).filter_map(|name| image.topic(name));
+        let mut lasting = SECURED_TOPICS
+            .into_iter()
+            .chain([CONSUMER_OFFSETS, TRANSACTION_STATE])
+            .filter_map(|name| image.topic(name));
         let is_lasting = lasting.any(|topic| topic.id == partition.topic);
-        if let Some(log) = read_from(view, known).ok().filter(|_| !is_lasting) {
+        if let Some(log) = read_from(view, known, Vec::new()).ok().filter(|_| !is_lasting) {
             let result = self.history.recreated.committed(partition, log);
             self.history.check(result);
         }
@@ -64,7 +67,7 @@ impl World {
     pub(super) fn check_recreated(&mut self) {
         let mut existing = BTreeMap::new();
         for (part, (partition, leader)) in self.recreated() {
-            match leader.map_or_else(|| Err("it has no leader".to_owned()), |view| read_all(&view)) {
+            match leader.map_or_else(|| Err("it has no leader".to_owned()), |view| self.read_all(&view)) {
                 Ok(log) => drop(existing.insert(partition, log)),
                 Err(why) => self.history.violated("final log", format!("{part}: {why}")),
             }

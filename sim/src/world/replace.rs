@@ -118,6 +118,7 @@ impl World {
     /// Checks that no replica has set records aside, unless the run may lose committed ones (rule R23).
     pub(super) fn check_set_aside(&mut self) {
         let may_lose = self.options.faults.flush_ms > 0 || self.options.cluster.corrupt_machine.is_some();
+        let may_lose = may_lose || self.options.tiered.is_some_and(|own| own.forces);
         let mut files = self.members().flat_map(|machine| SetAside::list(&machine.disk).unwrap_or_default());
         let is_kept =
             |file: &SetAside| !may_lose && self.names.contains_key(&file.partition) && self.is_durable(file.partition);

@@ -4,6 +4,7 @@ use std::fmt;
 use std::ops::AddAssign;
 
 use super::{BEGIN, World};
+use crate::coverage::Coverage;
 use crate::invariant::delivered::Shared;
 use crate::observed::{Guarded, Reached, Violation};
 use crate::queue::Micros;
@@ -35,6 +36,8 @@ pub struct Counts {
     pub guarded: Guarded,
     /// The events of the share group.
     pub shared: Shared,
+    /// The events of tiered storage.
+    pub coverage: Coverage,
 }
 
 /// Counts the changes of membership, to show which cases a sweep has reached.
@@ -97,6 +100,7 @@ impl AddAssign for Counts {
         self.reached += other.reached;
         self.guarded += other.guarded;
         self.shared += other.shared;
+        self.coverage += other.coverage;
     }
 }
 
@@ -139,6 +143,7 @@ impl World {
                 reached: self.history.reached,
                 guarded: self.history.guarded,
                 shared: self.history.deliveries.counts,
+                coverage: self.history.coverage,
                 commits: self.ghosts.values().map(|ghost| ghost.committed.len() as u64).sum(),
             },
             time: self.now.instant.as_micros() - BEGIN,

@@ -11,6 +11,7 @@ use super::exactly_once::ExactlyOnce;
 use super::machine::Machine;
 use super::membership::Operator;
 use super::replace::Replacement;
+use super::tiered::Tiering;
 use super::wire::Wires;
 use super::{BEGIN, HEAL, Phase, World};
 use crate::broker::{Clock, Cluster, Happening};
@@ -77,6 +78,7 @@ impl World {
             newest: None,
             operator: Operator::default(),
             exactly_once: ExactlyOnce::new(seed),
+            tiering: Tiering::new(seed, &options),
             retired: 0,
             leaderless: BTreeMap::new(),
             phase: Phase::Setup,
@@ -140,6 +142,7 @@ pub(super) fn config(options: &Options, broker: BrokerId) -> BrokerConfig {
     values.extend(options.exactly_once.iter().flat_map(|own| own.broker.clone()));
     values.extend(options.security.iter().flat_map(|own| own.broker()));
     values.extend(options.share.iter().flat_map(|own| own.broker()));
+    values.extend(options.tiered.iter().flat_map(|own| own.broker()));
     let known = values.iter().map(|(key, value)| (*key, value.as_str()));
     BrokerConfig::new(known).unwrap_or_else(|error| panic!("the simulator's own configuration is wrong: {error:?}"))
 }

@@ -16,7 +16,7 @@ const HUNG_DISK_POLL: u64 = 100_000;
 
 impl World {
     pub(super) fn advance_to(&mut self, at: Micros) {
-        self.now = Clock { drift: 0, ahead: self.ahead }.now(at);
+        self.now = Clock { ahead: self.ahead, ..Clock::default() }.now(at);
     }
 
     pub(super) fn micros(&self) -> Micros {
@@ -59,6 +59,9 @@ impl World {
             Happening::Fault(kind) => self.fault(kind),
             Happening::Action => self.act(),
             Happening::Unseat(at) => self.unseat(at),
+            Happening::StoreCall(process, call) => self.serve_call(process, call),
+            Happening::LateCall(request) => self.land_late(&request),
+            Happening::Recovery(at, step) => self.recover(at, step),
             Happening::Crash { process, power } => {
                 if let Some(at) = self.machine_of(process) {
                     self.crash(at, power);

@@ -10,7 +10,7 @@ use millrace_types::Offset;
 use super::{Phase, World};
 use crate::broker::{Happening, Process};
 use crate::invariant::{FinalLog, metadata};
-use crate::ledger::{self, Record};
+use crate::ledger::{self, Batch, Record};
 use crate::observed::Part;
 use crate::workload::decode;
 
@@ -40,6 +40,7 @@ impl World {
         }
         self.restart_after_late_errors();
         self.restore_segments();
+        self.give_up_gaps();
         self.check_leaders();
         self.check_transactions();
         self.read_disk_space();
@@ -130,7 +131,9 @@ impl World {
         let missing =
             missing.or_else(unready).or_else(|| if self.options.copies() > 1 { self.lagging_replicas() } else { None });
         let missing = missing.or_else(|| self.unfinished_transactions()).or_else(|| self.unfinished_deliveries(&ends));
-        missing.or_else(|| self.unrepaired()).or_else(|| self.membership_mismatch()).or_else(|| self.leaderless())
+        let missing =
+            missing.or_else(|| self.unrepaired()).or_else(|| self.membership_mismatch()).or_else(|| self.leaderless());
+        missing.or_else(|| self.unfinished_tiering())
     }
 
     /// Describes an intact partition that has no leader, for example during a leadership transfer.
@@ -168,7 +171,7 @@ impl World {
             if !is_plain(&part) || self.history.parts.get(&part).is_some_and(|known| known.corrupt) {
                 continue;
             }
-            match read_all(&view) {
+            match self.read_all(&view) {
                 Ok(log) => drop(logs.insert(part, log)),
                 Err(why) => found.push(format!("{part}: {why}")),
             }
@@ -192,19 +195,20 @@ impl World {
         self.check_recreated();
         self.check_ledgers();
     }
+
+    /// Reads a log to its high watermark, from both tiers.
+    pub(super) fn read_all(&self, view: &PartitionView) -> Result<FinalLog, String> {
+        read_from(view, view.log.log_start(), self.remote_batches(view))
+    }
 }
 
-/// Reads a log to its high watermark, as the broker serves it.
-pub(super) fn read_all(view: &PartitionView) -> Result<FinalLog, String> {
-    read_from(view, view.log.log_start())
-}
-
-/// Reads a log from `start` to its high watermark.
-pub(super) fn read_from(view: &PartitionView, start: Offset) -> Result<FinalLog, String> {
+/// Reads a log from `start` to its high watermark. It begins with the batches `remote`.
+pub(super) fn read_from(view: &PartitionView, start: Offset, remote: Vec<Batch>) -> Result<FinalLog, String> {
     let end = view.log.high_watermark();
-    let batches = ledger::read(&view.log, start..end).map_err(|why| why.to_string())?;
+    let local = remote.last().map_or(start, |last| last.offsets.end);
+    let batches = ledger::read(&view.log, local..end).map_err(|why| why.to_string())?;
     let mut records = BTreeMap::new();
-    for Record { offset, value, .. } in batches.into_iter().flat_map(|batch| batch.records) {
+    for Record { offset, value, .. } in remote.into_iter().chain(batches).flat_map(|batch| batch.records) {
         let value = value.as_deref().and_then(decode).ok_or_else(|| format!("corrupt bytes at {offset}"))?;
         if (start..end).contains(&offset) {
             records.insert(offset, value);

@@ -33,6 +33,7 @@ impl World {
         let view = self.brokers[at].process.as_deref().and_then(|process| process.view(partition));
         if let Some(view) = view.cloned() {
             self.watch_recreated(at, &view);
+            self.watch_tiers(at, &view);
         }
         if self.options.copies() > 1 {
             self.watch_replica(at, partition);
@@ -130,7 +131,7 @@ impl World {
         if status.role == RoleKind::Leader && intact {
             self.watch_leader(at, partition, &view);
         }
-        if status.role == RoleKind::Resigned && intact {
+        if status.role == RoleKind::Resigned && intact && status.epoch >= self.ghosts[&partition].forced {
             // Check a resigned leader too: it may have acknowledged records in the same step in which it resigned.
             let copied = self.copied(at, partition, &status);
             self.judge("copies", partition, copied);
@@ -155,7 +156,8 @@ impl World {
         let durable = self.is_durable(partition);
         let ghost = self.ghosts.entry(partition).or_default();
         let mut found = vec![("election", elected.map(drop))];
-        if is_new && status.unanimous && !durable {
+        let is_forced = is_new && self.tiering.forced.remove(&partition);
+        if is_forced || (is_new && status.unanimous && !durable) {
             // Too many voters may have lost unflushed data, so this election needed the votes of all data voters. Such
             // an election may lose committed records. Check that no voter still has a committed record that the new
             // leader lacks. Then write the missing records off as lost.
@@ -165,10 +167,17 @@ impl World {
             let voters: Vec<_> = raft.configuration().data_voters().filter(kept).filter_map(log).collect();
             found.push(("unanimous", unanimous::check(ghost, end, &voters)));
             ghost.lose(end);
+            ghost.forced = if is_forced { status.epoch } else { ghost.forced };
+            self.tiering.lose(partition, end, &mut self.history.coverage);
             if let Some(part) = &part {
                 let loses = self.history.ledgers.get(part).is_some_and(|ledger| ledger.end > end);
+                let excused = self.history.reached.excused;
                 self.history.lost(part, end);
-                if let Some(ledger) = self.history.ledgers.get_mut(part).filter(|_| loses) {
+                if is_forced {
+                    // The bound on excused records guards against losses that no operator has asked for.
+                    self.history.reached.excused = excused;
+                }
+                if let Some(ledger) = self.history.ledgers.get_mut(part).filter(|_| loses || is_forced) {
                     ledger.valid_from = status.epoch;
                 }
             }

@@ -9,6 +9,7 @@ mod groups;
 mod hidden;
 mod offsets;
 mod partitions;
+mod tiering;
 
 use std::collections::BTreeMap;
 use std::pin::Pin;
@@ -41,7 +42,7 @@ impl Drill {
         let keeps_time = faults.clock_ms + faults.full_ms + faults.flush_ms == 0 && options.cluster.drift.0 <= 200;
         let has_corruption = options.cluster.corrupt_machine.is_some();
         // Each row has the name, whether the run has the drill, the longest pause in milliseconds, and the story.
-        let stories: [(&str, bool, u64, Story); 7] = [
+        let stories: [(&str, bool, u64, Story); 8] = [
             ("handover", has_drills, 1_000, |desk| Box::pin(groups::hand_over(desk))),
             ("staging", has_drills, 100, |desk| Box::pin(offsets::stage(desk))),
             ("timeout", keeps_time && has_drills, 100, |desk| Box::pin(offsets::time_out(desk))),
@@ -49,6 +50,7 @@ impl Drill {
             (TABLE, has_drills && !has_corruption, 500, |desk| Box::pin(partitions::fetch_anywhere(desk))),
             ("guess", is_secured, 1_000, |desk| Box::pin(hidden::guess_a_name(desk))),
             ("revoke", is_secured, 500, |desk| Box::pin(hidden::revoke(desk))),
+            ("toggle", options.tiered.is_some_and(|own| own.toggles), 1_500, |desk| Box::pin(tiering::toggle(desk))),
         ];
         let drill = |(name, _, pause_ms, story)| Self {
             desk: Desk::new(name, pause_ms, options, dice.split()),

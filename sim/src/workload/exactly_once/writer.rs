@@ -83,12 +83,21 @@ impl Writer {
     }
 
     fn send(&mut self, cx: &mut Context<'_>) {
-        let name = if self.id.is_some() && !self.dice.chance(self.own.table_percent) { PAYMENTS } else { TABLE };
+        let is_tiered = cx.options.tiered.is_some();
+        let name = if (self.id.is_some() || is_tiered) && !self.dice.chance(self.own.table_percent) {
+            PAYMENTS
+        } else {
+            TABLE
+        };
         let partitions = cx.options.topics.iter().find(|topic| topic.name == name).map_or(1, |topic| topic.partitions);
         let partition = i32::try_from(self.dice.below(partitions.unsigned_abs().into())).unwrap_or(0);
         // Low keys are more frequent. The last record of a rare key then stays the last one through many passes.
         let bound = self.dice.between(1, self.own.keys);
-        let record = ProducerRecord::to(name).partition(partition).key(format!("key-{}", self.dice.below(bound)));
+        let mut record = ProducerRecord::to(name).partition(partition).key(format!("key-{}", self.dice.below(bound)));
+        if is_tiered && name == PAYMENTS {
+            // Searches and retention must not rely on ascending timestamps.
+            record = record.timestamp(cx.now.wall + self.dice.pick(&[0, 0, 0, 0, 0, -300, -50, 200]));
+        }
         let is_tombstone = name == TABLE && self.dice.chance(self.own.tombstone_percent);
         let padding = self.dice.below(cx.options.padding + 1);
         if self.session.send(cx, record, (!is_tombstone).then_some(padding)) {

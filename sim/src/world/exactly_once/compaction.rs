@@ -99,7 +99,7 @@ impl World {
         view: &PartitionView,
         held: &[Batch],
     ) -> Vec<(&'static str, Result<(), String>)> {
-        let (machine, partition, start) = (&self.brokers[at], view.partition, view.log.log_start());
+        let (machine, partition, start) = (&self.brokers[at], view.partition, view.log.local_start());
         // The write-ahead log records a reset before the old batches go.
         let raft = machine.process.as_deref().and_then(|process| process.consensus(partition));
         if raft.is_none_or(|raft| raft.status().is_busy) {

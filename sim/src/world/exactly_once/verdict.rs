@@ -55,6 +55,9 @@ impl World {
 
     /// Adds a client that fetches the copiers' offsets. It must get those of the last committed transactions.
     pub(in crate::world) fn seat_offsets_of_copiers(&mut self) {
+        if self.options.exactly_once.as_ref().is_none_or(|own| own.copiers == 0) {
+            return;
+        }
         let Some(topic) = self.options.topics.iter().find(|topic| topic.name == PAYMENTS).cloned() else { return };
         let ledgers = self.history.ledgers.iter().filter(|(part, _)| part.topic == CONSUMER_OFFSETS);
         for (partition, offset) in ledgers.flat_map(|(_, ledger)| copied_offsets(ledger)) {

@@ -45,6 +45,13 @@ impl World {
         let progress = raft.compacted();
         let who = machine.broker;
         let waited = self.follow_progress(at, &view, progress);
+        // During its reset, a lost voter has the forced epoch and still the records that were given up.
+        if status.is_busy
+            && view.leader_epoch().is_none()
+            && self.ghosts.get(&partition).is_some_and(|ghost| ghost.forced > 0)
+        {
+            return;
+        }
         if self.history.ledgers.get(&part).is_some_and(|ledger| status.position.epoch < ledger.valid_from) {
             return;
         }
@@ -53,9 +60,12 @@ impl World {
             ("ledger", self.extend_ledger(&part, &view.log).or_else(excuse(is_intact, is_final))),
         ];
         let (start, high_watermark) = (view.log.log_start(), view.log.high_watermark());
-        found.push(("acked", self.raise_start(&part, start)));
+        self.measure(at, &part, &view);
+        found.push(("acked", self.raise_start(&part, partition, start)));
         let Some(ledger) = self.history.ledgers.get_mut(&part) else { return };
-        if is_intact && high_watermark <= ledger.end {
+        // A replica that skips to the tail has the transactions of that offset before its high watermark is there.
+        let is_skipping = status.is_busy && start.max(high_watermark) < view.log.local_start();
+        if is_intact && high_watermark <= ledger.end && !is_skipping {
             let (led, known) =
                 (view.leader_epoch().filter(|_| view.reports_latest()), view.log.known_last_stable_offset());
             // A truncation lowers the log end offset at once, but forgets the transactions only when its job has run.
@@ -70,7 +80,7 @@ impl World {
             // That offset can lie inside a batch, which cannot be read until the high watermark has passed its end.
             let is_between_batches = high_watermark > ledger.start;
             if (is_between_batches && self.is_scan_due(at, partition, &view.log)) || is_final {
-                match ledger::read(&view.log, start..high_watermark) {
+                match ledger::read(&view.log, view.log.local_start()..high_watermark) {
                     // A corrupted log is compared too. Compaction or a repair may have given wrong bytes a checksum.
                     Ok(held) => {
                         found.extend(self.scan(&part, &view.log, &held, is_compacted));
@@ -85,14 +95,18 @@ impl World {
         }
     }
 
-    /// Records a replica's log start offset. It must have a reason: a retention limit, or a client's request.
-    fn raise_start(&mut self, part: &Part, start: Offset) -> Result<(), String> {
+    /// Records a replica's log start offset. It must have a reason: retention, a client's request, or a purge.
+    fn raise_start(&mut self, part: &Part, partition: TopicPartition, start: Offset) -> Result<(), String> {
         let Some(ledger) = self.history.ledgers.get_mut(part).filter(|ledger| start > ledger.start) else {
             return Ok(());
         };
-        self.history.reached.deleted += start.abs_diff(std::mem::replace(&mut ledger.start, start));
+        let before = std::mem::replace(&mut ledger.start, start);
+        self.history.reached.deleted += start.abs_diff(before);
+        let asked =
+            self.history.parts.get(part).map_or(0, |known| known.trim_asked).max(self.tiering.given_up(partition));
         let expires = self.options.topics.iter().any(|topic| topic.name == part.topic && topic.retention.is_some());
-        let limit = if expires { ledger.end } else { self.history.parts.get(part).map_or(0, |known| known.trim_asked) };
+        let limit = if expires { ledger.end } else { asked };
+        self.check_expired(part, partition, before.max(asked)..start);
         if start <= limit { Ok(()) } else { Err(format!("it begins at {start}, but may delete only below {limit}")) }
     }
 
@@ -122,8 +136,8 @@ impl World {
         let delay =
             self.options.exactly_once.as_ref().filter(|_| clocks_agree).map_or(0, |own| own.delete_retention_ms);
         let young = (self.micros() + 1_000).saturating_sub(1_000 * delay);
-        let listed = aborted::check(ledger, held, &log.aborted_transactions(log.log_start()..log.high_watermark()));
-        let kept = compacted::check(ledger, log.log_start(), held, young).and_then(|removed| {
+        let listed = aborted::check(ledger, held, &log.aborted_transactions(log.local_start()..log.high_watermark()));
+        let kept = compacted::check(ledger, log.local_start(), held, young).and_then(|removed| {
             compacted::check_end(ledger, held)?;
             if !is_compacted && !removed.is_empty() {
                 return Err(format!("the topic is not compacted, but lacks the offsets {removed:?}"));

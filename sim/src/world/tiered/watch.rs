@@ -1,0 +1,194 @@
+//! Checks the store after each of its changes, and the tiers of a replica after each of its steps.
+
+use std::ops::Range;
+
+use millrace_metadata::Image;
+use millrace_replica::PartitionView;
+use millrace_tier::{Name, Place, Trouble};
+use millrace_types::{Offset, Tiered, TopicPartition};
+
+use super::{Shelf, Tiering};
+use crate::coverage::{Case, Coverage};
+use crate::invariant::stored::{self, Stored};
+use crate::invariant::{retained, tail};
+use crate::ledger;
+use crate::observed::Part;
+use crate::options::TABLE;
+use crate::world::World;
+
+/// A replica after its last step.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct Seen {
+    /// The log start offset, the local start offset, and the log end offset.
+    offsets: [Offset; 3],
+    tiered: Tiered,
+    /// The local start offset with which the replica's producers and epochs were last checked.
+    checked: Offset,
+}
+
+impl Tiering {
+    /// Accepts that `partition` has lost its committed records from `end` on.
+    pub(in crate::world) fn lose(&mut self, partition: TopicPartition, end: Offset, coverage: &mut Coverage) {
+        for (_, shelf) in self.shelves.iter_mut().filter(|((own, _), _)| *own == partition) {
+            if shelf.stored.manifest.end() <= end {
+                continue;
+            }
+            // A compacted copy may lack values that the lost records had replaced, so the leader may drop all of it.
+            shelf.stored.tiered = shelf.stored.tiered.min(if shelf.part.topic == TABLE { 0 } else { end });
+            coverage.count(Case::Cut, shelf.gone_since.is_none());
+        }
+    }
+
+    /// The offset below which `partition` has given up records together with a folder (tiered storage B15).
+    pub(in crate::world) fn given_up(&self, partition: TopicPartition) -> Offset {
+        let gone = self.shelves.iter().filter(|((own, _), shelf)| *own == partition && shelf.gone_since.is_some());
+        gone.map(|(_, shelf)| shelf.local_start).max().unwrap_or(0)
+    }
+}
+
+impl World {
+    /// Follows the folders in the newest metadata.
+    pub(in crate::world) fn watch_folders(&mut self, image: &Image) {
+        let (now, own) = (self.micros(), &mut self.tiering);
+        for ((partition, folder), shelf) in own.shelves.iter_mut().filter(|(_, shelf)| shelf.gone_since.is_none()) {
+            let tier = image.topic_by_id(partition.topic).and_then(|topic| topic.settings.tier.as_ref());
+            if tier.is_none_or(|tier| tier.folder != *folder) {
+                shelf.gone_since = Some(now);
+                self.trace.line(now, format_args!("tier {} gives up {}", shelf.part, shelf.place.folder()));
+                let has_objects = stored::paths(&own.store, shelf.place.folder()).next().is_some();
+                self.history.coverage.count(Case::Purge, has_objects);
+            }
+        }
+        for (topic, tier) in image.topics().filter_map(|topic| Some((topic, topic.settings.tier.as_ref()?))) {
+            for number in 0..topic.partition_count() {
+                let (place, part) = (Place::new(&tier.path, number), Part::new(&topic.name, number));
+                if own.shelves.values().any(|shelf| shelf.place == place && shelf.gone_since.is_some()) {
+                    self.history.violated("stored", format!("{part} uses {}, which it has given up", tier.path));
+                }
+                let shelf = Shelf { place, part, stored: Stored::default(), local_start: 0, gone_since: None };
+                own.shelves.entry((TopicPartition::new(topic.id, number), tier.folder)).or_insert(shelf);
+            }
+        }
+    }
+
+    /// Checks the store after the object at `path` was put or deleted.
+    pub(super) fn watch_store(&mut self, path: &str) -> Result<(), String> {
+        let (now, own, coverage) = (self.micros(), &mut self.tiering, &mut self.history.coverage);
+        let Some(shelf) = own.owner(path).and_then(|key| own.shelves.get_mut(&key)) else { return Ok(()) };
+        let Shelf { place, part, stored, gone_since, .. } = shelf;
+        let Some(bytes) = own.store.objects.get(path) else {
+            let is_needed = gone_since.is_none() && stored.listed.contains(path);
+            return if is_needed { Err(format!("manifest {} names it", stored.name)) } else { Ok(()) };
+        };
+        if own.written.insert(path.to_owned(), (bytes.clone(), now)).is_some_and(|(before, _)| before != *bytes) {
+            return Err("the name has had other bytes".to_owned());
+        }
+        let (name, is_manifest) =
+            (Name::of(path).ok_or("the name is malformed")?, path.starts_with(&place.manifests()));
+        if !own.written.contains_key(&place.manifest(Name { counter: 0, ..name })) {
+            return Err("its leader has not claimed the partition".to_owned());
+        }
+        coverage.count(Case::Upload, !is_manifest);
+        if !is_manifest || name.is_claim() || name <= stored.name || gone_since.is_some() {
+            return Ok(());
+        }
+        let (before, compared) = (stored.name, stored.manifest.compared);
+        stored.load(&own.store, place, name)?;
+        let spans: Vec<_> = stored.entries.iter().map(|entry| entry.base..entry.end).collect();
+        self.trace.line(now, format_args!("tier {part} manifest {name} from {}: {spans:?}", stored.manifest.log_start));
+        coverage.count(Case::Page, stored.manifest.pages.last().is_some_and(|page| page.name > before));
+        coverage.count(Case::Recopy, stored.manifest.compared > compared);
+        let Some(ledger) = self.history.ledgers.get(part) else { return stored.check_covers(0) };
+        // A leader from before a loss of committed records may still upload those.
+        if name.epoch < ledger.valid_from {
+            return Ok(());
+        }
+        stored.check_covers(ledger.start)?;
+        stored.check_contents(ledger, part.topic == TABLE)
+    }
+
+    /// Checks the tiers of the replica `view` on machine `at`.
+    pub(in crate::world) fn watch_tiers(&mut self, at: usize, view: &PartitionView) {
+        let (now, partition, log) = (self.micros(), view.partition, &view.log);
+        let Some(process) = self.brokers[at].process.as_deref().filter(|_| self.options.tiered.is_some()) else {
+            return;
+        };
+        let (own, coverage, who) = (&mut self.tiering, &mut self.history.coverage, process.broker());
+        if view.tier_status().is_some_and(|status| matches!(status.trouble, Some(Trouble::Fenced(_)))) {
+            coverage.count(Case::Fenced, own.fenced.insert((partition, view.epoch())));
+        }
+        let (offsets @ [start, local, end], tiered) =
+            ([log.log_start(), log.local_start(), log.log_end()], log.tiered());
+        let first = Seen { offsets, tiered: Tiered::default(), checked: 0 };
+        let seen = own.seen.entry((process.number(), partition)).or_insert(first);
+        let before = std::mem::replace(seen, Seen { offsets, tiered, ..*seen });
+        if (&before.offsets[..2], before.tiered) != (&offsets[..2], tiered) {
+            self.trace.line(now, format_args!("b{who} tier {partition} has {offsets:?}, {tiered:?}"));
+            let case = if local > before.offsets[2] { Case::TailStart } else { Case::Eviction };
+            coverage.count(case, local > start.max(before.offsets[1]));
+        }
+        let Some(raft) = process.consensus(partition) else { return };
+        let (status, compared) = (raft.status(), raft.compacted().compared);
+        let ledger = self.names.get(&partition).and_then(|part| self.history.ledgers.get(part));
+        // A replica whose log has not reached the epoch of a loss may still count the lost records.
+        let is_valid = !status.is_busy && ledger.is_none_or(|ledger| status.position.epoch >= ledger.valid_from);
+        let mut found = Vec::new();
+        if is_valid && local > ledger.map_or(start, |ledger| ledger.start).max(start).max(tiered.offset) {
+            found.push(("stored", Err(format!("its disk begins at {local}, but it has {tiered:?}"))));
+        }
+        if let Some(shelf) = own.shelves.get_mut(&(partition, tiered.folder)) {
+            shelf.local_start = shelf.local_start.max(local);
+            if shelf.gone_since.is_none() && tiered.offset > local {
+                found.push(("stored", shelf.stored.check_confirmed(status.epoch, tiered.offset)));
+            }
+            if is_valid && shelf.gone_since.is_none() && tiered.offset > shelf.stored.tiered {
+                shelf.stored.tiered = tiered.offset;
+                found.push(("stored", shelf.stored.check_covers(ledger.map_or(0, |ledger| ledger.start))));
+                found.extend(ledger.map(|ledger| ("stored", shelf.stored.check_tiered(ledger))));
+            }
+            let was_always_tiered = self.options.tiered.is_some_and(|own| !own.toggles);
+            let uploaded = ledger
+                .filter(|ledger| was_always_tiered && ledger.losses == 0)
+                .map(|ledger| ledger.start.max(shelf.stored.tiered));
+            if let Some(uploaded) = uploaded.filter(|uploaded| compared > *uploaded) {
+                found.push(("stored", Err(format!("it compacts below {compared}, but only {uploaded} is tiered"))));
+            }
+        }
+        let is_committed = is_valid && log.high_watermark() == end && view.readable_end() == Offset::MAX;
+        if let Some(ledger) = ledger.filter(|ledger| is_committed && end <= ledger.end && local > start)
+            && std::mem::replace(&mut seen.checked, local) != local
+        {
+            found.push(("tail", tail::check(ledger, end, &process.producers(partition), |at| log.epoch_at(at))));
+        }
+        for (invariant, result) in found {
+            self.judge(invariant, partition, result.map_err(|text| format!("on {who}: {text}")));
+        }
+    }
+
+    /// Records the size and the time by which the replica `view` of `part` on machine `at` could apply retention.
+    pub(in crate::world) fn measure(&mut self, at: usize, part: &Part, view: &PartitionView) {
+        let (Some(_), Some(ledger)) = (self.retention_of(part), self.history.ledgers.get(part)) else { return };
+        let wall = self.brokers[at].clock.now(self.micros()).wall;
+        let most = self.tiering.retained.entry(view.partition).or_default();
+        // The log of a deposed leader can differ from the ledger above its own high watermark.
+        let committed = view.log.high_watermark().min(ledger.end);
+        let open = ledger::read(&view.log, committed..view.log.log_end()).unwrap_or_default();
+        let bytes = retained::bytes_below(ledger, committed) + open.iter().map(|batch| batch.size).sum::<u64>();
+        (most.bytes, most.wall) = (most.bytes.max(bytes), most.wall.max(wall));
+    }
+
+    /// Checks that the retention limit of `part` allows the deletion of the offsets `deleted`.
+    pub(in crate::world) fn check_expired(&mut self, part: &Part, partition: TopicPartition, deleted: Range<Offset>) {
+        let Some(retention) = self.retention_of(part).filter(|_| !deleted.is_empty()) else { return };
+        self.history.coverage.count(Case::Expiry, true);
+        let most = self.tiering.retained.entry(partition).or_default();
+        let result = most.check(&self.history.ledgers[part], retention, deleted);
+        self.judge("retained", partition, result);
+    }
+
+    /// The retention limit of a tiered topic without compaction. The ledger does not tell the size of a compacted log.
+    fn retention_of(&self, part: &Part) -> Option<(&'static str, u64)> {
+        let is_checked = self.options.tiered.is_some() && part.topic != TABLE;
+        self.options.topics.iter().find(|topic| is_checked && topic.name == part.topic)?.retention
+    }
+}
