@@ -101,7 +101,7 @@ impl AdminFlags {
     }
 }
 
-fn read<T: DeserializeOwned>(address: &str, status: u16, body: Value) -> Result<T, CliError> {
+pub(super) fn read<T: DeserializeOwned>(address: &str, status: u16, body: Value) -> Result<T, CliError> {
     let (code, message) = match status {
         200..300 => match serde_json::from_value(body) {
             Ok(read) => return Ok(read),

@@ -6,7 +6,7 @@ use clap::CommandFactory;
 
 use super::{
     Cli, Command, acl, broker, check, cluster, complain, completion, config, consume, docs, explain, group, manual,
-    monitoring, partition, produce, quota, restore, schema, secure, serve, topic, transaction, user,
+    monitoring, partition, produce, quota, remote, restore, schema, secure, serve, topic, transaction, user,
 };
 
 /// Runs the command and returns the exit code. `broker` runs a broker until it ends.
@@ -30,6 +30,7 @@ pub fn run(cli: Cli, broker: serve::RunBroker) -> ExitCode {
         Some(Command::Acl(args)) => acl::run(&args),
         Some(Command::Quota(args)) => quota::run(&args),
         Some(Command::Check(args)) => check::run(&args),
+        Some(Command::Remote(args)) => remote::run(&args),
         Some(Command::Restore(args)) => restore::run(&args),
         Some(Command::Config(args)) => config::run(&args),
         Some(Command::Monitoring(args)) => monitoring::run(&args),

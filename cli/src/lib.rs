@@ -33,6 +33,7 @@ mod printer;
 mod produce;
 mod progress;
 mod quota;
+mod remote;
 mod restore;
 mod schema;
 mod secure;
@@ -41,6 +42,7 @@ mod security_advice;
 mod serve;
 mod topic;
 mod topic_describe;
+mod topic_tiers;
 mod transaction;
 mod user;
 mod values;
@@ -102,7 +104,9 @@ pub enum Command {
     Quota(quota::QuotaArgs),
     /// Check a data directory and report what the next start would recover. Changes nothing.
     Check(check::CheckArgs),
-    /// Declare a data directory as restored from a snapshot, or get back committed records that were set aside.
+    /// Check the remote store of tiered storage.
+    Remote(remote::RemoteArgs),
+    /// Restore a cluster from its remote store, declare a data directory as restored, or get back set-aside records.
     Restore(restore::RestoreArgs),
     /// Check a configuration file and print the resulting values.
     Config(config::ConfigArgs),

@@ -5,6 +5,7 @@
 //! A broker sends with the first key of its key ring, and accepts any key of the ring. So a key can be replaced without
 //! downtime in three rounds: add the new key everywhere, make it the first everywhere, remove the old one.
 
+mod backup;
 mod datagram;
 mod replay;
 mod text;
@@ -30,6 +31,7 @@ struct Key {
     proofs: [u8; KEY_LENGTH],
     datagrams: [u8; KEY_LENGTH],
     authority: Secret<[u8; KEY_LENGTH]>,
+    backups: Secret<[u8; KEY_LENGTH]>,
     /// Identifies the key in logs and datagrams, whatever its position in the file. It is no secret.
     fingerprint: [u8; 4],
 }
@@ -43,6 +45,7 @@ impl Key {
             proofs: derive("millrace proof 1"),
             datagrams: derive("millrace datagram 1"),
             authority: Secret::new(derive("millrace authority 1")),
+            backups: Secret::new(derive("millrace backup 1")),
             fingerprint: [a, b, c, d],
         }
     }

@@ -15,6 +15,7 @@ pub(super) fn questions() -> Vec<Question> {
         crate::broker_details::questions(),
         crate::history::questions(),
         crate::lag::leaders::questions(),
+        crate::tiers::questions(),
         crate::verdict::questions(),
         crate::registry::questions(),
     ];
@@ -25,6 +26,7 @@ pub(super) fn questions() -> Vec<Question> {
 pub(super) fn start(state: &Data<State>) {
     actix_rt::spawn(serve_calls(state.clone()));
     actix_rt::spawn(crate::commands::serve(state.clone(), crate::routes::configure_commands));
+    actix_rt::spawn(crate::backup::run(Caller::of_broker(state)));
     actix_rt::spawn(crate::registry::run(Caller::of_broker(state)));
 }
 

@@ -8,6 +8,7 @@
 #![forbid(unsafe_code)]
 
 mod background;
+pub mod backup;
 mod broker_details;
 mod brokers;
 mod caller;
@@ -51,6 +52,7 @@ mod start;
 pub mod status;
 #[cfg(test)]
 mod tests;
+pub mod tiers;
 pub mod time;
 mod topic_list;
 pub mod topics;
@@ -95,6 +97,8 @@ pub(crate) struct State {
     history: history::History,
     /// The first unread records that this broker has found for groups.
     searcher: lag::leaders::Searcher,
+    /// The cluster keys, which seal the credentials in a backup.
+    keys: millrace_server::config::Keys,
     /// The schema registry, if it is on.
     registry: Option<registry::Host>,
 }

@@ -45,6 +45,7 @@ pub fn start(
         has_login: config.has_http_login(),
         records: records::Capacity::default(),
         history: history::History::default(),
+        keys: config.keys.clone(),
         searcher: Arc::default(),
         registry: shared.node.directory.image().defaults().schema_registry.then(registry::Host::start).transpose()?,
     });

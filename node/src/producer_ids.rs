@@ -3,9 +3,10 @@
 //! An id consists of the broker id, the number of times that broker has started (its start number), and a counter.
 
 use std::ops::Range;
+use std::sync::OnceLock;
 
 use millrace_metadata::membership::MAX_BROKER_ID;
-use millrace_types::{BrokerId, ErrorCode, ProducerId};
+use millrace_types::{BrokerId, ErrorCode, ProducerId, Random};
 use parking_lot::Mutex;
 
 /// Width of the counter field: a broker can hand out 16,777,216 ids with one start number.
@@ -29,6 +30,8 @@ const BROKER_BITS: u32 = 63 - START_BITS - COUNTER_BITS;
 #[derive(Debug)]
 pub struct ProducerIds {
     broker: u64,
+    /// Added to each id, so that the ids of two clusters do not meet in a restored log (rule B18).
+    cluster: OnceLock<u64>,
     /// The ids that are left, without the broker id. It is `None` until this process has its start number.
     left: Mutex<Option<Range<u64>>>,
 }
@@ -45,12 +48,21 @@ impl ProducerIds {
     #[must_use]
     pub fn new(broker: BrokerId) -> Self {
         let broker = u64::from((broker.0 & Self::MAX_BROKER).unsigned_abs());
-        Self { broker, left: Mutex::new(None) }
+        Self { broker, cluster: OnceLock::new(), left: Mutex::new(None) }
     }
 
     /// Sets the start number that the metadata log assigned to this process. Only the first call has an effect.
     pub fn begin(&self, start: u64) {
         self.left.lock().get_or_insert(if start < START_END { ids_of(start) } else { 0..0 });
+    }
+
+    /// As [`ProducerIds::begin`], and moves all ids by one of 2^28 distances, which `cluster_id` chooses.
+    ///
+    /// The ids of brokers below 192 stay below 2^53, so JavaScript shows them exactly.
+    pub(crate) fn begin_in(&self, cluster_id: &str, start: u64) {
+        let hash = Random::seed(&cluster_id.bytes().map(u64::from).collect::<Vec<_>>());
+        self.cluster.get_or_init(|| (1 << 50) + (hash >> 36 << COUNTER_BITS));
+        self.begin(start);
     }
 
     /// Whether the broker should reserve another range of ids in the metadata log (transactions T7).
@@ -72,7 +84,8 @@ impl ProducerIds {
     /// `COORDINATOR_NOT_AVAILABLE` when the ids are used up, until another range is reserved.
     pub fn next(&self) -> Result<ProducerId, ErrorCode> {
         let next = self.left.lock().as_mut().ok_or(ErrorCode::CoordinatorLoadInProgress)?.next();
-        let id = next.and_then(|next| i64::try_from(self.broker << (START_BITS + COUNTER_BITS) | next).ok());
+        let first = (self.broker << (START_BITS + COUNTER_BITS)) + self.cluster.get().unwrap_or(&0);
+        let id = next.map(|next| (first + next).cast_signed() & ProducerId::MAX);
         id.ok_or(ErrorCode::CoordinatorNotAvailable)
     }
 
@@ -129,6 +142,18 @@ mod tests {
         };
         assert_eq!(last(1).map(|id| id + 1), ids(2, 0, 0).next(), "one begins where the other ends");
         assert_eq!(last(ProducerIds::MAX_BROKER), Ok(i64::MAX));
+    }
+
+    #[test]
+    fn the_ranges_of_two_clusters_differ() {
+        let range = |cluster: &str, broker, start| {
+            let ids = ProducerIds::new(BrokerId(broker));
+            ids.begin_in(cluster, start);
+            ids.next().unwrap() >> COUNTER_BITS
+        };
+        let all = ["a", "b"].into_iter().flat_map(|id| (0..900).map(move |n| range(id, n % 9, (n / 9) as u64)));
+        assert_eq!(all.collect::<std::collections::BTreeSet<_>>().len(), 1_800);
+        assert!(range("a", ProducerIds::MAX_BROKER, 1) >= 0);
     }
 
     #[test]

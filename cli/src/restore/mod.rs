@@ -1,6 +1,10 @@
-//! `millrace restore`: declares a data directory as restored, and gets back committed records that were set aside.
+//! `millrace restore`: restores a cluster from its remote store, declares a data directory as restored, and gets back
+//! committed records that were set aside.
 
+mod from_store;
+mod plan;
 mod records;
+mod target;
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -13,13 +17,18 @@ use millrace_storage::{DataDir, Disk, RealDisk, SET_ASIDE_DIR, SetAside};
 use serde_json::json;
 
 use super::CliResult;
-use super::connect::{print, table};
+use super::connect::{print, quietly, table};
 
 /// Flags of `millrace restore`.
 #[derive(Debug, Args)]
+#[command(args_conflicts_with_subcommands = true, subcommand_negates_reqs = true, arg_required_else_help = true)]
+// The subcommands reach no cluster, so they do not inherit the flags for one.
+#[command(mut_args(|flag| flag.global(false)))]
 pub struct RestoreArgs {
     #[command(subcommand)]
-    command: RestoreCommand,
+    command: Option<RestoreCommand>,
+    #[command(flatten)]
+    from: from_store::FromStore,
 }
 
 #[derive(Debug, Subcommand)]
@@ -54,7 +63,8 @@ enum RestoreCommand {
 /// # Errors
 /// The directory or file cannot be used.
 pub(super) fn run(args: &RestoreArgs) -> CliResult {
-    match &args.command {
+    let Some(command) = &args.command else { return quietly(from_store::run(&args.from)) };
+    match command {
         RestoreCommand::Declare { directory } => declare(data_dir(directory.as_ref())?),
         RestoreCommand::List { directory, json } => list(data_dir(directory.as_ref())?, *json),
         RestoreCommand::Print { file, undecided } => Ok(records::print(file, *undecided)?),

@@ -10,15 +10,19 @@ use std::sync::Arc;
 use millrace_cluster::calls::RoutedAnswer;
 use millrace_cluster::sessions::{Plane, PlaneMessage, SessionsEvent};
 use millrace_metadata::CONSUMER_OFFSETS;
-use millrace_raft::{Configuration, Voter};
+use millrace_raft::Voter;
 use millrace_replica::{Core, Part, Replica, ReplicaEvent, Witness};
 use millrace_storage::Recovery;
+use millrace_tier::Outcome;
+use millrace_tier::keeper::Duty;
 use millrace_types::{Now, TopicPartition};
 
 use super::hanging::HostedHanging;
+use super::keeper::HostedKeeper;
 use super::message::reply;
 use super::opened_log::{OpenedLog, configure};
 use super::remembered::MaybeForgotten;
+use super::seeding::{SeedEvent, Seeding, first_configuration};
 use super::{
     Host, HostedPartition, JournalWrite, LogToOpen, Message, OpenResult, Remembered, SupervisorEvent, membership,
 };
@@ -36,6 +40,10 @@ pub enum MetadataInput {
     Opened(Vec<OpenResult>),
     /// An answer for the search for hanging transactions, which runs beside the store.
     Hanging(RoutedAnswer),
+    /// The outcome of a call by the keeper of the remote store.
+    Keeper(Duty, Outcome),
+    /// The end of a step towards the first log of a restored replica.
+    Seed(Box<SeedEvent>),
 }
 
 /// Runs the metadata store and carries out its effects.
@@ -60,6 +68,8 @@ pub struct HostedMetadata {
     /// Whether a metadata image was published since the last `end_turn`.
     published: bool,
     hanging: HostedHanging,
+    keeper: HostedKeeper,
+    seeding: Seeding,
 }
 
 impl HostedMetadata {
@@ -79,6 +89,8 @@ impl HostedMetadata {
             writing: 0,
             published: false,
             hanging: HostedHanging::new(),
+            keeper: HostedKeeper::default(),
+            seeding: Seeding::default(),
         }
     }
 
@@ -96,11 +108,21 @@ impl HostedMetadata {
 
     /// Passes an event to the store and carries out its effects, or starts the replicas of opened logs.
     pub fn step(&mut self, now: Now, input: MetadataInput, host: &mut impl Host) {
-        let event = match input {
-            MetadataInput::Store(event) => event,
+        match input {
+            MetadataInput::Store(event) => {
+                self.step_store(now, event, host);
+                self.keeper.step(now, None, host);
+            }
+            MetadataInput::Keeper(duty, outcome) => self.keeper.step(now, Some((duty, outcome)), host),
+            MetadataInput::Seed(event) => self.to_open.extend(self.seeding.step(now, *event, self.store.image(), host)),
             MetadataInput::Opened(logs) => return logs.into_iter().for_each(|log| self.opened(log, host)),
             MetadataInput::Hanging(answer) => return self.hanging.step(now, HangingEvent::Answer(answer), host),
-        };
+        }
+        self.seeding.advance(now, self.store.image(), host);
+        self.hanging.wake_others_at(self.keeper.deadline().min(self.seeding.deadline()), host);
+    }
+
+    fn step_store(&mut self, now: Now, event: MetadataEvent, host: &mut impl Host) {
         match &event {
             MetadataEvent::Start => self.hanging.start(now, host),
             MetadataEvent::Timer => self.hanging.timer_fired(now, host),
@@ -160,7 +182,7 @@ impl HostedMetadata {
                 front.directory.publish_image(image);
                 self.published = true;
             }
-            MetadataEffect::Registered { start } => front.producer_ids.begin(start),
+            MetadataEffect::Registered { start } => front.producer_ids.begin_in(self.store.image().cluster_id(), start),
             MetadataEffect::CreateReplica { partition, .. } | MetadataEffect::CreateWitness { partition, .. }
                 if self.opening.contains(&partition) =>
             {
@@ -169,7 +191,8 @@ impl HostedMetadata {
             MetadataEffect::CreateReplica { partition, config, voters } => {
                 self.opening.insert(partition);
                 let remembered = self.maybe_forgotten.doubt(partition, self.remembered.remove(&partition));
-                self.to_open.push(LogToOpen { partition, config: host.log_config(config), voters, remembered });
+                let log = LogToOpen { partition, config: host.log_config(config), voters, remembered };
+                self.to_open.extend(self.seeding.admit(log, self.store.image(), host));
             }
             MetadataEffect::CreateWitness { partition, voters } => self.start_witness(partition, voters, host),
             MetadataEffect::RetireReplica { partition, retire } => {
@@ -249,7 +272,8 @@ impl HostedMetadata {
         }
         let hard_state = self.maybe_forgotten.doubt(partition, self.remembered.remove(&partition)).hard_state;
         let timeout = context.front.settings.peer_session_timeout;
-        let core = Witness::new(partition, context.me, &hard_state, Configuration::first(voters), timeout);
+        let first = first_configuration(self.store.image(), partition, voters);
+        let core = Witness::new(partition, context.me, &hard_state, first, timeout);
         host.send(Message::Supervisor(partition, SupervisorEvent::Start(Box::new(HostedPartition::witness(core)))));
         self.send_events(partition, membership::retire_unless(&host.context().front, partition, Part::Witness), host);
     }

@@ -7,10 +7,12 @@
 //! | `gossip.rs`, `load_meter.rs` | gossip between brokers, and the load figures that it spreads |
 //! | `calls.rs` | sends each call to its receiver, which may run on another broker |
 //! | `hanging.rs` | the search for transactions that no coordinator will end |
+//! | `keeper.rs` | the check of the remote store, and the purges in it |
 //! | `message.rs` | an event with its receiver; the answer to a call that cannot be delivered |
 //! | `supervisor.rs` | starts and stops the partitions and coordinators of one thread |
 //! | `wal_write.rs`, `journal.rs` | writes to the write-ahead log and to the metadata journal, and their completion |
 //! | `opened_log.rs`, `remembered.rs`, `membership.rs` | the state and the first events of a replica that starts |
+//! | `seeding.rs` | the first log of a replica whose topic is restored from the remote store |
 //! | `announcer.rs` | the notifications that follow from a change of leader |
 //!
 //! A core is a state machine without I/O, and its host is the code that runs it. The host calls `step` for each event
@@ -23,6 +25,7 @@ mod coordinator;
 mod gossip;
 mod hanging;
 mod journal;
+mod keeper;
 mod load_meter;
 mod membership;
 mod message;
@@ -31,6 +34,7 @@ mod opened_log;
 mod operations;
 mod partition;
 mod remembered;
+mod seeding;
 mod sessions;
 mod supervisor;
 #[cfg(test)]
@@ -42,11 +46,14 @@ pub use connection::HostedConnection;
 pub use coordinator::HostedCoordinator;
 pub use gossip::GossipInput;
 pub use journal::{JournalWrite, write_journal};
+pub use keeper::is_executor;
 pub use message::{Address, Message, Undeliverable};
 pub use metadata::{HostedMetadata, MetadataInput};
+pub use millrace_raft::{generation_above, restore_epoch};
 pub use opened_log::{LogToOpen, OpenResult};
 pub use partition::HostedPartition;
 pub use remembered::Remembered;
+pub use seeding::SeedEvent;
 pub use sessions::HostedSessions;
 pub use supervisor::{Stage, Supervisor, SupervisorEvent};
 pub use traits::{ClientSocket, Completer, Context, DiskIo, Host, Network, Observer, Pool, Threads, Timers};

@@ -10,7 +10,7 @@ use millrace_storage::wal::{Beat, Record, ReportedStart, SeenStart};
 use millrace_storage::{DiskError, PartitionRemoval, StorageJob, sync_removals};
 use millrace_types::{BrokerId, Offset, TopicPartition};
 
-use super::{Host, Message, SupervisorEvent};
+use super::{Host, Message, SeedEvent, SupervisorEvent};
 use crate::metadata_store::MetadataEvent;
 
 /// The broker records each peer's incarnation in the write-ahead log. If that write fails, it is retried after this
@@ -33,6 +33,7 @@ enum Purpose {
     SeenStart { broker: BrokerId, token: u64 },
     ReportedStart,
     Beats,
+    Seed(TopicPartition),
     Removal { partition: TopicPartition, retired: Option<Box<HardState>> },
 }
 
@@ -40,6 +41,11 @@ impl WalWrite {
     /// Creates a write of a replica's or witness's hard state.
     pub(super) const fn replica(partition: TopicPartition, token: u64, records: Vec<Record>) -> Self {
         Self { records, purpose: Purpose::Replica { partition, token } }
+    }
+
+    /// Creates the write that completes the first log of a restored replica.
+    pub(super) const fn seed(partition: TopicPartition, records: Vec<Record>) -> Self {
+        Self { records, purpose: Purpose::Seed(partition) }
     }
 
     /// Creates a write that records which process start (incarnation) of a peer this broker has seen. The session with
@@ -95,6 +101,11 @@ impl WalWrite {
             (Purpose::SeenStart { broker, .. }, Err(error)) => {
                 tracing::error!(%broker, %error, "cannot persist a peer's incarnation; no session with the peer until a retry succeeds");
                 host.retry_after(SEEN_START_PAUSE, self);
+            }
+            (&Purpose::Seed(partition), Ok(())) => host.send(SeedEvent::written(partition, self.records)),
+            (Purpose::Seed(partition), Err(error)) => {
+                tracing::error!(%partition, %error, "cannot restore a replica: the write-ahead log fails; retrying");
+                host.retry_after(FULL_DISK_PAUSE, self);
             }
             (Purpose::Beats, result) => {
                 host.send(Message::Sessions(SessionsEvent::BeatWritten { is_durable: result.is_ok() }));

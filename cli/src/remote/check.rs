@@ -1,0 +1,154 @@
+//! `millrace remote check`: tests a store, and compares its objects with the manifests and the backups.
+
+use std::collections::BTreeSet;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use clap::Args;
+use indicatif::HumanBytes;
+use millrace_metadata::tiering::topic_of_folder;
+use millrace_stores::{Store, contract};
+use millrace_tier::restore::{Archive, Flaw, RestoreError};
+use millrace_tier::{Place, Request, Response};
+use serde::Serialize;
+use serde_json::json;
+
+use super::store::{StoreFlags, backups, may_be_cluster, partition_of, read_backup};
+use super::work::{bar, each};
+use crate::connect::print;
+use crate::error::CliError;
+use crate::exit_code::EXIT_REFUSED;
+
+/// The most errors, and the most warnings, that are listed. All are counted.
+const MAX_LISTED: usize = 1_000;
+
+/// Flags of `millrace remote check`.
+#[derive(Debug, Args)]
+pub(super) struct CheckArgs {
+    /// The store, as `remote.store.url`.
+    url: String,
+    /// Also download all objects, and verify their checksums.
+    #[arg(long)]
+    checksums: bool,
+    /// Write nothing: leave out the probes of the store's behaviour.
+    #[arg(long)]
+    no_probes: bool,
+    /// Print JSON.
+    #[arg(long)]
+    json: bool,
+    #[command(flatten)]
+    store: StoreFlags,
+}
+
+#[derive(Default, Serialize)]
+struct Report {
+    probes: usize,
+    partitions: usize,
+    objects: u64,
+    bytes: u64,
+    errors: usize,
+    warnings: usize,
+    findings: Vec<Finding>,
+}
+
+#[derive(Serialize)]
+struct Finding {
+    kind: &'static str,
+    path: String,
+    detail: String,
+}
+
+impl Report {
+    fn add(&mut self, kind: &'static str, path: String, detail: String) {
+        let count =
+            if matches!(kind, "orphan" | "pending" | "unknown") { &mut self.warnings } else { &mut self.errors };
+        *count += 1;
+        self.findings.extend((*count <= MAX_LISTED).then_some(Finding { kind, path, detail }));
+    }
+
+    fn flaw(&mut self, path: String, flaw: Flaw) {
+        let (kind, detail) = match flaw {
+            Flaw::Missing => ("missing", "records cannot be read without it".to_owned()),
+            Flaw::Size(size, stated) => ("size", format!("it has {size} bytes instead of {stated}")),
+            Flaw::Corrupt(error) => ("corrupt", error.to_string()),
+            Flaw::Orphan => ("orphan", "the leader's next sweep deletes it".to_owned()),
+            Flaw::Pending => ("pending", "its upload is under way, or was interrupted".to_owned()),
+            Flaw::Unknown => ("unknown", "no broker writes such a name".to_owned()),
+        };
+        self.add(kind, path, detail);
+    }
+
+    fn lines(&self) -> Vec<String> {
+        let Self { probes, partitions, objects, errors, warnings, .. } = self;
+        let size = HumanBytes(self.bytes);
+        let summary = format!(
+            "probes: {probes}, partitions: {partitions}, objects: {objects} ({size}), errors: {errors}, warnings: \
+             {warnings}"
+        );
+        self.findings.iter().map(|one| format!("{} {}: {}", one.kind, one.path, one.detail)).chain([summary]).collect()
+    }
+}
+
+pub(super) fn run(args: &CheckArgs) -> Result<(), CliError> {
+    let (store, mut report) = (args.store.open(&args.url)?, Report::default());
+    let places = places(Archive(&|request| store.call(request)), &mut report)?;
+    let probes = if args.no_probes { &[] } else { contract::PROBES };
+    for probe in bar("probes", probes.len()).wrap_iter(probes.iter()) {
+        if let Err(reason) = probe.run(&store) {
+            report.add("probe", probe.name.to_owned(), reason);
+        }
+    }
+    let (bar, read) = (bar("partitions", places.len()), AtomicU64::new(0));
+    let counted = |request: &Request| {
+        store.call(request).inspect(|response| {
+            let len = if let Response::Bytes(bytes) = response { bytes.len() as u64 } else { 0 };
+            bar.set_message(format!("({} read)", HumanBytes(read.fetch_add(len, Ordering::Relaxed) + len)));
+        })
+    };
+    for audit in each(&bar, &places, |place| Archive(&counted).audit(place, args.checksums))? {
+        (report.objects, report.bytes) = (report.objects + audit.objects, report.bytes.saturating_add(audit.bytes));
+        audit.flaws.into_iter().for_each(|(path, flaw)| report.flaw(path, flaw));
+    }
+    drop(bar);
+    (report.probes, report.partitions) = (probes.len(), places.len());
+    let printed = print(args.json, &json!(report), || report.lines());
+    if report.errors > 0 { Err(CliError::with_code(EXIT_REFUSED, "")) } else { printed }
+}
+
+/// Returns the partitions of all folders that are not being purged.
+fn places(archive: Archive<'_>, report: &mut Report) -> Result<Vec<Place>, RestoreError> {
+    let (mut folders, mut used, mut purged) = (Vec::new(), BTreeSet::new(), BTreeSet::new());
+    for cluster in archive.children("")?.into_iter().filter(|name| name != contract::FOLDER) {
+        let names = if may_be_cluster(&cluster) { archive.children(&cluster)? } else { Vec::new() };
+        let is_own = |name: &String| matches!(name.as_str(), "backups/" | "ids/");
+        if !names.iter().any(|name| is_own(name) || topic_of_folder(&format!("{cluster}{name}")).is_some()) {
+            report.flaw(cluster, Flaw::Unknown);
+            continue;
+        }
+        folders.extend(names.iter().filter(|name| !is_own(name)).map(|name| format!("{cluster}{name}")));
+        match backups(archive, &cluster)?.last().map(|path| read_backup(archive, path)).transpose() {
+            Err(RestoreError::Corrupt(path, error)) => report.flaw(path, Flaw::Corrupt(error)),
+            backup => {
+                let backup = backup?.unwrap_or_default();
+                used.extend(backup.topics.into_iter().filter_map(|topic| topic.folder));
+                purged.extend(backup.purges);
+            }
+        }
+    }
+    folders.retain(|folder| !purged.contains(folder));
+    let (folders, foreign): (Vec<_>, Vec<_>) = folders.into_iter().partition(|path| topic_of_folder(path).is_some());
+    foreign.into_iter().for_each(|path| report.flaw(path, Flaw::Unknown));
+    let mut places = Vec::new();
+    let children = each(&bar("topics", folders.len()), &folders, |folder| archive.children(folder))?;
+    for (folder, names) in folders.iter().zip(children) {
+        if !used.contains(folder) {
+            report.add("unknown", folder.clone(), "no cluster has this folder in its newest backup".to_owned());
+        }
+        for name in names {
+            match partition_of(&name) {
+                Some(partition) => places.push(Place::new(folder, partition)),
+                None => report.flaw(format!("{folder}{name}"), Flaw::Unknown),
+            }
+        }
+    }
+    Ok(places)
+}

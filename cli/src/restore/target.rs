@@ -1,0 +1,93 @@
+//! The cluster into which a backup is restored. Its methods block, as those of a store do.
+
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+use millrace_client::{Admin, OffsetAndMetadata, TopicPartition};
+use millrace_http::backup::{Standing, Step};
+use millrace_http::commands::Command;
+use serde_json::json;
+use tokio::runtime::Runtime;
+
+use crate::connect::Connect;
+use crate::error::CliError;
+use crate::exit_code::{EXIT_REFUSED, EXIT_UNREACHABLE};
+use crate::remote::bar;
+use crate::{admin, kafka_route};
+
+/// The time between two looks at the leaders.
+const POLL: Duration = Duration::from_millis(100);
+
+pub(super) struct Target {
+    admin: Admin,
+    runtime: Runtime,
+}
+
+impl Target {
+    pub(super) fn connect(connect: &Connect) -> Result<Self, CliError> {
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+        Ok(Self { admin: runtime.block_on(connect.admin())?, runtime })
+    }
+
+    pub(super) fn cluster_id(&self) -> Result<String, CliError> {
+        Ok(self.runtime.block_on(self.admin.describe_cluster())?.cluster_id.unwrap_or_default())
+    }
+
+    pub(super) fn take(&self, step: &Step) -> Result<Standing, CliError> {
+        let command =
+            Command { method: "POST".to_owned(), path: "/api/v1/restore".to_owned(), body: Some(json!(step)) };
+        let answer = self.runtime.block_on(kafka_route::exchange(&self.admin, &command))?;
+        let (status, body) =
+            answer.ok_or_else(|| CliError::with_code(EXIT_REFUSED, "the broker has an older release"))?;
+        admin::read("the cluster", status, body).map_err(|error| match step {
+            Step::Topic { topic, .. } => CliError::with_code(error.code, format!("topic {}: {error}", topic.name)),
+            _ => error,
+        })
+    }
+
+    /// Waits until the `count` partitions of `topics` have leaders, or until none has got one for `patience`.
+    pub(super) fn await_leaders(&self, topics: &[&str], count: usize, patience: Duration) -> Result<(), CliError> {
+        let (bar, mut since) = (bar("starting partitions", count), Instant::now());
+        loop {
+            let (mut led, mut waiting) = (0, None);
+            for (name, described) in self.runtime.block_on(self.admin.describe_topics(topics))? {
+                let partitions = match described {
+                    Err(error) if !error.is_retriable() => return Err(CliError::about(&name, &error)),
+                    described => described.map(|topic| topic.partitions).unwrap_or_default(),
+                };
+                let own = partitions.iter().filter(|partition| partition.leader >= 0).count();
+                led += own as u64;
+                waiting = (own < partitions.len().max(1)).then_some(name).or(waiting);
+            }
+            let Some(name) = waiting else { return Ok(()) };
+            if led > bar.position() {
+                bar.set_position(led);
+                since = Instant::now();
+            } else if since.elapsed() >= patience {
+                let text = format!(
+                    "a partition of {name} has no leader yet\n  The brokers go on, and log \"cannot restore a \
+                     replica\" with the cause if they fail. Run this command again to complete the restore."
+                );
+                return Err(CliError::with_code(EXIT_UNREACHABLE, text));
+            }
+            std::thread::sleep(POLL);
+        }
+    }
+
+    /// Commits `offsets` where the group has none, so that a second run does not move it back.
+    pub(super) fn commit(
+        &self,
+        group: &str,
+        offsets: &BTreeMap<TopicPartition, OffsetAndMetadata>,
+    ) -> Result<(), CliError> {
+        let committed = self.runtime.block_on(async {
+            let (present, mut missing) = (self.admin.group_offsets(group).await?, offsets.clone());
+            missing.retain(|partition, _| !present.contains_key(partition));
+            if missing.is_empty() {
+                return Ok(());
+            }
+            self.admin.alter_group_offsets(group, &missing).await?.into_iter().try_for_each(|(_, outcome)| outcome)
+        });
+        committed.map_err(|error| CliError::about(&format!("the offsets of group {group}"), &error))
+    }
+}

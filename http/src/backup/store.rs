@@ -1,0 +1,36 @@
+//! Calls this broker's store from a task.
+
+use actix_web::http::StatusCode;
+use millrace_tier::{Call, Failure, Lane, Request, Response};
+use tokio::sync::oneshot;
+
+use super::format::Backup;
+use crate::caller::Caller;
+use crate::error::ApiError;
+
+/// Returns `None` if a get finds no object.
+pub(super) async fn call(caller: &Caller, request: Request) -> Result<Option<Response>, ApiError> {
+    let (reply, outcome) = oneshot::channel();
+    let is_get = matches!(request, Request::Get(..));
+    let done = Box::new(move |_, outcome| {
+        let _has_left = reply.send(outcome);
+        Vec::new()
+    });
+    caller.shared.store.call(Call { lane: Lane::Control, request, done });
+    let (status, cause) = match outcome.await {
+        Ok(Ok(response)) => return Ok(Some(response)),
+        Ok(Err(error)) if is_get && error.failure == Failure::NotFound => return Ok(None),
+        Ok(Err(error)) if error.failure == Failure::Refused => (StatusCode::CONFLICT, error.cause),
+        Ok(Err(error)) => (StatusCode::SERVICE_UNAVAILABLE, error.cause),
+        Err(_) => (StatusCode::SERVICE_UNAVAILABLE, "it is stopping".to_owned()),
+    };
+    Err(ApiError::new(status, "KAFKA_STORAGE_ERROR", format!("the broker cannot use its store: {cause}")))
+}
+
+/// Reads the backup `path`. Returns `None` if it is missing or corrupt.
+pub(super) async fn read(caller: &Caller, path: &str) -> Result<Option<Backup>, ApiError> {
+    let Some(Response::Bytes(bytes)) = call(caller, Request::Get(path.to_owned(), None)).await? else {
+        return Ok(None);
+    };
+    Ok(tokio::task::spawn_blocking(move || Backup::decode(&bytes).ok()).await.ok().flatten())
+}

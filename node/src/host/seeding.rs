@@ -1,0 +1,147 @@
+//! Gives the new replicas of restored topics their first logs, before these are opened (rule B18).
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use millrace_metadata::Image;
+use millrace_raft::{Configuration, Voter, restore_epoch};
+use millrace_storage::{StorageJob, wal};
+use millrace_tier::restore::{Next, RestoreError, Seed};
+use millrace_tier::{Backoff, Call, Lane, Outcome};
+use millrace_types::{Instant, Now, TopicPartition};
+
+use super::{Host, LogToOpen, Message, MetadataInput, Remembered, WalWrite};
+
+/// The most seeds with a call or a job under way. Each holds one download.
+const MAX_ACTIVE: usize = 8;
+
+/// The end of a step in the seeding of a log.
+#[derive(Debug)]
+pub struct SeedEvent(TopicPartition, Ended);
+
+#[derive(Debug)]
+enum Ended {
+    Job(Box<Seed>, Box<Result<Next, RestoreError>>),
+    Call(Box<Seed>, Outcome),
+    Write(Vec<wal::Record>),
+}
+
+impl SeedEvent {
+    pub(super) fn written(partition: TopicPartition, records: Vec<wal::Record>) -> Message {
+        Ended::Write(records).of(partition)
+    }
+}
+
+impl Ended {
+    fn of(self, partition: TopicPartition) -> Message {
+        Message::Metadata(MetadataInput::Seed(Box::new(SeedEvent(partition, self))))
+    }
+}
+
+/// The logs that are being seeded; at most one for each replica of the broker.
+#[derive(Debug, Default)]
+pub(super) struct Seeding {
+    logs: BTreeMap<TopicPartition, (LogToOpen, Backoff)>,
+    /// The seeds that are not active, by the time from which they may go on.
+    waiting: BTreeMap<(Instant, TopicPartition), Box<Seed>>,
+}
+
+/// The configuration with which `partition` begins.
+pub(super) fn first_configuration(image: &Image, partition: TopicPartition, voters: Vec<Voter>) -> Configuration {
+    Configuration::of_generation(generation(image, partition), voters)
+}
+
+fn generation(image: &Image, partition: TopicPartition) -> u32 {
+    image.topic_by_id(partition.topic).map_or(0, |topic| topic.tiering.first_generation)
+}
+
+impl Seeding {
+    /// Returns `log` if it can be opened as it is. A seeded log has an epoch.
+    pub(super) fn admit(&mut self, log: LogToOpen, image: &Image, host: &impl Host) -> Option<LogToOpen> {
+        if log.remembered.hard_state.epoch > 0 || generation(image, log.partition) == 0 {
+            return Some(log);
+        }
+        self.waiting.insert((Instant::ZERO, log.partition), seed(&log, image, host));
+        self.logs.insert(log.partition, (log, Backoff::default()));
+        None
+    }
+
+    pub(super) fn deadline(&self) -> Instant {
+        let has_room = self.logs.len() - self.waiting.len() < MAX_ACTIVE;
+        self.waiting.keys().next().filter(|_| has_room).map_or(Instant::NEVER, |(at, _)| *at)
+    }
+
+    /// Starts the seeds that are due.
+    pub(super) fn advance(&mut self, now: Now, image: &Image, host: &mut impl Host) {
+        while self.deadline() <= now.instant
+            && let Some(((_, partition), seed)) = self.waiting.pop_first()
+        {
+            run(partition, seed, None, image, host);
+        }
+    }
+
+    /// Begins the next step. Returns the log after its last one.
+    pub(super) fn step(
+        &mut self,
+        now: Now,
+        event: SeedEvent,
+        image: &Image,
+        host: &mut impl Host,
+    ) -> Option<LogToOpen> {
+        let SeedEvent(partition, ended) = event;
+        match ended {
+            Ended::Call(seed, outcome) => run(partition, seed, Some(outcome), image, host),
+            Ended::Job(seed, next) => match *next {
+                Ok(Next::Call(request)) => {
+                    let complete = host.completer();
+                    let done = Box::new(move |_, outcome| {
+                        complete(Ended::Call(seed, outcome).of(partition));
+                        Vec::new()
+                    });
+                    host.call_store(Call { lane: Lane::Read, request, done });
+                }
+                Ok(Next::Done(records)) if records.is_empty() => return Some(self.logs.remove(&partition)?.0),
+                Ok(Next::Done(mut records)) => {
+                    let recovering = self.logs.get(&partition)?.0.remembered.hard_state.recovering;
+                    records.insert(0, wal::Record::Recovering { tp: partition, recovering });
+                    host.write_wal(WalWrite::seed(partition, records));
+                }
+                Err(error) => {
+                    let topic = image.topic_by_id(partition.topic).map(|topic| &*topic.name);
+                    tracing::error!(topic, %partition, %error, "cannot restore a replica from the store; retrying");
+                    let pause = self.logs.get_mut(&partition)?.1.pause();
+                    self.waiting.insert((now.instant.after(pause), partition), seed);
+                }
+            },
+            Ended::Write(records) => {
+                let (mut log, mut state) = (self.logs.remove(&partition)?.0, wal::HardState::default());
+                records.iter().for_each(|record| state.apply(record));
+                log.remembered = Remembered::of(&state, true);
+                return Some(log);
+            }
+        }
+        None
+    }
+}
+
+fn seed(log: &LogToOpen, image: &Image, host: &impl Host) -> Box<Seed> {
+    let (context, epoch) = (host.context(), restore_epoch(generation(image, log.partition)));
+    let mut seed = Box::new(Seed::new(Arc::clone(&context.disk), log.partition, log.config.clone(), epoch));
+    // A replica that joins later copies its log from the leader before it votes.
+    if log.voters.iter().all(|voter| voter.key != context.me.key) {
+        seed.abandon();
+    }
+    seed
+}
+
+fn run(partition: TopicPartition, mut seed: Box<Seed>, outcome: Option<Outcome>, image: &Image, host: &mut impl Host) {
+    let folder = image.topic_by_id(partition.topic).and_then(|topic| topic.tiering.folder.as_ref());
+    if folder.is_none_or(|folder| !folder.is_restored) {
+        seed.abandon();
+    }
+    let complete = host.completer();
+    host.run(StorageJob::background("restore a log", move || {
+        let next = Box::new(seed.advance(outcome));
+        complete(Ended::Job(seed, next).of(partition));
+    }));
+}

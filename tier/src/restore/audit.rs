@@ -1,0 +1,114 @@
+//! Compares the objects of a partition with its greatest manifest. Its leader may upload and delete meanwhile.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use millrace_storage::is_snapshot;
+
+use super::archive::{Archive, RestoreError, Survey};
+use super::seed::{chunk, verified};
+use crate::manifest::Entry;
+use crate::name::{Name, Place};
+use crate::object::Footer;
+use crate::wire::FormatError;
+
+/// A difference between a manifest and the store.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Flaw {
+    /// The manifest lists the object, but the store lacks it. Or the manifest itself is gone.
+    Missing,
+    /// The object has the first size, and the manifest states the second.
+    Size(u64, u64),
+    /// The object has other bytes than were uploaded.
+    Corrupt(FormatError),
+    /// The manifest does not list the object, and the next sweep deletes it.
+    Orphan,
+    /// The object is newer than the manifest.
+    Pending,
+    /// No broker writes such a name.
+    Unknown,
+}
+
+/// The result for one partition.
+#[derive(Debug, Default)]
+pub struct Audit {
+    /// The number of objects with records in the manifest.
+    pub objects: u64,
+    /// The size of their batches.
+    pub bytes: u64,
+    /// The flaws, by path.
+    pub flaws: BTreeMap<String, Flaw>,
+}
+
+impl Audit {
+    /// Turns the error about an object into a flaw.
+    fn note<T>(&mut self, result: Result<T, RestoreError>) -> Result<Option<T>, RestoreError> {
+        match result {
+            Err(RestoreError::Missing(path)) => self.flaws.insert(path, Flaw::Missing),
+            Err(RestoreError::Corrupt(path, error)) => self.flaws.insert(path, Flaw::Corrupt(error)),
+            other => return other.map(Some),
+        };
+        Ok(None)
+    }
+}
+
+impl Archive<'_> {
+    /// Checks a partition. With `checksums` it also downloads all objects.
+    ///
+    /// # Errors
+    /// The store fails.
+    pub fn audit(self, place: &Place, checksums: bool) -> Result<Audit, RestoreError> {
+        let mut audit = Audit::default();
+        let Some(survey) = audit.note(self.survey(place))? else { return Ok(audit) };
+        (audit.objects, audit.bytes) = (survey.manifest.objects(), survey.manifest.bytes());
+        let sizes: BTreeMap<_, _> = self.list(place.folder())?.into_iter().map(|one| (one.path, one.size)).collect();
+        for entry in &survey.entries {
+            let (path, stated) = (place.data(entry.name), entry.snapshot().end);
+            match sizes.get(&path) {
+                None => drop(audit.flaws.insert(path, Flaw::Missing)),
+                // An entry that was cut no longer counts its snapshot.
+                Some(&size) if size < stated || (size > stated && entry.snapshot_len > 0) => {
+                    audit.flaws.insert(path, Flaw::Size(size, stated));
+                }
+                Some(_) if checksums => drop(audit.note(self.verify(&path, entry))?),
+                Some(_) => {}
+            }
+        }
+        let Some(latest) = audit.note(self.survey(place))? else { return Ok(audit) };
+        let (was_used, is_used) = (paths(place, &survey), paths(place, &latest));
+        audit.flaws.retain(|path, _| is_used.contains(path));
+        // A leader puts its claim before its first object.
+        if survey.lacks_manifest && latest.claimed == 0 {
+            audit.flaws.insert(place.manifests(), Flaw::Missing);
+            return Ok(audit);
+        }
+        for path in sizes.into_keys().filter(|path| !was_used.contains(path) && !is_used.contains(path)) {
+            let flaw = match Name::of(&path).filter(|name| [place.data(*name), place.manifest(*name)].contains(&path)) {
+                None => Flaw::Unknown,
+                name if name <= survey.manifest.spared.map(|(uncut, _)| uncut) => continue,
+                name if name < survey.name => Flaw::Orphan,
+                Some(name) if name.is_claim() => continue,
+                Some(_) => Flaw::Pending,
+            };
+            audit.flaws.insert(path, flaw);
+        }
+        Ok(audit)
+    }
+
+    fn verify(self, path: &str, entry: &Entry) -> Result<(), RestoreError> {
+        let footer = self.decode(path.to_owned(), Some(entry.footer()), Footer::decode)?;
+        let mut rest = &footer.blocks[..];
+        while let Some((blocks, range)) = chunk(rest) {
+            self.decode(path.to_owned(), Some(range), |bytes| verified(blocks, bytes))?;
+            rest = &rest[blocks.len()..];
+        }
+        if entry.snapshot_len > 0 && !is_snapshot(entry.end, &self.get(path, Some(entry.snapshot()))?) {
+            return Err(RestoreError::Corrupt(path.to_owned(), FormatError::Checksum));
+        }
+        Ok(())
+    }
+}
+
+fn paths(place: &Place, survey: &Survey) -> BTreeSet<String> {
+    let names = survey.entries.iter().map(|entry| entry.name).chain(survey.manifest.pages.iter().map(|page| page.name));
+    names.map(|name| place.data(name)).chain(survey.name.map(|name| place.manifest(name))).collect()
+}

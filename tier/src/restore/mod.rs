@@ -1,0 +1,19 @@
+//! The restore of a partition from its place in the store (rule B18). `docs/internals/restore.md` has the reasons.
+//!
+//! | file | holds |
+//! | --- | --- |
+//! | `archive.rs` | blocking reads of a store, and the claim that pins a partition's manifest |
+//! | `seed.rs` | the steps by which a replica gets its first log from that manifest |
+//! | `seedling.rs` | the files and the WAL records of that log |
+//! | `audit.rs` | the comparison of a partition's objects with its manifest |
+
+mod archive;
+mod audit;
+mod seed;
+mod seedling;
+#[cfg(test)]
+mod tests;
+
+pub use archive::{Archive, RestoreError, Survey, pinned};
+pub use audit::{Audit, Flaw};
+pub use seed::{Next, Seed};

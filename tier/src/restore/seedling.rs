@@ -1,0 +1,121 @@
+//! Writes the first log of a restored replica. Its batches depend only on the store, so all replicas get the same.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use millrace_storage::wal::{CompactionState, Record, TierState};
+use millrace_storage::{Disk, Known, Log, LogConfig, LogError, Walk, partition_dir};
+use millrace_types::{
+    Instant, LeaderEpoch, Marker, Now, Offset, Producer, Tiered, Timestamp, TopicPartition, TransactionFlow,
+    TransactionOutcome,
+};
+
+use super::archive::RestoreError;
+use crate::manifest::{Entry, Manifest};
+use crate::object::Footer;
+
+/// A log of which the WAL knows nothing yet.
+#[derive(Debug)]
+pub(super) struct Seedling(Box<Log>);
+
+impl Seedling {
+    /// Opens an empty log at the offset of `tail` with its producer snapshot, or else at `log_start`.
+    pub(super) fn open(
+        disk: &Arc<dyn Disk>,
+        partition: TopicPartition,
+        config: &LogConfig,
+        log_start: Offset,
+        tail: Option<(Offset, Bytes)>,
+    ) -> Result<Self, RestoreError> {
+        let tier = TierState { local_start: tail.as_ref().map_or(0, |tail| tail.0), ..TierState::default() };
+        let known = Known { log_start: Some(log_start), tier, clean: true, ..Known::default() };
+        let open = || Log::open(disk, &partition_dir(partition), partition, config.clone(), &known, at(0));
+        if let Some((offset, snapshot)) = tail {
+            open()?.0.store_tail(offset, snapshot).run()?;
+        }
+        Ok(Self(Box::new(open()?.0)))
+    }
+
+    pub(super) fn end(&self) -> Offset {
+        self.0.log_end()
+    }
+
+    /// Appends those batches of `entry` in `blocks` that are neither deleted nor cut off.
+    pub(super) fn append(&mut self, blocks: &Bytes, entry: &Entry) -> Result<(), RestoreError> {
+        let offsets = self.end()..entry.end;
+        let wanted = Walk::new(blocks).filter(|batch| offsets.contains(&batch.header.last_offset()));
+        if let Some(range) = wanted.map(|batch| batch.position..batch.end()).reduce(|a, b| a.start..b.end) {
+            self.0.append_replicated(&blocks.slice(range), at(entry.stored_at))?;
+        }
+        self.flush()
+    }
+
+    fn flush(&mut self) -> Result<(), RestoreError> {
+        if let Some(work) = self.0.take_flush() {
+            work.run()?;
+            self.0.flushed(work.upto);
+        }
+        if self.0.unflushed_records() > 0 {
+            return Err(LogError::Layout("the segments cannot be opened for their flush".to_owned()).into());
+        }
+        if let Some(job) = self.0.prepare() {
+            self.0.prepared(job.run());
+        }
+        Ok(())
+    }
+
+    /// Ends the open transactions in `epoch`, and returns the WAL records of the log.
+    ///
+    /// Only records below the last stable offset are uploaded. So each of these transactions was decided, and the
+    /// `footer` of the `last` object lists it if it was aborted.
+    pub(super) fn complete(
+        mut self,
+        manifest: &Manifest,
+        epoch: LeaderEpoch,
+        last: &Entry,
+        footer: &Footer,
+    ) -> Result<Vec<Record>, RestoreError> {
+        let (tp, end) = (self.0.partition(), self.end());
+        for open in self.0.producers().filter(|one| one.current_txn_start >= 0).collect::<Vec<_>>() {
+            let mut across = footer.aborted.iter().filter(|one| one.first_offset < end && one.marker_offset >= end);
+            let is_aborted = across.any(|one| one.producer_id == open.producer_id);
+            let marker = Marker {
+                producer: Producer { id: open.producer_id, epoch: open.producer_epoch },
+                outcome: if is_aborted { TransactionOutcome::Abort } else { TransactionOutcome::Commit },
+                flow: TransactionFlow::V1,
+                coordinator_epoch: i32::MAX,
+                decided_at: None,
+            };
+            self.0.append_marker(marker, epoch, at(last.stored_at))?;
+        }
+        self.flush()?;
+        let mut records = Vec::new();
+        for mark in manifest.epochs.iter().filter(|mark| mark.start < end) {
+            records.push(Record::Epoch { tp, epoch: mark.epoch, start: mark.start });
+            records.extend((mark.nonce != 0).then_some(Record::EpochNonce {
+                tp,
+                epoch: mark.epoch,
+                nonce: mark.nonce,
+            }));
+        }
+        let folder = self.0.config().tier.as_ref().map_or(0, |tier| tier.folder);
+        let tiered = Tiered { folder, offset: if end > manifest.log_start { end } else { 0 } };
+        let (compared, purged) = (manifest.compared.min(end), manifest.purged.min(end));
+        records.extend([
+            Record::Epoch { tp, epoch, start: end },
+            Record::LogStart { tp, offset: manifest.log_start },
+            Record::Tiered { tp, state: TierState { tiered, ..self.0.tier_state() } },
+            Record::Compacted { tp, state: CompactionState { compared, purged, ..CompactionState::default() } },
+            Record::Flushed { tp, upto: self.end() },
+            Record::Vote { tp, epoch, voted_for: None },
+        ]);
+        if let Some(job) = self.0.clean_stop() {
+            job.run();
+        }
+        Ok(records)
+    }
+}
+
+const fn at(wall: Timestamp) -> Now {
+    Now { instant: Instant::ZERO, wall }
+}

@@ -1,0 +1,216 @@
+//! Restores and audits a partition that the real uploader has written.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use millrace_protocol::{BatchBuilder, Codec, marker_batch};
+use millrace_storage::wal::{HardState, Record};
+use millrace_storage::{CrashKind, Disk, FaultPlan, Known, Log, LogConfig, SimDisk, TierSizes, partition_dir};
+use millrace_types::TransactionOutcome::{Abort, Commit};
+use millrace_types::{Instant, Marker, Now, Producer, TierSettings, TopicId, TopicPartition, TransactionFlow};
+use parking_lot::Mutex;
+
+use super::*;
+use crate::{EpochMark, Failure, FormatError, Manifest, MemoryStore, Name, Place, Scene, StoreError};
+use crate::{UploadEffect, Uploader};
+
+const NOW: Now = Now { instant: Instant::ZERO, wall: 1_000 };
+const EPOCH: i32 = (1 << 20) - 1;
+
+/// The end of the uploaded records. Producers 7 and 8 have a transaction across it, and only 8 aborts.
+const END: i64 = 24;
+
+fn partition(number: i32) -> TopicPartition {
+    TopicPartition::new(TopicId(uuid::Uuid::nil()), number)
+}
+
+fn place() -> Place {
+    Place::new("c/t/", 0)
+}
+
+fn config(keeps_all_local: bool) -> LogConfig {
+    let tier = TierSettings {
+        folder: 1,
+        path: "c/t/".to_owned(),
+        is_restored: true,
+        copies: true,
+        keeps_all_local,
+        local_retention_ms: -1,
+        local_retention_bytes: -1,
+        segment_ms: i64::MAX,
+        sweep_interval_ms: 1_000,
+    };
+    let tier_sizes = TierSizes { block: 150, object: 300, page: 2 };
+    LogConfig { segment_bytes: 600, tier: Some(Arc::new(tier)), tier_sizes, ..LogConfig::default() }
+}
+
+fn blank(seed: u64) -> SimDisk {
+    SimDisk::new(seed, FaultPlan::default())
+}
+
+fn open(disk: &SimDisk, config: LogConfig, records: &[Record]) -> Log {
+    let (disk, mut state): (Arc<dyn Disk>, _) = (Arc::new(disk.clone()), HardState::default());
+    records.iter().for_each(|record| state.apply(record));
+    let known = Known::from_state(&state, false);
+    let (log, recovery) = Log::open(&disk, &partition_dir(partition(0)), partition(0), config, &known, NOW).unwrap();
+    assert!(recovery.corruption.is_none() && recovery.corrupt_segments.is_empty(), "{recovery:?}");
+    log
+}
+
+fn append(log: &mut Log, batch: &[u8]) {
+    let mut batch = batch.to_vec();
+    batch[..8].copy_from_slice(&log.log_end().to_be_bytes());
+    batch[12..16].copy_from_slice(&3_i32.to_be_bytes());
+    log.append_replicated(&batch.into(), NOW).unwrap();
+}
+
+/// A store with the pinned partition.
+fn store() -> Mutex<MemoryStore> {
+    let (mut log, mut store) = (open(&blank(0), config(false), &[]), MemoryStore::default());
+    let record = |id| BatchBuilder::new(NOW.wall, Codec::None).producer(id, 0, 0).transactional().push(None, None);
+    let marker = |id, outcome| {
+        let (producer, flow) = (Producer { id, epoch: 0 }, TransactionFlow::V1);
+        marker_batch(&Marker { producer, outcome, flow, coordinator_epoch: 5, decided_at: None }, NOW.wall).unwrap()
+    };
+    (0..END - 2).for_each(|offset| append(&mut log, &record(7 + offset % 2).build().unwrap()));
+    append(&mut log, &marker(7, Abort));
+    append(&mut log, &record(7).build().unwrap());
+    log.seal(NOW);
+    [marker(7, Commit), marker(8, Abort)].iter().for_each(|batch| append(&mut log, batch));
+    log.flushed(END + 2);
+    log.view().set_high_watermark(END + 2);
+    let (settings, epochs) = (&config(false).tier.unwrap(), &|| vec![EpochMark { epoch: 3, start: 0, nonce: 9 }]);
+    let check_interval = Duration::from_secs(1);
+    let scene = Scene { now: NOW, log: &log, settings, epochs, deleted: 0, is_compacting: false, check_interval };
+    let (mut uploader, mut effects) = (Uploader::new(settings, 0, 3), Vec::new());
+    loop {
+        uploader.advance(&scene, &mut effects);
+        match effects.pop() {
+            Some(UploadEffect::Call(ticket, _, request)) => uploader.answered(ticket, store.call(&request)),
+            Some(UploadEffect::Pack(ticket, pack)) => uploader.packed(ticket, pack.run()),
+            _ => break,
+        }
+    }
+    let store = Mutex::new(store);
+    assert_eq!(pin(&store).end_before(EPOCH), (END, Some(NOW.wall)));
+    store
+}
+
+fn pin(store: &Mutex<MemoryStore>) -> Survey {
+    Archive(&|request| store.lock().call(request)).pin(&place(), EPOCH).unwrap()
+}
+
+/// Runs a seed. Each call fails once.
+fn grow(disk: &SimDisk, number: i32, all: bool, store: &Mutex<MemoryStore>) -> Result<Vec<Record>, RestoreError> {
+    let (mut seed, mut outcome) = (Seed::new(Arc::new(disk.clone()), partition(number), config(all), EPOCH), None);
+    loop {
+        let request = match seed.advance(outcome)? {
+            Next::Call(request) => request,
+            Next::Done(records) => return Ok(records),
+        };
+        seed.advance(Some(Err(StoreError { failure: Failure::Unavailable, cause: "down".to_owned() }))).unwrap_err();
+        assert!(matches!(seed.advance(None), Ok(Next::Call(again)) if again == request));
+        outcome = Some(store.lock().call(&request));
+    }
+}
+
+fn restored(all: bool, store: &Mutex<MemoryStore>) -> Log {
+    let disk = blank(1);
+    let records = grow(&disk, 0, all, store).unwrap();
+    open(&disk, config(all), &records)
+}
+
+fn aborted_from(log: &Log, from: i64) -> Vec<(i64, i64)> {
+    let aborted = log.view().aborted_transactions(from..log.log_end());
+    aborted.iter().map(|one| (one.producer_id, one.first_offset)).collect()
+}
+
+#[test]
+fn a_power_loss_at_any_step_leads_to_the_same_log_without_open_transactions() {
+    let store = store();
+    for all in [false, true] {
+        let mut failures = 0;
+        for changes in 0..120 {
+            let mut disk = blank(changes);
+            disk.set_power_off_after(Some(changes));
+            let records = grow(&disk, 0, all, &store).unwrap_or_else(|_| {
+                (disk, failures) = (disk.crash(CrashKind::Power), failures + 1);
+                grow(&disk, 0, all, &store).unwrap()
+            });
+            let log = open(&disk.crash(CrashKind::Power), config(all), &records);
+            let offsets = (log.log_start(), log.local_start(), log.tiered().offset, log.log_end());
+            assert_eq!(offsets, (0, if all { 0 } else { END }, END, END + 2), "after {changes} changes");
+            assert_eq!(log.epoch_cache().entries(), [(3, 0), (EPOCH, END)]);
+            assert_eq!((aborted_from(&log, END), log.view().has_open_transactions()), (vec![(8, 1)], false));
+        }
+        assert!((5..120).contains(&failures), "{failures}");
+    }
+}
+
+#[test]
+fn a_manifest_that_was_cut_is_replayed_from_its_last_snapshot() {
+    let store = store();
+    let Survey { manifest, entries, .. } = pin(&store);
+    for end in 3..END - 2 {
+        let entries: Vec<_> = entries.iter().filter(|entry| entry.base < end).map(|entry| entry.cut(end)).collect();
+        let tail = entries.iter().rfind(|entry| entry.snapshot_len > 0).map_or(1, |entry| entry.end);
+        let cut = Manifest { log_start: 1, pages: Vec::new(), entries, ..manifest.clone() };
+        store.lock().objects.insert(place().manifest(pinned(EPOCH)), cut.encode());
+        let log = restored(false, &store);
+        assert_eq!((log.local_start(), log.log_end(), aborted_from(&log, end).len()), (tail, end + 2, 2));
+    }
+}
+
+#[test]
+fn a_late_manifest_of_the_old_leader_changes_nothing() {
+    let store = store();
+    store.lock().objects.insert(place().manifest(Name { epoch: 3, counter: 99 }), Manifest::default().encode());
+    assert_eq!((pin(&store).manifest.end(), restored(false, &store).local_start()), (END, END));
+}
+
+#[test]
+fn a_log_begins_empty_only_after_a_leader_or_in_an_added_partition() {
+    let (store, disk) = (store(), blank(0));
+    for number in [0, 1] {
+        assert!(matches!(grow(&disk, number, true, &Mutex::default()), Err(RestoreError::Missing(_))), "a wrong store");
+    }
+    assert_eq!(grow(&disk, 1, true, &store).unwrap(), []);
+    grow(&disk, 0, true, &store).unwrap();
+    store.lock().objects.remove(&place().manifest(pinned(EPOCH)));
+    assert!(matches!(grow(&blank(0), 0, true, &store), Err(RestoreError::Missing(_))));
+    store.lock().objects.insert(place().manifest(pinned(EPOCH + 1)), Bytes::new());
+    assert_eq!(grow(&disk, 0, true, &store).unwrap(), []);
+    assert!(disk.list(&partition_dir(partition(0))).is_err(), "the files of the first attempt are gone");
+}
+
+#[test]
+fn a_flipped_bit_stops_a_seed_and_is_found_by_an_audit() {
+    let store = store();
+    let last = *pin(&store).entries.last().unwrap();
+    let path = place().data(last.name);
+    let intact = store.lock().objects[&path].clone();
+    for (position, all) in [(3, true), (last.footer().start + 9, true), (last.snapshot().start + 9, false)] {
+        let mut bytes = intact.to_vec();
+        bytes[position as usize] ^= 1;
+        store.lock().objects.insert(path.clone(), bytes.into());
+        assert!(matches!(grow(&blank(0), 0, all, &store), Err(RestoreError::Corrupt(named, _)) if named == path));
+        let audit = Archive(&|request| store.lock().call(request)).audit(&place(), true).unwrap();
+        assert_eq!(audit.flaws[&path], Flaw::Corrupt(FormatError::Checksum));
+    }
+}
+
+#[test]
+fn an_audit_tells_the_flaws_apart_in_listings_of_one_name() {
+    let store = store();
+    let (archive, entries) = (Archive(&|request| store.lock().call(request)), pin(&store).entries);
+    store.lock().page_len = 1;
+    store.lock().objects.remove(&place().data(entries[0].name));
+    let names = [entries[1].name, pinned(4), pinned(EPOCH + 1)].map(|name| place().data(name));
+    let others = ["c/t/0/data/x", "c/t/1/zz", "c/t/10/a", "c/t/x"].map(str::to_owned);
+    store.lock().objects.extend(names.into_iter().chain(others).map(|path| (path, Bytes::new())));
+    let flaws: Vec<_> = archive.audit(&place(), true).unwrap().flaws.into_values().take(5).collect();
+    let size = Flaw::Size(0, entries[1].snapshot().end);
+    assert_eq!(flaws, [Flaw::Missing, size, Flaw::Orphan, Flaw::Pending, Flaw::Unknown]);
+    assert_eq!(archive.children("c/t/").unwrap(), ["0/", "1/", "10/", "x"]);
+}
