@@ -40,6 +40,8 @@ enum Part {
     Monitoring,
     /// Check the samples and the points of the graphs across kills and restarts.
     Graphs,
+    /// Check tiered storage on real stores, through kills, pauses and outages.
+    Tiered,
     /// Check the Debian package, and install, upgrade and purge it.
     Deb,
     /// Build the image, and run it as Testcontainers and Compose do.
@@ -111,6 +113,7 @@ impl Part {
             | Self::Console
             | Self::Monitoring
             | Self::Graphs
+            | Self::Tiered
             | Self::Deb
             | Self::Image
             | Self::Chart => script::run(root, "checks/run.sh", &[self.name().as_ref(), binary()?.as_ref()]),
