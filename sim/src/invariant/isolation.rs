@@ -17,7 +17,7 @@ pub fn check(ledger: &Ledger, is_compacted: bool, next: Offset, record: &Record)
     let Some((entry, _)) = known.filter(|(_, known)| *known == record) else {
         return Err(format!("a consumer received {record:?}, but the log has {:?}", known.map(|(_, known)| known)));
     };
-    if entry.outcome != Some(TransactionOutcome::Commit) {
+    if entry.outcome != Some(TransactionOutcome::Commit) && !ledger.has_two_outcomes(offset) {
         return Err(format!("a consumer received offset {offset}, whose outcome is {:?}", entry.outcome));
     }
     // A consumer whose position is deleted returns to the log start offset. Another leader may have a lower one.
@@ -38,6 +38,7 @@ pub fn check_skipped(ledger: &Ledger, is_compacted: bool, offsets: Range<Offset>
     }
     match ledger
         .committed(offsets.start.max(ledger.start)..offsets.end)
+        .filter(|record| !ledger.has_two_outcomes(record.offset))
         .find(|record| !(is_compacted && ledger.is_removable(record)))
     {
         Some(record) => Err(format!("a consumer skipped {offsets:?}, where {} is committed", record.offset)),

@@ -41,6 +41,16 @@ impl Ledger {
         self.entries.entry(base).and_modify(|entry| entry.excuse = excuse);
     }
 
+    /// Whether the record at `offset` may read as committed and as aborted. Its transaction has lost its marker, whose
+    /// outcome a footer in the store still tells.
+    #[must_use]
+    pub fn has_two_outcomes(&self, offset: Offset) -> bool {
+        self.was_tiered
+            && self
+                .record(offset)
+                .is_some_and(|(entry, _)| entry.excuse == Some(Excuse::Reopened) && entry.outcome.is_some())
+    }
+
     /// The first batch of the open transaction of `producer`.
     #[must_use]
     pub fn open_of(&self, producer: ProducerId) -> Option<&Entry> {

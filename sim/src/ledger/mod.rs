@@ -46,6 +46,8 @@ pub struct Ledger {
     pub losses: u64,
     /// The epoch that began with the last loss. A replica whose log has not reached it may still hold lost batches.
     pub valid_from: LeaderEpoch,
+    /// Whether the store may have batches from before that loss.
+    pub was_tiered: bool,
     /// The latest epoch whose leader has reported a last stable offset, and that offset.
     pub reported: (LeaderEpoch, Offset),
     /// The base offsets of the batches of each open transaction.

@@ -178,7 +178,7 @@ impl World {
                     self.history.reached.excused = excused;
                 }
                 if let Some(ledger) = self.history.ledgers.get_mut(part).filter(|_| loses || is_forced) {
-                    ledger.valid_from = status.epoch;
+                    (ledger.valid_from, ledger.was_tiered) = (status.epoch, self.options.tiered.is_some());
                 }
             }
         }
