@@ -41,7 +41,8 @@ pub struct Settings {
     pub connections_max_idle: Option<Duration>,
     /// The maximum bytes in one Fetch response (`fetch.max.bytes`).
     pub fetch_max_bytes: usize,
-    /// The memory for reads from the remote store (`remote.cache.bytes`).
+    /// The size of the cache of remote reads: `remote.cache.bytes` without a share for the threads and connections
+    /// that download, and for the gaps that the allocator leaves.
     pub remote_cache_bytes: usize,
     /// Whether consumers are directed to a follower in their rack (`replica.selector.class`).
     pub rack_aware_reads: bool,
@@ -173,6 +174,11 @@ fn share_settings(config: &BrokerConfig) -> ShareSettings {
     }
 }
 
+/// Returns the part of `remote.cache.bytes` that the cache gets. Downloads cost up to 56 MiB beside it.
+fn cache_share(total: usize) -> usize {
+    total.saturating_sub(56 << 20).max(8 << 20).min(total / 4 * 3)
+}
+
 impl Settings {
     /// The settings of a broker whose process started with `config`.
     #[must_use]
@@ -205,7 +211,7 @@ impl Settings {
                 .ok()
                 .map(Duration::from_millis),
             fetch_max_bytes: size("fetch.max.bytes"),
-            remote_cache_bytes: size("remote.cache.bytes"),
+            remote_cache_bytes: cache_share(size("remote.cache.bytes")),
             rack_aware_reads: config.value("replica.selector.class").as_deref() == Some(RACK_AWARE_SELECTOR),
             max_incremental_fetch_session_cache_slots: size("max.incremental.fetch.session.cache.slots"),
             max_request_partition_size_limit: size("max.request.partition.size.limit"),

@@ -9,7 +9,7 @@ super::rows! {
     CACHE_BYTES = "millrace_remote_cache_bytes", Gauge, Bytes, "",
         "Remote records and their indexes that are cached, being downloaded or held by responses.";
     CACHE_BOUND = "millrace_remote_cache_bytes_bound", Gauge, Bytes, "",
-        "The value of remote.cache.bytes.";
+        "The cache's share of remote.cache.bytes. The rest is for the threads and connections that download.";
     CACHE_HITS = "millrace_remote_cache_hits_total", Counter, Count, "",
         "Reads of a partition that got records from the cache, at once or after a download.";
     CACHE_PEAK = "millrace_remote_cache_peak_bytes", Gauge, Bytes, "",
