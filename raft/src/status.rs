@@ -260,11 +260,10 @@ impl Raft {
         self.state.log.tiers()
     }
 
-    /// The tiered offset that the leader of this epoch has sent, as far as this log is known to be committed (rule B6).
+    /// The tiered offset that the leader of this epoch has sent. It may lie above the end of this log (rule B6).
     #[must_use]
     pub fn learned_tiered(&self) -> Option<Tiered> {
-        let learned = self.state.log.learned_tiered(self.epoch())?;
-        Some(Tiered { offset: learned.offset.min(self.high_watermark()), ..learned })
+        self.state.log.learned_tiered(self.epoch())
     }
 
     /// Whether the log is empty because the leader has removed tombstones or markers above `offset`, where the log may

@@ -11,7 +11,7 @@ use millrace_storage::{
     StorageJob, TailJob, TruncationDone, TruncationJob, UpkeepJob, UpkeepResult, WarmJob,
 };
 use millrace_tier::{Pack, Packed, Ticket};
-use millrace_types::{LeaderEpoch, Timestamp};
+use millrace_types::{LeaderEpoch, Offset, Timestamp};
 
 /// The result of a [`DiskJob`].
 #[derive(Debug)]
@@ -30,8 +30,8 @@ pub enum JobResult {
     SetAside(Result<(), DiskError>),
     /// Segments were read for their upload.
     Packed(Ticket, Packed),
-    /// The producer snapshot at the next local start is durable, or is not.
-    Secured(Result<(), LogError>),
+    /// The producer snapshot at this offset is durable, so the offset can become the local start.
+    Secured(Result<Offset, LogError>),
     /// The producer snapshot for the fetch response with this token was read.
     Snapshot(u64, Result<Bytes, LogError>),
     /// The producer snapshot at the tail was stored, or could not be.

@@ -37,8 +37,10 @@ pub(crate) struct Tiering {
 enum Eviction {
     /// Local retention was checked at this time, with this end of the segments that could go.
     Checked(Instant, Offset),
-    /// A job secures the producer snapshot at the next local start. A truncation makes that `None`.
-    Securing(Option<Offset>),
+    /// A job secures the producer snapshot at the next local start. A truncation makes its result invalid.
+    Securing {
+        is_valid: bool,
+    },
     Secured(Offset),
 }
 
@@ -75,15 +77,18 @@ impl Tiering {
 
     /// Forgets the plans that a truncation makes wrong.
     pub(crate) const fn interrupt(&mut self) {
-        self.eviction =
-            if matches!(self.eviction, Eviction::Securing(_)) { Eviction::Securing(None) } else { UNCHECKED };
+        self.eviction = if matches!(self.eviction, Eviction::Securing { .. }) {
+            Eviction::Securing { is_valid: false }
+        } else {
+            UNCHECKED
+        };
         self.given_up = 0;
     }
 
-    pub(crate) fn secured(&mut self, now: Now, result: Result<(), LogError>, state: &State) {
+    pub(crate) fn secured(&mut self, now: Now, result: Result<Offset, LogError>, state: &State) {
         self.eviction = match (self.eviction, result) {
-            (Eviction::Securing(Some(start)), Ok(())) => Eviction::Secured(start),
-            (Eviction::Securing(Some(_)), Err(error)) => {
+            (Eviction::Securing { is_valid: true }, Ok(start)) => Eviction::Secured(start),
+            (Eviction::Securing { is_valid: true }, Err(error)) => {
                 tracing::warn!(partition = %state.partition(), %error, "uploaded segments stay on the disk: their producers cannot be saved");
                 Eviction::Checked(now.instant, evictable_end(state))
             }
@@ -97,7 +102,8 @@ impl Tiering {
         let has_remote = known.local_start > log.log_start();
         let settings = log.config().tier.clone().filter(|tier| !has_remote || tier.folder == known.tiered.folder);
         self.deadline = Instant::NEVER;
-        self.uploader.take_if(|uploader| uploader.term().1 != state.raft.epoch());
+        let is_over = |(folder, epoch)| folder <= log.config().gone_folder || epoch != state.raft.epoch();
+        self.uploader.take_if(|uploader| is_over(uploader.term()));
         let Some(settings) = settings else {
             // Metadata that only lacks the folder may be stale, so it must say that the folder is gone.
             if has_remote && known.tiered.folder <= log.config().gone_folder && self.given_up < known.local_start {
@@ -122,7 +128,8 @@ impl Tiering {
     pub(crate) fn tiers(&self, state: &State) -> Tiers {
         let (log, TierState { tiered, local_start }) = (state.log.stored(), state.log.tier_state());
         let settings = log.config().tier.as_ref().filter(|tier| tier.folder == tiered.folder);
-        let may_skip = state.is_elected() && settings.is_some_and(|tier| !tier.keeps_all_local);
+        let may_skip =
+            state.is_elected() && self.store.is_verified() && settings.is_some_and(|tier| !tier.keeps_all_local);
         let tail = if may_skip { log.segment_start(tiered.offset).max(local_start) } else { local_start };
         let uploader = self.uploader.as_ref().filter(|uploader| uploader.term() == (tiered.folder, state.raft.epoch()));
         Tiers { folder: tiered.folder, local_start, tail, confirmed: uploader.and_then(|uploader| uploader.tiered()) }
@@ -160,8 +167,7 @@ impl Tiering {
     /// Writes the tiered offset that this leader has confirmed, or that this follower has learned.
     fn note_tiered(&self, settings: &TierSettings, state: &mut State, out: &mut Vec<ReplicaEffect>) {
         let own = self.uploader.as_ref().and_then(|uploader| uploader.tiered());
-        let tiered =
-            own.map(|offset| Tiered { folder: settings.folder, offset }).or_else(|| state.raft.learned_tiered());
+        let tiered = own.map(|offset| Tiered { folder: settings.folder, offset }).or_else(|| learned(state));
         let known = state.log.tier_state();
         if let Some(tiered) = tiered.filter(|tiered| tiered.folder == settings.folder && *tiered != known.tiered) {
             state.log.write_tier_state(TierState { tiered, ..known }, out);
@@ -181,7 +187,7 @@ impl Tiering {
             return;
         }
         match self.eviction {
-            Eviction::Securing(_) => {}
+            Eviction::Securing { .. } => {}
             Eviction::Secured(local_start) => {
                 self.eviction = UNCHECKED;
                 // The tiered offset or the settings may have changed while the job ran.
@@ -195,7 +201,7 @@ impl Tiering {
                 if upto != evictable_end(state) || at.after(interval) <= now.instant {
                     let start = log.evictable(settings, now.wall);
                     if start > log.local_start() {
-                        self.eviction = Eviction::Securing(Some(start));
+                        self.eviction = Eviction::Securing { is_valid: true };
                         return out.push(ReplicaEffect::Job(DiskJob::secure(log.snapshot_at(start))));
                     }
                     at = now.instant;
@@ -213,7 +219,7 @@ impl Tiering {
         let (log, tiered, uploader) = (state.log.stored(), state.log.tier_state().tiered, self.uploader.as_deref());
         let tiered = if tiered.folder == settings.folder { tiered.offset } else { 0 };
         let from = if settings.copies { tiered } else { Offset::MAX };
-        let trouble = self.store.doubt().map(Trouble::Store).or_else(|| uploader?.trouble().cloned());
+        let trouble = self.store.doubt().map(Trouble::Store).or_else(|| uploader?.trouble());
         let offsets = [from, log.log_start(), log.sealed_end()];
         let is_shown = self.shown.replace(offsets) == Some(offsets);
         if is_shown && state.view.tier_status().is_some_and(|status| status.trouble == trouble) {
@@ -229,6 +235,13 @@ impl Tiering {
             trouble,
         }));
     }
+}
+
+/// The tiered offset of a follower. While it is behind, the offset rises once for each segment and not for each fetch.
+fn learned(state: &State) -> Option<Tiered> {
+    let (learned, held) = (state.raft.learned_tiered()?, state.raft.high_watermark());
+    let offset = if learned.offset <= held { learned.offset } else { state.log.stored().segment_start(held) };
+    Some(Tiered { offset, ..learned })
 }
 
 /// The offset below which segments can leave the disk. Local retention is checked whenever it changes.

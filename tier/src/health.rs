@@ -9,11 +9,16 @@ pub(crate) const UNREAD: &str = "the broker has not read the id of the store yet
 pub struct StoreHealth {
     id: RwLock<Result<(), String>>,
     purge_failure: RwLock<Option<String>>,
+    backup_failure: RwLock<Option<String>>,
 }
 
 impl Default for StoreHealth {
     fn default() -> Self {
-        Self { id: RwLock::new(Err(UNREAD.to_owned())), purge_failure: RwLock::default() }
+        Self {
+            id: RwLock::new(Err(UNREAD.to_owned())),
+            purge_failure: RwLock::default(),
+            backup_failure: RwLock::default(),
+        }
     }
 }
 
@@ -40,6 +45,17 @@ impl StoreHealth {
     #[must_use]
     pub fn purge_failure(&self) -> Option<String> {
         self.purge_failure.read().clone()
+    }
+
+    /// The reason why this broker's backups keep failing.
+    #[must_use]
+    pub fn backup_failure(&self) -> Option<String> {
+        self.backup_failure.read().clone()
+    }
+
+    /// Publishes or withdraws that reason.
+    pub fn set_backup_failure(&self, cause: Option<String>) {
+        *self.backup_failure.write() = cause;
     }
 
     pub(crate) fn set_purge_failure(&self, cause: Option<String>) {

@@ -173,6 +173,8 @@ pub struct Manifest {
     pub compared: Offset,
     /// The purged offset of that log.
     pub purged: Offset,
+    /// The name of a manifest that was cut, and the time until which no name up to that one is deleted (rule B7).
+    pub spared: Option<(Name, Timestamp)>,
 }
 
 impl Manifest {
@@ -212,6 +214,10 @@ impl Manifest {
             });
             put_list(out, &self.pages, Page::put);
             put_list(out, &self.entries, Entry::put);
+            if let Some((name, until)) = self.spared {
+                put_name(name, out);
+                out.put_i64(until);
+            }
         })
     }
 
@@ -235,6 +241,7 @@ impl Manifest {
             })?,
             pages: take_list(fields, Page::take)?,
             entries: take_list(fields, Entry::take)?,
+            spared: if fields.is_empty() { None } else { Some((take_name(fields)?, fields.try_get_i64()?)) },
         };
         let has_order = manifest.epochs.is_sorted_by(|a, b| a.epoch < b.epoch && a.start <= b.start);
         let is_valid = has_order && manifest.log_start >= 0 && is_gapless(manifest.spans());

@@ -24,11 +24,16 @@ pub enum Trouble {
     /// The store fails, is not that of the cluster, or returns a corrupt manifest.
     #[error("{0}")]
     Store(String),
+    /// Uploads go on, but objects that no manifest lists cannot be deleted.
+    #[error("{0}")]
+    Sweep(String),
     /// The local records cannot be read.
     #[error("the local records cannot be uploaded: {0}")]
     Local(String),
     /// Another leader has claimed the partition.
-    #[error("the leader of epoch {0} has claimed the partition in the store; another cluster may have restored it")]
+    #[error(
+        "the leader of epoch {0} has claimed the partition in the store; another cluster uses its folder, or this one runs on old copies of its data directories"
+    )]
     Fenced(LeaderEpoch),
     /// Records are in neither tier (rule B7).
     #[error("offsets {0} to {last} are neither in the store nor on the leader's disk; put the objects back, or delete the records below offset {1}", last = .1 - 1)]

@@ -2,6 +2,7 @@
 //! out. The documentation of `millrace_raft` lists the duties of a host.
 
 use std::collections::VecDeque;
+use std::time::Duration;
 
 use bytes::Bytes;
 use millrace_mutation::mutation;
@@ -69,6 +70,16 @@ impl Replica {
         is_worth
     }
 
+    /// A copy does not begin at the tail on a broker that has not found the cluster's store. The move would end, and
+    /// remove a replica that can read all records. A voter goes on, since acknowledgements depend on it (rule B8).
+    fn waits_for_store(&mut self, now: Now) -> bool {
+        let votes = self.state.raft.configuration().is_data_voter(self.state.raft.me().key);
+        let Some(cause) = self.store.doubt().filter(|_| !votes) else { return false };
+        tracing::warn!(partition = %self.state.partition(), cause, "the copy of a tiered partition waits for the store");
+        self.fetching.pause_until(now.instant.after(Duration::from_secs(1)));
+        true
+    }
+
     /// Dispatches a Raft effect to the component that carries it out. Returns the event that results immediately, if
     /// any.
     fn carry_out(&mut self, now: Now, effect: Effect, out: &mut Vec<ReplicaEffect>) -> Option<Event> {
@@ -100,6 +111,7 @@ impl Replica {
                 return Some(event);
             }
             Effect::Truncate { .. } | Effect::Reset { .. } => self.state.log.truncate(out),
+            Effect::Skip { .. } if self.waits_for_store(now) => return Some(Event::AppendRefused),
             Effect::Skip { tail, markers } => self.state.log.skip(tail, markers, self.fetching.take_snapshot(), out),
             Effect::RaiseLogStart { start } => self.follow_log_start(now, start, out),
             Effect::HighWatermark(high_watermark) => {

@@ -169,18 +169,17 @@ fn a_forced_leader_cuts_the_manifest_and_the_others_follow() {
     others.into_iter().for_each(|at| stage.cluster.crash(at, CrashKind::Power));
     wait_out(&mut stage.cluster);
     let me = broker(&stage.cluster, survivor);
+    let before = stage.store.objects.clone();
     force(&mut stage.cluster, survivor, &[me]).expect("forced");
     stage.settle();
+    assert!(before.keys().all(|path| stage.store.objects.contains_key(path)), "the lost records stay for a while");
     stage.write("kept", 30);
     stage.assert_swept();
     assert_eq!([stage.count("first"), stage.count("lost"), stage.count("kept")], [20, 0, 30]);
 
     stage.cluster.heal();
-    for at in others {
-        stage.cluster.start(at);
-        stage.cluster.retarget();
-        stage.settle();
-    }
+    stage.cluster.retarget();
+    stage.settle();
     stage.cluster.run_until("agreement", crate::testing::Cluster::agree);
     assert!((0..3).all(|at| stage.log(at).log_start() == 0 && stage.log(at).epochs() == stage.log(survivor).epochs()));
 }
@@ -201,6 +200,30 @@ fn a_leader_that_finds_no_manifest_deletes_nothing_until_the_records_are_given_u
     stage.settle();
     stage.assert_swept();
     assert_eq!((stage.trouble(leader), stage.count("second")), (None, 20));
+}
+
+#[test]
+fn a_corrupt_page_is_reported_and_stops_no_upload() {
+    let (mut stage, leader) = uploaded();
+    stage.store.objects.insert(place().data(stage.manifest().1.pages[0].name), "corrupt".into());
+    stage.cluster.crash(leader, CrashKind::Process);
+    stage.settle();
+    stage.write("second", 20);
+    assert_eq!(stage.manifest().1.end(), 40);
+    assert!(stage.trouble(stage.leader()).is_some_and(|trouble| trouble.to_string().contains("is corrupt")));
+}
+
+#[test]
+fn a_copy_waits_until_its_broker_has_found_the_store() {
+    let (mut stage, leader) = uploaded();
+    let new = (leader + 1) % 3;
+    stage.cluster.wipe(new);
+    stage.cluster.start(new);
+    stage.cluster.retarget();
+    stage.cluster.run(10_000);
+    assert_eq!(stage.log(new).log_end(), 0);
+    stage.settle();
+    assert_eq!((stage.log(new).log_start(), stage.log(new).local_start()), (0, 20));
 }
 
 #[test]

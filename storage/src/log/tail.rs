@@ -7,7 +7,7 @@ use millrace_types::Offset;
 use super::Log;
 use super::prepare::SnapshotTurn;
 use crate::error::LogError;
-use crate::producer_state::{decode_snapshot, encode_snapshot, list_snapshots, rebuild};
+use crate::producer_state::{decode_snapshot, encode_snapshot, has_snapshot, list_snapshots, rebuild};
 use crate::recovery::remove_snapshot;
 use crate::segment::{FileKind, Home, file_name, read_whole};
 use crate::view::LogView;
@@ -62,16 +62,22 @@ impl SnapshotJob {
         self.stored().map_or_else(|| self.replay(), Ok)
     }
 
-    /// Makes sure that the snapshot is durable, so that the records before it may leave the disk.
+    /// Makes sure that the snapshot is durable, so that the records before it may leave the disk. Returns its offset.
+    /// If it cannot be written, as on a full disk, an earlier snapshot takes its place.
     ///
     /// # Errors
     /// As [`SnapshotJob::read`], or the disk fails.
-    pub fn secure(&self) -> Result<(), LogError> {
-        match self.stored() {
-            Some(_) => self.home.disk.sync_dir(&self.home.dir)?,
-            None => self.turn.write(&self.home, self.offset, &self.replay()?)?,
+    pub fn secure(&self) -> Result<Offset, LogError> {
+        let (home, mut offset) = (&self.home, self.offset);
+        if !has_snapshot(home, offset)
+            && let Err(error) = self.replay().and_then(|bytes| Ok(self.turn.write(home, offset, &bytes)?))
+        {
+            let (segments, earlier) = (self.view.segments(), self.view.local_start() + 1..offset);
+            let mut bases = segments.iter().map(|segment| segment.base());
+            offset = bases.rfind(|base| earlier.contains(base) && has_snapshot(home, *base)).ok_or(error)?;
         }
-        Ok(())
+        home.disk.sync_dir(&home.dir)?;
+        Ok(offset)
     }
 
     fn stored(&self) -> Option<Bytes> {

@@ -51,9 +51,18 @@ impl Line {
     pub(super) fn deadline(&self, due: Instant) -> Instant {
         match self.call {
             Some((_, None)) => Instant::NEVER,
-            _ if self.paused_until > self.now => self.paused_until,
+            _ if self.is_paused() => self.paused_until,
             _ => due,
         }
+    }
+
+    pub(super) fn is_paused(&self) -> bool {
+        self.paused_until > self.now
+    }
+
+    /// Whether the last call has failed, and has not been repeated yet.
+    pub(super) const fn is_failing(&self) -> bool {
+        self.call.is_none() && self.trouble.is_some()
     }
 
     /// Pauses the line.
@@ -80,7 +89,7 @@ impl Line {
         match outcome {
             Ok(response) => Some(Some(response)),
             Err(error) => {
-                self.fail(Trouble::Store(format!("cannot {what}: {error}")));
+                self.fail(Trouble::Store(error.cause));
                 (error.failure == Failure::NotFound).then_some(None)
             }
         }

@@ -69,7 +69,8 @@ impl Sweeper {
             return Some(());
         };
         if let Some(path) = sweep.paths.front() {
-            match Name::of(path).filter(|name| is_settled(*name, confirmed)) {
+            let spared = manifest.spared.filter(|(_, until)| scene.now.wall < *until).map(|(name, _)| name);
+            match Name::of(path).filter(|name| is_settled(*name, confirmed) && Some(*name) > spared) {
                 Some(name) if *path == line.place.manifest(name) => line.delete(path)?,
                 Some(name) if *path != line.place.data(name) => {}
                 Some(name) if !lists(manifest, name, line)? => line.delete(path)?,

@@ -34,6 +34,8 @@ pub struct Uploader {
     /// The highest log start offset that was asked for.
     raised: Offset,
     next_retention: Instant,
+    /// The reason why the last check of retention has failed.
+    retention_trouble: Option<Trouble>,
 }
 
 #[derive(Debug)]
@@ -41,7 +43,7 @@ enum Step {
     Claim,
     Find { after: Option<String>, greatest: Option<Name> },
     Read(Name),
-    Cut,
+    Cut(Name),
     Idle,
     Pack(Option<Packed>),
     Put(VecDeque<(Name, Vec<Bytes>)>),
@@ -49,6 +51,9 @@ enum Step {
     Confirm { after: Option<String> },
     Fenced,
 }
+
+/// For how many sweeps a manifest that was cut stays whole. It may list the last copy of acknowledged records.
+const SPARED_SWEEPS: i64 = 7;
 
 const FIND: Step = Step::Find { after: None, greatest: None };
 
@@ -68,6 +73,7 @@ impl Uploader {
             next: Manifest::default(),
             raised: 0,
             next_retention: Instant::ZERO,
+            retention_trouble: None,
         }
     }
 
@@ -94,8 +100,9 @@ impl Uploader {
 
     /// The reason why uploads or deletions do not advance.
     #[must_use]
-    pub fn trouble(&self) -> Option<&Trouble> {
-        self.line.trouble.as_ref().or(self.sweeper.line.trouble.as_ref())
+    pub fn trouble(&self) -> Option<Trouble> {
+        let of_sweep = || self.sweeper.line.trouble.as_ref().map(|trouble| Trouble::Sweep(trouble.to_string()));
+        self.line.trouble.as_ref().or(self.retention_trouble.as_ref()).cloned().or_else(of_sweep)
     }
 
     /// Takes the outcome of a call.
@@ -135,20 +142,22 @@ impl Uploader {
                 match names.last().filter(|last| **last > own) {
                     Some(later) => fence(line, *later),
                     None if after.is_some() => return Some(()),
-                    None => greatest.map_or(Step::Cut, Step::Read),
+                    None => greatest.map_or(Step::Cut(own), Step::Read),
                 }
             }
             // An earlier leader may have replaced that manifest since the listing.
             Step::Read(name) => line.get(&line.place.manifest(*name), Manifest::decode)?.map_or(FIND, |manifest| {
                 self.manifest = manifest;
-                Step::Cut
+                Step::Cut(*name)
             }),
-            Step::Cut => self.cut(scene, out)?,
+            &mut Step::Cut(name) => self.cut(name, scene, out)?,
             Step::Idle => self.begin_round(scene, out)?,
             Step::Pack(packed) => {
                 let Packed(objects) = packed.take()?;
                 self.name_objects(objects, scene)
             }
+            // The round keeps its files mapped. During an outage, deleting records must still free their space.
+            Step::Put(_) if line.is_failing() && self.next.log_start < scene.log.log_start() => Step::Idle,
             Step::Put(objects) => match objects.front() {
                 Some((name, parts)) => {
                     line.put(Lane::Upload, line.place.data(*name), || parts.clone())?;
@@ -173,18 +182,21 @@ impl Uploader {
         Some(())
     }
 
-    /// Makes the manifest of earlier leaders agree with the log (rule B7).
-    fn cut(&mut self, scene: &Scene<'_>, out: &mut Vec<UploadEffect>) -> Option<Step> {
+    /// Makes the manifest `name` of an earlier leader agree with the log (rule B7).
+    fn cut(&mut self, name: Name, scene: &Scene<'_>, out: &mut Vec<UploadEffect>) -> Option<Step> {
         let (partition, start) = (scene.log.partition(), scene.log.log_start());
         let (from, end) = (self.manifest.log_start.max(start), self.manifest.end());
         if let Some(offset) = edit::divergence(&self.manifest, &(scene.epochs)(), from) {
             // A compacted copy lacks the values that the lost records had replaced.
             let is_useless = scene.settings.keeps_all_local && offset < self.manifest.compared;
             self.manifest = edit::keep(&self.manifest, 0..if is_useless { 0 } else { offset }, &mut self.line)?;
-            tracing::error!(%partition, from = offset, to = end, "the store has records that a recovery has given up; they are deleted there too");
+            let kept_ms = scene.settings.sweep_interval_ms.saturating_mul(SPARED_SWEEPS);
+            self.manifest.spared = Some((name, scene.now.wall.saturating_add(kept_ms)));
+            let manifest = self.line.place.manifest(name);
+            tracing::error!(%partition, from = offset, to = end, manifest, kept_ms, "the store has records that this log lacks; their manifest and objects are kept for a while, and then deleted");
         }
         if self.manifest.end() <= from {
-            self.manifest = Manifest::default();
+            self.manifest = Manifest { spared: self.manifest.spared, ..Manifest::default() };
         }
         let (end, local_start) = (self.manifest.end().max(start), scene.log.local_start());
         if end < local_start {
@@ -209,8 +221,13 @@ impl Uploader {
         let start = scene.log.log_start();
         let is_current = self.confirmed.is_some() && self.manifest.log_start >= start;
         if is_current && self.raised <= start && self.next_retention <= scene.now.instant {
-            let expired = plan::expired(&self.manifest, scene, &mut self.line)?;
-            self.expire(&expired, scene, out);
+            let expired = plan::expired(&self.manifest, scene, &mut self.line);
+            if expired.is_some() || self.line.is_paused() {
+                // A page that cannot be read delays retention, but no upload.
+                self.retention_trouble = self.line.trouble.clone().filter(|_| expired.is_none());
+                self.expire(expired.as_deref().unwrap_or_default(), scene, out);
+            }
+            expired?;
         }
         // The manifest follows a log start offset only when no later leader can lack it.
         if scene.deleted < start.max(self.raised) {
@@ -231,6 +248,7 @@ impl Uploader {
         } else {
             edit::keep(&self.manifest, start..Offset::MAX, &mut self.line)?
         };
+        self.next.spared = self.manifest.spared.filter(|(_, until)| scene.now.wall < *until);
         self.next.epochs = (scene.epochs)();
         let Some((pack, _)) = round else { return Some(self.name_objects(Ok(Vec::new()), scene)) };
         out.push(UploadEffect::Pack(self.line.ticket, pack));
@@ -246,7 +264,7 @@ impl Uploader {
     fn expire(&mut self, expired: &[Entry], scene: &Scene<'_>, out: &mut Vec<UploadEffect>) {
         match expired.last() {
             Some(last) => self.raise_start(last.end, scene, out),
-            None => self.next_retention = scene.now.instant.after(scene.check_interval),
+            None => self.next_retention = self.line.deadline(scene.now.instant).after(scene.check_interval),
         }
     }
 
