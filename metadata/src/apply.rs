@@ -5,6 +5,7 @@
 //! corrupt log or a bug, and the broker stops.
 
 mod membership;
+mod tiering;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -18,6 +19,7 @@ use crate::identity::Acceptor;
 use crate::image::Image;
 use crate::name::is_internal;
 use crate::reassignment::{TargetReached, TopicTargets};
+use crate::tiering::TopicTiering;
 use crate::topic::{Assignment, Topic};
 
 /// Why an entry cannot be applied to an image.
@@ -121,6 +123,7 @@ pub(crate) fn apply_change(image: &mut Image, change: &Change) -> Result<(), App
             Arc::make_mut(&mut image.security).apply(change);
             Ok(())
         }
+        Change::Tiering(change) => tiering::apply(image, change),
         Change::CreateTopic(record) => create_topic(image, record),
         Change::CreatePartitions(added) => create_partitions(image, added),
         Change::SetTarget(targets) => set_target(image, targets),
@@ -183,14 +186,17 @@ fn create_topic(image: &mut Image, record: &TopicRecord) -> Result<(), ApplyErro
     }
     check_replicas(image, *id, partitions)?;
     let settings = TopicSettings::resolve(overrides, &image.layers());
-    image.put(Topic {
+    let mut topic = Topic {
         id: *id,
         name: Arc::from(name.as_str()),
         internal: is_internal(name),
         partitions: partitions.iter().map(|assignment| with_directories(image, assignment)).collect(),
         overrides: overrides.clone(),
         settings,
-    });
+        tiering: TopicTiering::default(),
+    };
+    tiering::follow_overrides(image, &mut topic);
+    image.put(topic);
     Ok(())
 }
 
@@ -246,7 +252,11 @@ fn target_done(image: &mut Image, reached: &TargetReached) -> Result<(), ApplyEr
 }
 
 fn delete_topic(image: &mut Image, id: TopicId) -> Result<(), ApplyError> {
-    image.remove(id).map(drop).ok_or(ApplyError::NoTopic(id))
+    let topic = image.remove(id).ok_or(ApplyError::NoTopic(id))?;
+    if let Some(folder) = &topic.tiering.folder {
+        tiering::purge(image, folder);
+    }
+    Ok(())
 }
 
 /// Sets the configuration of the resource `name`, or removes the resource if `overrides` is empty.
@@ -266,6 +276,7 @@ fn set_topic_config(image: &mut Image, id: TopicId, overrides: &BTreeMap<String,
     let mut topic = find(image, id)?;
     topic.settings = TopicSettings::resolve(overrides, &image.layers());
     topic.overrides.clone_from(overrides);
+    tiering::follow_overrides(image, &mut topic);
     image.put(topic);
     Ok(())
 }

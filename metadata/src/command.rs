@@ -7,6 +7,7 @@ use crate::broker::Broker;
 use crate::identity::Acceptor;
 use crate::membership::MembershipCommand;
 use crate::security::SecurityCommand;
+use crate::tiering::StoreReport;
 
 /// A change requested by a client or by a broker.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -41,6 +42,23 @@ pub enum Command {
     Membership(MembershipCommand),
     /// Change users, ACLs or quotas.
     Security(SecurityCommand),
+    /// Create a topic from a folder of the remote store. The result is that of `CreateTopics`.
+    RestoreTopic(RestoreTopic),
+    /// Report the id of the remote store, or the progress of a purge.
+    ReportStore(StoreReport),
+}
+
+/// A topic to create from a folder of the remote store (rule B18).
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RestoreTopic {
+    /// The topic. It gets `remote.storage.enable=true`, and the id in the folder's name.
+    pub topic: NewTopic,
+    /// The folder, with a slash at its end.
+    pub path: String,
+    /// The first generation of its partitions, whose epochs must be above all epochs in the folder.
+    pub generation: u32,
+    /// Whether the command is only checked and changes nothing.
+    pub validate_only: bool,
 }
 
 /// Topics to create.

@@ -20,6 +20,7 @@ use crate::identity::{Acceptor, Proposal};
 use crate::membership::MembershipChange;
 use crate::reassignment::{TargetReached, TopicTargets};
 use crate::security::SecurityChange;
+use crate::tiering::TieringChange;
 use crate::topic::Assignment;
 
 /// An entry: the changes of one metadata epoch.
@@ -97,6 +98,8 @@ pub enum Change {
     Membership(MembershipChange),
     /// Changes users, ACLs or quotas.
     Security(SecurityChange),
+    /// Changes the state of tiered storage.
+    Tiering(TieringChange),
 }
 
 /// A new topic, as stored in a metadata log entry.
@@ -306,6 +309,7 @@ impl Change {
             }
             Self::Membership(change) => ("Membership", to_raw_value(change)?),
             Self::Security(change) => ("Security", to_raw_value(change)?),
+            Self::Tiering(change) => ("Tiering", to_raw_value(change)?),
         };
         let version = match self {
             Self::Membership(_) => WITH_MEMBERSHIP,
@@ -380,13 +384,14 @@ impl Change {
             }
             "Membership" => Self::Membership(read(&body)?),
             "Security" => Self::Security(read(&body)?),
+            "Tiering" => Self::Tiering(read(&body)?),
             _ => return Err(EntryError::UnknownKind { kind, version }),
         };
         Ok(Some(change))
     }
 }
 
-const KINDS: [&str; 16] = [
+const KINDS: [&str; 17] = [
     "Genesis",
     "Proposed",
     "SetAcceptors",
@@ -403,6 +408,7 @@ const KINDS: [&str; 16] = [
     "SetGroupConfig",
     "Membership",
     "Security",
+    "Tiering",
 ];
 
 fn read<T: DeserializeOwned>(body: &RawValue) -> Result<T, EntryError> {
@@ -455,6 +461,7 @@ mod tests {
             Change::SetGroupConfig { group: "g".to_owned(), overrides },
             Change::DeleteTopic { id },
             Change::Security(SecurityChange::RemoveAcls(Vec::new())),
+            Change::Tiering(TieringChange::SetStore(u64::MAX)),
         ]
     }
 

@@ -13,6 +13,7 @@ use crate::membership::Membership;
 use crate::named::{Colliding, Identified, Named};
 use crate::security::Security;
 use crate::shards::Shards;
+use crate::tiering::Tiering;
 use crate::topic::Topic;
 
 /// The part of an image that is not replicated: the local broker's id and startup configuration, from which its
@@ -51,6 +52,7 @@ pub struct Image {
     pub(crate) starts: Arc<BTreeMap<BrokerId, u64>>,
     pub(crate) membership: Arc<Membership>,
     pub(crate) security: Arc<Security>,
+    pub(crate) tiering: Arc<Tiering>,
     by_name: Shards<Named>,
     by_id: Shards<Identified>,
     /// The topic names that contain `.` or `_`, and so could collide with another topic in metric names.
@@ -81,6 +83,7 @@ impl Image {
             starts: Arc::default(),
             membership: Arc::default(),
             security: Arc::default(),
+            tiering: Arc::default(),
             by_name: Shards::new(),
             by_id: Shards::new(),
             collisions: Shards::new(),
@@ -166,6 +169,12 @@ impl Image {
     #[must_use]
     pub fn security(&self) -> &Security {
         &self.security
+    }
+
+    /// The id of the remote store, and the purges.
+    #[must_use]
+    pub const fn tiering(&self) -> &Arc<Tiering> {
+        &self.tiering
     }
 
     /// Whether the broker `id` was removed, and its id has not been given to another data directory since.
@@ -301,12 +310,13 @@ impl Image {
     pub(crate) fn resolve(&mut self) {
         let layers = layers(&self.configs, &self.local);
         let defaults = Defaults::resolve(&layers);
-        if *self.defaults == defaults {
+        // The defaults leave out the keys that only tiered topics inherit.
+        if *self.defaults == defaults && self.tiering.topics == 0 {
             return;
         }
         let mut changed = Vec::new();
         for Identified(topic) in self.by_id.iter() {
-            let settings = TopicSettings::resolve(&topic.overrides, &layers);
+            let settings = TopicSettings::with_tiering(&topic.overrides, &topic.tiering, &layers);
             if settings != topic.settings {
                 changed.push(Topic { settings, ..Topic::clone(topic) });
             }

@@ -39,6 +39,7 @@ mod record;
 mod redundancy;
 pub mod security;
 mod shards;
+pub mod tiering;
 mod topic;
 mod topic_ids;
 
@@ -49,7 +50,8 @@ pub use broker::{Broker, BrokerRole, Endpoint, PeerAddress};
 pub use chain::ChainHash;
 pub use command::{
     AlterReassignments, Command, ConfigOperation, ConfigOperationKind, ConfigResource, CreatePartitions, CreateTopics,
-    DeleteTopics, FinishReassignment, NewPartitions, NewTopic, ReassignPartition, ResourceChange, SetConfigs, TopicRef,
+    DeleteTopics, FinishReassignment, NewPartitions, NewTopic, ReassignPartition, ResourceChange, RestoreTopic,
+    SetConfigs, TopicRef,
 };
 pub use entry::{Change, Entry, EntryError, NewAssignments, TopicRecord};
 pub use identity::{Acceptor, Proposal, Proposer};

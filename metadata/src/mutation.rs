@@ -127,6 +127,8 @@ pub enum Mutation {
     SecurityBeforeFinalize,
     /// Security: the users of `initial.users.file` are created although the cluster has users.
     InitialUsersAgain,
+    /// Tiered storage B15: a topic that is tiered again gets the folder that is being purged.
+    ReuseFolder,
 }
 
 impl Mutation {

@@ -40,6 +40,8 @@ pub enum CommandResult {
     Membership(MembershipResult),
     /// The result of `Security`.
     Security(SecurityResult),
+    /// The result of `ReportStore`.
+    StoreReported,
     /// The whole command has failed, and nothing has changed.
     Failed(ItemError),
 }

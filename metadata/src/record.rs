@@ -22,6 +22,7 @@ use crate::chain::ChainHash;
 use crate::entry::{Change, Entry, EntryError, TopicRecord};
 use crate::image::{Image, Local};
 use crate::membership::{Membership, MembershipChange};
+use crate::tiering::{TieringChange, TopicTiering};
 
 /// The snapshot format version. A reader refuses any other version.
 const FORMAT: u16 = 1;
@@ -260,7 +261,16 @@ fn snapshot_changes(image: &Image) -> impl Iterator<Item = Change> {
     let membership = Some(&*image.membership).filter(|membership| **membership != Membership::default());
     let membership = membership.map(|state| Change::Membership(MembershipChange::Restore(Box::new(state.clone()))));
     let security = image.security.snapshot().map(Change::Security);
+    let topics = topics.chain(tiering_changes(image).map(Change::Tiering));
     genesis.into_iter().chain(proposed).chain(brokers).chain(membership).chain(security).chain(configs).chain(topics)
+}
+
+/// The state of tiered storage. It must follow the topics, whose creation chooses folders and clears the store's id.
+fn tiering_changes(image: &Image) -> impl Iterator<Item = TieringChange> {
+    let topics = image.unsorted_topics().filter(|topic| topic.tiering != TopicTiering::default());
+    let topics = topics.map(|topic| TieringChange::SetTopic(topic.id, topic.tiering.clone()));
+    let purges = image.tiering.purges.iter().map(|(path, at)| TieringChange::SetPurge(path.clone(), *at));
+    topics.chain(purges).chain(image.tiering.store_id.map(TieringChange::SetStore))
 }
 
 /// The approximate size of a change in bytes, used only to split a snapshot into parts.

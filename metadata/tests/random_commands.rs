@@ -182,6 +182,7 @@ fn answered(result: &CommandResult, items: usize) -> bool {
         | CommandResult::AcceptorsSet
         | CommandResult::Membership(_)
         | CommandResult::Security(_)
+        | CommandResult::StoreReported
         | CommandResult::InternalTopic { .. }
         | CommandResult::Failed(_) => return true,
     };
@@ -218,6 +219,8 @@ proptest! {
                 | Command::FinishReassignment(_)
                 | Command::Membership(_)
                 | Command::Security(_)
+                | Command::RestoreTopic(_)
+                | Command::ReportStore(_)
                 | Command::SetAcceptors { .. } => 1,
             };
             // Replace every second command with the completion of a reassignment, if one is in progress.

@@ -4,7 +4,9 @@ use std::collections::BTreeMap;
 
 use super::key::Key;
 use super::layers::{Candidate, DynamicConfigs, Layers, Source};
+use super::tiering::TIERED_SEGMENT_BYTES;
 use super::{CLIENT_METRICS_KEYS, GROUP_KEYS, TOPIC_KEYS, broker_keys};
+use crate::tiering::is_enabled;
 
 /// A key of a resource, as DescribeConfigs shows it.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -37,6 +39,11 @@ pub struct DescribedSynonym {
 pub fn describe_topic(overrides: &BTreeMap<String, String>, layers: &Layers<'_>) -> Vec<Described> {
     let describe = |key: &'static Key| {
         let mut candidates = layers.topic_candidates(key);
+        let is_larger = |first: &Candidate| first.value.parse().is_ok_and(|bytes: i32| bytes > TIERED_SEGMENT_BYTES);
+        if key.name == "segment.bytes" && is_enabled(overrides) && candidates.first().is_some_and(is_larger) {
+            let value = TIERED_SEGMENT_BYTES.to_string();
+            candidates.insert(0, Candidate { name: key.name, value, factor: 1, source: Source::Default });
+        }
         if let Some(value) = overrides.get(key.name) {
             let own = Candidate { name: key.name, value: value.clone(), factor: 1, source: Source::Topic };
             candidates.insert(0, own);

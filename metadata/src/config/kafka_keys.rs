@@ -21,7 +21,7 @@ const ONE_LISTENER: &str = "only `ssl.` and `sasl.` keys and connections.max.rea
 const COMPACTION: &str = "one log is compacted at a time, on the storage threads and with buffers of a fixed size";
 const CHECKPOINTS: &str = "the write-ahead log always has the offsets of Kafka's checkpoint files";
 const SOCKETS: &str = "the operating system chooses the sizes of sockets' buffers";
-const TIERED: &str = "there is no tiered storage";
+const PLUGIN: &str = "tiered storage is built in and loads no plugin: remote.store.url names the store";
 const REMOVED: &str = "Kafka has removed it";
 const ZOOKEEPER: &str = "there is no ZooKeeper";
 const THROTTLE: &str = "replica.catch.up.bytes.per.second limits the traffic to replicas that are far behind";
@@ -50,7 +50,7 @@ const REASONS: &[(&str, &str)] = &[
     ("delete.records.purgatory.purge.interval.requests", "waiting requests need no purge"),
     ("early.start.listeners", "listeners open when the broker can serve"),
     ("fetch.purgatory.purge.interval.requests", "waiting requests need no purge"),
-    ("follower.fetch.last.tiered.offset.enable", TIERED),
+    ("follower.fetch.last.tiered.offset.enable", "an empty follower of a tiered topic always begins at the tail"),
     ("follower.replication.throttled.rate", THROTTLE),
     ("group.consumer.", GROUPS),
     ("group.coordinator.", GROUPS),
@@ -89,7 +89,14 @@ const REASONS: &[(&str, &str)] = &[
     ("producer.purgatory.purge.interval.requests", "waiting requests need no purge"),
     ("queued.max.", "connection.max.in.flight.requests limits the waiting requests"),
     ("quota.", "quotas are in the metadata log: set them with `millrace quota`"),
-    ("remote.", TIERED),
+    ("remote.fetch.max.wait.ms", "a download from the remote store goes on when its fetch has been answered"),
+    ("remote.list.offsets.request.timeout.ms", "a search in the remote store has the timeout of its request"),
+    ("remote.log.index.", "remote.cache.bytes limits all that is cached of the remote store"),
+    ("remote.log.metadata.", PLUGIN),
+    ("remote.log.storage.manager.", PLUGIN),
+    ("remote.log.storage.system.enable", "topics can be tiered whenever the broker has a store: see remote.store.url"),
+    ("remote.log.", "uploads, remote reads and deletions have fixed limits"),
+    ("remote.", "tiered storage has only the `remote.` keys that `millrace config` lists"),
     ("replica.alter.log.dirs.io.max.bytes.per.second", ONE_DIRECTORY),
     ("replica.fetch.", REPLICATION),
     ("replica.high.watermark.checkpoint.interval.ms", CHECKPOINTS),
@@ -97,6 +104,8 @@ const REASONS: &[(&str, &str)] = &[
     ("replication.quota.", THROTTLE),
     ("request.timeout.ms", REPLICATION),
     ("reserved.broker.max.id", ZOOKEEPER),
+    ("rlmm.config.", PLUGIN),
+    ("rsm.config.", PLUGIN),
     ("sasl.client.callback.handler.class", CLASSES),
     ("sasl.jaas.config", USERS),
     ("sasl.kerberos.", "there is no Kerberos (GSSAPI)"),

@@ -3,7 +3,9 @@
 use super::key::{after, list};
 use super::layers::Layers;
 use crate::name::{CONSUMER_OFFSETS, SCHEMAS, TRANSACTION_STATE};
+use millrace_types::{FolderId, TierSettings};
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 /// The settings of a topic.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -62,6 +64,10 @@ pub struct TopicSettings {
     pub segment_jitter_ms: i64,
     /// Milliseconds after which a segment is sealed.
     pub segment_ms: i64,
+    /// The settings of tiered storage, if the topic has a folder in the store.
+    pub tier: Option<Arc<TierSettings>>,
+    /// The greatest folder that the topic has given up, or 0.
+    pub gone_folder: FolderId,
 }
 
 /// `compression.type` of a topic.
@@ -128,7 +134,7 @@ fn millionths(ratio: &str) -> u32 {
 }
 
 impl TopicSettings {
-    /// The settings of a topic with these `overrides` on a broker with these `layers`.
+    /// The settings of a topic without a folder, with these `overrides` on a broker with these `layers`.
     #[must_use]
     pub fn resolve(overrides: &BTreeMap<String, String>, layers: &Layers<'_>) -> Self {
         let long = |key: &str| layers.topic_number(overrides, key);
@@ -163,6 +169,8 @@ impl TopicSettings {
             segment_index_bytes: int("segment.index.bytes"),
             segment_jitter_ms: long("segment.jitter.ms"),
             segment_ms: long("segment.ms"),
+            tier: None,
+            gone_folder: 0,
         }
     }
 }

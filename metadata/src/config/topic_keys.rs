@@ -131,14 +131,16 @@ pub const TOPIC_KEYS: &[Key] = &[
     key(
         "local.retention.bytes",
         long(-2, -2),
-        "How much of a topic with remote.storage.enable stays on the broker; without effect on others.",
+        "Local size of a partition with remote.storage.enable above which uploaded segments leave the disk; -2 for \
+         retention.bytes, -1 for no limit.",
     )
     .unit(Unit::Bytes)
     .synonyms(&[Synonym { key: "log.local.retention.bytes", factor: 1 }]),
     key(
         "local.retention.ms",
         long(-2, -2),
-        "How long records of a topic with remote.storage.enable stay on the broker; without effect on others.",
+        "Age at which an uploaded segment of a topic with remote.storage.enable leaves the disk; -2 for retention.ms, \
+         -1 for no limit.",
     )
     .unit(Unit::Millis)
     .synonyms(&[Synonym { key: "log.local.retention.ms", factor: 1 }]),
@@ -210,10 +212,15 @@ pub const TOPIC_KEYS: &[Key] = &[
     key(
         "remote.log.delete.on.disable",
         Kind::Boolean(false),
-        "Whether remote segments are deleted when remote.storage.enable is disabled; without effect, since there is no remote storage.",
+        "Must be true to switch remote.storage.enable off, which deletes the topic's records in the remote store.",
     ),
-    key("remote.storage.enable", Kind::Boolean(false), "Whether old segments are kept in remote storage.")
-        .only("false", "tiered storage is not supported; remove the key, and limit the topic by retention.ms and retention.bytes"),
+    key(
+        "remote.segment.ms",
+        long(1, 3_600_000),
+        "Age at which a segment of a topic with remote.storage.enable is sealed and uploaded, even if the topic is idle.",
+    )
+    .unit(Unit::Millis),
+    key("remote.storage.enable", Kind::Boolean(false), "Whether sealed segments are copied to the remote store."),
     key(
         "retention.bytes",
         long(-1, -1),
@@ -235,7 +242,8 @@ pub const TOPIC_KEYS: &[Key] = &[
     key(
         "segment.bytes",
         int(SEGMENT_BYTES_MIN, 1_073_741_824),
-        "Size at which a segment is sealed and the next one begins.",
+        "Size at which a segment is sealed and the next one begins. A topic with remote.storage.enable inherits at \
+         most 134217728.",
     )
     .unit(Unit::Bytes)
     .synonyms(&[Synonym { key: "log.segment.bytes", factor: 1 }]),

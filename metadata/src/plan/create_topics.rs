@@ -22,7 +22,8 @@ pub(super) fn plan(image: &Image, ids: &mut TopicIds, request: CreateTopics) -> 
     let names = topics.iter().map(|topic| topic.name.as_str());
     let mut twice: BTreeMap<String, bool> =
         duplicates(names).into_iter().map(|name| (name.to_owned(), false)).collect();
-    let mut draft = Draft { image, changes: Vec::new(), names: BTreeSet::new(), partitions: 0 };
+    let mut draft = Draft { image, names: BTreeSet::new(), partitions: 0, is_restore: false };
+    let mut changes = Vec::new();
     let mut results = Vec::with_capacity(topics.len());
     for topic in topics {
         let name = topic.name.clone();
@@ -33,31 +34,40 @@ pub(super) fn plan(image: &Image, ids: &mut TopicIds, request: CreateTopics) -> 
             }
             continue;
         }
-        let outcome = draft.create(ids, topic);
+        let outcome = draft.create(ids, topic).map(|(record, created)| {
+            changes.push(Change::CreateTopic(record));
+            created
+        });
         results.push((name, outcome));
     }
     if validate_only {
-        draft.changes.clear();
+        changes.clear();
         for (_, outcome) in &mut results {
             if let Ok(topic) = outcome {
                 topic.id = TopicId(uuid::Uuid::nil());
             }
         }
     }
-    Planned::new(draft.changes, CommandResult::CreatedTopics(results))
+    Planned::new(changes, CommandResult::CreatedTopics(results))
+}
+
+/// Checks and places a topic that is restored from the remote store.
+pub(super) fn restored(image: &Image, ids: &mut TopicIds, topic: NewTopic) -> Outcome<(TopicRecord, CreatedTopic)> {
+    Draft { image, names: BTreeSet::new(), partitions: 0, is_restore: true }.create(ids, topic)
 }
 
 /// The topics of the command that are accepted so far.
 struct Draft<'a> {
     image: &'a Image,
-    changes: Vec<Change>,
     /// The topic names accepted so far that contain `.` or `_`, and so could collide with another name.
     names: BTreeSet<Colliding>,
     partitions: usize,
+    /// A restore may also create the topic of the schema registry.
+    is_restore: bool,
 }
 
 impl Draft<'_> {
-    fn create(&mut self, ids: &mut TopicIds, topic: NewTopic) -> Outcome<CreatedTopic> {
+    fn create(&mut self, ids: &mut TopicIds, topic: NewTopic) -> Outcome<(TopicRecord, CreatedTopic)> {
         self.check_name(&topic.name)?;
         let overrides = configs(&topic, self.image)?;
         let partitions = if topic.assignments.is_empty() {
@@ -78,8 +88,7 @@ impl Draft<'_> {
             replication_factor: i16::try_from(factor).unwrap_or(i16::MAX),
             overrides: overrides.clone(),
         };
-        self.changes.push(Change::CreateTopic(TopicRecord { id, name: topic.name, partitions, overrides }));
-        Ok(created)
+        Ok((TopicRecord { id, name: topic.name, partitions, overrides }, created))
     }
 
     fn check_name(&self, name: &str) -> Result<(), ItemError> {
@@ -92,7 +101,9 @@ impl Draft<'_> {
             let text = format!("Topic '{name}' already exists.");
             return Err(ItemError::new(ErrorCode::TopicAlreadyExists, text));
         }
-        internal_topic::check_not_of_registry(self.image, name)?;
+        if !self.is_restore {
+            internal_topic::check_not_of_registry(self.image, name)?;
+        }
         let here = || self.names.get(&Colliding(Arc::from(name))).map(|colliding| &colliding.0);
         let other = self.image.colliding(name).or_else(here);
         match other {

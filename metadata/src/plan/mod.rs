@@ -17,6 +17,7 @@ mod operations;
 mod reassignments;
 mod security;
 mod set_configs;
+mod tiering;
 mod topic_config;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -70,6 +71,8 @@ pub fn plan(image: &Image, ids: &mut TopicIds, command: Command) -> Planned {
         Command::RegisterBroker(broker) => brokers::register(image, broker),
         Command::Membership(command) => brokers::plan(image, command),
         Command::Security(command) => security::plan(image, ids, command),
+        Command::RestoreTopic(request) => tiering::restore(image, ids, request),
+        Command::ReportStore(report) => tiering::report(image, report),
         Command::AlterReassignments(request) => reassignments::alter(image, &request),
         Command::FinishReassignment(request) => reassignments::finish(image, &request),
         Command::SetAcceptors { acceptors } => acceptors::plan(image, acceptors),

@@ -3,7 +3,7 @@
 use millrace_types::{BrokerId, ErrorCode};
 
 use super::edit::{Configs, changed};
-use super::{Planned, client_metrics, duplicates, group_config, topic_config};
+use super::{Planned, client_metrics, duplicates, group_config, tiering, topic_config};
 use crate::command::{ConfigOperation, ConfigOperationKind, ConfigResource, ResourceChange, SetConfigs};
 use crate::config::{broker_key, startup_key, topic_key, why_no_effect};
 use crate::entry::Change;
@@ -62,8 +62,10 @@ fn topic(image: &Image, name: &str, operation: &ConfigOperation) -> Result<Optio
         let text = format!("The topic '{name}' does not exist.");
         return Err(ItemError::new(ErrorCode::UnknownTopicOrPartition, text));
     };
-    super::internal_topic::check_not_of_registry(image, name)?;
     let wanted = changed(&topic.overrides, operation, topic_key)?;
+    if !tiering::is_only_change(&topic.overrides, &wanted) {
+        super::internal_topic::check_not_of_registry(image, name)?;
+    }
     let overrides = topic_config::check(name, wanted, image)?;
     super::internal_topic::check_fixed(name, &overrides)?;
     Ok((overrides != topic.overrides).then(|| Change::SetTopicConfig { id: topic.id, overrides }))
@@ -128,6 +130,9 @@ fn broker_value(key: &str, value: &str, image: &Image) -> Result<String, ItemErr
     if key == "log.cleanup.policy" && !matches!(value.as_str(), "delete" | "") && !image.membership().is_finalized() {
         let text = format!("{key}: {}", topic_config::NOT_FINALIZED);
         return Err(ItemError::new(ErrorCode::InvalidRequest, text));
+    }
+    if key == "log.cleanup.policy" {
+        tiering::check_default_policy(&value, image)?;
     }
     Ok(value)
 }

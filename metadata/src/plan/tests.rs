@@ -9,6 +9,7 @@ mod operations;
 mod reassignments;
 mod registration;
 mod schemas_topic;
+mod tiering;
 
 use millrace_types::{BrokerId, ErrorCode};
 

@@ -27,6 +27,7 @@ pub(super) fn check(name: &str, overrides: Overrides, image: &Image) -> Result<O
     }
     check_compaction(name, &checked, image)?;
     check_lz4(&checked, image)?;
+    super::tiering::check(name, &checked, image)?;
     Ok(checked)
 }
 
@@ -79,6 +80,6 @@ fn non_default<'a>(checked: &'a Overrides, key: &str) -> Option<&'a String> {
     checked.get(key).filter(|value| default.as_ref() != Some(*value))
 }
 
-fn invalid(message: &str) -> ItemError {
+pub(super) fn invalid(message: &str) -> ItemError {
     ItemError::new(ErrorCode::InvalidConfig, message)
 }

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use millrace_types::{BrokerId, TopicId, TopicPartition};
 
 use crate::config::TopicSettings;
+use crate::tiering::TopicTiering;
 
 pub use assignment::Assignment;
 
@@ -27,6 +28,8 @@ pub struct Topic {
     pub overrides: BTreeMap<String, String>,
     /// The settings that result from `overrides` and the broker's layers of configuration.
     pub settings: TopicSettings,
+    /// The topic's folder in the remote store.
+    pub tiering: TopicTiering,
 }
 
 impl Topic {

@@ -61,6 +61,7 @@ pub(super) fn error_of(result: CommandResult) -> ItemError {
         | CommandResult::AcceptorsSet
         | CommandResult::Membership(_)
         | CommandResult::Security(_)
+        | CommandResult::StoreReported
         | CommandResult::InternalTopic { .. } => {
             ItemError::new(ErrorCode::UnknownServerError, ErrorCode::UnknownServerError.message())
         }

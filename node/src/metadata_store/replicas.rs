@@ -49,6 +49,7 @@ pub(super) fn follow(
             | Change::BrokerStarts(_)
             | Change::Membership(_)
             | Change::Security(_)
+            | Change::Tiering(_)
             | Change::SetClientMetrics { .. }
             | Change::SetGroupConfig { .. } => {}
             Change::CreateTopic(topic) => {

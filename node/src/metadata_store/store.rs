@@ -401,6 +401,7 @@ fn topics(image: &Image, result: &CommandResult) -> Vec<TopicId> {
         | CommandResult::AcceptorsSet
         | CommandResult::Membership(_)
         | CommandResult::Security(_)
+        | CommandResult::StoreReported
         | CommandResult::Failed(_) => Vec::new(),
     }
 }

@@ -226,7 +226,7 @@ fn unsupported_settings_are_refused_with_the_reason() {
     let mut cluster = with_topic();
     for (settings, reason) in [
         (&[("unclean.leader.election.enable", "true")][..], "unclean.recovery.strategy"),
-        (&[("remote.storage.enable", "true")], "tiered storage is not supported"),
+        (&[("remote.storage.enable", "true")], "millrace cluster finalize"),
         (&[("compression.type", "lz4"), ("compression.lz4.level", "12")], "one level"),
         (&[("min.compaction.lag.ms", "6"), ("max.compaction.lag.ms", "5")], "(6) > max.compaction.lag.ms (5)"),
         (&[("min.cleanable.dirty.ratio", "1.1")], "Value must be no more than 1"),

@@ -1,0 +1,81 @@
+//! The broker keys of tiered storage that do not describe the store, and the settings of a tiered topic.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use millrace_types::TierSettings;
+
+use super::broker_keys::{key, long};
+use super::key::{Key, Unit};
+use super::layers::Layers;
+use super::settings::TopicSettings;
+use crate::tiering::TopicTiering;
+
+/// The largest `segment.bytes` that a tiered topic inherits (rule B3).
+pub(super) const TIERED_SEGMENT_BYTES: i32 = 128 << 20;
+
+/// The value of `local.retention.*` that stands for the value of `retention.*`.
+pub(crate) const AS_TOTAL: i64 = -2;
+
+/// The keys of tiered storage, sorted by name.
+pub const TIERING_KEYS: &[Key] = &[
+    key(
+        "remote.backup.interval.ms",
+        long(1, 300_000),
+        "How often the metadata and the offsets of groups are copied to the remote store, if they have changed.",
+    )
+    .unit(Unit::Millis),
+    key(
+        "remote.cache.bytes",
+        long(4 << 20, 256 << 20),
+        "Memory for reads from the remote store, including downloads in progress and records that responses hold.",
+    )
+    .unit(Unit::Bytes),
+    key(
+        "remote.sweep.interval.ms",
+        long(1, 86_400_000),
+        "How often a leader deletes the objects that its manifest does not list. Also how long the folder of a deleted \
+         topic must stay empty before the cluster forgets it.",
+    )
+    .unit(Unit::Millis),
+];
+
+impl TopicSettings {
+    /// The settings of a topic, including those that follow from its folder.
+    pub(crate) fn with_tiering(overrides: &BTreeMap<String, String>, own: &TopicTiering, layers: &Layers<'_>) -> Self {
+        let mut settings = Self::resolve(overrides, layers);
+        settings.add_tiering(overrides, own, layers);
+        settings
+    }
+
+    /// Completes the result of [`Self::resolve`].
+    pub(crate) fn add_tiering(
+        &mut self,
+        overrides: &BTreeMap<String, String>,
+        own: &TopicTiering,
+        layers: &Layers<'_>,
+    ) {
+        self.gone_folder = own.gone_folder;
+        let Some(folder) = &own.folder else { return };
+        if !overrides.contains_key("segment.bytes") {
+            self.segment_bytes = self.segment_bytes.min(TIERED_SEGMENT_BYTES);
+        }
+        // A broker's file can change the default policy at any start, when records may be only remote (rule B17).
+        self.compact &= overrides.contains_key("cleanup.policy");
+        let local = |key, total| match layers.topic_number(overrides, key) {
+            AS_TOTAL if self.delete => total,
+            limit => limit.max(-1),
+        };
+        self.tier = Some(Arc::new(TierSettings {
+            folder: folder.id,
+            path: folder.path.clone(),
+            is_restored: folder.is_restored,
+            copies: overrides.get("remote.log.copy.disable").is_none_or(|value| value != "true"),
+            keeps_all_local: self.compact,
+            local_retention_ms: local("local.retention.ms", self.retention_ms),
+            local_retention_bytes: local("local.retention.bytes", self.retention_bytes),
+            segment_ms: layers.topic_number(overrides, "remote.segment.ms"),
+            sweep_interval_ms: layers.broker_number("remote.sweep.interval.ms"),
+        }));
+    }
+}

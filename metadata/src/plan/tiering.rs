@@ -1,0 +1,164 @@
+//! Checks the topic keys of tiered storage (KIP-405, KIP-950), and plans restores and the reports about the store.
+
+use millrace_types::{ErrorCode, TopicId};
+
+use super::edit::Configs;
+use super::topic_config::invalid;
+use super::{Planned, create_topics};
+use crate::command::RestoreTopic;
+use crate::config::{AS_TOTAL, list};
+use crate::entry::Change;
+use crate::image::Image;
+use crate::name::holds_state;
+use crate::outcome::{CommandResult, ItemError, Outcome};
+use crate::tiering::{Folder, StoreReport, TieringChange, TopicTiering, is_enabled, topic_of_folder};
+use crate::topic_ids::TopicIds;
+
+/// No topic gets a folder while this many purges wait.
+pub(super) const MAX_PURGES: usize = 10_000;
+
+/// The last generation whose leader epochs fit into 31 bits (rule R15).
+const MAX_GENERATION: u32 = 2_047;
+
+/// Checks the new, normalized overrides of the topic `name`, which may exist already.
+pub(super) fn check(name: &str, new: &Configs, image: &Image) -> Outcome<()> {
+    let is_set = |key: &str| new.get(key).is_some_and(|value| value == "true");
+    if (is_enabled(new) || new.contains_key("remote.segment.ms")) && !image.membership().is_up_to_date() {
+        return Err(invalid("Tiered storage needs a finalized upgrade: run `millrace cluster finalize`."));
+    }
+    let tiered = image.topic(name).filter(|topic| topic.tiering.folder.is_some());
+    if !is_enabled(new) {
+        if tiered.is_none() || is_set("remote.log.delete.on.disable") {
+            return Ok(());
+        }
+        return Err(invalid(
+            "It is invalid to disable remote storage without deleting remote data. If you want to keep the remote data \
+             and turn to read only, please set `remote.storage.enable=true,remote.log.copy.disable=true`. If you want \
+             to disable remote storage and delete all remote data, please set \
+             `remote.storage.enable=false,remote.log.delete.on.disable=true`.",
+        ));
+    }
+    if tiered.is_none() {
+        check_new_folder(name, image)?;
+    }
+    match new.get("cleanup.policy") {
+        None if image.defaults().topic.compact => {
+            return Err(invalid("A tiered topic does not inherit compaction from the broker. Set its cleanup.policy."));
+        }
+        Some(policy) if compacts(policy) && tiered.is_some_and(|topic| !topic.settings.compact) => {
+            return Err(invalid(&format!(
+                "Invalid value {policy} for configuration cleanup.policy: a tiered topic cannot become compacted, \
+                 because some of its records may be only in the remote store"
+            )));
+        }
+        _ => {}
+    }
+    let copies = !is_set("remote.log.copy.disable");
+    ["retention.bytes", "retention.ms"].into_iter().try_for_each(|key| check_local_retention(key, copies, new, image))
+}
+
+fn compacts(policy: &str) -> bool {
+    list(policy).contains(&"compact")
+}
+
+fn check_new_folder(name: &str, image: &Image) -> Outcome<()> {
+    if holds_state(name) {
+        return Err(invalid(&format!("The internal topic '{name}' must keep remote.storage.enable=false.")));
+    }
+    if image.local().config.get("remote.store.url").is_none_or(str::is_empty) {
+        return Err(invalid(
+            "Tiered Storage functionality is disabled in the broker. Topic cannot be configured with remote log \
+             storage. Start all brokers with the same remote.store.url.",
+        ));
+    }
+    if image.tiering().purges.len() >= MAX_PURGES {
+        let text = format!(
+            "{MAX_PURGES} folders of the remote store wait for their purge. Check the store, or lower \
+             remote.sweep.interval.ms."
+        );
+        return Err(ItemError::new(ErrorCode::PolicyViolation, text));
+    }
+    Ok(())
+}
+
+/// Compares the limit `key` with its local counterpart.
+fn check_local_retention(key: &str, copies: bool, new: &Configs, image: &Image) -> Outcome<()> {
+    let layers = image.layers();
+    let (total, local) = (layers.topic_number(new, key).max(-1), layers.topic_number(new, &format!("local.{key}")));
+    let reason = match local {
+        _ if local == AS_TOTAL || local == total => return Ok(()),
+        -1 => format!("Value must not be -1 as {key} value is set as {total}."),
+        _ if (0..local).contains(&total) => format!("Value must not be more than {key} property value: {total}"),
+        _ if copies => return Ok(()),
+        _ => format!(
+            "When `remote.log.copy.disable` is set to true, the `local.{key}` and `{key}` must be set to the identical \
+             value because there will be no more logs copied to the remote storage."
+        ),
+    };
+    Err(invalid(&format!("Invalid value {local} for configuration local.{key}: {reason}")))
+}
+
+/// Refuses a new `log.cleanup.policy` that would make a tiered topic compacted.
+pub(super) fn check_default_policy(policy: &str, image: &Image) -> Outcome<()> {
+    let heir = image.topics().find(|one| one.tiering.folder.is_some() && !one.overrides.contains_key("cleanup.policy"));
+    let Some(name) = heir.filter(|_| compacts(policy)).map(|topic| &topic.name) else { return Ok(()) };
+    let text = format!("The tiered topic '{name}' cannot become compacted. Set its own cleanup.policy first.");
+    Err(ItemError::new(ErrorCode::InvalidRequest, text))
+}
+
+/// Whether the overrides have keys of tiered storage, and differ in no others.
+pub(super) fn is_only_change(old: &Configs, new: &Configs) -> bool {
+    let is_other = |(key, _): &(&String, &String)| !key.starts_with("remote.");
+    !old.iter().chain(new).all(|pair| is_other(&pair)) && old.iter().filter(is_other).eq(new.iter().filter(is_other))
+}
+
+pub(super) fn report(image: &Image, report: StoreReport) -> Planned {
+    let tiering = image.tiering();
+    let change = match report {
+        StoreReport::Marked(id) if tiering.is_used() && tiering.store_id.is_none() => Some(TieringChange::SetStore(id)),
+        StoreReport::Emptied(path, at) if tiering.purges.contains_key(&path) => {
+            Some(TieringChange::SetPurge(path, Some(at)))
+        }
+        StoreReport::Purged(path) if tiering.purges.get(&path).is_some_and(Option::is_some) => {
+            Some(TieringChange::EndPurge(path))
+        }
+        _ => None,
+    };
+    Planned::new(change.into_iter().map(Change::Tiering).collect(), CommandResult::StoreReported)
+}
+
+pub(super) fn restore(image: &Image, ids: &mut TopicIds, request: RestoreTopic) -> Planned {
+    let RestoreTopic { mut topic, path, generation, validate_only } = request;
+    let (name, mut changes) = (topic.name.clone(), Vec::new());
+    topic.configs.push(("remote.storage.enable".to_owned(), Some("true".to_owned())));
+    let outcome = create_topics::restored(image, ids, topic).and_then(|(mut record, mut created)| {
+        let id = check_restored_folder(image, &path, generation)?;
+        (record.id, created.id) = (id, id);
+        // The topic is new here, so every later folder gets a greater id than 1.
+        let folder = Some(Box::new(Folder { id: 1, path, is_restored: true }));
+        let tiering = TopicTiering { folder, gone_folder: 0, first_generation: generation };
+        if !validate_only {
+            changes = vec![Change::CreateTopic(record), Change::Tiering(TieringChange::SetTopic(id, tiering))];
+        }
+        Ok(created)
+    });
+    Planned::new(changes, CommandResult::CreatedTopics(vec![(name, outcome)]))
+}
+
+/// Returns the id of the folder's topic. A purge will delete all below `path`, so no other name may pass.
+fn check_restored_folder(image: &Image, path: &str, generation: u32) -> Outcome<TopicId> {
+    let refuse = |text: String| Err(ItemError::new(ErrorCode::InvalidRequest, text));
+    let Some(id) = topic_of_folder(path) else {
+        return refuse("A topic's folder has the form <cluster id>/<topic id>-<number>/.".to_owned());
+    };
+    if let Some(owner) = image.topic_by_id(id) {
+        return refuse(format!("The folder {path} belongs to the topic '{}' of this cluster.", owner.name));
+    }
+    if image.tiering().purges.keys().any(|purged| topic_of_folder(purged) == Some(id)) {
+        return refuse(format!("This cluster has deleted the topic of the folder {path}, and purges its objects."));
+    }
+    if !(1..=MAX_GENERATION).contains(&generation) {
+        return refuse(format!("The generation of a restored topic must be from 1 to {MAX_GENERATION}."));
+    }
+    Ok(id)
+}
