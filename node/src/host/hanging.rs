@@ -17,11 +17,13 @@ pub(super) struct HostedHanging {
     core: Option<HangingTransactions>,
     /// The deadline of the metadata store.
     store_due: Instant,
+    /// The earliest deadline of the other cores that run beside the metadata store.
+    others_due: Instant,
 }
 
 impl HostedHanging {
     pub(super) const fn new() -> Self {
-        Self { core: None, store_due: Instant::NEVER }
+        Self { core: None, store_due: Instant::NEVER, others_due: Instant::NEVER }
     }
 
     pub(super) fn start(&mut self, now: Now, host: &mut impl Host) {
@@ -51,9 +53,17 @@ impl HostedHanging {
         self.set_timer(host);
     }
 
+    /// Records that another core beside the metadata store needs a timer event at `at`.
+    pub(super) fn wake_others_at(&mut self, at: Instant, host: &mut impl Host) {
+        if std::mem::replace(&mut self.others_due, at) != at {
+            self.set_timer(host);
+        }
+    }
+
     /// Runs the search if it is due, and sets the shared timer again. The caller then passes the timer event to the
     /// metadata store.
     pub(super) fn timer_fired(&mut self, now: Now, host: &mut impl Host) {
+        self.others_due = Instant::NEVER;
         if self.store_due <= now.instant {
             self.store_due = Instant::NEVER;
         }
@@ -68,6 +78,6 @@ impl HostedHanging {
     }
 
     fn set_timer(&self, host: &mut impl Host) {
-        host.set_timer(Address::Metadata, self.store_due.min(self.deadline()));
+        host.set_timer(Address::Metadata, self.store_due.min(self.others_due).min(self.deadline()));
     }
 }

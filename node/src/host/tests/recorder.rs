@@ -76,6 +76,9 @@ impl DiskIo for Recorder {
 
 impl Network for Recorder {
     fn peer_socket(&mut self, _: SocketEffect) {}
+    fn call_store(&mut self, call: millrace_tier::Call) {
+        panic!("no topic is tiered: {call:?}");
+    }
 }
 
 impl Timers for Recorder {

@@ -1,0 +1,76 @@
+//! Runs the keeper of the remote store. It shares its thread and its timer with the metadata store.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use millrace_cluster::Directory;
+use millrace_metadata::Command;
+use millrace_metadata::tiering::{StoreReport, cluster_folder};
+use millrace_tier::keeper::{Duty, Effect, Keeper, Scene};
+use millrace_tier::{Call, Outcome};
+use millrace_types::{Instant, Now};
+
+use super::{Host, Message, MetadataInput};
+use crate::metadata_store::MetadataEvent;
+use crate::tiers::needs_store;
+
+#[derive(Debug, Default)]
+pub(super) struct HostedKeeper {
+    /// `None` until the broker first needs the store.
+    core: Option<Keeper>,
+    deadline: Option<Instant>,
+}
+
+/// Whether this broker does the cluster's work in the store: it is the reachable data broker with the lowest id.
+#[must_use]
+pub fn is_executor(directory: &Directory) -> bool {
+    let image = directory.image();
+    let first = image.data_brokers().find(|broker| directory.is_reachable(broker.id));
+    first.is_some_and(|broker| Some(broker.id) == image.local().broker)
+}
+
+impl HostedKeeper {
+    pub(super) fn deadline(&self) -> Instant {
+        self.deadline.unwrap_or(Instant::NEVER)
+    }
+
+    /// Passes the current metadata to the keeper, with the outcome of a call if one has ended.
+    pub(super) fn step(&mut self, now: Now, ended: Option<(Duty, Outcome)>, host: &mut impl Host) {
+        let directory = Arc::clone(&host.context().front.directory);
+        let image = directory.image();
+        let (is_needed, tiering) = (needs_store(&image), image.tiering());
+        self.deadline = None;
+        if !is_needed && ended.is_none() {
+            return;
+        }
+        let core = self.core.get_or_insert_with(|| {
+            let grace = image.local().config.number("remote.sweep.interval.ms").unsigned_abs();
+            Keeper::new(cluster_folder(image.cluster_id()), host.seed(), Duration::from_millis(grace))
+        });
+        let (is_executor, health) = (is_executor(&directory), directory.store());
+        let scene = Scene { now, store_id: tiering.store_id, purges: &tiering.purges, is_executor, health };
+        let mut effects = Vec::new();
+        if let Some((duty, outcome)) = ended {
+            core.done(scene, duty, outcome, &mut effects);
+        }
+        self.deadline = is_needed.then(|| core.advance(scene, &mut effects));
+        effects.into_iter().for_each(|effect| carry_out(now, effect, host));
+    }
+}
+
+fn carry_out(now: Now, effect: Effect, host: &mut impl Host) {
+    let report = match effect {
+        Effect::Call(duty, lane, request) => {
+            let complete = host.completer();
+            let done = Box::new(move |_, outcome| {
+                complete(Message::Metadata(MetadataInput::Keeper(duty, outcome)));
+                Vec::new()
+            });
+            return host.call_store(Call { lane, request, done });
+        }
+        Effect::Marked(id) => StoreReport::Marked(id),
+        Effect::Emptied(folder) => StoreReport::Emptied(folder, now.wall),
+        Effect::Purged(folder) => StoreReport::Purged(folder),
+    };
+    host.send(MetadataEvent::Propose(Command::ReportStore(report)).into());
+}

@@ -1,0 +1,153 @@
+//! Empties the folders of purges, one at a time (rule B15).
+//!
+//! A leader that has not yet learned of a purge can still put objects. So a purge ends only if a pass finds nothing, a
+//! grace period after another pass has found nothing. The metadata has the time of that pass, so restarts do not
+//! prolong the wait.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use millrace_types::{Instant, Now, Timestamp};
+
+use super::{Duty, Effect, Scene};
+use crate::store::{Backoff, Failure, Lane, Outcome, Request, Response, StoreError};
+
+/// The most deletions in flight.
+pub(super) const DELETIONS: usize = 8;
+
+/// How often the keeper looks for a folder that is due.
+const POLL: Duration = Duration::from_millis(500);
+
+#[derive(Debug)]
+pub(super) struct Purges {
+    grace: Duration,
+    folders: BTreeMap<String, Folder>,
+    pass: Option<Pass>,
+    next_poll: Instant,
+    /// Spaces the passes while the store fails, however many folders wait.
+    backoff: Backoff,
+}
+
+#[derive(Debug, Default)]
+struct Folder {
+    emptied_at: Option<Timestamp>,
+    /// Whether a pass has found objects since then.
+    is_refilled: bool,
+    due: Instant,
+    backoff: Backoff,
+}
+
+/// One walk through a folder.
+#[derive(Debug, Default)]
+struct Pass {
+    folder: String,
+    /// The last listed object.
+    after: Option<String>,
+    is_listed: bool,
+    /// The objects of the last page whose deletion has not begun.
+    listed: Vec<String>,
+    calls: usize,
+    error: Option<StoreError>,
+}
+
+impl Folder {
+    fn new(emptied_at: Option<Timestamp>, now: Now, grace: Duration) -> Self {
+        let since = |at| Duration::from_millis(u64::try_from(now.wall.saturating_sub(at)).unwrap_or(0));
+        let left = emptied_at.map_or(Duration::ZERO, |at| grace.saturating_sub(since(at)));
+        Self { emptied_at, due: now.instant.after(left), ..Self::default() }
+    }
+}
+
+impl Purges {
+    pub(super) fn new(grace: Duration) -> Self {
+        Self { grace, folders: BTreeMap::new(), pass: None, next_poll: Instant::ZERO, backoff: Backoff::default() }
+    }
+
+    pub(super) fn advance(&mut self, scene: Scene<'_>, out: &mut Vec<Effect>) -> Instant {
+        let may_work = scene.is_executor && scene.health.is_verified() && !scene.purges.is_empty();
+        if let Some(pass) = &mut self.pass {
+            let is_wanted = may_work && scene.purges.contains_key(&pass.folder);
+            if is_wanted {
+                pass.advance(out);
+            }
+            if pass.calls > 0 {
+                return Instant::NEVER;
+            }
+            if let Some(pass) = self.pass.take().filter(|_| is_wanted) {
+                self.finish(scene, pass, out);
+            }
+        }
+        if !may_work {
+            scene.health.set_purge_failure(None);
+        }
+        if self.next_poll <= scene.now.instant {
+            self.next_poll = scene.now.instant.after(POLL);
+            if let Some(folder) = may_work.then(|| self.due_folder(scene)).flatten() {
+                self.pass.insert(Pass { folder, ..Pass::default() }).advance(out);
+            }
+        }
+        if scene.purges.is_empty() || self.pass.is_some() { Instant::NEVER } else { self.next_poll }
+    }
+
+    /// The folder that has been due longest, so that one that fails holds up no other.
+    fn due_folder(&mut self, scene: Scene<'_>) -> Option<String> {
+        self.folders.retain(|path, folder| scene.purges.get(path) == Some(&folder.emptied_at));
+        for (path, emptied_at) in scene.purges {
+            if !self.folders.contains_key(path) {
+                self.folders.insert(path.clone(), Folder::new(*emptied_at, scene.now, self.grace));
+            }
+        }
+        let (path, first) = self.folders.iter().min_by_key(|(_, folder)| folder.due)?;
+        (first.due <= scene.now.instant).then(|| path.clone())
+    }
+
+    fn finish(&mut self, scene: Scene<'_>, pass: Pass, out: &mut Vec<Effect>) {
+        let Some(folder) = self.folders.get_mut(&pass.folder) else { return };
+        let now = scene.now.instant;
+        folder.due = now.after(folder.backoff.pause());
+        folder.is_refilled |= pass.after.is_some();
+        if let Some(error) = pass.error {
+            self.next_poll = now.after(self.backoff.pause());
+            return scene
+                .health
+                .set_purge_failure(Some(format!("the folder {} cannot be emptied: {error}", pass.folder)));
+        }
+        scene.health.set_purge_failure(None);
+        (self.next_poll, self.backoff) = (now, Backoff::default());
+        if pass.after.is_none() {
+            let is_over = folder.emptied_at.is_some() && !folder.is_refilled;
+            out.push(if is_over { Effect::Purged(pass.folder) } else { Effect::Emptied(pass.folder) });
+        }
+    }
+
+    pub(super) fn done(&mut self, outcome: Outcome) {
+        let Some(pass) = &mut self.pass else { return };
+        pass.calls = pass.calls.saturating_sub(1);
+        match outcome {
+            Ok(Response::Page { objects, has_more }) => {
+                let paths = objects.into_iter().map(|object| object.path);
+                pass.listed = paths.filter(|path| path.starts_with(&pass.folder)).collect();
+                pass.is_listed = !has_more || pass.listed.is_empty();
+                pass.after = pass.listed.last().cloned().or_else(|| pass.after.take());
+            }
+            Ok(_) => {}
+            Err(error) if error.failure == Failure::NotFound => pass.is_listed = true,
+            Err(error) => pass.error = Some(error),
+        }
+    }
+}
+
+impl Pass {
+    /// Makes the next calls. The pass is over if none is in flight afterwards.
+    fn advance(&mut self, out: &mut Vec<Effect>) {
+        while self.calls < DELETIONS && self.error.is_none() {
+            let request = match self.listed.pop() {
+                Some(path) => Request::Delete(path),
+                None if self.calls > 0 || self.is_listed => return,
+                None => Request::List { folder: self.folder.clone(), after: self.after.clone() },
+            };
+            self.calls += 1;
+            out.push(Effect::Call(Duty::Purge, Lane::Delete, request));
+        }
+    }
+}
