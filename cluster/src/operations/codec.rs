@@ -23,10 +23,19 @@ const UNKNOWN: u64 = u64::MAX;
 pub(super) struct Size {
     pub(super) partition: TopicPartition,
     pub(super) bytes: u64,
-    /// The first offset.
+    /// The part of `bytes` that a new replica does not copy, since the remote store has it (rule B8).
+    pub(super) skipped: u64,
+    /// The first offset on the disk.
     pub(super) start: u64,
     /// The offset of the next record.
     pub(super) end: u64,
+}
+
+impl Size {
+    /// The bytes that a new replica copies.
+    pub(super) const fn tail(&self) -> u64 {
+        self.bytes.saturating_sub(self.skipped)
+    }
 }
 
 /// A message between the executors of two brokers.
@@ -66,6 +75,9 @@ impl Message {
                     [size.bytes, size.start, size.end].into_iter().for_each(|figure| out.put_u64(figure));
                 });
                 space.iter().for_each(|space| put_space(&mut out, space));
+                if space.is_some() && sizes.iter().any(|size| size.skipped > 0) {
+                    sizes.iter().for_each(|size| out.put_u64(size.skipped));
+                }
             }
             Self::Progress { operation, progress } => {
                 out.put_u8(Self::PROGRESS);
@@ -97,11 +109,12 @@ impl Message {
         }
         Ok(match fields.u8("the kind of a message about operations")? {
             Self::ASK => Self::Ask { token: fields.u64("token")?, partitions: read_list(fields, read_partition)? },
-            Self::SIZES => Self::Sizes {
-                token: fields.u64("token")?,
-                sizes: read_list(fields, read_size)?,
-                space: read_space(fields).ok(),
-            },
+            Self::SIZES => {
+                let (token, mut sizes) = (fields.u64("token")?, read_list(fields, read_size)?);
+                let space = read_space(fields).ok();
+                sizes.iter_mut().for_each(|size| size.skipped = fields.u64("skipped").unwrap_or(0));
+                Self::Sizes { token, sizes, space }
+            }
             Self::PROGRESS => Self::Progress { operation: fields.u64("operation")?, progress: read_progress(fields)? },
             Self::UNREACHABLE => Self::Unreachable(read_list(fields, |fields| {
                 Ok((BrokerId(fields.i32("broker")?), Duration::from_millis(fields.u64("duration")?)))
@@ -142,7 +155,13 @@ fn read_partition(fields: &mut Fields) -> Result<TopicPartition, PeerWireError> 
 
 fn read_size(fields: &mut Fields) -> Result<Size, PeerWireError> {
     let partition = read_partition(fields)?;
-    Ok(Size { partition, bytes: fields.u64("bytes")?, start: fields.u64("start")?, end: fields.u64("end")? })
+    Ok(Size {
+        partition,
+        bytes: fields.u64("bytes")?,
+        skipped: 0,
+        start: fields.u64("start")?,
+        end: fields.u64("end")?,
+    })
 }
 
 fn put_space(out: &mut BytesMut, space: &SpaceReport) {

@@ -177,7 +177,7 @@ impl Parts {
             Ok(Message::Sizes { token, sizes, space }) => {
                 let expiry = space.map_or(Instant::NEVER, |report| self.copies.note_report(scene, from, report));
                 if token == COPIES {
-                    sizes.iter().for_each(|size| scene.directory.space().set_size(size.partition, size.bytes));
+                    sizes.iter().for_each(|size| scene.directory.space().set_size(size.partition, size.tail()));
                 } else if !self.executions.is_empty() {
                     self.survey.note_sizes(scene, from, token, &sizes);
                 }

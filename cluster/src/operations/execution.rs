@@ -157,7 +157,8 @@ impl Execution {
         }
         let Stage::Planning(planner) = &mut self.stage else { return };
         let Some(plan) = planner.advance(PLANNING_BUDGET, &|partition| survey.load(partition)) else { return };
-        let Plan { moves, unplaced, first_unplaced } = plan;
+        let Plan { mut moves, unplaced, first_unplaced } = plan;
+        moves.iter_mut().for_each(|planned| survey.count_only_tails(planned));
         tracing::debug!(operation = operation.number, moves = moves.len(), unplaced, "planned an operation");
         if unplaced == 0 {
             self.next_ending = scene.now;

@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use millrace_metadata::moves::{Load, Space};
+use millrace_metadata::moves::{Load, PlannedMove, Space};
 use millrace_metadata::{Assignment, Topic};
 use millrace_types::{BrokerId, Instant, TopicPartition};
 
@@ -38,6 +38,8 @@ struct Sample {
     at: Instant,
     end: u64,
     load: Load,
+    /// The bytes that a new replica copies.
+    tail: u64,
 }
 
 /// The position in a pass over all partitions. A survey makes two passes, to measure the write rates.
@@ -70,13 +72,17 @@ pub(super) struct Survey {
 
 /// The sizes and offset ranges of this broker's replicas of `partitions`.
 pub(super) fn measure(directory: &Directory, partitions: &[TopicPartition]) -> Vec<Size> {
+    let image = directory.image();
     let offset = |offset: i64| u64::try_from(offset).unwrap_or(0);
     let size = |partition: &TopicPartition| {
         let log = &directory.partition(partition)?.log;
+        let tier = image.topic_by_id(partition.topic).and_then(|topic| topic.settings.tier.as_ref());
+        let skips = tier.is_some_and(|tier| !tier.keeps_all_local && tier.folder == log.tiered().folder);
         Some(Size {
             partition: *partition,
             bytes: log.size_bytes(),
-            start: offset(log.log_start()),
+            skipped: if skips { log.uploaded_bytes() } else { 0 },
+            start: offset(log.local_start()),
             end: offset(log.log_end()),
         })
     };
@@ -88,10 +94,23 @@ impl Survey {
         self.samples.get(&partition).map_or_else(Load::default, |sample| sample.load)
     }
 
+    fn tail(&self, partition: TopicPartition) -> u64 {
+        self.samples.get(&partition).map_or(0, |sample| sample.tail)
+    }
+
+    /// Reduces the bytes of a move to those that it copies. A plan counts whole logs, to whose size new replicas grow.
+    pub(super) fn count_only_tails(&self, planned: &mut PlannedMove) {
+        let partition = TopicPartition::new(planned.step.topic, planned.step.partition);
+        let (whole, tail) = (self.load(partition).bytes, self.tail(partition));
+        if tail < whole {
+            planned.bytes = planned.bytes.div_ceil(whole).saturating_mul(tail);
+        }
+    }
+
     /// The bytes that the new replicas of a moving partition still lack.
     pub(super) fn lacking(&self, partition: TopicPartition, known: &Assignment) -> u64 {
         let size = |broker: &BrokerId| self.replicas.get(&(partition, *broker)).copied();
-        let whole = known.replicas.iter().filter_map(size).max().unwrap_or_else(|| self.load(partition).bytes);
+        let whole = known.replicas.iter().filter_map(size).max().unwrap_or_else(|| self.tail(partition));
         known.adding().iter().map(|id| whole.saturating_sub(size(id).unwrap_or(0))).fold(0, u64::saturating_add)
     }
 
@@ -187,7 +206,7 @@ impl Survey {
     pub(super) fn note_sizes(&mut self, scene: Scene<'_>, from: BrokerId, token: u64, sizes: &[Size]) {
         let sizes = sizes.iter().filter(|size| scene.find(size.partition).is_some());
         if token == MOVING {
-            return self.replicas.extend(sizes.map(|size| ((size.partition, from), size.bytes)));
+            return self.replicas.extend(sizes.map(|size| ((size.partition, from), size.tail())));
         }
         let Some(walk) = self.walk.as_mut().filter(|_| token == self.token) else { return };
         if walk.awaited.remove(&from) && walk.awaited.is_empty() {
@@ -197,7 +216,7 @@ impl Survey {
             let rate = self.samples.get(&size.partition).map_or(0, |before| rate(before, size, scene.now));
             self.samples.insert(
                 size.partition,
-                Sample { at: scene.now, end: size.end, load: Load { bytes: size.bytes, rate } },
+                Sample { at: scene.now, end: size.end, load: Load { bytes: size.bytes, rate }, tail: size.tail() },
             );
         }
     }

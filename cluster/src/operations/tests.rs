@@ -97,6 +97,19 @@ fn moves_keep_to_the_rate_and_the_time_left_follows_from_it() {
     assert!(time_left.unwrap().as_secs().abs_diff(expected) <= expected / 5, "{time_left:?}, not {expected} s");
 }
 
+#[test]
+fn moves_of_tiered_partitions_are_paced_and_counted_by_their_tails() {
+    let mut world = World::new(&[""; 5], 6);
+    (world.partition_bytes, world.skipped, world.leader) = (1_000 * MIB, 990 * MIB, Some(BrokerId(2)));
+    (world.space, world.finishes_moves) = ((1..=5).map(|id| (id, room(10_000))).collect(), false);
+    world.begin(decommission(2), Some(50 * MIB));
+    world.run(5_000);
+    assert_eq!(world.progress(2, 1).bytes_left, 60 * MIB);
+    world.finishes_moves = true;
+    world.run(5_000);
+    assert_eq!(outcomes(&world), [Ended::Done]);
+}
+
 fn room(mib: u64) -> SpaceReport {
     SpaceReport { room: mib * MIB, ..SpaceReport::default() }
 }
@@ -286,7 +299,11 @@ fn messages_survive_their_encoding_and_damaged_ones_are_refused() {
     let progress = Progress { executor: BrokerId(3), partitions_left: 1, bytes_left: 2, time_left: None, waits_for };
     for message in [
         Message::Ask { token: 1, partitions: vec![tp(0), tp(9)] },
-        Message::Sizes { token: 2, sizes: vec![Size { partition: tp(1), bytes: 3, start: 4, end: 5 }], space: None },
+        Message::Sizes {
+            token: 2,
+            sizes: vec![Size { partition: tp(1), bytes: 3, skipped: 0, start: 4, end: 5 }],
+            space: None,
+        },
         Message::Progress { operation: 6, progress },
         Message::Unreachable(vec![(BrokerId(2), Duration::from_secs(7))]),
     ] {

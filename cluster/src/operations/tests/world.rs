@@ -44,6 +44,8 @@ pub(super) struct World {
     events: VecDeque<(i32, OperationsEvent)>,
     /// The size that other brokers report for every partition.
     pub(super) partition_bytes: u64,
+    /// The part of it that is in the remote store.
+    pub(super) skipped: u64,
     /// The disk space that brokers report. A move does not finish while its receiver names it as waiting.
     pub(super) space: BTreeMap<i32, SpaceReport>,
     pub(super) finishes_moves: bool,
@@ -102,6 +104,7 @@ impl World {
             sides,
             cuts,
             events,
+            skipped: 0,
             partition_bytes: 0,
             space: BTreeMap::new(),
             finishes_moves: true,
@@ -210,7 +213,7 @@ impl World {
     fn answer(&mut self, from: BrokerId, to: i32, token: u64, mut partitions: Vec<TopicPartition>) {
         let topic = self.image.topic("t").unwrap();
         partitions.retain(|partition| topic.assignment(partition.partition).unwrap().replicas.contains(&from));
-        let size = |partition| Size { partition, bytes: self.partition_bytes, start: 0, end: 1 };
+        let size = |partition| Size { partition, bytes: self.partition_bytes, skipped: self.skipped, start: 0, end: 1 };
         let (sizes, space) = (partitions.into_iter().map(size).collect(), self.space.get(&from.0).cloned());
         let body = Message::Sizes { token, sizes, space }.encode().body;
         self.events.push_back((to, OperationsEvent::Plane { from, body }));
