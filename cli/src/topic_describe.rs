@@ -9,7 +9,7 @@ use serde_json::json;
 use super::connect::{Connect, Failures, table};
 use super::error::CliError;
 use super::missing::{Kind, explain};
-use super::offsets;
+use super::{offsets, topic_tiers};
 
 /// The maximum number of topics per DescribeConfigs request. This keeps the response to a few megabytes.
 const CONFIGS_AT_ONCE: usize = 1000;
@@ -45,7 +45,12 @@ pub(super) async fn describe(connect: &Connect, admin: &Admin, names: &[String])
             json!({"partition": p.partition, "start": starts.offsets.get(&key), "end": ends.offsets.get(&key)})
         });
         document["offsets"] = offsets.collect();
-        connect.print(&document, || text(topic, &configs, &starts.offsets, &ends.offsets))?;
+        let tiers = failures.keep(topic_tiers::fetch(admin, &topic.name, &configs).await).unwrap_or_default();
+        if !tiers.is_empty() {
+            document["tiers"] = json!(tiers);
+        }
+        let lines = || [text(topic, &configs, &starts.offsets, &ends.offsets), topic_tiers::text(&tiers)].concat();
+        connect.print(&document, lines)?;
     }
     failures.keep(ends.failed.or(starts.failed).map_or(Ok(()), Err));
     failures.end()

@@ -48,8 +48,10 @@ async fn render(caller: Caller) -> HttpResponse {
     sample_upkeep(&caller.shared);
     sample_compaction(&caller.shared.storage);
     sample_peers(&caller.shared.peers);
+    names::remote_reads::sample(&caller.shared.node.remote);
     names::quotas::sample(&caller.shared.node.quotas, caller.shared.clients.in_flight.waits());
     sample_replication(&caller.shared);
+    names::tiers::sample(&caller.shared.node, caller.shared.clock.instant());
     // Operators wait for this gauge to be 0, so it must exist even if there has never been such a connection.
     gauge!(names::peer_tls::PEER_PLAIN_CONNECTIONS).increment(0);
     for (kind, count) in caller.records.readers() {

@@ -2,7 +2,7 @@
 
 use actix_web::get;
 use actix_web::web::{Json, Path};
-use futures_util::future::join;
+use futures_util::future::join3;
 use millrace_types::TopicPartition;
 use millrace_types::acl::Operation;
 use serde::Serialize;
@@ -13,6 +13,7 @@ use super::error::{ApiError, ErrorBody};
 use super::offsets::{EARLIEST, LATEST, Offsets, Partitions, offsets};
 use super::topics::metadata;
 use crate::route::{Need, Route};
+use crate::tiers::{self, PartitionTiers};
 
 /// A partition.
 #[derive(Debug, Serialize, ToSchema)]
@@ -39,6 +40,9 @@ pub(crate) struct Partition {
     /// The offset ranges of corrupt records in this broker's replica that await repair, each as start (inclusive) and
     /// end (exclusive).
     damaged: Vec<[i64; 2]>,
+    /// Where the records of a tiered topic are. Absent for other topics, and if the leader does not answer.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    tiers: Option<PartitionTiers>,
 }
 
 /// The replica on the broker that sent this response.
@@ -57,7 +61,7 @@ pub(crate) struct LocalReplica {
 
 /// Returns the routes of this module.
 pub(crate) fn routes() -> Vec<Route> {
-    vec![Route::new(list, Need::Topic(Operation::Describe))]
+    vec![Route::new(list, Need::Topic(Operation::Describe)).for_commands()]
 }
 
 /// The partitions of a topic.
@@ -69,7 +73,9 @@ async fn list(caller: Caller, name: Path<String>) -> Result<Json<Vec<Partition>>
     let topic = metadata(&caller, &name).await?;
     let numbers = topic.partitions.iter().map(|partition| partition.partition_index).collect();
     let wanted = Partitions::from([(name.clone(), numbers)]);
-    let (earliest, latest) = join(offsets(&caller, &wanted, EARLIEST), offsets(&caller, &wanted, LATEST)).await;
+    let (earliest, latest, mut tiers) =
+        join3(offsets(&caller, &wanted, EARLIEST), offsets(&caller, &wanted, LATEST), tiers::gather(&caller, &name))
+            .await;
     let offset_of = |offsets: &Offsets, partition: i32| offsets.get(&(name.clone(), partition)).copied();
     let mut partitions: Vec<Partition> = topic
         .partitions
@@ -85,6 +91,7 @@ async fn list(caller: Caller, name: Path<String>) -> Result<Json<Vec<Partition>>
             high_watermark: offset_of(&latest, partition.partition_index),
             replica: replica(&caller, &name, partition.partition_index),
             damaged: damaged(&caller, &name, partition.partition_index),
+            tiers: tiers.partitions.remove(&partition.partition_index),
         })
         .collect();
     partitions.sort_by_key(|partition| partition.partition);

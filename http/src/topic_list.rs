@@ -28,8 +28,12 @@ pub(crate) struct TopicRow {
     summary: TopicSummary,
     /// The health of its worst partition.
     health: Health,
-    /// The bytes of one copy of its records.
+    /// The bytes of one copy of its records on the disks.
     bytes: Option<u64>,
+    /// Whether it has `remote.storage.enable`.
+    tiered: bool,
+    /// The bytes in the remote store; `null` if it is not tiered, or a leader does not know them yet.
+    remote_bytes: Option<u64>,
     /// The bytes per second that clients write.
     bytes_in_per_second: Option<f64>,
     /// The number of groups that read it.
@@ -80,6 +84,8 @@ async fn list_topics(
             summary: TopicSummary::of(topic),
             health: survey.health(&topic.name),
             bytes: figures.bytes,
+            tiered: topic.settings.tier.is_some(),
+            remote_bytes: figures.remote_bytes.filter(|_| topic.settings.tier.is_some()),
             bytes_in_per_second: figures.bytes_in_per_second,
             groups: figures.groups,
             lag,

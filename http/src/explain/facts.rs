@@ -7,6 +7,8 @@ use millrace_metadata::Assignment;
 use millrace_node::api::reports::ReplicaReport;
 use millrace_types::BrokerId;
 
+use crate::tiers::PartitionTiers;
+
 /// The facts that all partitions of a topic share.
 #[derive(Debug, Clone)]
 pub(super) struct TopicFacts {
@@ -55,6 +57,8 @@ pub(super) struct PartitionFacts {
     pub(super) reports: BTreeMap<BrokerId, ReplicaReport>,
     /// The voters whose data directory has been replaced since the partition was assigned to them.
     pub(super) wiped: Vec<BrokerId>,
+    /// Where its records are, if the topic is tiered and the leader has answered.
+    pub(super) tiers: Option<PartitionTiers>,
 }
 
 impl TopicFacts {

@@ -17,7 +17,7 @@ pub enum Health {
     Healthy,
     /// Its replicas move to other brokers.
     Moving,
-    /// A disk or a follower delays writes.
+    /// A disk or a follower delays writes, or uploads to the remote store are stalled.
     Slow,
     /// It serves clients, but tolerates fewer failures than it should.
     UnderReplicated,
@@ -50,7 +50,7 @@ pub struct PartitionExplanation {
     pub health: Health,
     /// The broker that leads it, if any.
     pub(crate) leader: Option<i32>,
-    /// One sentence: what it waits for, or its leader and replicas if it is healthy.
+    /// One line: what it waits for, or its leader, replicas and tiers if it is healthy.
     pub summary: String,
     /// The facts behind the summary; empty for a healthy partition.
     pub findings: Vec<String>,

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
-use futures_util::future::join_all;
+use futures_util::future::{join, join_all};
 use kafka_protocol::messages::DescribeLogDirsRequest;
 use kafka_protocol::messages::describe_log_dirs_request::DescribableLogDirTopic;
 use millrace_cluster::Directory;
@@ -43,7 +43,8 @@ pub(super) async fn gather(caller: &Caller, image: &Image, topic: &Topic, number
         let numbers = assignments().filter(|(_, one)| one.has_replica(id)).map(|(number, _)| number).collect();
         async move { (id, ask(caller, id, &topic.name, numbers).await) }
     });
-    let mut answers: BTreeMap<BrokerId, Result<Reported, String>> = join_all(answers).await.into_iter().collect();
+    let (answers, mut tiers) = join(join_all(answers), crate::tiers::gather(caller, &topic.name)).await;
+    let mut answers: BTreeMap<BrokerId, Result<Reported, String>> = answers.into_iter().collect();
     let broker = |id: &BrokerId| BrokerFacts {
         has_session: directory.is_reachable(*id),
         gossip: gossip(*id),
@@ -62,7 +63,7 @@ pub(super) async fn gather(caller: &Caller, image: &Image, topic: &Topic, number
     let failed = answers.iter().filter_map(|(id, answer)| Some((*id, answer.as_ref().err()?)));
     let note = |(id, cause)| format!("Broker {id} runs, but the state of its logs and its disk is unknown: {cause}.");
     let alarms = image.brokers().keys().flat_map(|id| set_aside(directory, *id, topic, &numbers));
-    let notes = failed.filter(|(id, _)| facts.is_running(*id)).map(note).chain(alarms).collect();
+    let notes = failed.filter(|(id, _)| facts.is_running(*id)).map(note).chain(alarms).chain(tiers.notes).collect();
     let partitions = assignments().map(|(number, assignment)| {
         let at = TopicPartition::new(topic.id, number);
         let report = |id| Some((id, answers.get_mut(&id)?.as_mut().ok()?.replicas.remove(&number)?));
@@ -73,6 +74,7 @@ pub(super) async fn gather(caller: &Caller, image: &Image, topic: &Topic, number
             last_in_sync: directory.last_in_sync(&at).map(|brokers| brokers.to_vec()).unwrap_or_default(),
             reports: assignment.involved().filter_map(report).collect(),
             wiped: wiped(image, assignment),
+            tiers: tiers.partitions.remove(&number),
         }
     });
     Gathered { partitions: partitions.collect(), topic: facts, notes }

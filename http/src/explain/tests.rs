@@ -39,6 +39,7 @@ impl Scene {
             last_in_sync: Vec::new(),
             reports: (1..=3).map(|id| (BrokerId(id), report.clone())).collect(),
             wiped: Vec::new(),
+            tiers: None,
         };
         let mut scene = Self { topic, partition };
         scene.in_sync(&[1, 2, 3]);

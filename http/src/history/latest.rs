@@ -30,6 +30,7 @@ const GATHERED_VALIDITY: Duration = Duration::from_secs(2);
 pub(crate) struct TopicFigures {
     /// The size of the leaders' logs; `None` unless the samples have every partition.
     pub(crate) bytes: Option<u64>,
+    pub(crate) remote_bytes: Option<u64>,
     pub(crate) bytes_in_per_second: Option<f64>,
     /// The number of groups that read the topic.
     pub(crate) groups: usize,
@@ -59,6 +60,10 @@ pub(crate) async fn topics(caller: &Caller) -> BTreeMap<Arc<str>, TopicFigures> 
     let mut by_id = BTreeMap::<TopicId, (usize, TopicFigures)>::new();
     for topic in samples.known.iter().flat_map(|sample| &sample.topics) {
         let (led, figures) = by_id.entry(topic.id).or_default();
+        if topic.led > 0 {
+            let sum = if *led == 0 { Some(0) } else { figures.remote_bytes };
+            figures.remote_bytes = sum.and_then(|sum| sum.checked_add(topic.remote_bytes?));
+        }
         *led += topic.led;
         *figures.bytes.get_or_insert(0) += topic.bytes;
         *figures.bytes_in_per_second.get_or_insert(0.0) += topic.bytes_in_per_second;
@@ -75,8 +80,11 @@ pub(crate) async fn topics(caller: &Caller) -> BTreeMap<Arc<str>, TopicFigures> 
     let image = caller.shared.node.directory.image();
     let named = |(id, (led, figures)): (TopicId, (usize, TopicFigures))| {
         let is_complete = image.topic_by_id(id)?.partitions.len() <= led;
-        let figures =
-            if is_complete { figures } else { TopicFigures { bytes: None, bytes_in_per_second: None, ..figures } };
+        let figures = if is_complete {
+            figures
+        } else {
+            TopicFigures { bytes: None, remote_bytes: None, bytes_in_per_second: None, ..figures }
+        };
         Some((visible(caller, &image, id)?, figures))
     };
     by_id.into_iter().filter_map(named).collect()

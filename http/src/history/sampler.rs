@@ -98,21 +98,22 @@ impl Sampler {
         let rates = |now: &Counts, before: &Counts| -> [f64; 4] {
             std::array::from_fn(|at| now[at].saturating_sub(before[at]) as f64 / seconds)
         };
-        let (mut led, mut stored) = (BTreeMap::<TopicId, (usize, u64)>::new(), 0);
+        let (mut led, mut stored) = (BTreeMap::<TopicId, (usize, u64, Option<u64>)>::new(), 0);
         for view in shared.node.directory.partitions_where(|_| true) {
             stored += view.log.size_bytes();
             if view.leader_epoch().is_some() {
-                let (partitions, bytes) = led.entry(view.partition.topic).or_default();
+                let (partitions, bytes, remote) = led.entry(view.partition.topic).or_insert((0, 0, Some(0)));
+                *remote = remote.and_then(|sum| sum.checked_add(view.tier_status()?.remote_bytes?));
                 (*partitions, *bytes) = (*partitions + 1, *bytes + view.log.size_bytes());
             }
         }
         let (mut rows, mut topics) = (Vec::new(), Vec::new());
         for (id, counts) in &traffic.topics {
             let rates @ [bytes_in, _, bytes_out, _] = rates(counts, before.topics.get(id).unwrap_or(&[0; 4]));
-            let (led, bytes) = led.get(id).copied().unwrap_or_default();
+            let (led, bytes, remote_bytes) = led.get(id).copied().unwrap_or_default();
             let values = rates.into_iter().chain([bytes as f64]).map(Some).collect();
             rows.push(Row { key: id.to_string(), weight: (bytes_in + bytes_out) as f32, values });
-            topics.push(TopicSample { id: *id, led, bytes, bytes_in_per_second: bytes_in });
+            topics.push(TopicSample { id: *id, led, bytes, remote_bytes, bytes_in_per_second: bytes_in });
         }
         let p99 = shared.take_produce_p99().map(|time| time.as_secs_f64() * 1_000.0);
         let values = rates(&traffic.total, &before.total).into_iter().map(Some).chain([Some(stored as f64), p99]);

@@ -33,6 +33,9 @@ pub(super) struct TopicSample {
     /// The number of partitions that the broker leads, and their size.
     pub(super) led: usize,
     pub(super) bytes: u64,
+    /// Their size in the remote store, if it is known for all of them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) remote_bytes: Option<u64>,
     pub(super) bytes_in_per_second: f64,
 }
 

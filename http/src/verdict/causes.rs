@@ -9,6 +9,7 @@ use utoipa::ToSchema;
 
 use super::report::Fault;
 use super::survey::{Affected, Survey, Trouble};
+use crate::tiers::ADVICE;
 
 /// The most topics that a cause names.
 const TOPICS_MAX: usize = 10;
@@ -41,7 +42,8 @@ pub struct Cause {
     /// How bad it is.
     pub status: Status,
     /// `no-majority`, `metadata-halted`, `broker-down`, `no-session`, `disk-failed`, `disk-full`, `corrupt-records`,
-    /// `disk-hung`, `no-leader`, `unwritable`, `records-set-aside`, `out-of-sync` or `disk-nearly-full`.
+    /// `disk-hung`, `no-leader`, `unwritable`, `records-set-aside`, `out-of-sync`, `uploads-stalled`, `purge-stalled`,
+    /// `remote-read-failed`, `backup-stalled` or `disk-nearly-full`.
     pub kind: String,
     /// One line for people.
     pub summary: String,
@@ -121,6 +123,14 @@ fn words(trouble: &Trouble, count: u64) -> Words {
                 "After a restart it catches up by itself. Otherwise check the disk and the network of broker {id}."
             ),
         ),
+        Trouble::Store(id, ref why) => {
+            store("uploads-stalled", Some(id), &format!("Uploads of broker {id} are stalled, so its disk grows"), why)
+        }
+        Trouble::Purge(id, ref why) => store("purge-stalled", Some(id), "Deleted records stay in the store", why),
+        Trouble::RemoteRead(id, ref why) => {
+            store("remote-read-failed", Some(id), &format!("A remote read of broker {id} has just failed"), why)
+        }
+        Trouble::Backup(ref why) => store("backup-stalled", None, "The backup in the store is out of date", why),
         Trouble::NearlyFull(id, free) => (
             "disk-nearly-full",
             Some(id),
@@ -128,6 +138,10 @@ fn words(trouble: &Trouble, count: u64) -> Words {
             MAKE_ROOM.to_owned(),
         ),
     }
+}
+
+fn store(kind: &'static str, broker: Option<BrokerId>, summary: &str, why: &str) -> Words {
+    (kind, broker, format!("{summary}: {why}"), ADVICE.to_owned())
 }
 
 const MAKE_ROOM: &str = "Enlarge the disk, or lower retention.bytes or retention.ms of the largest topics.";

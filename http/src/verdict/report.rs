@@ -6,10 +6,11 @@ use std::time::Duration;
 use actix_web::web::block;
 use bytes::Bytes;
 use futures_util::future::join_all;
-use millrace_cluster::Directory;
+use millrace_node::FrontState;
+use millrace_node::tiers::Tiers;
 use millrace_replica::PartitionView;
 use millrace_types::acl::Operation;
-use millrace_types::{BrokerId, Offset, TopicPartition};
+use millrace_types::{BrokerId, Instant, Offset, TopicPartition};
 use serde::{Deserialize, Serialize};
 
 use crate::caller::Caller;
@@ -42,6 +43,16 @@ pub(super) struct Report {
     pub(super) disk: Option<(u64, u64)>,
     /// The worst fault of each of its replicas that has one, by topic id and partition number.
     pub(super) faults: BTreeMap<uuid::Uuid, BTreeMap<i32, Fault>>,
+    /// Whether it cannot verify the remote store or upload to it, with the cause.
+    pub(super) store_trouble: Option<String>,
+    /// The topic of each partition whose uploads are stalled, in order.
+    pub(super) stalled: Vec<uuid::Uuid>,
+    /// The reason why it cannot delete objects in the store.
+    pub(super) purge_failure: Option<String>,
+    /// The cause of a remote read that has failed lately.
+    pub(super) read_failure: Option<String>,
+    /// The reason why its backups keep failing.
+    pub(super) backup_failure: Option<String>,
 }
 
 impl Report {
@@ -49,7 +60,8 @@ impl Report {
         self.faults.get(&at.topic.0)?.get(&at.partition).copied()
     }
 
-    fn of(directory: &Directory) -> Self {
+    fn of(front: &FrontState, now: Instant) -> Self {
+        let (directory, tiers) = (&front.directory, Tiers::of(front, now));
         let mut faults: BTreeMap<_, BTreeMap<_, _>> = BTreeMap::new();
         for view in directory.partitions_where(|view| fault(view).is_some()) {
             let at = view.partition;
@@ -66,6 +78,11 @@ impl Report {
             halt: directory.observed().halt().map(ToString::to_string),
             disk: directory.space().free().zip(directory.space().total()),
             faults,
+            store_trouble: tiers.trouble,
+            stalled: tiers.stalled.iter().map(|at| at.topic.0).collect(),
+            purge_failure: tiers.purge_failure,
+            read_failure: tiers.read_failure,
+            backup_failure: tiers.backup_failure,
         }
     }
 }
@@ -87,8 +104,9 @@ pub(crate) fn questions() -> Vec<Question> {
 
 async fn answer(caller: Caller, _: Bytes) -> Result<Bytes, ApiError> {
     caller.require_on_cluster(Operation::Describe)?;
-    let directory = std::sync::Arc::clone(&caller.shared.node.directory);
-    block(move || to_json(&Report::of(&directory))).await.map_err(|error| ApiError::internal(error.to_string()))
+    let front = std::sync::Arc::clone(&caller.shared.node);
+    let now = caller.shared.clock.instant();
+    block(move || to_json(&Report::of(&front, now))).await.map_err(|error| ApiError::internal(error.to_string()))
 }
 
 /// Asks all brokers. One that is down, slow or of an old release is left out.

@@ -7,7 +7,7 @@ use std::time::Duration;
 use actix_web::web::block;
 use millrace_cluster::{Directory, Leader};
 use millrace_metadata::{Assignment, Topic};
-use millrace_types::{BrokerId, Instant, TopicPartition};
+use millrace_types::{BrokerId, Instant, TopicId, TopicPartition};
 use tokio::sync::Mutex;
 
 use super::report::{self, Fault, Report};
@@ -42,6 +42,12 @@ pub(super) enum Trouble {
     SetAside(BrokerId),
     /// A running broker has replicas that are out of sync.
     Behind(BrokerId),
+    /// A broker cannot verify the remote store or upload to it, for this reason.
+    Store(BrokerId, String),
+    /// A broker cannot delete objects in the remote store, for this reason.
+    Purge(BrokerId, String),
+    RemoteRead(BrokerId, String),
+    Backup(String),
     /// The disk of a broker has only so many free bytes.
     NearlyFull(BrokerId, u64),
 }
@@ -117,6 +123,13 @@ impl Survey {
                 survey.note(Trouble::SetAside(*id), topic);
             }
         }
+        for (id, report) in reports {
+            let Some(cause) = &report.store_trouble else { continue };
+            for topic in report.stalled.iter().filter_map(|topic| image.topic_by_id(TopicId(*topic))) {
+                survey.note(Trouble::Store(*id, cause.clone()), topic);
+                survey.ill.insert(Arc::clone(&topic.name), survey.health(&topic.name).max(Health::Slow));
+            }
+        }
         survey
     }
 
@@ -125,6 +138,10 @@ impl Survey {
         troubles.extend((!has_majority).then_some(Trouble::NoMajority));
         for (id, report) in *reports {
             troubles.extend(report.halt.clone().map(|why| Trouble::Halted(*id, why)));
+            troubles.extend(report.store_trouble.clone().map(|why| Trouble::Store(*id, why)));
+            troubles.extend(report.purge_failure.clone().map(|why| Trouble::Purge(*id, why)));
+            troubles.extend(report.read_failure.clone().map(|why| Trouble::RemoteRead(*id, why)));
+            troubles.extend(report.backup_failure.clone().map(Trouble::Backup));
             let cut = report.unreachable.iter().filter(|other| !down.contains(other));
             troubles.extend(cut.map(|other| Trouble::Cut(*id.min(other), *id.max(other))));
             troubles.extend(match report.disk {

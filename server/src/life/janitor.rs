@@ -46,7 +46,7 @@ pub(crate) fn start(shared: &Arc<ServerState>, recorder: PrometheusHandle) {
             sums.node.remote.sweep(sums.clock.instant());
             sums.node.quotas.sweep(sums.clock.instant());
             metrics::gauge!(SHARE_SESSIONS).set(figure(sums.node.share_sessions.load(Relaxed)));
-            tiers.check(&sums.node.directory, sums.clock.instant());
+            tiers.check(&sums.node, sums.clock.instant());
             repeated_log::write_counts();
         }
     });

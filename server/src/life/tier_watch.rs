@@ -1,0 +1,34 @@
+//! Tells the log why tiered storage does not advance: at once, then every minute, and when the trouble is over.
+
+use std::time::Duration;
+
+use millrace_node::FrontState;
+use millrace_node::tiers::Tiers;
+use millrace_types::Instant;
+
+const REMINDER: Duration = Duration::from_secs(60);
+
+#[derive(Debug, Default)]
+pub(super) struct TierWatch {
+    next_warning: Instant,
+    has_warned: bool,
+}
+
+impl TierWatch {
+    pub(super) fn check(&mut self, front: &FrontState, now: Instant) {
+        let Tiers { trouble, purge_failure, lag_bytes, stalled, .. } = Tiers::of(front, now);
+        if trouble.is_none() && purge_failure.is_none() {
+            if std::mem::take(&mut self.has_warned) {
+                tracing::info!("tiered storage works again");
+            }
+        } else if self.next_warning <= now {
+            (self.next_warning, self.has_warned) = (now.after(REMINDER), true);
+            if let Some(cause) = trouble {
+                tracing::warn!(cause, partitions = stalled.len(), lag_bytes, "uploads are stalled, so the disk grows");
+            }
+            if let Some(cause) = purge_failure {
+                tracing::warn!(cause, "deleted records stay in the remote store");
+            }
+        }
+    }
+}
