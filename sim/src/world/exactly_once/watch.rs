@@ -201,14 +201,18 @@ fn append(history: &mut History, part: &Part, batch: Batch, now: Micros) {
         history.reached.forgotten += 1;
     }
     let (is_repeat, is_reopened) = (sequences::is_forgotten_repeat(ledger, &batch), ledger.is_reopened(producer));
-    if is_reopened {
+    // A recovery commits its leader's tail, although the marker of a transaction there may be among the lost records.
+    let is_revived = ledger.was_tiered && kind == Kind::Transactional && batch.epoch < ledger.valid_from;
+    if is_reopened || is_revived {
         history.reached.excused += history.transactions.excuse(&batch.records);
     } else if is_repeat {
         history.transactions.repeated(&batch.records);
         history.reached.excused += batch.records.len() as u64;
     }
     let (decided, mut results) = (ledger.append(batch, now), Vec::new());
-    if is_repeat && !is_reopened {
+    if is_revived {
+        ledger.excuse(base, Some(Excuse::Reopened));
+    } else if is_repeat && !is_reopened {
         ledger.excuse(base, Some(Excuse::Repeated));
     }
     // The ledger of a corrupted partition may get a marker long after its commit.
