@@ -12,6 +12,7 @@ const PURE_CRATES: &[&str] = &[
     "millrace-raft",
     "millrace-metadata",
     "millrace-coordinator",
+    "millrace-tier",
     "millrace-replica",
     "millrace-cluster",
     "millrace-node",

@@ -33,7 +33,7 @@ const TERMINALS: &[&str] = &[
 ];
 /// Folders whose code may call `thread::sleep`. That code waits for other processes, and polling is the only way to do
 /// so.
-const POLLS: &[&str] = &["kit/src/waiting.rs", "bench/", "xtask/"];
+const POLLS: &[&str] = &["cli/src/remote/store.rs", "kit/src/waiting.rs", "bench/", "xtask/"];
 
 /// The files in which a ban applies.
 enum Place {
