@@ -96,7 +96,7 @@ pub enum Effect {
         below: Option<EpochStart>,
     },
     /// Durably continue the log at `tail`, with the producer snapshot of the fetch response that the host has just
-    /// delivered. [`crate::Event::TruncationDone`] reports completion, [`crate::Event::AppendRefused`] an unchanged log.
+    /// delivered. [`crate::Event::TruncationDone`] reports completion, [`crate::Event::AppendRefused`] a failure.
     Skip {
         /// The new local start and log end offset.
         tail: Tiered,

@@ -54,7 +54,7 @@
 //!     follower stores the offsets of [`FetchResponse::compacted`] durably before it appends the records. It delivers
 //!     [`Event::Prefix`] before the [`Event::Appended`] that changes it.
 //! 12. *Tier.* Deliver [`Event::Tiers`] before records leave the disk. Send [`FetchBody::Tail`] with the producer
-//!     snapshot at its offset. For [`Effect::Skip`], make that snapshot durable first, then epochs and local start at once.
+//!     snapshot at its offset. For [`Effect::Skip`], store that snapshot first, then epochs and local start at once.
 //!
 //! A host may lose or delay any message, deliver it twice, and crash at any point: safety does not depend on time.
 //!

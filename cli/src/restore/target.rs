@@ -1,7 +1,7 @@
 //! The cluster into which a backup is restored. Its methods block, as those of a store do.
 
 use std::collections::BTreeMap;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use millrace_client::{Admin, OffsetAndMetadata, TopicPartition};
 use millrace_http::backup::{Standing, Step};
@@ -47,7 +47,7 @@ impl Target {
 
     /// Waits until the `count` partitions of `topics` have leaders, or until none has got one for `patience`.
     pub(super) fn await_leaders(&self, topics: &[&str], count: usize, patience: Duration) -> Result<(), CliError> {
-        let (bar, mut since) = (bar("starting partitions", count), Instant::now());
+        let (bar, mut waited) = (bar("starting partitions", count), Duration::ZERO);
         loop {
             let (mut led, mut waiting) = (0, None);
             for (name, described) in self.runtime.block_on(self.admin.describe_topics(topics))? {
@@ -62,15 +62,16 @@ impl Target {
             let Some(name) = waiting else { return Ok(()) };
             if led > bar.position() {
                 bar.set_position(led);
-                since = Instant::now();
-            } else if since.elapsed() >= patience {
+                waited = Duration::ZERO;
+            } else if waited >= patience {
                 let text = format!(
                     "a partition of {name} has no leader yet\n  The brokers go on, and log \"cannot restore a \
                      replica\" with the cause if they fail. Run this command again to complete the restore."
                 );
                 return Err(CliError::with_code(EXIT_UNREACHABLE, text));
             }
-            std::thread::sleep(POLL);
+            self.runtime.block_on(async { tokio::time::sleep(POLL).await });
+            waited += POLL;
         }
     }
 

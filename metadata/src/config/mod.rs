@@ -41,9 +41,9 @@ pub use registry_keys::REGISTRY_KEYS;
 pub use replica_keys::{RACK_AWARE_SELECTOR, REPLICA_KEYS};
 pub use security_keys::{SECURITY_KEYS, listener_key, mechanism_prefix};
 pub use settings::{AckPolicy, Compression, Defaults, TimestampType, TopicSettings, UncleanRecovery, WitnessPlacement};
+pub use store_keys::STORE_KEYS;
 pub(crate) use tiering::AS_TOTAL;
 pub use tiering::TIERING_KEYS;
-pub use store_keys::STORE_KEYS;
 pub use topic_keys::TOPIC_KEYS;
 
 /// Looks up a topic configuration key by name.
@@ -66,7 +66,14 @@ pub fn startup_key(name: &str) -> Option<&'static Key> {
 
 /// All broker keys: those of the process, and the defaults for topics.
 pub fn broker_keys() -> impl Iterator<Item = &'static Key> {
-    BROKER_KEYS.iter().chain(REPLICA_KEYS).chain(SECURITY_KEYS).chain(REGISTRY_KEYS).chain(TIERING_KEYS).chain(STORE_KEYS).chain(LOG_KEYS)
+    BROKER_KEYS
+        .iter()
+        .chain(REPLICA_KEYS)
+        .chain(SECURITY_KEYS)
+        .chain(REGISTRY_KEYS)
+        .chain(TIERING_KEYS)
+        .chain(STORE_KEYS)
+        .chain(LOG_KEYS)
 }
 
 #[cfg(test)]

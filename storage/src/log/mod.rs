@@ -127,8 +127,7 @@ impl Log {
     /// Replaces the settings, but keeps `journal`, `tier_sizes`, `open_segments` and `upkeep`, which all logs share.
     pub fn set_config(&mut self, config: LogConfig) {
         self.published.set_max_message_bytes(config.batch_limit());
-        let (open_segments, upkeep) = (self.config.open_segments.clone(), self.config.upkeep.clone());
-        let (journal, tier_sizes) = (self.config.journal.clone(), self.config.tier_sizes);
+        let LogConfig { journal, tier_sizes, open_segments, upkeep, .. } = self.config.clone();
         self.config = LogConfig { journal, tier_sizes, open_segments, upkeep, ..config };
     }
 

@@ -11,7 +11,7 @@ use crate::aborted::AbortedList;
 use crate::disk::DiskError;
 use crate::segment::{FileKind, Home, Segment, file_name, parse_file_name, read_whole};
 
-/// Rebuilds the producer state at offset `upto`, where a batch of `segments` begins or ends. `snapshots` are the offsets of
+/// Rebuilds the producer state at offset `upto`, a batch boundary of `segments`. `snapshots` are the offsets of
 /// the existing snapshots, sorted. If a snapshot cannot be read, an older one is used.
 ///
 /// Snapshots below the first segment are ignored. The batches right after such a snapshot have been deleted, so its

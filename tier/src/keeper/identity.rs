@@ -1,8 +1,8 @@
 //! Creates and verifies the id of the store (rule B16).
 //!
 //! The id is the *name* of an object. Each broker puts a random one of its own and then proposes it, and the metadata
-//! log takes the first. So no put overwrites another, and the chosen object is only in the store of its writer. A broker
-//! whose store refuses the put proposes nothing.
+//! log takes the first. So no put overwrites another, and the chosen object is only in the store of its writer. A
+//! broker whose store refuses the put proposes nothing.
 
 use std::time::Duration;
 
