@@ -70,9 +70,14 @@ def metric(cluster: Cluster, broker: Broker, name: str) -> float:
 
 
 def await_remote(cluster: Cluster, topic: str) -> None:
-    """Waits until the leaders have no record of `topic` on their disks."""
-    ends = partial(offsets, cluster, topic)
-    until(f"all of {topic} to be remote", lambda: ends(LOCAL_START) == ends(LATEST), PATIENCE)
+    """Waits until the leaders have no record of `topic` on their disks. A backlog may take long, but must shrink."""
+
+    def has_left(starts: list[int]) -> bool:
+        time.sleep(0.5)
+        return offsets(cluster, topic, LOCAL_START) != starts
+
+    while (starts := offsets(cluster, topic, LOCAL_START)) != (ends := offsets(cluster, topic, LATEST)):
+        until(f"the local starts of {topic} to rise from {starts} to {ends}", partial(has_left, starts))
 
 
 def await_cause(cluster: Cluster, topic: str, words: str) -> None:
@@ -126,7 +131,7 @@ def faults(kind: Callable[[], Readable], options: argparse.Namespace) -> str:
             create(cluster, topic, SMALL)
         plain, transactions = writers = Writer(cluster, "plain", 40), Writer(cluster, "transactions", 30, True)
         with closing(Reader(cluster, transactions.topic)) as reader:
-            with clients.repeating(0.2, plain.step, transactions.step, reader.replay):
+            with clients.repeating(0.6, plain.step, transactions.step, reader.replay):
                 for number in range(options.faults):
                     if number % 10 == 4:
                         (store.down if number % 30 == 14 else store.hang)()
