@@ -53,10 +53,11 @@ impl Log {
 }
 
 impl BatchSearch {
-    /// Reads the log from its start. If a read fails, the remaining transactions count as beginning there.
+    /// Reads the log from its local start. If a read fails, the remaining transactions count as beginning there.
     #[must_use]
     pub fn run(mut self) -> FirstBatches {
-        let (mut next, mut loads, mut found) = (self.from, 0, Vec::new());
+        // Only stable records are uploaded, so an open transaction has no batch that is only in the store (rule B3).
+        let (mut next, mut loads, mut found) = (self.from.max(self.view.local_start()), 0, Vec::new());
         while !self.wanted.is_empty()
             && loads <= MAX_LOADS
             && let Ok(slice) = self.view.read(next, Offset::MAX, READ_BYTES, true)
