@@ -16,7 +16,7 @@ super::rows! {
     QUEUED = "millrace_store_queued_calls", Gauge, Count, "lane",
         "Calls to the store that wait for a thread; at most 65,536 in each lane.";
     RUNNING = "millrace_store_running_calls", Gauge, Count, "lane",
-        "Running calls to the store: at most 4 in the lane upload, 16 in control, 64 in read and 8 in delete.";
+        "Running calls to the store: at most 4 in the lane upload, 16 in control, 16 in read and 8 in delete.";
 }
 
 /// Counts a call that has returned.
