@@ -1,0 +1,12 @@
+//! The way back (rule E15).
+//!
+//! The metadata note each batch before it is sent, and the source takes a batch whole or not at all. So the source's end
+//! tells a later run where to go on, whatever compaction or retention has done meanwhile. All runs write with one
+//! producer id, and `sequence = source offset - cut`, so the source drops the late batch of a run that was killed.
+
+mod check;
+mod offsets;
+mod run;
+mod stream;
+
+pub use self::run::give_back;

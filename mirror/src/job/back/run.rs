@@ -1,0 +1,165 @@
+//! The steps of a return.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+
+use kafka_protocol::messages::InitProducerIdRequest;
+use millrace_client::core::raw::Target;
+use millrace_metadata::adoption::{AdoptionCommand, Returned};
+use millrace_types::acl::Operation;
+use millrace_types::{ErrorCode, ProducerId};
+
+use super::check::{self, noted, refuse};
+use super::offsets;
+use super::stream::Stream;
+use crate::change::propose;
+use crate::error::{Error, Result, some_of};
+use crate::job::context::{Job, Kind, Partition, Progress, names};
+use crate::job::reader::Reader;
+use crate::job::side::Side;
+use crate::promotion::lift_fence;
+use crate::source::{self, End, Group, ask, together};
+
+/// The partitions that are returned at a time. Their batches share one entry of the metadata log.
+const PARALLEL: usize = 24;
+
+const BATCH_BYTES: usize = 1 << 20;
+
+/// Brings the committed records above the cuts, and the offsets of groups, back to the source: for the named topics, or
+/// all promoted ones. It can be dropped at any time, and goes on from there when it is run again.
+pub async fn give_back(job: Job<'_>, topics: Option<&[String]>) -> Result<()> {
+    let image = job.here.image();
+    let partitions = Partition::all(&Kind::Return.topics(&image, topics)?);
+    let (topics, sides @ [ours, theirs]) = (names(&partitions), &Side::both(job).await?);
+    refuse(partitions.iter().filter(|partition| !theirs.has(**partition)).map(|one| absent(theirs, *one)).collect())?;
+
+    let (ends, mut conditions) = check::clients(ours, &partitions).await?;
+    let (cuts, their_ends) = (ours.cuts(&partitions).await?, theirs.ends(&partitions, End::High).await?);
+    let limits = batch_limits(theirs, &topics).await?;
+    let mut streams = Vec::new();
+    for (at, (&partition, cut)) in partitions.iter().zip(cuts.into_iter().flatten()).enumerate() {
+        match check::progress(theirs, partition, cut, their_ends[at]).await? {
+            Ok(note) => {
+                let reader = Reader::new(ours, partition, note.upto..ends[at], End::Stable);
+                let batch_bytes = limits.get(&*partition.topic.name).copied().unwrap_or(BATCH_BYTES);
+                streams.push(Stream { sides, partition, cut, note, reader, batch_bytes, waiting: vec![], due: vec![] });
+            }
+            Err(condition) => conditions.push(condition),
+        }
+    }
+    refuse(conditions)?;
+    let groups = ours.groups(&topics).await?;
+    begin(theirs, &mut streams, &groups, &theirs.groups(&topics).await?).await?;
+
+    // The first note ends the watch for stray writes.
+    let fresh = streams.iter().filter(|stream| noted(stream.partition).is_none_or(|old| old.upto < stream.note.upto));
+    note(theirs, fresh.map(|stream| (stream.partition, stream.note)).collect()).await?;
+    lift_fence(job.source, job.here, &topics.iter().map(|name| (*name).to_owned()).collect::<Vec<_>>()).await?;
+    streams.retain(|stream| stream.left() > 0);
+    if !streams.is_empty() {
+        send_all(theirs, streams, producer_id(theirs, &topics).await?).await?;
+    }
+
+    let offsets = |groups: Vec<Group>| -> BTreeMap<_, _> {
+        groups.into_iter().filter(|group| !group.offsets.is_empty()).map(|group| (group.id, group.offsets)).collect()
+    };
+    if ours.ends(&partitions, End::High).await? != ends
+        || offsets(ours.groups(&topics).await?) != offsets(groups.clone())
+    {
+        return Err(Error::refused(
+            "clients wrote or committed here meanwhile: stop them, and return again".to_owned(),
+        ));
+    }
+    Ok(())
+}
+
+fn absent(theirs: &Side<'_>, partition: Partition<'_>) -> String {
+    if theirs.cluster().origin_of(partition.topic).is_some() {
+        format!("{partition} exists only here: add the partition at the source")
+    } else {
+        format!("{partition}: the source has deleted the topic, created it anew, or hides it from the link's user")
+    }
+}
+
+async fn batch_limits<'a>(theirs: &Side<'_>, topics: &[&'a str]) -> Result<BTreeMap<&'a str, usize>> {
+    let mut limits = BTreeMap::new();
+    for topics in topics.chunks(source::BATCH) {
+        let configs = theirs.retry(async || source::configs(theirs.brokers, &theirs.cluster(), topics).await).await?;
+        for (topic, config) in topics.iter().zip(configs) {
+            let config = config?.values;
+            if config.get("message.timestamp.type").is_some_and(|kind| kind == "LogAppendTime") {
+                theirs.job.warn(topic, "the source gives the records new timestamps, by LogAppendTime");
+            }
+            let limit = config.get("max.message.bytes").and_then(|limit| limit.parse().ok()).unwrap_or(BATCH_BYTES);
+            // Compression can enlarge a batch.
+            limits.insert(*topic, BATCH_BYTES.min(limit - limit / 8));
+        }
+    }
+    Ok(limits)
+}
+
+/// Gives each stream its positions, and sets those that wait for no record.
+async fn begin<'a>(theirs: &Side<'_>, streams: &mut [Stream<'a>], here: &'a [Group], there: &[Group]) -> Result<()> {
+    let (mut positions, mut busy) = (offsets::positions(here, there), BTreeSet::new());
+    for stream in &mut *streams {
+        (theirs.job.progress)(Progress::Planned(stream.left()));
+        let Partition { topic, number } = stream.partition;
+        stream.waiting = positions.remove(&(&*topic.name, number)).unwrap_or_default();
+        stream.waiting.iter_mut().for_each(|position| position.offset = position.offset.min(stream.reader.unread.end));
+        stream.waiting.sort_by_key(|position| Reverse(position.offset));
+        stream.resume().await?;
+        let changed = stream.due.iter().filter(|position| position.theirs != Some(position.offset));
+        busy.extend(changed.chain(&stream.waiting).filter(|one| one.has_members_there).map(|one| &*one.group.id));
+    }
+    refuse(busy.into_iter().map(offsets::has_members).collect())?;
+    set_due(theirs, streams).await
+}
+
+async fn set_due(theirs: &Side<'_>, streams: &mut [Stream<'_>]) -> Result<()> {
+    offsets::set(theirs, streams.iter_mut().flat_map(|stream| stream.due.drain(..)).collect()).await
+}
+
+async fn send_all(theirs: &Side<'_>, streams: Vec<Stream<'_>>, producer: ProducerId) -> Result<()> {
+    let (mut waiting, mut active, mut notes) = (streams.into_iter(), Vec::new(), Vec::new());
+    loop {
+        active.extend(waiting.by_ref().take(PARALLEL - active.len()));
+        let batches = together(active.iter_mut().map(|stream| stream.next_batch(producer))).await;
+        let batches = batches.into_iter().collect::<Result<Vec<_>>>()?;
+        notes.extend(active.iter().map(|stream| (stream.partition, stream.note)));
+        note(theirs, notes).await?;
+        if active.is_empty() {
+            return Ok(());
+        }
+        let sent = together(active.iter_mut().zip(batches).map(|(stream, batch)| stream.send(batch))).await;
+        sent.into_iter().collect::<Result<()>>()?;
+        set_due(theirs, &mut active).await?;
+        notes = active.extract_if(.., |stream| stream.left() == 0).map(|done| (done.partition, done.note)).collect();
+    }
+}
+
+/// Writes the progress to the metadata, which keep the notes of a run that has overtaken this one.
+async fn note(side: &Side<'_>, notes: Vec<(Partition<'_>, Returned)>) -> Result<()> {
+    for notes in notes.chunks(2_000) {
+        let rows = || notes.iter().map(|(partition, note)| (partition.id(), *note)).collect();
+        side.retry(async || propose(side.job.here, AdoptionCommand::Returned(rows())).await).await?;
+    }
+    let image = side.job.here.image();
+    let stored = |old: Partition<'_>| noted(Partition { topic: image.topic(&old.topic.name)?, number: old.number });
+    let overtaken = notes.iter().filter(|(partition, note)| stored(*partition) != Some(*note));
+    refuse(overtaken.map(|(partition, _)| format!("{partition} was deleted, or another run returns it")).collect())
+}
+
+async fn producer_id(theirs: &Side<'_>, topics: &[&str]) -> Result<ProducerId> {
+    let asked = theirs.retry(async || {
+        let request =
+            InitProducerIdRequest::default().with_transactional_id(None).with_transaction_timeout_ms(i32::MAX);
+        let response = ask!(theirs.brokers, Target::Any, InitProducerId, request)?;
+        if response.error_code == ErrorCode::ClusterAuthorizationFailed.code() {
+            let lacking = format!("topic {} (before Kafka 2.8, IDEMPOTENT_WRITE on the cluster)", some_of(topics));
+            return Err(Error::Forbidden(Operation::Write, lacking));
+        }
+        source::check("InitProducerId", response.error_code, Operation::Write, "")?;
+        Ok(response.producer_id.0)
+    });
+    asked.await
+}

@@ -1,0 +1,176 @@
+//! The records of one partition on their way back, and the offsets of groups among them.
+
+use bytes::Bytes;
+use kafka_protocol::messages::ProduceRequest;
+use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
+use millrace_client::ClientError;
+use millrace_metadata::adoption::Returned;
+use millrace_protocol::{BatchBuilder, Codec, RecordFields};
+use millrace_types::acl::Operation;
+use millrace_types::{ErrorCode, Offset, ProducerId};
+
+use super::check::noted;
+use super::offsets::Position;
+use crate::error::{Error, Result};
+use crate::job::context::{Partition, Progress, distance};
+use crate::job::reader::Reader;
+use crate::job::side::Side;
+use crate::source::{End, ask, text};
+
+pub(super) struct Stream<'a> {
+    pub(super) sides: &'a [Side<'a>; 2],
+    pub(super) partition: Partition<'a>,
+    pub(super) cut: Offset,
+    pub(super) note: Returned,
+    /// Reads from `note.upto` to our end.
+    pub(super) reader: Reader<'a>,
+    /// The most bytes of a batch before compression. A larger record goes alone.
+    pub(super) batch_bytes: usize,
+    /// The positions that are not translated yet, in falling order.
+    pub(super) waiting: Vec<Position<'a>>,
+    /// The translated positions. They must be set before the next note.
+    pub(super) due: Vec<Position<'a>>,
+}
+
+impl<'a> Stream<'a> {
+    pub(super) fn left(&self) -> u64 {
+        distance(self.note.upto, self.reader.unread.end)
+    }
+
+    fn take_upto(&mut self, offset: Offset) -> Vec<Position<'a>> {
+        self.waiting.split_off(self.waiting.partition_point(|position| position.offset > offset))
+    }
+
+    /// Translates the positions whose records the source has already.
+    pub(super) async fn resume(&mut self) -> Result<()> {
+        let (cut, below) = ((self.cut, self.cut), self.take_upto(self.cut));
+        let Some(earlier) = noted(self.partition) else {
+            self.due = below;
+            return Ok(());
+        };
+        below.into_iter().for_each(|position| self.raise(position, true));
+        self.recount(cut, (earlier.upto, earlier.source_end)).await?;
+        self.recount((earlier.upto, earlier.source_end), (self.note.upto, self.note.source_end)).await
+    }
+
+    /// Translates the positions between two pairs of our offset and the source's. If records have gone here since they
+    /// were returned, the result may be too low, but never too high.
+    async fn recount(&mut self, from: (Offset, Offset), to: (Offset, Offset)) -> Result<()> {
+        let positions = self.take_upto(to.0);
+        let is_plain = |position: &Position<'_>| position.offset == to.0 || to.0 - from.0 == to.1 - from.1;
+        let (mut counted, mut next) = (Vec::new(), from.1);
+        if !positions.iter().all(is_plain) {
+            let reader = Reader::new(&self.sides[0], self.partition, from.0..to.0, End::Stable);
+            let visited = reader.visit(|offset, _| {
+                counted.resize(positions.len() - positions.partition_point(|position| position.offset > offset), next);
+                next += 1;
+            });
+            visited.await?;
+        }
+        counted.resize(positions.len(), next);
+        for (position, counted) in positions.into_iter().rev().zip(counted) {
+            let offset = counted.max(to.1 - (to.0 - position.offset));
+            self.raise(Position { offset, ..position }, next == to.1 || is_plain(&position));
+        }
+        Ok(())
+    }
+
+    /// An earlier run may have set the position exactly, and the group may have read on since. So it is not lowered.
+    fn raise(&mut self, position: Position<'a>, is_exact: bool) {
+        let warn = |text| self.sides[0].job.warn(self.partition, &format!("group {} {text}", position.group.id));
+        if position.theirs < Some(position.offset) {
+            self.due.push(position);
+            if !is_exact {
+                warn("may read some records again, since others were removed here between two runs");
+            }
+        } else if is_exact && position.theirs > Some(position.offset) {
+            warn("is further at the source than here, and keeps that offset");
+        }
+    }
+
+    /// Builds the next batch, and enters it into the note. Returns `None` if no committed record is left.
+    pub(super) async fn next_batch(&mut self, producer: ProducerId) -> Result<Option<Bytes>> {
+        let (Returned { upto, source_end, .. }, end) = (self.note, self.reader.unread.end);
+        let (mut builder, mut codec, mut full_at) = (BatchBuilder::with_capacity(0), Codec::None, None);
+        while full_at.is_none()
+            && let Some(batch) = self.reader.peek().await?
+        {
+            if builder.records() == 0 {
+                codec = batch.header.codec().unwrap_or(Codec::None);
+            }
+            self.reader.records(&batch, |offset, record| {
+                if offset < upto || full_at.is_some() {
+                    return;
+                }
+                let headers = record.headers().into_iter().flatten().flatten();
+                let headers = headers.map(|(name, value)| (name.unwrap_or_default(), value));
+                let fields = RecordFields { key: record.key, value: record.value, headers };
+                while let Some(position) = self.waiting.pop_if(|position| position.offset <= offset) {
+                    self.due.push(Position { offset: source_end + i64::from(builder.records()), ..position });
+                }
+                if builder.records() > 0 && builder.size() + fields.max_size() > self.batch_bytes {
+                    full_at = Some(offset);
+                } else {
+                    builder.append(batch.header.timestamp_of(record), &fields);
+                }
+            })?;
+            if full_at.is_none() {
+                self.reader.pop();
+            }
+        }
+        if let Some(start) = self.reader.skipped_to.take() {
+            let text = format!("records below offset {start} were deleted here before they were returned");
+            self.sides[0].job.warn(self.partition, &text);
+        }
+        let offset = source_end + i64::from(builder.records());
+        if full_at.is_none() {
+            self.due.extend(self.waiting.drain(..).map(|position| Position { offset, ..position }));
+        }
+        self.note.sending = Some((full_at.unwrap_or(end), offset));
+        let sequence = i32::try_from((source_end - self.cut) & i64::from(i32::MAX)).unwrap_or(0);
+        let mut sealed = builder.seal(codec).map_err(|error| Error::refused(format!("{}: {error}", self.partition)))?;
+        Ok((offset > source_end).then(|| sealed.stamp(*self.note.producer.get_or_insert(producer), 0, sequence)))
+    }
+
+    /// Produces the batch that the note names, and moves the note beyond it.
+    pub(super) async fn send(&mut self, batch: Option<Bytes>) -> Result<()> {
+        let (theirs, partition, expected) = (&self.sides[1], self.partition, self.note.source_end);
+        if let Some(batch) = batch {
+            theirs.pace(batch.len()).await;
+            let at = theirs.retry(async || self.produce(batch.clone()).await).await?;
+            if at != expected {
+                return Err(Error::refused(format!(
+                    "{partition}: the source has put our records from offset {} at {at} instead of {expected}, so it has \
+                     another writer or has lost records",
+                    self.note.upto
+                )));
+            }
+        }
+        if let Some((upto, source_end)) = self.note.sending.take() {
+            (theirs.job.progress)(Progress::Passed(distance(self.note.upto, upto)));
+            (theirs.job.progress)(Progress::Records(distance(expected, source_end)));
+            self.note = Returned { upto, source_end, ..self.note };
+        }
+        Ok(())
+    }
+
+    async fn produce(&self, batch: Bytes) -> Result<Offset> {
+        let (name, (leader, id)) = (&*self.partition.topic.name, self.sides[1].leader(self.partition)?);
+        let row = PartitionProduceData::default().with_index(self.partition.number).with_records(Some(batch));
+        let topic = TopicProduceData::default().with_name(text(name).into()).with_topic_id(id);
+        let request = ProduceRequest::default().with_acks(-1).with_timeout_ms(10_000);
+        let request = request.with_topic_data(vec![topic.with_partition_data(vec![row])]);
+        let response = ask!(self.sides[1].brokers, leader, Produce, request)?;
+        let row = response.responses.into_iter().flat_map(|topic| topic.partition_responses).next();
+        let row = row.ok_or_else(|| Error::malformed("Produce", "the partition is missing"))?;
+        match ErrorCode::from_code(row.error_code) {
+            ErrorCode::None => Ok(row.base_offset),
+            ErrorCode::TopicAuthorizationFailed => Err(Error::Forbidden(Operation::Write, format!("topic {name}"))),
+            code => {
+                let cause = row.error_message.map(|cause| format!(": {cause}")).unwrap_or_default();
+                let message = format!("{}, our records from offset {}{cause}", self.partition, self.note.upto);
+                Err(ClientError::Broker { api: "Produce", code, message: Some(message.into()) }.into())
+            }
+        }
+    }
+}

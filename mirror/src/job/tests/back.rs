@@ -1,0 +1,104 @@
+//! A return with a fault at each of its requests, and its refusals.
+
+use kafka_protocol::messages::RequestKind;
+
+use super::world::{Fault, World};
+use crate::job::give_back;
+
+const RETURNED: &str = "a1 b1 c1 d1 f1 c2 g- h1 i1 j1";
+
+/// The source's offset for each of ours.
+const TRANSLATED: [i64; 16] = [0, 1, 2, 3, 4, 4, 4, 4, 5, 6, 7, 8, 9, 10, 10, 10];
+
+/// A promoted topic with a group at each offset, and one beyond the end.
+fn world() -> World {
+    let mut world = World::new("compact", "a1 b1 c1 ?d1 | !e1 | f1+c2+g-+h1+i1 ?j1 |", "a1 b1", Some(2));
+    world.ours.get_mut().groups = (0..16).map(|at| (format!("g{at:02}"), at)).collect();
+    world.theirs.get_mut().groups.insert("g00".to_owned(), 2);
+    world
+}
+
+fn result(world: &World) -> (String, Vec<i64>) {
+    assert_eq!(world.run(give_back), Some(Ok(())));
+    let source = world.theirs.borrow();
+    (source.script(), source.groups.values().copied().collect())
+}
+
+fn interrupted(fault: Fault) -> impl Iterator<Item = World> {
+    (1..).map_while(move |at| {
+        let mut world = world();
+        world.theirs.get_mut().fault = Some((at, fault));
+        let outcome = world.run(give_back);
+        assert!(at == 1 || !matches!(outcome, Some(Err(_))), "{outcome:?}");
+        (world.theirs.get_mut().asked >= at).then_some(world)
+    })
+}
+
+#[track_caller]
+fn assert_refused(world: &World, part: &str) {
+    let error = world.run(give_back).unwrap().unwrap_err().to_string();
+    assert!(error.contains(part), "{error}");
+}
+
+#[test]
+fn records_and_offsets_are_exact_after_any_fault() {
+    for fault in [Fault::KilledBefore, Fault::KilledAfter, Fault::KilledInFlight, Fault::ResponseLost] {
+        for (at, world) in interrupted(fault).enumerate() {
+            assert_eq!(result(&world), (RETURNED.to_owned(), TRANSLATED.to_vec()), "{fault:?} at {at}");
+            assert!(!world.has_warned(""), "{:?}", world.steps);
+        }
+    }
+}
+
+#[test]
+fn compaction_between_two_runs_loses_and_skips_nothing() {
+    for mut world in interrupted(Fault::KilledAfter).filter(|world| world.theirs.borrow().end > 2) {
+        world.ours.get_mut().remove(2);
+        let (records, offsets) = result(&world);
+        assert_eq!((&*records, offsets.len()), (RETURNED, TRANSLATED.len()));
+        assert!(offsets.iter().zip(TRANSLATED).all(|(set, exact)| *set <= exact), "{offsets:?}");
+        assert!(offsets == TRANSLATED || world.has_warned("again"), "{offsets:?}");
+    }
+}
+
+#[test]
+fn a_second_return_adds_new_records_and_rewinds_no_group() {
+    let mut world = world();
+    result(&world);
+    world.ours.get_mut().write("k1");
+    world.ours.get_mut().groups.insert("g00".to_owned(), 8);
+    world.theirs.get_mut().groups.insert("g01".to_owned(), 9);
+    let (records, offsets) = result(&world);
+    assert_eq!((records, &offsets[..2]), (format!("{RETURNED} k1"), &[5, 9][..]));
+}
+
+#[test]
+fn other_records_at_the_source_are_never_taken_for_ours() {
+    for mut world in interrupted(Fault::KilledBefore) {
+        for _ in 0..4 {
+            world.theirs.get_mut().write("x1");
+            assert_refused(&world, "has records that this cluster lacks");
+        }
+    }
+    let mut world = world();
+    world.theirs.get_mut().meanwhile =
+        Some(|log, request| log.write(if matches!(request, RequestKind::Produce(_)) { "x1" } else { "" }));
+    assert_refused(&world, "at 3 instead of 2");
+}
+
+#[test]
+fn active_clients_are_refused() {
+    let mut worlds = [world(), world(), world()];
+    worlds[0].ours.get_mut().meanwhile = Some(|log, _| log.write("x1"));
+    worlds[1].ours.get_mut().has_members = true;
+    worlds[2].theirs.get_mut().has_members = true;
+    for (world, part) in worlds.iter().zip(["is still written", "members here", "g00 has members at the source"]) {
+        assert_refused(world, part);
+        assert_eq!((world.theirs.borrow().end, world.theirs.borrow().groups.len()), (2, 1));
+    }
+    let mut late = world();
+    late.ours.get_mut().meanwhile =
+        Some(|log, request| log.write(if matches!(request, RequestKind::Fetch(_)) { "x1" } else { "" }));
+    assert_refused(&late, "meanwhile");
+    assert_refused(&World::new("delete", "a1", "a1", None), "no topic was adopted and promoted");
+}

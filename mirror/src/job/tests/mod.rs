@@ -1,0 +1,5 @@
+//! Both jobs between two scripted clusters.
+
+mod back;
+mod verify;
+mod world;

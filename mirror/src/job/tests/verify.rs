@@ -1,0 +1,94 @@
+//! The differences that `verify` names, and those that it must not name.
+
+use kafka_protocol::messages::RequestKind;
+
+use super::world::World;
+use crate::job::verify::KEYS_MAX;
+use crate::job::{Progress, verify};
+
+/// An empty text expects no difference.
+#[track_caller]
+fn expect(world: &World, expected: &str) {
+    assert_eq!(world.run(verify), Some(Ok(())));
+    let (mut found, mut left) = (String::new(), 0);
+    for step in &*world.steps.borrow() {
+        match step {
+            Progress::Difference(text) => found += text,
+            Progress::Planned(offsets) => left += offsets,
+            Progress::Passed(offsets) => left -= offsets,
+            _ => {}
+        }
+    }
+    assert!(found.contains(expected) && found.is_empty() == expected.is_empty(), "{found:?} for {expected:?}");
+    assert_eq!(left, 0);
+}
+
+#[test]
+fn every_batch_counts_without_compaction() {
+    for (ours, theirs, expected) in [
+        ("a1 !b1 | c1+d1 e1", "a1 !b1 | c1+d1 e1 f1", ""),
+        ("a1 b1 c1 d1+e1 f1", "a1 b1 c1 d1+e2 f2", "t-0: the batches differ at offset 4"),
+        ("a1 ?b1", "a1 b1", "differ at offset 1"),
+        ("a1 b1", "a1+b1", "differ at offset 0"),
+        ("?a1 . b1", "?a1 | b1", "only the source has the batch at offset 1"),
+        ("a1 a2", ". a2", "only this cluster has the batch at offset 0"),
+        ("a1 b1", "a1", "the source ends at offset 1"),
+    ] {
+        expect(&World::new("delete", ours, theirs, None), expected);
+    }
+    expect(&World::new("delete", "a1 b1 c1", "a1 b2", Some(1)), "");
+}
+
+#[test]
+fn last_values_count_with_compaction() {
+    for (ours, theirs, expected) in [
+        ("a1 . a2 b2", ". b1 a2 b2", ""),
+        ("a1 b1", ". b1 a2", ""),
+        ("a1 a- b1", ". . b1", ""),
+        ("a1 !a2 | b1", "a1 . . b1", ""),
+        ("a1 a2", "a3 a2", "differ at offset 0"),
+        ("a1 . b1", ". . b1", "only this cluster has the record at offset 0"),
+        ("a1 . b1", "a1 a- b1", "only this cluster has the record at offset 0"),
+        ("a1 . b1", "a1 a2 b1", "only the source has the record at offset 1"),
+        (". !a2 | b1", "a1 !a2 | b1", "only the source has the record at offset 0"),
+        ("!a1 | ?a2 | b1", ". . . . b1", "only this cluster has the record at offset 2"),
+    ] {
+        expect(&World::new("compact", ours, theirs, None), expected);
+    }
+    expect(&World::new("compact", ". b1 a2", "a1 b1", Some(2)), "");
+    expect(&World::new("compact", ". b1 c1", "a1 b1", Some(2)), "only the source has the record at offset 0");
+    let purged = World::new("compact", ". b1 . c1", "a1 b1", Some(2));
+    expect(&purged, "");
+    assert!(purged.has_warned("may have been deleted"));
+}
+
+#[test]
+fn more_keys_than_fit_take_more_passes() {
+    let keys = || ('a'..='z').take(3 * KEYS_MAX);
+    let old: String = keys().flat_map(|key| [key, '1', ' ']).collect();
+    for (at, lost) in keys().enumerate() {
+        let new = old.replace(lost, "X");
+        let world = World::new("compact", &(". ".repeat(keys().count()) + &new), &format!("{old}{new}"), None);
+        expect(&world, &format!("only the source has the record at offset {at} "));
+    }
+}
+
+#[test]
+fn records_that_go_meanwhile_are_no_difference() {
+    for policy in ["delete", "compact,delete"] {
+        let mut world = World::new(policy, "a1 b1 c1 d1 e1 f1", "a1 b1 c1 d1 e1 f1", None);
+        world.theirs.get_mut().meanwhile = Some(|log, request| {
+            if matches!(request, RequestKind::Fetch(fetch) if fetch.topics[0].partitions[0].fetch_offset > 0) {
+                log.start = 5;
+            }
+        });
+        expect(&world, "");
+    }
+    let mut world = World::new("compact", "a1 b1 c1 a- d1", "a1 b1 c1 a- d1", None);
+    world.theirs.get_mut().meanwhile = Some(|log, request| {
+        if matches!(request, RequestKind::Fetch(fetch) if fetch.topics[0].partitions[0].fetch_offset > 0) {
+            [0, 3].into_iter().for_each(|base| log.remove(base));
+        }
+    });
+    expect(&world, "");
+}

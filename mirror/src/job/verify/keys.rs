@@ -1,0 +1,150 @@
+//! Compares the last value of each key of a compacted partition.
+//!
+//! Records at the same offset are known to be equal. So a key is suspect only while its newest record is in one cluster
+//! alone. A second pass finds the last values of the keys that stay suspect, since one side may have purged a tombstone.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::hash::{DefaultHasher, Hasher};
+use std::ops::{Range, RangeInclusive};
+
+use millrace_protocol::RawRecord;
+use millrace_types::Offset;
+
+use super::batches::Pair;
+use crate::error::Result;
+use crate::job::context::{Progress, distance};
+use crate::job::reader::{Batch, OPEN_END, Reader};
+use crate::source::End;
+
+/// The most suspects in memory, about 30 MB. Others wait for a further pass.
+pub(in crate::job) const KEYS_MAX: usize = if cfg!(test) { 8 } else { 500_000 };
+
+pub(super) struct Keys {
+    /// The hashes that this pass covers.
+    share: RangeInclusive<u64>,
+    /// The second pass enters the offset of each cluster's last value. A tombstone is no value.
+    suspects: BTreeMap<u64, [Option<Offset>; 2]>,
+    is_second: bool,
+}
+
+impl Keys {
+    pub(super) fn is_first_pass(&self) -> bool {
+        *self.share.start() == 0 && !self.is_second
+    }
+
+    /// Takes the batches that the clusters have at the same offsets.
+    pub(super) fn add(&mut self, readers: &[Reader<'_>; 2], batches: &[Option<Batch>; 2]) -> Result<()> {
+        let identity = |side: usize| batches[side].as_ref().map(|batch| (batch.header.crc, batch.is_visible));
+        if self.suspects.is_empty() && identity(0) == identity(1) {
+            return Ok(());
+        }
+        let mut records = Vec::new();
+        for (side, batch) in batches.iter().enumerate().filter_map(|(side, batch)| Some((side, batch.as_ref()?))) {
+            readers[side].records(batch, |offset, record| {
+                records.extend(hash(record).map(|key| (offset, key, side, record.value.is_some())));
+            })?;
+        }
+        records.sort_by_key(|(offset, ..)| *offset);
+        for copies in records.chunk_by(|one, other| one.0 == other.0) {
+            let (offset, key, _, has_value) = copies[0];
+            if self.is_second {
+                if let Some(last) = self.suspects.get_mut(&key) {
+                    copies.iter().for_each(|(_, _, side, _)| last[*side] = has_value.then_some(offset));
+                }
+            } else if copies.len() > 1 {
+                self.suspects.remove(&key);
+            } else if self.share.contains(&key) {
+                self.suspects.insert(key, [None; 2]);
+                if self.suspects.len() > KEYS_MAX
+                    && let Some((left_out, _)) = self.suspects.pop_last()
+                {
+                    self.share = *self.share.start()..=left_out - 1;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Drops the keys that were written again from `end` on, which lets compaction take all their earlier records.
+    /// Returns for each cluster whether it still has all records from there.
+    async fn drop_rewritten(&mut self, pair: Pair<'_>, end: Offset) -> Result<[bool; 2]> {
+        let mut whole = [true; 2];
+        for (side, is_whole) in pair.sides.iter().zip(&mut whole) {
+            if !self.suspects.is_empty() {
+                let later = Reader::new(side, pair.partition, end..OPEN_END, End::High);
+                *is_whole = later.visit(|_, record| _ = hash(record).map(|key| self.suspects.remove(&key))).await?;
+            }
+        }
+        Ok(whole)
+    }
+
+    /// Describes the first last value that only one cluster has, after the second pass.
+    async fn verdict(&mut self, pair: Pair<'_>, end: Offset) -> Result<Option<String>> {
+        self.suspects.retain(|_, [ours, theirs]| ours != theirs);
+        let whole = self.drop_rewritten(pair, end).await?;
+        if self.suspects.is_empty() {
+            return Ok(None);
+        }
+        let mut start = 0;
+        for side in pair.sides {
+            start = side.ends(&[pair.partition], End::Start).await?.into_iter().fold(start, Offset::max);
+        }
+        let mut lone = Vec::new();
+        for (holder, side) in pair.sides.iter().enumerate() {
+            let newer = self.suspects.values().filter(|last| last[holder] > last[1 - holder]);
+            let offsets: BTreeSet<Offset> = newer.filter_map(|last| last[holder]).filter(|at| *at >= start).collect();
+            let (Some(&first), Some(&last)) = (offsets.first(), offsets.last()) else { continue };
+            if !pair.partition.topic.is_mirror() && !whole[1 - holder] {
+                let text = format!(
+                    "only {} has the last values of {} keys, from offset {first}; they may have been deleted since the \
+                     promotion",
+                    side.name(),
+                    offsets.len()
+                );
+                side.job.warn(pair.partition, &text);
+                continue;
+            }
+            // The value may have gone since it was read, together with a tombstone that the pass had not reached.
+            let mut still = None;
+            let again = Reader::new(side, pair.partition, first..last + 1, End::High);
+            again.visit(|offset, _| still = still.or_else(|| offsets.get(&offset))).await?;
+            lone.extend(still.map(|offset| (*offset, side.name())));
+        }
+        Ok(lone
+            .iter()
+            .min()
+            .map(|(at, side)| format!("only {side} has the record at offset {at} as its key's last value")))
+    }
+}
+
+/// Describes a difference in the batches or the last values of a range that is stable in both clusters.
+pub(super) async fn last_values(pair: Pair<'_>, range: Range<Offset>) -> Result<Option<String>> {
+    let pass = async |keys: &mut Keys| {
+        if !keys.is_first_pass() {
+            (pair.sides[0].job.progress)(Progress::Planned(distance(range.start, range.end)));
+        }
+        pair.compare(range.clone(), Some(keys)).await
+    };
+    let mut next = Some(0);
+    while let Some(from) = next {
+        let mut keys = Keys { share: from..=u64::MAX, suspects: BTreeMap::new(), is_second: false };
+        if let Some(difference) = pass(&mut keys).await? {
+            return Ok(Some(difference));
+        }
+        keys.drop_rewritten(pair, range.end).await?;
+        if !keys.suspects.is_empty() {
+            keys.is_second = true;
+            if let Some(difference) = pass(&mut keys).await?.or(keys.verdict(pair, range.end).await?) {
+                return Ok(Some(difference));
+            }
+        }
+        next = keys.share.end().checked_add(1);
+    }
+    Ok(None)
+}
+
+fn hash(record: &RawRecord<'_>) -> Option<u64> {
+    let mut hasher = DefaultHasher::new();
+    hasher.write(record.key?);
+    Some(hasher.finish())
+}
