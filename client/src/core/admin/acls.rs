@@ -12,7 +12,7 @@ use crate::wire::text;
 /// The code with which a filter accepts every resource type, operation or permission.
 const ANY: i8 = 1;
 
-pub(crate) fn create(acls: &[Acl]) -> RequestKind {
+pub fn create(acls: &[Acl]) -> RequestKind {
     let row = |acl: &Acl| {
         m::create_acls_request::AclCreation::default()
             .with_resource_type(acl.resource_type.code())
@@ -26,7 +26,7 @@ pub(crate) fn create(acls: &[Acl]) -> RequestKind {
     RequestKind::CreateAcls(m::CreateAclsRequest::default().with_creations(acls.iter().map(row).collect()))
 }
 
-pub(crate) fn created(acls: &[Acl], response: ResponseKind) -> Result<Outcomes<Acl, ()>> {
+pub fn created(acls: &[Acl], response: ResponseKind) -> Result<Outcomes<Acl, ()>> {
     const API: &str = "CreateAcls";
     let ResponseKind::CreateAcls(response) = response else { return unexpected(API) };
     if response.results.len() != acls.len() {
@@ -50,11 +50,11 @@ macro_rules! filter {
     };
 }
 
-pub(crate) fn describe(filter: &AclFilter) -> RequestKind {
+pub fn describe(filter: &AclFilter) -> RequestKind {
     RequestKind::DescribeAcls(filter!(m::DescribeAclsRequest, filter))
 }
 
-pub(crate) fn described(response: ResponseKind) -> Result<Vec<Acl>> {
+pub fn described(response: ResponseKind) -> Result<Vec<Acl>> {
     const API: &str = "DescribeAcls";
     let ResponseKind::DescribeAcls(response) = response else { return unexpected(API) };
     check(API, response.error_code, response.error_message.as_deref())?;
@@ -69,12 +69,12 @@ pub(crate) fn described(response: ResponseKind) -> Result<Vec<Acl>> {
     Ok(acls)
 }
 
-pub(crate) fn delete(filters: &[AclFilter]) -> RequestKind {
+pub fn delete(filters: &[AclFilter]) -> RequestKind {
     let rows = filters.iter().map(|filter| filter!(m::delete_acls_request::DeleteAclsFilter, filter));
     RequestKind::DeleteAcls(m::DeleteAclsRequest::default().with_filters(rows.collect()))
 }
 
-pub(crate) fn deleted(filters: &[AclFilter], response: ResponseKind) -> Result<Outcomes<AclFilter, Vec<Acl>>> {
+pub fn deleted(filters: &[AclFilter], response: ResponseKind) -> Result<Outcomes<AclFilter, Vec<Acl>>> {
     const API: &str = "DeleteAcls";
     let ResponseKind::DeleteAcls(response) = response else { return unexpected(API) };
     if response.filter_results.len() != filters.len() {

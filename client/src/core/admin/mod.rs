@@ -1,11 +1,14 @@
 //! The admin client as a state machine. Its state consists of pending calls (single requests) and lookups
 //! (per-partition requests to the partitions' leaders).
 
-pub(crate) mod acls;
-pub(crate) mod quotas;
+#[doc(hidden)]
+pub mod acls;
+#[doc(hidden)]
+pub mod quotas;
 pub(crate) mod read;
 pub(crate) mod request;
-pub(crate) mod users;
+#[doc(hidden)]
+pub mod users;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

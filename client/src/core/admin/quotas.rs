@@ -15,11 +15,11 @@ const CLIENT_ID: &str = "client-id";
 const IP: &str = "ip";
 
 /// Builds the request for all quotas, which is one without filters.
-pub(crate) fn describe() -> RequestKind {
+pub fn describe() -> RequestKind {
     RequestKind::DescribeClientQuotas(m::DescribeClientQuotasRequest::default().with_strict(false))
 }
 
-pub(crate) fn described(response: ResponseKind) -> Result<Quotas> {
+pub fn described(response: ResponseKind) -> Result<Quotas> {
     const API: &str = "DescribeClientQuotas";
     let ResponseKind::DescribeClientQuotas(response) = response else { return unexpected(API) };
     check(API, response.error_code, response.error_message.as_deref())?;

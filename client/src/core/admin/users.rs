@@ -67,13 +67,13 @@ pub(crate) fn altered(response: ResponseKind) -> Result<()> {
 }
 
 /// Builds the request for `users`, or for all users if the list is empty.
-pub(crate) fn describe(users: &[&str]) -> RequestKind {
+pub fn describe(users: &[&str]) -> RequestKind {
     let row = |user: &&str| m::describe_user_scram_credentials_request::UserName::default().with_name(text(user));
     let users = (!users.is_empty()).then(|| users.iter().map(row).collect());
     RequestKind::DescribeUserScramCredentials(m::DescribeUserScramCredentialsRequest::default().with_users(users))
 }
 
-pub(crate) fn described(response: ResponseKind) -> Result<Outcomes<String, Vec<ScramCredential>>> {
+pub fn described(response: ResponseKind) -> Result<Outcomes<String, Vec<ScramCredential>>> {
     const API: &str = "DescribeUserScramCredentials";
     let ResponseKind::DescribeUserScramCredentials(response) = response else { return unexpected(API) };
     check(API, response.error_code, response.error_message.as_deref())?;

@@ -1,0 +1,45 @@
+//! Changes the metadata.
+
+use millrace_metadata::adoption::AdoptionCommand;
+use millrace_metadata::{Command, CommandResult, ItemError};
+use millrace_types::ErrorCode;
+
+use crate::error::{Error, Result, some_of};
+use crate::host::Here;
+
+/// The most topics, ACLs or quotas in one command, so that its entry stays below 1 MiB.
+pub(super) const BATCH: usize = 500;
+
+/// Runs a command. [`Error::Refused`] names the refused items; the others have taken effect.
+pub(crate) async fn propose(here: &dyn Here, command: AdoptionCommand) -> Result<()> {
+    match here.command(Command::Adoption(command)).await {
+        CommandResult::Failed(error) => Err(error.into()),
+        CommandResult::Adoption(refused) if !refused.is_empty() => {
+            Err(Error::Refused(refused.iter().map(|(item, error)| format!("{item}: {}", error.message)).collect()))
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Runs `commands` in order. A refused item does not hold back later commands.
+///
+/// The commands of an outdated reading succeed without effect. So `differing` then names the items that are still due.
+pub(super) async fn propose_all(
+    here: &dyn Here,
+    commands: Vec<AdoptionCommand>,
+    differing: impl FnOnce() -> Vec<String>,
+) -> Result<()> {
+    let mut refused = Vec::new();
+    for command in commands {
+        match propose(here, command).await {
+            Err(Error::Refused(items)) => refused.extend(items),
+            result => result?,
+        }
+    }
+    if !refused.is_empty() {
+        return Err(Error::Refused(refused));
+    }
+    let differing = differing();
+    let text = format!("the source's changes have not arrived yet: {}", some_of(&differing));
+    if differing.is_empty() { Ok(()) } else { Err(ItemError::new(ErrorCode::RequestTimedOut, text).into()) }
+}

@@ -1,0 +1,82 @@
+//! Decides which topics belong to a link.
+
+use std::sync::Arc;
+
+use millrace_metadata::adoption::Reading;
+use millrace_metadata::{Image, SCHEMAS, Topic, is_internal, is_reserved};
+use regex_lite::Regex;
+
+use crate::error::{Error, Result};
+use crate::host::Here;
+use crate::source::Cluster;
+
+/// A link, and our metadata from before a read of the source.
+pub(crate) struct Scope {
+    pub(crate) image: Arc<Image>,
+    pub(crate) reading: Reading,
+    pattern: Regex,
+}
+
+impl Scope {
+    pub(crate) fn new(here: &dyn Here, cluster_id: &str, pattern: &str) -> Result<Self> {
+        Self::at(here, here.image(), cluster_id, pattern)
+    }
+
+    /// The scope of the cluster's link.
+    pub(crate) fn of_link(here: &dyn Here) -> Result<Self> {
+        let image = here.image();
+        let link = image.link().ok_or(Error::NoLink)?;
+        Self::at(here, Arc::clone(&image), &link.cluster_id, &link.pattern)
+    }
+
+    fn at(here: &dyn Here, image: Arc<Image>, cluster_id: &str, pattern: &str) -> Result<Self> {
+        let reading = Reading { cluster_id: cluster_id.to_owned(), epoch: image.epoch(), at: here.now().wall };
+        Ok(Self { image, reading, pattern: compile(pattern)? })
+    }
+
+    /// Whether `topic` was copied from this source.
+    pub(crate) fn has_adopted(&self, topic: &Topic) -> bool {
+        topic.adopted.as_ref().is_some_and(|adopted| adopted.source_cluster == self.reading.cluster_id)
+    }
+
+    /// Whether the topic `name` is a mirror of this source, or is to become one. A mirror outlasts its pattern.
+    pub(crate) fn follows(&self, name: &str) -> bool {
+        match self.image.topic(name) {
+            Some(topic) => topic.is_mirror() && self.has_adopted(topic),
+            None => self.pattern.is_match(name) && !self.image.is_retired(name),
+        }
+    }
+
+    /// The topics of `cluster` that the link follows.
+    pub(crate) fn followed<'a>(&self, cluster: &'a Cluster) -> Vec<&'a str> {
+        ordinary(cluster).filter(|name| self.follows(name)).collect()
+    }
+
+    /// The topics of `cluster` that match the pattern, but whose names are taken here.
+    pub(crate) fn existing(&self, cluster: &Cluster) -> Vec<String> {
+        let is_taken = |name| self.image.topic(name).is_some_and(|topic| !self.has_adopted(topic));
+        ordinary(cluster).filter(|name| is_taken(*name) && self.pattern.is_match(name)).map(str::to_owned).collect()
+    }
+}
+
+/// Compiles a pattern for whole names.
+pub(crate) fn compile(pattern: &str) -> Result<Regex> {
+    // The parentheses would hide the fault of `a)(b`, so the bare pattern is checked first.
+    Regex::new(pattern)
+        .and_then(|_| Regex::new(&format!("^(?:{pattern})$")))
+        .map_err(|error| Error::Invalid(format!("the pattern {pattern:?} is no regular expression: {error}")))
+}
+
+fn ordinary(cluster: &Cluster) -> impl Iterator<Item = &str> {
+    let visible = cluster.topics.iter().filter(|(name, topic)| !topic.is_internal || *name == SCHEMAS);
+    visible.map(|(name, _)| name.as_str()).filter(|name| !is_internal(name) && !is_reserved(name))
+}
+
+/// The mirrors that the link feeds.
+pub(crate) fn mirrors(image: &Image) -> Vec<Arc<Topic>> {
+    image.topics().filter(|topic| topic.is_mirror() && image.link_of(topic).is_some()).cloned().collect()
+}
+
+pub(crate) fn names(topics: &[Arc<Topic>]) -> Vec<&str> {
+    topics.iter().map(|topic| &*topic.name).collect()
+}

@@ -1,0 +1,133 @@
+//! Copies ACLs and quotas (rule E9), and compares the users.
+
+use std::collections::BTreeSet;
+
+use millrace_client::core::raw::Target;
+use millrace_metadata::adoption::{AdoptionCommand, FenceAcl};
+use millrace_metadata::security::{Quota, canonical_host};
+use millrace_metadata::{Image, Topic, is_internal};
+use millrace_types::acl::{ANY_USER, Acl, Operation, PatternType, Permission, ResourceType, WILDCARD};
+use millrace_types::quota::EntityName;
+
+use super::propose::{BATCH, propose_all};
+use super::scope::Scope;
+use crate::error::{Error, Result};
+use crate::host::{Brokers, Here};
+use crate::source;
+
+/// An ACL of the fence around `topic` (rule E12).
+pub(crate) fn fence_acl(topic: &str, kind: FenceAcl) -> Acl {
+    let (operation, permission) = match kind {
+        FenceAcl::AllowAll => (Operation::All, Permission::Allow),
+        FenceAcl::DenyWrite => (Operation::Write, Permission::Deny),
+    };
+    Acl {
+        resource_type: ResourceType::Topic,
+        resource_name: topic.to_owned(),
+        pattern_type: PatternType::Literal,
+        principal: ANY_USER.to_owned(),
+        host: WILDCARD.to_owned(),
+        operation,
+        permission,
+    }
+}
+
+/// The ACLs that a fence around `topic` may have added, with the denial first.
+pub(crate) fn fence_of(topic: &Topic) -> impl Iterator<Item = Acl> {
+    topic.adopted.iter().flat_map(|adopted| adopted.fence.iter().rev()).map(|kind| fence_acl(&topic.name, *kind))
+}
+
+/// Returns the test whether an ACL follows the source.
+///
+/// The ACL of one topic follows with that topic. An ACL for many topics stops following when the last of their mirrors
+/// is promoted. So dismantling the source does not lock out the clients that have moved.
+pub(crate) fn followed_acls(scope: &Scope) -> impl Fn(&Acl) -> bool {
+    let named = |is_mirror: bool| -> BTreeSet<String> {
+        let topics = scope.image.topics().filter(|topic| scope.has_adopted(topic) && topic.is_mirror() == is_mirror);
+        topics.map(|topic| topic.name.to_string()).collect()
+    };
+    let (mirrors, promoted) = (named(true), named(false));
+    move |acl| {
+        let prefix = match (acl.resource_type, acl.pattern_type, acl.resource_name.as_str()) {
+            (ResourceType::Topic, PatternType::Literal, WILDCARD) => "",
+            (ResourceType::Topic, PatternType::Literal, name) => return scope.follows(name) || is_internal(name),
+            (ResourceType::Topic, PatternType::Prefixed, prefix) => prefix,
+            _ => return true,
+        };
+        let covers =
+            |names: &BTreeSet<String>| names.range(prefix.to_owned()..).next().is_some_and(|name| acl.covers(name));
+        covers(&mirrors) || !covers(&promoted)
+    }
+}
+
+/// Adds the source's new ACLs, and removes the copies of those that it has deleted.
+pub(crate) async fn follow_acls(source: &dyn Brokers, here: &dyn Here, before: &Scope) -> Result<()> {
+    let Some(theirs) = source::acls(source, Target::Any).await? else { return Ok(()) };
+    let spell = |acl: Acl| Acl { host: canonical_host(&acl.host).into_owned(), ..acl };
+    let mut theirs: BTreeSet<Acl> = theirs.into_iter().map(spell).collect();
+    // During the read, a fence may have been raised or lifted, and a topic promoted.
+    let after = Scope::of_link(here)?;
+    for acl in before.image.unsorted_topics().chain(after.image.unsorted_topics()).flat_map(|topic| fence_of(topic)) {
+        theirs.remove(&acl);
+    }
+    let (ours, follows) = (after.image.security(), followed_acls(&after));
+    let added = theirs.iter().filter(|acl| !ours.acls().contains(acl)).map(|acl| (acl, true));
+    let removed = ours.copied_acls().filter(|acl| !theirs.contains(acl)).map(|acl| (acl, false));
+    let mut changes: Vec<(&Acl, bool)> = added.chain(removed).filter(|(acl, _)| follows(acl)).collect();
+    // The changes that grant access come last, so that no state between two commands allows too much.
+    changes.sort_by_key(|(acl, is_added)| (acl.permission == Permission::Allow) == *is_added);
+    let commands = changes.chunks(BATCH).map(|batch| {
+        let part = |is_added| batch.iter().filter(|one| one.1 == is_added).map(|one| one.0.clone()).collect();
+        AdoptionCommand::Acls { reading: before.reading.clone(), add: part(true), remove: part(false) }
+    });
+    propose_all(here, commands.collect(), || {
+        let image = here.image();
+        let differing = changes.iter().filter(|(acl, is_added)| image.security().acls().contains(acl) != *is_added);
+        differing.map(|(acl, _)| format!("an ACL of {} on {}", acl.principal, acl.resource_name)).collect()
+    })
+    .await
+}
+
+/// Sets the source's quotas, and removes the copies of those that it has deleted.
+pub(crate) async fn follow_quotas(source: &dyn Brokers, here: &dyn Here, scope: &Scope) -> Result<()> {
+    let Some(mut quotas) = source::quotas(source).await? else { return Ok(()) };
+    for quota in &mut quotas {
+        if let Some(EntityName::Named(ip)) = &mut quota.entity.ip {
+            *ip = canonical_host(ip).into_owned();
+        }
+    }
+    let entities: BTreeSet<_> = quotas.iter().map(|quota| quota.entity.clone()).collect();
+    let removed = scope.image.security().copied_quotas().filter(|quota| !entities.contains(&quota.entity));
+    quotas.extend(removed.map(|quota| Quota { entity: quota.entity.clone(), rates: [].into() }));
+    let differs = |image: &Image, quota: &Quota| {
+        image.security().quotas_of(&quota.entity) != Some(quota).filter(|quota| !quota.rates.is_empty())
+    };
+    quotas.retain(|quota| differs(&scope.image, quota));
+    let ours = scope.image.security();
+    let is_own = |quota: &Quota| ours.quotas_of(&quota.entity).is_some() && !ours.is_copied_quota(&quota.entity);
+    let (own, quotas): (Vec<Quota>, Vec<Quota>) = quotas.into_iter().partition(is_own);
+    let commands = quotas.chunks(BATCH).map(|batch| AdoptionCommand::Quotas(scope.reading.clone(), batch.to_vec()));
+    propose_all(here, commands.collect(), || {
+        quotas.iter().filter(|quota| differs(&here.image(), quota)).map(quota_name).collect()
+    })
+    .await?;
+    let conflict =
+        |quota| format!("{} was set here and differs from the source's: delete or adjust it", quota_name(quota));
+    if own.is_empty() { Ok(()) } else { Err(Error::Refused(own.iter().map(conflict).collect())) }
+}
+
+fn quota_name(Quota { entity, .. }: &Quota) -> String {
+    let parts = [("user", &entity.user), ("client id", &entity.client_id), ("address", &entity.ip)];
+    let parts = parts.into_iter().filter_map(|(kind, name)| match name.as_ref()? {
+        EntityName::Default => Some(format!("the default {kind}")),
+        EntityName::Named(name) => Some(format!("{kind} {name}")),
+    });
+    format!("the quota of {}", parts.collect::<Vec<_>>().join(" and "))
+}
+
+/// The source's SCRAM users that could log in here with none of their mechanisms.
+pub(crate) async fn missing_users(source: &dyn Brokers, image: &Image) -> Result<Vec<String>> {
+    let mut users = source::users(source).await?.unwrap_or_default();
+    users.retain(|(name, mechanisms)| mechanisms.iter().all(|one| image.security().credential(name, *one).is_none()));
+    Ok(users.into_iter().map(|(name, _)| name).collect())
+}

@@ -1,0 +1,169 @@
+//! Imports offsets once their records have arrived (rule E10), and notes the progress of the mirrors (rule E8).
+//!
+//! A topic's first copy ends in two steps. When the mirror has reached the first ends that were read, it begins to hold
+//! imports back. When it has also reached the ends of the waiting import, it is noted as copied. So a copied topic has
+//! the records for every earlier import too. A topic without a mirror counts as being in its first copy.
+
+use std::cell::RefCell;
+use std::sync::Arc;
+use std::time::Duration;
+
+use millrace_metadata::adoption::AdoptionCommand;
+use millrace_metadata::{Image, Topic};
+use millrace_mutation::mutation;
+use millrace_types::{Now, Offset, Timestamp, TopicId, TopicPartition};
+
+use super::findings::Findings;
+use super::goals::{Goals, has_stopped};
+use crate::change::offsets::import;
+use crate::change::propose;
+use crate::change::scope::{mirrors, names};
+use crate::error::{Error, Result};
+use crate::host::{Brokers, Here};
+use crate::report::{Report, Reports};
+use crate::source::{self, End, Group};
+use crate::timing::Timing;
+
+/// The most topics in one note, so that its entry stays below 1 MiB. The others follow in the next round.
+const TOPICS_PER_NOTE: usize = 10_000;
+
+pub(super) struct Importer<'a> {
+    source: &'a dyn Brokers,
+    here: &'a dyn Here,
+    timing: Timing,
+    findings: &'a RefCell<Findings>,
+    /// The ends of the topics that are in their first copy.
+    first: Goals,
+    /// No newer offsets are read while these wait.
+    waiting: Option<Waiting>,
+}
+
+/// One read of the offsets.
+struct Waiting {
+    /// Our metadata from before the read.
+    image: Arc<Image>,
+    read_at: Now,
+    groups: Vec<Group>,
+    /// The source's ends after the read.
+    goals: Goals,
+}
+
+impl<'a> Importer<'a> {
+    pub(super) fn new(
+        source: &'a dyn Brokers,
+        here: &'a dyn Here,
+        timing: Timing,
+        findings: &'a RefCell<Findings>,
+    ) -> Self {
+        Self { source, here, timing, findings, first: Goals::default(), waiting: None }
+    }
+
+    pub(super) async fn round(&mut self, errors: &mut Vec<Error>) -> Result<()> {
+        // This step needs no source, so it also works after a disaster.
+        self.settle(errors).await;
+        if self.waiting.is_some() {
+            return self.read_ends(errors).await;
+        }
+        let (image, read_at) = (self.here.image(), self.here.now());
+        let mirrors = mirrors(&image);
+        if mirrors.is_empty() {
+            return Ok(());
+        }
+        let cluster = source::cluster_without_topics(self.source).await?;
+        let (groups, unread) = source::groups_in_use(self.source, &cluster, &names(&mirrors)).await;
+        errors.extend(unread);
+        self.waiting = Some(Waiting { image, read_at, groups, goals: Goals::default() });
+        self.read_ends(errors).await?;
+        // A mirror that is level needs a moment for the newest records.
+        self.here.sleep(self.timing.poll).await;
+        self.settle(errors).await;
+        Ok(())
+    }
+
+    /// Lists the partitions only now, since the source may have added one while the offsets were read.
+    async fn read_ends(&mut self, errors: &mut Vec<Error>) -> Result<()> {
+        let (cluster, image) = (source::cluster(self.source).await?, self.here.image());
+        let mirrors = mirrors(&image);
+        let ends = source::ends(self.source, &cluster, &names(&mirrors), End::High).await;
+        for topic in &mirrors {
+            let count = cluster.origin_of(topic).map_or(0, |theirs| theirs.leaders.len());
+            let end = |index| ends.of(&topic.name, index).map_err(|error| errors.push(error)).ok();
+            let ends: Vec<Option<Offset>> = (0..).take(count).map(end).collect();
+            self.waiting.iter_mut().for_each(|waiting| waiting.goals.lower(topic.id, &ends));
+            self.first.lower(topic.id, &ends);
+        }
+        self.first.retain(|id| image.topic_by_id(id).is_some_and(|topic| !is_copied(topic)));
+        Ok(())
+    }
+
+    /// Notes the progress, and imports the waiting offsets unless a partition holds them back.
+    async fn settle(&mut self, errors: &mut Vec<Error>) {
+        let Some(waiting) = &self.waiting else { return };
+        let (reports, image) = (self.here.reports().await, self.here.image());
+        let (mirrors, mut copied, mut holder) = (mirrors(&image), Vec::new(), None);
+        for topic in &mirrors {
+            match waiting.goals.behind(topic, &reports, |report| report.stable) {
+                None if !is_copied(topic) && copied.len() < TOPICS_PER_NOTE => copied.push(topic.id),
+                Some(index) if holder.is_none() && self.holds_back(topic, &reports) => {
+                    holder = Some(format!("{}-{index}", topic.name));
+                }
+                _ => {}
+            }
+        }
+        let copied = (!copied.is_empty()).then_some(AdoptionCommand::Copied(copied));
+        for note in copied.into_iter().chain(level_note(&mirrors, &reports, self.timing.note)) {
+            errors.extend(propose(self.here, note).await.err());
+        }
+        let is_late = self.here.now().instant.since(waiting.read_at.instant) > self.timing.round / 2;
+        self.findings.borrow_mut().offsets_wait_for = holder.clone().filter(|_| is_late);
+        let Some(waiting) = self.waiting.take_if(|_| holder.is_none()) else { return };
+        let end = |partition: TopicPartition| {
+            let (topic, report) = (image.topic_by_id(partition.topic)?, reports.get(&partition)?);
+            let is_due = !has_stopped(topic, partition.partition, Some(report)) && waiting.has_arrived(report);
+            is_due.then_some(report.end)
+        };
+        let results = import(self.here, self.timing, &waiting.image, &waiting.groups, end).await;
+        let imported = results.iter().flatten().count();
+        if imported > 0 || waiting.groups.iter().all(|group| group.offsets.is_empty()) {
+            let mut findings = self.findings.borrow_mut();
+            (findings.imported_at, findings.groups) = (Some(waiting.read_at.wall), imported);
+            findings.moved_groups = results.iter().flatten().flatten().cloned().collect();
+        }
+        errors.extend(results.into_iter().filter_map(Result::err));
+    }
+
+    /// Whether the offsets of all topics wait for `topic`. An application's output may be in it.
+    #[mutation(ImportBeforeRecords => false)]
+    fn holds_back(&self, topic: &Topic, reports: &Reports) -> bool {
+        is_copied(topic) || self.first.behind(topic, reports, |report| report.end).is_none()
+    }
+}
+
+impl Waiting {
+    #[mutation(ImportBeforeRecords => true)]
+    fn has_arrived(&self, report: &Report) -> bool {
+        self.goals.is_reached(report.partition, report.stable)
+    }
+}
+
+fn is_copied(topic: &Topic) -> bool {
+    topic.adopted.as_ref().is_some_and(|adopted| adopted.is_copied)
+}
+
+/// Notes when the compacted mirrors were last level, if that is due for one of them. The topics that are half due share
+/// its entry.
+fn level_note(mirrors: &[Arc<Topic>], reports: &Reports, longest: Duration) -> Option<AdoptionCommand> {
+    let mut is_due = false;
+    let level = |topic: &Arc<Topic>| -> Option<(TopicId, Timestamp)> {
+        let all = (0..topic.partition_count()).map(|index| (index, reports.get(&TopicPartition::new(topic.id, index))));
+        let running = all.filter(|(index, report)| !has_stopped(topic, *index, *report));
+        let level_at = running.map(|(_, report)| report.map_or(0, |report| report.level_at)).min()?;
+        let gain = level_at.saturating_sub(topic.adopted.as_ref()?.level_at);
+        let interval = i64::try_from(longest.as_millis()).ok()?.min(topic.settings.delete_retention_ms / 4).max(1);
+        is_due |= gain >= interval;
+        (gain > interval / 2).then_some((topic.id, level_at))
+    };
+    let levels =
+        mirrors.iter().filter(|topic| topic.settings.compact).filter_map(level).take(TOPICS_PER_NOTE).collect();
+    is_due.then_some(AdoptionCommand::Level(levels))
+}

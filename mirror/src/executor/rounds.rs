@@ -1,0 +1,88 @@
+//! Runs the executor's three duties. Each has its own rounds, so that a slow one does not delay the others.
+
+use std::cell::RefCell;
+
+use futures_util::future::join3;
+
+use super::findings::Findings;
+use super::offsets::Importer;
+use super::stray::Watch;
+use crate::change::scope::Scope;
+use crate::change::{security, topics};
+use crate::error::{Error, Result, lines};
+use crate::host::{Brokers, Here};
+use crate::source;
+use crate::timing::Timing;
+
+/// Follows the link, and calls `publish` after each round. It never ends: the host drops it when the link changes, or
+/// when another broker becomes the executor.
+pub async fn run(source: &dyn Brokers, here: &dyn Here, timing: Timing, publish: &dyn Fn(&Findings)) {
+    let rounds = Rounds { here, timing, publish, findings: RefCell::default(), errors: RefCell::default() };
+    let (mut importer, mut watch) = (Importer::new(source, here, timing, &rounds.findings), Watch::default());
+    join3(
+        rounds.repeat(0, async |errors| follow(source, here, &rounds.findings, errors).await),
+        rounds.repeat(1, async |errors| importer.round(errors).await),
+        rounds.repeat(2, async |errors| {
+            let result = watch.round(source, here, errors).await;
+            rounds.findings.borrow_mut().stray = watch.found();
+            result
+        }),
+    )
+    .await;
+}
+
+struct Rounds<'a> {
+    here: &'a dyn Here,
+    timing: Timing,
+    publish: &'a dyn Fn(&Findings),
+    findings: RefCell<Findings>,
+    /// The errors in the last round of each duty.
+    errors: RefCell<[Vec<Error>; 3]>,
+}
+
+impl Rounds<'_> {
+    async fn repeat(&self, duty: usize, mut round: impl AsyncFnMut(&mut Vec<Error>) -> Result<()>) {
+        loop {
+            let (next, mut errors) = (self.here.now().instant.after(self.timing.round), Vec::new());
+            let result = round(&mut errors).await;
+            errors.extend(result.err());
+            self.errors.borrow_mut()[duty] = errors;
+            self.publish();
+            // Even a long round is followed by a pause, so that the source is not read all the time.
+            self.here.sleep(next.since(self.here.now().instant).max(self.timing.round / 5)).await;
+        }
+    }
+
+    fn publish(&self) {
+        let (errors, mut findings) = (lines(self.errors.borrow().iter().flatten()), self.findings.borrow_mut());
+        for error in errors.iter().filter(|error| !findings.errors.contains(error)) {
+            tracing::warn!("a step of the link has failed: {error}");
+        }
+        findings.errors = errors;
+        (self.publish)(&findings);
+    }
+}
+
+/// One round of rule E9. The ACLs come first, so that a new mirror has them from its start.
+async fn follow(
+    source: &dyn Brokers,
+    here: &dyn Here,
+    findings: &RefCell<Findings>,
+    errors: &mut Vec<Error>,
+) -> Result<()> {
+    let scope = Scope::of_link(here)?;
+    let cluster = source::cluster(source).await?;
+    errors.extend(security::follow_acls(source, here, &scope).await.err());
+    errors.extend(security::follow_quotas(source, here, &scope).await.err());
+    let wanted = topics::read(source, &scope.image, &cluster, &scope.followed(&cluster)).await?;
+    errors.extend(wanted.errors);
+    match topics::follow(here, &scope, &wanted.topics).await {
+        Err(refused @ Error::Refused(_)) => errors.push(refused),
+        result => result?,
+    }
+    let mut findings = findings.borrow_mut();
+    findings.read_at = Some(scope.reading.at);
+    findings.existing = scope.existing(&cluster);
+    findings.left_out = wanted.left_out;
+    Ok(())
+}

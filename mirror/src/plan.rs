@@ -1,0 +1,174 @@
+//! Lists the effects of a link without changing anything, and starts a link (rule E1).
+
+use millrace_client::core::raw::Target;
+use millrace_metadata::adoption::{AdoptionCommand, Link};
+use millrace_metadata::security::Authorizer;
+use millrace_metadata::{Carrier, check_link};
+use millrace_types::acl::Operation;
+
+use crate::change::scope::{Scope, compile};
+pub use crate::change::topics::LeftOut;
+use crate::change::{propose, security, topics};
+use crate::error::{Error, Result, lines};
+use crate::host::{Brokers, Here};
+use crate::source::{self, Cluster};
+
+const NOT_CARRIED: [&str; 5] = [
+    "SCRAM passwords, which the source does not reveal: set them here",
+    "Kerberos, delegation tokens, super users and certificates: configure the logins here",
+    "transactional ids and their epochs: transactional producers restart, and only a fence stops one at the source",
+    "the members and the settings of groups: members join again",
+    "the locks of share groups: records may be delivered again",
+];
+
+/// The effects of a link.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Plan {
+    /// The source's cluster id.
+    pub cluster_id: String,
+    /// The number of the source's running brokers.
+    pub brokers: usize,
+    /// The topics that are mirrored.
+    pub topics: Vec<PlannedTopic>,
+    /// The bytes of all these topics.
+    pub bytes: Option<u64>,
+    /// The number of groups with offsets in these topics.
+    pub groups: usize,
+    /// The number of ACLs that are copied.
+    pub acls: usize,
+    /// The number of entities whose quotas are copied.
+    pub quotas: usize,
+    /// The topics that are not mirrored, because their names exist here.
+    pub existing: Vec<String>,
+    /// The settings that do not apply here.
+    pub left_out: Vec<LeftOut>,
+    /// The SCRAM users that need a password here before a promotion.
+    pub missing_users: Vec<String>,
+    /// The permissions that the link's user lacks at the source.
+    pub missing_permissions: Vec<String>,
+    /// The reasons why the link cannot start.
+    pub obstacles: Vec<String>,
+    /// Other faults and risks.
+    pub warnings: Vec<String>,
+    /// The things that no link carries.
+    pub not_carried: Vec<String>,
+}
+
+/// A topic of a [`Plan`].
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct PlannedTopic {
+    /// The name.
+    pub name: String,
+    /// The number of partitions.
+    pub partitions: usize,
+    /// The bytes of one replica on the source's disks, if the source tells them.
+    pub bytes: Option<u64>,
+}
+
+/// Reads the source, and lists the effects of a link to it.
+pub async fn plan(source: &dyn Brokers, here: &dyn Here, pattern: &str) -> Result<Plan> {
+    compile(pattern)?;
+    let cluster = source::cluster_with_operations(source).await?;
+    let scope = Scope::new(here, &cluster.id, pattern)?;
+    check_link(&scope.image, &link("plan", &["plan".to_owned()], pattern, &cluster.id))?;
+    let mut plan = Plan {
+        cluster_id: cluster.id.clone(),
+        brokers: cluster.brokers.len(),
+        existing: scope.existing(&cluster),
+        not_carried: NOT_CARRIED.map(str::to_owned).into(),
+        ..Plan::default()
+    };
+    let names = scope.followed(&cluster);
+    let mut errors = plan.add_topics(source, &scope, &cluster, &names).await?;
+    let (groups, unread) = source::groups_in_use(source, &cluster, &names).await;
+    plan.groups = groups.iter().filter(|group| !group.offsets.is_empty()).count();
+    errors.extend(unread);
+    errors.extend(plan.add_acls(source, &scope).await.err());
+    errors.extend(source::quotas(source).await.map(|all| plan.quotas = all.map_or(0, |all| all.len())).err());
+    errors.extend(security::missing_users(source, &scope.image).await.map(|users| plan.missing_users = users).err());
+    let (forbidden, others): (Vec<_>, Vec<_>) = errors.iter().partition(|error| matches!(error, Error::Forbidden(..)));
+    plan.missing_permissions = lines(forbidden);
+    plan.warnings.extend(lines(others));
+    if cluster.topics.is_empty() && !plan.missing_permissions.is_empty() {
+        let text = "the link's user sees no topic at the source: it needs the permissions READ and DESCRIBE_CONFIGS";
+        plan.obstacles = std::iter::once(text.to_owned()).chain(plan.missing_permissions.clone()).collect();
+    } else if names.is_empty() && plan.existing.is_empty() {
+        plan.warnings.push(format!("no topic to mirror matches {pattern:?}, or the link's user lacks DESCRIBE on it"));
+    }
+    Ok(plan)
+}
+
+/// Creates or changes the link, unless its plan has an obstacle.
+pub async fn start(
+    source: &dyn Brokers,
+    here: &dyn Here,
+    name: &str,
+    addresses: &[String],
+    pattern: &str,
+) -> Result<Plan> {
+    let plan = plan(source, here, pattern).await?;
+    if !plan.obstacles.is_empty() {
+        return Err(Error::Refused(plan.obstacles));
+    }
+    propose(here, AdoptionCommand::Link(link(name, addresses, pattern, &plan.cluster_id))).await?;
+    Ok(plan)
+}
+
+fn link(name: &str, addresses: &[String], pattern: &str, cluster_id: &str) -> Link {
+    Link { name: name.into(), addresses: addresses.into(), pattern: pattern.into(), cluster_id: cluster_id.into() }
+}
+
+impl Plan {
+    /// Returns the faults of single topics. They are obstacles if no topic can be copied.
+    async fn add_topics(
+        &mut self,
+        source: &dyn Brokers,
+        scope: &Scope,
+        cluster: &Cluster,
+        names: &[&str],
+    ) -> Result<Vec<Error>> {
+        let wanted = topics::read(source, &scope.image, cluster, names).await?;
+        let (carrier, mut errors) = (Carrier::new(&scope.image), wanted.errors);
+        let is_unreadable = |name: &str| cluster.topics.get(name).is_some_and(|topic| topic.forbids(Operation::Read));
+        let unreadable = names.iter().filter(|name| is_unreadable(name));
+        errors.extend(unreadable.map(|name| Error::Forbidden(Operation::Read, format!("topic {name}"))));
+        let mut can_copy = names.is_empty();
+        for topic in &wanted.topics {
+            match carrier.check(topic) {
+                Ok(()) => can_copy |= !is_unreadable(&topic.name),
+                Err(error) => errors.push(Error::refused(format!("{}: {}", topic.name, error.message))),
+            }
+        }
+        if !can_copy {
+            self.obstacles = lines(&errors);
+        }
+        let sizes = source::sizes(source, cluster).await.map_err(|error| errors.push(error)).ok();
+        let row = |&name: &&str| PlannedTopic {
+            name: name.to_owned(),
+            partitions: cluster.topics.get(name).map_or(0, |topic| topic.leaders.len()),
+            bytes: sizes.as_ref().and_then(|sizes| sizes.get(name).copied()),
+        };
+        self.topics = names.iter().map(row).collect();
+        self.bytes = self.topics.iter().try_fold(0_u64, |sum, topic| sum.checked_add(topic.bytes?));
+        self.left_out = wanted.left_out;
+        Ok(errors)
+    }
+
+    async fn add_acls(&mut self, source: &dyn Brokers, scope: &Scope) -> Result<()> {
+        let (config, acls) = (&scope.image.local().config, source::acls(source, Target::Any).await?);
+        let has_authorizer = acls.is_some();
+        self.acls = acls.into_iter().flatten().filter(security::followed_acls(scope)).count();
+        let warning = match (Authorizer::of(config).is_enabled(), config.flag("allow.everyone.if.no.acl.found")) {
+            (false, _) if has_authorizer => {
+                "the source's ACLs are not enforced here, so anyone can read the mirrors: set authorizer.class.name"
+            }
+            (true, false) if !has_authorizer => "the source has no authorizer, so its clients need new ACLs here",
+            (true, true) if self.acls > 0 => {
+                "allow.everyone.if.no.acl.found no longer applies here to the resources that get the source's ACLs"
+            }
+            _ => return Ok(()),
+        };
+        self.warnings.push(warning.to_owned());
+        Ok(())
+    }
+}

@@ -1,0 +1,63 @@
+//! The effective configuration of topics and brokers.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use kafka_protocol::messages::DescribeConfigsRequest;
+use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
+use kafka_protocol::messages::describe_configs_response::DescribeConfigsResult;
+use millrace_client::core::raw::Target;
+use millrace_types::acl::Operation;
+
+use super::request::{ask, check, text};
+use super::topics::Cluster;
+use crate::error::{Error, Result};
+use crate::host::Brokers;
+
+const API: &str = "DescribeConfigs";
+const TOPIC: i8 = 2;
+const BROKER: i8 = 4;
+/// The source of a value that is set neither on the topic nor on the broker.
+const DEFAULT_CONFIG: i8 = 5;
+
+/// The configuration of a topic or a broker.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Config {
+    /// The effective values. Kafka hides secrets, and the values of keys that only a plugin knows.
+    pub values: BTreeMap<String, String>,
+    /// The keys that an operator has set, on the topic or on the broker.
+    pub set: BTreeSet<String>,
+}
+
+/// Reads the configuration of each of `topics`, in their order, with one request.
+pub async fn configs(brokers: &dyn Brokers, cluster: &Cluster, topics: &[&str]) -> Result<Vec<Result<Config>>> {
+    let mut rows = describe(brokers, cluster, TOPIC, topics).await?;
+    Ok(topics.iter().map(|name| read(name, rows.remove(*name))).collect())
+}
+
+/// Reads the configuration of one of the brokers.
+pub async fn broker_config(brokers: &dyn Brokers, cluster: &Cluster) -> Result<Config> {
+    let name = cluster.brokers.first().map(i32::to_string).unwrap_or_default();
+    read(&name, describe(brokers, cluster, BROKER, &[&name]).await?.remove(&name))
+}
+
+async fn describe(
+    brokers: &dyn Brokers,
+    cluster: &Cluster,
+    kind: i8,
+    names: &[&str],
+) -> Result<BTreeMap<String, DescribeConfigsResult>> {
+    let resource = DescribeConfigsResource::default().with_resource_type(kind).with_configuration_keys(None);
+    let resources = names.iter().map(|name| resource.clone().with_resource_name(text(name))).collect();
+    // Brokers can have different defaults, so the values would alternate if any broker answered.
+    let first = cluster.brokers.first().copied().map_or(Target::Any, Target::Broker);
+    let response = ask!(brokers, first, DescribeConfigs, DescribeConfigsRequest::default().with_resources(resources))?;
+    Ok(response.results.into_iter().map(|row| (row.resource_name.to_string(), row)).collect())
+}
+
+fn read(name: &str, row: Option<DescribeConfigsResult>) -> Result<Config> {
+    let row = row.ok_or_else(|| Error::malformed(API, "a resource is missing"))?;
+    check(API, row.error_code, Operation::DescribeConfigs, name)?;
+    let set = row.configs.iter().filter(|key| key.config_source != DEFAULT_CONFIG).map(|key| key.name.to_string());
+    let values = row.configs.iter().filter_map(|key| Some((key.name.to_string(), key.value.as_ref()?.to_string())));
+    Ok(Config { values: values.collect(), set: set.collect() })
+}

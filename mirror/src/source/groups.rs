@@ -1,0 +1,199 @@
+//! The groups of a cluster, and their offsets.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use kafka_protocol::messages::describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestGroup;
+use kafka_protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
+use kafka_protocol::messages::{
+    DescribeShareGroupOffsetsRequest, ListGroupsRequest, OffsetFetchRequest, OffsetFetchResponse,
+};
+use millrace_client::ClientError;
+use millrace_client::core::raw::Target;
+use millrace_metadata::CONSUMER_OFFSETS;
+use millrace_types::acl::Operation;
+use millrace_types::{ErrorCode, Offset};
+
+use super::request::{BATCH, ask, check, text, together};
+use super::topics::Cluster;
+use crate::error::{Error, Result};
+use crate::host::Brokers;
+
+/// A consumer group of either protocol, or a share group.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Group {
+    /// The group id.
+    pub id: String,
+    /// Whether it is a share group.
+    pub is_share: bool,
+    /// The broker that has listed the group.
+    pub coordinator: i32,
+    /// Whether the group has members. Kafka's list lacks this before version 2.6.
+    pub has_members: Option<bool>,
+    /// The committed offsets, or the start offsets of a share group, by topic and partition.
+    pub offsets: Offsets,
+}
+
+type Offsets = BTreeMap<(String, i32), Committed>;
+
+/// The offset of a group in a partition.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Committed {
+    /// The next offset to read.
+    pub offset: Offset,
+    /// The text that the consumer has committed with it.
+    pub metadata: String,
+}
+
+/// Reads all groups, with their offsets in `topics`. The errors tell which groups or offsets may be missing.
+/// An offset that an open transaction is about to replace is such an error.
+pub async fn groups(brokers: &dyn Brokers, cluster: &Cluster, topics: &[&str]) -> (Vec<Group>, Vec<Error>) {
+    Reader { brokers, topics: topics.iter().copied().collect(), require_stable: true }.all(cluster).await
+}
+
+/// Like [`groups`], but ignores open transactions. A running application may have one at all times.
+pub async fn groups_in_use(brokers: &dyn Brokers, cluster: &Cluster, topics: &[&str]) -> (Vec<Group>, Vec<Error>) {
+    Reader { brokers, topics: topics.iter().copied().collect(), require_stable: false }.all(cluster).await
+}
+
+struct Reader<'a> {
+    brokers: &'a dyn Brokers,
+    topics: BTreeSet<&'a str>,
+    require_stable: bool,
+}
+
+/// The topic, partition, error code, offset and metadata of a response's row.
+type Row<'a> = (&'a str, i32, i16, Offset, Option<&'a str>);
+
+/// OffsetFetch has the same rows in different types before and after version 8.
+macro_rules! rows {
+    ($topics:expr) => {
+        $topics.iter().flat_map(|topic| {
+            topic.partitions.iter().map(|row| {
+                let metadata = row.metadata.as_deref();
+                (topic.name.as_str(), row.partition_index, row.error_code, row.committed_offset, metadata)
+            })
+        })
+    };
+}
+
+impl Reader<'_> {
+    async fn all(&self, cluster: &Cluster) -> (Vec<Group>, Vec<Error>) {
+        let (mut groups, mut errors) = (Vec::new(), Vec::new());
+        // No broker lists the groups of a coordinator that is offline.
+        let leaders = cluster.topics.get(CONSUMER_OFFSETS).into_iter().flat_map(|topic| &topic.leaders);
+        if let Some((partition, _)) = (0..).zip(leaders).find(|(_, leader)| leader.broker.is_none()) {
+            errors
+                .push(ClientError::NoLeader { topic: CONSUMER_OFFSETS.into(), partition, replicas: [].into() }.into());
+        }
+        for read in together(cluster.brokers.iter().map(|broker| self.of_broker(*broker))).await {
+            let (listed, failed) = read.unwrap_or_else(|error| (Vec::new(), vec![error]));
+            groups.extend(listed);
+            errors.extend(failed);
+        }
+        // A deposed coordinator may still answer, with old offsets.
+        let mut ids = BTreeSet::new();
+        let twice: BTreeSet<String> =
+            groups.iter().map(|group| &group.id).filter(|id| !ids.insert(*id)).cloned().collect();
+        groups.retain(|group| !twice.contains(&group.id));
+        let moving = |id: &String| check("ListGroups", ErrorCode::NotCoordinator.code(), Operation::Describe, id).err();
+        errors.extend(twice.iter().filter_map(moving));
+        (groups, errors)
+    }
+
+    async fn of_broker(&self, coordinator: i32) -> Result<(Vec<Group>, Vec<Error>)> {
+        let list = ask!(self.brokers, Target::Broker(coordinator), ListGroups, ListGroupsRequest::default())?;
+        check("ListGroups", list.error_code, Operation::Describe, "")?;
+        let groups = list.groups.iter().map(|row| Group {
+            id: row.group_id.to_string(),
+            is_share: &*row.protocol_type == "share",
+            coordinator,
+            has_members: (!row.group_state.is_empty()).then(|| !matches!(&*row.group_state, "Empty" | "Dead")),
+            offsets: Offsets::new(),
+        });
+        let (shares, mut groups): (Vec<Group>, Vec<Group>) = groups.partition(|group| group.is_share);
+        let mut read = BTreeMap::new();
+        for batch in groups.chunks(BATCH) {
+            read.extend(self.committed(coordinator, batch).await?);
+        }
+        let mut errors = Vec::new();
+        for batch in shares.chunks(BATCH) {
+            match self.starts(coordinator, batch).await {
+                Ok(starts) => read.extend(starts),
+                Err(error) => read.extend(batch.iter().map(|group| (group.id.clone(), Err(error.clone())))),
+            }
+        }
+        groups.extend(shares);
+        for group in &mut groups {
+            match read.remove(&group.id).unwrap_or_else(|| Err(Error::malformed("OffsetFetch", "a group is missing"))) {
+                Ok(offsets) => group.offsets = offsets,
+                Err(error) => errors.push(error),
+            }
+        }
+        Ok((groups, errors))
+    }
+
+    async fn committed(&self, broker: i32, groups: &[Group]) -> Result<Vec<(String, Result<Offsets>)>> {
+        const API: &str = "OffsetFetch";
+        let all = self.fetch(broker, groups).await?.groups;
+        if !all.is_empty() {
+            let read = all.iter().map(|one| self.offsets(API, &one.group_id, one.error_code, rows!(one.topics)));
+            return Ok(read.collect());
+        }
+        // Before version 8, a request has room for one group.
+        let responses = together(groups.chunks(1).map(|one| self.fetch(broker, one))).await;
+        let read = groups.iter().zip(responses).map(|(group, response)| {
+            response.map(|one| self.offsets(API, &group.id, one.error_code, rows!(one.topics)))
+        });
+        read.collect()
+    }
+
+    async fn fetch(&self, broker: i32, groups: &[Group]) -> Result<OffsetFetchResponse> {
+        let row = OffsetFetchRequestGroup::default().with_topics(None);
+        let rows = groups.iter().map(|group| row.clone().with_group_id(text(&group.id).into())).collect();
+        let request = OffsetFetchRequest::default().with_groups(rows).with_require_stable(self.require_stable);
+        ask!(self.brokers, Target::Broker(broker), OffsetFetch, request)
+    }
+
+    async fn starts(&self, broker: i32, groups: &[Group]) -> Result<Vec<(String, Result<Offsets>)>> {
+        let row = DescribeShareGroupOffsetsRequestGroup::default().with_topics(None);
+        let rows = groups.iter().map(|group| row.clone().with_group_id(text(&group.id).into())).collect();
+        let request = DescribeShareGroupOffsetsRequest::default().with_groups(rows);
+        let response = ask!(self.brokers, Target::Broker(broker), DescribeShareGroupOffsets, request)?;
+        let read = response.groups.iter().map(|group| {
+            let rows = group.topics.iter().flat_map(|topic| {
+                let name = topic.topic_name.as_str();
+                topic
+                    .partitions
+                    .iter()
+                    .map(move |row| (name, row.partition_index, row.error_code, row.start_offset, None))
+            });
+            self.offsets("DescribeShareGroupOffsets", &group.group_id, group.error_code, rows)
+        });
+        Ok(read.collect())
+    }
+
+    fn offsets<'a>(
+        &self,
+        api: &'static str,
+        group: &str,
+        code: i16,
+        rows: impl Iterator<Item = Row<'a>>,
+    ) -> (String, Result<Offsets>) {
+        let read = || {
+            let mut offsets = Offsets::new();
+            // The group may have been deleted since it was listed.
+            if code != ErrorCode::GroupIdNotFound.code() {
+                check(api, code, Operation::Describe, group)?;
+            }
+            for (topic, partition, code, offset, metadata) in rows.filter(|row| self.topics.contains(row.0)) {
+                check(api, code, Operation::Describe, group)?;
+                if offset >= 0 {
+                    let metadata = metadata.unwrap_or_default().to_owned();
+                    offsets.insert((topic.to_owned(), partition), Committed { offset, metadata });
+                }
+            }
+            Ok(offsets)
+        };
+        (group.to_owned(), read())
+    }
+}

@@ -1,0 +1,17 @@
+//! Typed reads of a cluster, in batches. Nothing here retries a request.
+
+mod configs;
+mod ends;
+mod groups;
+mod members;
+mod request;
+mod security;
+mod topics;
+
+pub use self::configs::{Config, broker_config, configs};
+pub use self::ends::{End, Ends, ends, epoch_ends};
+pub use self::groups::{Committed, Group, groups, groups_in_use};
+pub use self::members::readers;
+pub(crate) use self::request::{BATCH, ask, check, text, together};
+pub use self::security::{acls, create_acls, delete_acls, quotas, users};
+pub use self::topics::{Cluster, Leader, SourceTopic, cluster, cluster_with_operations, cluster_without_topics, sizes};

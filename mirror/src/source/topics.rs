@@ -1,0 +1,131 @@
+//! The brokers and topics of a cluster, and the sizes of the topics.
+
+use std::collections::BTreeMap;
+
+use kafka_protocol::messages::metadata_response::MetadataResponseTopic;
+use kafka_protocol::messages::{DescribeLogDirsRequest, MetadataRequest};
+use millrace_client::ClientError;
+use millrace_client::core::raw::Target;
+use millrace_metadata::Topic;
+use millrace_types::acl::Operation;
+use millrace_types::{LeaderEpoch, TopicId};
+
+use super::request::{ask, check, together};
+use crate::error::{Error, Result};
+use crate::host::Brokers;
+
+/// A cluster, as one of its brokers describes it.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Cluster {
+    /// The cluster id.
+    pub id: String,
+    /// The running brokers, in rising order.
+    pub brokers: Vec<i32>,
+    /// The topics that the user may describe.
+    pub topics: BTreeMap<String, SourceTopic>,
+}
+
+/// A topic of a [`Cluster`].
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct SourceTopic {
+    /// The topic id, if the cluster has such ids.
+    pub id: Option<TopicId>,
+    /// Whether the cluster keeps its own state in the topic.
+    pub is_internal: bool,
+    /// The leader of each partition.
+    pub leaders: Vec<Leader>,
+    /// The number of replicas of a partition.
+    pub replicas: i16,
+    /// One bit for each operation that the user may perform. It is negative if they are unknown.
+    operations: i32,
+}
+
+/// The leader of a partition.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Leader {
+    /// The broker, if the partition has a leader.
+    pub broker: Option<i32>,
+    /// The leader epoch, or -1.
+    pub epoch: LeaderEpoch,
+}
+
+impl Cluster {
+    /// The topic that `ours` was copied from. A later topic of the same name does not count.
+    #[must_use]
+    pub fn origin_of(&self, ours: &Topic) -> Option<&SourceTopic> {
+        let id = ours.adopted.as_ref()?.source_id;
+        self.topics.get(&*ours.name).filter(|theirs| id.zip(theirs.id).is_none_or(|(old, new)| old == new))
+    }
+}
+
+impl SourceTopic {
+    /// Whether the user is known to lack `operation` on the topic.
+    #[must_use]
+    pub const fn forbids(&self, operation: Operation) -> bool {
+        self.operations >= 0 && self.operations & (1 << operation.code()) == 0
+    }
+
+    fn read(row: &MetadataResponseTopic) -> Option<(String, Self)> {
+        let mut leaders = vec![Leader { broker: None, epoch: -1 }; row.partitions.len()];
+        for partition in &row.partitions {
+            *leaders.get_mut(usize::try_from(partition.partition_index).ok()?)? =
+                Leader { broker: Some(partition.leader_id.0).filter(|id| *id >= 0), epoch: partition.leader_epoch };
+        }
+        let id = (!row.topic_id.is_nil()).then_some(TopicId(row.topic_id));
+        // A partition has more replicas while it moves.
+        let replicas = row.partitions.iter().map(|partition| partition.replica_nodes.len()).min()?.try_into().ok()?;
+        let topic =
+            Self { id, is_internal: row.is_internal, leaders, replicas, operations: row.topic_authorized_operations };
+        Some((row.name.as_ref()?.to_string(), topic))
+    }
+}
+
+/// Reads the brokers and all topics.
+pub async fn cluster(brokers: &dyn Brokers) -> Result<Cluster> {
+    read(brokers, MetadataRequest::default().with_topics(None)).await
+}
+
+/// Reads only the brokers.
+pub async fn cluster_without_topics(brokers: &dyn Brokers) -> Result<Cluster> {
+    read(brokers, MetadataRequest::default().with_topics(Some(Vec::new()))).await
+}
+
+/// Like [`cluster`], with the answers to [`SourceTopic::forbids`]. They cost a broker eight checks for each topic.
+pub async fn cluster_with_operations(brokers: &dyn Brokers) -> Result<Cluster> {
+    read(brokers, MetadataRequest::default().with_topics(None).with_include_topic_authorized_operations(true)).await
+}
+
+async fn read(brokers: &dyn Brokers, request: MetadataRequest) -> Result<Cluster> {
+    let response = ask!(brokers, Target::Any, Metadata, request)?;
+    let id = response.cluster_id.ok_or(ClientError::UnsupportedVersion { api: "Metadata with a cluster id" })?;
+    let mut running: Vec<i32> = response.brokers.iter().map(|broker| broker.node_id.0).collect();
+    running.sort_unstable();
+    if running.is_empty() {
+        return Err(Error::malformed("Metadata", "it names no broker"));
+    }
+    let topics = response.topics.iter().filter_map(SourceTopic::read).collect();
+    Ok(Cluster { id: id.to_string(), brokers: running, topics })
+}
+
+/// Reads the bytes of each topic on the disks of its leaders.
+pub async fn sizes(brokers: &dyn Brokers, cluster: &Cluster) -> Result<BTreeMap<String, u64>> {
+    let read = async |id: &i32| {
+        ask!(brokers, Target::Broker(*id), DescribeLogDirs, DescribeLogDirsRequest::default().with_topics(None))
+    };
+    let mut sizes = BTreeMap::<String, u64>::new();
+    for (id, response) in cluster.brokers.iter().zip(together(cluster.brokers.iter().map(read)).await) {
+        let response = response?;
+        check("DescribeLogDirs", response.error_code, Operation::Describe, "")?;
+        for row in response.results.iter().flat_map(|directory| &directory.topics) {
+            let Some(topic) = cluster.topics.get(row.name.as_str()) else { continue };
+            let leader = |index: i32| topic.leaders.get(usize::try_from(index).ok()?)?.broker;
+            let size = sizes.entry(row.name.to_string()).or_default();
+            for log in row.partitions.iter().filter(|log| !log.is_future_key) {
+                if leader(log.partition_index) == Some(*id) {
+                    *size = size.saturating_add(log.partition_size.try_into().unwrap_or(0));
+                }
+            }
+        }
+    }
+    Ok(sizes)
+}

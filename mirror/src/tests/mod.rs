@@ -1,0 +1,6 @@
+//! The plan, the executor and promotions, between real metadata and a source that the test edits.
+
+mod executor;
+mod kafka;
+mod promotion;
+mod world;

@@ -1,0 +1,138 @@
+//! This cluster, with virtual time and a running executor.
+
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::task::Poll;
+use std::time::Duration;
+
+use futures_util::FutureExt;
+use futures_util::future::LocalBoxFuture;
+use millrace_cluster::calls::{RoutedAnswer, RoutedCall};
+use millrace_coordinator::Import;
+use millrace_metadata::adoption::Adopted;
+use millrace_metadata::{Command, CommandResult, Image, TopicIds, apply, plan};
+use millrace_types::{Now, Offset, TopicPartition};
+
+use super::kafka::Kafka;
+use crate::executor::{Findings, run};
+use crate::follower::tests::mirrored;
+use crate::host::Here;
+use crate::report::{Report, Reports, newest};
+use crate::timing::Timing;
+
+pub(super) struct World {
+    pub(super) kafka: RefCell<Kafka>,
+    /// The last stable offset and the end of each topic's partition 0. No other partition has a report.
+    pub(super) copied: RefCell<BTreeMap<&'static str, (Offset, Offset)>>,
+    /// The epoch and the offset of the import that the coordinator has kept.
+    imported: Cell<Option<(u64, Offset)>>,
+    pub(super) findings: RefCell<Findings>,
+    image: RefCell<Arc<Image>>,
+    ids: RefCell<TopicIds>,
+    now: Cell<Now>,
+}
+
+impl World {
+    /// The source has 10 records in `t` and in `out`, and the group is at 4. Only `t` has a mirror yet.
+    pub(super) fn new() -> Self {
+        let ends = [("t", vec![10]), ("out", vec![10])].into();
+        Self {
+            kafka: RefCell::new(Kafka { id: "k", ends, committed: 4, ..Kafka::default() }),
+            copied: RefCell::new([("t", (10, 10)), ("out", (10, 10))].into()),
+            imported: Cell::default(),
+            findings: RefCell::default(),
+            image: RefCell::new(mirrored("delete").image()),
+            ids: RefCell::new(TopicIds::new(2)),
+            now: Cell::default(),
+        }
+    }
+
+    /// Runs `test` beside the executor, from a second after its start.
+    pub(super) fn run(&self, test: impl Future<Output = ()>) {
+        let publish = |findings: &Findings| self.findings.borrow_mut().clone_from(findings);
+        let mut executor = Box::pin(run(&self.kafka, self, Timing::default(), &publish));
+        let mut test = Box::pin(self.pass(1).then(|()| test));
+        while executor.as_mut().now_or_never().is_none() && test.as_mut().now_or_never().is_none() {
+            let Now { instant, wall } = self.now();
+            assert!(wall < 600_000, "the test does not end");
+            self.now.set(Now { instant: instant.after(Duration::from_millis(20)), wall: wall + 20 });
+        }
+    }
+
+    pub(super) async fn pass(&self, seconds: u64) {
+        self.sleep(Duration::from_secs(seconds)).await;
+    }
+
+    /// Sets the source's end of a topic, and ours.
+    pub(super) fn ends(&self, topic: &'static str, theirs: Offset, ours: Offset) {
+        self.kafka.borrow_mut().ends.insert(topic, vec![theirs]);
+        self.copied.borrow_mut().insert(topic, (ours, ours));
+    }
+
+    pub(super) fn imported(&self) -> Option<Offset> {
+        self.imported.get().map(|(_, offset)| offset)
+    }
+
+    pub(super) fn imported_epoch(&self) -> u64 {
+        self.imported.get().unwrap().0
+    }
+
+    pub(super) fn adopted(&self, topic: &str) -> Arc<Adopted> {
+        self.image().topic(topic).unwrap().adopted.clone().unwrap()
+    }
+}
+
+impl Here for World {
+    fn now(&self) -> Now {
+        self.now.get()
+    }
+
+    fn sleep(&self, time: Duration) -> LocalBoxFuture<'_, ()> {
+        let end = self.now().instant.after(time);
+        Box::pin(std::future::poll_fn(move |_| if self.now().instant < end { Poll::Pending } else { Poll::Ready(()) }))
+    }
+
+    fn image(&self) -> Arc<Image> {
+        Arc::clone(&self.image.borrow())
+    }
+
+    fn command(&self, command: Command) -> LocalBoxFuture<'_, CommandResult> {
+        let planned = plan(&self.image(), &mut self.ids.borrow_mut(), command);
+        planned.entry.inspect(|entry| apply(Arc::make_mut(&mut self.image.borrow_mut()), entry).unwrap());
+        Box::pin(std::future::ready(planned.result))
+    }
+
+    fn call(&self, call: RoutedCall) -> LocalBoxFuture<'_, RoutedAnswer> {
+        let RoutedCall::Import { body, .. } = call else { panic!("{call:?}") };
+        let import = Import::decode(&body).unwrap();
+        if self.imported.get().is_none_or(|(epoch, _)| epoch <= import.epoch) {
+            self.imported.set(import.offsets.values().next().map(|(offset, _)| (import.epoch, *offset)));
+        }
+        Box::pin(std::future::ready(RoutedAnswer::Done))
+    }
+
+    fn reports(&self) -> LocalBoxFuture<'_, Reports> {
+        let (image, copied) = (self.image(), self.copied.borrow());
+        let reports = copied.iter().filter_map(|(name, &(stable, end))| {
+            let topic = image.topic(name)?;
+            Some(Report {
+                partition: TopicPartition::new(topic.id, 0),
+                epoch: 0,
+                start: 0,
+                stable,
+                end,
+                cut: (!topic.is_mirror()).then_some(end),
+                aborted: Vec::new(),
+                source_end: None,
+                equal_in: Some(0),
+                level_at: self.now().wall,
+                copied_per_second: 0,
+                added_per_second: 0,
+                stop: self.adopted(name).stopped.get(&0).copied(),
+                error: None,
+            })
+        });
+        Box::pin(std::future::ready(newest(reports)))
+    }
+}
