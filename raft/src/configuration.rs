@@ -1,7 +1,7 @@
 //! The members of a partition. Configurations are stored outside the log, and ordered by their ids. Each change adds or
 //! removes at most one voter (rule R15).
 
-use millrace_types::LeaderEpoch;
+use millrace_types::{LeaderEpoch, Offset};
 
 use crate::identity::ReplicaKey;
 use crate::quorum;
@@ -52,8 +52,15 @@ pub struct ConfigurationId {
     pub generation: u32,
     /// Epoch of the leader that created the configuration, or reissued it after its election.
     pub epoch: LeaderEpoch,
-    /// Increases with each membership change.
+    /// Increases with each change.
     pub version: u32,
+}
+
+impl ConfigurationId {
+    /// Whether an operator has forced the configuration, and no leader has reissued it yet.
+    pub(crate) const fn is_forced(self) -> bool {
+        self.generation > 0 && self.epoch == 0
+    }
 }
 
 /// The members of a partition.
@@ -65,6 +72,8 @@ pub struct Configuration {
     pub voters: Vec<Voter>,
     /// Replicas that fetch without a vote, to become voters when they have caught up.
     pub learners: Vec<ReplicaKey>,
+    /// For a promoted mirror: the offset at which the copied records end, and its own ones begin (rule E11).
+    pub cut: Option<Offset>,
 }
 
 /// A membership change that adds or removes a single replica.
@@ -87,7 +96,7 @@ impl Configuration {
     #[must_use]
     pub const fn first(voters: Vec<Voter>) -> Self {
         let version = if voters.is_empty() { 0 } else { 1 };
-        Self { id: ConfigurationId { generation: 0, epoch: 0, version }, voters, learners: Vec::new() }
+        Self { id: ConfigurationId { generation: 0, epoch: 0, version }, voters, learners: Vec::new(), cut: None }
     }
 
     /// As [`Configuration::first`], in `generation`. That of a restored partition lies above the epochs of its log.

@@ -92,6 +92,8 @@ pub enum Event {
     /// Add or remove one member. Only the leader does that, and only while [`crate::Raft::change_blocked`] returns
     /// `None`.
     Change(Change),
+    /// Add the log end offset to the configuration as its cut. Ignored unless [`crate::Raft::may_cut`].
+    Cut,
     /// An operator replaces the configuration, because a majority of the voters is lost for good. The event is ignored
     /// unless the new configuration has a greater generation number.
     Force(Configuration),

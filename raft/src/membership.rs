@@ -18,6 +18,31 @@ impl Raft {
         }
     }
 
+    /// Whether this replica leads, and a majority holds its newest configuration. Every later leader then begins with
+    /// that configuration, or with a successor of it.
+    #[must_use]
+    pub fn is_configuration_held(&self) -> bool {
+        let leader = self.role.as_leader().filter(|_| self.state.takes_part() && !self.state.members.is_changing());
+        leader.is_some_and(|leader| leader.is_configuration_held(&self.state))
+    }
+
+    /// Whether this leader may add the cut now (rule E11). Its whole log must be committed, or a former leader's
+    /// records could return above the cut. The host must append nothing until a majority holds the cut.
+    #[must_use]
+    pub fn may_cut(&self) -> bool {
+        let leader = self.role.as_leader().filter(|leader| leader.takes_records());
+        let is_committed = leader.is_some_and(|leader| leader.commit() == Some(self.state.log.end()));
+        is_committed && self.is_configuration_held() && self.state.configuration().cut.is_none()
+    }
+
+    pub(crate) fn cut(&mut self, out: &mut Vec<Effect>) {
+        if self.may_cut() {
+            let mut next = Configuration { cut: Some(self.state.log.end()), ..self.state.configuration().clone() };
+            next.id.version += 1;
+            self.adopt(next, out);
+        }
+    }
+
     /// Adopts a configuration that an operator has forced after the loss of a majority. It is ignored unless its
     /// generation number is higher than that of the current configuration.
     pub(crate) fn force(&mut self, configuration: Configuration, out: &mut Vec<Effect>) {
@@ -27,7 +52,11 @@ impl Raft {
     }
 
     /// Adopts `configuration` if it is newer than every configuration that this replica has adopted so far.
-    pub(crate) fn adopt(&mut self, configuration: Configuration, out: &mut Vec<Effect>) {
+    pub(crate) fn adopt(&mut self, mut configuration: Configuration, out: &mut Vec<Effect>) {
+        // The operator may have asked a replica that is behind. The cut must be that of the log which wins the election.
+        if configuration.id.is_forced() {
+            configuration.cut = self.state.configuration().cut;
+        }
         if self.state.members.adopt(configuration.id) {
             self.write_configuration(configuration, out);
         }

@@ -75,6 +75,7 @@ impl Raft {
             Event::Hint { leader, epoch } => self.hint(leader, epoch, out),
             Event::Transfer { to } => self.transfer(now, to, out),
             Event::Change(change) => self.change_members(change, out),
+            Event::Cut => self.cut(out),
             Event::Force(configuration) => self.force(configuration, out),
             Event::Configure(settings) => self.state.configure(settings),
             Event::Unfit(is_unfit) => {

@@ -47,6 +47,23 @@ pub enum Acks {
     All,
 }
 
+/// A range of the source's log, for a mirror (rules E2, E3).
+#[derive(Debug)]
+pub struct SourceBatches {
+    /// The epoch that the replica must lead. Otherwise the copy fails with `NOT_LEADER_OR_FOLLOWER`.
+    pub leader_epoch: LeaderEpoch,
+    /// The offset at which the log must end. Otherwise the copy fails with `OFFSET_OUT_OF_RANGE`.
+    pub at: Offset,
+    /// Whole batches in rising order from `at` on, or none. The caller has verified their checksums.
+    pub batches: Bytes,
+    /// The end of the range. Fillers take the offsets that no batch has.
+    pub upto: Offset,
+    /// The source's log start offset.
+    pub source_start: Offset,
+    /// The time at which the copy fails with `REQUEST_TIMED_OUT`.
+    pub deadline: Instant,
+}
+
 /// The operations of a partition's replica.
 #[derive(Debug)]
 pub enum PartitionOp {
@@ -66,6 +83,9 @@ pub enum PartitionOp {
         /// The time at which the produce fails with `REQUEST_TIMED_OUT`.
         deadline: Instant,
     },
+    /// Append batches of the source to a mirror. Answered like a produce with acks=all. After a failure the log may have
+    /// the first batches. A partition that is no mirror answers `POLICY_VIOLATION`.
+    Copy(Box<SourceBatches>),
     /// End a producer's transaction. Answered with [`PartitionAnswer::MarkerCommitted`] once the high watermark has
     /// passed the marker. A fenced marker gets [`PartitionAnswer::Refused`].
     WriteMarker {

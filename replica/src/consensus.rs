@@ -12,7 +12,7 @@ use crate::settings::Replication;
 /// Builds a partition's Raft settings from the settings of its topic.
 pub(crate) fn settings(log: &LogConfig, replication: Replication, timing: &Settings) -> Settings {
     let flush = flush_mode(log);
-    let Replication { min_in_sync, ack_policy, unclean_recovery, lag_max } = replication;
+    let Replication { min_in_sync, ack_policy, unclean_recovery, lag_max, .. } = replication;
     // A replica gets as much time to go on reading as a consumer does.
     let retention = log.compaction.map_or(0, |config| u64::try_from(config.delete_retention_ms).unwrap_or(0));
     let copy_patience = timing.copy_patience.max(Duration::from_millis(retention));

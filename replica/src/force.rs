@@ -83,7 +83,7 @@ impl Force {
         let stays = |voter: &&Voter| named.contains(&voter.key.broker) && present.is_data_voter(voter.key);
         let id = ConfigurationId { generation: raft.newest_generation() + 1, epoch: 0, version: 1 };
         let voters = present.voters.iter().filter(stays).copied().collect();
-        Ok(Configuration { id, voters, learners: Vec::new() })
+        Ok(Configuration { id, voters, learners: Vec::new(), cut: present.cut })
     }
 
     /// Called when `configuration` takes effect. Answers the pending request if `configuration` has the generation that

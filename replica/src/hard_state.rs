@@ -165,6 +165,7 @@ fn configuration(known: &wal::Configuration) -> raft::Configuration {
         id,
         voters: known.voters.iter().filter_map(voter).collect(),
         learners: known.voters.iter().filter(is_learner).map(key).collect(),
+        cut: known.cut,
     }
 }
 
@@ -179,7 +180,7 @@ fn stored(configuration: &raft::Configuration) -> wal::Configuration {
     });
     let learners = configuration.learners.iter().map(|key| voter(*key, wal::VoterRole::Learner));
     let raft::ConfigurationId { generation, epoch, version } = configuration.id;
-    wal::Configuration { generation, epoch, version, voters: voters.chain(learners).collect() }
+    wal::Configuration { generation, epoch, version, voters: voters.chain(learners).collect(), cut: configuration.cut }
 }
 
 /// Converts a Raft record to a WAL record. Returns `None` for truncations, resets and a witness's end offset, which are
@@ -221,6 +222,7 @@ mod tests {
             id: ConfigurationId { generation: 1, epoch: 2, version: 3 },
             voters: vec![Voter { key: key(2), role: VoterRole::Data }, Voter { key: key(1), role: VoterRole::Witness }],
             learners: vec![key(5), key(4)],
+            cut: Some(6),
         };
         assert_eq!(configuration(&stored(&known)), known);
     }

@@ -22,7 +22,7 @@ pub(crate) struct Change {
 pub(crate) fn publish(state: &State) -> Change {
     let (view, raft) = (&state.view, &state.raft);
     let epoch = raft.epoch();
-    let leads = state.is_elected() && raft.acknowledged().epoch == epoch && state.log.is_intact();
+    let leads = state.is_ready_to_lead();
     // Clients may ask for the latest offset as soon as they see the new leader. So the high watermark, and whether it
     // may be reported as the latest offset, must be published before `set_leadership` below (rule R19).
     view.set_reports_latest(raft.latest().is_some());

@@ -25,6 +25,7 @@
 //! | `members.rs`, `force.rs` | steps to the intended voters; a configuration that an operator forces |
 //! | `reservation.rs`, `space.rs` | a replica without a vote copies only while the broker's disk keeps its reserve |
 //! | `keys/` | the key index of a topic with conditional appends, its leases, and the check of conditions |
+//! | `adoption.rs` | whether the leader of an adopted topic copies or takes writes |
 //! | `tiering.rs` | uploads to the store, and the deletion of uploaded segments |
 //! | `upkeep.rs` | the search for corrupt records, and their repair from other replicas |
 //! | `state.rs`, `lifecycle.rs` | the state that these parts share: consensus, log, published view, phase |
@@ -35,6 +36,7 @@
 
 #![forbid(unsafe_code)]
 
+mod adoption;
 mod call;
 mod consensus;
 mod core;
@@ -70,7 +72,7 @@ mod view;
 mod witness;
 
 pub use self::core::Core;
-pub use call::{Acks, Caller, ConnectionId, PartitionAnswer, PartitionOp, ReplicaDescription, ReplyTo};
+pub use call::{Acks, Caller, ConnectionId, PartitionAnswer, PartitionOp, ReplicaDescription, ReplyTo, SourceBatches};
 pub use event::{FORCE_PATIENCE, ForceRefusal, Forced, ReplicaEffect, ReplicaEvent, TargetVoters};
 pub use hard_state::{HardState, Part};
 pub use job::{DiskJob, JobResult};

@@ -12,11 +12,13 @@
 //! | `compaction.rs` | when the log is compacted, and the steps of a pass |
 //! | `scrub.rs` | checks of flushed records |
 //! | `copied.rs` | how far the logs were compacted from which records are copied |
+//! | `mirror.rs` | the appends of a mirror's leader |
 //! | `disk_health.rs` | whether the disk hangs or is full |
 
 mod compaction;
 mod copied;
 mod disk_health;
+mod mirror;
 mod recovery;
 mod retention;
 mod scrub;
@@ -147,6 +149,11 @@ impl LogWriter {
             Entry::Marker(marker, None) => self.log.append_marker(marker, epoch, now),
             Entry::Marker(marker, Some(token)) => self.log.append_verified_marker(marker, token, epoch, now),
         };
+        self.note_append(appended, now)
+    }
+
+    /// Notes whether a leader's append has found the disk full, and passes its result on.
+    fn note_append<T>(&mut self, appended: Result<T, AppendError>, now: Now) -> Result<T, AppendError> {
         match &appended {
             Ok(_) => self.health.appended(),
             Err(error @ AppendError::Full(_)) => self.refused_for_space(now, error),

@@ -115,6 +115,16 @@ pub enum Mutation {
     RenewWithNewToken,
     /// A record is appended although its lock has another token.
     IgnoreFence,
+    /// A mirror takes batches that were fetched for another epoch or log end (rule E2).
+    CopyAtAnyEnd,
+    /// The broker's metadata decide whether a leader copies or takes writes (rule E11).
+    PromoteByMetadata,
+    /// A leader takes writes before a majority holds the cut (rule E11).
+    WriteBeforeCutHeld,
+    /// A leader copies before a majority holds its configuration (rule E11).
+    CopyBeforeConfigurationHeld,
+    /// Transactions that are open at the cut stay open (rule E11).
+    PromoteOpenTransaction,
 }
 
 millrace_types::mutation_switch!(Mutation);

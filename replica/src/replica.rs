@@ -1,6 +1,7 @@
 //! The state machine of a replica: dispatches each event to the component that handles it.
 
 mod invariants;
+mod promotion;
 mod raft_effects;
 mod settle;
 mod start_and_stop;
@@ -14,6 +15,7 @@ use millrace_tier::{StoreHealth, Uploader};
 use millrace_types::{Instant, Now, Offset, TopicPartition};
 
 use self::invariants::Before;
+use crate::adoption::Adoption;
 use crate::call::{PartitionOp, ReplyTo};
 use crate::consensus;
 use crate::core::Core;
@@ -98,6 +100,8 @@ impl Replica {
     #[must_use]
     pub fn new(parts: ReplicaParts) -> Self {
         let ReplicaParts { partition, log, recovery, me, mut hard_state, first, replication, timing, .. } = parts;
+        // The cut outlasts a configuration that is dropped here.
+        let first = Configuration { cut: hard_state.configuration.as_ref().and_then(|known| known.cut), ..first };
         hard_state.doubt_sole_vote(me, &first);
         let view = Arc::new(PartitionView::new(partition, log.view()));
         let restored = hard_state.restored(&log, &recovery, first);
@@ -108,6 +112,7 @@ impl Replica {
                 raft: Raft::new(me, restored, settings, consensus::seed(partition, me)),
                 log: LogWriter::new(log, Arc::clone(&view), recovery, lacks_epochs, parts.check_interval),
                 lifecycle: Lifecycle::default(),
+                adoption: Adoption::new(replication.origin),
                 view,
             },
             requests: Requests::default(),

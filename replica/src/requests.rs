@@ -3,16 +3,18 @@
 //!
 //! | request | waits for | file |
 //! | --- | --- | --- |
-//! | produce with acks=all, transaction marker | the high watermark | `purgatory.rs` |
+//! | produce with acks=all, transaction marker, copy | the high watermark | `purgatory.rs` |
 //! | produce with acks=1 | this replica alone, as durable as the topic requires | `purgatory.rs` |
 //! | deletion of records | the deletion at every in-sync replica: else another leader would bring the records back | `deletions.rs` |
 //! | watch | the high watermark, or another leader | `watchers.rs` |
 //! | a write before this replica leads | the outcome of the election | `early.rs` |
+//! | a write or copy to an adopted topic | a majority that holds the configuration | `early.rs` |
 //! | read by key, failed condition | the high watermark, and a probe | `held.rs` |
 //! | produce that may wait for a key | the deletion of the key | `contenders.rs` |
 
 mod conditional;
 mod contenders;
+mod copies;
 mod deletions;
 mod early;
 mod held;
@@ -24,7 +26,7 @@ use std::time::Duration;
 
 use millrace_mutation::mutation;
 use millrace_raft::Refusal;
-use millrace_storage::Appended;
+use millrace_storage::{AppendError, Appended};
 use millrace_types::{ErrorCode, Instant, LeaderEpoch, Now, Offset};
 
 use self::conditional::Conditional;
@@ -32,6 +34,7 @@ use self::deletions::Deletions;
 use self::early::Early;
 use self::purgatory::{Purgatory, Reply, Waiting};
 use self::watchers::Watchers;
+use crate::adoption::Stage;
 use crate::call::{Acks, PartitionAnswer, PartitionOp, ReplicaDescription, ReplyTo};
 use crate::event::ReplicaEffect;
 use crate::lifecycle::Phase;
@@ -60,6 +63,17 @@ pub(crate) enum Next {
     GiveUp(LogFailed),
 }
 
+impl Next {
+    /// The follow-up of several appends, of which the last may have failed with `error`.
+    pub(crate) fn after_appends(error: Option<&AppendError>, state: &mut State) -> Self {
+        match error.map(|error| state.log.append_failed(error)) {
+            Some(Err(failed)) => Self::GiveUp(failed),
+            _ if state.log.stored().log_end() > state.raft.log_end() => Self::Appended,
+            _ => Self::Nothing,
+        }
+    }
+}
+
 /// The requests that are waiting for an answer from this replica.
 #[derive(Debug, Default)]
 pub(crate) struct Requests {
@@ -86,6 +100,7 @@ impl Requests {
         state: &mut State,
         out: &mut Vec<ReplicaEffect>,
     ) -> Next {
+        let stage = state.adoption.stage();
         match (op, state.lifecycle.phase()) {
             (PartitionOp::Describe, _) => answer(out, from, PartitionAnswer::Described(describe(state))),
             (_, Phase::Stopping | Phase::Closing | Phase::Stopped) => {
@@ -107,6 +122,15 @@ impl Requests {
                 } else {
                     refuse(out, from, ErrorCode::NotLeaderOrFollower);
                 }
+            }
+            (op, _) if matches!(stage, Stage::Waiting | Stage::Closing(_)) => self.keep_early(now, from, op, out),
+            // A read waits until the key index has reached the log end, so copies must not move that end meanwhile.
+            (op @ PartitionOp::Copy(_), _) if !self.early.is_empty() => self.keep_early(now, from, op, out),
+            (PartitionOp::Copy(copy), _) => return self.copy(now, from, &copy, state, out),
+            (PartitionOp::Produce { .. } | PartitionOp::WriteMarker { .. } | PartitionOp::DeleteRecords { .. }, _)
+                if stage == Stage::Copying =>
+            {
+                refuse(out, from, ErrorCode::PolicyViolation);
             }
             (op @ (PartitionOp::Produce { .. } | PartitionOp::ReadKeys { .. }), _) if self.awaits_keys(state) => {
                 self.keep_early(now, from, op, out);

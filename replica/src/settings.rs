@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use millrace_metadata::Image;
-use millrace_metadata::config::{self, TimestampType as TopicTimestamps, TopicSettings};
+use millrace_metadata::config::{self, Origin, TimestampType as TopicTimestamps, TopicSettings};
 use millrace_protocol::TimestampType;
 use millrace_raft::{AckPolicy, UncleanRecovery};
 use millrace_storage::{CompactionConfig, ConditionalConfig, LogConfig};
@@ -19,6 +19,8 @@ pub const MAX_BATCH: usize = 100 << 20;
 pub fn log_config(topic: &TopicSettings, image: &Image) -> LogConfig {
     let config = &image.local().config;
     let segment_bytes = u64::try_from(topic.segment_bytes).unwrap_or(0);
+    // A mirror's log start offset follows the source's (rule E3).
+    let has_retention = topic.delete && topic.origin != Origin::Mirror;
     LogConfig {
         segment_bytes,
         segment_index_bytes: u64::try_from(topic.segment_index_bytes).unwrap_or(0),
@@ -26,8 +28,8 @@ pub fn log_config(topic: &TopicSettings, image: &Image) -> LogConfig {
         segment_ms: if topic.compact { topic.segment_ms.min(topic.max_compaction_lag_ms) } else { topic.segment_ms },
         segment_jitter_ms: topic.segment_jitter_ms,
         // Retention applies only if `cleanup.policy` includes `delete`; -1 turns it off.
-        retention_ms: if topic.delete { topic.retention_ms } else { -1 },
-        retention_bytes: if topic.delete { topic.retention_bytes } else { -1 },
+        retention_ms: if has_retention { topic.retention_ms } else { -1 },
+        retention_bytes: if has_retention { topic.retention_bytes } else { -1 },
         compaction: compaction(topic, image),
         conditional: topic.conditional_bytes.map(|bytes| ConditionalConfig {
             // The old keys of a tiered log are not on the disk.
@@ -90,6 +92,8 @@ pub struct Replication {
     pub unclean_recovery: UncleanRecovery,
     /// How long an in-sync replica may be behind (`replica.lag.time.max.ms`).
     pub lag_max: Duration,
+    /// Whether the topic is adopted, as far as this broker's metadata know.
+    pub origin: Origin,
 }
 
 impl Default for Replication {
@@ -97,7 +101,7 @@ impl Default for Replication {
     fn default() -> Self {
         let millrace_raft::Settings { min_in_sync, ack_policy, unclean_recovery, lag_max, .. } =
             millrace_raft::Settings::default();
-        Self { min_in_sync, ack_policy, unclean_recovery, lag_max }
+        Self { min_in_sync, ack_policy, unclean_recovery, lag_max, origin: Origin::Own }
     }
 }
 
@@ -120,6 +124,7 @@ impl Replication {
                 config::UncleanRecovery::Manual => UncleanRecovery::Manual,
             },
             lag_max: Duration::from_millis(u64::try_from(image.defaults().replica_lag_max_ms).unwrap_or(u64::MAX)),
+            origin: topic.origin,
         }
     }
 }
@@ -197,6 +202,16 @@ mod tests {
     }
 
     #[test]
+    fn a_mirror_has_retention_only_after_its_promotion() {
+        let image = image(&[]);
+        let topic = TopicSettings::resolve(&map(&[("retention.ms", "5"), ("retention.bytes", "6")]), &image.layers());
+        for (origin, retention) in [(Origin::Mirror, (-1, -1)), (Origin::Promoted, (5, 6))] {
+            let config = log_config(&TopicSettings { origin, ..topic.clone() }, &image);
+            assert_eq!((config.retention_ms, config.retention_bytes), retention);
+        }
+    }
+
+    #[test]
     fn replication_follows_the_topic_and_its_broker() {
         let replication = |config: &[(&str, &str)], overrides: &[(&str, &str)]| {
             let image = image(config);
@@ -214,6 +229,7 @@ mod tests {
             ack_policy: AckPolicy::Quorum,
             unclean_recovery: UncleanRecovery::Manual,
             lag_max: Duration::from_millis(700),
+            origin: Origin::Own,
         };
         assert_eq!(replication(&broker, &[]), set);
         let after = replication(&broker, &[("unclean.recovery.strategy", "after:60000")]);

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use millrace_raft::{Raft, RoleKind};
 use millrace_types::{Offset, TopicPartition};
 
+use crate::adoption::{Adoption, Stage};
 use crate::lifecycle::{Lifecycle, Phase};
 use crate::log::LogWriter;
 use crate::view::PartitionView;
@@ -16,6 +17,7 @@ pub(crate) struct State {
     pub(crate) raft: Raft,
     pub(crate) log: LogWriter,
     pub(crate) lifecycle: Lifecycle,
+    pub(crate) adoption: Adoption,
     /// The view that other threads read. Each part publishes its own values there.
     pub(crate) view: Arc<PartitionView>,
 }
@@ -38,6 +40,16 @@ impl State {
     /// [`State::leads`].
     pub(crate) fn is_elected(&self) -> bool {
         self.raft.role() == RoleKind::Leader
+    }
+
+    /// Whether this replica is elected, and the start of its epoch and all earlier records are durable.
+    pub(crate) fn is_ready_to_lead(&self) -> bool {
+        self.is_elected() && self.raft.acknowledged().epoch == self.raft.epoch() && self.log.is_intact()
+    }
+
+    /// Whether a leader may append records of this cluster. A mirror's leader may not (rule E7).
+    pub(crate) fn takes_writes(&self) -> bool {
+        self.adoption.stage() == Stage::Writing
     }
 
     /// Whether this replica has published itself as the leader in `view`. Only then does it accept writes.

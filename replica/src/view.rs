@@ -6,7 +6,7 @@ use std::sync::{Arc, OnceLock};
 use arc_swap::{ArcSwap, ArcSwapOption};
 use millrace_storage::LogView;
 use millrace_tier::TierStatus;
-use millrace_types::{BrokerId, LeaderEpoch, Offset, TopicPartition, TransactionFlow, VerificationToken};
+use millrace_types::{BrokerId, LeaderEpoch, Offset, ProducerId, TopicPartition, TransactionFlow, VerificationToken};
 
 use crate::traffic::TrafficCounter;
 
@@ -76,6 +76,8 @@ pub struct PartitionView {
     /// See [`Self::removals`].
     removals: AtomicU64,
     key_bytes: AtomicU64,
+    /// See [`Self::cut`]; -1 for none.
+    cut: AtomicI64,
     tier_status: ArcSwapOption<TierStatus>,
 }
 
@@ -104,6 +106,7 @@ impl PartitionView {
             compacts: AtomicBool::new(false),
             removals: AtomicU64::new(0),
             key_bytes: AtomicU64::new(0),
+            cut: AtomicI64::new(-1),
             tier_status: ArcSwapOption::empty(),
         }
     }
@@ -243,6 +246,23 @@ impl PartitionView {
             self.compacts.store(compacts, Ordering::Release);
             self.removals.store(removals, Ordering::Release);
         }
+    }
+
+    /// The cut of a promoted mirror (rule E11). A leader publishes it once it takes writes.
+    #[must_use]
+    pub fn cut(&self) -> Option<Offset> {
+        Some(self.cut.load(Ordering::Acquire)).filter(|cut| *cut >= 0)
+    }
+
+    pub(crate) fn set_cut(&self, cut: Option<Offset>) {
+        self.cut.store(cut.unwrap_or(-1), Ordering::Release);
+    }
+
+    /// The producers and first offsets of the transactions that a recent promotion has aborted.
+    #[must_use]
+    pub fn aborted_at_cut(&self) -> Vec<(ProducerId, Offset)> {
+        let aborted = self.cut().into_iter().flat_map(|cut| self.log.aborted_across(cut));
+        aborted.map(|one| (one.producer_id, one.first_offset)).collect()
     }
 
     /// The state of the uploads, if this replica leads a partition with tiered storage.

@@ -58,7 +58,9 @@ fn generation(image: &Image, partition: TopicPartition) -> u32 {
 impl Seeding {
     /// Returns `log` if it can be opened as it is. A seeded log has an epoch.
     pub(super) fn admit(&mut self, log: LogToOpen, image: &Image, host: &impl Host) -> Option<LogToOpen> {
-        if log.remembered.hard_state.epoch > 0 || generation(image, log.partition) == 0 {
+        // An adopted topic has a generation too, but its logs begin empty (rule E4).
+        let is_adopted = image.topic_by_id(log.partition.topic).is_some_and(|topic| topic.adopted.is_some());
+        if is_adopted || log.remembered.hard_state.epoch > 0 || generation(image, log.partition) == 0 {
             return Some(log);
         }
         self.waiting.insert((Instant::ZERO, log.partition), seed(&log, image, host));

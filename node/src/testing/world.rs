@@ -447,6 +447,7 @@ impl World {
             PartitionOp::Watch { .. } => "watch",
             PartitionOp::DeleteRecords { .. } => "delete",
             PartitionOp::ReadKeys { .. } => "read keys",
+            PartitionOp::Copy(_) => "copy",
             PartitionOp::Describe | PartitionOp::DescribeProducers => "describe",
         };
         self.log.push(format!("{kind} {}", partition.partition));

@@ -38,9 +38,7 @@ impl State {
     /// epoch.
     #[mutation(AskNoOperator => true)]
     pub(crate) fn may_give_up_records(&self) -> bool {
-        let id = self.configuration().id;
-        let is_forced = id.generation > 0 && id.epoch == 0;
-        is_forced || self.settings.unclean_recovery != UncleanRecovery::Manual
+        self.configuration().id.is_forced() || self.settings.unclean_recovery != UncleanRecovery::Manual
     }
 
     /// Whether the timeout of `UncleanRecovery::After` has expired, so that a majority may elect a leader without the

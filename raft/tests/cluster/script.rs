@@ -180,7 +180,7 @@ impl Stage {
                 let voter = |word: &&str| Voter { key: world.hosts[broker(word)].key, role: VoterRole::Data };
                 let voters = words[1..].iter().map(voter).collect();
                 let id = ConfigurationId { generation: 1, epoch: 0, version: 1 };
-                Event::Force(Configuration { id, voters, learners: Vec::new() })
+                Event::Force(Configuration { id, voters, ..Configuration::default() })
             }
             other => panic!("unknown command {other:?}"),
         };

@@ -117,7 +117,7 @@ impl World {
         let configuration = Configuration {
             id: ConfigurationId { generation: 0, epoch: 0, version: 1 },
             voters: hosts[..voters].iter().map(|host| Voter { key: host.key, role: role(host) }).collect(),
-            learners: Vec::new(),
+            ..Configuration::default()
         };
         for host in &mut hosts[..voters] {
             host.store.configuration = configuration.clone();

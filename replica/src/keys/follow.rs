@@ -28,7 +28,7 @@ pub(crate) struct Source<'a> {
     pub(crate) removed: (Offset, u64),
     /// The end of the records that may be loaded now.
     pub(crate) stable: Offset,
-    /// The epoch, if the replica is its leader.
+    /// The epoch, if the replica is its leader. A mirror's leases begin at its promotion, so it has none until then.
     pub(crate) led: Option<LeaderEpoch>,
 }
 

@@ -28,6 +28,7 @@ impl Replica {
         self.tick(now, out);
         self.compact(now, out);
         self.keep_up(now, out);
+        self.follow_adoption(now, out);
         let has_keys = self.requests.has_keys(&self.state);
         if has_keys {
             self.requests.follow_log(now, &self.state, out);

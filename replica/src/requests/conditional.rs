@@ -55,7 +55,8 @@ impl Conditional {
 
     /// The key whose lease this leader must end next, and the time.
     fn expiring(&self, state: &State) -> Option<(Instant, &[u8])> {
-        let first = self.keys.first_lease(state.log.stored().log_end()).filter(|_| state.leads());
+        let first =
+            self.keys.first_lease(state.log.stored().log_end()).filter(|_| state.leads() && state.takes_writes());
         first.map(|(ends, key)| (ends.max(self.expire_from), key))
     }
 }
@@ -81,7 +82,7 @@ impl Requests {
             end: state.raft.log_end().min(log.log_end()),
             removed: (compacted.purged, compacted.removals),
             stable: if may_load { state.view.log.last_stable_offset().min(state.view.readable_end()) } else { 0 },
-            led: state.is_elected().then(|| state.raft.epoch()),
+            led: (state.is_elected() && state.takes_writes()).then(|| state.raft.epoch()),
         };
         out.extend(keys.follow(&source, now.instant).map(ReplicaEffect::DetachedJob));
         out.extend(keys.load(&source, now.instant).map(|load| ReplicaEffect::Job(DiskJob::load_keys(load))));

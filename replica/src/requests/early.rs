@@ -1,5 +1,5 @@
 //! Writes that arrive before the replica leads, or while it hands leadership over. They wait in a bounded queue until
-//! the new leader is known. Writes and reads wait here for the key index too.
+//! the new leader is known. Writes and reads wait here for the key index too, and for the cut of a mirror.
 
 use std::collections::VecDeque;
 
@@ -38,6 +38,10 @@ impl Early {
         Ok(())
     }
 
+    pub(super) fn is_empty(&self) -> bool {
+        self.calls.is_empty()
+    }
+
     /// Takes all waiting writes, in order.
     pub(super) fn take(&mut self) -> VecDeque<(ReplyTo, PartitionOp)> {
         self.bytes = 0;
@@ -71,6 +75,7 @@ impl Early {
 pub(super) fn size(op: &PartitionOp) -> usize {
     match op {
         PartitionOp::Produce { batches, .. } => batches.memory(),
+        PartitionOp::Copy(copy) => copy.batches.len(),
         PartitionOp::ReadKeys { query, .. } => {
             query.from.len() + query.prefix.as_ref().map_or(0, |prefix| prefix.len())
         }
@@ -88,6 +93,7 @@ fn deadline(op: &PartitionOp) -> Instant {
         | PartitionOp::WriteMarker { deadline, .. }
         | PartitionOp::ReadKeys { deadline, .. }
         | PartitionOp::DeleteRecords { deadline, .. } => *deadline,
+        PartitionOp::Copy(copy) => copy.deadline,
         PartitionOp::Watch { .. } | PartitionOp::Describe | PartitionOp::DescribeProducers => Instant::NEVER,
     }
 }

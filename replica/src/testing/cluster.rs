@@ -4,6 +4,7 @@
 //! crash ends the process; a power loss also drops unflushed data.
 
 mod links;
+mod mirror;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

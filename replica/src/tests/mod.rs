@@ -1,5 +1,6 @@
 //! Deterministic tests of replicas on simulated disks.
 
+mod adoption;
 mod commit;
 mod compacting;
 mod conditional;

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use millrace_metadata::config::Origin;
 use millrace_raft::{AckPolicy, UncleanRecovery};
 use millrace_storage::{CrashKind, LogConfig};
 use millrace_types::Instant;
@@ -38,6 +39,7 @@ const QUORUM: Replication = Replication {
     ack_policy: AckPolicy::Quorum,
     unclean_recovery: UncleanRecovery::Unanimous,
     lag_max: Duration::from_secs(10),
+    origin: Origin::Own,
 };
 const IN_SYNC: Replication = Replication { ack_policy: AckPolicy::InSync, ..QUORUM };
 

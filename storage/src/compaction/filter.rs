@@ -78,7 +78,8 @@ impl Filter {
             self.last_offsets = Some(self.map.take_offsets());
         }
         if header.is_control() {
-            return self.judge_marker(batch, plan);
+            // Kafka's cleaner leaves control batches without their record. They end no transaction here.
+            return if header.records == 0 { Verdict::Drop } else { self.judge_marker(batch, plan) };
         }
         let verdict = self.judge_data(batch, aborted.holds(header), plan, work);
         self.unfinished.add(header, !matches!(verdict, Verdict::Drop));

@@ -3,6 +3,8 @@
 //! The offset and epoch are set in a copy of the batch header, so the payload is not copied. One vectored write stores
 //! header and payload, and then the in-memory state is updated.
 
+mod mirror;
+
 use bytes::Bytes;
 use millrace_protocol::{BatchError, BatchHeader, HEADER_LEN, ValidBatches};
 use millrace_types::{LeaderEpoch, Now, Offset, Timestamp, VerificationToken};
@@ -118,7 +120,9 @@ impl Log {
         let room = self.ahead.room();
         let _held = room.lock();
         let limit = self.config.segment_limit();
-        let together = batches.len() as u64 <= limit;
+        // A few fillers can span more offsets than a segment may have.
+        let span = checked.last().map_or(0, |(last, _)| last.last_offset()) - self.active.base();
+        let together = batches.len() as u64 <= limit && span <= i64::from(i32::MAX);
         if together {
             self.make_room(first, batches.len() as u64, now)?;
             self.write(&[batches], batches.len() as u64)?;

@@ -1,7 +1,7 @@
 //! A log's part in transactions: it appends markers, and publishes which transactions are open and which are aborted.
 
 use millrace_protocol::{BatchError, BatchHeader, BatchLimits, ValidBatches, marker_batch};
-use millrace_types::{LeaderEpoch, Marker, Now, VerificationToken};
+use millrace_types::{LeaderEpoch, Marker, Now, Offset, TransactionFlow, TransactionOutcome, VerificationToken};
 
 use super::{Appended, Log};
 use crate::error::AppendError;
@@ -49,6 +49,29 @@ impl Log {
             return Err(AppendError::Unverified(marker.producer.id));
         }
         self.append_marker(marker, epoch, now)
+    }
+
+    /// Aborts the open transactions that began below `before`, while the log ends below `upto`. It is for copied
+    /// transactions, which no coordinator of this cluster knows.
+    ///
+    /// # Errors
+    /// See [`AppendError`]. The markers before a failed one stay in the log.
+    pub fn abort_open(
+        &mut self,
+        before: Offset,
+        upto: Offset,
+        epoch: LeaderEpoch,
+        now: Now,
+    ) -> Result<(), AppendError> {
+        let open = self.producers.open_transactions().filter(|open| open.first_offset < before);
+        let room = usize::try_from(upto - self.log_end()).unwrap_or(0);
+        let (outcome, flow) = (TransactionOutcome::Abort, TransactionFlow::V1);
+        for producer in open.take(room).map(|open| open.producer).collect::<Vec<_>>() {
+            // As an operator's marker, it is stored with the producer's last coordinator epoch.
+            let marker = Marker { producer, outcome, flow, coordinator_epoch: i32::MAX, decided_at: None };
+            self.append_marker(marker, epoch, now)?;
+        }
+        Ok(())
     }
 
     /// Publishes that the batch with `header`, which is in the active segment, has begun or ended a transaction.

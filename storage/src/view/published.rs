@@ -38,8 +38,10 @@ pub(crate) struct PublishedLog {
     /// No aborted transaction spans more offsets than this, including its marker. It is 0 if there never was one. It
     /// rises before readers can see a longer transaction, and never falls.
     longest_aborted: AtomicI64,
-    /// The compared offset. Only batches below it can be without records.
+    /// The compared offset. Only batches below it or below `copied_end` can be without records.
     compared: AtomicI64,
+    /// The end of the batches that come from another cluster.
+    copied_end: AtomicI64,
     size: AtomicU64,
     /// Maximum size of a batch (`max.message.bytes`).
     max_message_bytes: AtomicUsize,
@@ -62,6 +64,7 @@ impl PublishedLog {
             high_watermark: AtomicI64::new(start),
             unstable: Unstable::default(),
             compared: AtomicI64::new(0),
+            copied_end: AtomicI64::new(0),
             size: AtomicU64::new(size),
             max_message_bytes: AtomicUsize::new(usize::MAX),
         })
@@ -100,6 +103,17 @@ impl PublishedLog {
     /// Makes readers search far enough for the aborted transactions of `segments`.
     pub(crate) fn note_aborted(&self, segments: &[Arc<Segment>]) {
         self.longest_aborted.fetch_max(longest_aborted_in(segments), Ordering::AcqRel);
+    }
+
+    pub(crate) fn copied_end(&self) -> Offset {
+        self.copied_end.load(Ordering::Acquire)
+    }
+
+    pub(crate) fn set_copied_end(&self, end: Offset) {
+        // A store after every event would take the cache line away from the readers.
+        if self.copied_end() != end {
+            self.copied_end.store(end, Ordering::Release);
+        }
     }
 
     pub(crate) fn compared(&self) -> Offset {

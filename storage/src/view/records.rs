@@ -56,13 +56,13 @@ impl LogView {
     /// panics at two batches without records in a row (compaction K5).
     ///
     /// If there is such a run, the result has only batches with records, and may end earlier. Batches above the
-    /// compacted part of the log are not even looked at.
+    /// compacted or copied part of the log are not even looked at.
     #[must_use]
     #[mutation(ServeEmptyRuns => slice)]
     pub fn without_empty_runs(&self, slice: Slice, upto: Offset) -> Slice {
         let compared = self.published.compared();
         // A replica that began at the tail may not know how far the remote records are compacted.
-        if slice.first >= compared.max(self.local_start()) {
+        if slice.first >= compared.max(self.local_start()).max(self.published.copied_end()) {
             return slice;
         }
         let bytes = &slice.bytes;

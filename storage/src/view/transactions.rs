@@ -60,6 +60,15 @@ impl LogView {
         aborted_in(self.with_markers(&self.published.segments.load(), &offsets), &offsets)
     }
 
+    /// The aborted transactions that were open at `offset`, as far as their lists are in memory.
+    #[must_use]
+    pub fn aborted_across(&self, offset: Offset) -> Vec<AbortedTransaction> {
+        let offsets = offset..offset + 1;
+        let mut segments = self.with_markers(&self.published.segments.load(), &offsets).to_vec();
+        segments.retain(|segment| segment.has_aborted_ready(offsets.clone()).unwrap_or(false));
+        aborted_in(&segments, &offsets).into_iter().filter(|aborted| aborted.first_offset < offset).collect()
+    }
+
     /// As [`LogView::aborted_transactions`], but verifies the lists that it reads from files. This may block on disk
     /// I/O.
     pub(crate) fn load_aborted(&self, offsets: Range<Offset>) -> Result<Vec<AbortedTransaction>, DiskError> {

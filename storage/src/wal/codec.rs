@@ -12,7 +12,7 @@
 //! | 1 Vote | `Vote` | tp, epoch i32, optional (broker i32, directory 16) |
 //! | 2 Epoch | `Epoch` | tp, epoch i32, start i64 |
 //! | 3 Trunc | `Truncated` | tp, to i64, epoch i32 |
-//! | 4 Cfg | `Configuration` | tp, generation u32, epoch i32, version u32, count u8, each: broker i32, directory 16, role u8 |
+//! | 4 Cfg | `Configuration` | tp, generation u32, epoch i32, version u32, count u8, each: broker i32, directory 16, role u8; only if there is one: cut i64 |
 //! | 5 Volatile | `Volatile` | tp, 0 or 1 |
 //! | 6 Flushed | `Flushed` | tp, upto i64 |
 //! | 7 Start | `LogStart` | tp, offset i64 |
@@ -114,6 +114,19 @@ impl Writer<'_> {
         kind
     }
 
+    fn configuration(&mut self, tp: TopicPartition, configuration: &Configuration) -> Result<u8, TooLong> {
+        let count = u8::try_from(configuration.voters.len()).map_err(|_| TooLong)?;
+        self.tp(tp).bytes(&configuration.generation.to_le_bytes()).bytes(&configuration.epoch.to_le_bytes());
+        self.bytes(&configuration.version.to_le_bytes()).bytes(&[count]);
+        for voter in &configuration.voters {
+            self.bytes(&voter.broker.0.to_le_bytes()).bytes(voter.directory.0.as_bytes()).bytes(&[role(voter.role)]);
+        }
+        if let Some(cut) = configuration.cut {
+            self.bytes(&cut.to_le_bytes());
+        }
+        Ok(4)
+    }
+
     fn epoch_nonce(&mut self, tp: TopicPartition, epoch: LeaderEpoch, nonce: u32) -> u8 {
         self.tp(tp).bytes(&epoch.to_le_bytes()).bytes(&nonce.to_le_bytes());
         EPOCH_NONCE
@@ -179,15 +192,7 @@ fn encode_body(record: &Record, out: &mut Writer<'_>) -> Result<u8, TooLong> {
             out.tp(*tp).bytes(&to.to_le_bytes()).bytes(&epoch.to_le_bytes());
             3
         }
-        Record::Configuration { tp, configuration } => {
-            let count = u8::try_from(configuration.voters.len()).map_err(|_| TooLong)?;
-            out.tp(*tp).bytes(&configuration.generation.to_le_bytes()).bytes(&configuration.epoch.to_le_bytes());
-            out.bytes(&configuration.version.to_le_bytes()).bytes(&[count]);
-            for voter in &configuration.voters {
-                out.bytes(&voter.broker.0.to_le_bytes()).bytes(voter.directory.0.as_bytes()).bytes(&[role(voter.role)]);
-            }
-            4
-        }
+        Record::Configuration { tp, configuration } => out.configuration(*tp, configuration)?,
         Record::Volatile { tp, volatile } => {
             out.tp(*tp).bytes(&[u8::from(*volatile)]);
             5
@@ -363,7 +368,8 @@ fn decode_body(kind: u8, body: &mut Reader<'_>) -> Option<Record> {
         4 => {
             let (generation, epoch, version, count) = (body.u32()?, body.i32()?, body.u32()?, body.u8()?);
             let voters = (0..count).map(|_| body.voter()).collect::<Option<Vec<_>>>()?;
-            Record::Configuration { tp, configuration: Configuration { generation, epoch, version, voters } }
+            let cut = if body.0.is_empty() { None } else { Some(body.i64()?) };
+            Record::Configuration { tp, configuration: Configuration { generation, epoch, version, voters, cut } }
         }
         5 => Record::Volatile { tp, volatile: body.flag()? },
         6 => Record::Flushed { tp, upto: body.i64()? },

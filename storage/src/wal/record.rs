@@ -35,6 +35,8 @@ pub struct Configuration {
     pub version: u32,
     /// The members.
     pub voters: Vec<Voter>,
+    /// The cut of a promoted mirror (rule E11).
+    pub cut: Option<Offset>,
 }
 
 /// One start of the broker's process on one data directory.

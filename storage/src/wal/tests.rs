@@ -64,7 +64,7 @@ fn record() -> impl Strategy<Value = Record> {
             2 => Just(Record::Truncated { tp, to: offset, epoch }),
             1 => voters.prop_map(move |(generation, version, voters)| Record::Configuration {
                 tp,
-                configuration: Configuration { generation, epoch, version, voters },
+                configuration: Configuration { generation, epoch, version, voters, cut: (offset % 2 == 0).then_some(offset) },
             }),
             1 => any::<bool>().prop_map(move |volatile| Record::Volatile { tp, volatile }),
             2 => Just(Record::Flushed { tp, upto: offset }),
@@ -278,7 +278,7 @@ fn votes_and_configurations_never_go_back() {
     let vote = |epoch, broker| Record::Vote { tp: tp(0), epoch, voted_for: Some((BrokerId(broker), directory(1))) };
     let state = partition(&[vote(3, 1), vote(2, 2)]);
     assert_eq!((state.epoch, state.voted_for), (3, Some((BrokerId(1), directory(1)))));
-    let configuration = |epoch, version| Configuration { generation: 0, epoch, version, voters: Vec::new() };
+    let configuration = |epoch, version| Configuration { epoch, version, ..Configuration::default() };
     let record = |configuration| Record::Configuration { tp: tp(0), configuration };
     let state = partition(&[record(configuration(2, 1)), record(configuration(1, 9))]);
     assert_eq!(state.configuration, Some(configuration(2, 1)));

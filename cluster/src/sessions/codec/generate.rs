@@ -77,14 +77,12 @@ fn configuration_id(dice: &mut Dice) -> ConfigurationId {
 }
 
 fn configuration(dice: &mut Dice) -> Configuration {
-    Configuration {
-        id: configuration_id(dice),
-        voters: several(dice, 5, |dice| {
-            let role = if flip(dice) { VoterRole::Data } else { VoterRole::Witness };
-            Voter { key: key(dice), role }
-        }),
-        learners: several(dice, 3, key),
-    }
+    let voters = several(dice, 5, |dice| {
+        let role = if flip(dice) { VoterRole::Data } else { VoterRole::Witness };
+        Voter { key: key(dice), role }
+    });
+    let cut = (!voters.is_empty() && flip(dice)).then(|| offset(dice));
+    Configuration { id: configuration_id(dice), voters, learners: several(dice, 3, key), cut }
 }
 
 fn vote(dice: &mut Dice) -> VoteRequest {

@@ -8,7 +8,7 @@ use bytes::{BufMut, Bytes, BytesMut};
 use millrace_raft::{Acknowledged, Compacted, Configuration, ConfigurationId, Message, Position, Voter, VoterRole};
 use millrace_types::{DirectoryId, TopicId, TopicPartition};
 
-use super::fields::{Fields, put_count, put_key};
+use super::fields::{Fields, flags, put_count, put_key};
 use super::{MAX_MESSAGES, PeerWireError};
 use crate::frame::Frame;
 
@@ -198,9 +198,14 @@ fn read_configuration_id(fields: &mut Fields) -> Result<ConfigurationId, PeerWir
 fn put_configuration(out: &mut BytesMut, configuration: &Configuration) {
     put_configuration_id(out, configuration.id);
     put_count(out, configuration.voters.len());
+    // A configuration has no flags of its own, so those of its first voter announce the cut.
+    let mut cut = configuration.cut;
     for voter in &configuration.voters {
         put_key(out, voter.key);
-        out.put_u8(u8::from(voter.role == VoterRole::Witness));
+        out.put_u8(flags([voter.role == VoterRole::Witness, cut.is_some()]));
+        if let Some(cut) = cut.take() {
+            out.put_i64(cut);
+        }
     }
     put_count(out, configuration.learners.len());
     for learner in &configuration.learners {
@@ -210,15 +215,15 @@ fn put_configuration(out: &mut BytesMut, configuration: &Configuration) {
 
 fn read_configuration(fields: &mut Fields) -> Result<Configuration, PeerWireError> {
     let id = read_configuration_id(fields)?;
-    let voters = fields.count(KEY_LEN + 1, "voters")?;
-    let voters = (0..voters).map(|_| read_voter(fields)).collect::<Result<_, _>>()?;
+    let (mut voters, mut cut) = (Vec::new(), None);
+    for at in 0..fields.count(KEY_LEN + 1, "voters")? {
+        let (key, flags) = (fields.key("voter")?, fields.flags(if at == 0 { 3 } else { 1 }, "role")?);
+        voters.push(Voter { key, role: if flags & 1 == 0 { VoterRole::Data } else { VoterRole::Witness } });
+        if flags & 2 != 0 {
+            cut = Some(fields.offset("cut")?);
+        }
+    }
     let learners = fields.count(KEY_LEN, "learners")?;
     let learners = (0..learners).map(|_| fields.key("learner")).collect::<Result<_, _>>()?;
-    Ok(Configuration { id, voters, learners })
-}
-
-fn read_voter(fields: &mut Fields) -> Result<Voter, PeerWireError> {
-    let key = fields.key("voter")?;
-    let role = if fields.flags(1, "role")? == 1 { VoterRole::Witness } else { VoterRole::Data };
-    Ok(Voter { key, role })
+    Ok(Configuration { id, voters, learners, cut })
 }

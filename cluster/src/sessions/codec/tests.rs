@@ -154,6 +154,7 @@ fn configuration() -> Configuration {
         id: ConfigurationId { generation: 1, epoch: 2, version: 3 },
         voters: vec![voter(1, VoterRole::Data), voter(2, VoterRole::Witness)],
         learners: vec![key(3)],
+        cut: None,
     }
 }
 

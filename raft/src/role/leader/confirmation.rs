@@ -54,6 +54,11 @@ impl Leader {
     /// Whether a successor needs a majority of the present voters. Otherwise the previous voters may have elected one.
     #[mutation(ConfirmByNewVoters => true)]
     fn is_established(&self, state: &State) -> bool {
+        self.is_configuration_held(state)
+    }
+
+    /// Whether a majority has acknowledged the configuration in force.
+    pub(crate) fn is_configuration_held(&self, state: &State) -> bool {
         self.confirmation.established == Some(state.configuration().id)
     }
 

@@ -114,3 +114,22 @@ fn contenders_are_bounded_and_a_stop_refuses_them() {
         assert!(calls.into_iter().all(|call| store.outcome(call) == "NotLeaderOrFollower"));
     }
 }
+
+#[test]
+fn a_mirror_serves_its_keys_and_ends_leases_only_after_its_promotion() {
+    let mut store = Store::of(Cluster::new(1, 3, config(4 << 20), 1).mirror());
+    let copy = |store: &mut Store, offset, records| {
+        let batches = crate::tests::adoption::source(&store.cluster, &[(offset, keyed(records).build().unwrap())]);
+        store.cluster.call(store.at, PartitionOp::Copy(Box::new(batches)))
+    };
+    copy(&mut store, 2, "lock=me expected.key.offset=1 lease.ms=1000");
+    let read = store.send_list();
+    copy(&mut store, 3, "k=1");
+    assert_eq!(store.outcome(read), "lock=me@2");
+    store.cluster.run(5_000);
+    store.cluster.promote(store.at);
+    store.cluster.run(900);
+    assert_eq!(store.list(), "k=1@3 lock=me@2");
+    store.cluster.run(200);
+    assert_eq!(store.list(), "k=1@3");
+}

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use millrace_protocol::{BatchBuilder, BatchHeader, CRC_START, Codec, HEADER_LEN, crc32c};
+use millrace_protocol::{BatchBuilder, BatchHeader, CRC_START, Codec, HEADER_LEN, RawRecord, crc32c};
 use millrace_types::TransactionOutcome::{Abort, Commit};
 
 use super::rig::{By, DELAY, DIR, Rig};
@@ -24,6 +24,22 @@ fn the_last_record_of_each_key_stays_with_every_codec() {
         rig.check();
         assert!(!rig.is_due());
     }
+}
+
+#[test]
+fn the_traces_of_another_cleaner_go_after_the_values_that_they_delete() {
+    let mut rig = Rig::new(1);
+    rig.append(By::Anonymous, "a=1");
+    let tombstone = BatchBuilder::new(1, Codec::None).push(Some(b"a"), None).build().unwrap();
+    let record = RawRecord::take(&mut &tombstone[HEADER_LEN..]).unwrap();
+    rig.append_batch(&BatchHeader::parse(&tombstone).unwrap().rewritten([record].into_iter(), Some(2)).unwrap());
+    let marker = BatchHeader { attributes: 0x30, producer_id: 7, ..BatchHeader::parse(&tombstone).unwrap() };
+    rig.append_batch(&marker.emptied());
+    rig.segment("b=1");
+    rig.pass();
+    assert_eq!(rig.shape(), "-|a|-|b=1");
+    rig.pass();
+    assert_eq!((rig.shape().as_str(), rig.is_due()), ("-|b=1", false));
 }
 
 #[test]
