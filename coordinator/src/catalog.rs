@@ -7,6 +7,15 @@ use millrace_types::{Principal, TopicId};
 
 use crate::config::{ConsumerTiming, ShareSettings};
 
+/// A topic that was created as a mirror of another cluster's topic.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct AdoptedTopic {
+    /// Our own id of the topic.
+    pub id: TopicId,
+    /// Whether it has not been promoted yet.
+    pub is_mirror: bool,
+}
+
 /// An immutable snapshot of the cluster's topics and of the configuration of single groups.
 pub trait Catalog: Debug + Send + Sync {
     /// A number that grows with every change of the metadata, and is the same on all brokers.
@@ -17,6 +26,22 @@ pub trait Catalog: Debug + Send + Sync {
 
     /// The name of the topic `id`.
     fn topic_name(&self, id: TopicId) -> Option<Arc<str>>;
+
+    /// Like [`Self::topic`], with the id that clients see (rule E5). Assignments use that id. It outlasts a new copy of
+    /// a mirror, which members do not notice, so each partition keeps its one owner.
+    fn public_topic(&self, name: &str) -> Option<(TopicId, i32)> {
+        self.topic(name)
+    }
+
+    /// The name of the topic that clients know as `id`.
+    fn public_name(&self, id: TopicId) -> Option<Arc<str>> {
+        self.topic_name(id)
+    }
+
+    /// The topic `name`, if it was created as a mirror.
+    fn adopted(&self, _name: &str) -> Option<AdoptedTopic> {
+        None
+    }
 
     /// The names of all topics, sorted.
     fn topic_names(&self) -> Arc<[Arc<str>]>;

@@ -23,6 +23,7 @@ mod config;
 mod connections;
 mod consumer;
 mod group;
+mod import;
 mod member_id;
 pub mod mutation;
 mod outcome;
@@ -38,8 +39,9 @@ mod timers;
 pub mod transaction;
 mod work;
 
-pub use catalog::Catalog;
+pub use catalog::{AdoptedTopic, Catalog};
 pub use config::{Assignor, ConsumerConfig, ConsumerTiming, GroupConfig, Migration, ShareSettings};
+pub use import::{Import, Imported};
 pub use outcome::{Outcome, Record, TransactionalWrite, Written};
 pub use pattern::Pattern;
 pub use request::share::{

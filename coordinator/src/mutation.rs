@@ -68,6 +68,8 @@ pub enum Mutation {
     AssignBeforeHiding,
     /// Security S12: the coordinator assigns the topics of classic members without a check of their names.
     TrustClassicSubscription,
+    /// Adoption E10: an imported offset replaces any other, even one that was committed here.
+    ImportOverCommit,
 }
 
 millrace_types::mutation_switch!(Mutation);

@@ -9,6 +9,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use millrace_types::{LeaderEpoch, Marker, Offset, Principal, Producer, Timestamp, TopicPartition, VerificationToken};
 
+use crate::import::Import;
+
 /// A request about groups. Each gets exactly one response.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum GroupRequest {
@@ -27,6 +29,8 @@ pub enum GroupRequest {
     /// Ends the transaction of a producer in this partition of `__consumer_offsets`. With a token, the
     /// marker is refused if the producer has written since then.
     WriteMarker(Marker, Option<VerificationToken>),
+    /// Takes over the offsets that this group has at the source of an adoption.
+    Import(Arc<str>, Import),
     /// `OffsetFetch` of one group.
     Fetch(FetchOffsets),
     /// `OffsetDelete`.

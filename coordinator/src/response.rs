@@ -9,6 +9,7 @@ use bytes::Bytes;
 use millrace_types::{ErrorCode, LeaderEpoch, Offset, TopicId};
 
 use crate::config::Assignor;
+use crate::import::Imported;
 use crate::state::{ConsumerState, GroupState, GroupType};
 
 /// The response to a [`GroupRequest`](crate::GroupRequest): the variant of the same name, or [`GroupResponse::Failed`].
@@ -29,6 +30,8 @@ pub enum GroupResponse {
     /// A `TxnOffsetCommit` is not served, because its producer has used a newer connection since. The broker closes the
     /// request's connection.
     Superseded,
+    /// The offsets of an import are committed.
+    Import(Imported),
     /// `OffsetFetch`.
     Fetch(FetchedOffsets),
     /// `OffsetDelete`: topics and partitions in the order of the request.

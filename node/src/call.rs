@@ -59,6 +59,7 @@ impl Answer {
         match self {
             Self::Routed(answer) => answer,
             Self::Group(GroupResponse::Share(ShareResponse::Call(answer))) => RoutedAnswer::Data(answer.encode()),
+            Self::Group(GroupResponse::Import(imported)) => RoutedAnswer::Data(imported.encode()),
             Self::Partition(PartitionAnswer::MarkerCommitted { .. })
             | Self::Metadata(CommandResult::DeletedTopics(_)) => RoutedAnswer::Done,
             Self::Transaction(TransactionResponse::Done) | Self::Group(GroupResponse::MarkerWritten) => {

@@ -57,6 +57,14 @@ pub enum RoutedCall {
         /// The request, in the coordinator's own format.
         body: Bytes,
     },
+    /// Gives a group's coordinator the offsets that the group has at the source of an adoption (rule E10). The answer
+    /// is [`RoutedAnswer::Data`].
+    Import {
+        /// The group id, which selects the coordinator.
+        group: Arc<str>,
+        /// The offsets, in the coordinator's own format.
+        body: Bytes,
+    },
     /// Asks the leader of a partition for its high watermark. The answer is [`RoutedAnswer::Data`] with an `int64`.
     HighWatermark(TopicPartition),
 }
@@ -84,7 +92,7 @@ impl RoutedCall {
     pub const fn without_receiver(&self) -> RoutedAnswer {
         RoutedAnswer::Failed(match self {
             Self::WriteMarker { .. } | Self::HighWatermark(_) => ErrorCode::NotLeaderOrFollower,
-            Self::Verify { .. } | Self::FindTransaction { .. } | Self::Share { .. } => {
+            Self::Verify { .. } | Self::FindTransaction { .. } | Self::Share { .. } | Self::Import { .. } => {
                 ErrorCode::CoordinatorNotAvailable
             }
         })

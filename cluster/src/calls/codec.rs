@@ -15,6 +15,7 @@ const FIND_TRANSACTION: u8 = 4;
 const SHARE: u8 = 5;
 const DATA: u8 = 6;
 const HIGH_WATERMARK: u8 = 7;
+const IMPORT: u8 = 8;
 
 /// The bits of the flags byte of a marker. A verification uses only `FLOW_V2`.
 const FLOW_V2: u8 = 1;
@@ -49,6 +50,7 @@ impl Message {
                     RoutedCall::Verify { .. } => VERIFY,
                     RoutedCall::FindTransaction { .. } => FIND_TRANSACTION,
                     RoutedCall::Share { .. } => SHARE,
+                    RoutedCall::Import { .. } => IMPORT,
                     RoutedCall::HighWatermark(_) => HIGH_WATERMARK,
                 });
                 out.put_u64(*token);
@@ -100,7 +102,7 @@ fn put_call(out: &mut BytesMut, call: &RoutedCall) {
             put_text(out, topic);
             out.put_i32(*partition);
         }
-        RoutedCall::Share { group, body } => {
+        RoutedCall::Share { group, body } | RoutedCall::Import { group, body } => {
             put_text(out, group);
             put_bytes(out, body);
         }
@@ -135,6 +137,7 @@ fn read_call(kind: u8, destination: TopicPartition, fields: &mut Fields) -> Resu
             partition: fields.i32("partition")?,
         },
         SHARE => RoutedCall::Share { group: read_text(fields, "group id")?, body: read_bytes(fields, "request")? },
+        IMPORT => RoutedCall::Import { group: read_text(fields, "group id")?, body: read_bytes(fields, "offsets")? },
         HIGH_WATERMARK => RoutedCall::HighWatermark(destination),
         kind => return Err(PeerWireError::Kind { what: "a routed call", kind }),
     })

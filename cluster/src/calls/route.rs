@@ -32,7 +32,8 @@ pub fn route(directory: &Directory, call: &RoutedCall) -> Route {
     let image = directory.image();
     let partition = match call {
         RoutedCall::WriteMarker { topic, partition, .. } => {
-            match image.topic(topic).filter(|topic| topic.assignment(*partition).is_some()) {
+            // A mirror has none of our transactions. A recopy has deleted the topic that had this one (adoption E7).
+            match image.topic(topic).filter(|topic| topic.assignment(*partition).is_some() && !topic.is_mirror()) {
                 Some(topic) => Some(TopicPartition::new(topic.id, *partition)),
                 None => return Route::UnknownPartition,
             }
@@ -40,9 +41,11 @@ pub fn route(directory: &Directory, call: &RoutedCall) -> Route {
         RoutedCall::Verify { transactional_id, .. } => image.topic(TRANSACTION_STATE).and_then(|topic| {
             Some(TopicPartition::new(topic.id, coordinator_partition(transactional_id, topic.partition_count())?))
         }),
-        RoutedCall::Share { group, .. } => image.topic(CONSUMER_OFFSETS).and_then(|topic| {
-            Some(TopicPartition::new(topic.id, coordinator_partition(group, topic.partition_count())?))
-        }),
+        RoutedCall::Share { group, .. } | RoutedCall::Import { group, .. } => {
+            image.topic(CONSUMER_OFFSETS).and_then(|topic| {
+                Some(TopicPartition::new(topic.id, coordinator_partition(group, topic.partition_count())?))
+            })
+        }
         RoutedCall::HighWatermark(partition) => Some(*partition),
         RoutedCall::FindTransaction { coordinator, .. } => {
             image.topic(TRANSACTION_STATE).map(|topic| TopicPartition::new(topic.id, *coordinator))

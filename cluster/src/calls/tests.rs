@@ -39,7 +39,7 @@ fn marker(topic: &str) -> RoutedCall {
     RoutedCall::WriteMarker { topic: topic.into(), partition: 0, marker }
 }
 
-fn all_calls() -> [RoutedCall; 5] {
+fn all_calls() -> [RoutedCall; 6] {
     let (topic, flow) = (Arc::<str>::from("t"), TransactionFlow::V1);
     [
         marker("t"),
@@ -52,6 +52,7 @@ fn all_calls() -> [RoutedCall; 5] {
         },
         RoutedCall::FindTransaction { coordinator: 0, producer_id: 5, topic, partition: 4 },
         RoutedCall::Share { group: "g".into(), body: Bytes::from_static(b"question") },
+        RoutedCall::Import { group: "g".into(), body: Bytes::from_static(b"offsets") },
         RoutedCall::HighWatermark(DATA),
     ]
 }
@@ -150,6 +151,7 @@ fn each_kind_of_call_reaches_the_leader_and_brings_its_answer_back() {
         ErrorCode::ProducerFenced.into(),
         ErrorCode::TransactionalIdNotFound.into(),
         RoutedAnswer::Data(Bytes::from_static(b"result")),
+        RoutedAnswer::Data(Bytes::from_static(b"kept")),
         RoutedAnswer::Data(Bytes::from_static(&[0; 8])),
     ];
     for (number, (call, answer)) in (0..).zip(all_calls().into_iter().zip(answers)) {
@@ -291,7 +293,7 @@ fn arbitrary_messages_are_refused_or_read() {
     let valid = all_calls().map(|call| Message::Call { token: 1, destination, call }.encode().body);
     bolero::check!().with_iterations(4_000).with_type::<(u8, [(u8, u8); 3], Vec<u8>)>().for_each(
         |(kind, changes, other)| {
-            let mut body = valid.get(usize::from(kind % 6)).map_or_else(|| other.clone(), |body| body.to_vec());
+            let mut body = valid.get(usize::from(kind % 7)).map_or_else(|| other.clone(), |body| body.to_vec());
             for (at, byte) in changes {
                 body.get_mut(usize::from(at % 80)).into_iter().for_each(|old| *old = *byte);
             }

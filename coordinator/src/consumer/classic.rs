@@ -181,7 +181,7 @@ impl ConsumerGroup {
 pub(super) fn resolve(topics: &NamedPartitions, catalog: &dyn Catalog) -> Partitions {
     let mut partitions = Partitions::new();
     for (name, numbers) in topics {
-        let Some((id, count)) = catalog.topic(name) else { continue };
+        let Some((id, count)) = catalog.public_topic(name) else { continue };
         partitions.extend(numbers.iter().filter(|at| (0..count).contains(*at)).map(|at| TopicPartition::new(id, *at)));
     }
     partitions
@@ -192,6 +192,6 @@ pub(super) fn classic_assignment<'a>(
     partitions: impl IntoIterator<Item = &'a TopicPartition>,
     catalog: &dyn Catalog,
 ) -> Bytes {
-    let named = by_topic(partitions).into_iter().filter_map(|(id, numbers)| Some((catalog.topic_name(id)?, numbers)));
+    let named = by_topic(partitions).into_iter().filter_map(|(id, numbers)| Some((catalog.public_name(id)?, numbers)));
     encode_assignment(&named.collect())
 }

@@ -158,7 +158,8 @@ impl ConsumerGroup {
             self.members.get(&request.member_id).is_some_and(|member| member.subscription.names.contains(name))
         };
         let is_visible = |name: &str| may_describe(request.principal.as_ref(), &request.client_host, catalog, name);
-        request.principal.is_none() || catalog.topic_name(topic).is_none_or(|name| is_named(&name) || is_visible(&name))
+        request.principal.is_none()
+            || catalog.public_name(topic).is_none_or(|name| is_named(&name) || is_visible(&name))
     }
 
     fn outdate_target(&mut self, work: &mut Work<'_>) {

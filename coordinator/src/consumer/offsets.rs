@@ -26,7 +26,7 @@ impl ConsumerGroup {
         let epoch = request.generation;
         let is_owner = || {
             request.topics.iter().all(|topic| {
-                let Some((id, _)) = catalog.topic(&topic.name) else { return false };
+                let Some((id, _)) = catalog.public_topic(&topic.name) else { return false };
                 topic.partitions.iter().all(|at| has_owned_since(current, TopicPartition::new(id, at.partition), epoch))
             })
         };

@@ -66,7 +66,7 @@ impl ConsumerGroup {
     pub(super) fn topics_hash(&self, catalog: &dyn Catalog) -> i64 {
         let names: BTreeSet<_> = self.subscribed_names().collect();
         let mut hasher = SipHasher13::new();
-        for (id, partitions) in names.into_iter().filter_map(|name| catalog.topic(name)) {
+        for (id, partitions) in names.into_iter().filter_map(|name| catalog.public_topic(name)) {
             hasher.write(id.0.as_bytes());
             hasher.write(&partitions.to_be_bytes());
         }
@@ -137,7 +137,7 @@ impl ConsumerGroup {
         let (patterns, keys) = (self.used_patterns(), self.matches_keys());
         let mut problem = Problem { lists: self.subscriptions.len() + keys.len(), ..Problem::default() };
         let mut add = |list: usize, name: &Arc<str>| {
-            let Some((id, partitions)) = catalog.topic(name) else { return };
+            let Some((id, partitions)) = catalog.public_topic(name) else { return };
             let topic = problem.topics.entry(id).or_default();
             topic.partitions = partitions;
             topic.lists.push(list);

@@ -106,6 +106,6 @@ impl ConsumerGroup {
 
 /// Groups sorted partitions by topic, without those of deleted topics.
 fn named<'a>(partitions: impl Iterator<Item = &'a TopicPartition>, catalog: &dyn Catalog) -> Vec<AssignedTopic> {
-    let name = |(id, partitions)| Some(AssignedTopic { id, name: catalog.topic_name(id)?, partitions });
+    let name = |(id, partitions)| Some(AssignedTopic { id, name: catalog.public_name(id)?, partitions });
     by_topic(partitions).into_iter().filter_map(name).collect()
 }

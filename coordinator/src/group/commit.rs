@@ -6,7 +6,7 @@ use millrace_types::{ErrorCode, ProducerId, Timestamp};
 
 use super::{Group, StagedOffset, Work};
 use crate::outcome::Record;
-use crate::record::{MAX_STRING_BYTES, OffsetValue, offset_key};
+use crate::record::{MAX_STRING_BYTES, OffsetMark, OffsetValue, offset_key};
 use crate::request::{CommitOffset, CommitOffsets, CommitTopic};
 use crate::response::CommittedTopic;
 use crate::state::GroupState;
@@ -71,11 +71,13 @@ impl Group {
         });
         let mut committed = Vec::with_capacity(request.topics.len());
         for CommitTopic { name, partitions } in request.topics {
+            let adopted = work.catalog.adopted(&name).filter(|_| expire_timestamp.is_none());
+            let mark = adopted.map(|topic| OffsetMark::Committed(topic.id));
             let mut results = Vec::with_capacity(partitions.len());
             for offset in partitions {
                 let partition = offset.partition;
                 let stored = self
-                    .offset_record(&name, offset, expire_timestamp, work)
+                    .offset_record(&name, offset, expire_timestamp, mark, work)
                     .map(|(value, record)| store(self, &name, partition, value, record, work));
                 results.push((partition, stored.err().unwrap_or(ErrorCode::None)));
             }
@@ -90,6 +92,7 @@ impl Group {
         topic: &Arc<str>,
         offset: CommitOffset,
         expire_timestamp: Option<Timestamp>,
+        mark: Option<OffsetMark>,
         work: &Work<'_>,
     ) -> Result<(OffsetValue, Record), ErrorCode> {
         // As in Kafka, `offset.metadata.max.bytes` limits the number of Java characters, which are UTF-16 code units.
@@ -104,6 +107,7 @@ impl Group {
             metadata: offset.metadata,
             commit_timestamp: offset.commit_timestamp.unwrap_or(work.now.wall),
             expire_timestamp,
+            mark,
         };
         let key = offset_key(&self.id, topic, offset.partition);
         if key.len() + value.encoded_len() > work.config.max_record_bytes {

@@ -6,7 +6,7 @@ use millrace_types::Timestamp;
 
 use super::{Group, Work};
 use crate::consumer::ConsumerGroup;
-use crate::record::OffsetValue;
+use crate::record::{OffsetMark, OffsetValue};
 use crate::state::GroupState;
 
 impl Group {
@@ -17,7 +17,7 @@ impl Group {
     /// - with its commit, if the group never had members, or if it is stable and no member subscribes to the topic.
     ///
     /// An offset that was committed with its own retention time expires after that time instead. Nothing expires during
-    /// a rebalance.
+    /// a rebalance. The retention of an imported offset begins only after the promotion of its topic (rule E10).
     pub(crate) fn expire_offsets(&mut self, work: &mut Work<'_>) {
         let retention = Timestamp::try_from(work.config.offsets_retention.as_millis()).unwrap_or(Timestamp::MAX);
         let since = match (&self.protocol_type, self.state) {
@@ -27,10 +27,13 @@ impl Group {
             (None, _) => None,
             (Some(_), _) => return,
         };
+        self.commit_imports(work);
         let now = work.now.wall;
-        let is_expired = |value: &OffsetValue| match value.expire_timestamp {
-            Some(at) => now >= at,
-            None => now.saturating_sub(since.unwrap_or(value.commit_timestamp)) >= retention,
+        let is_expired = |value: &OffsetValue| match (value.expire_timestamp, value.mark) {
+            (Some(at), _) => now >= at,
+            (None, Some(OffsetMark::Imported(_))) => false,
+            (None, Some(OffsetMark::Committed(_))) if now.saturating_sub(value.commit_timestamp) < retention => false,
+            (None, _) => now.saturating_sub(since.unwrap_or(value.commit_timestamp)) >= retention,
         };
         for (topic, partition) in self.expired_offsets(is_expired) {
             self.delete_offset(&topic, partition, work);

@@ -10,6 +10,7 @@ mod convert;
 mod durable;
 mod expiry;
 mod heartbeat;
+mod imported;
 mod join;
 mod leave;
 mod member;

@@ -42,7 +42,7 @@ impl Group {
     }
 
     /// Whether an open transaction may still change the committed offset of this partition.
-    fn is_staged(&self, topic: &Arc<str>, partition: i32) -> bool {
+    pub(super) fn is_staged(&self, topic: &Arc<str>, partition: i32) -> bool {
         self.has_staged() && self.staged.contains_key(&(Arc::clone(topic), partition))
     }
 

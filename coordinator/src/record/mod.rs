@@ -11,14 +11,16 @@
 //! others    streams groups                                           skipped
 //! ```
 //!
-//! Key types 1 and 2 are written with values of version 3. The exception is an offset with its own expiry time:
-//! it is written as version 1, the only version that has that field.
+//! Key types 1 and 2 are written with values of version 3. An offset with its own expiry time is written as version 1,
+//! the only version that has that field. An offset of an adopted topic needs the tagged fields of version 4.
 
 mod assignment;
 mod consumer_key;
 mod consumer_value;
 mod embedded;
+pub(crate) mod flexible;
 mod group;
+mod import;
 mod key;
 mod offset;
 mod reader;
@@ -38,7 +40,7 @@ pub(crate) use embedded::{
 pub use group::{GroupValue, MemberValue};
 pub use key::Key;
 pub(crate) use key::{group_key, offset_key};
-pub use offset::OffsetValue;
+pub use offset::{OffsetMark, OffsetValue};
 pub(crate) use reader::Reader;
 pub use subscription::visit_topics;
 pub(crate) use writer::{MAX_STRING_BYTES, Writer};

@@ -13,7 +13,14 @@ fn hex(text: &str) -> Vec<u8> {
 }
 
 fn offset(expire_timestamp: Option<i64>, leader_epoch: i32) -> OffsetValue {
-    OffsetValue { offset: 42, leader_epoch, metadata: "m".into(), commit_timestamp: 1_000, expire_timestamp }
+    OffsetValue {
+        offset: 42,
+        leader_epoch,
+        metadata: "m".into(),
+        commit_timestamp: 1_000,
+        expire_timestamp,
+        mark: None,
+    }
 }
 
 fn group(rebalance_timeout_ms: i32, state_timestamp: i64, instance_id: Option<&str>) -> GroupValue {
@@ -60,7 +67,13 @@ fn offsets_have_the_bytes_of_kafka_in_every_version() {
     }
     // Version 4 is flexible and may carry the topic id as tag 0.
     let v4 = hex("0004 000000000000002a 00000007 02 6d 00000000000003e8 01 00 10 000102030405060708090a0b0c0d0e0f");
-    assert_eq!(OffsetValue::decode(&v4), Ok(offset(None, 7)));
+    let topic = millrace_types::TopicId(uuid::Uuid::from_u128(0x0001_0203_0405_0607_0809_0a0b_0c0d_0e0f));
+    let imported = hex("0004 000000000000002a 00000007 02 6d 00000000000003e8 01 904e 08 0000000000000005");
+    for (bytes, mark) in [(v4, OffsetMark::Committed(topic)), (imported, OffsetMark::Imported(5))] {
+        let value = OffsetValue { mark: Some(mark), ..offset(None, 7) };
+        assert_eq!(value.encode(), bytes);
+        assert_eq!(OffsetValue::decode(&bytes), Ok(value));
+    }
 }
 
 #[test]
@@ -141,16 +154,18 @@ proptest! {
 
     #[test]
     fn offsets_read_back_as_they_were_written(
-        offset: i64, leader_epoch: i32, metadata in ".{0,40}", commit_timestamp: i64,
-        expire in proptest::option::of(0..i64::MAX),
+        offset: i64, leader_epoch: i32, metadata in ".{0,140}", commit_timestamp: i64,
+        expire in proptest::option::of(0..i64::MAX), epoch: u64, mark in 0_usize..3,
     ) {
+        let topic = millrace_types::TopicId(uuid::Uuid::from_u128(7));
+        let mark = [OffsetMark::Committed(topic), OffsetMark::Imported(epoch)].get(mark).copied();
         let mut value = OffsetValue {
-            offset, leader_epoch, metadata: metadata.into(), commit_timestamp, expire_timestamp: expire,
+            offset, leader_epoch, metadata: metadata.into(), commit_timestamp, expire_timestamp: expire, mark,
         };
         let bytes = value.encode();
         prop_assert_eq!(bytes.len(), value.encoded_len());
         if expire.is_some() {
-            value.leader_epoch = -1;
+            (value.leader_epoch, value.mark) = (-1, None);
         }
         prop_assert_eq!(OffsetValue::decode(&bytes), Ok(value));
     }

@@ -10,7 +10,7 @@ use crate::record::MAX_STRING_BYTES;
 use crate::request::{CommitInTransaction, CommitOffsets, GroupRequest, JoinGroup, SyncGroup};
 
 /// An upper bound on the size, excluding strings, of an offset record or of an empty group's metadata record.
-const OFFSET_BYTES: usize = 64;
+pub(super) const OFFSET_BYTES: usize = 64;
 
 /// The maximum length of a protocol type. Every group keeps its type in memory, and real types are single words.
 const MAX_PROTOCOL_TYPE_BYTES: usize = 1_024;
@@ -81,27 +81,36 @@ impl GroupShard {
         if self.groups.len() < self.config.max_groups { Ok(()) } else { Err(ErrorCode::GroupMaxSizeReached) }
     }
 
-    /// Checks that the shard has room for the offsets of the request. Overwriting a committed offset needs room only if
-    /// the new metadata string is longer.
-    ///
-    /// Existing groups can therefore keep committing after `max_offsets` or `max_live_bytes` is reached.
+    /// Checks that the request names no share group, and that the shard has room for its offsets.
     pub(super) fn check_commit(&self, request: &CommitOffsets) -> Result<(), ErrorCode> {
         if self.is_share_group(&request.group) {
             return Err(ErrorCode::GroupIdNotFound);
         }
-        let group = self.groups.get(&request.group);
+        let offsets = request.topics.iter().flat_map(|topic| {
+            topic.partitions.iter().map(|offset| (&*topic.name, offset.partition, &*offset.metadata))
+        });
+        self.check_offsets(&request.group, offsets)
+    }
+
+    /// Checks that the shard has room for offsets of the group `id`, given as topic, partition and metadata.
+    /// Overwriting a committed offset needs room only if the new metadata string is longer.
+    ///
+    /// Existing groups can therefore keep committing after `max_offsets` or `max_live_bytes` is reached.
+    pub(super) fn check_offsets<'a>(
+        &self,
+        id: &str,
+        new: impl Iterator<Item = (&'a str, i32, &'a str)>,
+    ) -> Result<(), ErrorCode> {
+        let group = self.groups.get(id);
         let mut offsets = self.usage.offsets;
         let mut live_bytes = self.usage.record_bytes;
-        for topic in &request.topics {
-            for offset in &topic.partitions {
-                let old = group.and_then(|group| group.metadata_len(&topic.name, offset.partition));
-                let size = OFFSET_BYTES + request.group.len() + topic.name.len() + offset.metadata.len();
-                offsets += usize::from(old.is_none());
-                live_bytes = live_bytes.saturating_add(match old {
-                    Some(old) => offset.metadata.len().saturating_sub(old),
-                    None => size,
-                });
-            }
+        for (topic, partition, metadata) in new {
+            let old = group.and_then(|group| group.metadata_len(topic, partition));
+            offsets += usize::from(old.is_none());
+            live_bytes = live_bytes.saturating_add(match old {
+                Some(old) => metadata.len().saturating_sub(old),
+                None => OFFSET_BYTES + id.len() + topic.len() + metadata.len(),
+            });
         }
         let (max_offsets, max_bytes) = (self.config.max_offsets, self.config.max_live_bytes);
         if offsets > max_offsets.max(self.usage.offsets) || live_bytes > max_bytes.max(self.usage.record_bytes) {
@@ -129,6 +138,7 @@ pub(super) fn fits_records(request: &GroupRequest) -> bool {
         GroupRequest::Commit(commit) | GroupRequest::CommitInTransaction(CommitInTransaction { commit, .. }) => {
             fits(&commit.group) && commit.topics.iter().all(|topic| fits(&topic.name))
         }
+        GroupRequest::Import(group, _) => fits(group),
         GroupRequest::WriteMarker(..) => true,
         GroupRequest::Fetch(request) => fits(&request.group),
         GroupRequest::DeleteOffsets(request) => fits(&request.group),

@@ -5,6 +5,7 @@ mod consumer;
 #[cfg(test)]
 mod consumer_tests;
 mod due;
+mod import;
 mod limits;
 mod replay;
 mod requests;

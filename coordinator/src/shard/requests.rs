@@ -32,6 +32,9 @@ impl GroupShard {
             GroupRequest::Commit(request) => GroupResponse::Commit(self.commit(now, request, out)),
             GroupRequest::CommitInTransaction(request) => return self.commit_in_transaction(now, token, request, out),
             GroupRequest::WriteMarker(marker, verified) => return self.write_marker(token, marker, verified, out),
+            GroupRequest::Import(id, import) => {
+                self.import(now, &id, import, out).map_or_else(GroupResponse::Failed, GroupResponse::Import)
+            }
             GroupRequest::Fetch(request) => {
                 self.fetch(request).map_or_else(GroupResponse::Failed, GroupResponse::Fetch)
             }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use millrace_types::{ErrorCode, TopicId, TopicPartition};
 
+use super::leader::Leader;
 use super::members::Assignment;
 use super::record::ShareKey;
 use super::{Env, Member, ShareGroup, ShareGroups, Work};
@@ -38,7 +39,7 @@ impl ShareGroups {
     pub(crate) fn describe(&self, id: &str, catalog: &dyn Catalog) -> Result<DescribedShareGroup, Refusal> {
         let group = self.groups.get(id).ok_or_else(|| not_found(id))?;
         let describe = |((id, member), assignment): ((&Arc<str>, &Member), Assignment)| {
-            let named = |(id, partitions)| Some(AssignedTopic { id, name: catalog.topic_name(id)?, partitions });
+            let named = |(id, partitions)| Some(AssignedTopic { id, name: catalog.public_name(id)?, partitions });
             DescribedShareMember {
                 member_id: id.clone(),
                 rack: member.value.rack.clone(),
@@ -211,7 +212,9 @@ impl ShareGroup {
                 None => error = ErrorCode::UnknownTopicOrPartition,
                 Some(partition) if !seen.insert(partition) => error = ErrorCode::InvalidRequest,
                 Some(partition) if start < 0 => self.remove_partition(partition, work),
-                Some(partition) if self.begin_partition(partition, (start, epoch), work) => self.store(partition, work),
+                Some(partition) if self.begin_partition(partition, (start, Leader::of_epoch(epoch)), work) => {
+                    self.store(partition, work)
+                }
                 Some(_) => error = ErrorCode::PolicyViolation,
             }
             partitions.push(ShareOffset { error, ..self.offset(id, number) });

@@ -7,8 +7,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use millrace_types::{BrokerId, ErrorCode, Offset};
 
-use super::record::{
-    decode, decode_tagged, encode, encode_tagged, read_all, read_epochs, read_partition, write_epochs, write_partition,
+use super::record::{read_epochs, write_epochs};
+use crate::record::flexible::{
+    decode, decode_tagged, encode, encode_tagged, read_all, read_partition, write_partition,
 };
 use crate::record::{FormatError, Reader, Writer};
 use crate::request::share::{

@@ -8,6 +8,7 @@ use millrace_types::{BrokerId, ErrorCode, TopicPartition};
 
 use super::acquire::Demand;
 use super::delivery::{Lock, Response};
+use super::leader::Leader;
 use super::{Due, Env, ShareGroup, ShareGroups, Wait, Work};
 use crate::request::share::{PartitionExchange, ShareCall, ShareOrigin};
 use crate::response::GroupResponse;
@@ -146,7 +147,7 @@ impl ShareGroup {
             match if self.was_added(partition) { Some(request.log_start.max(0)) } else { request.initial } {
                 None => position = SharePosition::Unset,
                 Some(initial) if work.env.catalog.topic_name(partition.topic).is_some() => {
-                    self.begin_partition(partition, (initial, 0), work);
+                    self.begin_partition(partition, (initial, Leader::default()), work);
                 }
                 Some(_) => {}
             }

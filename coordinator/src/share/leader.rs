@@ -32,6 +32,8 @@ pub(super) struct Leader {
     pub(super) epochs: Vec<(LeaderEpoch, Offset)>,
     /// The time of the first call with an older epoch since this leader's last call. It is not stored.
     pub(super) fences_since: Option<Instant>,
+    /// The metadata epoch of the import that has set the start offset. It ends with the first fetch here (rule E10).
+    pub(super) imported_in: Option<u64>,
 }
 
 /// The first offset of the oldest epoch above `epoch`.
@@ -107,7 +109,7 @@ impl Delivery {
                 self.next = end;
             }
             let epochs = request.epochs.iter().skip(request.epochs.len().saturating_sub(MAX_EPOCHS)).copied().collect();
-            self.replace_leader(Leader { epoch, process, epochs, fences_since: None });
+            self.replace_leader(Leader { epoch, process, epochs, ..Leader::default() });
         }
         if request.log_start > self.start() {
             self.edit(&[0..=request.log_start - 1], |_, _| None);

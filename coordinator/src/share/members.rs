@@ -128,7 +128,7 @@ impl ShareGroup {
     pub(super) fn hash_topics(&self, catalog: &dyn Catalog) -> i64 {
         let names: BTreeSet<_> = self.members.values().flat_map(|member| &member.value.topics).collect();
         let mut hasher = SipHasher13::new();
-        for (id, partitions) in names.into_iter().filter_map(|name| catalog.topic(name)) {
+        for (id, partitions) in names.into_iter().filter_map(|name| catalog.public_topic(name)) {
             hasher.write(id.0.as_bytes());
             hasher.write(&partitions.to_be_bytes());
         }
@@ -138,7 +138,7 @@ impl ShareGroup {
     /// The partitions of the member `id`.
     fn assignment(&self, id: &str, catalog: &dyn Catalog) -> Assignment {
         let assign = |name: &Arc<str>| {
-            let topic = catalog.topic(name)?;
+            let topic = catalog.public_topic(name)?;
             let subscribers = self.members.iter().filter(|(_, member)| member.value.topics.contains(name));
             deal(topic, subscribers.clone().position(|(other, _)| &**other == id)?, subscribers.count())
         };
@@ -153,7 +153,9 @@ impl ShareGroup {
             member.value.topics.iter().for_each(|name| subscribers.entry(name).or_default().push(at));
         }
         let mut all = vec![Assignment::new(); self.members.len()];
-        for (topic, members) in subscribers.iter().filter_map(|(name, members)| Some((catalog.topic(name)?, members))) {
+        for (topic, members) in
+            subscribers.iter().filter_map(|(name, members)| Some((catalog.public_topic(name)?, members)))
+        {
             for (rank, at) in members.iter().enumerate() {
                 if let Some(assignment) = all.get_mut(*at) {
                     assignment.extend(deal(topic, rank, members.len()));

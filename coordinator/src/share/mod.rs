@@ -7,7 +7,7 @@
 //! - `delivery` tracks the records of one partition that are in flight. `acquire` selects the records for a member,
 //!   and `leader` follows the partition from one leader's log to the next.
 //! - `exchange` answers the calls of partition leaders, whose wire format is in `codec`.
-//! - `admin` describes, resets and deletes groups.
+//! - `admin` describes, resets and deletes groups. `imported` takes over start offsets from another cluster.
 //! - `record` is the format in the log, and `store` writes and replays it.
 
 mod acquire;
@@ -15,6 +15,7 @@ mod admin;
 mod codec;
 mod delivery;
 mod exchange;
+mod imported;
 mod leader;
 mod members;
 mod record;

@@ -8,7 +8,8 @@
 //!                                               [first int64, length int32, delivery count int16, owner's index int16]
 //!                                        tag 0: topic's first partition count int32, leader's process int64,
 //!                                               [leader epoch int32, first offset int64],
-//!                                               [connection int64, response int64] for the runs with a lock
+//!                                               [connection int64, response int64] for the runs with a lock,
+//!                                               metadata epoch int64 only if the start offset is imported
 //! ```
 //!
 //! All values have version 0 and the flexible encoding. The owner's index is -1 for records without a lock. An
@@ -18,10 +19,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use millrace_types::{Instant, LeaderEpoch, Offset, TopicId, TopicPartition};
+use millrace_types::{Instant, LeaderEpoch, Offset, TopicPartition};
 
 use super::delivery::{Delivery, Lock, Response, Run};
 use super::leader::Leader;
+use crate::record::flexible::{
+    decode, decode_tagged, encode, encode_tagged, read_all, read_partition, write_partition,
+};
 use crate::record::{FormatError, Reader, Writer};
 
 const MEMBER: i16 = 10;
@@ -74,15 +78,6 @@ impl ShareKey {
     }
 }
 
-pub(super) fn read_partition(reader: &mut Reader<'_>) -> Result<TopicPartition, FormatError> {
-    Ok(TopicPartition::new(TopicId(reader.uuid("topicId")?), reader.int32("partition")?))
-}
-
-pub(super) fn write_partition(writer: &mut Writer, partition: TopicPartition) {
-    writer.uuid(partition.topic.0);
-    writer.int32(partition.partition);
-}
-
 pub(super) fn read_epochs(reader: &mut Reader<'_>) -> Result<Vec<(LeaderEpoch, Offset)>, FormatError> {
     read_all(reader, (12, "epochs"), |reader| Ok((reader.int32("epoch")?, reader.int64("start")?)))
 }
@@ -93,56 +88,6 @@ pub(super) fn write_epochs(writer: &mut Writer, epochs: &[(LeaderEpoch, Offset)]
         writer.int32(*epoch);
         writer.int64(*start);
     }
-}
-
-/// Encodes a value of version 0, whose fields `write` adds.
-pub(super) fn encode(write: impl FnOnce(&mut Writer)) -> Bytes {
-    encode_tagged(|writer| {
-        write(writer);
-        writer.no_tags();
-    })
-}
-
-/// Like [`encode`], but `write` also adds the tagged fields.
-pub(super) fn encode_tagged(write: impl FnOnce(&mut Writer)) -> Bytes {
-    let mut writer = Writer::new(0, 128);
-    writer.set_flexible();
-    write(&mut writer);
-    writer.finish()
-}
-
-/// Decodes a value of version 0, whose fields `read` takes.
-pub(super) fn decode<T>(
-    bytes: &[u8],
-    schema: &'static str,
-    read: impl FnOnce(&mut Reader<'_>) -> Result<T, FormatError>,
-) -> Result<T, FormatError> {
-    decode_tagged(bytes, schema, read).map(|(value, _)| value)
-}
-
-/// Like [`decode`], but also returns the field with tag 0.
-pub(super) fn decode_tagged<'a, T>(
-    bytes: &'a [u8],
-    schema: &'static str,
-    read: impl FnOnce(&mut Reader<'_>) -> Result<T, FormatError>,
-) -> Result<(T, Option<Reader<'a>>), FormatError> {
-    let mut reader = Reader::new(bytes);
-    let version = reader.int16("version")?;
-    if version != 0 {
-        return Err(FormatError::UnknownVersion { schema, version });
-    }
-    reader.set_flexible();
-    let value = (read(&mut reader)?, reader.first_tag()?);
-    reader.finish(schema).map(|()| value)
-}
-
-/// Reads an array whose elements have at least `element_min` bytes each.
-pub(super) fn read_all<T, C: FromIterator<T>>(
-    reader: &mut Reader<'_>,
-    (element_min, field): (usize, &'static str),
-    mut read: impl FnMut(&mut Reader<'_>) -> Result<T, FormatError>,
-) -> Result<C, FormatError> {
-    (0..reader.count(element_min, field)?).map(|_| read(reader)).collect()
 }
 
 /// A member's client and subscription.
@@ -208,6 +153,7 @@ impl Delivery {
                 let (connection, number) = (known(reader.int64("connection")?), reader.int64("response")?);
                 lock.response = connection.map(|connection| Response { connection, number: number.cast_unsigned() });
             }
+            delivery.leader.imported_in = reader.int64("importedIn").ok().map(i64::cast_unsigned);
         }
         Ok(delivery)
     }
@@ -238,6 +184,7 @@ impl Delivery {
                     writer.int64(response.map_or(-1, |response| response.connection.cast_signed()));
                     writer.int64(response.map_or(-1, |response| response.number.cast_signed()));
                 }
+                self.leader.imported_in.into_iter().for_each(|epoch| writer.int64(epoch.cast_signed()));
             });
         })
     }

@@ -4,15 +4,16 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use millrace_mutation::mutation;
-use millrace_types::{ErrorCode, LeaderEpoch, Offset, TopicId, TopicPartition};
+use millrace_types::{ErrorCode, Offset, TopicId, TopicPartition};
 
 use super::delivery::Delivery;
 use super::leader::Leader;
-use super::record::{MemberValue, ShareKey, decode, encode};
+use super::record::{MemberValue, ShareKey};
 use super::{Due, Env, Member, ShareGroup, ShareGroups, Usage, Work};
 use crate::catalog::Catalog;
 use crate::outcome::Record;
 use crate::record::FormatError;
+use crate::record::flexible::{decode, encode};
 use crate::response::Refusal;
 
 impl ShareGroups {
@@ -176,12 +177,12 @@ impl ShareGroup {
         self.first_partitions(partition.topic).is_some_and(|count| partition.partition >= count)
     }
 
-    /// Sets the start offset of a partition, which refers to the log of the given leader epoch, and forgets its records
+    /// Sets the start offset of a partition, which refers to the log of the given leader, and forgets its records
     /// in flight. Returns false if the shard has no room.
     pub(super) fn begin_partition(
         &mut self,
         partition: TopicPartition,
-        (next, epoch): (Offset, LeaderEpoch),
+        (next, leader): (Offset, Leader),
         work: &mut Work<'_, '_>,
     ) -> bool {
         let first_partitions = self.first_partitions(partition.topic);
@@ -194,7 +195,7 @@ impl ShareGroup {
         }
         let delivery = self.partitions.entry(partition).or_default();
         (delivery.next, delivery.runs, delivery.has_changed) = (next, Vec::new(), true);
-        (delivery.leader, delivery.known_at) = (Leader::of_epoch(epoch), work.env.catalog.version());
+        (delivery.leader, delivery.known_at) = (leader, work.env.catalog.version());
         delivery.first_partitions =
             first_partitions.unwrap_or_else(|| partition_count(work.env.catalog, partition.topic));
         true

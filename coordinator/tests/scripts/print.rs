@@ -96,6 +96,7 @@ pub(crate) fn response(response: &GroupResponse, names: &mut Names) -> String {
             if words.is_empty() { "nothing".to_owned() } else { words.join(" ") }
         }
         GroupResponse::Superseded => "superseded".to_owned(),
+        GroupResponse::Import(imported) => format!("{imported:?}"),
         GroupResponse::MarkerWritten => "marker written".to_owned(),
         GroupResponse::Share(_) | GroupResponse::ConsumerHeartbeat(_) | GroupResponse::DescribeConsumerGroups(_) => {
             format!("{response:?}")

@@ -3,7 +3,7 @@
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use millrace_coordinator::{Catalog, ConsumerTiming, ShareSettings};
+use millrace_coordinator::{AdoptedTopic, Catalog, ConsumerTiming, ShareSettings};
 use millrace_metadata::Image;
 use millrace_metadata::security::Authorizer;
 use millrace_types::acl::{Operation, ResourceType};
@@ -36,6 +36,19 @@ impl Catalog for ImageCatalog {
 
     fn topic_name(&self, id: TopicId) -> Option<Arc<str>> {
         self.image.topic_by_id(id).map(|topic| Arc::clone(&topic.name))
+    }
+
+    fn public_topic(&self, name: &str) -> Option<(TopicId, i32)> {
+        self.image.topic(name).map(|topic| (topic.public_id(), topic.partition_count()))
+    }
+
+    fn public_name(&self, id: TopicId) -> Option<Arc<str>> {
+        self.image.topic_by_public_id(id).map(|topic| Arc::clone(&topic.name))
+    }
+
+    fn adopted(&self, name: &str) -> Option<AdoptedTopic> {
+        let topic = self.image.topic(name).filter(|topic| topic.adopted.is_some())?;
+        Some(AdoptedTopic { id: topic.id, is_mirror: topic.is_mirror() })
     }
 
     fn topic_names(&self) -> Arc<[Arc<str>]> {

@@ -7,7 +7,7 @@ use millrace_cluster::calls::{
 };
 use millrace_cluster::sessions::SessionsEvent;
 use millrace_coordinator::transaction::{AddPartitions, TransactionRequest};
-use millrace_coordinator::{GroupRequest, ShareCall, ShareRequest};
+use millrace_coordinator::{GroupRequest, Import, ShareCall, ShareRequest};
 use millrace_metadata::{CONSUMER_OFFSETS, Command, DeleteTopics};
 use millrace_replica::{Caller, Core, PartitionOp, ReplyTo};
 use millrace_types::{ErrorCode, Now, TransactionFlow};
@@ -19,7 +19,7 @@ use crate::call::{Answer, Call};
 /// Sends `call` to the core that handles it. The answer will go to `from`.
 ///
 /// A routed call to a leader on this broker goes there directly, without a visit to the thread of the sessions.
-pub(super) fn send_call(now: Now, from: ReplyTo, call: Call, host: &mut impl Host) {
+pub fn send_call(now: Now, from: ReplyTo, call: Call, host: &mut impl Host) {
     let Call::Routed(call) = call else { return host.send(Message::call(from, call)) };
     let context = host.context();
     let answer = match route(&context.front.directory, &call) {
@@ -58,6 +58,10 @@ fn deliver(now: Now, from: ReplyTo, destination: Destination, call: RoutedCall, 
         }
         RoutedCall::Share { group, body } => match ShareCall::decode(&body) {
             Ok(call) => Call::Group(number, GroupRequest::Share(ShareRequest::Call(group, call))),
+            Err(_) => return reply(from, Answer::Gone(ErrorCode::InvalidRequest), host),
+        },
+        RoutedCall::Import { group, body } => match Import::decode(&body) {
+            Ok(import) => Call::Group(number, GroupRequest::Import(group, import)),
             Err(_) => return reply(from, Answer::Gone(ErrorCode::InvalidRequest), host),
         },
         RoutedCall::HighWatermark(partition) => {

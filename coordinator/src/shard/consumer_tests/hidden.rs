@@ -27,7 +27,7 @@ impl Pair {
         let beat = self.stage.beat(request).unwrap();
         (*epoch, *owned) = (beat.epoch, partitions(beat.assignment.unwrap()));
         for partition in &*owned {
-            let name = self.stage.topics.topic_name(partition.topic).unwrap();
+            let name = self.stage.topics.public_name(partition.topic).unwrap();
             assert!(self.stage.topics.may_describe(&Principal::user(user), "", &name), "{user} is told of {name}");
         }
     }
@@ -40,7 +40,7 @@ impl Pair {
         }
         assert_eq!(self.stage.describe().unwrap().state, ConsumerState::Stable);
         let names = |owned: &Partitions| {
-            let names: BTreeSet<_> = owned.iter().filter_map(|at| self.stage.topics.topic_name(at.topic)).collect();
+            let names: BTreeSet<_> = owned.iter().filter_map(|at| self.stage.topics.public_name(at.topic)).collect();
             names.into_iter().collect::<Vec<_>>().concat()
         };
         (self.members.each_ref().map(|one| names(&one.2)), self.members.iter().map(|one| one.2.len()).sum())

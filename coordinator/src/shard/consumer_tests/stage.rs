@@ -27,12 +27,21 @@ impl Catalog for Topics {
         self.version
     }
 
-    fn topic(&self, name: &str) -> Option<(TopicId, i32)> {
+    // Assignments must use only public ids (rule E5).
+    fn topic(&self, _name: &str) -> Option<(TopicId, i32)> {
+        None
+    }
+
+    fn topic_name(&self, _id: TopicId) -> Option<Arc<str>> {
+        None
+    }
+
+    fn public_topic(&self, name: &str) -> Option<(TopicId, i32)> {
         self.lookups.fetch_add(1, Ordering::Relaxed);
         self.topics.get(name).map(|(id, count)| (TopicId(Uuid::from_u128(*id)), *count))
     }
 
-    fn topic_name(&self, id: TopicId) -> Option<Arc<str>> {
+    fn public_name(&self, id: TopicId) -> Option<Arc<str>> {
         self.topics.iter().find(|(_, topic)| topic.0 == id.0.as_u128()).map(|(name, _)| name.clone())
     }
 

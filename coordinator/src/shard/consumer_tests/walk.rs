@@ -137,7 +137,7 @@ impl Walk {
             Some(Some(GroupResponse::Join(joined))) => joined.error,
             Some(Some(GroupResponse::Sync(synced))) => {
                 let topics = decode_assignment(&synced.assignment).unwrap().0.into_iter();
-                let topics = topics.filter_map(|(name, numbers)| Some((stage.topics.topic(&name)?.0, numbers)));
+                let topics = topics.filter_map(|(name, numbers)| Some((stage.topics.public_topic(&name)?.0, numbers)));
                 client.consuming = if client.is_expired { Partitions::new() } else { partitions(topics.collect()) };
                 synced.error
             }
@@ -166,7 +166,7 @@ impl Walk {
     }
 
     fn change_topic(&mut self, name: &str, number: u8) {
-        let count = self.stage.topics.topic(name).map_or(0, |(_, count)| count);
+        let count = self.stage.topics.public_topic(name).map_or(0, |(_, count)| count);
         self.stage.set_topic(name, if name != "a" && number.is_multiple_of(3) { 0 } else { count + 1 });
     }
 
@@ -214,7 +214,8 @@ impl Walk {
         assert_eq!(self.stage.describe().unwrap().state, ConsumerState::Stable);
         let mut missing = Partitions::new();
         for client in &self.clients {
-            let topics = SUBSCRIPTIONS[client.subscription].2.iter().filter_map(|name| self.stage.topics.topic(name));
+            let topics =
+                SUBSCRIPTIONS[client.subscription].2.iter().filter_map(|name| self.stage.topics.public_topic(name));
             let wanted: Partitions =
                 topics.flat_map(|(id, count)| (0..count).map(move |at| TopicPartition::new(id, at))).collect();
             assert!(client.consuming.is_subset(&wanted), "{client:?}");

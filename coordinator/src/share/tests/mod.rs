@@ -2,6 +2,7 @@
 
 mod calls;
 mod groups;
+mod imports;
 mod leaders;
 mod records;
 mod stage;

@@ -1,0 +1,58 @@
+//! The offsets that a group has in adopted topics (rule E10).
+
+use std::sync::Arc;
+
+use millrace_types::{Offset, TopicPartition};
+
+use super::{Group, Work};
+use crate::import::Found;
+use crate::record::{OffsetMark, OffsetValue, offset_key};
+
+impl Group {
+    /// Compares an import with the group's offset in a partition of the mirror `topic`.
+    pub(crate) fn find(&self, topic: &Arc<str>, at: TopicPartition, offset: Offset, metadata: &str) -> Found {
+        // An import's record would follow the staged one in the log, and so win over it (transactions T13).
+        if self.is_staged(topic, at.partition) {
+            return Found::Commit;
+        }
+        let Some(value) = self.offsets.get(topic).and_then(|offsets| offsets.get(&at.partition)) else {
+            return Found::Nothing;
+        };
+        match value.mark {
+            Some(OffsetMark::Imported(epoch)) => {
+                Found::Import { epoch, is_equal: value.offset == offset && &*value.metadata == metadata }
+            }
+            Some(OffsetMark::Committed(id)) if id == at.topic => Found::Commit,
+            // The record of an offset with its own retention time has no room for a mark.
+            None if value.expire_timestamp.is_some() => Found::Commit,
+            // The offset belongs to an earlier topic of this name, whose deletion the coordinator has missed.
+            Some(OffsetMark::Committed(_)) | None => Found::Nothing,
+        }
+    }
+
+    pub(crate) fn write_offset(&mut self, topic: &Arc<str>, partition: i32, value: OffsetValue, work: &mut Work<'_>) {
+        work.append(offset_key(&self.id, topic, partition), Some(value.encode()));
+        self.apply_offset(topic, partition, Some(value));
+    }
+
+    /// Turns the imports of topics that are no longer mirrors into commits, whose retention begins now.
+    pub(super) fn commit_imports(&mut self, work: &mut Work<'_>) {
+        let mut commits = Vec::new();
+        for (topic, offsets) in &self.offsets {
+            for (partition, value) in offsets {
+                let Some(OffsetMark::Imported(epoch)) = value.mark else { continue };
+                let adopted = work.catalog.adopted(topic);
+                let may_be_mirror =
+                    work.catalog.version() < epoch.cast_signed() || adopted.is_some_and(|topic| topic.is_mirror);
+                if !may_be_mirror && !self.is_staged(topic, *partition) {
+                    let mark = adopted.map(|topic| OffsetMark::Committed(topic.id));
+                    let value = OffsetValue { commit_timestamp: work.now.wall, mark, ..value.clone() };
+                    commits.push((topic.clone(), *partition, value));
+                }
+            }
+        }
+        for (topic, partition, value) in commits {
+            self.write_offset(&topic, partition, value, work);
+        }
+    }
+}

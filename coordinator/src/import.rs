@@ -1,0 +1,51 @@
+//! The offsets that a group has at the source of an adoption, and the rule for taking them over (rule E10).
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use millrace_mutation::mutation;
+use millrace_types::{Offset, TopicPartition};
+
+/// Offsets of one group at the source. Those of topics that are no longer mirrors are ignored.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Import {
+    /// The epoch of this cluster's metadata before the offsets were read.
+    pub epoch: u64,
+    /// Whether these are the start offsets of a share group.
+    pub is_share: bool,
+    /// Each partition, with our own topic id, has an offset and the metadata of its commit.
+    pub offsets: BTreeMap<TopicPartition, (Offset, Arc<str>)>,
+}
+
+/// The result of an [`Import`].
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct Imported {
+    /// The partitions that keep their offset, because the group has committed it here, or is about to.
+    pub kept: Vec<TopicPartition>,
+}
+
+/// The offset that an import finds in a partition.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Found {
+    Nothing,
+    /// The group has committed an offset here.
+    Commit,
+    /// An earlier import, which `is_equal` to the new one or not.
+    Import {
+        epoch: u64,
+        is_equal: bool,
+    },
+}
+
+impl Found {
+    /// Whether an import that was read in the epoch `read_in` writes a record. It must not rewind a group that has moved
+    /// here. An equal offset gets the newer mark, or a delayed import of an epoch in between would replace it.
+    #[mutation(ImportOverCommit => true)]
+    pub(crate) fn gives_way(self, read_in: u64) -> bool {
+        match self {
+            Self::Nothing => true,
+            Self::Commit => false,
+            Self::Import { epoch, is_equal } => epoch < read_in || (epoch == read_in && !is_equal),
+        }
+    }
+}

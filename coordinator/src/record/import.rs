@@ -1,0 +1,60 @@
+//! The bytes of an import and of its result, as specified in `docs/peer_protocol.md`.
+
+use bytes::Bytes;
+
+use super::FormatError;
+use super::flexible::{decode, encode, read_all, read_partition, write_partition};
+use crate::import::{Import, Imported};
+
+impl Import {
+    /// Encodes the import for another broker.
+    #[must_use]
+    pub fn encode(&self) -> Bytes {
+        encode(|writer| {
+            writer.int64(self.epoch.cast_signed());
+            writer.int8(self.is_share.into());
+            writer.count(self.offsets.len());
+            for (partition, (offset, metadata)) in &self.offsets {
+                write_partition(writer, *partition);
+                writer.int64(*offset);
+                // The coordinator checks the length, which may be too great for `Writer::string`.
+                writer.bytes(metadata.as_bytes());
+            }
+        })
+    }
+
+    /// Decodes an import.
+    ///
+    /// # Errors
+    /// When the bytes are not an import.
+    pub fn decode(bytes: &[u8]) -> Result<Self, FormatError> {
+        decode(bytes, "Import", |reader| {
+            Ok(Self {
+                epoch: reader.int64("epoch")?.cast_unsigned(),
+                is_share: reader.int8("kind")? != 0,
+                offsets: read_all(reader, (29, "offsets"), |reader| {
+                    Ok((read_partition(reader)?, (reader.int64("offset")?, reader.string("metadata")?.into())))
+                })?,
+            })
+        })
+    }
+}
+
+impl Imported {
+    /// Encodes the result for another broker.
+    #[must_use]
+    pub fn encode(&self) -> Bytes {
+        encode(|writer| {
+            writer.count(self.kept.len());
+            self.kept.iter().for_each(|partition| write_partition(writer, *partition));
+        })
+    }
+
+    /// Decodes a result.
+    ///
+    /// # Errors
+    /// When the bytes are not the result of an import.
+    pub fn decode(bytes: &[u8]) -> Result<Self, FormatError> {
+        decode(bytes, "Imported", |reader| Ok(Self { kept: read_all(reader, (20, "kept"), read_partition)? }))
+    }
+}

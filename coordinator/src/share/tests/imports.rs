@@ -1,0 +1,212 @@
+//! Tests of imported offsets (rule E10), in the share group `g` and the consumer group `c`.
+
+use std::sync::Arc;
+
+use millrace_types::{
+    ErrorCode, Marker, Offset, Producer, TopicId, TransactionFlow, TransactionOutcome, VerificationToken,
+};
+use uuid::Uuid;
+
+use super::stage::{PARTITION, Stage, TOPIC, thirty};
+use crate::mutation::{Mutation, assert_noticed};
+use crate::*;
+
+const PUBLIC: TopicId = TopicId(Uuid::from_u128(9));
+const MIRROR: AdoptedTopic = AdoptedTopic { id: TOPIC, is_mirror: true };
+const PROMOTED: AdoptedTopic = AdoptedTopic { is_mirror: false, ..MIRROR };
+const OTHER_COPY: AdoptedTopic = AdoptedTopic { id: TopicId(Uuid::from_u128(2)), ..MIRROR };
+
+/// The metadata of epoch 10, with the topic `t`.
+impl Catalog for AdoptedTopic {
+    fn version(&self) -> i64 {
+        10
+    }
+
+    fn topic(&self, _name: &str) -> Option<(TopicId, i32)> {
+        Some((self.id, 1))
+    }
+
+    fn topic_name(&self, id: TopicId) -> Option<Arc<str>> {
+        (id == self.id).then(|| "t".into())
+    }
+
+    fn public_topic(&self, _name: &str) -> Option<(TopicId, i32)> {
+        Some((PUBLIC, 1))
+    }
+
+    fn adopted(&self, _name: &str) -> Option<AdoptedTopic> {
+        Some(*self)
+    }
+
+    fn topic_names(&self) -> Arc<[Arc<str>]> {
+        ["t".into()].into()
+    }
+
+    fn timing(&self, _group: &str, defaults: ConsumerTiming) -> ConsumerTiming {
+        defaults
+    }
+}
+
+fn commit(offset: Offset) -> CommitOffsets {
+    let offset = CommitOffset { partition: 0, offset, leader_epoch: 3, metadata: "".into(), commit_timestamp: None };
+    CommitOffsets {
+        group: "c".into(),
+        member_id: "".into(),
+        instance_id: None,
+        generation: -1,
+        retention: None,
+        knows_missing_group: true,
+        topics: vec![CommitTopic { name: "t".into(), partitions: vec![offset] }],
+    }
+}
+
+impl Stage {
+    fn mirror() -> Self {
+        let mut stage = Self::new(|_| {});
+        stage.reload(MIRROR);
+        stage
+    }
+
+    fn reload(&mut self, topic: AdoptedTopic) {
+        self.restart();
+        self.shard.set_catalog(Arc::new(topic));
+    }
+
+    /// Returns the numbers of written records and of kept offsets.
+    fn import(&mut self, group: &str, epoch: u64, offset: Offset) -> Result<(usize, usize), ErrorCode> {
+        let import = Import { epoch, is_share: group == "g", offsets: [(PARTITION, (offset, "time".into()))].into() };
+        let before = self.log.len();
+        match self.ask(GroupRequest::Import(group.into(), Import::decode(&import.encode()).unwrap())) {
+            GroupResponse::Import(done) => {
+                Ok((self.log.len() - before, Imported::decode(&done.encode()).unwrap().kept.len()))
+            }
+            GroupResponse::Failed(error) => Err(error),
+            other => panic!("{other:?}"),
+        }
+    }
+
+    fn fetched(&mut self, group: &str) -> Option<FetchedOffset> {
+        let fetch = FetchOffsets { member: None, group: group.into(), topics: None, require_stable: false };
+        let GroupResponse::Fetch(mut fetched) = self.ask(GroupRequest::Fetch(fetch)) else { panic!() };
+        fetched.topics.pop()?.partitions.pop()
+    }
+
+    fn pass_days(&mut self, days: u32) {
+        self.now.wall += i64::from(days) * 86_400_000;
+        self.pass(u64::from(days) * 86_400_000);
+    }
+}
+
+#[test]
+fn an_import_replaces_only_imports_that_are_not_newer() {
+    let mut stage = Stage::mirror();
+    let steps = [(6, 20, 1, 20), (6, 20, 0, 20), (6, 15, 1, 15), (8, 15, 1, 15), (7, 30, 0, 15)];
+    for (epoch, offset, records, expected) in steps {
+        for group in ["c", "g"] {
+            assert_eq!(stage.import(group, epoch, offset), Ok((records, 0)), "{group} {epoch} {offset}");
+            stage.reload(MIRROR);
+            assert_eq!(stage.fetched(group).unwrap().offset, expected);
+        }
+    }
+    let FetchedOffset { leader_epoch, metadata, .. } = stage.fetched("c").unwrap();
+    assert_eq!((leader_epoch, &*metadata), (-1, "time"));
+    stage.log.clear();
+    assert_eq!(stage.shard.checkpoint(&CheckpointCursor::default(), usize::MAX, &mut stage.log), None);
+    stage.reload(MIRROR);
+    assert_eq!(stage.import("c", 7, 30), Ok((0, 0)), "a checkpoint keeps the mark");
+}
+
+#[test]
+fn a_group_that_has_moved_here_is_not_rewound() {
+    let mut stage = Stage::mirror();
+    assert_eq!(["c", "g"].map(|group| stage.import(group, 6, 10)), [Ok((1, 0)); 2]);
+    stage.ask(GroupRequest::Commit(commit(10)));
+    assert_eq!(stage.fetch("a", 10, thirty()), [(10, 19, 1)]);
+    stage.reload(MIRROR);
+    assert_eq!(["c", "g"].map(|group| stage.import(group, 7, 5)), [Ok((0, 1)); 2]);
+}
+
+#[test]
+fn an_open_transaction_keeps_its_offset() {
+    for (outcome, afterwards) in [(TransactionOutcome::Commit, (0, 1)), (TransactionOutcome::Abort, (1, 0))] {
+        let (mut stage, producer, flow) = (Stage::mirror(), Producer { id: 1, epoch: 0 }, TransactionFlow::V1);
+        let verified = VerificationToken { leader_epoch: 1, log_end: 0, flow };
+        let staged = CommitInTransaction { commit: commit(9), producer, verified, connection: None };
+        let marker = Marker { producer, outcome, flow, coordinator_epoch: 0, decided_at: None };
+        for (request, expected) in
+            [(GroupRequest::CommitInTransaction(staged), (0, 1)), (GroupRequest::WriteMarker(marker, None), afterwards)]
+        {
+            stage.run(|shard, now, out| shard.handle(now, 0, request, out));
+            stage.run(|shard, _, out| shard.on_written(Written::Committed, out));
+            assert_eq!(stage.import("c", 6, 5), Ok(expected));
+        }
+    }
+}
+
+#[test]
+fn commits_of_an_earlier_topic_give_way() {
+    let mut stage = Stage::new(|_| {});
+    for _ in ["an ordinary topic", "an earlier copy"] {
+        stage.ask(GroupRequest::Commit(commit(99)));
+        stage.reload(MIRROR);
+        assert_eq!(stage.import("c", 6, 5), Ok((1, 0)));
+        stage.reload(OTHER_COPY);
+    }
+}
+
+#[test]
+fn a_late_import_does_nothing_and_an_early_one_is_repeated() {
+    let mut stage = Stage::mirror();
+    for topic in [PROMOTED, OTHER_COPY] {
+        stage.reload(topic);
+        assert_eq!(["c", "g"].map(|group| stage.import(group, 6, 5)), [Ok((0, 0)); 2]);
+    }
+    assert_eq!(stage.import("c", 11, 5), Err(ErrorCode::CoordinatorNotAvailable));
+}
+
+#[test]
+fn an_import_obeys_the_limits_and_the_kind_of_its_group() {
+    let mut stage = Stage::new(|config| config.max_offsets = 1);
+    stage.reload(MIRROR);
+    assert_eq!(["c", "d"].map(|group| stage.import(group, 6, 5)), [Ok((1, 0)), Err(ErrorCode::PolicyViolation)]);
+    for (group, is_share, length, error) in [
+        ("c", true, 0, ErrorCode::InconsistentGroupProtocol),
+        ("g", false, 0, ErrorCode::InconsistentGroupProtocol),
+        ("c", false, 40_000, ErrorCode::OffsetMetadataTooLarge),
+    ] {
+        let import = Import { epoch: 6, is_share, offsets: [(PARTITION, (5, "m".repeat(length).into()))].into() };
+        assert_eq!(stage.ask(GroupRequest::Import(group.into(), import)), GroupResponse::Failed(error));
+    }
+}
+
+#[test]
+fn retention_begins_after_the_promotion() {
+    let mut stage = Stage::mirror();
+    assert_eq!(stage.import("c", 6, 5), Ok((1, 0)));
+    // The metadata of this coordinator are behind the import.
+    stage.restart();
+    stage.pass_days(30);
+    for (topic, days) in [(MIRROR, 30), (MIRROR, 30), (PROMOTED, 1), (PROMOTED, 6)] {
+        stage.reload(topic);
+        stage.pass_days(days);
+        assert!(stage.fetched("c").is_some(), "{topic:?} {days}");
+    }
+    stage.pass_days(1);
+    assert_eq!(stage.fetched("c"), None);
+}
+
+#[test]
+fn an_assignment_has_the_public_id() {
+    let topics = Some(vec!["t".into()]);
+    let beat = ShareHeartbeat { group: "g".into(), member_id: "a".into(), topics, ..Default::default() };
+    let ShareResponse::Heartbeat(Ok(beat)) = Stage::mirror().share(ShareRequest::Heartbeat(beat)) else { panic!() };
+    assert_eq!(beat.assignment, Some(vec![(PUBLIC, vec![0])]));
+}
+
+#[test]
+fn an_import_over_a_commit_is_noticed() {
+    assert_noticed(
+        "an_import_over_a_commit_is_noticed",
+        &[(Mutation::ImportOverCommit, a_group_that_has_moved_here_is_not_rewound)],
+    );
+}
