@@ -12,7 +12,7 @@ use millrace_server::terminal::Text;
 
 use super::CliResult;
 use super::error::CliError;
-use super::missing::{Kind, explain};
+use super::missing::{Kind, describe_topic};
 use super::security::SecurityFlags;
 pub(super) use millrace_server::terminal::table;
 
@@ -225,9 +225,7 @@ pub(super) async fn describe_partitions(
     topic: &str,
     only: &[i32],
 ) -> Result<Vec<PartitionDescription>, CliError> {
-    let described = explain(admin, Kind::Topic, admin.describe_topics(&[topic]).await?).await.into_iter().next();
-    let (_, described) = described.ok_or_else(|| CliError::missing(format!("there is no topic {topic}")))?;
-    let described = described?;
+    let described = describe_topic(admin, Kind::Topic, topic).await?;
     let known: BTreeMap<i32, PartitionDescription> =
         described.partitions.into_iter().map(|p| (p.partition, p)).collect();
     if only.is_empty() {

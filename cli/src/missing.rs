@@ -1,15 +1,17 @@
 //! Errors about topics and groups that do not exist. They suggest the most similar existing name.
 
-use millrace_client::admin::Outcomes;
+use millrace_client::admin::{Outcomes, TopicDescription};
 use millrace_client::{Admin, ClientError};
 use millrace_types::ErrorCode;
 
 use super::error::CliError;
 
-/// Whether the missing item is a topic or a group.
+/// The kind of the missing item.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Kind {
     Topic,
+    /// The topic of a key-value store.
+    Store,
     Group,
 }
 
@@ -17,7 +19,7 @@ impl Kind {
     /// The Kafka error code for a missing topic or group.
     pub(super) fn missing_code(self) -> ErrorCode {
         match self {
-            Self::Topic => ErrorCode::UnknownTopicOrPartition,
+            Self::Topic | Self::Store => ErrorCode::UnknownTopicOrPartition,
             Self::Group => ErrorCode::GroupIdNotFound,
         }
     }
@@ -26,7 +28,9 @@ impl Kind {
     /// are only used for a suggestion in an error message.
     async fn names(self, admin: &Admin) -> Vec<String> {
         match self {
-            Self::Topic => admin.list_topics().await.unwrap_or_default().into_iter().map(|topic| topic.name).collect(),
+            Self::Topic | Self::Store => {
+                admin.list_topics().await.unwrap_or_default().into_iter().map(|topic| topic.name).collect()
+            }
             Self::Group => admin.list_groups().await.unwrap_or_default().into_iter().map(|group| group.group).collect(),
         }
     }
@@ -36,6 +40,7 @@ impl Kind {
             Self::Topic => {
                 ("topic", "`millrace topic list` lists the topics, `millrace topic create TOPIC` creates one.")
             }
+            Self::Store => ("topic", "`millrace topic list` lists the topics, `millrace kv create TOPIC` creates one."),
             Self::Group => ("group", "`millrace group list` lists the groups."),
         };
         let nearest = nearest(name, known).map(|name| format!("; did you mean {name}?")).unwrap_or_default();
@@ -59,6 +64,12 @@ pub(super) async fn explain<T>(
         (name, outcome)
     };
     outcomes.into_iter().map(explained).collect()
+}
+
+/// Describes one topic, or explains that it is missing.
+pub(super) async fn describe_topic(admin: &Admin, kind: Kind, topic: &str) -> Result<TopicDescription, CliError> {
+    let described = explain(admin, kind, admin.describe_topics(&[topic]).await?).await.pop();
+    described.ok_or_else(|| kind.error(topic, &[]))?.1
 }
 
 /// Returns the name in `known` that is closest to `wanted`, ignoring case. Returns `None` if no name is close enough to

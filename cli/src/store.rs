@@ -3,12 +3,13 @@
 use std::time::Duration;
 
 use millrace_client::admin::NewTopic;
-use millrace_client::core::kv::TOPIC_SETTINGS;
+use millrace_client::core::kv::{TOPIC_SETTINGS, only_partition};
 use millrace_client::kv::{Store, StoreConfig};
 use millrace_client::{Admin, ClientError, Secured};
 
-use super::connect::{Connect, describe_partitions};
+use super::connect::Connect;
 use super::error::CliError;
+use super::missing::{Kind, describe_topic};
 
 /// A holder must notice soon that an outage is over, because its lease runs meanwhile.
 const BACKOFF_MAX: Duration = Duration::from_millis(100);
@@ -29,9 +30,7 @@ pub(super) async fn create(
 
 /// Opens an existing store.
 pub(super) async fn open(connect: &Connect, topic: &str, named: Option<i32>) -> Result<Store, CliError> {
-    let for_store =
-        |error: CliError| CliError::with_code(error.code, error.to_string().replace("topic create", "kv create"));
-    let partition = partition(connect, topic, named).await.map_err(for_store)?;
+    let partition = partition(connect, Kind::Store, topic, named).await?;
     Ok(config(connect, topic, Some(partition))?.open().await?)
 }
 
@@ -43,12 +42,12 @@ pub(super) fn config(connect: &Connect, topic: &str, partition: Option<i32>) -> 
 }
 
 /// Returns the partition that is `named`, or else the only one of the topic.
-pub(super) async fn partition(connect: &Connect, topic: &str, named: Option<i32>) -> Result<i32, CliError> {
+pub(super) async fn partition(connect: &Connect, kind: Kind, topic: &str, named: Option<i32>) -> Result<i32, CliError> {
     let admin = connect.admin().await?;
-    let partitions = describe_partitions(&admin, topic, named.as_slice()).await;
+    let described = describe_topic(&admin, kind, topic).await;
     admin.close().await;
-    match &partitions?[..] {
-        [only] => Ok(only.partition),
-        all => Err(CliError::new(format!("topic {topic} has {} partitions: name one with --partition", all.len()))),
-    }
+    only_partition(topic, named, described?.partitions.len()).map_err(|error| match error {
+        ClientError::Config { .. } => CliError::new(format!("{error}\n  Use --partition.")),
+        error => error.into(),
+    })
 }
