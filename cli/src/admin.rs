@@ -32,6 +32,9 @@ pub(super) struct AdminFlags {
     #[arg(long, value_name = "SECONDS", default_value_t = 60, global = true)]
     #[arg(value_parser = crate::values::seconds)]
     timeout: u64,
+    /// The time for which a broker works on the request, which does not count towards the timeout.
+    #[arg(skip)]
+    work: Duration,
     #[command(flatten)]
     security: SecurityFlags,
 }
@@ -40,7 +43,14 @@ impl AdminFlags {
     /// The flags for the cluster and the login of a Kafka client.
     pub(super) fn of(connect: &Connect) -> Self {
         let (bootstrap, timeout) = (Some(connect.client().bootstrap.join(",")), connect.timeout().as_secs());
-        Self { bootstrap, admin: Vec::new(), json: connect.json, timeout, security: connect.security.clone() }
+        Self {
+            bootstrap,
+            admin: Vec::new(),
+            json: connect.json,
+            timeout,
+            work: Duration::ZERO,
+            security: connect.security.clone(),
+        }
     }
 
     /// How long the command waits for an answer.
@@ -51,6 +61,11 @@ impl AdminFlags {
     /// The same flags with a timeout of at most `seconds`.
     pub(super) fn within(&self, seconds: u64) -> Self {
         Self { timeout: self.timeout.min(seconds), ..self.clone() }
+    }
+
+    /// The same flags for a request on which a broker may `work` for so long.
+    pub(super) fn waiting_longer(&self, work: Duration) -> Self {
+        Self { work, ..self.clone() }
     }
 
     /// The same flags for the brokers with the Kafka addresses `bootstrap`.
@@ -85,11 +100,11 @@ impl AdminFlags {
         let path = if path.starts_with('/') { path.to_owned() } else { format!("/api/v1/{path}") };
         if let Some(bootstrap) = self.bootstrap(settings) {
             let command = Command { method: method.to_owned(), path, body: body.cloned() };
-            let (status, body) = kafka_route::request(bootstrap, settings, self.timeout(), &command)?;
+            let (status, body) = kafka_route::request(bootstrap, settings, self.timeout(), self.work, &command)?;
             return read(bootstrap, status, body);
         }
         for url in http::addresses(&self.admin, settings) {
-            let interface = Interface::new(&url, settings, self.timeout())?;
+            let interface = Interface::new(&url, settings, self.timeout() + self.work)?;
             match interface.request(method, &path, body) {
                 Ok((status, body)) => return read(interface.address, status, body),
                 // All brokers have the same users, so another one would refuse the login too.
@@ -98,6 +113,12 @@ impl AdminFlags {
             }
         }
         Err(failure)
+    }
+
+    /// Like [`Self::ask`] with GET, for async functions.
+    pub(super) async fn get<T: DeserializeOwned + Send + 'static>(&self, path: &'static str) -> Result<T, CliError> {
+        let flags = self.clone();
+        tokio::task::spawn_blocking(move || flags.ask("GET", path, None)).await.map_err(std::io::Error::other)?
     }
 }
 
@@ -112,6 +133,12 @@ pub(super) fn read<T: DeserializeOwned>(address: &str, status: u16, body: Value)
         }
         403 => (EXIT_REFUSED, format!("{}\n  {}", message(&body), security_advice::GRANT)),
         404 => (EXIT_MISSING, message(&body)),
+        409 if body["error"] == "ADOPTION_REFUSED" => {
+            (EXIT_REFUSED, format!("refused:\n  {}", message(&body).lines().collect::<Vec<_>>().join("\n  ")))
+        }
+        502 if body["error"] == "SOURCE_FAILED" => {
+            (EXIT_REFUSED, format!("cannot read the source: {}", message(&body)))
+        }
         503 | 504 => (EXIT_UNREACHABLE, message(&body)),
         _ => (EXIT_REFUSED, message(&body)),
     };
@@ -134,6 +161,8 @@ mod tests {
             (404, "BROKER_ID_NOT_REGISTERED", EXIT_MISSING, "why"),
             (404, "NOT_FOUND", EXIT_REFUSED, "older release"),
             (409, "INVALID_REQUEST", EXIT_REFUSED, "why"),
+            (409, "ADOPTION_REFUSED", EXIT_REFUSED, "refused:\n  why"),
+            (502, "SOURCE_FAILED", EXIT_REFUSED, "the source: why"),
             (504, "REQUEST_TIMED_OUT", EXIT_UNREACHABLE, "why"),
             (200, "", 1, "cannot read"),
         ];

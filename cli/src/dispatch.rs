@@ -5,8 +5,9 @@ use std::process::ExitCode;
 use clap::CommandFactory;
 
 use super::{
-    Cli, Command, acl, broker, check, cluster, complain, completion, config, consume, docs, explain, group, kv, lock,
-    manual, monitoring, partition, produce, quota, remote, restore, schema, secure, serve, topic, transaction, user,
+    Cli, Command, acl, adopt, broker, check, cluster, complain, completion, config, consume, docs, explain, group, kv,
+    lock, manual, monitoring, partition, produce, quota, remote, restore, schema, secure, serve, topic, transaction,
+    user,
 };
 
 /// Runs the command and returns the exit code. `broker` runs a broker until it ends.
@@ -18,6 +19,7 @@ pub fn run(cli: Cli, broker: serve::RunBroker) -> ExitCode {
         Some(Command::Topic(args)) => topic::run(&args),
         Some(Command::Broker(args)) => broker::run(&args),
         Some(Command::Cluster(args)) => cluster::run(&args),
+        Some(Command::Adopt(args)) => adopt::run(&args),
         Some(Command::Explain(args)) => explain::run(&args),
         Some(Command::Partition(args)) => partition::run(&args),
         Some(Command::Group(args)) => group::run(&args),

@@ -1,5 +1,7 @@
 //! The exit codes for failures that scripts tell apart.
 
+/// Exit code for a wrong command line, as clap has it.
+pub(super) const EXIT_USAGE: u8 = 2;
 /// Exit code for a cluster that cannot be reached.
 pub(super) const EXIT_UNREACHABLE: u8 = 3;
 /// Exit code for a topic, partition or group that does not exist.

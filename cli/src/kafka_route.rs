@@ -11,10 +11,11 @@ use super::error::CliError;
 use super::exit_code::EXIT_REFUSED;
 use super::security::Settings;
 
-/// The time limit of one attempt. It is longer than any handler waits, and the next attempt takes another broker.
+/// The time limit of one attempt. It is longer than most handlers wait, and the next attempt takes another broker.
 const ATTEMPT: Duration = Duration::from_secs(20);
 
 /// Sends `command` to any live broker of the cluster at `bootstrap`. Returns the status and the body of the response.
+/// `work` extends the time limits for a slow handler.
 ///
 /// The client repeats a request whose connection ends, which is safe since all these requests are idempotent.
 ///
@@ -24,11 +25,12 @@ pub(super) fn request(
     bootstrap: &str,
     settings: &Settings,
     timeout: Duration,
+    work: Duration,
     command: &Command,
 ) -> Result<(u16, Value), CliError> {
     let mut config = ClientConfig::new(bootstrap);
     config.client_id = "millrace-cli".to_owned();
-    (config.api_timeout, config.request_timeout) = (timeout, timeout.min(ATTEMPT));
+    (config.api_timeout, config.request_timeout) = (timeout + work, timeout.min(ATTEMPT) + work);
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let answer = runtime.block_on(async {
         let admin = settings.security.secure(config).connect().await?;

@@ -4,6 +4,7 @@
 
 mod acl;
 mod admin;
+mod adopt;
 mod broker;
 mod check;
 mod cluster;
@@ -11,6 +12,7 @@ mod completion;
 mod config;
 mod connect;
 mod consume;
+mod counted;
 mod dispatch;
 mod docs;
 mod error;
@@ -83,6 +85,8 @@ pub enum Command {
     Broker(broker::BrokerArgs),
     /// Show the brokers, and drain, decommission, replace or rebalance them.
     Cluster(cluster::ClusterArgs),
+    /// Follow a running Kafka cluster with the same offsets and groups, and take its place.
+    Adopt(adopt::AdoptArgs),
     /// Tell why the partitions of a topic are unavailable, under-replicated or slow.
     Explain(explain::ExplainArgs),
     /// Compare the replicas of a partition, or recover a partition that has permanently lost its majority.

@@ -9,7 +9,7 @@ use serde_json::json;
 use super::connect::{Connect, Failures, table};
 use super::error::CliError;
 use super::missing::{Kind, explain};
-use super::{offsets, topic_tiers};
+use super::{adopt, offsets, topic_tiers};
 
 /// The maximum number of topics per DescribeConfigs request. This keeps the response to a few megabytes.
 const CONFIGS_AT_ONCE: usize = 1000;
@@ -34,6 +34,7 @@ pub(super) async fn describe(connect: &Connect, admin: &Admin, names: &[String])
     // command would wait for them a second time.
     let answered: Vec<TopicPartition> = ends.offsets.keys().cloned().collect();
     let starts = offsets::find(connect, admin, &answered, OffsetSpec::Earliest).await?;
+    let mirrors = failures.keep(adopt::mirrors_among(admin, &topics).await).unwrap_or_default();
     for topic in &topics {
         // The topic may have been deleted since its metadata was fetched.
         let Some(configs) = failures.keep(configs.remove(&topic.name).unwrap_or(Ok(Vec::new()))) else { continue };
@@ -49,8 +50,14 @@ pub(super) async fn describe(connect: &Connect, admin: &Admin, names: &[String])
         if !tiers.is_empty() {
             document["tiers"] = json!(tiers);
         }
-        let lines = || [text(topic, &configs, &starts.offsets, &ends.offsets), topic_tiers::text(&tiers)].concat();
-        connect.print(&document, lines)?;
+        let mirror = mirrors.get(&topic.name);
+        if mirror.is_some() {
+            document["mirror"] = json!(mirror);
+        }
+        connect.print(&document, || {
+            let mirror = Vec::from_iter(mirror.map(adopt::mirror_line));
+            [text(topic, &configs, &starts.offsets, &ends.offsets), mirror, topic_tiers::text(&tiers)].concat()
+        })?;
     }
     failures.keep(ends.failed.or(starts.failed).map_or(Ok(()), Err));
     failures.end()

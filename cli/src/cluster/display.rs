@@ -12,6 +12,7 @@ use serde_json::json;
 
 use crate::complain;
 use crate::connect::print;
+use crate::counted::counted;
 use crate::error::CliError;
 
 /// The minimum interval between two progress lines of an operation. A new reason for waiting is printed at once.
@@ -138,10 +139,6 @@ pub(super) fn progress(operation: &Operation) -> String {
 /// Returns the line that summarizes an operation: its title and its state. Commands print it when they finish.
 pub(super) fn verdict(operation: &Operation) -> String {
     format!("{}: {}", title(operation), progress(operation))
-}
-
-fn counted(count: u64, noun: &str) -> String {
-    format!("{} {noun}{}", HumanCount(count), if count == 1 { "" } else { "s" })
 }
 
 #[cfg(test)]

@@ -72,9 +72,7 @@ impl<'a> Follower<'a> {
     }
 
     async fn poll(&self, flags: &AdminFlags, operations: &mut [Operation]) -> Result<(), String> {
-        let flags = flags.within(POLL_SECONDS);
-        let asked = tokio::task::spawn_blocking(move || flags.ask::<ClusterStatus>("GET", "cluster/status", None));
-        let answer = asked.await.map_err(|error| error.to_string())?;
+        let answer = flags.within(POLL_SECONDS).get::<ClusterStatus>("cluster/status").await;
         // Keep only the error's first line. The rest explains how to name a broker, which is misleading here: that
         // address has already answered once.
         let status = answer.map_err(|error| error.to_string().lines().next().unwrap_or_default().to_owned())?;

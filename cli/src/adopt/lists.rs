@@ -1,0 +1,46 @@
+//! The lists that several commands of an adoption print.
+
+use millrace_http::adoption::{LeftOut, OffsetRange};
+
+use crate::connect::table;
+use crate::counted::counted;
+
+/// Returns a title with indented items, or nothing if there are no items.
+pub(super) fn section(title: &str, items: impl IntoIterator<Item = impl AsRef<str>>) -> Vec<String> {
+    let items: Vec<String> = items.into_iter().map(|item| format!("  {}", item.as_ref())).collect();
+    if items.is_empty() { items } else { [vec![String::new(), title.to_owned()], items].concat() }
+}
+
+/// Like [`section`], for the first of `count` items, and with the next step below them.
+pub(super) fn finding(title: &str, mut items: Vec<String>, count: usize, advice: &str) -> Vec<String> {
+    items.extend((count > items.len()).then(|| format!("and {} more", count - items.len())));
+    items.extend((count > 0).then(|| format!("> {advice}")));
+    section(title, items)
+}
+
+/// Returns a table, or nothing if there are no rows.
+pub(super) fn rows<const N: usize>(heads: [&str; N], rows: impl Iterator<Item = [String; N]>) -> Vec<String> {
+    let all: Vec<Vec<String>> = [heads.map(str::to_owned)].into_iter().chain(rows).map(Vec::from).collect();
+    if all.len() > 1 { table(&all) } else { Vec::new() }
+}
+
+pub(super) fn cell(value: Option<impl ToString>) -> String {
+    value.map_or_else(|| "-".to_owned(), |value| value.to_string())
+}
+
+pub(super) fn range(OffsetRange { topic, partition, from, to }: &OffsetRange) -> String {
+    format!("{topic}-{partition}: offsets {from} to {}", to.saturating_sub(1))
+}
+
+pub(super) fn existing(names: &[String], count: usize) -> Vec<String> {
+    let advice = "`millrace adopt recopy TOPIC` replaces the topic here by a mirror.";
+    finding("Not mirrored, since the name exists here:", names.to_vec(), count, advice)
+}
+
+pub(super) fn left_out(settings: &[LeftOut]) -> Vec<String> {
+    let line = |LeftOut { key, value, reason, topics, topic_count }: &LeftOut| {
+        let topics = if *topic_count > 3 { counted(*topic_count as u64, "topic") } else { topics.join(", ") };
+        format!("{key}={value} ({topics}): {reason}")
+    };
+    section("Settings that are not copied:", settings.iter().map(line))
+}

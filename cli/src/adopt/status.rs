@@ -1,0 +1,186 @@
+//! `millrace adopt status`, and the line of `millrace topic describe` about a mirror.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use indicatif::HumanCount;
+use millrace_client::Admin;
+use millrace_client::admin::TopicDescription;
+use millrace_http::adoption::{
+    AdoptedPartition, AdoptedTopic, AdoptionStatus, MirrorProgress, MirrorState, StoppedMirror,
+};
+use millrace_http::commands::Command;
+use millrace_server::clock::Clock;
+use serde_json::json;
+
+use super::lists::{cell, existing, finding, left_out, range, rows, section};
+use crate::admin::{AdminFlags, read};
+use crate::complain;
+use crate::connect::print;
+use crate::counted::counted;
+use crate::error::CliError;
+use crate::exit_code::{EXIT_REFUSED, EXIT_UNREACHABLE};
+use crate::http::segment;
+use crate::kafka_route::exchange;
+use crate::lag::age;
+
+/// The pause between two polls of `--wait`, and between two of its lines.
+pub(super) const INTERVAL: Duration = Duration::from_millis(500);
+pub(super) const LINE_INTERVAL: Duration = Duration::from_secs(5);
+
+/// No mirror has a lower leader epoch (rule E4).
+const FIRST_MIRROR_EPOCH: i32 = 1 << 20;
+
+/// The most topics of one response.
+const PAGE: usize = 1_000;
+
+const AFTER_STOP: &str = "`millrace adopt recopy TOPIC` copies anew, if the source has the topic. \
+                          `millrace adopt promote TOPIC --accept-loss` keeps the records that are here.";
+const AFTER_COMMIT: &str = "This is right for a group that has moved here. After a mere trial, `millrace group delete \
+                            GROUP` deletes all its offsets here, and those of mirrors are copied again.";
+const AFTER_STRAY: &str = "Stop the source's producers. Then consume these records there, and produce them here.";
+
+pub(super) async fn run(flags: &AdminFlags, waits: bool) -> Result<(), CliError> {
+    let ask = || flags.get::<AdoptionStatus>("adoption");
+    let (mut status, clock) = (ask().await?, Clock::start());
+    let (mut answered, mut next_line) = (clock.instant(), clock.instant());
+    let outcome = loop {
+        match if waits { is_level(&status) } else { Ok(true) } {
+            Ok(false) => {}
+            outcome => break outcome,
+        }
+        if answered >= next_line {
+            next_line = answered.after(LINE_INTERVAL);
+            complain(&[summary(&status), status.errors.iter().take(1).cloned().collect()].concat().join("\n  "));
+        }
+        tokio::time::sleep(INTERVAL).await;
+        match ask().await {
+            Ok(newer) => (status, answered) = (newer, clock.instant()),
+            // A copy can take days, in which a broker may restart.
+            Err(error) if error.code == EXIT_UNREACHABLE && clock.instant().since(answered) < flags.timeout() => {}
+            Err(error) => return Err(error),
+        }
+    };
+    print(flags.json, &json!(status), || text(&status))?;
+    outcome.map(drop)
+}
+
+/// Whether no backlog is left, and the groups have their offsets. A busy source always has some records on their way.
+///
+/// # Errors
+/// Waiting does not help.
+pub(super) fn is_level(status: &AdoptionStatus) -> Result<bool, CliError> {
+    let progress = status.progress.unwrap_or_default();
+    match progress.state {
+        _ if status.link.is_none() => Err(CliError::missing("there is no link to wait for")),
+        MirrorState::Stopped => Err(CliError::with_code(EXIT_REFUSED, "a mirror has stopped")),
+        MirrorState::Unlinked => Err(CliError::with_code(EXIT_REFUSED, "a mirror has another source than the link")),
+        _ if status.read_seconds_ago.is_none() || !status.errors.is_empty() => Ok(false),
+        MirrorState::Following => Ok(progress.seconds_left == Some(0) && status.offsets_age_seconds.is_some()),
+        state => Ok(state == MirrorState::Promoted),
+    }
+}
+
+fn state(progress: &MirrorProgress) -> String {
+    cell(json!(progress.state).as_str())
+}
+
+pub(super) fn time(seconds: Option<u64>) -> String {
+    age(seconds.map(|seconds| Duration::from_secs(seconds).as_secs_f64()))
+}
+
+/// The lag in offsets; `None` if it is unknown, or if a partition does not copy.
+fn lag(progress: &MirrorProgress) -> Option<u64> {
+    let copies = matches!(progress.state, MirrorState::Following | MirrorState::Copying | MirrorState::Behind);
+    (copies && progress.unknown == 0).then_some(progress.lag)
+}
+
+fn pace(progress: &MirrorProgress) -> String {
+    let Some(lag) = lag(progress) else { return state(progress) };
+    let head = format!("{}, {} to copy", state(progress), counted(lag, "offset"));
+    let percent = progress.copied.saturating_mul(100) / progress.copied.saturating_add(lag).max(1);
+    let (copied, added) = (HumanCount(progress.copied_per_second), HumanCount(progress.added_per_second));
+    match progress.seconds_left {
+        Some(0) => head,
+        Some(left) => format!("{head}, {percent} % done, {copied} a second, {} left", time(Some(left))),
+        None => format!("{head}, {percent} % done, {copied} a second while the source adds {added}"),
+    }
+}
+
+fn summary(status: &AdoptionStatus) -> Vec<String> {
+    let pace = status.progress.filter(|_| status.mirrors > 0).map(|progress| format!(": {}", pace(&progress)));
+    let (mirrors, promoted) = (counted(status.mirrors as u64, "mirror"), counted(status.promoted as u64, "topic"));
+    let mut lines = vec![format!("{mirrors}{}; {promoted} promoted.", pace.unwrap_or_default())];
+    if status.mirrors > 0 && status.link.is_some() {
+        let groups = counted(status.groups as u64, "group");
+        let waits = status.offsets_wait_for.as_ref().map(|at| format!(" The next ones wait for the records of {at}."));
+        let waits = waits.unwrap_or_default();
+        lines.push(match status.offsets_age_seconds {
+            Some(age) => format!("The offsets of {groups} are {} old.{waits}", time(Some(age))),
+            None => format!("The offsets of groups are not copied yet.{waits}"),
+        });
+    }
+    lines
+}
+
+pub(super) fn text(status: &AdoptionStatus) -> Vec<String> {
+    let link = status.link.as_ref().map(|link| {
+        let (name, addresses) = (&link.name, link.addresses.join(","));
+        format!("Link {name}: cluster {} at {addresses}, topics {}", link.cluster_id, link.pattern)
+    });
+    let row = |AdoptedTopic { name, fenced, progress }: &AdoptedTopic| {
+        let (lag, state) = (lag(progress), state(progress) + if *fenced { ", fenced" } else { "" });
+        let (behind, left) = (time(lag.and(Some(progress.lag_seconds))), time(lag.and(progress.seconds_left)));
+        [name.clone(), state, progress.partitions.to_string(), cell(lag), behind, left]
+    };
+    let hidden = status.total.saturating_sub(status.topics.len());
+    let stop = |StoppedMirror { topic, partition, state, cause }: &_| format!("{topic}-{partition}, {state}: {cause}");
+    let (stray, moved) = (status.stray.iter().map(range).collect(), &status.moved_groups);
+    [
+        vec![link.unwrap_or_else(|| "There is no link. `millrace adopt --from HOST:PORT` starts one.".to_owned())],
+        summary(status),
+        rows(["TOPIC", "STATE", "PARTITIONS", "LAG", "BEHIND", "LEFT"], status.topics.iter().map(row)),
+        Vec::from_iter((hidden > 0).then(|| format!("and {hidden} more; `millrace adopt status TOPIC` shows any"))),
+        left_out(&status.left_out),
+        existing(&status.existing, status.existing_count),
+        finding("Groups that keep the offsets which they committed here:", moved.clone(), moved.len(), AFTER_COMMIT),
+        section("Errors, after which the brokers try again:", &status.errors),
+        finding("Stopped:", status.stopped.iter().map(stop).collect(), status.stopped_count, AFTER_STOP),
+        finding("Stray writes at the source after the promotion:", stray, status.stray_count, AFTER_STRAY),
+    ]
+    .concat()
+}
+
+pub(super) fn partitions(flags: &AdminFlags, topic: &str) -> Result<(), CliError> {
+    let all: Vec<AdoptedPartition> = flags.ask("GET", &format!("adoption/topics/{}", segment(topic)), None)?;
+    let row = |one: &AdoptedPartition| {
+        let [end, source_end, cut] = [one.end, one.source_end, one.cut].map(cell);
+        [one.partition.to_string(), state(&one.progress), end, source_end, cut, cell(one.cause.as_ref())]
+    };
+    let heads = ["PARTITION", "STATE", "END", "SOURCE-END", "CUT", "CAUSE"];
+    print(flags.json, &json!(all), || rows(heads, all.iter().map(row)))
+}
+
+/// The progress of the cluster's mirrors by name, if one of `topics` can be a mirror. The result is empty if the broker
+/// is not Millrace, or the user may not describe the cluster.
+pub(crate) async fn mirrors_among(
+    admin: &Admin,
+    topics: &[TopicDescription],
+) -> Result<BTreeMap<String, MirrorProgress>, CliError> {
+    let (mut mirrors, mut offset) = (BTreeMap::new(), 0);
+    let mut asks = topics.iter().flat_map(|topic| &topic.partitions).any(|one| one.leader_epoch >= FIRST_MIRROR_EPOCH);
+    while asks {
+        let path = format!("/api/v1/adoption?sort=name&limit={PAGE}&offset={offset}");
+        let answer = exchange(admin, &Command { method: "GET".to_owned(), path, body: None }).await?;
+        let Some((code, body)) = answer.filter(|(code, _)| !(400..500).contains(code)) else { break };
+        let page: AdoptionStatus = read("the adoption", code, body)?;
+        (offset, asks) = (offset + PAGE, offset + PAGE < page.total);
+        let found = page.topics.into_iter().filter(|topic| topic.progress.state > MirrorState::Promoting);
+        mirrors.extend(found.map(|topic| (topic.name, topic.progress)));
+    }
+    Ok(mirrors)
+}
+
+pub(crate) fn mirror_line(progress: &MirrorProgress) -> String {
+    format!("mirror, read-only until `millrace adopt promote`: {}", pace(progress))
+}

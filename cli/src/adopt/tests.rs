@@ -1,0 +1,70 @@
+//! Tests of the flags, the end of `--wait`, and the texts about lost records.
+
+use clap::Parser;
+use millrace_http::adoption::{AdoptionStatus, MirrorProgress, MirrorState, Promoted};
+use serde_json::{from_value, json};
+
+use super::{promote, status};
+use crate::Cli;
+
+fn following(state: MirrorState, seconds_left: Option<u64>) -> AdoptionStatus {
+    let mut progress = MirrorProgress::default();
+    (progress.state, progress.seconds_left) = (state, seconds_left);
+    (progress.copied, progress.lag, progress.copied_per_second) = (1_000, 3_000, 40);
+    AdoptionStatus {
+        link: from_value(json!({"name": "old", "addresses": ["a:1"], "pattern": ".*", "cluster_id": "c"})).unwrap(),
+        progress: Some(progress),
+        mirrors: 1,
+        read_seconds_ago: Some(1),
+        offsets_age_seconds: Some(1),
+        ..AdoptionStatus::default()
+    }
+}
+
+#[test]
+fn a_promotion_needs_topics_or_all() {
+    let parses = |line: &str| Cli::try_parse_from(format!("millrace adopt {line}").split(' ')).is_ok();
+    for line in ["--from a:1,b:2 --plan", "--json status --wait", "promote a b --fence", "promote --all --json"] {
+        assert!(parses(line), "{line}");
+    }
+    for line in ["--plan", "promote", "promote a --all", "promote a --fence --accept-loss", "promote a --plan"] {
+        assert!(!parses(line), "{line}");
+    }
+}
+
+#[test]
+fn waiting_ends_without_a_backlog_or_at_a_stop() {
+    let level = || following(MirrorState::Following, Some(0));
+    let cases = [
+        (level(), Ok(true)),
+        (following(MirrorState::Following, None), Ok(false)),
+        (following(MirrorState::Copying, Some(0)), Ok(false)),
+        (following(MirrorState::Stopped, Some(0)), Err(5)),
+        (AdoptionStatus { offsets_age_seconds: None, ..level() }, Ok(false)),
+        (AdoptionStatus { progress: None, read_seconds_ago: None, ..level() }, Ok(false)),
+        (AdoptionStatus::default(), Err(4)),
+    ];
+    for (status, expected) in cases {
+        assert_eq!(status::is_level(&status).map_err(|error| error.code), expected, "{status:?}");
+    }
+}
+
+#[test]
+fn the_status_has_the_time_left_and_the_next_step() {
+    let stopped = from_value(json!([{"topic": "t", "partition": 2, "state": "gone", "cause": "why"}])).unwrap();
+    let status = AdoptionStatus { stopped, stopped_count: 3, ..following(MirrorState::Copying, Some(75)) };
+    let text = status::text(&status).join("\n");
+    assert!(text.contains("copying, 3,000 offsets to copy, 25 % done, 40 a second, 1m15s left"), "{text}");
+    assert!(text.contains("  t-2, gone: why\n  and 2 more\n  > `millrace adopt recopy"), "{text}");
+}
+
+#[test]
+fn a_forced_promotion_names_its_losses() {
+    let promoted = json!({"partitions": [
+        {"topic": "t", "partition": 0, "cut": 5, "source_end": 5, "aborted": [{"producer_id": 7, "first_offset": 3}]},
+        {"topic": "t", "partition": 1, "cut": 5, "source_end": 9, "aborted": []},
+    ]});
+    let text = promote::text(&from_value::<Promoted>(promoted).unwrap().partitions).join("\n");
+    let losses = "arrived:\n  t-1: offsets 5 to 8\n\nAborted transactions:\n  t-0: producer 7, from offset 3\n";
+    assert!(text.contains(losses), "{text}");
+}
