@@ -40,7 +40,9 @@ impl Change {
             record.headers.iter().find(|header| header.key.trim_ascii().eq_ignore_ascii_case(name))?.value.as_deref()
         };
         // A record that is fenced by its own key keeps the token (rule C8).
-        let renewed = header(FENCE).and_then(|text| Fence::parse(text).ok()).filter(|fence| fence.key == key);
+        let renewed = header(FENCE)
+            .and_then(|text| Fence::parse(text).ok())
+            .filter(|fence| fence.key == key && fence.token < revision);
         let token = header(LEASE_MS).map(|_| renewed.map_or(revision, |fence| fence.token));
         Some(Self { key, value: record.value, revision, token })
     }
