@@ -100,6 +100,8 @@ mod net;
 pub mod pem;
 mod producer;
 pub mod properties;
+#[doc(hidden)]
+pub mod raw;
 mod recognise;
 pub mod record;
 mod resolve;

@@ -178,7 +178,7 @@ pub(crate) fn coordinator_moved(error: &ClientError) -> bool {
 
 /// Returns the response's error code if it is retriable and the whole request should be resent. `None` means that the
 /// response is final, though it may contain errors.
-fn whole_error(response: &ResponseKind) -> Option<ErrorCode> {
+pub(super) fn whole_error(response: &ResponseKind) -> Option<ErrorCode> {
     let first = |code: Option<i16>| code.unwrap_or(0);
     let code = match response {
         ResponseKind::OffsetFetch(response) => {
@@ -193,6 +193,7 @@ fn whole_error(response: &ResponseKind) -> Option<ErrorCode> {
             response.topics.iter().flat_map(|topic| &topic.partitions).map(|partition| partition.error_code),
         )),
         ResponseKind::ConsumerGroupHeartbeat(response) => response.error_code,
+        ResponseKind::AlterShareGroupOffsets(response) => response.error_code,
         ResponseKind::ListGroups(response) => response.error_code,
         ResponseKind::DescribeCluster(response) => response.error_code,
         ResponseKind::DescribeGroups(response) => first(uniform(response.groups.iter().map(|group| group.error_code))),

@@ -25,6 +25,8 @@ pub(crate) mod latest;
 pub mod login;
 pub(crate) mod lookup;
 pub mod producer;
+#[doc(hidden)]
+pub mod raw;
 pub mod share;
 #[cfg(test)]
 pub(crate) mod testing;

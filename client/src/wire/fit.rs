@@ -19,6 +19,9 @@ pub(crate) fn fit(request: &mut RequestKind, version: i16) {
                 } else {
                     topic.topic_id = Uuid::nil();
                 }
+                if version < 12 {
+                    topic.partitions.iter_mut().for_each(|partition| partition.last_fetched_epoch = -1);
+                }
                 if version < 9 {
                     topic.partitions.iter_mut().for_each(|partition| partition.current_leader_epoch = -1);
                 }
@@ -38,7 +41,10 @@ pub(crate) fn fit(request: &mut RequestKind, version: i16) {
                 list.isolation_level = 0;
             }
         }
-        RequestKind::Metadata(metadata) if version < 4 => metadata.allow_auto_topic_creation = true,
+        RequestKind::Metadata(metadata) if version < 8 => {
+            metadata.allow_auto_topic_creation |= version < 4;
+            metadata.include_topic_authorized_operations = false;
+        }
         RequestKind::OffsetForLeaderEpoch(lookup) if version < 3 => lookup.replica_id = BrokerId(-2),
         RequestKind::DeleteTopics(delete) if version < 6 => {
             delete.topic_names = std::mem::take(&mut delete.topics).into_iter().filter_map(|t| t.name).collect();

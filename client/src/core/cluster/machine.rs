@@ -46,6 +46,8 @@ pub struct Cluster {
     pub(super) doubt: Doubt,
     pub(super) reach: Reach,
     pub(super) checks_cluster_id: bool,
+    /// The id that every broker must report, also at a bootstrap address.
+    pub(crate) pinned_cluster_id: Option<Arc<str>>,
     pub(super) login: Option<Login>,
     pub(super) refusals: Refusals,
 }
@@ -78,6 +80,7 @@ impl Cluster {
             doubt: Doubt::default(),
             reach: Reach::default(),
             checks_cluster_id: false,
+            pinned_cluster_id: None,
             login: None,
             refusals: Refusals::default(),
         }

@@ -83,7 +83,8 @@ impl std::fmt::Debug for NetOutput {
 
 /// The target of a request.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Target {
+#[doc(hidden)]
+pub enum Target {
     /// Any broker.
     Any,
     /// This broker, on its data connection.
