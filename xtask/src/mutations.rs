@@ -16,6 +16,7 @@ const RULES: &[(&str, &str)] = &[
     ("metadata", "metadata/src/mutation.rs"),
     ("coordinator", "coordinator/src/mutation.rs"),
     ("storage", "storage/src/mutation.rs"),
+    ("mirror", "mirror/src/mutation.rs"),
     ("tier", "tier/src/mutation.rs"),
 ];
 

@@ -1,0 +1,58 @@
+//! Compares a batch of ours with the source's.
+
+use std::cmp::Ordering;
+
+use bytes::Bytes;
+use millrace_protocol::{BatchHeader, CRC_START, FieldError, RawRecord, RecordIter};
+use millrace_types::Offset;
+
+/// The first offset at which two overlapping batches differ. The leader epoch does not count, nor do the records that
+/// compaction has taken from either. A batch that cannot be read differs from all others.
+#[must_use]
+pub fn first_difference(ours: &Bytes, theirs: &Bytes) -> Option<Offset> {
+    let (Ok(one), Ok(other)) = (BatchHeader::parse(ours), BatchHeader::parse(theirs)) else { return Some(0) };
+    if one.records == 0 || other.records == 0 {
+        return None;
+    }
+    let first = one.base_offset.max(other.base_offset);
+    let kept = |header: &BatchHeader| {
+        let producer = (header.producer_id, header.producer_epoch, header.base_sequence);
+        let kind = (header.is_transactional(), header.is_control(), header.timestamp_type());
+        (header.base_offset, header.last_offset_delta, producer, kind)
+    };
+    if kept(&one) != kept(&other) {
+        return Some(first);
+    }
+    if ours.get(CRC_START..) == theirs.get(CRC_START..) {
+        return None;
+    }
+    let limit = RecordIter::MAX_DECOMPRESSED;
+    let (Ok(ours), Ok(theirs)) = (one.plain_records(ours, limit), other.plain_records(theirs, limit)) else {
+        return Some(first);
+    };
+    in_records((&one, &ours), (&other, &theirs)).unwrap_or(Some(first))
+}
+
+fn in_records(
+    (one, mut ours): (&BatchHeader, &[u8]),
+    (other, mut theirs): (&BatchHeader, &[u8]),
+) -> Result<Option<Offset>, FieldError> {
+    while !ours.is_empty() && !theirs.is_empty() {
+        let (mut our_rest, mut their_rest) = (ours, theirs);
+        let (our, their) = (RawRecord::take(&mut our_rest)?, RawRecord::take(&mut their_rest)?);
+        match our.offset_delta.cmp(&their.offset_delta) {
+            Ordering::Less => ours = our_rest,
+            Ordering::Greater => theirs = their_rest,
+            Ordering::Equal => {
+                let is_equal = (our.key, our.value) == (their.key, their.value)
+                    && one.timestamp_of(&our) == other.timestamp_of(&their)
+                    && our.headers()?.eq(their.headers()?);
+                if !is_equal {
+                    return Ok(Some(one.offset_of(&our)));
+                }
+                (ours, theirs) = (our_rest, their_rest);
+            }
+        }
+    }
+    Ok(None)
+}

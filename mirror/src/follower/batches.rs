@@ -1,0 +1,78 @@
+//! Checks the bytes that the source has sent for one partition.
+
+use bytes::{Buf, Bytes};
+use millrace_metadata::adoption::Stop;
+use millrace_protocol::{BatchHeader, HeaderError};
+use millrace_types::{LeaderEpoch, Offset};
+
+/// The position of the format's number, which is the same in all formats.
+const MAGIC_AT: usize = 16;
+
+/// Returns the header of the first batch, which was fetched at `at`. `None` if the source has cut the batch off.
+pub(crate) fn first(bytes: &[u8], at: Offset) -> Result<Option<BatchHeader>, Stop> {
+    if matches!(bytes.get(MAGIC_AT), Some(0 | 1)) {
+        return Err(Stop::OldFormat(at));
+    }
+    let header = match BatchHeader::parse(bytes) {
+        Ok(header) => header,
+        Err(HeaderError::Short { .. }) => return Ok(None),
+        Err(_) => return Err(Stop::Corrupt(at)),
+    };
+    let Some(batch) = bytes.get(..header.size()) else { return Ok(None) };
+    let is_sound = header.last_offset_delta >= 0
+        && (0..Offset::MAX / 2).contains(&header.base_offset)
+        && (0..=i64::from(header.last_offset_delta) + 1).contains(&i64::from(header.records))
+        && header.is_checksum_valid(batch);
+    if is_sound { Ok(Some(header)) } else { Err(Stop::Corrupt(at)) }
+}
+
+/// The batches of a response that continue our log.
+#[derive(Debug)]
+pub(super) struct Run {
+    pub(super) batches: Bytes,
+    /// The log's end after them.
+    pub(super) upto: Offset,
+    /// The source's epoch of the last batch, if it has records.
+    pub(super) epoch: Option<LeaderEpoch>,
+    /// An offset of the first batch or gap from which compaction has taken records.
+    pub(super) compacted_at: Option<Offset>,
+}
+
+/// Takes the batches after our `end`, within the source's log start and high watermark. A bad batch ends the run, and
+/// is an error once it comes first.
+pub(super) fn run(mut bytes: Bytes, end: Offset, (start, high_watermark): (Offset, Offset)) -> Result<Run, Stop> {
+    let (mut run, mut size) = (Run { batches: Bytes::new(), upto: end, epoch: None, compacted_at: None }, 0);
+    loop {
+        let due = run.upto.max(start);
+        let header = match first(&bytes[size..], due) {
+            // The checksum does not cover the base offset, and a wrong one would fill the log with a gap.
+            Ok(Some(header)) if header.base_offset < high_watermark => header,
+            Ok(Some(_)) if run.upto == end && due < high_watermark => return Err(Stop::Corrupt(due)),
+            Err(stop) if run.upto == end => return Err(stop),
+            _ => break,
+        };
+        let next = header.last_offset() + 1;
+        if header.base_offset >= run.upto {
+            size += header.size();
+        } else if run.upto > end {
+            break;
+        } else if next > end && header.records > 0 {
+            return Err(Stop::Differs(header.base_offset));
+        } else {
+            // We have this batch, or it is a filler that spans our end.
+            bytes.advance(header.size());
+        }
+        if next > run.upto {
+            if header.base_offset > due || header.records <= header.last_offset_delta {
+                run.compacted_at.get_or_insert(due);
+            }
+            (run.upto, run.epoch) = (next, (header.records > 0).then_some(header.leader_epoch));
+        }
+    }
+    // An empty log has no batch that would carry us to its start.
+    if start == high_watermark && start > run.upto {
+        (run.upto, run.epoch) = (start, None);
+    }
+    run.batches = bytes.split_to(size);
+    Ok(run)
+}

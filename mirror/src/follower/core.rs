@@ -1,0 +1,385 @@
+//! Finds the mirrors that this broker leads, sends their requests within the limits, and hands out the responses.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
+use kafka_protocol::messages::{FetchResponse, ListOffsetsResponse, MetadataRequest, RequestKind, ResponseKind};
+use millrace_client::ClientError;
+use millrace_client::core::raw::Target;
+use millrace_cluster::Directory;
+use millrace_metadata::adoption::AdoptionCommand;
+use millrace_metadata::{Command, Image, Topic};
+use millrace_replica::{Core, PartitionOp, PartitionView};
+use millrace_types::{ErrorCode, Instant, LeaderEpoch, Now, Timestamp, TopicPartition};
+
+use super::partition::{Partition, Uncommitted};
+use super::routes::Routes;
+use super::session::{FETCH_BYTES, Need, Session, topic_name};
+use super::{Effect, Event, Key, TICK};
+use crate::report::Report;
+
+/// No fetch is sent while this much waits for its commit.
+const UNCOMMITTED: Uncommitted = Uncommitted { copies: 16_384, bytes: 64 << 20 };
+/// The time for which the source may hold a fetch.
+const WAIT: Duration = Duration::from_millis(250);
+/// The same while copies wait for their commit, since a partition at its limit can join only the next fetch.
+const BUSY_WAIT: Duration = Duration::from_millis(20);
+/// The interval of Metadata requests, and of proposals of the same stop.
+const REFRESH: Duration = Duration::from_secs(2);
+/// The interval of Metadata requests while a partition has no leader at the source.
+const SEARCH: Duration = Duration::from_millis(300);
+/// The most jobs that a tick starts to load last batches.
+const WARM_JOBS: usize = 64;
+
+#[derive(Debug)]
+enum Asked {
+    Metadata,
+    Fetch(i32, Timestamp),
+    Lookup(i32, BTreeMap<Key, Need>),
+}
+
+/// Copies the source's batches into the mirrors that this broker leads.
+#[derive(Debug)]
+pub struct Follower {
+    directory: Arc<Directory>,
+    /// The directory's generation for which `partitions` is complete.
+    generation: Option<u64>,
+    now: Instant,
+    partitions: BTreeMap<Key, Partition>,
+    sessions: Sessions,
+    last_token: u64,
+    asked: BTreeMap<u64, Asked>,
+    /// The partition, attempt and bytes of each copy that waits for its commit.
+    copies: BTreeMap<u64, (Key, u64, usize)>,
+    uncommitted: Uncommitted,
+    /// The token and time of the last Metadata request.
+    refreshed: Option<(u64, Instant)>,
+    propose_at: Instant,
+    bytes_per_second: Option<u64>,
+    /// The time until which the fetched bytes have used up `bytes_per_second`.
+    paid_at: Instant,
+}
+
+/// The session with each broker of the source.
+#[derive(Debug, Default)]
+struct Sessions(BTreeMap<i32, Session>);
+
+impl Sessions {
+    /// Changes a partition, and moves its need to the right session.
+    fn change<T>(&mut self, key: &Key, partition: &mut Partition, change: impl FnOnce(&mut Partition) -> T) -> T {
+        let before = partition.need();
+        let result = change(partition);
+        let after = partition.need();
+        if before != after {
+            before.into_iter().for_each(|(broker, _)| self.of(broker).set(key, None));
+            after.into_iter().for_each(|(broker, need)| self.of(broker).set(key, Some(need)));
+        }
+        result
+    }
+
+    fn of(&mut self, broker: i32) -> &mut Session {
+        self.0.entry(broker).or_default()
+    }
+}
+
+impl Core for Follower {
+    type Event = Event;
+    type Effect = Effect;
+
+    fn step(&mut self, now: Now, event: Event, out: &mut Vec<Effect>) {
+        self.now = now.instant;
+        match event {
+            Event::Tick => {
+                self.find_mirrors();
+                self.tend(out);
+                self.refresh(out);
+            }
+            Event::Answered(token, result) => self.answered(now, token, *result, out),
+            Event::Copied(token, code) => self.copied(token, code),
+        }
+        self.send(now, out);
+    }
+}
+
+impl Follower {
+    /// Creates the follower of the broker that has this directory.
+    #[must_use]
+    pub fn new(directory: Arc<Directory>) -> Self {
+        Self {
+            directory,
+            generation: None,
+            now: Instant::ZERO,
+            partitions: BTreeMap::new(),
+            sessions: Sessions::default(),
+            last_token: 0,
+            asked: BTreeMap::new(),
+            copies: BTreeMap::new(),
+            uncommitted: Uncommitted::default(),
+            refreshed: None,
+            propose_at: Instant::ZERO,
+            bytes_per_second: None,
+            paid_at: Instant::ZERO,
+        }
+    }
+
+    /// The bytes that were handed to replicas, and wait for their commit.
+    #[must_use]
+    pub const fn uncommitted_bytes(&self) -> usize {
+        self.uncommitted.bytes
+    }
+
+    /// Describes the adopted partitions that this broker leads, also without a link.
+    #[must_use]
+    pub fn reports(&self) -> Vec<Report> {
+        let image = self.directory.image();
+        let report = |(topic, view, epoch): (&Arc<Topic>, Arc<PartitionView>, LeaderEpoch)| {
+            let (adopted, number) = (topic.adopted.as_ref()?, view.partition.partition);
+            let known = self.partitions.get(&(Arc::clone(&topic.name), number)).filter(|one| one.topic.id == topic.id);
+            let (progress, following) = (known.map(|one| &one.progress), known.filter(|_| topic.is_mirror()));
+            let stop = adopted.stopped.get(&number).copied().or_else(|| following?.stop(self.now));
+            Some(Report {
+                partition: view.partition,
+                epoch,
+                start: view.log.log_start(),
+                stable: view.log.last_stable_offset(),
+                end: view.log.high_watermark(),
+                cut: view.cut(),
+                aborted: view.aborted_at_cut(),
+                source_end: progress.and_then(|progress| progress.source_end),
+                equal_in: following.filter(|one| one.epoch == epoch).and_then(Partition::equal_in),
+                level_at: progress.map_or(0, |progress| progress.level_at).max(adopted.level_at),
+                copied_per_second: following.map_or(0, |one| one.progress.copied_per_second),
+                added_per_second: following.map_or(0, |one| one.progress.added_per_second),
+                stop: stop.filter(|_| topic.is_mirror()),
+                error: following.filter(|_| stop.is_none()).and_then(|one| one.error.clone()),
+            })
+        };
+        led(&self.directory, &image).filter_map(report).collect()
+    }
+
+    fn find_mirrors(&mut self) {
+        let generation = self.directory.generation();
+        if self.generation.replace(generation) == Some(generation) {
+            return;
+        }
+        let image = self.directory.image();
+        self.bytes_per_second = image.adopt_bytes_per_second();
+        let source = image.link().map(|link| &link.cluster_id);
+        let mut former = std::mem::take(&mut self.partitions);
+        for (topic, view, epoch) in led(&self.directory, &image) {
+            if topic.adopted.as_ref().map(|adopted| &adopted.source_cluster) != source {
+                continue;
+            }
+            let key = (Arc::clone(&topic.name), view.partition.partition);
+            let old = former.get(&key).filter(|old| Arc::ptr_eq(&old.view, &view));
+            let (is_same, stop) = (old.is_some_and(|old| old.epoch == epoch), old.and_then(|old| old.final_stop));
+            let kept = is_same.then(|| former.remove(&key)).flatten();
+            let mut partition = kept.unwrap_or_else(|| Partition::new(Arc::clone(topic), view, epoch));
+            self.sessions.change(&key, &mut partition, |one| (one.topic, one.final_stop) = (Arc::clone(topic), stop));
+            self.partitions.insert(key, partition);
+        }
+        for (key, mut partition) in former {
+            self.sessions.change(&key, &mut partition, |partition| partition.route = None);
+        }
+    }
+
+    /// Begins the attempts that are due, updates the progress, and proposes the stops that the metadata lack.
+    fn tend(&mut self, out: &mut Vec<Effect>) {
+        let (now, mut stops, mut jobs) = (self.now, Vec::new(), Vec::new());
+        for (key, partition) in &mut self.partitions {
+            if jobs.len() < WARM_JOBS && partition.may_begin(now) {
+                self.last_token += 1;
+                jobs.extend(self.sessions.change(key, partition, |partition| partition.begin(now, self.last_token)));
+            }
+            let session = partition.route.and_then(|route| self.sessions.0.get(&route.broker));
+            partition.measure(now, session.and_then(|session| session.heard_of(key)));
+            let stop = partition.final_stop.filter(|_| partition.topic.is_mirror() && !partition.is_stop_stored());
+            stops.extend(stop.map(|stop| (partition.view.partition, stop)));
+        }
+        out.extend(jobs.into_iter().map(Effect::Warm));
+        if !stops.is_empty() && self.propose_at <= now {
+            self.propose_at = now.after(REFRESH);
+            out.push(Effect::Propose(Command::Adoption(AdoptionCommand::Stop(stops))));
+        }
+    }
+
+    fn refresh(&mut self, out: &mut Vec<Effect>) {
+        let following = || self.partitions.values().filter(|partition| partition.follows());
+        if let Some((token, at)) = self.refreshed {
+            let is_searching = || {
+                !self.asked.contains_key(&token)
+                    && following().any(|one| one.route.is_none() && one.stop(self.now).is_none())
+            };
+            // A request that hangs at a dead broker does not hold up the next one, which takes another connection.
+            if self.now < at.after(SEARCH) || (self.now < at.after(REFRESH) && !is_searching()) {
+                return;
+            }
+        }
+        let names: BTreeSet<&str> = following().map(|partition| &*partition.topic.name).collect();
+        if names.is_empty() {
+            return;
+        }
+        let topics = names.into_iter().map(|name| MetadataRequestTopic::default().with_name(Some(topic_name(name))));
+        let request =
+            MetadataRequest::default().with_topics(Some(topics.collect())).with_allow_auto_topic_creation(false);
+        self.last_token += 1;
+        self.refreshed = Some((self.last_token, self.now));
+        self.asked.insert(self.last_token, Asked::Metadata);
+        out.push(Effect::Ask(self.last_token, Target::Any, Box::new(request.into())));
+    }
+
+    fn send(&mut self, now: Now, out: &mut Vec<Effect>) {
+        let is_paid = self.bytes_per_second.is_none() || self.paid_at <= now.instant.after(TICK);
+        if !is_paid || !self.uncommitted.is_below(UNCOMMITTED) {
+            return;
+        }
+        let max_bytes = self.bytes_per_second.and_then(|rate| i32::try_from(rate / 4).ok()).unwrap_or(FETCH_BYTES);
+        let wait = if self.copies.is_empty() { WAIT } else { BUSY_WAIT };
+        for (&broker, session) in &mut self.sessions.0 {
+            if session.is_busy || session.is_unused() || now.instant < session.not_before {
+                continue;
+            }
+            let (request, asked) = match session.lookup() {
+                Some((request, needs)) => (RequestKind::from(request), Asked::Lookup(broker, needs)),
+                None => (session.fetch(max_bytes.clamp(1, FETCH_BYTES), wait).into(), Asked::Fetch(broker, now.wall)),
+            };
+            session.is_busy = true;
+            self.last_token += 1;
+            self.asked.insert(self.last_token, asked);
+            out.push(Effect::Ask(self.last_token, Target::Broker(broker), Box::new(request)));
+        }
+    }
+
+    fn answered(&mut self, now: Now, token: u64, result: Result<ResponseKind, ClientError>, out: &mut Vec<Effect>) {
+        let Some(asked) = self.asked.remove(&token) else { return };
+        if let Asked::Fetch(broker, _) | Asked::Lookup(broker, _) = asked {
+            self.sessions.of(broker).is_busy = false;
+        }
+        let cause = |result: Result<_, ClientError>| result.err().map(|error| error.to_string()).unwrap_or_default();
+        match (asked, result) {
+            (Asked::Metadata, Ok(ResponseKind::Metadata(mut response))) => {
+                let routes = Routes::new(&mut response);
+                for (key, partition) in self.partitions.iter_mut().filter(|(_, partition)| partition.follows()) {
+                    let Some(route) = routes.of(&partition.topic, key.1) else { continue };
+                    self.sessions.change(key, partition, |partition| partition.routed(now.instant, route));
+                }
+            }
+            (Asked::Metadata, result) => {
+                let cause = cause(result);
+                let waiting = self.partitions.values_mut().filter(|partition| partition.route.is_none());
+                waiting.for_each(|partition| partition.error = Some(cause.clone()));
+            }
+            (Asked::Fetch(broker, sent_at), Ok(ResponseKind::Fetch(response))) => {
+                match ErrorCode::from_code(response.error_code) {
+                    ErrorCode::None => self.fetched(now, (broker, sent_at), response, out),
+                    ErrorCode::FetchSessionTopicIdError
+                    | ErrorCode::FetchSessionIdNotFound
+                    | ErrorCode::InvalidFetchSessionEpoch => self.end_session(broker),
+                    code => self.lose(broker, &format!("the source answers {code}")),
+                }
+            }
+            (Asked::Lookup(broker, needs), Ok(ResponseKind::ListOffsets(response))) => {
+                self.listed(broker, needs, &response);
+            }
+            (Asked::Fetch(broker, _) | Asked::Lookup(broker, _), result) => self.lose(broker, &cause(result)),
+        }
+    }
+
+    fn end_session(&mut self, broker: i32) {
+        let session = self.sessions.of(broker);
+        session.continue_with(0);
+        session.not_before = self.now.after(TICK);
+    }
+
+    /// Lets the partitions of `broker` look for their leaders again.
+    fn lose(&mut self, broker: i32, cause: &str) {
+        self.end_session(broker);
+        for key in self.sessions.of(broker).keys() {
+            let Some(partition) = self.partitions.get_mut(&key) else { continue };
+            self.sessions.change(&key, partition, |partition| partition.lose_route(self.now, cause.to_owned()));
+        }
+    }
+
+    fn fetched(
+        &mut self,
+        now: Now,
+        (broker, sent_at): (i32, Timestamp),
+        response: FetchResponse,
+        out: &mut Vec<Effect>,
+    ) {
+        let session = self.sessions.of(broker);
+        session.continue_with(response.session_id);
+        // A throttled response is empty whatever the partitions hold.
+        if response.throttle_time_ms > 0 && response.responses.is_empty() {
+            return;
+        }
+        session.heard(sent_at);
+        let mut received = 0;
+        for topic in response.responses {
+            let Some(name) = self.sessions.of(broker).name_of(&topic) else { continue };
+            for data in topic.partitions {
+                let (key, size) =
+                    ((Arc::clone(&name), data.partition_index), data.records.as_ref().map_or(0, |bytes| bytes.len()));
+                received += size as u64;
+                let Some(need) = self.sessions.of(broker).answered(&key, size > 0) else { continue };
+                let Some(partition) = self.partitions.get_mut(&key).filter(|one| one.need() == Some((broker, need)))
+                else {
+                    continue;
+                };
+                let Some(copy) = self.sessions.change(&key, partition, |one| one.fetched(now, sent_at, need, data))
+                else {
+                    continue;
+                };
+                self.last_token += 1;
+                self.uncommitted.add(copy.batches.len());
+                self.copies.insert(self.last_token, (key, need.attempt, copy.batches.len()));
+                out.push(Effect::Copy(self.last_token, partition.view.partition, PartitionOp::Copy(Box::new(copy))));
+            }
+        }
+        if let Some(rate) = self.bytes_per_second {
+            self.paid_at =
+                self.paid_at.max(now.instant).after(Duration::from_micros(received * 1_000_000 / rate.max(1)));
+        }
+    }
+
+    fn listed(&mut self, broker: i32, needs: BTreeMap<Key, Need>, response: &ListOffsetsResponse) {
+        let rows = response.topics.iter().flat_map(|topic| {
+            topic
+                .partitions
+                .iter()
+                .map(|row| ((topic.name.as_str(), row.partition_index), (row.error_code, row.offset)))
+        });
+        let rows: BTreeMap<_, _> = rows.collect();
+        for (key, need) in needs {
+            let Some(partition) = self.partitions.get_mut(&key).filter(|one| one.need() == Some((broker, need))) else {
+                continue;
+            };
+            let (code, offset) = rows.get(&(&*key.0, key.1)).copied().unwrap_or((0, -1));
+            self.sessions.change(&key, partition, |one| one.listed(self.now, need, ErrorCode::from_code(code), offset));
+        }
+    }
+
+    fn copied(&mut self, token: u64, code: ErrorCode) {
+        let Some((key, attempt, bytes)) = self.copies.remove(&token) else { return };
+        self.uncommitted.remove(bytes);
+        if let Some(partition) = self.partitions.get_mut(&key).filter(|partition| partition.attempt == attempt) {
+            self.sessions.change(&key, partition, |partition| partition.copied(self.now, bytes, code));
+        }
+    }
+}
+
+/// The partitions of adopted topics that this broker leads, each with its epoch.
+fn led<'a>(
+    directory: &'a Directory,
+    image: &'a Image,
+) -> impl Iterator<Item = (&'a Arc<Topic>, Arc<PartitionView>, LeaderEpoch)> {
+    image.topics().filter(|topic| topic.adopted.is_some()).flat_map(move |topic| {
+        (0..topic.partition_count()).filter_map(move |number| {
+            let view = directory.partition(&TopicPartition::new(topic.id, number))?;
+            let epoch = view.leader_epoch()?;
+            Some((topic, view, epoch))
+        })
+    })
+}

@@ -1,0 +1,21 @@
+//! Follows another Kafka cluster at the same offsets, and takes its place (`docs/internals/adoption.md`).
+//!
+//! Nothing here has a socket, clock or thread. The [`follower`] is a core. The other jobs are long sequences of
+//! requests, so they are async functions over the traits of [`host`], which the simulator polls in its own order.
+
+mod change;
+pub mod compare;
+pub mod error;
+pub mod executor;
+pub mod follower;
+pub mod host;
+pub mod job;
+pub mod mutation;
+pub mod plan;
+pub mod promotion;
+pub mod report;
+pub mod source;
+pub mod timing;
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,54 @@
+//! The state of adopted partitions, as their leaders report it.
+
+use std::collections::BTreeMap;
+
+use millrace_metadata::adoption::Stop;
+use millrace_types::{LeaderEpoch, Offset, ProducerId, Timestamp, TopicPartition};
+use serde::{Deserialize, Serialize};
+
+/// The report of each partition's newest leader.
+pub type Reports = BTreeMap<TopicPartition, Report>;
+
+/// The state of one partition of an adopted topic.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Report {
+    /// The partition, with our topic id.
+    pub partition: TopicPartition,
+    /// The epoch of the reporting leader.
+    pub epoch: LeaderEpoch,
+    /// The log start offset.
+    pub start: Offset,
+    /// The last stable offset.
+    pub stable: Offset,
+    /// The high watermark.
+    pub end: Offset,
+    /// The cut, once the partition takes writes (rule E11).
+    pub cut: Option<Offset>,
+    /// The transactions that this leader has aborted at the cut, each with its first offset.
+    pub aborted: Vec<(ProducerId, Offset)>,
+    /// The source's high watermark, as this leader last saw it.
+    pub source_end: Option<Offset>,
+    /// The source's leader epoch in which the last batches are known to be equal (rule E8).
+    pub equal_in: Option<LeaderEpoch>,
+    /// The partition has committed all records that the source had at this time.
+    pub level_at: Timestamp,
+    /// The offsets that the partition has recently copied in a second.
+    pub copied_per_second: u64,
+    /// The offsets that the source has recently added in a second.
+    pub added_per_second: u64,
+    /// The reason why the partition has stopped.
+    pub stop: Option<Stop>,
+    /// The error of the last attempt to copy, which will be repeated.
+    pub error: Option<String>,
+}
+
+/// Joins the reports of several brokers. A deposed leader's report gives way to that of its successor.
+pub fn newest(reports: impl IntoIterator<Item = Report>) -> Reports {
+    let mut newest = Reports::new();
+    for report in reports {
+        if newest.get(&report.partition).is_none_or(|known| known.epoch < report.epoch) {
+            newest.insert(report.partition, report);
+        }
+    }
+    newest
+}
