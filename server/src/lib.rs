@@ -20,6 +20,7 @@ mod listener;
 pub mod logging;
 mod login_workers;
 pub mod metrics;
+pub mod mirror;
 pub mod net;
 mod oauth;
 pub mod output;

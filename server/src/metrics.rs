@@ -3,7 +3,9 @@
 //! Each handle is looked up once, here, so the request path only has to update it. Values kept elsewhere, such as queue
 //! lengths and sizes, are sampled when the HTTP interface renders `/metrics`.
 
+pub mod adoption;
 pub mod audit;
+pub mod follower;
 pub mod keys;
 mod latencies;
 pub mod logins;
@@ -36,6 +38,8 @@ const TABLES: &[&[Metric]] = &[
     METRICS,
     audit::METRICS,
     keys::METRICS,
+    adoption::METRICS,
+    follower::METRICS,
     logins::METRICS,
     peer_tls::METRICS,
     tiers::METRICS,

@@ -10,7 +10,7 @@ use millrace_replica::ReplicaEvent;
 use tokio::task::yield_now;
 
 use super::arbiter::{ArbiterHost, Local};
-use super::{admission, local_connection, own_command};
+use super::{admission, local_connection, own_call};
 use crate::inbox::WakeUps;
 use crate::inbox::parcel::{Completion, ForceRequest, Parcel};
 use crate::pulse::BEAT;
@@ -59,7 +59,7 @@ impl Router {
                 Parcel::Message(message) => local.deliver(message),
                 Parcel::Accept(accepted) => admission::serve(local, *accepted),
                 Parcel::Local(request) => local_connection::serve(local, request),
-                Parcel::Command(command) => own_command::submit(local, *command),
+                Parcel::Call(call) => own_call::submit(local, *call),
                 Parcel::Force(ForceRequest { partition, voters, reply }) => {
                     let token = local.forcing.add(reply);
                     local.deliver(Message::Replica(partition, ReplicaEvent::Force { token, voters }));

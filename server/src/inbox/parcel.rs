@@ -5,9 +5,9 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use millrace_metadata::{Command, CommandResult};
 use millrace_node::host::{Message, Stage, WalWrite};
 use millrace_node::wire::Frame;
+use millrace_node::{Answer, Call};
 use millrace_replica::{ForceRefusal, Forced};
 use millrace_storage::DiskError;
 use millrace_types::{BrokerId, TopicPartition};
@@ -29,8 +29,8 @@ pub enum Parcel {
     Accept(Box<Accepted>),
     /// Serve a request that the broker sends to itself.
     Local(LocalRequest),
-    /// Submit a command to the metadata store that the broker itself has issued, not a Kafka client.
-    Command(Box<OwnCommand>),
+    /// Call a core for the broker itself, not for a Kafka client.
+    Call(Box<OwnCall>),
     /// Ask a replica to force a configuration, so that its partition continues without the lost voters.
     Force(ForceRequest),
     /// Publish the lengths of the actors' queues, for `/metrics`.
@@ -85,11 +85,11 @@ pub struct Requester {
     pub host: Arc<str>,
 }
 
-/// A metadata command that the broker itself has issued, with the channel for its result.
+/// A call that the broker itself makes, with the channel for its answer.
 #[derive(Debug)]
-pub struct OwnCommand {
-    pub(crate) command: Command,
-    pub(crate) reply: oneshot::Sender<CommandResult>,
+pub struct OwnCall {
+    pub(crate) call: Call,
+    pub(crate) reply: oneshot::Sender<Answer>,
 }
 
 /// An operator's request to force a configuration.

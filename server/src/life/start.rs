@@ -134,6 +134,7 @@ impl Member {
         let shared = ServerState::new(Parts {
             clock,
             audit,
+            data_dir: config.data_dir.clone(),
             strangers: Strangers::of(&config.broker),
             arbiters: config.arbiters,
             node: Arc::new(node),

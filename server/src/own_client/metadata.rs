@@ -4,10 +4,10 @@
 use std::time::Duration;
 
 use millrace_metadata::{Command, CommandResult, ItemError};
+use millrace_node::{Answer, Call};
 use millrace_types::ErrorCode;
-use tokio::sync::oneshot;
 
-use crate::inbox::parcel::{OwnCommand, Parcel};
+use super::cores::call;
 use crate::state::ServerState;
 
 /// How long to wait for the result. The metadata log has a shorter timeout of its own, so it normally fails first.
@@ -17,14 +17,12 @@ const TIMEOUT: Duration = Duration::from_secs(15);
 /// Submits `command` to the metadata store and waits for its result. After a success, this broker's copy of the
 /// metadata contains the change. The store's queue bounds the number of pending commands.
 pub async fn submit(shared: &ServerState, command: Command) -> CommandResult {
-    let (reply, result) = oneshot::channel();
-    shared
-        .arbiters
-        .inbox(shared.arbiters.placement.metadata())
-        .send(Parcel::Command(Box::new(OwnCommand { command, reply })));
-    let (code, cause) = match tokio::time::timeout(TIMEOUT, result).await {
-        Ok(Ok(result)) => return result,
-        Ok(Err(_)) => (ErrorCode::BrokerNotAvailable, "The broker is stopping."),
+    let (code, cause) = match tokio::time::timeout(TIMEOUT, call(shared, Call::Metadata(command))).await {
+        Ok(Answer::Metadata(result)) => return result,
+        Ok(Answer::Gone(code)) if code != ErrorCode::BrokerNotAvailable => {
+            return CommandResult::Failed(ItemError::new(code, code.message()));
+        }
+        Ok(_) => (ErrorCode::BrokerNotAvailable, "The broker is stopping."),
         Err(_) => (ErrorCode::RequestTimedOut, "The metadata store has not answered in time."),
     };
     CommandResult::Failed(ItemError::new(code, format!("{cause} The change may still take effect.")))

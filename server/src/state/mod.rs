@@ -3,6 +3,7 @@
 mod arbiters;
 mod clients;
 mod life;
+mod mirror;
 mod peers;
 mod server;
 mod storage;

@@ -4,12 +4,14 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use millrace_mirror::follower::Follower;
 use millrace_raft::{ReplicaInstance, ReplicaKey};
 use millrace_types::{BrokerId, DirectoryId};
 
 use super::arbiters::ArbiterState;
 use super::clients::ClientState;
 use super::life::LifeState;
+use super::mirror::MirrorState;
 use super::peers::PeerState;
 use super::storage::StorageState;
 use super::workers::WorkerState;
@@ -45,6 +47,8 @@ pub struct ServerState {
     pub storage: StorageState,
     /// The threads that call the store of tiered storage.
     pub store: StoreThreads,
+    /// The follower of an adopted cluster.
+    pub(crate) mirror: MirrorState,
     /// The limits of client connections.
     pub clients: ClientState,
     /// The other brokers.
@@ -63,6 +67,8 @@ pub(crate) struct Parts {
     pub(crate) audit: AuditLog,
     /// The limits of connections that are not authenticated yet.
     pub(crate) strangers: Arc<Strangers>,
+    /// The path of the data directory.
+    pub(crate) data_dir: std::path::PathBuf,
     /// Number of arbiters.
     pub(crate) arbiters: usize,
     /// The state that all client connections share.
@@ -101,6 +107,11 @@ impl ServerState {
             internal_listener: parts.internal_listener,
             storage: parts.storage,
             store: parts.store,
+            mirror: MirrorState {
+                follower: Follower::new(Arc::clone(&parts.node.directory)).into(),
+                is_running: false.into(),
+                data_dir: parts.data_dir,
+            },
             clients: ClientState::new(&parts.node.settings, parts.strangers),
             peers: PeerState::new(parts.members, parts.peer_tls, &arbiters),
             workers: WorkerState::default(),

@@ -1,0 +1,17 @@
+//! The state of adoption that threads share.
+
+use std::path::PathBuf;
+
+use millrace_mirror::follower::Follower;
+use parking_lot::Mutex;
+
+/// The state of adoption that threads share.
+#[derive(Debug)]
+pub(crate) struct MirrorState {
+    /// Only its own thread steps the follower. Others read its reports.
+    pub(crate) follower: Mutex<Follower>,
+    /// Whether that thread runs.
+    pub(crate) is_running: Mutex<bool>,
+    /// The folder with the default file of credentials.
+    pub(crate) data_dir: PathBuf,
+}
