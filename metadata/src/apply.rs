@@ -4,6 +4,7 @@
 //! `apply` succeeds for every entry that [`crate::plan`] produced from the same image. An error therefore means a
 //! corrupt log or a bug, and the broker stops.
 
+pub(crate) mod adoption;
 mod membership;
 mod tiering;
 
@@ -35,6 +36,9 @@ pub enum ApplyError {
     /// The topic does not exist.
     #[error("there is no topic with the id {0}")]
     NoTopic(TopicId),
+    /// The topic was not created as a mirror.
+    #[error("the topic with the id {0} is not adopted")]
+    NotAdopted(TopicId),
     /// A topic with this name or id exists.
     #[error("topic {name} ({id}) exists already")]
     TopicExists {
@@ -124,6 +128,7 @@ pub(crate) fn apply_change(image: &mut Image, change: &Change) -> Result<(), App
             Ok(())
         }
         Change::Tiering(change) => tiering::apply(image, change),
+        Change::Adoption(change) => adoption::apply(image, change),
         Change::CreateTopic(record) => create_topic(image, record),
         Change::CreatePartitions(added) => create_partitions(image, added),
         Change::SetTarget(targets) => set_target(image, targets),
@@ -194,6 +199,7 @@ fn create_topic(image: &mut Image, record: &TopicRecord) -> Result<(), ApplyErro
         overrides: overrides.clone(),
         settings,
         tiering: TopicTiering::default(),
+        adopted: None,
     };
     tiering::follow_overrides(image, &mut topic);
     image.put(topic);
@@ -253,6 +259,7 @@ fn target_done(image: &mut Image, reached: &TargetReached) -> Result<(), ApplyEr
 
 fn delete_topic(image: &mut Image, id: TopicId) -> Result<(), ApplyError> {
     let topic = image.remove(id).ok_or(ApplyError::NoTopic(id))?;
+    adoption::forget(image, &topic);
     if let Some(folder) = &topic.tiering.folder {
         tiering::purge(image, folder);
     }

@@ -3,6 +3,7 @@
 use millrace_types::{BrokerId, DirectoryId, TopicId};
 use serde::{Deserialize, Serialize};
 
+use crate::adoption::AdoptionCommand;
 use crate::broker::Broker;
 use crate::identity::Acceptor;
 use crate::membership::MembershipCommand;
@@ -46,6 +47,8 @@ pub enum Command {
     RestoreTopic(RestoreTopic),
     /// Report the id of the remote store, or the progress of a purge.
     ReportStore(StoreReport),
+    /// Change the link to another cluster, or the topics adopted from it.
+    Adoption(AdoptionCommand),
 }
 
 /// A topic to create from a folder of the remote store (rule B18).
@@ -107,7 +110,7 @@ pub struct DeleteTopics {
 pub enum TopicRef {
     /// By name.
     Name(String),
-    /// By topic id.
+    /// By public id.
     Id(TopicId),
 }
 

@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use millrace_types::{BrokerId, TopicId};
 use serde::{Deserialize, Serialize};
 
+use crate::adoption::AdoptionChange;
 use crate::broker::Broker;
 use crate::identity::{Acceptor, Proposal};
 use crate::membership::MembershipChange;
@@ -92,6 +93,8 @@ pub enum Change {
     Security(SecurityChange),
     /// Changes the state of tiered storage.
     Tiering(TieringChange),
+    /// Changes the link or adopted topics.
+    Adoption(AdoptionChange),
 }
 
 /// A new topic, as stored in a metadata log entry.

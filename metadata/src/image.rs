@@ -1,10 +1,13 @@
 //! The replicated cluster metadata at one metadata epoch.
 
+mod adoption;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use millrace_types::{BrokerId, DirectoryId, TopicId};
 
+use crate::adoption::Adoption;
 use crate::broker::Broker;
 use crate::chain::ChainHash;
 use crate::config::{BrokerConfig, Defaults, DynamicConfigs, Layers, TopicSettings};
@@ -35,7 +38,7 @@ pub type GroupConfigs = BTreeMap<String, BTreeMap<String, String>>;
 /// The metadata at one epoch. Cloning is cheap, since clones share their content.
 ///
 /// Invariants (I16), checked by [`Image::check`]:
-/// - the maps by name and by id hold the same topics;
+/// - the maps by name, by id and by public id hold the same topics;
 /// - every replica of every partition is on a registered broker;
 /// - every partition has a replica;
 /// - credentials and quotas are valid, and both lists of ACLs hold the same ones.
@@ -53,6 +56,9 @@ pub struct Image {
     pub(crate) membership: Arc<Membership>,
     pub(crate) security: Arc<Security>,
     pub(crate) tiering: Arc<Tiering>,
+    pub(crate) adoption: Arc<Adoption>,
+    /// Our id of each topic whose public id is that of its source.
+    pub(crate) by_source_id: Arc<BTreeMap<TopicId, TopicId>>,
     by_name: Shards<Named>,
     by_id: Shards<Identified>,
     /// The topic names that contain `.` or `_`, and so could collide with another topic in metric names.
@@ -84,6 +90,8 @@ impl Image {
             membership: Arc::default(),
             security: Arc::default(),
             tiering: Arc::default(),
+            adoption: Arc::default(),
+            by_source_id: Arc::default(),
             by_name: Shards::new(),
             by_id: Shards::new(),
             collisions: Shards::new(),
@@ -296,7 +304,8 @@ impl Image {
     }
 
     /// Inserts a topic, in place of the one with the same id if there is one.
-    pub(crate) fn put(&mut self, topic: Topic) {
+    pub(crate) fn put(&mut self, mut topic: Topic) {
+        topic.settings.origin = topic.origin();
         let topic = Arc::new(topic);
         if Colliding::is_possible(&topic.name) {
             let key = Colliding(Arc::clone(&topic.name));
@@ -317,6 +326,7 @@ impl Image {
         let mut changed = Vec::new();
         for Identified(topic) in self.by_id.iter() {
             let settings = TopicSettings::with_tiering(&topic.overrides, &topic.tiering, &layers);
+            let settings = TopicSettings { origin: topic.origin(), ..settings };
             if settings != topic.settings {
                 changed.push(Topic { settings, ..Topic::clone(topic) });
             }
@@ -348,6 +358,9 @@ impl Image {
             let name = &topic.name;
             if !self.topic_by_id(topic.id).is_some_and(|other| Arc::ptr_eq(other, topic)) {
                 return Err(format!("the id of topic {name} leads to another topic"));
+            }
+            if self.topic_by_public_id(topic.public_id()).is_none_or(|other| other.id != topic.id) {
+                return Err(format!("the public id of topic {name} leads to another topic"));
             }
             if topic.partitions.is_empty() {
                 return Err(format!("topic {name} has no partitions"));

@@ -42,6 +42,8 @@ pub enum CommandResult {
     Security(SecurityResult),
     /// The result of `ReportStore`.
     StoreReported,
+    /// The result of `Adoption`: the topics, ACLs or quotas that were refused.
+    Adoption(Vec<(String, ItemError)>),
     /// The whole command has failed, and nothing has changed.
     Failed(ItemError),
 }
@@ -62,7 +64,7 @@ pub struct CreatedTopic {
 /// A topic that was deleted.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DeletedTopic {
-    /// The topic id.
+    /// The public id.
     pub id: TopicId,
     /// The topic name.
     pub name: String,

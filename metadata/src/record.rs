@@ -15,7 +15,8 @@ use millrace_types::BrokerId;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
-use crate::apply::{ApplyError, apply_change, apply_encoded};
+use crate::adoption::AdoptionChange;
+use crate::apply::{ApplyError, adoption, apply_change, apply_encoded};
 use crate::ballot::{Ballot, Cell, Value};
 use crate::broker::Broker;
 use crate::chain::ChainHash;
@@ -262,6 +263,7 @@ fn snapshot_changes(image: &Image) -> impl Iterator<Item = Change> {
     let membership = membership.map(|state| Change::Membership(MembershipChange::Restore(Box::new(state.clone()))));
     let security = image.security.snapshot().map(Change::Security);
     let topics = topics.chain(tiering_changes(image).map(Change::Tiering));
+    let topics = topics.chain(adoption::snapshot(image).map(Change::Adoption));
     genesis.into_iter().chain(proposed).chain(brokers).chain(membership).chain(security).chain(configs).chain(topics)
 }
 
@@ -285,6 +287,7 @@ fn approximate_size(change: &Change) -> usize {
             256 + name.len() + overrides.values().map(|value| 32 + value.len()).sum::<usize>()
         }
         Change::Security(change) => 256 + change.approximate_size(),
+        Change::Adoption(AdoptionChange::Adopt(_, topic)) => 512 + 64 * (topic.stopped.len() + topic.returned.len()),
         _ => 256,
     }
 }

@@ -24,7 +24,8 @@ pub struct TopicTiering {
     pub folder: Option<Box<Folder>>,
     /// The greatest folder that the topic has given up, or 0.
     pub gone_folder: FolderId,
-    /// The generation of each partition's first configuration (rule R15). It is 0 unless the topic was restored.
+    /// The generation of each partition's first configuration (rule R15). It is 0 unless the topic was restored or
+    /// adopted.
     pub first_generation: u32,
 }
 
@@ -52,6 +53,8 @@ impl Tiering {
 pub enum TieringChange {
     /// Replaces the state of a topic that was just created, by a restore or a snapshot.
     SetTopic(TopicId, TopicTiering),
+    /// Sets the first generation of a mirror that was just created.
+    SetGeneration(TopicId, u32),
     /// Sets the id of the store.
     SetStore(u64),
     /// Sets the purge of a folder, and the time at which the folder was found empty.

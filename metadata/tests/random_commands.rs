@@ -183,6 +183,7 @@ fn answered(result: &CommandResult, items: usize) -> bool {
         | CommandResult::Membership(_)
         | CommandResult::Security(_)
         | CommandResult::StoreReported
+        | CommandResult::Adoption(_)
         | CommandResult::InternalTopic { .. }
         | CommandResult::Failed(_) => return true,
     };
@@ -221,6 +222,7 @@ proptest! {
                 | Command::Security(_)
                 | Command::RestoreTopic(_)
                 | Command::ReportStore(_)
+                | Command::Adoption(_)
                 | Command::SetAcceptors { .. } => 1,
             };
             // Replace every second command with the completion of a reassignment, if one is in progress.

@@ -19,6 +19,11 @@ pub(super) fn apply(image: &mut Image, change: &TieringChange) -> Result<(), App
             topic.settings = TopicSettings::with_tiering(&topic.overrides, tiering, &image.layers());
             image.put(topic);
         }
+        TieringChange::SetGeneration(id, generation) => {
+            let mut topic = find(image, *id)?;
+            topic.tiering.first_generation = *generation;
+            image.put(topic);
+        }
         TieringChange::SetStore(id) => Arc::make_mut(&mut image.tiering).store_id = Some(*id),
         TieringChange::SetPurge(path, emptied_at) => {
             Arc::make_mut(&mut image.tiering).purges.insert(path.clone(), *emptied_at);

@@ -4,6 +4,7 @@
 //! [`BROKER_KEYS`], [`REPLICA_KEYS`], [`SECURITY_KEYS`], [`REGISTRY_KEYS`], [`LOG_KEYS`], [`CLIENT_METRICS_KEYS`] and
 //! [`GROUP_KEYS`] are the only source for DescribeConfigs, for configuration files and for the documentation.
 
+mod adoption_keys;
 mod broker_config;
 mod broker_keys;
 mod client_metrics;
@@ -23,6 +24,7 @@ mod store_keys;
 mod tiering;
 mod topic_keys;
 
+pub use adoption_keys::ADOPTION_KEYS;
 pub use broker_config::{BrokerConfig, BrokerConfigErrors};
 pub use broker_keys::BROKER_KEYS;
 pub use client_metrics::{CLIENT_METRICS_KEYS, client_metrics_key};
@@ -40,7 +42,9 @@ pub use markdown::markdown;
 pub use registry_keys::REGISTRY_KEYS;
 pub use replica_keys::{RACK_AWARE_SELECTOR, REPLICA_KEYS};
 pub use security_keys::{SECURITY_KEYS, listener_key, mechanism_prefix};
-pub use settings::{AckPolicy, Compression, Defaults, TimestampType, TopicSettings, UncleanRecovery, WitnessPlacement};
+pub use settings::{
+    AckPolicy, Compression, Defaults, Origin, TimestampType, TopicSettings, UncleanRecovery, WitnessPlacement,
+};
 pub use store_keys::STORE_KEYS;
 pub(crate) use tiering::AS_TOTAL;
 pub use tiering::TIERING_KEYS;
@@ -73,6 +77,7 @@ pub fn broker_keys() -> impl Iterator<Item = &'static Key> {
         .chain(REGISTRY_KEYS)
         .chain(TIERING_KEYS)
         .chain(STORE_KEYS)
+        .chain(ADOPTION_KEYS)
         .chain(LOG_KEYS)
 }
 

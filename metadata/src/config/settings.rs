@@ -70,6 +70,20 @@ pub struct TopicSettings {
     pub tier: Option<Arc<TierSettings>>,
     /// The greatest folder that the topic has given up, or 0.
     pub gone_folder: FolderId,
+    /// The writer of the topic's records.
+    pub origin: Origin,
+}
+
+/// Tells whether a topic was adopted from another cluster.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum Origin {
+    /// The topic was created here.
+    #[default]
+    Own,
+    /// Only the source writes (rule E7).
+    Mirror,
+    /// The promotion is ordered. Each partition takes writes once it has its cut (rule E11).
+    Promoted,
 }
 
 /// `compression.type` of a topic.
@@ -175,6 +189,7 @@ impl TopicSettings {
                 .then(|| long("conditional.append.max.bytes").unsigned_abs()),
             tier: None,
             gone_folder: 0,
+            origin: Origin::Own,
         }
     }
 }
@@ -254,6 +269,8 @@ pub struct Defaults {
     pub replica_lag_max_ms: i64,
     /// The free bytes that new replicas leave on the disk; `None` to choose them by the size of the disk.
     pub move_reserve_bytes: Option<u64>,
+    /// The most bytes that the broker fetches from the source of the link in a second.
+    pub adopt_bytes_per_second: Option<u64>,
     /// Which brokers may hold witnesses.
     pub witness_placement: WitnessPlacement,
     /// Milliseconds for which a partition remembers an idle idempotent producer.
@@ -305,6 +322,7 @@ impl Defaults {
                 || layers.broker_value("schema.registry.listener").is_some_and(|address| !address.is_empty()),
             replica_lag_max_ms: layers.broker_number("replica.lag.time.max.ms"),
             move_reserve_bytes: u64::try_from(layers.broker_number("replica.move.reserve.bytes")).ok(),
+            adopt_bytes_per_second: layers.broker_value("adopt.bytes.per.second").and_then(|rate| rate.parse().ok()),
             witness_placement: WitnessPlacement::parse(&layers.broker_value("witness.placement").unwrap_or_default()),
             producer_expiration_ms: layers.broker_number("producer.id.expiration.ms"),
             max_connections: int("max.connections"),

@@ -160,6 +160,7 @@ impl Change {
             Self::Membership(change) => ("Membership", to_raw_value(change)?),
             Self::Security(change) => ("Security", to_raw_value(change)?),
             Self::Tiering(change) => ("Tiering", to_raw_value(change)?),
+            Self::Adoption(change) => ("Adoption", to_raw_value(change)?),
         };
         let version = match self {
             Self::Membership(_) => WITH_MEMBERSHIP,
@@ -235,13 +236,14 @@ impl Change {
             "Membership" => Self::Membership(read(&body)?),
             "Security" => Self::Security(read(&body)?),
             "Tiering" => Self::Tiering(read(&body)?),
+            "Adoption" => Self::Adoption(read(&body)?),
             _ => return Err(EntryError::UnknownKind { kind, version }),
         };
         Ok(Some(change))
     }
 }
 
-const KINDS: [&str; 17] = [
+const KINDS: [&str; 18] = [
     "Genesis",
     "Proposed",
     "SetAcceptors",
@@ -259,6 +261,7 @@ const KINDS: [&str; 17] = [
     "Membership",
     "Security",
     "Tiering",
+    "Adoption",
 ];
 
 fn read<T: DeserializeOwned>(body: &RawValue) -> Result<T, EntryError> {
@@ -314,6 +317,7 @@ mod tests {
             Change::DeleteTopic { id },
             Change::Security(SecurityChange::RemoveAcls(Vec::new())),
             Change::Tiering(TieringChange::SetStore(u64::MAX)),
+            Change::Adoption(crate::adoption::AdoptionChange::EndLink),
         ]
     }
 

@@ -46,10 +46,12 @@ impl Log {
     #[mutation(ForwardUnknownCommand => true)]
     fn all_can_read(&self, commands: &[Command]) -> bool {
         let is_new = |command: &Command| matches!(command, Command::Membership(_) | Command::Security(_));
-        let is_tiering = |command: &Command| matches!(command, Command::RestoreTopic(_) | Command::ReportStore(_));
+        let is_newest = |command: &Command| {
+            matches!(command, Command::RestoreTopic(_) | Command::ReportStore(_) | Command::Adoption(_))
+        };
         let membership = self.head.membership();
         (membership.is_finalized() || !commands.iter().any(is_new))
-            && (membership.is_up_to_date() || !commands.iter().any(is_tiering))
+            && (membership.is_up_to_date() || !commands.iter().any(is_newest))
     }
 
     pub(super) fn on_forward(&mut self, from: Proposer, id: u64, (slot, number): (u64, u64), commands: Vec<Command>) {

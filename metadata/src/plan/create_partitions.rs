@@ -42,6 +42,9 @@ pub(super) fn plan(image: &Image, request: CreatePartitions) -> Planned {
 fn add(image: &Image, request: &NewPartitions, total: &mut usize) -> Result<NewAssignments, ItemError> {
     let unknown = ErrorCode::UnknownTopicOrPartition;
     let topic = image.topic(&request.name).ok_or_else(|| ItemError::new(unknown, unknown.message()))?;
+    if topic.is_mirror() {
+        return Err(image.mirror_refusal(topic));
+    }
     super::internal_topic::check_not_of_registry(image, &topic.name)?;
     if holds_state(&topic.name) {
         // A group's coordinator is chosen by the hash of the group's name modulo the number of partitions. Adding
@@ -49,6 +52,16 @@ fn add(image: &Image, request: &NewPartitions, total: &mut usize) -> Result<NewA
         let text = format!("The number of partitions of the internal topic '{}' cannot be changed.", topic.name);
         return Err(ItemError::new(ErrorCode::InvalidTopicException, text));
     }
+    grow(image, topic, request, total)
+}
+
+/// Places further partitions of `topic`. `total` counts the new partitions of the whole command.
+pub(super) fn grow(
+    image: &Image,
+    topic: &Topic,
+    request: &NewPartitions,
+    total: &mut usize,
+) -> Result<NewAssignments, ItemError> {
     if topic.is_reassigned() {
         let text = format!("A partition reassignment is in progress for the topic '{}'.", topic.name);
         return Err(ItemError::new(ErrorCode::ReassignmentInProgress, text));

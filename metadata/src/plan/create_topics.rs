@@ -22,7 +22,7 @@ pub(super) fn plan(image: &Image, ids: &mut TopicIds, request: CreateTopics) -> 
     let names = topics.iter().map(|topic| topic.name.as_str());
     let mut twice: BTreeMap<String, bool> =
         duplicates(names).into_iter().map(|name| (name.to_owned(), false)).collect();
-    let mut draft = Draft { image, names: BTreeSet::new(), partitions: 0, is_restore: false };
+    let mut draft = Draft { image, names: BTreeSet::new(), partitions: 0, is_copy: false };
     let mut changes = Vec::new();
     let mut results = Vec::with_capacity(topics.len());
     for topic in topics {
@@ -51,23 +51,23 @@ pub(super) fn plan(image: &Image, ids: &mut TopicIds, request: CreateTopics) -> 
     Planned::new(changes, CommandResult::CreatedTopics(results))
 }
 
-/// Checks and places a topic that is restored from the remote store.
-pub(super) fn restored(image: &Image, ids: &mut TopicIds, topic: NewTopic) -> Outcome<(TopicRecord, CreatedTopic)> {
-    Draft { image, names: BTreeSet::new(), partitions: 0, is_restore: true }.create(ids, topic)
-}
-
 /// The topics of the command that are accepted so far.
-struct Draft<'a> {
-    image: &'a Image,
+pub(super) struct Draft<'a> {
+    pub(super) image: &'a Image,
     /// The topic names accepted so far that contain `.` or `_`, and so could collide with another name.
     names: BTreeSet<Colliding>,
-    partitions: usize,
-    /// A restore may also create the topic of the schema registry.
-    is_restore: bool,
+    pub(super) partitions: usize,
+    /// A restore or a link may also create the topic of the schema registry.
+    is_copy: bool,
 }
 
-impl Draft<'_> {
-    fn create(&mut self, ids: &mut TopicIds, topic: NewTopic) -> Outcome<(TopicRecord, CreatedTopic)> {
+impl<'a> Draft<'a> {
+    /// A draft for topics that are restored or mirrored.
+    pub(super) const fn of_copies(image: &'a Image) -> Self {
+        Self { image, names: BTreeSet::new(), partitions: 0, is_copy: true }
+    }
+
+    pub(super) fn create(&mut self, ids: &mut TopicIds, topic: NewTopic) -> Outcome<(TopicRecord, CreatedTopic)> {
         self.check_name(&topic.name)?;
         let overrides = configs(&topic, self.image)?;
         let partitions = if topic.assignments.is_empty() {
@@ -101,7 +101,7 @@ impl Draft<'_> {
             let text = format!("Topic '{name}' already exists.");
             return Err(ItemError::new(ErrorCode::TopicAlreadyExists, text));
         }
-        if !self.is_restore {
+        if !self.is_copy {
             internal_topic::check_not_of_registry(self.image, name)?;
         }
         let here = || self.names.get(&Colliding(Arc::from(name))).map(|colliding| &colliding.0);
@@ -202,7 +202,7 @@ fn manual(image: &Image, topic: &NewTopic) -> Result<Vec<Assignment>, ItemError>
 pub(super) fn fresh_id(image: &Image, ids: &mut TopicIds) -> TopicId {
     loop {
         let id = ids.draw();
-        if image.topic_by_id(id).is_none() {
+        if image.topic_by_id(id).is_none() && image.topic_by_public_id(id).is_none() {
             return id;
         }
     }

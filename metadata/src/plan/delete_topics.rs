@@ -48,10 +48,12 @@ fn delete(image: &Image, topic: &TopicRef, deleted: &mut BTreeSet<TopicId>) -> O
         }
         TopicRef::Id(id) => {
             let code = ErrorCode::UnknownTopicId;
-            image.topic_by_id(*id).ok_or_else(|| ItemError::new(code, code.message()))?
+            image.topic_by_public_id(*id).ok_or_else(|| ItemError::new(code, code.message()))?
         }
     };
-    super::internal_topic::check_not_of_registry(image, &found.name)?;
+    if !found.is_mirror() {
+        super::internal_topic::check_not_of_registry(image, &found.name)?;
+    }
     if holds_state(&found.name) {
         let text = format!("Topic '{}' is internal to the cluster and cannot be deleted.", found.name);
         return Err(ItemError::new(ErrorCode::InvalidTopicException, text));
@@ -60,5 +62,5 @@ fn delete(image: &Image, topic: &TopicRef, deleted: &mut BTreeSet<TopicId>) -> O
         let text = "The provided topic name maps to an ID that was already supplied.";
         return Err(ItemError::new(ErrorCode::InvalidRequest, text));
     }
-    Ok(DeletedTopic { id: found.id, name: found.name.to_string() })
+    Ok(DeletedTopic { id: found.public_id(), name: found.name.to_string() })
 }

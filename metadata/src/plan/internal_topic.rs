@@ -104,11 +104,11 @@ pub(super) fn check_not_of_registry(image: &Image, name: &str) -> Result<(), Ite
 }
 
 /// Gives an existing internal topic its fixed settings. Release 0.1.0 let clients create `__transaction_state` as an
-/// ordinary topic.
+/// ordinary topic. A mirror keeps the settings of its source.
 fn adopt(topic: &Topic) -> Option<Change> {
     let mut overrides = topic.overrides.clone();
     overrides.extend(fixed_configs(&topic.name).iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())));
-    (overrides != topic.overrides).then_some(Change::SetTopicConfig { id: topic.id, overrides })
+    (overrides != topic.overrides && !topic.is_mirror()).then_some(Change::SetTopicConfig { id: topic.id, overrides })
 }
 
 /// Reassigns the partitions of an internal topic that have too few replicas, if enough brokers are reachable (membership

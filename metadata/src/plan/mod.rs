@@ -4,6 +4,7 @@
 //! a command is accepted or refused on its own. The accepted items become one entry, so a command takes one epoch.
 
 mod acceptors;
+mod adoption;
 mod brokers;
 mod client_metrics;
 mod create_partitions;
@@ -24,6 +25,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use millrace_types::ErrorCode;
 
+pub use self::adoption::{Carried, Carrier, Omitted, check_link};
 pub use self::brokers::outdated_brokers;
 use crate::command::Command;
 use crate::entry::{Change, Entry};
@@ -73,6 +75,7 @@ pub fn plan(image: &Image, ids: &mut TopicIds, command: Command) -> Planned {
         Command::Security(command) => security::plan(image, ids, command),
         Command::RestoreTopic(request) => tiering::restore(image, ids, request),
         Command::ReportStore(report) => tiering::report(image, report),
+        Command::Adoption(command) => adoption::plan(image, ids, command),
         Command::AlterReassignments(request) => reassignments::alter(image, &request),
         Command::FinishReassignment(request) => reassignments::finish(image, &request),
         Command::SetAcceptors { acceptors } => acceptors::plan(image, acceptors),

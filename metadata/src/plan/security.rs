@@ -4,12 +4,14 @@
 //! into each snapshot. No error message repeats a client's text, so a result is never much larger than its command.
 
 mod acls;
+mod copies;
 mod quotas;
 mod users;
 
 use millrace_mutation::mutation;
 use millrace_types::ErrorCode;
 
+pub(super) use self::copies::{copy_acls, copy_quotas};
 use super::Planned;
 use crate::entry::Change;
 use crate::image::Image;
@@ -32,7 +34,7 @@ pub(super) fn plan(image: &Image, ids: &TopicIds, command: SecurityCommand) -> P
     }
     let security = image.security();
     let (changes, result) = match command {
-        SecurityCommand::CreateAcls(created) => acls::create(security.acls(), created),
+        SecurityCommand::CreateAcls(created) => acls::create(security, created),
         SecurityCommand::DeleteAcls(filters) => acls::delete(security.acls(), filters),
         SecurityCommand::AlterUsers(changed) => users::alter(security, ids, &changed),
         SecurityCommand::AlterQuotas { entities, validate_only } => quotas::alter(security, entities, validate_only),

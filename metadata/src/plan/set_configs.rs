@@ -3,7 +3,7 @@
 use millrace_types::{BrokerId, ErrorCode};
 
 use super::edit::{Configs, changed};
-use super::{Planned, client_metrics, duplicates, group_config, tiering, topic_config};
+use super::{Planned, adoption, client_metrics, duplicates, group_config, tiering, topic_config};
 use crate::command::{ConfigOperation, ConfigOperationKind, ConfigResource, ResourceChange, SetConfigs};
 use crate::config::{broker_key, startup_key, topic_key, why_no_effect};
 use crate::entry::Change;
@@ -68,6 +68,7 @@ fn topic(image: &Image, name: &str, operation: &ConfigOperation) -> Result<Optio
     }
     let overrides = topic_config::check(name, wanted, image)?;
     super::internal_topic::check_fixed(name, &overrides)?;
+    adoption::check_own_keys(image, topic, &overrides)?;
     Ok((overrides != topic.overrides).then(|| Change::SetTopicConfig { id: topic.id, overrides }))
 }
 
@@ -130,6 +131,9 @@ fn broker_value(key: &str, value: &str, image: &Image) -> Result<String, ItemErr
     if key == "log.cleanup.policy" && !matches!(value.as_str(), "delete" | "") && !image.membership().is_finalized() {
         let text = format!("{key}: {}", topic_config::NOT_FINALIZED);
         return Err(ItemError::new(ErrorCode::InvalidRequest, text));
+    }
+    if key.starts_with("adopt.") && !image.membership().is_up_to_date() {
+        return Err(ItemError::new(ErrorCode::InvalidRequest, adoption::NOT_FINALIZED));
     }
     if key == "log.cleanup.policy" {
         tiering::check_default_policy(&value, image)?;

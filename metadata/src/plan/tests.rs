@@ -1,5 +1,6 @@
 //! Tests that each command follows Kafka's rules.
 
+mod adoption;
 mod client_metrics;
 mod configs;
 mod create_partitions;

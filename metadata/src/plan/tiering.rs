@@ -2,9 +2,10 @@
 
 use millrace_types::{ErrorCode, TopicId};
 
+use super::Planned;
+use super::create_topics::Draft;
 use super::edit::Configs;
 use super::topic_config::invalid;
-use super::{Planned, create_topics};
 use crate::command::RestoreTopic;
 use crate::config::{AS_TOTAL, list};
 use crate::entry::Change;
@@ -18,7 +19,7 @@ use crate::topic_ids::TopicIds;
 pub(super) const MAX_PURGES: usize = 10_000;
 
 /// The last generation whose leader epochs fit into 31 bits (rule R15).
-const MAX_GENERATION: u32 = 2_047;
+pub(super) const MAX_GENERATION: u32 = 2_047;
 
 /// Checks the new, normalized overrides of the topic `name`, which may exist already.
 pub(super) fn check(name: &str, new: &Configs, image: &Image) -> Outcome<()> {
@@ -131,7 +132,7 @@ pub(super) fn restore(image: &Image, ids: &mut TopicIds, request: RestoreTopic) 
     let RestoreTopic { mut topic, path, generation, validate_only } = request;
     let (name, mut changes) = (topic.name.clone(), Vec::new());
     topic.configs.push(("remote.storage.enable".to_owned(), Some("true".to_owned())));
-    let outcome = create_topics::restored(image, ids, topic).and_then(|(mut record, mut created)| {
+    let outcome = Draft::of_copies(image).create(ids, topic).and_then(|(mut record, mut created)| {
         let id = check_restored_folder(image, &path, generation)?;
         (record.id, created.id) = (id, id);
         // The topic is new here, so every later folder gets a greater id than 1.
@@ -151,7 +152,7 @@ fn check_restored_folder(image: &Image, path: &str, generation: u32) -> Outcome<
     let Some(id) = topic_of_folder(path) else {
         return refuse("A topic's folder has the form <cluster id>/<topic id>-<number>/.".to_owned());
     };
-    if let Some(owner) = image.topic_by_id(id) {
+    if let Some(owner) = image.topic_by_id(id).or_else(|| image.topic_by_public_id(id)) {
         return refuse(format!("The folder {path} belongs to the topic '{}' of this cluster.", owner.name));
     }
     if image.tiering().purges.keys().any(|purged| topic_of_folder(purged) == Some(id)) {

@@ -20,12 +20,16 @@ pub enum SecurityChange {
     SetCredentials(Vec<UserCredential>),
     /// Removes credentials, each given by its user and its mechanism.
     RemoveCredentials(Vec<(String, ScramMechanism)>),
-    /// Creates ACLs.
+    /// Creates ACLs, or takes the link's mark off.
     AddAcls(Vec<Acl>),
     /// Deletes ACLs.
     RemoveAcls(Vec<Acl>),
-    /// Replaces all quotas of each entity. An entity without quotas is removed.
+    /// Replaces all quotas of each entity. An entity without quotas is removed. The link's mark comes off.
     SetQuotas(Vec<Quota>),
+    /// As `AddAcls`, but marks the ACLs as the link's (rule E9).
+    CopyAcls(Vec<Acl>),
+    /// As `SetQuotas`, but marks the entities as the link's.
+    CopyQuotas(Vec<Quota>),
 }
 
 /// Random bytes that all brokers of a cluster share. See [`super::Security::decoy_secret`].
@@ -45,8 +49,10 @@ impl SecurityChange {
                 users.iter().map(|user| 256 + user.name.len() + 2 * user.credential.salt.len()).sum()
             }
             Self::RemoveCredentials(users) => users.iter().map(|(name, _)| 32 + name.len()).sum(),
-            Self::AddAcls(acls) | Self::RemoveAcls(acls) => acls.iter().map(|acl| 160 + Acls::text_bytes_of(acl)).sum(),
-            Self::SetQuotas(quotas) => {
+            Self::AddAcls(acls) | Self::RemoveAcls(acls) | Self::CopyAcls(acls) => {
+                acls.iter().map(|acl| 160 + Acls::text_bytes_of(acl)).sum()
+            }
+            Self::SetQuotas(quotas) | Self::CopyQuotas(quotas) => {
                 quotas.iter().map(|quota| 192 + name_len(&quota.entity.user) + name_len(&quota.entity.client_id)).sum()
             }
         }

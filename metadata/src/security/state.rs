@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use millrace_types::ScramMechanism;
+use millrace_types::acl::Acl;
 use millrace_types::quota::{QuotaEntity, QuotaKey};
 
 use super::acls::Acls;
@@ -22,6 +23,9 @@ pub struct Security {
     credentials: Sorted<UserCredential>,
     acls: Acls,
     quotas: Quotas,
+    /// The marks of the ACLs and quotas that the link has copied. It changes no others (rule E9).
+    copied_acls: Sorted<Acl>,
+    copied_quotas: Sorted<QuotaEntity>,
 }
 
 fn order(user: &UserCredential) -> (&str, ScramMechanism) {
@@ -111,7 +115,34 @@ impl Security {
         self.quotas.get(entity)
     }
 
+    /// The ACLs that belong to the link.
+    pub fn copied_acls(&self) -> impl Iterator<Item = &Acl> {
+        self.copied_acls.iter()
+    }
+
+    /// Whether the ACL exists and belongs to the link.
+    #[must_use]
+    pub fn is_copied_acl(&self, acl: &Acl) -> bool {
+        self.copied_acls.get(|known| known.cmp(acl)).is_some()
+    }
+
+    /// The quotas that belong to the link.
+    pub fn copied_quotas(&self) -> impl Iterator<Item = &Quota> {
+        self.copied_quotas.iter().filter_map(|entity| self.quotas.get(entity))
+    }
+
+    /// Whether the entity has quotas, and they belong to the link.
+    #[must_use]
+    pub fn is_copied_quota(&self, entity: &QuotaEntity) -> bool {
+        self.copied_quotas.get(|known| known.cmp(entity)).is_some()
+    }
+
+    pub(crate) fn remove_marks(&mut self) {
+        (self.copied_acls, self.copied_quotas) = Default::default();
+    }
+
     pub(crate) fn apply(&mut self, change: &SecurityChange) {
+        let is_copy = matches!(change, SecurityChange::CopyAcls(_) | SecurityChange::CopyQuotas(_));
         match change {
             SecurityChange::SetDecoySecret(secret) => self.decoy.clone_from(secret),
             SecurityChange::SetCredentials(users) => {
@@ -124,9 +155,24 @@ impl Security {
                     self.credentials.remove(|known| order(known).cmp(&(name.as_str(), *mechanism)));
                 }
             }
-            SecurityChange::AddAcls(acls) => acls.iter().for_each(|acl| self.acls.insert(acl)),
-            SecurityChange::RemoveAcls(acls) => acls.iter().for_each(|acl| self.acls.remove(acl)),
-            SecurityChange::SetQuotas(quotas) => quotas.iter().for_each(|quota| self.quotas.set(quota)),
+            SecurityChange::AddAcls(acls) | SecurityChange::CopyAcls(acls) => {
+                for acl in acls {
+                    self.acls.insert(acl);
+                    mark(&mut self.copied_acls, acl, is_copy);
+                }
+            }
+            SecurityChange::RemoveAcls(acls) => {
+                for acl in acls {
+                    self.acls.remove(acl);
+                    mark(&mut self.copied_acls, acl, false);
+                }
+            }
+            SecurityChange::SetQuotas(quotas) | SecurityChange::CopyQuotas(quotas) => {
+                for quota in quotas {
+                    self.quotas.set(quota);
+                    mark(&mut self.copied_quotas, &quota.entity, is_copy && !quota.rates.is_empty());
+                }
+            }
         }
     }
 
@@ -137,8 +183,10 @@ impl Security {
         decoy
             .into_iter()
             .chain(batches(self.credentials()).map(SecurityChange::SetCredentials))
-            .chain(batches(self.acls.iter()).map(SecurityChange::AddAcls))
+            .chain(batches(self.acls.iter().filter(|acl| !self.is_copied_acl(acl))).map(SecurityChange::AddAcls))
             .chain(batches(self.quotas()).map(SecurityChange::SetQuotas))
+            .chain(batches(self.copied_acls()).map(SecurityChange::CopyAcls))
+            .chain(batches(self.copied_quotas()).map(SecurityChange::CopyQuotas))
     }
 
     /// Describes the first violated invariant, if there is one.
@@ -157,6 +205,14 @@ impl Security {
             Some(quota) => Err(format!("the quotas of {:?} are invalid", quota.entity)),
             None => Ok(()),
         }
+    }
+}
+
+fn mark<T: Ord + Clone>(marks: &mut Sorted<T>, item: &T, is_marked: bool) {
+    if is_marked {
+        marks.put(Arc::new(item.clone()), |known| known.cmp(item));
+    } else {
+        marks.remove(|known| known.cmp(item));
     }
 }
 

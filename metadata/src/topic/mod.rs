@@ -6,9 +6,10 @@ mod reassigned;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use millrace_types::{BrokerId, TopicId, TopicPartition};
+use millrace_types::{BrokerId, LeaderEpoch, TopicId, TopicPartition};
 
-use crate::config::TopicSettings;
+use crate::adoption::Adopted;
+use crate::config::{Origin, TopicSettings};
 use crate::tiering::TopicTiering;
 
 pub use assignment::Assignment;
@@ -30,9 +31,42 @@ pub struct Topic {
     pub settings: TopicSettings,
     /// The topic's folder in the remote store.
     pub tiering: TopicTiering,
+    /// The state of a topic that was created as a mirror.
+    pub adopted: Option<Arc<Adopted>>,
+}
+
+/// The generation of a leader epoch (rule R15); `None` for -1.
+pub(crate) fn generation_of(epoch: LeaderEpoch) -> Option<u32> {
+    u32::try_from(epoch >> 20).ok()
 }
 
 impl Topic {
+    /// Whether the topic is adopted, and its promotion has not been ordered.
+    #[must_use]
+    pub fn is_mirror(&self) -> bool {
+        self.origin() == Origin::Mirror
+    }
+
+    /// The id by which clients know the topic (rule E5).
+    #[must_use]
+    pub fn public_id(&self) -> TopicId {
+        self.adopted.as_ref().and_then(|adopted| adopted.source_id).unwrap_or(self.id)
+    }
+
+    /// Whether `epoch` is a leader epoch of the topic's source (rule E4).
+    #[must_use]
+    pub fn is_foreign(&self, epoch: LeaderEpoch) -> bool {
+        self.adopted.is_some() && generation_of(epoch).is_some_and(|its| its < self.tiering.first_generation)
+    }
+
+    pub(crate) fn origin(&self) -> Origin {
+        match &self.adopted {
+            None => Origin::Own,
+            Some(adopted) if adopted.promotion.is_none() => Origin::Mirror,
+            Some(_) => Origin::Promoted,
+        }
+    }
+
     /// Whether any of its partitions is being reassigned.
     #[must_use]
     pub fn is_reassigned(&self) -> bool {

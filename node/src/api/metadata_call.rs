@@ -62,6 +62,7 @@ pub(super) fn error_of(result: CommandResult) -> ItemError {
         | CommandResult::Membership(_)
         | CommandResult::Security(_)
         | CommandResult::StoreReported
+        | CommandResult::Adoption(_)
         | CommandResult::InternalTopic { .. } => {
             ItemError::new(ErrorCode::UnknownServerError, ErrorCode::UnknownServerError.message())
         }

@@ -40,6 +40,8 @@ pub(super) fn follow(
     let mut touched = BTreeSet::new();
     // Compaction and the shared journal begin when an upgrade is finalized.
     let mut everything = before.membership().feature_level != after.membership().feature_level;
+    // Adopted topics keep their tombstones while there is a link (rule E15).
+    everything |= before.link().is_some() != after.link().is_some();
     let mut moved = BTreeSet::new();
     for change in entries.iter().flat_map(|entry| &entry.changes) {
         match change {
@@ -64,6 +66,7 @@ pub(super) fn follow(
             | Change::TargetDone(TargetReached { id, .. }) => {
                 touched.insert(*id);
             }
+            Change::Adoption(change) => touched.extend(change.promoted()),
             Change::SetBrokerConfig { .. } => everything = true,
             Change::RegisterBroker(registered) => {
                 moved.extend(
@@ -132,6 +135,7 @@ fn retarget(image: &Image, moved: &BTreeSet<BrokerId>, broker: BrokerId, out: &m
 fn follow_topic(before: &Image, after: &Image, id: TopicId, broker: BrokerId, out: &mut Vec<MetadataEffect>) {
     let (old, new) = (before.topic_by_id(id), after.topic_by_id(id));
     let same = old.zip(new).is_none_or(|(old, new)| old.settings == new.settings)
+        && (new.is_none_or(|new| new.adopted.is_none()) || before.link().is_some() == after.link().is_some())
         && before.membership().feature_level == after.membership().feature_level
         && before.defaults().producer_expiration_ms == after.defaults().producer_expiration_ms
         && before.defaults().replica_lag_max_ms == after.defaults().replica_lag_max_ms;

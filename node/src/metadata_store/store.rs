@@ -402,6 +402,7 @@ fn topics(image: &Image, result: &CommandResult) -> Vec<TopicId> {
         | CommandResult::Membership(_)
         | CommandResult::Security(_)
         | CommandResult::StoreReported
+        | CommandResult::Adoption(_)
         | CommandResult::Failed(_) => Vec::new(),
     }
 }

@@ -6,7 +6,7 @@ use millrace_types::acl::{Acl, AclFilter, CLUSTER, ResourceType};
 
 use super::{MAX_TEXT_LEN, Plan, change, invalid, over_limit};
 use crate::outcome::Outcome;
-use crate::security::{Acls, MAX_ITEMS, SecurityChange, SecurityResult, canonical_host};
+use crate::security::{Acls, MAX_ITEMS, Security, SecurityChange, SecurityResult, canonical_host};
 
 /// The most ACLs of a cluster.
 const MAX_ACLS: usize = 200_000;
@@ -15,12 +15,16 @@ const MAX_TEXT_BYTES: usize = 24 << 20;
 /// The most ACLs that the filters of one request may examine. Other changes of the metadata wait in the meantime.
 const MAX_EXAMINED: usize = 10 * MAX_ACLS;
 
-pub(super) fn create(known: &Acls, acls: Vec<Acl>) -> Plan {
-    let mut added = BTreeSet::new();
+pub(super) fn create(security: &Security, acls: Vec<Acl>) -> Plan {
+    let (known, mut added, mut claimed) = (security.acls(), BTreeSet::new(), BTreeSet::new());
     let mut text_bytes = known.text_bytes();
     let mut add = |acl: Acl| {
         check(&acl)?;
         let acl = Acl { host: canonical_host(&acl.host).into_owned(), ..acl };
+        // An operator who creates a copied ACL again takes it from the link.
+        if security.is_copied_acl(&acl) {
+            return Ok(claimed.insert(acl));
+        }
         if known.contains(&acl) || added.contains(&acl) {
             return Ok(false);
         }
@@ -33,6 +37,7 @@ pub(super) fn create(known: &Acls, acls: Vec<Acl>) -> Plan {
         Ok(added.insert(acl))
     };
     let outcomes = acls.into_iter().map(&mut add).collect();
+    added.append(&mut claimed);
     (change(added, SecurityChange::AddAcls).into_iter().collect(), SecurityResult::Altered(outcomes))
 }
 

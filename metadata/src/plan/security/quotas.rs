@@ -27,7 +27,7 @@ pub(super) fn alter(security: &Security, mut entities: Vec<QuotaChange>, validat
         }
         let known = security.quotas_of(&change.entity);
         let quota = changed(known, change)?;
-        if known.map_or(quota.rates.is_empty(), |known| *known == quota) {
+        if known.map_or(quota.rates.is_empty(), |known| *known == quota && !security.is_copied_quota(&quota.entity)) {
             return Ok(false);
         }
         if known.is_none() && count >= MAX_ENTITIES {

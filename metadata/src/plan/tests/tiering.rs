@@ -13,7 +13,7 @@ const ON: &str = "remote.storage.enable=true";
 const OFF: &str = "remote.storage.enable=false remote.log.delete.on.disable=true";
 const OLD: &str = "old/00000000-0000-0000-0000-000000000007-9/";
 
-fn at_level(level: u16, config: &[(&str, &str)]) -> Cluster {
+pub(super) fn at_level(level: u16, config: &[(&str, &str)]) -> Cluster {
     let mut cluster = Cluster::new(1, config);
     apply(&mut cluster.image, &Entry::new(vec![Change::Membership(MembershipChange::SetFeature(level))])).unwrap();
     cluster.create_one(topic("t", 1, 1)).unwrap();
@@ -27,7 +27,7 @@ fn tiered() -> Cluster {
 }
 
 /// Sets keys of a topic, or without a name those of all brokers.
-fn set(cluster: &mut Cluster, name: &str, pairs: &str) -> Result<(), String> {
+pub(super) fn set(cluster: &mut Cluster, name: &str, pairs: &str) -> Result<(), String> {
     let resource = if name.is_empty() { ConfigResource::Broker(None) } else { ConfigResource::Topic(name.to_owned()) };
     let pairs = pairs.split(' ').filter_map(|pair| pair.split_once('='));
     let steps = pairs.map(|(key, value)| (key.to_owned(), ConfigOperationKind::Set, Some(value.to_owned())));
@@ -42,7 +42,7 @@ fn state(image: &Image) -> String {
     format!("{:?} {:?}", image.tiering(), image.topics().collect::<Vec<_>>())
 }
 
-fn reloaded(image: &Image, local: crate::Local) -> Image {
+pub(super) fn reloaded(image: &Image, local: crate::Local) -> Image {
     let mut replay = crate::Replay::new(local);
     crate::snapshot_records(image).unwrap().iter().for_each(|record| replay.feed(record).unwrap());
     replay.finish().unwrap()

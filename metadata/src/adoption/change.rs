@@ -1,0 +1,63 @@
+//! The changes of adoption in an entry of the metadata log.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use millrace_types::{Timestamp, TopicId};
+use serde::{Deserialize, Serialize};
+
+use super::state::{Adopted, FenceAcl, Link, Promotion, Returned, Stop};
+
+/// A change of the link or of adopted topics.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum AdoptionChange {
+    /// Sets the link, and voids all earlier reads of the source.
+    SetLink(Link),
+    /// Ends the link, and forgets its marks and retired names.
+    EndLink,
+    /// Voids the reads of the source that began before this metadata epoch.
+    SetReadEpoch(u64),
+    /// Retires a name, in a snapshot.
+    Retire(String),
+    /// Sets the state of a topic that was just created.
+    Adopt(TopicId, Adopted),
+    /// Updates adopted topics. Each takes few bytes, so that one entry can promote thousands.
+    Update(Vec<(TopicId, TopicUpdate)>),
+}
+
+/// A change of one adopted topic.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum TopicUpdate {
+    /// Ends the first copy.
+    Copied,
+    /// Sets the time at which the topic was level.
+    Level(Timestamp),
+    /// Stops further partitions.
+    Stop(BTreeMap<i32, Stop>),
+    /// Replaces the ACLs of the fence.
+    Fence(BTreeSet<FenceAcl>),
+    /// Orders the promotion.
+    Promote(Promotion),
+    /// Sets the progress of some partitions on their way back.
+    Returned(BTreeMap<i32, Returned>),
+}
+
+impl AdoptionChange {
+    /// The topics whose promotion the change orders.
+    pub fn promoted(&self) -> impl Iterator<Item = TopicId> {
+        let updates = if let Self::Update(updates) = self { updates.as_slice() } else { &[] };
+        updates.iter().filter(|(_, update)| matches!(update, TopicUpdate::Promote(_))).map(|(id, _)| *id)
+    }
+}
+
+impl Adopted {
+    pub(crate) fn update(&mut self, update: &TopicUpdate) {
+        match update {
+            TopicUpdate::Copied => self.is_copied = true,
+            TopicUpdate::Level(at) => self.level_at = *at,
+            TopicUpdate::Stop(stopped) => self.stopped.extend(stopped),
+            TopicUpdate::Fence(fence) => self.fence.clone_from(fence),
+            TopicUpdate::Promote(promotion) => self.promotion = Some(*promotion),
+            TopicUpdate::Returned(returned) => self.returned.extend(returned),
+        }
+    }
+}

@@ -1,0 +1,12 @@
+//! The metadata of adoption: the link to the source, the state of adopted topics, and the commands and changes for
+//! both. `docs/internals/adoption.md` has the rules.
+
+mod change;
+mod command;
+mod state;
+
+pub use self::change::{AdoptionChange, TopicUpdate};
+pub use self::command::{AdoptionCommand, MirrorTopic, Reading};
+pub(crate) use self::state::Adoption;
+pub use self::state::{Adopted, FenceAcl, Link, Promotion, Returned, Stop};
+pub use crate::config::Origin;

@@ -1,0 +1,144 @@
+//! The link to the source, and the state of each adopted topic.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use millrace_types::{Offset, ProducerId, Timestamp, TopicId};
+use serde::{Deserialize, Serialize};
+
+/// The state that lasts as long as the link.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(crate) struct Adoption {
+    pub(crate) link: Option<Link>,
+    /// A read of the source that began before this metadata epoch is outdated.
+    pub(crate) read_epoch: u64,
+    /// The names of the promoted topics that were deleted.
+    pub(crate) retired: BTreeSet<Arc<str>>,
+}
+
+/// The link to the source (rule E1). A cluster has at most one.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Link {
+    /// The name, for errors and the status.
+    pub name: String,
+    /// The source's bootstrap addresses, as `HOST:PORT`.
+    pub addresses: Vec<String>,
+    /// A regular expression for the whole names of the topics to mirror.
+    pub pattern: String,
+    /// The source's cluster id.
+    pub cluster_id: String,
+}
+
+/// The state of a topic that was created as a mirror. It lasts as long as the topic.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Adopted {
+    /// The source's cluster id. Only a link to that cluster feeds the topic.
+    pub source_cluster: String,
+    /// The topic's id at the source, which clients see (rule E5). `None` if the source has no topic ids.
+    pub source_id: Option<TopicId>,
+    /// The order to promote (rule E11). The topic is a mirror until it has one.
+    pub promotion: Option<Promotion>,
+    /// Whether the first copy is over: each partition has reached an end of the source, or has stopped (rule E10).
+    pub is_copied: bool,
+    /// The topic has all records that the source had at this time, or was created then (rule E8).
+    pub level_at: Timestamp,
+    /// The partitions that have stopped for good.
+    pub stopped: BTreeMap<i32, Stop>,
+    /// The progress of each partition on the way back (rule E15).
+    pub returned: BTreeMap<i32, Returned>,
+    /// The ACLs that a fence has added at the source, or is about to add (rule E12).
+    pub fence: BTreeSet<FenceAcl>,
+}
+
+/// The kind of a promotion.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Promotion {
+    /// The check of rule E13 has passed.
+    Checked,
+    /// The operator has accepted a loss (rule E14).
+    Forced,
+}
+
+/// An ACL of a fence, for all users.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum FenceAcl {
+    /// Allows everything, on a topic that had no ACL.
+    AllowAll,
+    /// Denies writes.
+    DenyWrite,
+}
+
+/// The records that one partition has returned to the source.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Returned {
+    /// The committed records below this offset of ours are at the source.
+    pub upto: Offset,
+    /// The source's end after these records.
+    pub source_end: Offset,
+    /// The producer id with which every run writes to the source.
+    pub producer: Option<ProducerId>,
+    /// `upto` and `source_end` after the next batch, which the source may have already.
+    pub sending: Option<(Offset, Offset)>,
+}
+
+impl Returned {
+    /// Whether this note may replace `old`. A late note of an earlier run may not.
+    #[must_use]
+    pub fn follows(&self, old: &Self) -> bool {
+        (self.upto, self.sending.is_some()) >= (old.upto, old.sending.is_some())
+            && old.producer.is_none_or(|producer| self.producer == Some(producer))
+    }
+}
+
+/// The reason why a partition copies nothing (rule E8).
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Stop {
+    /// The source's log ends at this offset, or did, which is below our end.
+    Truncated(Offset),
+    /// The source has other records at this offset.
+    Differs(Offset),
+    /// The source's topic has another id.
+    Recreated,
+    /// The source's leader epochs have reached ours (rule E4).
+    EpochsMet,
+    /// The source has no such topic.
+    Gone,
+    /// Compaction has removed records at this offset, and may have removed a tombstone or a marker.
+    Stale(Offset),
+    /// The batch at this offset has format 0 or 1.
+    OldFormat(Offset),
+    /// The batch at this offset has a wrong checksum or is malformed.
+    Corrupt(Offset),
+}
+
+impl Stop {
+    /// The partition's state, in one word.
+    #[must_use]
+    pub const fn state(self) -> &'static str {
+        match self {
+            Self::Truncated(_) | Self::Differs(_) | Self::Recreated | Self::EpochsMet => "diverged",
+            Self::Gone => "gone",
+            Self::Stale(_) => "stale",
+            Self::OldFormat(_) | Self::Corrupt(_) => "unreadable",
+        }
+    }
+}
+
+impl std::fmt::Display for Stop {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            Self::Truncated(end) => write!(f, "the source truncated its log to offset {end}, below the end here"),
+            Self::Differs(at) => write!(f, "the source has other records at offset {at}, so it truncated its log"),
+            Self::Recreated => f.write_str("the source deleted the topic and created it anew"),
+            Self::EpochsMet => f.write_str("the source's leader epochs have reached those of the mirror"),
+            Self::Gone => f.write_str("the source deleted the topic"),
+            Self::Stale(at) => write!(
+                f,
+                "the mirror was behind for longer than delete.retention.ms, and the source has compacted offset {at}, \
+                 so a deletion may be missing"
+            ),
+            Self::OldFormat(at) => write!(f, "the source's batch at offset {at} has message format 0 or 1"),
+            Self::Corrupt(at) => write!(f, "the source's batch at offset {at} is corrupt"),
+        }
+    }
+}

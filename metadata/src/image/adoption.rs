@@ -1,0 +1,64 @@
+//! The link and the adopted topics of an image.
+
+use std::sync::Arc;
+
+use millrace_types::{ErrorCode, TopicId};
+
+use super::Image;
+use crate::adoption::Link;
+use crate::item_error::ItemError;
+use crate::topic::Topic;
+
+impl Image {
+    /// The link to the cluster that this one follows.
+    #[must_use]
+    pub fn link(&self) -> Option<&Link> {
+        self.adoption.link.as_ref()
+    }
+
+    /// The link, if it leads to the cluster from which `topic` was adopted.
+    #[must_use]
+    pub fn link_of(&self, topic: &Topic) -> Option<&Link> {
+        let adopted = topic.adopted.as_ref()?;
+        self.link().filter(|link| link.cluster_id == adopted.source_cluster)
+    }
+
+    /// Whether a promoted topic of this name was deleted here. The link does not mirror it again.
+    #[must_use]
+    pub fn is_retired(&self, name: &str) -> bool {
+        self.adoption.retired.contains(name)
+    }
+
+    /// The topic that clients know by this id (rule E5).
+    #[must_use]
+    pub fn topic_by_public_id(&self, id: TopicId) -> Option<&Arc<Topic>> {
+        match self.by_source_id.get(&id) {
+            Some(own) => self.topic_by_id(*own),
+            None => self.topic_by_id(id).filter(|topic| topic.public_id() == id),
+        }
+    }
+
+    /// The most bytes that this broker may fetch from the source in a second.
+    #[must_use]
+    pub fn adopt_bytes_per_second(&self) -> Option<u64> {
+        self.defaults.adopt_bytes_per_second
+    }
+
+    /// The answer to a client that tries to change the mirror `topic` (rule E7).
+    #[must_use]
+    pub fn mirror_refusal(&self, topic: &Topic) -> ItemError {
+        let name = &topic.name;
+        let text = match self.link_of(topic) {
+            Some(link) => format!(
+                "Topic '{name}' is a read-only mirror of the link '{}'. Use the source, or run `millrace adopt promote \
+                 {name}`.",
+                link.name
+            ),
+            None => format!(
+                "Topic '{name}' is a read-only mirror whose link has ended. Run `millrace adopt promote {name} \
+                 --accept-loss` to make it writable."
+            ),
+        };
+        ItemError::new(ErrorCode::PolicyViolation, text)
+    }
+}

@@ -1,0 +1,189 @@
+//! Decides which settings of a source's topic its mirror gets (rule E9).
+//!
+//! Each topic key belongs either to the link or to the operator, so neither undoes the other's changes.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use super::mirrors;
+use crate::adoption::MirrorTopic;
+use crate::config::{Key, TOPIC_KEYS};
+use crate::image::Image;
+use crate::outcome::{ItemError, Outcome};
+use crate::plan::create_topics::Draft;
+use crate::plan::edit::Configs;
+use crate::plan::topic_config;
+use crate::topic::Topic;
+use crate::topic_ids::TopicIds;
+
+/// The keys that decide which records are kept. A mirror never inherits them, since a broker's defaults can change.
+const PINNED: [&str; 4] = ["cleanup.policy", "delete.retention.ms", "retention.bytes", "retention.ms"];
+
+/// The settings of a source's topic, sorted into those that we carry and the others.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Carried {
+    /// The overrides that give the mirror the source's values.
+    pub configs: BTreeMap<String, String>,
+    /// The values of the source that do not apply here.
+    pub left_out: Vec<Omitted>,
+}
+
+/// A setting that is not carried.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Omitted {
+    /// The key.
+    pub key: String,
+    /// The source's value.
+    pub value: String,
+    /// The reason.
+    pub reason: String,
+    /// Whether other values of the key are carried.
+    pub is_refused: bool,
+}
+
+/// Compares topics of the source with one image.
+#[derive(Debug)]
+pub struct Carrier<'a> {
+    image: &'a Image,
+    /// Each topic key, with the value that a topic inherits on this broker.
+    keys: BTreeMap<&'static str, (&'static Key, Option<String>)>,
+}
+
+impl<'a> Carrier<'a> {
+    /// Resolves the defaults of `image`, once for any number of topics.
+    #[must_use]
+    pub fn new(image: &'a Image) -> Self {
+        let row = |key: &'static Key| (key.name, (key, image.layers().topic_value(&Configs::new(), key.name)));
+        Self { image, keys: TOPIC_KEYS.iter().map(row).collect() }
+    }
+
+    /// Sorts the `effective` values of the source's topic `name`, which has `replicas` replicas there.
+    #[must_use]
+    pub fn carry(&self, name: &str, replicas: i16, effective: &BTreeMap<String, String>) -> Carried {
+        let mirror = self.image.topic(name).map(Arc::as_ref).filter(|topic| topic.is_mirror());
+        let mut carried = Carried::default();
+        for (key, value) in effective {
+            self.sort(mirror, key, value, &mut carried);
+        }
+        let replicas = mirror.map_or_else(|| replication_factor(self.image, replicas), Topic::replication_factor);
+        carried.fit_min_in_sync(replicas.max(1));
+        let check = |configs: &Configs| topic_config::check(name, with_own_keys(configs, mirror), self.image);
+        // The checks of a topic that a recopy would replace say nothing about its successor.
+        if (mirror.is_some() || self.image.topic(name).is_none()) && check(&carried.configs).is_err() {
+            carried.drop_conflicts(mirror, check);
+        }
+        carried
+    }
+
+    fn sort(&self, mirror: Option<&Topic>, key: &str, value: &str, carried: &mut Carried) {
+        let Some((row, inherited)) = self.keys.get(key) else {
+            return carried.omit(key, value, "Millrace has no such key".to_owned(), false);
+        };
+        let present = mirror.and_then(|topic| topic.overrides.get(key));
+        if let Some(reason) = why_own(key) {
+            if present.or(inherited.as_ref()).is_none_or(|here| here != value) {
+                carried.omit(key, value, reason.to_owned(), false);
+            }
+            return;
+        }
+        let wanted = match row.normalize(value).map(Some) {
+            Ok(value) if value == *inherited && value == row.default_text() && !PINNED.contains(&key) => None,
+            Ok(value) => value,
+            Err(error) => {
+                carried.omit(key, value, error.to_string(), true);
+                present.cloned()
+            }
+        };
+        carried.configs.extend(wanted.map(|value| (key.to_owned(), value)));
+    }
+
+    /// Whether the link has to create, grow or configure a mirror of `source`.
+    #[must_use]
+    pub fn is_due(&self, source: &MirrorTopic) -> bool {
+        let Some(topic) = self.image.topic(&source.name) else { return !self.image.is_retired(&source.name) };
+        mirrors::is_fed(self.image, topic, source)
+            && (source.partitions > topic.partition_count() || of_link(&topic.overrides).ne(of_link(&source.configs)))
+    }
+
+    /// Checks that a mirror of `source` exists or can be created.
+    ///
+    /// # Errors
+    /// Names the first obstacle.
+    pub fn check(&self, source: &MirrorTopic) -> Outcome<()> {
+        if self.image.topic(&source.name).is_some_and(|topic| topic.is_mirror()) {
+            return Ok(());
+        }
+        mirrors::place(&mut Draft::of_copies(self.image), &mut TopicIds::new(0), source, None).map(drop)
+    }
+}
+
+impl Carried {
+    fn omit(&mut self, key: &str, value: &str, reason: String, is_refused: bool) {
+        self.left_out.push(Omitted { key: key.to_owned(), value: value.to_owned(), reason, is_refused });
+    }
+
+    fn fit_min_in_sync(&mut self, replicas: i16) {
+        const KEY: &str = "min.insync.replicas";
+        if let Some(value) = self.configs.get_mut(KEY)
+            && value.parse::<i32>().is_ok_and(|least| least > i32::from(replicas))
+        {
+            let value = std::mem::replace(value, replicas.to_string());
+            self.omit(KEY, &value, format!("it is lowered to the {replicas} replica(s) of the mirror"), true);
+        }
+    }
+
+    /// Moves from the mirror's present values to the wanted ones key by key, and leaves out each step that is refused.
+    fn drop_conflicts(&mut self, mirror: Option<&Topic>, check: impl Fn(&Configs) -> Outcome<Configs>) {
+        let wanted = std::mem::take(&mut self.configs);
+        self.configs = mirror.map(|topic| topic.overrides.clone()).unwrap_or_default();
+        self.configs.retain(|key, _| wanted.contains_key(key));
+        // The reverse order takes `compression.type` before the levels, which matter less.
+        for (key, value) in wanted.iter().rev() {
+            let mut next = self.configs.clone();
+            next.insert(key.clone(), value.clone());
+            match check(&next) {
+                Ok(_) => self.configs = next,
+                Err(error) => self.omit(key, value, error.message, true),
+            }
+        }
+    }
+}
+
+/// The reason why a key stays the operator's on a mirror, if it does.
+fn why_own(key: &str) -> Option<&'static str> {
+    match key.split('.').next() {
+        Some("flush" | "ack") => Some("this cluster keeps its own durability"),
+        Some("remote" | "local") => Some("this cluster has its own tiered storage"),
+        Some("file" | "preallocate") => Some("it concerns the source's disks"),
+        Some("leader" | "follower") => Some("it names the source's brokers"),
+        _ => (key == "unclean.recovery.strategy").then_some("this cluster keeps its own durability"),
+    }
+}
+
+fn of_link(configs: &Configs) -> impl Iterator<Item = (&String, &String)> {
+    configs.iter().filter(|(key, _)| why_own(key).is_none())
+}
+
+/// Joins the link's keys of `carried` with the operator's keys of `topic`.
+pub(super) fn with_own_keys(carried: &Configs, topic: Option<&Topic>) -> Configs {
+    let own = topic.into_iter().flat_map(|topic| &topic.overrides).filter(|(key, _)| why_own(key).is_some());
+    of_link(carried).chain(own).map(|(key, value)| (key.clone(), value.clone())).collect()
+}
+
+/// Refuses a client's `new` overrides of a mirror if they change a key of the link.
+pub(in crate::plan) fn check_own_keys(image: &Image, topic: &Topic, new: &Configs) -> Outcome<()> {
+    let old = &topic.overrides;
+    match of_link(new).chain(of_link(old)).find(|(key, _)| old.get(*key) != new.get(*key)) {
+        Some((key, _)) if topic.is_mirror() => {
+            let ItemError { code, message } = image.mirror_refusal(topic);
+            Err(ItemError::new(code, format!("{key} follows the source. {message}")))
+        }
+        _ => Ok(()),
+    }
+}
+
+/// The replicas of a new mirror: our default, but no fewer than at the source, as far as brokers exist.
+pub(super) fn replication_factor(image: &Image, at_source: i16) -> i16 {
+    let brokers = i16::try_from(image.data_brokers().count()).unwrap_or(i16::MAX);
+    image.defaults().replication_factor.max(at_source.min(brokers))
+}

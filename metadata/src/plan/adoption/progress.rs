@@ -1,0 +1,77 @@
+//! The progress of adopted topics. A report that comes late, twice, or for a deleted topic changes nothing.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use millrace_types::{ErrorCode, Timestamp, TopicId, TopicPartition};
+
+use super::{conflict, invalid};
+use crate::adoption::{Adopted, AdoptionChange, FenceAcl, Promotion, Returned, Stop, TopicUpdate};
+use crate::entry::Change;
+use crate::image::Image;
+use crate::outcome::{ItemError, Outcome};
+
+pub(super) fn copied(image: &Image, topics: Vec<TopicId>) -> Vec<Change> {
+    let topics = topics.into_iter().map(|id| (id, TopicUpdate::Copied));
+    update(image, topics, |known, update| (!known.is_copied).then_some(update))
+}
+
+pub(super) fn level(image: &Image, topics: Vec<(TopicId, Timestamp)>) -> Vec<Change> {
+    update(image, topics, |known, at| (at > known.level_at).then_some(TopicUpdate::Level(at)))
+}
+
+pub(super) fn fence(image: &Image, topics: Vec<(TopicId, BTreeSet<FenceAcl>)>) -> Vec<Change> {
+    update(image, topics, |known, fence| (fence != known.fence).then_some(TopicUpdate::Fence(fence)))
+}
+
+pub(super) fn stop(image: &Image, partitions: Vec<(TopicPartition, Stop)>) -> Vec<Change> {
+    update(image, by_topic(image, partitions), |known, mut stops| {
+        stops.retain(|number, _| !known.stopped.contains_key(number));
+        (known.promotion.is_none() && !stops.is_empty()).then_some(TopicUpdate::Stop(stops))
+    })
+}
+
+pub(super) fn returned(image: &Image, partitions: Vec<(TopicPartition, Returned)>) -> Vec<Change> {
+    update(image, by_topic(image, partitions), |known, mut progress| {
+        progress.retain(|number, new| known.returned.get(number).is_none_or(|old| new != old && new.follows(old)));
+        (known.promotion.is_some() && !progress.is_empty()).then_some(TopicUpdate::Returned(progress))
+    })
+}
+
+pub(super) fn promote(image: &Image, topics: Vec<TopicId>, promotion: Promotion) -> Outcome<Vec<Change>> {
+    for id in &topics {
+        let deleted = || ItemError::new(ErrorCode::UnknownTopicId, format!("The topic {id} was deleted or recopied."));
+        let topic = image.topic_by_id(*id).ok_or_else(deleted)?;
+        let Some(adopted) = &topic.adopted else { return invalid(format!("Topic '{}' is no mirror.", topic.name)) };
+        // A partition can stop between the check and this command.
+        if let Some((number, stop)) = adopted.stopped.first_key_value()
+            && topic.is_mirror()
+            && promotion == Promotion::Checked
+        {
+            return conflict(format!("Partition {}-{number} has stopped: {stop}.", topic.name));
+        }
+    }
+    let topics = topics.into_iter().map(|id| (id, TopicUpdate::Promote(promotion)));
+    Ok(update(image, topics, |known, update| known.promotion.is_none().then_some(update)))
+}
+
+/// Groups the items of the partitions that exist.
+fn by_topic<T>(image: &Image, items: Vec<(TopicPartition, T)>) -> BTreeMap<TopicId, BTreeMap<i32, T>> {
+    let mut topics = BTreeMap::<_, BTreeMap<_, _>>::new();
+    for (at, item) in items {
+        if image.topic_by_id(at.topic).is_some_and(|topic| topic.assignment(at.partition).is_some()) {
+            topics.entry(at.topic).or_default().insert(at.partition, item);
+        }
+    }
+    topics
+}
+
+/// Returns one change with the updates that `news` finds for adopted topics, or none.
+fn update<T>(
+    image: &Image,
+    items: impl IntoIterator<Item = (TopicId, T)>,
+    news: impl Fn(&Adopted, T) -> Option<TopicUpdate>,
+) -> Vec<Change> {
+    let of_topic = |(id, item)| Some((id, news(image.topic_by_id(id)?.adopted.as_ref()?, item)?));
+    let updates: Vec<_> = items.into_iter().filter_map(of_topic).collect();
+    Vec::from_iter((!updates.is_empty()).then_some(Change::Adoption(AdoptionChange::Update(updates))))
+}
