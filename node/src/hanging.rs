@@ -16,7 +16,7 @@ use std::time::Duration;
 use millrace_cluster::Directory;
 use millrace_cluster::calls::{CALL_TIMEOUT, RoutedAnswer, RoutedCall};
 use millrace_coordinator::GroupRequest;
-use millrace_metadata::{CONSUMER_OFFSETS, TRANSACTION_STATE};
+use millrace_metadata::{CONSUMER_OFFSETS, TRANSACTION_STATE, Topic};
 use millrace_mutation::mutation;
 use millrace_replica::{Core, PartitionOp, PartitionView};
 use millrace_storage::OpenTransaction;
@@ -118,7 +118,7 @@ impl HangingTransactions {
         let view = self.directory.partition(&at).filter(|view| view.leader_epoch().is_some())?;
         let token = view.verification_token(TransactionFlow::V1);
         view.log.open_transaction(transaction.producer.id).filter(|open| *open == transaction)?;
-        let topic = Arc::clone(&image.topic_by_id(at.topic)?.name);
+        let topic = Arc::clone(&image.topic_by_id(at.topic).filter(|topic| !is_of_source(topic, &view))?.name);
         let coordinators = Some(image.topic(TRANSACTION_STATE)?.partition_count()).filter(|count| *count > 0)?;
         for coordinator in 0..coordinators {
             let (producer_id, topic, partition) = (transaction.producer.id, Arc::clone(&topic), at.partition);
@@ -180,6 +180,12 @@ impl Inquiry {
              committed it, its records in this partition are lost"
         );
     }
+}
+
+/// Whether the partition's transactions are those of another cluster, which no coordinator here knows (adoption E7).
+#[mutation(AbortMirroredTransaction => false)]
+fn is_of_source(topic: &Topic, view: &PartitionView) -> bool {
+    topic.adopted.is_some() && view.cut().is_none()
 }
 
 fn interval(max_timeout: Duration) -> Duration {

@@ -87,6 +87,12 @@ pub enum Mutation {
     UnboundedRates,
     /// Security S15: topics are created and deleted although `controller_mutation_rate` is exceeded.
     IgnoreMutationQuota,
+    /// Adoption E4: a leader epoch of the source ends where the mirror's log begins.
+    ForeignEpochEndsAtStart,
+    /// Adoption E6: all clusters hand out the same producer ids.
+    SameProducerIds,
+    /// Adoption E7: the search for hanging transactions examines mirrors.
+    AbortMirroredTransaction,
 }
 
 millrace_types::mutation_switch!(Mutation);

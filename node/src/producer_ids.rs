@@ -6,6 +6,7 @@ use std::ops::Range;
 use std::sync::OnceLock;
 
 use millrace_metadata::membership::MAX_BROKER_ID;
+use millrace_mutation::mutation;
 use millrace_types::{BrokerId, ErrorCode, ProducerId, Random};
 use parking_lot::Mutex;
 
@@ -35,7 +36,7 @@ const MASK_BITS: u32 = 53;
 #[derive(Debug)]
 pub struct ProducerIds {
     broker: u64,
-    /// The bits that are flipped in each id, so that the ids of two clusters do not meet in a restored log (rule B18).
+    /// The bits that are flipped in each id, so that the ids of two clusters do not meet in one log (rules B18, E6).
     mask: OnceLock<u64>,
     /// The ids that are left, without the broker id. It is `None` until this process has its start number.
     left: Mutex<Option<Range<u64>>>,
@@ -62,6 +63,7 @@ impl ProducerIds {
     }
 
     /// As [`ProducerIds::begin`], with one of 2^28 masks, which `cluster_id` chooses.
+    #[mutation(SameProducerIds => self.begin(start))]
     pub(crate) fn begin_in(&self, cluster_id: &str, start: u64) {
         let hash = Random::seed(&cluster_id.bytes().map(u64::from).collect::<Vec<_>>());
         self.mask.get_or_init(|| hash >> (u64::BITS - MASK_BITS) & !(COUNTER_END - 1) | MASKED);
@@ -157,6 +159,14 @@ mod tests {
         let all = ["a", "b"].into_iter().flat_map(|id| (0..900).map(move |n| range(id, n % 9, (n / 9) as u64)));
         assert_eq!(all.collect::<std::collections::BTreeSet<_>>().len(), 1_800);
         assert!(range("a", ProducerIds::MAX_BROKER, 1) >= 0);
+    }
+
+    #[test]
+    fn equal_ids_of_two_clusters_are_noticed() {
+        crate::mutation::assert_noticed(
+            "equal_ids_of_two_clusters_are_noticed",
+            &[(crate::mutation::Mutation::SameProducerIds, the_ranges_of_two_clusters_differ)],
+        );
     }
 
     #[test]

@@ -93,6 +93,7 @@ fn find(image: &Image, name: &str, partition: i32) -> Result<NamedPartition, Err
     match image.topic(name).filter(|topic| topic.assignment(partition).is_some()) {
         None => Err(ErrorCode::UnknownTopicOrPartition),
         Some(_) if name == TRANSACTION_STATE => Err(ErrorCode::InvalidTopicException),
+        Some(topic) if topic.is_mirror() => Err(ErrorCode::PolicyViolation),
         Some(topic) => Ok((Arc::clone(&topic.name), partition)),
     }
 }

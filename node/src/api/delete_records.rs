@@ -11,7 +11,7 @@ use millrace_replica::{PartitionAnswer, PartitionOp};
 use millrace_types::acl::Operation;
 use millrace_types::{ErrorCode, Instant, Offset, TopicPartition};
 
-use super::{Api, Context, Resume, Step, Waiting, lookup};
+use super::{Api, Context, Resume, Step, Waiting, adopted, lookup};
 use crate::call::Answer;
 use crate::deadline;
 use crate::wire::{self, WireError};
@@ -54,7 +54,8 @@ fn begin(
     }
     let view = lookup::hosted(cx.directory, topic, wanted.partition_index)?;
     lookup::led(&view, -1)?;
-    if !topic.settings.delete && !gives_up_corruption(&view.log.quarantined(), wanted.offset) {
+    let may_delete = topic.settings.delete || gives_up_corruption(&view.log.quarantined(), wanted.offset);
+    if !may_delete || adopted::is_read_only(topic, &view) {
         return Err(ErrorCode::PolicyViolation);
     }
     if wanted.offset < -1 {

@@ -92,7 +92,7 @@ fn refuse(cx: &mut Context<'_>, topics: &mut Vec<TopicRef>) -> Vec<DeletableTopi
             false
         }
         TopicRef::Id(id) => {
-            let (error, name) = match image.topic_by_id(*id).map(|topic| &*topic.name) {
+            let (error, name) = match image.topic_by_public_id(*id).map(|topic| &*topic.name) {
                 Some(name) if cx.may_administer(Operation::Delete, name) => return true,
                 Some(name) => {
                     let is_visible = cx.allows(Operation::Describe, Resource::Topic(name));

@@ -75,7 +75,9 @@ fn respond(cx: &mut Context<'_>, groups: Vec<(GroupId, Offsets)>) -> Result<Step
             end.map_or(-1, |end| end.saturating_sub(offset.finished).max(0))
         };
         let lags: Vec<i64> = groups.iter().flat_map(|(_, result)| partitions(result)).map(lag).collect();
-        let groups: Vec<Group> = groups.into_iter().map(|(id, result)| describe(id, result)).collect();
+        let image = cx.image();
+        let groups: Vec<Group> =
+            groups.into_iter().map(|(id, result)| describe(id, offsets::with_public_ids(&image, result))).collect();
         wire::encode_share_offsets(&groups, &lags, cx.version).map(Step::Reply)
     })
 }

@@ -14,9 +14,9 @@ pub(super) fn topic_by_name<'a>(image: &'a Image, name: &str) -> Result<&'a Topi
     image.topic(name).map(AsRef::as_ref).ok_or(ErrorCode::UnknownTopicOrPartition)
 }
 
-/// Returns the topic with this id.
+/// Returns the topic with this public id (adoption E5).
 pub(super) fn topic_by_id(image: &Image, id: Uuid) -> Result<&Topic, ErrorCode> {
-    image.topic_by_id(TopicId(id)).map(AsRef::as_ref).ok_or(ErrorCode::UnknownTopicId)
+    image.topic_by_public_id(TopicId(id)).map(AsRef::as_ref).ok_or(ErrorCode::UnknownTopicId)
 }
 
 /// Returns the view of this broker's replica of a partition. Fails with `UNKNOWN_TOPIC_OR_PARTITION` if the topic has

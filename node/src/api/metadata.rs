@@ -41,7 +41,7 @@ fn question(cx: &Context<'_>, body: Bytes) -> Result<Question, WireError> {
     let image = cx.image();
     let find = |topic: &MetadataRequestTopic| match &topic.name {
         Some(name) => image.topic(name),
-        None => image.topic_by_id(TopicId(topic.topic_id)),
+        None => image.topic_by_public_id(TopicId(topic.topic_id)),
     };
     // Waiting for the election in a hidden topic would reveal that the topic exists.
     let is_visible = |topic: &&Arc<Topic>| cx.allows(Operation::Describe, Resource::Topic(&topic.name));
@@ -75,7 +75,7 @@ fn answer(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
     }
     if by_id {
         let image = cx.image();
-        let known = topics.iter().take(LARGE).filter_map(|topic| image.topic_by_id(TopicId(topic.topic_id)));
+        let known = topics.iter().take(LARGE).filter_map(|topic| image.topic_by_public_id(TopicId(topic.topic_id)));
         cx.audit_refusals(Operation::Describe, known.map(|topic| Resource::Topic(&topic.name)));
         let items = distinct_if_few(topics.iter().map(|topic| topic.topic_id).collect());
         let items = items.into_iter().map(|id| Item::Id(TopicId(id))).collect();

@@ -133,7 +133,7 @@ fn added(image: &Image, topic: &NewPartitions) -> i32 {
 fn existing(image: &Image, topic: &TopicRef) -> i32 {
     let known = match topic {
         TopicRef::Name(name) => image.topic(name),
-        TopicRef::Id(id) => image.topic_by_id(*id),
+        TopicRef::Id(id) => image.topic_by_public_id(*id),
     };
     known.map_or(0, |known| count(known.partitions.len()))
 }

@@ -100,8 +100,9 @@ fn fetch_groups(cx: &mut Context<'_>, request: OffsetFetchRequest) -> Result<Ste
             let Some(response) = responses.get_mut(at) else { continue };
             match filter.fetched(answer) {
                 Ok(topics) if version >= wire::OFFSET_TOPIC_IDS_FROM => {
-                    let with_id =
-                        |topic: &FetchedTopic| Some(new_topic(topic).with_topic_id(image.topic(&topic.name)?.id.0));
+                    let with_id = |topic: &FetchedTopic| {
+                        Some(new_topic(topic).with_topic_id(image.topic(&topic.name)?.public_id().0))
+                    };
                     response.topics.extend(topics.iter().filter_map(with_id));
                 }
                 Ok(topics) => response.topics = topics.iter().map(new_topic).collect(),

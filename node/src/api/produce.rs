@@ -23,7 +23,7 @@ use self::respond::Verdict;
 use self::verify::Verifier;
 use self::waiting::{Append, Producing};
 use super::access::Resource;
-use super::{Api, Context, Step, lookup};
+use super::{Api, Context, Step, adopted, lookup};
 use crate::deadline;
 use crate::standing::min_in_sync;
 use crate::wire::{self, WireError};
@@ -115,8 +115,14 @@ fn accept(cx: &Context<'_>, target: Target<'_>, data: PartitionProduceData) -> R
     // Check leadership and the number of in-sync replicas early. Both may change before the append, so the replica
     // checks them again.
     let leads = view.leader_epoch().is_some();
-    if !leads && view.leader().is_some() {
+    // Only a leader is sure to know the cut, and the refusal is final.
+    let is_read_only = adopted::is_read_only(target.topic, &view);
+    if !leads && (view.leader().is_some() || is_read_only) {
         return Err(Verdict::refused(ErrorCode::NotLeaderOrFollower).at(partition));
+    }
+    if is_read_only {
+        let refusal = cx.image().mirror_refusal(target.topic);
+        return Err(Verdict::explained(refusal.code, refusal.message));
     }
     if target.acks == Acks::All && leads && view.in_sync() < min_in_sync(target.topic, number) {
         return Err(Verdict::refused(ErrorCode::NotEnoughReplicas));

@@ -89,6 +89,9 @@ fn routed(image: &Image, topic: &str, partition: i32, marker: Marker) -> Result<
     if &*topic.name == TRANSACTION_STATE {
         return Err(ErrorCode::InvalidTopicException);
     }
+    if topic.is_mirror() {
+        return Err(ErrorCode::PolicyViolation);
+    }
     if marker.producer.id < 0 || marker.producer.epoch < 0 {
         return Err(ErrorCode::InvalidRequest);
     }

@@ -111,9 +111,23 @@ fn a_transaction_whose_producer_writes_during_the_inquiry_is_not_aborted() {
 }
 
 #[test]
+fn the_transaction_of_a_mirror_is_left_alone() {
+    let mut scene = Scene::new();
+    scene.world.adopt(scene.partition.topic);
+    for _ in 0..3 {
+        scene.world.advance(TIMEOUT_MS);
+        scene.step(HangingEvent::Timer);
+    }
+    assert!(scene.asked == 0 && scene.is_open());
+}
+
+#[test]
 fn a_broken_rule_of_hanging_transactions_is_noticed() {
     assert_noticed(
         "a_broken_rule_of_hanging_transactions_is_noticed",
-        &[(Mutation::AbortWithoutAllCoordinators, a_transaction_is_aborted_once_every_coordinator_has_disowned_it)],
+        &[
+            (Mutation::AbortWithoutAllCoordinators, a_transaction_is_aborted_once_every_coordinator_has_disowned_it),
+            (Mutation::AbortMirroredTransaction, the_transaction_of_a_mirror_is_left_alone),
+        ],
     );
 }

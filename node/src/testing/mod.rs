@@ -4,6 +4,7 @@
 
 mod acls;
 pub(crate) mod admin;
+mod adopted;
 mod neighbours;
 mod requests;
 mod routed;

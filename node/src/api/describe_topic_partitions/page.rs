@@ -50,7 +50,7 @@ impl<'a> Page<'a> {
         let next = partitions.last().map(|last| last.partition_index + 1);
         let found = DescribeTopicPartitionsResponseTopic::default()
             .with_name(Some(topic_name(name)))
-            .with_topic_id(topic.id.0)
+            .with_topic_id(topic.public_id().0)
             .with_is_internal(topic.internal)
             .with_partitions(partitions)
             .with_topic_authorized_operations(authorized::topic(self.cx, name));

@@ -2,14 +2,14 @@
 
 use bytes::Bytes;
 use kafka_protocol::protocol::StrBytes;
-use millrace_metadata::Image;
+use millrace_metadata::{Image, Topic};
 use millrace_replica::PartitionView;
 use millrace_storage::{AbortedTransaction, ReadError, WarmJob};
 use millrace_types::acl::Operation;
 use millrace_types::{BrokerId, ErrorCode, LeaderEpoch, Offset, TopicPartition};
 
 use super::Target;
-use crate::api::{Context, lookup};
+use crate::api::{Context, adopted, lookup};
 use crate::fetch_session::TopicKey;
 use crate::remote::{BothTiers, Unread};
 
@@ -45,6 +45,8 @@ pub(super) struct Outcome {
     pub(super) cold: Option<WarmJob>,
     /// Whether the records are in the store, and have not arrived yet.
     pub(super) awaits_store: bool,
+    /// Whether the fetch offset is beyond the end of a mirror, which has yet to copy the records below it.
+    awaits_source: bool,
     /// The replica that the consumer should read from instead (KIP-392).
     pub(super) preferred: Option<BrokerId>,
     /// Set if the consumer's position diverges from this replica's log: the last leader epoch that both share, and that
@@ -99,6 +101,7 @@ impl Outcome {
             has_more: false,
             cold: None,
             awaits_store: false,
+            awaits_source: false,
             preferred: None,
             diverging: None,
             known_epoch: -1,
@@ -122,9 +125,10 @@ impl Outcome {
     }
 
     /// Whether the result is final, so the fetch need not wait. A storage error is not final: the records may be
-    /// repaired during the wait, and an immediate error would only make the client retry at once.
+    /// repaired during the wait, and an immediate error would only make the client retry at once. The same holds
+    /// beyond the end of a mirror.
     pub(super) fn is_final(&self) -> bool {
-        let is_error = !matches!(self.error, ErrorCode::None | ErrorCode::KafkaStorageError);
+        let is_error = !matches!(self.error, ErrorCode::None | ErrorCode::KafkaStorageError) && !self.awaits_source;
         is_error || self.preferred.is_some() || self.diverging.is_some()
     }
 }
@@ -156,8 +160,11 @@ pub(super) fn read(
     let found = match serves(cx, &view, known_epoch, consumer) {
         Err(error) => Err(error),
         Ok(()) => match nearer(cx, image, &view, target, consumer) {
-            Some(broker) => Ok(Outcome { preferred: Some(broker), ..Outcome::of(&view) }),
-            None => slice(cx.tiers(&view), target, consumer.committed_only, budget),
+            // Only the leader is sure to know where a foreign epoch ends.
+            Some(broker) if !topic.is_foreign(target.wanted.last_epoch) => {
+                Ok(Outcome { preferred: Some(broker), ..Outcome::of(&view) })
+            }
+            _ => slice(cx.tiers(&view), topic, target, consumer.committed_only, budget),
         },
     };
     let failed = |error| Outcome { seen, ..Outcome::failed(Some(partition), error) };
@@ -212,12 +219,13 @@ fn nearer(
 
 /// Checks whether the consumer's last fetched epoch and fetch offset diverge from this log (KIP-320). If so, returns
 /// the last epoch that both share and its end offset.
-fn diverging(view: &PartitionView, target: &Target) -> Result<Option<(LeaderEpoch, Offset)>, ErrorCode> {
+fn diverging(topic: &Topic, view: &PartitionView, target: &Target) -> Result<Option<(LeaderEpoch, Offset)>, ErrorCode> {
     let (last, from) = (target.wanted.last_epoch, target.wanted.offset);
     if last < 0 {
         return Ok(None);
     }
-    let (epoch, end) = view.log.epoch_end_offset(last);
+    let (epoch, end) =
+        adopted::foreign_end(topic, view, last)?.map_or_else(|| view.log.epoch_end_offset(last), |end| (last, end));
     if epoch < 0 || end < 0 || from < view.log.log_start() {
         return Err(ErrorCode::OffsetOutOfRange);
     }
@@ -227,12 +235,13 @@ fn diverging(view: &PartitionView, target: &Target) -> Result<Option<(LeaderEpoc
 
 fn slice(
     mut tiers: BothTiers<'_>,
+    topic: &Topic,
     target: &Target,
     committed_only: bool,
     budget: &mut Budget,
 ) -> Result<Outcome, ErrorCode> {
     let view = tiers.view;
-    if let Some(parts) = diverging(view, target)? {
+    if let Some(parts) = diverging(topic, view, target)? {
         return Ok(Outcome { diverging: Some(parts), ..Outcome::of(view) });
     }
     let log = &view.log;
@@ -250,6 +259,10 @@ fn slice(
         // The fetch offset is beyond this follower's log end. The follower may only be lagging, so the client should
         // retry.
         return Err(ErrorCode::OffsetNotAvailable);
+    }
+    if from > log.log_end().max(end) && topic.adopted.is_some() && view.cut().is_none() {
+        let outcome = Outcome::failed(Some(view.partition), ErrorCode::OffsetNotAvailable);
+        return Ok(Outcome { awaits_source: true, seen: high_watermark, ..outcome });
     }
     if from < log_start || from > log.log_end().max(end) {
         return Err(ErrorCode::OffsetOutOfRange);

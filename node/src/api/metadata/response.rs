@@ -77,7 +77,7 @@ impl Item {
     fn partitions(&self, cx: &Context<'_>, image: &Image) -> usize {
         let topic = match self {
             Self::Name(name) => image.topic(name),
-            Self::Id(id) => image.topic_by_id(*id),
+            Self::Id(id) => image.topic_by_public_id(*id),
             Self::Error { .. } | Self::Refused { .. } => None,
         };
         topic.filter(|topic| is_visible(cx, &topic.name)).map_or(0, |topic| topic.partitions.len())
@@ -154,7 +154,7 @@ fn of(cx: &Context<'_>, items: Vec<Item>, options: Options) -> MetadataResponse 
                 missing(Some(name), error).with_topic_authorized_operations(operations)
             }
         },
-        Item::Id(id) => match told.image.topic_by_id(id) {
+        Item::Id(id) => match told.image.topic_by_public_id(id) {
             Some(topic) if !is_visible(cx, &topic.name) => {
                 missing(None, ErrorCode::TopicAuthorizationFailed).with_topic_id(id.0)
             }
@@ -212,7 +212,7 @@ fn found(cx: &Context<'_>, told: &Told, topic: &Topic, options: Options) -> Meta
     let operations = topic_operations(cx, &topic.name, options);
     MetadataResponseTopic::default()
         .with_name(Some(TopicName(StrBytes::from_string(topic.name.to_string()))))
-        .with_topic_id(topic.id.0)
+        .with_topic_id(topic.public_id().0)
         .with_is_internal(topic.internal)
         .with_partitions(partitions)
         .with_topic_authorized_operations(operations)

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use kafka_protocol::protocol::StrBytes;
 use millrace_coordinator::{GroupRequest, GroupResponse, Refusal, ShareRequest, ShareResponse, ShareTopic};
+use millrace_metadata::Image;
 use millrace_types::ErrorCode;
 use millrace_types::acl::Operation;
 
@@ -35,8 +36,9 @@ pub(in crate::api) fn change<T: Send + 'static, R: Response + 'static>(
         return cx.reply(&respond(Err(refusal), Vec::new()));
     }
     let (permitted, refused) = topics.into_iter().partition(|(name, _)| cx.may(Operation::Read, Resource::Topic(name)));
+    let image = cx.image();
     groups::ask(cx, (operation, group), GroupRequest::Share(request(permitted)), move |version, answer| {
-        wire::encode_body(&respond(read(answer), refused), version)
+        wire::encode_body(&respond(with_public_ids(&image, read(answer)), refused), version)
     })
 }
 
@@ -46,6 +48,14 @@ pub(in crate::api) fn read(answer: Answered) -> Offsets {
         GroupResponse::Share(ShareResponse::Offsets(result)) => result,
         _ => Err(ErrorCode::UnknownServerError.into()),
     }
+}
+
+/// Replaces the coordinator's topic ids by those that clients know (adoption E5).
+pub(in crate::api) fn with_public_ids(image: &Image, mut result: Offsets) -> Offsets {
+    for id in result.iter_mut().flatten().filter_map(|topic| topic.id.as_mut()) {
+        *id = image.topic_by_id(*id).map_or(*id, |topic| topic.public_id());
+    }
+    result
 }
 
 /// The code and the message of an error in a response. Kafka's tools print the message, so an error always has one.

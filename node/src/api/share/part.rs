@@ -19,7 +19,10 @@ use crate::api::{Context, lookup};
 /// The state of one partition while a request is served.
 #[derive(Debug)]
 pub(in crate::api) struct Part {
+    /// The partition as the client names it, with the public id.
     pub(in crate::api) partition: TopicPartition,
+    /// The partition with our own topic id, once [`Self::survey`] has found it.
+    pub(super) own: TopicPartition,
     /// The result of the acknowledgements.
     pub(in crate::api) acknowledged: ErrorCode,
     /// Why the partition cannot be read.
@@ -55,6 +58,7 @@ impl Part {
     pub(super) const fn new(partition: TopicPartition) -> Self {
         Self {
             partition,
+            own: partition,
             acknowledged: ErrorCode::None,
             error: ErrorCode::None,
             acquired: Vec::new(),
@@ -101,6 +105,7 @@ impl Part {
         image: &Image,
     ) -> Option<(Arc<PartitionView>, PartitionExchange)> {
         let led = lookup::topic_by_id(image, self.partition.topic.0)
+            .inspect(|topic| self.own.topic = topic.id)
             .and_then(|topic| lookup::hosted(directory, topic, self.partition.partition))
             .and_then(|view| Ok((lookup::led(&view, -1)?, view)));
         self.error = led.as_ref().err().copied().unwrap_or(ErrorCode::None);
@@ -111,7 +116,7 @@ impl Part {
             return None;
         };
         self.seen = view.log.high_watermark();
-        let (partition, log_start, acknowledgements) = (self.partition, view.log.log_start(), self.pending.clone());
+        let (partition, log_start, acknowledgements) = (self.own, view.log.log_start(), self.pending.clone());
         let (initial, offer, epochs) = (None, None, Vec::new());
         Some((view, PartitionExchange { partition, leader_epoch, log_start, acknowledgements, initial, offer, epochs }))
     }
@@ -157,7 +162,7 @@ impl Part {
     pub(in crate::api) fn leader(&self, cx: &Context<'_>, leaders: &mut Leaders) -> (i32, i32) {
         let moved = ErrorCode::NotLeaderOrFollower;
         let has_moved = self.error == moved || self.acknowledged == moved;
-        let leader = has_moved.then(|| leaders.current(cx, self.partition, (moved, -1))).flatten();
+        let leader = has_moved.then(|| leaders.current(cx, self.own, (moved, -1))).flatten();
         leader.map_or((-1, -1), |(broker, epoch)| (broker.0, epoch))
     }
 }

@@ -232,10 +232,10 @@ impl Sharing {
             part.fetches && part.error == ErrorCode::None && part.position != Some(SharePosition::Withheld)
         });
         for part in readable.clone().filter(|part| part.position != Some(SharePosition::Blocked)) {
-            cx.watch(part.partition, part.seen);
+            cx.watch(part.own, part.seen);
         }
         if self.wait.is_none() {
-            let seen = readable.filter_map(|part| Some((part.partition, part.position?))).collect();
+            let seen = readable.filter_map(|part| Some((part.own, part.position?))).collect();
             let (member, broker, timeout) = (self.key.1.clone(), cx.settings.broker_id, until.since(cx.now.instant));
             self.wait = Some(cx.call(to_coordinator(&self.key.0, &ShareCall::Wait { member, broker, timeout, seen })));
         }
@@ -336,7 +336,7 @@ impl Waiting for Sharing {
     }
 
     fn advanced(&mut self, cx: &mut Context<'_>, partition: TopicPartition) -> Result<Resume, WireError> {
-        let is_awaited = matches!(self.stage, Stage::Idle) && self.parts.iter().any(|part| part.partition == partition);
+        let is_awaited = matches!(self.stage, Stage::Idle) && self.parts.iter().any(|part| part.own == partition);
         if is_awaited { self.go_on(cx) } else { Ok(Resume::Wait) }
     }
 

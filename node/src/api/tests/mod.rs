@@ -1,6 +1,7 @@
 //! Tests of the APIs of the data path over the wire.
 
 mod access;
+mod adopted;
 mod conditional;
 mod delete_records;
 mod elections;

@@ -68,3 +68,17 @@ fn a_fetch_does_not_hold_up_the_acknowledgement_that_it_waits_for() {
     scene.acknowledge("a", (0, 0), &[1]);
     assert_eq!(acquired(&scene.fetch("a", 100)), [(1, 1, 2)]);
 }
+
+#[test]
+fn an_adopted_topic_is_shared_under_its_public_id() {
+    use millrace_metadata::adoption::{AdoptionCommand, Promotion};
+    let mut scene = Scene::new(&[EARLIEST]);
+    let promote = AdoptionCommand::Promote(vec![scene.topic], Promotion::Forced);
+    scene.topic = scene.world.adopt(scene.topic);
+    scene.world.change(millrace_metadata::Command::Adoption(promote));
+    scene.send("a", |_| {});
+    scene.produce(0, &["x"]);
+    let response = scene.received("a").expect("the record ends the wait");
+    assert_eq!((response.responses[0].topic_id, acquired(&response)), (scene.topic.0, vec![(0, 0, 1)]));
+    assert_eq!(scene.acknowledge("a", (0, 0), &[1]), ErrorCode::None);
+}
