@@ -67,6 +67,7 @@ impl<'a> Importer<'a> {
         let (image, read_at) = (self.here.image(), self.here.now());
         let mirrors = mirrors(&image);
         if mirrors.is_empty() {
+            self.findings.borrow_mut().moved_groups.clear();
             return Ok(());
         }
         let cluster = source::cluster_without_topics(self.source).await?;

@@ -89,7 +89,9 @@ fn select(image: &Image, names: Option<&[String]>) -> Result<Vec<Arc<Topic>>> {
     let find = |name: &String| match image.topic(name) {
         Some(topic) if topic.adopted.is_some() => Ok(Arc::clone(topic)),
         Some(_) => Err(Error::Invalid(format!("topic {name} is no mirror"))),
-        None => Err(Error::Invalid(format!("topic {name} does not exist here"))),
+        None => {
+            Err(ItemError::new(ErrorCode::UnknownTopicOrPartition, format!("topic {name} does not exist here")).into())
+        }
     };
     let topics: Vec<_> = match names {
         Some(names) => BTreeSet::from_iter(names).into_iter().map(find).collect::<Result<_>>()?,
