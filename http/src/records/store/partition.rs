@@ -4,11 +4,11 @@ use std::time::Duration;
 
 use actix_web::http::StatusCode;
 use actix_web::{HttpRequest, ResponseError};
-use millrace_client::TopicPartition;
 use millrace_client::core::kv::{self, Write};
 use millrace_client::record::ProducerStamp;
+use millrace_client::{ClientError, TopicPartition};
 use millrace_protocol::conditional::{Entry, Page, Query, Refusal};
-use millrace_types::Offset;
+use millrace_types::{ErrorCode, Offset};
 
 use super::parameters::Parameters;
 use crate::caller::Caller;
@@ -39,14 +39,12 @@ impl Store {
             return Err(no_store(Refusal::NotCompacted));
         }
         let parameters = Parameters::of(request, known)?;
-        let partition = match (parameters.parse("partition", "number", |it| it.parse().ok())?, topic.partitions()?) {
-            (Some(named), _) => topic.check_partition(named).map(|()| named)?,
-            (None, 1) => 0,
-            (None, count) => {
-                let message = format!("a store is one partition, but {} has {count}; add ?partition=N", topic.name);
-                return Err(ApiError::bad(&message));
-            }
-        };
+        let named = parameters.parse("partition", "number", |it| it.parse().ok())?;
+        let count = topic.partitions()?.unsigned_abs() as usize;
+        let partition = kv::only_partition(&topic.name, named, count).map_err(|error| match error {
+            ClientError::Config { reason } => ApiError::bad(&format!("{reason} with ?partition=N")),
+            unknown => ApiError::missing(ErrorCode::UnknownTopicOrPartition, unknown.to_string()),
+        })?;
         Ok((Self { topic, partition, max_bytes }, parameters))
     }
 
@@ -80,10 +78,9 @@ impl Store {
 
     /// Sends `write` once, and returns its revision. It may `wait` for the deletion of its key.
     pub(super) async fn write(&self, write: Write, wait: Duration) -> Result<Offset, ApiError> {
-        let write = if wait.is_zero() { write } else { write.wait(wait) };
         // The leader lets a batch wait for half of the request's time.
         let (wall, timeout) = (self.topic.caller.shared.clock.now().wall, REPLICA_WAIT + 2 * wait);
-        let request = kv::produce_request(&self.place(), &[write], ProducerStamp::NONE, wall, timeout);
+        let request = kv::produce_request(&self.place(), &[write.wait(wait)], ProducerStamp::NONE, wall, timeout);
         append(&self.topic, self.partition, request.map_err(|error| ApiError::bad(&error))?, wait).await
     }
 }
