@@ -41,7 +41,7 @@ pub(super) async fn append(
     mut request: ProduceRequest,
     wait: Duration,
 ) -> Result<Offset, ApiError> {
-    request.topic_data.iter_mut().for_each(|data| data.topic_id = topic.id.0);
+    request.topic_data.iter_mut().for_each(|data| data.topic_id = topic.public_id.0);
     let (mutes, deadline) = (&topic.caller.records.produces, topic.now().after(PATIENCE));
     topic.wait_for_quota(mutes, deadline).await?;
     let leader = topic.wait_for_leader(partition, deadline).await?;

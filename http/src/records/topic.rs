@@ -28,8 +28,9 @@ pub(super) const REPLICA_WAIT: Duration = Duration::from_secs(8);
 pub(crate) struct Topic {
     pub(super) caller: Caller,
     pub(super) name: Arc<str>,
-    /// Records are fetched and produced by id, so a new topic of the same name is never touched.
     pub(super) id: TopicId,
+    /// Records are fetched and produced by this id, so a new topic of the same name is never touched.
+    pub(super) public_id: TopicId,
 }
 
 impl Topic {
@@ -39,7 +40,7 @@ impl Topic {
         let image = caller.shared.node.directory.image();
         let missing = || ApiError::missing(ErrorCode::UnknownTopicOrPartition, format!("there is no topic {name}"));
         let topic = image.topic(name).ok_or_else(missing)?;
-        Ok(Self { caller, name: Arc::clone(&topic.name), id: topic.id })
+        Ok(Self { caller, name: Arc::clone(&topic.name), id: topic.id, public_id: topic.public_id() })
     }
 
     /// Returns the present number of partitions. Fails with 404 once the topic is deleted.

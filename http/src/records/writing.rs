@@ -137,7 +137,7 @@ impl<'a> Writer<'a> {
             tokio::time::sleep(RETRY).await;
         }
         let send = |(leader, batches)| async move {
-            let data = TopicProduceData::default().with_topic_id(topic.id.0).with_partition_data(batches);
+            let data = TopicProduceData::default().with_topic_id(topic.public_id.0).with_partition_data(batches);
             topic.caller.ask(leader, &request(data), VERSION).await
         };
         for (sent, response) in by_leader.into_values().zip(join_all(data.into_iter().map(send)).await) {

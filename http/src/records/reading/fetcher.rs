@@ -141,7 +141,7 @@ impl<'a> Fetcher<'a> {
             let wanted = FetchPartition::default().with_partition(*partition).with_fetch_offset(lane.offset());
             Some(wanted.with_partition_max_bytes(lane.bytes as i32))
         };
-        let topic = FetchTopic::default().with_topic_id(self.source.topic.id.0);
+        let topic = FetchTopic::default().with_topic_id(self.source.topic.public_id.0);
         FetchRequest::default()
             .with_max_bytes(FETCH_BYTES as i32)
             .with_isolation_level(self.source.is_committed.into())
