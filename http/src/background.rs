@@ -12,6 +12,7 @@ use super::questions::Question;
 /// Returns the handlers of all questions that brokers ask each other.
 pub(super) fn questions() -> Vec<Question> {
     let modules = [
+        crate::adoption::questions(),
         crate::broker_details::questions(),
         crate::history::questions(),
         crate::lag::leaders::questions(),

@@ -7,6 +7,7 @@
 
 #![forbid(unsafe_code)]
 
+pub mod adoption;
 mod background;
 pub mod backup;
 mod broker_details;
@@ -99,6 +100,8 @@ pub(crate) struct State {
     searcher: lag::leaders::Searcher,
     /// The cluster keys, which seal the credentials in a backup.
     keys: millrace_server::config::Keys,
+    /// The executor and the jobs of adoption.
+    adoption: adoption::Adoption,
     /// The schema registry, if it is on.
     registry: Option<registry::Host>,
 }

@@ -32,6 +32,11 @@ pub(crate) struct Order {
 }
 
 impl Paging {
+    /// Sets the `limit` of a request that has none.
+    pub(crate) fn with_default_limit(self, limit: usize) -> Self {
+        Self { limit: self.limit.or(Some(limit)), ..self }
+    }
+
     /// Whether the row with this name passes `q`.
     pub(crate) fn matches(&self, name: &str) -> bool {
         self.q.as_deref().is_none_or(|text| name.to_lowercase().contains(&text.trim().to_lowercase()))

@@ -22,6 +22,7 @@ const HEADERS: [(&str, &str); 6] = [
 /// Returns all routes.
 pub(crate) fn all() -> Vec<Route> {
     let modules = [
+        crate::adoption::routes(),
         crate::backup::routes(),
         crate::brokers::routes(),
         crate::console::routes(),

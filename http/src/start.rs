@@ -14,7 +14,7 @@ use super::login::Logins;
 use super::port::Ports;
 use super::routes::{self, configure};
 use super::server::{self, Servers};
-use super::{State, background, caller, history, monitoring_port, records, registry, verdict};
+use super::{State, adoption, background, caller, history, monitoring_port, records, registry, verdict};
 
 /// The maximum number of connections of the HTTP interface.
 const CONNECTIONS_MAX: usize = 256;
@@ -49,6 +49,7 @@ pub fn start(
         history: history::History::default(),
         keys: config.keys.clone(),
         searcher: Arc::default(),
+        adoption: adoption::Adoption::default(),
         registry: shared.node.directory.image().defaults().schema_registry.then(registry::Host::start).transpose()?,
     });
     let mut servers = Vec::new();
@@ -69,10 +70,15 @@ pub fn start(
         servers.push(port.serve(MONITORING_CONNECTIONS_MAX.min(connections), Some(Arc::clone(shared)), routes)?);
     }
     let broker = caller::Caller::of_broker(&state);
-    servers.push(server::Server::without_socket("history", |stopped| history::run(broker, stopped))?);
+    servers.push(server::Server::without_socket("history", async move |stopped| {
+        // A round over thousands of topics takes long, like a sample, and must not delay the calls of other brokers.
+        actix_rt::spawn(adoption::run(broker.clone()));
+        history::run(broker, stopped).await;
+    })?);
     servers.push(server::Server::without_socket("http-background", async move |stopped| {
         background::start(&state);
         stopped.await;
+        adoption::cancel_job(&caller::Caller::of_broker(&state));
     })?);
     Ok(Servers(servers))
 }

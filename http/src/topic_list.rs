@@ -32,6 +32,8 @@ pub(crate) struct TopicRow {
     bytes: Option<u64>,
     /// Whether it has `remote.storage.enable`.
     tiered: bool,
+    /// Whether it is a read-only mirror of another cluster's topic.
+    mirror: bool,
     /// The bytes in the remote store; `null` if it is not tiered, or a leader does not know them yet.
     remote_bytes: Option<u64>,
     /// The bytes per second that clients write.
@@ -85,6 +87,7 @@ async fn list_topics(
             health: survey.health(&topic.name),
             bytes: figures.bytes,
             tiered: topic.settings.tier.is_some(),
+            mirror: topic.is_mirror(),
             remote_bytes: figures.remote_bytes.filter(|_| topic.settings.tier.is_some()),
             bytes_in_per_second: figures.bytes_in_per_second,
             groups: figures.groups,

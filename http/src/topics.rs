@@ -47,7 +47,7 @@ impl TopicSummary {
     pub(super) fn of(topic: &Topic) -> Self {
         Self {
             name: topic.name.to_string(),
-            id: topic.id.0,
+            id: topic.public_id().0,
             internal: topic.internal,
             partitions: topic.partitions.len(),
             replication_factor: topic.partitions.first().map_or(0, |first| first.present_replicas().len()),
@@ -74,6 +74,8 @@ pub(crate) struct TopicDescription {
     summary: TopicSummary,
     /// Whether its partitions are key-value stores.
     store: bool,
+    /// Whether it is a read-only mirror of another cluster's topic.
+    mirror: bool,
     /// Every setting, with the value in effect. Empty for a user without DESCRIBE_CONFIGS on the topic.
     configs: Vec<ConfigValue>,
 }
@@ -163,7 +165,8 @@ async fn describe(caller: Caller, name: Path<String>) -> Result<Json<TopicDescri
     let image = caller.shared.node.directory.image();
     let settings = image.topic(&name).map(|topic| &topic.settings);
     let store = settings.is_some_and(|it| it.compact && it.conditional_bytes > Some(0) && it.tier.is_none());
-    Ok(Json(TopicDescription { summary: summary(&topic), store, configs }))
+    let mirror = image.topic(&name).is_some_and(|topic| topic.is_mirror());
+    Ok(Json(TopicDescription { summary: summary(&topic), store, mirror, configs }))
 }
 
 /// Changes settings of a topic, or adds partitions to it.

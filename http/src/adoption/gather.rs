@@ -1,0 +1,82 @@
+//! Asks all brokers for the adopted partitions that they lead, and for the executor's findings.
+
+use std::time::Duration;
+
+use actix_web::web::block;
+use bytes::Bytes;
+use futures_util::future::join_all;
+use millrace_metadata::{Image, Topic};
+use millrace_mirror::executor::Findings;
+use millrace_mirror::report::{Report, Reports, newest};
+use millrace_types::acl::Operation;
+use millrace_types::{TopicId, TopicPartition};
+use serde::{Deserialize, Serialize};
+
+use super::progress::Mirror;
+use crate::caller::Caller;
+use crate::error::ApiError;
+use crate::questions::{Question, from_json, to_json};
+
+const KIND: &str = "adoption";
+
+/// The wait for a broker that hangs. A question to a broker without a session fails at once.
+pub(super) const TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The question.
+#[derive(Debug, Clone, Copy, Default, Serialize, Deserialize)]
+pub(crate) struct Wanted {
+    /// `None` asks for all topics.
+    pub(crate) topic: Option<TopicId>,
+    pub(crate) findings: bool,
+}
+
+type Answer = (Vec<Report>, Option<Findings>);
+
+/// The answers of all brokers. They are not filtered by any user's ACLs.
+#[derive(Debug, Default)]
+pub(crate) struct Gathered {
+    pub(super) reports: Reports,
+    /// Empty if no executor has answered.
+    pub(crate) findings: Findings,
+}
+
+impl Gathered {
+    /// Returns `None` unless the topic is adopted.
+    pub(crate) fn mirror<'a>(&'a self, image: &'a Image, topic: &'a Topic, number: i32) -> Option<Mirror<'a>> {
+        let report = self.reports.get(&TopicPartition::new(topic.id, number));
+        Some(Mirror { adopted: topic.adopted.as_ref()?, number, link: image.link(), report })
+    }
+
+    pub(super) fn mirrors<'a>(&'a self, image: &'a Image, topic: &'a Topic) -> impl Iterator<Item = Mirror<'a>> {
+        (0..topic.partition_count()).filter_map(move |number| self.mirror(image, topic, number))
+    }
+}
+
+/// A broker that is down or slow is left out.
+pub(crate) async fn gather(caller: &Caller, wanted: Wanted) -> Gathered {
+    let (broker, image) = (Caller::of_broker(&caller.state), caller.shared.node.directory.image());
+    let ask = async |id| from_json::<Answer>(&broker.question_within(id, KIND, to_json(&wanted), TIMEOUT).await?);
+    let answers = join_all(image.brokers().keys().copied().map(&ask)).await;
+    let (reports, findings): (Vec<_>, Vec<_>) = answers.into_iter().flatten().unzip();
+    // An executor outlives its role and its link by a moment. The role belongs to the lowest id.
+    let findings = findings.into_iter().flatten().next().filter(|_| image.link().is_some());
+    Gathered { reports: newest(reports.into_iter().flatten()), findings: findings.unwrap_or_default() }
+}
+
+/// Returns the questions that this module answers.
+pub(super) fn questions() -> Vec<Question> {
+    vec![Question::describing(KIND, answer)]
+}
+
+async fn answer(caller: Caller, body: Bytes) -> Result<Bytes, ApiError> {
+    caller.require_on_cluster(Operation::Describe)?;
+    let wanted: Wanted = from_json(&body)?;
+    let own = move || {
+        let mut reports = millrace_server::mirror::reports(&caller.shared);
+        reports.retain(|report| wanted.topic.is_none_or(|id| id == report.partition.topic));
+        let findings =
+            caller.adoption.executor.lock().as_ref().filter(|_| wanted.findings).map(|it| it.findings.clone());
+        to_json(&(reports, findings))
+    };
+    block(own).await.map_err(|error| ApiError::internal(error.to_string()))
+}
