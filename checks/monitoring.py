@@ -76,6 +76,10 @@ CASES: dict[str, tuple[list[Series], list[Series]]] = {
     "CertificateExpires": ([{EXPIRY: f"{13 * 86400}x60"}], [{EXPIRY: f"{15 * 86400}x60"}]),
     "CertificateUnusable": flag("tls_reload_failed", BLIP),
     "TieringStalled": flag("tiered_trouble", BLIP),
+    "MirrorBehind": ([{"mirror_lag_seconds": "0+60x60"}], [{"mirror_lag_seconds": "2x59 90"}]),
+    "MirrorStopped": flag("mirror_partitions_stopped", BLIP),
+    "StrayWrite": flag("mirror_partitions_stray"),
+    "LinkFailing": flag("mirror_link_failing", BLIP),
     "KeysNearLimit": flag("key_index_fullest_ratio", "0.8x60"),
     "GroupFallsBehind": (
         [{AGE: "1000+60x60", LAG: "0+100x60"}],

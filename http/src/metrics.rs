@@ -51,6 +51,7 @@ async fn render(caller: Caller) -> HttpResponse {
     names::remote_reads::sample(&caller.shared.node.remote);
     names::quotas::sample(&caller.shared.node.quotas, caller.shared.clients.in_flight.waits());
     sample_replication(&caller.shared);
+    crate::adoption::Alarms::of(&caller).publish();
     names::keys::sample(&caller.shared.node);
     names::tiers::sample(&caller.shared.node, caller.shared.clock.instant());
     // Operators wait for this gauge to be 0, so it must exist even if there has never been such a connection.

@@ -17,10 +17,12 @@ pub enum Health {
     Healthy,
     /// Its replicas move to other brokers.
     Moving,
-    /// A disk or a follower delays writes, or uploads to the remote store are stalled.
+    /// A disk or a follower delays writes, uploads to the remote store are stalled, or a mirror is behind its source.
     Slow,
     /// It serves clients, but tolerates fewer failures than it should.
     UnderReplicated,
+    /// It is a mirror that has stopped copying its source.
+    Stopped,
     /// It has a leader, but refuses either all writes or those with acks=all.
     Unwritable,
     /// The responding broker knows no leader that it can name to clients.
@@ -35,6 +37,7 @@ impl Health {
             Self::Moving => "moving",
             Self::Slow => "slow",
             Self::UnderReplicated => "under-replicated",
+            Self::Stopped => "stopped",
             Self::Unwritable => "unwritable",
             Self::Unavailable => "unavailable",
         }
@@ -81,6 +84,15 @@ impl<'a> Findings<'a> {
 
     pub(super) fn say(&mut self, finding: String) {
         push_once(&mut self.written.findings, finding);
+    }
+
+    /// Adds a fact that is no problem. A healthy partition has no findings, so there it extends the summary.
+    pub(super) fn mention(&mut self, fact: String) {
+        if self.written.health == Health::Healthy {
+            self.written.summary = format!("{} {fact}", self.written.summary);
+        } else {
+            self.say(fact);
+        }
     }
 
     pub(super) fn advise(&mut self, advice: String) {

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
-use futures_util::future::{join, join_all};
+use futures_util::future::{join_all, join3};
 use kafka_protocol::messages::DescribeLogDirsRequest;
 use kafka_protocol::messages::describe_log_dirs_request::DescribableLogDirTopic;
 use millrace_cluster::Directory;
@@ -12,7 +12,8 @@ use millrace_metadata::{Assignment, Image, Topic};
 use millrace_node::api::reports::{self, ReplicaReport};
 use millrace_types::{BrokerId, TopicPartition};
 
-use super::facts::{BrokerFacts, PartitionFacts, TopicFacts};
+use super::facts::{BrokerFacts, MirrorFacts, PartitionFacts, TopicFacts};
+use crate::adoption::{self, Wanted};
 use crate::caller::Caller;
 use crate::error::ApiError;
 use crate::status::has_majority;
@@ -43,7 +44,9 @@ pub(super) async fn gather(caller: &Caller, image: &Image, topic: &Topic, number
         let numbers = assignments().filter(|(_, one)| one.has_replica(id)).map(|(number, _)| number).collect();
         async move { (id, ask(caller, id, &topic.name, numbers).await) }
     });
-    let (answers, mut tiers) = join(join_all(answers), crate::tiers::gather(caller, &topic.name)).await;
+    let (answers, mut tiers, adoption) =
+        join3(join_all(answers), crate::tiers::gather(caller, &topic.name), mirrors(caller, topic)).await;
+    let (now, bytes_per_second) = (caller.shared.clock.now().wall, image.adopt_bytes_per_second());
     let mut answers: BTreeMap<BrokerId, Result<Reported, String>> = answers.into_iter().collect();
     let broker = |id: &BrokerId| BrokerFacts {
         has_session: directory.is_reachable(*id),
@@ -63,7 +66,8 @@ pub(super) async fn gather(caller: &Caller, image: &Image, topic: &Topic, number
     let failed = answers.iter().filter_map(|(id, answer)| Some((*id, answer.as_ref().err()?)));
     let note = |(id, cause)| format!("Broker {id} runs, but the state of its logs and its disk is unknown: {cause}.");
     let alarms = image.brokers().keys().flat_map(|id| set_aside(directory, *id, topic, &numbers));
-    let notes = failed.filter(|(id, _)| facts.is_running(*id)).map(note).chain(alarms).chain(tiers.notes).collect();
+    let notes = failed.filter(|(id, _)| facts.is_running(*id)).map(note).chain(alarms).chain(tiers.notes);
+    let notes = notes.chain(stray_write(&adoption, topic, &numbers)).collect();
     let partitions = assignments().map(|(number, assignment)| {
         let at = TopicPartition::new(topic.id, number);
         let report = |id| Some((id, answers.get_mut(&id)?.as_mut().ok()?.replicas.remove(&number)?));
@@ -75,9 +79,26 @@ pub(super) async fn gather(caller: &Caller, image: &Image, topic: &Topic, number
             reports: assignment.involved().filter_map(report).collect(),
             wiped: wiped(image, assignment),
             tiers: tiers.partitions.remove(&number),
+            mirror: adoption.mirror(image, topic, number).map(|it| MirrorFacts {
+                progress: it.progress(now),
+                cause: it.cause(),
+                bytes_per_second,
+            }),
         }
     });
     Gathered { partitions: partitions.collect(), topic: facts, notes }
+}
+
+/// Asks nobody unless the topic is adopted.
+async fn mirrors(caller: &Caller, topic: &Topic) -> adoption::Gathered {
+    let wanted = Wanted { topic: Some(topic.id), findings: !topic.is_mirror() };
+    if topic.adopted.is_some() { adoption::gather(caller, wanted).await } else { adoption::Gathered::default() }
+}
+
+fn stray_write(adoption: &adoption::Gathered, topic: &Topic, numbers: &Range<i32>) -> Option<String> {
+    let text = "The source has records above the cut, which are missing here. `millrace adopt status` names them.";
+    let mut stray = adoption.findings.stray.iter();
+    stray.any(|one| one.topic == *topic.name && numbers.contains(&one.partition)).then(|| text.to_owned())
 }
 
 /// A sentence for each of the partitions `numbers` of which broker `id` has set records aside.

@@ -5,8 +5,9 @@ use millrace_metadata::{Assignment, Reassignment};
 use millrace_node::api::reports::{DiskFault, ReplicaReport};
 use millrace_types::BrokerId;
 
-use super::facts::BrokerFacts;
+use super::facts::{BrokerFacts, MirrorFacts};
 use super::*;
+use crate::adoption::{MirrorProgress, MirrorState};
 
 fn ids(ids: &[i32]) -> Vec<BrokerId> {
     ids.iter().copied().map(BrokerId).collect()
@@ -40,6 +41,7 @@ impl Scene {
             reports: (1..=3).map(|id| (BrokerId(id), report.clone())).collect(),
             wiped: Vec::new(),
             tiers: None,
+            mirror: None,
         };
         let mut scene = Self { topic, partition };
         scene.in_sync(&[1, 2, 3]);
@@ -112,6 +114,13 @@ impl Scene {
         let target = Reassignment { epoch: 1, replicas, witness: None, leaving, leaving_witnesses, operation };
         self.partition.assignment.reassignment = Some(target);
         self.report(4).log_end = 20_000;
+        self
+    }
+
+    fn mirror(&mut self, state: MirrorState, cause: Option<&str>) -> &mut Self {
+        let progress = MirrorProgress { state, lag: 1_200, lag_seconds: 600, ..MirrorProgress::default() };
+        let (cause, bytes_per_second) = (cause.map(str::to_owned), Some(1_000));
+        self.partition.mirror = Some(MirrorFacts { progress, cause, bytes_per_second });
         self
     }
 
@@ -264,6 +273,19 @@ fn a_missing_leader_is_explained() {
             "a session between brokers 1 and 4",
             &["Broker 1 leads", "!election"],
         ),
+    ]);
+}
+
+#[test]
+fn a_mirror_names_the_cause_of_its_lag_or_its_stop() {
+    use MirrorState::{Behind, Copying, Following, Stopped};
+    check(&[
+        (|s| s.mirror(Following, Some("an election")), Health::Healthy, "1,200 records behind", &[]),
+        (|s| s.mirror(Copying, None), Health::Healthy, "first copy", &[]),
+        (|s| s.mirror(Copying, Some("no READ")), Health::Slow, "its link", &["no READ"]),
+        (|s| s.mirror(Behind, None), Health::Slow, "its source", &["10 minutes", "not catch up", "1.00 kB/s"]),
+        (|s| s.mirror(Behind, Some("no route")), Health::Slow, "its link", &["no route", "!adopt.bytes"]),
+        (|s| s.mirror(Stopped, Some("truncated")), Health::Stopped, "a promotion", &["truncated", "recopy t`"]),
     ]);
 }
 

@@ -18,9 +18,5 @@ pub(super) fn explain(findings: &mut Findings<'_>, tiers: &PartitionTiers) {
         findings.advise(crate::tiers::ADVICE.to_owned());
         findings.wait(Health::Slow, "uploads to the remote store");
     }
-    if findings.written.health == Health::Healthy {
-        findings.written.summary = format!("{} {sizes}", findings.written.summary);
-    } else {
-        findings.say(sizes);
-    }
+    findings.mention(sizes);
 }

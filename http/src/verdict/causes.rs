@@ -9,6 +9,7 @@ use utoipa::ToSchema;
 
 use super::report::Fault;
 use super::survey::{Affected, Survey, Trouble};
+use crate::adoption::Alarm;
 use crate::tiers::ADVICE;
 
 /// The most topics that a cause names.
@@ -43,7 +44,8 @@ pub struct Cause {
     pub status: Status,
     /// `no-majority`, `metadata-halted`, `broker-down`, `no-session`, `disk-failed`, `disk-full`, `corrupt-records`,
     /// `disk-hung`, `no-leader`, `unwritable`, `records-set-aside`, `out-of-sync`, `uploads-stalled`, `purge-stalled`,
-    /// `remote-read-failed`, `backup-stalled` or `disk-nearly-full`.
+    /// `remote-read-failed`, `backup-stalled`, `link-failing`, `stray-write`, `mirror-stopped`, `mirror-behind` or
+    /// `disk-nearly-full`.
     pub kind: String,
     /// One line for people.
     pub summary: String,
@@ -131,6 +133,13 @@ fn words(trouble: &Trouble, count: u64) -> Words {
             store("remote-read-failed", Some(id), &format!("A remote read of broker {id} has just failed"), why)
         }
         Trouble::Backup(ref why) => store("backup-stalled", None, "The backup in the store is out of date", why),
+        Trouble::Link => (
+            "link-failing",
+            None,
+            "The link to the source keeps failing".to_owned(),
+            "`millrace adopt status` names the cause. If the source is retired, run `millrace adopt end`.".to_owned(),
+        ),
+        Trouble::Mirror(alarm) => mirror(alarm, count),
         Trouble::NearlyFull(id, free) => (
             "disk-nearly-full",
             Some(id),
@@ -142,6 +151,21 @@ fn words(trouble: &Trouble, count: u64) -> Words {
 
 fn store(kind: &'static str, broker: Option<BrokerId>, summary: &str, why: &str) -> Words {
     (kind, broker, format!("{summary}: {why}"), ADVICE.to_owned())
+}
+
+fn mirror(alarm: Alarm, count: u64) -> Words {
+    let (have, are) = (partitions(count, "has", "have"), partitions(count, "is", "are"));
+    let explain = "`millrace explain TOPIC` names the cause and the remedies.";
+    let (kind, summary, advice) = match alarm {
+        Alarm::StrayWrite => (
+            "stray-write",
+            format!("{have} records at the source that are missing here since the promotion"),
+            "Move their producer to this cluster. `millrace adopt status` names the offsets.",
+        ),
+        Alarm::Stopped => ("mirror-stopped", format!("{have} stopped copying the source"), explain),
+        Alarm::Behind => ("mirror-behind", format!("{are} at least 30 s behind the source"), explain),
+    };
+    (kind, None, summary, advice.to_owned())
 }
 
 const MAKE_ROOM: &str = "Enlarge the disk, or lower retention.bytes or retention.ms of the largest topics.";

@@ -13,6 +13,7 @@ use millrace_types::acl::Operation;
 use millrace_types::{BrokerId, Instant, Offset, TopicPartition};
 use serde::{Deserialize, Serialize};
 
+use crate::adoption::Alarms;
 use crate::caller::Caller;
 use crate::error::ApiError;
 use crate::questions::{Question, from_json, to_json};
@@ -53,6 +54,7 @@ pub(super) struct Report {
     pub(super) read_failure: Option<String>,
     /// The reason why its backups keep failing.
     pub(super) backup_failure: Option<String>,
+    pub(super) adoption: Alarms,
 }
 
 impl Report {
@@ -60,7 +62,7 @@ impl Report {
         self.faults.get(&at.topic.0)?.get(&at.partition).copied()
     }
 
-    fn of(front: &FrontState, now: Instant) -> Self {
+    fn of(front: &FrontState, now: Instant, adoption: Alarms) -> Self {
         let (directory, tiers) = (&front.directory, TierTotals::of(front, now));
         let mut faults: BTreeMap<_, BTreeMap<_, _>> = BTreeMap::new();
         for view in directory.partitions_where(|view| fault(view).is_some()) {
@@ -83,6 +85,7 @@ impl Report {
             purge_failure: tiers.purge_failure,
             read_failure: tiers.read_failure,
             backup_failure: tiers.backup_failure,
+            adoption,
         }
     }
 }
@@ -104,9 +107,9 @@ pub(crate) fn questions() -> Vec<Question> {
 
 async fn answer(caller: Caller, _: Bytes) -> Result<Bytes, ApiError> {
     caller.require_on_cluster(Operation::Describe)?;
-    let front = std::sync::Arc::clone(&caller.shared.node);
     let now = caller.shared.clock.instant();
-    block(move || to_json(&Report::of(&front, now))).await.map_err(|error| ApiError::internal(error.to_string()))
+    let own = move || to_json(&Report::of(&caller.shared.node, now, Alarms::of(&caller)));
+    block(own).await.map_err(|error| ApiError::internal(error.to_string()))
 }
 
 /// Asks all brokers. One that is down, slow or of an old release is left out.

@@ -6,11 +6,12 @@ use std::time::Duration;
 
 use actix_web::web::block;
 use millrace_cluster::{Directory, Leader};
-use millrace_metadata::{Assignment, Topic};
+use millrace_metadata::{Assignment, Image, Topic};
 use millrace_types::{BrokerId, Instant, TopicId, TopicPartition};
 use tokio::sync::Mutex;
 
 use super::report::{self, Fault, Report};
+use crate::adoption::Alarm;
 use crate::caller::Caller;
 use crate::error::ApiError;
 use crate::explain::Health;
@@ -48,6 +49,9 @@ pub(super) enum Trouble {
     Purge(BrokerId, String),
     RemoteRead(BrokerId, String),
     Backup(String),
+    /// Errors keep a broker from copying the source.
+    Link,
+    Mirror(Alarm),
     /// The disk of a broker has only so many free bytes.
     NearlyFull(BrokerId, u64),
 }
@@ -130,7 +134,24 @@ impl Survey {
                 survey.ill.insert(Arc::clone(&topic.name), survey.health(&topic.name).max(Health::Slow));
             }
         }
+        survey.note_mirrors(&image, reports);
         survey
+    }
+
+    fn note_mirrors(&mut self, image: &Image, reports: &BTreeMap<BrokerId, Report>) {
+        let lists = reports.values().flat_map(|report| &report.adoption.partitions);
+        let alarms = lists.flat_map(|(alarm, ids)| ids.iter().filter_map(|id| Some((*alarm, image.topic_by_id(*id)?))));
+        let mut alarms: Vec<_> = alarms.collect();
+        alarms.sort_by_key(|&(_, topic)| &topic.name);
+        for (alarm, topic) in alarms {
+            self.note(Trouble::Mirror(alarm), topic);
+            let health = match alarm {
+                Alarm::StrayWrite => continue,
+                Alarm::Stopped => Health::Stopped,
+                Alarm::Behind => Health::Slow,
+            };
+            self.ill.insert(Arc::clone(&topic.name), self.health(&topic.name).max(health));
+        }
     }
 
     fn note_brokers(&mut self, Brokers { reports, down }: &Brokers<'_>, has_majority: bool) {
@@ -142,6 +163,7 @@ impl Survey {
             troubles.extend(report.purge_failure.clone().map(|why| Trouble::Purge(*id, why)));
             troubles.extend(report.read_failure.clone().map(|why| Trouble::RemoteRead(*id, why)));
             troubles.extend(report.backup_failure.clone().map(Trouble::Backup));
+            troubles.extend(report.adoption.is_link_failing.then_some(Trouble::Link));
             let cut = report.unreachable.iter().filter(|other| !down.contains(other));
             troubles.extend(cut.map(|other| Trouble::Cut(*id.min(other), *id.max(other))));
             troubles.extend(match report.disk {
