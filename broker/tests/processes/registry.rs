@@ -7,7 +7,7 @@ use millrace_types::ErrorCode;
 use serde_json::{Value, json};
 
 use crate::common::cluster::{Cluster, SharedTopic};
-use crate::common::program;
+use crate::common::{Broker, program, until};
 
 fn register(cluster: &Cluster, id: usize, subject: &str, schema: &str) -> (u16, Value) {
     let path = format!("/registry/subjects/{subject}/versions");
@@ -63,4 +63,36 @@ fn any_broker_registers_and_decodes_also_after_the_leader_has_died() {
     assert_eq!(run(&cluster, "schema get t-value", ""), (0, "\"float\"\n".to_owned()));
     assert_eq!(cluster.broker(leader % 3 + 1).json("GET", "/registry/schemas/ids/3", "").1["error_code"], 40403);
     assert_eq!(run(&cluster, "schema get --id 5", "").0, 4);
+}
+
+#[test]
+fn a_mirrored_topic_serves_reads_and_takes_changes_after_its_promotion() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let source = Broker::start(&folder.path().join("source"), &["cluster.id=source"]);
+    let here = Broker::start(&folder.path().join("here"), &["schema.registry.enable=true"]);
+    let send = |broker: &Broker, method, path: &str, body: Value| {
+        let (status, answer) = broker.json(method, &format!("/api/v1/{path}"), &body.to_string());
+        assert!(status < 300, "{path}: {answer}");
+    };
+    send(&source, "POST", "topics", json!({"name": "_schemas", "configs": {"cleanup.policy": "compact"}}));
+    let key = r#"{"keytype":"SCHEMA","subject":"t-value","version":1,"magic":1}"#;
+    let value = r#"{"subject":"t-value","version":1,"id":1,"schema":"\"int\"","deleted":false}"#;
+    let noop = json!({"key": r#"{"keytype":"NOOP","magic":0}"#, "value": null});
+    send(&source, "POST", "topics/_schemas/records", json!({"records": [noop, {"key": key, "value": value}]}));
+    let register =
+        |schema: &str| here.json("POST", "/registry/subjects/t-value/versions", &json!({"schema": schema}).to_string());
+
+    assert_eq!(here.json("GET", "/registry/subjects", ""), (200, json!([])));
+    assert_eq!(here.json("GET", "/api/v1/topics/_schemas", "").0, 404, "a read creates no topic");
+    assert_eq!(register("\"string\"").1["id"], 1);
+    send(&here, "PUT", "adoption", json!({"addresses": [source.address.to_string()]}));
+    send(&here, "POST", "adoption/recopy", json!({"topic": "_schemas", "confirm": true}));
+    let first = || here.json("GET", "/registry/schemas/ids/1", "").1;
+    until("the source's schema", || (first()["schema"] == "\"int\"").then_some(()));
+    assert_eq!(register("\"int\""), (200, json!({"id": 1, "version": 1})));
+    let (_, refusal) = register("\"long\"");
+    assert!(refusal["error_code"] == 42205 && refusal.to_string().contains("adopt promote"), "{refusal}");
+
+    send(&here, "POST", "adoption/promote", json!({"all": true, "accept_loss": true}));
+    assert_eq!(register("\"long\""), (200, json!({"id": 2, "version": 2})));
 }

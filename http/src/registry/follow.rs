@@ -63,15 +63,24 @@ pub(super) async fn catch_up(caller: &Caller, host: &Host) -> Result<(), Refusal
 }
 
 async fn read_to_end(caller: &Caller, host: &Host, round: &mut Round) -> Result<(), Refusal> {
-    let log = Log::open(caller).await?;
-    let (source, end) = (Some((log.topic, log.leader.epoch)), log.offset(LATEST).await?);
-    if round.source.is_some_and(|(topic, _)| topic != log.topic) {
-        tracing::error!(
-            "_schemas was deleted and its schemas are lost; give all brokers the same schema.registry.enable"
-        );
+    let log = Log::find(caller).await?;
+    if round.source.is_some_and(|(topic, _)| log.as_ref().is_none_or(|log| log.topic != topic)) {
+        if log.as_ref().is_some_and(|log| log.is_mirror) {
+            tracing::info!("_schemas was copied anew from the source; the schema registry reads it again");
+        } else {
+            tracing::error!(
+                "_schemas was deleted and its schemas are lost; give all brokers the same schema.registry.enable"
+            );
+        }
         host.run(Registry::reload).await?;
         round.source = None;
     }
+    let Some(log) = log else {
+        let empty = Page { records: Vec::new(), next: Position::default(), end: 0 };
+        host.run(move |registry| registry.replay(&empty)).await??;
+        return Ok(());
+    };
+    let (source, end) = (Some((log.topic, log.leader.epoch)), log.offset(LATEST).await?);
     loop {
         let (from, is_loading) = host.run(|registry| (registry.position(), registry.is_loading())).await?;
         // After a loss of committed records, a new leader's log may end at the same offset with other records.

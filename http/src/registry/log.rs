@@ -6,13 +6,14 @@ use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListO
 use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use kafka_protocol::messages::{FetchRequest, ListOffsetsRequest, ProduceRequest};
 use millrace_cluster::Leader;
-use millrace_metadata::{Command, CommandResult, SCHEMAS};
+use millrace_metadata::{Command, CommandResult, DeleteTopics, SCHEMAS};
 use millrace_protocol::{BatchBuilder, BatchHeader, Codec, RecordError, RecordIter};
 use millrace_schemas::registry::{Code, Page, Position, Record};
 use millrace_server::own_client::metadata::submit;
 use millrace_types::{ErrorCode, Offset, TopicId, TopicPartition};
 
 use super::refusal::Refusal;
+use crate::adoption::{Wanted, gather};
 use crate::caller::Caller;
 use crate::topics::topic_name;
 
@@ -30,6 +31,7 @@ pub(super) struct Log {
     broker: Caller,
     pub(super) topic: TopicId,
     pub(super) leader: Leader,
+    pub(super) is_mirror: bool,
 }
 
 /// The outcome of a fetch.
@@ -44,17 +46,42 @@ impl Log {
         caller.shared.node.directory.image().topic(SCHEMAS).is_some()
     }
 
+    /// Like [`Self::open`], but returns `None` instead of creating the topic, which a link may yet have to mirror.
+    pub(super) async fn find(caller: &Caller) -> Result<Option<Self>, Refusal> {
+        // A command that changes nothing is answered only after a majority has confirmed this broker's metadata.
+        if !Self::exists(caller)
+            && let CommandResult::Failed(error) =
+                submit(&caller.shared, Command::DeleteTopics(DeleteTopics::default())).await
+        {
+            return Err(Refusal::unavailable(error.message));
+        }
+        if Self::exists(caller) { Self::open(caller).await.map(Some) } else { Ok(None) }
+    }
+
     /// Finds the leader. Creates the topic first, or gives one that clients have filled the settings that it needs.
     pub(super) async fn open(caller: &Caller) -> Result<Self, Refusal> {
         let directory = &caller.shared.node.directory;
+        if !Self::exists(caller)
+            && directory.image().link().is_some()
+            && gather(caller, Wanted { topic: None, findings: true }).await.findings.read_at.is_none()
+        {
+            return Err(Refusal::unavailable("the source may have it, and the link has not read its topics yet"));
+        }
         let known = directory.image().topic(SCHEMAS).cloned();
+        let mirror = known.as_ref().filter(|topic| topic.is_mirror());
+        // A client would take "not found" for final.
+        if mirror.and_then(|topic| topic.adopted.as_ref()).is_some_and(|adopted| !adopted.is_copied) {
+            return Err(Refusal::unavailable("its first copy from the source is not complete"));
+        }
         if let Some(count) = known.as_ref().map(|topic| topic.partition_count()).filter(|count| *count != 1) {
             let text = format!("The topic {SCHEMAS} has {count} partitions, but the registry needs exactly one.");
             return Err(Refusal::of(Code::Store, text));
         }
         let flushes = |value: &String| value == "1";
-        let fit = known.filter(|topic| topic.settings.compact && !topic.settings.delete);
-        let topic = match fit.filter(|topic| topic.overrides.get("flush.messages").is_some_and(flushes)) {
+        let fit = known.as_ref().filter(|topic| topic.settings.compact && !topic.settings.delete);
+        let fit = fit.filter(|topic| topic.overrides.get("flush.messages").is_some_and(flushes));
+        // The settings of a mirror follow the source.
+        let topic = match mirror.or(fit) {
             Some(topic) => topic.id,
             None => match submit(&caller.shared, Command::EnsureInternalTopic { name: SCHEMAS.to_owned() }).await {
                 CommandResult::InternalTopic { id, .. } => id,
@@ -67,7 +94,7 @@ impl Log {
         };
         let leader = directory.leader(&TopicPartition::new(topic, 0));
         let leader = leader.ok_or_else(|| Refusal::unavailable("it has no leader"))?;
-        Ok(Self { broker: Caller::of_broker(&caller.state), topic, leader })
+        Ok(Self { broker: Caller::of_broker(&caller.state), topic, leader, is_mirror: mirror.is_some() })
     }
 
     /// Returns the offset at one of the special timestamps of `ListOffsets`. A new leader names no end before it knows
@@ -101,6 +128,13 @@ impl Log {
 
     /// Appends `records` to this broker's replica if it leads and its log ends at `at`, and waits for their commit.
     pub(super) async fn append(&self, at: Offset, records: &[Record]) -> Result<(), Refusal> {
+        if self.is_mirror {
+            let text = format!(
+                "The registry is read-only, because {SCHEMAS} is a mirror of another cluster's topic. Use that cluster's \
+                 registry, or run `millrace adopt promote {SCHEMAS}`."
+            );
+            return Err(Refusal::of(Code::NotPermitted, text));
+        }
         let empty = BatchBuilder::new(self.broker.shared.clock.now().wall, Codec::None);
         let batch = records.iter().fold(empty, |batch, record| batch.push(Some(&record.key), record.value.as_deref()));
         let batch = batch.build().map_err(|error| Refusal::of(Code::Store, error.to_string()))?;
