@@ -233,3 +233,34 @@ fn refusals_and_findings_name_their_cause() {
     site.ok(&new, &format!("{line} --cluster old"));
     assert_eq!(site.records(&new, "t").len(), 1);
 }
+
+#[test]
+fn a_promoted_topic_is_restored_and_a_mirror_only_by_its_name() {
+    let site = Site::new();
+    let (source, old) = (site.start("source", &[]), site.start("old", &[]));
+    for topic in ["moved", "mirrored"] {
+        create(&source, topic, 1, &[]);
+        assert_eq!(source.connect().produce(topic, 0, &["theirs"]), Ok(0));
+    }
+    site.ok(&old, &format!("adopt --from {}", source.address));
+    for topic in ["moved", "mirrored"] {
+        let line = format!("topic alter {topic} --config remote.storage.enable=true --config remote.segment.ms=50");
+        until("the mirror", || (site.run(&old, &line, "").0 == 0).then_some(()));
+        await_tiered(&old, topic, 1);
+    }
+    let order = r#"{"topics": ["moved"], "accept_loss": true}"#;
+    assert_eq!(old.json("POST", "/api/v1/adoption/promote", order).0, 200);
+    assert_eq!(old.connect().produce("moved", 0, &["ours"]), Ok(1));
+    await_tiered(&old, "moved", 2);
+    let records = site.records(&old, "moved");
+    site.await_backup("old", r#""mirror":false"#);
+    old.kill();
+
+    let new = site.start("new", &[]);
+    let restore = format!("restore --from {} --cluster old", site.path("store").display());
+    site.ends(&new, &restore, 0, "mirrors are left out");
+    assert_eq!(site.records(&new, "moved"), records);
+    assert_eq!(new.connect().produce("moved", 0, &["new"]), Ok(2));
+    site.ends(&new, &format!("{restore} --topic mirrored"), 0, "were mirrors");
+    assert_eq!(new.connect().produce("mirrored", 0, &["new"]), Ok(1));
+}

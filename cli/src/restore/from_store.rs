@@ -145,7 +145,8 @@ fn plan(args: &FromStore, archive: Archive<'_>, target: &Target, backup: &Backup
     if let Some(name) = args.topic.iter().find(|name| backup.topics.iter().all(|topic| topic.name != **name)) {
         return Err(CliError::missing(format!("the backup has no topic {name}")));
     }
-    let is_chosen = |topic: &&SavedTopic| args.topic.is_empty() || args.topic.contains(&topic.name);
+    // A restored mirror would take writes beside its source, and a new link would leave its name out.
+    let is_chosen = |topic: &&SavedTopic| (args.topic.is_empty() && !topic.mirror) || args.topic.contains(&topic.name);
     let chosen: Vec<_> = backup.topics.iter().filter(is_chosen).filter(|topic| !is_lost_registry(topic)).collect();
     let mut topics = each(&bar("reading topics", chosen.len()), &chosen, |saved| {
         let mut topic = Planned { saved: (*saved).clone(), claimed: 0, standing: Standing::default() };
@@ -201,10 +202,13 @@ fn report(args: &FromStore, backup: &Backup, topics: &[Planned]) -> Report {
     };
     report.note("already there, and left as they are", &names(|topic| topic.standing.exists));
     report.note("not tiered, so empty", &names(|topic| !topic.standing.exists && topic.saved.folder.is_none()));
-    if backup.topics.iter().any(is_lost_registry) {
+    report.note("were mirrors, and take writes now", &names(|topic| !topic.standing.exists && topic.saved.mirror));
+    if backup.topics.iter().any(|topic| is_lost_registry(topic) && !topic.mirror) {
         report.note("not tiered, so the schemas of the registry are lost", &[SCHEMAS]);
     }
     if args.topic.is_empty() {
+        let mirrors: Vec<&str> = backup.topics.iter().filter(|topic| topic.mirror).map(|topic| &*topic.name).collect();
+        report.note("mirrors are left out; adopt their source again, or restore them with --topic", &mirrors);
         (report.acls, report.quotas) = (backup.acls.len(), backup.quotas.len());
         report.settings = backup.settings.iter().map(|(_, values)| values.len()).sum();
         let users: Vec<&str> = backup.users.iter().map(String::as_str).collect();

@@ -64,6 +64,9 @@ pub struct SavedTopic {
     pub retention: BTreeMap<String, String>,
     /// The folder in the store; `null` without tiering.
     pub folder: Option<String>,
+    /// Whether it was a mirror of another cluster's topic.
+    #[serde(default)]
+    pub mirror: bool,
 }
 
 /// A group in a backup.
@@ -110,6 +113,7 @@ impl Backup {
             overrides: topic.overrides.clone(),
             retention: retention(&topic.settings),
             folder: topic.tiering.folder.as_ref().map(|folder| folder.path.clone()),
+            mirror: topic.is_mirror(),
         };
         let mut users: Vec<String> = image.security().credentials().map(|user| user.name.clone()).collect();
         users.dedup();
