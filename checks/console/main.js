@@ -4,6 +4,7 @@ import { execFileSync } from "node:child_process";
 import { resolve } from "node:path";
 import { parseArgs } from "node:util";
 import { chromium } from "playwright-core";
+import { adopt } from "./adoption.js";
 import { Cluster, until } from "./cluster.js";
 import { fill } from "./data.js";
 import { DETAILS, permissions } from "./details.js";
@@ -39,6 +40,7 @@ async function check(visit, cluster, mode) {
     await visit.step(name, () => work(visit, cluster));
   }
   if (cluster.login) await visit.step("permissions hide pages and actions", () => permissions(visit, cluster));
+  await adopt(visit, cluster, { prefix: mode, screenshots });
   await cluster.tell("kill", 3);
   await lookAtPages(visit, BROKEN_PAGES, { prefix: `${mode}-broken`, verdict: "Broker 3 is down", screenshots });
   await visit.step("a partition is explained", async () => {

@@ -27,6 +27,7 @@ export const PAGES = [
   ["broker", "brokers/2"],
   ["broker-clients", "brokers/1?tab=clients"],
   ["broker-settings", "brokers/2?tab=settings"],
+  ["adoption", "adoption"],
   ["security", "security"],
 ];
 

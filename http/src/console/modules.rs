@@ -6,10 +6,12 @@ macro_rules! embedded {
 
 /// Each file's path below this folder, and its text.
 const FILES: &[(&str, &str)] = embedded![
+    "dialogs/adoption.js",
     "dialogs/keys.js",
     "dialogs/produce.js",
     "dialogs/reset.js",
     "dialogs/rights.js",
+    "pages/adoption.js",
     "pages/broker.js",
     "pages/brokers.js",
     "pages/group.js",

@@ -49,6 +49,7 @@ export const valuesOf = (form) => Object.fromEntries(new FormData(form));
 /**
  * A modal form. `fields` receives the current values and returns the content. `submit` receives them and throws an
  * error to show. `other` is a second action as [title, function], whose result is shown while the form stays open.
+ * Without `submit`, it only shows its content.
  */
 export class Form extends Component {
   state = { values: {}, busy: false, outcome: null };
@@ -87,9 +88,9 @@ export class Form extends Component {
         fields?.(values),
         h("div", { role: "alert" }, outcome && h("p", { class: `note ${outcome.tone}` }, outcome.text)),
         h("div", { class: "actions" },
-          button("Cancel", closeDialog),
+          button(submit ? "Cancel" : "Close", closeDialog),
           other && button(other[0], () => !busy && this.form.reportValidity() && this.run(other[1], false)),
-          h("button", { class: danger ? "destroy" : "primary", disabled, "aria-busy": busy }, action))));
+          submit && h("button", { class: danger ? "destroy" : "primary", disabled, "aria-busy": busy }, action))));
   }
 }
 

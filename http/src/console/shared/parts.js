@@ -15,10 +15,13 @@ export const joined = (parts, separator = ", ") => parts.flatMap((part, at) => (
 export const sentence = (text) => text.split("`").map((part, at) => (at % 2 === 1 ? h("code", null, part) : part));
 
 const TONES = {
-  good: ["healthy", "stable", "active", "done"],
-  warn: ["degraded", "under-replicated", "slow", "draining", "leaving", "preparingrebalance", "completingrebalance"],
-  bad: ["unavailable", "unwritable", "unreachable", "lost", "dead"],
-  info: ["moving", "joining", "running", "ongoing", "assigning", "reconciling"],
+  good: ["healthy", "stable", "active", "done", "following", "promoted"],
+  warn: [
+    "degraded", "under-replicated", "slow", "draining", "leaving", "preparingrebalance", "completingrebalance",
+    "behind",
+  ],
+  bad: ["unavailable", "unwritable", "unreachable", "lost", "dead", "stopped", "failed", "differs"],
+  info: ["moving", "joining", "running", "ongoing", "assigning", "reconciling", "copying", "promoting"],
 };
 export const toneOf = (state) => Object.keys(TONES).find((tone) => TONES[tone].includes(state.toLowerCase())) ?? "";
 
