@@ -1,7 +1,7 @@
 //! Lists the effects of a link without changing anything, and starts a link (rule E1).
 
 use millrace_client::core::raw::Target;
-use millrace_metadata::adoption::{AdoptionCommand, Link};
+use millrace_metadata::adoption::{AdoptionCommand, Link, MirrorTopic};
 use millrace_metadata::security::Authorizer;
 use millrace_metadata::{Carrier, check_link};
 use millrace_types::acl::Operation;
@@ -9,9 +9,12 @@ use millrace_types::acl::Operation;
 use crate::change::scope::{Scope, compile};
 pub use crate::change::topics::LeftOut;
 use crate::change::{propose, security, topics};
-use crate::error::{Error, Result, lines};
+use crate::error::{Error, Result, lines, some_of};
 use crate::host::{Brokers, Here};
 use crate::source::{self, Cluster};
+
+/// With a lower `delete.retention.ms`, a first copy may well stop as stale (rule E8).
+const SHORT_DELETE_RETENTION_MS: i64 = 3_600_000;
 
 const NOT_CARRIED: [&str; 5] = [
     "SCRAM passwords, which the source does not reveal: set them here",
@@ -118,6 +121,17 @@ fn link(name: &str, addresses: &[String], pattern: &str, cluster_id: &str) -> Li
     Link { name: name.into(), addresses: addresses.into(), pattern: pattern.into(), cluster_id: cluster_id.into() }
 }
 
+fn may_become_stale(topics: &[MirrorTopic]) -> Option<String> {
+    let at_risk = |topic: &MirrorTopic| {
+        let retention: i64 = topic.configs.get("delete.retention.ms")?.parse().ok()?;
+        let is_compacted = topic.configs.get("cleanup.policy")?.contains("compact");
+        (is_compacted && retention < SHORT_DELETE_RETENTION_MS).then(|| topic.name.clone())
+    };
+    let names: Vec<String> = topics.iter().filter_map(at_risk).collect();
+    let text = "a compacted topic stops if its copy takes longer than delete.retention.ms: raise it at the source for";
+    (!names.is_empty()).then(|| format!("{text} {}", some_of(&names)))
+}
+
 impl Plan {
     /// Returns the faults of single topics. They are obstacles if no topic can be copied.
     async fn add_topics(
@@ -142,6 +156,7 @@ impl Plan {
         if !can_copy {
             self.obstacles = lines(&errors);
         }
+        self.warnings.extend(may_become_stale(&wanted.topics));
         let sizes = source::sizes(source, cluster).await.map_err(|error| errors.push(error)).ok();
         let row = |&name: &&str| PlannedTopic {
             name: name.to_owned(),

@@ -9,7 +9,7 @@ pub struct Timing {
     pub round: Duration,
     /// The time for which the source's ends must stand still before a promotion (rule E13).
     pub still: Duration,
-    /// The time that the check of a promotion may take beyond `still`.
+    /// The time beyond `still` for which the check of a promotion waits for a condition.
     pub patience: Duration,
     /// The pause before a promotion looks again.
     pub poll: Duration,

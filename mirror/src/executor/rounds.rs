@@ -74,7 +74,12 @@ async fn follow(
     let cluster = source::cluster(source).await?;
     errors.extend(security::follow_acls(source, here, &scope).await.err());
     errors.extend(security::follow_quotas(source, here, &scope).await.err());
-    let wanted = topics::read(source, &scope.image, &cluster, &scope.followed(&cluster)).await?;
+    // Millrace names no epoch without a leader, and a new mirror's epochs must lie above the source's (rule E4).
+    let has_leader = |topic: &source::SourceTopic| topic.leaders.iter().any(|leader| leader.broker.is_some());
+    let is_ready = |name: &&str| scope.image.topic(name).is_some() || cluster.topics.get(*name).is_some_and(has_leader);
+    let (ready, leaderless): (Vec<&str>, Vec<&str>) = scope.followed(&cluster).into_iter().partition(is_ready);
+    errors.extend(leaderless.iter().map(|name| Error::refused(format!("topic {name} has no leader at the source"))));
+    let wanted = topics::read(source, &scope.image, &cluster, &ready).await?;
     errors.extend(wanted.errors);
     match topics::follow(here, &scope, &wanted.topics).await {
         Err(refused @ Error::Refused(_)) => errors.push(refused),

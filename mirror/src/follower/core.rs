@@ -165,7 +165,10 @@ impl Follower {
             return;
         }
         let image = self.directory.image();
-        self.bytes_per_second = image.adopt_bytes_per_second();
+        if self.bytes_per_second != image.adopt_bytes_per_second() {
+            // Under a very low limit, one batch uses up days.
+            (self.bytes_per_second, self.paid_at) = (image.adopt_bytes_per_second(), self.now);
+        }
         let source = image.link().map(|link| &link.cluster_id);
         let mut former = std::mem::take(&mut self.partitions);
         for (topic, view, epoch) in led(&self.directory, &image) {

@@ -162,7 +162,8 @@ impl Partition {
         self.unchecked = match self.last_batch(end) {
             Ok((batch, None)) => batch,
             Ok((_, job)) => {
-                self.pause(now);
+                // The log would drop the loaded index again during a longer pause.
+                self.not_before = now.after(BACKOFF);
                 return job;
             }
             Err(error) => {
@@ -263,7 +264,8 @@ impl Partition {
     /// Compares our last batch with the first of `records`. Returns whether the others can be taken.
     fn check_last_batch(&mut self, records: &Bytes) -> Result<bool, Stop> {
         let Some(first) = batches::first(records, self.end - 1)? else { return Ok(false) };
-        let ours = self.unchecked.take().filter(|_| first.base_offset < self.end);
+        // A batch that our disk has damaged says nothing about the source.
+        let ours = self.unchecked.take().filter(|ours| first.base_offset < self.end && batches::first(ours, 0).is_ok());
         if let Some(at) = ours.and_then(|ours| first_difference(&ours, &records.slice(..first.size()))) {
             return Err(Stop::Differs(at));
         }

@@ -17,8 +17,8 @@ use super::Key;
 
 /// The limit of a response. The source exceeds it for a first batch that is larger.
 pub(super) const FETCH_BYTES: i32 = 3 << 20;
-/// The interval at which a session lists its idle partitions again. Only then does a Millrace source tell that the log
-/// start offset of such a partition has risen.
+/// The interval at which a session lists its idle partitions again. Until then, a Millrace source may not tell that
+/// the log start offset of such a partition has risen.
 const RELIST_MS: u64 = 10_000;
 
 /// A partition's next request. A response counts only while the partition still has the same need.
@@ -104,6 +104,10 @@ impl Session {
             known = std::mem::take(&mut self.sent);
             self.names.clear();
             self.changed = self.wanted.keys().cloned().collect();
+        } else if self.names.contains_key(&Uuid::nil()) {
+            // A session that began with names must keep them. Only a listed topic without an id selects that version.
+            let by_name = self.wanted.iter().find(|(_, need)| need.topic_id.is_nil());
+            self.changed.extend(by_name.map(|(key, _)| key.clone()));
         }
         for key in std::mem::take(&mut self.changed) {
             let (sent, wanted) = (self.sent.remove(&key), self.wanted.get(&key).copied());

@@ -288,6 +288,19 @@ fn an_old_or_corrupt_batch_is_not_copied() {
 }
 
 #[test]
+fn a_higher_rate_applies_at_once() {
+    let mut world = World::new(&[0]);
+    world.source.batches.extend([batch(2, "new"), batch(4, "new")]);
+    for (rate, end) in [("1", 4), ("1000000", 6)] {
+        let mut image = Image::clone(&world.directory.image());
+        let overrides = [("adopt.bytes.per.second".to_owned(), rate.to_owned())].into();
+        apply(&mut image, &Entry::new(vec![Change::SetBrokerConfig { broker: None, overrides }])).unwrap();
+        world.directory.publish_image(Arc::new(image));
+        assert_eq!(world.run().end, end);
+    }
+}
+
+#[test]
 fn a_partition_without_commits_fetches_up_to_its_limit() {
     let mut world = World::new(&[]);
     (world.source.batches, world.held) = ((0..100).map(|at| batch(at * 2, "new")).collect(), Some(Vec::new()));
@@ -314,6 +327,17 @@ fn a_session_lists_only_changes_and_forgets_a_partition_before_its_next_attempt(
     assert_eq!(fetch(&[(1, need(2, 9))]), (1, vec![1], vec![]));
     assert_eq!(fetch(&[(0, need(3, 0))]), (2, vec![], vec![0]));
     assert_eq!(fetch(&[(1, None)]), (3, vec![0], vec![1]));
+}
+
+#[test]
+fn each_fetch_of_a_session_by_names_lists_a_topic_without_an_id() {
+    let need = Need { attempt: 1, topic_id: Uuid::nil(), leader_epoch: 0, ask: Ask::Batches(0, None) };
+    let mut session = Session::default();
+    session.set(&("t".into(), 0), Some(need));
+    for _ in 0..2 {
+        assert_eq!(session.fetch(1, Duration::ZERO).topics.len(), 1);
+        session.continue_with(5);
+    }
 }
 
 #[test]
