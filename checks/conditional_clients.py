@@ -15,7 +15,7 @@ from pathlib import Path
 from confluent_kafka import KafkaError, Message, Producer
 
 from brokers import DEADLINE_SECONDS, Cluster
-from tiered_tools import JAVA, KAFKA, TOOLS, jars
+from tiered_tools import JAVA, TOOLS, kafka_jars
 
 CHECKS = Path(__file__).resolve().parent
 CODECS = ("none", "gzip", "snappy", "lz4", "zstd")
@@ -176,8 +176,7 @@ class Java(Piped):
     REFUSAL = "InvalidRecordException: condition failed|part of a batch which had one more more invalid records"
 
     def command(self) -> list[str]:
-        path = jars("kafka", KAFKA, "kafka_2.13", "kafka-tools")
-        return [*JAVA, "-cp", path, str(CHECKS / "writers/Writers.java")]
+        return [*JAVA, "-cp", kafka_jars(), str(CHECKS / "writers/Writers.java")]
 
 
 class FranzGo(Piped):

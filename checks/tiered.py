@@ -342,7 +342,8 @@ def run(name: str, options: argparse.Namespace, parts: dict[str, Callable[[argpa
     try:
         print(f"{name}: {parts[name](options)} ({time.monotonic() - begun:.0f} s)", flush=True)
     except Exception:
-        print(f"{name}: FAILED with --seed {options.seed}\n{traceback.format_exc()}", flush=True)
+        seed = f" with --seed {options.seed}" if "seed" in options else ""
+        print(f"{name}: FAILED{seed}\n{traceback.format_exc()}", flush=True)
         return False
     return True
 

@@ -186,5 +186,5 @@ def repeating(pause: float, *steps: Callable[[], object]) -> Iterator[None]:
             yield
         finally:
             stop.set()
-        for one in running:
-            one.result()
+            for one in running:
+                one.result()

@@ -1,4 +1,4 @@
-"""Installs the servers and Java clients of the checks of tiered storage under `target/checks`, at their first use."""
+"""Installs the servers and Java clients of the checks under `target/checks`, at their first use."""
 
 from __future__ import annotations
 
@@ -24,13 +24,14 @@ def installed(name: str, command: list[str], files: Mapping[str, str]) -> Path:
     folder.mkdir(parents=True, exist_ok=True)
     with (folder / "lock").open("w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
-        if not (folder / "installed").exists():
+        done, recipe = folder / "installed", "".join(files.values())
+        if not done.exists() or done.read_text() != recipe:
             if not shutil.which(command[0]):
                 raise RuntimeError(f"{command[0]} is missing: {HINTS[command[0]]}")
             for file, text in files.items():
                 (folder / file).write_text(text)
             subprocess.run(command, cwd=folder, check=True)
-            (folder / "installed").touch()
+            done.write_text(recipe)
     return folder
 
 
@@ -43,6 +44,11 @@ def jars(project: str, version: str, *artifacts: str) -> str:
     goal = "org.apache.maven.plugins:maven-dependency-plugin:3.6.1:copy-dependencies"
     command = ["mvn", "-q", "-B", goal, "-DincludeScope=runtime", "-DoutputDirectory=jars"]
     return str(installed(f"{project}-{version}", command, {"pom.xml": pom}) / "jars/*")
+
+
+def kafka_jars() -> str:
+    """Returns the class path of Kafka's broker, clients, tools, Streams and MirrorMaker."""
+    return jars("kafka", KAFKA, "kafka_2.13", "kafka-tools", "kafka-streams", "connect-mirror")
 
 
 def hadoop() -> str:
@@ -67,9 +73,11 @@ def kafka_tool(script: str, bootstrap: str, *arguments: str) -> str:
     main = {
         "kafka-configs.sh": "kafka.admin.ConfigCommand",
         "kafka-console-consumer.sh": "org.apache.kafka.tools.consumer.ConsoleConsumer",
+        "kafka-console-share-consumer.sh": "org.apache.kafka.tools.consumer.ConsoleShareConsumer",
         "kafka-get-offsets.sh": "org.apache.kafka.tools.GetOffsetShell",
+        "kafka-share-groups.sh": "org.apache.kafka.tools.consumer.group.ShareGroupCommand",
     }[script]
-    command = [*JAVA, "-cp", jars("kafka", KAFKA, "kafka_2.13", "kafka-tools"), main, "--bootstrap-server", bootstrap]
+    command = [*JAVA, "-cp", kafka_jars(), main, "--bootstrap-server", bootstrap]
     done = subprocess.run([*command, *arguments], capture_output=True, text=True, timeout=900, check=False)
     if done.returncode:
         raise RuntimeError(f"{script}: {done.stdout[-2000:]}{done.stderr}")

@@ -44,6 +44,8 @@ enum Part {
     Tiered,
     /// Check conditional appends with outside clients, and the memory of a million keys.
     Conditional,
+    /// Adopt a real Apache Kafka with its applications, and recover from the loss of a cluster.
+    Adoption,
     /// Check the Debian package, and install, upgrade and purge it.
     Deb,
     /// Build the image, and run it as Testcontainers and Compose do.
@@ -117,6 +119,7 @@ impl Part {
             | Self::Graphs
             | Self::Tiered
             | Self::Conditional
+            | Self::Adoption
             | Self::Deb
             | Self::Image
             | Self::Chart => script::run(root, "checks/run.sh", &[self.name().as_ref(), binary()?.as_ref()]),

@@ -1,0 +1,138 @@
+"""Starts one real Apache Kafka for the checks, on free ports of the loopback address."""
+
+from __future__ import annotations
+
+import base64
+import socket
+import subprocess
+import tempfile
+import uuid
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import contextmanager
+from pathlib import Path
+from typing import Self
+
+from brokers import free_port, until
+from machine import run
+from tiered_tools import JAVA, jars, kafka_jars
+
+# Measurements need the optimizing compiler, and the heap and the collector of Kafka's own scripts.
+FAST_JAVA = ["java", "-Xmx1g", "-XX:+UseG1GC", "-XX:MaxGCPauseMillis=20"]
+SMALL = {
+    f"{topic}.{key}": 1
+    for topic in ("offsets.topic", "transaction.state.log", "share.coordinator.state.topic")
+    for key in ("replication.factor", "num.partitions", "min.isr")
+}
+
+
+def properties(file: Path, settings: Mapping[str, object]) -> Path:
+    """Writes a file of properties, and returns it."""
+    file.write_text("".join(f"{key}={value}\n" for key, value in settings.items()))
+    return file
+
+
+def spawn(java: Sequence[str], log: Path, *arguments: str | Path) -> subprocess.Popen[bytes]:
+    """Starts a Java program with Kafka's classes. It logs its errors to `log`."""
+    path = f"{kafka_jars()}:{jars('logging.log4j', '2.25.4', 'log4j-slf4j-impl')}"
+    with log.open("ab") as file:
+        return subprocess.Popen([*java, "-cp", path, *arguments], stdin=subprocess.DEVNULL, stdout=file, stderr=file)
+
+
+@contextmanager
+def running(java: Sequence[str], log: Path, *arguments: str | Path) -> Iterator[subprocess.Popen[bytes]]:
+    """Like `spawn`, but kills the program at the end. A failure shows the log."""
+    with spawn(java, log, *arguments) as process:
+        try:
+            yield process
+        except Exception as failure:
+            failure.add_note(log.read_text()[-3000:])
+            raise
+        finally:
+            process.kill()
+
+
+class Kafka:
+    """A broker that is its own controller. `settings` may be changed before a start.
+
+    Clients of `bootstrap` are super users. Clients of `secure` need TLS, a SCRAM login and ACLs.
+    """
+
+    def __init__(self, millrace: Path, settings: Mapping[str, object], java: Sequence[str] = JAVA) -> None:
+        self._temporary = tempfile.TemporaryDirectory(prefix="millrace-check-")
+        self.folder, self.java, self.millrace = Path(self._temporary.name), java, millrace
+        self.bootstrap, self.secure, controller = (f"127.0.0.1:{free_port()}" for _ in range(3))
+        self.librdkafka = {"bootstrap.servers": self.bootstrap}
+        self.process: subprocess.Popen[bytes] | None = None
+        run(millrace, "secure", self.folder / "secure", "--broker", "127.0.0.1")
+        scram = "org.apache.kafka.common.security.scram.ScramLoginModule required;"
+        self.settings = {
+            "process.roles": "broker,controller",
+            "node.id": 1,
+            "controller.quorum.voters": f"1@{controller}",
+            "controller.listener.names": "CONTROLLER",
+            "listeners": f"PLAINTEXT://{self.bootstrap},SASL_SSL://{self.secure},CONTROLLER://{controller}",
+            "listener.security.protocol.map": "PLAINTEXT:PLAINTEXT,SASL_SSL:SASL_SSL,CONTROLLER:PLAINTEXT",
+            "ssl.keystore.type": "PEM",
+            "ssl.keystore.location": self.folder / "secure/brokers/127.0.0.1/broker.pem",
+            "sasl.enabled.mechanisms": "SCRAM-SHA-512",
+            "listener.name.sasl_ssl.scram-sha-512.sasl.jaas.config": scram,
+            "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+            "super.users": "User:ANONYMOUS",
+            "log.dirs": self.folder / "data",
+            "log.index.size.max.bytes": 1 << 20,
+            "log.cleaner.dedupe.buffer.size": 8 << 20,
+            "auto.create.topics.enable": "false",
+            "group.initial.rebalance.delay.ms": 0,
+            **SMALL,
+            **settings,
+        }
+
+    def __enter__(self) -> Self:
+        try:
+            name = base64.urlsafe_b64encode(uuid.uuid4().bytes).decode().rstrip("=")
+            file = properties(self.folder / "server.properties", self.settings)
+            run(*JAVA, "-cp", kafka_jars(), "kafka.tools.StorageTool", "format", f"--cluster-id={name}", "-c", file)
+            self.start()
+        except BaseException:
+            self.__exit__()
+            raise
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.kill()
+        self._temporary.cleanup()
+
+    def start(self) -> None:
+        """Starts the broker, and waits until it listens, which it does after its recovery."""
+        log, file = self.folder / "log", properties(self.folder / "server.properties", self.settings)
+        process = self.process = spawn(self.java, log, "kafka.Kafka", file)
+
+        def listens() -> bool:
+            if process.poll() is not None:
+                raise RuntimeError(f"Kafka has ended:\n{log.read_text()[-4000:]}")
+            with socket.create_connection(("127.0.0.1", int(self.bootstrap.split(":")[1]))):
+                return True
+
+        until("Kafka", listens)
+
+    def kill(self) -> None:
+        """Ends the process by SIGKILL."""
+        if self.process:
+            self.process.kill()
+            self.process.wait()
+            self.process = None
+
+    def login(self, user: str, password: str) -> dict[str, str]:
+        """Returns librdkafka's settings for `secure`."""
+        return {
+            "bootstrap.servers": self.secure,
+            "security.protocol": "SASL_SSL",
+            "ssl.ca.location": str(self.folder / "secure/clients/ca.pem"),
+            "sasl.mechanism": "SCRAM-SHA-512",
+            "sasl.username": user,
+            "sasl.password": password,
+        }
+
+    def run(self, *arguments: str) -> str:
+        """Runs a command of `millrace` against Kafka, which saves the start of a JVM. Returns its output."""
+        return run(self.millrace, *arguments, "--bootstrap", self.bootstrap)
