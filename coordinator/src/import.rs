@@ -14,6 +14,7 @@ pub struct Import {
     /// Whether these are the start offsets of a share group.
     pub is_share: bool,
     /// Each partition, with our own topic id, has an offset and the metadata of its commit.
+    /// A negative offset says that the source has none.
     pub offsets: BTreeMap<TopicPartition, (Offset, Arc<str>)>,
 }
 
@@ -22,6 +23,17 @@ pub struct Import {
 pub struct Imported {
     /// The partitions that keep their offset, because the group has committed it here, or is about to.
     pub kept: Vec<TopicPartition>,
+}
+
+/// The imports that one group holds in mirrors.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct HeldImports {
+    /// The group id.
+    pub group: Arc<str>,
+    /// Whether it is a share group.
+    pub is_share: bool,
+    /// The epoch of each import.
+    pub epochs: BTreeMap<TopicPartition, u64>,
 }
 
 /// The offset that an import finds in a partition.
@@ -38,6 +50,11 @@ pub(crate) enum Found {
 }
 
 impl Found {
+    /// Whether this is an import from before the epoch `read_in`. One of the same epoch may be the later read.
+    pub(crate) const fn is_older(self, read_in: u64) -> bool {
+        matches!(self, Self::Import { epoch, .. } if epoch < read_in)
+    }
+
     /// Whether an import that was read in the epoch `read_in` writes a record. It must not rewind a group that has moved
     /// here. An equal offset gets the newer mark, or a delayed import of an epoch in between would replace it.
     #[mutation(ImportOverCommit => true)]

@@ -41,7 +41,7 @@ mod work;
 
 pub use catalog::{AdoptedTopic, Catalog};
 pub use config::{Assignor, ConsumerConfig, ConsumerTiming, GroupConfig, Migration, ShareSettings};
-pub use import::{Import, Imported};
+pub use import::{HeldImports, Import, Imported};
 pub use outcome::{Outcome, Record, TransactionalWrite, Written};
 pub use pattern::Pattern;
 pub use request::share::{

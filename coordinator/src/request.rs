@@ -31,6 +31,8 @@ pub enum GroupRequest {
     WriteMarker(Marker, Option<VerificationToken>),
     /// Takes over the offsets that this group has at the source of an adoption.
     Import(Arc<str>, Import),
+    /// Lists the imports, to compare them with a read of the source in this epoch of the metadata.
+    ListImports(u64),
     /// `OffsetFetch` of one group.
     Fetch(FetchOffsets),
     /// `OffsetDelete`.

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use millrace_types::{ErrorCode, LeaderEpoch, Offset, TopicId};
 
 use crate::config::Assignor;
-use crate::import::Imported;
+use crate::import::{HeldImports, Imported};
 use crate::state::{ConsumerState, GroupState, GroupType};
 
 /// The response to a [`GroupRequest`](crate::GroupRequest): the variant of the same name, or [`GroupResponse::Failed`].
@@ -32,6 +32,8 @@ pub enum GroupResponse {
     Superseded,
     /// The offsets of an import are committed.
     Import(Imported),
+    /// The groups that hold imports.
+    ListImports(Vec<HeldImports>),
     /// `OffsetFetch`.
     Fetch(FetchedOffsets),
     /// `OffsetDelete`: topics and partitions in the order of the request.

@@ -2,7 +2,7 @@
 
 use millrace_cluster::calls::{RoutedAnswer, RoutedCall};
 use millrace_coordinator::transaction::{TransactionRequest, TransactionResponse};
-use millrace_coordinator::{GroupRequest, GroupResponse, ShareResponse};
+use millrace_coordinator::{GroupRequest, GroupResponse, HeldImports, ShareResponse};
 use millrace_metadata::{Command, CommandResult};
 use millrace_replica::{PartitionAnswer, PartitionOp};
 use millrace_types::{BrokerId, ErrorCode, Instant, TopicPartition};
@@ -60,6 +60,7 @@ impl Answer {
             Self::Routed(answer) => answer,
             Self::Group(GroupResponse::Share(ShareResponse::Call(answer))) => RoutedAnswer::Data(answer.encode()),
             Self::Group(GroupResponse::Import(imported)) => RoutedAnswer::Data(imported.encode()),
+            Self::Group(GroupResponse::ListImports(held)) => RoutedAnswer::Data(HeldImports::encode(&held)),
             Self::Partition(PartitionAnswer::MarkerCommitted { .. })
             | Self::Metadata(CommandResult::DeletedTopics(_)) => RoutedAnswer::Done,
             Self::Transaction(TransactionResponse::Done) | Self::Group(GroupResponse::MarkerWritten) => {

@@ -65,6 +65,13 @@ pub enum RoutedCall {
         /// The offsets, in the coordinator's own format.
         body: Bytes,
     },
+    /// Asks one group coordinator for the imports that it holds (rule E10). The answer is [`RoutedAnswer::Data`].
+    ListImports {
+        /// The coordinator's partition of `__consumer_offsets`.
+        coordinator: i32,
+        /// The epoch of the metadata before the caller has read the source.
+        epoch: u64,
+    },
     /// Asks the leader of a partition for its high watermark. The answer is [`RoutedAnswer::Data`] with an `int64`.
     HighWatermark(TopicPartition),
 }
@@ -92,9 +99,11 @@ impl RoutedCall {
     pub const fn without_receiver(&self) -> RoutedAnswer {
         RoutedAnswer::Failed(match self {
             Self::WriteMarker { .. } | Self::HighWatermark(_) => ErrorCode::NotLeaderOrFollower,
-            Self::Verify { .. } | Self::FindTransaction { .. } | Self::Share { .. } | Self::Import { .. } => {
-                ErrorCode::CoordinatorNotAvailable
-            }
+            Self::Verify { .. }
+            | Self::FindTransaction { .. }
+            | Self::Share { .. }
+            | Self::Import { .. }
+            | Self::ListImports { .. } => ErrorCode::CoordinatorNotAvailable,
         })
     }
 }

@@ -16,6 +16,7 @@ const SHARE: u8 = 5;
 const DATA: u8 = 6;
 const HIGH_WATERMARK: u8 = 7;
 const IMPORT: u8 = 8;
+const LIST_IMPORTS: u8 = 9;
 
 /// The bits of the flags byte of a marker. A verification uses only `FLOW_V2`.
 const FLOW_V2: u8 = 1;
@@ -51,6 +52,7 @@ impl Message {
                     RoutedCall::FindTransaction { .. } => FIND_TRANSACTION,
                     RoutedCall::Share { .. } => SHARE,
                     RoutedCall::Import { .. } => IMPORT,
+                    RoutedCall::ListImports { .. } => LIST_IMPORTS,
                     RoutedCall::HighWatermark(_) => HIGH_WATERMARK,
                 });
                 out.put_u64(*token);
@@ -106,6 +108,7 @@ fn put_call(out: &mut BytesMut, call: &RoutedCall) {
             put_text(out, group);
             put_bytes(out, body);
         }
+        RoutedCall::ListImports { epoch, .. } => out.put_u64(*epoch),
         RoutedCall::HighWatermark(_) => {}
     }
 }
@@ -138,6 +141,7 @@ fn read_call(kind: u8, destination: TopicPartition, fields: &mut Fields) -> Resu
         },
         SHARE => RoutedCall::Share { group: read_text(fields, "group id")?, body: read_bytes(fields, "request")? },
         IMPORT => RoutedCall::Import { group: read_text(fields, "group id")?, body: read_bytes(fields, "offsets")? },
+        LIST_IMPORTS => RoutedCall::ListImports { coordinator: destination.partition, epoch: fields.u64("epoch")? },
         HIGH_WATERMARK => RoutedCall::HighWatermark(destination),
         kind => return Err(PeerWireError::Kind { what: "a routed call", kind }),
     })

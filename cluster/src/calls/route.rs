@@ -46,6 +46,9 @@ pub fn route(directory: &Directory, call: &RoutedCall) -> Route {
                 Some(TopicPartition::new(topic.id, coordinator_partition(group, topic.partition_count())?))
             })
         }
+        RoutedCall::ListImports { coordinator, .. } => {
+            image.topic(CONSUMER_OFFSETS).map(|topic| TopicPartition::new(topic.id, *coordinator))
+        }
         RoutedCall::HighWatermark(partition) => Some(*partition),
         RoutedCall::FindTransaction { coordinator, .. } => {
             image.topic(TRANSACTION_STATE).map(|topic| TopicPartition::new(topic.id, *coordinator))

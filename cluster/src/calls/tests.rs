@@ -39,7 +39,7 @@ fn marker(topic: &str) -> RoutedCall {
     RoutedCall::WriteMarker { topic: topic.into(), partition: 0, marker }
 }
 
-fn all_calls() -> [RoutedCall; 6] {
+fn all_calls() -> [RoutedCall; 7] {
     let (topic, flow) = (Arc::<str>::from("t"), TransactionFlow::V1);
     [
         marker("t"),
@@ -54,6 +54,7 @@ fn all_calls() -> [RoutedCall; 6] {
         RoutedCall::Share { group: "g".into(), body: Bytes::from_static(b"question") },
         RoutedCall::Import { group: "g".into(), body: Bytes::from_static(b"offsets") },
         RoutedCall::HighWatermark(DATA),
+        RoutedCall::ListImports { coordinator: 0, epoch: 8 },
     ]
 }
 
@@ -153,6 +154,7 @@ fn each_kind_of_call_reaches_the_leader_and_brings_its_answer_back() {
         RoutedAnswer::Data(Bytes::from_static(b"result")),
         RoutedAnswer::Data(Bytes::from_static(b"kept")),
         RoutedAnswer::Data(Bytes::from_static(&[0; 8])),
+        RoutedAnswer::Data(Bytes::from_static(b"held")),
     ];
     for (number, (call, answer)) in (0..).zip(all_calls().into_iter().zip(answers)) {
         one.call(0, number, call.clone());

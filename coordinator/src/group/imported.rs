@@ -1,11 +1,13 @@
 //! The offsets that a group has in adopted topics (rule E10).
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use millrace_types::{Offset, TopicPartition};
 
 use super::{Group, Work};
-use crate::import::Found;
+use crate::catalog::Catalog;
+use crate::import::{Found, HeldImports};
 use crate::record::{OffsetMark, OffsetValue, offset_key};
 
 impl Group {
@@ -28,6 +30,20 @@ impl Group {
             // The offset belongs to an earlier topic of this name, whose deletion the coordinator has missed.
             Some(OffsetMark::Committed(_)) | None => Found::Nothing,
         }
+    }
+
+    /// The group's imports in mirrors.
+    pub(crate) fn imports(&self, catalog: &dyn Catalog) -> HeldImports {
+        let mut epochs = BTreeMap::new();
+        for (name, offsets) in &self.offsets {
+            let Some(topic) = catalog.adopted(name).filter(|topic| topic.is_mirror) else { continue };
+            for (partition, value) in offsets {
+                if let Some(OffsetMark::Imported(epoch)) = value.mark {
+                    epochs.insert(TopicPartition::new(topic.id, *partition), epoch);
+                }
+            }
+        }
+        HeldImports { group: self.id.clone(), is_share: false, epochs }
     }
 
     pub(crate) fn write_offset(&mut self, topic: &Arc<str>, partition: i32, value: OffsetValue, work: &mut Work<'_>) {

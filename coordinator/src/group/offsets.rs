@@ -87,7 +87,7 @@ impl Group {
     }
 
     /// Removes the partition's committed offset and appends a tombstone. Does nothing if no offset is committed.
-    pub(super) fn delete_offset(&mut self, topic: &Arc<str>, partition: i32, work: &mut Work<'_>) {
+    pub(crate) fn delete_offset(&mut self, topic: &Arc<str>, partition: i32, work: &mut Work<'_>) {
         if self.offsets.get(topic).is_some_and(|partitions| partitions.contains_key(&partition)) {
             work.append(offset_key(&self.id, topic, partition), None);
             self.apply_offset(topic, partition, None);

@@ -1,10 +1,10 @@
-//! The bytes of an import and of its result, as specified in `docs/peer_protocol.md`.
+//! The bytes of an import, of its result and of a list of imports, as specified in `docs/peer_protocol.md`.
 
 use bytes::Bytes;
 
 use super::FormatError;
 use super::flexible::{decode, encode, read_all, read_partition, write_partition};
-use crate::import::{Import, Imported};
+use crate::import::{HeldImports, Import, Imported};
 
 impl Import {
     /// Encodes the import for another broker.
@@ -56,5 +56,42 @@ impl Imported {
     /// When the bytes are not the result of an import.
     pub fn decode(bytes: &[u8]) -> Result<Self, FormatError> {
         decode(bytes, "Imported", |reader| Ok(Self { kept: read_all(reader, (20, "kept"), read_partition)? }))
+    }
+}
+
+impl HeldImports {
+    /// Encodes a list for another broker.
+    #[must_use]
+    pub fn encode(all: &[Self]) -> Bytes {
+        encode(|writer| {
+            writer.count(all.len());
+            for held in all {
+                writer.string(&held.group);
+                writer.int8(held.is_share.into());
+                writer.count(held.epochs.len());
+                for (partition, epoch) in &held.epochs {
+                    write_partition(writer, *partition);
+                    writer.int64(epoch.cast_signed());
+                }
+            }
+        })
+    }
+
+    /// Decodes a list.
+    ///
+    /// # Errors
+    /// When the bytes are not a list of imports.
+    pub fn decode(bytes: &[u8]) -> Result<Vec<Self>, FormatError> {
+        decode(bytes, "HeldImports", |reader| {
+            read_all(reader, (3, "groups"), |reader| {
+                Ok(Self {
+                    group: reader.string("group")?.into(),
+                    is_share: reader.int8("kind")? != 0,
+                    epochs: read_all(reader, (28, "imports"), |reader| {
+                        Ok((read_partition(reader)?, reader.int64("epoch")?.cast_unsigned()))
+                    })?,
+                })
+            })
+        })
     }
 }

@@ -2,17 +2,34 @@
 
 use std::sync::Arc;
 
-use millrace_types::{ErrorCode, Now};
+use millrace_types::{ErrorCode, Now, TopicPartition};
 
 use super::GroupShard;
 use super::limits::OFFSET_BYTES;
 use crate::group::Group;
-use crate::import::{Found, Import, Imported};
+use crate::import::{Found, HeldImports, Import, Imported};
 use crate::outcome::Outcome;
 use crate::record::{MAX_STRING_BYTES, OffsetMark, OffsetValue};
 
 impl GroupShard {
-    /// Imports offsets of the group `id`, whether or not it has members here.
+    /// Lists the imports in mirrors. The limits of the shard's offsets also bound the list.
+    pub(super) fn list_imports(&mut self, epoch: u64) -> Result<Vec<HeldImports>, ErrorCode> {
+        let catalog = &*self.catalog;
+        if catalog.version() < epoch.cast_signed() {
+            return Err(ErrorCode::CoordinatorNotAvailable);
+        }
+        self.listed_in = self.listed_in.max(epoch);
+        let all = self.groups.values().map(|group| group.imports(catalog)).chain(self.shares.imports(catalog));
+        Ok(all.filter(|held| !held.epochs.is_empty()).collect())
+    }
+
+    fn remove_import(&mut self, now: Now, id: &str, topic: &Arc<str>, at: TopicPartition, out: &mut Outcome) {
+        if self.with_group(now, id, out, |group, work| group.delete_offset(topic, at.partition, work)).is_none() {
+            self.with_shares(now, out, |shares, env| shares.remove_import(id, at, env));
+        }
+    }
+
+    /// Imports or removes offsets of the group `id`, whether or not it has members here.
     pub(super) fn import(
         &mut self,
         now: Now,
@@ -22,13 +39,13 @@ impl GroupShard {
     ) -> Result<Imported, ErrorCode> {
         let Import { epoch, is_share, offsets } = import;
         let (catalog, group) = (&*self.catalog, self.groups.get(id));
-        let (mut kept, mut writes) = (Vec::new(), Vec::new());
+        let (mut kept, mut writes, mut gone) = (Vec::new(), Vec::new(), Vec::new());
         for (at, (offset, metadata)) in offsets {
             let has_partition =
                 |name: &Arc<str>| catalog.topic(name).is_some_and(|(_, count)| (0..count).contains(&at.partition));
             let topic = match catalog.topic_name(at.topic).filter(has_partition) {
                 None if catalog.version() < epoch.cast_signed() => return Err(ErrorCode::CoordinatorNotAvailable),
-                Some(name) if offset >= 0 && catalog.adopted(&name).is_some_and(|topic| topic.is_mirror) => name,
+                Some(name) if catalog.adopted(&name).is_some_and(|topic| topic.is_mirror) => name,
                 _ => continue,
             };
             let found = match group {
@@ -42,12 +59,17 @@ impl GroupShard {
             if metadata.len() > room.min(MAX_STRING_BYTES) {
                 return Err(ErrorCode::OffsetMetadataTooLarge);
             }
-            if found.gives_way(epoch) {
+            if offset < 0 {
+                gone.extend(found.is_older(epoch).then_some((topic, at)));
+            } else if found == Found::Nothing && epoch < self.listed_in {
+                return Err(ErrorCode::FencedStateEpoch);
+            } else if found.gives_way(epoch) {
                 writes.push((topic, at, offset, metadata));
             } else if found == Found::Commit {
                 kept.push(at);
             }
         }
+        gone.iter().for_each(|(topic, at)| self.remove_import(now, id, topic, *at, out));
         if writes.is_empty() {
             return Ok(Imported { kept });
         }
@@ -57,7 +79,7 @@ impl GroupShard {
             return Ok(Imported { kept });
         }
         self.check_offsets(id, writes.iter().map(|(topic, at, _, metadata)| (&**topic, at.partition, &**metadata)))?;
-        if group.is_none() {
+        if !self.groups.contains_key(id) {
             self.check_new_group()?;
             self.groups.insert(id.clone(), Group::new(id.clone()));
         }

@@ -139,7 +139,7 @@ pub(super) fn fits_records(request: &GroupRequest) -> bool {
             fits(&commit.group) && commit.topics.iter().all(|topic| fits(&topic.name))
         }
         GroupRequest::Import(group, _) => fits(group),
-        GroupRequest::WriteMarker(..) => true,
+        GroupRequest::WriteMarker(..) | GroupRequest::ListImports(_) => true,
         GroupRequest::Fetch(request) => fits(&request.group),
         GroupRequest::DeleteOffsets(request) => fits(&request.group),
         // These requests only look up groups, so they need no length check: an overlong name simply matches no group.

@@ -47,6 +47,8 @@ pub struct GroupShard {
     usage: Usage,
     /// The group at which the search for expired offsets continues.
     expiry_from: Option<Arc<str>>,
+    /// The newest epoch for which the imports were listed. An older import may add no offset (rule E10).
+    listed_in: u64,
     transactions: transactions::Transactions,
 }
 
@@ -64,6 +66,7 @@ impl GroupShard {
             timers: Timers::new(),
             usage: Usage::default(),
             expiry_from: None,
+            listed_in: 0,
             transactions: transactions::Transactions::default(),
         }
     }

@@ -35,6 +35,9 @@ impl GroupShard {
             GroupRequest::Import(id, import) => {
                 self.import(now, &id, import, out).map_or_else(GroupResponse::Failed, GroupResponse::Import)
             }
+            GroupRequest::ListImports(epoch) => {
+                self.list_imports(epoch).map_or_else(GroupResponse::Failed, GroupResponse::ListImports)
+            }
             GroupRequest::Fetch(request) => {
                 self.fetch(request).map_or_else(GroupResponse::Failed, GroupResponse::Fetch)
             }

@@ -6,7 +6,8 @@ use millrace_types::{ErrorCode, Offset, TopicPartition};
 
 use super::leader::Leader;
 use super::{Env, ShareGroups};
-use crate::import::Found;
+use crate::catalog::Catalog;
+use crate::import::{Found, HeldImports};
 
 impl ShareGroups {
     /// Compares an import with the start offset of the group `id` in a partition.
@@ -15,6 +16,24 @@ impl ShareGroups {
             let is_equal = delivery.start() == start;
             delivery.leader.imported_in.map_or(Found::Commit, |epoch| Found::Import { epoch, is_equal })
         })
+    }
+
+    /// Each group's imports in mirrors.
+    pub(crate) fn imports(&self, catalog: &dyn Catalog) -> impl Iterator<Item = HeldImports> {
+        self.groups.values().map(move |group| {
+            let adopted = |id| catalog.adopted(&catalog.topic_name(id)?);
+            let all = group.partitions.iter().filter_map(|(at, delivery)| Some((*at, delivery.leader.imported_in?)));
+            let epochs = all.filter(|(at, _)| adopted(at.topic).is_some_and(|topic| topic.is_mirror)).collect();
+            HeldImports { group: group.id.clone(), is_share: true, epochs }
+        })
+    }
+
+    /// Removes a start offset. A group without members goes with its last one, since share groups never expire.
+    pub(crate) fn remove_import(&mut self, id: &str, at: TopicPartition, env: &mut Env<'_>) {
+        self.with_group(id, env, |group, work| group.remove_partition(at, work));
+        if self.groups.get(id).is_some_and(|group| group.partitions.is_empty()) {
+            self.delete(id, env);
+        }
     }
 
     /// Sets start offsets that were read in the metadata's `epoch`, and creates the group if necessary.

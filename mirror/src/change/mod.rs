@@ -4,6 +4,7 @@ pub(crate) mod offsets;
 mod propose;
 pub(crate) mod scope;
 pub(crate) mod security;
+pub(crate) mod sweep;
 pub(crate) mod topics;
 
 pub(crate) use self::propose::propose;

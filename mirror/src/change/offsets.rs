@@ -41,7 +41,7 @@ pub(crate) async fn import(
     together(imports.map(|(group, import)| send(here, timing, deadline, group, import))).await
 }
 
-async fn send(
+pub(super) async fn send(
     here: &dyn Here,
     timing: Timing,
     deadline: Instant,
@@ -62,6 +62,9 @@ async fn send(
             ErrorCode::InconsistentGroupProtocol => "a group of another kind has its id here",
             ErrorCode::GroupMaxSizeReached | ErrorCode::PolicyViolation => "its coordinator here is full",
             ErrorCode::OffsetMetadataTooLarge => "their metadata do not fit into a record of __consumer_offsets",
+            ErrorCode::FencedStateEpoch => {
+                return Err(ItemError::new(code, failure("a later read has overtaken them")).into());
+            }
             _ if here.now().instant >= deadline => return Err(ItemError::new(code, failure(&code.to_string())).into()),
             _ => {
                 here.sleep(timing.poll).await;

@@ -18,6 +18,7 @@ use super::goals::{Goals, has_stopped};
 use crate::change::offsets::import;
 use crate::change::propose;
 use crate::change::scope::{mirrors, names};
+use crate::change::sweep::sweep;
 use crate::error::{Error, Result};
 use crate::host::{Brokers, Here};
 use crate::report::{Report, Reports};
@@ -43,7 +44,7 @@ struct Waiting {
     /// Our metadata from before the read.
     image: Arc<Image>,
     read_at: Now,
-    groups: Vec<Group>,
+    groups: Arc<[Group]>,
     /// The source's ends after the read.
     goals: Goals,
 }
@@ -72,12 +73,18 @@ impl<'a> Importer<'a> {
         }
         let cluster = source::cluster_without_topics(self.source).await?;
         let (groups, unread) = source::groups_in_use(self.source, &cluster, &names(&mirrors)).await;
+        let groups: Arc<[Group]> = groups.into();
+        let complete = unread.is_empty().then(|| (Arc::clone(&image), Arc::clone(&groups)));
         errors.extend(unread);
         self.waiting = Some(Waiting { image, read_at, groups, goals: Goals::default() });
         self.read_ends(errors).await?;
         // A mirror that is level needs a moment for the newest records.
         self.here.sleep(self.timing.poll).await;
         self.settle(errors).await;
+        // This comes last, so that a slow coordinator does not delay the offsets of the others.
+        if let Some((image, groups)) = complete {
+            errors.extend(sweep(self.source, self.here, self.timing, &image, &mirrors, &groups).await);
+        }
         Ok(())
     }
 

@@ -13,6 +13,7 @@ use super::faults::{Fault, Faults};
 use super::fence;
 use crate::change::offsets::import;
 use crate::change::scope::{Scope, mirrors, names};
+use crate::change::sweep::sweep;
 use crate::change::{propose, security, topics};
 use crate::error::{Result, lines};
 use crate::host::{Brokers, Here};
@@ -212,6 +213,7 @@ impl Check<'_> {
             faults.add(Fault::Members, format!("{group} reads {topic}"));
         }
         if is_last && faults.is_empty() {
+            faults.errors.extend(sweep(source, here, self.timing, &scope.image, &self.mirrors, &groups).await);
             let results = import(here, self.timing, &scope.image, &groups, |at| Some(self.ends.get(&at)?.0)).await;
             faults.errors.extend(results.into_iter().filter_map(Result::err));
         }

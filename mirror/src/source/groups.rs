@@ -2,19 +2,22 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use kafka_protocol::messages::describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestGroup;
-use kafka_protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
+use kafka_protocol::messages::describe_share_group_offsets_request::{
+    DescribeShareGroupOffsetsRequestGroup, DescribeShareGroupOffsetsRequestTopic,
+};
+use kafka_protocol::messages::offset_fetch_request::{OffsetFetchRequestGroup, OffsetFetchRequestTopics};
 use kafka_protocol::messages::{
-    DescribeShareGroupOffsetsRequest, ListGroupsRequest, OffsetFetchRequest, OffsetFetchResponse,
+    DescribeShareGroupOffsetsRequest, FindCoordinatorRequest, ListGroupsRequest, OffsetFetchRequest,
+    OffsetFetchResponse, TopicName,
 };
 use millrace_client::ClientError;
 use millrace_client::core::raw::Target;
-use millrace_metadata::CONSUMER_OFFSETS;
+use millrace_metadata::{CONSUMER_OFFSETS, Topic};
 use millrace_types::acl::Operation;
 use millrace_types::{ErrorCode, Offset};
 
 use super::request::{BATCH, ask, check, text, together};
-use super::topics::Cluster;
+use super::topics::{Cluster, known_to};
 use crate::error::{Error, Result};
 use crate::host::Brokers;
 
@@ -47,17 +50,47 @@ pub struct Committed {
 /// Reads all groups, with their offsets in `topics`. The errors tell which groups or offsets may be missing.
 /// An offset that an open transaction is about to replace is such an error.
 pub async fn groups(brokers: &dyn Brokers, cluster: &Cluster, topics: &[&str]) -> (Vec<Group>, Vec<Error>) {
-    Reader { brokers, topics: topics.iter().copied().collect(), require_stable: true }.all(cluster).await
+    Reader { brokers, topics: topics.iter().copied().collect(), named: None, require_stable: true }.all(cluster).await
 }
 
 /// Like [`groups`], but ignores open transactions. A running application may have one at all times.
 pub async fn groups_in_use(brokers: &dyn Brokers, cluster: &Cluster, topics: &[&str]) -> (Vec<Group>, Vec<Error>) {
-    Reader { brokers, topics: topics.iter().copied().collect(), require_stable: false }.all(cluster).await
+    Reader { brokers, topics: topics.iter().copied().collect(), named: None, require_stable: false }.all(cluster).await
+}
+
+/// Reads a group's offsets in the origins of `mirrors` so that a missing one is known to be deleted. A list of groups
+/// proves nothing: it lacks those of a missing broker, and those that the user may not describe.
+pub(crate) async fn confirmed_offsets(
+    brokers: &dyn Brokers,
+    id: &str,
+    is_share: bool,
+    mirrors: &[&Topic],
+) -> Result<Offsets> {
+    // With `Target::Coordinator`, the client would remember every deleted group.
+    let request = FindCoordinatorRequest::default().with_coordinator_keys(vec![text(id)]);
+    let found = ask!(brokers, Target::Any, FindCoordinator, request)?;
+    let (code, coordinator) =
+        found.coordinators.first().map_or((found.error_code, found.node_id.0), |row| (row.error_code, row.node_id.0));
+    check("FindCoordinator", code, Operation::Describe, id)?;
+    let topics = mirrors.iter().map(|topic| &*topic.name).collect();
+    let reader = Reader { brokers, topics, named: Some(mirrors), require_stable: false };
+    let group = [Group { id: id.to_owned(), is_share, coordinator, has_members: None, offsets: Offsets::new() }];
+    let read =
+        if is_share { reader.starts(coordinator, &group).await } else { reader.committed(coordinator, &group).await };
+    let offsets = read?.pop().ok_or_else(|| Error::malformed("OffsetFetch", "a group is missing"))?.1?;
+    // A deleted topic takes its offsets along, and this broker may be the first to know.
+    let cluster = known_to(brokers, coordinator, mirrors).await?;
+    if let Some(gone) = mirrors.iter().find(|topic| cluster.origin_of(topic).is_none()) {
+        check("Metadata", ErrorCode::UnknownTopicOrPartition.code(), Operation::Describe, &gone.name)?;
+    }
+    Ok(offsets)
 }
 
 struct Reader<'a> {
     brokers: &'a dyn Brokers,
     topics: BTreeSet<&'a str>,
+    /// The topics that the requests name. A request for all omits those that the user may not describe.
+    named: Option<&'a [&'a Topic]>,
     require_stable: bool,
 }
 
@@ -148,14 +181,18 @@ impl Reader<'_> {
     }
 
     async fn fetch(&self, broker: i32, groups: &[Group]) -> Result<OffsetFetchResponse> {
-        let row = OffsetFetchRequestGroup::default().with_topics(None);
+        let topics =
+            self.name(|name, all| OffsetFetchRequestTopics::default().with_name(name).with_partition_indexes(all));
+        let row = OffsetFetchRequestGroup::default().with_topics(topics);
         let rows = groups.iter().map(|group| row.clone().with_group_id(text(&group.id).into())).collect();
         let request = OffsetFetchRequest::default().with_groups(rows).with_require_stable(self.require_stable);
         ask!(self.brokers, Target::Broker(broker), OffsetFetch, request)
     }
 
     async fn starts(&self, broker: i32, groups: &[Group]) -> Result<Vec<(String, Result<Offsets>)>> {
-        let row = DescribeShareGroupOffsetsRequestGroup::default().with_topics(None);
+        let topic = DescribeShareGroupOffsetsRequestTopic::default;
+        let topics = self.name(|name, all| topic().with_topic_name(name).with_partitions(all));
+        let row = DescribeShareGroupOffsetsRequestGroup::default().with_topics(topics);
         let rows = groups.iter().map(|group| row.clone().with_group_id(text(&group.id).into())).collect();
         let request = DescribeShareGroupOffsetsRequest::default().with_groups(rows);
         let response = ask!(self.brokers, Target::Broker(broker), DescribeShareGroupOffsets, request)?;
@@ -172,6 +209,12 @@ impl Reader<'_> {
         Ok(read.collect())
     }
 
+    /// Builds a request's row for each named topic, with all its partitions.
+    fn name<T>(&self, row: impl Fn(TopicName, Vec<i32>) -> T) -> Option<Vec<T>> {
+        let row = |topic: &&Topic| row(text(&topic.name).into(), (0..topic.partition_count()).collect());
+        Some(self.named?.iter().map(row).collect())
+    }
+
     fn offsets<'a>(
         &self,
         api: &'static str,
@@ -186,7 +229,8 @@ impl Reader<'_> {
                 check(api, code, Operation::Describe, group)?;
             }
             for (topic, partition, code, offset, metadata) in rows.filter(|row| self.topics.contains(row.0)) {
-                check(api, code, Operation::Describe, group)?;
+                let name = if code == ErrorCode::TopicAuthorizationFailed.code() { topic } else { group };
+                check(api, code, Operation::Describe, name)?;
                 if offset >= 0 {
                     let metadata = metadata.unwrap_or_default().to_owned();
                     offsets.insert((topic.to_owned(), partition), Committed { offset, metadata });

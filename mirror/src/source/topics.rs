@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::messages::metadata_response::MetadataResponseTopic;
 use kafka_protocol::messages::{DescribeLogDirsRequest, MetadataRequest};
 use millrace_client::ClientError;
@@ -10,7 +11,7 @@ use millrace_metadata::Topic;
 use millrace_types::acl::Operation;
 use millrace_types::{LeaderEpoch, TopicId};
 
-use super::request::{ask, check, together};
+use super::request::{ask, check, text, together};
 use crate::error::{Error, Result};
 use crate::host::Brokers;
 
@@ -82,21 +83,33 @@ impl SourceTopic {
 
 /// Reads the brokers and all topics.
 pub async fn cluster(brokers: &dyn Brokers) -> Result<Cluster> {
-    read(brokers, MetadataRequest::default().with_topics(None)).await
+    read(brokers, Target::Any, MetadataRequest::default().with_topics(None)).await
 }
 
 /// Reads only the brokers.
 pub async fn cluster_without_topics(brokers: &dyn Brokers) -> Result<Cluster> {
-    read(brokers, MetadataRequest::default().with_topics(Some(Vec::new()))).await
+    read(brokers, Target::Any, MetadataRequest::default().with_topics(Some(Vec::new()))).await
 }
 
 /// Like [`cluster`], with the answers to [`SourceTopic::forbids`]. They cost a broker eight checks for each topic.
 pub async fn cluster_with_operations(brokers: &dyn Brokers) -> Result<Cluster> {
-    read(brokers, MetadataRequest::default().with_topics(None).with_include_topic_authorized_operations(true)).await
+    read(
+        brokers,
+        Target::Any,
+        MetadataRequest::default().with_topics(None).with_include_topic_authorized_operations(true),
+    )
+    .await
 }
 
-async fn read(brokers: &dyn Brokers, request: MetadataRequest) -> Result<Cluster> {
-    let response = ask!(brokers, Target::Any, Metadata, request)?;
+/// Reads what one broker knows of `topics`.
+pub(super) async fn known_to(brokers: &dyn Brokers, broker: i32, topics: &[&Topic]) -> Result<Cluster> {
+    let rows = topics.iter().map(|topic| MetadataRequestTopic::default().with_name(Some(text(&topic.name).into())));
+    let request = MetadataRequest::default().with_topics(Some(rows.collect())).with_allow_auto_topic_creation(false);
+    read(brokers, Target::Broker(broker), request).await
+}
+
+async fn read(brokers: &dyn Brokers, to: Target, request: MetadataRequest) -> Result<Cluster> {
+    let response = ask!(brokers, to, Metadata, request)?;
     let id = response.cluster_id.ok_or(ClientError::UnsupportedVersion { api: "Metadata with a cluster id" })?;
     let mut running: Vec<i32> = response.brokers.iter().map(|broker| broker.node_id.0).collect();
     running.sort_unstable();

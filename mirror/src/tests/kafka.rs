@@ -31,6 +31,9 @@ pub(super) struct Kafka {
     /// The group's offset in partition 0 of `t`.
     pub(super) committed: Offset,
     pub(super) has_members: bool,
+    pub(super) is_unlisted: bool,
+    /// The error of the group's offset. Only a request that names the topic gets it.
+    pub(super) offset_error: i16,
     /// Whether the link may use a topic only because it has no ACL, or one that allows everything.
     pub(super) allows_everyone: bool,
     pub(super) hides_configs_and_acls: bool,
@@ -63,14 +66,18 @@ impl Kafka {
                     request.resources.iter().map(|one| result.clone().with_resource_name(one.resource_name.clone()));
                 m::DescribeConfigsResponse::default().with_results(all.collect()).into()
             }
+            RequestKind::FindCoordinator(_) => m::FindCoordinatorResponse::default().into(),
+            RequestKind::ListGroups(_) if self.is_unlisted => m::ListGroupsResponse::default().into(),
             RequestKind::ListGroups(_) => {
                 let group = m::list_groups_response::ListedGroup::default().with_group_id(text("g").into());
                 let state = text(if self.has_members { "PreparingRebalance" } else { "Empty" });
                 m::ListGroupsResponse::default().with_groups(vec![group.with_group_state(state)]).into()
             }
             RequestKind::DescribeGroups(_) => m::DescribeGroupsResponse::default().into(),
-            RequestKind::OffsetFetch(_) => {
-                let rows = vec![OffsetFetchResponsePartition::default().with_committed_offset(self.committed)];
+            RequestKind::OffsetFetch(request) => {
+                let code = request.groups[0].topics.as_ref().map_or(0, |_| self.offset_error);
+                let row = OffsetFetchResponsePartition::default().with_error_code(code);
+                let rows = vec![row.with_committed_offset(self.committed)];
                 let topic = OffsetFetchResponseTopic::default().with_name(text("t").into()).with_partitions(rows);
                 m::OffsetFetchResponse::default().with_topics(vec![topic]).into()
             }

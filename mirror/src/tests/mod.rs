@@ -3,4 +3,5 @@
 mod executor;
 mod kafka;
 mod promotion;
+mod sweep;
 mod world;

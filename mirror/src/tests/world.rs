@@ -9,7 +9,7 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use futures_util::future::LocalBoxFuture;
 use millrace_cluster::calls::{RoutedAnswer, RoutedCall};
-use millrace_coordinator::Import;
+use millrace_coordinator::{HeldImports, Import};
 use millrace_metadata::adoption::Adopted;
 use millrace_metadata::{Command, CommandResult, Image, TopicIds, apply, plan};
 use millrace_types::{Now, Offset, TopicPartition};
@@ -104,9 +104,17 @@ impl Here for World {
     }
 
     fn call(&self, call: RoutedCall) -> LocalBoxFuture<'_, RoutedAnswer> {
+        if let RoutedCall::ListImports { coordinator, .. } = call {
+            let at = TopicPartition::new(self.image().topic("t").unwrap().id, 0);
+            let held = |(epoch, _)| HeldImports { group: "g".into(), is_share: false, epochs: [(at, epoch)].into() };
+            let held = self.imported.get().filter(|_| coordinator == 0).map(held);
+            return Box::pin(std::future::ready(RoutedAnswer::Data(HeldImports::encode(held.as_slice()))));
+        }
         let RoutedCall::Import { body, .. } = call else { panic!("{call:?}") };
         let import = Import::decode(&body).unwrap();
-        if self.imported.get().is_none_or(|(epoch, _)| epoch <= import.epoch) {
+        if import.offsets.values().any(|(offset, _)| *offset < 0) {
+            self.imported.set(self.imported.get().filter(|(epoch, _)| *epoch >= import.epoch));
+        } else if self.imported.get().is_none_or(|(epoch, _)| epoch <= import.epoch) {
             self.imported.set(import.offsets.values().next().map(|(offset, _)| (import.epoch, *offset)));
         }
         Box::pin(std::future::ready(RoutedAnswer::Done))

@@ -64,6 +64,7 @@ fn deliver(now: Now, from: ReplyTo, destination: Destination, call: RoutedCall, 
             Ok(import) => Call::Group(number, GroupRequest::Import(group, import)),
             Err(_) => return reply(from, Answer::Gone(ErrorCode::InvalidRequest), host),
         },
+        RoutedCall::ListImports { epoch, .. } => Call::Group(number, GroupRequest::ListImports(epoch)),
         RoutedCall::HighWatermark(partition) => {
             // A new leader's high watermark may be below that of its predecessor.
             let view = host.context().front.directory.partition(&partition);

@@ -85,6 +85,11 @@ impl Stage {
         }
     }
 
+    fn held(&mut self, epoch: u64) -> Vec<HeldImports> {
+        let GroupResponse::ListImports(held) = self.ask(GroupRequest::ListImports(epoch)) else { panic!() };
+        HeldImports::decode(&HeldImports::encode(&held)).unwrap()
+    }
+
     fn fetched(&mut self, group: &str) -> Option<FetchedOffset> {
         let fetch = FetchOffsets { member: None, group: group.into(), topics: None, require_stable: false };
         let GroupResponse::Fetch(mut fetched) = self.ask(GroupRequest::Fetch(fetch)) else { panic!() };
@@ -124,6 +129,45 @@ fn a_group_that_has_moved_here_is_not_rewound() {
     assert_eq!(stage.fetch("a", 10, thirty()), [(10, 19, 1)]);
     stage.reload(MIRROR);
     assert_eq!(["c", "g"].map(|group| stage.import(group, 7, 5)), [Ok((0, 1)); 2]);
+    assert_eq!(["c", "g"].map(|group| stage.import(group, 7, -1)), [Ok((0, 0)); 2]);
+    assert_eq!(stage.held(7), []);
+}
+
+#[test]
+fn a_removal_takes_only_older_imports_of_mirrors() {
+    let mut stage = Stage::mirror();
+    assert_eq!(["c", "g"].map(|group| stage.import(group, 6, 10)), [Ok((1, 0)); 2]);
+    for (topic, epoch) in [(PROMOTED, 7), (OTHER_COPY, 7), (MIRROR, 5), (MIRROR, 6)] {
+        stage.reload(topic);
+        assert_eq!(["c", "g"].map(|group| stage.import(group, epoch, -1)), [Ok((0, 0)); 2]);
+    }
+    let held = |id: &str| HeldImports { group: id.into(), is_share: id == "g", epochs: [(PARTITION, 6)].into() };
+    assert_eq!(stage.held(7), ["c", "g"].map(held));
+    assert_eq!(["c", "g"].map(|group| stage.import(group, 7, -1)), [Ok((1, 0)); 2]);
+    stage.reload(MIRROR);
+    assert_eq!(["c", "g"].map(|group| stage.fetched(group)), [None, None]);
+}
+
+#[test]
+fn a_group_without_members_goes_with_its_last_import() {
+    let mut stage = Stage::mirror();
+    let others = stage.shard.len();
+    for is_share in [false, true] {
+        for (epoch, offset, groups) in [(6, 5, 1), (7, -1, 0), (8, -1, 0)] {
+            let import = Import { epoch, is_share, offsets: [(PARTITION, (offset, "".into()))].into() };
+            stage.ask(GroupRequest::Import("brief".into(), import));
+            assert_eq!(stage.shard.len(), others + groups);
+        }
+    }
+}
+
+#[test]
+fn an_import_from_before_a_list_adds_no_offset() {
+    let mut stage = Stage::mirror();
+    assert_eq!(stage.ask(GroupRequest::ListImports(11)), GroupResponse::Failed(ErrorCode::CoordinatorNotAvailable));
+    assert!(stage.held(7).is_empty() && stage.held(5).is_empty());
+    assert_eq!(["c", "g"].map(|group| stage.import(group, 6, 5)), [Err(ErrorCode::FencedStateEpoch); 2]);
+    assert_eq!(["c", "g"].map(|group| stage.import(group, 7, 5)), [Ok((1, 0)); 2]);
 }
 
 #[test]

@@ -1,0 +1,139 @@
+//! Removes the imports that the source no longer has (rule E10).
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use millrace_cluster::calls::{RoutedAnswer, RoutedCall};
+use millrace_coordinator::{HeldImports, Import};
+use millrace_metadata::adoption::AdoptionCommand;
+use millrace_metadata::{CONSUMER_OFFSETS, Image, ItemError, Topic};
+use millrace_types::{ErrorCode, Instant, TopicId, TopicPartition};
+
+use super::offsets::send;
+use super::propose;
+use crate::error::{Error, Result};
+use crate::host::{Brokers, Here};
+use crate::source::{self, Group, together};
+use crate::timing::Timing;
+
+/// Removes the imports in `mirrors` that `groups` lack. These come from a read without errors, and `image` is our
+/// metadata from before it.
+pub(crate) async fn sweep(
+    source: &dyn Brokers,
+    here: &dyn Here,
+    timing: Timing,
+    image: &Image,
+    mirrors: &[Arc<Topic>],
+    groups: &[Group],
+) -> Vec<Error> {
+    let topics = mirrors.iter().map(|topic| (topic.id, &**topic)).collect();
+    let sweep = Sweep { source, here, timing, epoch: image.epoch(), topics };
+    let mut errors = Vec::new();
+    let mut missing = sweep.missing(groups, &mut errors).await;
+    if missing.is_empty() {
+        return errors;
+    }
+    sweep.spare_stopped(&mut missing, &mut errors).await;
+    let deadline = here.now().instant.after(timing.patience);
+    let results = together(missing.iter().map(|held| sweep.remove(held, deadline))).await;
+    if results.contains(&Ok(true)) && here.image().epoch() == sweep.epoch {
+        // Any entry gives the next read a later epoch.
+        let note = |topic: &Arc<Topic>| Some((topic.id, topic.adopted.as_ref()?.level_at.saturating_add(1)));
+        let note = AdoptionCommand::Level(mirrors.iter().take(1).filter_map(note).collect());
+        errors.extend(propose(here, note).await.err());
+    }
+    errors.extend(results.into_iter().filter_map(Result::err));
+    errors
+}
+
+struct Sweep<'a> {
+    source: &'a dyn Brokers,
+    here: &'a dyn Here,
+    timing: Timing,
+    epoch: u64,
+    topics: BTreeMap<TopicId, &'a Topic>,
+}
+
+impl Sweep<'_> {
+    /// The imports that `groups` lack.
+    async fn missing(&self, groups: &[Group], errors: &mut Vec<Error>) -> Vec<HeldImports> {
+        let read: BTreeMap<_, _> = groups.iter().map(|one| ((one.id.as_str(), one.is_share), &one.offsets)).collect();
+        let lacking = |mut held: HeldImports| {
+            let theirs = read.get(&(&*held.group, held.is_share));
+            let has = |key| theirs.is_some_and(|offsets| offsets.contains_key(&key));
+            held.epochs.retain(|at, _| self.key(*at).is_some_and(|key| !has(key)));
+            (!held.epochs.is_empty()).then_some(held)
+        };
+        let count = self.here.image().topic(CONSUMER_OFFSETS).map_or(0, |topic| topic.partition_count());
+        let deadline = self.here.now().instant.after(self.timing.patience);
+        let lists = together((0..count).map(|coordinator| self.list(coordinator, deadline))).await;
+        let lists = lists.into_iter().filter_map(|list| list.map_err(|error| errors.push(error)).ok());
+        lists.flatten().filter_map(lacking).collect()
+    }
+
+    async fn list(&self, coordinator: i32, deadline: Instant) -> Result<Vec<HeldImports>> {
+        loop {
+            let code = match self.here.call(RoutedCall::ListImports { coordinator, epoch: self.epoch }).await {
+                RoutedAnswer::Data(body) => match HeldImports::decode(&body) {
+                    Ok(held) => return Ok(held),
+                    Err(_) => ErrorCode::CorruptMessage,
+                },
+                RoutedAnswer::Failed(code) => code,
+                RoutedAnswer::Done | RoutedAnswer::TopicDeleted => ErrorCode::UnknownServerError,
+            };
+            if self.here.now().instant >= deadline {
+                return Err(unfinished(code, &format!("a coordinator here does not list its imports: {code}")));
+            }
+            self.here.sleep(self.timing.poll).await;
+        }
+    }
+
+    /// Leaves out the topics in which a partition has stopped, or may have. Ours may be their only offsets.
+    async fn spare_stopped(&self, missing: &mut Vec<HeldImports>, errors: &mut Vec<Error>) {
+        let reports = self.here.reports().await;
+        let mut running: BTreeSet<TopicId> =
+            missing.iter().flat_map(|held| held.epochs.keys().map(|at| at.topic)).collect();
+        running.retain(|id| {
+            let Some(topic) = self.topics.get(id) else { return false };
+            (0..topic.partition_count()).all(|index| {
+                let report = reports.get(&TopicPartition::new(*id, index));
+                if report.is_none() {
+                    let cause = format!("{}-{index} has no leader here", topic.name);
+                    errors.push(unfinished(ErrorCode::LeaderNotAvailable, &cause));
+                }
+                report.is_some_and(|report| report.stop.is_none())
+            })
+        });
+        missing.retain_mut(|held| {
+            held.epochs.retain(|at, _| running.contains(&at.topic));
+            !held.epochs.is_empty()
+        });
+    }
+
+    /// Removes the imports whose absence the source confirms. Returns whether one of them needs a later epoch.
+    async fn remove(&self, held: &HeldImports, deadline: Instant) -> Result<bool> {
+        if self.here.now().instant >= deadline {
+            return Err(unfinished(ErrorCode::RequestTimedOut, "they are too many for one round"));
+        }
+        let topics: BTreeMap<_, _> = held.epochs.keys().filter_map(|at| self.topics.get_key_value(&at.topic)).collect();
+        let topics: Vec<&Topic> = topics.into_values().copied().collect();
+        let theirs = source::confirmed_offsets(self.source, &held.group, held.is_share, &topics).await?;
+        let mut gone = held.epochs.clone();
+        gone.retain(|at, _| self.key(*at).is_some_and(|key| !theirs.contains_key(&key)));
+        if gone.values().any(|epoch| *epoch < self.epoch) {
+            let offsets = gone.keys().map(|at| (*at, (-1, Arc::default()))).collect();
+            let removal = Import { epoch: self.epoch, is_share: held.is_share, offsets };
+            send(self.here, self.timing, deadline, &held.group, removal).await?;
+        }
+        Ok(gone.values().any(|epoch| *epoch == self.epoch))
+    }
+
+    /// The source's name for a partition, if it is swept.
+    fn key(&self, at: TopicPartition) -> Option<(String, i32)> {
+        Some((self.topics.get(&at.topic)?.name.to_string(), at.partition))
+    }
+}
+
+fn unfinished(code: ErrorCode, cause: &str) -> Error {
+    ItemError::new(code, format!("offsets that the source has deleted may remain: {cause}")).into()
+}
