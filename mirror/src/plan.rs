@@ -1,12 +1,12 @@
 //! Lists the effects of a link without changing anything, and starts a link (rule E1).
 
 use millrace_client::core::raw::Target;
-use millrace_metadata::adoption::{AdoptionCommand, Link, MirrorTopic};
-use millrace_metadata::security::Authorizer;
+use millrace_metadata::adoption::{AdoptionCommand, FenceAcl, Link, MirrorTopic};
+use millrace_metadata::security::{Authorizer, super_users};
 use millrace_metadata::{Carrier, check_link};
-use millrace_types::acl::Operation;
+use millrace_types::acl::{Acl, Operation, ResourceType};
 
-use crate::change::scope::{Scope, compile};
+use crate::change::scope::{Scope, compile, returned};
 pub use crate::change::topics::LeftOut;
 use crate::change::{propose, security, topics};
 use crate::error::{Error, Result, lines, some_of};
@@ -92,6 +92,8 @@ pub async fn plan(source: &dyn Brokers, here: &dyn Here, pattern: &str) -> Resul
     let (forbidden, others): (Vec<_>, Vec<_>) = errors.iter().partition(|error| matches!(error, Error::Forbidden(..)));
     plan.missing_permissions = lines(forbidden);
     plan.warnings.extend(lines(others));
+    plan.warnings.extend(looks_like_glob(pattern));
+    plan.warnings.extend(returned(scope.image.topics().filter(|topic| scope.has_adopted(topic))));
     if cluster.topics.is_empty() && !plan.missing_permissions.is_empty() {
         let text = "the link's user sees no topic at the source: it needs the permissions READ and DESCRIBE_CONFIGS";
         plan.obstacles = std::iter::once(text.to_owned()).chain(plan.missing_permissions.clone()).collect();
@@ -119,6 +121,12 @@ pub async fn start(
 
 fn link(name: &str, addresses: &[String], pattern: &str, cluster_id: &str) -> Link {
     Link { name: name.into(), addresses: addresses.into(), pattern: pattern.into(), cluster_id: cluster_id.into() }
+}
+
+fn looks_like_glob(pattern: &str) -> Option<String> {
+    let is_plain = !pattern.contains(['\\', '[', '(', '{']);
+    let text = "the pattern is a regular expression: write `orders.*` for `orders*`, and `a|b` for `a,b`";
+    (is_plain && pattern.replace(".*", "").contains(['*', ','])).then(|| text.to_owned())
 }
 
 fn may_become_stale(topics: &[MirrorTopic]) -> Option<String> {
@@ -172,7 +180,28 @@ impl Plan {
     async fn add_acls(&mut self, source: &dyn Brokers, scope: &Scope) -> Result<()> {
         let (config, acls) = (&scope.image.local().config, source::acls(source, Target::Any).await?);
         let has_authorizer = acls.is_some();
-        self.acls = acls.into_iter().flatten().filter(security::followed_acls(scope)).count();
+        let acls: Vec<Acl> = acls.into_iter().flatten().filter(security::followed_acls(scope)).collect();
+        self.acls = acls.len();
+        let fences = acls.iter().filter(|acl| **acl == security::fence_acl(&acl.resource_name, FenceAcl::DenyWrite));
+        let is_known = |name: &str| scope.image.topic(name).is_some_and(|ours| security::fence_of(ours).count() > 0);
+        let fenced: Vec<&str> = fences.map(|acl| acl.resource_name.as_str()).filter(|name| !is_known(name)).collect();
+        if !fenced.is_empty() {
+            self.warnings.push(format!(
+                "the source denies everyone to write to {}, and so will this cluster: if an earlier --fence has left \
+                 these ACLs, delete them there",
+                some_of(&fenced)
+            ));
+        }
+        let is_of_cluster = |acl: &Acl| acl.resource_type == ResourceType::Cluster;
+        if Authorizer::of(config).is_enabled()
+            && super_users(config).is_empty()
+            && acls.iter().any(is_of_cluster)
+            && !scope.image.security().acls().iter().any(is_of_cluster)
+        {
+            let text = "the source's ACLs of the cluster could lock you out here: first allow yourself ALL on this \
+                        cluster with `millrace acl add`, or set super.users";
+            self.obstacles.push(text.to_owned());
+        }
         let warning = match (Authorizer::of(config).is_enabled(), config.flag("allow.everyone.if.no.acl.found")) {
             (false, _) if has_authorizer => {
                 "the source's ACLs are not enforced here, so anyone can read the mirrors: set authorizer.class.name"

@@ -90,6 +90,9 @@ fn summary(job: &AdoptionJob) -> String {
             let left = job.seconds_left.map(|left| format!(", {} left", time(Some(left))));
             format!("running on broker {}, {percent} % done{}", job.broker, left.unwrap_or_default())
         }
+        JobState::Done if job.kind == JobKind::Verify && !job.warnings.is_empty() => {
+            format!("equal as far as compared, after {took}")
+        }
         JobState::Done if job.kind == JobKind::Verify => format!("equal, after {took}"),
         JobState::Done => format!("done after {took}"),
         JobState::Differs => format!("differences in {}, after {took}", counted(job.differing, "partition")),

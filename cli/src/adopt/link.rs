@@ -31,7 +31,8 @@ pub(super) struct LinkArgs {
 }
 
 pub(super) fn start(flags: &AdminFlags, args: &LinkArgs) -> Result<(), CliError> {
-    let link = NewLink { addresses: args.from.clone(), pattern: args.topics.clone(), name: args.name.clone() };
+    let addresses = args.from.iter().map(|one| one.trim().to_owned()).filter(|one| !one.is_empty()).collect();
+    let link = NewLink { addresses, pattern: args.topics.clone(), name: args.name.clone() };
     let (method, path) = if args.plan { ("POST", "adoption/plan") } else { ("PUT", "adoption") };
     let plan: AdoptionPlan = flags.ask(method, path, Some(&json!(link)))?;
     print(flags.json, &json!(plan), || text(&plan, args.plan))?;

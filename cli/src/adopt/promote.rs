@@ -1,7 +1,7 @@
 //! `millrace adopt promote`: lets mirrors take writes (rules E11 to E14).
 
 use clap::Args;
-use millrace_http::adoption::{OffsetRange, Promoted, PromotedPartition, PromotionRequest};
+use millrace_http::adoption::{AdoptionStatus, OffsetRange, Promoted, PromotedPartition, PromotionRequest};
 use serde_json::json;
 
 use super::lists::{cell, range, rows, section};
@@ -32,6 +32,11 @@ pub(super) struct PromoteArgs {
 pub(super) fn run(flags: &AdminFlags, args: &PromoteArgs) -> Result<(), CliError> {
     let PromoteArgs { ref topics, all, fence, accept_loss } = *args;
     if !accept_loss && !flags.json {
+        // The promotion reports its own errors, so a failed status only loses this warning.
+        let moved = flags.ask::<AdoptionStatus>("GET", "adoption", None).map(|status| status.moved_groups);
+        if let Some(moved) = moved.ok().filter(|moved| !moved.is_empty()) {
+            complain(&format!("the groups {moved:?} keep the offsets that they committed here, not the source's"));
+        }
         complain("checking that the source has stood still for 10 s; Ctrl-C does not stop the promotion");
     }
     let request = PromotionRequest { topics: topics.clone(), all, fence, accept_loss };

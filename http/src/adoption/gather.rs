@@ -12,6 +12,7 @@ use millrace_types::acl::Operation;
 use millrace_types::{TopicId, TopicPartition};
 use serde::{Deserialize, Serialize};
 
+use super::host::Executor;
 use super::progress::Mirror;
 use crate::caller::Caller;
 use crate::error::ApiError;
@@ -74,8 +75,9 @@ async fn answer(caller: Caller, body: Bytes) -> Result<Bytes, ApiError> {
     let own = move || {
         let mut reports = millrace_server::mirror::reports(&caller.shared);
         reports.retain(|report| wanted.topic.is_none_or(|id| id == report.partition.topic));
-        let findings =
-            caller.adoption.executor.lock().as_ref().filter(|_| wanted.findings).map(|it| it.findings.clone());
+        let image = caller.shared.node.directory.image();
+        let is_wanted = |it: &&Executor| wanted.findings && it.link.as_ref() == image.link();
+        let findings = caller.adoption.executor.lock().as_ref().filter(is_wanted).map(|it| it.findings.clone());
         to_json(&(reports, findings))
     };
     block(own).await.map_err(|error| ApiError::internal(error.to_string()))

@@ -43,6 +43,8 @@ pub(crate) struct Adoption {
 
 /// The outcome of the executor's last round.
 pub(super) struct Executor {
+    /// The link that it follows. The cluster may have another one for up to [`POLL`].
+    pub(super) link: Option<Link>,
     pub(super) findings: Findings,
     /// Each round since this time has had errors.
     pub(super) failing_since: Option<Instant>,
@@ -102,18 +104,18 @@ pub(crate) async fn run(broker: Caller) {
         };
         tokio::select! {
             () = changed => {}
-            () = execute(&broker), if link.is_some() => {}
+            () = execute(&broker, link.as_ref()), if link.is_some() => {}
         }
         *broker.adoption.executor.lock() = None;
     }
 }
 
-async fn execute(broker: &Caller) {
+async fn execute(broker: &Caller, link: Option<&Link>) {
     let publish = |findings: &Findings| {
         let (now, mut executor) = (broker.shared.clock.instant(), broker.adoption.executor.lock());
         let since = executor.take().and_then(|last| last.failing_since).unwrap_or(now);
         let failing_since = (!findings.errors.is_empty()).then_some(since);
-        *executor = Some(Executor { findings: findings.clone(), failing_since });
+        *executor = Some(Executor { link: link.cloned(), findings: findings.clone(), failing_since });
     };
     loop {
         match source(broker) {

@@ -6,7 +6,7 @@ use millrace_metadata::adoption::Reading;
 use millrace_metadata::{Image, SCHEMAS, Topic, is_internal, is_reserved};
 use regex_lite::Regex;
 
-use crate::error::{Error, Result};
+use crate::error::{Error, Result, some_of};
 use crate::host::Here;
 use crate::source::Cluster;
 
@@ -79,4 +79,13 @@ pub(crate) fn mirrors(image: &Image) -> Vec<Arc<Topic>> {
 
 pub(crate) fn names(topics: &[Arc<Topic>]) -> Vec<&str> {
     topics.iter().map(|topic| &*topic.name).collect()
+}
+
+/// Names those of `topics` that went back to the source, which has taken their writes since then (rule E15).
+pub(crate) fn returned<'a>(topics: impl IntoIterator<Item = &'a Arc<Topic>>) -> Option<String> {
+    let returned =
+        topics.into_iter().filter(|topic| topic.adopted.as_ref().is_some_and(|adopted| !adopted.returned.is_empty()));
+    let names: Vec<&str> = returned.map(|topic| &*topic.name).collect();
+    let text = "returned topics do not follow the source (recopy them, or promote other topics by name)";
+    (!names.is_empty()).then(|| format!("{text}: {}", some_of(&names)))
 }

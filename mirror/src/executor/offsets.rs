@@ -164,7 +164,8 @@ fn level_note(mirrors: &[Arc<Topic>], reports: &Reports, longest: Duration) -> O
     let mut is_due = false;
     let level = |topic: &Arc<Topic>| -> Option<(TopicId, Timestamp)> {
         let all = (0..topic.partition_count()).map(|index| (index, reports.get(&TopicPartition::new(topic.id, index))));
-        let running = all.filter(|(index, report)| !has_stopped(topic, *index, *report));
+        // A partition whose stop can end must then know for how long it was behind.
+        let running = all.filter(|(index, _)| !has_stopped(topic, *index, None));
         let level_at = running.map(|(_, report)| report.map_or(0, |report| report.level_at)).min()?;
         let gain = level_at.saturating_sub(topic.adopted.as_ref()?.level_at);
         let interval = i64::try_from(longest.as_millis()).ok()?.min(topic.settings.delete_retention_ms / 4).max(1);

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::pin::pin;
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures_util::future::{Either, join, select};
 use millrace_metadata::Topic;
@@ -41,11 +42,10 @@ pub(super) async fn check(
         records: Faults::default(),
         others: Faults::default(),
     };
-    let has_passed = match select(pin!(check.run(start.after(limit), fence)), here.sleep(limit)).await {
-        Either::Left((has_passed, _)) => has_passed,
-        Either::Right(_) => false,
-    };
-    if has_passed {
+    // Reads take seconds on a large source, which must not use up the time in which it has to stand still.
+    if within(here, limit, check.look_first()).await.is_some()
+        && within(here, limit * 2, check.run(fence)).await == Some(true)
+    {
         return Ok(check.mirrors);
     }
     let mut conditions: Vec<String> = check.records.conditions().chain(check.others.conditions()).collect();
@@ -54,6 +54,13 @@ pub(super) async fn check(
         conditions.push(format!("the source or this cluster answers too slowly for a check within {limit:?}"));
     }
     Err(conditions)
+}
+
+async fn within<T>(here: &dyn Here, limit: Duration, work: impl Future<Output = T>) -> Option<T> {
+    match select(pin!(work), here.sleep(limit)).await {
+        Either::Left((result, _)) => Some(result),
+        Either::Right(_) => None,
+    }
 }
 
 struct Check<'a> {
@@ -72,9 +79,13 @@ struct Check<'a> {
 }
 
 impl Check<'_> {
-    async fn run(&mut self, deadline: Instant, fence: bool) -> bool {
+    async fn look_first(&mut self) {
         self.look_at_records().await;
         self.look_at_others(false).await;
+    }
+
+    async fn run(&mut self, fence: bool) -> bool {
+        let deadline = self.here.now().instant.after(self.timing.still + self.timing.patience);
         // The writers are not stopped for a check that is known to fail.
         if fence && self.is_hopeless(deadline) {
             return false;
@@ -97,7 +108,8 @@ impl Check<'_> {
     }
 
     fn is_hopeless(&self, deadline: Instant) -> bool {
-        self.records.is_lasting() || self.others.is_lasting() || self.still_since.after(self.timing.still) >= deadline
+        let earliest = self.still_since.after(self.timing.still).max(self.here.now().instant);
+        self.records.is_lasting() || self.others.is_lasting() || earliest >= deadline
     }
 
     fn is_selected(&self, name: &str) -> bool {
@@ -192,6 +204,9 @@ impl Check<'_> {
         }
         let scope = Scope::of_link(here)?;
         let cluster = source::cluster(source).await?;
+        if self.names.is_none() {
+            scope.existing(&cluster).into_iter().for_each(|name| faults.add(Fault::NameTaken, name));
+        }
         let followed: Vec<&str> = scope.followed(&cluster).into_iter().filter(|name| self.is_selected(name)).collect();
         faults.errors.extend(security::follow_acls(source, here, &scope).await.err());
         faults.errors.extend(security::follow_quotas(source, here, &scope).await.err());

@@ -15,6 +15,7 @@ pub(super) enum Fault {
     Stopped,
     NotCompared,
     PartitionCount,
+    NameTaken,
     MissingUser,
     Members,
 }
@@ -30,6 +31,7 @@ impl Fault {
             Self::Stopped => "the mirror has stopped (use recopy or --accept-loss)",
             Self::NotCompared => "the last batch is not yet compared with that of the source's leader",
             Self::PartitionCount => "the numbers of partitions differ",
+            Self::NameTaken => "topics are not mirrored, since their names exist here (use recopy, or promote by name)",
             Self::MissingUser => "SCRAM users of the source have no password here",
             Self::Members => "groups still have members at the source",
         }
@@ -54,7 +56,9 @@ impl Faults {
 
     /// Whether a fault needs the operator, so that waiting cannot help.
     pub(super) fn is_lasting(&self) -> bool {
-        self.items.keys().any(|fault| matches!(fault, Fault::Stopped | Fault::MissingUser | Fault::Members))
+        self.items
+            .keys()
+            .any(|fault| matches!(fault, Fault::Stopped | Fault::NameTaken | Fault::MissingUser | Fault::Members))
             || self.errors.iter().any(|error| match error {
                 Error::Source(error) => !error.is_retriable(),
                 Error::Here(_) => false,

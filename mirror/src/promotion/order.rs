@@ -10,6 +10,7 @@ use millrace_types::{ErrorCode, Offset, ProducerId, TopicPartition};
 use super::check::check;
 use super::fence::lift_fence;
 use crate::change::propose;
+use crate::change::scope::returned;
 use crate::error::{Error, Result, some_of};
 use crate::host::{Brokers, Here};
 use crate::report::Reports;
@@ -49,6 +50,9 @@ pub async fn promote(
 ) -> Result<Promoted> {
     let image = here.image();
     let mut mirrors = select(&image, topics)?;
+    if let Some(condition) = returned(mirrors.iter().filter(|topic| image.link_of(topic).is_some())) {
+        return Err(Error::refused(condition));
+    }
     mirrors.retain(|topic| topic.is_mirror());
     if let Some(topic) = mirrors.iter().find(|topic| image.link_of(topic).is_none()) {
         return Err(Error::refused(format!("no link feeds topic {}, so it needs --accept-loss", topic.name)));

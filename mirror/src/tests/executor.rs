@@ -108,6 +108,18 @@ fn an_idle_link_writes_only_the_notes_of_compacted_topics() {
 }
 
 #[test]
+fn a_plan_warns_of_tombstones_that_may_not_outlast_the_copy() {
+    for (retention, warns) in [("100", true), ("86400000", false)] {
+        let world = World::new();
+        world.kafka.borrow_mut().config = vec![("cleanup.policy", "compact"), ("delete.retention.ms", retention)];
+        world.run(async {
+            let warnings = plan(&world.kafka, &world, ".*").await.unwrap().warnings;
+            assert_eq!(warnings.iter().any(|text| text.contains("delete.retention.ms")), warns);
+        });
+    }
+}
+
+#[test]
 fn a_write_after_the_promotion_is_named() {
     let world = World::new();
     world.run(async {
@@ -135,5 +147,26 @@ fn a_plan_changes_nothing_and_a_refused_link_names_the_cause() {
         world.kafka.borrow_mut().id = "ours";
         assert!(refusal("t").await.contains("cannot adopt itself"));
         assert_eq!(world.image().epoch(), epoch);
+    });
+}
+
+#[test]
+fn a_plan_warns_of_a_fence_that_was_left_behind() {
+    let world = World::new();
+    world.kafka.borrow_mut().acls.insert(("t".to_owned(), FenceAcl::DenyWrite));
+    world.run(async {
+        let warnings = plan(&world.kafka, &world, ".*").await.unwrap().warnings;
+        assert!(warnings.iter().any(|text| text.contains("to write to t,")), "{warnings:?}");
+    });
+}
+
+#[test]
+fn a_plan_warns_of_a_pattern_in_the_form_of_a_shell() {
+    let world = World::new();
+    world.run(async {
+        for (pattern, warns) in [("out*", true), ("t,out", true), ("out.*|t", false), ("[a-z]*", false)] {
+            let warnings = plan(&world.kafka, &world, pattern).await.unwrap().warnings;
+            assert_eq!(warnings.iter().any(|text| text.contains("regular expression")), warns, "{pattern}");
+        }
     });
 }

@@ -4,7 +4,8 @@ use std::cell::RefCell;
 
 use futures_util::future::join;
 use millrace_metadata::adoption::FenceAcl::{AllowAll, DenyWrite};
-use millrace_metadata::adoption::{AdoptionCommand, Stop};
+use millrace_metadata::adoption::{AdoptionCommand, Returned, Stop};
+use millrace_metadata::{Command, CreateTopics, NewTopic};
 use millrace_types::TopicPartition;
 
 use super::kafka::Kafka;
@@ -104,5 +105,28 @@ fn a_recopy_first_names_the_offsets_that_the_source_has_lost() {
             let dropped = recopy(&world.kafka, &world, "t", &ours, confirmed).await.unwrap().dropped;
             assert_eq!((dropped, id() != old), (vec![Dropped { partition: 0, from: 6, to: 10 }], confirmed));
         }
+    });
+}
+
+#[test]
+fn a_returned_topic_is_not_promoted_again() {
+    let world = World::new();
+    world.run(async {
+        force(&world, Timing::default(), None).await.unwrap();
+        let at = TopicPartition::new(world.image().topic("t").unwrap().id, 0);
+        propose(&world, AdoptionCommand::Returned(vec![(at, Returned::default())])).await.unwrap();
+        assert!(timed(&world, false).await.1.contains("recopy"));
+    });
+}
+
+#[test]
+fn a_name_that_exists_here_fails_the_promotion_of_all_topics() {
+    let (world, topics) = (World::new(), vec![NewTopic::with_defaults("out")]);
+    drop(world.command(Command::CreateTopics(CreateTopics { topics, validate_only: false })));
+    world.copied.borrow_mut().remove("out");
+    world.run(async {
+        let error = promote(&world.kafka, &world, Timing::default(), None, false).await.unwrap_err().to_string();
+        assert!(error.contains("promote by name): out"), "{error}");
+        assert_eq!(timed(&world, false).await.1, "10");
     });
 }

@@ -42,6 +42,7 @@ mod tests;
 mod traits;
 mod wal_write;
 
+pub use calls::send_call;
 pub use connection::HostedConnection;
 pub use coordinator::HostedCoordinator;
 pub use gossip::GossipInput;

@@ -2,7 +2,7 @@
 
 use std::cell::RefCell;
 use std::path::PathBuf;
-use std::time::{Duration, Instant, SystemTime};
+use std::time::{Duration, SystemTime};
 
 use futures_util::future::LocalBoxFuture;
 use kafka_protocol::messages::{RequestKind, ResponseKind};
@@ -11,7 +11,9 @@ use millrace_client::properties::Properties;
 use millrace_client::raw::RawClient;
 use millrace_client::{ClientConfig, ClientError, Security};
 use millrace_mirror::host::Brokers;
+use millrace_types::Instant;
 
+use crate::clock::Clock;
 use crate::state::ServerState;
 
 /// The interval at which the file is looked at.
@@ -19,6 +21,7 @@ const REREAD: Duration = Duration::from_secs(1);
 
 /// The brokers of the source.
 pub struct Source {
+    clock: Clock,
     config: ClientConfig,
     cluster_id: Option<String>,
     file: PathBuf,
@@ -56,6 +59,7 @@ impl Source {
             ..ClientConfig::new(&addresses.join(","))
         };
         Self {
+            clock: shared.clock,
             config,
             cluster_id: cluster_id.map(str::to_owned),
             file: named.map_or_else(|| shared.mirror.data_dir.join("adopt.properties"), PathBuf::from),
@@ -65,8 +69,8 @@ impl Source {
     }
 
     fn client(&self) -> Result<RawClient, ClientError> {
-        let mut current = self.current.borrow_mut();
-        if let Some(current) = current.as_ref().filter(|current| current.looked_at.elapsed() < REREAD) {
+        let (now, mut current) = (self.clock.instant(), self.current.borrow_mut());
+        if let Some(current) = current.as_ref().filter(|current| now.since(current.looked_at) < REREAD) {
             return current.client.clone();
         }
         let modified = self.file.metadata().and_then(|file| file.modified()).ok();
@@ -77,7 +81,7 @@ impl Source {
                 .security()
                 .and_then(|security| RawClient::start(&self.config, &security, self.cluster_id.as_deref())),
         };
-        current.insert(Current { client, modified, looked_at: Instant::now(), was_refused: false }).client.clone()
+        current.insert(Current { client, modified, looked_at: now, was_refused: false }).client.clone()
     }
 
     fn security(&self) -> Result<Security, ClientError> {

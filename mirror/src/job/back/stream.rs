@@ -45,6 +45,12 @@ impl<'a> Stream<'a> {
     pub(super) async fn resume(&mut self) -> Result<()> {
         let (cut, below) = ((self.cut, self.cut), self.take_upto(self.cut));
         let Some(earlier) = noted(self.partition) else {
+            for Position { group, offset, theirs, .. } in &below {
+                if let Some(theirs) = theirs.filter(|theirs| theirs > offset) {
+                    let text = format!("group {} goes back at the source, from offset {theirs} to {offset}", group.id);
+                    self.sides[0].job.warn(self.partition, &text);
+                }
+            }
             self.due = below;
             return Ok(());
         };

@@ -45,7 +45,7 @@ fn records_and_offsets_are_exact_after_any_fault() {
     for fault in [Fault::KilledBefore, Fault::KilledAfter, Fault::KilledInFlight, Fault::ResponseLost] {
         for (at, world) in interrupted(fault).enumerate() {
             assert_eq!(result(&world), (RETURNED.to_owned(), TRANSLATED.to_vec()), "{fault:?} at {at}");
-            assert!(!world.has_warned(""), "{:?}", world.steps);
+            assert!(!world.has_warning(|text| !text.contains("goes back")), "{:?}", world.steps);
         }
     }
 }
@@ -65,6 +65,7 @@ fn compaction_between_two_runs_loses_and_skips_nothing() {
 fn a_second_return_adds_new_records_and_rewinds_no_group() {
     let mut world = world();
     result(&world);
+    assert!(world.has_warned("g00 goes back at the source, from offset 2 to 0"));
     world.ours.get_mut().write("k1");
     world.ours.get_mut().groups.insert("g00".to_owned(), 8);
     world.theirs.get_mut().groups.insert("g01".to_owned(), 9);

@@ -263,7 +263,11 @@ impl World {
     }
 
     pub(super) fn has_warned(&self, part: &str) -> bool {
-        self.steps.borrow().iter().any(|step| matches!(step, Progress::Warning(text) if text.contains(part)))
+        self.has_warning(|text| text.contains(part))
+    }
+
+    pub(super) fn has_warning(&self, is_wanted: impl Fn(&str) -> bool) -> bool {
+        self.steps.borrow().iter().any(|step| matches!(step, Progress::Warning(text) if is_wanted(text)))
     }
 }
 
