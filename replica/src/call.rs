@@ -105,8 +105,8 @@ pub enum PartitionOp {
     },
     /// List the producers that the log knows (`DescribeProducers`).
     DescribeProducers,
-    /// Answer once with [`PartitionAnswer::Advanced`], when the high watermark exceeds `beyond` or the leader changes.
-    /// The watch stays registered until it is answered or cancelled.
+    /// Answer once with [`PartitionAnswer::Advanced`], when the high watermark exceeds `beyond`, or the leader or the
+    /// log start offset changes. The watch stays registered until it is answered or cancelled.
     Watch {
         /// The high watermark that the caller has seen.
         beyond: Offset,
@@ -152,7 +152,7 @@ pub enum PartitionAnswer {
     Page(Bytes),
     /// A topic with conditional appends has refused a batch or a read.
     Declined(Refusal),
-    /// The high watermark has passed the watched offset, or the leader has changed.
+    /// The high watermark has passed the watched offset, or the leader or the log start offset has changed.
     Advanced,
     /// The log start offset after a `DeleteRecords`.
     Deleted {

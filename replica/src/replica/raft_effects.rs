@@ -217,6 +217,8 @@ impl Replica {
     pub(super) fn raise_log_start(&mut self, now: Now, start: Offset, out: &mut Vec<ReplicaEffect>) {
         if let Some(start) = self.state.log.raise_start(now, start) {
             self.deliver_running(now, Event::LogStart { start }, out);
+            // A fetch session reads an idle partition only when its watch fires, and a mirror follows this offset.
+            self.requests.wake_watchers(out);
         }
     }
 

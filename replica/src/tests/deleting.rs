@@ -33,3 +33,13 @@ fn a_deletion_is_answered_when_it_is_durable_everywhere() {
     assert!(noticed.is_some(), "DeleteBeforeDurable goes unnoticed");
     println!("noticed DeleteBeforeDurable: a_deletion_is_answered_when_it_is_durable_everywhere, seed {noticed:?}");
 }
+
+#[test]
+fn a_deletion_wakes_the_fetches_of_an_idle_partition() {
+    let mut cluster = Cluster::led(1, 1, LogConfig { retention_ms: -1, ..LogConfig::default() }, 1);
+    cluster.write("a");
+    let watch = cluster.call(0, PartitionOp::Watch { beyond: 1 });
+    cluster.call(0, PartitionOp::DeleteRecords { before: 1, deadline: Instant::NEVER });
+    cluster.run_until("the watch fires", |cluster| cluster.answers.contains_key(&watch));
+    assert_eq!(cluster.view(0).log.log_start(), 1);
+}
