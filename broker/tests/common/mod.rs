@@ -4,6 +4,7 @@
 pub mod numbers;
 pub mod peer_port;
 pub mod proxy;
+pub mod shell;
 pub mod transactions;
 pub mod users;
 

@@ -1,13 +1,12 @@
 //! Tests of `millrace kv`, `millrace lock` and conditional `millrace produce`, as scripts use them.
 
 use std::io::{BufRead, BufReader, Lines, Write};
-use std::process::{ChildStdin, ChildStdout, Command, Stdio};
+use std::process::{ChildStdin, ChildStdout, Command};
 use std::time::{Duration, Instant};
 
-use tempfile::{TempDir, tempdir};
-
 use crate::common::cluster::Cluster;
-use crate::common::{Broker, DEADLINE, Process, Signal, program, signal, until};
+use crate::common::shell::{Shell, start};
+use crate::common::{DEADLINE, Process, Signal, signal, until};
 
 const TTL: Duration = Duration::from_secs(4);
 
@@ -15,35 +14,7 @@ const TTL: Duration = Duration::from_secs(4);
 const STUBBORN: &str = "trap '' TERM; setsid sleep 60 & trap 'echo term' TERM
     echo $MILLRACE_LOCK_FENCE $PPID $$ $!; wait; wait";
 
-struct Shell(String);
-
-fn start() -> (TempDir, Broker, Shell) {
-    let directory = tempdir().expect("a directory");
-    let broker = Broker::start(directory.path(), &[]);
-    let shell = Shell(broker.address.to_string());
-    (directory, broker, shell)
-}
-
 impl Shell {
-    fn command(&self, line: &str) -> Command {
-        let mut command = program();
-        command.args(line.split(' ')).env("MILLRACE_BOOTSTRAP", &self.0).stdin(Stdio::piped()).stdout(Stdio::piped());
-        command
-    }
-
-    /// Checks the exit code, and returns standard output followed by standard error.
-    fn feed(&self, input: &str, line: &str, code: i32) -> String {
-        let mut child = self.command(line).stderr(Stdio::piped()).spawn().expect("the binary runs");
-        child.stdin.take().expect("piped").write_all(input.as_bytes()).expect("it reads");
-        let output = child.wait_with_output().expect("it ends");
-        assert_eq!(output.status.code(), Some(code), "{line}: {output:?}");
-        String::from_utf8([output.stdout, output.stderr].concat()).expect("text")
-    }
-
-    fn run(&self, line: &str, code: i32) -> String {
-        self.feed("", line, code)
-    }
-
     fn hold(&self, ttl: Duration, script: &str) -> Running {
         Running::start(self.command(&format!("lock job --ttl {ttl:?} -- sh -c")).arg(script))
     }
