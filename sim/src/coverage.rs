@@ -1,9 +1,10 @@
-//! Counts the cases of tiered storage, or of keys and locks, that a sweep has reached.
+//! Counts the cases of tiered storage, of keys and locks, or of adoption, that a sweep has reached.
 
 use std::fmt;
 use std::ops::AddAssign;
 
-/// A case of tiered storage, or from [`Case::Grant`] on one of keys and locks.
+/// A case of tiered storage, from [`Case::Grant`] on one of keys and locks, and from [`Case::Copied`] on one of
+/// adoption.
 #[derive(Debug, Clone, Copy)]
 pub enum Case {
     /// An object with records or a page has reached the store.
@@ -48,10 +49,38 @@ pub enum Case {
     Gone,
     /// A leader was cut off without noticing.
     Deposed,
+    /// A mirror has committed a batch of the source.
+    Copied,
+    /// A mirror has committed a filler.
+    Gap,
+    /// A group's offset was imported.
+    Import,
+    /// A mirror has stopped for a truncation.
+    Diverged,
+    /// A compacted mirror has stopped at a gap.
+    Stale,
+    /// A mirror has stopped for another cause.
+    OtherStop,
+    /// A partition was promoted after a check.
+    Checked,
+    /// A partition was promoted without one.
+    Forced,
+    /// A promotion was refused, or has lost its broker.
+    FailedPromotion,
+    /// A replica has given up a cut that no majority held.
+    AbandonedCut,
+    /// A transaction was open at the cut.
+    AbortAtCut,
+    /// A producer has written above the cut.
+    Produced,
+    /// A retry was recognized by its copied batch.
+    MovedRetry,
+    /// A consumer has come from beyond the cut.
+    ForeignTruncation,
 }
 
 /// The names of the cases, in their order.
-const NAMES: [&str; 21] = [
+const NAMES: [&str; 35] = [
     "uploads",
     "pages",
     "remote reads",
@@ -73,11 +102,31 @@ const NAMES: [&str; 21] = [
     "unknown outcomes",
     "tombstones gone before a watch",
     "deposed leaders",
+    "copied batches",
+    "gaps",
+    "imports",
+    "diverged mirrors",
+    "stale mirrors",
+    "other stops",
+    "checked cuts",
+    "forced cuts",
+    "failed promotions",
+    "abandoned cuts",
+    "aborts at a cut",
+    "batches above a cut",
+    "retries that moved",
+    "consumers beyond a cut",
 ];
 
 /// How often each [`Case`] has happened.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Coverage([u64; NAMES.len()]);
+
+impl Default for Coverage {
+    fn default() -> Self {
+        Self([0; NAMES.len()])
+    }
+}
 
 impl Coverage {
     /// A sweep of this many seeds must reach every case.
@@ -90,9 +139,9 @@ impl Coverage {
 
     /// The counts and names of the cases of the sweep's kind.
     fn cases(&self) -> impl Iterator<Item = (&u64, &'static str)> {
-        let split = Case::Grant as usize;
-        let own = if self.0[split] > 0 { split..NAMES.len() } else { 0..split };
-        own.map(|case| (&self.0[case], NAMES[case]))
+        let (keys, adoption) = (Case::Grant as usize, Case::Copied as usize);
+        let own = [keys..adoption, adoption..NAMES.len()].into_iter().find(|own| self.0[own.start] > 0);
+        own.unwrap_or(0..keys).map(|case| (&self.0[case], NAMES[case]))
     }
 
     /// The name of a case that has never happened.

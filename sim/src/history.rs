@@ -72,7 +72,7 @@ pub struct History {
     pub reached: Reached,
     /// The cases of logins, ACLs and quotas that the run has reached.
     pub guarded: Guarded,
-    /// The cases of tiered storage or of keys that the run has reached.
+    /// The cases of tiered storage, of keys or of adoption that the run has reached.
     pub coverage: Coverage,
     /// The guest of a run with security.
     pub guest: Guest,

@@ -53,6 +53,9 @@ struct Arguments {
     /// Simulate clusters with a key-value store and locks.
     #[arg(long, conflicts_with_all = ["cluster", "membership", "exactly_once", "security", "share", "tiered"])]
     keys: bool,
+    /// Simulate clusters that adopt another cluster.
+    #[arg(long, conflicts_with_all = ["cluster", "membership", "exactly_once", "security", "share", "tiered", "keys"])]
+    adoption: bool,
     /// Write the calls of each run to SEED.jsonl in this folder, for the checker in checks/linearizable.
     #[arg(long, value_name = "FOLDER", requires = "keys")]
     histories: Option<PathBuf>,
@@ -72,8 +75,8 @@ struct Arguments {
     #[arg(long)]
     mutation: Option<String>,
     /// Break each rule in turn, and fail if the simulator misses one that it is expected to detect. With
-    /// `--membership`, `--exactly-once`, `--security`, `--share`, `--tiered` or `--keys` these are the rules that only
-    /// such runs exercise, and otherwise all others.
+    /// `--membership`, `--exactly-once`, `--security`, `--share`, `--tiered`, `--keys` or `--adoption` these are the
+    /// rules that only such runs exercise, and otherwise all others.
     #[arg(long)]
     all_mutations: bool,
     /// With `--all-mutations`: leave out the rules that only other tests are expected to detect.
@@ -120,6 +123,7 @@ impl Arguments {
             None if self.share => Profile::Share,
             None if self.tiered => Profile::Tiered,
             None if self.keys => Profile::Keys,
+            None if self.adoption => Profile::Adoption,
             None => Profile::Single,
             Some(0) if self.moves => Profile::Moving(5),
             Some(0) => Profile::Drawn,
@@ -235,8 +239,9 @@ fn run(arguments: &Arguments) -> Result<ExitCode, String> {
     unwritten.into_inner().map_or(Ok(()), Err)?;
     print(&totals, begin);
     let exceptions = totals.counts.reached.check_exceptions().inspect_err(|why| println!("{why}"));
-    let is_long = matches!((sweep.profile, sweep.kinds), (Profile::Tiered | Profile::Keys, Kinds::All))
-        && totals.seeds >= Coverage::COMPLETE_WITHIN;
+    let is_long =
+        matches!((sweep.profile, sweep.kinds), (Profile::Tiered | Profile::Keys | Profile::Adoption, Kinds::All))
+            && totals.seeds >= Coverage::COMPLETE_WITHIN;
     let missing =
         totals.counts.coverage.missing().filter(|_| is_long).inspect(|case| println!("the sweep has no {case}"));
     Ok(if totals.failed.is_empty() && exceptions.is_ok() && missing.is_none() {

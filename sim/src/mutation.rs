@@ -1,6 +1,8 @@
 //! Lists the mutations (deliberately injected bugs) and the test that must detect each one.
 
 #[cfg(feature = "mutations")]
+mod adoption;
+#[cfg(feature = "mutations")]
 mod exactly_once;
 #[cfg(feature = "mutations")]
 mod keys;
@@ -60,6 +62,7 @@ impl Rule {
                 | Profile::Share
                 | Profile::Tiered
                 | Profile::Keys
+                | Profile::Adoption
         );
         self.only_in == has_own_rules.then_some(profile)
     }
@@ -116,8 +119,10 @@ pub fn with_broken<T>(name: Option<&str>, body: impl FnOnce() -> T) -> Result<T,
             named(name, table::METADATA.iter().chain(membership::METADATA).chain(security::METADATA).copied());
         let metadata = metadata.or_else(|| named(name, tiered::METADATA.iter().copied()));
         let coordinator = named(name, exactly_once::COORDINATOR.iter().chain(share::COORDINATOR).copied());
+        let coordinator = coordinator.or_else(|| named(name, adoption::COORDINATOR.iter().copied()));
         let run = || millrace_storage::mutation::with_broken(storage, body);
         let run = || millrace_tier::mutation::with_broken(named(name, tiered::TIER.iter().copied()), run);
+        let run = || millrace_mirror::mutation::with_broken(named(name, adoption::MIRROR.iter().copied()), run);
         let run = || millrace_cluster::mutation::with_broken(peer, run);
         let run = || millrace_coordinator::mutation::with_broken(coordinator, run);
         let run = || millrace_raft::mutation::with_broken(raft, run);
@@ -145,7 +150,7 @@ mod table {
     use millrace_storage::mutation::Mutation as Storage;
 
     use super::Catcher::{self, Simulator, Test};
-    use super::{Profile, Rule, exactly_once, keys, membership, security, share, tiered};
+    use super::{Profile, Rule, adoption, exactly_once, keys, membership, security, share, tiered};
 
     pub(super) fn all() -> Vec<Rule> {
         let storage = STORAGE.iter().map(|(mutation, catcher)| single(mutation, *catcher));
@@ -179,6 +184,10 @@ mod table {
             .chain(only_in(Profile::Tiered, tiered::STORAGE))
             .chain(only_in(Profile::Tiered, tiered::METADATA))
             .chain(only_in(Profile::Keys, keys::REPLICA))
+            .chain(only_in(Profile::Adoption, adoption::MIRROR))
+            .chain(only_in(Profile::Adoption, adoption::REPLICA))
+            .chain(only_in(Profile::Adoption, adoption::NODE))
+            .chain(only_in(Profile::Adoption, adoption::COORDINATOR))
             .collect()
     }
 
@@ -247,12 +256,12 @@ mod table {
     ];
 
     pub(super) fn replica() -> impl Iterator<Item = (Replica, Catcher)> {
-        REPLICA.iter().chain(MEMBERS).copied()
+        REPLICA.iter().chain(MEMBERS).chain(adoption::REPLICA).copied()
     }
 
     /// The mutations of the metadata store and the group coordinators.
     pub(super) fn node() -> impl Iterator<Item = (Node, Catcher)> {
-        GROUPS.iter().chain(TARGETS).chain(security::NODE).copied()
+        GROUPS.iter().chain(TARGETS).chain(security::NODE).chain(adoption::NODE).copied()
     }
 
     /// Mutations that answer a request before its change is durable.
@@ -427,7 +436,8 @@ mod tests {
 
     /// The source files that define `Mutation` enums. Every variant must have a row in `table`. The crates `metadata` and
     /// `coordinator` are left out, because the simulator breaks only some of their rules.
-    const LISTS: [&str; 6] = [
+    const LISTS: [&str; 7] = [
+        include_str!("../../mirror/src/mutation.rs"),
         include_str!("../../tier/src/mutation.rs"),
         include_str!("../../storage/src/mutation.rs"),
         include_str!("../../replica/src/mutation.rs"),
@@ -455,9 +465,8 @@ mod tests {
         let metadata =
             table::METADATA.iter().chain(membership::METADATA).chain(security::METADATA).chain(tiered::METADATA);
         let mut unlisted: Vec<String> = metadata.map(|(mutation, _)| format!("{mutation:?}")).collect();
-        unlisted.extend(
-            exactly_once::COORDINATOR.iter().chain(share::COORDINATOR).map(|(mutation, _)| format!("{mutation:?}")),
-        );
+        let coordinator = exactly_once::COORDINATOR.iter().chain(share::COORDINATOR).chain(adoption::COORDINATOR);
+        unlisted.extend(coordinator.map(|(mutation, _)| format!("{mutation:?}")));
         let mut rows: Vec<&str> =
             all.iter().filter(|rule| !unlisted.contains(&rule.name)).map(|rule| rule.name.as_str()).collect();
         listed.sort_unstable();

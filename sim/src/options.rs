@@ -1,5 +1,6 @@
 //! The settings and fault rates of a run. They are drawn from the seed once, and printed in the trace.
 
+mod adoption;
 mod cluster;
 mod exactly_once;
 mod faults;
@@ -10,6 +11,7 @@ mod security;
 mod share;
 mod tiered;
 
+pub use adoption::{AdoptionOptions, LONG_RETENTION_MS, Mishap, Source};
 pub(crate) use cluster::rack_name;
 pub use cluster::{ClusterOptions, Drift, Replaced};
 pub use exactly_once::{COPIERS, COPIES, ExactlyOnceOptions, PAYMENTS, TABLE, TRANSACTION_TIMEOUT_MS, TopicKind};
@@ -51,6 +53,8 @@ pub enum Profile {
     Tiered,
     /// A cluster with a key-value store and locks.
     Keys,
+    /// A cluster that adopts another one.
+    Adoption,
 }
 
 impl Profile {
@@ -68,6 +72,7 @@ impl Profile {
             Self::Share => " --share".to_owned(),
             Self::Tiered => " --tiered".to_owned(),
             Self::Keys => " --keys".to_owned(),
+            Self::Adoption => " --adoption".to_owned(),
         }
     }
 }
@@ -190,6 +195,8 @@ pub struct Options {
     pub tiered: Option<TieredOptions>,
     /// The clients and faults of the key-value store; `None` if the run has none.
     pub keys: Option<KeysOptions>,
+    /// The source and the promotion; `None` if the run has only one cluster.
+    pub adoption: Option<AdoptionOptions>,
 }
 
 impl Options {
@@ -243,6 +250,9 @@ impl Options {
         }
         if profile == Profile::Keys {
             options.draw_keys(dice, kinds);
+        }
+        if profile == Profile::Adoption {
+            options.draw_adoption(dice, kinds);
         }
         options
     }
@@ -311,6 +321,7 @@ impl Options {
             share: None,
             tiered: None,
             keys: None,
+            adoption: None,
         }
     }
 

@@ -41,6 +41,12 @@ impl<E> Queue<E> {
         self.heap.push(Reverse((at, tie, place)));
     }
 
+    /// The time of the next event, or the greatest time.
+    #[must_use]
+    pub fn next_at(&self) -> Micros {
+        self.heap.peek().map_or(Micros::MAX, |Reverse((at, ..))| *at)
+    }
+
     /// Removes the next event and returns it with its time.
     pub fn pop(&mut self) -> Option<(Micros, E)> {
         let Reverse((at, _, place)) = self.heap.pop()?;

@@ -10,6 +10,7 @@ pub struct Trace {
     hash: u64,
     lines: u64,
     print: bool,
+    label: &'static str,
     line: String,
 }
 
@@ -17,7 +18,13 @@ impl Trace {
     /// An empty trace; with `print` its lines go to the standard output.
     #[must_use]
     pub fn new(print: bool) -> Self {
-        Self { hash: 0xcbf2_9ce4_8422_2325, lines: 0, print, line: String::new() }
+        Self { hash: 0xcbf2_9ce4_8422_2325, lines: 0, print, label: "", line: String::new() }
+    }
+
+    /// Puts `label` before the text of each line.
+    #[must_use]
+    pub fn labelled(self, label: &'static str) -> Self {
+        Self { label, ..self }
     }
 
     /// Adds a line.
@@ -25,7 +32,7 @@ impl Trace {
         use fmt::Write as _;
         self.line.clear();
         // Writing to a `String` cannot fail.
-        let _infallible = write!(self.line, "{at:>10} {text}");
+        let _infallible = write!(self.line, "{at:>10} {}{text}", self.label);
         self.hash = hash_on(self.hash, self.line.as_bytes());
         self.lines += 1;
         if self.print {

@@ -44,8 +44,8 @@ fn checked(seed: u64, profile: Profile) -> Report {
 /// Parses a seed file.
 ///
 /// A line is `[moves] [BROKERS] SEED`, `membership SEED`, `exactly-once SEED`, `security SEED`, `share SEED`,
-/// `tiered SEED` or `keys SEED`, and `#` begins a comment. `BROKERS` is the size of a cluster (0 lets the seed decide),
-/// and `moves` forces reassignments.
+/// `tiered SEED`, `keys SEED` or `adoption SEED`, and `#` begins a comment. `BROKERS` is the size of a cluster (0 lets
+/// the seed decide), and `moves` forces reassignments.
 fn seeds(file: &Path) -> Vec<(u64, Profile)> {
     let text = std::fs::read_to_string(file).unwrap();
     let lines = text.lines().map(|line| line.split('#').next().unwrap_or("").trim()).filter(|line| !line.is_empty());
@@ -67,6 +67,9 @@ fn seeds(file: &Path) -> Vec<(u64, Profile)> {
         }
         if let Some(seed) = line.strip_prefix("keys ") {
             return (seed.parse().unwrap(), Profile::Keys);
+        }
+        if let Some(seed) = line.strip_prefix("adoption ") {
+            return (seed.parse().unwrap(), Profile::Adoption);
         }
         let (moves, line) = line.strip_prefix("moves ").map_or((false, line), |rest| (true, rest));
         let numbers: Option<Vec<u64>> = line.split(' ').map(|number| number.parse().ok()).collect();
@@ -181,6 +184,11 @@ fn tiered_storage_works_in_the_first_seeds() {
 #[test]
 fn keys_and_locks_work_in_the_first_seeds() {
     reach_every_case(Profile::Keys);
+}
+
+#[test]
+fn adoption_works_in_the_first_seeds() {
+    reach_every_case(Profile::Adoption);
 }
 
 fn reach_every_case(profile: Profile) {

@@ -15,6 +15,7 @@ pub(crate) const KINDS: &[(&str, u64)] = &[
     ("--share", 15),
     ("--tiered", 30),
     ("--keys", 30),
+    ("--adoption", 30),
 ];
 
 /// Runs the gate's seeds.

@@ -37,6 +37,9 @@ pub(crate) struct Sweep {
     /// Use a key-value store and locks; the seed decides the number of brokers.
     #[arg(long, group = "kind")]
     keys: bool,
+    /// Adopt a second cluster; the seed decides the number of brokers.
+    #[arg(long, group = "kind")]
+    adoption: bool,
     /// Number of threads.
     #[arg(long, default_value_t = 2)]
     threads: usize,
@@ -57,6 +60,7 @@ impl Sweep {
             ("--share", self.share),
             ("--tiered", self.tiered),
             ("--keys", self.keys),
+            ("--adoption", self.adoption),
         ];
         let chosen = kinds.iter().find(|(_, is_chosen)| *is_chosen);
         let cluster = chosen.map_or_else(|| format!("--cluster={}", self.brokers), |(kind, _)| (*kind).to_owned());

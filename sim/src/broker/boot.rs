@@ -107,6 +107,8 @@ pub struct Start<'a> {
 /// The members and shared settings of a simulated cluster.
 #[derive(Debug)]
 pub struct Cluster {
+    /// The cluster id of a new data directory.
+    pub id: &'static str,
     /// The brokers of the cluster file; empty if there is none.
     pub brokers: Vec<BrokerId>,
     /// The witness-only brokers. They vote in the elections of partitions, but store no records.
@@ -153,7 +155,7 @@ pub fn start(mut start: Start<'_>) -> Result<Process, String> {
     let disk: Arc<dyn Disk> = Arc::new(start.disk.clone());
     let dice = &mut start.dice;
     let uuid = Uuid::from_u64_pair(dice.number(), dice.number());
-    let new = NewIdentity { directory_id: DirectoryId(uuid), cluster_id: "simulated".to_owned() };
+    let new = NewIdentity { directory_id: DirectoryId(uuid), cluster_id: start.cluster.id.to_owned() };
     let data_dir = DataDir::open_on(disk, new, start.boot_id.clone()).map_err(|error| error.to_string())?;
     let options = JournalOptions {
         room: start.journal_room,

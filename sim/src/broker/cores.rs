@@ -6,12 +6,13 @@ use std::sync::Arc;
 use millrace_cluster::calls::CallsEvent;
 use millrace_cluster::leaders::LeadersEvent;
 use millrace_cluster::sessions::SessionsEvent;
+use millrace_node::Call;
 use millrace_node::connection::ConnectionEvent;
 use millrace_node::coordinator::CoordinatorEvent;
-use millrace_node::host::{Address, GossipInput, Message, MetadataInput, Threads, Undeliverable};
+use millrace_node::host::{Address, GossipInput, Message, MetadataInput, Threads, Undeliverable, send_call};
 use millrace_node::metadata_store::MetadataEvent;
 use millrace_protocol::BatchHeader;
-use millrace_replica::{PartitionOp, ReplicaEvent};
+use millrace_replica::{Caller, ConnectionId, PartitionOp, ReplicaEvent, ReplyTo};
 use millrace_types::{Instant, TopicPartition};
 
 use super::port::{Event, Port};
@@ -27,7 +28,16 @@ use crate::observed::Violation;
 /// overtake a start or stop message.
 const STORAGE: Address = Address::Metadata;
 
+/// The caller of the broker's own calls. No client connection has this id.
+pub(super) const OWN: ConnectionId = ConnectionId(u64::MAX);
+
 impl Process {
+    /// Calls a core in the broker's own name.
+    pub fn call(&mut self, port: &mut Port<'_>, token: u64, call: Call) {
+        let (now, from) = (port.now, ReplyTo { caller: Caller::Connection(OWN), token });
+        self.services.turn(port, Address::Connection(OWN), |host| send_call(now, from, call, host));
+    }
+
     /// Handles one event.
     pub fn handle(&mut self, port: &mut Port<'_>, event: Event) {
         let mut results = Vec::new();
@@ -123,6 +133,9 @@ impl Process {
                     self.services.turn(port, core, |host| hosted.finish(host));
                     self.coordinators.remove(&id);
                 }
+            }
+            Message::Connection(OWN, ConnectionEvent::Answer { token, answer }) => {
+                self.services.sent.push(Sent::Answer(token, Box::new(answer)));
             }
             Message::Connection(id, event) => self.connection(port, id, event),
             Message::Sessions(event) => self.step_sessions(port, [event]),

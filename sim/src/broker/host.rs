@@ -20,6 +20,7 @@ use millrace_replica::{Caller, ConnectionId, Part, PartitionAnswer, PartitionOp,
 use millrace_storage::{FlushWork, Log, LogConfig, LogError, OpenSegments, Recovery, StorageJob, TierSizes, Upkeep};
 use millrace_types::{BrokerId, Incarnation, Instant, TopicPartition};
 
+use super::cores::OWN;
 use super::disk_work::{Job, StorageThreads};
 use super::echo::Echoes;
 use super::port::{Event, Port};
@@ -178,6 +179,8 @@ impl SimHost<'_, '_> {
                 let (leader, own, in_sync) = (view.leader(), view.leader_epoch(), view.in_sync());
                 self.port.note(format_args!("{partition} is led by {leader:?}, own {own:?}, {in_sync} in sync"));
             }
+            // A copy may have no batch, so its answer acknowledges no offset.
+            Message::Connection(OWN, ConnectionEvent::Answer { answer: Answer::Partition(_), .. }) => {}
             Message::Connection(_, ConnectionEvent::Answer { answer: Answer::Partition(answer), .. })
             | Message::Coordinator(_, CoordinatorEvent::Answer { answer: Answer::Partition(answer), .. }) => {
                 let Address::Replica(partition) = self.from else { return };

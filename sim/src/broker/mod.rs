@@ -41,6 +41,8 @@ pub enum Sent {
     Datagram(BrokerId, Bytes),
     /// A call to the store.
     Store(millrace_tier::Call),
+    /// The answer to [`Process::call`], with its token.
+    Answer(u64, Box<millrace_node::Answer>),
 }
 
 /// An event that a broker process reports to the invariant checkers.

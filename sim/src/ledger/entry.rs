@@ -6,7 +6,7 @@ use super::{Batch, Excuse};
 use crate::queue::Micros;
 
 /// A batch below the high watermark.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub struct Entry {
     /// The batch as it was appended.
     pub batch: Batch,

@@ -17,8 +17,10 @@ impl Ledger {
     /// Removes the batches from `end` on, which the partition has lost. Returns their records, and those of the
     /// transactions that have lost their marker.
     pub fn lose(&mut self, end: Offset) -> Vec<Record> {
+        let mut former = std::mem::take(&mut self.former);
+        former.push(self.clone());
         let Self { start, entries, forgotten, lost_keys, losses, .. } = std::mem::take(self);
-        *self = Self { start: start.min(end), forgotten, lost_keys, losses: losses + 1, ..Self::default() };
+        *self = Self { start: start.min(end), forgotten, lost_keys, losses: losses + 1, former, ..Self::default() };
         let mut records = Vec::new();
         for (base, Entry { batch, marker, since, excuse, .. }) in entries {
             let (is_kept, is_reopened) = (batch.offsets.end <= end, marker.is_some_and(|marker| marker >= end));
@@ -34,6 +36,11 @@ impl Ledger {
         self.end = self.end.max(self.start);
         self.lost_keys.extend(records.iter().filter_map(|record| record.key.clone()));
         records
+    }
+
+    /// This ledger, and the ones before its losses.
+    pub fn histories(&self) -> impl Iterator<Item = &Self> {
+        self.former.iter().chain([self])
     }
 
     /// Sets the excuse of the batch at `base`.

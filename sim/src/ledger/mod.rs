@@ -28,7 +28,7 @@ use millrace_types::{LeaderEpoch, Offset, ProducerId, TransactionOutcome};
 use crate::queue::Micros;
 
 /// The batches that a high watermark of one partition has passed.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub struct Ledger {
     /// The offset after the last batch.
     pub end: Offset,
@@ -46,6 +46,8 @@ pub struct Ledger {
     pub lost_keys: BTreeSet<Bytes>,
     /// How often the partition has lost its end.
     pub losses: u64,
+    /// The ledger before each of these losses.
+    pub former: Vec<Self>,
     /// The epoch that began with the last loss. A replica whose log has not reached it may still hold lost batches.
     pub valid_from: LeaderEpoch,
     /// Whether the store may have batches from before that loss.

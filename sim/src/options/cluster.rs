@@ -128,6 +128,7 @@ impl ClusterOptions {
             Profile::ExactlyOnce | Profile::Security | Profile::Share | Profile::Keys => {
                 usize::try_from(dice.pick(&[1, 2, 3, 3, 3, 3, 3, 4, 5])).unwrap_or(3)
             }
+            Profile::Adoption => dice.pick(&[1, 1, 2, 3, 3, 3, 3, 3, 3, 3]),
             Profile::Tiered => dice.pick(&[1, 2, 3, 3, 3, 3, 3, 3, 3, 4]),
             Profile::Membership => {
                 usize::try_from(dice.pick(&[1, 1, 1, 2, 2, 3, 3, 3, 3, 3, 3, 3, 4, 4, 5, 6])).unwrap_or(3)

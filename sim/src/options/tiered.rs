@@ -97,7 +97,7 @@ impl Options {
     }
 
     /// Drops the topics, clients and faults that only concern groups and coordinators, so that a run has few events.
-    fn keep_writers(&mut self, dice: &mut Dice) {
+    pub(super) fn keep_writers(&mut self, dice: &mut Dice) {
         let Some(own) = &mut self.exactly_once else { return };
         (own.writers, own.copiers, own.has_drills, own.table_percent) = (own.writers.min(2), 0, false, 30);
         (own.unseat_percent, own.echo_percent, own.keyed_gap) = (0, 0, 40_000);

@@ -65,15 +65,15 @@ impl Admin {
     /// Creates the administrator.
     #[must_use]
     pub fn new(options: &Options, mut dice: Dice) -> Self {
-        // A tiered topic must live long enough for an upload. A run with a store has no other topics.
-        let is_quiet = options.tiered.is_some() || options.keys.is_some();
+        // A tiered topic must live long enough for an upload. A run with a store or a link has no other topics.
+        let is_quiet = options.tiered.is_some() || options.keys.is_some() || options.adoption.is_some();
         let every = if is_quiet { 600_000 } else { dice.pick(&[20_000, 200_000, 1_000_000]) };
         let unused_names = if is_quiet { 0 } else { 30 };
         let mut raw = Raw::new(options.cluster.brokers);
         if let Some(own) = options.security {
             raw.log_in(ADMIN, own.mechanism);
         }
-        let mut to_create = options.topics.clone();
+        let mut to_create = if options.adopts().is_some() { Vec::new() } else { options.topics.clone() };
         if let Some(own) = options.share {
             to_create[0].partitions = own.first_partitions;
         }

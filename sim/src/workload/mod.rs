@@ -30,6 +30,7 @@ pub use member::Member;
 pub use offsets::CommittedOffsets;
 pub use probe::Probe;
 pub use producer::Producer;
+pub(crate) use security::requests::text;
 pub use security::{Role, SECURED_TOPICS, SecurityAdmin, Visitor, is_set_up};
 pub use seeker::Seeker;
 pub use share::{ShareAdmin, Worker};

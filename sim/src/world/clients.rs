@@ -32,6 +32,12 @@ impl World {
         self.wake_at(seat, self.micros() + first);
     }
 
+    /// Ends a client with its connections.
+    pub(super) fn dismiss(&mut self, seat: usize) {
+        self.hang_up_all(seat);
+        self.seats[seat].client = None;
+    }
+
     fn wake_at(&mut self, seat: usize, at: Micros) {
         if let Some(known) = self.seats.get_mut(seat) {
             known.wake = at;
@@ -74,7 +80,7 @@ impl World {
             self.seat_made(CommittedOffsets::watching(GROUP, topic, &self.options, dice));
         }
         let dice = self.dice.split();
-        if self.options.keys.is_none() {
+        if self.options.keys.is_none() && self.options.adoption.is_none() {
             self.seat_made(Probe::new(&self.options, dice));
         }
         let churned = if self.options.cluster.churned_clients { &CHURNED[..] } else { &[] };
@@ -88,6 +94,10 @@ impl World {
         self.seat_visitors();
         self.seat_share_workers();
         self.seat_key_users();
+        if self.options.adoption.is_some() && self.options.cluster.moves_ms == 0 {
+            // The administrator has the first seat, and nothing left to do.
+            self.dismiss(0);
+        }
     }
 
     /// Adds the clients that read the final records and committed offsets.

@@ -148,6 +148,7 @@ impl World {
         self.open_door(at, &process);
         self.brokers[at].process = Some(Box::new(process));
         self.with_process(at, Process::begin);
+        self.start_follower(at);
     }
 
     /// Passes a notice from the process to the checkers.

@@ -66,7 +66,7 @@ impl World {
         for kind in 0..KINDS {
             self.plan_fault(kind);
         }
-        if self.options.tiered.is_some_and(|own| own.forces) {
+        if self.options.forces() {
             return self.plan_recovery();
         }
         let length = self.options.safety_ms * 1_000;

@@ -1,5 +1,6 @@
 //! One simulation run, with its machines, brokers, clients and networks, from the first event to the final checks.
 
+mod adoption;
 mod clients;
 mod corruption;
 mod crash;
@@ -115,6 +116,7 @@ struct World {
     operator: Operator,
     exactly_once: ExactlyOnce,
     tiering: Tiering,
+    adoption: adoption::Adoption,
     /// The number of replicas that were deleted after a reassignment.
     retired: u64,
     /// The time since which each partition has had no leader. Tracked only after the faults end.
@@ -127,19 +129,14 @@ struct World {
 /// Runs `seed` to the end. With `print`, the trace goes to standard output.
 #[must_use]
 pub fn run(seed: u64, profile: Profile, kinds: Kinds, print: bool) -> Report {
-    let mut world = World::new(seed, (profile, kinds), print);
+    let mut dice = Dice::new(seed);
+    let options = Options::draw(&mut dice.split(), profile, kinds);
+    let mut world = World::new(seed, dice, options, Trace::new(print));
     world.prepare();
+    world.prepare_adoption(kinds, print);
     while world.phase != Phase::Done && world.history.violation().is_none() {
-        let Some((at, happening)) = world.queue.pop() else {
-            world.history.violated("liveness", "the event queue is empty before the end of the run".to_owned());
-            break;
-        };
-        world.events += 1;
-        if world.events > MAX_EVENTS {
-            world.history.violated("liveness", format!("the run did not end within {MAX_EVENTS} events"));
-        }
-        world.advance_to(at);
-        world.happen(happening);
+        world.run_adoption();
+        world.step();
     }
     world.report(seed)
 }

@@ -5,6 +5,7 @@ use bytes::Bytes;
 use millrace_client::core::ConnectionId;
 
 use super::World;
+use super::adoption::{SCRIPT_HOME, SCRIPT_HOST};
 use crate::broker::{Happening, Net, Sent};
 use crate::queue::Micros;
 use crate::trace::hash_on;
@@ -33,6 +34,7 @@ impl World {
     /// Connects a client to the broker at `host`.
     pub(super) fn connect(&mut self, seat: usize, connection: ConnectionId, host: &str) {
         let at = self.members_where(|machine| machine.peer.host == host).pop();
+        let at = at.or_else(|| (host == SCRIPT_HOST).then_some(SCRIPT_HOME));
         let link = self.new_link(at.unwrap_or(0));
         self.links.insert(link, Link { seat, connection, up: 0, down: 0 });
         self.send_up(link, if at.is_some() { Net::Connect(link) } else { Net::Lost(link) });
@@ -120,12 +122,16 @@ impl World {
                 Sent::Datagram(to, payload) => self.send_datagram(at, to, payload),
                 Sent::Peer(effect) => self.send_wired(at, process, effect),
                 Sent::Store(call) => self.call_store(at, process, call),
+                Sent::Answer(token, answer) => self.answer_task(token, *answer),
             }
         }
     }
 
     pub(super) fn net(&mut self, net: Net) {
         match net {
+            Net::Connect(link) if home(link) == SCRIPT_HOME => self.send_down(link, Net::Accepted(link)),
+            Net::Up(link, frame) if home(link) == SCRIPT_HOME => self.ask_script(link, frame),
+            Net::HungUp(link) if home(link) == SCRIPT_HOME => {}
             Net::Connect(link) => {
                 let accepted =
                     self.with_process(home(link), |process, port| process.accept(port, link)).unwrap_or(false);

@@ -36,7 +36,7 @@ pub struct Counts {
     pub guarded: Guarded,
     /// The events of the share group.
     pub shared: Shared,
-    /// The events of tiered storage, or of keys and locks.
+    /// The events of tiered storage, of keys and locks, or of adoption.
     pub coverage: Coverage,
 }
 
@@ -149,7 +149,7 @@ impl World {
                 commits: self.ghosts.values().map(|ghost| ghost.committed.len() as u64).sum(),
             },
             time: self.now.instant.as_micros() - BEGIN,
-            trace: self.trace.hash(),
+            trace: self.trace.hash() ^ self.source_trace(),
             violation: self.history.violation().cloned(),
             calls: self.history.keys.lines.clone(),
         }

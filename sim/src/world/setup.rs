@@ -7,6 +7,7 @@ use millrace_metadata::config::{BrokerConfig, RACK_AWARE_SELECTOR};
 use millrace_storage::{FaultPlan, SimDisk};
 use millrace_types::BrokerId;
 
+use super::adoption::Adoption;
 use super::exactly_once::ExactlyOnce;
 use super::machine::Machine;
 use super::membership::Operator;
@@ -21,7 +22,7 @@ use crate::invariant::chain::Chains;
 use crate::invariant::epochs::Epochs;
 use crate::invariant::reserve::RESERVE;
 use crate::observed::Part;
-use crate::options::{ClusterOptions, Kinds, Options, Profile, rack_name};
+use crate::options::{ClusterOptions, Options, rack_name};
 use crate::queue::Queue;
 use crate::trace::Trace;
 
@@ -29,10 +30,7 @@ use crate::trace::Trace;
 const PATIENCE: Duration = Duration::from_secs(60);
 
 impl World {
-    pub(super) fn new(seed: u64, (profile, kinds): (Profile, Kinds), print: bool) -> Self {
-        let mut dice = Dice::new(seed);
-        let options = Options::draw(&mut dice.split(), profile, kinds);
-        let mut trace = Trace::new(print);
+    pub(super) fn new(seed: u64, mut dice: Dice, options: Options, mut trace: Trace) -> Self {
         trace.line(0, format_args!("seed {seed} {options}"));
         let plan = FaultPlan { write_back_percent: options.write_back_percent, ..FaultPlan::default() };
         let queue = Queue::new(dice.split());
@@ -46,13 +44,15 @@ impl World {
             machine.is_upgraded = options.exactly_once.is_some()
                 || options.security.is_some()
                 || options.share.is_some()
-                || options.keys.is_some();
+                || options.keys.is_some()
+                || options.adoption.is_some();
         }
         let members = brokers.iter().filter(|_| options.is_cluster()).map(|machine| machine.broker).collect();
         let witnesses = options.cluster.witnesses.iter().map(|at| brokers[*at].broker).collect();
         let ClusterOptions { sessions, room, timing, patience, log, .. } = options.cluster.clone();
         let patience = patience.unwrap_or(PATIENCE);
-        let cluster = Cluster { brokers: members, witnesses, sessions, room, timing, patience, log };
+        let id = if options.adopts().is_some() { "adopting" } else { "simulated" };
+        let cluster = Cluster { id, brokers: members, witnesses, sessions, room, timing, patience, log };
         Self {
             now: Clock::default().now(BEGIN),
             ahead: 0,
@@ -81,6 +81,7 @@ impl World {
             operator: Operator::default(),
             exactly_once: ExactlyOnce::new(seed),
             tiering: Tiering::new(seed, &options),
+            adoption: Adoption::default(),
             retired: 0,
             leaderless: BTreeMap::new(),
             phase: Phase::Setup,
@@ -102,8 +103,9 @@ impl World {
         self.seat_admin();
         self.seat_security_admin();
         self.seat_share_admin();
+        let delay = self.options.adopts().map_or(0, |own| 1_000 * own.head_start_ms);
         for at in 0..self.brokers.len() {
-            self.after(0, Happening::Start(at));
+            self.after(delay, Happening::Start(at));
         }
         self.after(0, Happening::Look);
         if self.options.membership.is_some() {
@@ -146,6 +148,7 @@ pub(super) fn config(options: &Options, broker: BrokerId) -> BrokerConfig {
     values.extend(options.share.iter().flat_map(|own| own.broker()));
     values.extend(options.tiered.iter().flat_map(|own| own.broker()));
     values.extend(options.keys.iter().flat_map(|own| own.broker()));
+    values.extend(options.adopts().iter().flat_map(|_| options.adopting_broker()));
     let known = values.iter().map(|(key, value)| (*key, value.as_str()));
     BrokerConfig::new(known).unwrap_or_else(|error| panic!("the simulator's own configuration is wrong: {error:?}"))
 }

@@ -2,11 +2,11 @@
 
 use millrace_cluster::sessions::SessionsEvent;
 use millrace_node::host::{Address, Message};
-use millrace_replica::ReplicaEvent;
+use millrace_replica::{PartitionOp, ReplicaEvent};
 use millrace_types::TopicPartition;
 
-use super::World;
 use super::machine::{Duty, Machine};
+use super::{MAX_EVENTS, World};
 use crate::broker::{Clock, Event, Happening, Net, Port, Process, Wire};
 use crate::observed::Part;
 use crate::queue::Micros;
@@ -15,6 +15,20 @@ use crate::queue::Micros;
 const HUNG_DISK_POLL: u64 = 100_000;
 
 impl World {
+    /// Handles the next event.
+    pub(super) fn step(&mut self) {
+        let Some((at, happening)) = self.queue.pop() else {
+            self.history.violated("liveness", "the event queue is empty before the end of the run".to_owned());
+            return;
+        };
+        self.events += 1;
+        if self.events > MAX_EVENTS {
+            self.history.violated("liveness", format!("the run did not end within {MAX_EVENTS} events"));
+        }
+        self.advance_to(at);
+        self.happen(happening);
+    }
+
     pub(super) fn advance_to(&mut self, at: Micros) {
         self.now = Clock { ahead: self.ahead, ..Clock::default() }.now(at);
     }
@@ -193,6 +207,11 @@ impl World {
     }
 
     pub(super) fn broker(&mut self, at: usize, event: Event) {
+        if let Event::Message(Message::Replica(partition, ReplicaEvent::Call { op, .. })) = &event
+            && matches!(op, PartitionOp::WriteMarker { .. })
+        {
+            self.watch_marker(*partition);
+        }
         let changed = match &event {
             Event::Message(Message::Replica(partition, _)) | Event::Timer(Address::Replica(partition), _) => {
                 Some(*partition)

@@ -20,6 +20,10 @@ const PHASE_POLL: u64 = 20_000;
 impl World {
     /// Advances to the next phase if the current one is over, and restarts brokers after disk failures.
     pub(super) fn look(&mut self) {
+        // A source serves until the cluster that adopts it has its verdict.
+        if self.phase == Phase::Healing && self.options.adoption.is_some_and(|own| own.is_source) {
+            return;
+        }
         let late = self.micros() > self.deadline && self.phase != Phase::Safety;
         let is_over = match self.phase {
             Phase::Setup => self.founded(),
@@ -89,7 +93,8 @@ impl World {
         let ready = self.members().all(|machine| {
             machine.is_ready() && machine.process.as_deref().is_some_and(|process| has(&process.image()))
         });
-        ready && self.history.churned.len() >= topics.len() && !self.is_founding_disturbed()
+        let is_created = self.history.churned.len() >= topics.len() || self.options.adopts().is_some();
+        ready && is_created && !self.is_founding_disturbed()
     }
 
     /// Returns the read view of the newest leader of each partition of the permanent topics.
@@ -114,7 +119,7 @@ impl World {
     }
 
     fn missing(&mut self) -> Option<String> {
-        if let Some(unsettled) = self.unsettled_membership() {
+        if let Some(unsettled) = self.unsettled_membership().or_else(|| self.unfinished_adoption()) {
             return Some(unsettled);
         }
         let mut ends = self.ends();
@@ -194,6 +199,7 @@ impl World {
         self.check_deliveries(&logs);
         self.check_recreated();
         self.check_ledgers();
+        self.check_adoption();
         self.history.check(answered::check_values(&self.history.keys.log, &self.history.keys.refused));
     }
 

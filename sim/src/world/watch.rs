@@ -35,6 +35,7 @@ impl World {
         if let Some(view) = view.cloned() {
             self.watch_recreated(at, &view);
             self.watch_tiers(at, &view);
+            self.watch_adopted(at, &view);
         }
         if self.options.copies() > 1 {
             self.watch_replica(at, partition);
@@ -179,7 +180,7 @@ impl World {
                     self.history.reached.excused = excused;
                 }
                 if let Some(ledger) = self.history.ledgers.get_mut(part).filter(|_| loses || is_forced) {
-                    (ledger.valid_from, ledger.was_tiered) = (status.epoch, self.options.tiered.is_some());
+                    (ledger.valid_from, ledger.was_tiered) = (status.epoch, self.options.tiered.is_some() || is_forced);
                 }
             }
         }

@@ -47,7 +47,7 @@ impl Writer {
     ) -> Result<Self, ClientError> {
         Ok(Self {
             session: Session::new(id.clone(), options, false, &mut dice)?,
-            gap: if id.is_some() { dice.pick(&[20_000, 60_000]) } else { own.keyed_gap },
+            gap: if id.is_some() && options.adoption.is_none() { dice.pick(&[20_000, 60_000]) } else { own.keyed_gap },
             id,
             own: own.clone(),
             left: 0,
@@ -83,18 +83,15 @@ impl Writer {
     }
 
     fn send(&mut self, cx: &mut Context<'_>) {
-        let is_tiered = cx.options.tiered.is_some();
-        let name = if (self.id.is_some() || is_tiered) && !self.dice.chance(self.own.table_percent) {
-            PAYMENTS
-        } else {
-            TABLE
-        };
+        let is_mixed = cx.options.tiered.is_some() || cx.options.adoption.is_some();
+        let name =
+            if (self.id.is_some() || is_mixed) && !self.dice.chance(self.own.table_percent) { PAYMENTS } else { TABLE };
         let partitions = cx.options.topics.iter().find(|topic| topic.name == name).map_or(1, |topic| topic.partitions);
         let partition = i32::try_from(self.dice.below(partitions.unsigned_abs().into())).unwrap_or(0);
         // Low keys are more frequent. The last record of a rare key then stays the last one through many passes.
         let bound = self.dice.between(1, self.own.keys);
         let mut record = ProducerRecord::to(name).partition(partition).key(format!("key-{}", self.dice.below(bound)));
-        if is_tiered && name == PAYMENTS {
+        if is_mixed && name == PAYMENTS {
             // Searches and retention must not rely on ascending timestamps.
             record = record.timestamp(cx.now.wall + self.dice.pick(&[0, 0, 0, 0, 0, -300, -50, 200]));
         }

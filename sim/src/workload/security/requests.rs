@@ -23,7 +23,7 @@ const ANY: i8 = 1;
 /// The clients to which a quota applies: pairs of an entity type and a name, which is `None` for the default.
 pub(super) type Entity = &'static [(&'static str, Option<&'static str>)];
 
-pub(in crate::workload) fn text(text: &str) -> StrBytes {
+pub(crate) fn text(text: &str) -> StrBytes {
     StrBytes::from_string(text.to_owned())
 }
 

@@ -76,6 +76,9 @@ impl World {
 
     /// Adds a consumer with `read_committed` for each topic with transactions.
     pub(super) fn seat_committed_readers(&mut self) {
+        if self.options.adoption.is_some() {
+            return;
+        }
         let has_transactions = |topic: &&TopicOptions| topic.kind != TopicKind::Plain && topic.name != STORE;
         for topic in self.options.topics.clone().iter().filter(has_transactions) {
             let dice = self.exactly_once.dice.split();

@@ -1,0 +1,30 @@
+//! The mutations of adoption. They take effect only in runs with `--adoption`.
+
+use millrace_coordinator::mutation::Mutation as Coordinator;
+use millrace_mirror::mutation::Mutation as Mirror;
+use millrace_node::mutation::Mutation as Node;
+use millrace_replica::mutation::Mutation as Replica;
+
+use super::Catcher::{self, Simulator};
+
+pub(super) const MIRROR: &[(Mirror, Catcher)] = &[
+    (Mirror::TrustLastBatch, Simulator),
+    (Mirror::IgnoreStaleGap, Simulator),
+    (Mirror::ImportBeforeRecords, Simulator),
+];
+
+pub(super) const REPLICA: &[(Replica, Catcher)] = &[
+    (Replica::CopyAtAnyEnd, Simulator),
+    (Replica::PromoteByMetadata, Simulator),
+    (Replica::WriteBeforeCutHeld, Simulator),
+    (Replica::CopyBeforeConfigurationHeld, Simulator),
+    (Replica::PromoteOpenTransaction, Simulator),
+];
+
+pub(super) const NODE: &[(Node, Catcher)] = &[
+    (Node::ForeignEpochEndsAtStart, Simulator),
+    (Node::SameProducerIds, Simulator),
+    (Node::AbortMirroredTransaction, Simulator),
+];
+
+pub(super) const COORDINATOR: &[(Coordinator, Catcher)] = &[(Coordinator::ImportOverCommit, Simulator)];

@@ -1,0 +1,190 @@
+//! Options of the runs in which a cluster adopts another one. They are small, since such a run simulates both.
+
+use std::time::Duration;
+
+use millrace_metadata::adoption::Promotion;
+
+use super::{Drift, FaultOptions, Kinds, Options, PAYMENTS, Profile, TABLE, TopicKind};
+use crate::dice::Dice;
+
+/// A `delete.retention.ms` that no run reaches.
+pub const LONG_RETENTION_MS: u64 = 3_600_000;
+
+/// The kind of the source.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Source {
+    /// A simulated cluster of this many brokers.
+    Cluster(usize),
+    /// Three simulated brokers, of which an operator gives up two.
+    Recovered,
+    /// A script that behaves like Apache Kafka.
+    Script(Mishap),
+    /// The same without topic ids, and without the test for divergence in a fetch.
+    OldScript(Mishap),
+}
+
+/// An event at a scripted source that can stop a mirror.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Mishap {
+    /// Nothing of the kind happens.
+    None,
+    /// An unclean election.
+    Truncation,
+    /// The deletion of a topic.
+    Deletion,
+    /// The deletion of a topic, and a new one of its name.
+    Recreation,
+    /// A batch of format 0 or 1.
+    OldFormat,
+}
+
+/// The options that the two sides of an adoption share.
+#[derive(Debug, Clone, Copy)]
+pub struct AdoptionOptions {
+    /// Whether the surrounding options are those of the source.
+    pub is_source: bool,
+    /// The kind of the source.
+    pub source: Source,
+    /// The time for which the source runs before our brokers start.
+    pub head_start_ms: u64,
+    /// The time for which the source takes writes.
+    pub writes_ms: u64,
+    /// The promotion that the operator asks for, if any.
+    pub promotion: Option<Promotion>,
+    /// Whether faults aim at elections, at the order to promote, and at the cut.
+    pub aims: bool,
+    /// The percentage of the source's responses that are held back, and of copies that meet a full mailbox.
+    pub trouble_percent: u64,
+    /// `delete.retention.ms` at the source.
+    pub delete_retention_ms: u64,
+}
+
+impl Options {
+    /// The options of the adoption, if this cluster is the one that adopts.
+    #[must_use]
+    pub fn adopts(&self) -> Option<AdoptionOptions> {
+        self.adoption.filter(|own| !own.is_source)
+    }
+
+    /// Whether an operator gives up the majority of each partition.
+    #[must_use]
+    pub fn forces(&self) -> bool {
+        self.tiered.is_some_and(|own| own.forces)
+            || self.adoption.is_some_and(|own| own.is_source && own.source == Source::Recovered)
+    }
+
+    /// Returns the settings of the brokers that adopt, as keys and values.
+    #[must_use]
+    pub fn adopting_broker(&self) -> [(&'static str, String); 7] {
+        [
+            ("default.replication.factor", self.data_brokers()),
+            ("log.cleaner.backoff.ms", 500),
+            ("log.cleaner.dedupe.buffer.size", 4_096),
+            // The source's transactions then look like hanging ones.
+            ("transaction.max.timeout.ms", 200),
+            ("transaction.state.log.num.partitions", 1),
+            ("transaction.state.log.replication.factor", self.replicas_min() as usize),
+            ("transaction.state.log.min.isr", 1),
+        ]
+        .map(|(key, value)| (key, value.to_string()))
+    }
+
+    /// Replaces the topics and clients of a cluster by two mirrors.
+    pub(super) fn draw_adoption(&mut self, dice: &mut Dice, kinds: Kinds) {
+        use Mishap::{Deletion, OldFormat, Recreation, Truncation};
+        let aims = kinds == Kinds::All && self.cluster.brokers == 3 && dice.chance(40);
+        if aims {
+            self.faults = FaultOptions { transfer_ms: 500, ..FaultOptions::none() };
+        }
+        self.make_small();
+        let mishaps = [Truncation, Truncation, Truncation, Deletion, Recreation, OldFormat];
+        let mishap = if dice.chance(50) { dice.pick(&mishaps) } else { Mishap::None };
+        let source = match dice.below(100) {
+            0..35 => Source::Cluster(1),
+            35..48 => Source::Cluster(3),
+            48..55 => Source::Recovered,
+            55..70 if mishap != Recreation => Source::OldScript(mishap),
+            _ => Source::Script(mishap),
+        };
+        let promotion = dice.pick(&[None, Some(Promotion::Checked), Some(Promotion::Forced)]);
+        let promotion = promotion.or_else(|| aims.then_some(Promotion::Forced));
+        let head_start_ms = dice.pick(&[0, 200, 600]);
+        self.safety_ms = dice.between(1_200, 2_000);
+        let writes_ms = head_start_ms + self.safety_ms / if promotion == Some(Promotion::Checked) { 2 } else { 1 };
+        self.adoption = Some(AdoptionOptions {
+            is_source: false,
+            source,
+            head_start_ms,
+            writes_ms,
+            promotion,
+            aims,
+            trouble_percent: if self.faults.is_calm() { 0 } else { dice.pick(&[0, 3, 10]) },
+            delete_retention_ms: dice.pick(&[100, LONG_RETENTION_MS, LONG_RETENTION_MS]),
+        });
+        self.cluster.moves_ms = if self.cluster.moves_ms > 0 && !aims { 500 } else { 0 };
+        let replicas = self.data_brokers();
+        self.topics.truncate(2);
+        let topics = [(TABLE, TopicKind::Compacted), (PAYMENTS, TopicKind::Transactional)];
+        for (topic, (name, kind)) in self.topics.iter_mut().zip(topics) {
+            (topic.name, topic.kind, topic.partitions) = (name, kind, 1);
+            (topic.replicas, topic.min_in_sync, topic.flush_messages) = (replicas, 1, 1);
+        }
+    }
+
+    /// Draws the options of the source, unless that is a script.
+    #[must_use]
+    pub fn draw_source(own: AdoptionOptions, dice: &mut Dice, kinds: Kinds) -> Option<Self> {
+        let brokers = match own.source {
+            Source::Cluster(brokers) => brokers,
+            Source::Recovered => 3,
+            Source::Script(_) | Source::OldScript(_) => return None,
+        };
+        let mut options = Self::draw(dice, Profile::Brokers(brokers), kinds);
+        options.make_small();
+        options.cluster.witnesses.clear();
+        options.draw_exactly_once(dice);
+        options.keep_writers(dice);
+        if own.source == Source::Recovered {
+            options.make_fast();
+            options.faults = FaultOptions { reset_ms: 1_000, ..FaultOptions::none() };
+        }
+        // Nobody restarts the source's brokers after its faults.
+        (options.faults.flush_ms, options.faults.full_ms, options.cluster.moves_ms) = (0, 0, 0);
+        (options.safety_ms, options.cluster.churned_clients, options.check_interval_ms) = (own.writes_ms, false, 500);
+        options.topics.iter_mut().for_each(|topic| (topic.partitions, topic.segment_ms) = (1, Some(300)));
+        let writers = options.exactly_once.as_mut()?;
+        (writers.writers, writers.keyed_gap, writers.keys, writers.tombstone_percent) = (1, 150_000, 4, 30);
+        (writers.isolate_percent, writers.interrupt_percent, writers.late_percent) = (0, 0, 0);
+        (writers.delete_retention_ms, writers.max_timeout_ms) = (own.delete_retention_ms, 1_000);
+        writers.set("log.cleaner.delete.retention.ms", own.delete_retention_ms);
+        writers.set("log.cleaner.backoff.ms", 200);
+        writers.set("transaction.max.timeout.ms", 1_000);
+        options.adoption = Some(AdoptionOptions { is_source: true, ..own });
+        Some(options)
+    }
+
+    /// Makes a cluster quick, quiet while it is idle, and slow to restart.
+    fn make_small(&mut self) {
+        (self.delay, self.flush_delay) = (self.delay.min((100, 2_000)), self.flush_delay.min((500, 3_000)));
+        (self.clients, self.offsets_partitions, self.segment_divisor) = ([0; 4], 1, 16);
+        (self.check_interval_ms, self.journal_room, self.initial_segment_bytes) = (1_000, 16_384, 4_096);
+        let Self { cluster, faults, .. } = self;
+        (cluster.wire_delay, cluster.bandwidth) = (cluster.wire_delay.min((50, 1_000)), 0);
+        (cluster.corrupt_machine, cluster.scrub, cluster.churned_clients) = (None, 0, false);
+        // The test for a stale mirror compares the wall clocks of brokers.
+        (cluster.drift, faults.clock_ms, faults.corruption_percent) = (Drift(0), 0, 0);
+        let [session, keepalive, election] = [400, 160, 100].map(Duration::from_millis);
+        let sessions = &mut cluster.sessions;
+        (sessions.session_timeout, sessions.keepalive, sessions.shards) = (session, keepalive, 1);
+        (sessions.handshake_timeout, sessions.backoff_min) = (session / 2, election / 2);
+        (sessions.window, sessions.frame_bytes, sessions.frame_messages) = (1 << 20, 1 << 20, 4_096);
+        (cluster.timing.election_timeout, cluster.timing.watermark_delay) = (election, session / 2);
+        cluster.timing.provisional = cluster.timing.provisional.min(session);
+        (cluster.log.resend, cluster.log.status) = (keepalive, 2 * session);
+        let FaultOptions { kill_ms, power_ms, stop_ms, flush_ms, blackout_ms, wire_ms, transfer_ms, .. } = faults;
+        let restarts = [kill_ms, power_ms, stop_ms, flush_ms, blackout_ms].map(|mean| (mean, 1_500));
+        for (mean, least) in restarts.into_iter().chain([(wire_ms, 500), (transfer_ms, 300)]) {
+            *mean = if *mean == 0 { 0 } else { least.max(*mean) };
+        }
+    }
+}

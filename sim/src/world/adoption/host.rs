@@ -1,0 +1,219 @@
+//! Hosts the follower and the executor on each broker. Their tasks end with the broker's process.
+
+use std::cell::RefCell;
+use std::future::poll_fn;
+use std::pin::pin;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+use millrace_cluster::Directory;
+use millrace_cluster::calls::{RoutedAnswer, RoutedCall};
+use millrace_metadata::adoption::{AdoptionCommand, Promotion};
+use millrace_metadata::{Command, CommandResult, Image, ItemError};
+use millrace_mirror::executor;
+use millrace_mirror::follower::{Effect, Event, Follower, TICK, outcome};
+use millrace_mirror::host::{Brokers, Here};
+use millrace_mirror::report::{Reports, newest};
+use millrace_mirror::timing::Timing;
+use millrace_node::host::is_executor;
+use millrace_node::{Answer, Call};
+use millrace_replica::Core;
+use millrace_types::{ErrorCode, Now};
+
+use super::line::{Line, Way};
+use super::tasks::{Boxed, Handle, Owner};
+use crate::broker::Clock;
+use crate::queue::Micros;
+use crate::world::World;
+
+pub(super) const TIMING: Timing = Timing {
+    round: Duration::from_millis(400),
+    still: Duration::from_millis(300),
+    patience: Duration::from_millis(500),
+    poll: Duration::from_millis(100),
+    note: Duration::from_millis(1_000),
+};
+
+/// One process, as its tasks see it.
+#[derive(Clone)]
+pub(super) struct Host {
+    handle: Handle,
+    process: u64,
+    clock: Clock,
+    directory: Arc<Directory>,
+    /// The time at which the job began that has this host.
+    since: Micros,
+}
+
+impl Host {
+    pub(super) fn spawn(&self, future: impl Future<Output = ()> + 'static) {
+        self.handle.spawn(Owner::Process(self.process), future);
+    }
+
+    pub(super) async fn connect(&self) -> Line {
+        Line::open(&self.handle, Way::Link).await
+    }
+
+    pub(super) fn note(&self, text: String) {
+        let process = self.process;
+        self.handle.act(move |world| world.trace.line(world.micros(), format_args!("adopt {process} {text}")));
+    }
+
+    async fn send(&self, call: Call) -> Answer {
+        let process = self.process;
+        let answer = self.handle.wait(move |world, promise| {
+            let (Some(at), token) = (world.machine_of(process), world.history.tick()) else { return };
+            if matches!(call, Call::Partition(..)) && world.has_trouble() {
+                // The next copy may be under way before the follower learns of this one.
+                return world.later(150_000, |_| promise.keep(Answer::Gone(ErrorCode::RequestTimedOut)));
+            }
+            world.adoption.calls.insert(token, promise);
+            world.with_process(at, |process, port| process.call(port, token, call));
+        });
+        answer.await
+    }
+
+    async fn until(&self, holds: impl Fn(&Directory) -> bool) {
+        while !holds(&self.directory) {
+            self.sleep(TICK).await;
+        }
+    }
+
+    async fn follow(self) {
+        self.until(|directory| directory.image().link().is_some()).await;
+        self.spawn(self.clone().execute());
+        let follower = RefCell::new(Follower::new(Arc::clone(&self.directory)));
+        let copier = Rc::new(Copier { follower, line: self.connect().await, host: self.clone() });
+        let (process, weak) = (self.process, Rc::downgrade(&copier));
+        self.handle.act(move |world| drop(world.adoption.followers.insert(process, weak)));
+        loop {
+            copier.step(Event::Tick);
+            self.sleep(TICK).await;
+        }
+    }
+
+    async fn execute(self) {
+        loop {
+            self.until(is_executor).await;
+            let line = self.connect().await;
+            let publish = |findings: &executor::Findings| self.note(format!("finds {:?}", findings.errors));
+            let mut running = pin!(executor::run(&line, &self, TIMING, &publish));
+            let mut deposed = pin!(self.until(|directory| !is_executor(directory)));
+            poll_fn(|cx| {
+                let _never_ready = running.as_mut().poll(cx);
+                deposed.as_mut().poll(cx)
+            })
+            .await;
+        }
+    }
+}
+
+impl Here for Host {
+    fn now(&self) -> Now {
+        self.clock.now(self.handle.micros())
+    }
+
+    fn sleep(&self, time: Duration) -> Boxed<'_, ()> {
+        Box::pin(self.handle.sleep(Micros::try_from(time.as_micros()).unwrap_or(0).max(1)))
+    }
+
+    fn image(&self) -> Arc<Image> {
+        self.directory.image()
+    }
+
+    fn command(&self, command: Command) -> Boxed<'_, CommandResult> {
+        self.note(format!("proposes {command:?}"));
+        if let Command::Adoption(AdoptionCommand::Promote(_, kind)) = command {
+            let (process, checked_at) = (self.process, (kind == Promotion::Checked).then_some(self.since));
+            self.handle.act(move |world| {
+                world.adoption.checked_at = world.adoption.checked_at.or(checked_at);
+                world.aim_at_order(process);
+            });
+        }
+        Box::pin(async {
+            match self.send(Call::Metadata(command)).await {
+                Answer::Metadata(result) => result,
+                other => CommandResult::Failed(ItemError::new(ErrorCode::RequestTimedOut, format!("{other:?}"))),
+            }
+        })
+    }
+
+    fn call(&self, call: RoutedCall) -> Boxed<'_, RoutedAnswer> {
+        Box::pin(async { self.send(Call::Routed(call)).await.routed() })
+    }
+
+    fn reports(&self) -> Boxed<'_, Reports> {
+        let process = self.process;
+        Box::pin(self.handle.wait(move |world, promise| {
+            let (reports, delay) = (world.reports(world.machine_of(process).unwrap_or(0)), world.wire_delay());
+            world.later(1 + delay, |_| promise.keep(reports));
+        }))
+    }
+}
+
+/// A follower with its connections.
+pub(super) struct Copier {
+    follower: RefCell<Follower>,
+    line: Line,
+    host: Host,
+}
+
+impl Copier {
+    fn step(self: &Rc<Self>, event: Event) {
+        let mut effects = Vec::new();
+        self.follower.borrow_mut().step(self.host.now(), event, &mut effects);
+        effects.into_iter().for_each(|effect| self.host.spawn(Rc::clone(self).carry_out(effect)));
+    }
+
+    async fn carry_out(self: Rc<Self>, effect: Effect) {
+        match effect {
+            Effect::Ask(token, to, request) => {
+                let response = self.line.ask(to, *request).await;
+                if self.host.handle.with(World::has_trouble).await {
+                    self.host.handle.pause(900_000).await;
+                }
+                self.step(Event::Answered(token, Box::new(response)));
+            }
+            Effect::Copy(token, partition, op) => {
+                let code = match self.host.send(Call::Partition(partition, op)).await {
+                    Answer::Partition(answer) => outcome(&answer),
+                    _ => ErrorCode::NotLeaderOrFollower,
+                };
+                self.host.note(format!("copies to {partition}: {code}"));
+                self.step(Event::Copied(token, code));
+            }
+            Effect::Propose(command) => drop(self.host.command(command).await),
+            Effect::Warm(job) => job.run(),
+        }
+    }
+}
+
+impl World {
+    pub(super) fn host(&self, at: usize) -> Option<Host> {
+        let (process, clock) = (self.brokers[at].process.as_deref()?, self.brokers[at].clock);
+        let (handle, directory) = (self.adoption.tasks.handle.clone(), Arc::clone(process.directory()));
+        Some(Host { handle, process: process.number(), clock, directory, since: self.micros() })
+    }
+
+    /// Starts the tasks of the new process on machine `at`.
+    pub(in crate::world) fn start_follower(&self, at: usize) {
+        if let Some(host) = self.options.adopts().and_then(|_| self.host(at)) {
+            host.spawn(host.clone().follow());
+        }
+    }
+
+    pub(in crate::world) fn answer_task(&mut self, token: u64, answer: Answer) {
+        if let Some(promise) = self.adoption.calls.remove(&token) {
+            promise.keep(answer);
+        }
+    }
+
+    /// The reports of the brokers that machine `at` reaches.
+    pub(super) fn reports(&self, at: usize) -> Reports {
+        let is_open = |other| !self.wires.is_blocked(at, other) && !self.wires.is_blocked(other, at);
+        let reached = self.brokers.iter().enumerate().filter(|(other, one)| one.paused.is_none() && is_open(*other));
+        let copiers = reached.filter_map(|(_, machine)| self.adoption.followers.get(&machine.number())?.upgrade());
+        newest(copiers.flat_map(|copier| copier.follower.borrow().reports()))
+    }
+}

@@ -1,0 +1,134 @@
+//! The connections of a task to one of the two clusters, over the client's `RawCore`.
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::rc::Rc;
+use std::time::Duration;
+
+use kafka_protocol::messages::{RequestKind, ResponseKind};
+use millrace_client::ClientError;
+use millrace_client::core::raw::{RawCore, Target};
+use millrace_client::core::{Machine, Random};
+use millrace_mirror::host::Brokers;
+use millrace_types::{Instant, Offset};
+
+use super::tasks::{Boxed, Handle, Promise};
+use super::{Adoption, SCRIPT_HOST, Source};
+use crate::observed::Part;
+use crate::workload::{Client, Context, Wire, client_config};
+use crate::world::World;
+
+type Response = Result<ResponseKind, ClientError>;
+type Outbox = Rc<RefCell<Vec<(Target, RequestKind, Promise<Response>)>>>;
+
+/// The two ends of a line.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Way {
+    /// From an application to our cluster.
+    Here,
+    /// From an application to the source.
+    Source,
+    /// From one of our brokers to the source.
+    Link,
+}
+
+/// A client. Its connections end when it is dropped.
+pub(super) struct Line {
+    handle: Handle,
+    way: Way,
+    seat: usize,
+    outbox: Outbox,
+}
+
+impl Line {
+    pub(super) async fn open(handle: &Handle, way: Way) -> Self {
+        handle.with(move |world| world.open_line(way)).await
+    }
+}
+
+impl Brokers for Line {
+    fn ask(&self, to: Target, request: RequestKind) -> Boxed<'_, Response> {
+        let (way, seat, outbox) = (self.way, self.seat, Rc::clone(&self.outbox));
+        Box::pin(self.handle.wait(move |world, promise| {
+            if way == Way::Link && world.adoption.is_cut_off {
+                let error = ClientError::Disconnected { address: "the source".into() };
+                return world.later(500_000, |_| promise.keep(Err(error)));
+            }
+            outbox.borrow_mut().push((to, request, promise));
+            world.network_of(way).with_client(seat, |_| {});
+        }))
+    }
+}
+
+impl Drop for Line {
+    fn drop(&mut self) {
+        let (way, seat) = (self.way, self.seat);
+        self.handle.act(move |world| world.network_of(way).dismiss(seat));
+    }
+}
+
+impl World {
+    /// The world in whose network the line lies. The script is a host in ours.
+    fn network_of(&mut self, way: Way) -> &mut Self {
+        let now = self.micros();
+        match (way, self) {
+            (
+                Way::Source | Way::Link,
+                Self { adoption: Adoption { source: Source { cluster: Some(source), .. }, .. }, .. },
+            ) => {
+                source.advance_to(now);
+                source
+            }
+            (_, ours) => ours,
+        }
+    }
+
+    fn open_line(&mut self, way: Way) -> Line {
+        let link = self.newest.as_deref().and_then(|image| image.link()).filter(|_| way == Way::Link);
+        let (cluster_id, handle) = (link.map(|link| link.cluster_id.clone()), self.adoption.tasks.handle.clone());
+        let is_scripted = way != Way::Here && self.adoption.source.cluster.is_none();
+        let world = self.network_of(way);
+        let mut config = client_config(&mut world.dice, "adoption", &world.options);
+        (config.request_timeout, config.metadata_max_age) = (Duration::from_millis(700), Duration::from_secs(600));
+        (config.reconnect_backoff, config.retry_backoff) = (Duration::from_millis(50), Duration::from_millis(50));
+        if is_scripted {
+            config.bootstrap = vec![format!("{SCRIPT_HOST}:9092")];
+        }
+        let line = Line { handle, way, seat: world.seats.len(), outbox: Outbox::default() };
+        let core = RawCore::new(config, Random::new(world.dice.number()), cluster_id.as_deref());
+        world.seat_made(core.map(|core| Seated { core, outbox: Rc::clone(&line.outbox), asked: BTreeMap::new() }));
+        line
+    }
+}
+
+/// The part of a line that the network drives.
+struct Seated {
+    core: RawCore,
+    outbox: Outbox,
+    asked: BTreeMap<u64, Promise<Response>>,
+}
+
+impl Client for Seated {
+    fn wire(&mut self) -> &mut dyn Wire {
+        &mut self.core
+    }
+
+    fn work(&mut self, cx: &mut Context<'_>) -> bool {
+        while let Some((id, response)) = self.core.poll_event() {
+            if let Some(promise) = self.asked.remove(&id) {
+                promise.keep(response);
+            }
+        }
+        let Some((to, request, promise)) = self.outbox.borrow_mut().pop() else { return false };
+        self.asked.insert(self.core.send(cx.now, to, request), promise);
+        true
+    }
+
+    fn wake(&self) -> Instant {
+        Instant::NEVER
+    }
+
+    fn missing(&mut self, _ends: &BTreeMap<Part, Offset>) -> Option<String> {
+        None
+    }
+}

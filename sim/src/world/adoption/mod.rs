@@ -1,0 +1,122 @@
+//! The runs in which the cluster adopts another one. The source is a second [`World`] in the same time, or a script.
+//!
+//! | file | content |
+//! | --- | --- |
+//! | `tasks.rs`, `line.rs` | futures in virtual time, and their connections to either cluster |
+//! | `host.rs` | the follower and the executor of a broker |
+//! | `operator.rs`, `applications.rs` | the link and the promotion; clients that move |
+//! | `script.rs`, `script_front.rs` | the logs and the answers of the scripted source |
+//! | `faults.rs` | the faults that aim at the races of rule E11 |
+//! | `watch.rs`, `verdict.rs` | the checks after each step, and at the end |
+
+mod applications;
+mod faults;
+mod host;
+mod line;
+mod operator;
+mod script;
+mod script_front;
+mod tasks;
+mod verdict;
+mod watch;
+
+use std::collections::BTreeMap;
+use std::rc::Weak;
+
+use millrace_node::Answer;
+use millrace_types::{Offset, TopicPartition};
+
+pub(super) use self::script_front::{SCRIPT_HOME, SCRIPT_HOST};
+use self::tasks::{Promise, Tasks};
+use super::{MAX_EVENTS, Phase, World};
+use crate::dice::Dice;
+use crate::invariant::imported::Imports;
+use crate::invariant::mirrored::Mirrored;
+use crate::ledger::Ledger;
+use crate::observed::Part;
+use crate::options::{Kinds, Options};
+use crate::queue::Micros;
+use crate::trace::Trace;
+
+/// The state that only these runs have.
+#[derive(Default)]
+pub(super) struct Adoption {
+    source: Source,
+    tasks: Tasks,
+    /// The calls that tasks have made to the cores, by token.
+    calls: BTreeMap<u64, Promise<Answer>>,
+    followers: BTreeMap<u64, Weak<host::Copier>>,
+    mirrors: BTreeMap<Part, Mirrored>,
+    imports: Imports,
+    /// Each replica as last seen, by process and partition.
+    seen: BTreeMap<(u64, TopicPartition), watch::Seen>,
+    /// The last offset of each group that the source has acknowledged, with the time of that.
+    committed: BTreeMap<(&'static str, Part), (Offset, Micros)>,
+    /// The time at which the first check began that has led to an order to promote.
+    checked_at: Option<Micros>,
+    /// The machine that learns of the promotion late.
+    unaware: Option<usize>,
+    /// Whether our brokers have lost the source for good.
+    is_cut_off: bool,
+}
+
+/// The source. The script runs only if there is no cluster.
+#[derive(Default)]
+struct Source {
+    cluster: Option<Box<World>>,
+    script: script::Script,
+}
+
+impl Source {
+    fn ledger(&self, part: &Part) -> Option<&Ledger> {
+        match &self.cluster {
+            Some(cluster) => cluster.history.ledgers.get(part),
+            None => self.script.logs.get(part).map(|log| &log.ledger),
+        }
+    }
+
+    fn is_writing(&self) -> bool {
+        self.cluster.as_ref().map_or(self.script.is_writing, |cluster| cluster.phase != Phase::Healing)
+    }
+}
+
+impl World {
+    /// Creates the source, the operator and the applications.
+    pub(super) fn prepare_adoption(&mut self, kinds: Kinds, print: bool) {
+        let Some(own) = self.options.adopts() else { return };
+        let seed = self.dice.number();
+        if let Some(options) = Options::draw_source(own, &mut self.dice, kinds) {
+            let mut source = Self::new(seed, Dice::new(seed), options, Trace::new(print).labelled("source "));
+            source.prepare();
+            self.adoption.source.cluster = Some(Box::new(source));
+        } else {
+            self.start_script(own);
+        }
+        self.start_operator(own);
+    }
+
+    /// Runs the tasks and the source until the next event of this cluster is the earliest.
+    pub(super) fn run_adoption(&mut self) {
+        while self.options.adopts().is_some() && self.history.violation().is_none() && self.events <= MAX_EVENTS {
+            self.run_tasks();
+            let source = self.adoption.source.cluster.as_ref().map_or(Micros::MAX, |source| source.queue.next_at());
+            let at = source.min(self.adoption.tasks.next_at());
+            if at >= self.queue.next_at() {
+                return;
+            }
+            self.advance_to(at);
+            self.events += 1;
+            if let Some(source) = self.adoption.source.cluster.as_mut().filter(|_| at == source) {
+                source.step();
+                if let Some(violation) = source.history.violation() {
+                    self.history.violated("source", violation.to_string());
+                }
+            }
+        }
+    }
+
+    /// The hash of the source's trace, or 0.
+    pub(super) fn source_trace(&self) -> u64 {
+        self.adoption.source.cluster.as_ref().map_or(0, |source| source.trace.hash())
+    }
+}

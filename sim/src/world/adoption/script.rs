@@ -1,0 +1,211 @@
+//! The logs of the scripted source. They do what those of Apache Kafka do, and ours do not: they have gaps, lose their
+//! ends in unclean elections, and hold old formats.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use bytes::Bytes;
+use kafka_protocol::messages::GroupId;
+use kafka_protocol::messages::offset_commit_request::OffsetCommitRequestPartition;
+use millrace_metadata::adoption::Stop;
+use millrace_protocol::{BatchBuilder, Codec, marker_batch};
+use millrace_types::{LeaderEpoch, Marker, Now, Offset, Producer, TransactionFlow, TransactionOutcome};
+
+use super::script_front::Request;
+use super::tasks::Owner;
+use crate::dice::Dice;
+use crate::ledger::{self, Entry, Kind, Ledger};
+use crate::observed::Part;
+use crate::options::{AdoptionOptions, Mishap, PAYMENTS, Source, TABLE};
+use crate::queue::Micros;
+use crate::world::World;
+
+/// The transactional producer.
+const PRODUCER: Producer = Producer { id: 7, epoch: 0 };
+
+/// One broker that leads all partitions.
+#[derive(Debug, Default)]
+pub(super) struct Script {
+    pub(super) logs: BTreeMap<Part, Log>,
+    /// The offset of each group in the first partition of [`PAYMENTS`].
+    pub(super) offsets: BTreeMap<GroupId, OffsetCommitRequestPartition>,
+    /// The requests of each connection that wait for their response.
+    pub(super) requests: BTreeMap<u64, VecDeque<Request>>,
+    /// The lasting mishap of [`PAYMENTS`].
+    pub(super) fate: Option<Stop>,
+    pub(super) is_old: bool,
+    pub(super) is_writing: bool,
+    pub(super) delete_retention_ms: u64,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Log {
+    pub(super) ledger: Ledger,
+    /// The batches that the log still has, by their last offset.
+    pub(super) batches: BTreeMap<Offset, Bytes>,
+    pub(super) epoch: LeaderEpoch,
+    /// The first offset of each epoch but the first.
+    pub(super) epochs: BTreeMap<LeaderEpoch, Offset>,
+    /// The time after which each tombstone or marker may go.
+    horizons: BTreeMap<Offset, Micros>,
+    sequence: i32,
+}
+
+impl Script {
+    /// The stop that the mirror of `part` must come to.
+    pub(super) fn stop(&self, part: &Part) -> Option<Stop> {
+        self.fate.filter(|stop| part.topic == PAYMENTS && (part.partition == 0 || !matches!(stop, Stop::OldFormat(_))))
+    }
+
+    fn step(&mut self, now: Now, dice: &mut Dice) {
+        let chosen = usize::try_from(dice.below(self.logs.len() as u64)).unwrap_or(0);
+        let Some((part, log)) = self.logs.iter_mut().nth(chosen) else { return };
+        match dice.below(100) {
+            0..3 => log.elect(),
+            3..12 if part.topic == PAYMENTS && self.fate.is_none() => {
+                log.ledger.start = log.ledger.start.max(log.ledger.end - dice.pick(&[0, 1, 5, 10]));
+            }
+            12 if self.fate.is_none() => drop(self.logs.entry(Part::new(PAYMENTS, 1)).or_default()),
+            _ => {
+                (0..dice.between(1, 2)).for_each(|_| log.append(now, dice));
+                if part.topic == TABLE {
+                    log.compact(now.instant.as_micros(), 1_000 * self.delete_retention_ms);
+                }
+            }
+        }
+    }
+
+    fn strike(&mut self, mishap: Mishap, now: Now, dice: &mut Dice) {
+        let log = self.logs.entry(Part::new(PAYMENTS, 0)).or_default();
+        match mishap {
+            Mishap::None => {}
+            Mishap::Deletion => self.fate = Some(Stop::Gone),
+            Mishap::Recreation => self.fate = Some(Stop::Recreated),
+            Mishap::Truncation => {
+                let bases = log.ledger.entries.range(log.ledger.start..).map(|(base, _)| *base);
+                let Some(end) = bases.rev().take(dice.pick(&[1, 2, 5])).min() else { return };
+                log.ledger.lose(end);
+                log.batches.retain(|last, _| *last < end);
+                log.epochs.retain(|_, start| *start < end);
+                log.elect();
+                (0..dice.pick(&[0, 3, 8])).for_each(|_| log.append(now, dice));
+            }
+            Mishap::OldFormat => {
+                let offset = log.ledger.end;
+                log.append(now, dice);
+                // A message has its offset, length, checksum, format, attributes, a timestamp from format 1 on, and the
+                // lengths of its key and value. It is shorter than the header of a batch.
+                let format = dice.pick(&[0, 1]);
+                let mut message = [offset.to_be_bytes(), [0, 0, 0, 14 + 8 * format, 0, 0, 0, 0]].concat();
+                message.push(format);
+                message.resize(usize::from(26 + 8 * format), 0);
+                log.batches.insert(log.ledger.end - 1, message.into());
+                self.fate = Some(Stop::OldFormat(offset));
+            }
+        }
+    }
+}
+
+impl Log {
+    fn elect(&mut self) {
+        self.epoch += 1;
+        self.epochs.insert(self.epoch, self.ledger.end);
+    }
+
+    fn append(&mut self, now: Now, dice: &mut Dice) {
+        if self.ledger.open_of(PRODUCER.id).is_some() && dice.chance(25) {
+            return self.end_transaction(now, dice);
+        }
+        let (mut batch, records) = (BatchBuilder::new(now.wall, Codec::None), dice.pick(&[1, 1, 1, 2]));
+        if dice.chance(20) {
+            batch = batch.producer(PRODUCER.id, PRODUCER.epoch, self.sequence).transactional();
+            self.sequence += records;
+        }
+        for _ in 0..records {
+            let (key, value) = (dice.below(5).to_be_bytes(), dice.number().to_be_bytes());
+            batch = batch.push(Some(&key), dice.chance(60).then_some(&value));
+        }
+        batch.build().into_iter().for_each(|batch| self.push(now, &batch));
+    }
+
+    fn end_transaction(&mut self, now: Now, dice: &mut Dice) {
+        let outcome = dice.pick(&[TransactionOutcome::Commit, TransactionOutcome::Abort]);
+        let marker =
+            Marker { producer: PRODUCER, outcome, flow: TransactionFlow::V1, coordinator_epoch: 3, decided_at: None };
+        marker_batch(&marker, now.wall).into_iter().for_each(|batch| self.push(now, &batch));
+    }
+
+    fn push(&mut self, now: Now, batch: &[u8]) {
+        let bytes = [&self.ledger.end.to_be_bytes(), &batch[8..12], &self.epoch.to_be_bytes(), &batch[16..]].concat();
+        let mut parsed = Vec::new();
+        if let (Ok(end), Some(batch)) = (ledger::parse(&bytes, self.ledger.end, &mut parsed), parsed.pop()) {
+            self.ledger.append(batch, now.instant.as_micros());
+            self.batches.insert(end - 1, bytes.into());
+        }
+    }
+
+    /// Removes whole batches, but not the last one. Tombstones and markers stay for `retention` after the last record
+    /// that needs them.
+    fn compact(&mut self, now: Micros, retention: Micros) {
+        let (ledger, mut kept) = (&self.ledger, Vec::<&Entry>::new());
+        for entry in ledger.entries.values().take_while(|entry| entry.batch.offsets.end < ledger.stable()) {
+            let (batch, last) = (&entry.batch, entry.batch.offsets.end - 1);
+            let mut is_old = |offset| *self.horizons.entry(offset).or_insert(now + retention) < now;
+            let hides = |key| kept.iter().flat_map(|one| &one.batch.records).any(|record| record.key.as_ref() == key);
+            let goes = match (batch.kind, entry.outcome) {
+                (Kind::Marker(_), _) => kept.iter().all(|one| one.marker != Some(last)) && is_old(last),
+                (_, Some(TransactionOutcome::Abort)) => true,
+                _ => batch.records.iter().all(|record| match record.value {
+                    Some(_) => ledger.is_removable(record),
+                    None => !hides(record.key.as_ref()) && is_old(record.offset),
+                }),
+            };
+            if goes {
+                self.batches.remove(&last);
+            } else {
+                kept.push(entry);
+            }
+        }
+    }
+}
+
+impl World {
+    pub(super) fn start_script(&mut self, own: AdoptionOptions) {
+        let (Source::Script(mishap) | Source::OldScript(mishap)) = own.source else { return };
+        self.adoption.source.script = Script {
+            logs: [TABLE, PAYMENTS].map(|topic| (Part::new(topic, 0), Log::default())).into(),
+            is_old: own.source == Source::OldScript(mishap),
+            is_writing: true,
+            delete_retention_ms: own.delete_retention_ms,
+            ..Script::default()
+        };
+        let (handle, end) = (self.adoption.tasks.handle.clone(), self.micros() + 1_000 * (own.writes_ms + 300));
+        let striker = handle.clone();
+        handle.spawn(Owner::Run("the mishap"), async move {
+            striker.until(|world| world.adoption.mirrors.len() > 1).await;
+            striker.pause(end.saturating_sub(striker.micros())).await;
+            striker.act(move |world| world.change_script(|script, now, dice| script.strike(mishap, now, dice)));
+            striker.until(|world| !world.adoption.source.script.is_writing).await;
+            striker.act(|world| {
+                world.change_script(|script, now, dice| {
+                    let open = script.logs.values_mut().filter(|log| log.ledger.open_of(PRODUCER.id).is_some());
+                    open.for_each(|log| log.end_transaction(now, dice));
+                });
+            });
+        });
+        handle.clone().spawn(Owner::Run("the script"), async move {
+            while handle.micros() < end {
+                handle.act(|world| world.change_script(Script::step));
+                handle.pause(120_000).await;
+            }
+            handle.act(|world| world.adoption.source.script.is_writing = false);
+        });
+    }
+
+    fn change_script(&mut self, change: impl FnOnce(&mut Script, Now, &mut Dice)) {
+        let (moment, script) = (self.micros(), &mut self.adoption.source.script);
+        change(script, self.now, &mut self.dice);
+        let logs: Vec<_> = script.logs.values().map(|log| (log.ledger.start..log.ledger.end, log.epoch)).collect();
+        self.trace.line(moment, format_args!("script {logs:?} {:?}", script.fate));
+        self.serve_script();
+    }
+}

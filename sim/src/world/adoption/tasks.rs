@@ -1,0 +1,156 @@
+//! Polls futures in virtual time. A task reaches the world through closures, which run after its turn.
+
+use std::cell::{Cell, RefCell};
+use std::collections::{BTreeMap, VecDeque};
+use std::future::poll_fn;
+use std::pin::Pin;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::task::{Context, Poll, Wake, Waker};
+
+use crate::queue::Micros;
+use crate::world::World;
+
+pub(super) type Boxed<'a, T> = Pin<Box<dyn Future<Output = T> + 'a>>;
+type Act = Box<dyn FnOnce(&mut World)>;
+
+/// The owner of a task.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Owner {
+    /// The task is paused and killed with this process.
+    Process(u64),
+    /// The run waits for the end of the task, which has this name.
+    Run(&'static str),
+}
+
+struct Task {
+    owner: Owner,
+    woken: Arc<Woken>,
+    future: Boxed<'static, ()>,
+}
+
+struct Woken(AtomicBool);
+
+impl Wake for Woken {
+    fn wake(self: Arc<Self>) {
+        self.0.store(true, Ordering::Relaxed);
+    }
+}
+
+/// The result for which a task waits.
+pub(super) struct Promise<T>(Rc<Cell<Option<T>>>, Waker);
+
+impl<T> Promise<T> {
+    pub(super) fn keep(self, value: T) {
+        self.0.set(Some(value));
+        self.1.wake();
+    }
+}
+
+/// A task's access to the world.
+#[derive(Clone, Default)]
+pub(super) struct Handle {
+    moment: Rc<Cell<Micros>>,
+    acts: Rc<RefCell<VecDeque<Act>>>,
+}
+
+impl Handle {
+    pub(super) fn micros(&self) -> Micros {
+        self.moment.get()
+    }
+
+    pub(super) fn act(&self, act: impl FnOnce(&mut World) + 'static) {
+        self.acts.borrow_mut().push_back(Box::new(act));
+    }
+
+    /// Runs `act`, and waits until its promise is kept.
+    pub(super) async fn wait<T: 'static>(&self, act: impl FnOnce(&mut World, Promise<T>) + 'static) -> T {
+        let slot = Rc::new(Cell::new(None));
+        let promise = poll_fn(|cx| Poll::Ready(Promise(Rc::clone(&slot), cx.waker().clone()))).await;
+        self.act(|world| act(world, promise));
+        poll_fn(|_| slot.take().map_or(Poll::Pending, Poll::Ready)).await
+    }
+
+    /// Returns the result of `act`. No time passes.
+    pub(super) async fn with<T: 'static>(&self, act: impl FnOnce(&mut World) -> T + 'static) -> T {
+        self.wait(|world, promise| promise.keep(act(world))).await
+    }
+
+    pub(super) async fn sleep(&self, time: Micros) {
+        self.wait(move |world, promise| world.later(time, |_| promise.keep(()))).await;
+    }
+
+    /// Sleeps for a random time.
+    pub(super) async fn pause(&self, longest: Micros) {
+        self.sleep(self.with(move |world| world.dice.between(1, longest)).await).await;
+    }
+
+    pub(super) async fn until(&self, holds: fn(&World) -> bool) {
+        while !self.with(move |world| holds(world)).await {
+            self.sleep(40_000).await;
+        }
+    }
+
+    pub(super) fn spawn(&self, owner: Owner, future: impl Future<Output = ()> + 'static) {
+        let task = Task { owner, woken: Arc::new(Woken(AtomicBool::new(true))), future: Box::pin(future) };
+        self.act(|world| world.adoption.tasks.running.push(task));
+    }
+}
+
+#[derive(Default)]
+pub(super) struct Tasks {
+    pub(super) handle: Handle,
+    running: Vec<Task>,
+    timers: BTreeMap<Micros, Vec<Act>>,
+}
+
+impl Tasks {
+    pub(super) fn next_at(&self) -> Micros {
+        self.timers.keys().next().copied().unwrap_or(Micros::MAX)
+    }
+
+    /// The name of a task for which the run waits.
+    pub(super) fn unfinished(&self) -> Option<&'static str> {
+        self.running.iter().find_map(|task| if let Owner::Run(name) = task.owner { Some(name) } else { None })
+    }
+}
+
+impl Drop for Tasks {
+    /// Closures that wait in the handle can hold the handle, and dropping one can add another.
+    fn drop(&mut self) {
+        self.running.clear();
+        while !self.handle.acts.take().is_empty() {}
+    }
+}
+
+impl World {
+    pub(super) fn later(&mut self, delay: Micros, act: impl FnOnce(&mut Self) + 'static) {
+        let at = self.micros() + delay;
+        self.adoption.tasks.timers.entry(at).or_default().push(Box::new(act));
+    }
+
+    /// Runs the timers that are due, and all tasks until they wait.
+    pub(super) fn run_tasks(&mut self) {
+        let now = self.micros();
+        self.adoption.tasks.handle.moment.set(now);
+        let mut acts: VecDeque<Act> = self.adoption.tasks.timers.remove(&now).unwrap_or_default().into();
+        loop {
+            acts.into_iter().for_each(|act| act(self));
+            self.adoption.tasks.running.retain_mut(|task| {
+                if let Owner::Process(number) = task.owner {
+                    match self.brokers.iter().find(|machine| machine.number() == number) {
+                        Some(machine) if machine.paused.is_none() => {}
+                        machine => return machine.is_some(),
+                    }
+                }
+                !task.woken.0.swap(false, Ordering::Relaxed)
+                    || task.future.as_mut().poll(&mut Context::from_waker(&Arc::clone(&task.woken).into())).is_pending()
+            });
+            acts = self.adoption.tasks.handle.acts.take();
+            if acts.is_empty() {
+                return;
+            }
+        }
+    }
+}
