@@ -275,7 +275,7 @@ impl Replica {
                 }
             }
             JobResult::Compacted(result) => {
-                let removal_limit = self.state.raft.removal_limit();
+                let removal_limit = self.removal_limit();
                 if let Some(offset) = self.state.log.pass_done(now, result, removal_limit, out) {
                     self.upkeep.check_later(offset);
                 }

@@ -94,6 +94,8 @@ pub struct Replication {
     pub lag_max: Duration,
     /// Whether the topic is adopted, as far as this broker's metadata know.
     pub origin: Origin,
+    /// Whether the topic is adopted and the cluster has a link, so that its records may be returned (rule E15).
+    pub has_way_back: bool,
 }
 
 impl Default for Replication {
@@ -101,7 +103,7 @@ impl Default for Replication {
     fn default() -> Self {
         let millrace_raft::Settings { min_in_sync, ack_policy, unclean_recovery, lag_max, .. } =
             millrace_raft::Settings::default();
-        Self { min_in_sync, ack_policy, unclean_recovery, lag_max, origin: Origin::Own }
+        Self { min_in_sync, ack_policy, unclean_recovery, lag_max, origin: Origin::Own, has_way_back: false }
     }
 }
 
@@ -125,6 +127,7 @@ impl Replication {
             },
             lag_max: Duration::from_millis(u64::try_from(image.defaults().replica_lag_max_ms).unwrap_or(u64::MAX)),
             origin: topic.origin,
+            has_way_back: topic.origin != Origin::Own && image.link().is_some(),
         }
     }
 }
@@ -230,6 +233,7 @@ mod tests {
             unclean_recovery: UncleanRecovery::Manual,
             lag_max: Duration::from_millis(700),
             origin: Origin::Own,
+            has_way_back: false,
         };
         assert_eq!(replication(&broker, &[]), set);
         let after = replication(&broker, &[("unclean.recovery.strategy", "after:60000")]);

@@ -17,6 +17,13 @@ use crate::state::State;
 const RETRY: Duration = Duration::from_millis(250);
 
 impl Replica {
+    /// Tombstones and markers from this offset on must stay. A return needs those above the cut, or the keys that were
+    /// deleted here would live on at the source (rule E15).
+    pub(super) fn removal_limit(&self) -> Offset {
+        let cut = self.state.raft.configuration().cut.filter(|_| self.replication.has_way_back);
+        self.state.raft.removal_limit().min(cut.unwrap_or(Offset::MAX))
+    }
+
     pub(super) fn follow_adoption(&mut self, now: Now, out: &mut Vec<ReplicaEffect>) {
         let origin = self.replication.origin;
         if origin == Origin::Own {

@@ -101,12 +101,13 @@ impl Replica {
 
     /// Advances the compaction of the log, or suspends it while the log is being truncated, checked or repaired.
     fn compact(&mut self, now: Now, out: &mut Vec<ReplicaEffect>) {
-        let State { log, lifecycle, raft, .. } = &mut self.state;
+        let State { log, lifecycle, .. } = &mut self.state;
         let is_open = lifecycle.phase() == Phase::Running && !log.is_truncating() && !self.upkeep.is_corrupt();
         if !is_open || log.stored().config().compaction.is_none() || !log.is_intact() {
             log.suspend_compaction(now, out);
         } else if log.compaction_deadline() <= now.instant {
-            log.compact(now, raft.removal_limit(), out);
+            let removal_limit = self.removal_limit();
+            self.state.log.compact(now, removal_limit, out);
         }
     }
 

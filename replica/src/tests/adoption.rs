@@ -2,6 +2,7 @@
 
 mod copying;
 mod promotion;
+mod way_back;
 
 use bytes::Bytes;
 use millrace_protocol::{BatchBuilder, BatchHeader, Codec};

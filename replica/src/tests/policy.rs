@@ -40,6 +40,7 @@ const QUORUM: Replication = Replication {
     unclean_recovery: UncleanRecovery::Unanimous,
     lag_max: Duration::from_secs(10),
     origin: Origin::Own,
+    has_way_back: false,
 };
 const IN_SYNC: Replication = Replication { ack_policy: AckPolicy::InSync, ..QUORUM };
 

@@ -56,8 +56,8 @@ fn last_values_count_with_compaction() {
         expect(&World::new("compact", ours, theirs, None), expected);
     }
     expect(&World::new("compact", ". b1 a2", "a1 b1", Some(2)), "");
-    expect(&World::new("compact", ". b1 c1", "a1 b1", Some(2)), "only the source has the record at offset 0");
-    let purged = World::new("compact", ". b1 . c1", "a1 b1", Some(2));
+    expect(&World::new("compact", ". b1 . c1", "a1 b1", Some(2)), "only the source has the record at offset 0");
+    let purged = World::new("compact", "a1 b1", ". b1 . c1", Some(2));
     expect(&purged, "");
     assert!(purged.has_warned("may have been deleted"));
 }

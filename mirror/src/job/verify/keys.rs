@@ -66,22 +66,22 @@ impl Keys {
     }
 
     /// Drops the keys that were written again from `end` on, which lets compaction take all their earlier records.
-    /// Returns for each cluster whether it still has all records from there.
-    async fn drop_rewritten(&mut self, pair: Pair<'_>, end: Offset) -> Result<[bool; 2]> {
-        let mut whole = [true; 2];
-        for (side, is_whole) in pair.sides.iter().zip(&mut whole) {
+    /// Returns whether the source still has all records from there.
+    async fn drop_rewritten(&mut self, pair: Pair<'_>, end: Offset) -> Result<bool> {
+        let mut is_whole = true;
+        for side in pair.sides {
             if !self.suspects.is_empty() {
                 let later = Reader::new(side, pair.partition, end..OPEN_END, End::High);
-                *is_whole = later.visit(|_, record| _ = hash(record).map(|key| self.suspects.remove(&key))).await?;
+                is_whole = later.visit(|_, record| _ = hash(record).map(|key| self.suspects.remove(&key))).await?;
             }
         }
-        Ok(whole)
+        Ok(is_whole)
     }
 
     /// Describes the first last value that only one cluster has, after the second pass.
     async fn verdict(&mut self, pair: Pair<'_>, end: Offset) -> Result<Option<String>> {
         self.suspects.retain(|_, [ours, theirs]| ours != theirs);
-        let whole = self.drop_rewritten(pair, end).await?;
+        let is_source_whole = self.drop_rewritten(pair, end).await?;
         if self.suspects.is_empty() {
             return Ok(None);
         }
@@ -94,7 +94,8 @@ impl Keys {
             let newer = self.suspects.values().filter(|last| last[holder] > last[1 - holder]);
             let offsets: BTreeSet<Offset> = newer.filter_map(|last| last[holder]).filter(|at| *at >= start).collect();
             let (Some(&first), Some(&last)) = (offsets.first(), offsets.last()) else { continue };
-            if !pair.partition.topic.is_mirror() && !whole[1 - holder] {
+            // Unlike this cluster, the source purges its tombstones above the cut.
+            if holder == 0 && !is_source_whole && !pair.partition.topic.is_mirror() {
                 let text = format!(
                     "only {} has the last values of {} keys, from offset {first}; they may have been deleted since the \
                      promotion",
