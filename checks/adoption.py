@@ -258,7 +258,7 @@ def addresses(options: argparse.Namespace) -> str:
     """Names a closed port, a port of another protocol, and the cluster itself as the source."""
     with Cluster(options.binary, 1) as here:
         closed, http = f"127.0.0.1:{free_port()}", here.brokers[0].url.removeprefix("http://")
-        for address, cause in {closed: f"{closed}.*refused", http: http, here.bootstrap: "this cluster"}.items():
+        for address, cause in {closed: f"{closed}.*refused", http: "an HTTP server", here.bootstrap: "own id"}.items():
             refused(cause, here.run, "adopt", "--from", address)
         assert not status(here)["link"]
     return "each error names its cause"

@@ -81,7 +81,8 @@ def backlog(options: argparse.Namespace) -> str:
     for _ in range(options.rounds):
         read.append(bench(options.bench, options.kafka, "consume", "--topic=backlog", *short))
         with Cluster(options.binary, 1) as here:
-            intake.append(bench(options.bench, here, "produce", *short))
+            # With few bytes in flight, the producer would measure the latency of flushes.
+            intake.append(bench(options.bench, here, "produce", "--connections=4", "--batch-size=1000000", *short))
         copy.append(adopted(options, records)[0])
     ratio = statistics.median(copy) / min(statistics.median(read), statistics.median(intake))
     result = f"MB/s: copy {summary(copy)}, raw consumer {summary(read)}, intake {summary(intake)}; ratio {ratio:.2f}"
