@@ -78,6 +78,7 @@ pub struct PartitionView {
     key_bytes: AtomicU64,
     /// See [`Self::cut`]; -1 for none.
     cut: AtomicI64,
+    has_cut: AtomicBool,
     tier_status: ArcSwapOption<TierStatus>,
 }
 
@@ -107,6 +108,7 @@ impl PartitionView {
             removals: AtomicU64::new(0),
             key_bytes: AtomicU64::new(0),
             cut: AtomicI64::new(-1),
+            has_cut: AtomicBool::new(false),
             tier_status: ArcSwapOption::empty(),
         }
     }
@@ -252,6 +254,18 @@ impl PartitionView {
     #[must_use]
     pub fn cut(&self) -> Option<Offset> {
         Some(self.cut.load(Ordering::Acquire)).filter(|cut| *cut >= 0)
+    }
+
+    /// Whether the configuration has a cut. A new leader knows that before it takes writes.
+    #[must_use]
+    pub fn has_cut(&self) -> bool {
+        self.has_cut.load(Ordering::Acquire)
+    }
+
+    pub(crate) fn set_has_cut(&self, has_cut: bool) {
+        if self.has_cut() != has_cut {
+            self.has_cut.store(has_cut, Ordering::Release);
+        }
     }
 
     pub(crate) fn set_cut(&self, cut: Option<Offset>) {

@@ -113,8 +113,7 @@ pub(crate) fn mirrored(policy: &str) -> Arc<Directory> {
     let mut image = Image::new(Local { broker: Some(id), ..Local::default() });
     apply(&mut image, &Entry::new(vec![genesis, Change::RegisterBroker(broker), finalize])).unwrap();
     let directory = Arc::new(Directory::new(image));
-    let link =
-        Link { name: "k".into(), addresses: vec!["k:1".into()], pattern: ".*".into(), cluster_id: "k".into() };
+    let link = Link { name: "k".into(), addresses: vec!["k:1".into()], pattern: ".*".into(), cluster_id: "k".into() };
     decide(&directory, Command::Adoption(AdoptionCommand::Link(link)));
     let configs = [("cleanup.policy", policy), ("delete.retention.ms", "60000")];
     let configs = configs.map(|(key, value)| (key.to_owned(), value.to_owned())).into();

@@ -8,7 +8,7 @@ use millrace_types::{ErrorCode, LeaderEpoch, Offset};
 
 /// Whether only the source writes to the partition. The cut can arrive before this broker's metadata have the order.
 pub(super) fn is_read_only(topic: &Topic, view: &PartitionView) -> bool {
-    topic.is_mirror() && view.cut().is_none()
+    topic.is_mirror() && !view.has_cut()
 }
 
 /// Returns the end of `epoch` if it is one of the source's. No batch here has such an epoch, so the log would end it at
@@ -24,7 +24,10 @@ pub(super) fn foreign_end(
     if !topic.is_foreign(epoch) {
         return Ok(None);
     }
-    view.cut().or_else(|| topic.is_mirror().then_some(Offset::MAX)).map(Some).ok_or(ErrorCode::NotLeaderOrFollower)
+    view.cut()
+        .or_else(|| is_read_only(topic, view).then_some(Offset::MAX))
+        .map(Some)
+        .ok_or(ErrorCode::NotLeaderOrFollower)
 }
 
 /// The names that are not created automatically, because the link may be about to mirror them. The first promotion

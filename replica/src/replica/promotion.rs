@@ -36,6 +36,7 @@ impl Replica {
         if let Some(start) = adoption.next_start(log.stored().log_start(), raft) {
             log.write_log_start(start, out);
         }
+        view.set_has_cut(raft.configuration().cut.is_some());
         // Only a forced recovery takes a published cut back.
         if view.cut().is_some() && view.cut() != raft.configuration().cut {
             view.set_cut(None);

@@ -31,6 +31,7 @@ pub(super) fn the_cut_waits_for_the_commit_and_writes_wait_for_the_cut() {
     assert_eq!(cut(&cluster, 0), None);
     cluster.run_until("the cut", |cluster| cut(cluster, 0) == Some(1));
     assert_eq!((cluster.view(0).log.log_end(), cluster.view(0).cut()), (1, None));
+    assert!(cluster.view(0).has_cut(), "the Kafka front must not refuse the write for good");
     assert_eq!(outcome(&mut cluster, write), Ok(1));
     assert!((1..3).any(|at| cut(&cluster, at) == Some(1)));
 }
