@@ -37,7 +37,9 @@ fn checked(seed: u64, profile: Profile) -> Report {
         "{:?}\nrepro: cargo run --profile sim -p millrace-sim -- --seed {seed}{brokers} --trace",
         report.violation
     );
-    assert!(report.counts.acks > 0 && report.counts.reads > 0, "seed {seed} did nothing: {report:?}");
+    // A mirror that is never promoted acknowledges no producer. Its copies are among the counted cases.
+    let has_copied = profile == Profile::Adoption && report.counts.coverage != Coverage::default();
+    assert!((report.counts.acks > 0 || has_copied) && report.counts.reads > 0, "seed {seed} did nothing: {report:?}");
     report
 }
 
