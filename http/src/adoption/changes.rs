@@ -13,8 +13,8 @@ use millrace_types::acl::{Operation, ResourceType};
 use serde::Deserialize;
 use utoipa::IntoParams;
 
+use super::connect::{connect, source};
 use super::documents::{AdoptionPlan, NewLink, OffsetRange, Promoted, PromotionRequest, Recopied, RecopyRequest};
-use super::host::{connect, source};
 use super::ours::Ours;
 use crate::caller::Caller;
 use crate::error::{ApiError, ErrorBody};

@@ -5,14 +5,14 @@ use std::time::Duration;
 use actix_web::web::block;
 use bytes::Bytes;
 use futures_util::future::join_all;
+use millrace_metadata::adoption::Link;
 use millrace_metadata::{Image, Topic};
 use millrace_mirror::executor::Findings;
 use millrace_mirror::report::{Report, Reports, newest};
 use millrace_types::acl::Operation;
-use millrace_types::{TopicId, TopicPartition};
+use millrace_types::{Instant, TopicId, TopicPartition};
 use serde::{Deserialize, Serialize};
 
-use super::host::Executor;
 use super::progress::Mirror;
 use crate::caller::Caller;
 use crate::error::ApiError;
@@ -22,6 +22,15 @@ const KIND: &str = "adoption";
 
 /// The wait for a broker that hangs. A question to a broker without a session fails at once.
 pub(super) const TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The outcome of the executor's last round.
+pub(super) struct Executor {
+    /// The link that it follows. The cluster may have another one for a moment.
+    pub(super) link: Option<Link>,
+    pub(super) findings: Findings,
+    /// Each round since this time has had errors.
+    pub(super) failing_since: Option<Instant>,
+}
 
 /// The question.
 #[derive(Debug, Clone, Copy, Default, Serialize, Deserialize)]

@@ -1,4 +1,4 @@
-//! Gives the jobs of `mirror/` this cluster and the source, and runs the executor (rule E9).
+//! Gives the jobs of `mirror/` this cluster, and runs the executor (rule E9).
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,13 +16,13 @@ use millrace_mirror::report::Reports;
 use millrace_mirror::timing::Timing;
 use millrace_node::host::is_executor;
 use millrace_node::{Answer, Call};
-use millrace_server::mirror::Source;
 use millrace_server::own_client::{cores, metadata};
-use millrace_types::{ErrorCode, Instant, Now};
+use millrace_types::{ErrorCode, Now};
 use parking_lot::Mutex;
 use tokio::time::sleep;
 
-use super::gather::{Wanted, gather};
+use super::connect::source;
+use super::gather::{Executor, Wanted, gather};
 use crate::caller::Caller;
 use crate::error::ApiError;
 
@@ -39,15 +39,6 @@ pub(crate) struct Adoption {
     /// Each change in progress holds a clone.
     pub(super) changes: Arc<()>,
     pub(super) jobs: Mutex<super::job::Jobs>,
-}
-
-/// The outcome of the executor's last round.
-pub(super) struct Executor {
-    /// The link that it follows. The cluster may have another one for up to [`POLL`].
-    pub(super) link: Option<Link>,
-    pub(super) findings: Findings,
-    /// Each round since this time has had errors.
-    pub(super) failing_since: Option<Instant>,
 }
 
 /// No ACL applies here, so the route must have checked its user.
@@ -75,20 +66,6 @@ impl Here for Caller {
     fn reports(&self) -> LocalBoxFuture<'_, Reports> {
         Box::pin(gather(self, Wanted::default()).map(|gathered| gathered.reports))
     }
-}
-
-/// Connects to the source of the link.
-pub(super) fn source(caller: &Caller) -> Result<Source, ApiError> {
-    let image = caller.image();
-    let link = image.link().ok_or(Error::NoLink)?;
-    connect(caller, &link.addresses, Some(&link.cluster_id))
-}
-
-pub(super) fn connect(caller: &Caller, addresses: &[String], cluster_id: Option<&str>) -> Result<Source, ApiError> {
-    millrace_server::mirror::connect(&caller.shared, addresses, cluster_id).map_err(|cause| {
-        let message = format!("broker {} cannot connect to the source: {cause}", caller.shared.node.settings.broker_id);
-        ApiError::new(StatusCode::CONFLICT, "INVALID_CONFIG", message)
-    })
 }
 
 /// Runs the executor whenever the cluster has a link and this broker has that role.

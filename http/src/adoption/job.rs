@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use super::host::source;
+use super::connect::source;
 use super::ours::Ours;
 use super::progress::seconds_since;
 use crate::caller::Caller;

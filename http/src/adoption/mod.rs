@@ -2,6 +2,7 @@
 
 mod alarms;
 mod changes;
+mod connect;
 mod documents;
 mod gather;
 mod host;
