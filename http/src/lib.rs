@@ -1,7 +1,7 @@
 //! The HTTP admin interface: health, metrics, the cluster as JSON, and a web console that shows it.
 //!
-//! [`gate`] finds the user of each request and checks its permission. Handlers translate HTTP into Kafka requests in
-//! that user's name ([`caller`]). These go to this broker, or as routed calls to the broker that holds the requested
+//! `gate` finds the user of each request and checks its permission. Handlers translate HTTP into Kafka requests in
+//! that user's name (`caller`). These go to this broker, or as routed calls to the broker that holds the requested
 //! state. So any broker can answer for the whole cluster. Changes of membership have no Kafka request, and go to the
 //! metadata store directly ([`millrace_server::own_client::metadata`]).
 

@@ -91,7 +91,7 @@ impl Signals {
     }
 
     /// Waits for a Ctrl-C that forces an immediate exit; call it after the first signal. Ignores other signals, and any
-    /// Ctrl-C that arrives before [`PATIENCE`] has elapsed.
+    /// Ctrl-C that arrives before `PATIENCE` has elapsed.
     pub async fn insisted(&mut self) {
         let patience = tokio::time::sleep(PATIENCE);
         tokio::pin!(patience);

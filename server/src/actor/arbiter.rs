@@ -1,7 +1,7 @@
 //! The state shared by the actors of one arbiter (a thread that runs actors), and the delivery of their messages.
 //!
 //! Each actor runs one core: a deterministic state machine, such as a replica or a client connection. A message to a
-//! core of the same arbiter goes straight into that core's event queue ([`Mail`]), and wakes no other thread. Messages
+//! core of the same arbiter goes straight into that core's event queue (`Mail`), and wakes no other thread. Messages
 //! to other threads are collected until all actors that are ready have had their turn, and leave in batches.
 
 use std::cell::{OnceCell, RefCell};

@@ -34,7 +34,7 @@ impl ArbiterState {
         }
     }
 
-    /// Returns the inbox of an arbiter; `arbiter` is below [`Placement::arbiters`].
+    /// Returns the inbox of an arbiter; `arbiter` is below `Placement::arbiters`.
     pub fn inbox(&self, arbiter: usize) -> &Arc<Inbox> {
         &self.inboxes[arbiter % self.inboxes.len()]
     }

@@ -34,7 +34,7 @@ impl LifeState {
         *self.expulsion.borrow()
     }
 
-    /// Waits for a call of [`Self::expel`].
+    /// Waits for a call of `Self::expel`.
     pub async fn until_expelled(&self) {
         // The wait cannot fail, since `self` holds the sender.
         let _expelled = self.expulsion.subscribe().wait_for(Option::is_some).await.is_ok();
