@@ -1,4 +1,4 @@
-//! A Millrace broker: the server (`server/`) and its HTTP interface (`http/`), started together.
+//! A Millrace broker: the server (`broker/server/`) and its HTTP interface (`broker/http/`), started together.
 //!
 //! [`Broker`] runs one inside a test or another program. [`process`] runs one as the binary `millrace` does.
 

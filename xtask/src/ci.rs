@@ -44,7 +44,7 @@ pub(crate) fn run(root: &Path, skip_tests: bool) -> Result<(), String> {
 
 /// Checks the files that are not Rust.
 pub(crate) fn lint(root: &Path) -> Result<(), String> {
-    script::run(root, "checks/lint.sh", &[])
+    script::run(root, "testing/checks/lint.sh", &[])
 }
 
 /// Formats the sources and writes the generated documents.

@@ -37,9 +37,10 @@ fn targets(source: &str) -> impl Iterator<Item = &str> {
     source.match_indices(TARGET).filter_map(|(at, _)| source[..at].rsplit_once("fn ")?.1.split('(').next())
 }
 
-/// Returns the folder of the crate of the file `path`, and the path of `function` in the crate.
+/// Returns the name of the crate of the file `path`, and the path of `function` in the crate.
 fn test_of<'a>(path: &'a str, function: &str) -> Option<(&'a str, String)> {
     let (folder, file) = path.split_once("/src/")?;
+    let folder = folder.rsplit('/').next()?;
     let module = file.trim_end_matches(".rs").trim_end_matches("/mod").replace('/', "::");
     Some((folder, format!("{module}::{function}")))
 }
@@ -52,7 +53,7 @@ mod tests {
     fn a_target_is_found_with_its_module() {
         let source = format!("fn helper() {{}}\n#[test]\nfn any_bytes() {{\n    {TARGET}().for_each(read);\n}}");
         assert_eq!(targets(&source).collect::<Vec<_>>(), ["any_bytes"]);
-        assert_eq!(test_of("node/src/a/mod.rs", "f"), Some(("node", "a::f".to_owned())));
+        assert_eq!(test_of("core/node/src/a/mod.rs", "f"), Some(("node", "a::f".to_owned())));
         assert_eq!(test_of("node/tests/a.rs", "f"), None);
     }
 }

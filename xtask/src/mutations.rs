@@ -9,15 +9,15 @@ use crate::programs::{Job, Programs, run_all};
 
 /// The components with mutations: a label for the output, and the file with the component's `enum Mutation`.
 const RULES: &[(&str, &str)] = &[
-    ("raft", "raft/src/mutation.rs"),
-    ("sessions", "cluster/src/mutation.rs"),
-    ("replica", "replica/src/mutation.rs"),
-    ("node", "node/src/mutation.rs"),
-    ("metadata", "metadata/src/mutation.rs"),
-    ("coordinator", "coordinator/src/mutation.rs"),
+    ("raft", "core/raft/src/mutation.rs"),
+    ("sessions", "core/cluster/src/mutation.rs"),
+    ("replica", "core/replica/src/mutation.rs"),
+    ("node", "core/node/src/mutation.rs"),
+    ("metadata", "core/metadata/src/mutation.rs"),
+    ("coordinator", "core/coordinator/src/mutation.rs"),
     ("storage", "storage/src/mutation.rs"),
-    ("mirror", "mirror/src/mutation.rs"),
-    ("tier", "tier/src/mutation.rs"),
+    ("mirror", "core/mirror/src/mutation.rs"),
+    ("tier", "core/tier/src/mutation.rs"),
 ];
 
 /// The test runs that have to catch the mutations. Each is the folder of a crate, the name of its test program, and the

@@ -122,8 +122,8 @@ impl Part {
             | Self::Adoption
             | Self::Deb
             | Self::Image
-            | Self::Chart => script::run(root, "checks/run.sh", &[self.name().as_ref(), binary()?.as_ref()]),
-            Self::Install => script::run(root, "checks/run.sh", &["install".as_ref()]),
+            | Self::Chart => script::run(root, "testing/checks/run.sh", &[self.name().as_ref(), binary()?.as_ref()]),
+            Self::Install => script::run(root, "testing/checks/run.sh", &["install".as_ref()]),
         }
     }
 }
@@ -144,8 +144,8 @@ fn histories(root: &Path, programs: &Programs) -> Result<(), String> {
 /// Tests the model of keys and locks, and lets porcupine check the simulator's histories with it.
 fn simulated_histories(root: &Path, programs: &Programs) -> Result<(), String> {
     let sweep = seeds::job(&programs.binary("millrace-sim")?, "--keys", "--seeds 300 --histories target/histories");
-    let go = |line: &str| Job::new(Path::new("go"), &format!("-C checks/linearizable {line}"));
-    [go("test ."), sweep, go("run . ../../target/histories/*.jsonl")].into_iter().try_for_each(|mut job| {
+    let go = |line: &str| Job::new(Path::new("go"), &format!("-C testing/checks/linearizable {line}"));
+    [go("test ."), sweep, go("run . ../../../target/histories/*.jsonl")].into_iter().try_for_each(|mut job| {
         job.command.current_dir(root);
         job.run().map(|printed| print!("{printed}"))
     })

@@ -109,7 +109,7 @@ pub(crate) enum Op {
     Key(KeyCall),
 }
 
-/// A call to a key-value store with its outcome, as `checks/linearizable/` reads it.
+/// A call to a key-value store with its outcome, as `testing/checks/linearizable/` reads it.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct KeyCall {
     pub(crate) kind: KeyKind,

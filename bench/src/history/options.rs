@@ -53,7 +53,7 @@ pub(crate) struct Run {
     #[arg(long, conflicts_with_all = ["members", "partitions", "record_size", "segment_bytes", "stale"])]
     pub(crate) keys: bool,
     /// The Go module that checks the history of `--keys`.
-    #[arg(long, value_name = "FOLDER", default_value = "checks/linearizable")]
+    #[arg(long, value_name = "FOLDER", default_value = "testing/checks/linearizable")]
     #[serde(skip)]
     pub(crate) checker: PathBuf,
     /// Number of brokers.

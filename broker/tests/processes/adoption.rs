@@ -1,4 +1,5 @@
-//! Tests of `millrace adopt` between two clusters. A checked promotion waits 10 s, so `checks/adoption.py` has that.
+//! Tests of `millrace adopt` between two clusters. A checked promotion waits 10 s, so `testing/checks/adoption.py` has
+//! that.
 
 use crate::common::shell::{Shell, start};
 use crate::common::until;

@@ -5,35 +5,43 @@ use super::source::Source;
 
 /// Folders that hold deterministic state machines (cores). They may use no clock, random source, thread, file or
 /// socket.
-const CORES: &[&str] =
-    &["types/", "protocol/", "raft/", "metadata/", "coordinator/", "replica/", "cluster/", "node/", "client/src/core/"];
+const CORES: &[&str] = &[
+    "protocol/",
+    "core/raft/",
+    "core/metadata/",
+    "core/coordinator/",
+    "core/replica/",
+    "core/cluster/",
+    "core/node/",
+    "client/src/core/",
+];
 /// Paths whose code may read the clock: the code that drives the state machines, and the storage threads, which measure
 /// disk latency.
 ///
 /// A path that is also in `CORES` may not read the clock. All other code gets the time as an argument.
 const CLOCKS: &[&str] = &[
-    "server/src/clock.rs",
+    "broker/server/src/clock.rs",
     "storage/src/flusher/",
-    "stores/",
+    "broker/stores/",
     "client/src/",
-    "kit/",
+    "testing/kit/",
     "bench/",
-    "sim/src/main.rs",
+    "testing/sim/src/main.rs",
     "xtask/",
 ];
 /// Paths whose code may print to the terminal.
 const TERMINALS: &[&str] = &[
     "broker/src/main.rs",
     "broker/src/process.rs",
-    "cli/src/",
-    "kit/src/broker.rs",
+    "broker/cli/src/",
+    "testing/kit/src/broker.rs",
     "bench/",
-    "sim/src/main.rs",
+    "testing/sim/src/main.rs",
     "xtask/",
 ];
 /// Folders whose code may call `thread::sleep`. That code waits for other processes, and polling is the only way to do
 /// so.
-const POLLS: &[&str] = &["cli/src/remote/store.rs", "kit/src/waiting.rs", "bench/", "xtask/"];
+const POLLS: &[&str] = &["broker/cli/src/remote/store.rs", "testing/kit/src/waiting.rs", "bench/", "xtask/"];
 
 /// The files in which a ban applies.
 enum Place {
@@ -58,8 +66,18 @@ const BANS: &[Ban] = &[
     ban(".notify(", Place::Everywhere, false, "`try_send` to the own address, which respects the mailbox's bound"),
     ban("unbounded(", Place::Everywhere, true, "a bounded channel"),
     ban("unbounded_channel", Place::Everywhere, true, "a bounded channel"),
-    ban("Instant::now", Place::Except(CLOCKS), false, "the `now` argument, or `server/src/clock.rs` in the host"),
-    ban("SystemTime::now", Place::Except(CLOCKS), false, "the `now` argument, or `server/src/clock.rs` in the host"),
+    ban(
+        "Instant::now",
+        Place::Except(CLOCKS),
+        false,
+        "the `now` argument, or `broker/server/src/clock.rs` in the host",
+    ),
+    ban(
+        "SystemTime::now",
+        Place::Except(CLOCKS),
+        false,
+        "the `now` argument, or `broker/server/src/clock.rs` in the host",
+    ),
     ban("Instant::now", Place::Below(CORES), true, "the `now` argument"),
     ban("SystemTime::now", Place::Below(CORES), true, "the `now` argument"),
     ban("thread::sleep", Place::Except(POLLS), true, "waiting for the event itself with a deadline"),
@@ -131,8 +149,11 @@ mod tests {
 
     #[test]
     fn calls_that_bypass_a_mailboxs_bound_are_banned() {
-        assert_eq!(subjects("server/src/a.rs", "addr.do_send(Stop);"), ["server/src/a.rs::do_send"]);
-        assert_eq!(subjects("server/src/a.rs", "// addr.do_send(Stop);\nlet x = \".do_send(\";"), Vec::<String>::new());
+        assert_eq!(subjects("broker/server/src/a.rs", "addr.do_send(Stop);"), ["broker/server/src/a.rs::do_send"]);
+        assert_eq!(
+            subjects("broker/server/src/a.rs", "// addr.do_send(Stop);\nlet x = \".do_send(\";"),
+            Vec::<String>::new()
+        );
     }
 
     #[test]
@@ -140,7 +161,7 @@ mod tests {
         assert_eq!(subjects("storage/src/a.rs", "let x = Instant::now();"), ["storage/src/a.rs::Instant::now"]);
         assert_eq!(subjects("client/src/core/a.rs", "Instant::now()"), ["client/src/core/a.rs::Instant::now"]);
         assert_eq!(subjects("client/src/net.rs", "Instant::now()"), Vec::<String>::new());
-        assert_eq!(subjects("server/src/clock.rs", "Instant::now()"), Vec::<String>::new());
+        assert_eq!(subjects("broker/server/src/clock.rs", "Instant::now()"), Vec::<String>::new());
         assert_eq!(subjects("broker/tests/a.rs", "Instant::now()"), Vec::<String>::new());
         assert_eq!(subjects("storage/examples/a.rs", "Instant::now()"), Vec::<String>::new());
     }
@@ -153,7 +174,7 @@ mod tests {
 
     #[test]
     fn longer_names_are_not_banned() {
-        assert_eq!(subjects("node/src/a.rs", "strand::x(); my_unbounded(); eprintln_x!()"), Vec::<String>::new());
-        assert_eq!(subjects("node/src/a.rs", "bounded(4); unbounded(4);"), ["node/src/a.rs::unbounded"]);
+        assert_eq!(subjects("core/node/src/a.rs", "strand::x(); my_unbounded(); eprintln_x!()"), Vec::<String>::new());
+        assert_eq!(subjects("core/node/src/a.rs", "bounded(4); unbounded(4);"), ["core/node/src/a.rs::unbounded"]);
     }
 }

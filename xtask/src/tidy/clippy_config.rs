@@ -10,7 +10,18 @@ use super::{Project, Violation};
 
 const ROOT: &str = "clippy.toml";
 /// Crates with their own `clippy.toml`.
-const CORES: &[&str] = &["types", "protocol", "raft", "metadata", "coordinator", "replica", "cluster", "node"];
+const CORES: &[&str] = &[
+    "protocol/types",
+    "protocol",
+    "core/raft",
+    "core/metadata",
+    "core/coordinator",
+    "core/tier",
+    "core/replica",
+    "core/cluster",
+    "core/node",
+    "core/mirror",
+];
 /// Calls that every core's configuration must ban.
 const CORE_BANS: &[&str] = &[
     "std::time::Instant::now",

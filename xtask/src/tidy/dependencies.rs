@@ -7,6 +7,7 @@ use super::{Project, Violation};
 
 /// The allowed dependencies of one crate.
 struct Rule {
+    /// The last part of the crate's path.
     folder: &'static str,
     /// Workspace crates that this crate may depend on, by folder.
     uses: &'static [&'static str],
@@ -248,7 +249,7 @@ pub(crate) fn check(project: &Project) -> Vec<Violation> {
         .collect();
     let mut found = Vec::new();
     for (folder, text) in manifests {
-        let faults = match RULES.iter().find(|rule| rule.folder == folder) {
+        let faults = match RULES.iter().find(|rule| folder.rsplit('/').next() == Some(rule.folder)) {
             Some(rule) => faults(rule, text),
             None => vec!["has no rule in xtask/src/tidy/dependencies.rs".to_owned()],
         };

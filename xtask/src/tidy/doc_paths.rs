@@ -113,7 +113,7 @@ mod tests {
     use super::*;
 
     fn faults(text: &str) -> Vec<String> {
-        let files = ["node/src/lib.rs", "docs/adr/0001-a.md", "docs/README.md", "README.md"];
+        let files = ["core/node/src/lib.rs", "docs/adr/0001-a.md", "docs/README.md", "README.md"];
         let tree = Tree { files: files.iter().map(|path| ((*path).to_owned(), 1)).collect() };
         let texts = vec![("docs/README.md".to_owned(), text.to_owned())];
         check(&Project { tree, sources: Vec::new(), texts }).into_iter().map(|violation| violation.message).collect()
@@ -121,9 +121,12 @@ mod tests {
 
     #[test]
     fn paths_in_documents_must_exist() {
-        assert_eq!(faults("see `node/src/lib.rs`, `node/`, `docs/adr/*.md` and `lib.rs`"), Vec::<String>::new());
-        assert_eq!(faults("see `node/src/gone.rs`"), ["`node/src/gone.rs` does not exist"]);
-        assert_eq!(faults("`node/src/{lib,gone}.rs`"), ["`node/src/{lib,gone}.rs` does not exist"]);
+        assert_eq!(
+            faults("see `core/node/src/lib.rs`, `core/node/`, `docs/adr/*.md` and `lib.rs`"),
+            Vec::<String>::new()
+        );
+        assert_eq!(faults("see `core/node/src/gone.rs`"), ["`core/node/src/gone.rs` does not exist"]);
+        assert_eq!(faults("`core/node/src/{lib,gone}.rs`"), ["`core/node/src/{lib,gone}.rs` does not exist"]);
         assert_eq!(faults("`gone.rs`"), ["`gone.rs` does not exist"]);
     }
 
@@ -136,6 +139,6 @@ mod tests {
     #[test]
     fn other_words_and_code_blocks_are_ignored() {
         assert_eq!(faults("`segment.bytes` `application/json` `a b/c` `/metrics`"), Vec::<String>::new());
-        assert_eq!(faults("```\n`node/src/gone.rs`\n```\n"), Vec::<String>::new());
+        assert_eq!(faults("```\n`core/node/src/gone.rs`\n```\n"), Vec::<String>::new());
     }
 }

@@ -52,7 +52,7 @@ mod tests {
     const LIST: &str = "pub enum Mutation {\n    /// One.\n    SkipFlush,\n    VoteTwice,\n}\nconst ALL: u8 = 1;\n";
 
     fn faults(table: &str) -> Vec<String> {
-        let sources = vec![Source::new("raft/src/mutation.rs", LIST)];
+        let sources = vec![Source::new("core/raft/src/mutation.rs", LIST)];
         let texts = vec![(super::PAGE.to_owned(), format!("# Rules\n`Vote`\n\n## Mutations\n\n{table}"))];
         let found = check(&Project { tree: Tree::default(), sources, texts });
         found.into_iter().map(|violation| violation.message).collect()
@@ -61,12 +61,12 @@ mod tests {
     #[test]
     fn each_mutation_is_named_or_its_file_is() {
         assert_eq!(faults("| votes | `SkipFlush`, `VoteTwice` |"), Vec::<String>::new());
-        assert_eq!(faults("| votes | `raft/src/mutation.rs` |"), Vec::<String>::new());
+        assert_eq!(faults("| votes | `core/raft/src/mutation.rs` |"), Vec::<String>::new());
         assert_eq!(faults("| votes | `VoteTwice` |").len(), 1);
     }
 
     #[test]
     fn no_other_name_is_in_the_table() {
-        assert_eq!(faults("| votes | `raft/src/mutation.rs`, `VoteThrice` |").len(), 1);
+        assert_eq!(faults("| votes | `core/raft/src/mutation.rs`, `VoteThrice` |").len(), 1);
     }
 }

@@ -69,7 +69,8 @@ fn module_folder(path: &str) -> String {
 
 /// Whether a file holds test code, judged by its folder or name.
 fn is_test_path(path: &str) -> bool {
-    let mut parts = path.split('/').rev();
+    // The top-level folder of this name has tools, and the rules apply to them.
+    let mut parts = path.trim_start_matches("testing/").split('/').rev();
     let name = parts.next().unwrap_or_default();
     let by_name = name == "tests.rs" || name.ends_with("_test.rs") || name.ends_with("_tests.rs");
     by_name || parts.any(|part| matches!(part, "tests" | "testing" | "fuzz" | "benches"))
@@ -152,12 +153,13 @@ mod tests {
         for path in [
             "broker/tests/kill.rs",
             "storage/src/log/tests.rs",
-            "node/src/x_test.rs",
+            "core/node/src/x_test.rs",
             "storage/fuzz/a.rs",
-            "replica/src/testing/a.rs",
+            "core/replica/src/testing/a.rs",
         ] {
             assert!(is_test_path(path), "{path}");
         }
-        assert!(!is_test_path("server/src/attests.rs"));
+        assert!(!is_test_path("broker/server/src/attests.rs"));
+        assert!(!is_test_path("testing/sim/src/main.rs"));
     }
 }

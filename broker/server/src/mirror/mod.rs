@@ -1,0 +1,15 @@
+//! Hosts the follower of `core/mirror/`, and connects to the source (`docs/internals/adoption.md`).
+
+mod source;
+mod thread;
+
+use millrace_mirror::report::Report;
+
+pub use self::source::{Source, connect};
+pub(crate) use self::thread::start_if_linked;
+use crate::state::ServerState;
+
+/// Describes the adopted partitions that this broker leads.
+pub fn reports(shared: &ServerState) -> Vec<Report> {
+    shared.mirror.follower.lock().reports()
+}

@@ -1,0 +1,26 @@
+// The rules for this check and for the console's modules. Paths begin at the repository's root.
+
+import js from "@eslint/js";
+import globals from "globals";
+
+const MARKUP = "/^(innerHTML|outerHTML|insertAdjacentHTML|dangerouslySetInnerHTML)$/";
+
+export default [
+  { ignores: ["broker/http/src/console/vendor/"] },
+  js.configs.recommended,
+  {
+    rules: {
+      eqeqeq: "error",
+      "max-len": ["error", 120],
+      "max-lines": ["error", 500],
+      "max-lines-per-function": ["error", 70],
+      "no-restricted-syntax": ["error", { selector: `Identifier[name=${MARKUP}]`, message: "Text must stay text." }],
+      "no-unused-vars": ["error", { ignoreRestSiblings: true }],
+      "no-var": "error",
+      "prefer-const": "error",
+    },
+  },
+  { files: ["broker/http/src/console/**"], languageOptions: { globals: globals.browser } },
+  // Some functions of the check run in the page.
+  { files: ["testing/checks/console/**"], languageOptions: { globals: { ...globals.node, ...globals.browser } } },
+];

@@ -1,0 +1,482 @@
+//! Lists the mutations (deliberately injected bugs) and the test that must detect each one.
+
+#[cfg(feature = "mutations")]
+mod adoption;
+#[cfg(feature = "mutations")]
+mod exactly_once;
+#[cfg(feature = "mutations")]
+mod keys;
+#[cfg(feature = "mutations")]
+mod membership;
+#[cfg(feature = "mutations")]
+mod security;
+#[cfg(feature = "mutations")]
+mod share;
+#[cfg(feature = "mutations")]
+mod tiered;
+
+use std::fmt;
+
+use crate::options::Profile;
+
+/// The test that detects a mutation.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Catcher {
+    /// The simulator's invariant checkers detect the mutation within a few seeds.
+    Simulator,
+    /// A dedicated test detects the mutation, because the simulator rarely or never reaches the necessary state.
+    Test(&'static str),
+}
+
+impl fmt::Display for Catcher {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Simulator => f.write_str("the simulator"),
+            Self::Test(name) => f.write_str(name),
+        }
+    }
+}
+
+/// A correctness rule that a mutation breaks on purpose, and the tests that must detect the resulting bug.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Rule {
+    /// The name of the mutation that breaks the rule.
+    pub name: String,
+    /// The test that detects the mutation with one broker. `None` if the rule does not apply to a single broker.
+    pub single: Option<Catcher>,
+    /// The test that detects the mutation in a cluster. `None` if a single broker is enough to detect it.
+    pub cluster: Option<Catcher>,
+    /// The only kind of run that exercises the rule, if single brokers and ordinary clusters do not.
+    pub only_in: Option<Profile>,
+}
+
+impl Rule {
+    /// Whether `--all-mutations` breaks the rule in runs of the kind `profile`.
+    #[must_use]
+    pub fn belongs_to(&self, profile: Profile) -> bool {
+        let has_own_rules = matches!(
+            profile,
+            Profile::Membership
+                | Profile::ExactlyOnce
+                | Profile::Security
+                | Profile::Share
+                | Profile::Tiered
+                | Profile::Keys
+                | Profile::Adoption
+        );
+        self.only_in == has_own_rules.then_some(profile)
+    }
+
+    /// Returns the test that must detect the mutation, for runs of the kind `profile`. If such runs do not exercise the
+    /// rule, the result names the test or the other profile that does.
+    #[must_use]
+    pub fn catcher(&self, profile: Profile) -> Catcher {
+        let (this, other) = if !self.belongs_to(profile) {
+            (None, self.cluster.or(self.single))
+        } else if profile == Profile::Single {
+            (self.single, self.cluster)
+        } else {
+            (self.cluster, self.single)
+        };
+        let elsewhere = match other {
+            Some(Catcher::Simulator) => Catcher::Test("the other profile"),
+            Some(test) => test,
+            None => Catcher::Test("no test"),
+        };
+        this.unwrap_or(elsewhere)
+    }
+}
+
+/// Returns the rules that mutations can break. The list is empty without the feature `mutations`.
+#[must_use]
+pub fn all() -> Vec<Rule> {
+    #[cfg(feature = "mutations")]
+    {
+        table::all()
+    }
+    #[cfg(not(feature = "mutations"))]
+    Vec::new()
+}
+
+/// Runs `body` with the rule `name` broken.
+///
+/// # Errors
+/// There is no such rule, or this build cannot break any.
+pub fn with_broken<T>(name: Option<&str>, body: impl FnOnce() -> T) -> Result<T, String> {
+    let Some(name) = name else { return Ok(body()) };
+    #[cfg(feature = "mutations")]
+    {
+        if !all().iter().any(|rule| rule.name == name) {
+            return Err(format!("no rule {name}; --list shows them"));
+        }
+        let storage = named(name, table::STORAGE.iter().chain(exactly_once::STORAGE).chain(tiered::STORAGE).copied());
+        let node = named(name, table::node().chain(exactly_once::NODE.iter().copied()));
+        let replica = named(name, table::replica().chain(exactly_once::REPLICA.iter().copied()));
+        let replica = replica.or_else(|| named(name, membership::REPLICA.iter().chain(keys::REPLICA).copied()));
+        let peer = named(name, table::PEER.iter().chain(membership::CLUSTER).chain(exactly_once::CLUSTER).copied());
+        let raft = named(name, table::raft().chain(exactly_once::RAFT.iter().copied()));
+        let metadata =
+            named(name, table::METADATA.iter().chain(membership::METADATA).chain(security::METADATA).copied());
+        let metadata = metadata.or_else(|| named(name, tiered::METADATA.iter().copied()));
+        let coordinator = named(name, exactly_once::COORDINATOR.iter().chain(share::COORDINATOR).copied());
+        let coordinator = coordinator.or_else(|| named(name, adoption::COORDINATOR.iter().copied()));
+        let run = || millrace_storage::mutation::with_broken(storage, body);
+        let run = || millrace_tier::mutation::with_broken(named(name, tiered::TIER.iter().copied()), run);
+        let run = || millrace_mirror::mutation::with_broken(named(name, adoption::MIRROR.iter().copied()), run);
+        let run = || millrace_cluster::mutation::with_broken(peer, run);
+        let run = || millrace_coordinator::mutation::with_broken(coordinator, run);
+        let run = || millrace_raft::mutation::with_broken(raft, run);
+        let run = || millrace_metadata::mutation::with_broken(metadata, run);
+        let run = || millrace_replica::mutation::with_broken(replica, run);
+        Ok(millrace_node::mutation::with_broken(node, run))
+    }
+    #[cfg(not(feature = "mutations"))]
+    Err(format!("to break {name}, build with --features mutations"))
+}
+
+/// Returns the mutation among `rows` that has the name `name`.
+#[cfg(feature = "mutations")]
+fn named<M: fmt::Debug>(name: &str, rows: impl Iterator<Item = (M, Catcher)>) -> Option<M> {
+    rows.map(|(mutation, _)| mutation).find(|mutation| format!("{mutation:?}") == name)
+}
+
+#[cfg(feature = "mutations")]
+mod table {
+    use millrace_cluster::mutation::Mutation as Peer;
+    use millrace_metadata::mutation::Mutation as Metadata;
+    use millrace_node::mutation::Mutation as Node;
+    use millrace_raft::mutation::Mutation as Raft;
+    use millrace_replica::mutation::Mutation as Replica;
+    use millrace_storage::mutation::Mutation as Storage;
+
+    use super::Catcher::{self, Simulator, Test};
+    use super::{Profile, Rule, adoption, exactly_once, keys, membership, security, share, tiered};
+
+    pub(super) fn all() -> Vec<Rule> {
+        let storage = STORAGE.iter().map(|(mutation, catcher)| single(mutation, *catcher));
+        let replica = REPLICA.iter().map(|(mutation, catcher)| single(mutation, *catcher));
+        let groups = GROUPS.iter().map(|(mutation, catcher)| single(mutation, *catcher));
+        let peer = PEER.iter().map(|(mutation, catcher)| cluster(mutation, *catcher));
+        let members = MEMBERS.iter().map(|(mutation, catcher)| cluster(mutation, *catcher));
+        let targets = TARGETS.iter().map(|(mutation, catcher)| cluster(mutation, *catcher));
+        let metadata = METADATA.iter().map(|(mutation, catcher)| cluster(mutation, *catcher));
+        storage
+            .chain(replica)
+            .chain(members)
+            .chain(groups)
+            .chain(targets)
+            .chain(metadata)
+            .chain(peer)
+            .chain(raft().map(|(mutation, catcher)| cluster(&mutation, catcher)))
+            .chain(only_in(Profile::Membership, membership::CLUSTER))
+            .chain(only_in(Profile::Membership, membership::METADATA))
+            .chain(only_in(Profile::Membership, membership::REPLICA))
+            .chain(only_in(Profile::ExactlyOnce, exactly_once::STORAGE))
+            .chain(only_in(Profile::ExactlyOnce, exactly_once::RAFT))
+            .chain(only_in(Profile::ExactlyOnce, exactly_once::REPLICA))
+            .chain(only_in(Profile::ExactlyOnce, exactly_once::COORDINATOR))
+            .chain(only_in(Profile::ExactlyOnce, exactly_once::CLUSTER))
+            .chain(only_in(Profile::ExactlyOnce, exactly_once::NODE))
+            .chain(only_in(Profile::Security, security::NODE))
+            .chain(only_in(Profile::Security, security::METADATA))
+            .chain(only_in(Profile::Share, share::COORDINATOR))
+            .chain(only_in(Profile::Tiered, tiered::TIER))
+            .chain(only_in(Profile::Tiered, tiered::STORAGE))
+            .chain(only_in(Profile::Tiered, tiered::METADATA))
+            .chain(only_in(Profile::Keys, keys::REPLICA))
+            .chain(only_in(Profile::Adoption, adoption::MIRROR))
+            .chain(only_in(Profile::Adoption, adoption::REPLICA))
+            .chain(only_in(Profile::Adoption, adoption::NODE))
+            .chain(only_in(Profile::Adoption, adoption::COORDINATOR))
+            .collect()
+    }
+
+    fn only_in<M: std::fmt::Debug>(profile: Profile, rows: &[(M, Catcher)]) -> impl Iterator<Item = Rule> {
+        rows.iter().map(move |(mutation, catcher)| Rule { only_in: Some(profile), ..cluster(mutation, *catcher) })
+    }
+
+    fn single(mutation: &impl std::fmt::Debug, catcher: Catcher) -> Rule {
+        Rule { name: format!("{mutation:?}"), single: Some(catcher), cluster: None, only_in: None }
+    }
+
+    fn cluster(mutation: &impl std::fmt::Debug, catcher: Catcher) -> Rule {
+        Rule { name: format!("{mutation:?}"), single: None, cluster: Some(catcher), only_in: None }
+    }
+
+    /// Returns the Raft mutations, each with the test that detects it. The `raft` crate's own tests also detect each of
+    /// them, with a seed or a script.
+    pub(super) fn raft() -> impl Iterator<Item = (Raft, Catcher)> {
+        let of = |mutation: &Raft| {
+            let caught = CAUGHT.contains(mutation);
+            (
+                *mutation,
+                if caught {
+                    Simulator
+                } else {
+                    Test("core/raft/tests/cluster/mutations.rs: every_mutation_has_a_finder")
+                },
+            )
+        };
+        Raft::ALL.iter().filter(|mutation| exactly_once::RAFT.iter().all(|(other, _)| other != *mutation)).map(of)
+    }
+
+    /// The consensus mutations that simulated three-broker clusters detect within two dozen seeds.
+    const CAUGHT: &[Raft] = &[
+        Raft::AdoptEpochBeforeLog,
+        Raft::VoteForAnyPosition,
+        Raft::VoteTwice,
+        Raft::CountEarlierEpoch,
+        Raft::CountBeforeFlush,
+        Raft::TruncationKeepsEpochs,
+        Raft::AppendBeforeTruncation,
+        Raft::PassMajority,
+        Raft::PassCopies,
+        Raft::CountOldIncarnation,
+        Raft::UncleanMajority,
+        Raft::UnanimousRecoversNone,
+    ];
+
+    /// Mutations of the sessions between brokers. The tests of the `cluster` crate also detect each of them.
+    pub(super) const PEER: &[(Peer, Catcher)] = &[
+        (Peer::AcceptStale, SESSIONS),
+        (Peer::IgnoreHistory, SESSIONS),
+        (Peer::IgnoreBeats, Test("core/cluster/src/sessions/peer/known_starts.rs: ignored_beats_are_noticed")),
+        (
+            Peer::CopyDisplacesOriginal,
+            Test("core/cluster/src/sessions/tests/membership.rs: a_copy_that_displaces_its_original_is_noticed"),
+        ),
+        (Peer::UpBeforeDurable, SESSIONS),
+        (Peer::AcceptOldConnection, SESSIONS),
+        (Peer::ForgetQueued, SESSIONS),
+        (Peer::ShareControl, SESSIONS),
+        (Peer::AnswerTwice, SESSIONS),
+        (Peer::IgnorePartialFrames, SESSIONS),
+        (Peer::KeepSilent, Simulator),
+        (Peer::IgnoreLag, SESSIONS),
+        (Peer::CampaignAtOnce, Test("core/cluster/src/sessions/campaigns.rs: an_election_begins_when_another_ends")),
+        (Peer::QueueWithoutBound, SESSIONS),
+        (Peer::BoundByNumber, SESSIONS),
+        (Peer::IgnoreQuota, SESSIONS),
+    ];
+
+    pub(super) fn replica() -> impl Iterator<Item = (Replica, Catcher)> {
+        REPLICA.iter().chain(MEMBERS).chain(adoption::REPLICA).copied()
+    }
+
+    /// The mutations of the metadata store and the group coordinators.
+    pub(super) fn node() -> impl Iterator<Item = (Node, Catcher)> {
+        GROUPS.iter().chain(TARGETS).chain(security::NODE).chain(adoption::NODE).copied()
+    }
+
+    /// Mutations that answer a request before its change is durable.
+    const GROUPS: &[(Node, Catcher)] =
+        &[(Node::AnswerMetadataBeforeDurable, Simulator), (Node::AnswerGroupBeforeCommit, Simulator)];
+
+    /// Mutations of the messages by which the metadata store tells a replica its intended voters, or tells it to
+    /// retire.
+    const TARGETS: &[(Node, Catcher)] = &[
+        (Node::TargetOfFirstDirectories, DIRECTORIES),
+        (Node::TrustForgottenPartition, Test("core/node/src/host/tests.rs")),
+        (Node::RetargetNobody, DIRECTORIES),
+        (Node::RetireBeforeDone, RETIREMENT),
+        (Node::RetireOnce, RETIREMENT),
+    ];
+
+    /// Mutations of the changes to a partition's voters, and of witnesses (voters without records).
+    const MEMBERS: &[(Replica, Catcher)] = &[
+        (Replica::KeepStrayLearner, STEPS),
+        (Replica::VacateEarly, STEPS),
+        (Replica::GrowFirst, STEPS),
+        (Replica::DipBelowMinimum, STEPS),
+        (Replica::LeadByRestoredConfiguration, RESTORED),
+        (Replica::DestroyCommitted, RESTORED),
+        (Replica::ForgetCommittedAlone, RESTORED),
+        (Replica::UnreachableFirst, STEPS),
+        (Replica::TwoWitnesses, STEPS),
+        (Replica::ForgetWitnessEnd, WITNESSES),
+        (Replica::WitnessBeforeDurable, WITNESSES),
+        (Replica::WitnessTrustsFailedWrite, WITNESSES),
+        (Replica::WitnessStopsAtOnce, WITNESSES),
+        (Replica::RetireInside, MOVES),
+        (Replica::LeaveWithoutHandingOver, MOVES),
+    ];
+
+    /// Mutations of reassignments in the metadata, and of restored acceptors.
+    pub(super) const METADATA: &[(Metadata, Catcher)] = &[
+        (
+            Metadata::BelieveLateTarget,
+            Test("core/metadata/src/plan/tests/reassignments.rs: a_report_about_an_earlier_target_changes_nothing"),
+        ),
+        (Metadata::CountRestoredAcceptor, Test("core/metadata/src/log/tests/restored.rs")),
+    ];
+
+    const DISKS: Catcher = Test("core/replica/src/tests/stall.rs: a_broken_rule_of_full_and_hung_disks_is_noticed");
+    const MOVES: Catcher = Test("core/replica/src/tests/moving.rs: broken_rules_of_moves_are_noticed");
+    const RETIREMENT: Catcher = Test("core/node/src/metadata_store/tests/cluster/moving.rs: the tests of retirement");
+
+    const DIRECTORIES: Catcher =
+        Test("core/node/src/metadata_store/tests/cluster.rs: a_broken_rule_of_targets_is_noticed");
+    const STEPS: Catcher = Test("core/replica/src/members.rs: a_broken_rule_of_members_is_noticed");
+    const RESTORED: Catcher = Test("core/replica/src/tests/restored.rs: a_broken_rule_of_restored_replicas_is_noticed");
+    const COMMITTED: Catcher =
+        Test("storage/src/log/tests/set_aside.rs: a_broken_rule_of_committed_records_is_noticed");
+    const JOURNAL: Catcher =
+        Test("storage/src/shared_journal/tests.rs: a_broken_rule_of_the_shared_journal_is_noticed");
+    const JOURNAL_CRASHES: Catcher = Test("storage/tests/crash/main.rs: a_broken_rule_of_the_shared_journal_is_caught");
+    const WITNESSES: Catcher = Test("core/replica/src/witness/tests.rs: a_broken_rule_of_witnesses_is_noticed");
+
+    const SESSIONS: Catcher = Test("core/cluster/src/sessions/peer/tests/seeds.rs: every_broken_rule_is_noticed");
+
+    pub(super) const STORAGE: &[(Storage, Catcher)] = &[
+        (Storage::NoDurableTruncation, Test("storage/tests/crash/main.rs: a_truncation_that_is_not_durable_is_caught")),
+        (
+            Storage::ForgetTruncation,
+            Test("storage/src/log/truncate/tests.rs: a_truncation_that_a_start_forgets_is_noticed"),
+        ),
+        (Storage::TruncateWithoutZeroing, Test("storage/tests/crash/main.rs: a_truncation_without_zeroing_is_caught")),
+        (
+            Storage::RestoredReplicasCount,
+            Test("storage/src/layout/restored.rs: restored_replicas_that_count_are_noticed"),
+        ),
+        (Storage::NoFdatasyncAfterScan, Simulator),
+        (Storage::NoTruncRecord, Simulator),
+        (Storage::AcceptDecreasingEpoch, Test("storage/tests/crash/main.rs: a_falling_epoch_is_caught")),
+        (
+            Storage::AcceptAnyEpoch,
+            Test("storage/src/recovery/scan.rs: every_flipped_bit_behind_the_trusted_part_is_noticed"),
+        ),
+        (Storage::SkipChecksum, Simulator),
+        (Storage::SkipOffsetCheck, Test("storage/tests/crash/main.rs: an_offset_that_is_not_compared_is_caught")),
+        (Storage::RetryFailedFlush, Test("storage/tests/crash/main.rs: a_failed_flush_that_is_retried_is_caught")),
+        (
+            Storage::TrustSuspect,
+            Test("storage/tests/crash/main.rs: a_start_that_trusts_the_page_cache_after_a_failed_flush_is_caught"),
+        ),
+        (
+            Storage::TrustFlushedNote,
+            Test("storage/src/log/tests.rs: a_log_that_counts_as_flushed_after_a_failed_flush_is_noticed"),
+        ),
+        (
+            Storage::SkipLargeRewrite,
+            Test("storage/src/log/tests/rewrite.rs: a_start_makes_exactly_the_records_durable_that_it_keeps"),
+        ),
+        (
+            Storage::TrustRewrittenBytes,
+            Test("storage/src/log/tests/rewrite.rs: a_start_makes_exactly_the_records_durable_that_it_keeps"),
+        ),
+        (Storage::ForgetCommitted, COMMITTED),
+        (Storage::SetAsideNotDurable, COMMITTED),
+        (Storage::JournalNotFlushed, JOURNAL_CRASHES),
+        (Storage::JournalNameNotSynced, JOURNAL_CRASHES),
+        (Storage::JournalUnnamedSegment, JOURNAL_CRASHES),
+        (Storage::JournalPartOfFlush, JOURNAL_CRASHES),
+        (Storage::CheckpointWithoutFlush, JOURNAL_CRASHES),
+        (Storage::JournalClearedInCache, JOURNAL_CRASHES),
+        (Storage::TruncateWithEntries, JOURNAL_CRASHES),
+        (Storage::NoReplay, JOURNAL_CRASHES),
+        (Storage::DropFailedEntries, JOURNAL),
+        (Storage::KeepFailureToItself, JOURNAL),
+        (Storage::ReplayForeignFile, JOURNAL),
+        (Storage::OpenWithEntries, JOURNAL),
+        (Storage::ExchangeWithEntries, JOURNAL),
+        (Storage::RepairWithEntries, JOURNAL),
+        (Storage::NoDirectorySync, Simulator),
+        (
+            Storage::KeepSnapshotsAboveTruncation,
+            Test("storage/tests/crash/main.rs: a_producer_snapshot_above_a_truncation_is_caught"),
+        ),
+        (
+            Storage::JournalTailNotZeroed,
+            Test("storage/src/journal/tests.rs: breaking_a_rule_of_the_journal_is_noticed"),
+        ),
+        (
+            Storage::TruncateCorruptJournal,
+            Test("storage/src/journal/tests.rs: breaking_a_rule_of_the_journal_is_noticed"),
+        ),
+        (Storage::SnapshotNotFlushed, Simulator),
+        (Storage::SnapshotNameNotSynced, Simulator),
+        (Storage::TruncateAtCorruptSegment, Test("storage/src/upkeep/tests.rs: a_broken_rule_of_repair_is_noticed")),
+        (Storage::TakeAnyRepair, Test("storage/src/upkeep/tests.rs: a_broken_rule_of_repair_is_noticed")),
+        (Storage::RepairNotFlushed, Test("storage/src/upkeep/tests.rs: a_broken_rule_of_repair_is_noticed")),
+        (Storage::RepairTooLate, Test("storage/src/upkeep/tests.rs: a_broken_rule_of_repair_is_noticed")),
+        (
+            Storage::TruncVoidsNothing,
+            Test("storage/src/wal/tests.rs: breaking_a_rule_of_the_write_ahead_log_is_noticed"),
+        ),
+        (Storage::IncarnationNotFlushed, Simulator),
+    ];
+
+    const REPLICA: &[(Replica, Catcher)] = &[
+        (Replica::CommitBeforeFlush, Simulator),
+        (Replica::LeadBeforeDurable, Simulator),
+        (Replica::CommitBeforeVolatile, Simulator),
+        (Replica::TrustFailedFlush, Simulator),
+        (Replica::AcknowledgeDuplicateAtOnce, Simulator),
+        (
+            Replica::TruncateBeforeRecovering,
+            Test("core/replica/src/tests/corruption.rs: a_replica_that_forgets_its_corruption_is_noticed"),
+        ),
+        (Replica::ServeUnchecked, Test("core/replica/src/tests/repair.rs: a_broken_rule_of_upkeep_is_noticed")),
+        (Replica::LeadCorrupt, Test("core/replica/src/tests/repair.rs: a_broken_rule_of_upkeep_is_noticed")),
+        (Replica::NeverLeadCorrupt, Test("core/replica/src/tests/repair.rs: a_broken_rule_of_upkeep_is_noticed")),
+        (Replica::LeadUncommittable, Test("core/replica/src/tests/repair.rs: a_broken_rule_of_upkeep_is_noticed")),
+        (Replica::NeverStalled, DISKS),
+        (Replica::LeadFull, DISKS),
+        (Replica::NoPause, DISKS),
+        (
+            Replica::ForgetCorruptionAtTruncation,
+            Test("core/replica/src/tests/repair.rs: a_broken_rule_of_upkeep_is_noticed"),
+        ),
+        (
+            Replica::DeleteBeforeDurable,
+            Test("core/replica/src/tests/deleting.rs: a_deletion_is_answered_when_it_is_durable_everywhere"),
+        ),
+        (Replica::DrawAlike, Test("core/replica/src/consensus.rs: the_delays_of_replicas_have_nothing_in_common")),
+    ];
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The source files that define `Mutation` enums. Every variant must have a row in `table`. The crates `metadata` and
+    /// `coordinator` are left out, because the simulator breaks only some of their rules.
+    const LISTS: [&str; 7] = [
+        include_str!("../../../core/mirror/src/mutation.rs"),
+        include_str!("../../../core/tier/src/mutation.rs"),
+        include_str!("../../../storage/src/mutation.rs"),
+        include_str!("../../../core/replica/src/mutation.rs"),
+        include_str!("../../../core/node/src/mutation.rs"),
+        include_str!("../../../core/cluster/src/mutation.rs"),
+        include_str!("../../../core/raft/src/mutation.rs"),
+    ];
+
+    /// Extracts the variant names of the `Mutation` enum from the source `text`.
+    fn listed(text: &str) -> Vec<&str> {
+        let variants =
+            text.split_once("pub enum Mutation {").and_then(|(_, rest)| rest.split_once("\n}")).map(|(list, _)| list);
+        variants
+            .unwrap_or_default()
+            .lines()
+            .filter_map(|line| line.trim().strip_suffix(','))
+            .filter(|name| !name.contains(' '))
+            .collect()
+    }
+
+    #[test]
+    fn every_rule_has_one_row() {
+        let mut listed: Vec<&str> = LISTS.iter().flat_map(|text| listed(text)).collect();
+        let all = all();
+        let metadata =
+            table::METADATA.iter().chain(membership::METADATA).chain(security::METADATA).chain(tiered::METADATA);
+        let mut unlisted: Vec<String> = metadata.map(|(mutation, _)| format!("{mutation:?}")).collect();
+        let coordinator = exactly_once::COORDINATOR.iter().chain(share::COORDINATOR).chain(adoption::COORDINATOR);
+        unlisted.extend(coordinator.map(|(mutation, _)| format!("{mutation:?}")));
+        let mut rows: Vec<&str> =
+            all.iter().filter(|rule| !unlisted.contains(&rule.name)).map(|rule| rule.name.as_str()).collect();
+        listed.sort_unstable();
+        rows.sort_unstable();
+        assert!(listed.len() > 100, "the lists are read");
+        assert_eq!(rows, listed);
+    }
+}
