@@ -235,7 +235,7 @@ const RULES: &[Rule] = &[
         ],
         others: None,
     },
-    Rule { folder: "xtask", uses: &[], others: None },
+    Rule { folder: "xtask", uses: &["protocol", "replica", "broker", "sim"], others: None },
 ];
 
 const TABLES: &[&str] = &["dependencies", "dev-dependencies", "build-dependencies"];

@@ -3,6 +3,9 @@
 use actix::Message;
 
 /// Tells an actor to take a turn and process its events. At most one `Wake` is pending per actor.
-#[derive(Debug, Message)]
-#[rtype(result = "()")]
+#[derive(Debug)]
 pub(crate) struct Wake;
+
+impl Message for Wake {
+    type Result = ();
+}
