@@ -6,6 +6,7 @@
 #![forbid(unsafe_code)]
 
 pub mod acl;
+mod collect;
 mod error_code;
 mod id;
 mod login;
@@ -18,6 +19,8 @@ mod tiering;
 mod time;
 mod transaction;
 
+#[doc(hidden)]
+pub use collect::CollectSmall;
 pub use error_code::ErrorCode;
 pub use id::{BrokerId, DirectoryId, Incarnation, LeaderEpoch, Offset, ProducerId, TopicId, TopicPartition};
 pub use id::{NO_PRODUCER_ID, NO_SEQUENCE, START_BITS, restoration_of};
