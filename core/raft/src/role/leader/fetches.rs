@@ -78,16 +78,8 @@ impl Leader {
         }
         let limit = self.limit_for(follower.key, state);
         let may_reset = limit >= Some(state.log.start());
-        let body = if may_reset && must_reset(&state.log, request) {
-            reset(&state.log, state.log.start())
-        } else if let Some((epoch, end)) = state.log.divergence(request) {
-            if can_truncate(request, end) {
-                FetchBody::Diverging { epoch, end }
-            } else if may_reset {
-                reset(&state.log, state.log.start())
-            } else {
-                return None;
-            }
+        let body = if let Some(body) = correction(&state.log, request, may_reset && must_reset(&state.log, request)) {
+            (may_reset || matches!(body, FetchBody::Diverging { .. })).then_some(body)?
         } else if let Some(tail) = state.tail_for(follower.key, request) {
             tail
         } else if self.must_copy_anew(follower.key, request, state) {
@@ -108,13 +100,10 @@ impl Leader {
     /// removed (rule R23). A removed witness ignores such a body.
     fn answer_outsider(&self, follower: ReplicaInstance, request: &FetchRequest, state: &State) -> FetchResponse {
         let response = self.response(follower, request, FetchBody::NotLeader, state).with_members_alone();
-        let is_deleted = state.log.has_deleted_after(request);
-        let body = match state.log.divergence(request) {
-            None if !is_deleted => return response,
-            Some((epoch, end)) if !is_deleted && can_truncate(request, end) => FetchBody::Diverging { epoch, end },
-            _ => reset(&state.log, state.log.start()),
-        };
-        FetchResponse { body, ..response }
+        match correction(&state.log, request, state.log.has_deleted_after(request)) {
+            Some(body) => FetchResponse { body, ..response },
+            None => response,
+        }
     }
 
     /// Builds the response body for the records up to `limit`, including the epochs that begin in that range. Returns
@@ -241,6 +230,17 @@ impl State {
 #[mutation(DivergeBeforeReset => log.has_deleted_after(request) && log.divergence(request).is_none())]
 fn must_reset(log: &Log, request: &FetchRequest) -> bool {
     log.has_deleted_after(request)
+}
+
+/// The truncation or reset that makes the follower's log a prefix of `log`; `None` if it needs neither.
+fn correction(log: &Log, request: &FetchRequest, needs_reset: bool) -> Option<FetchBody> {
+    if !needs_reset {
+        let (epoch, end) = log.divergence(request)?;
+        if can_truncate(request, end) {
+            return Some(FetchBody::Diverging { epoch, end });
+        }
+    }
+    Some(reset(log, log.start()))
 }
 
 fn reset(log: &Log, start: Offset) -> FetchBody {
