@@ -193,7 +193,7 @@ impl Found {
 
     #[mutation(TrustRewrittenBytes => true)]
     fn is_as_scanned(&self, bytes: &[u8]) -> bool {
-        Scan::run(bytes, &self.header).end == self.scan.end
+        Scan::run(bytes, &self.header, |_| Bytes::new()).end == self.scan.end
     }
 }
 
@@ -212,7 +212,7 @@ pub(super) fn read(disk: &dyn Disk, names: &Names, generation: u64) -> Result<Fo
     if header.generation != generation {
         return Err(corrupt(16, "the header is of another generation"));
     }
-    let scan = Scan::run(&bytes, &header);
+    let scan = Scan::run(&bytes, &header, Bytes::copy_from_slice);
     if scan.end < header.snapshot_end || scan.snapshot_records != header.snapshot_records {
         return Err(corrupt(scan.end, "a record of the snapshot fails its checksum"));
     }
@@ -235,7 +235,8 @@ pub(super) struct Scan {
 }
 
 impl Scan {
-    fn run(bytes: &[u8], header: &Header) -> Self {
+    /// `keep` returns what `records` holds of a payload.
+    fn run(bytes: &[u8], header: &Header, keep: fn(&[u8]) -> Bytes) -> Self {
         let mut scan = Self {
             records: Vec::new(),
             snapshot_records: 0,
@@ -252,7 +253,7 @@ impl Scan {
                 _ => break,
             }
             if frame.kind != Kind::Mark {
-                scan.records.push(Bytes::copy_from_slice(frame.payload));
+                scan.records.push(keep(frame.payload));
             }
             scan.end += padded_len(frame.payload.len());
             scan.durable = scan.durable.max(frame.durable);
