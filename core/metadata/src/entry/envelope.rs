@@ -265,7 +265,8 @@ const KINDS: [&str; 18] = [
 ];
 
 fn read<T: DeserializeOwned>(body: &RawValue) -> Result<T, EntryError> {
-    Ok(serde_json::from_str(body.get())?)
+    // Commands and records are read from slices too. Another kind of reader would compile each shared type again.
+    Ok(serde_json::from_slice(body.get().as_bytes())?)
 }
 
 #[cfg(test)]

@@ -93,7 +93,7 @@ impl InitialUsers {
     /// Says why the file cannot be used. The text never quotes a key.
     pub fn parse(text: &str) -> Result<Self, String> {
         // The messages of the JSON parser quote unexpected values, so only the position is passed on.
-        let users: Self = serde_json::from_str(text).map_err(|error| {
+        let users: Self = serde_json::from_slice(text.as_bytes()).map_err(|error| {
             format!(
                 "line {}, column {}: expected {{\"users\":[...]}}, each user with name, mechanism (SCRAM-SHA-256 or \
                  SCRAM-SHA-512), iterations, and salt, stored_key and server_key in base64",
