@@ -33,9 +33,10 @@ macro_rules! mutation_switch {
         ///
         /// `finder` is the calling test's name. It is printed, so that a report can list which test catches which
         /// mutation.
-        #[cfg(test)]
+        #[cfg(any(test, feature = "mutations"))]
+        #[allow(clippy::print_stdout, reason = "only tests call it")]
         #[allow(dead_code, reason = "not every crate tests its mutations with scenarios")]
-        pub(crate) fn assert_noticed(finder: &str, scenarios: &[($mutation, fn())]) {
+        pub fn assert_noticed(finder: &str, scenarios: &[($mutation, fn())]) {
             for (mutation, scenario) in scenarios {
                 let noticed = with_broken(Some(*mutation), || std::panic::catch_unwind(*scenario));
                 assert!(noticed.is_err(), "{mutation:?} goes unnoticed");

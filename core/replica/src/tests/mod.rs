@@ -36,16 +36,6 @@ use crate::ReplicaEvent;
 use crate::call::{Acks, Caller, PartitionAnswer, PartitionOp, ReplyTo};
 use crate::testing::{START_WALL, World, batch};
 
-/// Like [`crate::mutation::assert_noticed`], for the rules of Raft. Each story must pass while no rule is broken.
-fn assert_raft_noticed(finder: &str, stories: &[(millrace_raft::mutation::Mutation, fn())]) {
-    for (mutation, story) in stories {
-        story();
-        let noticed = millrace_raft::mutation::with_broken(Some(*mutation), || std::panic::catch_unwind(*story));
-        assert!(noticed.is_err(), "{mutation:?} goes unnoticed");
-        println!("noticed {mutation:?}: {finder}");
-    }
-}
-
 /// A test fixture: one simulated broker with one partition.
 struct Scene {
     world: World,

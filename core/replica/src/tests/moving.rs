@@ -164,7 +164,7 @@ fn a_leader_that_dies_in_the_middle_costs_nothing() {
         writer.until(&mut cluster, "records", |cluster| cluster.values(0).len() > 10);
         cluster.move_to(&[3, 4, 5], 1);
         for _ in 0..3 {
-            let pause = cluster.dice.roll(60);
+            let pause = cluster.dice.below(60);
             (0..pause / 10 + 1).for_each(|_| {
                 writer.go_on(&mut cluster);
                 cluster.run(10);
@@ -393,5 +393,6 @@ fn broken_rules_of_moves_are_noticed() {
     assert_noticed("a_leader_that_retires_hands_over_first", &[(Mutation::LeaveWithoutHandingOver, the_leader_moves)]);
     let name = "old_acknowledgements_of_a_replica_that_returns_do_not_count";
     let story: fn() = || a_replica_comes_back(true);
-    super::assert_raft_noticed(name, &[(Raft::CountBeforeJoining, story), (Raft::PromoteBehind, story)]);
+    story();
+    millrace_raft::mutation::assert_noticed(name, &[(Raft::CountBeforeJoining, story), (Raft::PromoteBehind, story)]);
 }

@@ -172,7 +172,10 @@ fn logs_that_differ_unnoticed_are_compared() {
         (Raft::ResetUncompared, a_reset_sets_committed_records_aside),
         (Raft::RetireUnchecked, a_replica_that_was_moved_away_sets_committed_records_aside),
     ];
-    super::assert_raft_noticed("logs_that_differ_unnoticed_are_compared", &stories);
+    for (_, story) in stories {
+        story();
+    }
+    millrace_raft::mutation::assert_noticed("logs_that_differ_unnoticed_are_compared", &stories);
 }
 
 #[test]

@@ -186,5 +186,9 @@ fn a_leader_that_has_missed_a_deletion_applies_it_before_it_reports_the_last_sta
         cluster.start(next);
         assert_eq!(first_reported(&mut cluster, next), Some(3));
     };
-    super::assert_raft_noticed("a_leader_that_has_missed_a_deletion", &[(RaftMutation::LatestBeforeDeletions, story)]);
+    story();
+    millrace_raft::mutation::assert_noticed(
+        "a_leader_that_has_missed_a_deletion",
+        &[(RaftMutation::LatestBeforeDeletions, story)],
+    );
 }

@@ -146,7 +146,10 @@ fn the_rules_of_the_consensus_for_compacted_logs_hold_on_real_logs() {
         (RaftMutation::CopyAcrossLeaders, a_deleted_key_stays_deleted_under_two_leaders_in_turn),
         (RaftMutation::TruncateCompacted, a_forced_recovery_brings_the_older_value_back_everywhere),
     ];
-    crate::tests::assert_raft_noticed("the stories of absent followers", &stories);
+    for (_, story) in stories {
+        story();
+    }
+    millrace_raft::mutation::assert_noticed("the stories of absent followers", &stories);
 }
 
 #[test]
