@@ -188,7 +188,7 @@ impl Directory {
         self.image.load_full()
     }
 
-    /// Publishes a newer image; called by the host of the metadata store.
+    /// Publishes a newer image; called by the host of the metadata core.
     pub fn publish_image(&self, image: Arc<Image>) {
         self.contacts.follow(&self.image.load(), &image);
         self.space.set_reserve(image.defaults().move_reserve_bytes);

@@ -1,6 +1,6 @@
 //! Communication between the brokers of a cluster: their sessions, and the table of partition leaders.
 //!
-//! [`sessions::Sessions`] carries the messages of replicas and metadata stores between brokers, and reports which
+//! [`sessions::Sessions`] carries the messages of replicas and metadata cores between brokers, and reports which
 //! brokers are reachable. [`leaders::Leaders`] exchanges leader hints. It publishes leaders and reachability in the
 //! [`Directory`], which any thread may read.
 

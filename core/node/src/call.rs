@@ -16,7 +16,7 @@ pub enum Call {
     Group(i32, GroupRequest),
     /// A call to a transaction coordinator. The number is the coordinator's partition of `__transaction_state`.
     Transaction(i32, TransactionRequest),
-    /// A call to the metadata store.
+    /// A call to the metadata core.
     Metadata(Command),
     /// A call to the current leader of a partition, on this broker or another. Read its answer with [`Answer::routed`].
     Routed(RoutedCall),
@@ -40,7 +40,7 @@ pub enum Answer {
     Group(GroupResponse),
     /// The answer from a transaction coordinator.
     Transaction(TransactionResponse),
-    /// The answer from the metadata store.
+    /// The answer from the metadata core.
     Metadata(CommandResult),
     /// The outcome of an election. After `Call::Elect`, `ErrorCode::None` means that the requested broker now leads.
     /// After a mere wait for an election, it means that the partition has a leader.

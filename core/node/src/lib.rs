@@ -1,5 +1,5 @@
 //! The Kafka protocol layer of a broker: connections, one file per Kafka API key, fetch sessions, groups and the
-//! metadata store.
+//! metadata core.
 //!
 //! This crate uses no actix, sockets or clocks. Its parts are state machines, called cores. The broker runs them in
 //! actors, and the simulator runs them in its scheduler.
@@ -21,14 +21,14 @@ mod hanging;
 pub mod host;
 pub mod loggers;
 pub mod login;
-pub mod metadata_store;
+pub mod metadata_core;
 pub mod mutation;
+mod partition_counts;
 mod producer_ids;
 pub mod quota;
 pub mod remote;
 mod responses;
 mod settings;
-mod standing;
 #[cfg(test)]
 mod testing;
 pub mod tiers;
@@ -39,6 +39,6 @@ pub use api::BuildJob;
 pub use call::{Answer, Call};
 pub use fetch_session::FetchSessions;
 pub use front_state::FrontState;
+pub use partition_counts::PartitionCounts;
 pub use producer_ids::ProducerIds;
 pub use settings::{GroupSettings, Limits, OffsetsSettings, Settings};
-pub use standing::Standing;

@@ -1,4 +1,4 @@
-//! Deliberate bugs in the group coordinator and the metadata store. Tests switch them on to prove that they are caught.
+//! Deliberate bugs in the group coordinator and the metadata core. Tests switch them on to prove that they are caught.
 
 /// A bug that a test can switch on.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -35,7 +35,7 @@ impl From<Vec<Voter>> for TargetVoters {
 pub enum ReplicaEvent {
     /// The process has opened the log. The replica takes part in the consensus; a single voter elects itself.
     Start,
-    /// A request from a connection, a group coordinator or the metadata store.
+    /// A request from a connection, a group coordinator or the metadata core.
     Call {
         /// The receiver of the answer.
         from: ReplyTo,
@@ -184,7 +184,7 @@ pub enum ReplicaEffect {
         /// sync and the leader has more records for it than this response holds.
         catch_up: bool,
     },
-    /// Tell the metadata store that the voters match the reassignment target, and that a majority of them has persisted
+    /// Tell the metadata core that the voters match the reassignment target, and that a majority of them has persisted
     /// this configuration. The replica repeats this effect until it gets another target.
     TargetReached {
         /// The metadata epoch that has set the target.

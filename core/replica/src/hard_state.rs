@@ -78,18 +78,30 @@ impl HardState {
         Self { epoch, voted_for, configuration, ..Self::default() }
     }
 
-    /// Returns which kind of member wrote this state, a data replica or a witness. Returns `None` if that cannot be
-    /// determined, as after the replica was removed from this broker.
+    /// Returns which kind of member has its data on this broker; `None` if none has, as after a removal.
+    ///
+    /// Only a directory or a configuration tells the two kinds apart for certain, and a witness may store an epoch
+    /// before its configuration. Such a state is of the part that the metadata has `assigned`.
     #[must_use]
-    pub fn part(&self, me: ReplicaKey) -> Option<Part> {
-        let is_witness = self.configuration.as_ref().is_some_and(|known| known.is_witness(me));
-        if is_witness || self.witness_end.is_some() {
-            return Some(Part::Witness);
+    pub fn part(&self, me: ReplicaKey, has_directory: bool, assigned: Option<Part>) -> Option<Part> {
+        match &self.configuration {
+            _ if self.witness_end.is_some() => Some(Part::Witness),
+            Some(known) if known.is_witness(me) => Some(Part::Witness),
+            _ if has_directory => Some(Part::Replica),
+            Some(_) => (!self.is_retired(me)).then_some(Part::Replica),
+            None => self.describes_log().then_some(assigned.unwrap_or(Part::Replica)),
         }
-        // The recovering flag shows nothing: a witness on a restored directory writes it before all else.
-        let has_log = !self.epochs.is_empty() || self.log_start > 0 || self.volatile;
-        let is_member = self.configuration.is_some() && !self.is_outside(me);
-        (has_log || is_member).then_some(Part::Replica)
+    }
+
+    /// Whether this is the state that a retired data replica leaves: a vote, and a configuration without it.
+    #[must_use]
+    pub fn is_retired(&self, me: ReplicaKey) -> bool {
+        self.configuration.is_some() && self.is_outside(me) && !self.describes_log()
+    }
+
+    /// The recovering flag does not count: a witness on a restored directory writes it before all else.
+    fn describes_log(&self) -> bool {
+        !self.epochs.is_empty() || self.log_start > 0 || self.volatile
     }
 
     /// Whether the stored configuration excludes this replica. If so, the replica may be removed once the partition is

@@ -237,7 +237,7 @@ impl Replica {
         }
     }
 
-    /// Handles a request from a connection, a group coordinator or the metadata store.
+    /// Handles a request from a connection, a group coordinator or the metadata core.
     fn call(&mut self, now: Now, from: ReplyTo, op: PartitionOp, out: &mut Vec<ReplicaEffect>) {
         if let Some((from, op)) = self.requests.take_predecessor(&op) {
             self.call(now, from, op, out);

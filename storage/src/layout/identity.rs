@@ -7,7 +7,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::DataDirError;
-use super::joining::{self, JOINING, Joined, Standing};
+use super::joining::{self, Affiliation, JOINING, Joined};
 use crate::disk::{Disk, DiskError};
 
 pub(super) const IDENTITY: &str = "directory.json";
@@ -55,10 +55,10 @@ struct CleanMarker {
 /// Returns the directory's identity, and whether this call created it. Fails if the directory has data but no identity
 /// file, because only the lost file could tell which cluster the data belongs to.
 pub(super) fn load_or_create(disk: &dyn Disk, new: NewIdentity) -> Result<(Identity, bool), DataDirError> {
-    match joining::standing(disk)? {
-        Standing::Bound(identity) | Standing::Removed(identity) => return Ok((identity, false)),
-        Standing::Blank(_) => joining::remove(disk, JOINING)?,
-        Standing::Empty => {}
+    match joining::affiliation(disk)? {
+        Affiliation::Bound(identity) | Affiliation::Removed(identity) => return Ok((identity, false)),
+        Affiliation::Blank(_) => joining::remove(disk, JOINING)?,
+        Affiliation::Empty => {}
     }
     let NewIdentity { directory_id, cluster_id } = new;
     let identity = Identity { format_version: VERSION, directory_id, cluster_id, joined: None };

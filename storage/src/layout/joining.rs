@@ -9,7 +9,7 @@
 //! a cluster alone and then finds another cluster to join. It then deletes the first cluster's data, and its directory
 //! is blank again.
 //!
-//! Each step takes effect with the atomic write of one file. [`standing`] completes a step that a crash has
+//! Each step takes effect with the atomic write of one file. [`affiliation`] completes a step that a crash has
 //! interrupted.
 
 use std::path::Path;
@@ -62,7 +62,7 @@ pub struct CoFounder {
 
 /// The relation of a data directory to a cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Standing {
+pub enum Affiliation {
     /// No broker has used the directory.
     Empty,
     /// The directory has an id, and belongs to no cluster yet.
@@ -94,7 +94,7 @@ struct RemovedFile {
 ///
 /// # Errors
 /// A file is malformed or of a later version, the directory has data but no identity, or the disk fails.
-pub fn standing(disk: &dyn Disk) -> Result<Standing, DataDirError> {
+pub fn affiliation(disk: &dyn Disk) -> Result<Affiliation, DataDirError> {
     let joining: Option<JoiningFile> = identity::load(disk, JOINING, VERSION)?;
     if joining.is_some() {
         // A killed process may have renamed a file without syncing the directory. Make that change durable before
@@ -105,19 +105,19 @@ pub fn standing(disk: &dyn Disk) -> Result<Standing, DataDirError> {
         if let Some(held) = names::held(disk)? {
             return Err(DataDirError::LostIdentity { file: IDENTITY, held });
         }
-        return Ok(joining.map_or(Standing::Empty, |file| Standing::Blank(file.blank)));
+        return Ok(joining.map_or(Affiliation::Empty, |file| Affiliation::Blank(file.blank)));
     };
     match joining {
         Some(file) if file.replaces == Some(identity.directory_id) => {
             remove_cluster(disk)?;
-            return Ok(Standing::Blank(file.blank));
+            return Ok(Affiliation::Blank(file.blank));
         }
         Some(_) => remove(disk, JOINING)?,
         None => {}
     }
     let removed: Option<RemovedFile> = identity::load(disk, REMOVED, VERSION)?;
     let is_removed = removed.is_some_and(|file| file.directory_id == identity.directory_id);
-    Ok(if is_removed { Standing::Removed(identity) } else { Standing::Bound(identity) })
+    Ok(if is_removed { Affiliation::Removed(identity) } else { Affiliation::Bound(identity) })
 }
 
 /// Durably stores `blank` in a directory that belongs to no cluster yet.

@@ -8,7 +8,7 @@ use millrace_types::{BrokerId, DirectoryId, TopicId, TopicPartition};
 use proptest::prelude::*;
 use uuid::Uuid;
 
-use super::joining::{Blank, CoFounder, Joined, Standing};
+use super::joining::{Affiliation, Blank, CoFounder, Joined};
 use super::*;
 use crate::disk::{CrashKind, Disk, FaultPlan, SimDisk};
 
@@ -173,18 +173,18 @@ fn a_directory_that_never_joined_keeps_the_first_format() {
 
 /// Makes the directory give up its cluster, choose a founder, join a new cluster, and be removed from it. Stops at the
 /// first failure, and returns the state after each successful step.
-fn steps(disk: &SimDisk) -> Vec<Standing> {
+fn steps(disk: &SimDisk) -> Vec<Affiliation> {
     let (old, id) = (new(1).directory_id, new(2).directory_id);
     let founders = vec![CoFounder { directory_id: id, host: "a".into(), port: 1 }];
     let joined = Joined { broker_id: BrokerId(7), founder: id, founders };
     let identity =
         Identity { format_version: 2, directory_id: id, cluster_id: "b".into(), joined: Some(joined.clone()) };
     let named = Blank { directory_id: id, names: Some(id) };
-    let steps: [&dyn Fn() -> Option<Standing>; 4] = [
-        &|| joining::give_up_cluster(disk, old, id).ok().map(Standing::Blank),
-        &|| joining::store_blank(disk, named).ok().map(|()| Standing::Blank(named)),
-        &|| joining::bind(disk, id, "b".into(), joined.clone()).ok().map(|()| Standing::Bound(identity.clone())),
-        &|| joining::mark_removed(disk, id).ok().map(|()| Standing::Removed(identity.clone())),
+    let steps: [&dyn Fn() -> Option<Affiliation>; 4] = [
+        &|| joining::give_up_cluster(disk, old, id).ok().map(Affiliation::Blank),
+        &|| joining::store_blank(disk, named).ok().map(|()| Affiliation::Blank(named)),
+        &|| joining::bind(disk, id, "b".into(), joined.clone()).ok().map(|()| Affiliation::Bound(identity.clone())),
+        &|| joining::mark_removed(disk, id).ok().map(|()| Affiliation::Removed(identity.clone())),
     ];
     steps.iter().map_while(|step| step()).collect()
 }
@@ -197,21 +197,21 @@ fn a_crash_on_the_way_into_a_cluster_leaves_the_last_step_or_the_next() {
         disk.create_dir(Path::new("metadata")).unwrap();
         disk.create(Path::new("metadata/metadata-1.journal"), 1, 1).unwrap();
         disk.write_back_all();
-        (disk, Standing::Bound(identity))
+        (disk, Affiliation::Bound(identity))
     };
     let (disk, first) = false_start(0);
-    let all: Vec<Standing> = [first].into_iter().chain(steps(&disk)).collect();
+    let all: Vec<Affiliation> = [first].into_iter().chain(steps(&disk)).collect();
     let mut seen = BTreeSet::new();
     for seed in 0..1_000 {
         let (disk, _) = false_start(seed);
         disk.set_power_off_after(Some(seed % 40));
         let done = steps(&disk).len();
         let disk = disk.crash(CrashKind::Power);
-        let found = joining::standing(&disk).unwrap();
-        let at = all.iter().position(|standing| *standing == found).unwrap();
+        let found = joining::affiliation(&disk).unwrap();
+        let at = all.iter().position(|affiliation| *affiliation == found).unwrap();
         assert!(at == done || at == done + 1, "seed {seed}: {found:?} after {done} steps");
         assert_eq!(names::held(&disk).unwrap().is_some(), at == 0, "seed {seed}: the journal goes with its cluster");
-        assert_eq!(joining::standing(&disk.crash(CrashKind::Power)).unwrap(), found, "seed {seed}");
+        assert_eq!(joining::affiliation(&disk.crash(CrashKind::Power)).unwrap(), found, "seed {seed}");
         seen.insert(at);
     }
     assert_eq!(seen.len(), all.len());

@@ -45,9 +45,9 @@ pub(super) struct Local {
     pub(super) shared: Arc<ServerState>,
     pub(super) context: Context,
     /// The timers of all actors but the partitions.
-    pub(super) timers: Timers,
+    pub(super) timers: Rc<Timers>,
     /// The timers of the partitions. They have a queue of their own, so that no other timer waits behind thousands.
-    pub(super) replica_timers: Timers,
+    pub(super) replica_timers: Rc<Timers>,
     /// Keeps busy connections from starving the other actors of this arbiter.
     pub(super) pace: Rc<Pace>,
     /// Keeps thousands of partitions from doing the same.
@@ -59,7 +59,7 @@ pub(super) struct Local {
     pub(super) replicas: RefCell<HashMap<TopicPartition, Rc<Mail<ReplicaEvent>>>>,
     /// The event queues of this arbiter's coordinators of groups and transactions.
     pub(super) coordinators: RefCell<BTreeMap<CoordinatorId, Rc<Mail<CoordinatorEvent>>>>,
-    /// The event queue of the metadata store. This field and `journal` are set only on the arbiter that runs the store.
+    /// The event queue of the metadata core. This field and `journal` are set only on the arbiter that runs it.
     pub(super) metadata: OnceCell<Rc<Mail<MetadataInput>>>,
     pub(super) journal: OnceCell<JournalThread>,
     /// Handle to the actor of the peer sessions. Set only on the arbiter that runs that actor.

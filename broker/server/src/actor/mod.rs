@@ -5,7 +5,7 @@
 //!                         |
 //!   socket <-> connection |-> partition, witness -> storage threads
 //!                         |-> group coordinator
-//!                         |-> metadata store (arbiter 0)
+//!                         |-> metadata core (arbiter 0)
 //!                         `-> sessions with other brokers (the last arbiter) <-> peer threads
 //! ```
 //!

@@ -45,8 +45,8 @@ impl Arbiters {
                 if let Some(sessions) = sessions {
                     sessions::start(&local, sessions);
                 }
-                if let Some((store, journal)) = hosted {
-                    metadata::start(&local, store, journal);
+                if let Some((core, journal)) = hosted {
+                    metadata::start(&local, core, journal);
                 }
             };
             let recorder = recorder.clone();

@@ -31,13 +31,13 @@ impl Placement {
         usize::try_from(at % self.arbiters as u64).unwrap_or(0)
     }
 
-    /// The arbiter of the metadata store.
+    /// The arbiter of the metadata core.
     pub(crate) const fn metadata(self) -> usize {
         0
     }
 
     /// Returns the arbiter that runs the sessions with other brokers. This is the last arbiter, so that the sessions do
-    /// not share a thread with the metadata store, which runs on the first arbiter.
+    /// not share a thread with the metadata core, which runs on the first arbiter.
     pub(crate) const fn sessions(self) -> usize {
         self.arbiters - 1
     }

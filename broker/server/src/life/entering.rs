@@ -16,7 +16,7 @@ use millrace_cluster::Contact;
 use millrace_cluster::join::{Binding, JoinOptions, Loner, LonerDecision};
 use millrace_metadata::membership::Founder;
 use millrace_metadata::{Broker, BrokerRole, Image, Local, Replay};
-use millrace_storage::joining::{self, Blank, CoFounder, Joined, Standing};
+use millrace_storage::joining::{self, Affiliation, Blank, CoFounder, Joined};
 use millrace_storage::{
     DataDir, DataDirError, Disk, Identity, Journal, JournalOptions, LockedDir, METADATA_DIR, NewIdentity, OverlayDisk,
     TOPICS_DIR,
@@ -55,11 +55,11 @@ pub(super) async fn enter(
     bound: &[ListenerAddress],
 ) -> Result<Entered, StartError> {
     let disk = locked.disk();
-    let (identity, blank) = match joining::standing(&**disk).map_err(|source| unusable(config, source))? {
-        Standing::Removed(_) => return Err(StartError::Removed { path: config.absolute_data_dir() }),
-        Standing::Bound(identity) => (Some(identity), None),
-        Standing::Blank(blank) => (None, Some(blank)),
-        Standing::Empty => (None, None),
+    let (identity, blank) = match joining::affiliation(&**disk).map_err(|source| unusable(config, source))? {
+        Affiliation::Removed(_) => return Err(StartError::Removed { path: config.absolute_data_dir() }),
+        Affiliation::Bound(identity) => (Some(identity), None),
+        Affiliation::Blank(blank) => (None, Some(blank)),
+        Affiliation::Empty => (None, None),
     };
     let image = identity.as_ref().filter(|_| config.members.is_none()).and_then(|_| preview(disk));
     let own = identity.as_ref().zip(image.as_ref());

@@ -1,4 +1,4 @@
-//! Opens the metadata store at a start, and refuses a data directory that cannot run with this configuration.
+//! Opens the metadata core at a start, and refuses a data directory that cannot run with this configuration.
 
 use std::fs::Permissions;
 use std::os::unix::fs::PermissionsExt;
@@ -9,11 +9,11 @@ use std::time::Duration;
 use millrace_metadata::log::{Members, Settings};
 use millrace_metadata::membership::{FEATURE_LEVEL, Founder};
 use millrace_metadata::{Broker, Image, PeerAddress};
-use millrace_node::metadata_store::{MetadataStore, StoreOptions};
+use millrace_node::metadata_core::{MetadataCore, MetadataOptions};
 use millrace_storage::joining::CoFounder;
 use millrace_storage::wal::Wal;
 use millrace_storage::{Disk, Identity, Journal, JournalOptions, METADATA_DIR};
-use millrace_types::BrokerId;
+use millrace_types::{BrokerId, CollectSmall, SortSmall};
 
 use super::entering::Entered;
 use crate::config::{self, Config, own_id};
@@ -21,13 +21,13 @@ use crate::error::StartError;
 use crate::net::address::ListenerAddress;
 use crate::random;
 
-/// Opens the metadata store and its journal.
+/// Opens the metadata core and its journal.
 pub(super) fn open(
     config: &Config,
     entered: &Entered,
     wal: &Wal,
     bound: &[ListenerAddress],
-) -> Result<(MetadataStore, Journal), StartError> {
+) -> Result<(MetadataCore, Journal), StartError> {
     let data_dir = &entered.data_dir;
     let disk: &Arc<dyn Disk> = data_dir.disk();
     // Create a missing journal in a fresh data directory, and also if the write-ahead log has no partitions yet. In the
@@ -50,7 +50,7 @@ pub(super) fn open(
         feature_level: FEATURE_LEVEL,
     };
     let delay = u64::try_from(config.broker.number("cluster.finalize.delay.ms")).ok();
-    let options = StoreOptions {
+    let options = MetadataOptions {
         cluster_id: data_dir.identity().cluster_id.clone(),
         members: founders(config, data_dir.identity()),
         broker,
@@ -58,9 +58,9 @@ pub(super) fn open(
         log: Settings { finalize_after: delay.map(Duration::from_millis), ..Settings::default() },
         seed: random::uuid().as_u128(),
     };
-    let store = MetadataStore::new(options, &records)?.with_initial_users(config.initial_users()?);
-    check_reach(config, entered, store.image())?;
-    Ok((store, journal))
+    let core = MetadataCore::new(options, &records)?.with_initial_users(config.initial_users()?);
+    check_reach(config, entered, core.image())?;
+    Ok((core, journal))
 }
 
 /// Closes the folder of the journal to users outside its owner and group, if this broker uses logins. The journal holds
@@ -80,7 +80,7 @@ fn hide_credentials(config: &Config) {
     }
 }
 
-/// Returns the cluster's founding brokers. The metadata store uses them only if its journal is empty.
+/// Returns the cluster's founding brokers. The metadata core uses them only if its journal is empty.
 fn founders(config: &Config, identity: &Identity) -> Members {
     let founder = |one: &CoFounder| Founder {
         directory: one.directory_id,
@@ -88,7 +88,7 @@ fn founders(config: &Config, identity: &Identity) -> Members {
     };
     match &identity.joined {
         Some(joined) if joined.founders.is_empty() => Members::joined(),
-        Some(joined) => Members::named_by(joined.broker_id, joined.founders.iter().map(founder).collect()),
+        Some(joined) => Members::named_by(joined.broker_id, joined.founders.iter().map(founder).collect_small()),
         None => config.members.as_ref().map_or_else(|| Members::alone(own_id(&config.broker)), config::Members::of_log),
     }
 }
@@ -117,7 +117,7 @@ fn check_reach(config: &Config, entered: &Entered, image: &Image) -> Result<(), 
 /// needed from then on (membership J13).
 fn deciders_without_address(image: &Image, me: BrokerId) -> Option<Vec<BrokerId>> {
     let mut deciders: Vec<BrokerId> = image.acceptors().iter().map(|acceptor| acceptor.broker).collect();
-    deciders.sort_unstable();
+    deciders.sort_small();
     (!image.membership().is_finalized() && deciders.iter().any(|id| *id != me)).then_some(deciders)
 }
 

@@ -23,7 +23,7 @@ use millrace_storage::wal::Wal;
 use millrace_storage::{
     DataDir, JournalOptions, LockedDir, OpenSegments, SharedJournalOptions, StorageOptions, StorageThreads, Upkeep,
 };
-use millrace_types::{Incarnation, TopicPartition};
+use millrace_types::{CollectSmall, Incarnation, TopicPartition};
 
 use super::entering::{self, Entered};
 use super::shutdown::Running;
@@ -113,17 +113,17 @@ impl Member {
         let remote = StoreThreads::open(remote::options(config).as_ref(), clock)?;
         let (mut wal, mut remembered) = open(&entered, clock)?;
         let options = storage_options(config, &entered.data_dir, &wal)?;
-        let (store, journal) = metadata::open(config, &entered, &wal, &listening)?;
+        let (core, journal) = metadata::open(config, &entered, &wal, &listening)?;
         let Entered { data_dir, port, contacts, .. } = entered;
         let peer = port.as_ref().map(|port| port.address.clone());
         let disk = Arc::clone(data_dir.disk());
         let me = ReplicaKey { broker: own_id(&config.broker), directory: data_dir.identity().directory_id };
-        let found = orphans::find(&*disk, store.image(), &wal, me)?;
+        let found = orphans::find(&*disk, core.image(), &wal, me)?;
         orphans::forget(&found, &*disk, &mut wal, &mut remembered)?;
-        let store = store.with_left_behind(found.left_behind());
-        let doubts = (store.is_restored(), duplicate::needs_acceptance(store.image(), me));
+        let core = core.with_left_behind(found.left_behind());
+        let doubts = (core.is_restored(), duplicate::needs_acceptance(core.image(), me));
         let audit = AuditLog::start(&config.broker, me.broker, clock)?;
-        let mut node = front(config, wal.starts().current.incarnation, store.image(), contacts);
+        let mut node = front(config, wal.starts().current.incarnation, core.image(), contacts);
         node.tokens = Some(tokens);
         janitor::read_disk_space(&*disk, node.directory.space());
         filter.into_iter().for_each(|filter| filter.serve(&node.loggers));
@@ -155,7 +155,7 @@ impl Member {
             JournalThread::start(journal, Arc::clone(shared.arbiters.inbox(shared.arbiters.placement.metadata())));
         let journal = journal.map_err(StartError::Thread)?;
         let sessions = peers::sessions(&shared, identity);
-        let arbiters = Arbiters::start(&shared, recorder, (HostedMetadata::new(store, remembered), journal), sessions);
+        let arbiters = Arbiters::start(&shared, recorder, (HostedMetadata::new(core, remembered), journal), sessions);
         let arbiters = arbiters.map_err(StartError::Thread)?;
         let peers = peers::sockets(&shared, config, &data_dir, port)?;
 
@@ -264,6 +264,7 @@ fn open(entered: &Entered, clock: Clock) -> Result<(Wal, BTreeMap<TopicPartition
     // The logs have lost no written data if the last stop flushed them, or if the machine has not rebooted since: the
     // page cache survives even a killed process. A snapshot has not taken the page cache along.
     let clean = data_dir.was_clean() || (wal.starts().same_boot() && !entered.is_restored);
-    let remembered = wal.partitions().map(|(partition, state)| (partition, Remembered::of(state, clean))).collect();
+    let remembered =
+        wal.partitions().map(|(partition, state)| (partition, Remembered::of(state, clean))).collect_small();
     Ok((wal, remembered))
 }

@@ -14,8 +14,8 @@ use crate::state::ServerState;
 /// Callers then get the metadata log's error, which names the cause.
 const TIMEOUT: Duration = Duration::from_secs(15);
 
-/// Submits `command` to the metadata store and waits for its result. After a success, this broker's copy of the
-/// metadata contains the change. The store's queue bounds the number of pending commands.
+/// Submits `command` to the metadata core and waits for its result. After a success, this broker's copy of the
+/// metadata contains the change. The core's queue bounds the number of pending commands.
 pub async fn submit(shared: &ServerState, command: Command) -> CommandResult {
     let (code, cause) = match tokio::time::timeout(TIMEOUT, call(shared, Call::Metadata(command))).await {
         Ok(Answer::Metadata(result)) => return result,
@@ -23,7 +23,7 @@ pub async fn submit(shared: &ServerState, command: Command) -> CommandResult {
             return CommandResult::Failed(ItemError::new(code, code.message()));
         }
         Ok(_) => (ErrorCode::BrokerNotAvailable, "The broker is stopping."),
-        Err(_) => (ErrorCode::RequestTimedOut, "The metadata store has not answered in time."),
+        Err(_) => (ErrorCode::RequestTimedOut, "The metadata core has not answered in time."),
     };
     CommandResult::Failed(ItemError::new(code, format!("{cause} The change may still take effect.")))
 }

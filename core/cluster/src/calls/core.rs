@@ -95,7 +95,7 @@ impl Calls {
         }
     }
 
-    /// Handles the answer of a replica, a coordinator or the metadata store of this broker.
+    /// Handles the answer of a replica, a coordinator or the metadata core of this broker.
     fn answered(&mut self, now: Instant, token: u64, answer: RoutedAnswer, out: &mut Vec<CallsEffect>) {
         match self.pending.remove(&token).map(|pending| pending.stage) {
             Some(Stage::Refreshing { from, call }) if answer == RoutedAnswer::Done => {

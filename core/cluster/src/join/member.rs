@@ -29,7 +29,7 @@ pub enum Reply {
         /// Whether the contacts have changed, so that the sessions need `SessionsEvent::BrokersChanged`.
         has_news: bool,
     },
-    /// Submit this command to the metadata store, and pass its result to [`Member::admitted`].
+    /// Submit this command to the metadata core, and pass its result to [`Member::admitted`].
     Submit(Box<Command>),
 }
 

@@ -19,7 +19,7 @@
 //! 2. Forward the effects of the sessions in order, as [`LeadersEvent::Reachable`], [`LeadersEvent::Unreachable`] and
 //!    [`LeadersEvent::Plane`].
 //! 3. Deliver a connection's call for an election as [`LeadersEvent::Elect`]. [`LeadersEffect::Elected`] answers it.
-//! 4. Call [`Leaderless::begin`] when the metadata store announces new partitions. Whenever a view changes (item 1),
+//! 4. Call [`Leaderless::begin`] when the metadata core announces new partitions. Whenever a view changes (item 1),
 //!    call [`Directory::settle`](crate::Directory::settle) before delivering the answers from that step of the replica.
 //!    Answer the requests that `settle` returns.
 //! 5. Pass [`LeadersEffect::Send`] to the sessions. Pass [`LeadersEffect::Hint`] and [`LeadersEffect::Transfer`] to the

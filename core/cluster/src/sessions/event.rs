@@ -49,7 +49,7 @@ pub enum SessionsEvent {
         /// Whether the response is for a follower that is far behind.
         catch_up: bool,
     },
-    /// The metadata store or the leader table sends a message to a peer.
+    /// The metadata core or the leader table sends a message to a peer.
     SendPlane {
         /// The receiver.
         to: BrokerId,
@@ -218,7 +218,7 @@ pub enum SessionsEffect {
         /// The messages.
         messages: Vec<PeerMessage>,
     },
-    /// Deliver a message to the metadata store or the leader table.
+    /// Deliver a message to the metadata core or the leader table.
     Plane {
         /// The sender.
         from: ReplicaInstance,
@@ -227,9 +227,9 @@ pub enum SessionsEffect {
     },
     /// Fail the calls to and from a peer, since their messages may be lost.
     CallsLost(BrokerId),
-    /// Notify the metadata store and the leader table that a peer has become reachable.
+    /// Notify the metadata core and the leader table that a peer has become reachable.
     Reachable(ReplicaInstance),
-    /// Notify the metadata store and the leader table that a peer has become unreachable.
+    /// Notify the metadata core and the leader table that a peer has become unreachable.
     Unreachable(BrokerId),
     /// Report a refused hello. [`Refusal::needs_operator`] tells whether an operator must act.
     Refused {

@@ -8,6 +8,7 @@
 //! - `offsets` checks who may commit, and `view` describes the group.
 
 mod assignor;
+mod changes;
 mod classic;
 mod heartbeat;
 mod hidden;
@@ -16,7 +17,6 @@ mod migration;
 mod offsets;
 mod patterns;
 mod reconcile;
-mod store;
 mod target;
 mod view;
 
@@ -27,10 +27,10 @@ use std::time::Duration;
 use bytes::Bytes;
 use millrace_types::TopicPartition;
 
+pub(crate) use changes::Change;
 pub(crate) use heartbeat::{check_heartbeat, member_of};
 pub(crate) use hidden::may_describe_classic;
 pub(crate) use migration::named_topics;
-pub(crate) use store::Change;
 
 use crate::record::{ConsumerKey, ConsumerMember, CurrentValue, EpochValue, Partitions, PatternValue, Subscription};
 use crate::timers::Timers;

@@ -12,6 +12,7 @@
 
 mod acquire;
 mod admin;
+mod changes;
 mod codec;
 mod delivery;
 mod exchange;
@@ -19,7 +20,6 @@ mod imported;
 mod leader;
 mod members;
 mod record;
-mod store;
 #[cfg(test)]
 mod tests;
 

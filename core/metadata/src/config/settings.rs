@@ -240,7 +240,7 @@ impl TimestampType {
     }
 }
 
-/// The broker settings that the metadata store needs, and the settings of a topic without overrides.
+/// The broker settings that the metadata core needs, and the settings of a topic without overrides.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Defaults {
     /// Default number of partitions of a new topic.

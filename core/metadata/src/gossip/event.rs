@@ -40,7 +40,7 @@ pub enum GossipEffect {
     },
     /// A newer report of another broker has arrived.
     Learned(Report),
-    /// [`super::Gossip::standings`] has changed.
+    /// [`super::Gossip::statuses`] has changed.
     Changed,
     /// A datagram was dropped because it cannot be decoded.
     Malformed,
@@ -48,7 +48,7 @@ pub enum GossipEffect {
 
 /// The liveness and load of one broker, as far as gossip knows them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Standing {
+pub struct GossipStatus {
     /// Whether the broker is alive.
     pub state: State,
     /// The broker's latest metadata epoch and load; `None` until a report arrives.

@@ -17,7 +17,7 @@ mod swim;
 mod tests;
 
 pub use self::core::Gossip;
-pub use self::event::{GossipEffect, GossipEvent, Standing};
+pub use self::event::{GossipEffect, GossipEvent, GossipStatus};
 pub use self::identity::Process;
 pub use self::packet::{MAX_PAYLOAD, sender_of};
 pub use self::report::{Digest, Location, Report};

@@ -11,7 +11,7 @@ use foca::{Member, State};
 use millrace_mutation::mutation;
 use millrace_types::Instant;
 
-use super::event::Standing;
+use super::event::GossipStatus;
 use super::identity::Identity;
 use super::report::Report;
 
@@ -62,8 +62,8 @@ impl Peer {
         self.member.as_ref().map(Member::state).or_else(|| self.searched_until.is_none().then_some(State::Down))
     }
 
-    pub(super) fn standing(&self) -> Option<Standing> {
-        Some(Standing { state: self.state()?, digest: self.report.as_ref().map(|report| report.digest) })
+    pub(super) fn status(&self) -> Option<GossipStatus> {
+        Some(GossipStatus { state: self.state()?, digest: self.report.as_ref().map(|report| report.digest) })
     }
 
     /// Stores `member`, the broker's current entry in the SWIM member list. Returns whether it differs from the stored

@@ -1,4 +1,4 @@
-//! `CreateTopics` (key 19): the metadata store checks names and configuration, and places the replicas.
+//! `CreateTopics` (key 19): the metadata core checks names and configuration, and places the replicas.
 
 use bytes::Bytes;
 use kafka_protocol::messages::create_topics_request::CreatableTopic;

@@ -1,7 +1,7 @@
 //! `DeleteTopics` (key 20): deletes topics by name, from version 6 on also by id (KIP-516).
 //!
 //! When a broker applies the deletion, it tells its group coordinators to delete the topics' committed offsets
-//! ([`crate::metadata_store::MetadataEffect::ForgetTopics`]). The broker that serves the request tells its coordinators
+//! ([`crate::metadata_core::MetadataEffect::ForgetTopics`]). The broker that serves the request tells its coordinators
 //! before it responds.
 
 use std::collections::BTreeMap;
@@ -99,7 +99,7 @@ fn refuse(cx: &mut Context<'_>, topics: &mut Vec<TopicRef>) -> Vec<DeletableTopi
                     (ErrorCode::TopicAuthorizationFailed, is_visible.then(|| TopicName(string(name))))
                 }
                 None if deletes_any => return true,
-                // The metadata store may know the id although this broker lags, and would delete the topic unchecked.
+                // The metadata core may know the id although this broker lags, and would delete the topic unchecked.
                 None => (ErrorCode::UnknownTopicId, None),
             };
             let result = result_of(TopicRef::Id(*id), Err(ItemError::new(error, error.message())));

@@ -1,4 +1,4 @@
-//! A request that waits for one command of the metadata store.
+//! A request that waits for one command of the metadata core.
 
 use millrace_metadata::{Command, CommandResult, ItemError};
 use millrace_types::{ErrorCode, Instant};
@@ -12,7 +12,7 @@ use crate::wire::{Frame, WireError};
 /// Builds the response from the result of the command.
 pub(super) type Finish = Box<dyn FnOnce(&Context<'_>, CommandResult) -> Result<Frame, WireError> + Send>;
 
-/// Sends `command` to the metadata store; `finish` turns the result into the response. If no result arrives within
+/// Sends `command` to the metadata core; `finish` turns the result into the response. If no result arrives within
 /// `timeout_ms`, `finish` gets `REQUEST_TIMED_OUT`, although the command may still take effect.
 pub(super) fn send(cx: &mut Context<'_>, command: Command, timeout_ms: i32, finish: Finish) -> Step {
     then(cx, command, timeout_ms, Box::new(|cx, result| finish(cx, result).map(Step::Reply)))

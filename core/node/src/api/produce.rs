@@ -25,7 +25,7 @@ use self::waiting::{Append, Producing};
 use super::access::Resource;
 use super::{Api, Context, Step, adopted, lookup};
 use crate::deadline;
-use crate::standing::min_in_sync;
+use crate::partition_counts::min_in_sync;
 use crate::wire::{self, WireError};
 
 /// The API `Produce`. Versions 0 to 2 are advertised, since older librdkafka disables compression without them

@@ -1,4 +1,4 @@
-//! The topics of an administrative request that are refused before the request reaches the metadata store.
+//! The topics of an administrative request that are refused before the request reaches the metadata core.
 
 use std::collections::BTreeMap;
 

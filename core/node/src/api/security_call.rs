@@ -1,4 +1,4 @@
-//! The steps that the requests about users, ACLs and quotas share: the permission, the command to the metadata store,
+//! The steps that the requests about users, ACLs and quotas share: the permission, the command to the metadata core,
 //! and the audit log.
 
 use kafka_protocol::protocol::StrBytes;
@@ -48,7 +48,7 @@ impl Items {
     }
 }
 
-/// Sends `command` to the metadata store, and passes the result to `finish`. Without a command, every item was refused,
+/// Sends `command` to the metadata core, and passes the result to `finish`. Without a command, every item was refused,
 /// and `finish` runs at once.
 pub(super) fn submit(
     cx: &mut Context<'_>,

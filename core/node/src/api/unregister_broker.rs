@@ -47,7 +47,7 @@ mod tests {
     use millrace_types::ErrorCode;
 
     use super::*;
-    use crate::testing::admin::{Admin, Store};
+    use crate::testing::admin::{Admin, CoreState};
 
     fn unregister(admin: &mut Admin, id: i32) -> (ErrorCode, String) {
         let response = admin.request(0, &UnregisterBrokerRequest::default().with_broker_id(id.into()));
@@ -75,9 +75,9 @@ mod tests {
     }
 
     #[test]
-    fn a_silent_store_is_a_timeout() {
+    fn a_silent_metadata_core_is_a_timeout() {
         let mut admin = Admin::new(&[]);
-        admin.store = Store::Silent;
+        admin.core = CoreState::Silent;
         assert_eq!(unregister(&mut admin, 2).0, ErrorCode::RequestTimedOut);
     }
 }

@@ -15,7 +15,7 @@ use millrace_replica::PartitionView;
 use crate::coordinator::CoordinatorEvent;
 use crate::coordinator::CoordinatorId;
 #[cfg(doc)]
-use crate::metadata_store::MetadataEvent;
+use crate::metadata_core::MetadataEvent;
 
 /// A notification about one replica, from its host to other parts of the broker.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -26,7 +26,7 @@ pub(super) enum Announcement {
     /// In a cluster, two more cores are notified. The core that manages the sessions with other brokers gets
     /// [`SessionsEvent::Leader`], and the table of partition leaders gets [`LeadersEvent::View`].
     Leader,
-    /// The partition has its first leader: the metadata store receives [`MetadataEvent::ReplicaLed`].
+    /// The partition has its first leader: the metadata core receives [`MetadataEvent::ReplicaLed`].
     FirstLeader,
     /// Start the partition's coordinator. If the partition's previous coordinator is still stopping, the start is
     /// deferred until it has stopped.

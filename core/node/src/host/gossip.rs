@@ -8,10 +8,10 @@ use bytes::Bytes;
 use millrace_cluster::{Contact, Directory, Gossiped, GossipedLoad, Liveness};
 use millrace_metadata::Image;
 use millrace_metadata::gossip::{
-    Digest, Gossip, GossipEffect, GossipEvent, Location, Process, Report, Standing, State,
+    Digest, Gossip, GossipEffect, GossipEvent, GossipStatus, Location, Process, Report, State,
 };
 use millrace_raft::ReplicaInstance;
-use millrace_types::{BrokerId, Instant};
+use millrace_types::{BrokerId, CollectSmall, Instant};
 
 use super::load_meter::LoadMeter;
 use super::{Address, Host};
@@ -75,7 +75,7 @@ impl HostedGossip {
             self.running = Some(Box::new(Running { core, meter, next_measure: now, timer: Instant::NEVER }));
             events.extend(self.sessions.iter().copied().map(GossipEvent::SessionUp));
         }
-        events.push(GossipEvent::Brokers(image.brokers().keys().copied().collect()));
+        events.push(GossipEvent::Brokers(image.brokers().keys().copied().collect_small()));
         self.run(now, events, host);
     }
 
@@ -122,8 +122,8 @@ impl HostedGossip {
             }
         }
         if has_changed {
-            let standings = running.core.standings().map(|(broker, standing)| (broker, gossiped(standing)));
-            host.context().front.directory.observed().set_gossip(standings.collect());
+            let statuses = running.core.statuses().map(|(broker, status)| (broker, gossiped(status)));
+            host.context().front.directory.observed().set_gossip(statuses.collect_small());
         }
         // Reset the timer only for an earlier deadline. If the deadline has moved later, the old timer fires too early,
         // which does no harm.
@@ -170,8 +170,8 @@ fn learn(report: Report, directory: &Directory) {
     }
 }
 
-fn gossiped(standing: Standing) -> Gossiped {
-    let liveness = match standing.state {
+fn gossiped(status: GossipStatus) -> Gossiped {
+    let liveness = match status.state {
         State::Alive => Liveness::Alive,
         State::Suspect => Liveness::Suspect,
         State::Down => Liveness::Down,
@@ -181,5 +181,5 @@ fn gossiped(standing: Standing) -> Gossiped {
         stored_bytes,
         bytes_per_second,
     };
-    Gossiped { liveness, load: standing.digest.map(load) }
+    Gossiped { liveness, load: status.digest.map(load) }
 }

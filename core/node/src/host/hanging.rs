@@ -1,4 +1,4 @@
-//! Runs the search for hanging transactions. It shares its thread and its timer with the metadata store, which exists
+//! Runs the search for hanging transactions. It shares its thread and its timer with the metadata core, which exists
 //! on every broker.
 
 use std::sync::Arc;
@@ -13,7 +13,7 @@ use crate::hanging::{HangingEffect, HangingEvent, HangingTransactions};
 /// The search for hanging transactions.
 #[derive(Debug, Default)]
 pub(super) struct HostedHanging {
-    /// `None` until the metadata store starts, because creating the core needs the host's context.
+    /// `None` until the metadata core starts, because creating this one needs the host's context.
     core: Option<HangingTransactions>,
 }
 

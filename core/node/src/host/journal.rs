@@ -1,4 +1,4 @@
-//! Writes the records and snapshots of the metadata store to its journal on disk.
+//! Writes the records and snapshots of the metadata core to its journal on disk.
 
 use std::io;
 use std::sync::Arc;
@@ -7,9 +7,9 @@ use bytes::Bytes;
 use millrace_storage::{DiskError, Journal, JournalError, METADATA_DIR};
 
 use super::Message;
-use crate::metadata_store::MetadataEvent;
+use crate::metadata_core::MetadataEvent;
 
-/// One write that the metadata store waits for.
+/// One write that the metadata core waits for.
 #[derive(Debug)]
 pub struct JournalWrite {
     pub(super) token: u64,

@@ -1,4 +1,4 @@
-//! Runs the keeper of the remote store. It shares its thread and its timer with the metadata store.
+//! Runs the keeper of the remote store. It shares its thread and its timer with the metadata core.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,7 +11,7 @@ use millrace_tier::{Call, Outcome};
 use millrace_types::{Instant, Now};
 
 use super::{Host, Message, MetadataInput};
-use crate::metadata_store::MetadataEvent;
+use crate::metadata_core::MetadataEvent;
 use crate::tiers::needs_store;
 
 #[derive(Debug, Default)]

@@ -5,10 +5,10 @@ use millrace_replica::{Part, ReplicaEvent};
 use millrace_types::TopicPartition;
 
 use crate::front_state::FrontState;
-use crate::metadata_store::{part, target};
+use crate::metadata_core::{part, target};
 
 /// Builds the event that tells a replica which voters its partition should have. The host sends this event when the
-/// replica starts, and on each [`crate::metadata_store::MetadataEffect::RetargetReplica`]. Returns `None` if the topic
+/// replica starts, and on each [`crate::metadata_core::MetadataEffect::RetargetReplica`]. Returns `None` if the topic
 /// has been deleted, since the replica is then about to stop.
 #[must_use]
 pub(super) fn retarget(node: &FrontState, partition: TopicPartition) -> Option<ReplicaEvent> {

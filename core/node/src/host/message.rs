@@ -11,12 +11,12 @@ use super::{GossipInput, Host, MetadataInput, SupervisorEvent};
 use crate::call::{Answer, Call};
 use crate::connection::ConnectionEvent;
 use crate::coordinator::{CoordinatorEvent, CoordinatorId, CoordinatorRequest};
-use crate::metadata_store::MetadataEvent;
+use crate::metadata_core::MetadataEvent;
 
 /// Identifies a core within the process, as the receiver of a message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Address {
-    /// The metadata store.
+    /// The metadata core.
     Metadata,
     /// The replica or the witness (a voter without a log) of a partition.
     Replica(TopicPartition),
@@ -37,7 +37,7 @@ pub enum Address {
 /// An event and its receiver.
 #[derive(Debug)]
 pub enum Message {
-    /// To the metadata store.
+    /// To the metadata core.
     Metadata(MetadataInput),
     /// To the replica or the witness of a partition.
     Replica(TopicPartition, ReplicaEvent),
@@ -72,7 +72,7 @@ pub enum Undeliverable {
 
 impl From<MetadataEvent> for Message {
     fn from(event: MetadataEvent) -> Self {
-        Self::Metadata(MetadataInput::Store(event))
+        Self::Metadata(MetadataInput::Core(event))
     }
 }
 
@@ -125,7 +125,7 @@ impl Message {
         match self {
             Self::Replica(_, ReplicaEvent::Call { from, .. })
             | Self::Coordinator(_, CoordinatorEvent::Request { from, .. })
-            | Self::Metadata(MetadataInput::Store(MetadataEvent::Command { from, .. }))
+            | Self::Metadata(MetadataInput::Core(MetadataEvent::Command { from, .. }))
             | Self::Calls(CallsEvent::Call { from, .. })
             | Self::Leaders(LeadersEvent::Elect { from, .. }) => Some(*from),
             _ => None,
@@ -167,7 +167,7 @@ pub(super) fn reply(to: ReplyTo, answer: Answer, host: &mut impl Host) {
         }
         Caller::Calls => host.send(Message::Calls(CallsEvent::Answer { token, answer: answer.routed() })),
         Caller::Hanging => host.send(Message::Metadata(MetadataInput::Hanging(answer.routed()))),
-        // The metadata store makes no calls.
+        // The metadata core makes no calls.
         Caller::Metadata => {}
     }
 }

@@ -1,4 +1,4 @@
-//! Carries out the effects of the metadata store, which include creating replicas and witnesses (voters without a log).
+//! Carries out the effects of the metadata core, which include creating replicas and witnesses (voters without a log).
 //!
 //! Only this module reads a replica's settings and intended voters from the metadata, both when the replica starts and
 //! on every later change. The module runs on a single thread, so a replica never receives metadata updates out of
@@ -30,27 +30,27 @@ use super::{
 use crate::call::Answer;
 use crate::coordinator::{CoordinatorEvent, CoordinatorId};
 use crate::hanging::HangingEvent;
-use crate::metadata_store::{MetadataEffect, MetadataEvent, MetadataStore};
+use crate::metadata_core::{MetadataCore, MetadataEffect, MetadataEvent};
 
 /// An input of [`HostedMetadata`].
 #[derive(Debug)]
 pub enum MetadataInput {
-    /// An event for the store.
-    Store(MetadataEvent),
+    /// An event for the core.
+    Core(MetadataEvent),
     /// Results of [`super::DiskIo::open_logs`].
     Opened(Vec<OpenResult>),
-    /// An answer for the search for hanging transactions, which runs beside the store.
+    /// An answer for the search for hanging transactions, which runs beside the core.
     Hanging(RoutedAnswer),
-    /// The outcome of a call by the keeper of the remote store.
+    /// The outcome of a call by the keeper of the remote core.
     Keeper(Duty, Outcome),
     /// The end of a step towards the first log of a restored replica.
     Seed(Box<SeedEvent>),
 }
 
-/// Runs the metadata store and carries out its effects.
+/// Runs the metadata core and carries out its effects.
 #[derive(Debug)]
 pub struct HostedMetadata {
-    store: MetadataStore,
+    core: MetadataCore,
     /// The hard state (vote, epochs) of partitions that are not running. It was read at startup, or kept when a replica
     /// was removed from this broker.
     remembered: BTreeMap<TopicPartition, Remembered>,
@@ -71,20 +71,20 @@ pub struct HostedMetadata {
     hanging: HostedHanging,
     keeper: HostedKeeper,
     seeding: Seeding,
-    /// The deadline of the store. The three cores beside it are asked for theirs.
-    store_due: Instant,
+    /// The deadline of the metadata core. The three cores beside it are asked for theirs.
+    core_due: Instant,
     /// The time for which the timer of all four is set.
     timer: Instant,
 }
 
 impl HostedMetadata {
-    /// Wraps `store`. `remembered` is each partition's state from the write-ahead log. The first event that the host
+    /// Wraps `core`. `remembered` is each partition's state from the write-ahead log. The first event that the host
     /// delivers must be [`MetadataEvent::Start`].
     #[must_use]
-    pub fn new(store: MetadataStore, remembered: BTreeMap<TopicPartition, Remembered>) -> Self {
+    pub fn new(core: MetadataCore, remembered: BTreeMap<TopicPartition, Remembered>) -> Self {
         let (opening, deleted) = (BTreeSet::new(), BTreeSet::new());
         Self {
-            store,
+            core,
             remembered,
             maybe_forgotten: MaybeForgotten::default(),
             to_open: Vec::new(),
@@ -96,15 +96,15 @@ impl HostedMetadata {
             hanging: HostedHanging::default(),
             keeper: HostedKeeper::default(),
             seeding: Seeding::default(),
-            store_due: Instant::NEVER,
+            core_due: Instant::NEVER,
             timer: Instant::NEVER,
         }
     }
 
-    /// Returns the metadata store.
+    /// Returns the metadata core.
     #[must_use]
-    pub const fn store(&self) -> &MetadataStore {
-        &self.store
+    pub const fn core(&self) -> &MetadataCore {
+        &self.core
     }
 
     /// Returns the partitions whose logs are being opened.
@@ -113,20 +113,20 @@ impl HostedMetadata {
         &self.opening
     }
 
-    /// Passes an event to the store and carries out its effects, or starts the replicas of opened logs.
+    /// Passes an event to the core and carries out its effects, or starts the replicas of opened logs.
     pub fn step(&mut self, now: Now, input: MetadataInput, host: &mut impl Host) {
         match input {
-            MetadataInput::Store(event) => {
-                self.step_store(now, event, host);
+            MetadataInput::Core(event) => {
+                self.step_core(now, event, host);
                 self.keeper.step(now, None, host);
             }
             MetadataInput::Keeper(duty, outcome) => self.keeper.step(now, Some((duty, outcome)), host),
-            MetadataInput::Seed(event) => self.to_open.extend(self.seeding.step(now, *event, self.store.image(), host)),
+            MetadataInput::Seed(event) => self.to_open.extend(self.seeding.step(now, *event, self.core.image(), host)),
             MetadataInput::Opened(logs) => return logs.into_iter().for_each(|log| self.opened(log, host)),
             MetadataInput::Hanging(answer) => self.hanging.step(now, HangingEvent::Answer(answer), host),
         }
-        self.seeding.advance(now, self.store.image(), host);
-        let due = self.store_due.min(self.hanging.deadline()).min(self.keeper.deadline()).min(self.seeding.deadline());
+        self.seeding.advance(now, self.core.image(), host);
+        let due = self.core_due.min(self.hanging.deadline()).min(self.keeper.deadline()).min(self.seeding.deadline());
         if std::mem::replace(&mut self.timer, due) != due {
             host.set_timer(Address::Metadata, due);
         }
@@ -134,15 +134,15 @@ impl HostedMetadata {
 
     fn timer_fired(&mut self, now: Now, host: &mut impl Host) {
         self.timer = Instant::NEVER;
-        if self.store_due <= now.instant {
-            self.store_due = Instant::NEVER;
+        if self.core_due <= now.instant {
+            self.core_due = Instant::NEVER;
         }
         if self.hanging.deadline() <= now.instant {
             self.hanging.step(now, HangingEvent::Timer, host);
         }
     }
 
-    fn step_store(&mut self, now: Now, event: MetadataEvent, host: &mut impl Host) {
+    fn step_core(&mut self, now: Now, event: MetadataEvent, host: &mut impl Host) {
         match &event {
             MetadataEvent::Start => self.hanging.start(now, host),
             MetadataEvent::Timer => self.timer_fired(now, host),
@@ -153,8 +153,8 @@ impl HostedMetadata {
             _ => {}
         }
         let mut effects = Vec::new();
-        self.store.step(now, event, &mut effects);
-        if let Some(reason) = self.store.halted() {
+        self.core.step(now, event, &mut effects);
+        if let Some(reason) = self.core.halted() {
             host.context().front.directory.observed().set_halt(reason);
         }
         for effect in effects {
@@ -202,7 +202,7 @@ impl HostedMetadata {
                 front.directory.publish_image(image);
                 self.published = true;
             }
-            MetadataEffect::Registered { start } => front.producer_ids.begin_in(self.store.image().cluster_id(), start),
+            MetadataEffect::Registered { start } => front.producer_ids.begin_in(self.core.image().cluster_id(), start),
             MetadataEffect::CreateReplica { partition, .. } | MetadataEffect::CreateWitness { partition, .. }
                 if self.opening.contains(&partition) =>
             {
@@ -212,7 +212,7 @@ impl HostedMetadata {
                 self.opening.insert(partition);
                 let remembered = self.maybe_forgotten.doubt(partition, self.remembered.remove(&partition));
                 let log = LogToOpen { partition, config: host.log_config(config), voters, remembered };
-                self.to_open.extend(self.seeding.admit(log, self.store.image(), host));
+                self.to_open.extend(self.seeding.admit(log, self.core.image(), host));
             }
             MetadataEffect::CreateWitness { partition, voters } => self.start_witness(partition, voters, host),
             MetadataEffect::RetireReplica { partition, retire } => {
@@ -227,7 +227,7 @@ impl HostedMetadata {
             MetadataEffect::DeleteReplica { partition } => self.delete(partition, host),
             MetadataEffect::ForgetTopics(topics) => forget_offsets(&topics, host),
             MetadataEffect::Answer { to, result } => reply(to, Answer::Metadata(result), host),
-            MetadataEffect::Timer(at) => self.store_due = at,
+            MetadataEffect::Timer(at) => self.core_due = at,
         }
     }
 
@@ -292,7 +292,7 @@ impl HostedMetadata {
         }
         let hard_state = self.maybe_forgotten.doubt(partition, self.remembered.remove(&partition)).hard_state;
         let timeout = context.front.settings.peer_session_timeout;
-        let first = first_configuration(self.store.image(), partition, voters);
+        let first = first_configuration(self.core.image(), partition, voters);
         let core = Witness::new(partition, context.me, &hard_state, first, timeout);
         host.send(Message::Supervisor(partition, SupervisorEvent::Start(Box::new(HostedPartition::witness(core)))));
         self.send_events(partition, membership::retire_unless(&host.context().front, partition, Part::Witness), host);

@@ -12,7 +12,7 @@ use millrace_replica::{Core, ReplicaEvent};
 use millrace_types::{Instant, Now};
 
 use super::{Address, Host, Message};
-use crate::metadata_store::MetadataEvent;
+use crate::metadata_core::MetadataEvent;
 
 /// Runs the executor, which plans and starts the reassignments of cluster operations.
 #[derive(Debug)]

@@ -15,7 +15,7 @@ use super::message::reply;
 use super::{Address, Host, Message, SupervisorEvent, WalWrite};
 use crate::call::Answer;
 use crate::coordinator::CoordinatorEvent;
-use crate::metadata_store::MetadataEvent;
+use crate::metadata_core::MetadataEvent;
 
 #[derive(Debug)]
 enum Member {

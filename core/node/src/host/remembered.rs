@@ -9,7 +9,7 @@ use millrace_replica::HardState;
 use millrace_storage::{Known, wal};
 use millrace_types::{TopicPartition, restoration_of};
 
-use crate::metadata_store::parts;
+use crate::metadata_core::parts;
 
 /// The state of a replica or a witness (a voter without a log) in the write-ahead log.
 #[derive(Debug, Clone)]

@@ -19,7 +19,7 @@ use super::message::reply;
 use super::operations::HostedOperations;
 use super::{Address, Host, Message, WalWrite, membership};
 use crate::call::Answer;
-use crate::metadata_store::MetadataEvent;
+use crate::metadata_core::MetadataEvent;
 
 /// Runs the peer sessions and the leader table, and carries out their effects. A standalone broker has neither.
 #[derive(Debug)]

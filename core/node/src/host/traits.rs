@@ -170,7 +170,7 @@ pub trait Observer {
     /// failed or stopped before that. Called once per replica.
     fn replica_start_ended(&mut self) {}
 
-    /// A partition was started while it was running already, which is a bug of the metadata store.
+    /// A partition was started while it was running already, which is a bug of the metadata core.
     fn started_twice(&mut self, partition: TopicPartition);
 
     /// The removal of a partition from this broker begins. If the partition was moved away, `retired` is the role that

@@ -11,7 +11,7 @@ use millrace_storage::{DiskError, PartitionRemoval, StorageJob, sync_removals};
 use millrace_types::{BrokerId, Offset, TopicPartition};
 
 use super::{Host, Message, SeedEvent, SupervisorEvent};
-use crate::metadata_store::MetadataEvent;
+use crate::metadata_core::MetadataEvent;
 
 /// The broker records each peer's incarnation in the write-ahead log. If that write fails, it is retried after this
 /// delay.
@@ -129,8 +129,8 @@ impl WalWrite {
 
 /// Removes a partition's files on a storage thread.
 ///
-/// `retired` is set if the replica was moved away rather than deleted. In that case the metadata store is notified once
-/// the files are gone. The store may be waiting for this to start a new replica of the same partition.
+/// `retired` is set if the replica was moved away rather than deleted. In that case the metadata core is notified once
+/// the files are gone. The metadata core may be waiting for this to start a new replica of the same partition.
 fn remove_data(partition: TopicPartition, mut retired: Option<Box<HardState>>, host: &mut impl Host) {
     let disk = Arc::clone(&host.context().disk);
     let mut removal = PartitionRemoval::new(Arc::clone(&disk), partition);

@@ -16,9 +16,9 @@ use crate::connection_state::{ConnectionState, Origin};
 use crate::testing::{DIRECTORY, LISTENER, World};
 use crate::wire::Frame;
 
-/// How the mock metadata store treats a handler's commands.
+/// How the mock metadata core treats a handler's commands.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Store {
+pub(crate) enum CoreState {
     /// Commands are carried out.
     Works,
     /// Commands fail with this code.
@@ -30,7 +30,7 @@ pub(crate) enum Store {
 /// A broker with only its admin APIs.
 pub(crate) struct Admin {
     pub(crate) world: World,
-    pub(crate) store: Store,
+    pub(crate) core: CoreState,
     /// The listener of the requests.
     pub(crate) listener: &'static str,
     /// The number of commands from the handlers.
@@ -43,7 +43,14 @@ pub(crate) struct Admin {
 impl Admin {
     pub(crate) fn new(config: &[(&str, &str)]) -> Self {
         let world = World::with_config(1, config);
-        Self { world, store: Store::Works, listener: LISTENER, commands: 0, audits: Vec::new(), ids: TopicIds::new(99) }
+        Self {
+            world,
+            core: CoreState::Works,
+            listener: LISTENER,
+            commands: 0,
+            audits: Vec::new(),
+            ids: TopicIds::new(99),
+        }
     }
 
     pub(crate) fn image(&self) -> Arc<Image> {
@@ -111,7 +118,7 @@ impl Admin {
     fn wait(&mut self, cx: &mut Context<'_>, mut waiting: Box<dyn Waiting>) -> Frame {
         let calls = std::mem::take(&mut cx.out.calls);
         for (token, call) in calls {
-            let Call::Metadata(command) = call else { panic!("admin requests call only the metadata store") };
+            let Call::Metadata(command) = call else { panic!("admin requests call only the metadata core") };
             self.commands += 1;
             let Some(answer) = self.carry_out(command) else { continue };
             cx.checks = Checks::default();
@@ -134,16 +141,16 @@ impl Admin {
     }
 
     fn carry_out(&mut self, command: Command) -> Option<Answer> {
-        match self.store {
-            Store::Works => {
+        match self.core {
+            CoreState::Works => {
                 let planned = plan(&self.image(), &mut self.ids, command);
                 if let Some(entry) = &planned.entry {
                     self.apply(entry);
                 }
                 Some(Answer::Metadata(planned.result))
             }
-            Store::Gone(code) => Some(Answer::Gone(code)),
-            Store::Silent => None,
+            CoreState::Gone(code) => Some(Answer::Gone(code)),
+            CoreState::Silent => None,
         }
     }
 }

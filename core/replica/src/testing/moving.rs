@@ -1,4 +1,4 @@
-//! Simulates the metadata store's part in reassigning the partition.
+//! Simulates the metadata core's part in reassigning the partition.
 
 use millrace_raft::{Voter, VoterRole};
 

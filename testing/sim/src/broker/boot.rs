@@ -14,7 +14,7 @@ use millrace_metadata::log::{Member, Members};
 use millrace_metadata::membership::{FEATURE_LEVEL, Founder};
 use millrace_metadata::{Broker, BrokerRole, Endpoint, Image, Local, PeerAddress};
 use millrace_node::host::{Context, HostedMetadata, HostedSessions, Remembered};
-use millrace_node::metadata_store::{MetadataStore, Orphans, StoreOptions};
+use millrace_node::metadata_core::{MetadataCore, MetadataOptions, Orphans};
 use millrace_node::{FrontState, Settings};
 use millrace_raft::{ReplicaInstance, ReplicaKey};
 use millrace_replica::Room;
@@ -24,6 +24,7 @@ use millrace_storage::{
     DataDir, Disk, DiskError, Journal, JournalOptions, METADATA_DIR, NewIdentity, SharedJournalOptions, SimDisk,
     TOPICS_DIR, parse_partition_dir, remove_partition_dir, sync_removals,
 };
+use millrace_support::Dice;
 use millrace_types::{BrokerId, DirectoryId, Incarnation, TopicPartition};
 use uuid::Uuid;
 
@@ -31,7 +32,6 @@ use super::disk_work::StorageThreads;
 use super::host::Services;
 use super::process::Process;
 use crate::accounts::initial_users;
-use crate::dice::Dice;
 use crate::options::{SecurityOptions, TieredOptions};
 
 /// The name of the listener that clients connect to.
@@ -168,17 +168,17 @@ pub fn start(mut start: Start<'_>) -> Result<Process, String> {
     let mut wal = wal.map_err(|error| error.to_string())?;
     let (shared, _) = data_dir.open_journal(start.shared_journal, &wal).map_err(|error| error.to_string())?;
     let mut remembered = remembered(&data_dir, &wal);
-    let (store, journal) = metadata(&start, &data_dir, &wal, options)?;
+    let (core, journal) = metadata(&start, &data_dir, &wal, options)?;
     let key = ReplicaKey { broker: start.broker, directory: data_dir.identity().directory_id };
-    let orphans = orphans(data_dir.disk(), &store, &mut wal, &mut remembered, key);
+    let orphans = orphans(data_dir.disk(), &core, &mut wal, &mut remembered, key);
     let orphans = orphans.map_err(|error| error.to_string())?;
-    let store = store.with_left_behind(orphans.left_behind());
+    let core = core.with_left_behind(orphans.left_behind());
     let me = ReplicaInstance { key, incarnation: wal.starts().current.incarnation };
     let mut settings = Settings::new(start.config, me.incarnation, "/data".to_owned());
     settings.remote_cache_bytes = start.tiered.map_or(settings.remote_cache_bytes, |own| own.cache_bytes);
     let local = Local { broker: Some(settings.broker_id), config: start.config.clone() };
     let directory = Arc::new(Directory::new(Image::new(local)));
-    directory.contacts().follow(&directory.image(), store.image());
+    directory.contacts().follow(&directory.image(), core.image());
     for contact in std::mem::take(&mut start.contacts) {
         directory.contacts().hear_of(contact);
     }
@@ -197,7 +197,7 @@ pub fn start(mut start: Start<'_>) -> Result<Process, String> {
     let storage = StorageThreads::new(Arc::clone(data_dir.disk()), wal, (journal, shared), start.first_flushed);
     let tier_sizes = start.tiered.map(|own| own.sizes).unwrap_or_default();
     let services = Services::new(context, storage, start.segment_divisor, tier_sizes, start.security);
-    Ok(Process::new(start.number, data_dir, orphans, services, HostedMetadata::new(store, remembered), sessions))
+    Ok(Process::new(start.number, data_dir, orphans, services, HostedMetadata::new(core, remembered), sessions))
 }
 
 fn reported_start(reported: ReportedStart) -> PeerStart {
@@ -240,7 +240,7 @@ fn remembered(data_dir: &DataDir, wal: &Wal) -> BTreeMap<TopicPartition, Remembe
 /// and epochs). Also removes the directories of the reassigned partitions.
 fn orphans(
     disk: &Arc<dyn Disk>,
-    store: &MetadataStore,
+    core: &MetadataCore,
     wal: &mut Wal,
     remembered: &mut BTreeMap<TopicPartition, Remembered>,
     me: ReplicaKey,
@@ -251,7 +251,7 @@ fn orphans(
     };
     let directories = entries.iter().filter_map(|entry| parse_partition_dir(&entry.name)).collect();
     let hard_state = remembered.iter().map(|(partition, known)| (*partition, known.hard_state.clone())).collect();
-    let orphans = Orphans::find(store.image(), &hard_state, &directories, me);
+    let orphans = Orphans::find(core.image(), &hard_state, &directories, me);
     let records = orphans.records();
     if !records.is_empty() {
         wal.write(&records)?;
@@ -273,7 +273,7 @@ fn metadata(
     data_dir: &DataDir,
     wal: &Wal,
     options: JournalOptions,
-) -> Result<(MetadataStore, Journal), String> {
+) -> Result<(MetadataCore, Journal), String> {
     let disk = data_dir.disk();
     let create = data_dir.is_fresh() || wal.partitions().next().is_none();
     disk.create_dir(Path::new(METADATA_DIR)).map_err(|error| error.to_string())?;
@@ -284,7 +284,7 @@ fn metadata(
     let key = ReplicaKey { broker: start.broker, directory: data_dir.identity().directory_id };
     let broker = registration(start, key, wal.starts().current.incarnation);
     let mut dice = start.dice.clone();
-    let options = StoreOptions {
+    let options = MetadataOptions {
         cluster_id: data_dir.identity().cluster_id.clone(),
         members: members(start, data_dir.identity().joined.as_ref()),
         broker,
@@ -292,8 +292,8 @@ fn metadata(
         log: start.cluster.log.clone(),
         seed: u128::from(dice.number()) << 64 | u128::from(dice.number()),
     };
-    let store = MetadataStore::new(options, &records).map_err(|error| error.to_string())?;
-    Ok((store.with_initial_users(start.security.map(|own| initial_users(own.mechanism))), journal))
+    let core = MetadataCore::new(options, &records).map_err(|error| error.to_string())?;
+    Ok((core.with_initial_users(start.security.map(|own| initial_users(own.mechanism))), journal))
 }
 
 fn members(start: &Start<'_>, joined: Option<&Joined>) -> Members {

@@ -10,7 +10,7 @@ use millrace_node::Call;
 use millrace_node::connection::ConnectionEvent;
 use millrace_node::coordinator::CoordinatorEvent;
 use millrace_node::host::{Address, GossipInput, Message, MetadataInput, Threads, Undeliverable, send_call};
-use millrace_node::metadata_store::MetadataEvent;
+use millrace_node::metadata_core::MetadataEvent;
 use millrace_protocol::BatchHeader;
 use millrace_replica::{Caller, ConnectionId, PartitionOp, ReplicaEvent, ReplyTo};
 use millrace_types::{Instant, TopicPartition};
@@ -101,10 +101,10 @@ impl Process {
         let (now, core) = (port.now, message.address());
         match message {
             Message::Metadata(input) => {
-                if let MetadataInput::Store(event) = &input {
+                if let MetadataInput::Core(event) = &input {
                     port.note(format_args!("metadata {}", name(event)));
                 }
-                if let MetadataInput::Store(MetadataEvent::Command { from, .. }) = &input {
+                if let MetadataInput::Core(MetadataEvent::Command { from, .. }) = &input {
                     port.notices.push(Notice::Asked { call: *from });
                 }
                 self.services.turn(port, core, |host| {

@@ -15,7 +15,7 @@ use millrace_types::{LeaderEpoch, Marker, ProducerId, TopicPartition, Transactio
 use super::port::{Event, Port};
 use crate::queue::Micros;
 
-/// The caller of the calls that the simulator makes. Answers to the metadata store are dropped, since it makes no calls.
+/// The caller of the calls that the simulator makes. Answers to the metadata core are dropped, since it makes no calls.
 pub const NOBODY: ReplyTo = ReplyTo { caller: Caller::Metadata, token: 0 };
 
 /// The longest delay of the copy of a marker, in microseconds.

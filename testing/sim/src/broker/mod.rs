@@ -115,12 +115,12 @@ pub enum Notice {
         /// The description of the violation.
         what: String,
     },
-    /// The metadata store has received a command.
+    /// The metadata core has received a command.
     Asked {
         /// The caller, and its token.
         call: ReplyTo,
     },
-    /// The metadata store has answered a command.
+    /// The metadata core has answered a command.
     Answered {
         /// The caller, and its token.
         call: ReplyTo,

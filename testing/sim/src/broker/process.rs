@@ -10,7 +10,7 @@ use millrace_cluster::{Contact, Directory};
 use millrace_metadata::{Image, PeerAddress};
 use millrace_node::coordinator::CoordinatorId;
 use millrace_node::host::{Address, HostedCoordinator, HostedMetadata, HostedPartition, HostedSessions, Stage};
-use millrace_node::metadata_store::{MetadataEvent, Orphans};
+use millrace_node::metadata_core::{MetadataEvent, Orphans};
 use millrace_raft::{Raft, ReplicaKey};
 use millrace_replica::{ConnectionId, Part, PartitionView};
 use millrace_storage::{DataDir, ProducerSummary, StorageJob, remove_partition_dir};
@@ -162,7 +162,7 @@ impl Process {
     /// Returns the metadata on the broker's disk. The broker publishes this metadata only after it has registered.
     #[must_use]
     pub const fn durable_image(&self) -> &Arc<Image> {
-        self.metadata.store().image()
+        self.metadata.core().image()
     }
 
     /// Returns the state that the broker publishes to its threads.
@@ -254,7 +254,7 @@ impl Process {
     /// or a log could not be opened.
     #[must_use]
     pub fn is_closed(&self) -> bool {
-        self.services.has_offline_log || self.metadata.store().is_poisoned() || self.services.storage.is_wal_closed()
+        self.services.has_offline_log || self.metadata.core().is_poisoned() || self.services.storage.is_wal_closed()
     }
 
     /// Begins an orderly stop.

@@ -37,7 +37,7 @@ impl World {
         }
     }
 
-    /// Records that the metadata store on machine `at` has received a command.
+    /// Records that the metadata core on machine `at` has received a command.
     pub(super) fn command_asked(&mut self, at: usize, call: ReplyTo) {
         let newest = self.newest.as_deref().map_or(0, Image::epoch);
         self.brokers[at].asked.asked(call, newest);

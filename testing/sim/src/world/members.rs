@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use millrace_metadata::Topic;
-use millrace_node::metadata_store;
+use millrace_node::metadata_core;
 use millrace_raft::{Raft, ReplicaKey, RoleKind, VoterRole};
 use millrace_replica::Part;
 use millrace_storage::{Disk, TOPICS_DIR, parse_partition_dir};
@@ -101,7 +101,7 @@ fn membership_mismatch(process: &Process, topic: &Topic) -> Option<String> {
     let image = process.image();
     let broker = process.broker();
     topic.partitions_on(broker).chain(topic.witnessed_on(broker)).find_map(|partition: TopicPartition| {
-        let target = metadata_store::target(topic, partition.partition, &image);
+        let target = metadata_core::target(topic, partition.partition, &image);
         let result = match process.consensus(partition) {
             Some(raft) => target::check(raft.configuration(), &target.voters),
             None => Err("there is no replica".to_owned()),

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use millrace_metadata::{Image, TopicIds, apply, plan};
 use millrace_replica::Core;
 use millrace_replica::testing::at_ms;
-use millrace_storage::joining::{self, Blank, Joined, Standing};
+use millrace_storage::joining::{self, Affiliation, Blank, Joined};
 use millrace_storage::{CrashKind, DiskError, FaultPlan, SimDisk};
 use millrace_types::{BrokerId, DirectoryId, Random};
 
@@ -117,11 +117,11 @@ impl World {
 
     fn start(&mut self, place: usize) -> Result<(), DiskError> {
         let disk = self.machines[place].disk.clone();
-        let blank = match joining::standing(&disk).unwrap() {
-            Standing::Empty => Blank { directory_id: directory(self.random.number().into()), names: None },
-            Standing::Blank(blank) => blank,
-            Standing::Removed(_) => panic!("nobody is removed"),
-            Standing::Bound(identity) => {
+        let blank = match joining::affiliation(&disk).unwrap() {
+            Affiliation::Empty => Blank { directory_id: directory(self.random.number().into()), names: None },
+            Affiliation::Blank(blank) => blank,
+            Affiliation::Removed(_) => panic!("nobody is removed"),
+            Affiliation::Bound(identity) => {
                 let Joined { broker_id: broker, founder, .. } = identity.joined.unwrap();
                 let contact =
                     Contact { broker, directory: identity.directory_id, incarnation: 1, address: address(place) };

@@ -24,7 +24,7 @@ const FRAME_OVERHEAD: usize = 64;
 /// The messages waiting to be sent on one connection. Invariant: `bytes` is the sum of their lengths.
 #[derive(Debug, Default)]
 pub(crate) struct Queue {
-    /// Complete frames of the metadata store and the leader table. They are sent before `messages`.
+    /// Complete frames of the metadata core and the leader table. They are sent before `messages`.
     planes: VecDeque<Bytes>,
     messages: VecDeque<Encoded>,
     bytes: usize,

@@ -257,7 +257,7 @@ impl Peer {
         }
     }
 
-    /// Queues a message for the peer's metadata store or leader table on the control connection, or a call to
+    /// Queues a message for the peer's metadata core or leader table on the control connection, or a call to
     /// the peer on a shard of records.
     pub(crate) fn send_plane(&mut self, now: Instant, message: &PlaneMessage, out: &mut Output<'_>) {
         let may_send = self.up && is_known_plane(message.plane, self.protocol);

@@ -8,7 +8,7 @@ use millrace_types::{BrokerId, DirectoryId, Instant, Random};
 use uuid::Uuid;
 
 use crate::PeerAddress;
-use crate::gossip::{Digest, Gossip, GossipEffect, GossipEvent, Location, MAX_PAYLOAD, Process, Standing, State};
+use crate::gossip::{Digest, Gossip, GossipEffect, GossipEvent, GossipStatus, Location, MAX_PAYLOAD, Process, State};
 
 /// The bytes that a datagram has besides its payload: 50 for encryption, and 28 for the UDP and IPv4 headers.
 const OVERHEAD: usize = 50 + 28;
@@ -162,8 +162,8 @@ impl Network {
         let mut effects = Vec::new();
         broker.gossip.step(self.now, event, &mut effects);
         if effects.contains(&GossipEffect::Changed) {
-            let doubted = broker.gossip.standings().filter(|(_, standing)| standing.state != State::Alive);
-            self.doubts.extend(doubted.map(|(other, standing)| (other.0, standing.state == State::Down)));
+            let doubted = broker.gossip.statuses().filter(|(_, status)| status.state != State::Alive);
+            self.doubts.extend(doubted.map(|(other, status)| (other.0, status.state == State::Down)));
         }
         let deadline = broker.gossip.deadline().max(self.now);
         if std::mem::replace(&mut broker.timer, deadline) != deadline && deadline != Instant::NEVER {
@@ -233,32 +233,32 @@ impl Network {
         self.now.since(began)
     }
 
-    pub(super) fn standing(&self, id: i32, of: i32) -> Option<Standing> {
-        self.brokers[&id].gossip.standings().find(|(other, _)| other.0 == of).map(|(_, standing)| standing)
+    pub(super) fn status(&self, id: i32, of: i32) -> Option<GossipStatus> {
+        self.brokers[&id].gossip.statuses().find(|(other, _)| other.0 == of).map(|(_, status)| status)
     }
 
     /// Whether all running brokers list `of` in this state.
     pub(super) fn all_list(&self, of: i32, state: State) -> bool {
-        self.brokers.keys().all(|id| self.standing(*id, of).is_some_and(|standing| standing.state == state))
+        self.brokers.keys().all(|id| self.status(*id, of).is_some_and(|status| status.state == state))
     }
 
     /// Whether broker `id` has already put its current digest (metadata epoch and load) into a report.
     pub(super) fn has_reported(&self, id: i32) -> bool {
-        self.standing(id, id).is_some_and(|standing| standing.digest == Some(self.brokers[&id].digest))
+        self.status(id, id).is_some_and(|status| status.digest == Some(self.brokers[&id].digest))
     }
 
     /// Whether all running brokers have the current digest (metadata epoch and load) of broker `of`.
     pub(super) fn all_know(&self, of: i32) -> bool {
         let digest = Some(self.brokers[&of].digest);
-        self.brokers.keys().all(|id| self.standing(*id, of).is_some_and(|standing| standing.digest == digest))
+        self.brokers.keys().all(|id| self.status(*id, of).is_some_and(|status| status.digest == digest))
     }
 
     /// Whether all running brokers list each other as alive, and have each other's current digests.
     pub(super) fn agrees(&self) -> bool {
-        let is_right = |(other, standing): &(BrokerId, Standing)| {
-            let present = |other: &Broker| Standing { state: State::Alive, digest: Some(other.digest) };
-            self.brokers.get(&other.0).map(present) == Some(*standing)
+        let is_right = |(other, status): &(BrokerId, GossipStatus)| {
+            let present = |other: &Broker| GossipStatus { state: State::Alive, digest: Some(other.digest) };
+            self.brokers.get(&other.0).map(present) == Some(*status)
         };
-        self.brokers.values().all(|broker| broker.gossip.standings().filter(is_right).count() == self.brokers.len())
+        self.brokers.values().all(|broker| broker.gossip.statuses().filter(is_right).count() == self.brokers.len())
     }
 }

@@ -53,7 +53,7 @@ fn a_broker_that_died_before_the_others_started_is_down() {
     network.start(1, 1, 1);
     network.start(2, 1, 1);
     network.run(seconds(5));
-    assert_eq!(network.standing(1, 3), None);
+    assert_eq!(network.status(1, 3), None);
     network.until(seconds(6), "it is down", |network| network.all_list(3, State::Down));
     network.start(3, 1, 1);
     network.until(seconds(1), "it is back", Network::agrees);
@@ -91,7 +91,7 @@ fn brokers_agree_within_a_second_after_a_cut() {
             let mut network = Network::settled(5, seed);
             network.split(last);
             network.run(seconds(20));
-            let state = |id, of| network.standing(id, of).map(|standing| standing.state);
+            let state = |id, of| network.status(id, of).map(|status| status.state);
             assert_eq!((state(1, 5), state(5, 1)), (Some(State::Down), Some(State::Down)));
             network.loss = loss;
             network.heal();
@@ -176,9 +176,9 @@ fn a_removed_broker_is_forgotten_although_it_runs_and_others_lag() {
         }
         network.tapped = Some(Vec::new());
         network.run(seconds(40));
-        assert!((1..=3).all(|id| network.standing(id, 4).is_none()));
+        assert!((1..=3).all(|id| network.status(id, 4).is_none()));
         assert!(network.tapped.iter().flatten().all(|(to, _)| *to != 4), "nobody talks to it");
-        assert_eq!(network.standing(1, 2).map(|standing| standing.state), Some(State::Alive));
+        assert_eq!(network.status(1, 2).map(|status| status.state), Some(State::Alive));
     });
 }
 

@@ -7,7 +7,7 @@ use millrace_types::ErrorCode;
 
 use super::*;
 use crate::api::config_resource::{BROKER, CLIENT_METRICS, TOPIC};
-use crate::testing::admin::{Admin, Store, text};
+use crate::testing::admin::{Admin, CoreState, text};
 
 fn replace(kind: i8, name: &str, configs: &[(&str, Option<&str>)]) -> AlterConfigsResource {
     let configs = configs
@@ -134,9 +134,9 @@ fn results_are_in_the_order_of_the_request() {
 }
 
 #[test]
-fn a_time_out_of_the_store_fails_the_resources_that_were_sent() {
+fn a_time_out_of_the_metadata_core_fails_the_resources_that_were_sent() {
     let mut admin = Admin::new(&[]);
-    admin.store = Store::Silent;
+    admin.core = CoreState::Silent;
     let resources = vec![step(9, "x", &[]), step(TOPIC, "a", &[]), step(TOPIC, "b", &[])];
     let response = admin.request(1, &steps(resources));
     let timed_out = ErrorCode::RequestTimedOut.code();

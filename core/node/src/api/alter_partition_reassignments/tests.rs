@@ -10,7 +10,7 @@ use kafka_protocol::messages::{
 use millrace_types::ErrorCode;
 
 use super::*;
-use crate::testing::admin::{Admin, Store, topic};
+use crate::testing::admin::{Admin, CoreState, topic};
 
 fn numbers(ids: &[kafka_protocol::messages::BrokerId]) -> Vec<i32> {
     ids.iter().map(|id| id.0).collect()
@@ -73,10 +73,10 @@ fn every_version_returns_one_result_per_partition() {
 }
 
 #[test]
-fn a_time_out_of_the_store_fails_the_request() {
-    for store in [Store::Gone(ErrorCode::RequestTimedOut), Store::Silent] {
+fn a_time_out_of_the_metadata_core_fails_the_request() {
+    for core in [CoreState::Gone(ErrorCode::RequestTimedOut), CoreState::Silent] {
         let mut admin = scene();
-        admin.store = store;
+        admin.core = core;
         let response = admin.request(1, &request("a", vec![to(0, Some(&[2]))]));
         assert_eq!(response.error_code, ErrorCode::RequestTimedOut.code());
         assert!(response.error_message.is_some() && response.responses.is_empty());

@@ -4,7 +4,7 @@ use kafka_protocol::messages::create_partitions_request::CreatePartitionsAssignm
 use millrace_types::ErrorCode;
 
 use super::*;
-use crate::testing::admin::{Admin, Store, topic};
+use crate::testing::admin::{Admin, CoreState, topic};
 
 fn wanted(name: &str, count: i32) -> CreatePartitionsTopic {
     CreatePartitionsTopic::default().with_name(topic(name)).with_count(count).with_assignments(None)
@@ -48,9 +48,9 @@ fn the_client_chooses_the_replicas() {
 }
 
 #[test]
-fn a_store_that_does_not_answer_fails_every_topic() {
+fn a_metadata_core_that_does_not_answer_fails_every_topic() {
     let mut admin = Admin::new(&[]);
-    admin.store = Store::Gone(ErrorCode::RequestTimedOut);
+    admin.core = CoreState::Gone(ErrorCode::RequestTimedOut);
     let response = admin.request(3, &request(vec![wanted("a", 2), wanted("b", 2)]));
     assert_eq!(response.results.len(), 2);
     assert!(response.results.iter().all(|one| one.error_code == ErrorCode::RequestTimedOut.code()));

@@ -4,7 +4,7 @@ use kafka_protocol::messages::create_topics_request::{CreatableReplicaAssignment
 use millrace_types::ErrorCode;
 
 use super::*;
-use crate::testing::admin::{Admin, Store, text, topic};
+use crate::testing::admin::{Admin, CoreState, text, topic};
 
 fn wanted(name: &str, partitions: i32) -> CreatableTopic {
     CreatableTopic::default().with_name(topic(name)).with_num_partitions(partitions).with_replication_factor(1)
@@ -53,7 +53,7 @@ fn the_shortest_time_out_is_long_enough_to_create_a_topic() {
         // future, which would fail if the timeout were not raised.
         let created = admin.request(7, &request(vec![wanted("a", 1)]).with_timeout_ms(timeout_ms));
         assert_eq!(created.topics[0].error_code, 0);
-        admin.store = Store::Silent;
+        admin.core = CoreState::Silent;
         let late = admin.request(7, &request(vec![wanted("b", 1)]).with_timeout_ms(timeout_ms));
         assert_eq!(late.topics[0].error_code, ErrorCode::RequestTimedOut.code());
     }
@@ -92,14 +92,14 @@ fn the_client_chooses_the_replicas() {
 }
 
 #[test]
-fn a_store_that_does_not_answer_fails_every_topic() {
+fn a_metadata_core_that_does_not_answer_fails_every_topic() {
     let mut admin = Admin::new(&[]);
     let cases = [
-        (Store::Silent, ErrorCode::RequestTimedOut),
-        (Store::Gone(ErrorCode::KafkaStorageError), ErrorCode::KafkaStorageError),
+        (CoreState::Silent, ErrorCode::RequestTimedOut),
+        (CoreState::Gone(ErrorCode::KafkaStorageError), ErrorCode::KafkaStorageError),
     ];
-    for (store, code) in cases {
-        admin.store = store;
+    for (core, code) in cases {
+        admin.core = core;
         let response = admin.request(7, &request(vec![wanted("a", 1), wanted("b", 1)]));
         assert_eq!(response.topics.len(), 2);
         assert!(response.topics.iter().all(|topic| topic.error_code == code.code()), "{response:?}");

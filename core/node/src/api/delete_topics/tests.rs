@@ -4,7 +4,7 @@ use kafka_protocol::messages::delete_topics_request::DeleteTopicState;
 use uuid::Uuid;
 
 use super::*;
-use crate::testing::admin::{Admin, Store, topic};
+use crate::testing::admin::{Admin, CoreState, topic};
 
 fn by_name(version: i16, names: &[&str]) -> DeleteTopicsRequest {
     let request = DeleteTopicsRequest::default().with_timeout_ms(1_000);
@@ -70,9 +70,9 @@ fn disabled_deletion_has_an_error_code_that_the_version_knows() {
 }
 
 #[test]
-fn a_store_that_does_not_answer_fails_every_topic() {
+fn a_metadata_core_that_does_not_answer_fails_every_topic() {
     let mut admin = Admin::new(&[]);
-    admin.store = Store::Silent;
+    admin.core = CoreState::Silent;
     let response = admin.request(6, &by_name(6, &["a", "b"]));
     assert_eq!(response.responses.len(), 2);
     assert!(response.responses.iter().all(|one| one.error_code == ErrorCode::RequestTimedOut.code()));

@@ -9,7 +9,7 @@ use uuid::Uuid;
 use super::*;
 use crate::api::answer::LARGE;
 use crate::testing::World;
-use crate::testing::admin::{Admin, Store, topic};
+use crate::testing::admin::{Admin, CoreState, topic};
 
 fn named(name: &str) -> MetadataRequestTopic {
     MetadataRequestTopic::default().with_name(Some(topic(name)))
@@ -156,11 +156,11 @@ fn creation_that_fails_says_so() {
         [(Some("there_is"), ErrorCode::InvalidTopicException.code())]
     );
     let later = ErrorCode::LeaderNotAvailable.code();
-    for store in [Store::Silent, Store::Gone(ErrorCode::KafkaStorageError)] {
-        admin.store = store;
+    for core in [CoreState::Silent, CoreState::Gone(ErrorCode::KafkaStorageError)] {
+        admin.core = core;
         let response = admin.request(12, &request(&["n", "there.is", CONSUMER_OFFSETS]));
         let expected = [(Some("n"), later), (Some("there.is"), 0), (Some(CONSUMER_OFFSETS), later)];
-        assert_eq!(shown(&response), expected, "{store:?}");
+        assert_eq!(shown(&response), expected, "{core:?}");
     }
 }
 

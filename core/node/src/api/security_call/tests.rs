@@ -18,7 +18,7 @@ use millrace_protocol::scram::Keys;
 use millrace_types::ScramMechanism;
 
 use super::*;
-use crate::testing::admin::{Admin, Store};
+use crate::testing::admin::{Admin, CoreState};
 
 const ACLS: (&str, &str) = ("authorizer.class.name", "standard");
 const SUPER_USER: (&str, &str) = ("super.users", "User:ANONYMOUS");
@@ -265,7 +265,7 @@ fn a_failure_of_the_command_is_the_result_of_each_valid_item() {
     assert_eq!(create(&mut admin, 3, acls.clone()), [42, 35], "the upgrade is not finalized");
     assert!(changes(&admin).is_empty());
     assert_eq!(create(&mut admin, 3, vec![acl("a", "*"); MAX_ITEMS + 1]), [44; MAX_ITEMS + 1]);
-    admin.store = Store::Silent;
+    admin.core = CoreState::Silent;
     assert_eq!(create(&mut admin, 3, acls), [42, 7]);
     assert!(matches!(changes(&admin)[..], [change] if change.starts_with("may have created the ACL")));
     assert_eq!(delete(&mut admin, 3, vec![filter(None)]), [(7, 0)]);

@@ -211,7 +211,7 @@ fn the_cursor_of_a_page_names_no_hidden_topic() {
 }
 
 #[test]
-fn refused_changes_do_not_reach_the_metadata_store() {
+fn refused_changes_do_not_reach_the_metadata_core() {
     let (mut world, ann) = scene();
     world.acl(Permission::Allow, "ann", Operation::Delete, (ResourceType::Topic, "a"));
     let unknown = DeleteTopicState::default().with_name(None).with_topic_id(Uuid::from_u128(5));

@@ -9,7 +9,7 @@ use uuid::Uuid;
 use super::recorder::Recorder;
 use crate::coordinator::{CoordinatorEvent, CoordinatorId};
 use crate::host::{HostedPartition, Message, MetadataInput, Stage, Supervisor, SupervisorEvent};
-use crate::metadata_store::MetadataEvent;
+use crate::metadata_core::MetadataEvent;
 use crate::testing::{World, at_ms};
 
 const GROUPS: CoordinatorId = CoordinatorId::Group(0);
@@ -85,7 +85,7 @@ fn data_is_removed_only_after_the_removal_is_durable() {
     host.jobs.remove(0).run();
     assert!(!world.storage.has_data(partition(0)));
     assert!((0..20).all(|_| world.storage.disk.crash(CrashKind::Power).list(&dir).is_err()), "it comes back");
-    assert!(matches!(host.sent()[..], [Message::Metadata(MetadataInput::Store(MetadataEvent::ReplicaRetired { .. }))]));
+    assert!(matches!(host.sent()[..], [Message::Metadata(MetadataInput::Core(MetadataEvent::ReplicaRetired { .. }))]));
 }
 
 #[test]

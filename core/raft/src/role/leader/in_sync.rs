@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use litemap::LiteMap;
 use millrace_mutation::mutation;
-use millrace_types::{Instant, Offset};
+use millrace_types::{CollectSmall, Instant, Offset};
 
 use super::Leader;
 use super::progress::Progress;
@@ -18,7 +18,7 @@ use crate::state::State;
 /// member by acknowledging the leader's epoch, or is removed after a timeout.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct InSync {
-    members: LiteMap<ReplicaKey, Standing>,
+    members: LiteMap<ReplicaKey, InSyncKind>,
     provisional_until: Instant,
     /// Voters that were just promoted and have not joined the in-sync set yet. The value is the time at which the
     /// leader stops expecting the voter, or `None` until `settle_expected` sets it.
@@ -26,16 +26,18 @@ pub(crate) struct InSync {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Standing {
+enum InSyncKind {
     Provisional,
     Full,
 }
 
 impl InSync {
     pub(super) fn of_new_leader(now: Instant, state: &State) -> Self {
-        let mut members: LiteMap<_, _> =
-            live_voters(state).into_iter().map(|key| (key, Standing::Provisional)).collect();
-        members.insert(state.key(), Standing::Full);
+        let mut members = LiteMap::new();
+        for key in live_voters(state) {
+            members.insert(key, InSyncKind::Provisional);
+        }
+        members.insert(state.key(), InSyncKind::Full);
         Self { members, provisional_until: now.after(state.settings().provisional), expected: BTreeMap::new() }
     }
 
@@ -46,7 +48,7 @@ impl InSync {
 
     /// The in-sync replicas that have acknowledged the leader's epoch.
     pub(crate) fn full(&self) -> impl Iterator<Item = ReplicaKey> + '_ {
-        self.members.iter().filter(|(_, standing)| **standing == Standing::Full).map(|(key, _)| *key)
+        self.members.iter().filter(|(_, kind)| **kind == InSyncKind::Full).map(|(key, _)| *key)
     }
 
     /// The number of in-sync replicas, plus the newly promoted voters that are expected to join them.
@@ -73,7 +75,7 @@ impl InSync {
             let is_late = *until.get_or_insert_with(|| now.after(state.settings().lag_max)) <= now;
             state.configuration().is_data_voter(*key)
                 && state.sessions.is_up(*key)
-                && self.members.get(key) != Some(&Standing::Full)
+                && self.members.get(key) != Some(&InSyncKind::Full)
                 && !is_late
         });
     }
@@ -82,8 +84,8 @@ impl InSync {
         self.members.contains_key(&key)
     }
 
-    fn is(&self, key: ReplicaKey, standing: Standing) -> bool {
-        self.members.get(&key) == Some(&standing)
+    fn is(&self, key: ReplicaKey, kind: InSyncKind) -> bool {
+        self.members.get(&key) == Some(&kind)
     }
 
     pub(super) fn leave(&mut self, key: ReplicaKey) {
@@ -93,11 +95,11 @@ impl InSync {
     /// Whether `key` is a provisional member that has not acknowledged the leader's epoch in time and must be removed.
     #[mutation(KeepProvisional => false)]
     fn is_unproven(&self, key: ReplicaKey, now: Instant) -> bool {
-        self.is(key, Standing::Provisional) && self.provisional_until <= now
+        self.is(key, InSyncKind::Provisional) && self.provisional_until <= now
     }
 
     fn deadline(&self) -> Instant {
-        let has_provisional = self.members.values().any(|standing| *standing == Standing::Provisional);
+        let has_provisional = self.members.values().any(|kind| *kind == InSyncKind::Provisional);
         if has_provisional { self.provisional_until } else { Instant::NEVER }
     }
 }
@@ -106,7 +108,7 @@ impl InSync {
 /// only in-sync replica, it could acknowledge records that no other replica has.
 #[mutation(NoProvisional => BTreeSet::new())]
 fn live_voters(state: &State) -> BTreeSet<ReplicaKey> {
-    state.configuration().data_voters().filter(|key| state.sessions.is_up(*key)).collect()
+    state.configuration().data_voters().filter(|key| state.sessions.is_up(*key)).collect_small()
 }
 
 /// Whether the session with replica `key` is down, which removes the replica from the in-sync set.
@@ -128,14 +130,14 @@ impl Leader {
         let tracked = self.progress.iter_mut().filter(|(key, _)| self.in_sync.contains(**key));
         tracked.for_each(|(_, progress)| progress.track(now, end));
         let leaving: Vec<ReplicaKey> = self.in_sync.members().filter(|key| self.leaves(*key, now, state)).collect();
-        let voters = state.configuration().data_voters().filter(|key| !self.in_sync.is(*key, Standing::Full));
+        let voters = state.configuration().data_voters().filter(|key| !self.in_sync.is(*key, InSyncKind::Full));
         let joining: Vec<ReplicaKey> = voters.filter(|key| !leaving.contains(key) && self.joins(*key, state)).collect();
         let has_changed = !leaving.is_empty() || !joining.is_empty();
         for key in leaving {
             self.in_sync.leave(key);
         }
         for key in joining {
-            self.in_sync.members.insert(key, Standing::Full);
+            self.in_sync.members.insert(key, InSyncKind::Full);
             if let Some(progress) = self.progress.get_mut(&key) {
                 progress.restart_lag(now, end);
             }
@@ -165,7 +167,7 @@ impl Leader {
         // A provisional member needs no offset check, because the leader has counted it as in sync since the epoch
         // began. It has a `matched` offset only if it has acknowledged the start of this epoch, so it holds all records
         // of earlier epochs.
-        let holds_enough = self.in_sync.is(key, Standing::Provisional)
+        let holds_enough = self.in_sync.is(key, InSyncKind::Provisional)
             || (self.reaches_witness(matched) && self.reaches_commit(matched));
         holds_enough && self.newcomers.knows_its_vote(key, progress.configuration())
     }

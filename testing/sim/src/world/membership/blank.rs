@@ -6,7 +6,7 @@
 use millrace_cluster::join::{Binding, JoinEffect, JoinEvent, JoinOptions, Joiner, Wait};
 use millrace_metadata::membership::Founder;
 use millrace_replica::Core;
-use millrace_storage::joining::{self, CoFounder, Joined, Standing};
+use millrace_storage::joining::{self, Affiliation, CoFounder, Joined};
 use millrace_storage::{DataDirError, DiskError};
 use millrace_types::{DirectoryId, Instant};
 use uuid::Uuid;
@@ -33,29 +33,29 @@ impl Blank {
 impl World {
     /// Starts the process `number` of a broker with `--join`.
     pub(in crate::world) fn start_joining(&mut self, at: usize, number: u64) {
-        match self.read_standing(at) {
-            Ok(Standing::Blank(blank)) => self.start_blank(at, number, blank),
-            Ok(Standing::Bound(identity) | Standing::Removed(identity)) => {
+        match self.read_affiliation(at) {
+            Ok(Affiliation::Blank(blank)) => self.start_blank(at, number, blank),
+            Ok(Affiliation::Bound(identity) | Affiliation::Removed(identity)) => {
                 let machine = &mut self.brokers[at];
                 machine.broker = identity.joined.map_or(machine.broker, |joined| joined.broker_id);
                 self.start_bound(at, number, Vec::new());
             }
-            Ok(Standing::Empty) => self.history.violated("simulator", "a blank directory is empty".to_owned()),
+            Ok(Affiliation::Empty) => self.history.violated("simulator", "a blank directory is empty".to_owned()),
             Err(error) => self.start_failed(at, &error.to_string()),
         }
     }
 
     /// Reads whether the disk of machine `at` belongs to a cluster. An empty disk first gets a directory id, and is
-    /// then reported as `Standing::Blank`.
-    fn read_standing(&mut self, at: usize) -> Result<Standing, DataDirError> {
-        let standing = joining::standing(&self.brokers[at].disk)?;
-        if standing != Standing::Empty {
-            return Ok(standing);
+    /// then reported as `Affiliation::Blank`.
+    fn read_affiliation(&mut self, at: usize) -> Result<Affiliation, DataDirError> {
+        let affiliation = joining::affiliation(&self.brokers[at].disk)?;
+        if affiliation != Affiliation::Empty {
+            return Ok(affiliation);
         }
         let directory_id = DirectoryId(Uuid::from_u64_pair(self.dice.number(), self.dice.number()));
         let blank = joining::Blank { directory_id, names: None };
         joining::store_blank(&self.brokers[at].disk, blank)?;
-        Ok(Standing::Blank(blank))
+        Ok(Affiliation::Blank(blank))
     }
 
     fn start_blank(&mut self, at: usize, number: u64, blank: joining::Blank) {

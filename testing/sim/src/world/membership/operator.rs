@@ -1,11 +1,11 @@
-//! The simulated operator's state, and its commands to the metadata log. The commands enter the metadata store in the
+//! The simulated operator's state, and its commands to the metadata log. The commands enter the metadata core in the
 //! same way as those of the HTTP admin interface.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use millrace_metadata::membership::{MembershipCommand, OperationKind};
 use millrace_metadata::{Command, CommandResult};
-use millrace_node::metadata_store::MetadataEvent;
+use millrace_node::metadata_core::MetadataEvent;
 use millrace_raft::ReplicaKey;
 use millrace_replica::{Caller, ConnectionId, ReplyTo};
 use millrace_storage::SimDisk;
@@ -54,7 +54,7 @@ impl World {
         token
     }
 
-    /// Gives `command` to the metadata store on machine `at`. Returns its token.
+    /// Gives `command` to the metadata core on machine `at`. Returns its token.
     pub(super) fn give_command(&mut self, at: usize, command: Command) -> u64 {
         self.operator.last_token += 1;
         let (token, process) = (self.operator.last_token, self.brokers[at].number());

@@ -13,8 +13,8 @@ fn a_restart_finds_the_same_state() {
     }));
     host.write();
     let mut again = Host::open(host.journal.clone(), 2);
-    assert_eq!(again.store.image().hash(), host.image().hash());
-    assert_eq!(format!("{:?}", again.store.image()), format!("{:?}", host.image()));
+    assert_eq!(again.core.image().hash(), host.image().hash());
+    assert_eq!(format!("{:?}", again.core.image()), format!("{:?}", host.image()));
     again.step(MetadataEvent::Start);
     assert!(again.replicas.is_empty(), "the registration of this start is not durable");
     again.write();
@@ -90,8 +90,8 @@ fn snapshots_bound_the_journal() {
     }
     assert!(longest <= entries + 2, "{longest}");
     let again = Host::open(host.journal.clone(), 2);
-    assert_eq!(again.store.image().hash(), host.image().hash());
-    assert_eq!(again.store.image().topic_count(), entries * 2);
+    assert_eq!(again.core.image().hash(), host.image().hash());
+    assert_eq!(again.core.image().topic_count(), entries * 2);
 }
 
 #[test]
@@ -126,5 +126,5 @@ fn a_malformed_journal_is_rejected() {
     let host = Host::started();
     let mut journal = host.journal;
     journal.push(Bytes::from_static(b"{}"));
-    assert!(MetadataStore::new(options(1, 1), &journal).is_err());
+    assert!(MetadataCore::new(options(1, 1), &journal).is_err());
 }

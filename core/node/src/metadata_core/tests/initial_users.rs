@@ -1,4 +1,4 @@
-//! Tests that the store creates the users of `initial.users.file` once, and only in a cluster without users.
+//! Tests that the core creates the users of `initial.users.file` once, and only in a cluster without users.
 
 use millrace_metadata::membership::{FEATURE_LEVEL, MembershipCommand};
 use millrace_metadata::security::{Credential, InitialUsers, SecurityCommand, UserChange, UserCredential};
@@ -13,15 +13,15 @@ fn start(journal: Vec<Bytes>, incarnation: u64, feature_level: u16, name: &str) 
     let users = vec![UserCredential { name: name.to_owned(), mechanism: ScramMechanism::Sha256, credential }];
     let mut options = options(7, incarnation);
     options.broker.feature_level = feature_level;
-    let store = MetadataStore::new(options, &journal).unwrap().with_initial_users(Some(InitialUsers { users }));
-    let mut host = Host { store, ..Host::open(journal, incarnation) };
+    let core = MetadataCore::new(options, &journal).unwrap().with_initial_users(Some(InitialUsers { users }));
+    let mut host = Host { core, ..Host::open(journal, incarnation) };
     host.step(MetadataEvent::Start);
     host.write();
     host
 }
 
 fn users(host: &Host) -> Vec<&str> {
-    host.store.image().security().credentials().map(|user| user.name.as_str()).collect()
+    host.core.image().security().credentials().map(|user| user.name.as_str()).collect()
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! The events and effects of the metadata store.
+//! The events and effects of the metadata core.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -15,7 +15,7 @@ use millrace_types::{BrokerId, DirectoryId, Instant, TopicPartition};
 #[cfg(doc)]
 use crate::group::GroupEvent;
 
-/// An input of the metadata store.
+/// An input of the metadata core.
 #[derive(Debug)]
 pub enum MetadataEvent {
     /// The process is ready: create the cluster if there is none, register this broker, and start its replicas.
@@ -51,7 +51,7 @@ pub enum MetadataEvent {
     /// A local replica has learned of a leader, on any broker, for the first time. Sent once per `CreateReplica`
     /// effect.
     ///
-    /// The store delays its answer to the command that created the partition until this event arrives, but for at most
+    /// The core delays its answer to the command that created the partition until this event arrives, but for at most
     /// [`super::LEADER_WAIT`].
     ReplicaLed {
         /// The partition.
@@ -72,14 +72,14 @@ pub enum MetadataEvent {
         /// The partition.
         partition: TopicPartition,
         /// The hard state that outlives the replica. The host keeps it for a later replica of the partition on this
-        /// broker; the store does not read it.
+        /// broker; the core does not read it.
         hard_state: Box<HardState>,
     },
     /// The timer set by the latest `Timer` effect has fired.
     Timer,
 }
 
-/// An operation that the metadata store asks its host to perform.
+/// An operation that the metadata core asks its host to perform.
 #[derive(Debug)]
 pub enum MetadataEffect {
     /// Append `records` to the metadata journal and flush it; completes as [`MetadataEvent::Persisted`].
@@ -149,7 +149,7 @@ pub enum MetadataEffect {
     /// log to the hard state that must be kept, removes its data, and sends [`MetadataEvent::ReplicaRetired`]. A
     /// replica that is already unassigned when it starts is told to retire immediately.
     ///
-    /// The store repeats this effect until the replica has retired. The effect is ignored if no replica is running.
+    /// The core repeats this effect until the replica has retired. The effect is ignored if no replica is running.
     RetireReplica {
         /// The partition.
         partition: TopicPartition,

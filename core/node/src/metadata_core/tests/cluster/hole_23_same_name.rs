@@ -11,7 +11,7 @@ fn delete(cluster: &mut Cluster, id: i32, name: &str) {
 }
 
 fn id_of(cluster: &Cluster, id: i32, name: &str) -> TopicId {
-    cluster.nodes[&id].store.image().topic(name).expect("it is there").id
+    cluster.nodes[&id].core.image().topic(name).expect("it is there").id
 }
 
 fn hosted(cluster: &Cluster, id: i32) -> BTreeSet<TopicId> {

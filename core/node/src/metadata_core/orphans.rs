@@ -12,7 +12,7 @@ use millrace_metadata::Image;
 use millrace_raft::ReplicaKey;
 use millrace_replica::{HardState, Part};
 use millrace_storage::wal;
-use millrace_types::TopicPartition;
+use millrace_types::{CollectSmall, TopicPartition};
 
 use super::replicas::part;
 
@@ -55,7 +55,7 @@ impl Orphans {
             directories: directories.iter().copied().filter(is_orphan).collect(),
             ..Self::default()
         };
-        let known: BTreeSet<TopicPartition> = remembered.keys().chain(directories).copied().collect();
+        let known: BTreeSet<TopicPartition> = remembered.keys().chain(directories).copied().collect_small();
         for partition in known.into_iter().filter(|partition| !is_orphan(partition)) {
             let hard_state = remembered.get(&partition).cloned().unwrap_or_default();
             orphans.check_partition(partition, hard_state, directories.contains(&partition), image, me);
@@ -73,15 +73,10 @@ impl Orphans {
         me: ReplicaKey,
     ) {
         let named = part(image, partition, me.broker);
-        let is_here = match hard_state.part(me) {
-            // A witness may have stored an epoch before its configuration.
-            Some(_) if named == Some(Part::Witness) && !has_directory && hard_state.configuration.is_none() => named,
-            Some(part) => Some(part),
-            None => has_directory.then_some(Part::Replica),
-        };
-        // A replica that has retired and is assigned again keeps only a vote and a configuration, until it has a leader.
-        let has_returned = hard_state.part(me).is_none() && hard_state.configuration.is_some();
-        if has_directory && (is_here == Some(Part::Witness) || (has_returned && named == Some(Part::Replica))) {
+        let is_here = hard_state.part(me, has_directory, named);
+        // A replica that has retired and is assigned again keeps that state until it has a leader.
+        let has_returned = hard_state.is_retired(me) && named == Some(Part::Replica);
+        if has_directory && (is_here == Some(Part::Witness) || has_returned) {
             self.former.push(partition);
         }
         // A leader must check such a log before it is removed (rule R23). Retirement erases the epochs.
@@ -95,7 +90,7 @@ impl Orphans {
     }
 
     /// Returns the replicas and witnesses that are no longer assigned to this broker but may still be Raft members.
-    /// They must run until they can retire ([`super::MetadataStore::with_left_behind`]).
+    /// They must run until they can retire ([`super::MetadataCore::with_left_behind`]).
     #[must_use]
     pub fn left_behind(&self) -> Vec<(TopicPartition, Part)> {
         self.left.clone()

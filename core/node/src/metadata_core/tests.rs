@@ -1,4 +1,4 @@
-//! Tests of the store, with a host that keeps the journal in memory and can delay or fail its writes.
+//! Tests of the core, with a host that keeps the journal in memory and can delay or fail its writes.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -17,17 +17,17 @@ use millrace_storage::{DiskError, JournalOptions};
 use millrace_types::{BrokerId, DirectoryId, ErrorCode, Instant, Now, TopicId, TopicPartition};
 use uuid::Uuid;
 
-use super::store::MAX_QUEUED;
-use super::{LEADER_WAIT, MetadataEffect, MetadataEvent, MetadataStore, StoreOptions};
+use super::core::MAX_QUEUED;
+use super::{LEADER_WAIT, MetadataCore, MetadataEffect, MetadataEvent, MetadataOptions};
 use crate::mutation::{Mutation, assert_noticed, with_broken};
 
 mod cluster;
 mod initial_users;
 mod journal;
 
-/// A host that carries out the effects of a store as far as the test needs it.
+/// A host that carries out the effects of a core as far as the test needs it.
 struct Host {
-    store: MetadataStore,
+    core: MetadataCore,
     now: Now,
     journal: Vec<Bytes>,
     /// `Persist` effects that are not completed: token, records, snapshot.
@@ -48,8 +48,8 @@ struct Host {
     order: Vec<&'static str>,
 }
 
-fn options(seed: u128, incarnation: u64) -> StoreOptions {
-    StoreOptions {
+fn options(seed: u128, incarnation: u64) -> MetadataOptions {
+    MetadataOptions {
         cluster_id: "cluster".to_owned(),
         broker: Broker {
             id: BrokerId(1),
@@ -69,11 +69,11 @@ fn options(seed: u128, incarnation: u64) -> StoreOptions {
 }
 
 impl Host {
-    /// Creates a host whose journal holds the records `journal`. The store is not started yet.
+    /// Creates a host whose journal holds the records `journal`. The core is not started yet.
     fn open(journal: Vec<Bytes>, incarnation: u64) -> Self {
-        let store = MetadataStore::new(options(u128::from(incarnation), incarnation), &journal).unwrap();
+        let core = MetadataCore::new(options(u128::from(incarnation), incarnation), &journal).unwrap();
         Self {
-            store,
+            core,
             now: Now::default(),
             journal,
             pending: Vec::new(),
@@ -90,7 +90,7 @@ impl Host {
         }
     }
 
-    /// Creates a host whose store has started and accepts commands.
+    /// Creates a host whose core has started and accepts commands.
     fn started() -> Self {
         let mut host = Self::open(Vec::new(), 1);
         host.step(MetadataEvent::Start);
@@ -101,7 +101,7 @@ impl Host {
 
     fn step(&mut self, event: MetadataEvent) {
         let mut out = Vec::new();
-        self.store.step(self.now, event, &mut out);
+        self.core.step(self.now, event, &mut out);
         for effect in out {
             self.carry_out(effect);
         }
@@ -260,7 +260,7 @@ fn answers_are_durable() -> bool {
     host.lead();
     let is_published = host.answer(token).is_some() || host.image().topic("t").is_some();
     let next = Host::open(host.journal.clone(), 2);
-    !is_published || next.store.image().topic("t").is_some()
+    !is_published || next.core.image().topic("t").is_some()
 }
 
 #[test]
@@ -351,14 +351,14 @@ fn a_full_disk_fails_one_command_and_not_the_next() {
     host.fail_write(full());
     assert!(failed_with(host.answer(first), ErrorCode::KafkaStorageError));
     assert!(host.answer(second).is_none());
-    assert!(!host.store.is_poisoned());
+    assert!(!host.core.is_poisoned());
     host.write();
     host.lead();
     assert!(is_ok(host.answer(second)));
     assert!(host.image().topic("a").is_none(), "a rejected command leaves no trace");
     assert_eq!(host.image().epoch(), epoch + 1);
     let again = Host::open(host.journal.clone(), 2);
-    assert_eq!(again.store.image().hash(), host.image().hash());
+    assert_eq!(again.core.image().hash(), host.image().hash());
 }
 
 #[test]
@@ -372,7 +372,7 @@ fn a_failed_flush_ends_all_changes() {
     for token in [first, second, third] {
         assert!(failed_with(host.answer(token), ErrorCode::KafkaStorageError), "{token}");
     }
-    assert!(host.store.is_poisoned() && host.pending.is_empty());
+    assert!(host.core.is_poisoned() && host.pending.is_empty());
     assert_eq!(host.image().epoch(), epoch, "the state is the last durable one");
 }
 
@@ -393,14 +393,14 @@ fn the_queue_is_bounded() {
         host.create(&format!("t{number}"), 1);
     }
     assert!(host.answers.is_empty());
-    assert_eq!(host.store.queued(), MAX_QUEUED);
+    assert_eq!(host.core.queued(), MAX_QUEUED);
     let late = host.create("late", 1);
     assert!(failed_with(host.answer(late), ErrorCode::RequestTimedOut));
     while !host.pending.is_empty() {
         host.write();
     }
     assert_eq!(host.image().topic_count(), MAX_QUEUED + 1);
-    assert_eq!(host.store.queued(), 0);
+    assert_eq!(host.core.queued(), 0);
 }
 
 #[test]
@@ -434,7 +434,7 @@ fn an_entry_too_large_for_the_journal_is_rejected() {
     let large = host.send(Command::CreateTopics(CreateTopics { topics: topics.clone(), validate_only: false }));
     assert!(host.pending.is_empty(), "nothing was written");
     assert!(failed_with(host.answer(large), ErrorCode::InvalidRequest));
-    assert!(!host.store.is_poisoned());
+    assert!(!host.core.is_poisoned());
     let topics = topics[..5_000].to_vec();
     let half = host.send(Command::CreateTopics(CreateTopics { topics, validate_only: false }));
     assert!(host.pending[0].1[0].len() < JournalOptions::default().max_record);

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use millrace_types::CollectSmall;
 
 use super::{ConsumerGroup, FIRST_EPOCH};
 use crate::record::{
@@ -189,7 +190,7 @@ impl ConsumerGroup {
 
 /// The distinct names of the classic protocols that `member` supports.
 fn protocol_names(member: &ConsumerMember) -> BTreeSet<&Arc<str>> {
-    member.classic.iter().flat_map(|classic| &classic.protocols).map(|protocol| &protocol.name).collect()
+    member.classic.iter().flat_map(|classic| &classic.protocols).map(|protocol| &protocol.name).collect_small()
 }
 
 fn set<K: Ord, V>(map: &mut std::collections::BTreeMap<K, V>, key: K, value: Option<V>) {

@@ -8,7 +8,7 @@ use millrace_types::TopicPartition;
 
 /// Partition counts by leadership and replication health, as seen by one broker.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub struct Standing {
+pub struct PartitionCounts {
     /// Partitions that this broker leads.
     pub led: usize,
     /// Partitions of the cluster without a leader, as far as this broker knows.
@@ -31,27 +31,27 @@ pub struct Standing {
     pub max_unstable: usize,
 }
 
-impl Standing {
+impl PartitionCounts {
     /// Computes the counts from the metadata image and the partition views in `directory`.
     #[must_use]
     pub fn of(directory: &Directory) -> Self {
         let image = directory.image();
-        let mut standing = Self::default();
+        let mut counts = Self::default();
         for topic in image.topics() {
             for (number, assignment) in (0..).zip(&topic.partitions) {
                 let at = TopicPartition::new(topic.id, number);
-                standing.reassigning += usize::from(assignment.reassignment.is_some());
+                counts.reassigning += usize::from(assignment.reassignment.is_some());
                 let led = directory.partition(&at).filter(|view| view.leader_epoch().is_some());
                 if let Some(view) = led {
-                    standing.count_led(topic, number, assignment, &view);
+                    counts.count_led(topic, number, assignment, &view);
                 } else {
                     let prefers = assignment.target_replicas().first().copied() == image.local().broker;
-                    standing.led_elsewhere += usize::from(prefers);
-                    standing.leaderless += usize::from(directory.leader(&at).is_none());
+                    counts.led_elsewhere += usize::from(prefers);
+                    counts.leaderless += usize::from(directory.leader(&at).is_none());
                 }
             }
         }
-        standing
+        counts
     }
 
     fn count_led(&mut self, topic: &Topic, number: i32, assignment: &Assignment, view: &PartitionView) {
@@ -97,18 +97,18 @@ mod tests {
         world.lead(at(2), 3, &[1]);
         world.follow(at(3), 4, Some(2));
         world.hint(at(4), 2, 3, &[3]);
-        let standing = |world: &World| Standing::of(&world.shared.directory);
-        let seen = standing(&world);
+        let counts = |world: &World| PartitionCounts::of(&world.shared.directory);
+        let seen = counts(&world);
         assert_eq!((seen.led, seen.leaderless, seen.under_replicated), (3, 1, 2), "{seen:?}");
         assert_eq!((seen.under_min_in_sync, seen.at_min_in_sync, seen.led_elsewhere), (0, 1, 1), "{seen:?}");
         assert_eq!((seen.reassigning, seen.max_lag), (0, 0));
         world.set_reachable(2, false);
         world.set_reachable(3, false);
-        assert_eq!(standing(&world).leaderless, 3, "their leaders are unreachable");
+        assert_eq!(counts(&world).leaderless, 3, "their leaders are unreachable");
         world.view(at(1)).set_held_by_all(Some(-7));
-        assert_eq!(standing(&world).max_lag, 7, "the lag is counted from the log end, which is 0");
+        assert_eq!(counts(&world).max_lag, 7, "the lag is counted from the log end, which is 0");
         world.view(at(1)).set_held_by_all(None);
-        assert_eq!(standing(&world).max_lag, 0);
+        assert_eq!(counts(&world).max_lag, 0);
     }
 
     #[test]
@@ -126,10 +126,10 @@ mod tests {
         let log = world.view(TopicPartition::new(other, 0)).log.clone();
         world.shared.directory.publish(std::sync::Arc::new(PartitionView::new(at, log)));
         world.lead(at, 1, &[1, 2]);
-        let seen = Standing::of(&world.shared.directory);
+        let seen = PartitionCounts::of(&world.shared.directory);
         assert_eq!((seen.under_min_in_sync, seen.at_min_in_sync, seen.under_replicated), (0, 1, 0));
         world.lead(at, 1, &[1]);
-        let seen = Standing::of(&world.shared.directory);
+        let seen = PartitionCounts::of(&world.shared.directory);
         assert_eq!((seen.under_min_in_sync, seen.at_min_in_sync, seen.under_replicated), (1, 0, 1));
     }
 }

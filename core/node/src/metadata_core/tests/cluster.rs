@@ -10,11 +10,11 @@ use millrace_metadata::log::Member;
 use millrace_raft::{ReplicaKey, Voter, VoterRole};
 
 use super::*;
-use crate::metadata_store::SPREAD_WAIT;
+use crate::metadata_core::SPREAD_WAIT;
 
 struct Node {
     process: Proposer,
-    store: MetadataStore,
+    core: MetadataCore,
     journal: Vec<Bytes>,
     replicas: BTreeMap<TopicPartition, Vec<Voter>>,
     witnesses: BTreeMap<TopicPartition, Vec<Voter>>,
@@ -53,7 +53,7 @@ fn directory(id: i32) -> DirectoryId {
     DirectoryId::from_u128(u128::try_from(id).unwrap() + 100)
 }
 
-fn store(process: Proposer, role: BrokerRole, journal: &[Bytes]) -> MetadataStore {
+fn core(process: Proposer, role: BrokerRole, journal: &[Bytes]) -> MetadataCore {
     let (id, incarnation) = (process.broker.0, process.incarnation);
     let member = Member { host: "h".to_owned(), port: 1 };
     let mut options = options(u128::try_from(id).unwrap() << 64 | u128::from(incarnation), incarnation);
@@ -61,7 +61,7 @@ fn store(process: Proposer, role: BrokerRole, journal: &[Bytes]) -> MetadataStor
     options.broker.directory = process.directory;
     options.broker.role = role;
     options.members = Members::new((1..=3).map(|id| (BrokerId(id), member.clone())).collect());
-    MetadataStore::new(options, journal).unwrap()
+    MetadataCore::new(options, journal).unwrap()
 }
 
 impl Cluster {
@@ -89,7 +89,7 @@ impl Cluster {
     fn founded_with(witness: Option<i32>) -> Self {
         let mut cluster = Self::new(witness);
         cluster.pass(2_000);
-        assert_eq!(cluster.nodes[&3].store.image().brokers().len(), 3);
+        assert_eq!(cluster.nodes[&3].core.image().brokers().len(), 3);
         cluster
     }
 
@@ -102,7 +102,7 @@ impl Cluster {
         let process = Proposer { broker: BrokerId(id), directory, incarnation };
         let node = Node {
             process,
-            store: store(process, role, &journal).with_left_behind(std::mem::take(&mut self.left)),
+            core: core(process, role, &journal).with_left_behind(std::mem::take(&mut self.left)),
             journal,
             replicas: BTreeMap::new(),
             witnesses: BTreeMap::new(),
@@ -128,7 +128,7 @@ impl Cluster {
     fn step(&mut self, id: i32, event: MetadataEvent) {
         let mut out = Vec::new();
         let node = self.nodes.get_mut(&id).unwrap();
-        node.store.step(self.now, event, &mut out);
+        node.core.step(self.now, event, &mut out);
         for effect in out {
             match effect {
                 MetadataEffect::Persist { token, records, snapshot } => {
@@ -241,7 +241,7 @@ fn a_topic_created_on_one_broker_is_known_on_all() {
     assert!(is_ok(cluster.answer(2, token)));
     let mut held = 0;
     for (id, node) in &cluster.nodes {
-        let image = node.store.image();
+        let image = node.core.image();
         let known = image.topic("t").expect("every broker knows it");
         for partition in known.partitions_on(BrokerId(*id)) {
             let assigned = &known.assignment(partition.partition).unwrap().replicas;
@@ -276,7 +276,7 @@ fn a_witness_is_hosted_where_it_is_placed_until_its_topic_is_deleted() {
     cluster.start(3, 2, journal);
     cluster.pass(1_000);
     assert_eq!(hosted(&cluster), [2, 0, 2, 0, 0, 2]);
-    assert_eq!(cluster.nodes[&1].store.image().broker(BrokerId(3)).map(Broker::holds_data), Some(false));
+    assert_eq!(cluster.nodes[&1].core.image().broker(BrokerId(3)).map(Broker::holds_data), Some(false));
     let topics = vec![TopicRef::Name("t".to_owned())];
     cluster.send(1, Command::DeleteTopics(DeleteTopics { topics }));
     cluster.pass(1_500);
@@ -305,7 +305,7 @@ fn replicas_beside_a_wiped_broker_learn_its_directory() {
     let wiped = DirectoryId::from_u128(0x99);
     cluster.start_in(wiped, 3, 1, Vec::new());
     cluster.pass(5_000);
-    let image = Arc::clone(cluster.nodes[&1].store.image());
+    let image = Arc::clone(cluster.nodes[&1].core.image());
     let known = image.topic("t").expect("it is there");
     assert_eq!(image.broker(BrokerId(3)).map(|broker| broker.directory), Some(wiped));
     let partitions: Vec<TopicPartition> = (0..2).map(|number| TopicPartition::new(known.id, number)).collect();
@@ -314,7 +314,7 @@ fn replicas_beside_a_wiped_broker_learn_its_directory() {
     }
     let there = &cluster.nodes[&3];
     assert_eq!((there.replicas.keys().copied().collect::<Vec<_>>(), &there.registered[..]), (partitions, &[2][..]));
-    let target: BTreeSet<Voter> = crate::metadata_store::target(known, 0, &image).voters.into_iter().collect();
+    let target: BTreeSet<Voter> = crate::metadata_core::target(known, 0, &image).voters.into_iter().collect();
     let new = Voter { key: ReplicaKey { broker: BrokerId(3), directory: wiped }, role: VoterRole::Data };
     assert_eq!(target, BTreeSet::from([voter(1, VoterRole::Data), voter(2, VoterRole::Data), new]));
     let first: BTreeSet<Voter> = there.replicas.values().flatten().copied().collect();
@@ -342,7 +342,7 @@ fn replicas_are_placed_automatically_or_as_requested() {
     assert_eq!(results[0].1.as_ref().unwrap_err().code, ErrorCode::InvalidReplicationFactor);
     cluster.pass(3_000);
     assert!(is_ok(cluster.answer(3, chosen)));
-    let image = cluster.nodes[&2].store.image();
+    let image = cluster.nodes[&2].core.image();
     assert_eq!(image.topic("chosen").unwrap().partitions[0].replicas, [BrokerId(3), BrokerId(1)]);
 }
 
@@ -359,7 +359,7 @@ fn an_answer_waits_a_second_for_a_slow_broker() {
     assert!(cluster.answer(1, token).is_some());
     cluster.silent.clear();
     cluster.pass(2_000);
-    assert_eq!(cluster.nodes[&3].store.image().hash(), cluster.nodes[&1].store.image().hash());
+    assert_eq!(cluster.nodes[&3].core.image().hash(), cluster.nodes[&1].core.image().hash());
 }
 
 #[test]
@@ -380,6 +380,6 @@ fn a_restart_without_a_majority_serves_the_known_partitions() {
     assert!(failed_with(cluster.answer(2, token), ErrorCode::RequestTimedOut));
     cluster.silent.clear();
     cluster.pass(2_000);
-    assert_eq!(cluster.nodes[&1].store.image().broker(BrokerId(2)).unwrap().incarnation, 2);
+    assert_eq!(cluster.nodes[&1].core.image().broker(BrokerId(2)).unwrap().incarnation, 2);
     assert_eq!(cluster.nodes[&2].registered, [2], "once, and not before");
 }

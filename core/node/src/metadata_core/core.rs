@@ -1,4 +1,4 @@
-//! The core of the metadata store: it drives the metadata log, and keeps this broker's replicas in line with it.
+//! The metadata core: it drives the metadata log, and keeps this broker's replicas in line with it.
 //!
 //! A change is published and answered only once its entry is durable on this broker. The answer also waits, for a
 //! limited time, until the other reachable brokers have the entry and any new partitions have leaders. The client can
@@ -30,9 +30,9 @@ use super::{news, replicas};
 /// retry.
 pub const MAX_QUEUED: usize = 4_096;
 
-/// The options for creating a metadata store.
+/// The options for creating a metadata core.
 #[derive(Debug)]
-pub struct StoreOptions {
+pub struct MetadataOptions {
     /// Id of the cluster to create if the journal is empty.
     pub cluster_id: String,
     /// This broker's registration.
@@ -49,7 +49,7 @@ pub struct StoreOptions {
 
 /// One broker's copy of the metadata log, and the commands that wait for their results.
 #[derive(Debug)]
-pub struct MetadataStore {
+pub struct MetadataCore {
     log: Log,
     broker: BrokerId,
     /// Whether the cluster has no other broker.
@@ -61,11 +61,11 @@ pub struct MetadataStore {
     next_ticket: u64,
     /// Whether [`MetadataEffect::Registered`] was sent.
     registered: bool,
-    /// Whether the store has published its first image and started this broker's replicas.
+    /// Whether the core has published its first image and started this broker's replicas.
     serving: bool,
     spread: Spread,
     awaited: Awaited,
-    /// Newly created local replicas that have no leader yet. When the store holds back the answer to the command that
+    /// Newly created local replicas that have no leader yet. When the core holds back the answer to the command that
     /// created a partition, it moves the partition from here to `awaited`.
     fresh: BTreeSet<TopicPartition>,
     /// Replicas and witnesses that the metadata no longer assign to this broker.
@@ -77,13 +77,13 @@ pub struct MetadataStore {
     timer: Instant,
 }
 
-impl MetadataStore {
-    /// Creates the store by replaying the journal's `records`, which begin with the snapshot.
+impl MetadataCore {
+    /// Creates the core by replaying the journal's `records`, which begin with the snapshot.
     ///
     /// # Errors
     /// When the journal cannot be replayed; the broker must not start then.
-    pub fn new(options: StoreOptions, records: &[Bytes]) -> Result<Self, ReplayError> {
-        let StoreOptions { cluster_id, broker, members, config, log, seed } = options;
+    pub fn new(options: MetadataOptions, records: &[Bytes]) -> Result<Self, ReplayError> {
+        let MetadataOptions { cluster_id, broker, members, config, log, seed } = options;
         let mut replay = Replay::new(Local { broker: Some(broker.id), config });
         for record in records {
             replay.feed(record)?;
@@ -117,7 +117,7 @@ impl MetadataStore {
         self
     }
 
-    /// Adds the users that the store creates if the cluster has none.
+    /// Adds the users that the core creates if the cluster has none.
     #[must_use]
     pub fn with_initial_users(mut self, users: Option<InitialUsers>) -> Self {
         self.initial_users = Proposing::new(users);
@@ -411,7 +411,7 @@ fn bytes(records: Vec<Vec<u8>>) -> Vec<Bytes> {
     records.into_iter().map(Bytes::from).collect()
 }
 
-impl Core for MetadataStore {
+impl Core for MetadataCore {
     type Event = MetadataEvent;
     type Effect = MetadataEffect;
 

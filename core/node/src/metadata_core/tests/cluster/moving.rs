@@ -4,7 +4,7 @@ use millrace_metadata::{AlterReassignments, ReassignPartition};
 use millrace_replica::{HardState, Part};
 
 use super::*;
-use crate::metadata_store::{Orphans, target};
+use crate::metadata_core::{Orphans, target};
 use crate::mutation::{Mutation, assert_noticed};
 
 /// Creates a cluster and the topic `t`, with one partition on the brokers `replicas`. `witness` is the broker that
@@ -15,7 +15,7 @@ fn scene(replicas: &[i32], witness: Option<i32>) -> (Cluster, TopicPartition) {
     cluster.create(1, NewTopic { assignments, ..NewTopic::with_defaults("t") });
     cluster.pass(100);
     cluster.lead();
-    let id = cluster.nodes[&1].store.image().topic("t").expect("created").id;
+    let id = cluster.nodes[&1].core.image().topic("t").expect("created").id;
     (cluster, TopicPartition::new(id, 0))
 }
 
@@ -30,7 +30,7 @@ fn move_to(cluster: &mut Cluster, replicas: Option<&[i32]>) {
 
 /// Returns the event by which the leader on broker `id` reports that the partition has reached its target voters.
 fn reached(cluster: &Cluster, id: i32, partition: TopicPartition) -> MetadataEvent {
-    let image = cluster.nodes[&id].store.image();
+    let image = cluster.nodes[&id].core.image();
     let target = target(image.topic_by_id(partition.topic).expect("there"), 0, image);
     let voters = target.voters.iter().map(|voter| (voter.key.broker, voter.key.directory)).collect();
     MetadataEvent::TargetReached { partition, epoch: target.epoch.unwrap_or(0), voters }
@@ -69,7 +69,7 @@ fn a_replica_moves() {
         (&[partition][..], &[partition][..])
     );
     finish(&mut cluster, 2, partition);
-    let image = Arc::clone(cluster.nodes[&3].store.image());
+    let image = Arc::clone(cluster.nodes[&3].core.image());
     let known = &image.topic("t").expect("there").partitions[0];
     assert_eq!((&known.replicas[..], known.reassignment.is_none()), (&[BrokerId(2), BrokerId(3)][..], true));
     assert_eq!(cluster.nodes[&1].retiring, [(partition, true)]);
@@ -121,11 +121,11 @@ fn a_new_replica_waits_until_the_old_one_has_retired() {
     let (mut cluster, partition) = scene(&[1, 2], None);
     move_to(&mut cluster, Some(&[2, 3]));
     finish(&mut cluster, 2, partition);
-    // The partition is assigned to broker 1 again before its replica is reported as retired, so the store cancels the
+    // The partition is assigned to broker 1 again before its replica is reported as retired, so the core cancels the
     // retirement.
     move_to(&mut cluster, Some(&[1, 2, 3]));
     assert_eq!(cluster.nodes[&1].retiring, [(partition, true), (partition, false)]);
-    // The replica on broker 1 had already retired when the cancellation arrived. It now reports that, so the store
+    // The replica on broker 1 had already retired when the cancellation arrived. It now reports that, so the core
     // starts a new replica.
     remove_retired(&mut cluster, 1, partition);
     assert!(cluster.nodes[&1].replicas.contains_key(&partition));
@@ -154,7 +154,7 @@ fn a_witness_retires_before_a_replica_takes_its_place() {
     cluster.create(1, NewTopic { assignments, ..NewTopic::with_defaults("t") });
     cluster.pass(100);
     cluster.lead();
-    let partition = TopicPartition::new(cluster.nodes[&1].store.image().topic("t").expect("created").id, 0);
+    let partition = TopicPartition::new(cluster.nodes[&1].core.image().topic("t").expect("created").id, 0);
     assert_eq!(hosts(&cluster), (vec![1, 2], vec![3]));
     move_to(&mut cluster, Some(&[1, 3]));
     assert_eq!(cluster.nodes[&3].retiring, [(partition, true)]);
@@ -179,7 +179,7 @@ fn a_witness_retires_before_a_replica_takes_its_place() {
 #[test]
 fn a_witness_that_has_not_stored_its_configuration_is_no_orphan() {
     let (cluster, partition) = scene(&[1, 2], Some(3));
-    let image = cluster.nodes[&3].store.image();
+    let image = cluster.nodes[&3].core.image();
     let me = target(image.topic("t").expect("there"), 0, image).voters[2].key;
     let restored = HardState { recovering: true, ..HardState::default() };
     let following = HardState { epoch: 1, epochs: vec![(1, 0)], ..HardState::default() };
@@ -191,7 +191,7 @@ fn a_witness_that_has_not_stored_its_configuration_is_no_orphan() {
 #[test]
 fn the_log_of_a_removed_replica_is_kept_at_the_start_until_it_has_retired() {
     let (cluster, partition) = scene(&[1, 2], None);
-    let image = cluster.nodes[&3].store.image();
+    let image = cluster.nodes[&3].core.image();
     let voters = target(image.topic("t").expect("there"), 0, image).voters;
     let me = millrace_raft::ReplicaKey { broker: BrokerId(3), ..voters[0].key };
     let configuration = Some(millrace_raft::Configuration::first(voters));
@@ -204,7 +204,7 @@ fn the_log_of_a_removed_replica_is_kept_at_the_start_until_it_has_retired() {
 #[test]
 fn a_replica_that_has_retired_and_returned_does_not_open_its_old_log() {
     let (cluster, partition) = scene(&[1, 2], None);
-    let image = cluster.nodes[&1].store.image();
+    let image = cluster.nodes[&1].core.image();
     let mut voters = target(image.topic("t").expect("there"), 0, image).voters;
     let me = voters.remove(0).key;
     let configuration = Some(millrace_raft::Configuration::first(voters));
