@@ -24,7 +24,7 @@ use millrace_types::{BrokerId, ErrorCode, Instant, SaslMechanism, TopicPartition
 
 use super::arbiter::ArbiterHost;
 use super::storage_queue::Work;
-use super::timers::Fire;
+use super::timers::{self, Fire};
 use super::{coordinator, open_logs, partition};
 use crate::state::Expulsion;
 
@@ -117,9 +117,8 @@ impl Timers for ArbiterHost<'_> {
             Address::Calls => return local.sessions.get().map_or((), |sessions| sessions.wake_calls_at(at)),
             Address::Leaders => return local.sessions.get().map_or((), |sessions| sessions.wake_leaders_at(at)),
         };
-        let queue = if matches!(core, Address::Replica(_)) { &local.replica_timers } else { &local.timers };
         if let Some(timer) = timer {
-            queue.set(&timer, at);
+            timers::set(&timer, at);
         }
     }
 

@@ -10,7 +10,6 @@ use millrace_types::{Instant, Now};
 
 use super::arbiter::{ArbiterHost, Local};
 use super::mail::Mail;
-use super::timers::Timers;
 use super::turn::{self, After, Behaviour};
 
 /// Starts the actor on the calling thread's arbiter.
@@ -93,10 +92,6 @@ impl PartitionActor {
 
 impl Behaviour for PartitionActor {
     type Event = ReplicaEvent;
-
-    fn timers(local: &Local) -> &Timers {
-        &local.replica_timers
-    }
 
     fn step(&mut self, now: Now, event: ReplicaEvent, local: &Rc<Local>) {
         if matches!(event, ReplicaEvent::HoldCampaign(false)) {

@@ -67,7 +67,7 @@ impl Fire for GossipTimer {
 }
 
 impl SessionsHandle {
-    pub(super) fn new(timers: &Timers, clock: Clock, arrivals: Arc<Arrivals>) -> Self {
+    pub(super) fn new(timers: &Rc<Timers>, clock: Clock, arrivals: Arc<Arrivals>) -> Self {
         // `Mail::new` requires a function that builds a timer event, but this one is never called. The actor's timer fires
         // through `SessionsHandle::fire` instead.
         let mail = Rc::new(Mail::new(timers.slot(), || SessionsEvent::Timer(Instant::ZERO).into()));

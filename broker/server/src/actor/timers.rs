@@ -5,7 +5,7 @@
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
-use std::rc::Rc;
+use std::rc::{Rc, Weak};
 
 use millrace_types::Instant;
 use tokio::sync::Notify;
@@ -29,12 +29,39 @@ pub(crate) trait Fire {
 /// The state of one actor's timer: its deadline, and its place in the arbiter's timer queue.
 #[derive(Debug)]
 pub(crate) struct TimerSlot {
+    /// The queue holds the slot's owner, so a strong reference would be a cycle.
+    timers: Weak<Timers>,
     key: u64,
     /// The deadline under which this timer is queued; [`Instant::NEVER`] when it is not in the queue. Invariant:
     /// `queued <= wanted`.
     queued: Cell<Instant>,
     /// When the timer should fire.
     wanted: Cell<Instant>,
+}
+
+impl TimerSlot {
+    /// Removes the timer of an actor that is stopping.
+    pub(crate) fn forget(&self) {
+        self.wanted.set(Instant::NEVER);
+        let Some(timers) = self.timers.upgrade() else { return };
+        timers.queue.borrow_mut().remove(&(self.queued.replace(Instant::NEVER), self.key));
+    }
+}
+
+/// Sets the timer of `target` to `at`, replacing its previous deadline; [`Instant::NEVER`] cancels it.
+pub(crate) fn set(target: &Rc<dyn Fire>, at: Instant) {
+    let slot = target.slot();
+    slot.wanted.set(at);
+    if at >= slot.queued.get() {
+        return;
+    }
+    let Some(timers) = slot.timers.upgrade() else { return };
+    let mut queue = timers.queue.borrow_mut();
+    queue.remove(&(slot.queued.replace(at), slot.key));
+    queue.insert((at, slot.key), Rc::clone(target));
+    if queue.first_key_value().is_some_and(|(first, _)| *first == (at, slot.key)) {
+        timers.earlier.notify_one();
+    }
 }
 
 /// A queue of timers; one entry per actor at most.
@@ -45,36 +72,15 @@ pub(crate) struct Timers {
 }
 
 impl Timers {
-    pub(crate) fn new() -> Self {
-        Self { queue: RefCell::default(), last_key: Cell::new(0), earlier: Notify::new() }
+    pub(crate) fn new() -> Rc<Self> {
+        Rc::new(Self { queue: RefCell::default(), last_key: Cell::new(0), earlier: Notify::new() })
     }
 
     /// Creates a timer that is not set yet.
-    pub(crate) fn slot(&self) -> TimerSlot {
+    pub(crate) fn slot(self: &Rc<Self>) -> TimerSlot {
         self.last_key.set(self.last_key.get() + 1);
-        TimerSlot { key: self.last_key.get(), queued: Cell::new(Instant::NEVER), wanted: Cell::new(Instant::NEVER) }
-    }
-
-    /// Sets the timer of `target` to `at`, replacing its previous deadline; [`Instant::NEVER`] cancels it.
-    pub(crate) fn set(&self, target: &Rc<dyn Fire>, at: Instant) {
-        let slot = target.slot();
-        slot.wanted.set(at);
-        if at >= slot.queued.get() {
-            return;
-        }
-        let mut queue = self.queue.borrow_mut();
-        queue.remove(&(slot.queued.get(), slot.key));
-        slot.queued.set(at);
-        queue.insert((at, slot.key), Rc::clone(target));
-        if queue.first_key_value().is_some_and(|(first, _)| *first == (at, slot.key)) {
-            self.earlier.notify_one();
-        }
-    }
-
-    /// Removes the timer of an actor that is stopping.
-    pub(crate) fn forget(&self, slot: &TimerSlot) {
-        slot.wanted.set(Instant::NEVER);
-        self.queue.borrow_mut().remove(&(slot.queued.replace(Instant::NEVER), slot.key));
+        let (timers, key) = (Rc::downgrade(self), self.last_key.get());
+        TimerSlot { timers, key, queued: Cell::new(Instant::NEVER), wanted: Cell::new(Instant::NEVER) }
     }
 
     /// Fires up to `most` timers that are due at `now`, and returns the time of the next one.
@@ -93,7 +99,7 @@ impl Timers {
             slot.queued.set(Instant::NEVER);
             let wanted = slot.wanted.get();
             if wanted > now {
-                self.set(&due, wanted);
+                set(&due, wanted);
             } else {
                 slot.wanted.set(Instant::NEVER);
                 due.fire(now);
@@ -149,7 +155,7 @@ mod tests {
         }
     }
 
-    fn probe(timers: &Timers) -> (Rc<Probe>, Rc<dyn Fire>) {
+    fn probe(timers: &Rc<Timers>) -> (Rc<Probe>, Rc<dyn Fire>) {
         let probe = Rc::new(Probe { slot: timers.slot(), fired: RefCell::default() });
         (Rc::clone(&probe), probe)
     }
@@ -162,10 +168,10 @@ mod tests {
     fn the_latest_moment_counts_whether_it_is_earlier_or_later() {
         let timers = Timers::new();
         let (probe, target) = probe(&timers);
-        timers.set(&target, at(10));
-        timers.set(&target, at(30));
+        set(&target, at(10));
+        set(&target, at(30));
         assert_eq!(timers.fire_due(at(20), AT_ONCE), at(30), "moved to later: not due at 20");
-        timers.set(&target, at(25));
+        set(&target, at(25));
         assert_eq!(timers.fire_due(at(26), AT_ONCE), Instant::NEVER);
         assert_eq!(*probe.fired.borrow(), [at(26)], "fired once");
         assert_eq!(timers.len(), 0);
@@ -175,11 +181,11 @@ mod tests {
     fn a_timer_taken_back_or_forgotten_does_not_fire() {
         let timers = Timers::new();
         let (first, target) = probe(&timers);
-        timers.set(&target, at(10));
-        timers.set(&target, Instant::NEVER);
+        set(&target, at(10));
+        set(&target, Instant::NEVER);
         let (second, other) = probe(&timers);
-        timers.set(&other, at(10));
-        timers.forget(other.slot());
+        set(&other, at(10));
+        other.slot().forget();
         assert_eq!(timers.fire_due(at(50), AT_ONCE), Instant::NEVER);
         assert!(first.fired.borrow().is_empty() && second.fired.borrow().is_empty());
         assert_eq!(timers.len(), 0, "nothing keeps an actor alive that has ended");
@@ -214,7 +220,7 @@ mod tests {
         const FLOOD: usize = 10_000;
         let (timers, chains) = (Timers::new(), Rc::new(Cell::new([0; 3])));
         for _ in 0..FLOOD {
-            timers.set(&(Rc::new(Busy { slot: timers.slot(), chains: Rc::clone(&chains) }) as _), at(0));
+            set(&(Rc::new(Busy { slot: timers.slot(), chains: Rc::clone(&chains) }) as _), at(0));
         }
         actix_rt::System::new().block_on(async {
             actix_rt::spawn(async move { timers.run(Clock::start(), || tokio::task::yield_now().map(|()| 0)).await });
@@ -231,7 +237,7 @@ mod tests {
         let timers = Timers::new();
         let probes: Vec<_> = (0..3).map(|_| probe(&timers)).collect();
         for (_, target) in &probes {
-            timers.set(target, at(7));
+            set(target, at(7));
         }
         assert_eq!(timers.fire_due(at(7), AT_ONCE), Instant::NEVER);
         assert!(probes.iter().all(|(probe, _)| probe.fired.borrow().len() == 1));
