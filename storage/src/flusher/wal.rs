@@ -60,8 +60,9 @@ impl Inner {
     }
 
     /// Filters out of `offsets` the entries that a later truncation or removal has invalidated.
-    fn valid(&self, offsets: FlushedOffsets) -> FlushedOffsets {
-        offsets.into_iter().filter(|(tp, (_, ticket))| !self.is_void(tp, *ticket)).collect()
+    fn valid(&self, mut offsets: FlushedOffsets) -> FlushedOffsets {
+        offsets.retain(|tp, (_, ticket)| !self.is_void(tp, *ticket));
+        offsets
     }
 
     /// Whether `tp` was removed after the flush job with `ticket` was sent, so that a failure of the job no longer

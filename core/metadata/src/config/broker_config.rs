@@ -3,6 +3,8 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
+use millrace_types::CollectSmall;
+
 use super::key::{ConfigError, list};
 use super::layers::Layers;
 use super::{listener_key, mechanism_prefix, startup_key};
@@ -151,7 +153,7 @@ impl BrokerConfig {
     pub fn of_mechanism(&self, mechanism: &str) -> Self {
         let prefix = format!("{}.", mechanism.to_ascii_lowercase());
         let own = self.iter().filter_map(|(name, value)| Some((name.strip_prefix(&prefix)?, value)));
-        Self { values: self.iter().chain(own).map(|(name, value)| (name.to_owned(), value.to_owned())).collect() }
+        Self { values: self.iter().chain(own).map(|(name, value)| (name.to_owned(), value.to_owned())).collect_small() }
     }
 
     /// Every key that is set, with its value.

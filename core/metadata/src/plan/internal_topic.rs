@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use millrace_types::ErrorCode;
+use millrace_types::{CollectSmall, ErrorCode};
 
 use super::reassignments::witness;
 use super::{Planned, create_topics, manual, topic_config};
@@ -115,7 +115,7 @@ fn adopt(topic: &Topic) -> Option<Change> {
 /// J15). The new replicas are placed as a rebalance would place them, and no other topic moves.
 fn raise(image: &Image, topic: &Topic) -> Option<Change> {
     let short = short_topics(image).into_iter().find(|short| *topic.name == *short.name)?;
-    let avoided = image.brokers().keys().copied().filter(|id| image.is_unreachable(*id)).collect();
+    let avoided = image.brokers().keys().copied().filter(|id| image.is_unreachable(*id)).collect_small();
     let kind = OperationKind::Rebalance { replicas: None };
     let operation = Operation { number: 0, kind, bytes_per_second: None, moved: 0 };
     let planner = || Planner::new(Arc::new(image.clone()), operation, Absent { avoided, ..Absent::default() }, false);
@@ -154,5 +154,5 @@ pub(super) fn configs(name: &str, defaults: Option<&Defaults>) -> BTreeMap<Strin
         Some(defaults) => configs.push(("segment.bytes", defaults.offsets_topic_segment_bytes.to_string())),
         None => {}
     }
-    configs.into_iter().map(|(key, value)| (key.to_owned(), value)).collect()
+    configs.into_iter().map(|(key, value)| (key.to_owned(), value)).collect_small()
 }

@@ -23,7 +23,7 @@ mod topic_config;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use millrace_types::ErrorCode;
+use millrace_types::{CollectSmall, ErrorCode};
 
 pub use self::adoption::{Carried, Carrier, Omitted, check_link};
 pub use self::brokers::outdated_brokers;
@@ -101,7 +101,7 @@ fn duplicates<'a, T: Ord + ?Sized + 'a>(items: impl IntoIterator<Item = &'a T>) 
     for item in items {
         *seen.entry(item).or_default() += 1;
     }
-    seen.into_iter().filter_map(|(item, count)| (count > 1).then_some(item)).collect()
+    seen.into_iter().filter_map(|(item, count)| (count > 1).then_some(item)).collect_small()
 }
 
 #[cfg(test)]

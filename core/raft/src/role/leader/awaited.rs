@@ -38,7 +38,11 @@ impl Awaited {
     pub(super) fn of_new_leader(state: &State) -> Self {
         let unknown =
             |key| Member { copies_to: Offset::MAX, stuck_since: state.sessions.silent_since(key), ..Member::default() };
-        Self(others(state).filter(|_| state.copying.keeps_tombstones()).map(|key| (key, unknown(key))).collect())
+        let mut members = LiteMap::new();
+        for key in others(state).filter(|_| state.copying.keeps_tombstones()) {
+            members.insert(key, unknown(key));
+        }
+        Self(members)
     }
 
     pub(super) fn fetched(&mut self, key: ReplicaKey, request: &FetchRequest, state: &State) {
