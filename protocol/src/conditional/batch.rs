@@ -12,7 +12,8 @@ use crate::raw_record::RawRecord;
 #[derive(Debug, Clone)]
 pub struct KeyedBatch {
     records: Bytes,
-    has_conditions: bool,
+    /// `None` for a stored batch, whose headers are unchecked.
+    has_conditions: Option<bool>,
     wait: Duration,
 }
 
@@ -36,7 +37,7 @@ impl KeyedBatch {
     /// Takes the `records` of a batch that is in a log already.
     #[must_use]
     pub const fn stored(records: Bytes) -> Self {
-        Self { records, has_conditions: false, wait: Duration::ZERO }
+        Self { records, has_conditions: None, wait: Duration::ZERO }
     }
 
     /// Checks the headers of produced `records`. An error has the index of the record.
@@ -47,7 +48,7 @@ impl KeyedBatch {
             has_conditions |= conditions != Conditions::default();
             wait = wait.max(conditions.wait.unwrap_or_default());
         }
-        Ok(Self { records, has_conditions, wait })
+        Ok(Self { records, has_conditions: Some(has_conditions), wait })
     }
 
     /// Returns the records of a batch that begins at `base_offset`.
@@ -56,7 +57,10 @@ impl KeyedBatch {
             offset: base_offset.saturating_add(record.offset_delta.into()),
             key: record.key,
             value: record.value,
-            conditions: Conditions::of(&record).unwrap_or_default(),
+            conditions: match self.has_conditions {
+                Some(false) => Conditions::default(),
+                Some(true) | None => Conditions::of(&record).unwrap_or_default(),
+            },
         })
     }
 
@@ -69,7 +73,7 @@ impl KeyedBatch {
     /// Whether a record of a produced batch has a condition or a lease.
     #[must_use]
     pub const fn has_conditions(&self) -> bool {
-        self.has_conditions
+        matches!(self.has_conditions, Some(true))
     }
 
     /// The time for which a produced batch may wait for the deletion of a key.

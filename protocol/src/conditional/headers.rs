@@ -66,15 +66,27 @@ impl<'a> Conditions<'a> {
     /// A header is malformed, repeated, or does not suit the record. An unknown name that begins with `millrace.` is an
     /// error too, so that a misspelled condition does not let the record pass.
     pub fn of(record: &RawRecord<'a>) -> Result<Self, Malformed> {
+        Self::of_parts(record.key, record.value, record.headers().into_iter().flatten().flatten())
+    }
+
+    /// Reads the `headers` of a record that is decoded already.
+    ///
+    /// # Errors
+    /// The errors of [`Self::of`].
+    pub fn of_parts(
+        key: Option<&[u8]>,
+        value: Option<&[u8]>,
+        headers: impl Iterator<Item = (Option<&'a [u8]>, Option<&'a [u8]>)>,
+    ) -> Result<Self, Malformed> {
         let mut conditions = Self::default();
-        for (name, value) in record.headers().into_iter().flatten().flatten() {
+        for (name, value) in headers {
             let name = name.unwrap_or_default().trim_ascii();
             if name.get(..PREFIX.len()).is_some_and(|start| start.eq_ignore_ascii_case(PREFIX)) {
                 conditions.set(name, value.unwrap_or_default())?;
             }
         }
-        let may_have_lease = record.key.is_some_and(|key| key.len() <= MAX_LEASED_KEY) && record.value.is_some();
-        if conditions.key_offset.is_some() && record.key.is_none() {
+        let may_have_lease = key.is_some_and(|key| key.len() <= MAX_LEASED_KEY) && value.is_some();
+        if conditions.key_offset.is_some() && key.is_none() {
             Err(Malformed(format!("{EXPECTED_KEY_OFFSET} needs a record with a key")))
         } else if conditions.lease.is_some() && !may_have_lease {
             Err(Malformed(format!("{LEASE_MS} needs a value, and a key of at most {MAX_LEASED_KEY} bytes")))
@@ -86,7 +98,7 @@ impl<'a> Conditions<'a> {
     }
 
     fn set(&mut self, name: &[u8], value: &'a [u8]) -> Result<(), Malformed> {
-        let Some(name) = NAMES.into_iter().find(|known| name.eq_ignore_ascii_case(known.as_bytes())) else {
+        let Some(name) = known_header(name) else {
             return Err(Malformed(format!("{} is unknown; the known ones are {}", shown(name), NAMES.join(", "))));
         };
         let time = |range| number(name, value, range).map(|ms| Duration::from_millis(ms.unsigned_abs()));
@@ -104,6 +116,14 @@ impl<'a> Conditions<'a> {
     #[must_use]
     pub const fn concern_keys(&self) -> bool {
         self.key_offset.is_some() || self.fence.is_some() || self.lease.is_some()
+    }
+
+    /// The token of the lease that the record of `key` at `offset` grants or renews (rule C8).
+    #[must_use]
+    pub fn token(&self, key: Option<&[u8]>, offset: Offset) -> Option<Offset> {
+        // A record from before the topic's setting was not checked, and could name a token that is yet to be granted.
+        let renewed = self.fence.filter(|fence| Some(fence.key) == key && fence.token < offset);
+        self.lease.map(|_| renewed.map_or(offset, |fence| fence.token))
     }
 
     /// Returns the names and values of the headers.
@@ -129,6 +149,12 @@ impl<'a> Fence<'a> {
         let fence = token.zip(parts.next()).map(|(token, key)| Self { key, token });
         fence.ok_or_else(|| Malformed(format!("{FENCE} is {}; it must be TOKEN:KEY, such as 17:worker", shown(text))))
     }
+}
+
+/// Returns the header of conditional appends that `name` stands for, in any letter case and with any spaces around it.
+#[must_use]
+pub fn known_header(name: &[u8]) -> Option<&'static str> {
+    NAMES.into_iter().find(|known| name.trim_ascii().eq_ignore_ascii_case(known.as_bytes()))
 }
 
 fn number(name: &str, text: &[u8], range: RangeInclusive<i64>) -> Result<i64, Malformed> {

@@ -64,7 +64,5 @@ fn end_of(ttl: Duration, now: Instant) -> Instant {
 /// The token of the lease that `record` grants or renews.
 #[mutation(RenewWithNewToken => record.conditions.lease.map(|_| record.offset))]
 pub(super) fn token_of(record: &KeyedRecord<'_>) -> Option<Offset> {
-    // A record from before the topic's setting was not checked, and could name a token that is yet to be granted.
-    let renewed = record.conditions.fence.filter(|fence| Some(fence.key) == record.key && fence.token < record.offset);
-    record.conditions.lease.map(|_| renewed.map_or(record.offset, |fence| fence.token))
+    record.conditions.token(record.key, record.offset)
 }
