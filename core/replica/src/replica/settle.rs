@@ -152,7 +152,10 @@ impl Replica {
         if change.has_changed {
             self.requests.wake_watchers(out);
         }
-        if change.leads && self.state.raft.admission() != Err(Refusal::Transferring) {
+        if change.leads
+            && self.state.raft.admission() != Err(Refusal::Transferring)
+            && !self.requests.early_await_keys(&self.state)
+        {
             for (from, op) in self.requests.take_early() {
                 self.call(now, from, op, out);
             }

@@ -99,6 +99,11 @@ impl Requests {
         self.conditional.as_ref().is_some_and(|one| one.keys.is_behind(state.log.stored().log_end()))
     }
 
+    /// Whether a leader would only queue all early calls again, because the key index is still loading.
+    pub(crate) fn early_await_keys(&self, state: &State) -> bool {
+        self.awaits_keys(state) && state.takes_writes() && !state.lifecycle.is_stopping() && self.early.all_need_keys()
+    }
+
     /// Returns `None` while the connection's thread knows of the setting and this replica does not, or no longer.
     fn enabled(&mut self, state: &State) -> Option<&mut Conditional> {
         self.conditional.as_deref_mut().filter(|_| state.log.stored().config().conditional.is_some())

@@ -42,6 +42,11 @@ impl Early {
         self.calls.is_empty()
     }
 
+    /// Whether each of the calls needs the key index.
+    pub(super) fn all_need_keys(&self) -> bool {
+        self.calls.iter().all(|(_, op)| matches!(op, PartitionOp::Produce { .. } | PartitionOp::ReadKeys { .. }))
+    }
+
     /// Takes all waiting writes, in order.
     pub(super) fn take(&mut self) -> VecDeque<(ReplyTo, PartitionOp)> {
         self.bytes = 0;

@@ -29,12 +29,12 @@ fn produce(batch: BatchBuilder, acks: Acks, deadline: Instant) -> PartitionOp {
 }
 
 /// A cluster, and the replica that gets the calls.
-struct Store {
+struct KvStore {
     cluster: Cluster,
     at: usize,
 }
 
-impl Store {
+impl KvStore {
     fn new(brokers: usize) -> Self {
         Self::of(Cluster::new(1, brokers, config(4 << 20), 1))
     }

@@ -4,7 +4,7 @@ use super::*;
 
 #[test]
 fn a_batch_is_atomic_and_each_record_sees_the_earlier_ones() {
-    let mut store = Store::new(1);
+    let mut store = KvStore::new(1);
     store.write("a=1 expected.offset=0, a=2 expected.key.offset=0 expected.offset=1", "at 0");
     store.write("b=1, c=1 expected.offset=2", "Offset is 3");
     store.write("b=1, a=3 expected.key.offset=0", "KeyOffset is 1");
@@ -15,7 +15,7 @@ fn a_batch_is_atomic_and_each_record_sees_the_earlier_ones() {
 
 #[test]
 pub(super) fn a_retry_succeeds_and_a_refusal_uses_no_sequence() {
-    let mut store = Store::new(1);
+    let mut store = KvStore::new(1);
     let calls = [(0, 0), (1, 0), (2, 0), (1, 1), (0, 0)].map(|(sequence, offset)| {
         store.send_batch(keyed(&format!("k={sequence} expected.offset={offset}")).producer(7, 0, sequence))
     });
@@ -28,7 +28,7 @@ pub(super) fn a_retry_succeeds_and_a_refusal_uses_no_sequence() {
 
 #[test]
 pub(super) fn no_answer_rests_on_uncommitted_records() {
-    let mut store = Store::new(3);
+    let mut store = KvStore::new(3);
     (0..3).for_each(|at| store.cluster.nodes[at].hold = at != store.at);
     let winner = store.cluster.call(store.at, produce(keyed("k=1 expected.offset=0"), Acks::Leader, Instant::NEVER));
     let calls = [winner, store.send("k=2 expected.key.offset=-1"), store.send_list(), store.send("k=3")];
@@ -39,7 +39,7 @@ pub(super) fn no_answer_rests_on_uncommitted_records() {
 
 #[test]
 pub(super) fn an_isolated_leader_neither_reads_nor_refuses() {
-    let mut store = Store::of(Cluster::new(1, 3, config(100), 1));
+    let mut store = KvStore::of(Cluster::new(1, 3, config(100), 1));
     store.write("k=1", "at 0");
     assert_eq!(store.list(), "k=1@0");
     store.cluster.isolate(store.at, false);
@@ -49,7 +49,7 @@ pub(super) fn an_isolated_leader_neither_reads_nor_refuses() {
 
 #[test]
 fn a_witness_confirms_the_leader() {
-    let mut store = Store::of(Cluster::with_witness(1, 3, Some(2), config(1_000), 1));
+    let mut store = KvStore::of(Cluster::with_witness(1, 3, Some(2), config(1_000), 1));
     store.write("k=1", "at 0");
     store.cluster.crash(1 - store.at, CrashKind::Power);
     assert_eq!(store.list(), "k=1@0");
@@ -57,7 +57,7 @@ fn a_witness_confirms_the_leader() {
 
 #[test]
 fn a_failed_handover_keeps_the_order_of_conditions() {
-    let mut store = Store::new(3);
+    let mut store = KvStore::new(3);
     let successor = (store.at + 1) % 3;
     store.cluster.isolate(successor, false);
     store.send("missing=there");
@@ -70,7 +70,7 @@ fn a_failed_handover_keeps_the_order_of_conditions() {
 #[test]
 fn waiting_answers_are_bounded_in_number_bytes_and_time() {
     for (bytes, room) in [(1, 20_000), (1_000_000, 68)] {
-        let mut store = Store::new(2);
+        let mut store = KvStore::new(2);
         store.write(&format!("k={}", "x".repeat(bytes)), "at 0");
         store.cluster.lost.push((store.at, 1 - store.at, "Probe"));
         let calls: Vec<_> = (0..=room).map(|_| store.send_list()).collect();
@@ -84,7 +84,7 @@ fn waiting_answers_are_bounded_in_number_bytes_and_time() {
 
 #[test]
 fn a_page_ends_with_its_prefix_its_limit_or_its_size() {
-    let mut store = Store::new(1);
+    let mut store = KvStore::new(1);
     store.write("a=, b=, b1=, b2=, c=", "at 0");
     (5..8).for_each(|at| store.write(&format!("d{at}={}", "x".repeat(600_000)), &format!("at {at}")));
     store.write(&(0..10_001).map(|n| format!("e{n:05}=")).collect::<Vec<_>>().join(", "), "at 8");

@@ -18,7 +18,7 @@ fn small_segments() -> LogConfig {
 
 #[test]
 pub(super) fn requests_wait_for_the_load_from_a_cold_disk() {
-    let mut store = Store::of(Cluster::new(1, 1, small_segments(), 1));
+    let mut store = KvStore::of(Cluster::new(1, 1, small_segments(), 1));
     (0..9).for_each(|at| store.write(&format!("k={at}"), &format!("at {at}")));
     store.restart();
     let memory = store.cluster.memory(0);
@@ -32,7 +32,7 @@ pub(super) fn requests_wait_for_the_load_from_a_cold_disk() {
 
 #[test]
 pub(super) fn truncated_records_leave_the_index() {
-    let mut store = Store::new(3);
+    let mut store = KvStore::new(3);
     let first = store.at;
     store.write("a=1", "at 0");
     store.cluster.isolate(first, false);
@@ -48,7 +48,7 @@ pub(super) fn truncated_records_leave_the_index() {
 
 #[test]
 pub(super) fn a_load_begins_again_when_unread_tombstones_are_removed() {
-    let mut store = Store::of(Cluster::new(1, 1, LogConfig { conditional: None, ..small_segments() }, 1));
+    let mut store = KvStore::of(Cluster::new(1, 1, LogConfig { conditional: None, ..small_segments() }, 1));
     ["a=1", "a", "b=1", "c=1"].iter().zip(0..).for_each(|(records, at)| store.write(records, &format!("at {at}")));
     store.cluster.run(100);
     store.configure(small_segments());
@@ -64,7 +64,7 @@ pub(super) fn a_load_begins_again_when_unread_tombstones_are_removed() {
 
 #[test]
 pub(super) fn an_earlier_transaction_is_awaited_and_its_abort_respected() {
-    let mut store = Store::new(1);
+    let mut store = KvStore::new(1);
     store.write("k=1", "at 0");
     let batch = keyed("k=aborted").producer(7, 0, 0).transactional().build().unwrap();
     let batches = ValidBatches::check(batch, &BatchLimits::default(), START_WALL).unwrap();
@@ -79,7 +79,7 @@ pub(super) fn an_earlier_transaction_is_awaited_and_its_abort_respected() {
 
 #[test]
 fn an_unchecked_record_cannot_claim_an_offset_outside_its_batch() {
-    let mut store = Store::new(1);
+    let mut store = KvStore::new(1);
     let plain = keyed("k=1 lease.ms=100").build().unwrap();
     let mut record = RawRecord::take(&mut &plain[HEADER_LEN..]).unwrap();
     record.offset_delta = 9;
@@ -92,7 +92,7 @@ fn an_unchecked_record_cannot_claim_an_offset_outside_its_batch() {
 #[test]
 fn a_load_finds_corruption_and_goes_on_after_the_repair() {
     for brokers in [1, 3] {
-        let mut store = Store::of(Cluster::new(1, brokers, LogConfig { conditional: None, ..small_segments() }, 1));
+        let mut store = KvStore::of(Cluster::new(1, brokers, LogConfig { conditional: None, ..small_segments() }, 1));
         ["a=1", "b=1", "c=1"].iter().zip(0..).for_each(|(records, at)| store.write(records, &format!("at {at}")));
         let file = log_file(&dir(&store.cluster), 1);
         store.cluster.nodes[store.at].storage.disk.flip_bit(&file, 68, 0).unwrap();
@@ -105,7 +105,7 @@ fn a_load_finds_corruption_and_goes_on_after_the_repair() {
 
 #[test]
 fn a_full_index_takes_only_batches_that_need_no_more_room() {
-    let mut store = Store::of(Cluster::new(1, 1, config(196), 1));
+    let mut store = KvStore::of(Cluster::new(1, 1, config(196), 1));
     store.write("a=1, b=1", "at 0");
     ["c=1", "a=12", "a=1 lease.ms=100"].iter().for_each(|records| store.write(records, "Full(196)"));
     store.configure(config(180));
@@ -120,7 +120,7 @@ fn a_full_index_takes_only_batches_that_need_no_more_room() {
 #[test]
 fn keys_below_the_log_start_are_absent_and_take_no_room() {
     for limit in [1_000, 100] {
-        let mut store = Store::new(1);
+        let mut store = KvStore::new(1);
         store.write("a=1 lease.ms=100, b=1", "at 0");
         store.configure(config(limit));
         store.cluster.call(0, PartitionOp::DeleteRecords { before: 1, deadline: Instant::NEVER });
@@ -132,7 +132,7 @@ fn keys_below_the_log_start_are_absent_and_take_no_room() {
 
 #[test]
 fn the_index_follows_the_settings() {
-    let mut store = Store::new(1);
+    let mut store = KvStore::new(1);
     store.write("a=1", "at 0");
     store.configure(config(0));
     store.write("a=2 expected.key.offset=-1", "NoKeys");

@@ -5,13 +5,13 @@ use crate::call::{Caller, ReplyTo};
 
 const ACQUIRE: &str = "lock=me expected.key.offset=-1 lease.ms=1000 wait.ms=4000";
 
-fn cancel(store: &mut Store, token: u64) {
+fn cancel(store: &mut KvStore, token: u64) {
     store.cluster.step(store.at, ReplicaEvent::Cancel { from: ReplyTo { caller: Caller::Metadata, token } });
 }
 
 #[test]
 pub(super) fn a_token_is_valid_until_the_renewed_lease_ends() {
-    let mut store = Store::new(3);
+    let mut store = KvStore::new(3);
     store.write(ACQUIRE, "at 0");
     store.cluster.run(900);
     store.send("lock=me fence=0:lock lease.ms=1000");
@@ -25,7 +25,7 @@ pub(super) fn a_token_is_valid_until_the_renewed_lease_ends() {
 
 #[test]
 pub(super) fn a_new_leader_gives_a_lease_its_whole_time() {
-    let mut store = Store::new(3);
+    let mut store = KvStore::new(3);
     store.write(ACQUIRE, "at 0");
     store.write("lock=me fence=0:lock lease.ms=2000", "at 1");
     let contender = store.send(ACQUIRE);
@@ -42,7 +42,7 @@ pub(super) fn a_new_leader_gives_a_lease_its_whole_time() {
 #[test]
 fn leases_end_once_a_full_disk_has_room_again() {
     let config = LogConfig { segment_bytes: 12_000, initial_segment_bytes: 12_000, ..config(1 << 20) };
-    let mut store = Store::of(Cluster::new(1, 1, config, 1));
+    let mut store = KvStore::of(Cluster::new(1, 1, config, 1));
     store.write(&(0..300).map(|n| format!("{n}= lease.ms=100")).collect::<Vec<_>>().join(", "), "at 0");
     store.cluster.nodes[0].storage.disk.set_capacity(Some(0));
     store.cluster.run(1_000);
@@ -54,7 +54,7 @@ fn leases_end_once_a_full_disk_has_room_again() {
 
 #[test]
 fn contenders_get_the_lock_in_their_order_unless_they_have_left() {
-    let mut store = Store::new(3);
+    let mut store = KvStore::new(3);
     store.write(ACQUIRE, "at 0");
     let [gone, first, second] = [ACQUIRE; 3].map(|records| store.send(records));
     cancel(&mut store, gone);
@@ -66,7 +66,7 @@ fn contenders_get_the_lock_in_their_order_unless_they_have_left() {
 
 #[test]
 fn a_contender_can_leave_during_an_election() {
-    let mut store = Store::new(1);
+    let mut store = KvStore::new(1);
     store.write(ACQUIRE, "at 0");
     store.restart();
     let gone = store.send(ACQUIRE);
@@ -77,7 +77,7 @@ fn a_contender_can_leave_during_an_election() {
 
 #[test]
 fn a_wait_ends_after_its_time_or_half_of_the_timeout_even_if_the_index_begins_again() {
-    let mut store = Store::new(1);
+    let mut store = KvStore::new(1);
     store.write("other, lock=held", "at 0");
     store.cluster.call(0, PartitionOp::DeleteRecords { before: 1, deadline: Instant::NEVER });
     store.cluster.run(100);
@@ -95,7 +95,7 @@ fn a_wait_ends_after_its_time_or_half_of_the_timeout_even_if_the_index_begins_ag
 
 #[test]
 fn the_next_batch_of_its_producer_ends_a_wait() {
-    let mut store = Store::new(1);
+    let mut store = KvStore::new(1);
     store.write(ACQUIRE, "at 0");
     let calls = [(7, 0, ACQUIRE), (7, 0, ACQUIRE), (8, 0, ACQUIRE), (8, 1, "k=1")]
         .map(|(id, sequence, records)| store.send_batch(keyed(records).producer(id, 0, sequence)));
@@ -105,7 +105,7 @@ fn the_next_batch_of_its_producer_ends_a_wait() {
 #[test]
 fn contenders_are_bounded_and_a_stop_refuses_them() {
     for (bytes, room) in [(1, 1_000), (1_000_000, 8)] {
-        let mut store = Store::new(1);
+        let mut store = KvStore::new(1);
         store.write(ACQUIRE, "at 0");
         let records = format!("{ACQUIRE}, k={}", "x".repeat(bytes));
         let calls: Vec<_> = (0..room).map(|_| store.send(&records)).collect();
@@ -117,8 +117,8 @@ fn contenders_are_bounded_and_a_stop_refuses_them() {
 
 #[test]
 fn a_mirror_serves_its_keys_and_ends_leases_only_after_its_promotion() {
-    let mut store = Store::of(Cluster::new(1, 3, config(4 << 20), 1).mirror());
-    let copy = |store: &mut Store, offset, records| {
+    let mut store = KvStore::of(Cluster::new(1, 3, config(4 << 20), 1).mirror());
+    let copy = |store: &mut KvStore, offset, records| {
         let batches = crate::tests::adoption::source(&store.cluster, &[(offset, keyed(records).build().unwrap())]);
         store.cluster.call(store.at, PartitionOp::Copy(Box::new(batches)))
     };
