@@ -15,7 +15,7 @@
 use std::collections::VecDeque;
 
 use bytes::Bytes;
-use millrace_types::{Instant, LeaderEpoch, ProducerId};
+use millrace_types::{Instant, LeaderEpoch, Offset, ProducerId};
 
 use crate::core::cluster::RequestId;
 use crate::error::ClientError;
@@ -208,6 +208,8 @@ pub(super) struct PartitionQueue {
     /// The newest batch that was sent but still unanswered when the topic was deleted and recreated, if any. This batch
     /// and earlier ones may have been written to either the old topic or the new one.
     last_unsettled: Option<BatchId>,
+    /// The offset after the last acknowledged record. With acks=all, all offsets below it are committed.
+    pub(super) acknowledged_end: Offset,
 }
 
 impl PartitionQueue {
@@ -268,7 +270,10 @@ impl PartitionQueue {
     }
 
     /// Records that the leader knows the current producer id and epoch, if the acknowledged `batch` carried them.
-    pub(super) fn acknowledged(&mut self, batch: &Batch) {
+    pub(super) fn acknowledged(&mut self, batch: &Batch, base_offset: Offset) {
+        if base_offset >= 0 {
+            self.acknowledged_end = base_offset.saturating_add(batch.count.into());
+        }
         self.known_to_leader |= batch.stamp.is_some_and(|(identity, _)| self.identity == Some(identity));
     }
 
@@ -350,6 +355,7 @@ impl PartitionQueue {
     /// A request that identified the topic by name, not by id, may have been written to the new topic. So the batches
     /// keep their sequence numbers, which lets the leader detect duplicates.
     pub(super) fn topic_recreated(&mut self) {
+        self.acknowledged_end = 0;
         let in_flight = self.in_flight.iter().filter_map(|sent| sent.batch.as_ref());
         let unsettled = in_flight.chain(self.waiting.iter().filter(|batch| batch.possibly_written));
         self.last_unsettled = unsettled.map(|batch| batch.id).max().max(self.last_unsettled);

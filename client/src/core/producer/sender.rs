@@ -8,7 +8,7 @@ use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProdu
 use kafka_protocol::messages::produce_response::PartitionProduceResponse;
 use kafka_protocol::messages::{ProduceRequest, ProduceResponse, RequestKind, ResponseKind, TopicName};
 use millrace_protocol::conditional::TAG;
-use millrace_types::{ErrorCode, Instant};
+use millrace_types::{CollectSmall, ErrorCode, Instant};
 use uuid::Uuid;
 
 use super::accumulator::Place;
@@ -219,7 +219,7 @@ impl ProducerCore {
             return;
         }
         let ids = places.iter().map(|place| (self.accumulator.topic_id(*place), self.accumulator.topic(*place)));
-        let names: BTreeMap<Uuid, Arc<str>> = ids.collect();
+        let names: BTreeMap<Uuid, Arc<str>> = ids.collect_small();
         for topic in response.responses.iter_mut().filter(|topic| topic.name.is_empty()) {
             topic.name = names.get(&topic.topic_id).map_or_else(TopicName::default, |name| TopicName(text(name)));
         }
@@ -234,7 +234,7 @@ impl ProducerCore {
             ErrorCode::None | ErrorCode::DuplicateSequenceNumber => {
                 let written = Written { base_offset: row.base_offset, log_append_time: row.log_append_time_ms };
                 if let Some(queue) = self.accumulator.queue(place) {
-                    queue.acknowledged(&batch);
+                    queue.acknowledged(&batch, row.base_offset);
                 }
                 if let Some(transactions) = &mut self.transactions {
                     transactions.batch_written();
@@ -244,8 +244,9 @@ impl ProducerCore {
             }
             _ if is_about_records(code) && batch.is_atomic => {
                 let error = unmet_of(row).map_or(error, |unmet| ClientError::ConditionFailed { unmet });
+                let committed = self.accumulator.queue(place).map_or(0, |queue| queue.acknowledged_end);
                 // The leader looks for a duplicate before it checks a condition (rule C2).
-                batch.possibly_written &= !(idempotent && error.fails_for_good(0));
+                batch.possibly_written &= !(idempotent && error.fails_for_good(committed));
                 self.refused(place, batch, error);
             }
             _ if is_about_records(code) => self.refused_for_records(place, batch, row),
@@ -414,7 +415,8 @@ impl ProducerCore {
 
     /// Returns the reason why batches could not be sent, if known.
     fn cluster_error(&self) -> Option<ClientError> {
-        let topics: BTreeSet<ErrorCode> = self.cluster.metadata.topics.values().map(|topic| topic.error).collect();
+        let topics: BTreeSet<ErrorCode> =
+            self.cluster.metadata.topics.values().map(|topic| topic.error).collect_small();
         let code = topics.into_iter().find(|code| *code != ErrorCode::None);
         code.map(|code| ClientError::broker("Metadata", code)).or_else(|| self.cluster.trouble())
     }

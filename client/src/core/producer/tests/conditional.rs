@@ -1,6 +1,6 @@
 //! Tests with records that have conditions, and with atomic batches.
 
-use millrace_protocol::conditional::{Condition, TAG, Unmet};
+use millrace_protocol::conditional::{ABSENT, Condition, TAG, Unmet};
 
 use super::*;
 
@@ -44,4 +44,31 @@ fn a_failed_condition_fails_its_whole_batch_and_no_other() {
     }
     let errors = outcomes(&mut core).into_iter().map(|(_, result)| result.err().map(|error| error.unmet()));
     assert_eq!(errors.collect::<Vec<_>>(), [None, Some(Some(unmet)), None, None]);
+}
+
+#[test]
+fn a_refusal_after_a_lost_attempt_is_certain_only_if_that_attempt_must_fail_too() {
+    for (expected, found, is_certain) in [(3, 5, true), (3, ABSENT, true), (ABSENT, 5, false), (4, ABSENT, false)] {
+        let mut net = Net::new(&[("t", &[(1, 1)])]);
+        let mut core = start(config(), &mut net);
+        send(&mut core, &net, 0, "a");
+        core.append(net.now, &record("b").key("k").expect_key_offset(expected)).expect("accepted");
+        net.run(&mut core);
+        identify(&mut core, &mut net, 7);
+        let sent = net.next_of(ApiKey::Produce).expect("the first record");
+        net.answer(&mut core, &sent, reply(&sent, ErrorCode::None, 3));
+        net.pass(&mut core, 10 * MILLI);
+        let lost = net.next_of(ApiKey::Produce).expect("an attempt");
+        net.cut(&mut core, lost.connection);
+        net.pass(&mut core, 500 * MILLI);
+
+        let sent = net.next_of(ApiKey::Produce).expect("a retry");
+        let ResponseKind::Produce(mut answer) = reply(&sent, ErrorCode::InvalidRecord, -1) else { panic!() };
+        let unmet = Unmet { record: 0, condition: Condition::KeyOffset, expected, found };
+        answer.responses[0].partition_responses[0].unknown_tagged_fields.insert(TAG, unmet.encode());
+        net.answer(&mut core, &sent, ResponseKind::Produce(answer));
+        net.run(&mut core);
+        let error = outcomes(&mut core).pop().expect("ended").1.expect_err("refused");
+        assert_eq!((error.unmet().is_some(), error.possibly_written()), (is_certain, !is_certain), "{error}");
+    }
 }
