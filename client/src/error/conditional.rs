@@ -7,7 +7,7 @@ use super::ClientError;
 
 impl ClientError {
     pub(crate) const EMPTY_BATCH: Self = Self::State { reason: "a batch needs at least one record" };
-    pub(crate) const STORE_REPLACED: Self =
+    pub(crate) const KV_STORE_REPLACED: Self =
         Self::State { reason: "the store's topic was deleted and created again, so its revisions are obsolete" };
 
     /// The condition that has failed, if it is certain that nothing was written.
@@ -23,7 +23,7 @@ impl ClientError {
     /// Whether the holder of a lock must stop: its fence has failed, or its store was deleted and created again.
     #[must_use]
     pub fn is_lock_lost(&self) -> bool {
-        *self == Self::STORE_REPLACED || self.unmet().is_some_and(|unmet| unmet.condition == Condition::Fence)
+        *self == Self::KV_STORE_REPLACED || self.unmet().is_some_and(|unmet| unmet.condition == Condition::Fence)
     }
 
     /// Whether a condition has failed that can never hold again, so that a delayed attempt fails too. That is so if it

@@ -13,12 +13,12 @@ use crate::net::{Front, Host};
 pub(super) const OTHER_REPLY: ClientError = ClientError::State { reason: "the reply belongs to another kind of call" };
 
 /// The state machine, and the futures that wait for its calls.
-pub(super) struct StoreFront {
+pub(super) struct KvFront {
     pub(super) core: StoreCore,
     pub(super) waiting: BTreeMap<CallId, oneshot::Sender<Result<Reply>>>,
 }
 
-impl Front for StoreFront {
+impl Front for KvFront {
     type Machine = StoreCore;
 
     fn machine(&mut self) -> &mut StoreCore {
@@ -33,7 +33,7 @@ impl Front for StoreFront {
 }
 
 /// Cancels a call when its future is dropped.
-struct Pending<'a>(&'a Host<StoreFront>, CallId);
+struct Pending<'a>(&'a Host<KvFront>, CallId);
 
 impl Drop for Pending<'_> {
     fn drop(&mut self) {
@@ -44,7 +44,7 @@ impl Drop for Pending<'_> {
     }
 }
 
-impl Host<StoreFront> {
+impl Host<KvFront> {
     pub(super) async fn call(
         self: &Arc<Self>,
         begin: impl FnOnce(&mut StoreCore, Now) -> Result<CallId>,

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use millrace_types::{ErrorCode, Offset};
 use tokio::sync::Semaphore;
 
-use super::front::{OTHER_REPLY, StoreFront};
+use super::front::{KvFront, OTHER_REPLY};
 use super::{Entry, Page, Query, StoreConfig, Write};
 use crate::admin::NewTopic;
 use crate::core::Random;
@@ -24,7 +24,7 @@ const TURNS: usize = 128;
 /// The client of a key-value store. Clones share their connections, and up to 64 calls are in flight at a time.
 #[derive(Clone)]
 pub struct Store {
-    pub(super) host: Arc<Host<StoreFront>>,
+    pub(super) host: Arc<Host<KvFront>>,
     pub(super) settings: Arc<Secured<StoreConfig>>,
     turns: Arc<Semaphore>,
 }
@@ -66,7 +66,7 @@ impl Secured<StoreConfig> {
     async fn start(self, awaits_topic: bool) -> Result<Store> {
         let mut core = StoreCore::new(self.config.clone(), Random::new(seed()))?;
         core.awaits_topic = awaits_topic;
-        let host = Host::start(StoreFront { core, waiting: BTreeMap::new() }, &self.config.client, &self.security)?;
+        let host = Host::start(KvFront { core, waiting: BTreeMap::new() }, &self.config.client, &self.security)?;
         host.find(Goal::Broker, PATIENCE).await?;
         let store = Store { host, settings: Arc::new(self), turns: Arc::new(Semaphore::new(TURNS)) };
         store.summary().await?;

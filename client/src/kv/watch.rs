@@ -4,8 +4,8 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use bytes::Bytes;
-use millrace_protocol::conditional::{FENCE, Fence, LEASE_MS};
-use millrace_types::{LeaderEpoch, Offset};
+use millrace_protocol::conditional::Conditions;
+use millrace_types::{LeaderEpoch, Offset, SortSmall};
 
 use super::{Entry, Page, Query, Store};
 use crate::config::{ConsumerConfig, Isolation, OffsetReset};
@@ -36,14 +36,9 @@ impl Change {
     #[must_use]
     pub fn of_record(record: ConsumerRecord) -> Option<Self> {
         let (key, revision) = (record.key?, record.offset);
-        let header = |name| {
-            record.headers.iter().find(|header| header.key.trim_ascii().eq_ignore_ascii_case(name))?.value.as_deref()
-        };
-        // A record that is fenced by its own key keeps the token (rule C8).
-        let renewed = header(FENCE)
-            .and_then(|text| Fence::parse(text).ok())
-            .filter(|fence| fence.key == key && fence.token < revision);
-        let token = header(LEASE_MS).map(|_| renewed.map_or(revision, |fence| fence.token));
+        let headers = record.headers.iter().map(|header| (Some(header.key.as_bytes()), header.value.as_deref()));
+        let conditions = Conditions::of_parts(Some(&key), record.value.as_deref(), headers);
+        let token = conditions.unwrap_or_default().token(Some(&key), revision);
         Some(Self { key, value: record.value, revision, token })
     }
 }
@@ -127,7 +122,7 @@ impl Store {
         check_complete(from, &page)?;
         let position = from.max(page.complete_from);
         page.entries.retain(|entry| (from..position).contains(&entry.revision));
-        page.entries.sort_unstable_by_key(|entry| entry.revision);
+        page.entries.sort_small_by_key(|entry| entry.revision);
         let config = ConsumerConfig {
             client: self.settings.config.client.clone(),
             offset_reset: OffsetReset::Earliest,
@@ -179,7 +174,7 @@ impl Watch {
     async fn check_fetched(&mut self) -> Result<()> {
         let id = self.consumer.topic_id(&self.store.settings.config.topic);
         if !id.is_nil() && self.store.host.peek(|front, _| front.core.topic_id) != Some(id) {
-            return Err(ClientError::STORE_REPLACED);
+            return Err(ClientError::KV_STORE_REPLACED);
         }
         let gap = match (self.position..).zip(&self.fetched).find(|(due, record)| record.offset != *due) {
             Some((due, record)) if record.offset < due => {
@@ -228,5 +223,27 @@ impl Observer {
         }
         self.is_reported = true;
         Ok(self.holder.clone())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use millrace_protocol::conditional::{FENCE, LEASE_MS};
+
+    use super::*;
+    use crate::model::Header;
+
+    #[test]
+    fn a_change_has_the_token_that_the_leader_gives_to_its_record() {
+        let token = |(lease, fence): (&'static str, &'static str)| {
+            let headers = [(LEASE_MS, lease), (FENCE, fence)];
+            let headers = headers.map(|(name, value)| Header { key: name.into(), value: Some(value.into()) }).into();
+            let (topic, key, value) = ("t".into(), Some("job".into()), Some("me".into()));
+            let record =
+                ConsumerRecord { topic, partition: 0, offset: 7, leader_epoch: 0, timestamp: 0, key, value, headers };
+            Change::of_record(record)?.token
+        };
+        assert_eq!([("500", "3:job"), ("500", "3:other"), ("500", "9:job")].map(token), [3, 7, 7].map(Some));
+        assert_eq!([("soon", "3:job"), ("500", "job")].map(token), [None; 2], "malformed headers grant no lease");
     }
 }

@@ -1,8 +1,6 @@
 //! The headers that make the append of a record conditional.
 
-use millrace_protocol::conditional::{
-    Conditions, EXPECTED_KEY_OFFSET, EXPECTED_OFFSET, FENCE, Fence, LEASE_MS, WAIT_MS,
-};
+use millrace_protocol::conditional::{Conditions, Fence, known_header};
 use millrace_types::Offset;
 
 use super::{Header, ProducerRecord};
@@ -38,8 +36,7 @@ impl ProducerRecord {
     }
 
     pub(crate) fn has_condition(&self) -> bool {
-        let known = [EXPECTED_OFFSET, EXPECTED_KEY_OFFSET, FENCE, LEASE_MS, WAIT_MS];
-        self.headers.iter().any(|header| known.iter().any(|name| header.key.trim_ascii().eq_ignore_ascii_case(name)))
+        self.headers.iter().any(|header| known_header(header.key.as_bytes()).is_some())
     }
 }
 

@@ -42,13 +42,13 @@ impl Cluster {
         false
     }
 
-    /// Sends `request` on a lane that is ready. The broker may delay its response by `wait`, or sends none for `None`.
+    /// Sends `request` on a lane that is ready.
     pub(crate) fn send_on(
         &mut self,
         now: Instant,
         (broker, lane): (i32, Lane),
         request: RequestKind,
-        wait: Option<Duration>,
+        expects_answer: bool,
     ) -> RequestId {
         let id = self.allocate();
         let Some(connection) = self.connection_of(broker, lane) else {
@@ -56,11 +56,15 @@ impl Cluster {
             return id;
         };
         let timeout = self.config.request_timeout;
-        self.write(now, connection, Queued { id, request, queued_at: now, timeout, expects_answer: wait.is_some() });
-        if let Some((wait, (_, connection))) = wait.zip(self.connections.get_mut(&connection)) {
+        self.write(now, connection, Queued { id, request, queued_at: now, timeout, expects_answer });
+        id
+    }
+
+    /// Lets the broker delay its response to the lane's last request by `wait`.
+    pub(crate) fn allow_wait(&mut self, broker: i32, lane: Lane, wait: Duration) {
+        if let Some((_, connection)) = self.connection_of(broker, lane).and_then(|id| self.connections.get_mut(&id)) {
             connection.allow_wait(wait);
         }
-        id
     }
 
     /// Whether the lane's connection has failed and the reconnect backoff has not expired yet.

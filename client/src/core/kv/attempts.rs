@@ -19,13 +19,13 @@ const WAIT_LANES: u8 = 64;
 
 impl StoreCore {
     pub(super) fn send_due(&mut self, now: Now, leader: (i32, LeaderEpoch)) {
-        let mut due =
-            self.select(|call| call.attempt.is_none() && (call.retry_at <= now.instant || call.leader != leader));
-        due.sort_by_cached_key(|id| self.calls.get(id).map(|call| !call.operation.is_urgent()));
+        let due = self.select(|call| call.attempt.is_none() && (call.retry_at <= now.instant || call.leader != leader));
+        let is_urgent = |id: &CallId| self.calls.get(id).is_some_and(|call| call.operation.is_urgent());
+        let (urgent, others): (Vec<_>, Vec<_>) = due.into_iter().partition(is_urgent);
         let lanes = self.calls.values().filter_map(|call| Some(call.attempt?.lane));
         let taken: Vec<Lane> = lanes.filter(|lane| *lane != Lane::Data).collect();
         let mut free = (0..WAIT_LANES).map(Lane::Wait).filter(|lane| !taken.contains(lane));
-        for id in due {
+        for id in urgent.into_iter().chain(others) {
             let Some(call) = self.calls.get(&id) else { continue };
             let wait = call.operation.wait(now.instant, &self.cluster.config);
             let lane = if wait.is_zero() { None } else { free.next() };
@@ -56,7 +56,8 @@ impl StoreCore {
         if call.doubt == Doubt::None {
             call.since = now.instant;
         }
-        let request = self.cluster.send_on(now.instant, (leader.0, lane), request, Some(wait));
+        let request = self.cluster.send_on(now.instant, (leader.0, lane), request, true);
+        self.cluster.allow_wait(leader.0, lane, wait);
         (call.attempt, call.leader) = (Some(Attempt { request, lane, sent: now.instant, wait }), leader);
         call.retry_at = now.instant;
         Ok(())

@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 use std::time::Duration;
 
-use millrace_protocol::conditional::{ABSENT, MAX_WAIT_MS, Query};
+use millrace_protocol::conditional::{MAX_WAIT_MS, Query};
 use millrace_types::{Instant, LeaderEpoch, Offset};
 
 use super::{Grant, LockConfig, Reply, Write};
@@ -49,9 +49,13 @@ impl Operation {
         match self {
             Self::Read(_) => Cow::default(),
             Self::Write(writes) => writes.into(),
-            Self::Acquire(lock, _) => vec![lock.record().if_revision(ABSENT).wait(wait)].into(),
-            Self::Renew(grant) => vec![grant.fence(grant.lock.record())].into(),
-            Self::Release(grant) => vec![grant.fence(Write::delete(grant.lock.key.clone()))].into(),
+            Self::Acquire(lock, _) => {
+                vec![Write::acquire(lock.key.clone(), lock.holder.clone(), lock.ttl).wait(wait)].into()
+            }
+            Self::Renew(Grant { lock, token, .. }) => {
+                vec![Write::renew(lock.key.clone(), lock.holder.clone(), lock.ttl, *token)].into()
+            }
+            Self::Release(grant) => vec![Write::release(grant.lock.key.clone(), grant.token)].into(),
         }
     }
 }

@@ -1,4 +1,4 @@
-//! A lock as its holder sees it: the records that acquire and renew it, and the time for which it is held (rule C7).
+//! A lock as its holder sees it: its settings, and the time for which it is held (rule C7).
 
 use std::time::Duration;
 
@@ -43,10 +43,6 @@ impl LockConfig {
             return Err(ClientError::config(format!("the key of a lock must have at most {MAX_LEASED_KEY} bytes")));
         }
         Ok(Self { ttl: Duration::from_millis(ms.unsigned_abs()), ..self })
-    }
-
-    pub(super) fn record(&self) -> Write {
-        Write::put(self.key.clone(), self.holder.clone()).lease(self.ttl)
     }
 }
 

@@ -183,7 +183,7 @@ impl StoreCore {
         if self.topic_id.is_none() {
             self.store.partition = only_partition(&self.store.topic, self.named_partition, topic.partitions.len())?;
         }
-        if *self.topic_id.get_or_insert(topic.id) == topic.id { Ok(()) } else { Err(ClientError::STORE_REPLACED) }
+        if *self.topic_id.get_or_insert(topic.id) == topic.id { Ok(()) } else { Err(ClientError::KV_STORE_REPLACED) }
     }
 
     /// The time to close the connection of an attempt at a former leader. One that is alive responds before then.

@@ -259,5 +259,5 @@ fn a_topic_that_is_created_again_is_another_store() {
     let sent = rig.put_if(3);
     rig.net.recreated += 1;
     rig.poll(200);
-    assert_eq!(rig.error(&sent, failed(ErrorCode::UnknownTopicId)), ClientError::STORE_REPLACED);
+    assert_eq!(rig.error(&sent, failed(ErrorCode::UnknownTopicId)), ClientError::KV_STORE_REPLACED);
 }

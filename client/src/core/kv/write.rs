@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use millrace_protocol::conditional::{Conditions, Fence};
+use millrace_protocol::conditional::{ABSENT, Conditions, Fence};
 use millrace_types::{Offset, Timestamp};
 
 use crate::model::conditions::headers;
@@ -31,7 +31,24 @@ impl Write {
         Self { key: key.into(), value: None, fence: None, conditions: Conditions::default() }
     }
 
-    /// Demands that the key has this revision, or with [`ABSENT`](crate::kv::ABSENT) that it has no value.
+    /// Grants `lock` to `holder` if it is free. The write's revision is the fencing token.
+    pub fn acquire(lock: impl Into<Bytes>, holder: impl Into<Bytes>, ttl: Duration) -> Self {
+        Self::put(lock, holder).lease(ttl).if_revision(ABSENT)
+    }
+
+    /// Begins the lease of `lock` anew if it is held with `token`.
+    pub fn renew(lock: impl Into<Bytes>, holder: impl Into<Bytes>, ttl: Duration, token: Offset) -> Self {
+        let lock = lock.into();
+        Self::put(lock.clone(), holder).lease(ttl).fenced(lock, token)
+    }
+
+    /// Frees `lock` if it is held with `token`.
+    pub fn release(lock: impl Into<Bytes>, token: Offset) -> Self {
+        let lock = lock.into();
+        Self::delete(lock.clone()).fenced(lock, token)
+    }
+
+    /// Demands that the key has this revision, or with [`ABSENT`] that it has no value.
     pub fn if_revision(mut self, revision: Offset) -> Self {
         self.conditions.key_offset = Some(revision);
         self
