@@ -5,6 +5,7 @@
 //! deadlines. The tasks that read sockets pass their frames directly to the core.
 
 mod diagnose;
+mod driven;
 mod login;
 mod socket;
 #[cfg(test)]
@@ -12,7 +13,7 @@ mod tests;
 mod tls;
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
@@ -20,6 +21,7 @@ use millrace_types::{Instant, Now};
 use tokio::sync::{Notify, mpsc};
 use tokio::task::{AbortHandle, JoinHandle};
 
+use self::driven::{Driven, Report, keep_time};
 pub(crate) use self::login::entropy;
 use self::socket::{Endpoint, Socket};
 pub use self::tls::explain_tls_error;
@@ -131,7 +133,7 @@ impl<F: Front> Host<F> {
             connect_timeout: config.connect_timeout,
             counts_writes,
         });
-        tokio::spawn(keep_time(Arc::downgrade(&host), Arc::clone(&host.timer)));
+        tokio::spawn(keep_time(Arc::<Self>::downgrade(&host), Arc::clone(&host.timer)));
         host.with(|_, _| ());
         Ok(host)
     }
@@ -215,7 +217,7 @@ impl<F: Front> Host<F> {
         while let Some(sasl) = &inner.sasl
             && let Some(task) = inner.front.machine().cluster().poll_task()
         {
-            self.spawn_task(task, sasl.clone());
+            login::spawn_task(Arc::<Self>::downgrade(self), task, sasl.clone(), self.connect_timeout);
         }
         let deadline = inner.front.machine().deadline(now);
         // Only an earlier deadline has to wake the timer. If the deadline has moved later, the timer fires early, finds
@@ -231,13 +233,14 @@ impl<F: Front> Host<F> {
         let (frames, queue) = mpsc::channel(WRITE_QUEUE);
         let name = Arc::from(format!("{}:{}", address.0, address.1));
         let endpoint = Endpoint { address, name, tls: inner.tls.clone(), logs_in: inner.sasl.is_some() };
-        let task = tokio::spawn(Socket { host: Arc::downgrade(self), id, endpoint }.run(self.connect_timeout, queue));
+        let task =
+            tokio::spawn(Socket { host: Arc::<Self>::downgrade(self), id, endpoint }.run(self.connect_timeout, queue));
         Link { frames, tasks: vec![task.abort_handle()] }
     }
+}
 
-    /// Tells the core that `connection` is established, and registers its writer task `writing`. Returns a frame
-    /// reader, or `None` if the core has closed the connection in the meantime.
-    fn connected(self: &Arc<Self>, connection: ConnectionId, writing: &JoinHandle<()>) -> Option<FrameReader> {
+impl<F: Front> Driven for Host<F> {
+    fn connected(self: Arc<Self>, connection: ConnectionId, writing: &JoinHandle<()>) -> Option<FrameReader> {
         let mut inner = self.lock();
         inner.connections.get_mut(&connection)?.tasks.push(writing.abort_handle());
         let now = self.clock.now();
@@ -246,7 +249,17 @@ impl<F: Front> Host<F> {
         Some(FrameReader::new(self.max_response_bytes))
     }
 
-    fn closed(self: &Arc<Self>, connection: ConnectionId, reason: &ClientError) {
+    fn received(self: Arc<Self>, connection: ConnectionId, frame: Bytes) {
+        self.with(|front, now| front.machine().frame(now, connection, frame));
+    }
+
+    fn written(self: Arc<Self>, connection: ConnectionId, frame: &Bytes) {
+        if self.counts_writes {
+            self.with(|front, now| front.machine().written(now, connection, frame));
+        }
+    }
+
+    fn closed(self: Arc<Self>, connection: ConnectionId, reason: &ClientError) {
         let mut inner = self.lock();
         if let Some(link) = inner.connections.remove(&connection) {
             let now = self.clock.now();
@@ -256,6 +269,22 @@ impl<F: Front> Host<F> {
             // Dropping the link aborts its tasks. The calling task is one of them, so this must be the last step.
             drop(link);
         }
+    }
+
+    fn task_done(self: Arc<Self>, report: Report) {
+        self.with(|front, now| report(front.machine().cluster(), now.instant));
+    }
+
+    fn tick(self: Arc<Self>) -> Option<tokio::time::Instant> {
+        let mut inner = self.lock();
+        if inner.closed {
+            return None;
+        }
+        let now = self.clock.now();
+        if now.instant >= inner.deadline {
+            self.carry_out(&mut inner, now);
+        }
+        Some(self.clock.tokio(inner.deadline))
     }
 }
 
@@ -270,30 +299,5 @@ impl Drop for Link {
 impl<F: Front> Drop for Host<F> {
     fn drop(&mut self) {
         self.timer.notify_one();
-    }
-}
-
-/// Advances the state machine at its deadlines, until `host` is dropped or shut down.
-async fn keep_time<F: Front>(host: Weak<Host<F>>, timer: Arc<Notify>) {
-    loop {
-        let Some(strong) = host.upgrade() else { return };
-        let (deadline, closed) = {
-            let inner = strong.lock();
-            (inner.deadline, inner.closed)
-        };
-        if closed {
-            return;
-        }
-        if strong.clock.now().instant >= deadline {
-            strong.with(|_, _| ());
-        }
-        let deadline = strong.lock().deadline;
-        let at = strong.clock.tokio(deadline);
-        // Drop the strong reference before sleeping, so that this task does not keep the client alive.
-        drop(strong);
-        tokio::select! {
-            () = timer.notified() => {}
-            () = tokio::time::sleep_until(at) => {}
-        }
     }
 }

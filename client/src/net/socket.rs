@@ -10,8 +10,9 @@ use tokio::net::TcpStream;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 
-use super::{Front, Host, diagnose, tls};
-use crate::core::{ConnectionId, Machine};
+use super::driven::Driven;
+use super::{diagnose, tls};
+use crate::core::ConnectionId;
 use crate::error::ClientError;
 use crate::recognise;
 use crate::resolve::resolve;
@@ -57,13 +58,13 @@ impl Endpoint {
 }
 
 /// One connection of a client.
-pub(super) struct Socket<F: Front> {
-    pub(super) host: Weak<Host<F>>,
+pub(super) struct Socket {
+    pub(super) host: Weak<dyn Driven>,
     pub(super) id: ConnectionId,
     pub(super) endpoint: Endpoint,
 }
 
-impl<F: Front> Socket<F> {
+impl Socket {
     /// Connects within `timeout`, serves the connection until it ends, and reports the reason.
     pub(super) async fn run(self, timeout: Duration, queue: mpsc::Receiver<Bytes>) {
         let this = Arc::new(self);
@@ -152,8 +153,7 @@ impl<F: Front> Socket<F> {
             }
             while let Some(frame) = frames.next_frame().map_err(|error| endpoint.broken(&error))? {
                 *received += 1;
-                let host = self.host.upgrade().ok_or(ClientError::Closed)?;
-                host.with(|front, now| front.machine().frame(now, self.id, frame));
+                self.host.upgrade().ok_or(ClientError::Closed)?.received(self.id, frame);
             }
         }
     }
@@ -169,8 +169,8 @@ impl<F: Front> Socket<F> {
                 }
                 return self.report(&self.endpoint.broken(&error));
             }
-            if let Some(host) = self.host.upgrade().filter(|host| host.counts_writes) {
-                host.with(|front, now| front.machine().written(now, self.id, &frame));
+            if let Some(host) = self.host.upgrade() {
+                host.written(self.id, &frame);
             }
         }
     }

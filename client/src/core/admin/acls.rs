@@ -2,6 +2,7 @@
 
 use kafka_protocol::messages as m;
 use kafka_protocol::messages::{RequestKind, ResponseKind};
+use millrace_types::SortSmall;
 use millrace_types::acl::{Acl, AclFilter, Operation, PatternType, Permission, ResourceType};
 
 use super::read::{check, unexpected};
@@ -65,7 +66,7 @@ pub fn described(response: ResponseKind) -> Result<Vec<Acl>> {
             acls.push(acl(API, codes, [&resource.resource_name, &row.principal, &row.host])?);
         }
     }
-    acls.sort();
+    acls.sort_small();
     Ok(acls)
 }
 

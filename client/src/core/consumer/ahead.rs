@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use millrace_types::{LeaderEpoch, Offset};
+use millrace_types::{CollectSmall, LeaderEpoch, Offset};
 
 use super::{ConsumerCore, Polled};
 use crate::error::Result;
@@ -37,7 +37,7 @@ impl ConsumerCore {
     /// not taken yet.
     pub(super) fn not_returned(&self) -> BTreeMap<TopicPartition, (Offset, LeaderEpoch)> {
         // `collect` keeps the last value per key, so iterating in reverse keeps the first record of each partition.
-        self.ahead.iter().rev().map(|record| (partition(record), (record.offset, record.leader_epoch))).collect()
+        self.ahead.iter().rev().map(|record| (partition(record), (record.offset, record.leader_epoch))).collect_small()
     }
 
     /// Drops the records of partitions that this consumer no longer reads.

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
-use millrace_types::{Instant, Now, Offset};
+use millrace_types::{CollectSmall, Instant, Now, Offset, SortSmall};
 
 use super::ahead;
 use super::commits::Commits;
@@ -108,7 +108,7 @@ impl ConsumerCore {
             return Err(ClientError::State { reason: "unsubscribe before partitions are assigned" });
         }
         self.selection = Selection::Partitions;
-        let kept: BTreeSet<&TopicPartition> = partitions.iter().collect();
+        let kept: BTreeSet<&TopicPartition> = partitions.iter().collect_small();
         self.readers.retain(|partition, _| kept.contains(partition));
         for partition in partitions {
             self.readers.entry(partition.clone()).or_insert_with(|| Reader::new(Stage::Committed));
@@ -133,7 +133,7 @@ impl ConsumerCore {
             return Err(ClientError::State { reason: "give up the assigned partitions before subscribing" });
         }
         let mut topics: Vec<Arc<str>> = topics.iter().map(|topic| Arc::from(*topic)).collect();
-        topics.sort();
+        topics.sort_small();
         topics.dedup();
         self.cancel_leaving();
         if let Some(group) = &mut self.group {

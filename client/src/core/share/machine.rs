@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
-use millrace_types::{Instant, Now};
+use millrace_types::{CollectSmall, Instant, Now, SortSmall};
 
 use super::member::Member;
 use super::outcomes::Outcomes;
@@ -96,7 +96,7 @@ impl ShareCore {
         if self.is_leaving {
             return Err(ClientError::State { reason: "the consumer is still leaving its group" });
         }
-        self.member.subscribe(now.instant, topics.iter().map(|topic| Arc::from(*topic)).collect());
+        self.member.subscribe(now.instant, topics.iter().map(|topic| Arc::from(*topic)).collect_small());
         self.cluster.metadata.want_only(now.instant, self.member.topics.iter().cloned());
         Ok(())
     }
@@ -111,7 +111,7 @@ impl ShareCore {
     #[must_use]
     pub fn assignment(&self) -> Vec<TopicPartition> {
         let mut partitions: Vec<_> = self.assigned().filter_map(|(_, partition)| partition).collect();
-        partitions.sort();
+        partitions.sort_small();
         partitions
     }
 

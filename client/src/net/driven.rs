@@ -1,0 +1,44 @@
+//! The view that a client's tasks have of it, and the task that keeps its time.
+
+use std::sync::{Arc, Weak};
+
+use bytes::Bytes;
+use millrace_types::Instant;
+use tokio::sync::Notify;
+use tokio::task::JoinHandle;
+
+use crate::core::{Cluster, ConnectionId};
+use crate::error::ClientError;
+use crate::wire::FrameReader;
+
+/// The result of a login's task, as a call of the core.
+pub(super) type Report = Box<dyn FnOnce(&mut Cluster, Instant)>;
+
+/// A client without the type of its core, so that the tasks are compiled once for all kinds of clients.
+pub(super) trait Driven: Send + Sync {
+    /// Tells the core that `connection` is established, and registers its writer task `writing`. Returns a frame
+    /// reader, or `None` if the core has closed the connection in the meantime.
+    fn connected(self: Arc<Self>, connection: ConnectionId, writing: &JoinHandle<()>) -> Option<FrameReader>;
+
+    fn received(self: Arc<Self>, connection: ConnectionId, frame: Bytes);
+
+    fn written(self: Arc<Self>, connection: ConnectionId, frame: &Bytes);
+
+    fn closed(self: Arc<Self>, connection: ConnectionId, reason: &ClientError);
+
+    fn task_done(self: Arc<Self>, report: Report);
+
+    /// Advances the core if its deadline has passed. Returns the next deadline, or `None` once the client is shut down.
+    fn tick(self: Arc<Self>) -> Option<tokio::time::Instant>;
+}
+
+/// Advances the state machine at its deadlines, until `host` is dropped or shut down.
+pub(super) async fn keep_time(host: Weak<dyn Driven>, timer: Arc<Notify>) {
+    // `tick` consumes the strong reference, so this task does not keep the client alive while it sleeps.
+    while let Some(at) = host.upgrade().and_then(Driven::tick) {
+        tokio::select! {
+            () = timer.notified() => {}
+            () = tokio::time::sleep_until(at) => {}
+        }
+    }
+}
