@@ -3,6 +3,7 @@
 use std::rc::Rc;
 use std::sync::Arc;
 
+use kafka_protocol::messages::ApiKey;
 use millrace_node::connection::{ConnectionEvent, Origin};
 use millrace_node::host::{ClientSocket, HostedConnection};
 use millrace_node::wire::Frame;
@@ -24,15 +25,22 @@ pub(super) fn serve(local: &Rc<Local>, request: LocalRequest) {
     let Requester { principal, host } = request.requester;
     let origin = Origin { principal, ..Origin::plaintext(Arc::clone(&local.shared.internal_listener), host) };
     let hosted = HostedConnection::new(id, origin, Arc::clone(&local.shared.node));
-    let (reply, response) = oneshot::channel();
-    actix_rt::spawn(forward(response, request.reply, Rc::clone(&mail)));
+    let may_wait =
+        [ApiKey::Produce, ApiKey::Fetch].iter().any(|key| request.frame.starts_with(&(*key as i16).to_be_bytes()));
+    let reply = if may_wait {
+        let (reply, response) = oneshot::channel();
+        actix_rt::spawn(forward(response, request.reply, Rc::clone(&mail)));
+        reply
+    } else {
+        request.reply
+    };
     let caller = LocalCaller { reply: Some(reply), ended: false };
     mail.push(ConnectionEvent::Frame(request.frame));
     turn::start(LocalActor { id, hosted, caller, counted: Counted::new(local) }, mail, local);
 }
 
 /// Passes the response on, or wakes the actor when the caller gives up. A batch that waits for a lock would otherwise
-/// get it for nobody.
+/// get it for nobody, and a long poll would outlive its place among the requests in progress.
 async fn forward(
     response: oneshot::Receiver<Frame>,
     mut reply: oneshot::Sender<Frame>,

@@ -7,13 +7,13 @@ use std::cell::Cell;
 use std::rc::Rc;
 use std::time::Duration;
 
-use actix::{Actor, ActorContext, Context, Handler};
+use actix::{Actor, ActorContext, Context, Handler, Running};
 use millrace_types::Now;
 
 use super::arbiter::Local;
 use super::mail::Mail;
 use super::pace::{Pace, SHARE};
-use super::timers::{Fire, Timers};
+use super::timers::Fire;
 use super::wake::Wake;
 
 /// The maximum number of events in a turn. Then the actor yields to the timers and sockets of its arbiter.
@@ -32,7 +32,7 @@ pub(super) enum After {
 
 /// The part of an actor that differs by the kind of state machine (core) that it runs, such as a replica or a
 /// connection.
-pub(super) trait Behaviour: Unpin + 'static {
+pub(super) trait Behaviour: 'static {
     type Event: 'static;
 
     /// Whether [`Pace`] may postpone the actor's turns.
@@ -41,11 +41,6 @@ pub(super) trait Behaviour: Unpin + 'static {
     /// Whether a turn takes all events that wait at its beginning, however long that lasts. An actor that all others
     /// feed would otherwise fall behind for good when thousands of them run between two of its turns.
     const TAKES_BACKLOG: bool = false;
-
-    /// Returns the queue that has the actor's timer.
-    fn timers(local: &Local) -> &Timers {
-        &local.timers
-    }
 
     /// Returns the next event from an additional source, such as a socket. Called when the actor's event queue is
     /// empty.
@@ -66,9 +61,9 @@ pub(super) trait Behaviour: Unpin + 'static {
 
 /// Starts an actor on the arbiter of the calling thread.
 pub(super) fn start<B: Behaviour>(behaviour: B, mail: Rc<Mail<B::Event>>, local: &Rc<Local>) {
-    let actor =
+    let mut actor =
         CoreActor { behaviour, mail: Rc::clone(&mail), local: Rc::clone(local), long: false, granted: Rc::default() };
-    mail.bind(actor.start().recipient());
+    mail.bind(AnyActor(Box::new(move || actor.wake())).start().recipient());
 }
 
 struct CoreActor<B: Behaviour> {
@@ -127,35 +122,48 @@ impl<B: Behaviour> CoreActor<B> {
         pace.postpone(long, Box::new(wake));
         true
     }
-}
 
-impl<B: Behaviour> Actor for CoreActor<B> {
-    type Context = Context<Self>;
-}
-
-impl<B: Behaviour> Handler<Wake> for CoreActor<B> {
-    type Result = ();
-
-    fn handle(&mut self, _: Wake, context: &mut Self::Context) {
+    fn wake(&mut self) -> Running {
         if self.postpone() {
-            return;
+            return Running::Continue;
         }
         self.mail.woken();
         match self.turn() {
             After::Wait => self.mail.shrink(),
             After::Again => {
-                // Wake the actor from a separate task. A direct wake-up would be handled before the arbiter's other
-                // tasks can run.
                 let mail = Rc::clone(&self.mail);
-                actix_rt::spawn(async move {
-                    tokio::task::yield_now().await;
-                    mail.schedule();
-                });
+                after_others(Box::new(move || mail.schedule()));
             }
             After::Stop => {
-                B::timers(&self.local).forget(self.mail.slot());
-                context.stop();
+                self.mail.slot().forget();
+                return Running::Stop;
             }
+        }
+        Running::Continue
+    }
+}
+
+/// Wakes an actor from a separate task. A direct wake-up would be handled before the arbiter's other tasks can run.
+fn after_others(wake: Box<dyn FnOnce()>) {
+    actix_rt::spawn(async move {
+        tokio::task::yield_now().await;
+        wake();
+    });
+}
+
+/// A [`CoreActor`] without its type, so that the mailbox and the task of an actor are compiled once.
+struct AnyActor(Box<dyn FnMut() -> Running>);
+
+impl Actor for AnyActor {
+    type Context = Context<Self>;
+}
+
+impl Handler<Wake> for AnyActor {
+    type Result = ();
+
+    fn handle(&mut self, _: Wake, context: &mut Self::Context) {
+        if (self.0)() == Running::Stop {
+            context.stop();
         }
     }
 }
