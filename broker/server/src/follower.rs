@@ -1,6 +1,6 @@
 //! Reads files again while the broker runs, so that keys and certificates can be replaced without a restart.
 
-use std::sync::{Arc, OnceLock, Weak};
+use std::sync::{OnceLock, Weak};
 use std::time::Duration;
 
 use crossbeam_channel::{Receiver, RecvTimeoutError, Sender};
@@ -24,12 +24,11 @@ pub(crate) struct Follower(OnceLock<Sender<()>>);
 
 impl Follower {
     /// Starts the thread under the name `name`, unless it runs already. Returns whether this was the first call.
-    pub(crate) fn start(&self, name: &str, value: &Arc<impl Followed>) -> bool {
+    pub(crate) fn start(&self, name: &str, value: Weak<dyn Followed>) -> bool {
         let (running, end) = crossbeam_channel::bounded(0);
         if self.0.set(running).is_err() {
             return false;
         }
-        let value = Arc::downgrade(value);
         if let Err(error) = crate::metrics::spawn(name, move || follow(&value, &end)) {
             tracing::warn!(%error, name, "cannot start a thread: changed keys and certificates need a restart");
         }
@@ -37,7 +36,7 @@ impl Follower {
     }
 }
 
-fn follow(value: &Weak<impl Followed>, end: &Receiver<()>) {
+fn follow(value: &Weak<dyn Followed>, end: &Receiver<()>) {
     let mut reported = None;
     while end.recv_timeout(REREAD) == Err(RecvTimeoutError::Timeout) {
         let Some(value) = value.upgrade() else { return };

@@ -43,7 +43,7 @@ impl Keys {
     /// `Keys` is dropped.
     pub fn follow(&self) {
         if let Some(file) = &self.0
-            && file.follower.start("keys", file)
+            && file.follower.start("keys", Arc::downgrade(file) as _)
         {
             tracing::info!(keys = %file.ring.load(), "loaded the cluster keys");
         }

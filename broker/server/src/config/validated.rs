@@ -13,7 +13,7 @@ use super::peering::Peering;
 use super::{admin, cluster_file, id, kafka_variables, logins, store};
 use crate::logging;
 use crate::net::address::ListenerAddress;
-use crate::tls::peer_stores::PeerStores;
+use crate::tls::peer_certificates::PeerCertificates;
 
 /// The default number of arbiters (threads that serve connections and partitions). With more than two CPU cores, some
 /// are left for storage threads, the admin interface and the kernel's network work.
@@ -65,7 +65,7 @@ pub struct Config {
     /// The keys of `cluster.key.file`.
     pub keys: Keys,
     /// The operator's certificate and CAs for TLS between brokers; `None` if they are derived from the keys.
-    pub(crate) peer_stores: Option<std::sync::Arc<PeerStores>>,
+    pub(crate) peer_certificates: Option<std::sync::Arc<PeerCertificates>>,
     /// Warnings about settings that have no effect. Each says where the setting was made and why it is ignored.
     pub notices: Vec<String>,
     /// The names of Kafka's environment variables that set a key.
@@ -89,7 +89,7 @@ impl Config {
         let monitoring = values.noted("monitoring.listener", admin::monitoring(&broker));
         values.noted("cluster.id", id::check_cluster_id(&broker));
         let keys = values.noted("cluster.key.file", Keys::of(&broker));
-        let peer_stores = values.noted("peer.ssl.keystore.location", PeerStores::load(&broker));
+        let peer_certificates = values.noted("peer.ssl.keystore.location", PeerCertificates::load(&broker));
         let level = logging::check(&broker.value("log.level").unwrap_or_default());
         values.noted("log.level", level);
         let members = members?;
@@ -112,7 +112,7 @@ impl Config {
             members,
             peering: peering?,
             keys: keys?,
-            peer_stores: peer_stores?,
+            peer_certificates: peer_certificates?,
             listeners: listeners?,
             listener_security: security?,
             advertised: advertised?,

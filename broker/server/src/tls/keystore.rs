@@ -10,11 +10,11 @@ use rustls::server::{ClientHello, ParsedCertificate, ResolvesServerCert};
 use rustls::sign::CertifiedKey;
 
 use super::options;
-use super::store::{Source, Store, Text};
+use super::reloaded::{Reloaded, Source, Text};
 
 /// The keystores of a listener. The first is the default, and the others are those of `ssl.sni.keystore.locations`.
 #[derive(Debug)]
-pub(super) struct Keystores(pub(super) Vec<Store<CertifiedKey>>);
+pub(super) struct Keystores(pub(super) Vec<Reloaded<CertifiedKey>>);
 
 impl Keystores {
     pub(super) fn load(config: &BrokerConfig) -> Result<Self, String> {
@@ -25,11 +25,11 @@ impl Keystores {
              key. `millrace secure` creates one",
         )?;
         let key = Source::of(config, "ssl.key.location", "ssl.keystore.key")?;
-        let mut stores = vec![Store::load(std::iter::once(chain).chain(key).collect(), pair)?];
+        let mut keystores = vec![Reloaded::load(std::iter::once(chain).chain(key).collect(), pair)?];
         for path in config.list(FURTHER) {
-            stores.push(Store::load(vec![Source::file(FURTHER, &path)], pair)?);
+            keystores.push(Reloaded::load(vec![Source::file(FURTHER, &path)], pair)?);
         }
-        Ok(Self(stores))
+        Ok(Self(keystores))
     }
 }
 
@@ -49,8 +49,8 @@ impl ResolvesServerCert for Keystores {
     /// default.
     fn resolve(&self, hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
         let name = hello.server_name().filter(|_| self.0.len() > 1).and_then(|name| ServerName::try_from(name).ok());
-        let fitting = name.and_then(|name| self.0.iter().map(Store::current).find(|pair| is_for(pair, &name)));
-        fitting.or_else(|| self.0.first().map(Store::current))
+        let fitting = name.and_then(|name| self.0.iter().map(Reloaded::current).find(|pair| is_for(pair, &name)));
+        fitting.or_else(|| self.0.first().map(Reloaded::current))
     }
 }
 

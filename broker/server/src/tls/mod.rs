@@ -10,9 +10,9 @@ pub(crate) mod handshake;
 mod keystore;
 mod mapping;
 mod options;
-pub(crate) mod peer_stores;
+pub(crate) mod peer_certificates;
+mod reloaded;
 mod server;
-mod store;
 
 use std::sync::Arc;
 

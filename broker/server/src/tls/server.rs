@@ -102,7 +102,7 @@ impl ServerTls {
     /// Reports the expiry of the certificates, and starts the thread that rereads the files. Logging and metrics must
     /// be set up before this call.
     pub fn follow(self: &Arc<Self>) {
-        if self.follower.start("certificates", self) {
+        if self.follower.start("certificates", Arc::<Self>::downgrade(self)) {
             if !self.ignored.is_empty() {
                 let (listener, names) = (&self.listener, self.ignored.join(", "));
                 tracing::warn!(
@@ -120,7 +120,7 @@ impl ServerTls {
         metrics::gauge!(TLS_RELOAD_FAILED, "listener" => self.listener.clone()).set(u8::from(has_failed));
         let (now, mut expiry) = (Clock::start().now().wall, self.expiry.lock());
         if expiry.begin_report(now, has_changed) {
-            let own: Vec<_> = self.keystores.0.iter().flat_map(|store| store.current().cert.clone()).collect();
+            let own: Vec<_> = self.keystores.0.iter().flat_map(|keystore| keystore.current().cert.clone()).collect();
             expiry.report(now, &self.listener, "keystore", &own);
             if let Some(check) = &self.check {
                 let trusted = check.trust.current();
@@ -134,7 +134,8 @@ impl ServerTls {
 impl Followed for ServerTls {
     /// Rereads each store on its own, so that a broken keystore does not delay the removal of a CA.
     fn reread(&self) -> Result<(), String> {
-        let mut results: Vec<_> = self.keystores.0.iter().map(|store| (store.name(), store.reread())).collect();
+        let mut results: Vec<_> =
+            self.keystores.0.iter().map(|keystore| (keystore.name(), keystore.reread())).collect();
         if let Some(check) = &self.check {
             let result = check.trust.reread();
             if result == Ok(true) {

@@ -28,8 +28,9 @@ pub(super) struct Sources {
 
 impl PartialEq for Sources {
     fn eq(&self, other: &Self) -> bool {
-        let stores = |one: &Self| (one.keystore.as_ref().map(Arc::as_ptr), one.truststore.as_ref().map(Arc::as_ptr));
-        self.ring == other.ring && self.name == other.name && stores(self) == stores(other)
+        let certificates =
+            |one: &Self| (one.keystore.as_ref().map(Arc::as_ptr), one.truststore.as_ref().map(Arc::as_ptr));
+        self.ring == other.ring && self.name == other.name && certificates(self) == certificates(other)
     }
 }
 

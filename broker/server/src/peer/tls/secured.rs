@@ -15,7 +15,7 @@ use tokio_rustls::{TlsAcceptor, TlsConnector, TlsStream};
 use super::credentials::{Credentials, Sources};
 use crate::config::{Config, Keys};
 use crate::error::StartError;
-use crate::tls::peer_stores::{PeerStores, broker_in};
+use crate::tls::peer_certificates::{PeerCertificates, broker_in};
 
 /// The size of the buffer below TLS. Without it, rustls would make one system call for every 4 KiB that it reads.
 const READ_BUFFER: usize = 64 << 10;
@@ -32,7 +32,7 @@ struct Shared {
     mode: PeerTlsMode,
     has_login_or_acls: bool,
     keys: Keys,
-    stores: Option<Arc<PeerStores>>,
+    certificates: Option<Arc<PeerCertificates>>,
     name: ArcSwap<CertifiedName>,
     built: ArcSwapOption<Credentials>,
 }
@@ -54,7 +54,7 @@ impl PeerTls {
             mode: config.peering.tls,
             has_login_or_acls: config.has_login_or_acls(),
             keys: config.keys.clone(),
-            stores: config.peer_stores.clone(),
+            certificates: config.peer_certificates.clone(),
             name: ArcSwap::from_pointee(CertifiedName::Newcomer),
             built: ArcSwapOption::empty(),
         }))
@@ -63,7 +63,7 @@ impl PeerTls {
     /// Starts reading the key file and the operator's files again when they change.
     pub(crate) fn follow(&self) {
         self.0.keys.follow();
-        self.0.stores.iter().for_each(PeerStores::follow);
+        self.0.certificates.iter().for_each(PeerCertificates::follow);
     }
 
     /// Makes later handshakes name this broker and its cluster.
@@ -72,7 +72,11 @@ impl PeerTls {
     /// The operator's certificate names another broker.
     pub(crate) fn become_member(&self, id: BrokerId, cluster_id: &str) -> Result<(), StartError> {
         self.0.name.store(Arc::new(CertifiedName::of_member(id, cluster_id)));
-        let own = self.0.stores.as_ref().and_then(|stores| stores.keystore().cert.first().and_then(broker_in));
+        let own = self
+            .0
+            .certificates
+            .as_ref()
+            .and_then(|certificates| certificates.keystore().cert.first().and_then(broker_in));
         match own.filter(|name| !name.is_broker(id, cluster_id)) {
             None => Ok(()),
             Some(name) => Err(StartError::Contradiction(format!(
@@ -97,8 +101,8 @@ impl PeerTls {
 
     fn current(&self) -> io::Result<Arc<Credentials>> {
         let ring = self.keys().ok_or_else(|| io::Error::other("TLS between brokers needs a cluster key"))?;
-        let keystore = self.0.stores.as_deref().map(PeerStores::keystore);
-        let truststore = self.0.stores.as_deref().and_then(PeerStores::truststore);
+        let keystore = self.0.certificates.as_deref().map(PeerCertificates::keystore);
+        let truststore = self.0.certificates.as_deref().and_then(PeerCertificates::truststore);
         let sources = Sources { ring, keystore, truststore, name: self.0.name.load_full() };
         if let Some(built) = self.0.built.load_full().filter(|built| built.sources == sources) {
             return Ok(built);

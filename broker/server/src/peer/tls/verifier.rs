@@ -10,7 +10,7 @@ use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::{CertificateError, DigitallySignedStruct, DistinguishedName, Error, PeerIncompatible, SignatureScheme};
 
-use crate::tls::peer_stores::broker_in;
+use crate::tls::peer_certificates::broker_in;
 
 /// The CAs that this broker trusts.
 #[derive(Debug)]

@@ -13,7 +13,7 @@ use x509_parser::extensions::GeneralName;
 use super::certificate::warn_of_unmarked_roots;
 use super::expiry::Expiry;
 use super::keystore::pair;
-use super::store::{Source, Store, Text, trusted};
+use super::reloaded::{Reloaded, Source, Text, trusted};
 use crate::clock::Clock;
 use crate::error::StartError;
 use crate::follower::{Followed, Follower};
@@ -24,14 +24,14 @@ const LISTENER: &str = "peer";
 
 /// The files of `peer.ssl.keystore.location` and `peer.ssl.truststore.location`.
 #[derive(Debug)]
-pub(crate) struct PeerStores {
-    keystore: Store<CertifiedKey>,
-    truststore: Option<Store<Trust>>,
+pub(crate) struct PeerCertificates {
+    keystore: Reloaded<CertifiedKey>,
+    truststore: Option<Reloaded<Trust>>,
     expiry: Mutex<Expiry>,
     follower: Follower,
 }
 
-impl PeerStores {
+impl PeerCertificates {
     /// Reads the files. Returns `None` if no keystore is configured.
     ///
     /// # Errors
@@ -40,8 +40,9 @@ impl PeerStores {
         let source = |key| config.get(key).filter(|path| !path.trim().is_empty()).map(|path| Source::file(key, path));
         let Some(chain) = source("peer.ssl.keystore.location") else { return Ok(None) };
         let refused = |reason| StartError::ConfigSyntax { place: "TLS between brokers".to_owned(), reason };
-        let keystore = Store::load(std::iter::once(chain).chain(source("peer.ssl.key.location")).collect(), own_pair);
-        let truststore = source("peer.ssl.truststore.location").map(|file| Store::load(vec![file], trusted));
+        let keystore =
+            Reloaded::load(std::iter::once(chain).chain(source("peer.ssl.key.location")).collect(), own_pair);
+        let truststore = source("peer.ssl.truststore.location").map(|file| Reloaded::load(vec![file], trusted));
         Ok(Some(Arc::new(Self {
             keystore: keystore.map_err(refused)?,
             truststore: truststore.transpose().map_err(refused)?,
@@ -57,12 +58,12 @@ impl PeerStores {
 
     /// Returns the trusted CAs, if a truststore is configured. The result is the same allocation until it changes.
     pub(crate) fn truststore(&self) -> Option<Arc<Trust>> {
-        self.truststore.as_ref().map(Store::current)
+        self.truststore.as_ref().map(Reloaded::current)
     }
 
     /// Reports the expiry of the certificates, and starts the thread that rereads the files.
     pub(crate) fn follow(self: &Arc<Self>) {
-        if self.follower.start("certificates", self) {
+        if self.follower.start("certificates", Arc::<Self>::downgrade(self)) {
             self.report(false, false);
         }
     }
@@ -80,10 +81,10 @@ impl PeerStores {
     }
 }
 
-impl Followed for PeerStores {
+impl Followed for PeerCertificates {
     /// Rereads each store on its own, so that a broken keystore does not delay the removal of a CA.
     fn reread(&self) -> Result<(), String> {
-        let results = [self.keystore.reread(), self.truststore.as_ref().map_or(Ok(false), Store::reread)];
+        let results = [self.keystore.reread(), self.truststore.as_ref().map_or(Ok(false), Reloaded::reread)];
         let has_changed = results.contains(&Ok(true));
         if has_changed {
             tracing::info!("the certificates for TLS between brokers have changed");

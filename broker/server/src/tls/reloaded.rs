@@ -95,12 +95,12 @@ pub(super) fn trusted(texts: &[Text<'_>]) -> Result<Trust, String> {
     Ok(trust)
 }
 
-/// Parses the texts of a store's sources, which it gets in their order.
+/// Parses the texts of the sources, which it gets in their order.
 type Parse<T> = fn(&[Text<'_>]) -> Result<T, String>;
 
 /// A keystore or a truststore. Its value is replaced only as a whole, and only by one that is valid (security S18).
 #[derive(Debug)]
-pub(super) struct Store<T> {
+pub(super) struct Reloaded<T> {
     sources: Vec<Source>,
     parse: Parse<T>,
     value: ArcSwap<T>,
@@ -108,7 +108,7 @@ pub(super) struct Store<T> {
     digest: Mutex<Vec<u8>>,
 }
 
-impl<T> Store<T> {
+impl<T> Reloaded<T> {
     pub(super) fn load(sources: Vec<Source>, parse: Parse<T>) -> Result<Self, String> {
         let (texts, digest) = read(&sources)?;
         let value = ArcSwap::from_pointee(parse(&texts)?);
