@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
-use millrace_metadata::config::{broker_key, topic_key};
+use millrace_metadata::config::broker_key;
 use millrace_protocol::conditional::{Fence, LEASE_RANGE_MS};
+use millrace_server::config::duration;
 
 /// Reads bytes per second, with the units of the configuration file and an optional `/s`.
 pub(super) fn bytes_per_second(text: &str) -> Result<u64, &'static str> {
@@ -25,22 +26,16 @@ pub(super) fn user_name(text: &str) -> Result<String, &'static str> {
     Ok(name.to_owned())
 }
 
-/// Reads the time of a lease, with the units of the configuration file. A bare number is refused: it would be seconds
-/// in `--timeout`, and milliseconds in that file.
+/// Reads the time of a lease.
 pub(super) fn ttl(text: &str) -> Result<Duration, &'static str> {
-    let ttl = millis(text).filter(|ms| LEASE_RANGE_MS.contains(ms)).map(|ms| Duration::from_millis(ms.unsigned_abs()));
-    ttl.ok_or("write a time from 100ms to 1d with its unit, such as 30s or 5min")
+    duration(text, &LEASE_RANGE_MS).ok_or("write a time from 100ms to 1d with its unit, such as 30s or 5min")
 }
 
 /// Reads a timeout in seconds. A time with a unit is rounded up.
 pub(super) fn seconds(text: &str) -> Result<u64, &'static str> {
-    let seconds = text.parse().ok().or_else(|| Some(u64::try_from(millis(text)?).ok()?.div_ceil(1_000)));
+    let seconds =
+        text.parse().ok().or_else(|| duration(text, &(1..=i64::MAX))?.as_millis().div_ceil(1_000).try_into().ok());
     seconds.filter(|seconds| (1..=86_400).contains(seconds)).ok_or("write 1 to 86400 seconds, or a time such as 5min")
-}
-
-/// Reads a time that has a unit.
-fn millis(text: &str) -> Option<i64> {
-    topic_key("retention.ms")?.plain(text).ok().filter(|_| text.ends_with(char::is_alphabetic))?.parse().ok()
 }
 
 /// Reads the token and the name of a lock.

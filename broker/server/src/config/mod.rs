@@ -5,6 +5,7 @@
 mod access;
 mod admin;
 mod cluster_file;
+mod duration;
 mod environment;
 mod file;
 mod id;
@@ -26,6 +27,7 @@ mod store;
 pub mod text;
 mod validated;
 
+pub use duration::duration;
 pub use environment::variables;
 pub(crate) use id::own_id;
 pub use keys::Keys;
