@@ -26,6 +26,7 @@ mod transactions;
 use kafka_protocol::messages::ApiKey;
 use metrics::{Counter, Gauge, Histogram};
 use millrace_cluster::sessions::Refusal;
+use millrace_types::SortSmall;
 
 pub(crate) use latencies::Latencies;
 pub use recorder::{Recorder, spawn};
@@ -56,7 +57,7 @@ const TABLES: &[&[Metric]] = &[
 #[must_use]
 pub fn all() -> Vec<Metric> {
     let mut all = TABLES.concat();
-    all.sort_by_key(|metric| metric.name);
+    all.sort_small_by_key(|metric| metric.name);
     all
 }
 

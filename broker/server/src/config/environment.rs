@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use millrace_metadata::config::{broker_keys, listener_key, why_no_effect};
+use millrace_types::{CollectSmall, SortSmall};
 
 use super::Flags;
 use super::layers::{Origin, Values, similar};
@@ -52,14 +53,14 @@ pub(super) fn read(environment: &BTreeMap<String, String>, flags: &Flags, values
     }
     let of_flags = FLAGS.map(|(name, key)| (name.to_owned(), key));
     let keys: BTreeMap<String, &'static str> =
-        broker_keys().map(|key| (variable(PREFIX, key.name), key.name)).chain(of_flags).collect();
+        broker_keys().map(|key| (variable(PREFIX, key.name), key.name)).chain(of_flags).collect_small();
     // Sort by name, so that the messages are deterministic. The order also lets a variable named after a key
     // (`MILLRACE_LOG_DIR`) override the one named after its flag (`MILLRACE_DATA_DIR`).
     let mine: BTreeMap<String, String> = environment
         .clone()
         .into_iter()
         .filter(|(name, _)| name.starts_with(PREFIX) && !OTHERS.contains(&name.as_str()))
-        .collect();
+        .collect_small();
     let mut listeners: Vec<&str> = ["MILLRACE_LISTEN", "MILLRACE_LISTENERS"]
         .iter()
         .filter_map(|name| mine.get(*name))
@@ -123,7 +124,7 @@ pub(super) fn key_of_listener(name: &str, listeners: &[String]) -> Option<String
             Some((ending.len(), key(listener, ending)))
         })
         .collect();
-    named.sort();
+    named.sort_small();
     let splits = rest.rmatch_indices('_').map(|(at, _)| (&rest[..at], &rest[at + 1..]));
     let endings =
         splits.filter(|(_, ending)| ["ssl_", "sasl_", "connections_"].iter().any(|kind| ending.starts_with(kind)));

@@ -7,7 +7,7 @@ use std::fmt;
 use std::str::FromStr;
 
 use millrace_metadata::BrokerRole;
-use millrace_types::BrokerId;
+use millrace_types::{BrokerId, CollectSmall};
 
 use crate::net::address::{AddressError, ListenerAddress};
 
@@ -111,7 +111,7 @@ impl Members {
             host: member.peer.host().to_owned(),
             port: member.peer.port(),
         };
-        millrace_metadata::log::Members::new(self.brokers.iter().map(|(id, one)| (*id, member(one))).collect())
+        millrace_metadata::log::Members::new(self.brokers.iter().map(|(id, one)| (*id, member(one))).collect_small())
     }
 
     /// The address of a broker.

@@ -5,6 +5,8 @@ use std::collections::BTreeSet;
 use std::path::{self, Path};
 use std::sync::Arc;
 
+use millrace_types::CollectSmall;
+
 use super::peer_port;
 use crate::config::{ADMIN_LISTENER, Config, PeerListener};
 use crate::error::StartError;
@@ -35,7 +37,7 @@ fn addresses(config: &Config) -> Result<(), StartError> {
         PeerListener::At(address) => Some(address.listener()),
         PeerListener::Off | PeerListener::Default => None,
     };
-    let resolved = |address: &ListenerAddress| BTreeSet::from_iter(address.resolve().unwrap_or_default());
+    let resolved = |address: &ListenerAddress| address.resolve().into_iter().flatten().collect_small::<BTreeSet<_>>();
     let all = config
         .listeners
         .iter()
