@@ -15,26 +15,11 @@ use millrace_types::Principal;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::sync::Notify;
 
+use super::heads::Heads;
+
 /// The most requests that a client may send ahead of their turn. The HTTP library parses all that fit into its read
 /// buffer. Without this bound, their headers would take more than 10 MB for each connection.
 const PIPELINED_MAX: usize = 32;
-
-/// Every request contains these bytes in its first line.
-const VERSION: &[u8] = b"HTTP/1.";
-
-/// The progress of the search for the next request in the received bytes.
-///
-/// A request is [`VERSION`] and the next empty line. `VERSION` alone would count too many, since headers may contain
-/// it, as in `Via: HTTP/1.1 proxy`.
-#[derive(Debug, Clone, Copy)]
-enum Search {
-    /// The received bytes end with this many bytes of [`VERSION`].
-    Version(usize),
-    /// The search is within a line of a request's head.
-    InLine,
-    /// The search is at the start of a line of a request's head.
-    LineStart,
-}
 
 /// The facts about a connection that its requests need.
 #[derive(Debug)]
@@ -110,31 +95,18 @@ pub(super) struct Wire {
     stream: Box<dyn Stream>,
     pub(super) connection: Rc<Connection>,
     /// `None` if requests are not counted.
-    search: Option<Search>,
+    heads: Option<Heads>,
 }
 
 impl Wire {
     /// If `is_bounded` is set, reading fails when the client sends too many requests ahead.
     pub(super) fn new(stream: Box<dyn Stream>, connection: Rc<Connection>, is_bounded: bool) -> Self {
-        Self { stream, connection, search: is_bounded.then_some(Search::Version(0)) }
+        Self { stream, connection, heads: is_bounded.then(Heads::new) }
     }
 
     fn count_requests(&mut self, received: &[u8]) -> io::Result<()> {
-        let Some(search) = &mut self.search else { return Ok(()) };
-        for byte in received {
-            *search = match (*search, byte) {
-                (Search::Version(matched), _) if VERSION.get(matched) != Some(byte) => {
-                    Search::Version(usize::from(VERSION.first() == Some(byte)))
-                }
-                (Search::Version(matched), _) if matched + 1 < VERSION.len() => Search::Version(matched + 1),
-                (Search::LineStart, b'\n') => {
-                    self.connection.pipelined.update(|count| count + 1);
-                    Search::Version(0)
-                }
-                (Search::InLine, b'\n') | (Search::LineStart, b'\r') => Search::LineStart,
-                _ => Search::InLine,
-            };
-        }
+        let heads = self.heads.as_mut().map_or(0, |heads| heads.count(received));
+        self.connection.pipelined.update(|count| count + heads);
         if self.connection.pipelined.get() > PIPELINED_MAX {
             return Err(io::Error::other("too many pipelined requests"));
         }

@@ -6,6 +6,7 @@
 mod accept;
 mod connection;
 mod handshake;
+mod heads;
 
 use std::net::TcpListener;
 use std::rc::Rc;
