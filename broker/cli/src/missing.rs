@@ -11,7 +11,7 @@ use super::error::CliError;
 pub(super) enum Kind {
     Topic,
     /// The topic of a key-value store.
-    Store,
+    KvStore,
     Group,
 }
 
@@ -19,7 +19,7 @@ impl Kind {
     /// The Kafka error code for a missing topic or group.
     pub(super) fn missing_code(self) -> ErrorCode {
         match self {
-            Self::Topic | Self::Store => ErrorCode::UnknownTopicOrPartition,
+            Self::Topic | Self::KvStore => ErrorCode::UnknownTopicOrPartition,
             Self::Group => ErrorCode::GroupIdNotFound,
         }
     }
@@ -28,7 +28,7 @@ impl Kind {
     /// are only used for a suggestion in an error message.
     async fn names(self, admin: &Admin) -> Vec<String> {
         match self {
-            Self::Topic | Self::Store => {
+            Self::Topic | Self::KvStore => {
                 admin.list_topics().await.unwrap_or_default().into_iter().map(|topic| topic.name).collect()
             }
             Self::Group => admin.list_groups().await.unwrap_or_default().into_iter().map(|group| group.group).collect(),
@@ -40,7 +40,9 @@ impl Kind {
             Self::Topic => {
                 ("topic", "`millrace topic list` lists the topics, `millrace topic create TOPIC` creates one.")
             }
-            Self::Store => ("topic", "`millrace topic list` lists the topics, `millrace kv create TOPIC` creates one."),
+            Self::KvStore => {
+                ("topic", "`millrace topic list` lists the topics, `millrace kv create TOPIC` creates one.")
+            }
             Self::Group => ("group", "`millrace group list` lists the groups."),
         };
         let nearest = nearest(name, known).map(|name| format!("; did you mean {name}?")).unwrap_or_default();

@@ -17,7 +17,7 @@ use serde_json::json;
 
 use super::connect::{Connect, block_on, settle};
 use super::error::CliError;
-use super::{CliResult, store, topic};
+use super::{CliResult, kv_store, topic};
 
 /// Runs the command.
 ///
@@ -51,10 +51,10 @@ async fn create(connect: &Connect, args: &Create) -> Result<(), CliError> {
             return Err(CliError::new(format!("a store needs {key}={needed}")));
         }
     }
-    match store::create(&admin, name, args.replication_factor.unwrap_or(-1), configs).await {
+    match kv_store::create(&admin, name, args.replication_factor.unwrap_or(-1), configs).await {
         // The existing topic may be no store.
         Err(error) if args.if_not_exists && error.code() == Some(ErrorCode::TopicAlreadyExists) => {
-            Ok(store::config(connect, name, Some(0))?.open().await.map(drop)?)
+            Ok(kv_store::config(connect, name, Some(0))?.open().await.map(drop)?)
         }
         outcome => settle(connect, "created", [(name.clone(), outcome.map_err(|error| CliError::about(name, &error)))]),
     }
@@ -72,7 +72,7 @@ async fn write(connect: &Connect, target: &Target, mut write: Write) -> Result<(
 }
 
 async fn open(connect: &Connect, place: &Place) -> Result<Store, CliError> {
-    store::open(connect, &place.topic, place.partition).await
+    kv_store::open(connect, &place.topic, place.partition).await
 }
 
 fn bytes(argument: &OsStr) -> Bytes {

@@ -13,7 +13,7 @@ use super::{DEFAULT_TOPIC, LockArgs};
 use crate::error::CliError;
 use crate::exit_code::{EXIT_FENCED, EXIT_MISSING};
 use crate::printer::while_open;
-use crate::{complain, store};
+use crate::{complain, kv_store};
 
 /// Returns the lock, and a recent uptime before which its lease has not begun. The caller renews it.
 pub(super) async fn acquire(args: &LockArgs) -> Result<(Lock, Duration), CliError> {
@@ -44,6 +44,7 @@ pub(super) async fn acquire(args: &LockArgs) -> Result<(Lock, Duration), CliErro
             return Ok((lock, asked));
         }
         // The lease has begun at an unknown time of the wait. It may even be over, if this process was stopped.
+        // The client's own check does not suffice: unlike the uptime, its clock stops while the machine is suspended.
         match lock.renew().await {
             Ok(()) => return Ok((lock, granted)),
             Err(error) if error.unmet().is_some() => {}
@@ -64,7 +65,7 @@ pub(super) async fn renew(args: &LockArgs, token: i64) -> Result<(), CliError> {
     let store = open(args).await?;
     match store.get(args.name.clone()).await? {
         Some(Entry { key, value, lease: Some(lease), .. }) if lease.token == token => {
-            let renewal = Write::put(key.clone(), value).fenced(key, token).lease(args.ttl.unwrap_or(lease.ttl));
+            let renewal = Write::renew(key, value, args.ttl.unwrap_or(lease.ttl), token);
             store.write([renewal]).await.map(drop).map_err(CliError::of_write)
         }
         other => Err(CliError::with_code(EXIT_FENCED, format!("not renewed: {}", state_of(args, other.as_ref()).1))),
@@ -72,8 +73,7 @@ pub(super) async fn renew(args: &LockArgs, token: i64) -> Result<(), CliError> {
 }
 
 pub(super) async fn release(args: &LockArgs, token: i64) -> Result<(), CliError> {
-    let tombstone = Write::delete(args.name.clone()).fenced(args.name.clone(), token);
-    open(args).await?.write([tombstone]).await.map(drop).map_err(CliError::of_write)
+    open(args).await?.write([Write::release(args.name.clone(), token)]).await.map(drop).map_err(CliError::of_write)
 }
 
 pub(super) async fn show(args: &LockArgs) -> Result<(), CliError> {
@@ -120,7 +120,7 @@ fn state_of(args: &LockArgs, entry: Option<&Entry>) -> (Value, String) {
 }
 
 async fn open(args: &LockArgs) -> Result<Store, CliError> {
-    store::open(&args.connect, &args.topic, args.partition).await
+    kv_store::open(&args.connect, &args.topic, args.partition).await
 }
 
 fn lacks_default(args: &LockArgs, error: &CliError) -> bool {
@@ -136,7 +136,7 @@ async fn open_or_create(args: &LockArgs) -> Result<Store, CliError> {
     let admin = args.connect.admin().await?;
     // Metadata cannot tell the number: it omits brokers that are down, and they still get replicas.
     for replicas in [3, 2, 1] {
-        let created = store::create(&admin, DEFAULT_TOPIC, replicas, Vec::new()).await;
+        let created = kv_store::create(&admin, DEFAULT_TOPIC, replicas, Vec::new()).await;
         match created.as_ref().err().and_then(ClientError::code) {
             Some(ErrorCode::InvalidReplicationFactor) if replicas > 1 => continue,
             Some(ErrorCode::TopicAlreadyExists) => {}
@@ -146,5 +146,5 @@ async fn open_or_create(args: &LockArgs) -> Result<Store, CliError> {
     }
     admin.close().await;
     // Unlike `open`, this waits for brokers that do not know the topic yet.
-    Ok(store::config(&args.connect, DEFAULT_TOPIC, args.partition)?.create().await?)
+    Ok(kv_store::config(&args.connect, DEFAULT_TOPIC, args.partition)?.create().await?)
 }

@@ -9,8 +9,8 @@ use super::line::Form;
 use super::run::{acknowledgement, plain};
 use super::{ProduceArgs, connect};
 use crate::error::CliError;
+use crate::kv_store;
 use crate::missing::Kind;
-use crate::store;
 use crate::values::fence;
 
 /// The fewest bytes that a record takes beside its key and value.
@@ -64,7 +64,7 @@ pub(super) async fn append(args: &ProduceArgs) -> Result<(), CliError> {
     }
     // The records of a single key may go to that key's partition.
     if args.conditions.concern_partition() || records.iter().any(|record| record.key != first.key) {
-        let partition = store::partition(&args.connect, Kind::Topic, &args.topic, first.partition).await?;
+        let partition = kv_store::partition(&args.connect, Kind::Topic, &args.topic, first.partition).await?;
         records.iter_mut().for_each(|record| record.partition = Some(partition));
     }
     let timestamps: Vec<_> = records.iter().map(|record| record.timestamp).collect();

@@ -14,7 +14,7 @@ use super::missing::{Kind, describe_topic};
 /// A holder must notice soon that an outage is over, because its lease runs meanwhile.
 const BACKOFF_MAX: Duration = Duration::from_millis(100);
 
-/// Creates the topic of a store. `replicas` is -1 for the broker's default.
+/// Creates the topic of a key-value store. `replicas` is -1 for the broker's default.
 pub(super) async fn create(
     admin: &Admin,
     name: &str,
@@ -28,9 +28,9 @@ pub(super) async fn create(
     admin.create_topics(&[topic], false).await?.into_iter().try_for_each(|(_, outcome)| outcome)
 }
 
-/// Opens an existing store.
+/// Opens an existing key-value store.
 pub(super) async fn open(connect: &Connect, topic: &str, named: Option<i32>) -> Result<Store, CliError> {
-    let partition = partition(connect, Kind::Store, topic, named).await?;
+    let partition = partition(connect, Kind::KvStore, topic, named).await?;
     Ok(config(connect, topic, Some(partition))?.open().await?)
 }
 
