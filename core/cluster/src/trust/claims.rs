@@ -10,11 +10,13 @@ use super::mode::PeerTlsMode;
 /// DescribeTransactions, ListTransactions, ConsumerGroupDescribe, ShareGroupDescribe and DescribeShareGroupOffsets.
 const DESCRIBING_KEYS: [i16; 11] = [2, 9, 15, 16, 35, 61, 65, 66, 69, 77, 90];
 
-/// Whether `request`, a Kafka request without its length prefix, only reads the state of partitions, groups or
-/// transactions. Brokers relay these in every cluster.
+/// Whether `request`, a Kafka request without its length prefix, has an API that reads the state of partitions,
+/// groups or transactions. All others need [`relays_everything`].
+///
+/// The API alone permits nothing: a ListOffsets can be a read by key, which only a decoder of its body can tell.
 #[must_use]
 #[mutation(RelayAnyRequest => !request.is_empty())]
-pub fn only_describes(request: &[u8]) -> bool {
+pub fn is_describing_api(request: &[u8]) -> bool {
     request.first_chunk::<2>().is_some_and(|key| DESCRIBING_KEYS.contains(&i16::from_be_bytes(*key)))
 }
 

@@ -11,7 +11,7 @@ mod relay;
 #[cfg(test)]
 mod tests;
 
-pub use claims::{only_describes, relays_everything};
+pub use claims::{is_describing_api, relays_everything};
 pub use lobby::Lobby;
 pub use mode::PeerTlsMode;
 pub use name::CertifiedName;
