@@ -212,4 +212,5 @@ fn appending(http: &Http) {
     }
     assert_eq!(column(&append("log", 0, "expected.offset", "1").body["results"], "offset"), [0, 1]);
     assert_eq!(column(&append("plain", 0, "other", "1").body["results"], "offset"), [0, 1]);
+    assert_eq!(column(&append("plain", 0, "fenced.by", "1").body["results"], "offset"), [2, 3]);
 }
