@@ -19,7 +19,7 @@ pub enum Caller {
     GroupCoordinator(i32),
     /// The coordinator that keeps its state in this partition of `__transaction_state`.
     TransactionCoordinator(i32),
-    /// The metadata store.
+    /// The metadata core.
     Metadata,
     /// The state machine that passes on the calls of other brokers.
     Calls,
@@ -110,6 +110,9 @@ pub enum PartitionOp {
     Watch {
         /// The high watermark that the caller has seen.
         beyond: Offset,
+        /// The log start offset that the caller has seen, if it reports that. The offset may rise while the watch is
+        /// on its way.
+        log_start: Option<Offset>,
     },
     /// Move the log start offset up (`DeleteRecords`); `-1` means to the high watermark.
     DeleteRecords {

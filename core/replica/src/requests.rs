@@ -110,7 +110,10 @@ impl Requests {
             (PartitionOp::DescribeProducers, _) => {
                 answer(out, from, PartitionAnswer::Producers(state.log.stored().producers().collect()));
             }
-            (PartitionOp::Watch { beyond }, _) => {
+            (PartitionOp::Watch { log_start: Some(seen), .. }, _) if seen < state.view.log.log_start() => {
+                answer(out, from, PartitionAnswer::Advanced);
+            }
+            (PartitionOp::Watch { beyond, .. }, _) => {
                 // If the high watermark is already above `beyond`, the watch is answered at the end of this step.
                 if !self.watchers.add(from, beyond) {
                     refuse(out, from, ErrorCode::ThrottlingQuotaExceeded);

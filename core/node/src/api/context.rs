@@ -1,5 +1,5 @@
 //! The context passed to a request handler, with methods for calling other cores (replicas, group coordinators and the
-//! metadata store).
+//! metadata core).
 
 use std::sync::Arc;
 
@@ -125,7 +125,7 @@ impl Context<'_> {
     /// The watch belongs to the connection and outlives this request. When it fires,
     /// [`advanced`](super::Waiting::advanced) is called on whichever request is waiting. Returns `false` if the replica
     /// has refused a watch since the last fetch began.
-    pub(crate) fn watch(&mut self, partition: TopicPartition, beyond: Offset) -> bool {
+    pub(crate) fn watch(&mut self, partition: TopicPartition, beyond: Offset, log_start: Option<Offset>) -> bool {
         if self.connection.watches.is_refused(&partition) {
             return false;
         }
@@ -134,7 +134,7 @@ impl Context<'_> {
         }
         let token = self.out.token();
         self.connection.watches.arm(partition, token);
-        self.out.calls.push((token, Call::Partition(partition, PartitionOp::Watch { beyond })));
+        self.out.calls.push((token, Call::Partition(partition, PartitionOp::Watch { beyond, log_start })));
         true
     }
 

@@ -152,7 +152,7 @@ impl<S: Shard> Load<S> {
         let upto = min(high_watermark, self.end);
         if self.next >= upto {
             self.awaited = Some(token);
-            let op = PartitionOp::Watch { beyond: high_watermark };
+            let op = PartitionOp::Watch { beyond: high_watermark, log_start: None };
             out.push(CoordinatorEffect::Call { token, call: Call::Partition(view.partition, op) });
             return Progress::Wait;
         }

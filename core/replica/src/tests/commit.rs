@@ -154,14 +154,14 @@ fn a_deadline_ends_the_wait_but_not_the_write() {
 #[test]
 fn a_watch_fires_once_when_the_high_watermark_passes_it() {
     let mut scene = Scene::held(&[]);
-    let watch = scene.call(PartitionOp::Watch { beyond: 0 });
-    let later = scene.call(PartitionOp::Watch { beyond: 1 });
+    let watch = scene.call(PartitionOp::Watch { beyond: 0, log_start: None });
+    let later = scene.call(PartitionOp::Watch { beyond: 1, log_start: None });
     scene.produce("a");
     assert!(scene.answer(watch).is_none(), "appended is not committed");
     scene.work();
     assert!(matches!(scene.answer(watch), Some(PartitionAnswer::Advanced)));
     assert!(scene.answer(later).is_none());
-    let behind = scene.call(PartitionOp::Watch { beyond: 0 });
+    let behind = scene.call(PartitionOp::Watch { beyond: 0, log_start: None });
     assert!(matches!(scene.answer(behind), Some(PartitionAnswer::Advanced)), "at once");
     scene.produce("b");
     scene.work();
@@ -172,7 +172,7 @@ fn a_watch_fires_once_when_the_high_watermark_passes_it() {
 #[test]
 fn a_cancelled_watch_stays_silent() {
     let mut scene = Scene::new(&[]);
-    let watch = scene.call(PartitionOp::Watch { beyond: 0 });
+    let watch = scene.call(PartitionOp::Watch { beyond: 0, log_start: None });
     scene.cancel(watch);
     scene.produce("a");
     assert!(scene.answer(watch).is_none());

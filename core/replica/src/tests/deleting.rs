@@ -38,8 +38,19 @@ fn a_deletion_is_answered_when_it_is_durable_everywhere() {
 fn a_deletion_wakes_the_fetches_of_an_idle_partition() {
     let mut cluster = Cluster::led(1, 1, LogConfig { retention_ms: -1, ..LogConfig::default() }, 1);
     cluster.write("a");
-    let watch = cluster.call(0, PartitionOp::Watch { beyond: 1 });
+    let watch = cluster.call(0, PartitionOp::Watch { beyond: 1, log_start: None });
     cluster.call(0, PartitionOp::DeleteRecords { before: 1, deadline: Instant::NEVER });
     cluster.run_until("the watch fires", |cluster| cluster.answers.contains_key(&watch));
     assert_eq!(cluster.view(0).log.log_start(), 1);
+}
+
+#[test]
+fn a_watch_that_a_deletion_has_overtaken_fires_at_once() {
+    let mut cluster = Cluster::led(1, 1, LogConfig { retention_ms: -1, ..LogConfig::default() }, 1);
+    cluster.write("a");
+    let deletion = cluster.call(0, PartitionOp::DeleteRecords { before: 1, deadline: Instant::NEVER });
+    cluster.run_until("an answer", |cluster| cluster.answers.contains_key(&deletion));
+    let [current, late] = [1, 0].map(|seen| cluster.call(0, PartitionOp::Watch { beyond: 1, log_start: Some(seen) }));
+    cluster.run_until("the watch fires", |cluster| cluster.answers.contains_key(&late));
+    assert!(!cluster.answers.contains_key(&current));
 }

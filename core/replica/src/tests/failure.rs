@@ -18,7 +18,7 @@ fn a_failed_flush_poisons_the_replica() {
     scene.world.storage.disk.inject(Fault::new(Operation::Flush, 1).on(".log"));
     let first = scene.produce("a");
     let second = scene.produce("b");
-    let watch = scene.call(PartitionOp::Watch { beyond: 1 });
+    let watch = scene.call(PartitionOp::Watch { beyond: 1, log_start: None });
     scene.work();
     for token in [first, second, watch] {
         assert_eq!(scene.failed(token), Some(ErrorCode::KafkaStorageError));
@@ -136,7 +136,7 @@ fn corruption_of_flushed_records_is_never_truncated_silently() {
     let view = next.view(scene.partition);
     assert!(view.leader_epoch().is_some(), "records below are served");
     assert!(view.readable_end() <= 2);
-    next.call(scene.partition, 1, PartitionOp::Watch { beyond: 0 });
+    next.call(scene.partition, 1, PartitionOp::Watch { beyond: 0, log_start: None });
     assert!(matches!(next.answers.remove(&1), Some(PartitionAnswer::Failed(ErrorCode::KafkaStorageError))));
     let mut scene = Scene { world: next, ..scene };
     let token = scene.produce("z");

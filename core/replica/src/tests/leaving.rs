@@ -20,7 +20,7 @@ fn fetches_that_wait_look_again_as_soon_as_the_leader_changes() {
         let followers: Vec<usize> = (0..3).filter(|at| *at != old).collect();
         let watch = |cluster: &mut Cluster, at: usize| {
             let beyond = cluster.view(at).log.high_watermark();
-            cluster.call(at, PartitionOp::Watch { beyond })
+            cluster.call(at, PartitionOp::Watch { beyond, log_start: None })
         };
         let watches: Vec<u64> = (0..3).map(|at| watch(&mut cluster, at)).collect();
         let changes: Vec<u64> = (0..3).map(|at| cluster.view(at).changes()).collect();

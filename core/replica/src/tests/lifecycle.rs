@@ -65,7 +65,7 @@ fn every_restart_has_an_epoch_of_its_own() {
 fn a_stop_drains_and_leaves_a_log_that_opens_clean() {
     let mut scene = Scene::held(&[("flush.messages", "100")]);
     let token = scene.produce("a");
-    let watch = scene.call(PartitionOp::Watch { beyond: 5 });
+    let watch = scene.call(PartitionOp::Watch { beyond: 5, log_start: None });
     scene.world.event(scene.partition, ReplicaEvent::Stop);
     assert_eq!(scene.failed(watch), Some(ErrorCode::NotLeaderOrFollower));
     let late = scene.produce("late");

@@ -85,7 +85,7 @@ fn a_witness_is_not_needed_while_both_live() {
 #[test]
 fn clients_are_refused_and_a_stop_waits_for_pending_writes() {
     let mut cluster = cluster(5);
-    let token = cluster.call(WITNESS, PartitionOp::Watch { beyond: 0 });
+    let token = cluster.call(WITNESS, PartitionOp::Watch { beyond: 0, log_start: None });
     let answer = cluster.answers.remove(&token);
     assert!(matches!(answer, Some(PartitionAnswer::Failed(_))), "{answer:?}");
     cluster.nodes[WITNESS].hold = true;

@@ -119,6 +119,11 @@ impl Outcome {
         }
     }
 
+    /// The log start offset at the time of the read, unless the read has failed.
+    pub(super) fn seen_start(&self) -> Option<Offset> {
+        (self.log_start >= 0).then_some(self.log_start)
+    }
+
     /// Whether there is nothing to return yet: no records, and no final result such as a redirect.
     pub(super) fn is_idle(&self) -> bool {
         self.records.is_empty() && !self.is_final()

@@ -165,7 +165,7 @@ impl Fetching {
         }
         for outcome in &self.outcomes {
             if let Some(partition) = outcome.partition {
-                cx.watch(partition, outcome.seen);
+                cx.watch(partition, outcome.seen, outcome.seen_start());
             }
         }
     }
@@ -231,7 +231,7 @@ impl Fetching {
             if let Some(partition) = outcome.partition {
                 session.resolve(slot, partition);
                 let rests = owned && outcome.is_idle() && outcome.caught_up;
-                if rests && cx.watch(partition, outcome.seen) {
+                if rests && cx.watch(partition, outcome.seen, outcome.seen_start()) {
                     session.rest(slot);
                 }
             }
@@ -270,7 +270,7 @@ impl Waiting for Fetching {
             return self.finish_or_await_leaders(cx);
         }
         if let Some(outcome) = self.outcomes.get(at) {
-            cx.watch(partition, outcome.seen);
+            cx.watch(partition, outcome.seen, outcome.seen_start());
         }
         Ok(Resume::Wait)
     }

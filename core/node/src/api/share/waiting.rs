@@ -232,7 +232,7 @@ impl Sharing {
             part.fetches && part.error == ErrorCode::None && part.position != Some(SharePosition::Withheld)
         });
         for part in readable.clone().filter(|part| part.position != Some(SharePosition::Blocked)) {
-            cx.watch(part.own, part.seen);
+            cx.watch(part.own, part.seen, None);
         }
         if self.wait.is_none() {
             let seen = readable.filter_map(|part| Some((part.own, part.position?))).collect();
