@@ -5,8 +5,11 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicI64, AtomicU64, AtomicUsize};
 
 use millrace_cluster::Directory;
+use millrace_coordinator::Pattern;
+use millrace_metadata::Image;
 use millrace_tier::Reader;
 use millrace_types::Now;
+use parking_lot::Mutex;
 
 use crate::fetch_session::FetchSessions;
 use crate::loggers::Loggers;
@@ -48,6 +51,8 @@ pub struct FrontState {
     warned: AtomicI64,
     /// The number of client connections since the start.
     connections: AtomicU64,
+    /// The last result of [`FrontState::reserved_names`], with the epoch of its metadata. No link exists in epoch 0.
+    reserved: Mutex<(u64, Option<Arc<Pattern>>)>,
 }
 
 impl FrontState {
@@ -71,12 +76,25 @@ impl FrontState {
             tokens: None,
             warned,
             connections: AtomicU64::new(0),
+            reserved: Mutex::default(),
         }
     }
 
     /// Drops cached responses that no request has used since the last call. The host calls it every few seconds.
     pub fn sweep_responses(&self) {
         self.responses.sweep();
+    }
+
+    /// The names that are not created automatically, because the link may be about to mirror them (adoption E7). The
+    /// first promotion frees them, since producers then move here.
+    pub(crate) fn reserved_names(&self, image: &Image) -> Option<Arc<Pattern>> {
+        let (link, mut known) = (image.link()?, self.reserved.lock());
+        if known.0 != image.epoch() {
+            let has_promoted =
+                image.unsorted_topics().any(|topic| image.link_of(topic).is_some() && !topic.is_mirror());
+            *known = (image.epoch(), if has_promoted { None } else { Pattern::new(&link.pattern).ok().map(Arc::new) });
+        }
+        known.1.clone()
     }
 
     /// Counts a new connection, and returns the number of earlier ones.

@@ -1,7 +1,6 @@
 //! The rules of the Kafka front for adopted topics (adoption E4, E7).
 
-use millrace_coordinator::Pattern;
-use millrace_metadata::{Image, Topic};
+use millrace_metadata::Topic;
 use millrace_mutation::mutation;
 use millrace_replica::PartitionView;
 use millrace_types::{ErrorCode, LeaderEpoch, Offset};
@@ -28,12 +27,4 @@ pub(super) fn foreign_end(
         .or_else(|| is_read_only(topic, view).then_some(Offset::MAX))
         .map(Some)
         .ok_or(ErrorCode::NotLeaderOrFollower)
-}
-
-/// The names that are not created automatically, because the link may be about to mirror them. The first promotion
-/// frees them, since producers then move here.
-pub(super) fn reserved_names(image: &Image) -> Option<Pattern> {
-    let link = image.link()?;
-    let has_promoted = image.unsorted_topics().any(|topic| image.link_of(topic).is_some() && !topic.is_mirror());
-    if has_promoted { None } else { Pattern::new(&link.pattern).ok() }
 }

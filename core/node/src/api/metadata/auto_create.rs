@@ -13,7 +13,7 @@ use super::response::{self, Item, Options};
 use crate::api::access::Resource;
 use crate::api::answer::Answered;
 use crate::api::groups::distinct;
-use crate::api::{Context, Resume, Step, Waiting, adopted, metadata_call, mutation_quota};
+use crate::api::{Context, Resume, Step, Waiting, metadata_call, mutation_quota};
 use crate::call::{Answer, Call};
 use crate::deadline;
 use crate::wire::WireError;
@@ -41,7 +41,7 @@ impl Creating {
         let image = cx.image();
         let mut missing: Vec<&StrBytes> = distinct(names.iter().filter(|name| image.topic(name).is_none()));
         if !missing.is_empty()
-            && let Some(reserved) = adopted::reserved_names(&image)
+            && let Some(reserved) = cx.shared.reserved_names(&image)
         {
             missing.retain(|name| is_internal(name) || check_topic_name(name).is_ok() && !reserved.matches(name));
         }
