@@ -199,6 +199,7 @@ fn create_topic(image: &mut Image, record: &TopicRecord) -> Result<(), ApplyErro
         overrides: overrides.clone(),
         settings,
         tiering: TopicTiering::default(),
+        first_generation: 0,
         adopted: None,
     };
     tiering::follow_overrides(image, &mut topic);

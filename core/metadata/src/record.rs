@@ -23,7 +23,7 @@ use crate::chain::ChainHash;
 use crate::entry::{Change, Entry, EntryError, TopicRecord};
 use crate::image::{Image, Local};
 use crate::membership::{Membership, MembershipChange};
-use crate::tiering::{TieringChange, TopicTiering};
+use crate::tiering::{TieringChange, TieringRecord, TopicTiering};
 
 /// The snapshot format version. A reader refuses any other version.
 const FORMAT: u16 = 1;
@@ -269,8 +269,15 @@ fn snapshot_changes(image: &Image) -> impl Iterator<Item = Change> {
 
 /// The state of tiered storage. It must follow the topics, whose creation chooses folders and clears the store's id.
 fn tiering_changes(image: &Image) -> impl Iterator<Item = TieringChange> {
-    let topics = image.unsorted_topics().filter(|topic| topic.tiering != TopicTiering::default());
-    let topics = topics.map(|topic| TieringChange::SetTopic(topic.id, topic.tiering.clone()));
+    let topics =
+        image.unsorted_topics().filter(|topic| topic.tiering != TopicTiering::default() || topic.first_generation > 0);
+    let topics = topics.map(|topic| {
+        let TopicTiering { folder, gone_folder } = topic.tiering.clone();
+        TieringChange::SetTopic(
+            topic.id,
+            TieringRecord { folder, gone_folder, first_generation: topic.first_generation },
+        )
+    });
     let purges = image.tiering.purges.iter().map(|(path, at)| TieringChange::SetPurge(path.clone(), *at));
     topics.chain(purges).chain(image.tiering.store_id.map(TieringChange::SetStore))
 }

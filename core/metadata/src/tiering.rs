@@ -18,15 +18,20 @@ pub struct Folder {
 }
 
 /// The tiering state of one topic.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct TopicTiering {
     /// The folder. A topic has one exactly while `remote.storage.enable` is true.
     pub folder: Option<Box<Folder>>,
     /// The greatest folder that the topic has given up, or 0.
     pub gone_folder: FolderId,
-    /// The generation of each partition's first configuration (rule R15). It is 0 unless the topic was restored or
-    /// adopted.
-    pub first_generation: u32,
+}
+
+/// The stored form of a topic's tiering state, which also carries the topic's first generation.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TieringRecord {
+    pub(crate) folder: Option<Box<Folder>>,
+    pub(crate) gone_folder: FolderId,
+    pub(crate) first_generation: u32,
 }
 
 /// The tiering state of the cluster.
@@ -52,7 +57,7 @@ impl Tiering {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum TieringChange {
     /// Replaces the state of a topic that was just created, by a restore or a snapshot.
-    SetTopic(TopicId, TopicTiering),
+    SetTopic(TopicId, TieringRecord),
     /// Sets the first generation of a mirror that was just created.
     SetGeneration(TopicId, u32),
     /// Sets the id of the store.

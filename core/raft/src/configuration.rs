@@ -1,30 +1,10 @@
 //! The members of a partition. Configurations are stored outside the log, and ordered by their ids. Each change adds or
 //! removes at most one voter (rule R15).
 
-use millrace_types::{LeaderEpoch, Offset};
+use millrace_types::{LeaderEpoch, Offset, restore_epoch};
 
 use crate::identity::ReplicaKey;
 use crate::quorum;
-
-/// The number of epochs reserved for each generation of configurations: generation `g` begins at
-/// `g * EPOCHS_PER_GENERATION`.
-///
-/// A new generation begins when an operator forces a configuration after losing a majority. Nobody knows which epochs
-/// the lost voters have used, so the unused epochs of the old generation are skipped. The number is large enough that
-/// elections never use up a generation's epochs.
-pub(crate) const EPOCHS_PER_GENERATION: LeaderEpoch = 1 << 20;
-
-/// The first generation whose epochs all lie above `epoch`.
-#[must_use]
-pub const fn generation_above(epoch: LeaderEpoch) -> u32 {
-    (epoch / EPOCHS_PER_GENERATION).unsigned_abs() + 1
-}
-
-/// The epoch in which a partition is restored into `generation` (rule B18): the last one before it, or 0.
-#[must_use]
-pub fn restore_epoch(generation: u32) -> LeaderEpoch {
-    (LeaderEpoch::try_from(generation).unwrap_or(LeaderEpoch::MAX).saturating_mul(EPOCHS_PER_GENERATION) - 1).max(0)
-}
 
 /// The role of a voter: with or without records.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]

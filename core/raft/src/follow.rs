@@ -1,9 +1,8 @@
 //! The follower's side of replication: it appends, truncates its log, or resets it (rules R5 to R8).
 
 use millrace_mutation::mutation;
-use millrace_types::{LeaderEpoch, Offset};
+use millrace_types::{LeaderEpoch, Offset, generation_above};
 
-use crate::configuration::generation_above;
 use crate::effect::{Effect, Record};
 use crate::identity::{ReplicaInstance, ReplicaKey};
 use crate::message::{FetchBody, FetchResponse};

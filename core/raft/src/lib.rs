@@ -106,7 +106,7 @@ mod vote_requests;
 mod voting;
 
 pub use compacted::{Compacted, Prefix};
-pub use configuration::{Change, Configuration, ConfigurationId, Voter, VoterRole, generation_above, restore_epoch};
+pub use configuration::{Change, Configuration, ConfigurationId, Voter, VoterRole};
 pub use counters::{Begin, Counters, End};
 pub use effect::{Effect, Record};
 pub use event::Event;

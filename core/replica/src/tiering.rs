@@ -4,11 +4,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use millrace_raft::{Tiers, restore_epoch};
+use millrace_raft::Tiers;
 use millrace_storage::wal::TierState;
 use millrace_storage::{Log, LogError};
 use millrace_tier::{EpochMark, Manifest, Scene, StoreHealth, TierStatus, Trouble, UploadEffect, Uploader};
-use millrace_types::{Instant, Now, Offset, TierSettings, Tiered};
+use millrace_types::{Instant, Now, Offset, TierSettings, Tiered, restore_epoch};
 
 use crate::event::ReplicaEffect;
 use crate::job::DiskJob;

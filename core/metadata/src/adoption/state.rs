@@ -29,6 +29,11 @@ pub struct Link {
     pub cluster_id: String,
 }
 
+impl Link {
+    /// The most addresses of a source.
+    pub const MAX_ADDRESSES: usize = 100;
+}
+
 /// The state of a topic that was created as a mirror. It lasts as long as the topic.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Adopted {

@@ -8,20 +8,21 @@ use millrace_types::{FolderId, TopicId};
 use super::{ApplyError, find};
 use crate::config::TopicSettings;
 use crate::image::Image;
-use crate::tiering::{Folder, TieringChange, cluster_folder, is_enabled};
+use crate::tiering::{Folder, TieringChange, TopicTiering, cluster_folder, is_enabled};
 use crate::topic::Topic;
 
 pub(super) fn apply(image: &mut Image, change: &TieringChange) -> Result<(), ApplyError> {
     match change {
-        TieringChange::SetTopic(id, tiering) => {
+        TieringChange::SetTopic(id, record) => {
             let mut topic = find(image, *id)?;
-            topic.tiering.clone_from(tiering);
-            topic.settings = TopicSettings::with_tiering(&topic.overrides, tiering, &image.layers());
+            topic.tiering = TopicTiering { folder: record.folder.clone(), gone_folder: record.gone_folder };
+            topic.first_generation = record.first_generation;
+            topic.settings = TopicSettings::with_tiering(&topic.overrides, &topic.tiering, &image.layers());
             image.put(topic);
         }
         TieringChange::SetGeneration(id, generation) => {
             let mut topic = find(image, *id)?;
-            topic.tiering.first_generation = *generation;
+            topic.first_generation = *generation;
             image.put(topic);
         }
         TieringChange::SetStore(id) => Arc::make_mut(&mut image.tiering).store_id = Some(*id),

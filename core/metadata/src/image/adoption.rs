@@ -23,6 +23,12 @@ impl Image {
         self.link().filter(|link| link.cluster_id == adopted.source_cluster)
     }
 
+    /// Whether `topic` is a mirror of the link's source.
+    #[must_use]
+    pub fn feeds(&self, topic: &Topic) -> bool {
+        topic.is_mirror() && self.link_of(topic).is_some()
+    }
+
     /// Whether a promoted topic of this name was deleted here. The link does not mirror it again.
     #[must_use]
     pub fn is_retired(&self, name: &str) -> bool {

@@ -12,7 +12,7 @@ use crate::entry::Change;
 use crate::image::Image;
 use crate::name::holds_state;
 use crate::outcome::{CommandResult, ItemError, Outcome};
-use crate::tiering::{Folder, StoreReport, TieringChange, TopicTiering, is_enabled, topic_of_folder};
+use crate::tiering::{Folder, StoreReport, TieringChange, TieringRecord, is_enabled, topic_of_folder};
 use crate::topic_ids::TopicIds;
 
 /// No topic gets a folder while this many purges wait.
@@ -137,7 +137,7 @@ pub(super) fn restore(image: &Image, ids: &mut TopicIds, request: RestoreTopic) 
         (record.id, created.id) = (id, id);
         // The topic is new here, so every later folder gets a greater id than 1.
         let folder = Some(Box::new(Folder { id: 1, path, is_restored: true }));
-        let tiering = TopicTiering { folder, gone_folder: 0, first_generation: generation };
+        let tiering = TieringRecord { folder, gone_folder: 0, first_generation: generation };
         if !validate_only {
             changes = vec![Change::CreateTopic(record), Change::Tiering(TieringChange::SetTopic(id, tiering))];
         }

@@ -6,7 +6,7 @@ mod reassigned;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use millrace_types::{BrokerId, LeaderEpoch, TopicId, TopicPartition};
+use millrace_types::{BrokerId, LeaderEpoch, TopicId, TopicPartition, generation_of};
 
 use crate::adoption::Adopted;
 use crate::config::{Origin, TopicSettings};
@@ -31,13 +31,11 @@ pub struct Topic {
     pub settings: TopicSettings,
     /// The topic's folder in the remote store.
     pub tiering: TopicTiering,
+    /// The generation of each partition's first configuration (rule R15). It is 0 unless the topic was restored or
+    /// adopted.
+    pub first_generation: u32,
     /// The state of a topic that was created as a mirror.
     pub adopted: Option<Arc<Adopted>>,
-}
-
-/// The generation of a leader epoch (rule R15); `None` for -1.
-pub(crate) fn generation_of(epoch: LeaderEpoch) -> Option<u32> {
-    u32::try_from(epoch >> 20).ok()
 }
 
 impl Topic {
@@ -56,7 +54,7 @@ impl Topic {
     /// Whether `epoch` is a leader epoch of the topic's source (rule E4).
     #[must_use]
     pub fn is_foreign(&self, epoch: LeaderEpoch) -> bool {
-        self.adopted.is_some() && generation_of(epoch).is_some_and(|its| its < self.tiering.first_generation)
+        self.adopted.is_some() && epoch >= 0 && generation_of(epoch) < self.first_generation
     }
 
     pub(crate) fn origin(&self) -> Origin {

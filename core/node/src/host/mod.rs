@@ -50,7 +50,6 @@ pub use journal::{JournalWrite, write_journal};
 pub use keeper::is_executor;
 pub use message::{Address, Message, Undeliverable};
 pub use metadata::{HostedMetadata, MetadataInput};
-pub use millrace_raft::{generation_above, restore_epoch};
 pub use opened_log::{LogToOpen, OpenResult};
 pub use partition::HostedPartition;
 pub use remembered::Remembered;

@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use millrace_metadata::Image;
-use millrace_raft::{Configuration, Voter, restore_epoch};
+use millrace_raft::{Configuration, Voter};
 use millrace_storage::{StorageJob, wal};
 use millrace_tier::restore::{Next, RestoreError, Seed};
 use millrace_tier::{Backoff, Call, Lane, Outcome};
-use millrace_types::{Instant, Now, TopicPartition};
+use millrace_types::{Instant, Now, TopicPartition, restore_epoch};
 
 use super::{Host, LogToOpen, Message, MetadataInput, Remembered, WalWrite};
 
@@ -52,7 +52,7 @@ pub(super) fn first_configuration(image: &Image, partition: TopicPartition, vote
 }
 
 fn generation(image: &Image, partition: TopicPartition) -> u32 {
-    image.topic_by_id(partition.topic).map_or(0, |topic| topic.tiering.first_generation)
+    image.topic_by_id(partition.topic).map_or(0, |topic| topic.first_generation)
 }
 
 impl Seeding {

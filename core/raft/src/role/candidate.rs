@@ -1,10 +1,9 @@
 //! The candidate role: the replica has begun an epoch and asks for votes (Raft 5.2).
 
 use millrace_mutation::mutation;
-use millrace_types::{Instant, LeaderEpoch};
+use millrace_types::{Instant, LeaderEpoch, first_epoch, generation_of};
 
 use super::Votes;
-use crate::configuration::EPOCHS_PER_GENERATION;
 use crate::state::State;
 
 /// The state of a candidate.
@@ -44,12 +43,6 @@ impl Candidate {
     }
 }
 
-/// Returns the start of the epoch range reserved for `generation`. Generation 0 starts at epoch 0, although its first
-/// leader has epoch 1.
-fn first_epoch(generation: u32) -> LeaderEpoch {
-    LeaderEpoch::try_from(generation).unwrap_or(LeaderEpoch::MAX).saturating_mul(EPOCHS_PER_GENERATION)
-}
-
 impl State {
     /// Returns the epoch for a new election, normally the current epoch plus one.
     ///
@@ -75,7 +68,7 @@ impl State {
     /// The newest configuration generation that this replica knows of. Each generation has its own range of epochs, so
     /// the current epoch can reveal a generation whose configuration has not arrived yet.
     pub(crate) fn newest_generation(&self) -> u32 {
-        let seen = u32::try_from(self.epoch() / EPOCHS_PER_GENERATION).unwrap_or(0);
+        let seen = generation_of(self.epoch());
         self.configuration().id.generation.max(seen)
     }
 }

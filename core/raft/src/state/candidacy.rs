@@ -3,10 +3,9 @@
 use std::time::Duration;
 
 use millrace_mutation::mutation;
-use millrace_types::{Instant, Random};
+use millrace_types::{Instant, Random, restore_epoch};
 
 use super::State;
-use crate::configuration::restore_epoch;
 use crate::identity::ReplicaKey;
 use crate::message::VoteRequest;
 use crate::settings::UncleanRecovery;

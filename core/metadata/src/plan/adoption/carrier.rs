@@ -5,6 +5,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use millrace_types::CollectSmall;
+
 use super::mirrors;
 use crate::adoption::MirrorTopic;
 use crate::config::{Key, TOPIC_KEYS};
@@ -54,7 +56,7 @@ impl<'a> Carrier<'a> {
     #[must_use]
     pub fn new(image: &'a Image) -> Self {
         let row = |key: &'static Key| (key.name, (key, image.layers().topic_value(&Configs::new(), key.name)));
-        Self { image, keys: TOPIC_KEYS.iter().map(row).collect() }
+        Self { image, keys: TOPIC_KEYS.iter().map(row).collect_small() }
     }
 
     /// Sorts the `effective` values of the source's topic `name`, which has `replicas` replicas there.
@@ -167,7 +169,7 @@ fn of_link(configs: &Configs) -> impl Iterator<Item = (&String, &String)> {
 /// Joins the link's keys of `carried` with the operator's keys of `topic`.
 pub(super) fn with_own_keys(carried: &Configs, topic: Option<&Topic>) -> Configs {
     let own = topic.into_iter().flat_map(|topic| &topic.overrides).filter(|(key, _)| why_own(key).is_some());
-    of_link(carried).chain(own).map(|(key, value)| (key.clone(), value.clone())).collect()
+    of_link(carried).chain(own).map(|(key, value)| (key.clone(), value.clone())).collect_small()
 }
 
 /// Refuses a client's `new` overrides of a mirror if they change a key of the link.

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use millrace_types::{ErrorCode, TopicId};
+use millrace_types::{ErrorCode, TopicId, generation_of};
 
 use super::carrier::{replication_factor, with_own_keys};
 use super::{Refused, conflict, invalid};
@@ -18,7 +18,7 @@ use crate::plan::create_topics::Draft;
 use crate::plan::tiering::MAX_GENERATION;
 use crate::plan::{create_partitions, topic_config};
 use crate::tiering::TieringChange;
-use crate::topic::{Topic, generation_of};
+use crate::topic::Topic;
 use crate::topic_ids::TopicIds;
 
 /// No mirror is created while the link remembers this many deleted topics.
@@ -51,7 +51,7 @@ pub(super) fn follow(
 /// Whether `topic` is the link's mirror of `source`, and not of an earlier topic of that name.
 pub(super) fn is_fed(image: &Image, topic: &Topic, source: &MirrorTopic) -> bool {
     let known = topic.adopted.as_ref().and_then(|adopted| adopted.source_id);
-    topic.is_mirror() && image.link_of(topic).is_some() && known.zip(source.source_id).is_none_or(|(a, b)| a == b)
+    image.feeds(topic) && known.zip(source.source_id).is_none_or(|(a, b)| a == b)
 }
 
 /// Adds partitions and changes settings. A refusal of one does not hold back the other.
@@ -77,8 +77,8 @@ pub(super) fn place(
 ) -> Outcome<(TopicRecord, u32)> {
     let image = draft.image;
     // The public id can outlast a recopy, and clients ignore lower epochs of a topic that they know.
-    let former = old.map_or(0, |old| old.tiering.first_generation);
-    let generation = former.max(generation_of(source.leader_epoch).unwrap_or(0)) + 1;
+    let former = old.map_or(0, |old| old.first_generation);
+    let generation = former.max(generation_of(source.leader_epoch)) + 1;
     if generation > MAX_GENERATION {
         return conflict(format!("No leader epochs are left above the source's epoch {}.", source.leader_epoch));
     }

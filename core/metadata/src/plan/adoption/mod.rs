@@ -18,7 +18,6 @@ use crate::topic_ids::TopicIds;
 
 /// The longest name, address or cluster id of a link, in bytes.
 const MAX_TEXT_LEN: usize = 300;
-const MAX_ADDRESSES: usize = 100;
 const MAX_PATTERN_LEN: usize = 16 << 10;
 
 /// A broker of an earlier release would stop at the first entry of adoption.
@@ -68,8 +67,8 @@ pub fn check_link(image: &Image, link: &Link) -> Outcome<()> {
         Err(ItemError::new(ErrorCode::UnsupportedVersion, NOT_FINALIZED))
     } else if !addresses.iter().chain([name, cluster_id]).all(is_text) {
         invalid(format!("A link's name, addresses and cluster id must each have 1 to {MAX_TEXT_LEN} printable bytes."))
-    } else if !(1..=MAX_ADDRESSES).contains(&addresses.len()) {
-        invalid(format!("A link needs 1 to {MAX_ADDRESSES} addresses."))
+    } else if !(1..=Link::MAX_ADDRESSES).contains(&addresses.len()) {
+        invalid(format!("A link needs 1 to {} addresses.", Link::MAX_ADDRESSES))
     } else if pattern.len() > MAX_PATTERN_LEN {
         invalid(format!("The pattern of topics must not be longer than {MAX_PATTERN_LEN} bytes."))
     } else if cluster_id == image.cluster_id() {
@@ -90,7 +89,7 @@ fn set_link(image: &Image, link: Link) -> Outcome<Vec<Change>> {
 }
 
 fn end(image: &Image, keep_mirrors: bool) -> Outcome<Vec<Change>> {
-    let mut mirrors = image.topics().filter(|topic| topic.is_mirror() && image.link_of(topic).is_some());
+    let mut mirrors = image.topics().filter(|topic| image.feeds(topic));
     match mirrors.next() {
         Some(first) if !keep_mirrors => conflict(format!(
             "The link still has {} mirror(s), such as '{}'. Promote them, or add --keep-mirrors.",

@@ -185,7 +185,7 @@ fn a_recopy_replaces_the_named_topic_once() {
         assert!(cluster.adopt(recopy).unwrap_err().contains("meantime"));
         let new = cluster.image.topic_by_public_id(old.public_id()).unwrap();
         assert!(new.id != old.id && new.is_mirror() && new.settings.tier.is_some());
-        assert_eq!((new.tiering.first_generation, cluster.image.epoch()), (generation, epoch + 1));
+        assert_eq!((new.first_generation, cluster.image.epoch()), (generation, epoch + 1));
     }
 }
 

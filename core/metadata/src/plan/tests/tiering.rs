@@ -176,10 +176,17 @@ fn a_restore_takes_only_the_folder_of_a_topic_that_is_unknown_here() {
     set(&mut cluster, "t", "retention.ms=5").unwrap();
     assert!(settings(&cluster).tier.is_some_and(|tier| tier.is_restored && tier.path == OLD));
     set(&mut cluster, "t", OFF).unwrap();
-    assert_eq!(cluster.image.topic("t").unwrap().tiering.first_generation, 3);
+    assert_eq!(cluster.image.topic("t").unwrap().first_generation, 3);
 }
 
 #[test]
 fn any_cluster_id_gives_one_part_of_a_path() {
     assert_eq!(cluster_folder("../a_B-1 ="), "=2E=2E=2Fa_B-1=20=3D/");
+}
+
+#[test]
+fn the_first_generation_is_stored_beside_the_folder() {
+    let stored = r#"{"folder":null,"gone_folder":2,"first_generation":3}"#;
+    let record: crate::tiering::TieringRecord = serde_json::from_str(stored).unwrap();
+    assert_eq!((record.first_generation, serde_json::to_string(&record).unwrap().as_str()), (3, stored));
 }
