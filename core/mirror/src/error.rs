@@ -2,8 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use millrace_ask::Cause;
 use millrace_client::ClientError;
 use millrace_metadata::ItemError;
+use millrace_types::ErrorCode;
 use millrace_types::acl::Operation;
 
 /// The result of a job, or of one of its requests.
@@ -39,6 +41,16 @@ impl Error {
 
     pub(crate) fn refused(condition: String) -> Self {
         Self::Refused(vec![condition])
+    }
+}
+
+impl Cause for Error {
+    fn may_pass(&self) -> bool {
+        match self {
+            Self::Source(error) => error.may_pass(),
+            Self::Here(error) => error.code == ErrorCode::RequestTimedOut,
+            Self::Forbidden(..) | Self::Invalid(_) | Self::NoLink | Self::Refused(_) => false,
+        }
     }
 }
 

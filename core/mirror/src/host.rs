@@ -1,32 +1,16 @@
 //! The services that the async jobs need. Every future ends within a time limit of its host.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use futures_util::future::LocalBoxFuture;
-use kafka_protocol::messages::{RequestKind, ResponseKind};
-use millrace_client::ClientError;
-use millrace_client::core::raw::Target;
+use millrace_ask::Clock;
 use millrace_cluster::calls::{RoutedAnswer, RoutedCall};
 use millrace_metadata::{Command, CommandResult, Image};
-use millrace_types::Now;
 
 use crate::report::Reports;
 
-/// The brokers of a cluster.
-pub trait Brokers {
-    /// Sends a request once. A broker can be the target after a Metadata response has named it.
-    fn ask(&self, to: Target, request: RequestKind) -> LocalBoxFuture<'_, Result<ResponseKind, ClientError>>;
-}
-
 /// This cluster, from one of its brokers.
-pub trait Here {
-    /// The present time.
-    fn now(&self) -> Now;
-
-    /// Waits.
-    fn sleep(&self, time: Duration) -> LocalBoxFuture<'_, ()>;
-
+pub trait Here: Clock {
     /// This broker's metadata.
     fn image(&self) -> Arc<Image>;
 

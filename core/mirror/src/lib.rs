@@ -2,6 +2,7 @@
 //!
 //! Nothing here has a socket, clock or thread. The [`follower`] is a core. The other jobs are long sequences of
 //! requests, so they are async functions over the traits of [`host`], which the simulator polls in its own order.
+//! Their futures are boxed, so that they are compiled here and not in each host.
 
 mod change;
 pub mod compare;

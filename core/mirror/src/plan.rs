@@ -1,5 +1,8 @@
 //! Lists the effects of a link without changing anything, and starts a link (rule E1).
 
+use futures_util::future::LocalBoxFuture;
+use millrace_ask::Brokers;
+use millrace_client::ClientConfig;
 use millrace_client::core::raw::Target;
 use millrace_metadata::adoption::{AdoptionCommand, FenceAcl, Link, MirrorTopic};
 use millrace_metadata::security::{Authorizer, super_users};
@@ -10,7 +13,7 @@ use crate::change::scope::{Scope, compile, returned};
 pub use crate::change::topics::LeftOut;
 use crate::change::{propose, security, topics};
 use crate::error::{Error, Result, lines, some_of};
-use crate::host::{Brokers, Here};
+use crate::host::Here;
 use crate::source::{self, Cluster};
 
 /// With a lower `delete.retention.ms`, a first copy may well stop as stale (rule E8).
@@ -68,55 +71,76 @@ pub struct PlannedTopic {
     pub bytes: Option<u64>,
 }
 
-/// Reads the source, and lists the effects of a link to it.
-pub async fn plan(source: &dyn Brokers, here: &dyn Here, pattern: &str) -> Result<Plan> {
-    compile(pattern)?;
-    let cluster = source::cluster_with_operations(source).await?;
-    let scope = Scope::new(here, &cluster.id, pattern)?;
-    check_link(&scope.image, &link("plan", &["plan".to_owned()], pattern, &cluster.id))?;
-    let mut plan = Plan {
-        cluster_id: cluster.id.clone(),
-        brokers: cluster.brokers.len(),
-        existing: scope.existing(&cluster),
-        not_carried: NOT_CARRIED.map(str::to_owned).into(),
-        ..Plan::default()
-    };
-    let names = scope.followed(&cluster);
-    let mut errors = plan.add_topics(source, &scope, &cluster, &names).await?;
-    let (groups, unread) = source::groups_in_use(source, &cluster, &names).await;
-    plan.groups = groups.iter().filter(|group| !group.offsets.is_empty()).count();
-    errors.extend(unread);
-    errors.extend(plan.add_acls(source, &scope).await.err());
-    errors.extend(source::quotas(source).await.map(|all| plan.quotas = all.map_or(0, |all| all.len())).err());
-    errors.extend(security::missing_users(source, &scope.image).await.map(|users| plan.missing_users = users).err());
-    let (forbidden, others): (Vec<_>, Vec<_>) = errors.iter().partition(|error| matches!(error, Error::Forbidden(..)));
-    plan.missing_permissions = lines(forbidden);
-    plan.warnings.extend(lines(others));
-    plan.warnings.extend(looks_like_glob(pattern));
-    plan.warnings.extend(returned(scope.image.topics().filter(|topic| scope.has_adopted(topic))));
-    if cluster.topics.is_empty() && !plan.missing_permissions.is_empty() {
-        let text = "the link's user sees no topic at the source: it needs the permissions READ and DESCRIBE_CONFIGS";
-        plan.obstacles = std::iter::once(text.to_owned()).chain(plan.missing_permissions.clone()).collect();
-    } else if names.is_empty() && plan.existing.is_empty() {
-        plan.warnings.push(format!("no topic to mirror matches {pattern:?}, or the link's user lacks DESCRIBE on it"));
+/// Checks the addresses of a source, before anything connects to them.
+pub fn check_addresses(addresses: &[String]) -> Result<()> {
+    if !(1..=Link::MAX_ADDRESSES).contains(&addresses.len()) {
+        return Err(Error::Invalid(format!("name 1 to {} addresses of the source", Link::MAX_ADDRESSES)));
     }
-    Ok(plan)
+    addresses.iter().try_for_each(|address| match ClientConfig::new(address).validate() {
+        Ok(()) if !address.contains([',', ' ']) => Ok(()),
+        // The client's message tells where the protocol belongs.
+        Err(error) if address.contains("://") => Err(Error::Invalid(error.to_string())),
+        _ => Err(Error::Invalid(format!("the address `{address:.300}` is not of the form HOST:PORT"))),
+    })
+}
+
+/// Reads the source, and lists the effects of a link to it.
+pub fn plan<'a>(source: &'a dyn Brokers, here: &'a dyn Here, pattern: &'a str) -> LocalBoxFuture<'a, Result<Plan>> {
+    Box::pin(async move {
+        compile(pattern)?;
+        let cluster = source::cluster_with_operations(source).await?;
+        let scope = Scope::new(here, &cluster.id, pattern)?;
+        check_link(&scope.image, &link("plan", &["plan".to_owned()], pattern, &cluster.id))?;
+        let mut plan = Plan {
+            cluster_id: cluster.id.clone(),
+            brokers: cluster.brokers.len(),
+            existing: scope.existing(&cluster),
+            not_carried: NOT_CARRIED.map(str::to_owned).into(),
+            ..Plan::default()
+        };
+        let names = scope.followed(&cluster);
+        let mut errors = plan.add_topics(source, &scope, &cluster, &names).await?;
+        let (groups, unread) = source::groups_in_use(source, &cluster, &names).await;
+        plan.groups = groups.iter().filter(|group| !group.offsets.is_empty()).count();
+        errors.extend(unread);
+        errors.extend(plan.add_acls(source, &scope).await.err());
+        errors.extend(source::quotas(source).await.map(|all| plan.quotas = all.map_or(0, |all| all.len())).err());
+        errors
+            .extend(security::missing_users(source, &scope.image).await.map(|users| plan.missing_users = users).err());
+        let (forbidden, others): (Vec<_>, Vec<_>) =
+            errors.iter().partition(|error| matches!(error, Error::Forbidden(..)));
+        plan.missing_permissions = lines(forbidden);
+        plan.warnings.extend(lines(others));
+        plan.warnings.extend(looks_like_glob(pattern));
+        plan.warnings.extend(returned(scope.image.topics().filter(|topic| scope.has_adopted(topic))));
+        if cluster.topics.is_empty() && !plan.missing_permissions.is_empty() {
+            let text =
+                "the link's user sees no topic at the source: it needs the permissions READ and DESCRIBE_CONFIGS";
+            plan.obstacles = std::iter::once(text.to_owned()).chain(plan.missing_permissions.clone()).collect();
+        } else if names.is_empty() && plan.existing.is_empty() {
+            plan.warnings
+                .push(format!("no topic to mirror matches {pattern:?}, or the link's user lacks DESCRIBE on it"));
+        }
+        Ok(plan)
+    })
 }
 
 /// Creates or changes the link, unless its plan has an obstacle.
-pub async fn start(
-    source: &dyn Brokers,
-    here: &dyn Here,
-    name: &str,
-    addresses: &[String],
-    pattern: &str,
-) -> Result<Plan> {
-    let plan = plan(source, here, pattern).await?;
-    if !plan.obstacles.is_empty() {
-        return Err(Error::Refused(plan.obstacles));
-    }
-    propose(here, AdoptionCommand::Link(link(name, addresses, pattern, &plan.cluster_id))).await?;
-    Ok(plan)
+pub fn start<'a>(
+    source: &'a dyn Brokers,
+    here: &'a dyn Here,
+    name: &'a str,
+    addresses: &'a [String],
+    pattern: &'a str,
+) -> LocalBoxFuture<'a, Result<Plan>> {
+    Box::pin(async move {
+        let plan = plan(source, here, pattern).await?;
+        if !plan.obstacles.is_empty() {
+            return Err(Error::Refused(plan.obstacles));
+        }
+        propose(here, AdoptionCommand::Link(link(name, addresses, pattern, &plan.cluster_id))).await?;
+        Ok(plan)
+    })
 }
 
 fn link(name: &str, addresses: &[String], pattern: &str, cluster_id: &str) -> Link {

@@ -7,4 +7,4 @@ pub(crate) mod security;
 pub(crate) mod sweep;
 pub(crate) mod topics;
 
-pub(crate) use self::propose::propose;
+pub(crate) use self::propose::{propose, raise_epoch};

@@ -1,14 +1,24 @@
 //! Hands the source's offsets to our coordinators (rule E10).
 
-use millrace_cluster::calls::{RoutedAnswer, RoutedCall};
+use millrace_ask::{Failure, Patience, routed, together};
+use millrace_cluster::calls::RoutedCall;
 use millrace_coordinator::{Import, Imported};
 use millrace_metadata::{CONSUMER_OFFSETS, Command, CommandResult, Image, ItemError};
-use millrace_types::{ErrorCode, Instant, Offset, TopicPartition};
+use millrace_types::{ErrorCode, Offset, TopicPartition};
 
 use crate::error::{Error, Result};
 use crate::host::Here;
-use crate::source::{Group, together};
+use crate::source::Group;
 use crate::timing::Timing;
+
+/// The codes with which a coordinator refuses an import for good.
+const REFUSALS: [(ErrorCode, &str); 5] = [
+    (ErrorCode::InconsistentGroupProtocol, "a group of another kind has its id here"),
+    (ErrorCode::GroupMaxSizeReached, "its coordinator here is full"),
+    (ErrorCode::PolicyViolation, "its coordinator here is full"),
+    (ErrorCode::OffsetMetadataTooLarge, "their metadata do not fit into a record of __consumer_offsets"),
+    (ErrorCode::FencedStateEpoch, "a later read has overtaken them"),
+];
 
 /// Imports the offsets of `groups`, and returns a result for each group that has any. The result has the group's id
 /// if the group keeps an offset that it has committed here.
@@ -37,40 +47,31 @@ pub(crate) async fn import(
     {
         return vec![Err(error.into())];
     }
-    let deadline = here.now().instant.after(timing.patience);
-    together(imports.map(|(group, import)| send(here, timing, deadline, group, import))).await
+    let patience = Patience::new(here, timing.patience);
+    together(imports.map(|(group, import)| send(here, patience, group, import))).await
 }
 
 pub(super) async fn send(
     here: &dyn Here,
-    timing: Timing,
-    deadline: Instant,
+    patience: Patience<'_>,
     group: &str,
     import: Import,
 ) -> Result<Option<String>> {
     let call = RoutedCall::Import { group: group.into(), body: import.encode() };
-    let failure = |cause: &str| format!("the offsets of group {group} cannot be imported: {cause}");
-    loop {
-        let code = match here.call(call.clone()).await {
-            RoutedAnswer::Failed(code) => code,
-            RoutedAnswer::Data(body) if Imported::decode(&body).is_ok_and(|done| !done.kept.is_empty()) => {
-                return Ok(Some(group.to_owned()));
-            }
-            _ => return Ok(None),
+    let refusals = REFUSALS.map(|(code, _)| code);
+    let failure =
+        match routed(&|call| here.call(call), patience, call, &refusals, |body| Imported::decode(&body).ok()).await {
+            Ok(imported) => return Ok((!imported.kept.is_empty()).then(|| group.to_owned())),
+            Err(failure) => failure,
         };
-        let cause = match code {
-            ErrorCode::InconsistentGroupProtocol => "a group of another kind has its id here",
-            ErrorCode::GroupMaxSizeReached | ErrorCode::PolicyViolation => "its coordinator here is full",
-            ErrorCode::OffsetMetadataTooLarge => "their metadata do not fit into a record of __consumer_offsets",
-            ErrorCode::FencedStateEpoch => {
-                return Err(ItemError::new(code, failure("a later read has overtaken them")).into());
-            }
-            _ if here.now().instant >= deadline => return Err(ItemError::new(code, failure(&code.to_string())).into()),
-            _ => {
-                here.sleep(timing.poll).await;
-                continue;
-            }
-        };
-        return Err(Error::refused(failure(cause)));
-    }
+    let (outcome, code) = match failure {
+        Failure::Refused(code) => ("cannot be imported", code),
+        Failure::Unknown(code) => ("may not have been imported", code),
+    };
+    let text = |cause: &str| format!("the offsets of group {group} {outcome}: {cause}");
+    Err(match REFUSALS.iter().find(|(known, _)| *known == code) {
+        Some((ErrorCode::FencedStateEpoch, cause)) => ItemError::new(code, text(cause)).into(),
+        Some((_, cause)) => Error::refused(text(cause)),
+        None => ItemError::new(code, text(&code.to_string())).into(),
+    })
 }

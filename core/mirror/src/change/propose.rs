@@ -1,8 +1,10 @@
 //! Changes the metadata.
 
+use std::sync::Arc;
+
 use millrace_metadata::adoption::AdoptionCommand;
-use millrace_metadata::{Command, CommandResult, ItemError};
-use millrace_types::ErrorCode;
+use millrace_metadata::{Command, CommandResult, ItemError, Topic};
+use millrace_types::{ErrorCode, Timestamp};
 
 use crate::error::{Error, Result, some_of};
 use crate::host::Here;
@@ -19,6 +21,17 @@ pub(crate) async fn propose(here: &dyn Here, command: AdoptionCommand) -> Result
         }
         _ => Ok(()),
     }
+}
+
+/// Gives the next read of the source a later epoch than all reads so far.
+///
+/// Any entry does that. The least one that brokers of all releases know raises the time at which a mirror was level: to
+/// `level_at` if the caller knows such a time, and by at least a millisecond.
+pub(crate) async fn raise_epoch(here: &dyn Here, mirrors: &[Arc<Topic>], level_at: Option<Timestamp>) -> Result<()> {
+    let note = |topic: &Arc<Topic>| {
+        Some((topic.id, topic.adopted.as_ref()?.level_at.saturating_add(1).max(level_at.unwrap_or(0))))
+    };
+    propose(here, AdoptionCommand::Level(mirrors.iter().take(1).filter_map(note).collect())).await
 }
 
 /// Runs `commands` in order. A refused item does not hold back later commands.

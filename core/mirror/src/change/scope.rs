@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
+use millrace_coordinator::Pattern;
 use millrace_metadata::adoption::Reading;
 use millrace_metadata::{Image, SCHEMAS, Topic, is_internal, is_reserved};
-use regex_lite::Regex;
 
 use crate::error::{Error, Result, some_of};
 use crate::host::Here;
@@ -14,7 +14,7 @@ use crate::source::Cluster;
 pub(crate) struct Scope {
     pub(crate) image: Arc<Image>,
     pub(crate) reading: Reading,
-    pattern: Regex,
+    pattern: Pattern,
 }
 
 impl Scope {
@@ -43,7 +43,7 @@ impl Scope {
     pub(crate) fn follows(&self, name: &str) -> bool {
         match self.image.topic(name) {
             Some(topic) => topic.is_mirror() && self.has_adopted(topic),
-            None => self.pattern.is_match(name) && !self.image.is_retired(name),
+            None => self.pattern.matches(name) && !self.image.is_retired(name),
         }
     }
 
@@ -55,15 +55,13 @@ impl Scope {
     /// The topics of `cluster` that match the pattern, but whose names are taken here.
     pub(crate) fn existing(&self, cluster: &Cluster) -> Vec<String> {
         let is_taken = |name| self.image.topic(name).is_some_and(|topic| !self.has_adopted(topic));
-        ordinary(cluster).filter(|name| is_taken(*name) && self.pattern.is_match(name)).map(str::to_owned).collect()
+        ordinary(cluster).filter(|name| is_taken(*name) && self.pattern.matches(name)).map(str::to_owned).collect()
     }
 }
 
-/// Compiles a pattern for whole names.
-pub(crate) fn compile(pattern: &str) -> Result<Regex> {
-    // The parentheses would hide the fault of `a)(b`, so the bare pattern is checked first.
-    Regex::new(pattern)
-        .and_then(|_| Regex::new(&format!("^(?:{pattern})$")))
+/// Compiles a pattern for whole names, as the Kafka front does when it reserves them (rule E7).
+pub(crate) fn compile(pattern: &str) -> Result<Pattern> {
+    Pattern::new(pattern)
         .map_err(|error| Error::Invalid(format!("the pattern {pattern:?} is no regular expression: {error}")))
 }
 
@@ -74,7 +72,7 @@ fn ordinary(cluster: &Cluster) -> impl Iterator<Item = &str> {
 
 /// The mirrors that the link feeds.
 pub(crate) fn mirrors(image: &Image) -> Vec<Arc<Topic>> {
-    image.topics().filter(|topic| topic.is_mirror() && image.link_of(topic).is_some()).cloned().collect()
+    image.topics().filter(|topic| image.feeds(topic)).cloned().collect()
 }
 
 pub(crate) fn names(topics: &[Arc<Topic>]) -> Vec<&str> {

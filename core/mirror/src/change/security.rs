@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use millrace_ask::Brokers;
 use millrace_client::core::raw::Target;
 use millrace_metadata::adoption::{AdoptionCommand, FenceAcl};
 use millrace_metadata::security::{Quota, canonical_host};
@@ -12,7 +13,7 @@ use millrace_types::quota::EntityName;
 use super::propose::{BATCH, propose_all};
 use super::scope::Scope;
 use crate::error::{Error, Result};
-use crate::host::{Brokers, Here};
+use crate::host::Here;
 use crate::source;
 
 /// An ACL of the fence around `topic` (rule E12).

@@ -3,17 +3,17 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use millrace_cluster::calls::{RoutedAnswer, RoutedCall};
+use millrace_ask::{Brokers, Failure, Patience, routed, together};
+use millrace_cluster::calls::RoutedCall;
 use millrace_coordinator::{HeldImports, Import};
-use millrace_metadata::adoption::AdoptionCommand;
 use millrace_metadata::{CONSUMER_OFFSETS, Image, ItemError, Topic};
-use millrace_types::{ErrorCode, Instant, TopicId, TopicPartition};
+use millrace_types::{ErrorCode, TopicId, TopicPartition};
 
 use super::offsets::send;
-use super::propose;
+use super::propose::raise_epoch;
 use crate::error::{Error, Result};
-use crate::host::{Brokers, Here};
-use crate::source::{self, Group, together};
+use crate::host::Here;
+use crate::source::{self, Group};
 use crate::timing::Timing;
 
 /// Removes the imports in `mirrors` that `groups` lack. These come from a read without errors, and `image` is our
@@ -34,13 +34,10 @@ pub(crate) async fn sweep(
         return errors;
     }
     sweep.spare_stopped(&mut missing, &mut errors).await;
-    let deadline = here.now().instant.after(timing.patience);
-    let results = together(missing.iter().map(|held| sweep.remove(held, deadline))).await;
+    let patience = Patience::new(here, timing.patience);
+    let results = together(missing.iter().map(|held| sweep.remove(held, patience))).await;
     if results.contains(&Ok(true)) && here.image().epoch() == sweep.epoch {
-        // Any entry gives the next read a later epoch.
-        let note = |topic: &Arc<Topic>| Some((topic.id, topic.adopted.as_ref()?.level_at.saturating_add(1)));
-        let note = AdoptionCommand::Level(mirrors.iter().take(1).filter_map(note).collect());
-        errors.extend(propose(here, note).await.err());
+        errors.extend(raise_epoch(here, mirrors, None).await.err());
     }
     errors.extend(results.into_iter().filter_map(Result::err));
     errors
@@ -65,27 +62,18 @@ impl Sweep<'_> {
             (!held.epochs.is_empty()).then_some(held)
         };
         let count = self.here.image().topic(CONSUMER_OFFSETS).map_or(0, |topic| topic.partition_count());
-        let deadline = self.here.now().instant.after(self.timing.patience);
-        let lists = together((0..count).map(|coordinator| self.list(coordinator, deadline))).await;
+        let patience = Patience::new(self.here, self.timing.patience);
+        let lists = together((0..count).map(|coordinator| self.list(coordinator, patience))).await;
         let lists = lists.into_iter().filter_map(|list| list.map_err(|error| errors.push(error)).ok());
         lists.flatten().filter_map(lacking).collect()
     }
 
-    async fn list(&self, coordinator: i32, deadline: Instant) -> Result<Vec<HeldImports>> {
-        loop {
-            let code = match self.here.call(RoutedCall::ListImports { coordinator, epoch: self.epoch }).await {
-                RoutedAnswer::Data(body) => match HeldImports::decode(&body) {
-                    Ok(held) => return Ok(held),
-                    Err(_) => ErrorCode::CorruptMessage,
-                },
-                RoutedAnswer::Failed(code) => code,
-                RoutedAnswer::Done | RoutedAnswer::TopicDeleted => ErrorCode::UnknownServerError,
-            };
-            if self.here.now().instant >= deadline {
-                return Err(unfinished(code, &format!("a coordinator here does not list its imports: {code}")));
-            }
-            self.here.sleep(self.timing.poll).await;
-        }
+    async fn list(&self, coordinator: i32, patience: Patience<'_>) -> Result<Vec<HeldImports>> {
+        let call = RoutedCall::ListImports { coordinator, epoch: self.epoch };
+        let held =
+            routed(&|call| self.here.call(call), patience, call, &[], |body| HeldImports::decode(&body).ok()).await;
+        let unlisted = |code| unfinished(code, &format!("a coordinator here does not list its imports: {code}"));
+        held.map_err(Failure::into_cause).map_err(unlisted)
     }
 
     /// Leaves out the topics in which a partition has stopped, or may have. Ours may be their only offsets.
@@ -111,8 +99,8 @@ impl Sweep<'_> {
     }
 
     /// Removes the imports whose absence the source confirms. Returns whether one of them needs a later epoch.
-    async fn remove(&self, held: &HeldImports, deadline: Instant) -> Result<bool> {
-        if self.here.now().instant >= deadline {
+    async fn remove(&self, held: &HeldImports, patience: Patience<'_>) -> Result<bool> {
+        if patience.is_over() {
             return Err(unfinished(ErrorCode::RequestTimedOut, "they are too many for one round"));
         }
         let topics: BTreeMap<_, _> = held.epochs.keys().filter_map(|at| self.topics.get_key_value(&at.topic)).collect();
@@ -123,7 +111,7 @@ impl Sweep<'_> {
         if gone.values().any(|epoch| *epoch < self.epoch) {
             let offsets = gone.keys().map(|at| (*at, (-1, Arc::default()))).collect();
             let removal = Import { epoch: self.epoch, is_share: held.is_share, offsets };
-            send(self.here, self.timing, deadline, &held.group, removal).await?;
+            send(self.here, patience, &held.group, removal).await?;
         }
         Ok(gone.values().any(|epoch| *epoch == self.epoch))
     }

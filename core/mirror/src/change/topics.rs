@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use millrace_ask::Brokers;
 use millrace_metadata::adoption::{AdoptionCommand, MirrorTopic};
 use millrace_metadata::{Carrier, Image};
 use serde::{Deserialize, Serialize};
@@ -9,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use super::propose::{BATCH, propose_all};
 use super::scope::Scope;
 use crate::error::{Error, Result};
-use crate::host::{Brokers, Here};
+use crate::host::Here;
 use crate::source::{self, Cluster};
 
 /// The most partitions in a command with several topics.

@@ -8,6 +8,7 @@ use std::cell::RefCell;
 use std::sync::Arc;
 use std::time::Duration;
 
+use millrace_ask::Brokers;
 use millrace_metadata::adoption::AdoptionCommand;
 use millrace_metadata::{Image, Topic};
 use millrace_mutation::mutation;
@@ -20,7 +21,7 @@ use crate::change::propose;
 use crate::change::scope::{mirrors, names};
 use crate::change::sweep::sweep;
 use crate::error::{Error, Result};
-use crate::host::{Brokers, Here};
+use crate::host::Here;
 use crate::report::{Report, Reports};
 use crate::source::{self, End, Group};
 use crate::timing::Timing;

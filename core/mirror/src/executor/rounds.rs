@@ -2,7 +2,8 @@
 
 use std::cell::RefCell;
 
-use futures_util::future::join3;
+use futures_util::future::{LocalBoxFuture, join3};
+use millrace_ask::Brokers;
 
 use super::findings::Findings;
 use super::offsets::Importer;
@@ -10,25 +11,32 @@ use super::stray::Watch;
 use crate::change::scope::Scope;
 use crate::change::{security, topics};
 use crate::error::{Error, Result, lines};
-use crate::host::{Brokers, Here};
+use crate::host::Here;
 use crate::source;
 use crate::timing::Timing;
 
 /// Follows the link, and calls `publish` after each round. It never ends: the host drops it when the link changes, or
 /// when another broker becomes the executor.
-pub async fn run(source: &dyn Brokers, here: &dyn Here, timing: Timing, publish: &dyn Fn(&Findings)) {
-    let rounds = Rounds { here, timing, publish, findings: RefCell::default(), errors: RefCell::default() };
-    let (mut importer, mut watch) = (Importer::new(source, here, timing, &rounds.findings), Watch::default());
-    join3(
-        rounds.repeat(0, async |errors| follow(source, here, &rounds.findings, errors).await),
-        rounds.repeat(1, async |errors| importer.round(errors).await),
-        rounds.repeat(2, async |errors| {
-            let result = watch.round(source, here, errors).await;
-            rounds.findings.borrow_mut().stray = watch.found();
-            result
-        }),
-    )
-    .await;
+pub fn run<'a>(
+    source: &'a dyn Brokers,
+    here: &'a dyn Here,
+    timing: Timing,
+    publish: &'a dyn Fn(&Findings),
+) -> LocalBoxFuture<'a, ()> {
+    Box::pin(async move {
+        let rounds = Rounds { here, timing, publish, findings: RefCell::default(), errors: RefCell::default() };
+        let (mut importer, mut watch) = (Importer::new(source, here, timing, &rounds.findings), Watch::default());
+        join3(
+            rounds.repeat(0, async |errors| follow(source, here, &rounds.findings, errors).await),
+            rounds.repeat(1, async |errors| importer.round(errors).await),
+            rounds.repeat(2, async |errors| {
+                let result = watch.round(source, here, errors).await;
+                rounds.findings.borrow_mut().stray = watch.found();
+                result
+            }),
+        )
+        .await;
+    })
 }
 
 struct Rounds<'a> {

@@ -3,13 +3,14 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use millrace_ask::Brokers;
 use millrace_metadata::{Image, Topic};
 use millrace_types::{Offset, TopicPartition};
 
 use super::findings::Stray;
 use crate::change::scope::names;
 use crate::error::{Error, Result};
-use crate::host::{Brokers, Here};
+use crate::host::Here;
 use crate::source::{self, End};
 
 #[derive(Default)]

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::messages::{FetchResponse, ListOffsetsResponse, MetadataRequest, RequestKind, ResponseKind};
+use millrace_ask::text;
 use millrace_client::ClientError;
 use millrace_client::core::raw::Target;
 use millrace_cluster::Directory;
@@ -16,7 +17,7 @@ use millrace_types::{ErrorCode, Instant, LeaderEpoch, Now, Timestamp, TopicParti
 
 use super::partition::{Partition, Uncommitted};
 use super::routes::Routes;
-use super::session::{FETCH_BYTES, Need, Session, topic_name};
+use super::session::{FETCH_BYTES, Need, Session};
 use super::{Effect, Event, Key, TICK};
 use crate::report::Report;
 
@@ -224,7 +225,7 @@ impl Follower {
         if names.is_empty() {
             return;
         }
-        let topics = names.into_iter().map(|name| MetadataRequestTopic::default().with_name(Some(topic_name(name))));
+        let topics = names.into_iter().map(|name| MetadataRequestTopic::default().with_name(Some(text(name).into())));
         let request =
             MetadataRequest::default().with_topics(Some(topics.collect())).with_allow_auto_topic_creation(false);
         self.last_token += 1;

@@ -6,8 +6,7 @@ use kafka_protocol::messages::MetadataResponse;
 use kafka_protocol::messages::metadata_response::MetadataResponseTopic;
 use millrace_metadata::Topic;
 use millrace_metadata::adoption::Stop;
-use millrace_raft::generation_above;
-use millrace_types::{ErrorCode, LeaderEpoch};
+use millrace_types::{ErrorCode, LeaderEpoch, generation_above};
 
 /// A partition's leader at the source.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -50,7 +49,7 @@ fn route(ours: &Topic, theirs: &MetadataResponseTopic, number: i32) -> Result<Ro
     }
     let at = theirs.partitions.binary_search_by_key(&number, |one| one.partition_index);
     let partition = &theirs.partitions[at.map_err(|_| NoRoute::Refused(ErrorCode::UnknownTopicOrPartition))?];
-    if generation_above(partition.leader_epoch) > ours.tiering.first_generation {
+    if generation_above(partition.leader_epoch) > ours.first_generation {
         return Err(NoRoute::Stopped(Stop::EpochsMet));
     }
     if partition.leader_id.0 < 0 {

@@ -9,7 +9,7 @@ use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic, Forgot
 use kafka_protocol::messages::fetch_response::FetchableTopicResponse;
 use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use kafka_protocol::messages::{BrokerId, FetchRequest, ListOffsetsRequest, TopicName};
-use kafka_protocol::protocol::StrBytes;
+use millrace_ask::text;
 use millrace_types::{Instant, LeaderEpoch, Offset, Timestamp};
 use uuid::Uuid;
 
@@ -17,8 +17,8 @@ use super::Key;
 
 /// The limit of a response. The source exceeds it for a first batch that is larger.
 pub(super) const FETCH_BYTES: i32 = 3 << 20;
-/// The interval at which a session lists its idle partitions again. Until then, a Millrace source may not tell that
-/// the log start offset of such a partition has risen.
+/// The interval at which a session lists its idle partitions again. Until then, a source with an older release of
+/// Millrace may not tell that the log start offset of such a partition has risen.
 const RELIST_MS: u64 = 10_000;
 
 /// A partition's next request. A response counts only while the partition still has the same need.
@@ -202,9 +202,5 @@ fn fetch_partition(number: i32, need: &Need) -> Option<FetchPartition> {
 
 fn by_topic<T>(needs: &[(Key, Need)], topic: impl Fn(TopicName, Uuid, &[(Key, Need)]) -> T) -> Vec<T> {
     let topics = needs.chunk_by(|one, next| one.0.0 == next.0.0 && one.1.topic_id == next.1.topic_id);
-    topics.map(|needs| topic(topic_name(&needs[0].0.0), needs[0].1.topic_id, needs)).collect()
-}
-
-pub(super) fn topic_name(name: &str) -> TopicName {
-    TopicName(StrBytes::from_string(name.to_owned()))
+    topics.map(|needs| topic(text(&needs[0].0.0).into(), needs[0].1.topic_id, needs)).collect()
 }

@@ -10,6 +10,7 @@ use kafka_protocol::messages::fetch_response::{FetchableTopicResponse, Partition
 use kafka_protocol::messages::list_offsets_response::{ListOffsetsPartitionResponse, ListOffsetsTopicResponse};
 use kafka_protocol::messages::metadata_response::{MetadataResponsePartition, MetadataResponseTopic};
 use kafka_protocol::messages::{FetchResponse, ListOffsetsResponse, MetadataResponse, RequestKind, ResponseKind};
+use millrace_ask::text;
 use millrace_cluster::Directory;
 use millrace_metadata::adoption::{AdoptionCommand, Link, MirrorTopic, Reading, Stop};
 use millrace_metadata::membership::{FEATURE_LEVEL, MembershipChange};
@@ -20,7 +21,7 @@ use millrace_storage::{Disk, FaultPlan, Known, Log, LogConfig, SimDisk};
 use millrace_types::{BrokerId, DirectoryId, ErrorCode, Now, Offset, TopicId, TopicPartition};
 use uuid::Uuid;
 
-use super::session::{Ask, Need, Session, topic_name};
+use super::session::{Ask, Need, Session};
 use super::{Effect, Event, Follower, TICK};
 use crate::mutation::{Mutation, assert_noticed};
 use crate::report::Report;
@@ -68,12 +69,12 @@ impl Source {
             RequestKind::ListOffsets(list) => {
                 let offset = if list.topics[0].partitions[0].timestamp == -2 { self.start } else { end };
                 let rows = vec![ListOffsetsPartitionResponse::default().with_offset(offset)];
-                let topic = ListOffsetsTopicResponse::default().with_name(topic_name("t")).with_partitions(rows);
+                let topic = ListOffsetsTopicResponse::default().with_name(text("t").into()).with_partitions(rows);
                 ListOffsetsResponse::default().with_topics(vec![topic]).into()
             }
             _ => {
                 let topic = MetadataResponseTopic::default()
-                    .with_name(Some(topic_name("t")))
+                    .with_name(Some(text("t").into()))
                     .with_error_code(if self.id.is_some() { 0 } else { 3 })
                     .with_topic_id(self.id.unwrap_or_default())
                     .with_partitions(vec![MetadataResponsePartition::default().with_leader_epoch(self.epoch)]);

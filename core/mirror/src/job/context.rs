@@ -3,11 +3,12 @@
 use std::collections::BTreeSet;
 use std::fmt;
 
+use millrace_ask::Brokers;
 use millrace_metadata::{Image, Topic};
 use millrace_types::{Offset, TopicPartition};
 
 use crate::error::{Error, Result};
-use crate::host::{Brokers, Here};
+use crate::host::Here;
 
 /// The services that a job needs.
 #[derive(Clone, Copy)]

@@ -2,11 +2,11 @@
 
 use std::collections::{BTreeSet, VecDeque};
 use std::ops::Range;
+use std::time::Duration;
 
 use bytes::Bytes;
-use kafka_protocol::messages::FetchRequest;
-use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use kafka_protocol::messages::fetch_response::PartitionData;
+use millrace_ask::{Ask, FetchLimits, Patience, Read};
 use millrace_client::ClientError;
 use millrace_protocol::{BatchHeader, RawRecord, RecordIter};
 use millrace_types::acl::Operation;
@@ -16,7 +16,7 @@ use super::context::Partition;
 use super::side::Side;
 use crate::error::{Error, Result};
 use crate::follower::batches::first;
-use crate::source::{End, ask, check, text};
+use crate::source::{End, failed_read};
 
 const FETCH_BYTES: i32 = 1 << 20;
 
@@ -96,29 +96,26 @@ impl<'a> Reader<'a> {
     /// Returns a response that moves the reader on.
     async fn fetch(&self) -> Result<PartitionData> {
         let (name, at, is_open) = (&*self.partition.topic.name, self.unread.start, self.unread.end == OPEN_END);
-        let (leader, id) = self.side.leader(self.partition)?;
-        let row = FetchPartition::default().with_partition(self.partition.number).with_fetch_offset(at);
-        let topic = FetchTopic::default().with_topic(text(name).into()).with_topic_id(id);
-        let request = FetchRequest::default()
-            .with_max_wait_ms(if is_open { 0 } else { 2_000 })
-            .with_min_bytes(1)
-            .with_max_bytes(FETCH_BYTES)
-            .with_isolation_level(i8::from(self.is_stable))
-            .with_topics(vec![topic.with_partitions(vec![row.with_partition_max_bytes(FETCH_BYTES)])]);
-        let response = ask!(self.side.brokers, leader, Fetch, request)?;
-        check("Fetch", response.error_code, Operation::Read, name)?;
+        let leaders = &|_: &str, _| self.side.leader(self.partition);
+        let ask = Ask { brokers: self.side.brokers, leaders, patience: Patience::NONE };
+        let reads = [Read { partition: self.partition.number, offset: at, last_epoch: -1, max_bytes: FETCH_BYTES }];
+        let wait = Duration::from_secs(if is_open { 0 } else { 2 });
+        let limits = FetchLimits { max_bytes: FETCH_BYTES, wait, is_committed: self.is_stable };
         // A quota, a remote store or a new leader can leave a response empty, so that proves no gap.
         let not_yet = || {
             let message = Some(format!("{} serves no records at offset {at}", self.partition).into());
             Error::Source(ClientError::Broker { api: "Fetch", code: ErrorCode::OffsetNotAvailable, message })
         };
-        let data = response.responses.into_iter().flat_map(|topic| topic.partitions).next().ok_or_else(not_yet)?;
-        if data.error_code == ErrorCode::OffsetOutOfRange.code() {
-            let start = self.side.ends(&[self.partition], End::Start).await?.into_iter().find(|start| *start > at);
-            return Ok(data.with_log_start_offset(start.ok_or_else(not_yet)?));
+        match ask.fetch(name, &reads, limits).await.answers.remove(0) {
+            Ok(data) if is_open || data.records.as_ref().is_some_and(|bytes| !bytes.is_empty()) => Ok(data),
+            Ok(_) => Err(not_yet()),
+            Err(failure) if failure.code() == ErrorCode::OffsetOutOfRange => {
+                let start = self.side.ends(&[self.partition], End::Start).await?.into_iter().find(|start| *start > at);
+                let data = PartitionData::default().with_error_code(failure.code().code());
+                Ok(data.with_log_start_offset(start.ok_or_else(not_yet)?))
+            }
+            Err(failure) => Err(failed_read(failure, Operation::Read, name)),
         }
-        check("Fetch", data.error_code, Operation::Read, name)?;
-        if is_open || data.records.as_ref().is_some_and(|bytes| !bytes.is_empty()) { Ok(data) } else { Err(not_yet()) }
     }
 
     fn take(&mut self, data: PartitionData) -> Result<()> {

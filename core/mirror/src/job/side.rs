@@ -4,20 +4,19 @@ use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::time::Duration;
 
+use millrace_ask::{Answer, Brokers, Failure, Leader, Patience};
 use millrace_client::ClientError;
-use millrace_client::core::raw::Target;
-use millrace_types::{ErrorCode, Instant, Offset};
-use uuid::Uuid;
+use millrace_types::{Instant, Offset};
 
 use super::context::{Job, Partition, names};
 use crate::error::{Error, Result};
-use crate::host::Brokers;
-use crate::source::{self, Cluster, End, Group, Leader};
+use crate::source::{self, Cluster, End, Group};
 
 /// How long a request is repeated.
 const PATIENCE: Duration = Duration::from_secs(60);
 
-const BACKOFF: Duration = Duration::from_millis(250);
+/// The shortest time between two reads of the metadata.
+const REFRESH: Duration = Duration::from_millis(250);
 
 pub(super) struct Side<'a> {
     pub(super) job: Job<'a>,
@@ -47,43 +46,43 @@ impl<'a> Side<'a> {
         Rc::clone(&self.cluster.borrow())
     }
 
-    fn find(&self, partition: Partition<'_>) -> Option<(Leader, Uuid)> {
-        let cluster = self.cluster();
-        let topic = cluster.origin_of(partition.topic)?;
-        let leader = topic.leaders.get(usize::try_from(partition.number).ok()?)?;
-        Some((*leader, topic.id.map_or(Uuid::nil(), |id| id.0)))
-    }
-
     pub(super) fn has(&self, partition: Partition<'_>) -> bool {
-        self.find(partition).is_some()
+        self.cluster().origin_of(partition.topic).is_some_and(|topic| topic.leaders.len() > partition.number as usize)
     }
 
-    /// Returns the partition's leader and topic id.
-    pub(super) fn leader(&self, partition: Partition<'_>) -> Result<(Target, Uuid)> {
-        let found = self.find(partition).and_then(|(leader, id)| Some((Target::Broker(leader.broker?), id)));
-        found.ok_or_else(|| no_leader(partition))
+    /// Returns the partition's leader, in whichever epoch.
+    pub(super) fn leader(&self, partition: Partition<'_>) -> Option<Leader> {
+        Some(Leader { epoch: -1, ..self.cluster().origin_of(partition.topic)?.leader(partition.number)? })
     }
 
-    /// Repeats `attempt` with fresh metadata while its error may pass. The last error names the cluster.
-    pub(super) async fn retry<T>(&self, attempt: impl AsyncFn() -> Result<T>) -> Result<T> {
-        let here = self.job.here;
-        let began = here.now().instant;
-        loop {
-            here.image().link().ok_or(Error::NoLink)?;
-            let result = attempt().await;
-            let waited = here.now().instant.since(began);
-            match result {
-                Err(Error::Source(error)) if error.is_retriable() && waited < PATIENCE => {}
-                Err(Error::Here(error)) if error.code == ErrorCode::RequestTimedOut && waited < PATIENCE => {}
-                Err(Error::Source(error)) => return Err(Error::refused(format!("{}: {error}", self.name()))),
-                result => return result,
+    /// Repeats an idempotent `attempt` with fresh metadata while its error may pass. The last error names the cluster.
+    pub(super) async fn write<T>(&self, attempt: impl AsyncFn() -> Answer<T, Error>) -> Answer<T, Error> {
+        let (here, mut has_failed) = (self.job.here, false);
+        let answer = Patience::new(here, PATIENCE).write(true, async || {
+            if std::mem::replace(&mut has_failed, true) {
+                self.refresh().await;
             }
-            here.sleep(BACKOFF).await;
-            if here.now().instant.since(self.refreshed_at.get()) >= BACKOFF {
-                self.refreshed_at.set(here.now().instant);
-                if let Ok(cluster) = source::cluster(self.brokers).await {
-                    self.cluster.replace(Rc::new(cluster));
-                }
+            here.image().link().ok_or(Failure::Refused(Error::NoLink))?;
+            attempt().await
+        });
+        let named = |error| match error {
+            Error::Source(error) => Error::refused(format!("{}: {error}", self.name())),
+            error => error,
+        };
+        answer.await.map_err(|failure| failure.map(named))
+    }
+
+    /// Like [`Self::write`], if it does not matter whether a failed attempt has taken effect.
+    pub(super) async fn retry<T>(&self, attempt: impl AsyncFn() -> Result<T>) -> Result<T> {
+        self.write(async || attempt().await.map_err(Failure::Unknown)).await.map_err(Failure::into_cause)
+    }
+
+    async fn refresh(&self) {
+        let now = self.job.here.now().instant;
+        if now.since(self.refreshed_at.get()) >= REFRESH {
+            self.refreshed_at.set(now);
+            if let Ok(cluster) = source::cluster(self.brokers).await {
+                self.cluster.replace(Rc::new(cluster));
             }
         }
     }

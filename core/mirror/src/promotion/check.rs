@@ -6,8 +6,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::{Either, join, select};
+use millrace_ask::Brokers;
 use millrace_metadata::Topic;
-use millrace_metadata::adoption::AdoptionCommand;
 use millrace_types::{Instant, LeaderEpoch, Offset, TopicPartition};
 
 use super::faults::{Fault, Faults};
@@ -15,9 +15,9 @@ use super::fence;
 use crate::change::offsets::import;
 use crate::change::scope::{Scope, mirrors, names};
 use crate::change::sweep::sweep;
-use crate::change::{propose, security, topics};
+use crate::change::{raise_epoch, security, topics};
 use crate::error::{Result, lines};
-use crate::host::{Brokers, Here};
+use crate::host::Here;
 use crate::report::Report;
 use crate::source::{self, End};
 use crate::timing::Timing;
@@ -200,7 +200,8 @@ impl Check<'_> {
     async fn compare_others(&self, is_last: bool, faults: &mut Faults) -> Result<()> {
         let (source, here) = (self.source, self.here);
         if is_last {
-            self.raise_epoch().await?;
+            // Older offsets may still wait in the executor, and would replace the last import if they had its epoch.
+            raise_epoch(here, &self.mirrors, Some(here.now().wall)).await?;
         }
         let scope = Scope::of_link(here)?;
         let cluster = source::cluster(source).await?;
@@ -233,14 +234,6 @@ impl Check<'_> {
             faults.errors.extend(results.into_iter().filter_map(Result::err));
         }
         Ok(())
-    }
-
-    /// Older offsets may still wait in the executor, and would replace the last import if they had its epoch. Any entry
-    /// prevents that, so this notes that a mirror is level.
-    async fn raise_epoch(&self) -> Result<()> {
-        let now = self.here.now().wall;
-        let note = |topic: &Arc<Topic>| Some((topic.id, now.max(topic.adopted.as_ref()?.level_at.saturating_add(1))));
-        propose(self.here, AdoptionCommand::Level(self.mirrors.iter().take(1).filter_map(note).collect())).await
     }
 }
 

@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use millrace_ask::{Brokers, together};
 use millrace_client::core::raw::Target;
 use millrace_metadata::Topic;
 use millrace_metadata::adoption::{AdoptionCommand, FenceAcl};
@@ -15,8 +16,8 @@ use millrace_types::acl::{Acl, PatternType, ResourceType, WILDCARD};
 use crate::change::propose;
 use crate::change::security::{fence_acl, fence_of};
 use crate::error::{Error, Result};
-use crate::host::{Brokers, Here};
-use crate::source::{self, together};
+use crate::host::Here;
+use crate::source;
 
 const ALLOW_EVERYONE: &str = "allow.everyone.if.no.acl.found";
 
@@ -71,7 +72,7 @@ async fn add(source: &dyn Brokers, here: &dyn Here, topics: &[&str], kind: Fence
 }
 
 /// Deletes the ACLs that a fence has added for `topics`, if there are any.
-pub async fn lift_fence(source: &dyn Brokers, here: &dyn Here, topics: &[String]) -> Result<()> {
+pub(crate) async fn lift_fence(source: &dyn Brokers, here: &dyn Here, topics: &[String]) -> Result<()> {
     let image = here.image();
     let topics = || topics.iter().filter_map(|name| image.topic(name)).filter(|topic| image.link_of(topic).is_some());
     let acls: Vec<Acl> = topics().flat_map(|topic| fence_of(topic)).collect();

@@ -6,6 +6,6 @@ mod fence;
 mod order;
 mod recopy;
 
-pub use self::fence::lift_fence;
+pub(crate) use self::fence::lift_fence;
 pub use self::order::{Cut, Promoted, end, force, promote};
 pub use self::recopy::{Dropped, Recopy, recopy};

@@ -3,6 +3,8 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use futures_util::future::LocalBoxFuture;
+use millrace_ask::Brokers;
 use millrace_metadata::adoption::{AdoptionCommand, Promotion};
 use millrace_metadata::{Image, ItemError, Topic};
 use millrace_types::{ErrorCode, Offset, ProducerId, TopicPartition};
@@ -12,7 +14,7 @@ use super::fence::lift_fence;
 use crate::change::propose;
 use crate::change::scope::returned;
 use crate::error::{Error, Result, some_of};
-use crate::host::{Brokers, Here};
+use crate::host::Here;
 use crate::report::Reports;
 use crate::timing::Timing;
 
@@ -41,51 +43,62 @@ pub struct Cut {
 /// Promotes `topics`, or all mirrors, if they pass the check of rule E13. `fence` first stops their writers.
 ///
 /// A failed check lifts the fence, also that of an earlier promotion whose broker has stopped midway.
-pub async fn promote(
-    source: &dyn Brokers,
-    here: &dyn Here,
+pub fn promote<'a>(
+    source: &'a dyn Brokers,
+    here: &'a dyn Here,
     timing: Timing,
-    topics: Option<&[String]>,
+    topics: Option<&'a [String]>,
     fence: bool,
-) -> Result<Promoted> {
-    let image = here.image();
-    let mut mirrors = select(&image, topics)?;
-    if let Some(condition) = returned(mirrors.iter().filter(|topic| image.link_of(topic).is_some())) {
-        return Err(Error::refused(condition));
-    }
-    mirrors.retain(|topic| topic.is_mirror());
-    if let Some(topic) = mirrors.iter().find(|topic| image.link_of(topic).is_none()) {
-        return Err(Error::refused(format!("no link feeds topic {}, so it needs --accept-loss", topic.name)));
-    }
-    if !mirrors.is_empty() {
-        match check(source, here, timing, topics, fence).await {
-            // A command that fails may still take effect, so the fence stays.
-            Ok(checked) => order(here, &checked, Promotion::Checked).await?,
-            Err(mut conditions) => {
-                let image = here.image();
-                let all: Vec<String> = image.topics().map(|topic| topic.name.to_string()).collect();
-                let mut names = topics.map_or(all, <[String]>::to_vec);
-                names.retain(|name| image.topic(name).is_some_and(|topic| topic.is_mirror()));
-                if let Err(error) = lift_fence(source, here, &names).await {
-                    conditions.push(format!("the fence may still stand at the source, so run promote again: {error}"));
+) -> LocalBoxFuture<'a, Result<Promoted>> {
+    Box::pin(async move {
+        let image = here.image();
+        let mut mirrors = select(&image, topics)?;
+        if let Some(condition) = returned(mirrors.iter().filter(|topic| image.link_of(topic).is_some())) {
+            return Err(Error::refused(condition));
+        }
+        mirrors.retain(|topic| topic.is_mirror());
+        if let Some(topic) = mirrors.iter().find(|topic| image.link_of(topic).is_none()) {
+            return Err(Error::refused(format!("no link feeds topic {}, so it needs --accept-loss", topic.name)));
+        }
+        if !mirrors.is_empty() {
+            match check(source, here, timing, topics, fence).await {
+                // A command that fails may still take effect, so the fence stays.
+                Ok(checked) => order(here, &checked, Promotion::Checked).await?,
+                Err(mut conditions) => {
+                    let image = here.image();
+                    let all: Vec<String> = image.topics().map(|topic| topic.name.to_string()).collect();
+                    let mut names = topics.map_or(all, <[String]>::to_vec);
+                    names.retain(|name| image.topic(name).is_some_and(|topic| topic.is_mirror()));
+                    if let Err(error) = lift_fence(source, here, &names).await {
+                        conditions
+                            .push(format!("the fence may still stand at the source, so run promote again: {error}"));
+                    }
+                    return Err(Error::Refused(conditions));
                 }
-                return Err(Error::Refused(conditions));
             }
         }
-    }
-    cuts(here, timing, topics).await
+        cuts(here, timing, topics).await
+    })
 }
 
 /// Promotes `topics`, or all mirrors, without asking the source (rule E14).
-pub async fn force(here: &dyn Here, timing: Timing, topics: Option<&[String]>) -> Result<Promoted> {
-    order(here, &select(&here.image(), topics)?, Promotion::Forced).await?;
-    cuts(here, timing, topics).await
+pub fn force<'a>(
+    here: &'a dyn Here,
+    timing: Timing,
+    topics: Option<&'a [String]>,
+) -> LocalBoxFuture<'a, Result<Promoted>> {
+    Box::pin(async move {
+        order(here, &select(&here.image(), topics)?, Promotion::Forced).await?;
+        cuts(here, timing, topics).await
+    })
 }
 
 /// Ends the link. That is refused while it has mirrors, unless they are to be kept.
-pub async fn end(here: &dyn Here, keep_mirrors: bool) -> Result<()> {
-    here.image().link().ok_or(Error::NoLink)?;
-    propose(here, AdoptionCommand::End { keep_mirrors }).await
+pub fn end(here: &dyn Here, keep_mirrors: bool) -> LocalBoxFuture<'_, Result<()>> {
+    Box::pin(async move {
+        here.image().link().ok_or(Error::NoLink)?;
+        propose(here, AdoptionCommand::End { keep_mirrors }).await
+    })
 }
 
 /// The adopted topics `names`, or all of them.

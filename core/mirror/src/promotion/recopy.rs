@@ -1,5 +1,7 @@
 //! Replaces a topic by a new mirror, after naming the records that would be lost (rules E8, E15).
 
+use futures_util::future::LocalBoxFuture;
+use millrace_ask::Brokers;
 use millrace_metadata::Topic;
 use millrace_metadata::adoption::{AdoptionCommand, Stop};
 use millrace_types::acl::Operation;
@@ -8,7 +10,7 @@ use millrace_types::{Offset, TopicPartition};
 use crate::change::scope::Scope;
 use crate::change::{propose, topics};
 use crate::error::{Error, Result};
-use crate::host::{Brokers, Here};
+use crate::host::Here;
 use crate::source::{self, Cluster, End};
 
 /// The result of [`recopy`].
@@ -33,31 +35,33 @@ pub struct Dropped {
 
 /// Lists the offsets of `topic` that the source lacks. If `confirmed`, it also deletes the topic and creates a new
 /// mirror. `ours` are the brokers of this cluster.
-pub async fn recopy(
-    source: &dyn Brokers,
-    here: &dyn Here,
-    topic: &str,
-    ours: &dyn Brokers,
+pub fn recopy<'a>(
+    source: &'a dyn Brokers,
+    here: &'a dyn Here,
+    topic: &'a str,
+    ours: &'a dyn Brokers,
     confirmed: bool,
-) -> Result<Recopy> {
-    let scope = Scope::of_link(here)?;
-    let cluster = source::cluster_with_operations(source).await?;
-    if cluster.topics.get(topic).is_some_and(|theirs| theirs.forbids(Operation::Read)) {
-        return Err(Error::Forbidden(Operation::Read, format!("topic {topic}")));
-    }
-    let mut wanted = topics::read(source, &scope.image, &cluster, &[topic]).await?;
-    let missing = || Error::refused(format!("the source has no topic {topic}, or hides it from the link's user"));
-    let new = wanted.topics.pop().ok_or_else(|| wanted.errors.pop().unwrap_or_else(missing))?;
-    let old = scope.image.topic(topic);
-    let dropped = match old {
-        Some(old) => dropped(source, here, ours, &cluster, old).await?,
-        None => Vec::new(),
-    };
-    if confirmed {
-        let replaces = old.map(|old| old.id);
-        propose(here, AdoptionCommand::Recopy { reading: scope.reading, replaces, topic: new }).await?;
-    }
-    Ok(Recopy { done: confirmed, dropped })
+) -> LocalBoxFuture<'a, Result<Recopy>> {
+    Box::pin(async move {
+        let scope = Scope::of_link(here)?;
+        let cluster = source::cluster_with_operations(source).await?;
+        if cluster.topics.get(topic).is_some_and(|theirs| theirs.forbids(Operation::Read)) {
+            return Err(Error::Forbidden(Operation::Read, format!("topic {topic}")));
+        }
+        let mut wanted = topics::read(source, &scope.image, &cluster, &[topic]).await?;
+        let missing = || Error::refused(format!("the source has no topic {topic}, or hides it from the link's user"));
+        let new = wanted.topics.pop().ok_or_else(|| wanted.errors.pop().unwrap_or_else(missing))?;
+        let old = scope.image.topic(topic);
+        let dropped = match old {
+            Some(old) => dropped(source, here, ours, &cluster, old).await?,
+            None => Vec::new(),
+        };
+        if confirmed {
+            let replaces = old.map(|old| old.id);
+            propose(here, AdoptionCommand::Recopy { reading: scope.reading, replaces, topic: new }).await?;
+        }
+        Ok(Recopy { done: confirmed, dropped })
+    })
 }
 
 async fn dropped(

@@ -5,13 +5,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use kafka_protocol::messages::DescribeConfigsRequest;
 use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use kafka_protocol::messages::describe_configs_response::DescribeConfigsResult;
+use millrace_ask::{Brokers, text};
 use millrace_client::core::raw::Target;
 use millrace_types::acl::Operation;
 
-use super::request::{ask, check, text};
+use super::request::{ask, check};
 use super::topics::Cluster;
 use crate::error::{Error, Result};
-use crate::host::Brokers;
 
 const API: &str = "DescribeConfigs";
 const TOPIC: i8 = 2;

@@ -10,16 +10,16 @@ use kafka_protocol::messages::{
     DescribeShareGroupOffsetsRequest, FindCoordinatorRequest, ListGroupsRequest, OffsetFetchRequest,
     OffsetFetchResponse, TopicName,
 };
+use millrace_ask::{Brokers, text, together};
 use millrace_client::ClientError;
 use millrace_client::core::raw::Target;
 use millrace_metadata::{CONSUMER_OFFSETS, Topic};
 use millrace_types::acl::Operation;
 use millrace_types::{ErrorCode, Offset};
 
-use super::request::{BATCH, ask, check, text, together};
+use super::request::{BATCH, ask, check};
 use super::topics::{Cluster, known_to};
 use crate::error::{Error, Result};
-use crate::host::Brokers;
 
 /// A consumer group of either protocol, or a share group.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -5,15 +5,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use kafka_protocol::messages::{
     ConsumerGroupDescribeRequest, DescribeGroupsRequest, GroupId, ShareGroupDescribeRequest,
 };
+use millrace_ask::{Brokers, text};
 use millrace_client::core::assignor::protocol::read_subscription;
 use millrace_client::core::raw::Target;
 use millrace_types::ErrorCode;
 use millrace_types::acl::Operation;
 
 use super::groups::Group;
-use super::request::{BATCH, ask, check, optional, text};
+use super::request::{BATCH, ask, check, optional};
 use crate::error::Result;
-use crate::host::Brokers;
 
 /// The topics that the members of each group read. Only groups that show members have an entry.
 type Subscriptions = BTreeMap<String, BTreeSet<String>>;

@@ -1,7 +1,6 @@
 //! Sends requests, and turns their error codes into errors that name the cause.
 
-use futures_util::future::join_all;
-use kafka_protocol::protocol::StrBytes;
+use millrace_ask::Failure;
 use millrace_client::ClientError;
 use millrace_types::ErrorCode;
 use millrace_types::acl::Operation;
@@ -10,9 +9,6 @@ use crate::error::{Error, Result};
 
 /// The most groups or configurations in one request.
 pub(crate) const BATCH: usize = 200;
-
-/// The most requests or calls that one step has in flight.
-const IN_FLIGHT: usize = 24;
 
 /// Sends a request of the API `$api`, and waits for its response.
 macro_rules! ask {
@@ -26,10 +22,6 @@ macro_rules! ask {
 }
 pub(crate) use ask;
 
-pub(crate) fn text(text: &str) -> StrBytes {
-    StrBytes::from_string(text.to_owned())
-}
-
 /// Checks the error code for the topic or group `name`, on which the request needs `operation`.
 pub(crate) fn check(api: &'static str, code: i16, operation: Operation, name: &str) -> Result<()> {
     match ErrorCode::from_code(code) {
@@ -38,8 +30,17 @@ pub(crate) fn check(api: &'static str, code: i16, operation: Operation, name: &s
     }
 }
 
+/// Like [`check`], for a read of a partition of the topic `name`.
+pub(crate) fn failed_read(failure: Failure, operation: Operation, name: &str) -> Error {
+    let mut error = failure.into_cause();
+    if let ClientError::Broker { message, .. } = &mut error {
+        message.get_or_insert_with(|| name.into());
+    }
+    explain(error, operation, name)
+}
+
 /// Names the missing permission, if that is the cause of `error`.
-pub(super) fn explain(error: ClientError, operation: Operation, name: &str) -> Error {
+pub(crate) fn explain(error: ClientError, operation: Operation, name: &str) -> Error {
     match error.code() {
         Some(ErrorCode::TopicAuthorizationFailed) => Error::Forbidden(operation, format!("topic {name}")),
         Some(ErrorCode::GroupAuthorizationFailed) => Error::Forbidden(operation, format!("group {name}")),
@@ -57,14 +58,4 @@ pub(super) fn optional<T>(result: Result<T>) -> Result<Option<T>> {
         )) => Ok(None),
         result => result.map(Some),
     }
-}
-
-/// Runs a bounded number of `futures` at a time, and returns their outputs in order.
-pub(crate) async fn together<F: Future>(futures: impl IntoIterator<Item = F>) -> Vec<F::Output> {
-    let mut futures = futures.into_iter().peekable();
-    let mut outputs = Vec::new();
-    while futures.peek().is_some() {
-        outputs.extend(join_all(futures.by_ref().take(IN_FLIGHT)).await);
-    }
-    outputs
 }

@@ -1,6 +1,7 @@
 //! The ACLs, quotas and SCRAM users of a cluster.
 
 use kafka_protocol::messages::{RequestKind, ResponseKind};
+use millrace_ask::Brokers;
 use millrace_client::ClientError;
 use millrace_client::core::admin;
 use millrace_client::core::raw::Target;
@@ -10,7 +11,6 @@ use millrace_types::acl::{Acl, AclFilter, Operation};
 
 use super::request::{explain, optional};
 use crate::error::Result;
-use crate::host::Brokers;
 
 /// The most ACLs in one change. Kafka's controller refuses more than 10,000 records at once.
 const ACLS_PER_REQUEST: usize = 2_000;

@@ -5,15 +5,15 @@ use std::collections::BTreeMap;
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::messages::metadata_response::MetadataResponseTopic;
 use kafka_protocol::messages::{DescribeLogDirsRequest, MetadataRequest};
+use millrace_ask::{Brokers, text, together};
 use millrace_client::ClientError;
 use millrace_client::core::raw::Target;
 use millrace_metadata::Topic;
 use millrace_types::acl::Operation;
-use millrace_types::{LeaderEpoch, TopicId};
+use millrace_types::{BrokerId, LeaderEpoch, TopicId};
 
-use super::request::{ask, check, text, together};
+use super::request::{ask, check};
 use crate::error::{Error, Result};
-use crate::host::Brokers;
 
 /// A cluster, as one of its brokers describes it.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -60,6 +60,15 @@ impl Cluster {
 }
 
 impl SourceTopic {
+    pub(crate) fn leader(&self, partition: i32) -> Option<millrace_ask::Leader> {
+        let Leader { broker, epoch } = *self.leaders.get(usize::try_from(partition).ok()?)?;
+        Some(millrace_ask::Leader {
+            broker: BrokerId(broker?),
+            epoch,
+            topic_id: self.id.map(|id| id.0).unwrap_or_default(),
+        })
+    }
+
     /// Whether the user is known to lack `operation` on the topic.
     #[must_use]
     pub const fn forbids(&self, operation: Operation) -> bool {

@@ -1,12 +1,13 @@
 //! The plan and the executor.
 
-use millrace_metadata::adoption::FenceAcl;
+use millrace_cluster::calls::RoutedAnswer;
+use millrace_fake::TopicAcl;
 
 use super::world::World;
 use crate::executor::Stray;
 use crate::host::Here;
 use crate::mutation::{Mutation, assert_noticed};
-use crate::plan::{plan, start};
+use crate::plan::{check_addresses, plan, start};
 use crate::promotion::force;
 use crate::timing::Timing;
 
@@ -16,19 +17,19 @@ fn offsets_wait_for_the_records_of_every_topic() {
         |world| world.ends("out", 20, 19),
         |world| world.copied.borrow_mut().extend([("out", (9, 10))]),
         |world| world.copied.borrow_mut().retain(|name, _| *name != "out"),
-        |world| world.kafka.borrow_mut().ends.extend([("out", vec![10, 1])]),
+        |world| world.kafka.borrow_mut().set_ends("out", &[10, 1]),
     ];
     for hold in holds {
         let world = World::new();
         world.run(async {
-            world.kafka.borrow_mut().committed = 8;
+            world.kafka.borrow_mut().commit("g", "t", 8);
             hold(&world);
             world.pass(20).await;
             assert_eq!(world.imported(), Some(4));
             assert!(world.findings.borrow().offsets_wait_for.as_ref().unwrap().starts_with("out-"));
             // The source has even lost the records that the offsets wait for.
             world.ends("out", 19, 19);
-            world.kafka.borrow_mut().ends.insert("out", vec![19, 0]);
+            world.kafka.borrow_mut().set_ends("out", &[19, 0]);
             world.pass(15).await;
             assert_eq!(world.imported(), Some(8));
         });
@@ -48,7 +49,7 @@ fn a_mirror_that_is_always_behind_ends_its_first_copy_and_gets_offsets() {
     world.run(async {
         for second in 1..=100 {
             world.ends("t", second + 12, second);
-            world.kafka.borrow_mut().committed = second + 12;
+            world.kafka.borrow_mut().commit("g", "t", second + 12);
             world.pass(1).await;
         }
         assert!(world.adopted("t").is_copied && world.imported() > Some(80), "{:?}", world.imported());
@@ -61,7 +62,7 @@ fn a_first_copy_holds_back_no_other_topic_and_ends_only_with_the_records_of_all_
     world.ends("out", 10, 0);
     world.run(async {
         world.ends("out", 50, 0);
-        world.kafka.borrow_mut().committed = 99;
+        world.kafka.borrow_mut().commit("g", "t", 99);
         world.pass(5).await;
         assert_eq!(world.imported(), Some(10), "no import exceeds our end");
         for (ours, is_copied) in [(49, false), (50, true)] {
@@ -75,8 +76,8 @@ fn a_first_copy_holds_back_no_other_topic_and_ends_only_with_the_records_of_all_
 #[test]
 fn settings_and_acls_follow_until_the_promotion_and_a_failed_read_removes_nothing() {
     let world = World::new();
-    world.kafka.borrow_mut().config = vec![("retention.ms", "5"), ("flush.messages", "7")];
-    world.kafka.borrow_mut().acls = ["t", "out"].map(|name| (name.to_owned(), FenceAcl::AllowAll)).into();
+    world.kafka.borrow_mut().configure(&[("retention.ms", "5"), ("flush.messages", "7")]);
+    world.kafka.borrow_mut().acls = ["t", "out"].map(|name| (name.to_owned(), TopicAcl::AllowAll)).into();
     let state = || {
         let image = world.image();
         (["t", "out"].map(|name| image.topic(name).unwrap().settings.retention_ms), image.security().acls().count())
@@ -84,7 +85,7 @@ fn settings_and_acls_follow_until_the_promotion_and_a_failed_read_removes_nothin
     world.run(async {
         assert_eq!(world.findings.borrow().left_out[0].key, "flush.messages");
         force(&world, Timing::default(), Some(&["t".to_owned()])).await.unwrap();
-        world.kafka.borrow_mut().config = vec![("retention.ms", "6")];
+        world.kafka.borrow_mut().configure(&[("retention.ms", "6")]);
         world.kafka.borrow_mut().acls.clear();
         for (is_hidden, errors, expected) in [(true, 2, ([5, 5], 2)), (false, 0, ([5, 6], 1))] {
             world.kafka.borrow_mut().hides_configs_and_acls = is_hidden;
@@ -98,7 +99,7 @@ fn settings_and_acls_follow_until_the_promotion_and_a_failed_read_removes_nothin
 fn an_idle_link_writes_only_the_notes_of_compacted_topics() {
     for (policy, entries) in [("delete", 0), ("compact", 4)] {
         let world = World::new();
-        world.kafka.borrow_mut().config = vec![("cleanup.policy", policy), ("delete.retention.ms", "80000")];
+        world.kafka.borrow_mut().configure(&[("cleanup.policy", policy), ("delete.retention.ms", "80000")]);
         world.run(async {
             let epoch = world.image().epoch();
             world.pass(85).await;
@@ -111,7 +112,7 @@ fn an_idle_link_writes_only_the_notes_of_compacted_topics() {
 fn a_plan_warns_of_tombstones_that_may_not_outlast_the_copy() {
     for (retention, warns) in [("100", true), ("86400000", false)] {
         let world = World::new();
-        world.kafka.borrow_mut().config = vec![("cleanup.policy", "compact"), ("delete.retention.ms", retention)];
+        world.kafka.borrow_mut().configure(&[("cleanup.policy", "compact"), ("delete.retention.ms", retention)]);
         world.run(async {
             let warnings = plan(&world.kafka, &world, ".*").await.unwrap().warnings;
             assert_eq!(warnings.iter().any(|text| text.contains("delete.retention.ms")), warns);
@@ -137,14 +138,16 @@ fn a_plan_changes_nothing_and_a_refused_link_names_the_cause() {
         async |pattern| start(&world.kafka, &world, "k", &["k:2".into()], pattern).await.unwrap_err().to_string();
     world.run(async {
         let epoch = world.image().epoch();
-        world.kafka.borrow_mut().ends.extend(["_schemas", "__transaction_state", "a_b"].map(|name| (name, vec![0])));
+        for name in ["_schemas", "__transaction_state", "a_b"] {
+            world.kafka.borrow_mut().set_ends(name, &[0]);
+        }
         let plan = plan(&world.kafka, &world, "_.*").await.unwrap();
         assert_eq!(plan.topics.iter().map(|topic| &topic.name).collect::<Vec<_>>(), ["_schemas", "out", "t"]);
         assert!(plan.groups == 1 && plan.warnings[0].contains("not enforced"), "{plan:?}");
         assert!(refusal("a)(b").await.contains("no regular expression"));
         world.kafka.borrow_mut().hides_configs_and_acls = true;
         assert!(refusal("t").await.contains("DESCRIBE_CONFIGS on topic out, topic t"));
-        world.kafka.borrow_mut().id = "ours";
+        world.kafka.borrow_mut().id = "ours".to_owned();
         assert!(refusal("t").await.contains("cannot adopt itself"));
         assert_eq!(world.image().epoch(), epoch);
     });
@@ -153,7 +156,7 @@ fn a_plan_changes_nothing_and_a_refused_link_names_the_cause() {
 #[test]
 fn a_plan_warns_of_a_fence_that_was_left_behind() {
     let world = World::new();
-    world.kafka.borrow_mut().acls.insert(("t".to_owned(), FenceAcl::DenyWrite));
+    world.kafka.borrow_mut().acls.insert(("t".to_owned(), TopicAcl::DenyWrite));
     world.run(async {
         let warnings = plan(&world.kafka, &world, ".*").await.unwrap().warnings;
         assert!(warnings.iter().any(|text| text.contains("to write to t,")), "{warnings:?}");
@@ -169,4 +172,33 @@ fn a_plan_warns_of_a_pattern_in_the_form_of_a_shell() {
             assert_eq!(warnings.iter().any(|text| text.contains("regular expression")), warns, "{pattern}");
         }
     });
+}
+
+#[test]
+fn a_pattern_has_the_syntax_in_which_its_names_are_reserved() {
+    let world = World::new();
+    world.run(async {
+        assert!(plan(&world.kafka, &world, r"\Qout\E").await.is_ok());
+        assert!(plan(&world.kafka, &world, "(a{1000}){100}").await.is_err(), "too large for the front");
+    });
+}
+
+#[test]
+fn an_import_without_a_readable_answer_does_not_count() {
+    for answer in [RoutedAnswer::Data("?".into()), RoutedAnswer::Done] {
+        let world = World::new();
+        world.import_answer.replace(answer);
+        world.run(world.pass(20));
+        let findings = world.findings.borrow();
+        assert_eq!(findings.imported_at, None);
+        assert!(findings.errors.concat().contains("group g may not have been imported"), "{:?}", findings.errors);
+    }
+}
+
+#[test]
+fn each_address_is_one_host_with_its_port() {
+    assert_eq!(check_addresses(&["k:1".into(), "[::1]:2".into()]), Ok(()));
+    for (address, count) in [("k:1", 0), ("k:1", 101), ("k", 1), (":1", 1), ("k:1,l:1", 1), ("SSL://k:1", 1)] {
+        assert!(check_addresses(&vec![address.to_owned(); count]).is_err(), "{count} of {address}");
+    }
 }

@@ -1,7 +1,7 @@
 //! The plan, the executor and promotions, between real metadata and a source that the test edits.
 
 mod executor;
-mod kafka;
+pub(crate) mod kafka;
 mod promotion;
 mod sweep;
 mod world;

@@ -1,14 +1,13 @@
 //! Promotions, fences and new copies.
 
-use std::cell::RefCell;
-
 use futures_util::future::join;
-use millrace_metadata::adoption::FenceAcl::{AllowAll, DenyWrite};
+use millrace_ask::Clock;
+use millrace_fake::TopicAcl::{AllowAll, DenyWrite};
 use millrace_metadata::adoption::{AdoptionCommand, Returned, Stop};
 use millrace_metadata::{Command, CreateTopics, NewTopic};
 use millrace_types::TopicPartition;
 
-use super::kafka::Kafka;
+use super::kafka::Cluster;
 use super::world::World;
 use crate::change::propose;
 use crate::host::Here;
@@ -29,7 +28,7 @@ fn a_promotion_imports_the_last_offsets_in_a_new_epoch_and_can_be_repeated() {
     world.run(async {
         world.ends("out", 20, 10);
         world.pass(5).await;
-        world.kafka.borrow_mut().committed = 10;
+        world.kafka.borrow_mut().commit("g", "t", 10);
         let epoch = world.image().epoch();
         assert_eq!(timed(&world, false).await, (10, "10".to_owned()));
         assert!(world.imported() == Some(10) && world.imported_epoch() > epoch);
@@ -42,9 +41,10 @@ fn a_promotion_imports_the_last_offsets_in_a_new_epoch_and_can_be_repeated() {
 fn a_hopeless_check_names_every_condition_at_once() {
     let world = World::new();
     world.run(async {
-        world.kafka.borrow_mut().has_members = true;
-        world.kafka.borrow_mut().open_at = Some(7);
-        let ((seconds, error), ()) = join(timed(&world, false), async { world.ends("t", 11, 10) }).await;
+        world.kafka.borrow_mut().group_state = Some("PreparingRebalance");
+        world.kafka.borrow_mut().log("t", 0).open_at = Some(7);
+        let write = async { world.kafka.borrow_mut().log("t", 0).end = 11 };
+        let ((seconds, error), ()) = join(timed(&world, false), write).await;
         for part in ["takes writes", "t-0 from offset 7", "t-0 is at offset 10 of 11", "g reads t"] {
             assert!(error.contains(part), "{error}");
         }
@@ -56,7 +56,7 @@ fn a_hopeless_check_names_every_condition_at_once() {
 fn a_late_write_fails_the_check_and_lifts_only_the_fences_own_acls() {
     for own in [vec![], vec![("t".to_owned(), AllowAll)], vec![("t".to_owned(), DenyWrite)]] {
         let world = World::new();
-        world.kafka.borrow_mut().config = vec![("allow.everyone.if.no.acl.found", "true")];
+        world.kafka.borrow_mut().configure(&[("allow.everyone.if.no.acl.found", "true")]);
         world.kafka.borrow_mut().acls.extend(own.clone());
         let write = async {
             world.pass(9).await;
@@ -73,7 +73,7 @@ fn a_fence_opens_no_closed_topic_and_is_never_copied() {
     let cases = [("true", false, 2), ("hidden", true, 2), ("hidden", false, 1)];
     for (setting, allows_everyone, acls) in cases {
         let world = World::new();
-        world.kafka.borrow_mut().config = vec![("allow.everyone.if.no.acl.found", setting)];
+        world.kafka.borrow_mut().configure(&[("allow.everyone.if.no.acl.found", setting)]);
         world.kafka.borrow_mut().allows_everyone = allows_everyone;
         world.run(async { assert_eq!(timed(&world, true).await, (10, "10".to_owned())) });
         assert_eq!((world.kafka.borrow().acls.len(), world.image().security().acls().count()), (acls, 0));
@@ -95,7 +95,7 @@ fn a_silent_source_ends_the_check_in_time_and_does_not_delay_a_forced_promotion(
 
 #[test]
 fn a_recopy_first_names_the_offsets_that_the_source_has_lost() {
-    let (world, ours) = (World::new(), RefCell::new(Kafka { ends: [("t", vec![10])].into(), ..Kafka::default() }));
+    let (world, ours) = (World::new(), Cluster::new(&["t"], 10));
     let id = || world.image().topic("t").unwrap().id;
     world.run(async {
         let old = id();

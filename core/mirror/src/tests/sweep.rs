@@ -1,9 +1,9 @@
 //! The removal of imports that the source no longer has.
 
+use millrace_fake::Kafka;
 use millrace_metadata::adoption::{AdoptionCommand, Stop};
 use millrace_types::{ErrorCode, TopicPartition};
 
-use super::kafka::Kafka;
 use super::world::World;
 use crate::change::propose;
 use crate::host::Here;
@@ -15,7 +15,7 @@ fn without_offset() -> World {
     let world = World::new();
     world.run(world.pass(10));
     assert_eq!((world.imported(), world.imported_epoch()), (Some(4), world.image().epoch()));
-    world.kafka.borrow_mut().committed = -1;
+    world.kafka.borrow_mut().commit("g", "t", -1);
     world
 }
 
@@ -33,11 +33,14 @@ fn a_new_executor_removes_a_deleted_offset_or_group_with_one_entry() {
 #[test]
 fn an_absence_that_the_coordinator_does_not_confirm_changes_nothing() {
     let causes: [fn(&mut Kafka); 5] = [
-        |kafka| (kafka.is_unlisted, kafka.committed) = (true, 4),
+        |kafka| {
+            kafka.is_unlisted = true;
+            kafka.commit("g", "t", 4);
+        },
         |kafka| kafka.offset_error = ErrorCode::CoordinatorLoadInProgress.code(),
         |kafka| kafka.offset_error = ErrorCode::NotCoordinator.code(),
         |kafka| kafka.offset_error = ErrorCode::TopicAuthorizationFailed.code(),
-        |kafka| kafka.ends.retain(|name, _| *name != "t"),
+        |kafka| kafka.delete("t"),
     ];
     for cause in causes {
         let world = without_offset();
@@ -59,7 +62,7 @@ fn a_stopped_or_promoted_topic_keeps_its_offsets() {
             } else {
                 force(&world, Timing::default(), Some(&["t".to_owned()])).await.unwrap();
             }
-            world.kafka.borrow_mut().committed = -1;
+            world.kafka.borrow_mut().commit("g", "t", -1);
             world.pass(20).await;
         });
         assert_eq!(world.imported(), Some(4));
@@ -74,7 +77,7 @@ fn a_checked_promotion_removes_a_deleted_offset_or_refuses() {
         // The executor reads no offsets while it waits for these records.
         world.ends("out", 20, 10);
         world.pass(5).await;
-        world.kafka.borrow_mut().committed = -1;
+        world.kafka.borrow_mut().commit("g", "t", -1);
         world.kafka.borrow_mut().offset_error = ErrorCode::GroupAuthorizationFailed.code();
         assert!(check().await.unwrap_err().to_string().contains("DESCRIBE on group g"));
         assert_eq!(world.imported(), Some(4));

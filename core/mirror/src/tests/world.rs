@@ -8,13 +8,14 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 use futures_util::future::LocalBoxFuture;
+use millrace_ask::Clock;
 use millrace_cluster::calls::{RoutedAnswer, RoutedCall};
-use millrace_coordinator::{HeldImports, Import};
+use millrace_coordinator::{HeldImports, Import, Imported};
 use millrace_metadata::adoption::Adopted;
 use millrace_metadata::{Command, CommandResult, Image, TopicIds, apply, plan};
 use millrace_types::{Now, Offset, TopicPartition};
 
-use super::kafka::Kafka;
+use super::kafka::Cluster;
 use crate::executor::{Findings, run};
 use crate::follower::tests::mirrored;
 use crate::host::Here;
@@ -22,11 +23,12 @@ use crate::report::{Report, Reports, newest};
 use crate::timing::Timing;
 
 pub(super) struct World {
-    pub(super) kafka: RefCell<Kafka>,
+    pub(super) kafka: Cluster,
     /// The last stable offset and the end of each topic's partition 0. No other partition has a report.
     pub(super) copied: RefCell<BTreeMap<&'static str, (Offset, Offset)>>,
     /// The epoch and the offset of the import that the coordinator has kept.
     imported: Cell<Option<(u64, Offset)>>,
+    pub(super) import_answer: RefCell<RoutedAnswer>,
     pub(super) findings: RefCell<Findings>,
     image: RefCell<Arc<Image>>,
     ids: RefCell<TopicIds>,
@@ -36,11 +38,13 @@ pub(super) struct World {
 impl World {
     /// The source has 10 records in `t` and in `out`, and the group is at 4. Only `t` has a mirror yet.
     pub(super) fn new() -> Self {
-        let ends = [("t", vec![10]), ("out", vec![10])].into();
+        let kafka = Cluster::new(&["t", "out"], 10);
+        kafka.borrow_mut().commit("g", "t", 4);
         Self {
-            kafka: RefCell::new(Kafka { id: "k", ends, committed: 4, ..Kafka::default() }),
+            kafka,
             copied: RefCell::new([("t", (10, 10)), ("out", (10, 10))].into()),
             imported: Cell::default(),
+            import_answer: RefCell::new(RoutedAnswer::Data(Imported::default().encode())),
             findings: RefCell::default(),
             image: RefCell::new(mirrored("delete").image()),
             ids: RefCell::new(TopicIds::new(2)),
@@ -51,7 +55,7 @@ impl World {
     /// Runs `test` beside the executor, from a second after its start.
     pub(super) fn run(&self, test: impl Future<Output = ()>) {
         let publish = |findings: &Findings| self.findings.borrow_mut().clone_from(findings);
-        let mut executor = Box::pin(run(&self.kafka, self, Timing::default(), &publish));
+        let mut executor = run(&self.kafka, self, Timing::default(), &publish);
         let mut test = Box::pin(self.pass(1).then(|()| test));
         while executor.as_mut().now_or_never().is_none() && test.as_mut().now_or_never().is_none() {
             let Now { instant, wall } = self.now();
@@ -66,7 +70,7 @@ impl World {
 
     /// Sets the source's end of a topic, and ours.
     pub(super) fn ends(&self, topic: &'static str, theirs: Offset, ours: Offset) {
-        self.kafka.borrow_mut().ends.insert(topic, vec![theirs]);
+        self.kafka.borrow_mut().set_ends(topic, &[theirs]);
         self.copied.borrow_mut().insert(topic, (ours, ours));
     }
 
@@ -83,7 +87,7 @@ impl World {
     }
 }
 
-impl Here for World {
+impl Clock for World {
     fn now(&self) -> Now {
         self.now.get()
     }
@@ -92,7 +96,9 @@ impl Here for World {
         let end = self.now().instant.after(time);
         Box::pin(std::future::poll_fn(move |_| if self.now().instant < end { Poll::Pending } else { Poll::Ready(()) }))
     }
+}
 
+impl Here for World {
     fn image(&self) -> Arc<Image> {
         Arc::clone(&self.image.borrow())
     }
@@ -117,7 +123,7 @@ impl Here for World {
         } else if self.imported.get().is_none_or(|(epoch, _)| epoch <= import.epoch) {
             self.imported.set(import.offsets.values().next().map(|(offset, _)| (import.epoch, *offset)));
         }
-        Box::pin(std::future::ready(RoutedAnswer::Done))
+        Box::pin(std::future::ready(self.import_answer.borrow().clone()))
     }
 
     fn reports(&self) -> LocalBoxFuture<'_, Reports> {

@@ -7,6 +7,7 @@ use kafka_protocol::messages::alter_share_group_offsets_request::{
 };
 use kafka_protocol::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
 use kafka_protocol::messages::{AlterShareGroupOffsetsRequest, OffsetCommitRequest};
+use millrace_ask::{text, together};
 use millrace_client::core::raw::Target;
 use millrace_types::acl::Operation;
 use millrace_types::{ErrorCode, Offset};
@@ -14,7 +15,7 @@ use millrace_types::{ErrorCode, Offset};
 use crate::error::{Error, Result};
 use crate::job::context::Progress;
 use crate::job::side::Side;
-use crate::source::{self, Group, ask, text, together};
+use crate::source::{self, Group, ask};
 
 /// The offset of a group in a partition.
 #[derive(Clone, Copy)]

@@ -3,7 +3,9 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
+use futures_util::future::LocalBoxFuture;
 use kafka_protocol::messages::InitProducerIdRequest;
+use millrace_ask::together;
 use millrace_client::core::raw::Target;
 use millrace_metadata::adoption::{AdoptionCommand, Returned};
 use millrace_types::acl::Operation;
@@ -18,7 +20,7 @@ use crate::job::context::{Job, Kind, Partition, Progress, names};
 use crate::job::reader::Reader;
 use crate::job::side::Side;
 use crate::promotion::lift_fence;
-use crate::source::{self, End, Group, ask, together};
+use crate::source::{self, End, Group, ask};
 
 /// The partitions that are returned at a time. Their batches share one entry of the metadata log.
 const PARALLEL: usize = 24;
@@ -27,50 +29,68 @@ const BATCH_BYTES: usize = 1 << 20;
 
 /// Brings the committed records above the cuts, and the offsets of groups, back to the source: for the named topics, or
 /// all promoted ones. It can be dropped at any time, and goes on from there when it is run again.
-pub async fn give_back(job: Job<'_>, topics: Option<&[String]>) -> Result<()> {
-    let image = job.here.image();
-    let partitions = Partition::all(&Kind::Return.topics(&image, topics)?);
-    let (topics, sides @ [ours, theirs]) = (names(&partitions), &Side::both(job).await?);
-    refuse(partitions.iter().filter(|partition| !theirs.has(**partition)).map(|one| absent(theirs, *one)).collect())?;
+pub fn give_back<'a>(job: Job<'a>, topics: Option<&'a [String]>) -> LocalBoxFuture<'a, Result<()>> {
+    Box::pin(async move {
+        let image = job.here.image();
+        let partitions = Partition::all(&Kind::Return.topics(&image, topics)?);
+        let (topics, sides @ [ours, theirs]) = (names(&partitions), &Side::both(job).await?);
+        refuse(
+            partitions.iter().filter(|partition| !theirs.has(**partition)).map(|one| absent(theirs, *one)).collect(),
+        )?;
 
-    let (ends, mut conditions) = check::clients(ours, &partitions).await?;
-    let (cuts, their_ends) = (ours.cuts(&partitions).await?, theirs.ends(&partitions, End::High).await?);
-    let limits = batch_limits(theirs, &topics).await?;
-    let mut streams = Vec::new();
-    for (at, (&partition, cut)) in partitions.iter().zip(cuts.into_iter().flatten()).enumerate() {
-        match check::progress(theirs, partition, cut, their_ends[at]).await? {
-            Ok(note) => {
-                let reader = Reader::new(ours, partition, note.upto..ends[at], End::Stable);
-                let batch_bytes = limits.get(&*partition.topic.name).copied().unwrap_or(BATCH_BYTES);
-                streams.push(Stream { sides, partition, cut, note, reader, batch_bytes, waiting: vec![], due: vec![] });
+        let (ends, mut conditions) = check::clients(ours, &partitions).await?;
+        let (cuts, their_ends) = (ours.cuts(&partitions).await?, theirs.ends(&partitions, End::High).await?);
+        let limits = batch_limits(theirs, &topics).await?;
+        let mut streams = Vec::new();
+        for (at, (&partition, cut)) in partitions.iter().zip(cuts.into_iter().flatten()).enumerate() {
+            match check::progress(theirs, partition, cut, their_ends[at]).await? {
+                Ok(note) => {
+                    let reader = Reader::new(ours, partition, note.upto..ends[at], End::Stable);
+                    let batch_bytes = limits.get(&*partition.topic.name).copied().unwrap_or(BATCH_BYTES);
+                    streams.push(Stream {
+                        sides,
+                        partition,
+                        cut,
+                        note,
+                        reader,
+                        batch_bytes,
+                        waiting: vec![],
+                        due: vec![],
+                    });
+                }
+                Err(condition) => conditions.push(condition),
             }
-            Err(condition) => conditions.push(condition),
         }
-    }
-    refuse(conditions)?;
-    let groups = ours.groups(&topics).await?;
-    begin(theirs, &mut streams, &groups, &theirs.groups(&topics).await?).await?;
+        refuse(conditions)?;
+        let groups = ours.groups(&topics).await?;
+        begin(theirs, &mut streams, &groups, &theirs.groups(&topics).await?).await?;
 
-    // The first note ends the watch for stray writes.
-    let fresh = streams.iter().filter(|stream| noted(stream.partition).is_none_or(|old| old.upto < stream.note.upto));
-    note(theirs, fresh.map(|stream| (stream.partition, stream.note)).collect()).await?;
-    lift_fence(job.source, job.here, &topics.iter().map(|name| (*name).to_owned()).collect::<Vec<_>>()).await?;
-    streams.retain(|stream| stream.left() > 0);
-    if !streams.is_empty() {
-        send_all(theirs, streams, producer_id(theirs, &topics).await?).await?;
-    }
+        // The first note ends the watch for stray writes.
+        let fresh =
+            streams.iter().filter(|stream| noted(stream.partition).is_none_or(|old| old.upto < stream.note.upto));
+        note(theirs, fresh.map(|stream| (stream.partition, stream.note)).collect()).await?;
+        lift_fence(job.source, job.here, &topics.iter().map(|name| (*name).to_owned()).collect::<Vec<_>>()).await?;
+        streams.retain(|stream| stream.left() > 0);
+        if !streams.is_empty() {
+            send_all(theirs, streams, producer_id(theirs, &topics).await?).await?;
+        }
 
-    let offsets = |groups: Vec<Group>| -> BTreeMap<_, _> {
-        groups.into_iter().filter(|group| !group.offsets.is_empty()).map(|group| (group.id, group.offsets)).collect()
-    };
-    if ours.ends(&partitions, End::High).await? != ends
-        || offsets(ours.groups(&topics).await?) != offsets(groups.clone())
-    {
-        return Err(Error::refused(
-            "clients wrote or committed here meanwhile: stop them, and return again".to_owned(),
-        ));
-    }
-    Ok(())
+        let offsets = |groups: Vec<Group>| -> BTreeMap<_, _> {
+            groups
+                .into_iter()
+                .filter(|group| !group.offsets.is_empty())
+                .map(|group| (group.id, group.offsets))
+                .collect()
+        };
+        if ours.ends(&partitions, End::High).await? != ends
+            || offsets(ours.groups(&topics).await?) != offsets(groups.clone())
+        {
+            return Err(Error::refused(
+                "clients wrote or committed here meanwhile: stop them, and return again".to_owned(),
+            ));
+        }
+        Ok(())
+    })
 }
 
 fn absent(theirs: &Side<'_>, partition: Partition<'_>) -> String {

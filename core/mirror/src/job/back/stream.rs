@@ -1,13 +1,13 @@
 //! The records of one partition on their way back, and the offsets of groups among them.
 
+use std::time::Duration;
+
 use bytes::Bytes;
-use kafka_protocol::messages::ProduceRequest;
-use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
-use millrace_client::ClientError;
+use millrace_ask::{Ask, Failure, Patience};
 use millrace_metadata::adoption::Returned;
 use millrace_protocol::{BatchBuilder, Codec, RecordFields};
 use millrace_types::acl::Operation;
-use millrace_types::{ErrorCode, Offset, ProducerId};
+use millrace_types::{Offset, ProducerId};
 
 use super::check::noted;
 use super::offsets::Position;
@@ -15,7 +15,10 @@ use crate::error::{Error, Result};
 use crate::job::context::{Partition, Progress, distance};
 use crate::job::reader::Reader;
 use crate::job::side::Side;
-use crate::source::{End, ask, text};
+use crate::source::{End, explain};
+
+/// How long the source's leader waits for its replicas.
+const REPLICA_WAIT: Duration = Duration::from_secs(10);
 
 pub(super) struct Stream<'a> {
     pub(super) sides: &'a [Side<'a>; 2],
@@ -143,7 +146,7 @@ impl<'a> Stream<'a> {
         let (theirs, partition, expected) = (&self.sides[1], self.partition, self.note.source_end);
         if let Some(batch) = batch {
             theirs.pace(batch.len()).await;
-            let at = theirs.retry(async || self.produce(batch.clone()).await).await?;
+            let at = self.produce(batch).await?;
             if at != expected {
                 return Err(Error::refused(format!(
                     "{partition}: the source has put our records from offset {} at {at} instead of {expected}, so it has \
@@ -161,22 +164,20 @@ impl<'a> Stream<'a> {
     }
 
     async fn produce(&self, batch: Bytes) -> Result<Offset> {
-        let (name, (leader, id)) = (&*self.partition.topic.name, self.sides[1].leader(self.partition)?);
-        let row = PartitionProduceData::default().with_index(self.partition.number).with_records(Some(batch));
-        let topic = TopicProduceData::default().with_name(text(name).into()).with_topic_id(id);
-        let request = ProduceRequest::default().with_acks(-1).with_timeout_ms(10_000);
-        let request = request.with_topic_data(vec![topic.with_partition_data(vec![row])]);
-        let response = ask!(self.sides[1].brokers, leader, Produce, request)?;
-        let row = response.responses.into_iter().flat_map(|topic| topic.partition_responses).next();
-        let row = row.ok_or_else(|| Error::malformed("Produce", "the partition is missing"))?;
-        match ErrorCode::from_code(row.error_code) {
-            ErrorCode::None => Ok(row.base_offset),
-            ErrorCode::TopicAuthorizationFailed => Err(Error::Forbidden(Operation::Write, format!("topic {name}"))),
-            code => {
-                let cause = row.error_message.map(|cause| format!(": {cause}")).unwrap_or_default();
-                let message = format!("{}, our records from offset {}{cause}", self.partition, self.note.upto);
-                Err(ClientError::Broker { api: "Produce", code, message: Some(message.into()) }.into())
-            }
-        }
+        let (theirs, partition) = (&self.sides[1], self.partition);
+        let (name, batches) = (&*partition.topic.name, [(partition.number, batch)]);
+        let ask = Ask { brokers: theirs.brokers, leaders: &|_, _| theirs.leader(partition), patience: Patience::NONE };
+        let answer = theirs.write(async || {
+            let answer = ask.produce(name, &batches, REPLICA_WAIT).await.answers.remove(0);
+            answer.map_err(|failure| failure.map(|error| explain(error, Operation::Write, name)))
+        });
+        let failed = |outcome: &str, error: Error| {
+            Error::refused(format!("{partition}, our records from offset {} {outcome}: {error}", self.note.upto))
+        };
+        answer.await.map_err(|failure| match failure {
+            Failure::Refused(error @ Error::Refused(_)) => failed("were refused", error),
+            Failure::Refused(error) => error,
+            Failure::Unknown(error) => failed("may have arrived, which the next run finds out", error),
+        })
     }
 }

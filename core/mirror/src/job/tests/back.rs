@@ -1,8 +1,9 @@
 //! A return with a fault at each of its requests, and its refusals.
 
 use kafka_protocol::messages::RequestKind;
+use millrace_fake::Fault;
 
-use super::world::{Fault, World};
+use super::world::{World, remove, script, write};
 use crate::job::give_back;
 
 const RETURNED: &str = "a1 b1 c1 d1 f1 c2 g- h1 i1 j1";
@@ -13,15 +14,15 @@ const TRANSLATED: [i64; 16] = [0, 1, 2, 3, 4, 4, 4, 4, 5, 6, 7, 8, 9, 10, 10, 10
 /// A promoted topic with a group at each offset, and one beyond the end.
 fn world() -> World {
     let mut world = World::new("compact", "a1 b1 c1 ?d1 | !e1 | f1+c2+g-+h1+i1 ?j1 |", "a1 b1", Some(2));
-    world.ours.get_mut().groups = (0..16).map(|at| (format!("g{at:02}"), at)).collect();
-    world.theirs.get_mut().groups.insert("g00".to_owned(), 2);
+    (0..16).for_each(|at| world.ours.get_mut().commit(&format!("g{at:02}"), "t", at));
+    world.theirs.get_mut().commit("g00", "t", 2);
     world
 }
 
 fn result(world: &World) -> (String, Vec<i64>) {
     assert_eq!(world.run(give_back), Some(Ok(())));
     let source = world.theirs.borrow();
-    (source.script(), source.groups.values().copied().collect())
+    (script(&source), source.groups.values().flatten().map(|(_, (offset, _))| *offset).collect())
 }
 
 fn interrupted(fault: Fault) -> impl Iterator<Item = World> {
@@ -52,8 +53,8 @@ fn records_and_offsets_are_exact_after_any_fault() {
 
 #[test]
 fn compaction_between_two_runs_loses_and_skips_nothing() {
-    for mut world in interrupted(Fault::KilledAfter).filter(|world| world.theirs.borrow().end > 2) {
-        world.ours.get_mut().remove(2);
+    for mut world in interrupted(Fault::KilledAfter).filter(|world| world.theirs.borrow().ends("t")[0] > 2) {
+        remove(world.ours.get_mut(), 2);
         let (records, offsets) = result(&world);
         assert_eq!((&*records, offsets.len()), (RETURNED, TRANSLATED.len()));
         assert!(offsets.iter().zip(TRANSLATED).all(|(set, exact)| *set <= exact), "{offsets:?}");
@@ -66,9 +67,9 @@ fn a_second_return_adds_new_records_and_rewinds_no_group() {
     let mut world = world();
     result(&world);
     assert!(world.has_warned("g00 goes back at the source, from offset 2 to 0"));
-    world.ours.get_mut().write("k1");
-    world.ours.get_mut().groups.insert("g00".to_owned(), 8);
-    world.theirs.get_mut().groups.insert("g01".to_owned(), 9);
+    write(world.ours.get_mut(), "k1");
+    world.ours.get_mut().commit("g00", "t", 8);
+    world.theirs.get_mut().commit("g01", "t", 9);
     let (records, offsets) = result(&world);
     assert_eq!((records, &offsets[..2]), (format!("{RETURNED} k1"), &[5, 9][..]));
 }
@@ -77,29 +78,29 @@ fn a_second_return_adds_new_records_and_rewinds_no_group() {
 fn other_records_at_the_source_are_never_taken_for_ours() {
     for mut world in interrupted(Fault::KilledBefore) {
         for _ in 0..4 {
-            world.theirs.get_mut().write("x1");
+            write(world.theirs.get_mut(), "x1");
             assert_refused(&world, "has records that this cluster lacks");
         }
     }
     let mut world = world();
     world.theirs.get_mut().meanwhile =
-        Some(|log, request| log.write(if matches!(request, RequestKind::Produce(_)) { "x1" } else { "" }));
+        Some(|kafka, request| write(kafka, if matches!(request, RequestKind::Produce(_)) { "x1" } else { "" }));
     assert_refused(&world, "at 3 instead of 2");
 }
 
 #[test]
 fn active_clients_are_refused() {
     let mut worlds = [world(), world(), world()];
-    worlds[0].ours.get_mut().meanwhile = Some(|log, _| log.write("x1"));
-    worlds[1].ours.get_mut().has_members = true;
-    worlds[2].theirs.get_mut().has_members = true;
+    worlds[0].ours.get_mut().meanwhile = Some(|kafka, _| write(kafka, "x1"));
+    worlds[1].ours.get_mut().group_state = Some("Stable");
+    worlds[2].theirs.get_mut().group_state = Some("Stable");
     for (world, part) in worlds.iter().zip(["is still written", "members here", "g00 has members at the source"]) {
         assert_refused(world, part);
-        assert_eq!((world.theirs.borrow().end, world.theirs.borrow().groups.len()), (2, 1));
+        assert_eq!((world.theirs.borrow().ends("t")[0], world.theirs.borrow().groups.len()), (2, 1));
     }
     let mut late = world();
     late.ours.get_mut().meanwhile =
-        Some(|log, request| log.write(if matches!(request, RequestKind::Fetch(_)) { "x1" } else { "" }));
+        Some(|kafka, request| write(kafka, if matches!(request, RequestKind::Fetch(_)) { "x1" } else { "" }));
     assert_refused(&late, "meanwhile");
     assert_refused(&World::new("delete", "a1", "a1", None), "no topic was adopted and promoted");
 }

@@ -2,7 +2,7 @@
 
 use kafka_protocol::messages::RequestKind;
 
-use super::world::World;
+use super::world::{World, remove};
 use crate::job::verify::KEYS_MAX;
 use crate::job::{Progress, verify};
 
@@ -77,17 +77,17 @@ fn more_keys_than_fit_take_more_passes() {
 fn records_that_go_meanwhile_are_no_difference() {
     for policy in ["delete", "compact,delete"] {
         let mut world = World::new(policy, "a1 b1 c1 d1 e1 f1", "a1 b1 c1 d1 e1 f1", None);
-        world.theirs.get_mut().meanwhile = Some(|log, request| {
+        world.theirs.get_mut().meanwhile = Some(|kafka, request| {
             if matches!(request, RequestKind::Fetch(fetch) if fetch.topics[0].partitions[0].fetch_offset > 0) {
-                log.start = 5;
+                kafka.log("t", 0).start = 5;
             }
         });
         expect(&world, "");
     }
     let mut world = World::new("compact", "a1 b1 c1 a- d1", "a1 b1 c1 a- d1", None);
-    world.theirs.get_mut().meanwhile = Some(|log, request| {
+    world.theirs.get_mut().meanwhile = Some(|kafka, request| {
         if matches!(request, RequestKind::Fetch(fetch) if fetch.topics[0].partitions[0].fetch_offset > 0) {
-            [0, 3].into_iter().for_each(|base| log.remove(base));
+            [0, 3].into_iter().for_each(|last| remove(kafka, last));
         }
     });
     expect(&world, "");

@@ -1,5 +1,6 @@
 //! Finds the offsets that both clusters must have, and compares a few partitions at a time.
 
+use futures_util::future::LocalBoxFuture;
 use futures_util::{TryStreamExt, stream};
 
 use super::batches::Pair;
@@ -14,59 +15,67 @@ const PARALLEL: usize = 4;
 
 /// Compares the named topics, or all adopted ones, up to their present ends here or their cuts. Each partition that
 /// differs is one [`Progress::Difference`].
-pub async fn verify(job: Job<'_>, topics: Option<&[String]>) -> Result<()> {
-    let image = job.here.image();
-    let all = Partition::all(&Kind::Verify.topics(&image, topics)?);
-    let sides @ [ours, theirs] = &Side::both(job).await?;
-    let differs =
-        |partition: Partition<'_>, text: &str| (job.progress)(Progress::Difference(format!("{partition}: {text}")));
-    let (partitions, absent): (Vec<_>, Vec<_>) = all.into_iter().partition(|partition| theirs.has(*partition));
-    for (partition, cut) in absent.iter().zip(ours.cuts(&absent).await?) {
-        // A partition that was added after the promotion has the cut 0.
-        if cut != Some(0) {
-            differs(*partition, "the source has deleted the topic, created it anew, or hides it from the link's user");
+pub fn verify<'a>(job: Job<'a>, topics: Option<&'a [String]>) -> LocalBoxFuture<'a, Result<()>> {
+    Box::pin(async move {
+        let image = job.here.image();
+        let all = Partition::all(&Kind::Verify.topics(&image, topics)?);
+        let sides @ [ours, theirs] = &Side::both(job).await?;
+        let differs =
+            |partition: Partition<'_>, text: &str| (job.progress)(Progress::Difference(format!("{partition}: {text}")));
+        let (partitions, absent): (Vec<_>, Vec<_>) = all.into_iter().partition(|partition| theirs.has(*partition));
+        for (partition, cut) in absent.iter().zip(ours.cuts(&absent).await?) {
+            // A partition that was added after the promotion has the cut 0.
+            if cut != Some(0) {
+                differs(
+                    *partition,
+                    "the source has deleted the topic, created it anew, or hides it from the link's user",
+                );
+            }
         }
-    }
-    let read = async |side: &Side<'_>| -> Result<_> {
-        let ends = |end| side.ends(&partitions, end);
-        Ok([ends(End::Start).await?, ends(End::Stable).await?, ends(End::High).await?])
-    };
-    // In this order, ends above a cut come with that cut, and the source's offsets are at least those of a mirror.
-    let (here, cuts, there) = (read(ours).await?, ours.cuts(&partitions).await?, read(theirs).await?);
-    let mut work = Vec::new();
-    for (at, (&partition, cut)) in partitions.iter().zip(cuts).enumerate() {
-        let [[start, stable, end], [their_start, their_stable, their_end]] =
-            [&here, &there].map(|side| side.each_ref().map(|ends| ends[at]));
-        let end = cut.unwrap_or(end);
-        let range = start.max(their_start)..end.min(their_end);
-        let outside = if their_end < end {
-            Some(format!("the source ends at offset {their_end}, but was copied up to {end}"))
-        } else {
-            (cut.is_none() && their_start < start)
-                .then(|| format!("only the source has offsets {their_start} to {}", start - 1))
+        let read = async |side: &Side<'_>| -> Result<_> {
+            let ends = |end| side.ends(&partitions, end);
+            Ok([ends(End::Start).await?, ends(End::Stable).await?, ends(End::High).await?])
         };
-        if their_end > end {
-            job.warn(partition, &format!("the source's offsets {end} to {} were not compared", their_end - 1));
+        // In this order, ends above a cut come with that cut, and the source's offsets are at least those of a mirror.
+        let (here, cuts, there) = (read(ours).await?, ours.cuts(&partitions).await?, read(theirs).await?);
+        let mut work = Vec::new();
+        for (at, (&partition, cut)) in partitions.iter().zip(cuts).enumerate() {
+            let [[start, stable, end], [their_start, their_stable, their_end]] =
+                [&here, &there].map(|side| side.each_ref().map(|ends| ends[at]));
+            let end = cut.unwrap_or(end);
+            let range = start.max(their_start)..end.min(their_end);
+            let outside = if their_end < end {
+                Some(format!("the source ends at offset {their_end}, but was copied up to {end}"))
+            } else {
+                (cut.is_none() && their_start < start)
+                    .then(|| format!("only the source has offsets {their_start} to {}", start - 1))
+            };
+            if their_end > end {
+                job.warn(partition, &format!("the source's offsets {end} to {} were not compared", their_end - 1));
+            }
+            (job.progress)(Progress::Planned(distance(range.start, range.end)));
+            let stable = stable.min(their_stable).min(range.end).max(range.start);
+            work.push(Ok((Pair { sides, partition }, range, stable, outside)));
         }
-        (job.progress)(Progress::Planned(distance(range.start, range.end)));
-        let stable = stable.min(their_stable).min(range.end).max(range.start);
-        work.push(Ok((Pair { sides, partition }, range, stable, outside)));
-    }
-    let compared =
-        stream::iter(work).try_for_each_concurrent(PARALLEL, |(pair, mut range, stable, outside)| async move {
-            let mut found = None;
-            if pair.partition.topic.settings.compact {
-                found = last_values(pair, range.start..stable).await?;
-                range.start = stable;
-                if !range.is_empty() {
-                    job.warn(pair.partition, &format!("last values count only below the open transaction at {stable}"));
+        let compared =
+            stream::iter(work).try_for_each_concurrent(PARALLEL, |(pair, mut range, stable, outside)| async move {
+                let mut found = None;
+                if pair.partition.topic.settings.compact {
+                    found = last_values(pair, range.start..stable).await?;
+                    range.start = stable;
+                    if !range.is_empty() {
+                        job.warn(
+                            pair.partition,
+                            &format!("last values count only below the open transaction at {stable}"),
+                        );
+                    }
                 }
-            }
-            let rest = pair.compare(range, None).await?;
-            if let Some(text) = found.or(rest).or(outside) {
-                differs(pair.partition, &text);
-            }
-            Ok(())
-        });
-    compared.await
+                let rest = pair.compare(range, None).await?;
+                if let Some(text) = found.or(rest).or(outside) {
+                    differs(pair.partition, &text);
+                }
+                Ok(())
+            });
+        compared.await
+    })
 }

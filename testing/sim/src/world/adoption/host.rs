@@ -7,13 +7,14 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
+use millrace_ask::{Brokers, Clock as _};
 use millrace_cluster::Directory;
 use millrace_cluster::calls::{RoutedAnswer, RoutedCall};
 use millrace_metadata::adoption::{AdoptionCommand, Promotion};
 use millrace_metadata::{Command, CommandResult, Image, ItemError};
 use millrace_mirror::executor;
 use millrace_mirror::follower::{Effect, Event, Follower, TICK, outcome};
-use millrace_mirror::host::{Brokers, Here};
+use millrace_mirror::host::Here;
 use millrace_mirror::report::{Reports, newest};
 use millrace_mirror::timing::Timing;
 use millrace_node::host::is_executor;
@@ -109,7 +110,7 @@ impl Host {
     }
 }
 
-impl Here for Host {
+impl millrace_ask::Clock for Host {
     fn now(&self) -> Now {
         self.clock.now(self.handle.micros())
     }
@@ -117,7 +118,9 @@ impl Here for Host {
     fn sleep(&self, time: Duration) -> Boxed<'_, ()> {
         Box::pin(self.handle.sleep(Micros::try_from(time.as_micros()).unwrap_or(0).max(1)))
     }
+}
 
+impl Here for Host {
     fn image(&self) -> Arc<Image> {
         self.directory.image()
     }
