@@ -8,6 +8,9 @@
 pub mod acl;
 mod collect;
 mod error_code;
+#[doc(hidden)]
+pub mod field;
+mod generation;
 mod id;
 mod login;
 mod mutation;
@@ -15,6 +18,7 @@ mod named;
 pub mod quota;
 mod random;
 mod secret;
+mod sort;
 mod tiering;
 mod time;
 mod transaction;
@@ -22,12 +26,14 @@ mod transaction;
 #[doc(hidden)]
 pub use collect::CollectSmall;
 pub use error_code::ErrorCode;
+pub use generation::{first_epoch, generation_above, generation_of, restore_epoch};
 pub use id::{BrokerId, DirectoryId, Incarnation, LeaderEpoch, Offset, ProducerId, TopicId, TopicPartition};
 pub use id::{NO_PRODUCER_ID, NO_SEQUENCE, START_BITS, restoration_of};
 pub use login::{Principal, SaslMechanism, ScramMechanism, SecurityProtocol};
 pub use named::UnknownName;
 pub use random::Random;
 pub use secret::Secret;
+pub use sort::SortSmall;
 pub use tiering::{FolderId, TierSettings, Tiered};
 pub use time::{Instant, Now, Timestamp};
 pub use transaction::{Marker, Producer, TransactionFlow, TransactionOutcome, VerificationToken};
