@@ -2,9 +2,10 @@
 
 use std::ops::Range;
 
-use bytes::{Buf, BufMut};
+use bytes::BufMut;
 use millrace_protocol::crc32c;
-use millrace_types::{LeaderEpoch, Offset, Timestamp};
+use millrace_types::field::{BigEndian, FieldError, Reader, Writer};
+use millrace_types::{LeaderEpoch, Offset, Timestamp, fields};
 use thiserror::Error;
 
 use crate::aborted::{ABORTED_LEN, AbortedList};
@@ -153,38 +154,31 @@ pub(crate) enum SidecarError {
     Order,
 }
 
+impl From<FieldError> for SidecarError {
+    fn from(_: FieldError) -> Self {
+        Self::Short
+    }
+}
+
+fields!(BigEndian, Entry { relative, position, max_before });
+
 /// Encodes a sidecar file. All integers are big-endian; the layout is in `docs/file_format.md`.
 pub(crate) fn encode_sidecar(summary: &Summary, index: &Index) -> Vec<u8> {
-    let count = |len: usize| u32::try_from(len).unwrap_or(u32::MAX);
-    let mut out = Vec::with_capacity(HEAD_LEN + summary.epochs.len() * EPOCH_LEN + index.entries.len() * ENTRY_LEN + 8);
-    out.put_slice(&MAGIC);
-    out.put_u16(if summary.aborted.is_empty() { WITHOUT_ABORTED } else { FORMAT_VERSION });
-    out.put_u16(u16::from(summary.estimated));
-    out.put_i64(summary.base);
-    out.put_i64(summary.next);
-    out.put_u64(summary.used);
-    out.put_i64(summary.max_timestamp);
-    out.put_u32(count(summary.epochs.len()));
-    out.put_u32(count(index.entries.len()));
-    if !summary.aborted.is_empty() {
-        out.put_u32(count(summary.aborted.len()));
-        out.put_slice(summary.aborted.bytes());
+    let Summary { base, next, used, max_timestamp, estimated, epochs, aborted } = summary;
+    let mut bytes = Vec::with_capacity(HEAD_LEN + epochs.len() * EPOCH_LEN + index.entries.len() * ENTRY_LEN + 8);
+    let out = &mut Writer::<BigEndian>(&mut bytes);
+    let version = if aborted.is_empty() { WITHOUT_ABORTED } else { FORMAT_VERSION };
+    out.put(&MAGIC).put(&version).put(&u16::from(*estimated)).put(base).put(next).put(used).put(max_timestamp);
+    out.count(epochs.len()).count(index.entries.len());
+    if !aborted.is_empty() {
+        out.count(aborted.len()).raw(aborted.bytes());
     }
-    for (epoch, start) in &summary.epochs {
-        out.put_i32(*epoch);
-        out.put_i64(*start);
-    }
-    let head = crc32c(&out);
-    out.put_u32(head);
-    let entries_start = out.len();
-    for entry in &index.entries {
-        out.put_u32(entry.relative);
-        out.put_u32(entry.position);
-        out.put_i64(entry.max_before);
-    }
-    let entries = crc32c(out.get(entries_start..).unwrap_or_default());
-    out.put_u32(entries);
-    out
+    out.all(epochs);
+    bytes.put_u32(crc32c(&bytes));
+    let entries_start = bytes.len();
+    Writer::<BigEndian>(&mut bytes).all(&index.entries);
+    bytes.put_u32(crc32c(&bytes[entries_start..]));
+    bytes
 }
 
 /// The parts of a sidecar that recovery reads.
@@ -202,31 +196,25 @@ pub(crate) fn decode_head(bytes: &[u8]) -> Result<SidecarHead, SidecarError> {
     if rest.len() != count.saturating_mul(ENTRY_LEN).saturating_add(CRC_LEN) {
         return Err(SidecarError::Short);
     }
-    let last = count.checked_sub(1).and_then(|last| rest.get(last * ENTRY_LEN..)).and_then(read_entry);
-    Ok(SidecarHead { summary, last })
+    let mut from = Reader::<BigEndian>::new(rest);
+    from.take(count.saturating_sub(1) * ENTRY_LEN, "entries")?;
+    Ok(SidecarHead { summary, last: from.when(count > 0, "entry")? })
 }
 
-fn read_entry(mut bytes: &[u8]) -> Option<Entry> {
-    (bytes.len() >= ENTRY_LEN).then(|| Entry {
-        relative: bytes.get_u32(),
-        position: bytes.get_u32(),
-        max_before: bytes.get_i64(),
-    })
+/// Checks the first `length` bytes by the checksum that follows them. Returns them, and the bytes after the checksum.
+fn split_checked(bytes: &[u8], length: usize) -> Result<(Reader<'_, BigEndian>, &[u8]), SidecarError> {
+    let mut from = Reader::<BigEndian>::new(bytes);
+    let (covered, crc) = (from.take(length, "part")?, from.get::<u32>("checksum")?);
+    if crc == crc32c(covered) { Ok((Reader::new(covered), from.rest())) } else { Err(SidecarError::Crc) }
 }
 
 /// Reads a whole sidecar.
 pub(crate) fn decode_sidecar(bytes: &[u8]) -> Result<(Summary, Index), SidecarError> {
     let (summary, count, rest) = split_summary(bytes)?;
-    let (mut body, mut crc) = rest.split_at_checked(count * ENTRY_LEN).ok_or(SidecarError::Short)?;
-    if crc.len() < CRC_LEN {
-        return Err(SidecarError::Short);
-    }
-    if crc.get_u32() != crc32c(body) {
-        return Err(SidecarError::Crc);
-    }
+    let (mut from, _) = split_checked(rest, count.saturating_mul(ENTRY_LEN))?;
     let mut entries: Vec<Entry> = Vec::with_capacity(count);
-    while body.len() >= ENTRY_LEN {
-        let entry = Entry { relative: body.get_u32(), position: body.get_u32(), max_before: body.get_i64() };
+    for _ in 0..count {
+        let entry: Entry = from.get("entry")?;
         let grows = entries.last().is_none_or(|last| {
             last.relative < entry.relative && last.position < entry.position && last.max_before <= entry.max_before
         });
@@ -238,57 +226,35 @@ pub(crate) fn decode_sidecar(bytes: &[u8]) -> Result<(Summary, Index), SidecarEr
     Ok((summary, Index { entries }))
 }
 
-/// Decodes the summary. Returns it with the number of index entries and the remaining bytes. If the declared entries do
-/// not fit, the count is replaced by the number of remaining bytes, which callers reject as too large.
+/// Decodes the summary. Returns it with the declared number of index entries, and the remaining bytes.
 fn split_summary(bytes: &[u8]) -> Result<(Summary, usize, &[u8]), SidecarError> {
-    let mut head = bytes.get(..HEAD_LEN).ok_or(SidecarError::Short)?;
-    if !head.starts_with(&MAGIC) {
-        return Err(SidecarError::Magic);
-    }
-    head.advance(MAGIC.len());
-    let version = head.get_u16();
+    let head = bytes.get(..HEAD_LEN).ok_or(SidecarError::Short)?;
+    let mut head = Reader::<BigEndian>::new(head.strip_prefix(&MAGIC).ok_or(SidecarError::Magic)?);
+    let version = head.get::<u16>("version")?;
     if !(WITHOUT_ABORTED..=FORMAT_VERSION).contains(&version) {
         return Err(SidecarError::Version(version));
     }
-    let estimated = head.get_u16() == 1;
-    let mut summary = Summary {
-        base: head.get_i64(),
-        next: head.get_i64(),
-        used: head.get_u64(),
-        max_timestamp: head.get_i64(),
-        estimated,
-        epochs: Vec::new(),
-        aborted: AbortedList::default(),
-    };
-    let (epochs, entries) = (head.get_u32() as usize, head.get_u32() as usize);
+    let (estimated, base, next) = (head.get::<u16>("estimated")? == 1, head.get("base")?, head.get("next")?);
+    let (used, max_timestamp) = (head.get("used")?, head.get("timestamp")?);
+    let (epochs, entries) = (head.get::<u32>("epochs")? as usize, head.get::<u32>("entries")? as usize);
     let aborted = aborted_range(bytes).ok_or(SidecarError::Short)?;
-    let covered = aborted.end.saturating_add(epochs.saturating_mul(EPOCH_LEN));
-    let (sum, rest) = bytes.split_at_checked(covered).ok_or(SidecarError::Short)?;
-    let (crc, rest) = rest.split_first_chunk::<CRC_LEN>().ok_or(SidecarError::Short)?;
-    if u32::from_be_bytes(*crc) != crc32c(sum) {
-        return Err(SidecarError::Crc);
-    }
-    let mut body = sum.get(aborted.end..).unwrap_or_default();
-    summary.aborted = AbortedList::decode(sum.get(aborted).unwrap_or_default()).ok_or(SidecarError::Order)?;
-    while body.len() >= EPOCH_LEN {
-        summary.epochs.push((body.get_i32(), body.get_i64()));
-    }
-    if summary.epochs.windows(2).any(|pair| matches!(pair, [a, b] if a.0 >= b.0 || a.1 >= b.1)) {
+    let (mut from, rest) = split_checked(bytes, aborted.end.saturating_add(epochs.saturating_mul(EPOCH_LEN)))?;
+    from.take(aborted.start, "head")?;
+    let aborted = AbortedList::decode(from.take(aborted.len(), "aborted")?).ok_or(SidecarError::Order)?;
+    let epochs: Vec<(LeaderEpoch, Offset)> = from.repeat(epochs, "epoch")?;
+    if !epochs.is_sorted_by(|a, b| a.0 < b.0 && a.1 < b.1) {
         return Err(SidecarError::Order);
     }
-    if entries > rest.len() / ENTRY_LEN {
-        return Ok((summary, rest.len(), rest));
-    }
-    Ok((summary, entries, rest))
+    Ok((Summary { base, next, used, max_timestamp, estimated, epochs, aborted }, entries, rest))
 }
 
 /// The positions of the aborted transactions in the sidecar that begins with `front`; `None` if `front` is too short to
 /// tell.
 pub(crate) fn aborted_range(front: &[u8]) -> Option<Range<usize>> {
-    if front.get(MAGIC.len()..)?.try_get_u16().ok()? == WITHOUT_ABORTED {
+    if Reader::<BigEndian>::new(front.get(MAGIC.len()..)?).get::<u16>("version").ok()? == WITHOUT_ABORTED {
         return Some(HEAD_LEN..HEAD_LEN);
     }
-    let count = front.get(HEAD_LEN..)?.try_get_u32().ok()? as usize;
+    let count = Reader::<BigEndian>::new(front.get(HEAD_LEN..)?).get::<u32>("aborted").ok()? as usize;
     Some(ABORTED_START..ABORTED_START.saturating_add(count.saturating_mul(ABORTED_LEN)))
 }
 
@@ -379,5 +345,19 @@ mod tests {
             behind_a_good_head.extend_from_slice(bytes);
             let _ = decode_sidecar(&behind_a_good_head);
         });
+    }
+
+    #[test]
+    fn the_format_is_that_of_earlier_releases() {
+        let index = Index { entries: index().entries[..3].to_vec() };
+        let samples = [summary(), Summary { aborted: AbortedList::default(), ..summary() }]
+            .map(|summary| encode_sidecar(&summary, &index));
+        let recode = |bytes: &[u8]| {
+            let whole = decode_sidecar(bytes).map(|(summary, index)| encode_sidecar(&summary, &index));
+            Some(whole.unwrap_or_else(|error| {
+                format!("{error:?} {:?}", decode_head(bytes).map(|head| head.last)).into_bytes()
+            }))
+        };
+        assert_eq!(millrace_types::field::fingerprint(samples, recode), 0x7d8d_9624_ce23_93e4);
     }
 }

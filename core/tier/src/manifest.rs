@@ -2,11 +2,11 @@
 
 use std::ops::Range;
 
-use bytes::{Buf, BufMut, Bytes};
-use millrace_types::{LeaderEpoch, Offset, Timestamp};
+use bytes::Bytes;
+use millrace_types::{LeaderEpoch, Offset, Timestamp, fields};
 
 use crate::name::Name;
-use crate::wire::{FormatError, open, put_list, seal, take_list};
+use crate::wire::{FormatError, Stored, open, seal};
 
 const MANIFEST: &[u8; 4] = b"MRTM";
 const PAGE: &[u8; 4] = b"MRTP";
@@ -50,25 +50,6 @@ impl Entry {
     pub const fn cut(self, end: Offset) -> Self {
         if end < self.end { Self { end, snapshot_len: 0, ..self } } else { self }
     }
-
-    fn put(&self, out: &mut Vec<u8>) {
-        put_name(self.name, out);
-        [self.base, self.end, self.max_timestamp, self.stored_at].into_iter().for_each(|field| out.put_i64(field));
-        [self.bytes, self.footer_len, self.snapshot_len].into_iter().for_each(|field| out.put_u32(field));
-    }
-
-    fn take(fields: &mut &[u8]) -> Result<Self, FormatError> {
-        Ok(Self {
-            name: take_name(fields)?,
-            base: fields.try_get_i64()?,
-            end: fields.try_get_i64()?,
-            max_timestamp: fields.try_get_i64()?,
-            stored_at: fields.try_get_i64()?,
-            bytes: fields.try_get_u32()?,
-            footer_len: fields.try_get_u32()?,
-            snapshot_len: fields.try_get_u32()?,
-        })
-    }
 }
 
 /// An immutable object with older entries. Only those between `base` and `end` still count.
@@ -105,7 +86,7 @@ impl Page {
     /// The bytes of a page with `entries`.
     #[must_use]
     pub fn encode(entries: &[Entry]) -> Bytes {
-        seal(PAGE, |out| put_list(out, entries, Entry::put))
+        seal(PAGE, |out| _ = out.list(entries))
     }
 
     /// Reads the page, and returns the entries that count.
@@ -113,7 +94,7 @@ impl Page {
     /// # Errors
     /// See [`FormatError`].
     pub fn decode(&self, bytes: &[u8]) -> Result<Vec<Entry>, FormatError> {
-        let entries = self.counting(&take_list(&mut open(PAGE, bytes)?, Entry::take)?);
+        let entries = self.counting(&open(PAGE, bytes)?.get::<Vec<Entry>>("entries")?);
         let spans = Self::of(self.name, &entries).is_some_and(|own| (own.base, own.end) == (self.base, self.end));
         let is_whole = spans && is_gapless(entries.iter().map(|entry| entry.base..entry.end));
         is_whole.then_some(entries).ok_or(FormatError::Malformed)
@@ -124,24 +105,6 @@ impl Page {
     pub fn counting(&self, entries: &[Entry]) -> Vec<Entry> {
         let inside = entries.iter().filter(|entry| entry.end > self.base && entry.base < self.end);
         inside.map(|entry| entry.cut(self.end)).collect()
-    }
-
-    fn put(&self, out: &mut Vec<u8>) {
-        put_name(self.name, out);
-        [self.base, self.end, self.max_timestamp].into_iter().for_each(|field| out.put_i64(field));
-        out.put_u64(self.bytes);
-        out.put_u32(self.objects);
-    }
-
-    fn take(fields: &mut &[u8]) -> Result<Self, FormatError> {
-        Ok(Self {
-            name: take_name(fields)?,
-            base: fields.try_get_i64()?,
-            end: fields.try_get_i64()?,
-            max_timestamp: fields.try_get_i64()?,
-            bytes: fields.try_get_u64()?,
-            objects: fields.try_get_u32()?,
-        })
     }
 }
 
@@ -206,18 +169,8 @@ impl Manifest {
     #[must_use]
     pub fn encode(&self) -> Bytes {
         seal(MANIFEST, |out| {
-            [self.log_start, self.copied_at, self.compared, self.purged].into_iter().for_each(|one| out.put_i64(one));
-            put_list(out, &self.epochs, |mark, out| {
-                out.put_i32(mark.epoch);
-                out.put_i64(mark.start);
-                out.put_u32(mark.nonce);
-            });
-            put_list(out, &self.pages, Page::put);
-            put_list(out, &self.entries, Entry::put);
-            if let Some((name, until)) = self.spared {
-                put_name(name, out);
-                out.put_i64(until);
-            }
+            out.put(&self.log_start).put(&self.copied_at).put(&self.compared).put(&self.purged);
+            out.put(&self.epochs).put(&self.pages).put(&self.entries).all(&self.spared);
         })
     }
 
@@ -226,22 +179,16 @@ impl Manifest {
     /// # Errors
     /// See [`FormatError`].
     pub fn decode(bytes: &[u8]) -> Result<Self, FormatError> {
-        let fields = &mut open(MANIFEST, bytes)?;
+        let from = &mut open(MANIFEST, bytes)?;
         let manifest = Self {
-            log_start: fields.try_get_i64()?,
-            copied_at: fields.try_get_i64()?,
-            compared: fields.try_get_i64()?,
-            purged: fields.try_get_i64()?,
-            epochs: take_list(fields, |fields| {
-                Ok(EpochMark {
-                    epoch: fields.try_get_i32()?,
-                    start: fields.try_get_i64()?,
-                    nonce: fields.try_get_u32()?,
-                })
-            })?,
-            pages: take_list(fields, Page::take)?,
-            entries: take_list(fields, Entry::take)?,
-            spared: if fields.is_empty() { None } else { Some((take_name(fields)?, fields.try_get_i64()?)) },
+            log_start: from.get("log_start")?,
+            copied_at: from.get("copied_at")?,
+            compared: from.get("compared")?,
+            purged: from.get("purged")?,
+            epochs: from.get("epochs")?,
+            pages: from.get("pages")?,
+            entries: from.get("entries")?,
+            spared: from.when(!from.rest().is_empty(), "spared")?,
         };
         let has_order = manifest.epochs.is_sorted_by(|a, b| a.epoch < b.epoch && a.start <= b.start);
         let is_valid = has_order && manifest.log_start >= 0 && is_gapless(manifest.spans());
@@ -254,14 +201,9 @@ fn is_gapless(mut spans: impl Iterator<Item = Range<Offset>>) -> bool {
     spans.all(|span| span.start >= 0 && !span.is_empty() && next.replace(span.end).is_none_or(|end| end == span.start))
 }
 
-fn put_name(name: Name, out: &mut Vec<u8>) {
-    out.put_i32(name.epoch);
-    out.put_u32(name.counter);
-}
-
-fn take_name(fields: &mut &[u8]) -> Result<Name, FormatError> {
-    Ok(Name { epoch: fields.try_get_i32()?, counter: fields.try_get_u32()? })
-}
+fields!(Stored, Name { epoch, counter }, EpochMark { epoch, start, nonce });
+fields!(Stored, Entry { name, base, end, max_timestamp, stored_at, bytes, footer_len, snapshot_len });
+fields!(Stored, Page { name, base, end, max_timestamp, bytes, objects });
 
 #[cfg(test)]
 mod tests {
@@ -299,12 +241,31 @@ mod tests {
     #[test]
     fn any_fields_are_refused_or_read_back() {
         bolero::check!().for_each(|fields: &[u8]| {
-            if let Ok(manifest) = Manifest::decode(&seal(MANIFEST, |out| out.extend(fields))) {
+            if let Ok(manifest) = Manifest::decode(&seal(MANIFEST, |out| out.0.extend(fields))) {
                 assert_eq!(Manifest::decode(&manifest.encode()), Ok(manifest));
             }
-            if let Ok(footer) = Footer::decode(&seal(b"MRTF", |out| out.extend(fields))) {
+            if let Ok(footer) = Footer::decode(&seal(b"MRTF", |out| out.0.extend(fields))) {
                 assert_eq!(Footer::decode(&footer.encode()), Ok(footer));
             }
         });
+    }
+
+    #[test]
+    fn the_format_is_that_of_earlier_releases() {
+        let (name, old) = (Name { epoch: 1, counter: 2 }, Entry { max_timestamp: 6, stored_at: 7, ..entry(4, 3, 5) });
+        let (page, epochs) = (Page::of(name, &[old]).unwrap(), vec![EpochMark { epoch: 1, start: 2, nonce: 9 }]);
+        let (pages, entries, spared) = (vec![page], vec![entry(3, 5, 9)], Some((name, 8)));
+        let manifest = Manifest { log_start: 4, epochs, pages, entries, copied_at: 5, compared: 6, purged: 7, spared };
+        let blocks = vec![crate::object::Block { base: 1, position: 2, len: 3, max_timestamp: 4, checksum: 5 }];
+        let aborted = vec![millrace_storage::AbortedTransaction { producer_id: 6, first_offset: 7, marker_offset: 8 }];
+        let unsealed = |bytes: Bytes| bytes.slice(..bytes.len() - 4);
+        let samples = [manifest.encode(), Page::encode(&[old]), Footer { blocks, aborted }.encode()].map(unsealed);
+        let recode = |bytes: &[u8]| {
+            let bytes = &[bytes, &millrace_protocol::crc32c(bytes).to_be_bytes()].concat();
+            let read = Manifest::decode(bytes).map(|manifest| manifest.encode());
+            let read = read.or_else(|_| page.decode(bytes).map(|entries| Page::encode(&entries)));
+            read.or_else(|_| Footer::decode(bytes).map(|footer| footer.encode())).ok().map(unsealed)
+        };
+        assert_eq!(millrace_types::field::fingerprint(samples, recode), 0xdc49_bf40_f4e2_e040);
     }
 }

@@ -3,12 +3,12 @@
 
 use std::ops::Range;
 
-use bytes::{Buf, BufMut, Bytes};
+use bytes::Bytes;
 use millrace_protocol::crc32c;
 use millrace_storage::AbortedTransaction;
-use millrace_types::{Offset, Timestamp};
+use millrace_types::{Offset, Timestamp, fields};
 
-use crate::wire::{FormatError, open, put_list, seal, take_list};
+use crate::wire::{FormatError, Stored, open, seal};
 
 const MAGIC: &[u8; 4] = b"MRTF";
 
@@ -61,24 +61,14 @@ pub struct Footer {
     pub aborted: Vec<AbortedTransaction>,
 }
 
+fields!(Stored, Block { base, position, len, max_timestamp, checksum });
+fields!(Stored, AbortedTransaction { producer_id, first_offset, marker_offset });
+
 impl Footer {
     /// The bytes in the store.
     #[must_use]
     pub fn encode(&self) -> Bytes {
-        seal(MAGIC, |out| {
-            put_list(out, &self.blocks, |block, out| {
-                out.put_i64(block.base);
-                out.put_u32(block.position);
-                out.put_u32(block.len);
-                out.put_i64(block.max_timestamp);
-                out.put_u32(block.checksum);
-            });
-            put_list(out, &self.aborted, |aborted, out| {
-                out.put_i64(aborted.producer_id);
-                out.put_i64(aborted.first_offset);
-                out.put_i64(aborted.marker_offset);
-            });
-        })
+        seal(MAGIC, |out| _ = out.put(&self.blocks).put(&self.aborted))
     }
 
     /// Reads a footer.
@@ -86,23 +76,7 @@ impl Footer {
     /// # Errors
     /// See [`FormatError`].
     pub fn decode(bytes: &[u8]) -> Result<Self, FormatError> {
-        let fields = &mut open(MAGIC, bytes)?;
-        let blocks = take_list(fields, |fields| {
-            Ok(Block {
-                base: fields.try_get_i64()?,
-                position: fields.try_get_u32()?,
-                len: fields.try_get_u32()?,
-                max_timestamp: fields.try_get_i64()?,
-                checksum: fields.try_get_u32()?,
-            })
-        })?;
-        let aborted = take_list(fields, |fields| {
-            Ok(AbortedTransaction {
-                producer_id: fields.try_get_i64()?,
-                first_offset: fields.try_get_i64()?,
-                marker_offset: fields.try_get_i64()?,
-            })
-        })?;
+        let (blocks, aborted): (Vec<Block>, _) = open(MAGIC, bytes)?.get("footer")?;
         let is_ordered = blocks.is_sorted_by(|a, b| a.base < b.base && a.range().end == b.range().start);
         (is_ordered && !blocks.is_empty()).then_some(Self { blocks, aborted }).ok_or(FormatError::Malformed)
     }

@@ -1,7 +1,8 @@
 //! The frame around manifests, pages and footers: a magic number, a version, the fields, and a checksum.
 
-use bytes::{Buf, BufMut, Bytes, TryGetError};
+use bytes::{BufMut, Bytes};
 use millrace_protocol::crc32c;
+use millrace_types::field::{FieldError, Format, Reader, Writer};
 use thiserror::Error;
 
 const VERSION: u16 = 1;
@@ -20,39 +21,33 @@ pub enum FormatError {
     Malformed,
 }
 
-impl From<TryGetError> for FormatError {
-    fn from(_: TryGetError) -> Self {
+impl From<FieldError> for FormatError {
+    fn from(_: FieldError) -> Self {
         Self::Malformed
     }
 }
 
-pub(crate) fn seal(magic: &[u8; 4], fields: impl FnOnce(&mut Vec<u8>)) -> Bytes {
+/// The format of the fields.
+pub(crate) struct Stored;
+
+impl Format for Stored {
+    type Out = Vec<u8>;
+}
+
+pub(crate) fn seal(magic: &[u8; 4], fields: impl FnOnce(&mut Writer<'_, Stored>)) -> Bytes {
     let mut out = magic.to_vec();
-    out.put_u16(VERSION);
-    fields(&mut out);
+    fields(Writer::<Stored>(&mut out).put(&VERSION));
     out.put_u32(crc32c(&out));
     out.into()
 }
 
 /// Returns the fields of a frame.
-pub(crate) fn open<'a>(magic: &[u8; 4], bytes: &'a [u8]) -> Result<&'a [u8], FormatError> {
+pub(crate) fn open<'a>(magic: &[u8; 4], bytes: &'a [u8]) -> Result<Reader<'a, Stored>, FormatError> {
     let intact = bytes.split_last_chunk().filter(|(body, checksum)| crc32c(body) == u32::from_be_bytes(**checksum));
-    let mut fields = intact.ok_or(FormatError::Checksum)?.0.strip_prefix(magic).ok_or(FormatError::Malformed)?;
-    match fields.try_get_u16()? {
+    let body = intact.ok_or(FormatError::Checksum)?.0.strip_prefix(magic).ok_or(FormatError::Malformed)?;
+    let mut fields = Reader::new(body);
+    match fields.get("version")? {
         VERSION => Ok(fields),
         version => Err(FormatError::Version(version)),
     }
-}
-
-pub(crate) fn put_list<T>(out: &mut Vec<u8>, items: &[T], put: impl Fn(&T, &mut Vec<u8>)) {
-    out.put_u32(u32::try_from(items.len()).unwrap_or(u32::MAX));
-    items.iter().for_each(|item| put(item, out));
-}
-
-/// Reads a list. It grows item by item, so a wrong count allocates nothing.
-pub(crate) fn take_list<T>(
-    fields: &mut &[u8],
-    take: impl Fn(&mut &[u8]) -> Result<T, FormatError>,
-) -> Result<Vec<T>, FormatError> {
-    (0..fields.try_get_u32()?).map(|_| take(fields)).collect()
 }

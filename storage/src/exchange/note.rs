@@ -4,10 +4,11 @@
 use std::ops::Range;
 use std::path::PathBuf;
 
-use bytes::{Buf, BufMut};
+use bytes::BufMut;
 use millrace_mutation::mutation;
 use millrace_protocol::crc32c;
 use millrace_types::Offset;
+use millrace_types::field::{BigEndian, Reader, Writer};
 
 use crate::disk::DiskError;
 use crate::segment::{FileKind, Home, file_name, parse_file_name, read_whole};
@@ -84,20 +85,17 @@ impl Note {
 
     fn encode(&self) -> Vec<u8> {
         let mut out = MAGIC.to_vec();
-        out.put_u64(self.id);
-        for offset in [self.offsets.start, self.offsets.end].iter().chain(&self.bases) {
-            out.put_i64(*offset);
-        }
+        Writer::<BigEndian>(&mut out).put(&self.id).put(&self.offsets.start).put(&self.offsets.end).all(&self.bases);
         out.put_u32(crc32c(&out));
         out
     }
 
     fn decode(bytes: &[u8]) -> Option<Self> {
         let (covered, crc) = bytes.split_last_chunk()?;
-        let mut body = covered.strip_prefix(&MAGIC).filter(|_| crc32c(covered) == u32::from_be_bytes(*crc))?;
-        let id = body.try_get_u64().ok()?;
-        let offsets = body.try_get_i64().ok()?..body.try_get_i64().ok()?;
-        Some(Self { id, offsets, bases: std::iter::from_fn(|| body.try_get_i64().ok()).collect() })
+        let body = covered.strip_prefix(&MAGIC).filter(|_| crc32c(covered) == u32::from_be_bytes(*crc))?;
+        let mut from = Reader::<BigEndian>::new(body);
+        let (id, (start, end)) = from.get("head").ok()?;
+        Some(Self { id, offsets: start..end, bases: std::iter::from_fn(|| from.get("base").ok()).collect() })
     }
 }
 
@@ -114,4 +112,17 @@ pub(crate) fn finish_interrupted(home: &Home) -> Result<bool, DiskError> {
     let corrupt = || DiskError::io(&path, "read", std::io::Error::other("the exchange note is corrupt"));
     Note::decode(&bytes).ok_or_else(corrupt)?.carry_out(home)?;
     Ok(true)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_format_is_that_of_earlier_releases() {
+        let unsealed = |note: Note| note.encode().split_last_chunk::<4>().unwrap().0.to_vec();
+        let samples = [unsealed(Note { id: 1, offsets: 2..5, bases: vec![3, 4] })];
+        let recode = |bytes: &[u8]| Note::decode(&[bytes, &crc32c(bytes).to_be_bytes()].concat()).map(unsealed);
+        assert_eq!(millrace_types::field::fingerprint(samples, recode), 0xb981_3ce8_c71d_9f18);
+    }
 }

@@ -13,6 +13,8 @@
 //! ```
 
 use crc_fast::{CrcAlgorithm, Digest};
+use millrace_types::field::{LittleEndian, Reader};
+use millrace_types::fields;
 
 /// Bytes before the first frame.
 pub(super) const HEADER_LEN: u64 = 4096;
@@ -31,6 +33,8 @@ pub(super) struct Header {
     pub(super) snapshot_end: u64,
     pub(super) snapshot_records: u64,
 }
+
+fields!(LittleEndian, Header { generation, first_sequence, snapshot_end, snapshot_records });
 
 /// Why a header is refused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -59,14 +63,6 @@ fn crc(parts: &[&[u8]]) -> u32 {
     let mut digest = Digest::new(CrcAlgorithm::Crc32Iscsi);
     parts.iter().for_each(|part| digest.update(part));
     digest.finalize() as u32
-}
-
-fn u64_at(bytes: &[u8], at: usize) -> Option<u64> {
-    bytes.get(at..at + 8)?.try_into().ok().map(u64::from_le_bytes)
-}
-
-fn u32_at(bytes: &[u8], at: usize) -> Option<u32> {
-    bytes.get(at..at + 4)?.try_into().ok().map(u32::from_le_bytes)
 }
 
 /// Returns the on-disk size of a frame with `payload` bytes of payload, including header and padding.
@@ -103,20 +99,12 @@ impl Header {
         if bytes[..8] != MAGIC {
             return Err(BadHeader::Corrupt);
         }
-        let version = u32_at(bytes, 8).ok_or(BadHeader::Corrupt)?;
+        let fields = Reader::<LittleEndian>::new(&bytes[8..]).get("header");
+        let ((version, sum), header): ((u32, u32), Self) = fields.map_err(|_| BadHeader::Corrupt)?;
         if version != VERSION {
             return Err(BadHeader::Version(version));
         }
-        let fields = || {
-            let header = Self {
-                generation: u64_at(bytes, 16)?,
-                first_sequence: u64_at(bytes, 24)?,
-                snapshot_end: u64_at(bytes, 32)?,
-                snapshot_records: u64_at(bytes, 40)?,
-            };
-            (u32_at(bytes, 12)? == crc(&[&bytes[..12], &bytes[16..]])).then_some(header)
-        };
-        fields().ok_or(BadHeader::Corrupt)
+        (sum == crc(&[&bytes[..12], &bytes[16..]])).then_some(header).ok_or(BadHeader::Corrupt)
     }
 }
 
@@ -138,19 +126,39 @@ impl<'a> Frame<'a> {
     /// invalid. The checksum covers `generation` and `position`, so a stale or misplaced frame is invalid too.
     pub(super) fn decode(bytes: &'a [u8], generation: u64, position: u64) -> Option<Self> {
         let bytes = bytes.get(usize::try_from(position).ok()?..)?;
-        if u32_at(bytes, 0)? != tag(generation) {
+        let mut from = Reader::<LittleEndian>::new(bytes);
+        if from.get("tag") != Ok(tag(generation)) {
             return None;
         }
-        let len = usize::try_from(u32_at(bytes, 8)?).ok()?;
-        let payload = bytes.get(FRAME_LEN..FRAME_LEN.checked_add(len)?)?;
+        let ((sum, len), [kind, ..]): ((u32, u32), [u8; 4]) = from.get("head").ok()?;
+        let (sequence, durable) = from.get("head").ok()?;
+        let payload = from.take(len as usize, "payload").ok()?;
         let found = crc(&[&generation.to_le_bytes(), &position.to_le_bytes(), &bytes[8..FRAME_LEN], payload]);
-        let kind = match bytes[12] {
+        let kind = match kind {
             1 => Kind::Snapshot,
             2 => Kind::Record,
             3 => Kind::Mark,
             _ => return None,
         };
-        let frame = Self { kind, sequence: u64_at(bytes, 16)?, durable: u64_at(bytes, 24)?, payload };
-        (found == u32_at(bytes, 4)?).then_some(frame)
+        (found == sum).then_some(Self { kind, sequence, durable, payload })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_format_is_that_of_earlier_releases() {
+        let encoded = |frame: Frame<'_>| [&frame.encode(1, 0)[..], frame.payload].concat();
+        let header = Header { generation: 1, first_sequence: 2, snapshot_end: 3, snapshot_records: 4 };
+        let samples =
+            [header.encode().to_vec(), encoded(Frame { kind: Kind::Mark, sequence: 5, durable: 6, payload: b"ab" })];
+        let recode = |bytes: &[u8]| match Header::decode(bytes) {
+            Ok(header) => Some(header.encode().to_vec()),
+            Err(BadHeader::Version(version)) => Some(version.to_le_bytes().to_vec()),
+            Err(BadHeader::Corrupt) => Frame::decode(bytes, 1, 0).map(encoded),
+        };
+        assert_eq!(millrace_types::field::fingerprint(samples, recode), 0x204b_d16c_8b34_274c);
     }
 }

@@ -1,8 +1,9 @@
 //! The file with the producer state at one offset, so that recovery need not replay the whole log.
 
-use bytes::{Buf, BufMut};
+use bytes::BufMut;
 use millrace_protocol::crc32c;
-use millrace_types::Offset;
+use millrace_types::field::{BigEndian, FieldError, Reader, Writer};
+use millrace_types::{Offset, fields};
 use thiserror::Error;
 
 use super::ProducerState;
@@ -37,101 +38,97 @@ pub(crate) enum SnapshotError {
     Offset(Offset),
 }
 
+impl From<FieldError> for SnapshotError {
+    fn from(_: FieldError) -> Self {
+        Self::Length
+    }
+}
+
+fields!(BigEndian, Batch { first_sequence, last_sequence, base_offset, last_offset, timestamp });
+
 /// The bytes of a snapshot at `offset`. All integers are big-endian; the layout is in `docs/file_format.md`.
 pub(crate) fn encode_snapshot(offset: Offset, state: &ProducerState) -> Vec<u8> {
-    let mut out = Vec::with_capacity(HEAD_LEN + state.entries.len() * (ENTRY_LEN + BATCH_LEN) + 4);
-    out.put_slice(&MAGIC);
+    let mut bytes = Vec::with_capacity(HEAD_LEN + state.entries.len() * (ENTRY_LEN + BATCH_LEN) + 4);
+    let out = &mut Writer::<BigEndian>(&mut bytes);
     let has_markers = state.entries.values().any(|entry| entry.decided_at.is_some());
-    out.put_u16(if has_markers { FORMAT_VERSION } else { WITHOUT_MARKERS });
-    out.put_u16(0);
-    out.put_i64(offset);
-    out.put_u32(u32::try_from(state.entries.len()).unwrap_or(u32::MAX));
+    let version = if has_markers { FORMAT_VERSION } else { WITHOUT_MARKERS };
+    out.put(&MAGIC).put(&version).put(&0_u16).put(&offset).count(state.entries.len());
     for (id, entry) in &state.entries {
-        out.put_i64(*id);
-        out.put_i16(entry.epoch);
-        out.put_u16(u16::try_from(entry.window.len()).unwrap_or(0));
-        out.put_i32(entry.coordinator_epoch);
-        out.put_i64(entry.last_timestamp);
-        out.put_i64(entry.last_offset);
-        out.put_i64(entry.transaction_start.unwrap_or(-1));
-        if has_markers {
-            out.put_i64(entry.decided_at.unwrap_or(-1));
-        }
-        for batch in &entry.window {
-            out.put_i32(batch.first_sequence);
-            out.put_i32(batch.last_sequence);
-            out.put_i64(batch.base_offset);
-            out.put_i64(batch.last_offset);
-            out.put_i64(batch.timestamp);
-        }
+        out.put(id).put(&entry.epoch).put(&u16::try_from(entry.window.len()).unwrap_or(0));
+        out.put(&entry.coordinator_epoch).put(&entry.last_timestamp).put(&entry.last_offset);
+        out.put(&entry.transaction_start.unwrap_or(-1)).all(&has_markers.then(|| entry.decided_at.unwrap_or(-1)));
+        out.all(&entry.window);
     }
-    let crc = crc32c(&out);
-    out.put_u32(crc);
-    out
+    bytes.put_u32(crc32c(&bytes));
+    bytes
 }
 
 /// Reads the snapshot of `offset`.
 pub(crate) fn decode_snapshot(offset: Offset, bytes: &[u8]) -> Result<ProducerState, SnapshotError> {
-    let (mut body, mut crc) = bytes.split_at_checked(bytes.len().wrapping_sub(4)).ok_or(SnapshotError::Length)?;
-    if body.len() < HEAD_LEN {
-        return Err(SnapshotError::Length);
-    }
-    if !body.starts_with(&MAGIC) {
-        return Err(SnapshotError::Magic);
-    }
-    let expected = crc32c(body);
-    body.advance(MAGIC.len());
-    let version = body.get_u16();
+    let (body, crc) =
+        bytes.split_last_chunk().filter(|(body, _)| body.len() >= HEAD_LEN).ok_or(SnapshotError::Length)?;
+    let from = &mut Reader::<BigEndian>::new(body.strip_prefix(&MAGIC).ok_or(SnapshotError::Magic)?);
+    let ((version, _zero), of): ((u16, u16), Offset) = from.get("head")?;
     if !(WITHOUT_MARKERS..=FORMAT_VERSION).contains(&version) {
         return Err(SnapshotError::Version(version));
     }
-    if crc.get_u32() != expected {
+    if u32::from_be_bytes(*crc) != crc32c(body) {
         return Err(SnapshotError::Crc);
     }
-    body.advance(2);
-    let of = body.get_i64();
     if of != offset {
         return Err(SnapshotError::Offset(of));
     }
-    let count = body.get_u32();
     let mut state = ProducerState::default();
-    for _ in 0..count {
-        let (id, entry) = take_entry(&mut body, version).ok_or(SnapshotError::Length)?;
+    for _ in 0..from.count(ENTRY_LEN, "producers")? {
+        let (id, entry) = (from.get("producer id")?, read_entry(from, version)?);
         if entry.transaction_start.is_none() {
             state.by_activity.insert(entry.last_offset, id);
         }
         state.entries.insert(id, entry);
     }
-    if body.is_empty() { Ok(state) } else { Err(SnapshotError::Length) }
+    from.finish()?;
+    Ok(state)
 }
 
-fn take_entry(body: &mut &[u8], version: u16) -> Option<(i64, Entry)> {
-    if body.len() < ENTRY_LEN {
-        return None;
+fn read_entry(from: &mut Reader<'_, BigEndian>, version: u16) -> Result<Entry, FieldError> {
+    let (epoch, batches) = (from.get("epoch")?, usize::from(from.get::<u16>("batches")?));
+    if batches > WINDOW {
+        return Err(FieldError::Invalid("batches"));
     }
-    let (id, epoch, batches) = (body.get_i64(), body.get_i16(), usize::from(body.get_u16()));
-    let (coordinator_epoch, last_timestamp, last_offset) = (body.get_i32(), body.get_i64(), body.get_i64());
-    let start = body.get_i64();
-    let decided_at = if version == WITHOUT_MARKERS { -1 } else { body.try_get_i64().ok()? };
-    let decided_at = (decided_at >= 0).then_some(decided_at);
-    if batches > WINDOW || body.len() < batches * BATCH_LEN {
-        return None;
-    }
-    let window = (0..batches)
-        .map(|_| Batch {
-            first_sequence: body.get_i32(),
-            last_sequence: body.get_i32(),
-            base_offset: body.get_i64(),
-            last_offset: body.get_i64(),
-            timestamp: body.get_i64(),
-        })
-        .collect();
-    let transaction_start = (start >= 0).then_some(start);
-    Some((id, Entry { epoch, window, last_timestamp, last_offset, coordinator_epoch, decided_at, transaction_start }))
+    Ok(Entry {
+        epoch,
+        coordinator_epoch: from.get("coordinator epoch")?,
+        last_timestamp: from.get("last timestamp")?,
+        last_offset: from.get("last offset")?,
+        transaction_start: Some(from.get::<Offset>("transaction")?).filter(|start| *start >= 0),
+        decided_at: from.when::<Offset>(version != WITHOUT_MARKERS, "marker")?.filter(|at| *at >= 0),
+        window: from.repeat::<Batch>(batches, "batch")?.into(),
+    })
 }
 
 /// Whether `bytes` are an intact producer snapshot at `offset`.
 #[must_use]
 pub fn is_snapshot(offset: Offset, bytes: &[u8]) -> bool {
     decode_snapshot(offset, bytes).is_ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_format_is_that_of_earlier_releases() {
+        let unsealed = |state: &ProducerState| encode_snapshot(22, state).split_last_chunk::<4>().unwrap().0.to_vec();
+        let samples = [(None, Some(10)), (Some(11), None)].map(|(decided_at, transaction_start)| {
+            let window =
+                [Batch { first_sequence: 1, last_sequence: 2, base_offset: 3, last_offset: 4, timestamp: 5 }].into();
+            let entry = Entry { epoch: 6, window, last_timestamp: 7, last_offset: 8, ..Entry::default() };
+            let mut state = ProducerState::default();
+            state.entries.insert(12, Entry { decided_at, transaction_start, ..entry });
+            unsealed(&state)
+        });
+        let recode =
+            |bytes: &[u8]| Some(unsealed(&decode_snapshot(22, &[bytes, &crc32c(bytes).to_be_bytes()].concat()).ok()?));
+        assert_eq!(millrace_types::field::fingerprint(samples, recode), 0x4c69_22cd_4501_450d);
+    }
 }

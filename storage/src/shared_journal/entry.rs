@@ -5,8 +5,8 @@
 //! 16  4  partition         28  4  position in its file          36     the bytes
 //! ```
 
-use millrace_types::{Offset, TopicId, TopicPartition};
-use uuid::Uuid;
+use millrace_types::field::{LittleEndian, Reader, Writer};
+use millrace_types::{Offset, TopicPartition};
 
 use crate::flush_work::JournalEntry;
 
@@ -30,28 +30,35 @@ pub(super) struct Entry<'a> {
 
 impl<'a> Entry<'a> {
     pub(super) fn encode(&self, out: &mut Vec<u8>) {
-        out.extend_from_slice(self.partition.topic.0.as_bytes());
-        out.extend_from_slice(&self.partition.partition.to_le_bytes());
-        out.extend_from_slice(&self.base.to_le_bytes());
         // Positions in a segment fit into an `i32`.
-        out.extend_from_slice(&(self.position as u32).to_le_bytes());
-        out.extend_from_slice(&(self.bytes.len() as u32).to_le_bytes());
-        out.extend_from_slice(self.bytes);
+        Writer::<LittleEndian>(out).put(&self.partition).put(&self.base).put(&(self.position as u32)).bytes(self.bytes);
     }
 
     /// The entries of `record`, up to the first that is incomplete.
-    pub(super) fn all(mut record: &'a [u8]) -> impl Iterator<Item = Self> {
+    pub(super) fn all(record: &'a [u8]) -> impl Iterator<Item = Self> {
+        let mut from = Reader::<LittleEndian>::new(record);
         std::iter::from_fn(move || {
-            let (topic, rest) = record.split_first_chunk()?;
-            let (partition, rest) = rest.split_first_chunk()?;
-            let (base, rest) = rest.split_first_chunk()?;
-            let (position, rest) = rest.split_first_chunk()?;
-            let (len, rest) = rest.split_first_chunk()?;
-            let (bytes, rest) = rest.split_at_checked(u32::from_le_bytes(*len) as usize)?;
-            record = rest;
-            let partition = TopicPartition::new(TopicId(Uuid::from_bytes(*topic)), i32::from_le_bytes(*partition));
-            let (base, position) = (Offset::from_le_bytes(*base), u32::from_le_bytes(*position).into());
-            Some(Self { partition, base, position, bytes })
+            let (partition, (base, position)): (_, (_, u32)) = from.get("head").ok()?;
+            Some(Self { partition, base, position: position.into(), bytes: from.bytes("bytes").ok()? })
         })
+        .fuse()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_format_is_that_of_earlier_releases() {
+        let encoded = |entry: Entry<'_>| {
+            let mut out = Vec::new();
+            entry.encode(&mut out);
+            out
+        };
+        let partition = TopicPartition::new(millrace_types::TopicId(uuid::Uuid::from_u128(1)), 2);
+        let samples = [encoded(Entry { partition, base: 3, position: 4, bytes: b"batch" }).repeat(2)];
+        let recode = |bytes: &[u8]| Some(Entry::all(bytes).flat_map(encoded).collect());
+        assert_eq!(millrace_types::field::fingerprint(samples, recode), 0x383a_76c9_506b_3ff5);
     }
 }

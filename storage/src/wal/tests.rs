@@ -496,3 +496,40 @@ proptest! {
         survives(seed, &writes, power_off_after)?;
     }
 }
+
+#[test]
+fn the_format_is_that_of_earlier_releases() {
+    let (tp, broker, directory, incarnation, nonce) = (tp(7), BrokerId(2), directory(4), 5, 6);
+    let voters =
+        vec![Voter { broker, directory, role: VoterRole::Witness }, Voter { broker, directory, role: VoterRole::Data }];
+    let configuration = Configuration { generation: 1, epoch: 2, version: 3, voters, cut: Some(4) };
+    let state = CompactionState { cleaned: 1, compared: 2, purged: 3, horizon: Some(4), copied: Some((5, 6)) };
+    let tiered = millrace_types::Tiered { folder: 1, offset: 2 };
+    let records = [
+        Record::Vote { tp, epoch: 1, voted_for: Some((broker, directory)) },
+        Record::Vote { tp, epoch: 1, voted_for: None },
+        epoch(1, 2),
+        truncated(1, 2),
+        flushed(1),
+        Record::Configuration { tp, configuration },
+        Record::Volatile { tp, volatile: true },
+        Record::LogStart { tp, offset: 2 },
+        Record::Forget { tp },
+        Record::ProcessStart(ProcessStart { directory, incarnation, nonce, boot_id: "boot".into() }),
+        Record::Suspect { tp },
+        Record::Recovering { tp, recovering: false },
+        Record::Truncating { tp, to: 3, epoch: 4 },
+        Record::Seen(SeenStart { broker, directory, incarnation, nonce }),
+        Record::WitnessEnd { tp, end: 3 },
+        Record::Reported(ReportedStart { broker, incarnation, nonce }),
+        Record::Compacted { tp, state },
+        Record::Tiered { tp, state: TierState { tiered, local_start: 3 } },
+        Record::Beat(Beat { directory, incarnation, count: 1 }),
+        Record::EpochNonce { tp, epoch: 1, nonce: 2 },
+    ];
+    let samples = records.chunks(1).map(encoded);
+    let recode = |bytes: &[u8]| {
+        Some(codec::decode_all(bytes).map_or_else(|error| error.to_string().into_bytes(), |all| encoded(&all)))
+    };
+    assert_eq!(millrace_types::field::fingerprint(samples, recode), 0x65fc_4f6c_eb98_40c9);
+}
