@@ -3,8 +3,8 @@
 
 use bytes::{Buf, BufMut};
 use foca::{Header, Member, Message, State};
-use millrace_types::{BrokerId, DirectoryId};
-use uuid::Uuid;
+use millrace_types::field::{Field, FieldError, Format, Numbers, Reader, Writer};
+use millrace_types::{fields, kinds, layout};
 
 use super::identity::{Identity, Process};
 use super::report::{Digest, Location, Report};
@@ -14,107 +14,44 @@ use crate::PeerAddress;
 /// location with a host name of 255 bytes.
 pub(super) const MAX_REPORT: usize = 25 + 40 + 4 + (1 + 255 + 2 + 16);
 
-/// The error for bytes that cannot be decoded, and for an encoded part that does not fit into its datagram.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("malformed gossip")]
-pub(super) struct Malformed;
+/// The format of gossip. It is also the codec that foca, the SWIM library, uses for message headers and members.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Codec;
 
-impl From<bytes::TryGetError> for Malformed {
-    fn from(_: bytes::TryGetError) -> Self {
-        Self
-    }
+impl Format for Codec {
+    type Out = Vec<u8>;
+    const NUMBERS: Numbers = Numbers::Varint;
+    const COUNT_LEN: usize = 1;
 }
 
-/// A part of a payload.
-pub(super) trait Wire: Sized {
-    fn put(&self, out: &mut Vec<u8>);
-
-    fn get(bytes: &mut impl Buf) -> Result<Self, Malformed>;
-
-    fn encoded(&self) -> Vec<u8> {
-        let mut out = Vec::new();
-        self.put(&mut out);
-        out
-    }
+pub(super) fn encode(part: &impl Field<Codec>) -> Vec<u8> {
+    let mut bytes = Vec::new();
+    Writer::<Codec>(&mut bytes).put(part);
+    bytes
 }
 
-impl Wire for u64 {
-    fn put(&self, out: &mut Vec<u8>) {
-        let mut rest = *self;
-        while rest >= 0x80 {
-            out.push(rest.to_le_bytes()[0] | 0x80);
-            rest >>= 7;
-        }
-        out.push(rest.to_le_bytes()[0]);
-    }
-
-    fn get(bytes: &mut impl Buf) -> Result<Self, Malformed> {
-        let mut number = 0_u128;
-        for shift in (0..64).step_by(7) {
-            let byte = bytes.try_get_u8()?;
-            number |= u128::from(byte & 0x7f) << shift;
-            if byte < 0x80 {
-                return number.try_into().map_err(|_| Malformed);
-            }
-        }
-        Err(Malformed)
-    }
+/// Takes one part from the start of `bytes`. They must be contiguous, as a datagram is.
+pub(super) fn decode<T: Field<Codec>>(mut bytes: impl Buf) -> Result<T, FieldError> {
+    let mut from = Reader::new(bytes.chunk());
+    let (part, read) = (from.get("gossip")?, bytes.chunk().len() - from.rest().len());
+    bytes.advance(read);
+    Ok(part)
 }
 
-/// Reads a number that must fit into `T`.
-pub(super) fn number<T: TryFrom<u64>>(bytes: &mut impl Buf) -> Result<T, Malformed> {
-    u64::get(bytes)?.try_into().map_err(|_| Malformed)
-}
+fields!(Codec, Process { broker, start, incarnation }, Identity { process, renewal });
+fields!(Codec, Header<Identity> { src, src_incarnation, dst, message });
+fields!(Codec, Report { process, number, digest, location });
+fields!(Codec, Digest { metadata_epoch, stored_bytes, bytes_per_second, metadata_hash });
+kinds!(Codec, State { 0 => Alive, 1 => Suspect, 2 => Down });
+layout!(
+    Codec,
+    Member<Identity>,
+    |member, out| out.put(member.id()).put(&member.incarnation()).put(&member.state()),
+    |from, name| Ok(Self::new(from.get(name)?, from.get(name)?, from.get(name)?))
+);
 
-impl Wire for Process {
-    fn put(&self, out: &mut Vec<u8>) {
-        [self.broker.0.cast_unsigned().into(), self.start, self.incarnation].iter().for_each(|number| number.put(out));
-    }
-
-    fn get(bytes: &mut impl Buf) -> Result<Self, Malformed> {
-        Ok(Self { broker: BrokerId(number(bytes)?), start: number(bytes)?, incarnation: number(bytes)? })
-    }
-}
-
-impl Wire for Identity {
-    fn put(&self, out: &mut Vec<u8>) {
-        self.process.put(out);
-        u64::from(self.renewal).put(out);
-    }
-
-    fn get(bytes: &mut impl Buf) -> Result<Self, Malformed> {
-        Ok(Self { process: Process::get(bytes)?, renewal: number(bytes)? })
-    }
-}
-
-impl Wire for State {
-    fn put(&self, out: &mut Vec<u8>) {
-        out.push(match self {
-            Self::Alive => 0,
-            Self::Suspect => 1,
-            Self::Down => 2,
-        });
-    }
-
-    fn get(bytes: &mut impl Buf) -> Result<Self, Malformed> {
-        [Self::Alive, Self::Suspect, Self::Down].get(usize::from(bytes.try_get_u8()?)).copied().ok_or(Malformed)
-    }
-}
-
-impl Wire for Member<Identity> {
-    fn put(&self, out: &mut Vec<u8>) {
-        self.id().put(out);
-        u64::from(self.incarnation()).put(out);
-        self.state().put(out);
-    }
-
-    fn get(bytes: &mut impl Buf) -> Result<Self, Malformed> {
-        Ok(Self::new(Identity::get(bytes)?, number(bytes)?, State::get(bytes)?))
-    }
-}
-
-impl Wire for Message<Identity> {
-    fn put(&self, out: &mut Vec<u8>) {
+impl Field<Codec> for Message<Identity> {
+    fn put(&self, out: &mut Writer<'_, Codec>) {
         let (kind, probe, third) = match *self {
             Self::Ping(probe) => (0, Some(probe), None),
             Self::Ack(probe) => (1, Some(probe), None),
@@ -128,110 +65,67 @@ impl Wire for Message<Identity> {
             // they have no fields, so all three can share one code.
             Self::Gossip | Self::Broadcast | Self::TurnUndead => (8, None, None),
         };
-        out.push(kind);
-        out.extend(probe);
-        third.inspect(|third| third.put(out));
+        out.raw(&[kind]).all(&probe).all(&third);
     }
 
-    fn get(bytes: &mut impl Buf) -> Result<Self, Malformed> {
-        Ok(match bytes.try_get_u8()? {
-            0 => Self::Ping(bytes.try_get_u8()?),
-            1 => Self::Ack(bytes.try_get_u8()?),
-            2 => Self::PingReq { probe_number: bytes.try_get_u8()?, target: Identity::get(bytes)? },
-            3 => Self::IndirectPing { probe_number: bytes.try_get_u8()?, origin: Identity::get(bytes)? },
-            4 => Self::IndirectAck { probe_number: bytes.try_get_u8()?, target: Identity::get(bytes)? },
-            5 => Self::ForwardedAck { probe_number: bytes.try_get_u8()?, origin: Identity::get(bytes)? },
+    fn get(from: &mut Reader<'_, Codec>, name: &'static str) -> Result<Self, FieldError> {
+        Ok(match from.get(name)? {
+            0 => Self::Ping(from.get(name)?),
+            1 => Self::Ack(from.get(name)?),
+            2 => Self::PingReq { probe_number: from.get(name)?, target: from.get(name)? },
+            3 => Self::IndirectPing { probe_number: from.get(name)?, origin: from.get(name)? },
+            4 => Self::IndirectAck { probe_number: from.get(name)?, target: from.get(name)? },
+            5 => Self::ForwardedAck { probe_number: from.get(name)?, origin: from.get(name)? },
             6 => Self::Announce,
             7 => Self::Feed,
             8 => Self::Gossip,
-            _ => return Err(Malformed),
+            kind => return Err(FieldError::Kind(name, kind)),
         })
     }
 }
 
-impl Wire for Header<Identity> {
-    fn put(&self, out: &mut Vec<u8>) {
-        self.src.put(out);
-        u64::from(self.src_incarnation).put(out);
-        self.dst.put(out);
-        self.message.put(out);
-    }
-
-    fn get(bytes: &mut impl Buf) -> Result<Self, Malformed> {
-        let (src, src_incarnation) = (Identity::get(bytes)?, number(bytes)?);
-        Ok(Self { src, src_incarnation, dst: Identity::get(bytes)?, message: Message::get(bytes)? })
-    }
-}
-
-impl Wire for Option<Location> {
+impl Field<Codec> for Option<Location> {
     /// A location whose host name exceeds 255 bytes is encoded as `None`, since no resolver accepts such a name.
-    fn put(&self, out: &mut Vec<u8>) {
-        let length = self.as_ref().and_then(|location| u8::try_from(location.address.host.len()).ok()).unwrap_or(0);
-        out.push(length);
-        if let Some(Location { directory, address }) = self.as_ref().filter(|_| length > 0) {
-            out.put_slice(address.host.as_bytes());
-            out.put_u16(address.port);
-            out.put_u128(directory.0.as_u128());
-        }
-    }
-
-    fn get(bytes: &mut impl Buf) -> Result<Self, Malformed> {
-        let mut host = vec![0; bytes.try_get_u8()?.into()];
-        if host.is_empty() {
-            return Ok(None);
-        }
-        bytes.try_copy_to_slice(&mut host)?;
-        let address = PeerAddress { host: String::from_utf8(host).map_err(|_| Malformed)?, port: bytes.try_get_u16()? };
-        Ok(Some(Location { directory: DirectoryId(Uuid::from_u128(bytes.try_get_u128()?)), address }))
-    }
-}
-
-impl Wire for Report {
-    fn put(&self, out: &mut Vec<u8>) {
-        let Digest { metadata_epoch, metadata_hash, stored_bytes, bytes_per_second } = self.digest;
-        self.process.put(out);
-        [self.number, metadata_epoch, stored_bytes, bytes_per_second].iter().for_each(|number| number.put(out));
-        out.put_slice(&metadata_hash);
-        self.location.put(out);
-    }
-
-    fn get(bytes: &mut impl Buf) -> Result<Self, Malformed> {
-        let (process, report) = (Process::get(bytes)?, number(bytes)?);
-        let digest = Digest {
-            metadata_epoch: number(bytes)?,
-            stored_bytes: number(bytes)?,
-            bytes_per_second: number(bytes)?,
-            metadata_hash: bytes.try_get_u32()?.to_be_bytes(),
+    fn put(&self, out: &mut Writer<'_, Codec>) {
+        match self.as_ref().filter(|location| (1..=255).contains(&location.address.host.len())) {
+            Some(Location { directory, address }) => {
+                out.put(&address.host).put(&address.port.to_be_bytes()).put(directory)
+            }
+            None => out.count(0),
         };
-        Ok(Self { process, number: report, digest, location: Wire::get(bytes)? })
+    }
+
+    fn get(from: &mut Reader<'_, Codec>, name: &'static str) -> Result<Self, FieldError> {
+        let host: String = from.get(name)?;
+        let rest = from.when(!host.is_empty(), name)?;
+        Ok(rest.map(|(port, directory)| Location {
+            directory,
+            address: PeerAddress { host, port: u16::from_be_bytes(port) },
+        }))
     }
 }
 
-/// Implements the codec trait of foca, the SWIM library, for message headers and members.
-#[derive(Debug, Clone, Copy)]
-pub(super) struct Codec;
-
-fn put_if_it_fits(part: &impl Wire, mut out: impl BufMut) -> Result<(), Malformed> {
-    let bytes = part.encoded();
-    (bytes.len() <= out.remaining_mut()).then(|| out.put_slice(&bytes)).ok_or(Malformed)
+fn put_if_it_fits(part: &impl Field<Codec>, mut out: impl BufMut) -> Result<(), FieldError> {
+    let bytes = encode(part);
+    (bytes.len() <= out.remaining_mut()).then(|| out.put_slice(&bytes)).ok_or(FieldError::Truncated("gossip"))
 }
 
 impl foca::Codec<Identity> for Codec {
-    type Error = Malformed;
+    type Error = FieldError;
 
-    fn encode_header(&mut self, header: &Header<Identity>, out: impl BufMut) -> Result<(), Malformed> {
+    fn encode_header(&mut self, header: &Header<Identity>, out: impl BufMut) -> Result<(), FieldError> {
         put_if_it_fits(header, out)
     }
 
-    fn decode_header(&mut self, mut bytes: impl Buf) -> Result<Header<Identity>, Malformed> {
-        Wire::get(&mut bytes)
+    fn decode_header(&mut self, bytes: impl Buf) -> Result<Header<Identity>, FieldError> {
+        decode(bytes)
     }
 
-    fn encode_member(&mut self, member: &Member<Identity>, out: impl BufMut) -> Result<(), Malformed> {
+    fn encode_member(&mut self, member: &Member<Identity>, out: impl BufMut) -> Result<(), FieldError> {
         put_if_it_fits(member, out)
     }
 
-    fn decode_member(&mut self, mut bytes: impl Buf) -> Result<Member<Identity>, Malformed> {
-        Wire::get(&mut bytes)
+    fn decode_member(&mut self, bytes: impl Buf) -> Result<Member<Identity>, FieldError> {
+        decode(bytes)
     }
 }

@@ -7,8 +7,8 @@ use foca::{Header, Member, Message, State};
 use millrace_mutation::mutation;
 use millrace_types::{BrokerId, Instant, Random};
 
-use super::codec::Wire;
-use super::event::{GossipEffect, GossipEvent, Standing};
+use super::codec::decode;
+use super::event::{GossipEffect, GossipEvent, GossipStatus};
 use super::identity::{Identity, Process};
 use super::packet::Packet;
 use super::peer::Peer;
@@ -43,7 +43,7 @@ pub struct Gossip {
     last_round: Instant,
     /// Whether this broker has learned something since the last round.
     has_news: bool,
-    /// Whether the result of `standings` has changed in this step.
+    /// Whether the result of `statuses` has changed in this step.
     has_changed: bool,
 }
 
@@ -65,9 +65,9 @@ impl Gossip {
     }
 
     /// Returns the liveness and load of each broker, including this one. Omits brokers whose state is not known yet.
-    pub fn standings(&self) -> impl Iterator<Item = (BrokerId, Standing)> {
-        let own = Standing { state: State::Alive, digest: self.own.last().map(|report| report.digest) };
-        let others = self.peers.iter().filter_map(|(broker, peer)| Some((*broker, peer.standing()?)));
+    pub fn statuses(&self) -> impl Iterator<Item = (BrokerId, GossipStatus)> {
+        let own = GossipStatus { state: State::Alive, digest: self.own.last().map(|report| report.digest) };
+        let others = self.peers.iter().filter_map(|(broker, peer)| Some((*broker, peer.status()?)));
         others.chain([(self.swim.me().broker(), own)])
     }
 
@@ -231,7 +231,7 @@ impl Gossip {
     }
 
     fn datagram(&self, to: Identity, message: &[u8]) -> Option<GossipEffect> {
-        let header: Header<Identity> = Wire::get(&mut &*message).ok()?;
+        let header: Header<Identity> = decode(message).ok()?;
         if !self.is_peer(to.broker()) {
             return None;
         }

@@ -7,10 +7,11 @@
 //!
 //! An `Announce` message ends after its header.
 
-use bytes::{Buf, BufMut, Bytes};
-use foca::{Header, Member, Message, State};
+use bytes::Bytes;
+use foca::{Header, Member, Message};
+use millrace_types::field::{FieldError, Reader, Writer};
 
-use super::codec::{MAX_REPORT, Malformed, Wire, number};
+use super::codec::{Codec, MAX_REPORT, decode, encode};
 use super::identity::{Identity, Process};
 use super::report::Report;
 
@@ -41,47 +42,35 @@ impl Packet {
     /// Builds a payload from `verdict` (this broker's view of the receiver), this broker's `own` report if given, and a
     /// `message` that foca has encoded.
     pub(super) fn encode(verdict: &Member<Identity>, own: Option<&Report>, message: &[u8]) -> Bytes {
-        let mut out = verdict.state().encoded();
-        u64::from(verdict.incarnation()).put(&mut out);
-        out.push(own.is_some().into());
-        own.inspect(|own| own.put(&mut out));
-        out.put_slice(message);
+        let mut out = encode(&(verdict.state(), verdict.incarnation()));
+        Writer::<Codec>(&mut out).put(&own.is_some()).all(own).raw(message);
         out.into()
     }
 
-    pub(super) fn decode(mut bytes: &[u8]) -> Result<Self, Malformed> {
+    pub(super) fn decode(bytes: &[u8]) -> Result<Self, FieldError> {
         if bytes.len() > MAX_PAYLOAD {
-            return Err(Malformed);
+            return Err(FieldError::Invalid("the length"));
         }
-        let bytes = &mut bytes;
-        let (state, incarnation) = (State::get(bytes)?, number(bytes)?);
-        let mut reports = match bytes.try_get_u8()? {
-            0 => Vec::new(),
-            1 => vec![Report::get(bytes)?],
-            _ => return Err(Malformed),
-        };
-        let header: Header<Identity> = Wire::get(bytes)?;
-        let count = if header.message == Message::Announce { 0 } else { bytes.try_get_u16()? };
-        let mut members = Vec::new();
-        for _ in 0..count {
-            members.push(Wire::get(bytes)?);
-        }
-        while bytes.has_remaining() {
-            let length = bytes.try_get_u16()?.into();
-            let (mut report, rest) = bytes.split_at_checked(length).ok_or(Malformed)?;
+        let from = &mut Reader::<Codec>::new(bytes);
+        let (state, incarnation) = from.get("verdict")?;
+        let mut reports = Vec::from_iter(from.get::<Option<Report>>("report")?);
+        let header: Header<Identity> = from.get("header")?;
+        let count = from.when(header.message != Message::Announce, "members")?.map_or(0, u16::from_be_bytes);
+        let members = from.repeat(count.into(), "member")?;
+        while !from.rest().is_empty() {
+            let length = u16::from_be_bytes(from.get("report")?);
             // A later release may append fields to a report, so any bytes after the known fields are ignored.
-            reports.push(Report::get(&mut report)?);
-            *bytes = rest;
+            reports.push(decode(from.take(length.into(), "report")?)?);
         }
         Ok(Self { verdict: Member::new(header.dst, incarnation, state), header, members, reports })
     }
 
     /// Encodes the header and the members again, without the reports, as a message to pass to foca.
     pub(super) fn message(&self) -> Vec<u8> {
-        let mut out = self.header.encoded();
+        let mut out = encode(&self.header);
         if self.header.message != Message::Announce {
-            out.put_u16(u16::try_from(self.members.len()).unwrap_or(u16::MAX));
-            self.members.iter().for_each(|member| member.put(&mut out));
+            let count = u16::try_from(self.members.len()).unwrap_or(u16::MAX);
+            Writer::<Codec>(&mut out).put(&count.to_be_bytes()).all(&self.members);
         }
         out
     }

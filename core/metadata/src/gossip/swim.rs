@@ -7,11 +7,12 @@ use std::time::Duration;
 
 use foca::{BroadcastHandler, Config, Foca, Invalidates, Member, Notification, PeriodicParams, Runtime, Timer};
 use millrace_mutation::mutation;
+use millrace_types::field::FieldError;
 use millrace_types::{BrokerId, Instant};
 use rand::SeedableRng;
 use rand::rngs::Xoshiro256PlusPlus;
 
-use super::codec::{Codec, Malformed, Wire};
+use super::codec::{Codec, decode, encode};
 use super::identity::{Identity, Process};
 use super::packet::MAX_MESSAGE;
 use super::report::Report;
@@ -65,10 +66,10 @@ impl Invalidates for Author {
 
 impl BroadcastHandler<Identity> for Relay {
     type Key = Author;
-    type Error = Malformed;
+    type Error = FieldError;
 
-    fn receive_item(&mut self, mut report: &[u8], _: Option<&Identity>) -> Result<Option<Author>, Malformed> {
-        Ok(Some(Author(Process::get(&mut report)?.broker)))
+    fn receive_item(&mut self, report: &[u8], _: Option<&Identity>) -> Result<Option<Author>, FieldError> {
+        Ok(Some(Author(decode::<Process>(report)?.broker)))
     }
 }
 
@@ -189,7 +190,7 @@ impl Swim {
 
     /// Queues a report, to be added to the next few messages.
     pub(super) fn spread(&mut self, report: &Report) {
-        drop(self.foca.add_broadcast(&report.encoded()));
+        drop(self.foca.add_broadcast(&encode(report)));
     }
 
     /// Whether member updates or reports (rumours) are queued, and at least one other broker is alive to receive them.

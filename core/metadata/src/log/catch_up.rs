@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use millrace_mutation::mutation;
+use millrace_types::field::{BigEndian, Reader};
 use millrace_types::{BrokerId, Instant};
 
 use crate::ballot::Value;
@@ -169,16 +170,14 @@ impl Log {
     fn read_snapshot(&self, epoch: u64, bytes: &[u8]) -> Option<(Image, Vec<Vec<u8>>)> {
         let mut replay = Replay::new(self.head.local().clone());
         let mut records = Vec::new();
-        let mut rest = bytes;
-        while let Some((length, following)) = rest.split_first_chunk::<4>() {
-            let length = usize::try_from(u32::from_be_bytes(*length)).ok()?;
-            let (record, following) = following.split_at_checked(length)?;
+        let mut from = Reader::<BigEndian>::new(bytes);
+        while !from.rest().is_empty() {
+            let record = from.bytes("record").ok()?;
             replay.feed(record).ok()?;
             records.push(record.to_vec());
-            rest = following;
         }
         let image = replay.finish().ok()?;
-        let whole = rest.is_empty() && image.epoch() == epoch && image.cluster_id() == self.cluster_id;
+        let whole = image.epoch() == epoch && image.cluster_id() == self.cluster_id;
         whole.then_some((image, records))
     }
 

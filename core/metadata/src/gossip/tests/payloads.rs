@@ -4,7 +4,7 @@ use bytes::Bytes;
 use millrace_types::{BrokerId, Instant, Random};
 
 use super::network::{Network, location, seconds};
-use crate::gossip::codec::{MAX_REPORT, Wire};
+use crate::gossip::codec::{MAX_REPORT, decode, encode};
 use crate::gossip::packet::Packet;
 use crate::gossip::{Digest, Gossip, GossipEffect, GossipEvent, MAX_PAYLOAD, Process, Report};
 
@@ -66,8 +66,8 @@ fn the_longest_fields_and_many_brokers_stay_within_the_bound() {
         let digest = Digest { metadata_epoch: most, metadata_hash: [1; 4], stored_bytes: most, bytes_per_second: most };
         Report { process, number: most, digest, location: Some(location) }
     };
-    assert_eq!(longest(i32::MAX).encoded().len(), MAX_REPORT);
-    assert_eq!(Report::get(&mut longest(i32::MAX).encoded().as_slice()), Ok(longest(i32::MAX)));
+    assert_eq!(encode(&longest(i32::MAX)).len(), MAX_REPORT);
+    assert_eq!(decode(encode(&longest(i32::MAX)).as_slice()), Ok(longest(i32::MAX)));
     let (own, mut longest_sent) = (longest(1), 0);
     let mut gossip = gossip(own.process, 1..=200);
     step(&mut gossip, GossipEvent::Measured(own.digest, own.location));
@@ -112,8 +112,22 @@ fn no_payload_causes_a_panic() {
             gossip.step(now, GossipEvent::Timer, &mut effects);
             malformed += usize::from(effects.contains(&GossipEffect::Malformed));
             assert!(payloads(effects).all(|payload| Packet::decode(&payload).is_ok()));
-            assert!(gossip.standings().count() <= 4);
+            assert!(gossip.statuses().count() <= 4);
         }
     }
     assert!((2_000..18_000).contains(&malformed), "both kinds were tried: {malformed} malformed");
+}
+
+#[test]
+fn the_format_is_that_of_earlier_releases() {
+    let preface = b"\x01\x03\x01\x02\xac\x02\x04\x01\x05\x06\x07hash\x01h\x23\xe8a data directory";
+    let header = [0xff, 0xff, 0xff, 0xff, 7, 2, 3, 4, 0xff, 0xff, 3, 1, 6, 7, 8];
+    let messages: [&[u8]; 3] = [&[0, 200], &[2, 200, 1, 2, 3, 4], &[7]];
+    let samples =
+        messages.map(|message| Bytes::from([&preface[..], &header, message, &[0, 1, 1, 2, 3, 4, 5, 2]].concat()));
+    let recode = |bytes: &[u8]| {
+        let packet = Packet::decode(bytes).ok()?;
+        Some(Packet::encode(&packet.verdict, packet.reports.last(), &packet.message()))
+    };
+    assert_eq!(millrace_types::field::fingerprint(samples, recode), 0xd090_5c01_3f8f_02b8);
 }

@@ -3,9 +3,10 @@
 use std::fmt::Write as _;
 use std::sync::Arc;
 
-use millrace_types::ErrorCode;
+use millrace_types::{BrokerId, DirectoryId, ErrorCode};
 
 use super::*;
+use crate::ballot::Value;
 use crate::command::{ConfigOperation, ConfigResource, CreateTopics, NewTopic, ResourceChange, SetConfigs};
 use crate::outcome::{CommandResult, CreatedTopic, ItemError};
 use crate::topic_ids::TopicIds;
@@ -88,11 +89,11 @@ fn a_message_reads_back_as_it_was_written() {
 #[test]
 fn unknown_layouts_and_kinds_and_wrong_lengths_are_refused() {
     assert_eq!(Message::decode(&[2, 1]), Err(DecodeError::Layout(2)));
-    assert_eq!(Message::decode(&[1, 99]), Err(DecodeError::Kind(99)));
+    assert_eq!(Message::decode(&[1, 99]), Err(FieldError::Kind("the message", 99).into()));
     let long = vec![1; MAX_MESSAGE_BYTES + 1];
     assert_eq!(Message::decode(&long), Err(DecodeError::TooLong(long.len())));
     let count = [&[1, 6][..], &[0; 40], &u32::MAX.to_be_bytes()].concat();
-    assert_eq!(Message::decode(&count), Err(DecodeError::Truncated));
+    assert_eq!(Message::decode(&count), Err(FieldError::Truncated("values").into()));
 }
 
 /// Decodes, encodes and decodes again. The re-encoded bytes may differ from the input, since JSON can encode one value
@@ -119,4 +120,11 @@ fn fuzz_changed_messages() {
         bytes.truncate(bytes.len() - usize::from(*cut) % 3);
         round_trip(&bytes);
     });
+}
+
+#[test]
+fn the_format_is_that_of_earlier_releases() {
+    let samples = every_kind().into_iter().map(|(_, message)| message.encode()).filter(|bytes| bytes.len() < 100);
+    let recode = |bytes: &[u8]| Some(Message::decode(bytes).ok()?.encode());
+    assert_eq!(millrace_types::field::fingerprint(samples, recode), 0xe93e_cc56_fe6c_c674);
 }
