@@ -317,3 +317,18 @@ fn a_broken_rule_of_routed_calls_is_noticed() {
         ],
     );
 }
+
+#[test]
+fn the_format_is_that_of_earlier_releases() {
+    let destination = Destination { partition: DATA, leader_epoch: 6 };
+    let import = RoutedCall::Import { group: "g".into(), body: "offsets".into() };
+    let calls = all_calls().into_iter().chain([import, RoutedCall::ListImports { coordinator: 0, epoch: 2 }]);
+    let answers = [
+        Message::Answer { token: 1, error: ErrorCode::UnknownServerError },
+        Message::Data { token: 1, body: "a".into() },
+    ];
+    let messages = calls.map(|call| Message::Call { token: 1, destination, call }).chain(answers);
+    let samples = messages.map(|message| message.encode().body);
+    let recode = |bytes: &[u8]| Some(Message::decode(bytes.to_vec().into()).ok()?.encode().body);
+    assert_eq!(millrace_types::field::fingerprint(samples, recode), 0x9c59_a652_6543_5635);
+}

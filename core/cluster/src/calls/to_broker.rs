@@ -5,12 +5,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::{BufMut, Bytes, BytesMut};
+use bytes::{Bytes, BytesMut};
 use millrace_types::Principal;
+use millrace_types::field::{FieldError, Reader, Writer};
 
-use super::codec::{put_text, read_text};
 use crate::frame::Frame;
-use crate::sessions::{Fields, PeerWireError};
+use crate::sessions::PeerFormat;
 
 const CALL: u8 = 1;
 const ANSWER: u8 = 2;
@@ -63,23 +63,21 @@ impl BrokerMessage {
     #[must_use]
     pub fn encode(self, token: u64) -> Frame {
         let mut head = BytesMut::with_capacity(128);
-        head.put_u64(token);
-        let mut frame = Frame::new();
+        let (out, mut frame) = (&mut Writer::<PeerFormat>(&mut head), Frame::new());
+        out.put(&token);
         match self {
             Self::Call(call) => {
-                head.put_u8(CALL);
-                head.put_u32(u32::try_from(call.timeout.as_millis()).unwrap_or(u32::MAX));
-                let texts = [call.principal.as_str(), &*call.host, call.question.as_deref().unwrap_or_default()];
-                texts.into_iter().for_each(|text| put_text(&mut head, text));
                 frame.push(call.body);
+                out.put(&CALL).put(&u32::try_from(call.timeout.as_millis()).unwrap_or(u32::MAX));
+                out.bytes(call.principal.as_str().as_bytes()).put(&call.host).put(&call.question.unwrap_or_default())
             }
             Self::Answer(answer) => {
-                head.put_u8(ANSWER);
                 frame = answer;
+                out.put(&ANSWER)
             }
-            Self::Refused(reason) => head.put_slice(&[REFUSED, reason as u8]),
-            Self::Cancel => head.put_u8(CANCEL),
-        }
+            Self::Refused(reason) => out.raw(&[REFUSED, reason as u8]),
+            Self::Cancel => out.put(&CANCEL),
+        };
         frame.push_front(head.freeze());
         frame
     }
@@ -88,40 +86,35 @@ impl BrokerMessage {
     ///
     /// # Errors
     /// The message is malformed.
-    pub fn decode(message: Bytes) -> Result<(u64, Self), PeerWireError> {
-        let fields = &mut Fields::new(message);
-        let token = fields.u64("token")?;
-        let message = match fields.u8("the kind of a call to a broker")? {
+    pub fn decode(message: Bytes) -> Result<(u64, Self), FieldError> {
+        let from = &mut Reader::<PeerFormat>::sharing(&message);
+        let token = from.get("token")?;
+        let message = match from.get("the kind of a call to a broker")? {
             CALL => Self::Call(BrokerCall {
-                timeout: Duration::from_millis(fields.u32("timeout")?.into()),
-                principal: read_principal(fields)?,
-                host: read_text(fields, "host")?,
-                question: Some(read_text(fields, "question")?).filter(|kind| !kind.is_empty()),
-                body: read_rest(fields)?,
+                timeout: Duration::from_millis(from.get::<u32>("timeout")?.into()),
+                principal: read_principal(from)?,
+                host: from.get("host")?,
+                question: Some(from.get::<Arc<str>>("question")?).filter(|kind| !kind.is_empty()),
+                body: from.share_rest(),
             }),
-            ANSWER => Self::Answer(read_rest(fields)?.into()),
-            REFUSED => Self::Refused(match fields.u8("reason")? {
+            ANSWER => Self::Answer(from.share_rest().into()),
+            REFUSED => Self::Refused(match from.get::<u8>("reason")? {
                 1 => CallRefusal::Busy,
                 2 => CallRefusal::NotAuthenticated,
                 4 => CallRefusal::TooLarge,
                 _ => CallRefusal::Unsupported,
             }),
             CANCEL => Self::Cancel,
-            kind => return Err(PeerWireError::Kind { what: "a call to a broker", kind }),
+            kind => return Err(FieldError::Kind("a call to a broker", kind)),
         };
         Ok((token, message))
     }
 }
 
-fn read_principal(fields: &mut Fields) -> Result<Principal, PeerWireError> {
-    let (text, broker) = (read_text(fields, "principal")?, Principal::broker());
+fn read_principal(from: &mut Reader<'_, PeerFormat>) -> Result<Principal, FieldError> {
+    let (text, broker) = (from.get::<String>("principal")?, Principal::broker());
     let user = text.strip_prefix("User:").map(Principal::user);
-    user.or_else(|| (*text == *broker.as_str()).then_some(broker)).ok_or(PeerWireError::Impossible("principal"))
-}
-
-fn read_rest(fields: &mut Fields) -> Result<Bytes, PeerWireError> {
-    let length = fields.rest().len();
-    fields.take(length, "the body")
+    user.or_else(|| (*text == *broker.as_str()).then_some(broker)).ok_or(FieldError::Invalid("principal"))
 }
 
 #[cfg(test)]
@@ -155,5 +148,17 @@ mod tests {
         fn no_message_causes_a_panic(kind in 0..6_u8, rest in prop::collection::vec(0..3_u8, 0..40)) {
             let _any = BrokerMessage::decode([&[0_u8; 8][..], &[kind], &rest[..]].concat().into());
         }
+    }
+
+    #[test]
+    fn the_format_is_that_of_earlier_releases() {
+        let (principal, timeout, question) = (Principal::user("a"), Duration::from_secs(3), Some("q".into()));
+        let call = BrokerMessage::Call(BrokerCall { principal, host: "h".into(), timeout, question, body: "b".into() });
+        let samples = [call, BrokerMessage::Refused(CallRefusal::Busy), BrokerMessage::Cancel]
+            .map(|one| one.encode(7).to_bytes());
+        let recode = |bytes: &[u8]| {
+            BrokerMessage::decode(bytes.to_vec().into()).ok().map(|(token, one)| one.encode(token).to_bytes())
+        };
+        assert_eq!(millrace_types::field::fingerprint(samples, recode), 0x1dbe_86a1_d4a5_c609);
     }
 }

@@ -1,19 +1,15 @@
 //! The wire format of messages about leaders, as specified in `docs/peer_protocol.md`.
 
-use bytes::{BufMut, Bytes, BytesMut};
-use millrace_types::{BrokerId, LeaderEpoch, TopicId, TopicPartition};
+use bytes::{Bytes, BytesMut};
+use millrace_types::field::{Field, FieldError, Format, Reader, Writer};
+use millrace_types::{BrokerId, LeaderEpoch, TopicPartition, kinds};
 
-use crate::sessions::{Fields, PeerWireError, Plane, PlaneMessage};
+use crate::sessions::{Plane, PlaneMessage};
 
 /// The maximum number of entries of one message.
 pub const MAX_ENTRIES: usize = 1_024;
 /// The maximum number of in-sync replicas of an entry.
 pub const MAX_IN_SYNC: usize = 255;
-
-/// The encoded size of the shortest entry: partition, flags and epoch.
-const MIN_ENTRY_LEN: usize = 16 + 4 + 1 + 4;
-const LEADS: u8 = 1;
-const COMPLETE: u8 = 1;
 
 /// States whether the sender leads a partition, and in which epoch.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -63,35 +59,11 @@ pub enum LeadersMessage {
 }
 
 impl LeadersMessage {
-    const UPDATE: u8 = 1;
-    const ACK: u8 = 2;
-    const TRANSFER: u8 = 3;
-
     /// Encodes the message for sending over a session.
     #[must_use]
     pub fn encode(&self) -> PlaneMessage {
         let mut out = BytesMut::new();
-        match self {
-            Self::Update { stream, number, complete, entries } => {
-                out.put_u8(Self::UPDATE);
-                out.put_u64(*stream);
-                out.put_u64(*number);
-                out.put_u8(if *complete { COMPLETE } else { 0 });
-                let entries = entries.get(..MAX_ENTRIES).unwrap_or(entries);
-                out.put_u32(u32::try_from(entries.len()).unwrap_or(0));
-                entries.iter().for_each(|(partition, entry)| put_entry(&mut out, *partition, entry));
-            }
-            Self::Ack { stream, number } => {
-                out.put_u8(Self::ACK);
-                out.put_u64(*stream);
-                out.put_u64(*number);
-            }
-            Self::Transfer { partition, to } => {
-                out.put_u8(Self::TRANSFER);
-                put_partition(&mut out, *partition);
-                out.put_i32(to.0);
-            }
-        }
+        Writer::<LeadersFormat>(&mut out).put(self);
         PlaneMessage { plane: Plane::Leaders, body: out.freeze() }
     }
 
@@ -99,75 +71,49 @@ impl LeadersMessage {
     ///
     /// # Errors
     /// The bytes are not a valid message.
-    pub fn decode(body: Bytes) -> Result<Self, PeerWireError> {
-        let mut fields = Fields::new(body);
-        let message = match fields.u8("the kind of a message about leaders")? {
-            Self::UPDATE => read_update(&mut fields)?,
-            Self::ACK => Self::Ack { stream: fields.u64("stream")?, number: fields.u64("update")? },
-            Self::TRANSFER => {
-                Self::Transfer { partition: read_partition(&mut fields)?, to: BrokerId(fields.i32("successor")?) }
+    pub fn decode(body: Bytes) -> Result<Self, FieldError> {
+        let mut from = Reader::<LeadersFormat>::new(&body);
+        let message = from.get("a message about leaders")?;
+        from.finish().map(|()| message)
+    }
+}
+
+struct LeadersFormat;
+
+impl Format for LeadersFormat {
+    type Out = BytesMut;
+    const NEGATIVES: bool = false;
+    const MAX_ITEMS: usize = MAX_ENTRIES;
+}
+
+kinds!(LeadersFormat, LeadersMessage {
+    1 => Update { stream, number, complete, entries },
+    2 => Ack { stream, number },
+    3 => Transfer { partition, to },
+});
+
+impl Field<LeadersFormat> for Entry {
+    fn put(&self, out: &mut Writer<'_, LeadersFormat>) {
+        match self {
+            Self::Leads { epoch, in_sync } => {
+                let in_sync = in_sync.get(..MAX_IN_SYNC).unwrap_or(in_sync);
+                out.put(&true).put(epoch).put(&u8::try_from(in_sync.len()).unwrap_or(0)).all(in_sync)
             }
-            kind => return Err(PeerWireError::Kind { what: "a message about leaders", kind }),
+            Self::Left { epoch } => out.put(&false).put(epoch),
         };
-        match fields.rest().len() {
-            0 => Ok(message),
-            trailing => Err(PeerWireError::Trailing(trailing)),
-        }
     }
-}
 
-fn read_update(fields: &mut Fields) -> Result<LeadersMessage, PeerWireError> {
-    let (stream, number) = (fields.u64("stream")?, fields.u64("update")?);
-    let complete = fields.flags(COMPLETE, "an update's flags")? == COMPLETE;
-    let count = fields.count(MIN_ENTRY_LEN, "entries")?;
-    if count > MAX_ENTRIES {
-        return Err(PeerWireError::Impossible("entries"));
+    fn get(from: &mut Reader<'_, LeadersFormat>, _: &'static str) -> Result<Self, FieldError> {
+        let (leads, epoch) = (from.get("an entry's flags")?, from.get("an entry's epoch")?);
+        let Some(count) = from.when::<u8>(leads, "in-sync replicas")? else { return Ok(Self::Left { epoch }) };
+        Ok(Self::Leads { epoch, in_sync: from.repeat(count.into(), "in-sync replica")? })
     }
-    let entries = (0..count).map(|_| read_entry(fields)).collect::<Result<_, _>>()?;
-    Ok(LeadersMessage::Update { stream, number, complete, entries })
-}
-
-fn put_partition(out: &mut BytesMut, partition: TopicPartition) {
-    out.put_slice(partition.topic.0.as_bytes());
-    out.put_i32(partition.partition);
-}
-
-fn read_partition(fields: &mut Fields) -> Result<TopicPartition, PeerWireError> {
-    let topic = TopicId(fields.uuid("topic id")?);
-    Ok(TopicPartition::new(topic, fields.i32("partition")?))
-}
-
-fn put_entry(out: &mut BytesMut, partition: TopicPartition, entry: &Entry) {
-    put_partition(out, partition);
-    match entry {
-        Entry::Leads { epoch, in_sync } => {
-            let in_sync = in_sync.get(..MAX_IN_SYNC).unwrap_or(in_sync);
-            out.put_u8(LEADS);
-            out.put_i32(*epoch);
-            out.put_u8(u8::try_from(in_sync.len()).unwrap_or(0));
-            in_sync.iter().for_each(|broker| out.put_i32(broker.0));
-        }
-        Entry::Left { epoch } => {
-            out.put_u8(0);
-            out.put_i32(*epoch);
-        }
-    }
-}
-
-fn read_entry(fields: &mut Fields) -> Result<(TopicPartition, Entry), PeerWireError> {
-    let partition = read_partition(fields)?;
-    let leads = fields.flags(LEADS, "an entry's flags")? == LEADS;
-    let epoch = fields.epoch("an entry's epoch")?;
-    if !leads {
-        return Ok((partition, Entry::Left { epoch }));
-    }
-    let count = usize::from(fields.u8("in-sync replicas")?);
-    let in_sync = (0..count).map(|_| fields.i32("in-sync replica").map(BrokerId)).collect::<Result<_, _>>()?;
-    Ok((partition, Entry::Leads { epoch, in_sync }))
 }
 
 #[cfg(test)]
 mod tests {
+    use bytes::BufMut;
+    use millrace_types::TopicId;
     use uuid::Uuid;
 
     use super::*;
@@ -210,8 +156,8 @@ mod tests {
         out.put_slice(&[1]);
         out.put_slice(&[0; 8 + 8 + 1]);
         out.put_u32(1_025);
-        entries.iter().for_each(|(partition, entry)| put_entry(&mut out, *partition, entry));
-        assert_eq!(LeadersMessage::decode(out.freeze()), Err(PeerWireError::Impossible("entries")));
+        Writer::<LeadersFormat>(&mut out).all(&entries);
+        assert_eq!(LeadersMessage::decode(out.freeze()), Err(FieldError::Invalid("entries")));
     }
 
     /// Any input that decodes must encode to the same bytes.
@@ -223,5 +169,16 @@ mod tests {
                 assert_eq!(message.encode().body, body, "the encoding is canonical");
             }
         });
+    }
+
+    #[test]
+    fn the_format_is_that_of_earlier_releases() {
+        let entries =
+            vec![(tp(1), Entry::Leads { epoch: 2, in_sync: vec![BrokerId(3)] }), (tp(4), Entry::Left { epoch: 5 })];
+        let update = LeadersMessage::Update { stream: 6, number: 7, complete: true, entries };
+        let transfer = LeadersMessage::Transfer { partition: tp(2), to: BrokerId(3) };
+        let samples = [update, LeadersMessage::Ack { stream: 1, number: 2 }, transfer].map(|one| one.encode().body);
+        let recode = |bytes: &[u8]| Some(LeadersMessage::decode(bytes.to_vec().into()).ok()?.encode().body);
+        assert_eq!(millrace_types::field::fingerprint(samples, recode), 0x8e44_d058_6e99_3772);
     }
 }

@@ -2,12 +2,13 @@
 
 use std::time::Duration;
 
-use bytes::{BufMut, Bytes, BytesMut};
+use bytes::{Bytes, BytesMut};
 use millrace_replica::SpaceReport;
-use millrace_types::{BrokerId, TopicId, TopicPartition};
+use millrace_types::field::{Field, FieldError, Format, Reader, Writer};
+use millrace_types::{BrokerId, TopicPartition, fields, layout};
 
 use crate::directory::Progress;
-use crate::sessions::{Fields, PeerWireError, Plane, PlaneMessage};
+use crate::sessions::{Plane, PlaneMessage};
 
 /// The most entries in one message.
 pub(super) const MAX_ENTRIES: usize = 4_096;
@@ -59,67 +60,39 @@ impl Message {
     const UNREACHABLE: u8 = 4;
 
     pub(super) fn encode(&self) -> PlaneMessage {
-        let mut out = BytesMut::new();
-        out.put_u8(VERSION);
+        let mut body = BytesMut::from(&[VERSION][..]);
+        let out = &mut Writer::<OperationsFormat>(&mut body);
         match self {
-            Self::Ask { token, partitions } => {
-                out.put_u8(Self::ASK);
-                out.put_u64(*token);
-                put_list(&mut out, partitions, put_partition);
-            }
+            Self::Ask { token, partitions } => out.put(&Self::ASK).put(token).put(partitions),
             Self::Sizes { token, sizes, space } => {
-                out.put_u8(Self::SIZES);
-                out.put_u64(*token);
-                put_list(&mut out, sizes, |out, size| {
-                    put_partition(out, &size.partition);
-                    [size.bytes, size.start, size.end].into_iter().for_each(|figure| out.put_u64(figure));
-                });
-                space.iter().for_each(|space| put_space(&mut out, space));
-                if space.is_some() && sizes.iter().any(|size| size.skipped > 0) {
-                    sizes.iter().for_each(|size| out.put_u64(size.skipped));
-                }
+                let has_skipped = space.is_some() && sizes.iter().any(|size| size.skipped > 0);
+                let skipped = sizes.iter().filter(|_| has_skipped).map(|size| &size.skipped);
+                out.put(&Self::SIZES).put(token).put(sizes).all(space).all(skipped)
             }
-            Self::Progress { operation, progress } => {
-                out.put_u8(Self::PROGRESS);
-                out.put_u64(*operation);
-                out.put_i32(progress.executor.0);
-                out.put_u64(progress.partitions_left);
-                out.put_u64(progress.bytes_left);
-                out.put_u64(progress.time_left.map_or(UNKNOWN, millis));
-                let text = progress.waits_for.as_deref().unwrap_or_default().as_bytes();
-                put_list(&mut out, text.get(..MAX_TEXT).unwrap_or(text), |out, byte| out.put_u8(*byte));
-            }
-            Self::Unreachable(brokers) => {
-                out.put_u8(Self::UNREACHABLE);
-                put_list(&mut out, brokers, |out, (broker, time)| {
-                    out.put_i32(broker.0);
-                    out.put_u64(millis(*time));
-                });
-            }
-        }
-        PlaneMessage { plane: Plane::Operations, body: out.freeze() }
+            Self::Progress { operation, progress } => out.put(&Self::PROGRESS).put(operation).put(progress),
+            Self::Unreachable(brokers) => out.put(&Self::UNREACHABLE).put(brokers),
+        };
+        PlaneMessage { plane: Plane::Operations, body: body.freeze() }
     }
 
     /// Decodes a message. Bytes after its last field are ignored, so that a later release can add fields.
-    pub(super) fn decode(body: Bytes) -> Result<Self, PeerWireError> {
-        let fields = &mut Fields::new(body);
-        match fields.u8("the version of a message about operations")? {
+    pub(super) fn decode(body: Bytes) -> Result<Self, FieldError> {
+        let from = &mut Reader::<OperationsFormat>::new(&body);
+        match from.get("the version of a message about operations")? {
             VERSION => {}
-            kind => return Err(PeerWireError::Kind { what: "the version of a message about operations", kind }),
+            kind => return Err(FieldError::Kind("the version of a message about operations", kind)),
         }
-        Ok(match fields.u8("the kind of a message about operations")? {
-            Self::ASK => Self::Ask { token: fields.u64("token")?, partitions: read_list(fields, read_partition)? },
+        Ok(match from.get("the kind of a message about operations")? {
+            Self::ASK => Self::Ask { token: from.get("token")?, partitions: from.get("partitions")? },
             Self::SIZES => {
-                let (token, mut sizes) = (fields.u64("token")?, read_list(fields, read_size)?);
-                let space = read_space(fields).ok();
-                sizes.iter_mut().for_each(|size| size.skipped = fields.u64("skipped").unwrap_or(0));
+                let (token, mut sizes) = (from.get("token")?, from.get::<Vec<Size>>("sizes")?);
+                let space = from.get("space").ok();
+                sizes.iter_mut().for_each(|size| size.skipped = from.get("skipped").unwrap_or(0));
                 Self::Sizes { token, sizes, space }
             }
-            Self::PROGRESS => Self::Progress { operation: fields.u64("operation")?, progress: read_progress(fields)? },
-            Self::UNREACHABLE => Self::Unreachable(read_list(fields, |fields| {
-                Ok((BrokerId(fields.i32("broker")?), Duration::from_millis(fields.u64("duration")?)))
-            })?),
-            kind => return Err(PeerWireError::Kind { what: "a message about operations", kind }),
+            Self::PROGRESS => Self::Progress { operation: from.get("operation")?, progress: from.get("progress")? },
+            Self::UNREACHABLE => Self::Unreachable(from.get("brokers")?),
+            kind => return Err(FieldError::Kind("a message about operations", kind)),
         })
     }
 }
@@ -128,61 +101,40 @@ fn millis(time: Duration) -> u64 {
     u64::try_from(time.as_millis()).unwrap_or(UNKNOWN)
 }
 
-fn put_list<T>(out: &mut BytesMut, items: &[T], put: impl Fn(&mut BytesMut, &T)) {
-    let items = items.get(..MAX_ENTRIES).unwrap_or(items);
-    out.put_u32(u32::try_from(items.len()).unwrap_or(0));
-    items.iter().for_each(|item| put(out, item));
+struct OperationsFormat;
+
+impl Format for OperationsFormat {
+    type Out = BytesMut;
+    const NEGATIVES: bool = false;
+    const MAX_ITEMS: usize = MAX_ENTRIES;
 }
 
-fn read_list<T>(
-    fields: &mut Fields,
-    read: impl Fn(&mut Fields) -> Result<T, PeerWireError>,
-) -> Result<Vec<T>, PeerWireError> {
-    match fields.count(1, "entries")? {
-        count @ ..=MAX_ENTRIES => (0..count).map(|_| read(fields)).collect(),
-        _ => Err(PeerWireError::Impossible("entries")),
+fields!(OperationsFormat, SpaceReport { room, reserve, waiting, named });
+layout!(OperationsFormat, Duration, |time, out| out.put(&millis(*time)), |from, name| {
+    from.get(name).map(Self::from_millis)
+});
+layout!(
+    OperationsFormat,
+    Size,
+    |size, out| out.put(&size.partition).put(&size.bytes).put(&size.start).put(&size.end),
+    |from, name| {
+        let (partition, bytes) = from.get(name)?;
+        Ok(Self { partition, bytes, skipped: 0, start: from.get(name)?, end: from.get(name)? })
     }
-}
+);
 
-fn put_partition(out: &mut BytesMut, partition: &TopicPartition) {
-    out.put_slice(partition.topic.0.as_bytes());
-    out.put_i32(partition.partition);
-}
+impl Field<OperationsFormat> for Progress {
+    fn put(&self, out: &mut Writer<'_, OperationsFormat>) {
+        let text = self.waits_for.as_deref().unwrap_or_default().as_bytes();
+        out.put(&self.executor).put(&self.partitions_left).put(&self.bytes_left);
+        out.put(&self.time_left.map_or(UNKNOWN, millis)).bytes(text.get(..MAX_TEXT).unwrap_or(text));
+    }
 
-fn read_partition(fields: &mut Fields) -> Result<TopicPartition, PeerWireError> {
-    Ok(TopicPartition::new(TopicId(fields.uuid("topic")?), fields.i32("partition")?))
-}
-
-fn read_size(fields: &mut Fields) -> Result<Size, PeerWireError> {
-    let partition = read_partition(fields)?;
-    Ok(Size {
-        partition,
-        bytes: fields.u64("bytes")?,
-        skipped: 0,
-        start: fields.u64("start")?,
-        end: fields.u64("end")?,
-    })
-}
-
-fn put_space(out: &mut BytesMut, space: &SpaceReport) {
-    [space.room, space.reserve, space.waiting].into_iter().for_each(|figure| out.put_u64(figure));
-    put_list(out, &space.named, |out, (partition, bytes)| {
-        put_partition(out, partition);
-        out.put_u64(*bytes);
-    });
-}
-
-fn read_space(fields: &mut Fields) -> Result<SpaceReport, PeerWireError> {
-    let (room, reserve, waiting) = (fields.u64("room")?, fields.u64("reserve")?, fields.u64("copies")?);
-    let named = read_list(fields, |fields| Ok((read_partition(fields)?, fields.u64("bytes")?)))?;
-    Ok(SpaceReport { room, reserve, waiting, named })
-}
-
-fn read_progress(fields: &mut Fields) -> Result<Progress, PeerWireError> {
-    let executor = BrokerId(fields.i32("executor")?);
-    let (partitions_left, bytes_left) = (fields.u64("partitions")?, fields.u64("bytes")?);
-    let time_left = Some(fields.u64("time")?).filter(|time| *time != UNKNOWN).map(Duration::from_millis);
-    let text = read_list(fields, |fields| fields.u8("text"))?;
-    let waits_for = (!text.is_empty()).then(|| String::from_utf8_lossy(&text).into_owned());
-    Ok(Progress { executor, partitions_left, bytes_left, time_left, waits_for })
+    fn get(from: &mut Reader<'_, OperationsFormat>, name: &'static str) -> Result<Self, FieldError> {
+        let (executor, partitions_left, bytes_left) = (from.get("executor")?, from.get(name)?, from.get(name)?);
+        let time_left = Some(from.get::<u64>("time")?).filter(|time| *time != UNKNOWN).map(Duration::from_millis);
+        let text: Vec<u8> = from.get("text")?;
+        let waits_for = (!text.is_empty()).then(|| String::from_utf8_lossy(&text).into_owned());
+        Ok(Self { executor, partitions_left, bytes_left, time_left, waits_for })
+    }
 }

@@ -328,3 +328,21 @@ fn a_broken_rule_of_healing_is_noticed() {
         ],
     );
 }
+
+#[test]
+fn the_format_is_that_of_earlier_releases() {
+    let (time, waits_for) = (Duration::from_secs(7), Some("cause".to_owned()));
+    let progress =
+        Progress { executor: BrokerId(3), partitions_left: 1, bytes_left: 2, time_left: Some(time), waits_for };
+    let sizes = vec![Size { partition: tp(1), bytes: 3, skipped: 2, start: 4, end: 5 }];
+    let space = Some(SpaceReport { room: 1, reserve: 2, waiting: 3, named: vec![(tp(1), 4)] });
+    let messages = [
+        Message::Ask { token: 1, partitions: vec![tp(9)] },
+        Message::Sizes { token: 2, sizes, space },
+        Message::Progress { operation: 6, progress },
+        Message::Unreachable(vec![(BrokerId(2), time)]),
+    ];
+    let samples = messages.map(|message| message.encode().body);
+    let recode = |bytes: &[u8]| Some(Message::decode(bytes.to_vec().into()).ok()?.encode().body);
+    assert_eq!(millrace_types::field::fingerprint(samples, recode), 0xff2f_832a_b93e_ee29);
+}

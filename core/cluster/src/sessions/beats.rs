@@ -7,10 +7,11 @@
 
 use std::time::Duration;
 
-use bytes::{BufMut, Bytes, BytesMut};
-use millrace_types::{Instant, TopicId, TopicPartition};
+use bytes::{Bytes, BytesMut};
+use millrace_types::field::{FieldError, Reader, Writer};
+use millrace_types::{Instant, TopicPartition};
 
-use super::codec::{Fields, PeerWireError, Plane, PlaneMessage, put_count};
+use super::codec::{PeerFormat, Plane, PlaneMessage};
 
 /// The most partitions that a beat names.
 const MAX_SET_ASIDE: usize = 256;
@@ -52,19 +53,25 @@ impl Beats {
 
 pub(super) fn encode(count: u32, set_aside: &[TopicPartition]) -> PlaneMessage {
     let mut out = BytesMut::new();
-    out.put_u32(count);
-    put_count(&mut out, set_aside.len().min(MAX_SET_ASIDE));
-    for partition in set_aside.iter().take(MAX_SET_ASIDE) {
-        out.put_slice(partition.topic.0.as_bytes());
-        out.put_i32(partition.partition);
-    }
+    Writer::<PeerFormat>(&mut out).put(&count).list(set_aside.get(..MAX_SET_ASIDE).unwrap_or(set_aside));
     PlaneMessage { plane: Plane::Beats, body: out.freeze() }
 }
 
 /// Further bytes are left to later releases.
-pub(super) fn decode(body: Bytes) -> Result<(u32, Vec<TopicPartition>), PeerWireError> {
-    let mut fields = Fields::new(body);
-    let (count, partitions) = (fields.u32("beat")?, fields.count(PARTITION_LEN, "partitions")?);
-    let mut partition = || Ok(TopicPartition::new(TopicId(fields.uuid("topic")?), fields.i32("partition")?));
-    Ok((count, (0..partitions.min(MAX_SET_ASIDE)).map(|_| partition()).collect::<Result<_, PeerWireError>>()?))
+pub(super) fn decode(body: Bytes) -> Result<(u32, Vec<TopicPartition>), FieldError> {
+    let from = &mut Reader::<PeerFormat>::sharing(&body);
+    let (count, partitions) = (from.get::<u32>("beat")?, from.count(PARTITION_LEN, "partitions")?);
+    Ok((count, from.repeat(partitions.min(MAX_SET_ASIDE), "partition")?))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_format_is_that_of_earlier_releases() {
+        let samples = [encode(3, &[TopicPartition::new(millrace_types::TopicId(uuid::Uuid::from_u128(4)), 2)]).body];
+        let recode = |bytes: &[u8]| decode(bytes.to_vec().into()).ok().map(|(count, all)| encode(count, &all).body);
+        assert_eq!(millrace_types::field::fingerprint(samples, recode), 0x5e14_c9ce_0a2b_97c9);
+    }
 }

@@ -1,4 +1,4 @@
-//! Sessions with the other brokers, the *peers*. They carry the messages of replicas and metadata stores, and detect
+//! Sessions with the other brokers, the *peers*. They carry the messages of replicas and metadata cores, and detect
 //! which peers are reachable.
 //!
 //! [`Sessions`] is the core. For each peer, it dials or accepts connections, checks the peer's identity, and batches
@@ -50,12 +50,12 @@ mod settings;
 mod tests;
 
 pub use self::core::Sessions;
-pub(crate) use codec::{Fields, knock_body, knock_frame, put_count, relay_body, relay_frame};
 pub use codec::{
     Hello, LENGTH_LEN, MAX_FIRST_FRAME, MAX_FRAME, MAX_MESSAGES, MAX_STARTS, OLDEST_PROTOCOL, PROTOCOL, PeerFrame,
     PeerMessage, PeerWireError, Plane, PlaneMessage, Refusal, Start, decode, frame_size, hello_frame, is_keepalive,
     keepalive_frame, refused_frame,
 };
+pub(crate) use codec::{PeerFormat, knock_body, knock_frame, relay_body, relay_frame};
 pub use event::{LinkId, News, PeerEvent, Remembered, SessionsEffect, SessionsEvent, SocketEffect, replica_event};
 pub use peer::{MAX_SHARDS, PeerStatus, UNREPORTED_BYTES, shard_of};
 pub use settings::{LocalBroker, PeerSettings};

@@ -3,9 +3,11 @@
 use bytes::{BufMut, Bytes, BytesMut};
 use crc_fast::{CrcAlgorithm, Digest};
 use millrace_replica::MAX_BATCH;
+use millrace_types::field::{FieldError, Reader, Writer};
+use millrace_types::kinds;
 use thiserror::Error;
 
-use super::fields::Fields;
+use super::fields::PeerFormat;
 use super::message::read_messages;
 use super::{Hello, PeerMessage, Refusal};
 
@@ -27,8 +29,6 @@ pub const MAX_FIRST_FRAME: usize = 4 << 10;
 const LAYOUT: u8 = 1;
 /// The size of the frame header in bytes: checksum, layout version and kind.
 const HEADER_LEN: usize = 6;
-/// The code of [`Plane::BrokerCalls`].
-const BROKER_CALLS: u8 = 6;
 pub(super) const CRC_END: usize = LENGTH_LEN + 4;
 
 /// A decoded frame between two brokers.
@@ -45,7 +45,7 @@ pub enum PeerFrame {
     },
     /// Messages of replicas of many partitions, in the order they were sent.
     Messages(Vec<PeerMessage>),
-    /// A message for the metadata store or the leader table.
+    /// A message for the metadata core or the leader table.
     Plane(PlaneMessage),
 }
 
@@ -66,6 +66,8 @@ pub enum Plane {
     BrokerCalls,
 }
 
+kinds!(PeerFormat, Plane { 1 => Metadata, 2 => Leaders, 3 => Operations, 4 => Calls, 5 => Beats, 6 => BrokerCalls });
+
 impl Plane {
     /// The first protocol version in which brokers understand messages for this subsystem.
     #[must_use]
@@ -78,7 +80,7 @@ impl Plane {
     }
 }
 
-/// A message for the metadata store or the leader table rather than a replica. It uses the control connection.
+/// A message for the metadata core or the leader table rather than a replica. It uses the control connection.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PlaneMessage {
     /// The receiving subsystem.
@@ -88,33 +90,11 @@ pub struct PlaneMessage {
 }
 
 impl PlaneMessage {
-    fn read(fields: &mut Fields) -> Result<Self, PeerWireError> {
-        let plane = match fields.u8("the plane")? {
-            1 => Plane::Metadata,
-            2 => Plane::Leaders,
-            3 => Plane::Operations,
-            4 => Plane::Calls,
-            5 => Plane::Beats,
-            BROKER_CALLS => Plane::BrokerCalls,
-            kind => return Err(PeerWireError::Kind { what: "a plane", kind }),
-        };
-        let length = fields.rest().len();
-        Ok(Self { plane, body: fields.take(length, "the body")? })
-    }
-
     /// Encodes the message as a frame with its length prefix.
     #[must_use]
     pub fn frame(&self) -> Bytes {
         let mut out = begin(Kind::PLANE);
-        out.put_u8(match self.plane {
-            Plane::Metadata => 1,
-            Plane::Leaders => 2,
-            Plane::Operations => 3,
-            Plane::Calls => 4,
-            Plane::Beats => 5,
-            Plane::BrokerCalls => BROKER_CALLS,
-        });
-        out.put_slice(&self.body);
+        Writer::<PeerFormat>(&mut out).put(&self.plane).raw(&self.body);
         finish(out)
     }
 }
@@ -142,23 +122,9 @@ pub enum PeerWireError {
     /// The layout version is unknown.
     #[error("unknown frame layout {0}")]
     Layout(u8),
-    /// A kind byte has an unknown value.
-    #[error("{what} has the unknown kind {kind}")]
-    Kind {
-        /// The item that the kind byte belongs to.
-        what: &'static str,
-        /// The value received.
-        kind: u8,
-    },
-    /// The frame ends in the middle of a field.
-    #[error("the frame ends inside {0}")]
-    Truncated(&'static str),
-    /// A field has an invalid value.
-    #[error("invalid value for {0}")]
-    Impossible(&'static str),
-    /// Bytes remain after the last field.
-    #[error("{0} unexpected bytes after the last field")]
-    Trailing(usize),
+    /// A kind is unknown, or the fields are malformed.
+    #[error(transparent)]
+    Field(#[from] FieldError),
 }
 
 /// Parses a length prefix and returns the frame's size in bytes. `greeted` is whether the connection has received a
@@ -184,35 +150,33 @@ pub fn decode(frame: Bytes) -> Result<PeerFrame, PeerWireError> {
     if frame.len() > MAX_FRAME {
         return Err(PeerWireError::Length { length: frame.len() as u64, max: MAX_FRAME });
     }
-    let mut fields = Fields::new(frame);
-    let expected = fields.u32("the checksum")?;
-    let actual = checksum([fields.rest()]);
+    let from = &mut Reader::<PeerFormat>::sharing(&frame);
+    let expected = from.get::<u32>("the checksum")?;
+    let actual = checksum([from.rest()]);
     if expected != actual {
         return Err(PeerWireError::Crc { expected, actual });
     }
-    let layout = fields.u8("the layout")?;
+    let layout = from.get("the layout")?;
     if layout != LAYOUT {
         return Err(PeerWireError::Layout(layout));
     }
-    let frame = match fields.u8("the kind")? {
-        Kind::HELLO => PeerFrame::Hello(Hello::read(&mut fields)?),
-        Kind::REFUSED => PeerFrame::HelloRefused(Refusal::read(&mut fields)?),
-        Kind::KEEPALIVE => PeerFrame::Keepalive { tick: fields.u64("tick")? },
-        Kind::MESSAGES => PeerFrame::Messages(read_messages(&mut fields)?),
-        Kind::PLANE => PeerFrame::Plane(PlaneMessage::read(&mut fields)?),
-        kind => return Err(PeerWireError::Kind { what: "a frame", kind }),
+    let frame = match from.get("the kind")? {
+        Kind::HELLO => PeerFrame::Hello(Hello::read(from)?),
+        Kind::REFUSED => PeerFrame::HelloRefused(Refusal::read(from)?),
+        Kind::KEEPALIVE => PeerFrame::Keepalive { tick: from.get("tick")? },
+        Kind::MESSAGES => PeerFrame::Messages(read_messages(from)?),
+        Kind::PLANE => PeerFrame::Plane(PlaneMessage { plane: from.get("a plane")?, body: from.share_rest() }),
+        kind => return Err(FieldError::Kind("a frame", kind).into()),
     };
-    match fields.rest().len() {
-        0 => Ok(frame),
-        left => Err(PeerWireError::Trailing(left)),
-    }
+    from.finish()?;
+    Ok(frame)
 }
 
 /// Encodes a hello (the first frame of a connection) with its length prefix.
 #[must_use]
 pub fn hello_frame(hello: &Hello) -> Bytes {
     let mut out = begin(Kind::HELLO);
-    hello.write(&mut out);
+    hello.write(&mut Writer(&mut out));
     finish(out)
 }
 
@@ -220,7 +184,7 @@ pub fn hello_frame(hello: &Hello) -> Bytes {
 #[must_use]
 pub fn refused_frame(refusal: Refusal) -> Bytes {
     let mut out = begin(Kind::REFUSED);
-    refusal.write(&mut out);
+    refusal.write(&mut Writer(&mut out));
     finish(out)
 }
 
@@ -241,9 +205,7 @@ pub fn is_keepalive(frame: &Bytes) -> bool {
 /// Encodes one piece of a message of [`Plane::BrokerCalls`], with its length prefix.
 pub(crate) fn piece_frame(head: &[u8], piece: &[u8]) -> Bytes {
     let mut out = begin(Kind::PLANE);
-    out.put_u8(BROKER_CALLS);
-    out.put_slice(head);
-    out.put_slice(piece);
+    Writer::<PeerFormat>(&mut out).put(&Plane::BrokerCalls).raw(head).raw(piece);
     finish(out)
 }
 

@@ -1,10 +1,10 @@
 //! The hello (the first frame of a connection, which identifies its sender), and the reasons to refuse a hello.
 
-use bytes::{BufMut, BytesMut};
-use millrace_types::{BrokerId, DirectoryId, Incarnation, restoration_of};
+use millrace_types::field::{FieldError, Reader, Writer};
+use millrace_types::{BrokerId, DirectoryId, Incarnation, fields, restoration_of};
 
-use super::fields::{Fields, put_count};
-use super::{OLDEST_PROTOCOL, PeerWireError};
+use super::OLDEST_PROTOCOL;
+use super::fields::PeerFormat;
 
 /// The maximum number of process starts that a hello may list. A broker stays below this limit, because its write-ahead
 /// log keeps fewer starts than this.
@@ -21,6 +21,8 @@ pub struct Start {
     /// A random number that distinguishes copies of the directory.
     pub nonce: u64,
 }
+
+fields!(PeerFormat, Start { incarnation, nonce });
 
 /// The first frame in each direction. It identifies the sender of all later frames on the connection.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -101,52 +103,26 @@ impl Hello {
         grow && !self.starts.is_empty() && self.shards > 0 && u16::from(self.shard) <= u16::from(self.shards) + 1
     }
 
-    pub(crate) fn write(&self, out: &mut BytesMut) {
+    pub(crate) fn write(&self, out: &mut Writer<'_, PeerFormat>) {
         let id = self.cluster_id.as_bytes();
         let id = id.get(..MAX_CLUSTER_ID).unwrap_or(id);
-        out.put_u16(self.protocol);
-        out.put_u8(u8::try_from(id.len()).unwrap_or(u8::MAX));
-        out.put_slice(id);
-        out.put_i32(self.broker.0);
-        out.put_i32(self.to.0);
-        out.put_slice(self.directory.0.as_bytes());
         let starts = self.starts.get(self.starts.len().saturating_sub(MAX_STARTS)..).unwrap_or_default();
-        put_count(out, starts.len());
-        for start in starts {
-            out.put_u64(start.incarnation);
-            out.put_u64(start.nonce);
-        }
-        out.put_u32(self.generation);
-        out.put_u8(self.shard);
-        out.put_u8(self.shards);
-        out.put_u64(self.attempt);
+        out.put(&self.protocol).put(&u8::try_from(id.len()).unwrap_or(u8::MAX)).raw(id);
+        out.put(&self.broker).put(&self.to).put(&self.directory).list(starts);
+        out.put(&self.generation).put(&self.shard).put(&self.shards).put(&self.attempt);
     }
 
-    pub(crate) fn read(fields: &mut Fields) -> Result<Self, PeerWireError> {
-        let protocol = fields.u16("protocol")?;
-        let length = fields.u8("cluster id")?;
-        let id = fields.take(length.into(), "cluster id")?;
-        let cluster_id = std::str::from_utf8(&id).map_err(|_| PeerWireError::Impossible("cluster id"))?.to_owned();
-        let (broker, to) = (BrokerId(fields.i32("broker")?), BrokerId(fields.i32("receiver")?));
-        let directory = DirectoryId(fields.uuid("directory")?);
-        let count = fields.count(START_LEN, "starts")?;
-        if count > MAX_STARTS {
-            return Err(PeerWireError::Impossible("starts"));
-        }
-        let mut start = || Ok(Start { incarnation: fields.u64("start")?, nonce: fields.u64("start")? });
-        let starts = (0..count).map(|_| start()).collect::<Result<_, PeerWireError>>()?;
-        Ok(Self {
-            cluster_id,
-            protocol,
-            broker,
-            to,
-            directory,
-            starts,
-            generation: fields.u32("generation")?,
-            shard: fields.u8("shard")?,
-            shards: fields.u8("shards")?,
-            attempt: fields.u64("attempt")?,
-        })
+    pub(crate) fn read(from: &mut Reader<'_, PeerFormat>) -> Result<Self, FieldError> {
+        let (protocol, length) = (from.get("protocol")?, from.get::<u8>("cluster id")?);
+        let cluster_id = from.text(length.into(), "cluster id")?.to_owned();
+        let (broker, to, directory) = (from.get("broker")?, from.get("receiver")?, from.get("directory")?);
+        let starts = match from.count(START_LEN, "starts")? {
+            count @ ..=MAX_STARTS => from.repeat(count, "start")?,
+            _ => return Err(FieldError::Invalid("starts")),
+        };
+        let (generation, (shard, shards), attempt) =
+            (from.get("generation")?, from.get("shard")?, from.get("attempt")?);
+        Ok(Self { cluster_id, protocol, broker, to, directory, starts, generation, shard, shards, attempt })
     }
 }
 
@@ -222,19 +198,17 @@ impl Refusal {
         !matches!(self, Self::Stale { .. } | Self::History { .. } | Self::Cloned | Self::Taken)
     }
 
-    pub(crate) fn write(self, out: &mut BytesMut) {
-        out.put_u16(OLDEST_PROTOCOL);
-        out.put_u8(self.code());
-        out.put_u64(match self {
+    pub(crate) fn write(self, out: &mut Writer<'_, PeerFormat>) {
+        out.put(&OLDEST_PROTOCOL).put(&self.code()).put(&match self {
             Self::Stale { known } | Self::History { known } => known,
             _ => 0,
         });
     }
 
-    pub(crate) fn read(fields: &mut Fields) -> Result<Self, PeerWireError> {
-        let _protocol = fields.u16("protocol")?;
-        let code = fields.u8("reason")?;
-        let known = fields.u64("known incarnation")?;
+    pub(crate) fn read(from: &mut Reader<'_, PeerFormat>) -> Result<Self, FieldError> {
+        let _protocol = from.get::<u16>("protocol")?;
+        let code = from.get("reason")?;
+        let known = from.get("known incarnation")?;
         Ok(match code {
             1 => Self::Cluster,
             2 => Self::Broker,

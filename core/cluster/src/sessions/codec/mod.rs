@@ -16,7 +16,7 @@ mod message;
 mod tests;
 
 pub(crate) use batch::Batch;
-pub(crate) use fields::{Fields, put_count};
+pub(crate) use fields::PeerFormat;
 pub use frame::{
     LENGTH_LEN, MAX_FIRST_FRAME, MAX_FRAME, MAX_MESSAGES, OLDEST_PROTOCOL, PROTOCOL, PeerFrame, PeerWireError, Plane,
     PlaneMessage, decode, frame_size, hello_frame, is_keepalive, keepalive_frame, refused_frame,

@@ -6,7 +6,8 @@ use millrace_raft::{
     FetchBody, FetchRequest, FetchResponse, Message, Position, Probe, RepairRequest, RepairResponse, ReplicaKey,
     VoteRequest, VoteResponse, Voter, VoterRole,
 };
-use millrace_replica::testing::Dice;
+use millrace_support::Dice;
+use millrace_types::field::FieldError;
 use millrace_types::{BrokerId, DirectoryId, TopicId, TopicPartition};
 use uuid::Uuid;
 
@@ -51,7 +52,7 @@ fn round_trip(messages: &[PeerMessage]) {
 #[test]
 fn every_kind_of_message_is_read_as_it_was_written() {
     proptest::proptest!(|(seed in proptest::prelude::any::<u64>())| {
-        let mut dice = Dice::new(seed);
+        let mut dice = Dice::congruential(seed);
         let messages: Vec<_> = (0..generate::KINDS).map(|kind| generate::message(&mut dice, kind)).collect();
         for message in &messages {
             round_trip(std::slice::from_ref(message));
@@ -63,7 +64,7 @@ fn every_kind_of_message_is_read_as_it_was_written() {
 #[test]
 fn hello_and_refusal_are_read_as_they_were_written() {
     proptest::proptest!(|(seed in proptest::prelude::any::<u64>())| {
-        let mut dice = Dice::new(seed);
+        let mut dice = Dice::congruential(seed);
         let (hello, refusal) = (generate::hello(&mut dice), generate::refusal(&mut dice));
         let PeerFrame::Hello(read) = decode(body(&hello_frame(&hello).into())).expect("a hello") else {
             panic!("no hello")
@@ -83,7 +84,7 @@ fn hello_and_refusal_are_read_as_they_were_written() {
 #[test]
 fn records_are_neither_copied_out_nor_in() {
     let records = Bytes::from(vec![7; 10_000]);
-    let mut message = generate::message(&mut Dice::new(1), 7);
+    let mut message = generate::message(&mut Dice::congruential(1), 7);
     message.records = Frame::from(records.clone());
     let frame = frame_of(&[message]);
     assert!(frame.chunks().iter().any(|chunk| chunk.as_ptr() == records.as_ptr()), "the mapping itself is sent");
@@ -96,7 +97,7 @@ fn records_are_neither_copied_out_nor_in() {
 
 #[test]
 fn every_truncation_and_every_flipped_bit_is_detected() {
-    let mut dice = Dice::new(3);
+    let mut dice = Dice::congruential(3);
     let messages: Vec<_> = (0..generate::KINDS).map(|kind| generate::message(&mut dice, kind)).collect();
     let whole = body(&frame_of(&messages));
     for length in 0..whole.len() {
@@ -122,10 +123,10 @@ pub(crate) fn sealed(layout: u8, kind: u8, fields: &[u8]) -> Bytes {
 #[test]
 fn invalid_lengths_are_refused_before_anything_is_allocated() {
     let many = sealed(1, 4, &[0xff; 4]);
-    assert_eq!(decode(many).unwrap_err(), PeerWireError::Truncated("messages"));
+    assert_eq!(decode(many).unwrap_err(), FieldError::Truncated("messages").into());
     let mut crowd = 65_537_u32.to_be_bytes().to_vec();
     crowd.extend(vec![0; 65_537 * 37]);
-    assert_eq!(decode(sealed(1, 4, &crowd)).unwrap_err(), PeerWireError::Impossible("messages"));
+    assert_eq!(decode(sealed(1, 4, &crowd)).unwrap_err(), FieldError::Invalid("messages").into());
     let limits = |length: u32, greeted| frame_size(length.to_be_bytes(), greeted).is_ok();
     assert!(limits(4_096, false) && !limits(4_097, false), "the first frame has a small limit");
     assert!(limits(128 << 20, true) && !limits((128 << 20) + 1, true) && !limits(5, true));
@@ -134,14 +135,14 @@ fn invalid_lengths_are_refused_before_anything_is_allocated() {
 #[test]
 fn errors_name_the_invalid_field() {
     assert_eq!(decode(sealed(2, 3, &[0; 8])).unwrap_err(), PeerWireError::Layout(2));
-    assert_eq!(decode(sealed(1, 9, &[])).unwrap_err(), PeerWireError::Kind { what: "a frame", kind: 9 });
-    assert_eq!(decode(sealed(1, 3, &[0; 9])).unwrap_err(), PeerWireError::Trailing(1));
-    assert_eq!(decode(sealed(1, 3, &[0; 7])).unwrap_err(), PeerWireError::Truncated("tick"));
+    assert_eq!(decode(sealed(1, 9, &[])).unwrap_err(), FieldError::Kind("a frame", 9).into());
+    assert_eq!(decode(sealed(1, 3, &[0; 9])).unwrap_err(), FieldError::Trailing(1).into());
+    assert_eq!(decode(sealed(1, 3, &[0; 7])).unwrap_err(), FieldError::Truncated("tick").into());
     let mut negative = vec![0, 0, 0, 1];
     negative.extend([0; 16]);
     negative.extend([0xff, 0, 0, 0]);
     negative.extend([0; 17]);
-    assert_eq!(decode(sealed(1, 4, &negative)).unwrap_err(), PeerWireError::Impossible("partition"));
+    assert_eq!(decode(sealed(1, 4, &negative)).unwrap_err(), FieldError::Invalid("partition").into());
 }
 
 fn key(broker: i32) -> ReplicaKey {
@@ -302,4 +303,25 @@ fn a_broker_of_protocol_3_gets_no_field_of_protocol_4() {
         };
         assert!(is_as_earlier(3) && !is_as_earlier(4), "{name}");
     }
+}
+
+#[test]
+fn the_format_is_that_of_earlier_releases() {
+    // The drawn messages have the optional fields. A change of `generate` changes the samples, and so the hash.
+    let mut dice = Dice::congruential(1);
+    let drawn = (0..6 * generate::KINDS)
+        .map(|kind| frame_of(&[generate::message(&mut dice, kind % generate::KINDS)]).to_bytes());
+    let frames = golden().into_iter().map(|(_, frame)| frame).chain(drawn.filter(|frame| frame.len() < 400));
+    let samples = frames.map(|frame| frame.slice(9..));
+    let recode = |bytes: &[u8]| {
+        let frame = match decode(sealed(1, *bytes.first()?, &bytes[1..])).ok()? {
+            PeerFrame::Hello(hello) => hello_frame(&hello),
+            PeerFrame::HelloRefused(refusal) => refused_frame(refusal),
+            PeerFrame::Keepalive { tick } => keepalive_frame(tick),
+            PeerFrame::Messages(messages) => frame_of(&messages).to_bytes(),
+            PeerFrame::Plane(message) => message.frame(),
+        };
+        Some(frame.slice(9..))
+    };
+    assert_eq!(millrace_types::field::fingerprint(samples, recode), 0x87b3_3dd5_bdc9_4676);
 }

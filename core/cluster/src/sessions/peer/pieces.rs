@@ -6,8 +6,9 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use bytes::{BufMut, Bytes, BytesMut};
+use millrace_types::field::{FieldError, Reader, Writer};
 
-use crate::sessions::codec::{Fields, MAX_FRAME, PeerWireError, piece_frame, put_count};
+use crate::sessions::codec::{MAX_FRAME, PeerFormat, piece_frame};
 
 /// The shard that carries the pieces. Every session has it.
 pub(super) const PIECE_SHARD: u8 = 1;
@@ -53,8 +54,7 @@ impl Pieces {
     pub(super) fn pop(&mut self) -> Option<Bytes> {
         let (number, length, mut rest) = self.sending.pop_front()?;
         let mut head = BytesMut::with_capacity(12);
-        head.put_u64(number);
-        put_count(&mut head, length);
+        Writer::<PeerFormat>(&mut head).put(&number).count(length);
         let frame = piece_frame(&head, &rest.split_to(rest.len().min(PIECE)));
         if rest.is_empty() {
             self.sending_bytes -= length;
@@ -65,25 +65,25 @@ impl Pieces {
     }
 
     /// Adds a received piece. Returns its message if that is now complete.
-    pub(super) fn receive(&mut self, piece: Bytes) -> Result<Option<Bytes>, PeerWireError> {
+    pub(super) fn receive(&mut self, piece: Bytes) -> Result<Option<Bytes>, FieldError> {
         const LENGTH: &str = "the length of a message in pieces";
-        let mut fields = Fields::new(piece);
-        let number = fields.u64("the number of a message in pieces")?;
-        let length = usize::try_from(fields.u32(LENGTH)?).unwrap_or(usize::MAX);
+        let from = &mut Reader::<PeerFormat>::sharing(&piece);
+        let number: u64 = from.get("the number of a message in pieces")?;
+        let length = usize::try_from(from.get::<u32>(LENGTH)?).unwrap_or(usize::MAX);
         self.is_used = true;
         let mut message = match self.receiving.remove(&number) {
             Some((known, message)) if known == length => {
                 self.receiving_bytes -= length;
                 message
             }
-            None if fields.rest().len() == length => return fields.take(length, LENGTH).map(Some),
+            None if from.rest().len() == length => return Ok(Some(from.share_rest())),
             None if fits(length, self.receiving.len(), self.receiving_bytes) => BytesMut::with_capacity(length),
-            _ => return Err(PeerWireError::Impossible(LENGTH)),
+            _ => return Err(FieldError::Invalid(LENGTH)),
         };
-        if fields.rest().len() > length - message.len() {
-            return Err(PeerWireError::Impossible(LENGTH));
+        if from.rest().len() > length - message.len() {
+            return Err(FieldError::Invalid(LENGTH));
         }
-        message.put_slice(fields.rest());
+        message.put_slice(from.rest());
         if message.len() == length {
             return Ok(Some(message.freeze()));
         }
