@@ -47,12 +47,16 @@ pub(crate) fn decode_tagged<'a, T>(
 }
 
 /// Reads an array whose elements have at least `element_min` bytes each.
-pub(crate) fn read_all<T, C: FromIterator<T>>(
+pub(crate) fn read_all<T, C: Default + Extend<T> + FromIterator<T>>(
     reader: &mut Reader<'_>,
     (element_min, field): (usize, &'static str),
     mut read: impl FnMut(&mut Reader<'_>) -> Result<T, FormatError>,
 ) -> Result<C, FormatError> {
-    (0..reader.count(element_min, field)?).map(|_| read(reader)).collect()
+    let mut all = C::default();
+    for _ in 0..reader.count(element_min, field)? {
+        all.extend([read(reader)?]);
+    }
+    Ok(all)
 }
 
 pub(crate) fn read_partition(reader: &mut Reader<'_>) -> Result<TopicPartition, FormatError> {

@@ -1,6 +1,7 @@
-//! Reads the fields of a record. Every length is checked against the remaining bytes before memory is allocated.
+//! Reads the fields of a record. It adds Kafka's lengths, nulls and tagged fields to the shared field reader.
 
 use bytes::Bytes;
+use millrace_types::field::{self, BigEndian, Field};
 use uuid::Uuid;
 
 use super::FormatError;
@@ -8,14 +9,14 @@ use super::FormatError;
 /// The unread part of a record.
 #[derive(Debug)]
 pub(crate) struct Reader<'a> {
-    rest: &'a [u8],
+    fields: field::Reader<'a, BigEndian>,
     /// Whether lengths are varints and fields may be tagged (KIP-482).
     flexible: bool,
 }
 
 impl<'a> Reader<'a> {
     pub(crate) fn new(bytes: &'a [u8]) -> Self {
-        Self { rest: bytes, flexible: false }
+        Self { fields: field::Reader::new(bytes), flexible: false }
     }
 
     /// Switches to the flexible encoding for the remaining fields.
@@ -25,54 +26,38 @@ impl<'a> Reader<'a> {
 
     /// Checks that no bytes are left.
     pub(crate) fn finish(&self, schema: &'static str) -> Result<(), FormatError> {
-        match self.rest.len() {
+        match self.fields.rest().len() {
             0 => Ok(()),
             bytes => Err(FormatError::TrailingBytes { schema, bytes }),
         }
     }
 
     fn take(&mut self, len: usize, field: &'static str) -> Result<&'a [u8], FormatError> {
-        let (taken, rest) = self.rest.split_at_checked(len).ok_or(FormatError::Truncated { field })?;
-        self.rest = rest;
-        Ok(taken)
+        self.fields.take(len, field).map_err(|_| FormatError::Truncated { field })
     }
 
-    fn array<const N: usize>(&mut self, field: &'static str) -> Result<[u8; N], FormatError> {
-        let (taken, rest) = self.rest.split_first_chunk::<N>().ok_or(FormatError::Truncated { field })?;
-        self.rest = rest;
-        Ok(*taken)
+    fn get<T: Field<BigEndian>>(&mut self, field: &'static str) -> Result<T, FormatError> {
+        self.fields.get(field).map_err(|_| FormatError::Truncated { field })
     }
 
     pub(crate) fn int8(&mut self, field: &'static str) -> Result<i8, FormatError> {
-        Ok(i8::from_be_bytes(self.array(field)?))
+        self.get(field).map(u8::cast_signed)
     }
 
     pub(crate) fn int16(&mut self, field: &'static str) -> Result<i16, FormatError> {
-        Ok(i16::from_be_bytes(self.array(field)?))
+        self.get(field)
     }
 
     pub(crate) fn int32(&mut self, field: &'static str) -> Result<i32, FormatError> {
-        Ok(i32::from_be_bytes(self.array(field)?))
+        self.get(field)
     }
 
     pub(crate) fn int64(&mut self, field: &'static str) -> Result<i64, FormatError> {
-        Ok(i64::from_be_bytes(self.array(field)?))
+        self.get(field)
     }
 
     fn varint(&mut self, field: &'static str) -> Result<u32, FormatError> {
-        let mut value = 0_u32;
-        for shift in (0..35).step_by(7) {
-            let [byte] = self.array(field)?;
-            let bits = u32::from(byte & 0x7f);
-            if shift == 28 && bits > 0x0f {
-                break;
-            }
-            value |= bits << shift;
-            if byte & 0x80 == 0 {
-                return Ok(value);
-            }
-        }
-        Err(FormatError::Truncated { field })
+        self.fields.varint(field).map_err(|_| FormatError::Truncated { field })
     }
 
     /// Reads a length prefix; `None` for null. In the non-flexible encoding it is an `int32` if `wide`, else an
@@ -117,7 +102,7 @@ impl<'a> Reader<'a> {
         field: &'static str,
     ) -> Result<Option<usize>, FormatError> {
         let Some(count) = self.length(true, field)? else { return Ok(None) };
-        if count > self.rest.len() / element_min.max(1) {
+        if count > self.fields.rest().len() / element_min.max(1) {
             return Err(FormatError::Truncated { field });
         }
         Ok(Some(count))
@@ -129,7 +114,7 @@ impl<'a> Reader<'a> {
     }
 
     pub(crate) fn uuid(&mut self, field: &'static str) -> Result<Uuid, FormatError> {
-        self.array(field).map(Uuid::from_bytes)
+        self.get(field)
     }
 
     /// Reads an array of `int32`.
@@ -167,7 +152,7 @@ impl<'a> Reader<'a> {
             let tag = self.varint(field)?;
             let size = self.varint(field)?;
             let rest = self.take(usize::try_from(size).map_err(|_| FormatError::Truncated { field })?, field)?;
-            read(tag, Self { rest, flexible: true })?;
+            read(tag, Self { flexible: true, ..Self::new(rest) })?;
         }
         Ok(())
     }

@@ -1,6 +1,7 @@
 //! Writes the fields of a record in Kafka's encoding.
 
-use bytes::{BufMut, Bytes, BytesMut};
+use bytes::{BufMut, Bytes};
+use millrace_types::field::{self, BigEndian};
 
 /// The maximum string length in Kafka's non-flexible encoding.
 pub(crate) const MAX_STRING_BYTES: usize = i16::MAX as usize;
@@ -8,7 +9,7 @@ pub(crate) const MAX_STRING_BYTES: usize = i16::MAX as usize;
 /// A record that is being written.
 #[derive(Debug)]
 pub(crate) struct Writer {
-    buffer: BytesMut,
+    buffer: Vec<u8>,
     /// Whether lengths are varints and fields may be tagged (KIP-482).
     flexible: bool,
 }
@@ -16,7 +17,7 @@ pub(crate) struct Writer {
 impl Writer {
     /// Begins a record with `version`.
     pub(crate) fn new(version: i16, capacity: usize) -> Self {
-        let mut buffer = BytesMut::with_capacity(capacity);
+        let mut buffer = Vec::with_capacity(capacity);
         buffer.put_i16(version);
         Self { buffer, flexible: false }
     }
@@ -27,7 +28,7 @@ impl Writer {
     }
 
     pub(crate) fn finish(self) -> Bytes {
-        self.buffer.freeze()
+        self.buffer.into()
     }
 
     pub(crate) fn int8(&mut self, value: i8) {
@@ -99,7 +100,7 @@ impl Writer {
 
     /// Ends a struct with one tagged field, which has tag 0 and is written by `write`.
     pub(crate) fn first_tag(&mut self, write: impl FnOnce(&mut Self)) {
-        let mut field = Self { buffer: BytesMut::new(), flexible: true };
+        let mut field = Self { buffer: Vec::new(), flexible: true };
         write(&mut field);
         self.tagged(&[(0, &field.buffer)]);
     }
@@ -114,11 +115,7 @@ impl Writer {
         values.iter().for_each(|value| self.int32(*value));
     }
 
-    fn varint(&mut self, mut value: u64) {
-        while value >= 0x80 {
-            self.buffer.put_u8(value.to_le_bytes()[0] | 0x80);
-            value >>= 7;
-        }
-        self.buffer.put_u8(value.to_le_bytes()[0]);
+    fn varint(&mut self, value: u64) {
+        field::Writer::<BigEndian>(&mut self.buffer).varint(value);
     }
 }

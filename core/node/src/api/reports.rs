@@ -9,11 +9,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use bytes::{Buf, BufMut, Bytes};
+use bytes::Bytes;
 use millrace_cluster::{Directory, Progress};
 use millrace_metadata::membership::Ended;
 use millrace_replica::PartitionView;
-use millrace_types::{BrokerId, LeaderEpoch, Offset};
+use millrace_types::field::{Field, FieldError, Format, Reader, Writer};
+use millrace_types::{BrokerId, CollectSmall, LeaderEpoch, Offset};
 
 /// The tag of the field that holds the reports. Kafka's own tags cannot collide with it: Kafka counts them from 0, and
 /// has fewer than ten in any struct.
@@ -30,6 +31,17 @@ pub fn asking() -> Tags {
 
 fn tagged(bytes: Vec<u8>) -> Tags {
     Tags::from([(TAG, Bytes::from(bytes))])
+}
+
+struct Reports;
+
+impl Format for Reports {
+    type Out = Vec<u8>;
+    const COUNT_LEN: usize = 8;
+}
+
+fn reader(tags: &Tags) -> Option<Reader<'_, Reports>> {
+    tags.get(&TAG).map(Reader::sharing)
 }
 
 /// The state of one replica. A `DescribeLogDirs` response carries one report for each partition.
@@ -79,32 +91,28 @@ impl ReplicaReport {
             epoch: view.epoch(),
             leader: view.leader().map(|(leader, _)| leader),
             max_lag: view.max_lag(),
-            faults: faults.into_iter().filter_map(|(has, fault)| has.then_some(fault)).collect(),
+            faults: faults.into_iter().filter_map(|(has, fault)| has.then_some(fault)).collect_small(),
             in_sync: view.leader_epoch().map(|_| view.in_sync_brokers().to_vec()).unwrap_or_default(),
         }
     }
 
     pub(super) fn write(&self) -> Tags {
-        let mut out = Vec::new();
-        out.put_i64(self.log_end);
-        out.put_i32(self.epoch);
-        out.put_i32(self.leader.map_or(-1, |leader| leader.0));
-        out.put_u64(self.max_lag);
-        out.put_u8(self.faults.iter().map(|fault| *fault as u8).sum());
-        put_brokers(&mut out, &self.in_sync);
-        tagged(out)
+        let (mut bytes, faults) = (Vec::new(), self.faults.iter().map(|fault| *fault as u8).sum::<u8>());
+        let (mut out, leader) = (Writer::<Reports>(&mut bytes), self.leader.unwrap_or(BrokerId(-1)));
+        out.put(&self.log_end).put(&self.epoch).put(&leader).put(&self.max_lag).put(&faults).put(&self.in_sync);
+        tagged(bytes)
     }
 
     /// Reads the report in a partition's tagged fields; `None` if it is missing or malformed.
     #[must_use]
     pub fn read(tags: &Tags) -> Option<Self> {
-        let bytes = &mut &tags.get(&TAG)?[..];
-        let (log_end, epoch) = (bytes.try_get_i64().ok()?, bytes.try_get_i32().ok()?);
-        let leader = Some(BrokerId(bytes.try_get_i32().ok()?)).filter(|leader| leader.0 >= 0);
-        let (max_lag, bits) = (bytes.try_get_u64().ok()?, bytes.try_get_u8().ok()?);
+        let mut from = reader(tags)?;
+        let (log_end, epoch) = from.get("position").ok()?;
+        let leader = Some(from.get::<BrokerId>("leader").ok()?).filter(|leader| leader.0 >= 0);
+        let (max_lag, bits): (u64, u8) = from.get("state").ok()?;
         let all = [DiskFault::Hung, DiskFault::Full, DiskFault::Failed, DiskFault::Corrupt, DiskFault::NoRoom];
-        let faults = all.into_iter().filter(|fault| bits & *fault as u8 != 0).collect();
-        Some(Self { log_end, epoch, leader, max_lag, faults, in_sync: get_brokers(bytes)? })
+        let faults = all.into_iter().filter(|fault| bits & *fault as u8 != 0).collect_small();
+        Some(Self { log_end, epoch, leader, max_lag, faults, in_sync: from.get("in sync").ok()? })
     }
 }
 
@@ -115,25 +123,14 @@ pub(super) fn write_unreachable(directory: &Directory) -> Tags {
     let unreachable: Vec<BrokerId> =
         image.brokers().keys().copied().filter(|id| !directory.is_reachable(*id)).collect();
     let mut out = Vec::new();
-    put_brokers(&mut out, &unreachable);
+    Writer::<Reports>(&mut out).put(&unreachable);
     tagged(out)
 }
 
 /// Reads the brokers that the responding broker cannot reach; `None` if the list is missing or malformed.
 #[must_use]
 pub fn read_unreachable(tags: &Tags) -> Option<Vec<BrokerId>> {
-    get_brokers(&mut &tags.get(&TAG)?[..])
-}
-
-fn put_brokers(out: &mut Vec<u8>, brokers: &[BrokerId]) {
-    out.put_u64(brokers.len() as u64);
-    brokers.iter().for_each(|broker| out.put_i32(broker.0));
-}
-
-/// Reads a list of brokers. No memory is reserved from the encoded count, so a bogus count cannot cause a large
-/// allocation.
-fn get_brokers(bytes: &mut &[u8]) -> Option<Vec<BrokerId>> {
-    (0..bytes.try_get_u64().ok()?).map(|_| bytes.try_get_i32().ok().map(BrokerId)).collect()
+    reader(tags)?.get("brokers").ok()
 }
 
 /// The state of one cluster operation, such as a drain or a rebalance. A `DescribeCluster` response carries the reports
@@ -166,17 +163,12 @@ impl OperationReport {
     pub(super) fn write_all(reports: &[Self]) -> Tags {
         let mut out = Vec::new();
         for report in reports {
-            out.put_u64(report.number);
-            out.put_u64(report.moved);
-            out.put_u8(match (report.ended, &report.progress) {
-                (None, None) => 0,
-                (None, Some(_)) => 1,
-                (Some(Ended::Done), _) => 2,
-                (Some(Ended::Cancelled), _) => 3,
-            });
-            if let (None, Some(progress)) = (report.ended, &report.progress) {
-                put_progress(&mut out, progress);
-            }
+            let (kind, progress) = match (report.ended, report.progress.as_ref()) {
+                (None, progress) => (u8::from(progress.is_some()), progress),
+                (Some(Ended::Done), _) => (2, None),
+                (Some(Ended::Cancelled), _) => (3, None),
+            };
+            Writer::<Reports>(&mut out).put(&report.number).put(&report.moved).put(&kind).all(progress);
         }
         tagged(out)
     }
@@ -184,12 +176,12 @@ impl OperationReport {
     /// Reads the reports in a response's tagged fields; `None` if they are missing or malformed.
     #[must_use]
     pub fn read_all(tags: &Tags) -> Option<Vec<Self>> {
-        let (bytes, mut reports) = (&mut &tags.get(&TAG)?[..], Vec::new());
-        while !bytes.is_empty() {
-            let (number, moved) = (bytes.try_get_u64().ok()?, bytes.try_get_u64().ok()?);
-            let (ended, progress) = match bytes.try_get_u8().ok()? {
+        let (mut from, mut reports) = (reader(tags)?, Vec::new());
+        while !from.rest().is_empty() {
+            let (number, moved) = from.get("operation").ok()?;
+            let (ended, progress) = match from.get::<u8>("kind").ok()? {
                 0 => (None, None),
-                1 => (None, Some(get_progress(bytes)?)),
+                1 => (None, Some(from.get("progress").ok()?)),
                 2 => (Some(Ended::Done), None),
                 3 => (Some(Ended::Cancelled), None),
                 _ => return None,
@@ -200,24 +192,19 @@ impl OperationReport {
     }
 }
 
-fn put_progress(out: &mut Vec<u8>, progress: &Progress) {
-    out.put_i32(progress.executor.0);
-    out.put_u64(progress.partitions_left);
-    out.put_u64(progress.bytes_left);
-    out.put_i64(progress.time_left.map_or(-1, |left| i64::try_from(left.as_millis()).unwrap_or(i64::MAX)));
-    let cause = progress.waits_for.as_deref().unwrap_or_default();
-    out.put_u64(cause.len() as u64);
-    out.put_slice(cause.as_bytes());
-}
+impl Field<Reports> for Progress {
+    fn put(&self, out: &mut Writer<'_, Reports>) {
+        out.put(&self.executor).put(&self.partitions_left).put(&self.bytes_left);
+        out.put(&self.time_left.map_or(-1, |left| i64::try_from(left.as_millis()).unwrap_or(i64::MAX)));
+        out.bytes(self.waits_for.as_deref().unwrap_or_default().as_bytes());
+    }
 
-fn get_progress(bytes: &mut &[u8]) -> Option<Progress> {
-    let executor = BrokerId(bytes.try_get_i32().ok()?);
-    let (partitions_left, bytes_left) = (bytes.try_get_u64().ok()?, bytes.try_get_u64().ok()?);
-    let time_left = u64::try_from(bytes.try_get_i64().ok()?).ok().map(Duration::from_millis);
-    let length = usize::try_from(bytes.try_get_u64().ok()?).ok()?;
-    let cause = String::from_utf8_lossy(bytes.split_off(..length)?);
-    let waits_for = (!cause.is_empty()).then(|| cause.into_owned());
-    Some(Progress { executor, partitions_left, bytes_left, time_left, waits_for })
+    fn get(from: &mut Reader<'_, Reports>, name: &'static str) -> Result<Self, FieldError> {
+        let (executor, partitions_left, bytes_left) = (from.get(name)?, from.get(name)?, from.get(name)?);
+        let time_left = u64::try_from(from.get::<i64>(name)?).ok().map(Duration::from_millis);
+        let waits_for = Some(String::from_utf8_lossy(from.bytes(name)?).into_owned()).filter(|cause| !cause.is_empty());
+        Ok(Self { executor, partitions_left, bytes_left, time_left, waits_for })
+    }
 }
 
 #[cfg(test)]

@@ -2,9 +2,9 @@
 
 use std::borrow::Cow;
 
-use bytes::Buf;
 use kafka_protocol::messages::ApiKey;
 use millrace_protocol::lengths::MAX_ELEMENTS;
+use millrace_types::field::{self, BigEndian};
 
 use super::{WireError, text};
 
@@ -12,7 +12,7 @@ use super::{WireError, text};
 /// valid UTF-8.
 #[derive(Debug)]
 pub(crate) struct Reader<'a> {
-    rest: &'a [u8],
+    fields: field::Reader<'a, BigEndian>,
     api: i16,
     version: i16,
     /// The total element count of all arrays read so far; at most `MAX_ELEMENTS` are allowed per request.
@@ -22,42 +22,38 @@ pub(crate) struct Reader<'a> {
 impl<'a> Reader<'a> {
     /// Reads `body`, the request of `api` at `version` without its header.
     pub(crate) fn new(body: &'a [u8], api: ApiKey, version: i16) -> Self {
-        Self { rest: body, api: api as i16, version, elements: 0 }
+        Self { fields: field::Reader::new(body), api: api as i16, version, elements: 0 }
     }
 
     /// Returns the next `count` bytes.
     ///
     /// # Errors
     /// When fewer than `count` bytes remain.
-    pub(crate) fn take(&mut self, count: usize, field: &str) -> Result<&'a [u8], WireError> {
-        let Some((taken, rest)) = self.rest.split_at_checked(count) else {
-            return Err(WireError::Truncated { api: self.api, version: self.version, field: field.to_owned() });
-        };
-        self.rest = rest;
-        Ok(taken)
+    pub(crate) fn take(&mut self, count: usize, field: &'static str) -> Result<&'a [u8], WireError> {
+        self.fields.take(count, field).map_err(|_| self.truncated(field))
     }
 
     /// Reads a 32-bit number.
     ///
     /// # Errors
     /// When the request is truncated.
-    pub(crate) fn int32(&mut self, field: &str) -> Result<i32, WireError> {
-        Ok(self.take(4, field)?.get_i32())
+    pub(crate) fn int32(&mut self, field: &'static str) -> Result<i32, WireError> {
+        self.fields.get(field).map_err(|_| self.truncated(field))
     }
 
     /// Reads a 64-bit number.
     ///
     /// # Errors
     /// When the request is truncated.
-    pub(crate) fn int64(&mut self, field: &str) -> Result<i64, WireError> {
-        Ok(self.take(8, field)?.get_i64())
+    pub(crate) fn int64(&mut self, field: &'static str) -> Result<i64, WireError> {
+        self.fields.get(field).map_err(|_| self.truncated(field))
     }
 
     /// Reads the number of elements of an array.
     ///
     /// # Errors
     /// When the count is negative, or the request has more elements than allowed.
-    pub(crate) fn count(&mut self, field: &str) -> Result<u32, WireError> {
+    pub(crate) fn count(&mut self, field: &'static str) -> Result<u32, WireError> {
         let count = self.int32(field)?;
         let Ok(count) = u32::try_from(count) else {
             return Err(self.bad_length(field, i64::from(count)));
@@ -73,7 +69,7 @@ impl<'a> Reader<'a> {
     ///
     /// # Errors
     /// When the string is truncated or its length is below -1, the value for null.
-    pub(crate) fn nullable_string(&mut self, field: &str) -> Result<Option<Cow<'a, str>>, WireError> {
+    pub(crate) fn nullable_string(&mut self, field: &'static str) -> Result<Option<Cow<'a, str>>, WireError> {
         Ok(self.nullable_string_bytes(field)?.map(text::read))
     }
 
@@ -81,12 +77,12 @@ impl<'a> Reader<'a> {
     ///
     /// # Errors
     /// As [`Reader::string`].
-    pub(crate) fn string_bytes(&mut self, field: &str) -> Result<&'a [u8], WireError> {
+    pub(crate) fn string_bytes(&mut self, field: &'static str) -> Result<&'a [u8], WireError> {
         self.nullable_string_bytes(field)?.ok_or_else(|| self.bad_length(field, -1))
     }
 
-    fn nullable_string_bytes(&mut self, field: &str) -> Result<Option<&'a [u8]>, WireError> {
-        let length = self.take(2, field)?.get_i16();
+    fn nullable_string_bytes(&mut self, field: &'static str) -> Result<Option<&'a [u8]>, WireError> {
+        let length = self.fields.get::<i16>(field).map_err(|_| self.truncated(field))?;
         if length == -1 {
             return Ok(None);
         }
@@ -98,7 +94,7 @@ impl<'a> Reader<'a> {
     ///
     /// # Errors
     /// As [`Reader::nullable_string`], and when the string is null.
-    pub(crate) fn string(&mut self, field: &str) -> Result<Cow<'a, str>, WireError> {
+    pub(crate) fn string(&mut self, field: &'static str) -> Result<Cow<'a, str>, WireError> {
         self.nullable_string(field)?.ok_or_else(|| self.bad_length(field, -1))
     }
 
@@ -106,7 +102,7 @@ impl<'a> Reader<'a> {
     ///
     /// # Errors
     /// When the field is truncated or its length is below -1, the value for null.
-    pub(crate) fn bytes(&mut self, field: &str) -> Result<&'a [u8], WireError> {
+    pub(crate) fn bytes(&mut self, field: &'static str) -> Result<&'a [u8], WireError> {
         let length = match self.int32(field)? {
             -1 => 0,
             length => usize::try_from(length).map_err(|_| self.bad_length(field, i64::from(length)))?,
@@ -114,7 +110,11 @@ impl<'a> Reader<'a> {
         self.take(length, field)
     }
 
-    fn bad_length(&self, field: &str, length: i64) -> WireError {
+    fn truncated(&self, field: &str) -> WireError {
+        WireError::Truncated { api: self.api, version: self.version, field: field.to_owned() }
+    }
+
+    fn bad_length(&self, field: &'static str, length: i64) -> WireError {
         WireError::BadLength { api: self.api, version: self.version, field: field.to_owned(), length }
     }
 }

@@ -82,3 +82,18 @@ fn the_cluster_reports_operations_only_on_request() {
     ];
     assert_eq!(OperationReport::read_all(&response.unknown_tagged_fields), Some(expected));
 }
+
+#[test]
+fn the_format_is_that_of_earlier_releases() {
+    let (leader, faults, in_sync) = (Some(BrokerId(3)), [DiskFault::Full].into(), vec![BrokerId(5)]);
+    let replica = ReplicaReport { log_end: 1, epoch: 2, leader, max_lag: 4, faults, in_sync }.write();
+    let report = |ended, progress| OperationReport { number: 1, ended, moved: 2, progress };
+    let operations = OperationReport::write_all(&[report(None, Some(progress())), report(Some(Ended::Done), None)]);
+    let samples = [replica, operations].map(|tags| tags[&TAG].clone());
+    let recode = |bytes: &[u8]| {
+        let tags = tagged(bytes.to_vec());
+        let operations = OperationReport::read_all(&tags).map(|all| OperationReport::write_all(&all));
+        operations.or_else(|| Some(ReplicaReport::read(&tags)?.write()))?.remove(&TAG)
+    };
+    assert_eq!(millrace_types::field::fingerprint(samples, recode), 0xe0d7_3802_ede4_c036);
+}
