@@ -72,7 +72,7 @@ impl Heads {
     fn end_header(&mut self) {
         if let Some(value) = self.line.strip_prefix(b"content-length:") {
             let whole = str::from_utf8(value.trim_ascii()).ok().filter(|_| self.line.len() < LINE_MAX);
-            self.length = self.length.and(whole.and_then(|text| text.parse().ok()));
+            self.length = self.length.and(whole).and_then(|text| text.parse().ok());
         } else if self.line.starts_with(b"transfer-encoding:") || self.line.starts_with(b"upgrade:") {
             self.length = None;
         }
