@@ -7,10 +7,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use millrace_support::Dice;
+
 use crate::common::cluster::{Cluster, SharedTopic};
 use crate::common::numbers::{PARTITIONS, Progress, TOPIC, check, consume, finish, produce, runtime, setting};
 use crate::common::transactions::Writer;
-use crate::common::{Broker, Client, Dice, until};
+use crate::common::{Broker, Client, until};
 
 /// A cluster with a topic that needs two of three replicas in sync.
 fn three() -> Cluster {
@@ -52,7 +54,7 @@ fn a_record_with_acks_all_is_read_from_the_leader() {
 /// that count.
 fn survives(trouble: impl Fn(&mut Cluster, usize, &mut Dice, &Progress, &mut usize)) {
     let (rounds, seed) = (setting("MILLRACE_KILL_ROUNDS", 3), setting("MILLRACE_KILL_SEED", 1));
-    let mut dice = Dice::new(seed, 0);
+    let mut dice = Dice::xorshift(seed, 0);
     let mut cluster = three();
     let progress = Arc::new(Progress::default());
     let producer = produce(&cluster.bootstrap(), &progress);

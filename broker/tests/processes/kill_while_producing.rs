@@ -10,7 +10,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::common::numbers::{PARTITIONS, Progress, TOPIC, check, consume, finish, produce, setting};
-use crate::common::{Broker, Dice, Starting};
+use crate::common::{Broker, Starting};
+use millrace_support::Dice;
 use tempfile::tempdir;
 
 /// Restarts the broker. In some rounds it is first killed during its start.
@@ -28,7 +29,7 @@ fn restart(address: &str, directory: &Path, dice: &mut Dice) -> Broker {
 
 fn survives(flush_messages: &str, growth: u64) {
     let (rounds, seed) = (setting("MILLRACE_KILL_ROUNDS", 3), setting("MILLRACE_KILL_SEED", 1));
-    let mut dice = Dice::new(seed, 0);
+    let mut dice = Dice::xorshift(seed, 0);
     let directory = tempdir().expect("a directory");
     let address = crate::common::lasting_address();
     let mut broker = Broker::start_at(&address, directory.path(), &[]);

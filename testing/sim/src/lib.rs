@@ -8,7 +8,6 @@
 pub mod accounts;
 pub mod broker;
 pub mod coverage;
-pub mod dice;
 pub mod ghost;
 pub mod history;
 pub mod invariant;

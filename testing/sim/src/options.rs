@@ -26,8 +26,7 @@ pub use tiered::{SWEEP_INTERVAL_MS, TieredOptions};
 use std::fmt;
 
 use millrace_storage::SharedJournalOptions;
-
-use crate::dice::Dice;
+use millrace_support::Dice;
 
 /// How many brokers a run has.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]

@@ -6,7 +6,7 @@
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 
-use crate::dice::Dice;
+use millrace_support::Dice;
 
 /// A moment in microseconds of virtual time.
 pub type Micros = u64;

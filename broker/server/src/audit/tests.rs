@@ -88,7 +88,7 @@ fn a_flood_of_refusals_displaces_neither_changes_nor_other_clients() {
 fn every_event_of_a_random_walk_is_written_or_reported_as_dropped() {
     let seed = crate::random::seed();
     println!("seed {seed}");
-    let mut dice = millrace_kit::Dice::new(seed, 0);
+    let mut dice = millrace_support::Dice::xorshift(seed, 0);
     let mut below = |bound| dice.below(bound);
     let (mut queue, mut now, mut dropped, mut lines) = (Queue::default(), 0, 0, 0);
     let mut unwritten = BTreeMap::<AuditEvent, u64>::new();

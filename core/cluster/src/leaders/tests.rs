@@ -14,9 +14,10 @@ use millrace_metadata::{
     Assignment, Broker, BrokerRole, Change, Command, Entry as Record, Image, Local, TopicIds, TopicRecord, apply, plan,
 };
 use millrace_raft::{ReplicaInstance, ReplicaKey};
-use millrace_replica::testing::{Dice, at_ms};
+use millrace_replica::testing::at_ms;
 use millrace_replica::{Caller, ConnectionId, Core, Leadership, PartitionView, ReplyTo};
 use millrace_storage::{Disk, FaultPlan, Known, Log, LogConfig, LogView, SimDisk};
+use millrace_support::Dice;
 use millrace_types::{BrokerId, DirectoryId, ErrorCode, Instant, LeaderEpoch, TopicId, TopicPartition};
 use uuid::Uuid;
 
@@ -377,15 +378,15 @@ fn malformed_and_stale_messages_are_ignored() {
 #[test]
 fn tables_agree_when_sessions_hold() {
     for seed in 0..200 {
-        let mut dice = Dice::new(seed);
+        let mut dice = Dice::congruential(seed);
         let mut net = Net::joined();
         // The actual epoch and leader of each partition, to compare the tables against.
         let mut truth: BTreeMap<i32, (LeaderEpoch, i32)> = BTreeMap::new();
-        let broker = |dice: &mut Dice| 1 + i32::try_from(dice.roll(4)).expect("small");
+        let broker = |dice: &mut Dice| 1 + i32::try_from(dice.below(4)).expect("small");
         for _ in 0..300 {
             let (a, b) = (broker(&mut dice), broker(&mut dice));
-            let number = i32::try_from(dice.roll(6)).expect("small");
-            match dice.roll(10) {
+            let number = i32::try_from(dice.below(6)).expect("small");
+            match dice.below(10) {
                 0..=2 => {
                     let (epoch, leader) = truth.get(&number).copied().unwrap_or((0, 0));
                     if leader != a {

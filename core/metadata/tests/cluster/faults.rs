@@ -15,7 +15,7 @@ const NAMES: [&str; 3] = ["a", "b", "c"];
 impl World {
     /// A client sends a random command to a random broker.
     pub(crate) fn command(&mut self) {
-        let host = self.dice.below(self.hosts.len());
+        let host = self.dice.index(self.hosts.len());
         if self.hosts[host].log.is_some() {
             self.commit(host);
         }
@@ -25,10 +25,10 @@ impl World {
         let ticket = self.history.next_ticket();
         let name = self.dice.pick(&NAMES).to_owned();
         let mark = vec![("retention.ms".to_owned(), Some(ticket.to_string()))];
-        let command = if self.dice.chance(self.plan.acceptors) {
+        let command = if self.dice.per_mille(self.plan.acceptors) {
             self.set_acceptors()
         } else {
-            match self.dice.below(10) {
+            match self.dice.index(10) {
                 0..5 => create(&name, ticket),
                 5..8 => Command::DeleteTopics(DeleteTopics { topics: vec![TopicRef::Name(name.clone())] }),
                 _ => {
@@ -58,7 +58,7 @@ impl World {
         let wanted = self.dice.pick(&[1, 3, 3, 3, 5]).min(self.hosts.len());
         let mut chosen: Vec<usize> = (0..self.hosts.len()).collect();
         while chosen.len() > wanted {
-            let out = self.dice.below(chosen.len());
+            let out = self.dice.index(chosen.len());
             chosen.remove(out);
         }
         let acceptor = |host: usize| Acceptor {
@@ -69,23 +69,23 @@ impl World {
     }
 
     pub(crate) fn fault(&mut self) {
-        let host = self.dice.below(self.hosts.len());
-        if self.dice.chance(self.plan.blocks) {
+        let host = self.dice.index(self.hosts.len());
+        if self.dice.per_mille(self.plan.blocks) {
             self.block_links(host);
         }
-        if self.dice.chance(self.plan.crashes) {
+        if self.dice.per_mille(self.plan.crashes) {
             self.crash(host);
         }
-        if self.dice.chance(self.plan.wipes) && self.may_wipe(host) {
+        if self.dice.per_mille(self.plan.wipes) && self.may_wipe(host) {
             self.wipe(host);
         }
     }
 
     /// Blocks links between a broker and some others, in one direction or in both.
     fn block_links(&mut self, host: usize) {
-        let both = self.dice.chance(500);
+        let both = self.dice.per_mille(500);
         for other in 0..self.hosts.len() {
-            if other == host || !self.dice.chance(500) {
+            if other == host || !self.dice.per_mille(500) {
                 continue;
             }
             let heal = self.dice.between(1_000, 600_000);

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 
 use millrace_metadata::log::{Effect, Event, Log, LogOptions, Member, Members};
 use millrace_metadata::{Broker, BrokerRole, Endpoint, Entry, Image, Local, Proposer, Replay};
+use millrace_support::Dice;
 use millrace_types::{BrokerId, DirectoryId, Instant};
 
-use crate::dice::Dice;
 use crate::plan::Plan;
 
 /// A write that is not durable yet.
@@ -99,11 +99,11 @@ impl Host {
         self.boot += 1;
         let Some(writing) = self.writing.take() else { return };
         if writing.replaces {
-            if dice.chance(500) {
+            if dice.per_mille(500) {
                 self.finish(writing);
             }
         } else {
-            let kept = dice.below(writing.records.len() + 1);
+            let kept = dice.index(writing.records.len() + 1);
             self.journal.extend(writing.records.into_iter().take(kept));
         }
     }

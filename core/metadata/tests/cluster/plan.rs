@@ -3,8 +3,7 @@
 use std::time::Duration;
 
 use millrace_metadata::log::Settings;
-
-use crate::dice::Dice;
+use millrace_support::Dice;
 
 /// The kinds of faults in a run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -68,7 +67,7 @@ pub(crate) struct Plan {
 
 impl Plan {
     pub(crate) fn draw(seed: u64, profile: Option<Profile>) -> Self {
-        let mut dice = Dice::new(seed);
+        let mut dice = Dice::modular(seed);
         let profile = profile.unwrap_or(Profile::ALL[(seed % Profile::ALL.len() as u64) as usize]);
         let mut plan = Self::base(seed, profile, &mut dice);
         match profile {

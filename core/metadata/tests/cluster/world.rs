@@ -4,9 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use millrace_metadata::Proposer;
 use millrace_metadata::log::{Effect, Event, Message};
+use millrace_support::Dice;
 use millrace_types::BrokerId;
 
-use crate::dice::Dice;
 use crate::history::History;
 use crate::host::Host;
 use crate::plan::Plan;
@@ -58,7 +58,7 @@ pub(crate) struct World {
 impl World {
     pub(crate) fn new(plan: Plan) -> Self {
         let mut world = Self {
-            dice: Dice::new(plan.seed ^ 0x5eed),
+            dice: Dice::modular(plan.seed ^ 0x5eed),
             hosts: (1..=plan.brokers as i32).map(Host::new).collect(),
             plan,
             now: 0,
@@ -222,10 +222,10 @@ impl World {
                     |link| self.blocked.get(&link).is_some_and(|since| self.now - since >= self.plan.session_timeout);
                 let is_blocked = self.blocked.contains_key(&(host, other)) || self.blocked.contains_key(&(other, host));
                 let lost = known.is_some() && (peer != known || silent((host, other)) || silent((other, host)));
-                if lost && self.dice.chance(500) {
+                if lost && self.dice.per_mille(500) {
                     self.down(host, id);
                 } else if let (None, Some(peer), false) = (known, peer, is_blocked)
-                    && self.dice.chance(500)
+                    && self.dice.per_mille(500)
                 {
                     self.hosts[host].sessions.insert(id, peer);
                     self.trace(|| format!("{} has a session with {peer}", host + 1));
@@ -261,7 +261,7 @@ impl World {
     fn carry_out(&mut self, host: usize, effect: Effect) {
         match effect {
             Effect::Persist { token, .. } | Effect::Replace { token, .. } => {
-                let refused = self.has_faults() && self.dice.chance(self.plan.refusals);
+                let refused = self.has_faults() && self.dice.per_mille(self.plan.refusals);
                 self.hosts[host].write(effect);
                 let after = self.dice.between(self.plan.disk.0, self.plan.disk.1);
                 let boot = self.hosts[host].boot;
@@ -292,10 +292,10 @@ impl World {
     fn send(&mut self, from: usize, to: usize, message: &Message) {
         self.note(message);
         let faults = self.has_faults();
-        if self.blocked.contains_key(&(from, to)) || faults && self.dice.chance(self.plan.loss) {
+        if self.blocked.contains_key(&(from, to)) || faults && self.dice.per_mille(self.plan.loss) {
             return;
         }
-        let copies = if faults && self.dice.chance(self.plan.duplicates) { 2 } else { 1 };
+        let copies = if faults && self.dice.per_mille(self.plan.duplicates) { 2 } else { 1 };
         let bytes = message.encode();
         for _ in 0..copies {
             let after = self.dice.between(self.plan.delay.0, self.plan.delay.1);

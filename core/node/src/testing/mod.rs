@@ -10,7 +10,7 @@ mod requests;
 mod routed;
 mod world;
 
-pub(crate) use millrace_replica::testing::{BROKER, Cluster, DIRECTORY, Dice, START_WALL, at_ms, batch, sequenced};
+pub(crate) use millrace_replica::testing::{BROKER, Cluster, DIRECTORY, START_WALL, at_ms, batch, sequenced};
 pub(crate) use requests::{fetch, produce, topic_name};
 pub(crate) use world::World;
 

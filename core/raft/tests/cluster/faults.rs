@@ -19,7 +19,7 @@ impl World {
         }
         let pause = self.dice.between(1_000, self.plan.fault_every * 2);
         self.at(self.now + pause, Planned::Fault);
-        let at = self.dice.below(self.hosts.len());
+        let at = self.dice.index(self.hosts.len());
         let plan = self.plan.clone();
         let faults: [(u64, Fault); 10] = [
             (plan.blocks, Self::block_links),
@@ -34,7 +34,7 @@ impl World {
             (20, Self::hint),
         ];
         for (chance, fault) in faults {
-            if self.dice.chance(chance) {
+            if self.dice.per_mille(chance) {
                 fault(self, at);
             }
         }
@@ -42,7 +42,7 @@ impl World {
 
     fn block_links(&mut self, at: usize) {
         let others: Vec<usize> = (0..self.hosts.len()).filter(|other| *other != at).collect();
-        let all = self.dice.chance(400);
+        let all = self.dice.per_mille(400);
         let (inwards, outwards) = self.dice.pick(&[(true, true), (true, true), (true, false), (false, true)]);
         let chosen = self.dice.pick(&others);
         let until = self.now + self.dice.between(5_000, 600_000);
@@ -71,8 +71,8 @@ impl World {
         if self.hosts[at].raft.is_none() {
             return;
         }
-        let power = self.dice.chance(self.plan.power);
-        let writes_kept = self.dice.below(self.hosts[at].writes.len() + 1);
+        let power = self.dice.per_mille(self.plan.power);
+        let writes_kept = self.dice.index(self.hosts[at].writes.len() + 1);
         let (flushed, end) = (self.hosts[at].disk.flushed, self.hosts[at].log.end());
         let page_cache = self.plan.settings.flush == millrace_raft::FlushMode::PageCache;
         let loses = power && (!page_cache || self.may_lose(at));
@@ -82,7 +82,7 @@ impl World {
         }
         self.note(format!("{} crashes{}", at + 1, if power { ", its machine too" } else { "" }));
         self.crash(at, power, kept, writes_kept);
-        let corrupts = power && !page_cache && self.may_lose(at) && self.dice.chance(self.plan.corruption);
+        let corrupts = power && !page_cache && self.may_lose(at) && self.dice.per_mille(self.plan.corruption);
         if corrupts && self.hosts[at].store.flushed > self.hosts[at].log.start {
             let host = &mut self.hosts[at];
             let to = self.dice.between(host.log.start as u64, host.store.flushed as u64 - 1) as Offset;
@@ -90,7 +90,7 @@ impl World {
             self.lossy = Some(at);
             self.note(format!("{} has rotted from {to} on", at + 1));
         }
-        if self.dice.chance(500) {
+        if self.dice.per_mille(500) {
             self.reset_connections(at);
         }
         for other in &mut self.contacts[at] {
@@ -110,7 +110,7 @@ impl World {
             if kept < end {
                 self.lossy = Some(at);
             }
-            let writes_kept = self.dice.below(self.hosts[at].writes.len() + 1);
+            let writes_kept = self.dice.index(self.hosts[at].writes.len() + 1);
             self.crash(at, true, kept, writes_kept);
             for other in &mut self.contacts[at] {
                 other.up = None;
@@ -126,7 +126,7 @@ impl World {
     }
 
     fn transfer(&mut self, _at: usize) {
-        let to = self.dice.below(self.plan.voters);
+        let to = self.dice.index(self.plan.voters);
         if let Some(leader) = self.leaders().pop() {
             self.step(leader, Event::Transfer { to: self.hosts[to].key });
         }
@@ -137,7 +137,7 @@ impl World {
         let key = self.hosts[at].key;
         let configuration = self.hosts[leader].raft.as_ref().expect("it leads").configuration().clone();
         let change = if configuration.learners.contains(&key) {
-            if self.dice.chance(800) {
+            if self.dice.per_mille(800) {
                 Change::AddVoter(Voter { key, role: VoterRole::Data })
             } else {
                 Change::RemoveLearner(key)

@@ -81,7 +81,7 @@ impl Host {
 impl World {
     /// Starts the broker process of host `at`.
     pub(crate) fn boot(&mut self, at: usize) {
-        let seed = self.dice.next();
+        let seed = self.dice.number();
         let settings = self.plan.settings;
         let host = &mut self.hosts[at];
         if host.raft.is_some() {
@@ -173,7 +173,7 @@ impl World {
                 self.send(at, to, Message::FetchResponse(response), records);
             }
             Effect::Append { from, upto } => {
-                let refused = !self.healed && self.dice.chance(self.plan.refusals);
+                let refused = !self.healed && self.dice.per_mille(self.plan.refusals);
                 if refused {
                     let incarnation = self.hosts[at].incarnation;
                     self.at(self.now + 200_000, Planned::Refetch { at, incarnation });

@@ -13,7 +13,6 @@
 #![allow(clippy::unwrap_used, clippy::expect_used)]
 
 mod counters;
-mod dice;
 mod faults;
 mod golden;
 mod host;

@@ -22,10 +22,10 @@ impl World {
     pub(crate) fn send(&mut self, from: usize, to: ReplicaKey, message: Message, payload: Vec<LogRecord>) {
         let host = &self.hosts[from];
         let envelope = Envelope { from: ReplicaInstance { key: host.key, incarnation: host.incarnation }, to, message };
-        let times = 1 + u64::from(!self.healed && self.dice.chance(self.plan.duplicates));
+        let times = 1 + u64::from(!self.healed && self.dice.per_mille(self.plan.duplicates));
         for _ in 0..times {
             let delay = self.dice.between(self.plan.delay.0, self.plan.delay.1);
-            let lost = !self.healed && self.dice.chance(self.plan.loss);
+            let lost = !self.healed && self.dice.per_mille(self.plan.loss);
             if !lost {
                 let deliver = Planned::Deliver { envelope: Box::new(envelope.clone()), payload: payload.clone() };
                 self.at(self.now + delay, deliver);

@@ -3,8 +3,7 @@
 use std::time::Duration;
 
 use millrace_raft::{AckPolicy, FlushMode, Settings, UncleanRecovery};
-
-use crate::dice::Dice;
+use millrace_support::Dice;
 
 /// The kind of faults that a run focuses on.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -95,7 +94,7 @@ pub(crate) struct Plan {
 impl Plan {
     /// Derives the options of a run from `seed`. If `profile` is `None`, the seed chooses the profile too.
     pub(crate) fn draw(seed: u64, profile: Option<Profile>) -> Self {
-        let mut dice = Dice::new(seed);
+        let mut dice = Dice::modular(seed);
         let profile = profile.unwrap_or(Profile::ALL[(seed % Profile::ALL.len() as u64) as usize]);
         let mut plan = Self::base(seed, profile, &mut dice);
         match profile {

@@ -4,9 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use millrace_raft::mutation::Mutation;
 use millrace_raft::{Configuration, ConfigurationId, Envelope, Event, ReplicaKey, Voter, VoterRole};
+use millrace_support::Dice;
 use millrace_types::Offset;
 
-use crate::dice::Dice;
 use crate::host::Host;
 use crate::invariant::Ghost;
 use crate::network::Contact;
@@ -123,7 +123,7 @@ impl World {
             host.store.configuration = configuration.clone();
         }
         Self {
-            dice: Dice::new(plan.seed ^ 0x5eed),
+            dice: Dice::modular(plan.seed ^ 0x5eed),
             plan,
             now: 0,
             queue: BTreeMap::new(),
@@ -243,7 +243,7 @@ impl World {
     fn tick(&mut self) {
         self.at(self.now + 20_000, Planned::Tick);
         self.update_sessions();
-        if self.plan.produce_every != u64::MAX && self.dice.chance(300) {
+        if self.plan.produce_every != u64::MAX && self.dice.per_mille(300) {
             self.refetch();
         }
         if self.healed {

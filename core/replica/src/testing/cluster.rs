@@ -14,11 +14,12 @@ use bytes::Bytes;
 use millrace_protocol::{BatchHeader, BatchLimits, RecordIter, ValidBatches};
 use millrace_raft::{Configuration, Envelope, Message, ReplicaInstance, ReplicaKey, Voter, VoterRole};
 use millrace_storage::{CrashKind, LogConfig, SimDisk};
+use millrace_support::Dice;
 use millrace_types::{BrokerId, DirectoryId, Instant, Now, Offset, TopicId, TopicPartition};
 
 use super::cold::Memory;
 use super::storage::{Done, Membership, Storage};
-use super::{Dice, START_WALL, at_ms};
+use super::{START_WALL, at_ms};
 use crate::call::{Acks, Caller, PartitionAnswer, PartitionOp, ReplyTo};
 use crate::core::Core;
 use crate::settings::Replication;
@@ -162,7 +163,7 @@ impl Cluster {
             answers: BTreeMap::new(),
             loss: 0,
             delay: 1,
-            dice: Dice::new(seed),
+            dice: Dice::congruential(seed),
             lost: Vec::new(),
             corrupt: None,
             partition: TopicPartition::new(TopicId::from_u128(7), 0),
@@ -201,7 +202,7 @@ impl Cluster {
     pub fn wipe(&mut self, at: usize) {
         self.crash(at, CrashKind::Power);
         let directory = DirectoryId::from_u128(self.nodes[at].storage.me().key.directory.0.as_u128() + 0x100);
-        let seed = self.dice.roll(u64::MAX);
+        let seed = self.dice.below(u64::MAX);
         self.nodes[at].storage = Storage::of(ReplicaKey { broker: key(at).broker, directory }, seed);
     }
 
@@ -256,7 +257,7 @@ impl Cluster {
     }
 
     fn some_delay(&mut self) -> Duration {
-        Duration::from_micros(100 + self.dice.roll(self.delay * 1000))
+        Duration::from_micros(100 + self.dice.below(self.delay * 1000))
     }
 
     /// The handle that controls whether a broker's files count as being in the page cache.
@@ -349,7 +350,7 @@ impl Cluster {
         let envelope = Box::new(Envelope { from, to, message });
         let records = self.maybe_corrupt(receiver, records);
         let delay = self.some_delay();
-        if is_lost || self.dice.roll(100) < self.loss {
+        if is_lost || self.dice.below(100) < self.loss {
             // A real session would detect the lost frame and reconnect, so both sides refetch after a delay.
             self.after(Duration::from_millis(300), Happening::Refetch(at));
             self.after(Duration::from_millis(300), Happening::Refetch(receiver));

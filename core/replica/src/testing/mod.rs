@@ -7,7 +7,6 @@
 mod batches;
 mod cluster;
 mod cold;
-mod dice;
 mod moving;
 mod storage;
 mod world;
@@ -16,7 +15,6 @@ mod writing;
 pub use batches::{batch, keyed, sequenced};
 pub use cluster::{Cluster, Node, records};
 pub use cold::Memory;
-pub use dice::Dice;
 pub use storage::{Done, Storage, Work};
 pub use world::World;
 

@@ -5,12 +5,13 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 use millrace_storage::{CrashKind, Fault, Operation};
+use millrace_support::Dice;
 use millrace_types::{ErrorCode, Instant, LeaderEpoch, Offset};
 
 use super::{Scene, records};
 use crate::call::{Acks, PartitionAnswer};
 use crate::mutation::{Mutation, with_broken};
-use crate::testing::{Dice, batch, sequenced};
+use crate::testing::{batch, sequenced};
 
 const DURABLE: &[(&str, &str)] = &[("segment.bytes", "1048576")];
 const FROM_PAGE_CACHE: &[(&str, &str)] = &[("flush.messages", "7"), ("flush.ms", "30")];
@@ -31,14 +32,14 @@ impl Producer {
 
     fn send(&mut self, scene: &mut Scene, dice: &mut Dice) {
         let values = match &self.pending {
-            Some((_, Some(_))) if dice.roll(4) > 0 => return,
+            Some((_, Some(_))) if dice.below(4) > 0 => return,
             // A producer that has no answer yet may time out and resend the batch.
             Some((values, _)) => values.clone(),
-            None => (0..=dice.roll(3)).map(|_| self.value()).collect(),
+            None => (0..=dice.below(3)).map(|_| self.value()).collect(),
         };
         let refs: Vec<&str> = values.iter().map(String::as_str).collect();
         let records = sequenced(self.id, 0, self.sequence, &refs);
-        let acks = if dice.roll(2) == 0 { Acks::Leader } else { Acks::All };
+        let acks = if dice.below(2) == 0 { Acks::Leader } else { Acks::All };
         let token = scene.produce_with(records, acks, Instant::NEVER);
         self.pending = Some((values, Some(token)));
     }
@@ -91,7 +92,7 @@ impl History {
     fn new(seed: u64, configs: &[(&str, &str)], kind: Option<CrashKind>) -> Self {
         Self {
             seed,
-            dice: Dice::new(seed),
+            dice: Dice::congruential(seed),
             scene: Scene::held(configs),
             producers: [Producer::new(1), Producer::new(2), Producer::new(3)],
             acked: BTreeMap::new(),
@@ -107,8 +108,8 @@ impl History {
                 self.act();
             }
             self.crash();
-            if self.dice.roll(3) == 0 {
-                for _ in 0..self.dice.roll(3) {
+            if self.dice.below(3) == 0 {
+                for _ in 0..self.dice.below(3) {
                     self.scene.world.work_once();
                 }
                 self.see_epoch();
@@ -122,18 +123,18 @@ impl History {
     }
 
     fn act(&mut self) {
-        match self.dice.roll(100) {
+        match self.dice.below(100) {
             // Inject flush failures only in runs that flush before acknowledging (`kind` is `None`). In page cache mode
             // a failed flush loses acknowledged records, which [`lose_suffix`] tests separately.
             0 if self.kind.is_none() => {
                 self.scene.world.storage.disk.inject(Fault::new(Operation::Flush, 1).on(".log"));
             }
             1..=25 => {
-                for _ in 0..self.dice.roll(3) {
+                for _ in 0..self.dice.below(3) {
                     self.scene.world.work_once();
                 }
             }
-            26..=50 => self.scene.world.advance(self.dice.roll(50)),
+            26..=50 => self.scene.world.advance(self.dice.below(50)),
             choice => {
                 let producer = &mut self.producers[usize::try_from(choice % 3).expect("small")];
                 producer.send(&mut self.scene, &mut self.dice);
@@ -145,7 +146,7 @@ impl History {
     }
 
     fn crash(&mut self) {
-        let either = if self.dice.roll(2) == 0 { CrashKind::Power } else { CrashKind::Process };
+        let either = if self.dice.below(2) == 0 { CrashKind::Power } else { CrashKind::Process };
         self.scene.world = self.scene.world.crash_held(self.kind.unwrap_or(either));
         self.producers.iter_mut().for_each(Producer::forget_call);
     }
@@ -207,17 +208,17 @@ impl History {
 /// Only a suffix of the log may be lost, and the write-ahead log must show that such a loss was possible. Returns the
 /// number of acknowledged records that were lost.
 fn lose_suffix(seed: u64, kind: CrashKind) -> usize {
-    let mut dice = Dice::new(seed);
+    let mut dice = Dice::congruential(seed);
     let mut scene = Scene::held(FROM_PAGE_CACHE);
     if kind == CrashKind::Process {
-        scene.world.storage.disk.inject(Fault::new(Operation::Flush, 1 + dice.roll(2)).on(".log"));
+        scene.world.storage.disk.inject(Fault::new(Operation::Flush, 1 + dice.below(2)).on(".log"));
     }
     let mut acked = BTreeMap::new();
     let mut calls = BTreeMap::new();
     for n in 0..20 {
         let value = n.to_string();
         calls.insert(scene.produce_with(batch(&[&value]), Acks::All, Instant::NEVER), value);
-        if dice.roll(3) == 0 {
+        if dice.below(3) == 0 {
             scene.world.work_once();
         }
         calls.retain(|token, value| match scene.answer(*token) {
@@ -226,7 +227,7 @@ fn lose_suffix(seed: u64, kind: CrashKind) -> usize {
             Some(other) => panic!("{other:?}"),
             None => true,
         });
-        if dice.roll(15) == 0 {
+        if dice.below(15) == 0 {
             break;
         }
     }

@@ -7,11 +7,11 @@ use bytes::Bytes;
 use millrace_cluster::join::{Answers, Knock};
 use millrace_cluster::sessions::{LinkId, SessionsEvent};
 use millrace_node::host::{Address, Message, WalWrite};
+use millrace_support::Dice;
 use millrace_tier::{Call, Outcome, Request};
 use millrace_types::{BrokerId, Instant, Now};
 
 use super::{Clock, Notice};
-use crate::dice::Dice;
 use crate::queue::{Micros, Queue};
 use crate::trace::Trace;
 

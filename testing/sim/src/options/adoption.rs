@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use millrace_metadata::adoption::Promotion;
+use millrace_support::Dice;
 
 use super::{Drift, FaultOptions, Kinds, Options, PAYMENTS, Profile, TABLE, TopicKind};
-use crate::dice::Dice;
 
 /// A `delete.retention.ms` that no run reaches.
 pub const LONG_RETENTION_MS: u64 = 3_600_000;

@@ -5,9 +5,9 @@ use std::time::Duration;
 use millrace_cluster::sessions::PeerSettings;
 use millrace_metadata::log::Settings as LogSettings;
 use millrace_raft::Settings;
+use millrace_support::Dice;
 
 use super::{Options, Profile};
-use crate::dice::Dice;
 
 /// The maximum drift of a machine's clock, in microseconds per second.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

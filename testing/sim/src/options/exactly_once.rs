@@ -1,7 +1,8 @@
 //! Options of the runs with compaction, transactions and KIP-848 groups.
 
+use millrace_support::Dice;
+
 use super::{Focus, Options, TopicOptions};
-use crate::dice::Dice;
 
 /// The compacted topic. It gets keyed records and tombstones, with and without transactions.
 pub const TABLE: &str = "table";

@@ -1,7 +1,8 @@
 //! The rates of the faults of a run.
 
+use millrace_support::Dice;
+
 use super::Kinds;
-use crate::dice::Dice;
 
 /// The rate of each fault. A field ending in `_ms` is the mean time between two such faults, and 0 disables the fault.
 #[derive(Debug, Clone, Copy)]

@@ -5,8 +5,9 @@
 
 use std::time::Duration;
 
+use millrace_support::Dice;
+
 use super::{Drift, FaultOptions, Options, TABLE, TopicKind};
-use crate::dice::Dice;
 
 /// The subject of a run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
+use millrace_support::Dice;
+
 use super::{Drift, FaultOptions, Kinds, Options, TopicKind};
-use crate::dice::Dice;
 
 /// The topic of the store.
 pub const STORE: &str = "store";

@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
+use millrace_support::Dice;
+
 use super::{FaultOptions, Kinds, Options};
-use crate::dice::Dice;
 
 /// How the cluster of a run begins.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

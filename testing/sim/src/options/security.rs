@@ -1,10 +1,10 @@
 //! Options of the runs with logins, ACLs and quotas.
 
+use millrace_support::Dice;
 use millrace_types::ScramMechanism;
 
 use super::Options;
 use crate::accounts::ADMIN;
-use crate::dice::Dice;
 
 /// The options of a run whose listener is `SASL_PLAINTEXT`, and whose brokers check ACLs.
 #[derive(Debug, Clone, Copy)]

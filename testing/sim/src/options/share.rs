@@ -1,7 +1,8 @@
 //! Options of the runs with a share group.
 
+use millrace_support::Dice;
+
 use super::Options;
-use crate::dice::Dice;
 
 /// The id of the share group.
 pub const WORKERS: &str = "workers";

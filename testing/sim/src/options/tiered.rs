@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use millrace_storage::TierSizes;
+use millrace_support::Dice;
 
 use super::{COPIES, FaultOptions, Kinds, Options, TopicKind};
-use crate::dice::Dice;
 use crate::queue::Micros;
 
 /// `remote.sweep.interval.ms`, which is also the pause between the two empty listings of a purge.

@@ -11,13 +11,13 @@ use kafka_protocol::messages::{
     MetadataResponse, TopicName,
 };
 use kafka_protocol::protocol::{Decodable, StrBytes};
+use millrace_support::Dice;
 use millrace_types::{ErrorCode, Instant, Offset};
 
 use super::moves::{self, Moves};
 use super::raw::{Raw, Reply};
 use super::{CHURNED, Client, Context, Wire};
 use crate::accounts::ADMIN;
-use crate::dice::Dice;
 use crate::invariant::metadata;
 use crate::observed::Part;
 use crate::options::{Options, STORE, TopicKind, TopicOptions};

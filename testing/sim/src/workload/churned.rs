@@ -8,11 +8,11 @@ use millrace_client::core::consumer::{ConsumerCore, Polled};
 use millrace_client::core::producer::{BatchId, ProducerCore, ProducerEvent};
 use millrace_client::core::{Machine, Random};
 use millrace_client::{Acks, ClientError, ConsumerRecord, OffsetSpec, ProducerConfig, ProducerRecord, TopicPartition};
+use millrace_support::Dice;
 use millrace_types::{Instant, Now, Offset};
 
 use super::consumer::consumer_config;
 use super::{Client, Context, Wire, client_config, decode, encode};
-use crate::dice::Dice;
 use crate::invariant::recreated::Reading;
 use crate::observed::{Part, Value};
 use crate::options::Options;

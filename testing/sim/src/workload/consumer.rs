@@ -6,10 +6,10 @@ use std::time::Duration;
 use millrace_client::core::consumer::{ConsumerCore, Polled};
 use millrace_client::core::{Machine, Random};
 use millrace_client::{ClientError, ConsumerConfig, ConsumerRecord, OffsetReset, OffsetSpec, TopicPartition};
+use millrace_support::Dice;
 use millrace_types::{Instant, Now, Offset};
 
 use super::{Client, Context, Wire, client_config, decode};
-use crate::dice::Dice;
 use crate::invariant::reads::Position;
 use crate::observed::Part;
 use crate::options::{Options, TopicOptions, rack_name};

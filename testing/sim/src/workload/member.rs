@@ -6,11 +6,11 @@ use std::time::Duration;
 use millrace_client::core::consumer::{ConsumerCore, ConsumerEvent, Polled, Rebalance};
 use millrace_client::core::{Machine, Random};
 use millrace_client::{ClientError, ConsumerConfig, GroupProtocol, OffsetAndMetadata};
+use millrace_support::Dice;
 use millrace_types::{Instant, Now, Offset};
 
 use super::consumer::{consumer_config, failed, read};
 use super::{Client, Context, Wire};
-use crate::dice::Dice;
 use crate::invariant::reads::Position;
 use crate::observed::Part;
 use crate::options::{Options, TopicOptions};

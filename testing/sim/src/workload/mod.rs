@@ -41,9 +41,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use millrace_client::ClientConfig;
+use millrace_support::Dice;
 use millrace_types::{Instant, LeaderEpoch, Now, Offset};
 
-use crate::dice::Dice;
 use crate::history::History;
 use crate::observed::{Part, Value};
 use crate::options::Options;

@@ -11,9 +11,9 @@ use kafka_protocol::messages::{
 };
 use kafka_protocol::protocol::{Decodable, StrBytes};
 use millrace_metadata::{CONSUMER_OFFSETS, TRANSACTION_STATE};
+use millrace_support::Dice;
 use millrace_types::Instant;
 
-use crate::dice::Dice;
 use crate::options::Options;
 
 /// The version of `ListPartitionReassignments` requests.

@@ -6,10 +6,10 @@ use std::time::Duration;
 use millrace_client::core::consumer::{ConsumerCore, ConsumerEvent};
 use millrace_client::core::{Machine, Random};
 use millrace_client::{ClientError, ConsumerConfig, TopicPartition};
+use millrace_support::Dice;
 use millrace_types::{Instant, Offset};
 
 use super::{Client, Context, Wire, client_config};
-use crate::dice::Dice;
 use crate::invariant::commits;
 use crate::observed::{Part, Tick};
 use crate::options::{Options, TopicOptions};

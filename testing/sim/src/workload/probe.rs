@@ -6,10 +6,10 @@ use std::time::Duration;
 use millrace_client::core::admin::{AdminCore, AdminEvent, LookupKey};
 use millrace_client::core::{Machine, Random};
 use millrace_client::{ClientError, OffsetSpec, TopicPartition};
+use millrace_support::Dice;
 use millrace_types::{Instant, Offset};
 
 use super::{Client, Context, Wire, client_config};
-use crate::dice::Dice;
 use crate::invariant::latest::{self, LatestRequest};
 use crate::observed::Part;
 use crate::options::Options;

@@ -6,10 +6,10 @@ use std::time::Duration;
 use millrace_client::core::producer::{BatchId, ProducerCore, ProducerEvent};
 use millrace_client::core::{Machine, Random};
 use millrace_client::{Acks, ClientError, Codec, ProducerConfig, ProducerRecord};
+use millrace_support::Dice;
 use millrace_types::{Instant, Now, Offset};
 
 use super::{Client, Context, Wire, client_config, encode};
-use crate::dice::Dice;
 use crate::observed::{Part, Value};
 use crate::options::{Options, TopicOptions};
 

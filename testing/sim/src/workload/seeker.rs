@@ -8,13 +8,13 @@ use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use kafka_protocol::messages::{FetchRequest, FetchResponse, ListOffsetsRequest, ListOffsetsResponse, TopicName};
 use kafka_protocol::protocol::Decodable;
+use millrace_support::Dice;
 use millrace_types::{ErrorCode, Instant, LeaderEpoch, Offset, Timestamp};
 
 use super::raw::{Raw, Reply};
 use super::security::requests::text;
 use super::{Client, Context, Wire};
 use crate::coverage::Case;
-use crate::dice::Dice;
 use crate::invariant::remote::{self, GREATEST};
 use crate::ledger::{self, Ledger};
 use crate::observed::Part;

@@ -33,10 +33,10 @@ use std::sync::Arc;
 use millrace_metadata::Image;
 use millrace_raft::ReplicaKey;
 use millrace_storage::FaultPlan;
+use millrace_support::Dice;
 use millrace_types::{Now, TopicPartition};
 
 use crate::broker::{Cluster, Happening};
-use crate::dice::Dice;
 use crate::ghost::Ghosts;
 use crate::history::History;
 use crate::invariant::chain::Chains;

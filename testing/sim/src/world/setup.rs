@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use millrace_metadata::config::{BrokerConfig, RACK_AWARE_SELECTOR};
 use millrace_storage::{FaultPlan, SimDisk};
+use millrace_support::Dice;
 use millrace_types::BrokerId;
 
 use super::adoption::Adoption;
@@ -16,7 +17,6 @@ use super::tiered::Tiering;
 use super::wire::Wires;
 use super::{BEGIN, HEAL, Phase, World};
 use crate::broker::{Clock, Cluster, Happening};
-use crate::dice::Dice;
 use crate::history::History;
 use crate::invariant::chain::Chains;
 use crate::invariant::epochs::Epochs;

@@ -7,12 +7,12 @@ use std::time::Duration;
 use bytes::Bytes;
 use millrace_cluster::sessions::{LinkId, PeerEvent, SessionsEvent, SocketEffect, is_keepalive, keepalive_frame};
 use millrace_metadata::PeerAddress;
+use millrace_support::Dice;
 use millrace_types::{BrokerId, Instant};
 
 use super::World;
 use super::machine::Duty;
 use crate::broker::{Entry, Happening, Wire};
-use crate::dice::Dice;
 use crate::queue::Micros;
 use crate::trace::hash_on;
 

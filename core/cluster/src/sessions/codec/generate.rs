@@ -6,7 +6,7 @@ use millrace_raft::{
     FetchBody, FetchRequest, FetchResponse, Message, Position, Probe, RepairRequest, RepairResponse, ReplicaKey,
     VoteRequest, VoteResponse, Voter, VoterRole,
 };
-use millrace_replica::testing::Dice;
+use millrace_support::Dice;
 use millrace_types::{BrokerId, DirectoryId, Tiered, TopicId, TopicPartition};
 use uuid::Uuid;
 
@@ -18,11 +18,11 @@ pub(crate) const KINDS: u64 = 13;
 
 /// A random number, biased towards small and very large values.
 fn number(dice: &mut Dice) -> u64 {
-    match dice.roll(4) {
+    match dice.below(4) {
         0 => 0,
-        1 => dice.roll(100),
+        1 => dice.below(100),
         2 => u64::MAX >> 1,
-        _ => (dice.roll(1 << 31) << 31) | dice.roll(1 << 31),
+        _ => (dice.below(1 << 31) << 31) | dice.below(1 << 31),
     }
 }
 
@@ -39,7 +39,7 @@ fn uuid(dice: &mut Dice) -> Uuid {
 }
 
 fn flip(dice: &mut Dice) -> bool {
-    dice.roll(2) == 0
+    dice.below(2) == 0
 }
 
 fn key(dice: &mut Dice) -> ReplicaKey {
@@ -51,7 +51,7 @@ fn some<T>(dice: &mut Dice, draw: impl FnOnce(&mut Dice) -> T) -> Option<T> {
 }
 
 fn several<T>(dice: &mut Dice, most: u64, mut draw: impl FnMut(&mut Dice) -> T) -> Vec<T> {
-    (0..dice.roll(most + 1)).map(|_| draw(dice)).collect()
+    (0..dice.below(most + 1)).map(|_| draw(dice)).collect()
 }
 
 fn position(dice: &mut Dice) -> Position {
@@ -67,7 +67,7 @@ fn epoch_start(dice: &mut Dice) -> EpochStart {
 }
 
 fn nonce(dice: &mut Dice) -> u32 {
-    some(dice, |dice| u32::try_from(dice.roll(1 << 31)).expect("31 bits")).unwrap_or(0)
+    some(dice, |dice| u32::try_from(dice.below(1 << 31)).expect("31 bits")).unwrap_or(0)
 }
 
 fn configuration_id(dice: &mut Dice) -> ConfigurationId {
@@ -97,7 +97,7 @@ fn vote(dice: &mut Dice) -> VoteRequest {
 
 fn vote_response(dice: &mut Dice) -> VoteResponse {
     let denials = [Denial::Epoch, Denial::Voted, Denial::Leader, Denial::Position, Denial::Configuration];
-    let drawn = usize::try_from(dice.roll(6)).expect("small");
+    let drawn = usize::try_from(dice.below(6)).expect("small");
     VoteResponse {
         epoch: epoch(dice),
         asked: epoch(dice),
@@ -158,9 +158,9 @@ fn fetch_response(dice: &mut Dice, body: FetchBody) -> FetchResponse {
 /// Generates arbitrary bytes to stand in for record batches. The codec does not parse records.
 fn records(dice: &mut Dice) -> Frame {
     let mut records = Frame::new();
-    for _ in 0..dice.roll(4) {
-        let length = usize::try_from(dice.roll(300)).expect("small");
-        records.push(Bytes::from(vec![u8::try_from(dice.roll(256)).expect("a byte"); length]));
+    for _ in 0..dice.below(4) {
+        let length = usize::try_from(dice.below(300)).expect("small");
+        records.push(Bytes::from(vec![u8::try_from(dice.below(256)).expect("a byte"); length]));
     }
     records
 }
@@ -203,7 +203,7 @@ pub(crate) fn message(dice: &mut Dice, kind: u64) -> PeerMessage {
             })
         }
         _ if flip(dice) => {
-            Message::Probe(Probe { epoch: epoch(dice), number: dice.roll(1 << 40), is_answer: flip(dice) })
+            Message::Probe(Probe { epoch: epoch(dice), number: dice.below(1 << 40), is_answer: flip(dice) })
         }
         _ => Message::Ack(Ack { epoch: epoch(dice), acknowledged: acknowledged(dice), recovering: flip(dice) }),
     };
@@ -212,25 +212,25 @@ pub(crate) fn message(dice: &mut Dice, kind: u64) -> PeerMessage {
 }
 
 pub(crate) fn hello(dice: &mut Dice) -> Hello {
-    let first = dice.roll(1 << 40);
-    let count = dice.roll(9);
+    let first = dice.below(1 << 40);
+    let count = dice.below(9);
     Hello {
-        cluster_id: "c".repeat(usize::try_from(dice.roll(256)).expect("small")),
-        protocol: u16::try_from(dice.roll(1 << 16)).expect("16 bits"),
+        cluster_id: "c".repeat(usize::try_from(dice.below(256)).expect("small")),
+        protocol: u16::try_from(dice.below(1 << 16)).expect("16 bits"),
         broker: BrokerId(epoch(dice)),
         to: BrokerId(epoch(dice)),
         directory: DirectoryId(uuid(dice)),
         starts: (0..count).map(|start| Start { incarnation: first + start, nonce: number(dice) }).collect(),
         generation: u32::try_from(number(dice) >> 31).expect("32 bits"),
-        shard: u8::try_from(dice.roll(256)).expect("a byte"),
-        shards: u8::try_from(dice.roll(256)).expect("a byte"),
+        shard: u8::try_from(dice.below(256)).expect("a byte"),
+        shards: u8::try_from(dice.below(256)).expect("a byte"),
         attempt: number(dice),
     }
 }
 
 pub(crate) fn refusal(dice: &mut Dice) -> Refusal {
     let known = number(dice);
-    match dice.roll(11) {
+    match dice.below(11) {
         0 => Refusal::Cluster,
         1 => Refusal::Broker,
         2 => Refusal::Protocol,

@@ -12,11 +12,11 @@ use kafka_protocol::messages::metadata_response::MetadataResponseTopic;
 use kafka_protocol::messages::{FindCoordinatorRequest, MetadataRequest, TopicName};
 use kafka_protocol::protocol::{Decodable, Request, StrBytes};
 use millrace_client::core::{ConnectionId, NetOutput};
+use millrace_support::Dice;
 use millrace_types::{ErrorCode, Instant, Now};
 
 use crate::accounts::{ADMIN, WORKER};
 use crate::broker::Clock;
-use crate::dice::Dice;
 use crate::options::Options;
 use crate::workload::raw::{Raw, Reply};
 use crate::workload::security::requests::text;

@@ -15,11 +15,11 @@ use std::collections::BTreeMap;
 use std::pin::Pin;
 use std::task::{self, Poll, Waker};
 
+use millrace_support::Dice;
 use millrace_types::{Instant, Offset};
 
 use self::desk::{Desk, Stop};
 use super::{Client, Context, Wire};
-use crate::dice::Dice;
 use crate::observed::Part;
 use crate::options::{Options, TABLE};
 

@@ -10,11 +10,11 @@ use std::time::Duration;
 use millrace_client::core::Machine;
 use millrace_client::core::consumer::{ConsumerEvent, Polled, Rebalance};
 use millrace_client::{Assignor, ClientError, ConsumerRecord, GroupOffsets, Isolation, ProducerRecord};
+use millrace_support::Dice;
 use millrace_types::{Instant, Now, Offset, TransactionOutcome};
 
 use super::pair::Pair;
 use super::session::{Session, Stage};
-use crate::dice::Dice;
 use crate::observed::Part;
 use crate::options::{COPIERS, COPIES, ExactlyOnceOptions, Options, PAYMENTS};
 use crate::workload::consumer::consumer_config;

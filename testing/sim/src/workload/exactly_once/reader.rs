@@ -6,9 +6,9 @@ use std::time::Duration;
 use millrace_client::core::consumer::{ConsumerCore, Polled};
 use millrace_client::core::{Machine, Random};
 use millrace_client::{ClientError, ConsumerRecord, Isolation, OffsetSpec, TopicPartition};
+use millrace_support::Dice;
 use millrace_types::{Instant, Now, Offset};
 
-use crate::dice::Dice;
 use crate::invariant::isolation;
 use crate::ledger::{Ledger, Record, find_tag};
 use crate::observed::{Part, Partition};

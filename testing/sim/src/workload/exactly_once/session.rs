@@ -6,9 +6,9 @@ use std::time::Duration;
 use millrace_client::core::producer::{BatchId, ProducerCore, ProducerEvent, TransactionState};
 use millrace_client::core::{Machine, Random};
 use millrace_client::{ClientError, GroupOffsets, ProducerConfig, ProducerRecord, TransactionConfig};
+use millrace_support::Dice;
 use millrace_types::TransactionOutcome;
 
-use crate::dice::Dice;
 use crate::invariant::atomic::{Attempt, Told};
 use crate::ledger::tag;
 use crate::observed::Value;

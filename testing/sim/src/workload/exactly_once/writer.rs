@@ -5,10 +5,10 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use millrace_client::{ClientError, ProducerRecord};
+use millrace_support::Dice;
 use millrace_types::{Instant, Offset, TransactionOutcome};
 
 use super::session::{Session, Stage};
-use crate::dice::Dice;
 use crate::observed::Part;
 use crate::options::{ExactlyOnceOptions, Options, PAYMENTS, TABLE};
 use crate::workload::{Client, Context, Wire};

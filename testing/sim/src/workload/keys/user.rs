@@ -8,12 +8,12 @@ use millrace_client::ClientError;
 use millrace_client::core::kv::{CallId, Grant, LockConfig, Reply, StoreConfig, StoreCore, Write};
 use millrace_client::core::{Machine, Random};
 use millrace_protocol::conditional::{ABSENT, Condition, Query};
+use millrace_support::Dice;
 use millrace_types::{Instant, Offset};
 
 use super::call::{Call, Kind};
 use super::host::Host;
 use crate::broker::Clock;
-use crate::dice::Dice;
 use crate::ledger::Change;
 use crate::observed::Part;
 use crate::options::{KeysOptions, MOST_DRIFT, Options, STORE};

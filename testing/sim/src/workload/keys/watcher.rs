@@ -6,10 +6,10 @@ use std::time::Duration;
 use millrace_client::core::consumer::{ConsumerCore, Polled};
 use millrace_client::core::{Machine, Random};
 use millrace_client::{ClientError, TopicPartition};
+use millrace_support::Dice;
 use millrace_types::{Instant, Now, Offset};
 
 use crate::coverage::Case;
-use crate::dice::Dice;
 use crate::invariant::watched;
 use crate::observed::Part;
 use crate::options::{Options, STORE};

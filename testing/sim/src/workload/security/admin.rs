@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use kafka_protocol::messages::{AlterClientQuotasRequest, ApiKey, ResponseKind};
+use millrace_support::Dice;
 use millrace_types::acl::Acl;
 use millrace_types::quota::QuotaKey::{ConsumerByteRate, ProducerByteRate, RequestPercentage};
 use millrace_types::{ErrorCode, Instant, Offset};
@@ -13,7 +14,6 @@ use millrace_types::{ErrorCode, Instant, Offset};
 use super::requests::{ACLS, Entity, create_acls, delete_acls, quota_entry, set_password};
 use super::rules;
 use crate::accounts::{ADMIN, FINAL_PASSWORD, GUEST, GUEST_PASSWORDS, WORKER};
-use crate::dice::Dice;
 use crate::observed::Part;
 use crate::options::{Options, SecurityOptions};
 use crate::workload::admin::{CREATE, create};

@@ -4,12 +4,12 @@
 //! a refusal as they treat any unexpected error.
 
 use millrace_metadata::Image;
+use millrace_support::Dice;
 use millrace_types::acl::Operation::{self, All, Alter, Describe, IdempotentWrite, Read, Write};
 use millrace_types::acl::PatternType::{self, Literal, Prefixed};
 use millrace_types::acl::{ANY_USER, Acl, CLUSTER, Permission, ResourceType, WILDCARD};
 
 use crate::accounts::{GUEST, STRANGER, WORKER};
-use crate::dice::Dice;
 use crate::options::Options;
 
 /// The guest's topic that it may use after the faults.

@@ -15,13 +15,13 @@ use kafka_protocol::messages::{
 };
 use kafka_protocol::protocol::Request;
 use millrace_protocol::{BatchBuilder, Codec};
+use millrace_support::Dice;
 use millrace_types::{Instant, Offset};
 use uuid::Uuid;
 
 use super::requests::{ACLS, create_acls, text};
 use super::rules::{self, CLOSED, OPEN, SECURED_TOPICS};
 use crate::accounts::{Account, FINAL_PASSWORD, GUEST, GUEST_PASSWORDS, STRANGER};
-use crate::dice::Dice;
 use crate::observed::Part;
 use crate::options::{Options, SecurityOptions};
 use crate::workload::raw::{Raw, Reply};

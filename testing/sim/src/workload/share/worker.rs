@@ -6,9 +6,9 @@ use std::time::Duration;
 use millrace_client::core::share::{ShareCore, ShareEvent};
 use millrace_client::core::{Machine, Random};
 use millrace_client::{Acknowledgement, AcknowledgementMode, ClientError, ShareConfig, ShareRecord};
+use millrace_support::Dice;
 use millrace_types::{ErrorCode, Instant, Now, Offset};
 
-use crate::dice::Dice;
 use crate::invariant::delivered::Decided;
 use crate::observed::{Part, Partition, Value};
 use crate::options::{Options, ShareOptions, WORKERS};

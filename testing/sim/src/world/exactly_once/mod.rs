@@ -7,10 +7,10 @@ mod watch;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use millrace_support::Dice;
 use millrace_types::{Offset, TopicPartition};
 
 use super::World;
-use crate::dice::Dice;
 use crate::invariant::once::Compared;
 use crate::observed::Part;
 use crate::options::{STORE, TopicKind, TopicOptions};

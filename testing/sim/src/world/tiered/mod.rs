@@ -8,11 +8,11 @@ mod watch;
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
+use millrace_support::Dice;
 use millrace_tier::{MemoryStore, Place};
 use millrace_types::{FolderId, LeaderEpoch, Offset, TopicPartition};
 
 use super::World;
-use crate::dice::Dice;
 use crate::invariant::cached::Cached;
 use crate::invariant::retained::Retained;
 use crate::invariant::stored::Stored;

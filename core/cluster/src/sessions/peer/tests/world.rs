@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use millrace_replica::Core;
-use millrace_replica::testing::Dice;
+use millrace_support::Dice;
 use millrace_types::{DirectoryId, Instant, Now, TopicPartition};
 
 use super::invariant;
@@ -72,7 +72,7 @@ pub(crate) struct World {
 
 impl World {
     pub(crate) fn new(plan: Plan) -> Self {
-        let dice = Dice::new(plan.seed.wrapping_add(77));
+        let dice = Dice::congruential(plan.seed.wrapping_add(77));
         let mut world = Self {
             plan,
             dice,
@@ -109,7 +109,7 @@ impl World {
 
     /// Starts a process on a disk.
     pub(crate) fn boot(&mut self, side: usize, disk: usize) -> usize {
-        let nonce = self.dice.roll(1 << 30);
+        let nonce = self.dice.below(1 << 30);
         let settings = self.plan.settings[side].clone();
         let mut process = Process::new(side, disk, &mut self.disks[disk], settings, nonce);
         process.born = self.now;
@@ -137,7 +137,7 @@ impl World {
     /// Runs the whole plan.
     pub(crate) fn run(&mut self) {
         if self.plan.profile != Profile::Calm {
-            let pause = self.dice.roll(self.plan.pause * 2);
+            let pause = self.dice.below(self.plan.pause * 2);
             self.after(pause, Action::Fault);
         }
         self.after(PROBE, Action::Probe);
@@ -210,7 +210,7 @@ impl World {
             .filter(|at| self.processes[*at].side == other && self.processes[*at].alive)
             .collect();
         let Some(drawn) =
-            self.dice.roll(living.len().max(1) as u64).try_into().ok().and_then(|at: usize| living.get(at))
+            self.dice.below(living.len().max(1) as u64).try_into().ok().and_then(|at: usize| living.get(at))
         else {
             return self.io(process, PeerEvent::DialFailed { shard, attempt, refused: true });
         };
@@ -229,7 +229,7 @@ impl World {
 
     /// Picks a random arrival time for data sent to `end` now, such that the data never overtakes earlier data.
     fn arrival(&mut self, connection: usize, end: usize) -> u64 {
-        let delay = 1 + self.dice.roll(self.plan.delay);
+        let delay = 1 + self.dice.below(self.plan.delay);
         let Some(process) = self.connections[connection].ends[end] else { return self.now + delay };
         let blocked = self.blocked[self.processes[process].side];
         let arrived = &mut self.connections[connection].arrived[end];
@@ -267,8 +267,8 @@ impl World {
             return;
         }
         if self.now < PROBE - 1_000_000 {
-            for _ in 0..self.dice.roll(self.plan.messages + 1) {
-                let slot = usize::try_from(self.dice.roll(SLOTS as u64)).expect("small");
+            for _ in 0..self.dice.below(self.plan.messages + 1) {
+                let slot = usize::try_from(self.dice.below(SLOTS as u64)).expect("small");
                 self.send(process, slot);
             }
             self.step(process, SessionsEvent::TurnEnded);
@@ -278,7 +278,7 @@ impl World {
 
     /// Sends the next test message of `slot` (one message class of one partition), if the session is up.
     pub(crate) fn send(&mut self, process: usize, slot: usize) {
-        let length = usize::try_from(self.dice.roll(self.plan.records)).expect("small");
+        let length = usize::try_from(self.dice.below(self.plan.records)).expect("small");
         let source = &mut self.processes[process];
         if !source.up || !source.alive {
             return;
@@ -320,12 +320,12 @@ impl World {
     fn carry_out(&mut self, process: usize, effect: SessionsEffect) {
         match effect {
             SessionsEffect::Socket(SocketEffect::Dial { shard, attempt, .. }) => {
-                let delay = 1 + self.dice.roll(self.plan.delay);
+                let delay = 1 + self.dice.below(self.plan.delay);
                 self.after(delay, Action::Dial { process, shard, attempt });
             }
             SessionsEffect::Socket(SocketEffect::Write { connection: link, frame }) => {
                 let (connection, end) = of_name(link);
-                let (delay, bytes) = (self.dice.roll(2_000), frame.len());
+                let (delay, bytes) = (self.dice.below(2_000), frame.len());
                 self.after(delay, Action::Written { process, link, bytes });
                 self.transmit(connection, end, frame.to_bytes());
             }
@@ -343,7 +343,7 @@ impl World {
                 }
             }
             SessionsEffect::Remember { token, seen } => {
-                let at = (self.now + 1 + self.dice.roll(self.plan.wal_write)).max(self.processes[process].wal_write);
+                let at = (self.now + 1 + self.dice.below(self.plan.wal_write)).max(self.processes[process].wal_write);
                 self.processes[process].wal_write = at;
                 self.after(at - self.now, Action::Store { process, token, seen });
             }

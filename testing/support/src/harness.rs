@@ -1,0 +1,68 @@
+//! Additions to Rust's test harness: tests that cannot run here, and tests that need a process of their own.
+
+use std::io::{self, Write};
+use std::process::{Command, Output};
+
+/// The variable that is set in the process of a single test.
+const ALONE: &str = "MILLRACE_TEST_ALONE";
+
+/// Returns the full name of the running test, which the harness gives to its thread.
+pub fn test_name() -> String {
+    std::thread::current().name().unwrap_or_default().to_owned()
+}
+
+/// Reports that the running test is about to return without its checks. With `MILLRACE_SKIP=never` it fails instead.
+#[track_caller]
+pub fn skip(reason: &str) {
+    assert!(std::env::var_os("MILLRACE_SKIP").is_none_or(|value| value != "never"), "MILLRACE_SKIP=never: {reason}");
+    // The harness hides the `eprintln!` of a test that passes, and may have left its own line unfinished.
+    let line = format!("\nskipped: {}: {}\n", test_name(), reason.trim().replace('\n', " "));
+    let _closed = io::stderr().write_all(line.as_bytes());
+}
+
+/// Like [`skip`], but the test also fails if `variable` is `required`.
+#[track_caller]
+pub fn skip_unless_required(variable: &str, reason: &str) {
+    assert!(std::env::var_os(variable).is_none_or(|value| value != "required"), "{variable}=required: {reason}");
+    skip(reason);
+}
+
+/// Starts the running test again in a process of its own, after the shell command `setup`. Only that one calls `test`.
+#[track_caller]
+pub fn in_own_process(setup: &str, test: fn()) {
+    if std::env::var_os(ALONE).is_some() {
+        return test();
+    }
+    assert_passed(&run_again(setup).unwrap_or_else(|error| panic!("the test does not start again: {error}")));
+}
+
+fn run_again(setup: &str) -> io::Result<Output> {
+    let mut command = Command::new("sh");
+    command.args(["-ec", &format!("{setup}\nexec \"$0\" \"$@\"")]).arg(std::env::current_exe()?);
+    command.args(["--exact", &test_name(), "--include-ignored"]).env(ALONE, "1").output()
+}
+
+/// Checks the output of a test program. Its exit status is not enough: a filter that matches no test also succeeds.
+#[track_caller]
+pub fn assert_passed(output: &Output) {
+    let [out, err] = [&output.stdout, &output.stderr].map(|bytes| String::from_utf8_lossy(bytes));
+    assert!(output.status.success() && out.contains(" passed;") && !out.contains(" 0 passed;"), "{out}{err}");
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_skip_is_visible_and_can_be_forbidden() {
+        if std::env::var_os(ALONE).is_some() {
+            return skip_unless_required("TOOL", "no\ntool");
+        }
+        let skipped = run_again("unset MILLRACE_SKIP TOOL; export RUST_TEST_THREADS=1").unwrap();
+        assert_passed(&skipped);
+        assert_eq!(skipped.stderr, b"\nskipped: harness::tests::a_skip_is_visible_and_can_be_forbidden: no tool\n");
+        for setup in ["export MILLRACE_SKIP=never", "export MILLRACE_SKIP= TOOL=required"] {
+            assert!(!run_again(setup).unwrap().status.success(), "{setup}");
+        }
+    }
+}

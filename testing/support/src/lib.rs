@@ -1,0 +1,9 @@
+//! Helpers for the tests of every layer. The crate depends only on `millrace-types`, so that the cores can use it.
+
+#![forbid(unsafe_code)]
+
+mod dice;
+mod harness;
+
+pub use dice::Dice;
+pub use harness::{assert_passed, in_own_process, skip, skip_unless_required, test_name};
