@@ -1,5 +1,5 @@
 //! Test helpers: the kit, and those that need the broker's own crates or serve only these tests.
-#![allow(dead_code, unreachable_pub, reason = "each test file uses a part of it")]
+#![allow(unreachable_pub, reason = "the module continues the kit's interface")]
 
 pub mod numbers;
 pub mod peer_port;

@@ -183,7 +183,8 @@ fn every_key_answers_users_with_few_rights_as_kafka_does() {
         let (plain, sasl) = addresses.split_once(',').expect("two addresses");
         let lines = ask(plain.parse().expect("an address"), sasl.parse().expect("an address"));
         let path = Path::new(TABLES).join("kafka.txt");
-        return std::fs::write(path, format!("{HEAD}\n{}\n", lines.join("\n"))).expect("the table is written");
+        std::fs::write(path, format!("{HEAD}\n{}\n", lines.join("\n"))).expect("the table is written");
+        return millrace_support::skip("it has only recorded the answers of Kafka");
     }
     let directory = tempfile::tempdir().expect("a directory");
     let (_broker, plain, sasl) = start(directory.path());

@@ -185,10 +185,11 @@ mod tests {
         let folder = tempfile::tempdir().expect("a directory");
         let root = folder.path().join("a");
         start(&root);
-        if fs::metadata(&root).and_then(|root| root.created()).is_ok() {
-            shell(&root, "tar -cf ../backup qstate && rm -r qstate && tar -xf ../backup");
-            assert_eq!(start(&root).0, Some(Evidence::Copied));
+        if fs::metadata(&root).and_then(|root| root.created()).is_err() {
+            return millrace_support::skip("the filesystem has no times of creation");
         }
+        shell(&root, "tar -cf ../backup qstate && rm -r qstate && tar -xf ../backup");
+        assert_eq!(start(&root).0, Some(Evidence::Copied));
     }
 
     #[test]

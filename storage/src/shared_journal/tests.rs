@@ -1,4 +1,4 @@
-//! Tests of single rules. `storage/tests/crash/` mixes the journal with all other work on a log.
+//! Tests of single rules. `storage/tests/storage/crash/` mixes the journal with all other work on a log.
 
 use std::path::{Path, PathBuf};
 use std::sync::atomic::AtomicBool;

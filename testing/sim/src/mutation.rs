@@ -263,7 +263,7 @@ mod table {
         REPLICA.iter().chain(MEMBERS).chain(adoption::REPLICA).copied()
     }
 
-    /// The mutations of the metadata store and the group coordinators.
+    /// The mutations of the metadata core and the group coordinators.
     pub(super) fn node() -> impl Iterator<Item = (Node, Catcher)> {
         GROUPS.iter().chain(TARGETS).chain(security::NODE).chain(adoption::NODE).copied()
     }
@@ -272,7 +272,7 @@ mod table {
     const GROUPS: &[(Node, Catcher)] =
         &[(Node::AnswerMetadataBeforeDurable, Simulator), (Node::AnswerGroupBeforeCommit, Simulator)];
 
-    /// Mutations of the messages by which the metadata store tells a replica its intended voters, or tells it to
+    /// Mutations of the messages by which the metadata core tells a replica its intended voters, or tells it to
     /// retire.
     const TARGETS: &[(Node, Catcher)] = &[
         (Node::TargetOfFirstDirectories, DIRECTORIES),
@@ -312,45 +312,60 @@ mod table {
 
     const DISKS: Catcher = Test("core/replica/src/tests/stall.rs: a_broken_rule_of_full_and_hung_disks_is_noticed");
     const MOVES: Catcher = Test("core/replica/src/tests/moving.rs: broken_rules_of_moves_are_noticed");
-    const RETIREMENT: Catcher = Test("core/node/src/metadata_store/tests/cluster/moving.rs: the tests of retirement");
+    const RETIREMENT: Catcher = Test("core/node/src/metadata_core/tests/cluster/moving.rs: the tests of retirement");
 
     const DIRECTORIES: Catcher =
-        Test("core/node/src/metadata_store/tests/cluster.rs: a_broken_rule_of_targets_is_noticed");
+        Test("core/node/src/metadata_core/tests/cluster.rs: a_broken_rule_of_targets_is_noticed");
     const STEPS: Catcher = Test("core/replica/src/members.rs: a_broken_rule_of_members_is_noticed");
     const RESTORED: Catcher = Test("core/replica/src/tests/restored.rs: a_broken_rule_of_restored_replicas_is_noticed");
     const COMMITTED: Catcher =
         Test("storage/src/log/tests/set_aside.rs: a_broken_rule_of_committed_records_is_noticed");
     const JOURNAL: Catcher =
         Test("storage/src/shared_journal/tests.rs: a_broken_rule_of_the_shared_journal_is_noticed");
-    const JOURNAL_CRASHES: Catcher = Test("storage/tests/crash/main.rs: a_broken_rule_of_the_shared_journal_is_caught");
+    const JOURNAL_CRASHES: Catcher =
+        Test("storage/tests/storage/crash/mod.rs: a_broken_rule_of_the_shared_journal_is_caught");
     const WITNESSES: Catcher = Test("core/replica/src/witness/tests.rs: a_broken_rule_of_witnesses_is_noticed");
 
     const SESSIONS: Catcher = Test("core/cluster/src/sessions/peer/tests/seeds.rs: every_broken_rule_is_noticed");
 
     pub(super) const STORAGE: &[(Storage, Catcher)] = &[
-        (Storage::NoDurableTruncation, Test("storage/tests/crash/main.rs: a_truncation_that_is_not_durable_is_caught")),
+        (
+            Storage::NoDurableTruncation,
+            Test("storage/tests/storage/crash/mod.rs: a_truncation_that_is_not_durable_is_caught"),
+        ),
         (
             Storage::ForgetTruncation,
             Test("storage/src/log/truncate/tests.rs: a_truncation_that_a_start_forgets_is_noticed"),
         ),
-        (Storage::TruncateWithoutZeroing, Test("storage/tests/crash/main.rs: a_truncation_without_zeroing_is_caught")),
+        (
+            Storage::TruncateWithoutZeroing,
+            Test("storage/tests/storage/crash/mod.rs: a_truncation_without_zeroing_is_caught"),
+        ),
         (
             Storage::RestoredReplicasCount,
             Test("storage/src/layout/restored.rs: restored_replicas_that_count_are_noticed"),
         ),
         (Storage::NoFdatasyncAfterScan, Simulator),
         (Storage::NoTruncRecord, Simulator),
-        (Storage::AcceptDecreasingEpoch, Test("storage/tests/crash/main.rs: a_falling_epoch_is_caught")),
+        (Storage::AcceptDecreasingEpoch, Test("storage/tests/storage/crash/mod.rs: a_falling_epoch_is_caught")),
         (
             Storage::AcceptAnyEpoch,
             Test("storage/src/recovery/scan.rs: every_flipped_bit_behind_the_trusted_part_is_noticed"),
         ),
         (Storage::SkipChecksum, Simulator),
-        (Storage::SkipOffsetCheck, Test("storage/tests/crash/main.rs: an_offset_that_is_not_compared_is_caught")),
-        (Storage::RetryFailedFlush, Test("storage/tests/crash/main.rs: a_failed_flush_that_is_retried_is_caught")),
+        (
+            Storage::SkipOffsetCheck,
+            Test("storage/tests/storage/crash/mod.rs: an_offset_that_is_not_compared_is_caught"),
+        ),
+        (
+            Storage::RetryFailedFlush,
+            Test("storage/tests/storage/crash/mod.rs: a_failed_flush_that_is_retried_is_caught"),
+        ),
         (
             Storage::TrustSuspect,
-            Test("storage/tests/crash/main.rs: a_start_that_trusts_the_page_cache_after_a_failed_flush_is_caught"),
+            Test(
+                "storage/tests/storage/crash/mod.rs: a_start_that_trusts_the_page_cache_after_a_failed_flush_is_caught",
+            ),
         ),
         (
             Storage::TrustFlushedNote,
@@ -383,7 +398,7 @@ mod table {
         (Storage::NoDirectorySync, Simulator),
         (
             Storage::KeepSnapshotsAboveTruncation,
-            Test("storage/tests/crash/main.rs: a_producer_snapshot_above_a_truncation_is_caught"),
+            Test("storage/tests/storage/crash/mod.rs: a_producer_snapshot_above_a_truncation_is_caught"),
         ),
         (
             Storage::JournalTailNotZeroed,

@@ -34,7 +34,7 @@ impl Folder {
     /// Creates a folder with the CA `ca` and its certificate `usual`, and runs `script` there.
     fn with(script: &str) -> Option<Self> {
         if Command::new("openssl").arg("version").output().is_err() {
-            eprintln!("skipped: the command `openssl` is not installed");
+            millrace_support::skip("the command `openssl` is not installed");
             return None;
         }
         let folder = Self(tempfile::tempdir().unwrap());

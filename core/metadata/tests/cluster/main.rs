@@ -1,5 +1,5 @@
 //! Tests clusters of real metadata logs on a simulated network and simulated journals. The tests use seeded random
-//! faults, scripted scenarios (stories), and deliberately broken rules.
+//! faults, scripted scenarios (stories), and deliberately broken rules. `random_commands` tests the image alone.
 //!
 //! | command | runs |
 //! | --- | --- |
@@ -9,12 +9,12 @@
 
 #![allow(clippy::unwrap_used, clippy::expect_used)]
 
-mod dice;
 mod faults;
 mod history;
 mod host;
 mod mutations;
 mod plan;
+mod random_commands;
 mod seeds;
 mod stories;
 mod world;

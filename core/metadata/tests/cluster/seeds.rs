@@ -2,6 +2,8 @@
 
 use std::collections::BTreeSet;
 
+use millrace_support::skip;
+
 use crate::plan::{Plan, Profile};
 use crate::world::{Violated, World};
 
@@ -94,7 +96,7 @@ fn seeds_reach_every_interesting_case() {
 #[test]
 #[ignore = "a tool"]
 fn print_trace() {
-    let Some(name) = crate::setting("MILLRACE_PROFILE") else { return };
+    let Some(name) = crate::setting("MILLRACE_PROFILE") else { return skip("MILLRACE_PROFILE is not set") };
     let profile = Profile::ALL.into_iter().find(|profile| format!("{profile:?}") == name).expect("a profile");
     let wanted = crate::setting("MILLRACE_MUTATION");
     let all = millrace_metadata::mutation::Mutation::LOG;

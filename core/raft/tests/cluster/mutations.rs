@@ -1,6 +1,7 @@
 //! Enables each mutation in turn. A seeded run or a golden script must detect it.
 
 use millrace_raft::mutation::Mutation;
+use millrace_support::skip;
 
 use crate::golden;
 use crate::plan::Profile;
@@ -189,14 +190,14 @@ fn seeds_notice_their_mutations() {
 #[test]
 #[ignore = "a tool"]
 fn print_trace() {
-    let Some(name) = crate::setting("MILLRACE_MUTATION") else { return };
+    let Some(name) = crate::setting("MILLRACE_MUTATION") else { return skip("MILLRACE_MUTATION is not set") };
     let (mutation, finder) = TABLE.iter().find(|row| format!("{:?}", row.0) == name).expect("a mutation");
     let profile = match finder {
         Seeds(profile) => profile,
         Story => panic!("run `cargo test -p millrace-raft --lib`"),
         Script(name) => panic!("{}", golden::run(&script(name), Some(*mutation))),
     };
-    let Some(seed) = crate::setting("MILLRACE_SEEDS") else { return };
+    let Some(seed) = crate::setting("MILLRACE_SEEDS") else { return skip("MILLRACE_SEEDS is not set") };
     let lines = seeds::trace(seed.parse().unwrap(), *profile, *mutation);
     panic!("{}", lines.join("\n"));
 }

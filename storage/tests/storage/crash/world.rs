@@ -12,9 +12,9 @@ use millrace_storage::{
 use millrace_types::{Instant, Now, Offset, TopicId, TopicPartition};
 use uuid::Uuid;
 
-use crate::batches::{Shape, produced, stored};
-use crate::model::Model;
-use crate::wal_model::WalModel;
+use super::batches::{Shape, produced, stored};
+use super::model::Model;
+use super::wal_model::WalModel;
 
 /// Deliberate bugs in the test's model of the write-ahead log. A test switches them on to show that it notices them.
 #[derive(Debug, Default, Clone, Copy)]

@@ -2,12 +2,11 @@
 //!
 //! A load from memory returns no error. Without the signal handler the operator would see only "Bus error".
 
-#![allow(clippy::unwrap_used)]
-
 use std::path::Path;
 use std::process::Command;
 
 use millrace_storage::{Disk, RealDisk, mapped_count};
+use millrace_support::{in_own_process, skip};
 
 const ROOT: &str = "MILLRACE_READ_FAULT_ROOT";
 const NAME: &str = "00000000000000000042.log";
@@ -16,7 +15,7 @@ const NAME: &str = "00000000000000000042.log";
 #[test]
 #[ignore = "ends its process; started by the test that expects it to"]
 fn child_reads_a_page_of_a_truncated_file() {
-    let Some(root) = std::env::var_os(ROOT) else { return };
+    let Some(root) = std::env::var_os(ROOT) else { return skip("only another test starts it") };
     let disk = RealDisk::open(Path::new(&root)).unwrap();
     let other = disk.create(Path::new("other"), 8192, 8192).unwrap();
     let file = disk.create(Path::new(NAME), 8192, 8192).unwrap();
@@ -30,7 +29,7 @@ fn child_reads_a_page_of_a_truncated_file() {
 fn a_read_fault_names_the_file_and_ends_the_process() {
     let root = tempfile::tempdir().unwrap();
     let output = Command::new(std::env::current_exe().unwrap())
-        .args(["--exact", "child_reads_a_page_of_a_truncated_file", "--ignored", "--nocapture"])
+        .args(["--exact", "read_fault::child_reads_a_page_of_a_truncated_file", "--ignored", "--nocapture"])
         .env(ROOT, root.path())
         .output()
         .unwrap();
@@ -41,6 +40,11 @@ fn a_read_fault_names_the_file_and_ends_the_process() {
 
 #[test]
 fn mappings_are_counted_and_released() {
+    // The count covers the whole process.
+    in_own_process("", count_mappings);
+}
+
+fn count_mappings() {
     let root = tempfile::tempdir().unwrap();
     let disk = RealDisk::open(root.path()).unwrap();
     let before = mapped_count();

@@ -6,7 +6,7 @@ use bytes::{Bytes, BytesMut};
 use millrace_storage::{Known, Log};
 use millrace_types::{LeaderEpoch, Offset};
 
-use crate::batches::Stored;
+use super::batches::Stored;
 
 /// The expected contents of the log.
 #[derive(Debug, Default, Clone)]

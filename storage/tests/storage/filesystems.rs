@@ -6,7 +6,7 @@
 
 use std::io::Write;
 use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::process::{Command, Output};
 use std::sync::{Arc, mpsc};
 
 use millrace_protocol::{BatchBuilder, BatchLimits, Codec, ValidBatches};
@@ -14,6 +14,7 @@ use millrace_storage::partition_dir;
 use millrace_storage::wal::{NewStart, Wal};
 use millrace_storage::{Disk, DiskError, FaultPlan, FileRef, FlushJob, FlushWork, JournalOptions, RealDisk, SimDisk};
 use millrace_storage::{Known, Log, LogConfig, SharedJournal, SharedJournalOptions, StorageOptions, StorageThreads};
+use millrace_support::{assert_passed, skip, skip_unless_required};
 use millrace_types::{DirectoryId, Instant, Now, TopicId, TopicPartition};
 use uuid::Uuid;
 
@@ -45,12 +46,18 @@ fn overlayfs_keeps_the_contract() {
 /// Runs the tests of the real disk, and those of the device. The latter need blocks that were never written, so each
 /// gets a new filesystem. `then` sets the directory for their files.
 fn run_on(mkfs: &str, then: &str) {
-    for tests in ["real:: all_disks", "--ignored child_"] {
-        run_once(mkfs, then, tests);
+    for tests in ["disk_contract::real:: disk_contract::all_disks", "--ignored filesystems::child_"] {
+        match run_once(mkfs, then, tests) {
+            Ok(ran) if ran.stdout.windows(8).any(|text| text == b"running ") => assert_passed(&ran),
+            failed => {
+                let reason = format!("`{mkfs}` cannot be mounted here: {failed:?}");
+                return skip_unless_required("MILLRACE_FILESYSTEMS", &reason);
+            }
+        }
     }
 }
 
-fn run_once(mkfs: &str, then: &str, tests: &str) {
+fn run_once(mkfs: &str, then: &str, tests: &str) -> std::io::Result<Output> {
     let script = format!(
         "mkdir backing device && mount -t tmpfs -o size=128m tmpfs backing && truncate -s 320M backing/image && \
          {mkfs} backing/image && mount -o loop backing/image device && {then} && \
@@ -60,21 +67,13 @@ fn run_once(mkfs: &str, then: &str, tests: &str) {
     let mut command = Command::new("unshare");
     command.args(["--mount", "sh", "-c", &script]).arg(std::env::current_exe().unwrap());
     command.current_dir(place.path()).env(PLACE, place.path()).env("CARGO_MANIFEST_DIR", env!("CARGO_MANIFEST_DIR"));
-    let output = command.output();
-    let Some(ran) = output.as_ref().ok().filter(|output| output.stdout.windows(8).any(|text| text == b"running "))
-    else {
-        let required = std::env::var("MILLRACE_FILESYSTEMS").is_ok_and(|value| value == "required");
-        assert!(!required, "`{mkfs}` cannot be mounted here: {output:?}");
-        return eprintln!("SKIPPED: `{mkfs}` cannot be mounted here: {output:?}");
-    };
-    let [out, err] = [&ran.stdout, &ran.stderr].map(|bytes| String::from_utf8_lossy(bytes));
-    assert!(ran.status.success(), "{out}{err}");
+    command.output()
 }
 
 #[test]
 #[ignore = "needs a filesystem of its own; started by the tests above"]
 fn child_finds_that_flushes_reach_the_device() {
-    let Some(place) = std::env::var_os(PLACE).map(PathBuf::from) else { return };
+    let Some(place) = std::env::var_os(PLACE).map(PathBuf::from) else { return skip("only other tests start it") };
     let disk = RealDisk::open(&std::env::temp_dir()).unwrap();
     disk.set_open_files(0);
     let create = |number: usize| {

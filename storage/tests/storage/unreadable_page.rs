@@ -1,7 +1,5 @@
 //! An unreadable page is treated as corruption and repaired, instead of crashing the process.
 
-#![allow(clippy::unwrap_used, clippy::expect_used)]
-
 use std::path::Path;
 use std::sync::Arc;
 

@@ -3,20 +3,17 @@
 //! There may be more logs with unflushed records than descriptors. If connections use up all descriptors, a log loses
 //! nothing: it still flushes, and rejects only appends that need another file.
 
-#![allow(clippy::unwrap_used)]
-
 use std::path::Path;
-use std::process::Command;
 use std::sync::Arc;
 
 use millrace_protocol::ValidBatches;
 use millrace_protocol::{BatchBuilder, BatchLimits, Codec};
 use millrace_storage::Appended;
 use millrace_storage::{AppendError, Disk, Known, Log, LogConfig, RealDisk};
+use millrace_support::in_own_process;
 use millrace_types::{Instant, Now, TopicId, TopicPartition};
 use uuid::Uuid;
 
-const ROOT: &str = "MILLRACE_DESCRIPTORS_ROOT";
 const WALL: i64 = 1_700_000_000_000;
 const NOW: Now = Now { instant: Instant::from_micros(0), wall: WALL };
 
@@ -37,12 +34,9 @@ fn flush(log: &mut Log) {
     log.flushed(work.upto);
 }
 
-/// Runs in its own process with few descriptors, started by the test below.
-#[test]
-#[ignore = "needs a process of its own; started by the test below"]
-fn child_uses_up_its_descriptors() {
-    let Some(root) = std::env::var_os(ROOT) else { return };
-    let disk: Arc<dyn Disk> = Arc::new(RealDisk::open(Path::new(&root)).unwrap());
+fn uses_up_its_descriptors() {
+    let root = tempfile::tempdir().unwrap();
+    let disk: Arc<dyn Disk> = Arc::new(RealDisk::open(root.path()).unwrap());
     let mut log = open(&disk, 0, &LogConfig { segment_bytes: 4000, ..LogConfig::default() });
     let mut others = Vec::new();
     while let Ok(file) = std::fs::File::open("/dev/null") {
@@ -66,12 +60,9 @@ fn child_uses_up_its_descriptors() {
     }
 }
 
-/// Runs in its own process with few descriptors, started by the test below.
-#[test]
-#[ignore = "needs a process of its own; started by the test below"]
-fn child_writes_more_logs_than_it_has_descriptors() {
-    let Some(root) = std::env::var_os(ROOT) else { return };
-    let disk: Arc<dyn Disk> = Arc::new(RealDisk::open(Path::new(&root)).unwrap());
+fn writes_more_logs_than_it_has_descriptors() {
+    let root = tempfile::tempdir().unwrap();
+    let disk: Arc<dyn Disk> = Arc::new(RealDisk::open(root.path()).unwrap());
     let config = LogConfig::default();
     let mut logs: Vec<Log> = (0..150).map(|number| open(&disk, number, &config)).collect();
     for offset in 0..3 {
@@ -90,24 +81,12 @@ fn child_writes_more_logs_than_it_has_descriptors() {
     }
 }
 
-fn run_with_few(test: &str) {
-    let root = tempfile::tempdir().unwrap();
-    let output = Command::new("sh")
-        .args(["-c", "ulimit -n 64 && exec \"$0\" \"$@\""])
-        .arg(std::env::current_exe().unwrap())
-        .args(["--exact", test, "--ignored", "--nocapture"])
-        .env(ROOT, root.path())
-        .output()
-        .unwrap();
-    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
-}
-
 #[test]
 fn a_log_stays_open_without_free_descriptors() {
-    run_with_few("child_uses_up_its_descriptors");
+    in_own_process("ulimit -n 64", uses_up_its_descriptors);
 }
 
 #[test]
 fn logs_with_unflushed_records_share_the_descriptors() {
-    run_with_few("child_writes_more_logs_than_it_has_descriptors");
+    in_own_process("ulimit -n 64", writes_more_logs_than_it_has_descriptors);
 }

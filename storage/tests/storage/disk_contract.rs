@@ -1,9 +1,5 @@
 //! Contract tests that every implementation of `Disk` passes: the real disk, the simulated disk, and the overlay.
 
-#![allow(clippy::unwrap_used, clippy::expect_used)]
-
-mod filesystems;
-
 use std::path::Path;
 use std::sync::Arc;
 

@@ -1,9 +1,7 @@
-//! Tests of the clients against a running cluster of Apache Kafka or Millrace, whose addresses are in
-//! `MILLRACE_KAFKA_BOOTSTRAP`.
-//!
-//! Without that variable, each test prints that it is skipped.
+//! Tests of the clients that hold for any Kafka cluster. Each starts a Millrace broker, unless
+//! `MILLRACE_KAFKA_BOOTSTRAP` has the addresses of a running cluster.
 
-#![allow(clippy::unwrap_used, clippy::expect_used)]
+#![allow(clippy::unwrap_used)]
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
@@ -16,14 +14,16 @@ use millrace_client::{
 };
 use millrace_client::{GroupProtocol, Isolation, KeyUpdate, LatestValues, TransactionConfig, TransactionalProducer};
 
-/// Returns the bootstrap addresses and a fresh topic name, or `None` if no test cluster is configured.
-fn cluster(test: &str) -> Option<(String, String)> {
-    let Ok(bootstrap) = std::env::var("MILLRACE_KAFKA_BOOTSTRAP") else {
-        println!("skipped: MILLRACE_KAFKA_BOOTSTRAP is not set");
-        return None;
-    };
-    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_micros();
-    Some((bootstrap, format!("{test}-{now}")))
+use crate::common::cluster::Cluster;
+
+/// Returns the bootstrap addresses, a fresh topic name, and the broker if the test has its own.
+fn cluster(test: &str) -> (String, String, Option<Cluster>) {
+    let topic = format!("{test}-{}", SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_micros());
+    if let Ok(bootstrap) = std::env::var("MILLRACE_KAFKA_BOOTSTRAP") {
+        return (bootstrap, topic, None);
+    }
+    let own = Cluster::start(1, &[], &["group.initial.rebalance.delay.ms=0"]);
+    (own.bootstrap(), topic, Some(own))
 }
 
 async fn within<T>(future: impl Future<Output = T>) -> T {
@@ -63,7 +63,7 @@ async fn receive(consumer: &Consumer, count: usize) -> BTreeSet<String> {
 
 #[tokio::test]
 async fn records_are_read_with_every_codec_and_acks() {
-    let Some((bootstrap, topic)) = cluster("codecs") else { return };
+    let (bootstrap, topic, _own) = cluster("codecs");
     within(async {
         create(&bootstrap, &topic, 3).await;
         let mut sent = BTreeSet::new();
@@ -96,7 +96,7 @@ async fn records_are_read_with_every_codec_and_acks() {
 
 #[tokio::test]
 async fn two_members_share_a_topic_with_each_assignor() {
-    let Some((bootstrap, topic)) = cluster("groups") else { return };
+    let (bootstrap, topic, _own) = cluster("groups");
     within(async {
         create(&bootstrap, &topic, 4).await;
         let producer = Producer::connect(ProducerConfig::new(&bootstrap)).await.unwrap();
@@ -131,7 +131,7 @@ async fn two_members_share_a_topic_with_each_assignor() {
 
 #[tokio::test]
 async fn topics_are_created_changed_and_deleted() {
-    let Some((bootstrap, topic)) = cluster("admin") else { return };
+    let (bootstrap, topic, _own) = cluster("admin");
     within(async {
         let admin = create(&bootstrap, &topic, 2).await;
         let again = admin.create_topics(&[NewTopic::new(topic.as_str(), 2)], false).await.unwrap();
@@ -157,7 +157,7 @@ async fn topics_are_created_changed_and_deleted() {
 
 #[tokio::test]
 async fn offsets_are_looked_up_committed_and_deleted() {
-    let Some((bootstrap, topic)) = cluster("offsets") else { return };
+    let (bootstrap, topic, _own) = cluster("offsets");
     within(async {
         let admin = create(&bootstrap, &topic, 1).await;
         let producer = Producer::connect(ProducerConfig::new(&bootstrap)).await.unwrap();
@@ -217,7 +217,7 @@ fn reader(bootstrap: &str, group: &str) -> ConsumerConfig {
 #[tokio::test]
 async fn transactions_commit_abort_and_fence_in_both_versions() {
     for (force_v1, protocol) in [(true, GroupProtocol::Classic), (false, GroupProtocol::consumer())] {
-        let Some((bootstrap, topic)) = cluster("transactions") else { return };
+        let (bootstrap, topic, _own) = cluster("transactions");
         within(async {
             create(&bootstrap, &topic, 1).await;
             let mut old = transactional(&bootstrap, &topic, force_v1).await;
@@ -248,7 +248,7 @@ async fn transactions_commit_abort_and_fence_in_both_versions() {
 
 #[tokio::test]
 async fn members_of_the_consumer_protocol_share_the_topics_of_a_pattern() {
-    let Some((bootstrap, topic)) = cluster("pattern") else { return };
+    let (bootstrap, topic, _own) = cluster("pattern");
     within(async {
         create(&bootstrap, &topic, 4).await;
         let producer = Producer::connect(ProducerConfig::new(&bootstrap)).await.unwrap();
@@ -276,7 +276,7 @@ async fn members_of_the_consumer_protocol_share_the_topics_of_a_pattern() {
 
 #[tokio::test]
 async fn the_latest_values_come_once_and_changes_follow() {
-    let Some((bootstrap, topic)) = cluster("latest") else { return };
+    let (bootstrap, topic, _own) = cluster("latest");
     within(async {
         create(&bootstrap, &topic, 3).await;
         let mut producer = transactional(&bootstrap, &topic, false).await;

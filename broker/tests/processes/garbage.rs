@@ -1,17 +1,14 @@
 //! Tests that when a client sends garbage, the broker closes that connection and nothing else is affected.
 
-#![allow(clippy::expect_used, reason = "a test ends where an expectation fails")]
-
-mod common;
-
 use bytes::{Buf, BufMut};
-use common::{Broker, Client, fetch_request, until};
 use kafka_protocol::messages::FetchRequest;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use std::io::Write;
 use std::net::{Shutdown, TcpStream};
 use std::time::Duration;
 use tempfile::tempdir;
+
+use crate::common::{self, Broker, Client, fetch_request, until};
 
 /// The most memory that the broker may use, in bytes.
 const MEMORY: u64 = 300 << 20;
@@ -32,8 +29,8 @@ fn invalid_bytes_close_only_their_connection() {
         client.stream.write_all(&bytes).expect("sent");
         assert!(client.is_closed(), "{bytes:?}");
     }
-    let mut dice = common::Dice::new(1, 0);
-    let mut byte = || dice.bits().to_be_bytes()[0];
+    let mut dice = millrace_support::Dice::xorshift(1, 0);
+    let mut byte = || dice.number().to_be_bytes()[0];
     for _ in 0..200 {
         let mut client = broker.connect();
         let length = usize::from(byte()) * 4 + 1;
@@ -179,6 +176,11 @@ fn a_fetch_with_extreme_limits_is_answered() {
 
 #[test]
 fn thousands_of_half_open_connections_leave_room_for_others() {
+    // The connections may take nearly all descriptors of their process.
+    millrace_support::in_own_process("", open_thousands_by_half);
+}
+
+fn open_thousands_by_half() {
     const WANTED: u64 = 10_000;
     let limit = getrlimit(Resource::Nofile);
     // Raise the limit on open files: each connection takes one descriptor here and one in the broker, which inherits

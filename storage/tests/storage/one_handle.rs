@@ -3,8 +3,6 @@
 //! Each handle remembers the file's length. A handle that fails to grow the file truncates it back to that length. With
 //! two handles, this could remove acknowledged records that were appended through the other one.
 
-#![allow(clippy::unwrap_used, clippy::expect_used)]
-
 use std::path::Path;
 use std::sync::Arc;
 

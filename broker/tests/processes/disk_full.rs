@@ -4,17 +4,12 @@
 //! disappears with the process. Without permission to do so, the test is skipped, unless `MILLRACE_DISK_FULL` is
 //! `required`. Alternatively, set `MILLRACE_DISK_FULL_DIR` to a directory on a small filesystem (64 to 256 MiB).
 
-#![allow(clippy::expect_used, reason = "a test ends where an expectation fails")]
-
-mod common;
-
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use common::{Broker, Client, text, until};
 use kafka_protocol::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
 use kafka_protocol::messages::delete_topics_request::DeleteTopicState;
 use kafka_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
@@ -27,6 +22,9 @@ use kafka_protocol::messages::{
     IncrementalAlterConfigsRequest, JoinGroupRequest, ListGroupsRequest, MetadataRequest, OffsetCommitRequest,
     OffsetFetchRequest, SyncGroupRequest, TopicName,
 };
+use millrace_support::{assert_passed, skip_unless_required, test_name};
+
+use crate::common::{self, Broker, Client, text, until};
 
 const NONE: i16 = 0;
 const NOT_COORDINATOR: i16 = 16;
@@ -369,7 +367,7 @@ fn scenario(root: &Path) {
 const DIRECTORY: &str = "MILLRACE_DISK_FULL_DIR";
 
 /// Runs the scenario on a filesystem that the shell command `mount` mounts at `$DIR`.
-fn on_filesystem(test: &str, unshare: &[&str], mount: &str) {
+fn on_filesystem(unshare: &[&str], mount: &str) {
     if let Some(root) = std::env::var_os(DIRECTORY) {
         let root = tempfile::tempdir_in(root).expect("a directory on the small filesystem");
         return scenario(root.path());
@@ -384,20 +382,18 @@ fn on_filesystem(test: &str, unshare: &[&str], mount: &str) {
     };
     let mounted = namespace(mount).output();
     if !mounted.as_ref().is_ok_and(|output| output.status.success()) {
-        let required = std::env::var("MILLRACE_DISK_FULL").is_ok_and(|value| value == "required");
-        assert!(!required, "no filesystem can be mounted here: {mounted:?}");
-        return eprintln!("SKIPPED: {test}: no filesystem can be mounted here ({mounted:?}); see {DIRECTORY}");
+        let reason = format!("no filesystem can be mounted here ({mounted:?}); see {DIRECTORY}");
+        return skip_unless_required("MILLRACE_DISK_FULL", &reason);
     }
     let itself = std::env::current_exe().expect("this program");
     let mut command = namespace(&format!("{mount} && exec \"$@\""));
-    command.arg(itself).args([test, "--exact", "--include-ignored", "--nocapture"]);
-    let status = command.status().expect("it starts");
-    assert!(status.success(), "{test} in its namespace: {status}");
+    command.arg(itself).args([&test_name(), "--exact", "--include-ignored"]);
+    assert_passed(&command.output().expect("it starts"));
 }
 
 #[test]
 fn on_tmpfs() {
-    on_filesystem("on_tmpfs", &["--user", "--map-root-user", "--mount"], "mount -t tmpfs -o size=64m tmpfs \"$DIR\"");
+    on_filesystem(&["--user", "--map-root-user", "--mount"], "mount -t tmpfs -o size=64m tmpfs \"$DIR\"");
 }
 
 /// Runs the full-disk scenario on ext4, whose delayed allocation, unwritten extents and journal affect when writes
@@ -407,5 +403,5 @@ fn on_tmpfs() {
 fn on_ext4() {
     let mount = "truncate -s 128M \"$DIR.image\" && mkfs.ext4 -q \"$DIR.image\" && \
                  mount -o loop \"$DIR.image\" \"$DIR\" && rm \"$DIR.image\"";
-    on_filesystem("on_ext4", &["--mount"], mount);
+    on_filesystem(&["--mount"], mount);
 }
