@@ -12,8 +12,6 @@
 //! This program writes a record to the topic `greetings` and reads it. It needs a broker on port 9092 of this machine.
 //!
 //! ```
-//! # #[path = "../tests/fake/mod.rs"]
-//! # mod fake;
 //! use std::time::Duration;
 //!
 //! use millrace_client::{Consumer, ConsumerConfig, OffsetReset, Producer, ProducerConfig, ProducerRecord};
@@ -21,7 +19,7 @@
 //! #[tokio::main]
 //! async fn main() -> millrace_client::Result<()> {
 //!     let address = "127.0.0.1:9092";
-//!     # let broker = fake::Broker::start().await;
+//!     # let broker = millrace_fake::Server::start();
 //!     # let address = &broker.bootstrap();
 //!
 //!     let producer = Producer::connect(ProducerConfig::new(address)).await?;

@@ -1,12 +1,10 @@
 //! Complete runs against an in-memory broker.
 
-use std::sync::atomic::Ordering;
-
 use clap::Parser;
 
 use super::*;
 use crate::cli::{Cli, Command};
-use crate::testing::FakeBroker;
+use crate::testing::fake_broker;
 
 fn single(address: &str, line: &str) -> Single {
     let (verb, options) = line.split_once(' ').unwrap();
@@ -23,9 +21,9 @@ fn run_against(address: &str, line: &str) -> Result<RunResult, BenchError> {
 }
 
 fn fresh(line: &str) -> RunResult {
-    let (broker, address) = FakeBroker::start();
+    let (broker, address) = fake_broker();
     let result = run_against(&address, line).unwrap();
-    assert_eq!(broker.topics(), (1, 1), "the topic is created and deleted");
+    assert_eq!(broker.with(|kafka| kafka.topic_changes), (1, 1), "the topic is created and deleted");
     assert_eq!(result.errors, BTreeMap::new());
     result
 }
@@ -48,10 +46,14 @@ fn a_paced_run_keeps_its_rate() {
 
 #[test]
 fn a_request_carries_several_partitions_in_turn() {
-    let (broker, address) = FakeBroker::start();
+    let (broker, address) = fake_broker();
     let line = "produce --rate 400 --batch-size 1 --partitions-per-request 2 --keep-topic";
     let result = run_against(&address, line).unwrap();
-    assert_eq!(broker.ends(), [67, 67, 66], "100 requests are due, with two records each");
+    assert_eq!(
+        broker.with(|kafka| kafka.ends(&kafka.topics[0].name)),
+        [67, 67, 66],
+        "100 requests are due, with two records each"
+    );
     assert_eq!(result.records, 2 * result.latencies.get("ack").map_or(0, |latency| latency.count));
 }
 
@@ -72,8 +74,8 @@ fn end_to_end_neither_loses_nor_duplicates_records() {
 
 #[test]
 fn errors_are_counted_by_name() {
-    let (broker, address) = FakeBroker::start();
-    broker.refuse_with.store(56, Ordering::SeqCst);
+    let (broker, address) = fake_broker();
+    broker.with(|kafka| kafka.produce_error = 56);
     let result = run_against(&address, "produce --in-flight 2").unwrap();
     assert_eq!(result.records, 0);
     assert_eq!(result.errors.keys().collect::<Vec<_>>(), ["KafkaStorageError"]);
@@ -81,9 +83,10 @@ fn errors_are_counted_by_name() {
 
 #[test]
 fn an_existing_topic_is_not_deleted() {
-    let (broker, address) = FakeBroker::start();
+    let (broker, address) = fake_broker();
     run_against(&address, "produce --keep-topic").unwrap();
-    assert_eq!(broker.topics(), (1, 0));
-    run_against(&address, "produce --topic topic").unwrap();
-    assert_eq!(broker.topics(), (1, 0));
+    assert_eq!(broker.with(|kafka| kafka.topic_changes), (1, 0));
+    let kept = broker.with(|kafka| kafka.topics[0].name.clone());
+    run_against(&address, &format!("produce --topic {kept}")).unwrap();
+    assert_eq!(broker.with(|kafka| kafka.topic_changes), (1, 0));
 }

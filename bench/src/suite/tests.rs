@@ -1,7 +1,5 @@
 //! The shapes, the figures and the reports of the suite.
 
-use std::sync::atomic::Ordering;
-
 use clap::Parser;
 use serde_json::{Value, json};
 
@@ -11,7 +9,7 @@ use crate::disk::DiskUse;
 use crate::load::Client;
 use crate::report::tests::sample;
 use crate::run::RunResult;
-use crate::testing::FakeBroker;
+use crate::testing::fake_broker;
 
 const LABEL: &str = "<script>\"&";
 
@@ -120,14 +118,14 @@ fn one_cluster_has_figures_without_ratios() {
 
 #[test]
 fn shapes_are_selected_and_skipped_and_a_fault_is_no_result() {
-    let ((first, a), (second, b)) = (FakeBroker::start(), FakeBroker::start());
-    second.refuse_with.store(56, Ordering::SeqCst);
+    let ((first, a), (second, b)) = (fake_broker(), fake_broker());
+    second.with(|kafka| kafka.produce_error = 56);
     let options = "--shape fetch,replicated-flush --reps 1 --warm-runs 0 --duration 0.01 --warm-up 0 --commit c -q";
     let results = measure(&parse(&format!("{b} {a} {options} --label-a x")).unwrap(), &|_| {}).unwrap();
     let [skipped, faulty] = results.shapes.as_slice() else { panic!("{:?}", results.shapes) };
     assert_eq!(skipped.skipped.as_deref(), Some("Skipped: it needs 3 brokers, and x has 1."));
     assert!(faulty.figures.is_empty() && faulty.faults[0].starts_with("x: filling"), "{faulty:?}");
-    assert_eq!((first.topics(), second.topics()), ((0, 0), (1, 1)));
+    assert_eq!((first.with(|kafka| kafka.topic_changes), second.with(|kafka| kafka.topic_changes)), ((0, 0), (1, 1)));
     assert!(page::render(&results).contains("fetch has no result"));
 
     let mut run = sample(1.0);

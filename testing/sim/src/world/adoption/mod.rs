@@ -24,12 +24,13 @@ use std::collections::BTreeMap;
 use std::rc::Weak;
 
 use millrace_node::Answer;
+use millrace_support::Dice;
 use millrace_types::{Offset, TopicPartition};
 
-pub(super) use self::script_front::{SCRIPT_HOME, SCRIPT_HOST};
+pub(super) use self::script::SCRIPT_HOST;
+pub(super) use self::script_front::SCRIPT_HOME;
 use self::tasks::{Promise, Tasks};
 use super::{MAX_EVENTS, Phase, World};
-use crate::dice::Dice;
 use crate::invariant::imported::Imports;
 use crate::invariant::mirrored::Mirrored;
 use crate::ledger::Ledger;

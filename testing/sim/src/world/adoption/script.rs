@@ -4,21 +4,23 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
-use kafka_protocol::messages::GroupId;
-use kafka_protocol::messages::offset_commit_request::OffsetCommitRequestPartition;
+use kafka_protocol::messages::ApiKey;
+use millrace_fake::{Kafka, Request, Topic};
 use millrace_metadata::adoption::Stop;
 use millrace_protocol::{BatchBuilder, Codec, marker_batch};
+use millrace_support::Dice;
 use millrace_types::{LeaderEpoch, Marker, Now, Offset, Producer, TransactionFlow, TransactionOutcome};
+use uuid::Uuid;
 
-use super::script_front::Request;
 use super::tasks::Owner;
-use crate::dice::Dice;
 use crate::ledger::{self, Entry, Kind, Ledger};
 use crate::observed::Part;
 use crate::options::{AdoptionOptions, Mishap, PAYMENTS, Source, TABLE};
 use crate::queue::Micros;
 use crate::world::World;
 
+/// The script's host name.
+pub(in crate::world) const SCRIPT_HOST: &str = "kafka";
 /// The transactional producer.
 const PRODUCER: Producer = Producer { id: 7, epoch: 0 };
 
@@ -26,13 +28,12 @@ const PRODUCER: Producer = Producer { id: 7, epoch: 0 };
 #[derive(Debug, Default)]
 pub(super) struct Script {
     pub(super) logs: BTreeMap<Part, Log>,
-    /// The offset of each group in the first partition of [`PAYMENTS`].
-    pub(super) offsets: BTreeMap<GroupId, OffsetCommitRequestPartition>,
-    /// The requests of each connection that wait for their response.
-    pub(super) requests: BTreeMap<u64, VecDeque<Request>>,
+    /// The broker that serves a copy of the logs.
+    pub(super) kafka: Kafka,
+    /// The requests of each connection that wait for their response, each with the time until which a fetch waits.
+    pub(super) requests: BTreeMap<u64, VecDeque<(Request, Micros)>>,
     /// The lasting mishap of [`PAYMENTS`].
     pub(super) fate: Option<Stop>,
-    pub(super) is_old: bool,
     pub(super) is_writing: bool,
     pub(super) delete_retention_ms: u64,
 }
@@ -41,10 +42,10 @@ pub(super) struct Script {
 pub(super) struct Log {
     pub(super) ledger: Ledger,
     /// The batches that the log still has, by their last offset.
-    pub(super) batches: BTreeMap<Offset, Bytes>,
-    pub(super) epoch: LeaderEpoch,
+    batches: BTreeMap<Offset, Bytes>,
+    epoch: LeaderEpoch,
     /// The first offset of each epoch but the first.
-    pub(super) epochs: BTreeMap<LeaderEpoch, Offset>,
+    epochs: BTreeMap<LeaderEpoch, Offset>,
     /// The time after which each tombstone or marker may go.
     horizons: BTreeMap<Offset, Micros>,
     sequence: i32,
@@ -54,6 +55,21 @@ impl Script {
     /// The stop that the mirror of `part` must come to.
     pub(super) fn stop(&self, part: &Part) -> Option<Stop> {
         self.fate.filter(|stop| part.topic == PAYMENTS && (part.partition == 0 || !matches!(stop, Stop::OldFormat(_))))
+    }
+
+    /// Copies the logs to the broker.
+    fn publish(&mut self) {
+        let topics = [(TABLE, "compact"), (PAYMENTS, "delete")].map(|(name, policy)| {
+            let overrides = [("cleanup.policy", policy)].into();
+            let mut topic = Topic { name: name.to_owned(), overrides, ..Topic::default() };
+            let stop = self.stop(&Part::new(name, 0));
+            if stop != Some(Stop::Gone) {
+                topic.id = Uuid::from_u64_pair(name.len() as u64, (stop == Some(Stop::Recreated)).into());
+                topic.logs.extend(self.logs.iter().filter(|(part, _)| part.topic == name).map(|(_, log)| log.served()));
+            }
+            topic
+        });
+        self.kafka.topics = topics.into();
     }
 
     fn step(&mut self, now: Now, dice: &mut Dice) {
@@ -105,7 +121,36 @@ impl Script {
     }
 }
 
+fn broker(is_old: bool, delete_retention_ms: u64) -> Kafka {
+    let versions = vec![
+        (ApiKey::ApiVersions, 3),
+        (ApiKey::Metadata, if is_old { 9 } else { 12 }),
+        (ApiKey::Fetch, if is_old { 11 } else { 16 }),
+        (ApiKey::ListOffsets, 5),
+        (ApiKey::DescribeConfigs, 2),
+        (ApiKey::FindCoordinator, 3),
+        (ApiKey::ListGroups, 4),
+        (ApiKey::OffsetCommit, 8),
+        (ApiKey::OffsetFetch, 7),
+    ];
+    let mut kafka = Kafka { id: SCRIPT_HOST.to_owned(), broker: (0, SCRIPT_HOST, 9092), versions, ..Kafka::default() };
+    kafka.configure(&[
+        ("cleanup.policy", "delete"),
+        ("delete.retention.ms", &delete_retention_ms.to_string()),
+        ("segment.bytes", "16384"),
+        ("segment.ms", "500"),
+    ]);
+    kafka
+}
+
 impl Log {
+    fn served(&self) -> millrace_fake::Log {
+        let (start, end, batches, epochs) =
+            (self.ledger.start, self.ledger.end, self.batches.clone(), self.epochs.clone());
+        let open_at = Some(self.ledger.stable().max(start));
+        millrace_fake::Log { start, end, open_at, batches, aborted: Vec::new(), epoch: self.epoch, epochs }
+    }
+
     fn elect(&mut self) {
         self.epoch += 1;
         self.epochs.insert(self.epoch, self.ledger.end);
@@ -173,11 +218,12 @@ impl World {
         let (Source::Script(mishap) | Source::OldScript(mishap)) = own.source else { return };
         self.adoption.source.script = Script {
             logs: [TABLE, PAYMENTS].map(|topic| (Part::new(topic, 0), Log::default())).into(),
-            is_old: own.source == Source::OldScript(mishap),
+            kafka: broker(own.source == Source::OldScript(mishap), own.delete_retention_ms),
             is_writing: true,
             delete_retention_ms: own.delete_retention_ms,
             ..Script::default()
         };
+        self.adoption.source.script.publish();
         let (handle, end) = (self.adoption.tasks.handle.clone(), self.micros() + 1_000 * (own.writes_ms + 300));
         let striker = handle.clone();
         handle.spawn(Owner::Run("the mishap"), async move {
@@ -204,6 +250,7 @@ impl World {
     fn change_script(&mut self, change: impl FnOnce(&mut Script, Now, &mut Dice)) {
         let (moment, script) = (self.micros(), &mut self.adoption.source.script);
         change(script, self.now, &mut self.dice);
+        script.publish();
         let logs: Vec<_> = script.logs.values().map(|log| (log.ledger.start..log.ledger.end, log.epoch)).collect();
         self.trace.line(moment, format_args!("script {logs:?} {:?}", script.fate));
         self.serve_script();

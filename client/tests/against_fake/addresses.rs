@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use millrace_client::{Admin, ClientConfig, ClientError, Consumer, ConsumerConfig, OtherProtocol};
 use millrace_client::{OffsetSpec, Producer, ProducerConfig, ProducerRecord, TopicPartition};
+use millrace_fake::Server;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 
-use crate::fake::Broker;
 use crate::within;
 
 /// Returns a bound socket that does not listen, and its address. Holding the socket keeps other programs off the port.
@@ -124,7 +124,7 @@ async fn a_server_that_does_not_respond_is_reported() {
 #[tokio::test]
 async fn unreachable_advertised_addresses_are_reported() {
     let (_socket, nowhere) = unused_port();
-    let broker = Broker::serve_at(TcpListener::bind("127.0.0.1:0").await.unwrap(), nowhere.port());
+    let broker = Server::serve_at(std::net::TcpListener::bind("127.0.0.1:0").unwrap(), nowhere.port());
     for error in within(errors(&broker.bootstrap())).await {
         assert!(matches!(error, ClientError::AdvertisedUnreachable { .. }), "{error:?}");
         let text = error.to_string();
@@ -137,7 +137,7 @@ async fn one_correct_address_is_enough() {
     within(async {
         let (_socket, nowhere) = unused_port();
         let (silent, http) = (server(|_| None).await, server(|_| Some(b"HTTP/1.1 400 Bad Request\r\n\r\n")).await);
-        let broker = Broker::start().await;
+        let broker = Server::start();
         let bootstrap = format!("{nowhere},{silent},no..such..name:1,{http},PLAINTEXT://{}", broker.bootstrap());
         let producer = Producer::connect(ProducerConfig::new(&bootstrap)).await.unwrap();
         producer.send(ProducerRecord::to("t").value("v")).await.unwrap().await.unwrap();
@@ -162,7 +162,7 @@ async fn the_client_waits_for_a_broker_that_is_starting() {
             for _ in 0..2 {
                 drop(second.accept().await.unwrap());
             }
-            Broker::serve_at(socket.listen(16).unwrap(), address.port())
+            Server::serve_at(socket.listen(16).unwrap().into_std().unwrap(), address.port())
         };
         let (broker, ()) = tokio::join!(start, producer);
         assert_eq!(broker.records("t"), 1);
@@ -186,8 +186,8 @@ async fn an_advertised_address_of_another_cluster_is_reported_and_gets_no_record
     within(async {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let port = listener.local_addr().unwrap().port();
-        let other = Broker::serve_at(listener, port);
-        let broker = Broker::serve_at(TcpListener::bind("127.0.0.1:0").await.unwrap(), port);
+        let other = Server::serve_at(listener.into_std().unwrap(), port);
+        let broker = Server::serve_at(std::net::TcpListener::bind("127.0.0.1:0").unwrap(), port);
         let mut config = ProducerConfig::new(&broker.bootstrap());
         (config.client.request_timeout, config.delivery_timeout) = (Duration::from_secs(2), Duration::from_secs(3));
         let lazy = Producer::connect_lazy(config).unwrap();
@@ -206,7 +206,7 @@ async fn the_client_follows_a_cluster_that_was_created_again() {
     // 127.0.0.1, so the check runs only when the bootstrap host is "localhost".
     for host in ["127.0.0.1", "localhost"] {
         within(async {
-            let broker = Broker::start().await;
+            let broker = Server::start();
             let mut config = ProducerConfig::new(&broker.bootstrap().replace("127.0.0.1", host));
             config.idempotence = false;
             let producer = Producer::connect(config).await.unwrap();

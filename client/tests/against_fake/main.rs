@@ -2,21 +2,18 @@
 
 #![allow(clippy::unwrap_used, clippy::expect_used)]
 
-#[path = "fake/addresses.rs"]
 mod addresses;
-mod fake;
 
 use std::collections::BTreeSet;
 use std::future::Future;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use fake::Broker;
 use futures_util::{FutureExt, StreamExt, pin_mut};
 use millrace_client::{
     Admin, ClientConfig, ClientError, Codec, Consumer, ConsumerConfig, OffsetReset, Producer, ProducerConfig,
     ProducerRecord, TopicPartition,
 };
+use millrace_fake::Server;
 
 /// Fails the test if `future` hangs.
 async fn within<T>(future: impl Future<Output = T>) -> T {
@@ -24,7 +21,7 @@ async fn within<T>(future: impl Future<Output = T>) -> T {
 }
 
 fn partitions() -> Vec<TopicPartition> {
-    (0..fake::PARTITIONS).map(|partition| TopicPartition::new("t", partition)).collect()
+    (0..Server::PARTITIONS).map(|partition| TopicPartition::new("t", partition)).collect()
 }
 
 async fn send(producer: &Producer, values: impl IntoIterator<Item = String>) {
@@ -37,7 +34,7 @@ async fn send(producer: &Producer, values: impl IntoIterator<Item = String>) {
     }
 }
 
-fn from_the_start(broker: &Broker) -> ConsumerConfig {
+fn from_the_start(broker: &Server) -> ConsumerConfig {
     let mut config = ConsumerConfig::new(&broker.bootstrap());
     config.offset_reset = OffsetReset::Earliest;
     config
@@ -46,7 +43,7 @@ fn from_the_start(broker: &Broker) -> ConsumerConfig {
 #[tokio::test]
 async fn produced_records_are_consumed_with_every_codec() {
     within(async {
-        let broker = Broker::start().await;
+        let broker = Server::start();
         let mut sent = BTreeSet::new();
         for codec in [Codec::None, Codec::Gzip, Codec::Snappy, Codec::Lz4, Codec::Zstd] {
             let mut config = ProducerConfig::new(&broker.bootstrap());
@@ -75,10 +72,10 @@ async fn produced_records_are_consumed_with_every_codec() {
 #[tokio::test]
 async fn a_lost_response_duplicates_no_record() {
     within(async {
-        let broker = Broker::start().await;
+        let broker = Server::start();
         let producer = Producer::connect(ProducerConfig::new(&broker.bootstrap())).await.unwrap();
         for round in 0..5 {
-            broker.lose_next_response.store(true, Ordering::SeqCst);
+            broker.with(|kafka| (kafka.loses_next_produce, kafka.forgets_batches) = (true, true));
             send(&producer, (0..20).map(|n| format!("{round}-{n}"))).await;
         }
         assert_eq!(broker.records("t"), 100);
@@ -89,8 +86,8 @@ async fn a_lost_response_duplicates_no_record() {
 #[tokio::test]
 async fn send_waits_while_the_buffer_is_full() {
     within(async {
-        let broker = Broker::start().await;
-        broker.held.send_replace(true);
+        let broker = Server::start();
+        broker.with(|kafka| kafka.holds_produce = true);
         let mut config = ProducerConfig::new(&broker.bootstrap());
         (config.buffer_memory, config.batch_size, config.max_request_size) = (8192, 2048, 4096);
         let producer = Producer::connect(config).await.unwrap();
@@ -107,7 +104,7 @@ async fn send_waits_while_the_buffer_is_full() {
         let waiting = producer.send(record);
         pin_mut!(waiting);
         assert!(waiting.as_mut().now_or_never().is_none(), "the buffer is full");
-        broker.held.send_replace(false);
+        broker.with(|kafka| kafka.holds_produce = false);
         waiting.await.unwrap().await.unwrap();
         producer.flush().await.unwrap();
         assert_eq!((broker.records("t"), producer.buffered_bytes()), (8, 0));
@@ -118,7 +115,7 @@ async fn send_waits_while_the_buffer_is_full() {
 #[tokio::test]
 async fn a_group_continues_from_its_committed_offsets() {
     within(async {
-        let broker = Broker::start().await;
+        let broker = Server::start();
         let producer = Producer::connect(ProducerConfig::new(&broker.bootstrap())).await.unwrap();
         send(&producer, (0..10).map(|n| format!("first {n}"))).await;
         for (round, expected) in [("first", 10), ("second", 5)] {
@@ -144,7 +141,7 @@ async fn a_group_continues_from_its_committed_offsets() {
 #[tokio::test]
 async fn records_that_a_stream_has_not_returned_are_neither_committed_nor_lost() {
     within(async {
-        let broker = Broker::start().await;
+        let broker = Server::start();
         let producer = Producer::connect(ProducerConfig::new(&broker.bootstrap())).await.unwrap();
         send(&producer, (0..30).map(|n| n.to_string())).await;
         let mut received = BTreeSet::new();
@@ -167,7 +164,7 @@ async fn records_that_a_stream_has_not_returned_are_neither_committed_nor_lost()
 #[tokio::test]
 async fn a_time_out_may_be_infinite() {
     within(async {
-        let broker = Broker::start().await;
+        let broker = Server::start();
         let producer = Producer::connect(ProducerConfig::new(&broker.bootstrap())).await.unwrap();
         send(&producer, ["a".to_owned()]).await;
         let mut config = from_the_start(&broker);
@@ -183,7 +180,7 @@ async fn a_time_out_may_be_infinite() {
 #[tokio::test]
 async fn a_poll_that_waits_longer_than_max_poll_interval_stays_in_the_group() {
     within(async {
-        let broker = Broker::start().await;
+        let broker = Server::start();
         let mut config = from_the_start(&broker);
         config.group_id = Some("g".to_owned());
         (config.max_poll_interval, config.fetch_max_wait) = (Duration::from_millis(900), Duration::from_millis(50));
@@ -213,7 +210,7 @@ async fn the_error_contains_the_address_of_an_unreachable_cluster() {
 #[tokio::test]
 async fn a_closed_client_returns_closed() {
     within(async {
-        let broker = Broker::start().await;
+        let broker = Server::start();
         let producer = Producer::connect(ProducerConfig::new(&broker.bootstrap())).await.unwrap();
         let clone = producer.clone();
         producer.close().await.unwrap();
@@ -229,7 +226,7 @@ async fn a_closed_client_returns_closed() {
 
 #[test]
 fn the_readme_has_the_example_of_the_documentation() {
-    let (readme, root) = (include_str!("../README.md"), include_str!("../src/lib.rs"));
+    let (readme, root) = (include_str!("../../README.md"), include_str!("../../src/lib.rs"));
     let example = root.split("//! ```\n").find(|block| block.contains("async fn main")).unwrap();
     let lines = example.lines().map(|line| line.strip_prefix("//! ").unwrap_or_default());
     let shown: Vec<&str> = lines.filter(|line| !line.trim_start().starts_with("# ")).collect();
