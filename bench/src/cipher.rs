@@ -4,10 +4,9 @@ use std::hint::black_box;
 use std::io::Write;
 use std::time::Instant;
 
+use millrace_driver::error::BenchError;
 use ring::aead::{AES_128_GCM, AES_256_GCM, Aad, Algorithm, LessSafeKey, Nonce, UnboundKey};
 use ring::error::Unspecified;
-
-use crate::error::BenchError;
 
 /// The content of a full TLS record. One record stays in the processor's cache.
 const RECORD: usize = 16 << 10;

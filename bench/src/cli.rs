@@ -1,17 +1,18 @@
 //! The command line. Each command defines its options in its own module.
 
 use clap::{Parser, Subcommand};
+use millrace_histories::exactly_once::{Copier, ExactlyOnce};
+use millrace_histories::history::History;
 
 use crate::clients::Clients;
 use crate::compare::Compare;
 use crate::crash::Crash;
 use crate::failover::Failover;
 use crate::growth::Growth;
-use crate::history::History;
 use crate::membership::Membership;
 use crate::neighbour::Neighbour;
 use crate::run::{Invocation, Single};
-use crate::scenario::{Commits, Compaction, Copier, ExactlyOnce, Rebalance, Scenario, Transactions};
+use crate::scenario::{Commits, Compaction, Rebalance, Scenario, Transactions};
 use crate::suite::Suite;
 use crate::workload::{Consume, EndToEnd, Produce, Workload};
 

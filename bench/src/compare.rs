@@ -3,11 +3,11 @@
 
 mod options;
 
+use millrace_driver::error::BenchError;
+use millrace_driver::stats::Ratio;
 use serde::Serialize;
 
-use crate::error::BenchError;
 use crate::run::{self, RunResult};
-use crate::stats::Ratio;
 
 pub(crate) use options::{Compare, Rounds};
 

@@ -4,14 +4,17 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
+use millrace_driver::brokers::{Brokers, Launch};
+use millrace_driver::child::failed;
+use millrace_driver::error::BenchError;
+use millrace_driver::owned::Folder;
+use millrace_driver::stage::Killable;
+use millrace_driver::watched::Watched;
+use millrace_kit::{Launcher, Place, Signal};
 
-use crate::child::failed;
-use crate::error::BenchError;
-use crate::failover::{Action, Brokers, Launch, Watched};
 use crate::output::Output;
-use crate::owned::Folder;
 use crate::run::{self, RunResult, Target};
-use crate::scenario::{Killable, Scenario};
+use crate::scenario::Scenario;
 use crate::workload::Workload;
 
 /// The options of `crash`.
@@ -52,7 +55,6 @@ pub(crate) struct Crash {
 
 /// The running brokers.
 struct Started {
-    ids: Vec<i32>,
     bootstrap: String,
     brokers: Brokers,
 }
@@ -62,20 +64,20 @@ impl Started {
     fn await_answers(&self) -> Result<(), BenchError> {
         self.bootstrap.split(',').try_for_each(|bootstrap| {
             let broker = Watched { bootstrap, topic: "", partition: 0 };
-            broker.when("a broker is missing", |cluster| Ok((cluster.brokers()? >= self.ids.len()).then_some(())))
+            broker.when("a broker is missing", |cluster| Ok((cluster.brokers()? >= self.ids().len()).then_some(())))
         })
     }
 }
 
 impl Killable for Started {
     fn ids(&self) -> Vec<i32> {
-        self.ids.clone()
+        self.brokers.ids()
     }
 
     fn crash(&mut self, id: i32, downtime: Duration) -> Result<(), BenchError> {
-        self.brokers.end(id, Action::Kill)?;
+        self.brokers.signal(id, Signal::KILL)?;
         std::thread::sleep(downtime);
-        self.brokers.bring_back(id, Action::Kill)?;
+        self.brokers.restart(id)?;
         self.await_answers()
     }
 }
@@ -90,14 +92,14 @@ pub(crate) fn run(options: &Crash) -> Result<RunResult, BenchError> {
         )));
     }
     let folder = Folder::make(options.folder.as_deref(), "crash").map_err(failed(1, "make the folder of"))?;
-    let ports: Vec<_> = (options.port..).step_by(2).take(options.brokers.into()).map(|port| (port, port + 1)).collect();
+    let places = (options.port..).step_by(2).take(options.brokers.into()).map(|at| Place::local(at, at + 1, None));
+    let launcher = Launcher::new(&options.millrace, folder.path(), &options.set, places.collect());
     let (mut launches, bootstrap) = match &options.bootstrap {
         Some(bootstrap) => (Launch::parse_all(&options.broker)?, bootstrap.clone()),
-        None => Launch::cluster(&options.millrace, "crash", folder.path(), &ports, &options.set)?,
+        None => (Launch::cluster(&launcher, "crash")?, launcher.bootstrap()),
     };
     launches.iter_mut().for_each(|launch| launch.log.clone_from(&options.log));
-    let ids = launches.iter().map(|launch| launch.id).collect();
-    let mut started = Started { ids, bootstrap: bootstrap.clone(), brokers: Brokers::start(launches)? };
+    let mut started = Started { bootstrap: bootstrap.clone(), brokers: Brokers::start(launches)? };
     started.await_answers()?;
     let target = Target { label: "crash".to_owned(), bootstrap, pids: Vec::new(), data_dirs: Vec::new() };
     run::run_killing(&target, &Workload::Scenario(options.scenario.clone()), options.output.quiet, Some(&mut started))

@@ -8,11 +8,10 @@ use std::fs::{self, File};
 use std::os::unix::fs::MetadataExt;
 use std::path::PathBuf;
 
+use millrace_driver::error::BenchError;
+use millrace_driver::stats::ratio;
 use rustix::fs::{major, minor, syncfs};
 use serde::Serialize;
-
-use crate::error::BenchError;
-use crate::stats::ratio;
 
 /// The unit of `/proc/diskstats`, whatever the sector size of the disk is.
 const SECTOR_BYTES: u64 = 512;

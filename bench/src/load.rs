@@ -3,29 +3,9 @@
 use std::time::Duration;
 
 use clap::{Args, ValueEnum};
+use millrace_driver::parse::{millis, seconds};
+use millrace_driver::topic::TopicOptions;
 use serde::Serialize;
-
-use crate::parse::{key_value, millis, seconds};
-
-/// The topic of a workload.
-#[derive(Debug, Clone, Args, Serialize)]
-pub(crate) struct TopicOptions {
-    /// Topic to use. By default, a new topic is created and deleted afterwards.
-    #[arg(long)]
-    pub(crate) topic: Option<String>,
-    /// Partitions of the created topic.
-    #[arg(long, default_value_t = 4, value_parser = clap::value_parser!(i32).range(1..=100_000))]
-    pub(crate) partitions: i32,
-    /// Replicas of the created topic; -1 for the cluster's default.
-    #[arg(long, default_value_t = -1, allow_negative_numbers = true)]
-    pub(crate) replication_factor: i16,
-    /// Setting of the created topic, as in `flush.messages=1`; may be repeated.
-    #[arg(long = "topic-config", value_name = "KEY=VALUE", value_parser = key_value)]
-    pub(crate) topic_config: Vec<(String, String)>,
-    /// Do not delete the created topic.
-    #[arg(long)]
-    pub(crate) keep_topic: bool,
-}
 
 /// The settings that `produce`, `consume` and `end-to-end` share.
 #[derive(Debug, Clone, Args, Serialize)]

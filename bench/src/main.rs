@@ -1,34 +1,23 @@
 //! `millrace-bench`, a load generator and benchmark for clusters that speak the Kafka protocol.
 
-mod child;
 mod cipher;
 mod cli;
 mod clients;
-mod clock;
 mod compare;
 mod crash;
 mod disk;
-mod error;
 mod failover;
 mod growth;
-mod history;
 mod load;
-mod machine;
 mod membership;
 mod neighbour;
 mod output;
-mod owned;
-mod parse;
-mod process;
 mod progress;
 mod raw;
 mod report;
 mod run;
 mod scenario;
-mod security;
-mod stats;
 mod suite;
-mod tally;
 #[cfg(test)]
 mod testing;
 mod workload;
@@ -36,9 +25,10 @@ mod workload;
 use std::process::ExitCode;
 
 use clap::Parser;
+use millrace_driver::error::BenchError;
+use millrace_histories::{exactly_once, history};
 
 use cli::{Cli, Command};
-use error::BenchError;
 use report::Report;
 
 fn main() -> ExitCode {
@@ -67,7 +57,7 @@ fn run(cli: &Cli) -> Result<(), BenchError> {
         Command::Neighbour(options) => return neighbour::run(options),
         Command::Suite(options) => return suite::run(options),
         Command::Cipher => return cipher::run(),
-        Command::Copier(options) => return scenario::run_copier(options),
+        Command::Copier(options) => return exactly_once::run_copier(options),
         Command::Crash(options) => (vec![crash::run(options)?], None, &options.output),
         Command::Compare(compare) => {
             compare.workload.validate()?;

@@ -1,9 +1,8 @@
 //! A progress bar on standard error. It is hidden if standard error is not a terminal.
 
 use indicatif::{ProgressBar, ProgressStyle};
-
-use crate::clock::{self, Window};
-use crate::tally::Tally;
+use millrace_driver::clock::{self, Window};
+use millrace_driver::tally::Tally;
 
 /// Time between two updates, in nanoseconds.
 const STEP_NS: u64 = 200_000_000;

@@ -5,18 +5,20 @@ mod options;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use millrace_driver::clock::{Window, now_ns, unix_ms};
+use millrace_driver::error::BenchError;
+use millrace_driver::machine;
+use millrace_driver::process::{self, BrokerUse, Meter};
+use millrace_driver::raw::Cluster;
+use millrace_driver::stage::{Killable, Stage};
+use millrace_driver::stats::{LatencySummary, ratio};
+use millrace_driver::tally::{Outcome, OwnFigure, Tally};
 use serde::Serialize;
 
-use crate::clock::{Window, now_ns, unix_ms};
 use crate::disk::{DiskMeter, DiskUse};
-use crate::error::BenchError;
-use crate::process::{self, BrokerUse, Meter};
-use crate::raw::Cluster;
-use crate::scenario::{self, Killable, Scenario, Stage};
-use crate::stats::{LatencySummary, ratio};
-use crate::tally::{Outcome, OwnFigure, Tally};
+use crate::progress;
+use crate::scenario::{self, Scenario};
 use crate::workload::{self, BenchTopic, Workload};
-use crate::{machine, progress};
 
 pub(crate) use options::{Invocation, Single, Target};
 

@@ -8,9 +8,8 @@ use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-use crate::clock;
-use crate::error::BenchError;
-use crate::owned;
+use millrace_driver::error::BenchError;
+use millrace_driver::{clock, owned};
 
 /// Exit code of a build whose toolchain is missing (`EX_UNAVAILABLE`).
 const UNAVAILABLE: i32 = 69;

@@ -11,10 +11,15 @@ mod result;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use crate::child::failed;
-use crate::error::BenchError;
-use crate::failover::{Action, Brokers, Launch, PATIENCE, Watched, pause};
-use crate::owned::Folder;
+use millrace_driver::brokers::{Brokers, Launch};
+use millrace_driver::child::failed;
+use millrace_driver::clock::pause;
+use millrace_driver::error::BenchError;
+use millrace_driver::owned::Folder;
+use millrace_driver::watched::{PATIENCE, Watched};
+use millrace_kit::{Launcher, Place};
+
+use crate::failover::Action;
 use driver::{Driver, Outcomes};
 pub(crate) use options::Clients;
 use result::{Measured, Report, Trial};
@@ -67,8 +72,9 @@ impl<'a> TestCluster<'a> {
         let folder = Folder::make(None, "clients").map_err(failed(0, "make the folder of"))?;
         let logs = options.logs.clone().unwrap_or_else(|| folder.path().to_owned());
         std::fs::create_dir_all(&logs).map_err(failed(0, "make the folder for the logs of"))?;
-        let ports: Vec<_> = (options.port..options.port + BROKERS).map(|port| (port, port + BROKERS)).collect();
-        let (mut all, bootstrap) = Launch::cluster(&options.millrace, "clients", folder.path(), &ports, &options.set)?;
+        let places = (options.port..options.port + BROKERS).map(|port| Place::local(port, port + BROKERS, None));
+        let launcher = Launcher::new(&options.millrace, folder.path(), &options.set, places.collect());
+        let (mut all, bootstrap) = (Launch::cluster(&launcher, "clients")?, launcher.bootstrap());
         all.iter_mut().for_each(|launch| launch.log = Some(logs.join(format!("broker-{}.log", launch.id))));
         let cluster = Self { options, bootstrap, logs, brokers: Brokers::start(all)?, _folder: folder };
         cluster.watched().create(3, &[("min.insync.replicas".to_owned(), "2".to_owned())])?;
@@ -109,11 +115,11 @@ impl<'a> TestCluster<'a> {
         pause(options.settle);
         let leader = self.watched().leader()?;
         client.begin();
-        self.brokers.end(leader, action)?;
+        self.brokers.signal(leader, action.signal())?;
         let recovered = client.await_more(rate * SECONDS_AFTER, PATIENCE)?;
         let longest_ms = client.longest_ms();
         client.begin();
-        self.brokers.bring_back(leader, action)?;
+        action.undo(&mut self.brokers, leader)?;
         self.watched().in_order(usize::from(BROKERS))?;
         pause(BACK);
         let trial = Trial { leader, longest_ms, recovered, return_ms: client.longest_ms() };

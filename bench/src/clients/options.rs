@@ -28,7 +28,7 @@ pub(crate) struct Clients {
     #[arg(value_parser = clap::value_parser!(u64).range(1..=100_000))]
     pub(crate) rate: Vec<u64>,
     /// Seconds of undisturbed load before the leader ends. Some clients refresh their metadata at most once in 5 s.
-    #[arg(long, default_value = "6", value_parser = crate::parse::seconds)]
+    #[arg(long, default_value = "6", value_parser = millrace_driver::parse::seconds)]
     pub(crate) settle: Duration,
     /// Configuration key of the brokers, as in `peer.session.timeout.ms=300`; may be repeated.
     #[arg(long = "set", value_name = "KEY=VALUE")]

@@ -3,15 +3,15 @@
 use std::fmt::{self, Display, Formatter};
 use std::path::Path;
 
+use millrace_driver::error::BenchError;
+use millrace_driver::machine::{Machine, commit};
+use millrace_driver::stats::Spread;
 use serde::Serialize;
 
 use super::Clients;
 use super::driver::Outcomes;
-use crate::error::BenchError;
 use crate::failover::Action;
-use crate::machine::{Machine, commit};
 use crate::report;
-use crate::stats::Spread;
 
 /// One trial: the leader fails and comes back.
 #[derive(Debug, Clone, Serialize)]

@@ -6,12 +6,12 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 use millrace_client::{Delivery, Producer, ProducerConfig, ProducerRecord};
+use millrace_driver::clock;
+use millrace_driver::error::BenchError;
 use tokio::sync::mpsc::{Receiver, Sender, channel};
 use tokio::time::{MissedTickBehavior, interval};
 
 use super::Failover;
-use crate::clock;
-use crate::error::BenchError;
 
 /// The capacity of the queue of unacknowledged records, chosen to be larger than a trial needs.
 const UNACKNOWLEDGED: usize = 1 << 20;

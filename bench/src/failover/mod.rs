@@ -7,30 +7,20 @@
 //! With `--leaders`, one broker leads many partitions. The tool measures the time until the last of them accepts
 //! records again.
 
-mod brokers;
 mod load;
 mod options;
 mod result;
-mod watched;
 mod wave;
 
-use std::time::Duration;
-
 use millrace_client::ProducerRecord;
+use millrace_driver::brokers::Brokers;
+use millrace_driver::clock::{self, pause};
+use millrace_driver::error::BenchError;
+use millrace_driver::watched::{PATIENCE, Watched};
 
-use crate::clock;
-use crate::error::BenchError;
-pub(crate) use brokers::{Brokers, Launch};
 pub(crate) use load::Load;
 pub(crate) use options::{Action, Failover};
 use result::{Summary, Trial};
-pub(crate) use watched::Watched;
-
-/// Time limit for acknowledgements after a failure, and for the recovery of the cluster.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
-
-/// Polling interval while waiting for a broker to reach an expected state.
-const POLL: Duration = Duration::from_millis(20);
 
 /// Runs the trials and writes their results.
 ///
@@ -68,18 +58,13 @@ fn trial(options: &Failover, brokers: &mut Brokers, cluster: &Watched<'_>, load:
     let steady_ms = load.longest().as_secs_f64() * 1e3;
     let sent = load.begin();
     let begun = clock::now_ns();
-    brokers.end(leader, options.action)?;
+    brokers.signal(leader, options.action.signal())?;
     // The producer may stall again after its first acknowledgement. So keep measuring until the first `rate` records
     // sent after the failure, one second of load, are all acknowledged.
     let enough = sent.saturating_add(options.rate);
     load.await_acknowledged(enough, PATIENCE)?;
     let longest_ms = load.longest().as_secs_f64() * 1e3;
     let took_ms = (clock::now_ns() - begun) as f64 / 1e6;
-    brokers.bring_back(leader, options.action)?;
+    options.action.undo(brokers, leader)?;
     Ok(Trial { leader, steady_ms, longest_ms, took_ms })
-}
-
-/// Blocks the current thread for `time`.
-pub(crate) fn pause(time: Duration) {
-    clock::sleep_until(clock::now_ns() + u64::try_from(time.as_nanos()).unwrap_or(0));
 }

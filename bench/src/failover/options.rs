@@ -4,11 +4,10 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Args, ValueEnum};
+use millrace_driver::brokers::{Brokers, Launch};
+use millrace_driver::error::BenchError;
 use rustix::process::Signal;
 use serde::Serialize;
-
-use super::Launch;
-use crate::error::BenchError;
 
 /// How the leader fails.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum, Serialize)]
@@ -23,7 +22,15 @@ pub(crate) enum Action {
 }
 
 impl Action {
-    pub(super) const fn signal(self) -> Signal {
+    /// Restarts a broker that has exited, or resumes a paused one.
+    pub(crate) fn undo(self, brokers: &mut Brokers, id: i32) -> Result<(), BenchError> {
+        match self {
+            Self::Kill | Self::Term => brokers.restart(id),
+            Self::Stop => brokers.signal(id, Signal::CONT),
+        }
+    }
+
+    pub(crate) const fn signal(self) -> Signal {
         match self {
             Self::Kill => Signal::KILL,
             Self::Stop => Signal::STOP,
@@ -57,7 +64,7 @@ pub(crate) struct Failover {
     #[arg(long, default_value_t = 3)]
     pub(crate) replication_factor: i16,
     /// Setting of the created topic, as in `min.insync.replicas=2`; may be repeated.
-    #[arg(long = "topic-config", value_name = "KEY=VALUE", value_parser = crate::parse::key_value)]
+    #[arg(long = "topic-config", value_name = "KEY=VALUE", value_parser = millrace_driver::parse::key_value)]
     pub(crate) topic_config: Vec<(String, String)>,
     /// How the leader fails.
     #[arg(long, value_enum, default_value_t = Action::Kill)]
@@ -72,13 +79,13 @@ pub(crate) struct Failover {
     #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(u32).range(1..=1 << 20))]
     pub(crate) record_size: u32,
     /// Seconds of undisturbed load before each trial.
-    #[arg(long, default_value = "2", value_parser = crate::parse::seconds)]
+    #[arg(long, default_value = "2", value_parser = millrace_driver::parse::seconds)]
     pub(crate) settle: Duration,
     /// Milliseconds after which the client gives up a request without a response, for example to a hanging leader.
-    #[arg(long, default_value = "1000", value_parser = crate::parse::millis)]
+    #[arg(long, default_value = "1000", value_parser = millrace_driver::parse::millis)]
     pub(crate) request_timeout: Duration,
     /// Milliseconds between two attempts of the client.
-    #[arg(long, default_value = "10", value_parser = crate::parse::millis)]
+    #[arg(long, default_value = "10", value_parser = millrace_driver::parse::millis)]
     pub(crate) retry_backoff: Duration,
     /// Write the result as JSON; `-` for standard output instead of the summary.
     #[arg(long, value_name = "FILE")]

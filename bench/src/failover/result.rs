@@ -2,12 +2,12 @@
 
 use std::path::Path;
 
+use millrace_driver::error::BenchError;
+use millrace_driver::stats::Spread;
 use serde::Serialize;
 
 use super::Failover;
-use crate::error::BenchError;
 use crate::report;
-use crate::stats::Spread;
 
 /// One trial.
 #[derive(Debug, Clone, Serialize)]

@@ -3,14 +3,15 @@
 use std::time::Duration;
 
 use millrace_client::{Producer, ProducerConfig, ProducerRecord};
+use millrace_driver::brokers::Brokers;
+use millrace_driver::clock::{self, pause};
+use millrace_driver::error::BenchError;
+use millrace_driver::watched::{PATIENCE, Watched};
 use tokio::runtime::Runtime;
 
-use super::brokers::Brokers;
+use super::Failover;
 use super::load::producer_config;
 use super::result::{Summary, Trial};
-use super::{Failover, PATIENCE, Watched, pause};
-use crate::clock;
-use crate::error::BenchError;
 
 /// Sends records in waves: one record to each partition, then a wait for all acknowledgements.
 struct Waves<'a> {
@@ -54,10 +55,10 @@ impl<'a> Waves<'a> {
         let steady_ms = millis(steady, done);
         *failed += given_up;
         let begun = clock::now_ns();
-        brokers.end(broker, self.options.action)?;
+        brokers.signal(broker, self.options.action.signal())?;
         let (given_up, done) = self.send()?;
         *failed += given_up;
-        brokers.bring_back(broker, self.options.action)?;
+        self.options.action.undo(brokers, broker)?;
         let took_ms = millis(begun, done);
         Ok(Trial { leader: broker, steady_ms, longest_ms: took_ms, took_ms })
     }

@@ -2,19 +2,20 @@
 
 use std::fs::File;
 use std::path::PathBuf;
-use std::process::{Command, Stdio};
+use std::process::Stdio;
 use std::time::{Duration, Instant};
 
-use millrace_kit::launch::{cluster_file, enlist, isolated, serve, with_descriptors};
-use millrace_kit::{Process, Signal, poll};
+use millrace_driver::brokers::{Brokers, Launch};
+use millrace_driver::child::{self, failed};
+use millrace_driver::error::BenchError;
+use millrace_driver::owned::Folder;
+use millrace_driver::process::{BrokerUse, Meter};
+use millrace_driver::raw::{Cluster, Connection};
+use millrace_driver::watched::{PATIENCE, Watched};
+use millrace_kit::launch::{isolated, with_descriptors};
+use millrace_kit::{Launcher, Place, Signal, poll};
 
 use super::Growth;
-use crate::child::{self, failed};
-use crate::error::BenchError;
-use crate::failover::{PATIENCE, Watched};
-use crate::owned::Folder;
-use crate::process::{BrokerUse, Meter};
-use crate::raw::{Cluster, Connection};
 
 /// Time limit for running a command or stopping the broker. A measurement that reaches it has failed.
 pub(super) const LIMIT: Duration = Duration::from_secs(120);
@@ -30,51 +31,38 @@ pub(super) struct Setup {
     pub(super) descriptors: Option<u32>,
 }
 
-/// The broker's process and files. Dropping the value ends the process and deletes the files.
+/// Broker 1, which is measured, and the rest of its cluster. Dropping the value ends them and deletes their files.
 #[derive(Debug)]
 pub(super) struct Broker {
-    program: PathBuf,
-    id: u16,
-    port: u16,
-    launch: Command,
-    process: Process,
-    /// The broker's folder. Declared after `process`, so that the broker is killed before the folder is deleted.
+    launcher: Launcher,
+    brokers: Brokers,
+    /// Declared after `brokers`, so that they are killed before the folder is deleted.
     folder: Folder,
 }
 
 impl Broker {
     /// Starts a single broker without data, and waits until it responds.
     pub(super) fn start(options: &Growth, setup: Setup) -> Result<Self, BenchError> {
-        let broker = Self::start_member(options, setup, 1, 1)?;
-        broker.await_ready()?;
-        Ok(broker)
+        Self::start_cluster(options, setup, 1)
     }
 
-    /// Starts a cluster without data, and waits until its first broker knows all others. The ids begin at 1.
-    pub(super) fn start_cluster(options: &Growth, setup: Setup, size: u16) -> Result<Vec<Self>, BenchError> {
+    /// Starts a cluster without data, and waits until its first broker knows all others.
+    pub(super) fn start_cluster(options: &Growth, setup: Setup, size: u16) -> Result<Self, BenchError> {
         if options.port.checked_add(2 * size - 1).is_none() {
             return Err(BenchError::Options(format!("--port is too high for {size} brokers with two ports each")));
         }
-        let brokers = (1..=size).map(|id| Self::start_member(options, setup, id, size));
-        let brokers = brokers.collect::<Result<Vec<_>, _>>()?;
-        let first = Watched { bootstrap: &format!("127.0.0.1:{}", options.port), topic: "", partition: 0 };
-        first.when("a broker is missing", |cluster| Ok((cluster.brokers()? == brokers.len()).then_some(())))?;
-        Ok(brokers)
-    }
-
-    fn start_member(options: &Growth, setup: Setup, id: u16, size: u16) -> Result<Self, BenchError> {
-        let failed = |what| failed(id, what);
-        let folder = Folder::make(options.folder.as_deref(), &format!("growth-{id}"));
-        let folder = folder.map_err(failed("make the folder of"))?;
-        let program = std::path::absolute(&options.millrace).map_err(failed("find the program of"))?;
-        let port = |id| options.port + 2 * (id - 1);
-        let listed = cluster_file("growth", (1..=size).map(|id| (id.into(), format!("127.0.0.1:{}", port(id) + 1))));
-        let path = |name| folder.path().join(name);
-        let mut launch = serve(&program, &path("data"), &format!("127.0.0.1:{}", port(id)), "", setup.settings);
-        enlist(&mut launch, id.into(), &path("cluster.toml"), &listed).map_err(failed("write the cluster file of"))?;
-        let mut launch = setup.descriptors.map(|most| with_descriptors(most, &launch)).unwrap_or(launch);
-        let process = child::start(id, &mut launch, &path("log"))?;
-        Ok(Self { program, id, port: port(id), launch, process, folder })
+        let folder = Folder::make(options.folder.as_deref(), "growth").map_err(failed(1, "make the folder of"))?;
+        let program = std::path::absolute(&options.millrace).map_err(failed(1, "find the program of"))?;
+        let places = (0..size).map(|at| options.port + 2 * at).map(|port| Place::local(port, port + 1, None));
+        let launcher = Launcher::new(&program, folder.path(), setup.settings, places.collect());
+        let mut launches = Launch::cluster(&launcher, "growth")?;
+        if let Some(most) = setup.descriptors {
+            launches.iter_mut().for_each(|launch| launch.command = with_descriptors(most, &launch.command));
+        }
+        let broker = Self { launcher, brokers: Brokers::start(launches)?, folder };
+        let first = Watched { bootstrap: &broker.address(), topic: "", partition: 0 };
+        first.when("a broker is missing", |cluster| Ok((cluster.brokers()? == usize::from(size)).then_some(())))?;
+        Ok(broker)
     }
 
     /// Waits until the broker responds to clients.
@@ -86,12 +74,12 @@ impl Broker {
 
     /// The address for clients.
     pub(super) fn address(&self) -> String {
-        format!("127.0.0.1:{}", self.port)
+        self.launcher.place(1).client.clone()
     }
 
     /// The address for other brokers.
     pub(super) fn peer_address(&self) -> String {
-        format!("127.0.0.1:{}", self.port + 1)
+        self.launcher.place(1).peer.clone()
     }
 
     /// Opens a connection to the broker.
@@ -99,17 +87,16 @@ impl Broker {
         Connection::open(&self.address())
     }
 
-    /// Ends the process with `signal`, and returns how long that took.
-    pub(super) fn stop(&mut self, signal: Signal) -> Result<Duration, BenchError> {
+    /// Ends broker `id` with `signal`, and returns how long that took.
+    pub(super) fn stop(&mut self, id: i32, signal: Signal) -> Result<Duration, BenchError> {
         let begun = Instant::now();
-        child::signal(self.id, &mut self.process, signal)?;
-        child::await_exit(self.id.into(), &mut self.process, LIMIT).map(|_| begun.elapsed())
+        self.brokers.signal(id, signal)?;
+        self.brokers.await_exit(id, LIMIT).map(|_| begun.elapsed())
     }
 
-    /// Starts the process again.
+    /// Starts all brokers again.
     pub(super) fn start_again(&mut self) -> Result<(), BenchError> {
-        self.process = child::start(self.id, &mut self.launch, &self.folder.path().join("log"))?;
-        Ok(())
+        self.brokers.ids().into_iter().try_for_each(|id| self.brokers.restart(id))
     }
 
     /// CPU time and memory of the process.
@@ -119,7 +106,7 @@ impl Broker {
 
     /// Begins a measurement of the process.
     pub(super) fn meter(&self) -> Meter {
-        Meter::start(&[self.process.id()])
+        Meter::start(self.brokers.pid(1).as_slice())
     }
 
     /// Ends a measurement.
@@ -134,7 +121,7 @@ impl Broker {
 
     /// Number of warnings and errors in the broker's log so far.
     pub(super) fn warnings(&self) -> Result<usize, BenchError> {
-        let text = std::fs::read_to_string(self.path("log")).map_err(failed(1, "read the log of"))?;
+        let text = std::fs::read_to_string(self.launcher.log(1)).map_err(failed(1, "read the log of"))?;
         Ok(text.lines().filter(|line| line.contains(" WARN ") || line.contains(" ERROR ")).count())
     }
 
@@ -144,7 +131,7 @@ impl Broker {
     /// Both are in the broker's folder.
     pub(super) fn command(&self, arguments: &[&str], input: Option<&str>) -> Result<Duration, BenchError> {
         let input = input.map_or(Ok(Stdio::null()), |name| File::open(self.path(name)).map(Stdio::from));
-        let mut command = isolated(&self.program);
+        let mut command = isolated(&self.launcher.program);
         command.args(arguments).args(["--bootstrap", &self.address(), "--timeout", "60"]);
         command.stdin(input.map_err(failed(1, "read the input for"))?);
         child::run(&mut command, &arguments[..arguments.len().min(2)].join(" "), self.folder.path(), LIMIT)

@@ -3,11 +3,12 @@
 use std::fmt::Write as _;
 use std::time::Duration;
 
+use millrace_driver::child::failed;
+use millrace_driver::error::BenchError;
+
 use super::broker::{Broker, Setup};
 use super::table::Figure;
 use super::{Growth, fill, partitions};
-use crate::child::failed;
-use crate::error::BenchError;
 
 /// Measures `millrace consume --exit-at-end` with `size` partitions that hold one record each.
 pub(super) fn consume(options: &Growth, size: u32) -> Result<Vec<Figure>, BenchError> {

@@ -4,14 +4,14 @@ use std::collections::VecDeque;
 
 use bytes::Bytes;
 use millrace_client::record::{BatchBuilder, RecordFields};
+use millrace_driver::clock::unix_ms;
+use millrace_driver::error::BenchError;
+use millrace_driver::raw::{Cluster, Connection};
 use millrace_types::ErrorCode;
 
-use crate::clock::unix_ms;
-use crate::error::BenchError;
 use crate::load::{Acks, Codec};
 use crate::raw::payload::{Values, seal};
 use crate::raw::produce::{Head, error_code};
-use crate::raw::{Cluster, Connection};
 
 const IN_FLIGHT: usize = 50;
 

@@ -7,15 +7,15 @@ use std::time::Instant;
 
 use kafka_protocol::messages::MetadataRequest;
 use millrace_client::{ProducerConfig, ProducerRecord};
+use millrace_driver::child::failed;
+use millrace_driver::error::BenchError;
+use millrace_driver::raw::connection::encode;
+use millrace_driver::raw::versions::METADATA;
 
 use super::broker::{Broker, LIMIT, Setup};
 use super::table::Figure;
 use super::{Growth, fill, wide_topics};
-use crate::child::failed;
-use crate::error::BenchError;
 use crate::failover::Load;
-use crate::raw::METADATA;
-use crate::raw::connection::encode;
 
 /// Records per second of the background producer that runs during the measurement.
 const RATE: u64 = 200;

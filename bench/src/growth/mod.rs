@@ -14,9 +14,9 @@ mod strangers;
 mod table;
 mod written;
 
+use millrace_driver::error::BenchError;
 use rustix::process::{Resource, getrlimit, setrlimit};
 
-use crate::error::BenchError;
 pub(crate) use options::Growth;
 use options::Job;
 use table::{Figure, Report, Row};

@@ -3,9 +3,8 @@
 use std::path::PathBuf;
 
 use clap::{Args, ValueEnum};
+use millrace_driver::error::BenchError;
 use serde::Serialize;
-
-use crate::error::BenchError;
 
 /// A job that is measured at two sizes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum, Serialize)]

@@ -3,14 +3,15 @@
 use std::time::{Duration, Instant};
 
 use millrace_client::{ProducerConfig, ProducerRecord};
+use millrace_driver::child::failed;
+use millrace_driver::clock::pause;
+use millrace_driver::error::BenchError;
 use rustix::process::Signal;
 
 use super::broker::{Broker, LIMIT, POLL, Setup};
 use super::table::Figure;
 use super::{Growth, fill};
-use crate::child::failed;
-use crate::error::BenchError;
-use crate::failover::{Load, pause};
+use crate::failover::Load;
 
 /// Records per second of the background producer that runs during the measurement.
 const RATE: u64 = 200;
@@ -47,7 +48,7 @@ pub(super) fn remove(options: &Growth, size: u32) -> Result<Vec<Figure>, BenchEr
     let left = segments(&broker)?;
     expire(&broker, "second")?;
     await_segments(&broker, left - 1)?;
-    let stopped = broker.stop(Signal::TERM);
+    let stopped = broker.stop(1, Signal::TERM);
     Ok(vec![
         Figure::within("until the segments are removed", removed)?,
         Figure::time("longest time without an acknowledgement during the removal", longest),
@@ -64,7 +65,7 @@ fn expire(broker: &Broker, topic: &str) -> Result<(), BenchError> {
 fn segments(broker: &Broker) -> Result<usize, BenchError> {
     let list = |path| std::fs::read_dir(path).map_err(failed(1, "list the data of"));
     let mut count = 0;
-    for partition in list(broker.path("data/topics"))?.flatten() {
+    for partition in list(broker.path("1/topics"))?.flatten() {
         let files = list(partition.path())?.flatten();
         count += files.filter(|file| file.path().extension().is_some_and(|extension| extension == "log")).count();
     }
@@ -93,9 +94,9 @@ fn await_segments(broker: &Broker, most: usize) -> Result<(), BenchError> {
 pub(super) fn restart(options: &Growth, size: u32) -> Result<Vec<Figure>, BenchError> {
     let mut broker = Broker::start(options, SETUP)?;
     fill::segments(&mut broker.await_ready()?, &mut broker.connect()?, "many", size)?;
-    let stopped = broker.stop(Signal::TERM)?;
+    let stopped = broker.stop(1, Signal::TERM)?;
     let clean = first_record(&mut broker)?;
-    broker.stop(Signal::KILL)?;
+    broker.stop(1, Signal::KILL)?;
     let killed = first_record(&mut broker)?;
     Ok(vec![
         Figure::time("a stop", stopped),

@@ -4,12 +4,13 @@ use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::time::Duration;
 
+use millrace_driver::child::failed;
+use millrace_driver::clock::pause;
+use millrace_driver::error::BenchError;
+
 use super::broker::{Broker, Setup};
 use super::table::Figure;
 use super::{Growth, fill};
-use crate::child::failed;
-use crate::error::BenchError;
-use crate::failover::pause;
 
 /// How long the broker waits before it retries `accept` after running out of file descriptors.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);

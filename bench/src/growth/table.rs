@@ -4,14 +4,14 @@ use std::fmt::{self, Display, Formatter};
 use std::path::Path;
 use std::time::Duration;
 
+use millrace_driver::error::BenchError;
+use millrace_driver::machine::{Machine, commit};
+use millrace_driver::stats::ratio;
 use serde::Serialize;
 
 use super::Growth;
 use super::options::Job;
-use crate::error::BenchError;
-use crate::machine::{Machine, commit};
 use crate::report;
-use crate::stats::ratio;
 
 /// The unit of a measured value.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]

@@ -3,10 +3,11 @@
 
 use std::time::Instant;
 
+use millrace_driver::error::BenchError;
+
 use super::broker::{Broker, Setup};
 use super::table::Figure;
 use super::{Growth, fill, partitions};
-use crate::error::BenchError;
 
 const SETUP: Setup = Setup { settings: &[], descriptors: Some(1_024) };
 

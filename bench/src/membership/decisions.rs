@@ -2,11 +2,12 @@
 
 use std::time::{Duration, Instant};
 
+use millrace_driver::error::BenchError;
+use millrace_driver::fleet::Fleet;
+use millrace_driver::raw::Cluster;
+use millrace_driver::watched::PATIENCE;
+
 use super::Membership;
-use super::fleet::Fleet;
-use crate::error::BenchError;
-use crate::failover::PATIENCE;
-use crate::raw::Cluster;
 
 /// Kills each of three brokers in turn, and times the creation of a topic through a survivor right afterwards.
 ///

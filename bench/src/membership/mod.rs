@@ -1,17 +1,17 @@
 //! Measures what clients notice while brokers join, leave and die. The tool starts the brokers, and drives them by the
 //! command line of `millrace`, as an operator would.
 
-mod churn;
 mod decisions;
-mod fleet;
 mod resize;
 
 use std::path::PathBuf;
 
 use clap::{Args, ValueEnum};
+use millrace_driver::error::BenchError;
+use millrace_driver::fleet::Fleet;
+use millrace_histories::churn;
 use serde::Serialize;
 
-use crate::error::BenchError;
 use crate::report;
 
 /// A scenario to measure. Each one starts its own cluster.
@@ -82,12 +82,15 @@ struct Figure {
 pub(crate) fn run(options: &Membership) -> Result<(), BenchError> {
     let mut figures = Vec::new();
     for &story in &options.story {
-        let mut fleet = fleet::Fleet::new(options)?;
+        let mut fleet = Fleet::new(&options.millrace, options.folder.as_deref(), options.port)?;
         let times = match story {
             Story::Resize => resize::grow_and_shrink(options, &mut fleet),
             Story::Replace => resize::replace_all(options, &mut fleet),
             Story::Upgrade => resize::upgrade(options, &mut fleet),
-            Story::Churn => churn::run(options, &mut fleet),
+            Story::Churn => {
+                let Membership { partitions, rate, seconds, .. } = *options;
+                churn::run(&mut fleet, partitions, rate, seconds, options.json.is_none()).map(|()| Vec::new())
+            }
             Story::Kill => decisions::after_kills(options, &mut fleet),
             Story::Spread => decisions::spread(options, &mut fleet),
         };

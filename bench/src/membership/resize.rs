@@ -4,12 +4,14 @@
 use std::time::Duration;
 
 use millrace_client::{ProducerConfig, ProducerRecord};
+use millrace_driver::clock::pause;
+use millrace_driver::error::BenchError;
+use millrace_driver::fleet::Fleet;
+use millrace_driver::raw::Cluster;
+use millrace_driver::watched::Watched;
 
 use super::Membership;
-use super::fleet::Fleet;
-use crate::error::BenchError;
-use crate::failover::{Load, Watched, pause};
-use crate::raw::Cluster;
+use crate::failover::Load;
 
 const TOPIC: &str = "resize";
 
@@ -115,7 +117,7 @@ impl<'a> Run<'a> {
     }
 
     fn read_on(&mut self) -> Result<(), BenchError> {
-        let line = format!("consume {TOPIC} -b -e --group readers --bootstrap {}", self.fleet.bootstrap());
+        let line = format!("consume {TOPIC} -b -e --group readers --bootstrap {}", self.fleet.launcher.bootstrap());
         self.read += self.fleet.command(&line)?.lines().count() as u64;
         Ok(())
     }

@@ -9,13 +9,13 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
+use millrace_driver::error::BenchError;
+use millrace_driver::parse::{key_value, seconds};
+use millrace_driver::security::{self, Settings};
+use millrace_driver::stats::{LatencySummary, Spread};
 use serde::Serialize;
 
-use crate::error::BenchError;
-use crate::parse::{key_value, seconds};
 use crate::report;
-use crate::security::{self, Settings};
-use crate::stats::{LatencySummary, Spread};
 
 /// The options of `neighbour`.
 #[derive(Debug, Args)]

@@ -7,18 +7,18 @@ use bytes::Bytes;
 use kafka_protocol::messages::AlterClientQuotasRequest;
 use kafka_protocol::messages::alter_client_quotas_request::{EntityData, EntryData, OpData};
 use millrace_client::record::{BatchBuilder, RecordFields};
+use millrace_driver::clock::{self, Window, now_ns};
+use millrace_driver::error::BenchError;
+use millrace_driver::raw::{Cluster, Connection, Led};
+use millrace_driver::security::Settings;
+use millrace_driver::stats::Latencies;
+use millrace_kit::text;
 use millrace_types::ErrorCode;
 
 use super::{Beside, Figure, Neighbour};
-use crate::clock::{self, Window, now_ns};
-use crate::error::BenchError;
 use crate::load::{Acks, Codec};
-use crate::raw::cluster::text;
 use crate::raw::payload::{Values, seal};
 use crate::raw::produce::{Head, error_code};
-use crate::raw::{Cluster, Connection, Led};
-use crate::security::Settings;
-use crate::stats::Latencies;
 
 /// The partitions of the topic. The small producer has one for itself, and the greedy client uses the others.
 const PARTITIONS: i32 = 5;

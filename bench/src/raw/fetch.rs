@@ -4,13 +4,14 @@ use std::collections::BTreeMap;
 
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use kafka_protocol::messages::{FetchRequest, TopicName};
+use millrace_driver::error::BenchError;
+use millrace_driver::raw::Connection;
+use millrace_driver::raw::connection::{encode, set_correlation};
+use millrace_driver::raw::versions::FETCH;
+use millrace_kit::text;
 use millrace_types::{ErrorCode, Offset};
 
-use super::cluster::text;
-use super::connection::{encode, set_correlation};
 use super::reader::{Reader, Truncated};
-use super::{Connection, FETCH};
-use crate::error::BenchError;
 
 /// Limits in a fetch request.
 #[derive(Debug, Clone, Copy)]

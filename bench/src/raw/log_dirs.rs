@@ -2,10 +2,9 @@
 
 use kafka_protocol::messages::describe_log_dirs_request::DescribableLogDirTopic;
 use kafka_protocol::messages::{DescribeLogDirsRequest, TopicName};
-
-use super::Connection;
-use super::cluster::text;
-use crate::error::BenchError;
+use millrace_driver::error::BenchError;
+use millrace_driver::raw::Connection;
+use millrace_kit::text;
 
 /// The oldest version of DescribeLogDirs that Kafka 4 supports.
 const DESCRIBE_LOG_DIRS: i16 = 1;

@@ -2,9 +2,9 @@
 
 use bytes::Bytes;
 use millrace_client::record::{BatchBuilder, ProducerStamp, RecordFields};
+use millrace_driver::clock;
+use millrace_driver::error::BenchError;
 
-use crate::clock;
-use crate::error::BenchError;
 use crate::load::{Codec, Load};
 
 /// The approximate encoded size of a record without its value, in bytes.

@@ -3,12 +3,13 @@
 use bytes::{Bytes, BytesMut};
 use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use kafka_protocol::messages::{ProduceRequest, TopicName};
+use millrace_driver::error::BenchError;
+use millrace_driver::raw::Sender;
+use millrace_driver::raw::connection::{CLIENT_ID, encode_as, set_correlation};
+use millrace_driver::raw::versions::PRODUCE;
+use millrace_kit::text;
 
-use super::cluster::text;
-use super::connection::{CLIENT_ID, encode_as, set_correlation};
 use super::reader::{Reader, Truncated};
-use super::{PRODUCE, Sender};
-use crate::error::BenchError;
 use crate::load::Acks;
 
 const RESPONSE_TIMEOUT_MS: i32 = 30_000;

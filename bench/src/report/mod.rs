@@ -7,12 +7,12 @@ mod text;
 
 use std::path::Path;
 
+use millrace_driver::clock::unix_ms;
+use millrace_driver::error::BenchError;
+use millrace_driver::machine::{self, Machine};
 use serde::Serialize;
 
-use crate::clock::unix_ms;
 use crate::compare::Comparison;
-use crate::error::BenchError;
-use crate::machine::{self, Machine};
 use crate::output::Output;
 use crate::run::RunResult;
 
@@ -99,7 +99,7 @@ pub(crate) mod tests {
 
     use super::*;
     use crate::cli::{Cli, Command};
-    use crate::stats::Latencies;
+    use millrace_driver::stats::Latencies;
 
     /// Returns a sample run with throughput `mb_per_s` and no broker CPU or memory data.
     pub(crate) fn sample(mb_per_s: f64) -> RunResult {

@@ -3,8 +3,8 @@
 use std::path::PathBuf;
 
 use clap::Args;
+use millrace_driver::error::BenchError;
 
-use crate::error::BenchError;
 use crate::output::Output;
 use crate::workload::Workload;
 
@@ -27,7 +27,7 @@ impl Single {
                 "--client-config works only with produce, consume and end-to-end".to_owned(),
             ));
         }
-        crate::security::configure(file, &self.cluster.bootstrap)
+        millrace_driver::security::configure(file, &self.cluster.bootstrap)
     }
 
     /// The cluster under load.

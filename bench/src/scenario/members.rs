@@ -7,11 +7,12 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use millrace_client::{ClientError, Consumer, ConsumerConfig, RebalanceListener, TopicPartition};
+use millrace_driver::clock::now_ns;
+use millrace_driver::error::BenchError;
+use millrace_driver::stage::Stage;
 use tokio::task::JoinHandle;
 
-use super::{Rebalance, Stage};
-use crate::clock::now_ns;
-use crate::error::BenchError;
+use super::Rebalance;
 
 /// The partitions that the living members of a group believe to own.
 #[derive(Debug, Default)]

@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
-use clap::{Args, Subcommand, ValueEnum, value_parser};
-use millrace_client::GroupProtocol;
+use clap::{Args, Subcommand, value_parser};
+use millrace_driver::error::BenchError;
+use millrace_driver::parse::{millis, seconds};
+use millrace_driver::stage::Protocol;
+use millrace_driver::topic::TopicOptions;
+use millrace_histories::exactly_once::ExactlyOnce;
 use serde::Serialize;
-
-use crate::error::BenchError;
-use crate::load::TopicOptions;
-use crate::parse::{millis, seconds};
 
 /// A workload for consumer groups, transactions or compaction.
 #[derive(Debug, Clone, Subcommand, Serialize)]
@@ -72,25 +72,6 @@ impl Scenario {
                 refuse("every key needs a record: raise --gigabytes or lower --keys")
             }
             _ => Ok(()),
-        }
-    }
-}
-
-/// The protocol of a consumer group.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum, Serialize)]
-#[serde(rename_all = "kebab-case")]
-pub(crate) enum Protocol {
-    /// JoinGroup and SyncGroup.
-    Classic,
-    /// KIP-848. The brokers set the session timeout and the heartbeat interval.
-    Consumer,
-}
-
-impl From<Protocol> for GroupProtocol {
-    fn from(protocol: Protocol) -> Self {
-        match protocol {
-            Protocol::Classic => Self::Classic,
-            Protocol::Consumer => Self::consumer(),
         }
     }
 }
@@ -202,39 +183,4 @@ impl Compaction {
     pub(super) fn records(&self) -> u64 {
         (self.gigabytes * 1e9 / f64::from(self.record_size)) as u64
     }
-}
-
-/// Settings of `exactly-once`.
-#[derive(Debug, Clone, Args, Serialize)]
-pub(crate) struct ExactlyOnce {
-    #[command(flatten)]
-    #[serde(flatten)]
-    pub(super) topic: TopicOptions,
-    /// Input records per second.
-    #[arg(long, default_value_t = 5_000, value_parser = value_parser!(u64).range(1..=10_000_000))]
-    pub(super) rate: u64,
-    /// Seconds of input.
-    #[arg(long, default_value = "60", value_parser = seconds)]
-    pub(super) duration: Duration,
-    /// Copier processes. Every second one uses version 1 of the transaction protocol.
-    #[arg(long, default_value_t = 2, value_parser = value_parser!(u32).range(1..=100))]
-    pub(super) copiers: u32,
-    /// The protocol of the copiers' group. Classic members are static. With `consumer`, the partitions of a killed
-    /// copier wait for the brokers' session timeout.
-    #[arg(long, value_enum, default_value_t = Protocol::Classic)]
-    pub(super) protocol: Protocol,
-    /// Let the copiers also write each record to a compacted topic, which must end with the last value of each key.
-    /// The brokers need a short `log.cleaner.backoff.ms`.
-    #[arg(long)]
-    pub(super) table: bool,
-    /// Average seconds between two kills. With `crash`, copiers and brokers take turns.
-    #[arg(long, default_value = "2", value_parser = seconds)]
-    pub(super) kill_every: Duration,
-    /// Seconds of the transaction timeout.
-    #[arg(long, default_value = "10", value_parser = seconds)]
-    pub(super) transaction_timeout: Duration,
-    /// Seconds by which a transaction may hold the last stable offset beyond its timeout. Apache Kafka looks for expired
-    /// transactions only every 10 seconds.
-    #[arg(long, default_value = "12", value_parser = seconds)]
-    pub(super) grace: Duration,
 }

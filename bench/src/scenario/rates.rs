@@ -7,14 +7,15 @@ use std::time::Duration;
 use bytes::Bytes;
 use millrace_client::{Consumer, ConsumerConfig, ProducerConfig, ProducerRecord, TopicPartition};
 use millrace_client::{TransactionConfig, TransactionalProducer};
+use millrace_driver::clock::{Window, now_ns};
+use millrace_driver::error::BenchError;
+use millrace_driver::process::Meter;
+use millrace_driver::stage::{Measured, Stage};
+use millrace_driver::tally::{Outcome, Tally};
 use tokio::task::JoinSet;
 
-use super::{Commits, Measured, Stage, Transactions, admin};
-use crate::clock::{Window, now_ns};
-use crate::error::BenchError;
-use crate::process::Meter;
+use super::{Commits, Transactions, admin};
 use crate::raw::payload::Values;
-use crate::tally::{Outcome, Tally};
 
 type Workers = JoinSet<Result<Outcome, BenchError>>;
 

@@ -3,15 +3,16 @@
 
 use std::time::Duration;
 
+use millrace_driver::clock::{now_ns, since};
+use millrace_driver::error::BenchError;
+use millrace_driver::process::Meter;
+use millrace_driver::stage::{Killable, Measured, Stage};
+use millrace_driver::tally::Outcome;
 use tokio::runtime::Runtime;
 use tokio::task::JoinSet;
 
 use super::members::Group;
-use super::{Killable, Measured, Rebalance, Stage, since, tally_of};
-use crate::clock::now_ns;
-use crate::error::BenchError;
-use crate::process::Meter;
-use crate::tally::Outcome;
+use super::{Rebalance, tally_of};
 
 /// Time beyond the session timeout after which a group that has not settled ends the run.
 const PATIENCE: Duration = Duration::from_secs(120);

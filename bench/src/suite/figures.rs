@@ -1,9 +1,9 @@
 //! The figures of a shape: their medians, their ratios, and which cluster wins.
 
+use millrace_driver::stats::{LatencySummary, Spread, ratio};
 use serde::Serialize;
 
 use crate::run::RunResult;
-use crate::stats::{LatencySummary, Spread, ratio};
 use crate::workload::Workload;
 
 /// Medians that differ by less than this factor count as equal, even if every run agrees.

@@ -9,11 +9,12 @@ mod shapes;
 
 use std::path::Path;
 
+use millrace_driver::error::BenchError;
+use millrace_driver::process::{self, Meter};
+use millrace_driver::raw::Cluster;
+
 use crate::compare::alternate;
 use crate::disk::DiskMeter;
-use crate::error::BenchError;
-use crate::process::{self, Meter};
-use crate::raw::Cluster;
 use crate::report::{self, Report};
 use crate::run::{self, Target};
 

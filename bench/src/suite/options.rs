@@ -5,13 +5,13 @@ use std::time::Duration;
 
 use clap::Args;
 use clap::builder::PossibleValuesParser;
+use millrace_driver::error::BenchError;
+use millrace_driver::parse::{key_value, seconds};
 
 use super::plot;
 use super::shapes::SHAPES;
 use crate::compare::Rounds;
-use crate::error::BenchError;
 use crate::output::Output;
-use crate::parse::{key_value, seconds};
 
 /// Several shapes of traffic against one or two clusters.
 #[derive(Debug, Args)]

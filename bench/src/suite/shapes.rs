@@ -1,8 +1,8 @@
 //! The shapes of traffic. Each is a command line of a workload, so that a reader can repeat it alone.
 
 use clap::Parser;
+use millrace_driver::error::BenchError;
 
-use crate::error::BenchError;
 use crate::workload::Workload;
 
 /// Connections of the shapes with small batches, over all brokers.

@@ -6,15 +6,15 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use millrace_client::record::{BatchHeader, Batches};
+use millrace_driver::clock::now_ns;
+use millrace_driver::error::BenchError;
+use millrace_driver::raw::cluster::{LOG_START, offsets};
+use millrace_driver::raw::{Connection, Led};
+use millrace_driver::tally::{Outcome, Tally};
 use millrace_types::{ErrorCode, Offset};
 
 use super::{BenchTopic, Consume, on_threads, produce};
-use crate::clock::now_ns;
-use crate::error::BenchError;
-use crate::raw::cluster::{LOG_START, offsets};
 use crate::raw::fetch::{Fetched, Fetcher, Limits};
-use crate::raw::{Connection, Led};
-use crate::tally::{Outcome, Tally};
 
 /// Fills the topic.
 pub(crate) fn fill(consume: &Consume, bench_topic: &BenchTopic) -> Result<(), BenchError> {

@@ -11,18 +11,18 @@ use std::sync::mpsc;
 
 use bytes::{Buf, Bytes};
 use millrace_client::record::{BatchBuilder, Batches, RecordFields};
+use millrace_driver::clock::{now_ns, sleep_precisely, sleep_until, unix_ms};
+use millrace_driver::error::BenchError;
+use millrace_driver::raw::cluster::{LOG_END, offsets};
+use millrace_driver::raw::{Connection, Led, Receiver, Sender};
+use millrace_driver::tally::{Outcome, Tally};
 use millrace_types::{ErrorCode, Offset};
 
 use super::{BenchTopic, EndToEnd, on_threads};
-use crate::clock::{now_ns, sleep_precisely, sleep_until, unix_ms};
-use crate::error::BenchError;
 use crate::load::Codec;
-use crate::raw::cluster::{LOG_END, offsets};
 use crate::raw::fetch::{Fetched, Fetcher, Limits};
 use crate::raw::payload::{Values, seal};
 use crate::raw::produce::{Head, error_code};
-use crate::raw::{Connection, Led, Receiver, Sender};
-use crate::tally::{Outcome, Tally};
 
 /// The minimum time between two requests on a connection, in nanoseconds. If the rate needs more than one record in
 /// this time, each request carries several records.

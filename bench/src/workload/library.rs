@@ -8,17 +8,17 @@ use std::time::Duration;
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use millrace_client::{Consumer, ConsumerConfig, Delivery, OffsetSpec, Producer, ProducerConfig};
 use millrace_client::{ProducerRecord, TopicPartition};
+use millrace_driver::clock::now_ns;
+use millrace_driver::error::BenchError;
+use millrace_driver::security::secure;
+use millrace_driver::stage::runtime;
+use millrace_driver::tally::{Outcome, Tally};
 use millrace_types::Offset;
 use tokio::sync::mpsc;
 
 use super::{BenchTopic, Workload};
-use crate::clock::now_ns;
-use crate::error::BenchError;
 use crate::load::{Acks, Load};
 use crate::raw::payload::Values;
-use crate::scenario::runtime;
-use crate::security::secure;
-use crate::tally::{Outcome, Tally};
 
 /// The maximum number of records awaiting their delivery result. The producer's buffer separately limits unsent
 /// records.

@@ -8,10 +8,11 @@ mod produce;
 
 use std::sync::Arc;
 
-use crate::error::BenchError;
+use millrace_driver::error::BenchError;
+use millrace_driver::raw::Led;
+use millrace_driver::tally::{Outcome, Tally};
+
 use crate::load::Client;
-use crate::raw::Led;
-use crate::tally::{Outcome, Tally};
 
 pub(crate) use options::{Consume, EndToEnd, Produce, Workload};
 

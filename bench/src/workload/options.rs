@@ -1,10 +1,11 @@
 //! The workloads and their options.
 
 use clap::{Args, Subcommand};
+use millrace_driver::error::BenchError;
+use millrace_driver::topic::TopicOptions;
 use serde::Serialize;
 
-use crate::error::BenchError;
-use crate::load::{Acks, Client, Codec, Load, TopicOptions};
+use crate::load::{Acks, Client, Codec, Load};
 use crate::scenario::Scenario;
 
 /// The load of a run.

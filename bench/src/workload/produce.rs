@@ -4,15 +4,16 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::mpsc::{self, SyncSender};
 
+use millrace_driver::clock::{now_ns, sleep_precisely, sleep_until};
+use millrace_driver::error::BenchError;
+use millrace_driver::raw::connection::CLIENT_ID;
+use millrace_driver::raw::{Connection, Receiver, Sender};
+use millrace_driver::tally::{Outcome, Tally};
+
 use super::{BenchTopic, Produce, on_threads};
-use crate::clock::{now_ns, sleep_precisely, sleep_until};
-use crate::error::BenchError;
 use crate::load::{Acks, Load};
-use crate::raw::connection::CLIENT_ID;
 use crate::raw::payload::{Prepared, prepare, records_per_batch};
 use crate::raw::produce::{Head, error_code};
-use crate::raw::{Connection, Receiver, Sender};
-use crate::tally::{Outcome, Tally};
 
 /// The number of distinct batches that are built in advance. The workload sends them in turn.
 const BATCHES: u64 = 4;

@@ -24,7 +24,8 @@ pub(crate) fn await_all_sessions(cluster: &Cluster, count: usize) {
 /// Starts a broker that does not belong to the cluster.
 fn stranger(directory: &Path, id: usize, cluster_id: &str, brokers: Vec<(usize, String)>) -> crate::common::Broker {
     let (mut command, file) = (command(&directory.join("data"), &[]), directory.join("stranger.toml"));
-    crate::common::launch::enlist(&mut command, id, &file, &cluster_file(cluster_id, brokers)).expect("written");
+    command.args(["--broker-id", &id.to_string(), "--cluster-file"]).arg(&file);
+    std::fs::write(&file, cluster_file(cluster_id, brokers)).expect("written");
     Starting::run(command).ready()
 }
 

@@ -17,7 +17,7 @@ const (
 	never = math.MaxInt64
 )
 
-// An operation is one line of a history. KeyCall in bench/src/history/event.rs describes the fields.
+// An operation is one line of a history. KeyCall in testing/histories/src/history/event.rs describes the fields.
 type operation struct {
 	Op, Kind, Phase, Unmet string
 	Process, Group, Key    int

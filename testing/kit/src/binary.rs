@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 
 use crate::launch;
 
-fn binary() -> PathBuf {
+pub(crate) fn binary() -> PathBuf {
     let named = ["MILLRACE_BINARY", "CARGO_BIN_EXE_millrace"].into_iter().find_map(std::env::var_os);
     let own = std::env::current_exe().expect("this program");
     let near = || own.ancestors().skip(1).take(2).map(|folder| folder.join("millrace")).find(|path| path.is_file());

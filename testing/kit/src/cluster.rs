@@ -23,7 +23,6 @@ pub struct SharedTopic<'a> {
 /// A test cluster of broker processes, with ids starting at 1.
 pub struct Cluster {
     places: Joined,
-    count: usize,
 }
 
 impl Cluster {
@@ -64,12 +63,9 @@ impl Cluster {
     /// Starts `count` brokers. `last` holds extra lines for the last broker's entry in the cluster file.
     fn begin_by(count: usize, last: &str, settings: &[&str], way: impl Fn(usize, usize, &str) -> String) -> Self {
         let places = Joined::places(count, settings);
-        for id in 1..=count {
-            let seen = |to| (to, if to == id { places.peer(to).to_owned() } else { way(id, to, places.peer(to)) });
-            let file = cluster_file(CLUSTER, (1..=count).map(seen)) + last;
-            std::fs::write(places.directory(id).with_extension("toml"), file).expect("written");
-        }
-        let mut cluster = Self { places, count };
+        let seen = |id, to| if to == id { places.peer(to).to_owned() } else { way(id, to, places.peer(to)) };
+        places.launcher.list_by(CLUSTER, count, last, &seen).expect("written");
+        let mut cluster = Self { places };
         let starting: Vec<Starting> = (1..=count).map(|id| Starting::run(cluster.command(id))).collect();
         (1..).zip(starting).for_each(|(id, starting)| cluster.places.ready(id, starting));
         cluster
@@ -92,9 +88,7 @@ impl Cluster {
 
     /// Returns the command that runs a broker.
     pub fn command(&self, id: usize) -> Command {
-        let mut command = self.places.serve(id);
-        command.args(["--broker-id", &id.to_string(), "--cluster-file"]).arg(self.directory(id).with_extension("toml"));
-        command
+        self.places.launcher.listed(id)
     }
 
     /// Returns the data directory of a broker.
@@ -109,7 +103,7 @@ impl Cluster {
 
     /// Returns the bootstrap addresses for clients.
     pub fn bootstrap(&self) -> String {
-        (1..=self.count).map(|id| self.places.client(id)).collect::<Vec<_>>().join(",")
+        self.places.launcher.bootstrap()
     }
 
     /// Returns a running broker.

@@ -1,37 +1,34 @@
 //! Starts broker processes that find each other by `--join`, without a cluster file.
 
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::process::Command;
 
 use serde_json::Value;
 use tempfile::TempDir;
 
-use crate::binary::{command_at, lasting_address};
+use crate::binary::{binary, lasting_address};
 use crate::broker::{Broker, Starting};
+use crate::launcher::{Launcher, Place};
 use crate::waiting::until;
-
-/// A slot for one broker: its addresses, and its process while that runs.
-struct Place {
-    client: String,
-    peer: String,
-    broker: Option<Broker>,
-}
 
 /// A test cluster made of *places*: slots for brokers, numbered from 1. Each has a data directory and addresses that
 /// outlast a restart.
 ///
 /// If brokers join in order, each broker's id equals the number of its place.
 pub struct Joined {
-    root: TempDir,
-    settings: Vec<String>,
-    places: Vec<Place>,
+    pub(crate) launcher: Launcher,
+    brokers: BTreeMap<usize, Broker>,
+    /// Declared after `brokers`, so that they are killed before their folder is deleted.
+    _root: TempDir,
 }
 
 impl Joined {
     /// Prepares `count` places, and starts no broker.
     pub fn places(count: usize, settings: &[&str]) -> Self {
-        let settings = settings.iter().map(|setting| (*setting).to_owned()).collect();
-        let mut joined = Self { root: tempfile::tempdir().expect("a directory"), settings, places: Vec::new() };
+        let root = tempfile::tempdir().expect("a directory");
+        let launcher = Launcher::new(&binary(), root.path(), &[&["log.level=warn"], settings].concat(), Vec::new());
+        let mut joined = Self { launcher, brokers: BTreeMap::new(), _root: root };
         (0..count).for_each(|_| joined.add_place());
         joined
     }
@@ -49,30 +46,20 @@ impl Joined {
 
     /// Prepares one more place.
     pub fn add_place(&mut self) {
-        self.places.push(Place { client: lasting_address(), peer: lasting_address(), broker: None });
+        let place = Place { client: lasting_address(), peer: lasting_address(), admin: "127.0.0.1:0".to_owned() };
+        self.launcher.places.push(place);
     }
 
     /// Starts a broker at a new place, with the running brokers as its seeds. Returns the place.
     pub fn grow(&mut self, arguments: &[&str]) -> usize {
         self.add_place();
-        self.run(self.places.len(), &self.running(), arguments);
-        self.places.len()
+        self.run(self.launcher.places.len(), &self.running(), arguments);
+        self.launcher.places.len()
     }
 
     /// Returns the command that runs the broker of `place`, with the brokers of the places `seeds` as its seeds.
     pub fn command(&self, place: usize, seeds: &[usize], arguments: &[&str]) -> Command {
-        let mut command = self.serve(place);
-        command.args(["--peer", self.peer(place)]).args(arguments);
-        for seed in seeds {
-            command.args(["--join", self.peer(*seed)]);
-        }
-        command
-    }
-
-    /// Returns the part of a broker's command that does not depend on how it finds the others.
-    pub(crate) fn serve(&self, place: usize) -> Command {
-        let settings: Vec<&str> = self.settings.iter().map(String::as_str).collect();
-        command_at(self.client(place), &self.directory(place), &settings)
+        self.launcher.joining(place, seeds, arguments)
     }
 
     /// Starts a broker, and does not wait for it. Pass the result to [`Joined::ready`] to wait for it.
@@ -82,7 +69,7 @@ impl Joined {
 
     /// Waits until the broker of `place` serves clients.
     pub fn ready(&mut self, place: usize, starting: Starting) {
-        self.places[place - 1].broker = Some(starting.ready());
+        self.brokers.insert(place, starting.ready());
     }
 
     /// Starts a broker, or starts it again, and waits until it serves clients.
@@ -92,37 +79,37 @@ impl Joined {
 
     /// Removes the running broker of `place` and returns it, so that the caller can kill it, stop it or wait for it.
     pub fn take(&mut self, place: usize) -> Broker {
-        self.places[place - 1].broker.take().expect("it runs")
+        self.brokers.remove(&place).expect("it runs")
     }
 
     /// Gives a place another peer address, for its next start.
     pub fn move_peer(&mut self, place: usize) {
-        self.places[place - 1].peer = lasting_address();
+        self.launcher.places[place - 1].peer = lasting_address();
     }
 
     /// Returns a running broker.
     pub fn broker(&self, place: usize) -> &Broker {
-        self.places[place - 1].broker.as_ref().expect("it runs")
+        self.brokers.get(&place).expect("it runs")
     }
 
     /// Returns the places whose brokers run.
     pub fn running(&self) -> Vec<usize> {
-        (1..=self.places.len()).filter(|place| self.places[place - 1].broker.is_some()).collect()
+        self.brokers.keys().copied().collect()
     }
 
     /// Returns the data directory of a place.
     pub fn directory(&self, place: usize) -> PathBuf {
-        self.root.path().join(place.to_string())
+        self.launcher.directory(place)
     }
 
     /// Returns the client address of a place.
     pub fn client(&self, place: usize) -> &str {
-        &self.places[place - 1].client
+        &self.launcher.place(place).client
     }
 
     /// Returns the peer address of a place.
     pub fn peer(&self, place: usize) -> &str {
-        &self.places[place - 1].peer
+        &self.launcher.place(place).peer
     }
 
     /// Returns the client addresses of the running brokers.

@@ -33,12 +33,6 @@ pub fn cluster_file(cluster: &str, brokers: impl IntoIterator<Item = (usize, Str
     format!("cluster_id = \"{cluster}\"\n{}", brokers.into_iter().map(broker).collect::<String>())
 }
 
-/// Writes `text` to the cluster file `file`, and makes `command` run its broker `id`.
-pub fn enlist(command: &mut Command, id: usize, file: &Path, text: &str) -> io::Result<()> {
-    command.args(["--broker-id", &id.to_string(), "--cluster-file"]).arg(file);
-    std::fs::write(file, text)
-}
-
 /// Returns `command` with the program and arguments of `wrapper` in front of it, and with the same environment.
 pub fn through(wrapper: &str, arguments: &[&str], command: &Command) -> Command {
     let mut wrapped = Command::new(wrapper);

@@ -2,7 +2,7 @@
 //!
 //! [`Broker`], [`cluster::Cluster`], [`joined::Joined`], [`Client`] and [`pki`] serve tests: they panic when a step
 //! fails, or takes longer than [`DEADLINE`]. They run the binary that [`program`] finds. [`Process`], [`launch`],
-//! [`wire`] and [`http`] return errors instead, so tools use them too.
+//! [`Launcher`], [`wire`] and [`http`] return errors instead, so tools use them too.
 
 #![forbid(unsafe_code)]
 #![allow(clippy::expect_used, reason = "a test ends where an expectation fails")]
@@ -11,10 +11,10 @@ mod binary;
 mod broker;
 mod client;
 pub mod cluster;
-mod dice;
 pub mod http;
 pub mod joined;
 pub mod launch;
+mod launcher;
 pub mod pki;
 mod process;
 mod requests;
@@ -24,7 +24,7 @@ pub mod wire;
 pub use binary::{command, command_at, lasting_address, program, with_signals};
 pub use broker::{Broker, Starting};
 pub use client::{Client, commit};
-pub use dice::Dice;
+pub use launcher::{Launcher, Place};
 pub use process::Process;
 pub use requests::{api_versions, fetch_request, frame, produce_request, text};
 pub use rustix::process::Signal;

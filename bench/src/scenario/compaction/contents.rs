@@ -5,12 +5,13 @@ use std::time::Duration;
 use bytes::{Buf, BufMut, BytesMut};
 use millrace_client::TopicPartition;
 use millrace_client::{Consumer, ConsumerConfig, Delivery, OffsetReset, Producer, ProducerConfig, ProducerRecord};
+use millrace_driver::error::BenchError;
+use millrace_driver::stage::Stage;
+use millrace_driver::tally::Outcome;
 use millrace_types::Random;
 
-use crate::error::BenchError;
 use crate::raw::payload::Values;
-use crate::scenario::{Compaction, Stage};
-use crate::tally::Outcome;
+use crate::scenario::Compaction;
 
 /// The key of the last record of each partition. All other keys have eight bytes.
 const END: &[u8] = b"end";

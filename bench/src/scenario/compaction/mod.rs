@@ -10,16 +10,17 @@ mod watch;
 use std::time::Duration;
 
 use millrace_client::admin::{ConfigChange, Resource};
+use millrace_driver::clock::now_ns;
+use millrace_driver::error::BenchError;
+use millrace_driver::process::Meter;
+use millrace_driver::stage::{Killable, Measured, Stage};
+use millrace_driver::tally::Outcome;
 use tokio::runtime::Runtime;
 
 use self::contents::Contents;
 use self::probe::Probe;
 use self::watch::watch;
-use super::{Compaction, Killable, Measured, Stage, admin, tally_of};
-use crate::clock::now_ns;
-use crate::error::BenchError;
-use crate::process::Meter;
-use crate::tally::Outcome;
+use super::{Compaction, admin, tally_of};
 
 pub(super) fn run(
     options: &Compaction,

@@ -6,12 +6,11 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use millrace_client::{ClientError, Delivery, Producer, ProducerConfig, ProducerRecord};
+use millrace_driver::clock::now_ns;
+use millrace_driver::error::BenchError;
+use millrace_driver::tally::Outcome;
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
-
-use crate::clock::now_ns;
-use crate::error::BenchError;
-use crate::tally::Outcome;
 
 /// Time between two records. The producer does not wait for responses, so a stall delays all records in it.
 const INTERVAL: Duration = Duration::from_millis(5);

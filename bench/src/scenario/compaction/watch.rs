@@ -3,14 +3,15 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use millrace_driver::clock::{now_ns, since, unix_ms};
+use millrace_driver::error::BenchError;
+use millrace_driver::process::{BrokerUse, Meter};
+use millrace_driver::stage::{Killable, Stage};
 use millrace_types::Random;
 
 use super::contents::Contents;
-use crate::clock::{now_ns, unix_ms};
-use crate::error::BenchError;
-use crate::process::{BrokerUse, Meter};
 use crate::raw::log_dirs::partition_sizes;
-use crate::scenario::{Compaction, Killable, Stage, since};
+use crate::scenario::Compaction;
 
 /// Time between two looks at the size of the topic.
 const POLL: Duration = Duration::from_millis(250);

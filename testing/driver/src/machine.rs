@@ -1,0 +1,82 @@
+//! Identifies the machine and the git commit on which a measurement ran.
+
+use std::fs;
+use std::process::Command;
+
+use serde::Serialize;
+
+/// Unit of the times in `/proc`. Linux uses 100 ticks per second there on every architecture.
+pub const TICKS_PER_SECOND: f64 = 100.0;
+
+/// The machine of a run.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub struct Machine {
+    /// Name of the processor.
+    pub cpu: String,
+    /// Number of cores that this process may use.
+    pub cores: usize,
+    /// Kernel release.
+    pub kernel: String,
+    /// Memory in MiB.
+    pub memory_mib: u64,
+}
+
+impl Machine {
+    /// Reads this machine's hardware and kernel details. Missing values are `unknown` or 0.
+    pub fn read() -> Self {
+        let text = |path: &str| fs::read_to_string(path).unwrap_or_default();
+        Self {
+            cpu: value(&text("/proc/cpuinfo"), "model name").unwrap_or("unknown").to_owned(),
+            cores: std::thread::available_parallelism().map_or(1, usize::from),
+            kernel: text("/proc/sys/kernel/osrelease").trim().to_owned(),
+            memory_mib: kib(&text("/proc/meminfo"), "MemTotal").unwrap_or(0) / 1024,
+        }
+    }
+}
+
+/// Returns the value of `key` in lines of `key : value`.
+pub fn value<'a>(text: &'a str, key: &str) -> Option<&'a str> {
+    let mut pairs = text.lines().filter_map(|line| line.split_once(':'));
+    pairs.find(|(name, _)| name.trim() == key).map(|(_, value)| value.trim())
+}
+
+/// Parses the number from the line `key: 123 kB` of a `/proc` file. Returns `None` if there is no such line.
+pub fn kib(text: &str, key: &str) -> Option<u64> {
+    value(text, key)?.split_whitespace().next()?.parse().ok()
+}
+
+/// Returns the CPU time stolen by the hypervisor since boot, in seconds.
+pub fn stolen_seconds() -> Option<f64> {
+    let text = fs::read_to_string("/proc/stat").ok()?;
+    let ticks: f64 = text.lines().next()?.split_whitespace().nth(8)?.parse().ok()?;
+    Some(ticks / TICKS_PER_SECOND)
+}
+
+/// Returns the commit of the current directory, with the suffix `-dirty` if there are uncommitted changes.
+pub fn commit() -> Option<String> {
+    let git = |arguments: &[&str]| {
+        let output = Command::new("git").args(arguments).output().ok().filter(|output| output.status.success())?;
+        String::from_utf8(output.stdout).ok()
+    };
+    let commit = git(&["rev-parse", "--short=12", "HEAD"])?.trim().to_owned();
+    let is_dirty = git(&["status", "--porcelain"]).is_some_and(|changes| !changes.trim().is_empty());
+    Some(if is_dirty { format!("{commit}-dirty") } else { commit })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn values_are_found_by_their_key() {
+        let text = "processor\t: 0\nmodel name\t: Some CPU: fast\nMemTotal:       24105 kB\n";
+        assert_eq!(value(text, "model name"), Some("Some CPU: fast"));
+        assert_eq!(kib(text, "MemTotal"), Some(24105));
+        assert_eq!(kib(text, "Missing"), None);
+    }
+
+    #[test]
+    fn this_machine_has_a_core() {
+        assert!(Machine::read().cores >= 1);
+    }
+}

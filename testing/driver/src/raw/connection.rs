@@ -1,0 +1,226 @@
+//! A blocking connection to a broker, which sends and receives frames.
+
+use std::io::{self, IoSlice, Read, Write};
+use std::net::{TcpStream, ToSocketAddrs};
+use std::time::Duration;
+
+use bytes::{Bytes, BytesMut};
+use kafka_protocol::protocol::Request;
+use millrace_kit::wire;
+
+use super::login::log_in;
+use super::stream::Stream;
+use crate::error::BenchError;
+use crate::security::{self, Settings};
+
+/// The client id of the tool's requests.
+pub const CLIENT_ID: &str = "millrace-bench";
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+/// Time without a response after which a connection fails.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(60);
+/// Maximum size of a response.
+const RESPONSE_BYTES_MAX: usize = 128 << 20;
+/// Position of the correlation id in a request frame, after the length, the API key and the version.
+const CORRELATION_AT: usize = 8;
+
+/// The writing half of a connection.
+#[derive(Debug)]
+pub struct Sender {
+    address: String,
+    stream: Stream,
+}
+
+/// The reading half of a connection, with a reusable buffer.
+#[derive(Debug)]
+pub struct Receiver {
+    address: String,
+    stream: Stream,
+    buffer: Vec<u8>,
+}
+
+/// A connection to one broker.
+#[derive(Debug)]
+pub struct Connection {
+    /// Writes requests.
+    pub sender: Sender,
+    /// Reads responses.
+    pub receiver: Receiver,
+    correlation: i32,
+}
+
+impl Connection {
+    /// Connects to `address`, a host and port.
+    pub fn open(address: &str) -> Result<Self, BenchError> {
+        Self::open_with(address, security::settings())
+    }
+
+    /// Connects to `address` with other settings than those of `--client-config`.
+    pub fn open_with(address: &str, security: &Settings) -> Result<Self, BenchError> {
+        let io = |operation| move |source| BenchError::Io { address: address.to_owned(), operation, source };
+        let mut last = io::Error::new(io::ErrorKind::NotFound, "the host name has no address");
+        for socket in address.to_socket_addrs().map_err(io("resolve"))? {
+            let stream = match TcpStream::connect_timeout(&socket, CONNECT_TIMEOUT) {
+                Ok(stream) => stream,
+                Err(error) => {
+                    last = error;
+                    continue;
+                }
+            };
+            stream.set_nodelay(true).map_err(io("set up"))?;
+            stream.set_read_timeout(Some(RESPONSE_TIMEOUT)).map_err(io("set up"))?;
+            stream.set_write_timeout(Some(RESPONSE_TIMEOUT)).map_err(io("set up"))?;
+            let host = address.rsplit_once(':').map_or(address, |(host, _)| host).trim_matches(['[', ']']);
+            let (mut writer, mut stream) = Stream::split(stream, host, security.tls.as_ref()).map_err(io("set up"))?;
+            if let Some(credentials) = &security.credentials {
+                log_in(address, credentials, &mut writer, &mut stream).map_err(io("log in"))?;
+            }
+            return Ok(Self {
+                sender: Sender { address: address.to_owned(), stream: writer },
+                receiver: Receiver { address: address.to_owned(), stream, buffer: Vec::new() },
+                correlation: 0,
+            });
+        }
+        Err(io("connect")(last))
+    }
+
+    /// The broker's address.
+    pub fn address(&self) -> &str {
+        &self.sender.address
+    }
+
+    /// Sends a request and waits for its response.
+    pub fn call<R: Request>(&mut self, request: &R, version: i16) -> Result<R::Response, BenchError> {
+        self.correlation = self.correlation.wrapping_add(1);
+        let mut frame = encode(request, version)?;
+        set_correlation(&mut frame, self.correlation);
+        self.sender.send(&frame, &[])?;
+        let response = Bytes::copy_from_slice(self.receiver.receive(self.correlation)?);
+        wire::decode::<R>(response, version)
+            .map_err(|error| protocol(self.address(), format!("invalid response: {error}")))
+    }
+}
+
+impl Sender {
+    /// Writes one frame, which consists of `head` followed by `tail`.
+    pub fn send(&mut self, head: &[u8], tail: &[u8]) -> Result<(), BenchError> {
+        write_both(&mut self.stream, head, tail).map_err(|source| BenchError::Io {
+            address: self.address.clone(),
+            operation: "send",
+            source,
+        })
+    }
+}
+
+/// Writes all of `head` and then all of `tail`, with a single system call if possible.
+fn write_both(out: &mut impl Write, mut head: &[u8], mut tail: &[u8]) -> io::Result<()> {
+    while !head.is_empty() {
+        let written = out.write_vectored(&[IoSlice::new(head), IoSlice::new(tail)])?;
+        if written == 0 {
+            return Err(io::ErrorKind::WriteZero.into());
+        }
+        let of_head = written.min(head.len());
+        head = head.split_at(of_head).1;
+        tail = tail.split_at(written - of_head).1;
+    }
+    out.write_all(tail)
+}
+
+impl Receiver {
+    /// Reads the next response, checks that its correlation id is `correlation`, and returns the bytes after that id.
+    pub fn receive(&mut self, correlation: i32) -> Result<&[u8], BenchError> {
+        let Self { address, stream, buffer } = self;
+        let io = |source: io::Error| {
+            let is_closed = source.kind() == io::ErrorKind::UnexpectedEof;
+            let source = if is_closed { io::Error::other("the broker closed the connection") } else { source };
+            BenchError::Io { address: address.clone(), operation: "receive", source }
+        };
+        let mut head = [0; 8];
+        stream.read_exact(&mut head).map_err(io)?;
+        let [l0, l1, l2, l3, c0, c1, c2, c3] = head;
+        let length =
+            usize::try_from(i32::from_be_bytes([l0, l1, l2, l3])).ok().and_then(|length| length.checked_sub(4));
+        let length = length.filter(|length| *length <= RESPONSE_BYTES_MAX);
+        let length = length.ok_or_else(|| protocol(address, "a response has an impossible length"))?;
+        let found = i32::from_be_bytes([c0, c1, c2, c3]);
+        if found != correlation {
+            return Err(protocol(
+                address,
+                format!("a response has the correlation id {found} instead of {correlation}"),
+            ));
+        }
+        if buffer.len() < length {
+            buffer.resize(length, 0);
+        }
+        let body = buffer.get_mut(..length).unwrap_or_default();
+        stream.read_exact(body).map_err(io)?;
+        Ok(body)
+    }
+
+    /// Returns the error for a malformed response to the request `what`.
+    pub fn malformed(&self, what: &str) -> BenchError {
+        protocol(&self.address, format!("a malformed response to {what}"))
+    }
+}
+
+/// Returns an error about a response of a broker.
+pub fn protocol(address: &str, message: impl Into<String>) -> BenchError {
+    BenchError::Protocol { address: address.to_owned(), message: message.into() }
+}
+
+/// Encodes a request as a frame with its length. The correlation id is 0.
+pub fn encode<R: Request>(request: &R, version: i16) -> Result<BytesMut, BenchError> {
+    encode_as(CLIENT_ID, request, version)
+}
+
+/// Like [`encode`], with another client id.
+pub fn encode_as<R: Request>(client_id: &str, request: &R, version: i16) -> Result<BytesMut, BenchError> {
+    let frame = wire::encode(client_id, request, version, 0);
+    frame.map_err(|error| BenchError::Options(format!("cannot encode a request: {error}")))
+}
+
+/// Writes the correlation id into a request frame.
+pub fn set_correlation(frame: &mut [u8], correlation: i32) {
+    if let Some(bytes) = frame.get_mut(CORRELATION_AT..CORRELATION_AT + 4) {
+        bytes.copy_from_slice(&correlation.to_be_bytes());
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use kafka_protocol::messages::MetadataRequest;
+
+    use super::*;
+
+    /// A writer that accepts at most three bytes per call, to force short writes.
+    struct Slow(Vec<u8>);
+
+    impl Write for Slow {
+        fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+            let count = bytes.len().min(3);
+            self.0.extend(bytes.iter().take(count));
+            Ok(count)
+        }
+
+        fn flush(&mut self) -> io::Result<()> {
+            Ok(())
+        }
+    }
+
+    #[test]
+    fn short_writes_lose_nothing() {
+        let mut slow = Slow(Vec::new());
+        write_both(&mut slow, b"head of it", b"and the tail").unwrap();
+        assert_eq!(slow.0, b"head of itand the tail");
+        write_both(&mut slow, b"", b"!").unwrap();
+        assert_eq!(slow.0.last(), Some(&b'!'));
+    }
+
+    #[test]
+    fn a_frame_starts_with_its_length_key_version_and_correlation() {
+        let mut frame = encode(&MetadataRequest::default(), crate::raw::versions::METADATA).unwrap();
+        set_correlation(&mut frame, 77);
+        let length = i32::from_be_bytes(frame[..4].try_into().unwrap());
+        assert_eq!(usize::try_from(length).unwrap(), frame.len() - 4);
+        assert_eq!(frame[4..12], [0, 3, 0, 9, 0, 0, 0, 77]);
+    }
+}

@@ -1,0 +1,89 @@
+//! The cluster on which a scenario runs, and the parts that all scenarios have.
+
+use std::time::Duration;
+
+use clap::ValueEnum;
+use millrace_client::GroupProtocol;
+use serde::Serialize;
+use tokio::runtime::{Builder, Runtime};
+
+use crate::error::BenchError;
+use crate::process::BrokerUse;
+use crate::raw::Cluster;
+use crate::tally::{Outcome, Tally};
+use crate::topic::TopicOptions;
+
+/// Brokers that a scenario may kill.
+pub trait Killable {
+    /// The ids of the brokers.
+    fn ids(&self) -> Vec<i32>;
+
+    /// Kills broker `id`, starts it again after `downtime`, and waits until it answers clients.
+    fn crash(&mut self, id: i32, downtime: Duration) -> Result<(), BenchError>;
+}
+
+/// The cluster and the topic of a run.
+#[derive(Debug, Clone)]
+pub struct Stage {
+    /// Bootstrap addresses, separated by commas.
+    pub bootstrap: String,
+    /// Name of the topic. The names of groups, transactional ids and further topics begin with it.
+    pub topic: String,
+    /// Number of partitions of the topic.
+    pub partitions: i32,
+    /// Process ids of the brokers, if they run on this machine.
+    pub pids: Vec<u32>,
+}
+
+/// The results of a scenario.
+pub struct Measured {
+    /// Records and bytes of the measured part.
+    pub tally: Tally,
+    /// Latencies, figures and faults.
+    pub outcome: Outcome,
+    /// Resource usage of the brokers in the measured part.
+    pub broker: Option<BrokerUse>,
+}
+
+/// Starts a tokio runtime with this number of worker threads.
+pub fn runtime(threads: usize) -> Result<Runtime, BenchError> {
+    let built = Builder::new_multi_thread().worker_threads(threads).enable_all().build();
+    built.map_err(|source| BenchError::Io { address: "this process".to_owned(), operation: "start tokio", source })
+}
+
+/// Creates a second topic for the time of `work`, which gets its name.
+pub fn with_topic(
+    stage: &Stage,
+    suffix: &str,
+    options: &TopicOptions,
+    work: impl FnOnce(&str) -> Result<Measured, BenchError>,
+) -> Result<Measured, BenchError> {
+    let name = format!("{}-{suffix}", stage.topic);
+    let mut cluster = Cluster::open(&stage.bootstrap)?;
+    cluster.create_topic(&name, options)?;
+    cluster.leaders(&name)?;
+    let measured = work(&name);
+    if !options.keep_topic {
+        Cluster::delete_after_run(&stage.bootstrap, &name);
+    }
+    measured
+}
+
+/// The protocol of a consumer group.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum, Serialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Protocol {
+    /// JoinGroup and SyncGroup.
+    Classic,
+    /// KIP-848. The brokers set the session timeout and the heartbeat interval.
+    Consumer,
+}
+
+impl From<Protocol> for GroupProtocol {
+    fn from(protocol: Protocol) -> Self {
+        match protocol {
+            Protocol::Classic => Self::Classic,
+            Protocol::Consumer => Self::consumer(),
+        }
+    }
+}
