@@ -12,7 +12,10 @@ import ssl
 import statistics
 import struct
 import subprocess
-import tempfile
+import sys
+
+sys.path.append(str(pathlib.Path(__file__).resolve().parents[1] / "testing/checks"))
+from brokers import Cluster
 
 
 def request(key, body):
@@ -84,31 +87,21 @@ def main():
     parser.add_argument("--programs", type=pathlib.Path, default="target/release", help="the folder of both programs")
     parser.add_argument("--reps", type=int, default=3)
     options = parser.parse_args()
-    with tempfile.TemporaryDirectory() as folder:
-        millrace = options.programs / "millrace"
-        subprocess.run([millrace, "secure", f"{folder}/secure"], check=True, stdout=subprocess.DEVNULL)
-        command = [millrace, "serve", "--secure", f"{folder}/secure/brokers/localhost", "--data-dir", f"{folder}/data"]
-        command += ["--listen", "127.0.0.1:0", "--admin", "", "--peer", "off"]
-        broker = subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, text=True)
-        try:
-            port = int(next(line for line in broker.stdout if line.startswith("listening on ")).rsplit(":", 1)[1])
-            tls = ssl.create_default_context(cafile=f"{folder}/secure/clients/ca.pem")
-            command = [options.programs / "millrace-bench", "produce", "-b", f"127.0.0.1:{port}", "--rate", "1000"]
-            command += ["--client-config", f"{folder}/secure/clients/admin.properties", "--pid", str(broker.pid)]
-            command += ["--partitions", "1", "--batch-size", "1024", "--duration", "5", "-q", "--json", "-"]
-            results = {kind: [] for kind in STRANGERS}
-            for _ in range(options.reps):
-                for kind, runs in results.items():
-                    runs.append(asyncio.run(measure(kind, command, port, tls)))
+    with Cluster(options.programs / "millrace", 1, secure=True) as cluster:
+        port, tls = int(cluster.bootstrap.rsplit(":", 1)[1]), ssl.create_default_context(cafile=cluster.ca)
+        command = [options.programs / "millrace-bench", "produce", "-b", cluster.bootstrap, "--rate", "1000"]
+        command += ["--client-config", cluster.client_config, "--pid", str(cluster.brokers[0].process.pid)]
+        command += ["--partitions", "1", "--batch-size", "1024", "--duration", "5", "-q", "--json", "-"]
+        results = {kind: [] for kind in STRANGERS}
+        for _ in range(options.reps):
             for kind, runs in results.items():
-                p50, p99, memory, closed = zip(*runs)
-                print(
-                    f"{kind}: p50 {statistics.median(p50):.2f} ms, p99 {statistics.median(p99):.1f} ms "
-                    f"({min(p99):.1f} to {max(p99):.1f}), at most {max(memory):.0f} MiB, {max(closed)} closed in a run"
-                )
-        finally:
-            broker.terminate()
-            broker.wait()
+                runs.append(asyncio.run(measure(kind, command, port, tls)))
+        for kind, runs in results.items():
+            p50, p99, memory, closed = zip(*runs)
+            print(
+                f"{kind}: p50 {statistics.median(p50):.2f} ms, p99 {statistics.median(p99):.1f} ms "
+                f"({min(p99):.1f} to {max(p99):.1f}), at most {max(memory):.0f} MiB, {max(closed)} closed in a run"
+            )
 
 
 if __name__ == "__main__":

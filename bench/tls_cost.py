@@ -12,7 +12,11 @@ import json
 import pathlib
 import statistics
 import subprocess
+import sys
 import tempfile
+
+sys.path.append(str(pathlib.Path(__file__).resolve().parents[1] / "testing/checks"))
+from brokers import Cluster, free_port
 
 WORKLOADS = {
     "fetch": ["consume", "--fill-mib", "512"],
@@ -23,18 +27,6 @@ WORKLOADS = {
 def aes_seconds_per_gb(programs, bits):
     result = subprocess.run([programs / "millrace-bench", "cipher"], check=True, stdout=subprocess.PIPE)
     return json.loads(result.stdout)[f"aes_{bits}_gcm"]
-
-
-def start(programs, folder, bits):
-    """Starts a broker, and returns it with its plaintext address and its TLS address."""
-    subprocess.run([programs / "millrace", "secure", folder / "secure"], check=True, stdout=subprocess.DEVNULL)
-    command = [programs / "millrace", "serve", "--data-dir", folder / "data", "--admin", "", "--peer", "off"]
-    command += ["--listen", "PLAINTEXT://127.0.0.1:0", "--listen", "SSL://127.0.0.1:0", "--set", "log.level=error"]
-    command += ["--set", f"ssl.keystore.location={folder}/secure/brokers/localhost/broker.pem"]
-    command += ["--set", f"ssl.cipher.suites=TLS_AES_{bits}_GCM_SHA{384 if bits == 256 else 256}"]
-    broker = subprocess.Popen(command, stdout=subprocess.PIPE, text=True)
-    listening = (line.strip().rsplit("/", 1)[-1] for line in broker.stdout if line.startswith("listening on "))
-    return broker, next(listening), next(listening)
 
 
 def spread(values):
@@ -48,28 +40,29 @@ def main():
     parser.add_argument("--bits", type=int, choices=[128, 256], default=256, help="the length of the AES key")
     parser.add_argument("--reps", type=int, default=5)
     options = parser.parse_args()
-    with tempfile.TemporaryDirectory(dir=options.directory) as name:
-        folder = pathlib.Path(name)
-        (folder / "tls.properties").write_text("security.protocol=SSL\nssl.ca.location=secure/clients/ca.pem\n")
-        broker, plain, tls = start(options.programs, folder, options.bits)
-        targets = {"plain": ["-b", plain], "tls": ["-b", tls, "--client-config", folder / "tls.properties"]}
-        try:
-            for work, arguments in WORKLOADS.items():
-                costs = {"plain": [], "tls": [], "aes": []}
-                for rep in range(options.reps):
-                    for kind in sorted(targets, reverse=rep % 2 == 1):
-                        command = [options.programs / "millrace-bench", *arguments, *targets[kind], "--partitions", "1"]
-                        command += ["--pid", str(broker.pid), "--duration", "4", "--warm-up", "1", "-q", "--json", "-"]
-                        result = json.loads(subprocess.run(command, check=True, stdout=subprocess.PIPE).stdout)
-                        costs[kind].append(result["runs"][0]["broker_cpu_s_per_gb"])
-                    costs["aes"].append(aes_seconds_per_gb(options.programs, options.bits))
-                without, with_tls, aes = (statistics.median(values) for values in costs.values())
-                print(f"{work}, CPU s/GB: " + ", ".join(f"{kind} {spread(values)}" for kind, values in costs.items()))
-                print(f"  tls / (plain + aes) = {with_tls / (without + aes):.2f}")
-                print(f"  (tls - plain) / aes = {(with_tls - without) / aes:.2f}", flush=True)
-        finally:
-            broker.terminate()
-            broker.wait()
+    tempfile.tempdir = options.directory
+    suite = f"TLS_AES_{options.bits}_GCM_SHA{384 if options.bits == 256 else 256}"
+    cluster = Cluster(options.programs / "millrace", 1, settings=["log.level=error", f"ssl.cipher.suites={suite}"])
+    broker, folder, tls = cluster.brokers[0], cluster.folder, f"127.0.0.1:{free_port()}"
+    cluster.run("secure", str(folder / "secure"))
+    keystore = folder / "secure/brokers/localhost/broker.pem"
+    broker.flags += ["--listen", f"SSL://{tls}", "--set", f"ssl.keystore.location={keystore}"]
+    (folder / "tls.properties").write_text("security.protocol=SSL\nssl.ca.location=secure/clients/ca.pem\n")
+    with cluster:
+        targets = {"plain": ["-b", broker.bootstrap], "tls": ["-b", tls, "--client-config", folder / "tls.properties"]}
+        for work, arguments in WORKLOADS.items():
+            costs = {"plain": [], "tls": [], "aes": []}
+            for rep in range(options.reps):
+                for kind in sorted(targets, reverse=rep % 2 == 1):
+                    command = [options.programs / "millrace-bench", *arguments, *targets[kind], "--partitions", "1"]
+                    command += ["--pid", str(broker.process.pid), "--duration", "4", "--warm-up", "1", "-q", "--json", "-"]
+                    result = json.loads(subprocess.run(command, check=True, stdout=subprocess.PIPE).stdout)
+                    costs[kind].append(result["runs"][0]["broker_cpu_s_per_gb"])
+                costs["aes"].append(aes_seconds_per_gb(options.programs, options.bits))
+            without, with_tls, aes = (statistics.median(values) for values in costs.values())
+            print(f"{work}, CPU s/GB: " + ", ".join(f"{kind} {spread(values)}" for kind, values in costs.items()))
+            print(f"  tls / (plain + aes) = {with_tls / (without + aes):.2f}")
+            print(f"  (tls - plain) / aes = {(with_tls - without) / aes:.2f}", flush=True)
 
 
 if __name__ == "__main__":

@@ -1,4 +1,4 @@
-// The load generator of testing/checks/etcd_speed.py. See README.md.
+// The load generator of bench/etcd_speed.py. See README.md.
 //
 // Usage: PROGRAM millrace|etcd put-if|handover|put WORKERS ADDRESS...
 //

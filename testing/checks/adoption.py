@@ -134,7 +134,7 @@ def count_words(side: Side, total: int) -> None:
     settings = {"bootstrap.servers": side.bootstrap, "application.id": "app", "state.dir": folder / "state"}
     settings |= {"processing.guarantee": "exactly_once_v2", "statestore.cache.max.bytes": 0}
     file = properties(folder / "app.properties", settings | {"session.timeout.ms": 6000, "heartbeat.interval.ms": 1000})
-    with running(JAVA, folder / "app.log", ROOT / "bench/systems/Count.java", file, "app-words", "app-counts"):
+    with running(JAVA, folder / "app.log", ROOT / "testing/checks/systems/Count.java", file, "app-words", "app-counts"):
         until("the counts", lambda: len(read(side, "app-counts")) >= 3 * total)
     counts = read(side, "app-counts")
     for word in (b"a", b"b", b"c"):

@@ -181,6 +181,13 @@ class Cluster:
         return done.stdout
 
 
+def anonymous_mib(cluster: Cluster, broker: int = 0) -> float:
+    """Returns a broker's resident memory without mapped files."""
+    process = cluster.brokers[broker].process
+    lines = Path(f"/proc/{process.pid}/status").read_text().splitlines() if process else []
+    return next(int(line.split()[1]) for line in lines if line.startswith("RssAnon:")) / 1024
+
+
 def main() -> None:
     """Serves a cluster to a check in another language."""
     parser = argparse.ArgumentParser(description=__doc__)

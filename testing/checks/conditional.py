@@ -16,9 +16,8 @@ from pathlib import Path
 
 from confluent_kafka import KafkaError, Producer
 
-from brokers import DEADLINE_SECONDS, Cluster
+from brokers import DEADLINE_SECONDS, Cluster, anonymous_mib
 from conditional_clients import Client, FranzGo, Java, Kcat, Librdkafka, Write
-from search_speed import anonymous_mib
 from tiered import run
 from tiered_clients import LATEST, PATIENCE, ask_leader
 

@@ -8,10 +8,10 @@ source testing/checks/environments.sh
 python_files() {
   python_environment
   cd testing/checks
-  local failed=0
-  ruff check --quiet --no-cache . || failed=1
-  ruff format --quiet --no-cache --diff . || failed=1
-  mypy --no-error-summary --cache-dir "$environments/mypy" . || failed=1
+  local failed=0 files=(. ../../bench/*_speed.py)
+  ruff check --quiet --no-cache --config pyproject.toml "${files[@]}" || failed=1
+  ruff format --quiet --no-cache --config pyproject.toml --diff "${files[@]}" || failed=1
+  mypy --no-error-summary --cache-dir "$environments/mypy" "${files[@]}" || failed=1
   return "$failed"
 }
 
@@ -22,7 +22,8 @@ javascript_files() {
 
 shell_files() {
   if command -v shellcheck >/dev/null; then
-    find .ci/run testing/checks packaging -name node_modules -prune -o \( -name '*.sh' -o -name run \) -exec shellcheck -x {} +
+    find .cargo .ci/run testing/checks packaging -name node_modules -prune -o \( -name '*.sh' -o -name run \) \
+      -exec shellcheck -x {} +
   else
     echo "shell scripts are not checked, since shellcheck is missing: apt-get install shellcheck" >&2
   fi

@@ -14,4 +14,9 @@ if [[ $check == console ]]; then
   exec node testing/checks/console/main.js "$binary" "${@:3}"
 fi
 python_environment
-exec python "testing/checks/$check.py" ${binary:+"$binary"} "${@:3}"
+folder=testing/checks
+if [[ $check == *_speed ]]; then
+  folder=bench
+  export PYTHONPATH=$PWD/testing/checks
+fi
+exec python "$folder/$check.py" ${binary:+"$binary"} "${@:3}"

@@ -13,7 +13,7 @@ import urllib.request
 from pathlib import Path
 
 HERE = Path(__file__).resolve().parent
-TARGET = HERE.parent.parent / "target"
+TARGET = HERE.parents[2] / "target"
 FOLDER = Path(os.environ.get("SYSTEMS_FOLDER", TARGET / "systems")).resolve()
 MILLRACE = os.environ.get("MILLRACE", str(TARGET / "release" / "millrace"))
 # The name of this run. It is part of the names of topics and groups, so that runs do not meet.

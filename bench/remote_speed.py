@@ -1,6 +1,6 @@
 """Measures reads of tiered storage: the speed of one consumer, the memory for 100 partitions, and searches by time.
 
-Run it with a release build on an idle machine: `remote_speed.py target/release/millrace`.
+Run it with a release build on an idle machine: `testing/checks/run.sh remote_speed target/release/millrace`.
 """
 
 from __future__ import annotations
@@ -25,8 +25,8 @@ from functools import reduce
 from http.client import HTTPConnection
 from pathlib import Path
 
-from brokers import Cluster, until
-from search_speed import anonymous_mib, peak_mib
+from brokers import Cluster, anonymous_mib, until
+from search_speed import peak_mib
 from tiered_stores import S3, Directory, names
 
 MIB = 1 << 20

@@ -19,7 +19,7 @@ from pathlib import Path
 
 from confluent_kafka import Producer
 
-from brokers import Cluster
+from brokers import Cluster, anonymous_mib
 
 MEGABYTES_PER_SECOND_MIN = 200
 LATENCY_FACTOR_MAX = 2
@@ -97,13 +97,6 @@ def producer_p99_ms(cluster: Cluster, seconds: int) -> float:
     """Runs the producer in another process, where it does not share the interpreter's lock with the searches."""
     with multiprocessing.get_context("spawn").Pool(1) as pool:
         return statistics.quantiles(pool.apply(latencies, (cluster.bootstrap, seconds)), n=100)[-1] * 1e3
-
-
-def anonymous_mib(cluster: Cluster, broker: int = 0) -> float:
-    """Returns a broker's resident memory without mapped files."""
-    process = cluster.brokers[broker].process
-    lines = Path(f"/proc/{process.pid}/status").read_text().splitlines() if process else []
-    return next(int(line.split()[1]) for line in lines if line.startswith("RssAnon:")) / 1024
 
 
 def peak_mib(cluster: Cluster, stop: threading.Event) -> float:
