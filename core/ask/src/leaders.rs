@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use futures_util::future::LocalBoxFuture;
+use futures_util::future::{LocalBoxFuture, join_all};
 use kafka_protocol::messages::{RequestKind, ResponseKind};
 use millrace_client::ClientError;
 use millrace_client::core::raw::Target;
@@ -10,7 +10,7 @@ use millrace_types::{BrokerId, LeaderEpoch};
 use uuid::Uuid;
 
 use crate::answer::{Answer, Failure};
-use crate::host::{Brokers, together};
+use crate::host::Brokers;
 use crate::patience::Patience;
 
 /// A topic's name and a partition's index.
@@ -75,7 +75,8 @@ impl Ask<'_> {
                         note(at, Err(Failure::Refused(cause)));
                     }
                 }
-                let results = together(by_leader.values().map(|led| self.send(led, most, build))).await;
+                // All leaders at once, so that one that hangs delays no other.
+                let results = join_all(by_leader.values().map(|led| self.send(led, most, build))).await;
                 for (led, (responses, error)) in by_leader.values().zip(results) {
                     let mut unanswered = BTreeMap::<&str, BTreeMap<i32, usize>>::new();
                     for &(at, _) in led {
