@@ -14,7 +14,7 @@ mod update;
 use std::collections::BTreeMap;
 
 use millrace_protocol::BatchHeader;
-use millrace_types::{CollectSmall, Offset, Producer, ProducerId, Timestamp, VerificationToken};
+use millrace_types::{Offset, Producer, ProducerId, Timestamp, VerificationToken};
 
 use crate::error::AppendError;
 
@@ -125,7 +125,7 @@ impl ProducerState {
     /// marker.
     pub(crate) fn recent_offsets(&self) -> BTreeMap<ProducerId, std::ops::Range<Offset>> {
         let first = |entry: &Entry| entry.window.front().map_or(entry.last_offset, |batch| batch.base_offset);
-        self.entries.iter().map(|(id, entry)| (*id, first(entry)..entry.last_offset + 1)).collect_small()
+        self.entries.iter().map(|(id, entry)| (*id, first(entry)..entry.last_offset + 1)).collect()
     }
 
     /// Whether no producer is known.

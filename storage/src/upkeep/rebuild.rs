@@ -11,7 +11,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use millrace_mutation::mutation;
 use millrace_protocol::{BatchHeader, HEADER_LEN, MarkerRecord};
-use millrace_types::{CollectSmall, Offset, ProducerId, TransactionOutcome};
+use millrace_types::{Offset, ProducerId, TransactionOutcome};
 
 use super::check::verify;
 use super::job::read_intact;
@@ -106,9 +106,7 @@ impl Rebuild {
     pub(super) fn advance(&mut self, borrowed: Option<&Bytes>) -> RebuildStep {
         if self.aborted.is_none() {
             match LogView::new(self.published.clone()).load_aborted(self.offsets()) {
-                Ok(all) => {
-                    self.aborted = Some(all.iter().map(|one| (one.marker_offset, one.first_offset)).collect_small())
-                }
+                Ok(all) => self.aborted = Some(all.iter().map(|one| (one.marker_offset, one.first_offset)).collect()),
                 Err(error) => return RebuildStep::Failed(error),
             }
         }

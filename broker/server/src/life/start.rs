@@ -23,7 +23,7 @@ use millrace_storage::wal::Wal;
 use millrace_storage::{
     DataDir, JournalOptions, LockedDir, OpenSegments, SharedJournalOptions, StorageOptions, StorageThreads, Upkeep,
 };
-use millrace_types::{CollectSmall, Incarnation, TopicPartition};
+use millrace_types::{Incarnation, TopicPartition};
 
 use super::entering::{self, Entered};
 use super::shutdown::Running;
@@ -264,7 +264,6 @@ fn open(entered: &Entered, clock: Clock) -> Result<(Wal, BTreeMap<TopicPartition
     // The logs have lost no written data if the last stop flushed them, or if the machine has not rebooted since: the
     // page cache survives even a killed process. A snapshot has not taken the page cache along.
     let clean = data_dir.was_clean() || (wal.starts().same_boot() && !entered.is_restored);
-    let remembered =
-        wal.partitions().map(|(partition, state)| (partition, Remembered::of(state, clean))).collect_small();
+    let remembered = wal.partitions().map(|(partition, state)| (partition, Remembered::of(state, clean))).collect();
     Ok((wal, remembered))
 }

@@ -9,7 +9,7 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use kafka_protocol::messages::{
     RequestKind, ResponseKind, ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse, TopicName,
 };
-use millrace_types::{CollectSmall, ErrorCode, Instant, Random};
+use millrace_types::{ErrorCode, Instant, Random};
 use uuid::Uuid;
 
 use super::session::Pause;
@@ -98,8 +98,7 @@ impl Member {
 impl ShareCore {
     /// The assigned partitions, each with its name if the metadata has the topic's id.
     pub(super) fn assigned(&self) -> impl Iterator<Item = (Key, Option<TopicPartition>)> {
-        let names: BTreeMap<_, _> =
-            self.cluster.metadata.topics.iter().map(|(name, topic)| (topic.id, name)).collect_small();
+        let names: BTreeMap<_, _> = self.cluster.metadata.topics.iter().map(|(name, topic)| (topic.id, name)).collect();
         let named = move |key: &Key| (*key, names.get(&key.0).map(|name| TopicPartition::new(Arc::clone(name), key.1)));
         self.member.assignment.iter().map(named)
     }
@@ -163,9 +162,8 @@ impl ShareCore {
         }
         if let Some(assignment) = response.assignment {
             let topics = assignment.topic_partitions.into_iter();
-            member.assignment = topics
-                .flat_map(|topic| topic.partitions.into_iter().map(move |at| (topic.topic_id, at)))
-                .collect_small();
+            member.assignment =
+                topics.flat_map(|topic| topic.partitions.into_iter().map(move |at| (topic.topic_id, at))).collect();
             self.pauses.retain(|key, _| member.assignment.contains(key));
         }
     }

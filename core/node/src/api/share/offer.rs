@@ -11,7 +11,7 @@ use millrace_protocol::{BatchHeader, RawRecord};
 use millrace_replica::PartitionView;
 use millrace_storage::{AbortedTransaction, ByTime, ReadError, Slice, WarmJob};
 use millrace_tier::Search;
-use millrace_types::{CollectSmall, ErrorCode, LeaderEpoch, Now, Offset, Timestamp};
+use millrace_types::{ErrorCode, LeaderEpoch, Now, Offset, Timestamp};
 
 use super::part::Part;
 use super::waiting::Wanted;
@@ -179,7 +179,7 @@ impl Offers {
     /// Lists the batches of `slice` that have records for the group, up to the first corrupt one.
     fn list(&mut self, from: Offset, slice: &Slice, aborted: &[AbortedTransaction]) -> Offer {
         let by_marker = |one: &AbortedTransaction| ((one.producer_id, one.marker_offset), one.first_offset);
-        let aborted: BTreeMap<_, _> = aborted.iter().map(by_marker).collect_small();
+        let aborted: BTreeMap<_, _> = aborted.iter().map(by_marker).collect();
         let is_aborted = |header: &BatchHeader| {
             let mut later = aborted.range((header.producer_id, header.base_offset)..=(header.producer_id, Offset::MAX));
             header.is_transactional() && later.next().is_some_and(|(_, first)| *first <= header.base_offset)
