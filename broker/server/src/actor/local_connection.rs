@@ -3,7 +3,6 @@
 use std::rc::Rc;
 use std::sync::Arc;
 
-use kafka_protocol::messages::ApiKey;
 use millrace_node::connection::{ConnectionEvent, Origin};
 use millrace_node::host::{ClientSocket, HostedConnection};
 use millrace_node::wire::Frame;
@@ -25,15 +24,8 @@ pub(super) fn serve(local: &Rc<Local>, request: LocalRequest) {
     let Requester { principal, host } = request.requester;
     let origin = Origin { principal, ..Origin::plaintext(Arc::clone(&local.shared.internal_listener), host) };
     let hosted = HostedConnection::new(id, origin, Arc::clone(&local.shared.node));
-    let may_wait =
-        [ApiKey::Produce, ApiKey::Fetch].iter().any(|key| request.frame.starts_with(&(*key as i16).to_be_bytes()));
-    let reply = if may_wait {
-        let (reply, response) = oneshot::channel();
-        actix_rt::spawn(forward(response, request.reply, Rc::clone(&mail)));
-        reply
-    } else {
-        request.reply
-    };
+    let (reply, response) = oneshot::channel();
+    actix_rt::spawn(forward(response, request.reply, Rc::clone(&mail)));
     let caller = LocalCaller { reply: Some(reply), ended: false };
     mail.push(ConnectionEvent::Frame(request.frame));
     turn::start(LocalActor { id, hosted, caller, counted: Counted::new(local) }, mail, local);
