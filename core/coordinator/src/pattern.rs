@@ -11,6 +11,9 @@ const MAX_BYTES: usize = 32_767;
 /// last one is enough for a list of names of [`MAX_BYTES`].
 const SIZE_LIMITS: [usize; 6] = [4 << 10, 16 << 10, 64 << 10, 256 << 10, 640 << 10, 1280 << 10];
 
+/// The size limit of the pattern of a link, which only an operator can set.
+const LINK_SIZE_LIMIT: usize = 10 << 20;
+
 /// The deepest nesting of groups and repeats. `regex-lite` recurses that deep.
 const MAX_NESTING: u32 = 250;
 
@@ -34,6 +37,18 @@ impl Pattern {
     /// Like [`Pattern::new`], for names of topics. They are ASCII, so a Unicode class costs no more than another one.
     pub(crate) fn of_topics(pattern: &str) -> Result<Self, String> {
         Self::compile(pattern, true)
+    }
+
+    /// Compiles the pattern of a link for whole names. It has the syntax and the size limit of `regex-lite`, which the
+    /// links of earlier releases rely on.
+    ///
+    /// # Errors
+    /// Describes why the pattern is invalid or too large.
+    pub fn of_link(pattern: &str) -> Result<Self, String> {
+        let build = |text: &str| RegexBuilder::new(text).size_limit(LINK_SIZE_LIMIT).build();
+        // The parentheses would hide the fault of `a)(b`, so the bare pattern is checked first.
+        let regex = build(pattern).and_then(|_| build(&format!("^(?:{pattern})$")));
+        regex.map(|regex| Self { regex, size: LINK_SIZE_LIMIT }).map_err(|error| error.to_string())
     }
 
     fn compile(pattern: &str, only_ascii: bool) -> Result<Self, String> {

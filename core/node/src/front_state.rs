@@ -92,7 +92,8 @@ impl FrontState {
         if known.0 != image.epoch() {
             let has_promoted =
                 image.unsorted_topics().any(|topic| image.link_of(topic).is_some() && !topic.is_mirror());
-            *known = (image.epoch(), if has_promoted { None } else { Pattern::new(&link.pattern).ok().map(Arc::new) });
+            *known =
+                (image.epoch(), if has_promoted { None } else { Pattern::of_link(&link.pattern).ok().map(Arc::new) });
         }
         known.1.clone()
     }

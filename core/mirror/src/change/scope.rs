@@ -61,7 +61,7 @@ impl Scope {
 
 /// Compiles a pattern for whole names, as the Kafka front does when it reserves them (rule E7).
 pub(crate) fn compile(pattern: &str) -> Result<Pattern> {
-    Pattern::new(pattern)
+    Pattern::of_link(pattern)
         .map_err(|error| Error::Invalid(format!("the pattern {pattern:?} is no regular expression: {error}")))
 }
 

@@ -175,11 +175,11 @@ fn a_plan_warns_of_a_pattern_in_the_form_of_a_shell() {
 }
 
 #[test]
-fn a_pattern_has_the_syntax_in_which_its_names_are_reserved() {
+fn a_pattern_has_the_syntax_and_the_limit_of_earlier_releases() {
     let world = World::new();
     world.run(async {
-        assert!(plan(&world.kafka, &world, r"\Qout\E").await.is_ok());
-        assert!(plan(&world.kafka, &world, "(a{1000}){100}").await.is_err(), "too large for the front");
+        assert!(plan(&world.kafka, &world, "(?x) out | (a{1000}){100}").await.is_ok());
+        assert!(plan(&world.kafka, &world, "out)(").await.is_err());
     });
 }
 
