@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use clap::Args;
-use millrace_http::commands::Command;
+use millrace_services::command::Command;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 

@@ -2,7 +2,7 @@
 
 use clap::Args;
 use indicatif::HumanCount;
-use millrace_http::explain::{Explanation, Health};
+use millrace_services::explain::{Explanation, Health};
 use serde_json::json;
 
 use super::CliResult;

@@ -4,8 +4,7 @@ use std::collections::BTreeMap;
 
 use clap::{Args, Subcommand};
 use millrace_client::{Admin, OffsetAndMetadata, OffsetSpec, TopicPartition};
-use millrace_http::groups::Target;
-use millrace_http::time;
+use millrace_services::groups::{Obstacle, Target};
 use serde_json::{Value, json};
 
 use super::CliResult;
@@ -90,7 +89,7 @@ struct ResetTo {
         long,
         visible_alias = "to-datetime",
         value_name = "TIME",
-        value_parser = time::parse,
+        value_parser = crate::clock::time,
         allow_hyphen_values = true
     )]
     to_timestamp: Option<i64>,
@@ -168,19 +167,11 @@ async fn list(connect: &Connect, admin: &Admin) -> Result<(), CliError> {
 
 async fn reset(connect: &Connect, admin: &Admin, args: &ResetArgs) -> Result<(), CliError> {
     let described = admin.describe_groups(&[&args.group]).await?.into_iter().next();
-    if matches!(&described, Some((_, Ok(group))) if group.protocol_type == "share") {
-        let text = format!("group {} is a share group; use kafka-share-groups.sh --reset-offsets", args.group);
-        return Err(CliError::with_code(EXIT_REFUSED, text));
-    }
     if let Some((_, Ok(group))) = &described
-        && !group.members.is_empty()
+        && let Some(obstacle) = Obstacle::of(&group.protocol_type, group.members.len())
     {
-        let count = group.members.len();
-        let text = format!(
-            "group {} has {count} members; stop them first, since they would overwrite the offsets",
-            args.group
-        );
-        if !args.dry_run {
+        let text = obstacle.reason(&format!("group {}", args.group));
+        if !args.dry_run || obstacle == Obstacle::ShareGroup {
             return Err(CliError::with_code(EXIT_REFUSED, text));
         }
         super::complain(&text);

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use millrace_client::{Admin, ClientConfig};
-use millrace_http::commands::Command;
 use millrace_node::command::COMMAND_TAG;
+use millrace_services::command::Command;
 use serde_json::Value;
 
 use super::error::CliError;

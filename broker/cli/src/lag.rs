@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use millrace_client::Admin;
-use millrace_http::commands::Command;
+use millrace_services::command::Command;
 use serde_json::Value;
 
 use super::kafka_route;

@@ -3,8 +3,8 @@
 use indicatif::DecimalBytes;
 use millrace_client::Admin;
 use millrace_client::admin::ConfigEntry;
-use millrace_http::commands::Command;
-use millrace_http::tiers::PartitionTiers;
+use millrace_services::command::Command;
+use millrace_services::tiers::PartitionTiers;
 
 use super::connect::table;
 use super::error::CliError;

@@ -1,7 +1,7 @@
 //! `millrace transaction`: shows the incomplete transactions, and the records and groups that they hold back.
 
 use clap::{Args, Subcommand};
-use millrace_http::groups::{Transaction, TransactionList};
+use millrace_services::groups::{Transaction, TransactionList};
 use serde_json::json;
 
 use super::CliResult;

@@ -6,14 +6,15 @@ use futures_util::future::{join, join_all};
 use kafka_protocol::messages::describe_cluster_response::DescribeClusterBroker;
 use kafka_protocol::messages::{DescribeClusterRequest, DescribeClusterResponse};
 use millrace_cluster::sessions::PeerStatus;
+use millrace_services::broker_details::{Details, Figures, details, figures};
+use millrace_services::error::ErrorBody;
 use millrace_types::acl::Operation;
 use millrace_types::{BrokerId, ErrorCode};
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use super::broker_details::{Details, Figures, details, figures};
 use super::caller::Caller;
-use super::error::{ApiError, ErrorBody};
+use super::error::ApiError;
 use crate::route::{Need, Route};
 
 /// The cluster.
@@ -118,10 +119,10 @@ pub(crate) fn routes() -> Vec<Route> {
 #[get("/api/v1/cluster")]
 async fn cluster(caller: Caller) -> Result<Json<Cluster>, ApiError> {
     let described = describe(&caller).await?;
-    let image = caller.shared.node.directory.image();
+    let image = caller.node.directory.image();
     Ok(Json(Cluster {
         cluster_id: described.cluster_id.to_string(),
-        broker_id: caller.shared.node.settings.broker_id.0,
+        broker_id: caller.me().0,
         metadata_epoch: image.epoch(),
         topics: image.topic_count(),
         brokers: brokers(&caller, described),
@@ -161,7 +162,7 @@ async fn describe(caller: &Caller) -> Result<DescribeClusterResponse, ApiError> 
 
 /// Returns the registered brokers, plus any broker in the cluster file that has not registered.
 fn brokers(caller: &Caller, described: DescribeClusterResponse) -> Vec<Broker> {
-    let report = caller.shared.peers.report();
+    let report = caller.state.shared.peers.report();
     let session = |id: i32| {
         let status = report.sessions.iter().find(|(broker, _)| broker.0 == id);
         status.map(|(_, status)| Session::from(status))

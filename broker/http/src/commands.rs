@@ -13,9 +13,8 @@ use bytes::Bytes;
 use futures_util::StreamExt;
 use futures_util::stream::poll_fn;
 use millrace_node::command::ClientCommand;
-use millrace_server::inbox::parcel::Requester;
-use serde::{Deserialize, Serialize};
-use serde_json::Value;
+use millrace_services::command::Command;
+use millrace_services::host::Requester;
 use serde_json::value::RawValue;
 
 use super::State;
@@ -24,17 +23,6 @@ use super::error::ApiError;
 
 /// The most commands that run at a time.
 const CONCURRENT: usize = 16;
-
-/// A request, which travels as JSON. The result is the HTTP status (2 bytes) and the body of the response.
-#[derive(Debug, Serialize, Deserialize)]
-pub struct Command<B = Value> {
-    /// The HTTP method.
-    pub method: String,
-    /// The path, with its query.
-    pub path: String,
-    /// The body.
-    pub body: Option<B>,
-}
 
 /// Runs the commands of Kafka clients with `routes`, until the broker stops.
 pub(super) async fn serve(state: Data<State>, routes: impl FnOnce(&mut ServiceConfig)) {
@@ -70,13 +58,13 @@ fn request(state: &Data<State>, ClientCommand { principal, host, body }: ClientC
     head.method = method.parse().map_err(|error| ApiError::bad(&error))?;
     head.uri = path.parse().map_err(|error| ApiError::bad(&error))?;
     head.headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
-    let caller = Caller {
+    let user = millrace_services::caller::Caller {
         requester: Requester { principal, host },
         request: format!("{method} {}", request.path()),
         agent: "a Kafka connection".to_owned(),
-        ..Caller::of_broker(state)
+        ..state.broker.clone()
     };
-    request.extensions_mut().insert(caller);
+    request.extensions_mut().insert(Caller { state: state.clone(), user });
     Ok(request)
 }
 

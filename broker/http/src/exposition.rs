@@ -1,17 +1,11 @@
 //! The series of `/metrics` that bypass the recorder. The recorder would keep the series of a deleted topic or group for
 //! ever, and its counters hold only whole numbers.
 
-use std::cmp::Reverse;
 use std::fmt::{Display, Write};
 
 use millrace_server::metrics::{self as names, Kind, Metric, process, quotas, traffic};
 use millrace_server::state::ServerState;
-use millrace_types::TopicPartition;
-
-use crate::history::History;
-
-/// The most topics, and the most groups, that have series. It bounds the size of a scrape.
-const SHOWN: usize = 1_000;
+use millrace_services::history::{Scrape, write_series};
 
 /// The unit of the processor times in `/proc`, which is the same on every Linux of today.
 const TICKS_PER_SECOND: f64 = 100.0;
@@ -33,10 +27,7 @@ impl Text<'_> {
                 let kind = if *kind == Kind::Counter { "counter" } else { "gauge" };
                 let _ = write!(self.out, "\n# HELP {name} {doc}\n# TYPE {name} {kind}\n");
             }
-            let _ = match *labels {
-                "" => writeln!(self.out, "{name} {value}"),
-                key => writeln!(self.out, "{name}{{{key}=\"{}\"}} {value}", escape(label)),
-            };
+            write_series(self.out, name, labels, label, &value);
         }
     }
 
@@ -45,16 +36,13 @@ impl Text<'_> {
     }
 }
 
-/// A group id may have any character.
-fn escape(label: &str) -> String {
-    label.replace('\\', "\\\\").replace('"', "\\\"").replace('\n', "\\n")
-}
-
 /// Appends the series to `out`.
-pub(crate) fn write(shared: &ServerState, history: &History, out: &mut String) {
+pub(crate) fn write(shared: &ServerState, scrape: &Scrape, out: &mut String) {
     let text = &mut Text { out, metrics: names::all() };
-    topics(shared, history, text);
-    groups(shared, history, text);
+    topics(scrape, text);
+    text.write(traffic::GROUP_LAG_RECORDS, scrape.lags.iter().filter_map(|(id, lag, _)| Some((&**id, (*lag)?))));
+    text.write(traffic::GROUP_LAG_SECONDS, scrape.lags.iter().filter_map(|(id, _, lag)| Some((&**id, (*lag)?))));
+    text.write_one(traffic::TRANSACTION_OLDEST_AGE, scrape.oldest_transaction_seconds);
     process(shared, text);
     text.write_one(
         process::STORAGE_FLUSH_SECONDS,
@@ -64,18 +52,8 @@ pub(crate) fn write(shared: &ServerState, history: &History, out: &mut String) {
     text.write(quotas::QUOTA_THROTTLED_SECONDS, throttled.map(|waits| (waits.quota, waits.time.as_secs_f64())));
 }
 
-fn topics(shared: &ServerState, history: &History, text: &mut Text<'_>) {
-    let (directory, counted) = (&shared.node.directory, history.traffic(shared));
-    let image = directory.image();
-    let sizes = image.topics().take(SHOWN).map(|topic| {
-        let views =
-            (0..topic.partition_count()).filter_map(|at| directory.partition(&TopicPartition::new(topic.id, at)));
-        (&*topic.name, views.map(|view| view.log.size_bytes()).sum::<u64>())
-    });
-    text.write(names::TOPIC_LOG_BYTES, sizes);
-    let named = counted.topics.iter().filter_map(|(id, counts)| Some((&*image.topic_by_id(*id)?.name, *counts)));
-    let mut busiest: Vec<_> = named.collect();
-    busiest.sort_unstable_by_key(|(name, [bytes_in, _, bytes_out, _])| (Reverse(bytes_in + bytes_out), *name));
+fn topics(scrape: &Scrape, text: &mut Text<'_>) {
+    text.write(names::TOPIC_LOG_BYTES, scrape.sizes.iter().map(|(name, bytes)| (&**name, bytes)));
     let metrics = [
         traffic::TOPIC_RECEIVED_BYTES,
         traffic::TOPIC_RECEIVED_RECORDS,
@@ -83,23 +61,11 @@ fn topics(shared: &ServerState, history: &History, text: &mut Text<'_>) {
         traffic::TOPIC_SENT_RECORDS,
     ];
     for (at, metric) in metrics.into_iter().enumerate() {
-        text.write(metric, busiest.iter().take(SHOWN).map(|(name, counts)| (*name, counts[at])));
+        text.write(metric, scrape.busiest.iter().map(|(name, counts)| (&**name, counts[at])));
     }
-    let [_, received, _, sent] = counted.total;
+    let [_, received, _, sent] = scrape.total;
     text.write_one(traffic::RECEIVED_RECORDS, Some(received));
     text.write_one(traffic::SENT_RECORDS, Some(sent));
-}
-
-fn groups(shared: &ServerState, history: &History, text: &mut Text<'_>) {
-    let Some(sample) = history.sample(shared.clock.instant()) else { return };
-    // An id can have 32 kB, and clients choose it.
-    let short = sample.groups.iter().filter(|(group, _)| u8::try_from(group.id.len()).is_ok());
-    let mut lags: Vec<_> = short.map(|(group, _)| (group.id.as_str(), group.total())).collect();
-    lags.sort_unstable_by_key(|(id, lag)| (Reverse((lag.seconds.map(|seconds| seconds as u64), lag.records)), *id));
-    lags.truncate(SHOWN);
-    text.write(traffic::GROUP_LAG_RECORDS, lags.iter().filter_map(|(id, lag)| Some((*id, lag.records?))));
-    text.write(traffic::GROUP_LAG_SECONDS, lags.iter().filter_map(|(id, lag)| Some((*id, lag.seconds?))));
-    text.write_one(traffic::TRANSACTION_OLDEST_AGE, sample.oldest_transaction_seconds);
 }
 
 /// Writes the series of the process. Those from `/proc` are left out where it is missing.

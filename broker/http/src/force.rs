@@ -7,6 +7,7 @@ use actix_web::post;
 use actix_web::web::{Json, Path};
 use millrace_replica::{ForceRefusal, Forced};
 use millrace_server::inbox::parcel::{ForceRequest, Parcel};
+use millrace_services::error::ErrorBody;
 use millrace_types::acl::Operation;
 use millrace_types::{BrokerId, ErrorCode, TopicPartition};
 use serde::{Deserialize, Serialize};
@@ -14,7 +15,7 @@ use tokio::sync::oneshot;
 use utoipa::ToSchema;
 
 use super::caller::Caller;
-use super::error::{ApiError, ErrorBody};
+use super::error::ApiError;
 use crate::route::{Need, Route};
 
 /// How long the HTTP request waits for the replica to write the forced configuration to the write-ahead log.
@@ -77,7 +78,7 @@ async fn force(
         let message = "records that only the lost replicas have are given up for good; confirm this with accept_loss";
         return Err(conflict("LOSS_NOT_ACCEPTED", message));
     }
-    let image = caller.shared.node.directory.image();
+    let image = caller.node.directory.image();
     let found = image.topic(&topic).filter(|topic| (0..topic.partition_count()).contains(&partition));
     let Some(found) = found else {
         let code = ErrorCode::UnknownTopicOrPartition;
@@ -103,8 +104,8 @@ async fn force(
 async fn ask(caller: &Caller, partition: TopicPartition, voters: &[i32]) -> Result<Forced, ApiError> {
     let (reply, answer) = oneshot::channel();
     let voters = voters.iter().copied().map(BrokerId).collect();
-    let arbiter = caller.shared.arbiters.placement.partition(&partition);
-    caller.shared.arbiters.inbox(arbiter).send(Parcel::Force(ForceRequest { partition, voters, reply }));
+    let arbiter = caller.state.shared.arbiters.placement.partition(&partition);
+    caller.state.shared.arbiters.inbox(arbiter).send(Parcel::Force(ForceRequest { partition, voters, reply }));
     match tokio::time::timeout(TIMEOUT, answer).await {
         Ok(Ok(Ok(forced))) => Ok(forced),
         Ok(Ok(Err(refusal))) => Err(conflict(name(&refusal), &refusal.to_string())),

@@ -10,7 +10,7 @@ use actix_web::http::{Method, StatusCode, Version};
 use actix_web::middleware::Next;
 use actix_web::web::Data;
 use actix_web::{Error, HttpMessage, HttpRequest, ResponseError};
-use millrace_server::inbox::parcel::Requester;
+use millrace_services::host::Requester;
 use millrace_types::acl::ResourceType;
 use millrace_types::{Principal, SecurityProtocol};
 
@@ -68,7 +68,7 @@ async fn check(request: &HttpRequest) -> Result<bool, ApiError> {
     };
     match login::identify(&caller, site, connection, request, need).await {
         Ok(principal) => {
-            (caller.requester.principal, caller.is_admitted) = (principal, true);
+            (caller.user.requester.principal, caller.user.is_admitted) = (principal, true);
             connection.is_known.set(true);
         }
         Err(_) if need == Need::Nothing => {}
@@ -86,12 +86,12 @@ fn need_of(request: &HttpRequest) -> Result<Option<Need>, ApiError> {
 
 /// Checks the permission of an identified caller, and stores the caller in the request.
 fn permit(request: &HttpRequest, mut caller: Caller, need: Need) -> Result<bool, ApiError> {
-    let (shared, path) = (&caller.shared, request.match_info().as_str());
+    let (shared, path) = (&caller.state.shared, request.match_info().as_str());
     if shared.lacks_acls() && !shared.node.settings.authorizer.allows_everything(&caller.requester.principal) {
         if need != Need::Nothing {
             return Err(ApiError::login_undecided("the broker has not loaded its ACLs yet"));
         }
-        caller.is_admitted = false;
+        caller.user.is_admitted = false;
     }
     match need {
         Need::Nothing | Need::Login => {}
@@ -104,13 +104,15 @@ fn permit(request: &HttpRequest, mut caller: Caller, need: Need) -> Result<bool,
 
 /// Returns the sender of a request before its login is checked.
 fn stranger(request: &HttpRequest, connection: &Connection) -> Option<Caller> {
-    Some(Caller {
-        state: request.app_data::<Data<State>>()?.clone(),
+    let state = request.app_data::<Data<State>>()?.clone();
+    let user = millrace_services::caller::Caller {
+        services: state.broker.services.clone(),
         requester: Requester { principal: Principal::anonymous(), host: connection.ip.to_string().into() },
         is_admitted: false,
         request: format!("{} {}", request.method(), route::without_key(request.path())),
         agent: header(request, USER_AGENT).unwrap_or_default().to_owned(),
-    })
+    };
+    Some(Caller { state, user })
 }
 
 /// Refuses a request that is meant for another host. HTTP/1.0 may omit `Host`, since browsers always send it.

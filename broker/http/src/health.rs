@@ -38,7 +38,7 @@ pub(crate) async fn live() -> HttpResponse {
 #[utoipa::path(tag = "health", responses((status = 200, body = Health), (status = 503, body = Health)))]
 #[get("/health/ready")]
 pub(crate) async fn ready(caller: Caller) -> HttpResponse {
-    match caller.shared.why_not_ready() {
+    match caller.state.shared.why_not_ready() {
         None => HttpResponse::Ok().json(Health { status: "ready", reason: None }),
         Some(reason) => not_ready(caller.may(Operation::Describe, ResourceType::Cluster, CLUSTER).then_some(reason)),
     }

@@ -3,12 +3,13 @@
 use actix_web::get;
 use actix_web::web::Json;
 use kafka_protocol::messages::DescribeLogDirsRequest;
+use millrace_services::error::ErrorBody;
 use millrace_types::acl::Operation;
 use serde::Serialize;
 use utoipa::ToSchema;
 
 use super::caller::Caller;
-use super::error::{ApiError, ErrorBody};
+use super::error::ApiError;
 use crate::route::{Need, Route};
 
 /// A data directory.

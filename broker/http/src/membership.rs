@@ -5,24 +5,14 @@ use actix_web::http::header::ORIGIN;
 use actix_web::web::{Json, Path};
 use actix_web::{HttpMessage, HttpRequest, HttpResponse, ResponseError, delete, get, post};
 use millrace_metadata::membership::{MembershipCommand, MembershipResult};
-use millrace_metadata::{Command, CommandResult, ItemError};
-use millrace_server::own_client::metadata::submit;
-use millrace_types::acl;
-use millrace_types::{BrokerId, ErrorCode};
-use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
+use millrace_metadata::{Command, CommandResult};
+use millrace_services::error::{ErrorBody, ServiceError};
+use millrace_services::operation::{Finalized, NewOperation, Operation};
+use millrace_types::{BrokerId, ErrorCode, acl};
 
 use super::caller::Caller;
-use super::error::{ApiError, ErrorBody};
-use super::operation::{NewOperation, Operation};
+use super::error::ApiError;
 use crate::route::{Need, Route};
-
-/// The result of finalizing an upgrade.
-#[derive(Debug, Serialize, Deserialize, ToSchema)]
-pub struct Finalized {
-    /// The cluster's feature level.
-    pub feature_level: u16,
-}
 
 /// Returns the routes of this module.
 pub(crate) fn routes() -> Vec<Route> {
@@ -91,7 +81,7 @@ async fn finalize(caller: Caller, request: HttpRequest) -> Result<Json<Finalized
         return Err(ApiError::bad(&"a request from a web page needs the content type application/json"));
     }
     change(&caller, MembershipCommand::Finalize).await?;
-    Ok(Json(Finalized { feature_level: caller.shared.node.directory.image().membership().feature_level }))
+    Ok(Json(Finalized { feature_level: caller.node.directory.image().membership().feature_level }))
 }
 
 /// Removes a broker at once. Refused while it hosts a replica or a witness, or is an acceptor (votes on metadata
@@ -106,23 +96,23 @@ async fn forget(caller: Caller, id: Path<i32>) -> Result<HttpResponse, ApiError>
 
 async fn change(caller: &Caller, command: MembershipCommand) -> Result<MembershipResult, ApiError> {
     let described = format!("membership change {command:?}");
-    match submit(&caller.shared, Command::Membership(command)).await {
+    match caller.host.submit(Command::Membership(command)).await {
         CommandResult::Membership(result) => {
             caller.changed(described);
             Ok(result)
         }
-        CommandResult::Failed(error) => Err(ApiError::of_membership(error)),
+        CommandResult::Failed(error) => Err(ServiceError::of_membership(error).into()),
         _ => Err(unexpected()),
     }
 }
 
 fn unexpected() -> ApiError {
-    let message = "the metadata store has answered with the result of another command";
-    ApiError::of_membership(ItemError::new(ErrorCode::UnknownServerError, message))
+    let message = "the metadata core has answered with the result of another command";
+    ApiError(ServiceError::internal(message.to_owned()))
 }
 
 fn operations(caller: &Caller) -> Vec<Operation> {
-    let directory = &caller.shared.node.directory;
+    let directory = &caller.node.directory;
     let image = directory.image();
     let mut operations: Vec<Operation> =
         Operation::running(&image, directory).chain(Operation::ended(&image)).collect();
@@ -132,7 +122,7 @@ fn operations(caller: &Caller) -> Vec<Operation> {
 
 fn find(caller: &Caller, number: u64) -> Result<Operation, ApiError> {
     operations(caller).into_iter().find(|operation| operation.number == number).ok_or_else(|| {
-        let message = if (1..=caller.shared.node.directory.image().membership().last_operation).contains(&number) {
+        let message = if (1..=caller.node.directory.image().membership().last_operation).contains(&number) {
             format!("operation {number} has ended, and the cluster keeps only more recent ones")
         } else {
             format!("there is no operation {number}")

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use actix_web::{HttpResponse, get};
 use metrics::{counter, gauge};
-use millrace_node::Standing;
-use millrace_node::metadata_store::MAX_QUEUED;
+use millrace_node::PartitionCounts;
+use millrace_node::metadata_core::MAX_QUEUED;
 use millrace_server::actor::arbiter::CALL_BOUND;
 use millrace_server::inbox::countdown::countdown;
 use millrace_server::inbox::parcel::Parcel;
@@ -15,8 +15,9 @@ use millrace_server::inbox::{COMPLETION_BOUND, PARCEL_BOUND};
 use millrace_server::metrics::{self as names, figure};
 use millrace_server::peer::handoff::SOCKET_QUEUE_BOUND;
 use millrace_server::state::{Counted, PeerState, ServerState, StorageState};
+use millrace_services::adoption::{Alarm, Alarms};
+use millrace_services::history::Scrape;
 use millrace_storage::{DetectedBy, mapped_count};
-use millrace_types::TopicPartition;
 use millrace_types::acl::Operation;
 
 use super::caller::Caller;
@@ -38,30 +39,33 @@ async fn render(caller: Caller) -> HttpResponse {
     // Ask each arbiter thread to publish its queue lengths. If one does not answer in time, its values from the
     // previous scrape are shown.
     let (pending, done) = countdown();
-    for arbiter in 0..caller.shared.arbiters.placement.arbiters() {
-        caller.shared.arbiters.inbox(arbiter).send(Parcel::Sample(pending.clone()));
+    for arbiter in 0..caller.state.shared.arbiters.placement.arbiters() {
+        caller.state.shared.arbiters.inbox(arbiter).send(Parcel::Sample(pending.clone()));
     }
     drop(pending);
     let _late = tokio::time::timeout(SAMPLE_TIMEOUT, done.wait()).await;
-    sample(&caller.shared);
-    sample_storage(&caller.shared.storage);
-    sample_upkeep(&caller.shared);
-    sample_compaction(&caller.shared.storage);
-    sample_peers(&caller.shared.peers);
-    names::remote_reads::sample(&caller.shared.node.remote);
-    names::quotas::sample(&caller.shared.node.quotas, caller.shared.clients.in_flight.waits());
-    sample_replication(&caller.shared);
-    crate::adoption::Alarms::of(&caller).publish();
-    names::keys::sample(&caller.shared.node);
-    names::tiers::sample(&caller.shared.node, caller.shared.clock.instant());
+    sample(&caller.state.shared);
+    sample_storage(&caller.state.shared.storage);
+    sample_upkeep(&caller.state.shared);
+    sample_compaction(&caller.state.shared.storage);
+    sample_peers(&caller.state.shared.peers);
+    names::remote_reads::sample(&caller.node.remote);
+    names::quotas::sample(&caller.node.quotas, caller.state.shared.clients.in_flight.waits());
+    sample_replication(&caller.state.shared);
+    sample_adoption(&Alarms::of(&caller));
+    let scrape = Scrape::of(&caller);
+    gauge!(names::LOG_DAMAGED_RANGES).set(figure(scrape.corrupt_ranges));
+    names::keys::sample(&caller.node);
+    names::tiers::sample(&caller.node, caller.state.shared.clock.instant());
     // Operators wait for this gauge to be 0, so it must exist even if there has never been such a connection.
     gauge!(names::peer_tls::PEER_PLAIN_CONNECTIONS).increment(0);
     for (kind, count) in caller.records.readers() {
         gauge!(names::audit::HTTP_RECORD_READERS, "kind" => kind).set(figure(count));
     }
-    gauge!(names::audit::HTTP_SESSIONS).set(figure(caller.logins.session_count(caller.shared.clock.instant())));
-    let mut text = caller.recorder.render();
-    exposition::write(&caller.shared, &caller.history, &mut text);
+    gauge!(names::audit::HTTP_SESSIONS)
+        .set(figure(caller.state.logins.session_count(caller.state.shared.clock.instant())));
+    let mut text = caller.state.recorder.render();
+    exposition::write(&caller.state.shared, &scrape, &mut text);
     HttpResponse::Ok().content_type("text/plain; version=0.0.4; charset=utf-8").body(text)
 }
 
@@ -161,12 +165,6 @@ fn sample_compaction(storage: &StorageState) {
 
 fn sample_upkeep(shared: &ServerState) {
     let upkeep = shared.storage.upkeep.snapshot();
-    let directory = &shared.node.directory;
-    let image = directory.image();
-    let hosted = image.topics().flat_map(|topic| {
-        (0..topic.partition_count()).filter_map(|number| directory.partition(&TopicPartition::new(topic.id, number)))
-    });
-    gauge!(names::LOG_DAMAGED_RANGES).set(figure(hosted.map(|view| view.log.quarantined().len()).sum()));
     counter!(names::LOG_LINES_LOST).absolute(millrace_server::logging::lost());
     counter!(names::LOG_SCRUBBED_BYTES).absolute(upkeep.scrubbed_bytes);
     let tallies = upkeep.found.into_iter().zip(upkeep.repaired).zip(upkeep.given_up);
@@ -202,14 +200,29 @@ fn sample_peers(peers: &PeerState) {
 }
 
 fn sample_replication(shared: &ServerState) {
-    let standing = Standing::of(&shared.node.directory);
-    gauge!(names::LAST_STABLE_OFFSET_LAG).set(figure(standing.max_unstable));
-    gauge!(names::PARTITIONS_LED).set(figure(standing.led));
-    gauge!(names::PARTITIONS_LED_ELSEWHERE).set(figure(standing.led_elsewhere));
-    gauge!(names::PARTITIONS_LEADERLESS).set(figure(standing.leaderless));
-    gauge!(names::PARTITIONS_UNDER_REPLICATED).set(figure(standing.under_replicated));
-    gauge!(names::PARTITIONS_UNDER_MIN_IN_SYNC).set(figure(standing.under_min_in_sync));
-    gauge!(names::PARTITIONS_AT_MIN_IN_SYNC).set(figure(standing.at_min_in_sync));
-    gauge!(names::PARTITIONS_REASSIGNING).set(figure(standing.reassigning));
-    gauge!(names::REPLICA_MAX_LAG).set(figure(usize::try_from(standing.max_lag).unwrap_or(usize::MAX)));
+    let counts = PartitionCounts::of(&shared.node.directory);
+    gauge!(names::LAST_STABLE_OFFSET_LAG).set(figure(counts.max_unstable));
+    gauge!(names::PARTITIONS_LED).set(figure(counts.led));
+    gauge!(names::PARTITIONS_LED_ELSEWHERE).set(figure(counts.led_elsewhere));
+    gauge!(names::PARTITIONS_LEADERLESS).set(figure(counts.leaderless));
+    gauge!(names::PARTITIONS_UNDER_REPLICATED).set(figure(counts.under_replicated));
+    gauge!(names::PARTITIONS_UNDER_MIN_IN_SYNC).set(figure(counts.under_min_in_sync));
+    gauge!(names::PARTITIONS_AT_MIN_IN_SYNC).set(figure(counts.at_min_in_sync));
+    gauge!(names::PARTITIONS_REASSIGNING).set(figure(counts.reassigning));
+    gauge!(names::REPLICA_MAX_LAG).set(figure(usize::try_from(counts.max_lag).unwrap_or(usize::MAX)));
+}
+
+fn sample_adoption(alarms: &Alarms) {
+    let count = |alarm| alarms.partitions.get(&alarm).map_or(0, |topics| topics.len() as u64);
+    for (name, value) in [
+        (names::adoption::LAG, alarms.lag),
+        (names::adoption::LAG_SECONDS, alarms.lag_seconds),
+        (names::adoption::LINK_FAILING, alarms.is_link_failing.into()),
+        (names::adoption::OFFSETS_AGE, alarms.offsets_age_seconds),
+        (names::adoption::PARTITIONS, alarms.mirrors),
+        (names::adoption::STOPPED, count(Alarm::Stopped)),
+        (names::adoption::STRAY, count(Alarm::StrayWrite)),
+    ] {
+        gauge!(name).set(value as f64);
+    }
 }

@@ -26,7 +26,7 @@ pub(crate) fn configure(config: &mut ServiceConfig, is_closed: bool) {
 
 /// Whether an ACL on the cluster names the anonymous user. Rules for everybody mean those who have logged in.
 fn is_named(caller: &Caller) -> bool {
-    let (node, anonymous) = (&caller.shared.node, caller.requester.principal.as_str());
+    let (node, anonymous) = (&caller.node, caller.requester.principal.as_str());
     let names = |acl: &Acl| acl.resource_type == ResourceType::Cluster && acl.principal == anonymous;
     node.settings.authorizer.is_enabled() && node.directory.image().security().acls().iter().any(names)
 }

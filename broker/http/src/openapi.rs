@@ -2,9 +2,9 @@
 
 use actix_web::get;
 use actix_web::web::{Data, Json};
+use millrace_services::error::ErrorBody;
 use utoipa::{OpenApi, openapi};
 
-use crate::error::ErrorBody;
 use crate::route::{Description, Need, Route, Rule};
 
 #[derive(OpenApi)]

@@ -3,8 +3,6 @@
 use std::time::Duration;
 
 use actix_web::http::StatusCode;
-use millrace_types::Principal;
-use millrace_types::acl::{Operation, ResourceType};
 
 use super::error::ApiError;
 
@@ -48,16 +46,6 @@ impl ApiError {
     /// The broker cannot check a login now. The status is not 401, so that the client tries again.
     pub(super) fn login_undecided(reason: &str) -> Self {
         Self::new(StatusCode::SERVICE_UNAVAILABLE, "BROKER_NOT_AVAILABLE", format!("{reason}; try again"))
-    }
-
-    /// The ACLs do not allow an operation.
-    pub(super) fn denied(principal: &Principal, operation: Operation, kind: ResourceType, name: &str) -> Self {
-        let resource = match kind {
-            ResourceType::Cluster => "the cluster".to_owned(),
-            _ => format!("{} {name}", kind.name().to_ascii_lowercase()),
-        };
-        let message = format!("{principal} has no permission for {operation} on {resource}");
-        Self::new(StatusCode::FORBIDDEN, &format!("{kind}_AUTHORIZATION_FAILED"), message)
     }
 
     /// A request has exceeded its time limit.

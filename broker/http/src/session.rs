@@ -3,13 +3,14 @@
 use actix_web::http::header::SET_COOKIE;
 use actix_web::web::{Bytes, Data, Json, Query};
 use actix_web::{HttpMessage, HttpRequest, HttpResponse, delete, get, post};
+use millrace_services::error::ErrorBody;
 use millrace_types::acl::{CLUSTER, Operation, ResourceType};
 use millrace_types::{Principal, Secret};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
 use super::caller::Caller;
-use super::error::{ApiError, ErrorBody};
+use super::error::ApiError;
 use super::login::{self, cookie};
 use super::site::Site;
 use crate::route::{Need, Route};
@@ -68,7 +69,7 @@ pub(crate) fn routes() -> Vec<Route> {
     responses((status = 200, body = Session), (status = "default", body = ErrorBody)))]
 #[get("/api/v1/session")]
 async fn describe(caller: Caller, request: HttpRequest, options: Query<SessionOptions>) -> Json<Session> {
-    Json(session(&caller, &options, cookie::token(&caller, &request)))
+    Json(session(&caller, &options, cookie::token(&caller.state, &request)))
 }
 
 /// Logs in, and sets the cookie of a new session. Programs send their password with each request instead.
@@ -90,10 +91,10 @@ async fn begin(
         ApiError::bad(&"a login is a JSON object with `user` and `password`, of at most 8 KiB, as application/json")
     })?;
     let image = login::check_password(&caller, &user, Secret::new(password)).await?;
-    cookie::token(&caller, &request).into_iter().for_each(|previous| caller.logins.end_session(previous));
-    let token = caller.logins.begin_session(caller.shared.clock.instant(), &image, &user);
-    (caller.requester.principal, caller.is_admitted) = (Principal::user(&user), true);
-    let cookie = cookie::set(&caller, token.expose());
+    cookie::token(&caller.state, &request).into_iter().for_each(|previous| caller.state.logins.end_session(previous));
+    let token = caller.state.logins.begin_session(caller.state.shared.clock.instant(), &image, &user);
+    (caller.user.requester.principal, caller.user.is_admitted) = (Principal::user(&user), true);
+    let cookie = cookie::set(&caller.state, token.expose());
     let session = session(&caller, &SessionOptions::default(), Some(token.expose()));
     Ok(HttpResponse::Ok().insert_header((SET_COOKIE, cookie)).json(session))
 }
@@ -103,8 +104,8 @@ async fn begin(
     responses((status = 204), (status = "default", body = ErrorBody)))]
 #[delete("/api/v1/session")]
 async fn end(caller: Caller, request: HttpRequest) -> HttpResponse {
-    cookie::token(&caller, &request).into_iter().for_each(|token| caller.logins.end_session(token));
-    HttpResponse::NoContent().insert_header((SET_COOKIE, cookie::remove(&caller))).finish()
+    cookie::token(&caller.state, &request).into_iter().for_each(|token| caller.state.logins.end_session(token));
+    HttpResponse::NoContent().insert_header((SET_COOKIE, cookie::remove(&caller.state))).finish()
 }
 
 fn session(caller: &Caller, options: &SessionOptions, token: Option<&str>) -> Session {
@@ -113,7 +114,7 @@ fn session(caller: &Caller, options: &SessionOptions, token: Option<&str>) -> Se
         operations.iter().filter(|operation| caller.may(**operation, kind, name)).map(|one| one.name()).collect()
     };
     let on_cluster = |operation| caller.may(operation, ResourceType::Cluster, CLUSTER);
-    let (authorizer, image) = (&caller.shared.node.settings.authorizer, caller.shared.node.directory.image());
+    let (authorizer, image) = (&caller.node.settings.authorizer, caller.node.directory.image());
     let (principal, host) = (&caller.requester.principal, &caller.requester.host);
     let of_cluster = [Create, Alter, Describe, DescribeConfigs, AlterConfigs];
     let of_topic = [Read, Write, Delete, Alter, Describe, DescribeConfigs, AlterConfigs];
@@ -131,6 +132,6 @@ fn session(caller: &Caller, options: &SessionOptions, token: Option<&str>) -> Se
         group_operations: group.map(|group| allowed(&[Read, Delete, Describe], ResourceType::Group, group)),
         may_create_topics: on_cluster(Create)
             || authorizer.allows_any(image.security(), principal, host, Create, ResourceType::Topic),
-        csrf_token: token.map(|token| caller.logins.csrf_token(token)),
+        csrf_token: token.map(|token| caller.state.logins.csrf_token(token)),
     }
 }

@@ -4,17 +4,21 @@ use std::sync::Arc;
 
 use actix_web::web::{Data, ServiceConfig};
 use metrics_exporter_prometheus::PrometheusHandle;
-use millrace_server::config::Config;
+use millrace_server::config::{ADMIN_LISTENER, Config};
 use millrace_server::error::StartError;
 use millrace_server::own_client::local::LocalClient;
 use millrace_server::own_client::remote::RemoteClient;
 use millrace_server::state::ServerState;
+use millrace_services::background;
+use millrace_services::caller::Options;
 
+use super::host::RealHost;
 use super::login::Logins;
+use super::pools::Pools;
 use super::port::Ports;
 use super::routes::{self, configure};
 use super::server::{self, Servers};
-use super::{State, adoption, background, caller, history, monitoring_port, records, registry, verdict};
+use super::{State, commands, monitoring_port, registry};
 
 /// The maximum number of connections of the HTTP interface.
 const CONNECTIONS_MAX: usize = 256;
@@ -35,23 +39,20 @@ pub fn start(
     let (client, others) = (LocalClient::new(Arc::clone(shared)), RemoteClient::new(Arc::clone(shared)));
     let sharing = ports.admin.iter().chain(&ports.registry).count().max(1);
     let connections = CONNECTIONS_MAX.min(shared.clients.descriptors.http / sharing);
-    let state = Data::new(State {
-        shared: Arc::clone(shared),
-        client,
-        others,
-        recorder,
-        logins: Logins::new(),
-        surveys: verdict::Surveys::default(),
-        questions: background::questions(),
+    let has_registry = shared.node.directory.image().defaults().schema_registry;
+    let pools = Pools::new(has_registry)?;
+    let options = Options {
+        connections,
+        record_threads: pools.threads,
+        has_registry,
         is_way_around_logins: config.is_http_a_way_around_logins(),
-        has_login: config.has_http_login(),
-        records: records::Capacity::new(connections),
-        history: history::History::default(),
-        keys: config.keys.clone(),
-        searcher: Arc::default(),
-        adoption: adoption::Adoption::default(),
-        registry: shared.node.directory.image().defaults().schema_registry.then(registry::Host::start).transpose()?,
-    });
+        audit_listener: ADMIN_LISTENER.into(),
+        internal_listener: Arc::clone(&shared.internal_listener),
+    };
+    let host = Arc::new(RealHost { shared: Arc::clone(shared), client, others, keys: config.keys.clone(), pools });
+    let broker = background::create(host.clone(), Arc::clone(&shared.node), options);
+    let (logins, has_login) = (Logins::new(), config.has_http_login());
+    let state = Data::new(State { shared: Arc::clone(shared), broker: broker.clone(), recorder, logins, has_login });
     let mut servers = Vec::new();
     if let Some(port) = &ports.admin {
         let state = state.clone();
@@ -69,16 +70,12 @@ pub fn start(
         let routes = move |config: &mut ServiceConfig| monitoring_port::configure(config.app_data(state), is_closed);
         servers.push(port.serve(MONITORING_CONNECTIONS_MAX.min(connections), Some(Arc::clone(shared)), routes)?);
     }
-    let broker = caller::Caller::of_broker(&state);
-    servers.push(server::Server::without_socket("history", async move |stopped| {
-        // A round over thousands of topics takes long, like a sample, and must not delay the calls of other brokers.
-        actix_rt::spawn(adoption::run(broker.clone()));
-        history::run(broker, stopped).await;
-    })?);
+    servers
+        .push(server::Server::without_socket("history", async |stopped| background::run_slow(broker, stopped).await)?);
     servers.push(server::Server::without_socket("http-background", async move |stopped| {
-        background::start(&state);
-        stopped.await;
-        adoption::cancel_job(&caller::Caller::of_broker(&state));
+        actix_rt::spawn(host.serve_calls(state.broker.clone()));
+        actix_rt::spawn(commands::serve(state.clone(), routes::configure_commands));
+        background::run(state.broker.clone(), stopped).await;
     })?);
     Ok(Servers(servers))
 }

@@ -7,53 +7,24 @@ use actix_web::{HttpResponse, delete, get, patch, post};
 use kafka_protocol::messages::create_partitions_request::CreatePartitionsTopic;
 use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use kafka_protocol::messages::delete_topics_request::DeleteTopicState;
-use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::messages::metadata_response::MetadataResponseTopic;
-use kafka_protocol::messages::{
-    CreatePartitionsRequest, CreateTopicsRequest, DeleteTopicsRequest, MetadataRequest, TopicName,
-};
+use kafka_protocol::messages::{CreatePartitionsRequest, CreateTopicsRequest, DeleteTopicsRequest};
 use kafka_protocol::protocol::StrBytes;
-use millrace_metadata::Topic;
-use millrace_types::ErrorCode;
+use millrace_services::codec::topic_name;
+use millrace_services::configs::{self, ConfigValue};
+use millrace_services::error::ErrorBody;
+use millrace_services::partitions::metadata;
+use millrace_services::topic_list::TopicSummary;
 use millrace_types::acl::{Operation, ResourceType};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
-use uuid::Uuid;
 
 use super::caller::Caller;
-use super::configs::{self, ConfigValue};
-use super::error::{ApiError, ErrorBody};
+use super::error::ApiError;
 use crate::route::{Need, Route};
 
 /// The timeout of requests that change topics, in milliseconds.
 const TIMEOUT_MS: i32 = 30_000;
-
-/// A topic in a list.
-#[derive(Debug, Serialize, Deserialize, ToSchema)]
-pub struct TopicSummary {
-    /// The topic's name.
-    pub name: String,
-    /// Its topic id.
-    id: Uuid,
-    /// Whether the cluster stores its own state in it.
-    internal: bool,
-    /// Number of partitions.
-    pub(super) partitions: usize,
-    /// Number of replicas of each partition.
-    pub replication_factor: usize,
-}
-
-impl TopicSummary {
-    pub(super) fn of(topic: &Topic) -> Self {
-        Self {
-            name: topic.name.to_string(),
-            id: topic.public_id().0,
-            internal: topic.internal,
-            partitions: topic.partitions.len(),
-            replication_factor: topic.partitions.first().map_or(0, |first| first.present_replicas().len()),
-        }
-    }
-}
 
 /// A topic that was only validated.
 #[derive(Debug, Serialize, ToSchema)]
@@ -162,7 +133,7 @@ async fn create(caller: Caller, topic: Json<NewTopic>) -> Result<HttpResponse, A
 async fn describe(caller: Caller, name: Path<String>) -> Result<Json<TopicDescription>, ApiError> {
     let topic = metadata(&caller, &name).await?;
     let configs = configs::of_topic(&caller, &name).await?;
-    let image = caller.shared.node.directory.image();
+    let image = caller.node.directory.image();
     let settings = image.topic(&name).map(|topic| &topic.settings);
     let store = settings.is_some_and(|it| it.compact && it.conditional_bytes > Some(0) && it.tier.is_none());
     let mirror = image.topic(&name).is_some_and(|topic| topic.is_mirror());
@@ -181,33 +152,33 @@ async fn alter(
 ) -> Result<Json<Vec<ConfigValue>>, actix_web::Error> {
     // As on every route, a missing permission is reported before a fault of the body.
     if !change.as_ref().is_ok_and(|change| change.configs.is_none() && change.partitions.is_some()) {
-        caller.require(Operation::AlterConfigs, ResourceType::Topic, &name)?;
+        caller.require(Operation::AlterConfigs, ResourceType::Topic, &name).map_err(ApiError)?;
     }
     let TopicChange { configs: settings, partitions } = change?.into_inner();
     match (&settings, partitions) {
         (None, None) => return Err(ApiError::bad(&"the request needs `configs` or `partitions`").into()),
         (_, None) => {}
         (_, Some(count)) => {
-            caller.require(Operation::Alter, ResourceType::Topic, &name)?;
+            caller.require(Operation::Alter, ResourceType::Topic, &name).map_err(ApiError)?;
             // A count that will be refused must not leave the settings changed.
             grow(&caller, &name, count, true).await?;
         }
     }
     if let Some(settings) = settings {
         let keys = settings.keys().map(String::as_str).collect::<Vec<_>>().join(", ");
-        configs::alter_topic(&caller, &name, settings).await?;
+        configs::alter_topic(&caller, &name, settings).await.map_err(ApiError)?;
         caller.changed(format!("changed settings of topic {name}: {keys}"));
     }
     if let Some(count) = partitions {
         grow(&caller, &name, count, false).await?;
         caller.changed(format!("gave topic {name} {count} partitions"));
     }
-    Ok(Json(configs::of_topic(&caller, &name).await?))
+    Ok(Json(configs::of_topic(&caller, &name).await.map_err(ApiError)?))
 }
 
 /// Raises the number of a topic's partitions to `count`. The present number is no error, so a request can be repeated.
 async fn grow(caller: &Caller, name: &str, count: i32, validate_only: bool) -> Result<(), ApiError> {
-    if caller.shared.node.directory.image().topic(name).is_some_and(|topic| topic.partition_count() == count) {
+    if caller.node.directory.image().topic(name).is_some_and(|topic| topic.partition_count() == count) {
         return Ok(());
     }
     let topic = CreatePartitionsTopic::default().with_name(topic_name(name)).with_count(count).with_assignments(None);
@@ -229,23 +200,6 @@ async fn delete(caller: Caller, name: Path<String>) -> Result<HttpResponse, ApiE
     }
     caller.changed(format!("deleted topic {name}"));
     Ok(HttpResponse::NoContent().finish())
-}
-
-/// Returns the metadata of one topic. A missing topic is an error, and is not auto-created.
-pub(super) async fn metadata(caller: &Caller, name: &str) -> Result<MetadataResponseTopic, ApiError> {
-    let topic = MetadataRequestTopic::default().with_name(Some(topic_name(name)));
-    let request = MetadataRequest::default().with_topics(Some(vec![topic])).with_allow_auto_topic_creation(false);
-    let response = caller.call(&request, 12).await?;
-    let Some(topic) = response.topics.into_iter().next() else {
-        return Err(ApiError::missing(ErrorCode::UnknownTopicOrPartition, format!("there is no topic {name}")));
-    };
-    ApiError::check(topic.error_code, None)?;
-    Ok(topic)
-}
-
-/// Converts a string to the protocol codec's `TopicName`.
-pub(super) fn topic_name(name: &str) -> TopicName {
-    TopicName(StrBytes::from_string(name.to_owned()))
 }
 
 fn summary(topic: &MetadataResponseTopic) -> TopicSummary {

@@ -1,8 +1,8 @@
 //! `millrace adopt verify`, `return` and `jobs`. A broker runs the job, and the command only watches it.
 
 use clap::Args;
-use millrace_http::adoption::{AdoptionJob, JobKind, JobState};
 use millrace_server::clock::Clock;
+use millrace_services::adoption::{AdoptionJob, JobKind, JobState};
 use serde_json::json;
 
 use super::lists::{finding, section};

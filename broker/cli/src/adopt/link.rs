@@ -2,7 +2,7 @@
 
 use clap::Args;
 use indicatif::DecimalBytes;
-use millrace_http::adoption::{AdoptionPlan, NewLink, PlannedTopic};
+use millrace_services::adoption::{AdoptionPlan, NewLink, PlannedTopic};
 use serde_json::json;
 
 use super::lists::{cell, existing, finding, left_out, rows, section};

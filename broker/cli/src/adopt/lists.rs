@@ -1,6 +1,6 @@
 //! The lists that several commands of an adoption print.
 
-use millrace_http::adoption::{LeftOut, OffsetRange};
+use millrace_services::adoption::{LeftOut, OffsetRange};
 
 use crate::connect::table;
 use crate::counted::counted;

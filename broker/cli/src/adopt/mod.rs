@@ -12,7 +12,7 @@ mod tests;
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
-use millrace_http::adoption::JobKind;
+use millrace_services::adoption::JobKind;
 
 pub(super) use self::status::{mirror_line, mirrors_among};
 use super::CliResult;

@@ -1,7 +1,7 @@
 //! `millrace adopt promote`: lets mirrors take writes (rules E11 to E14).
 
 use clap::Args;
-use millrace_http::adoption::{AdoptionStatus, OffsetRange, Promoted, PromotedPartition, PromotionRequest};
+use millrace_services::adoption::{AdoptionStatus, OffsetRange, Promoted, PromotedPartition, PromotionRequest};
 use serde_json::json;
 
 use super::lists::{cell, range, rows, section};

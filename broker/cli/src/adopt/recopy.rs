@@ -1,6 +1,6 @@
 //! `millrace adopt recopy`: replaces a topic by a new mirror.
 
-use millrace_http::adoption::{Recopied, RecopyRequest};
+use millrace_services::adoption::{Recopied, RecopyRequest};
 use serde_json::json;
 
 use super::lists::{range, section};

@@ -6,11 +6,11 @@ use std::time::Duration;
 use indicatif::HumanCount;
 use millrace_client::Admin;
 use millrace_client::admin::TopicDescription;
-use millrace_http::adoption::{
+use millrace_server::clock::Clock;
+use millrace_services::adoption::{
     AdoptedPartition, AdoptedTopic, AdoptionStatus, MirrorProgress, MirrorState, StoppedMirror,
 };
-use millrace_http::commands::Command;
-use millrace_server::clock::Clock;
+use millrace_services::command::Command;
 use serde_json::json;
 
 use super::lists::{cell, existing, finding, left_out, range, rows, section};

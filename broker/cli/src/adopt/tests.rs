@@ -1,7 +1,7 @@
 //! Tests of the flags, the end of `--wait`, and the texts about lost records.
 
 use clap::Parser;
-use millrace_http::adoption::{AdoptionStatus, MirrorProgress, MirrorState, Promoted};
+use millrace_services::adoption::{AdoptionStatus, MirrorProgress, MirrorState, Promoted};
 use serde_json::{from_value, json};
 
 use super::{promote, status};

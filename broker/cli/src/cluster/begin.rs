@@ -1,10 +1,10 @@
 //! Begins cluster operations, or attaches to running ones, and waits until they end. A signal such as Ctrl-C stops the
 //! waiting, but the operations continue.
 
-use millrace_http::operation::{NewOperation, Operation, OperationState};
-use millrace_http::status::ClusterStatus;
-use millrace_http::topics::TopicSummary;
 use millrace_server::signals::Signals;
+use millrace_services::operation::{NewOperation, Operation, OperationState};
+use millrace_services::status::ClusterStatus;
+use millrace_services::topic_list::TopicSummary;
 use serde_json::json;
 
 use super::display::{Display, title, verdict};

@@ -5,8 +5,8 @@ use std::io::IsTerminal;
 use std::time::Duration;
 
 use indicatif::{DecimalBytes, HumanCount, HumanDuration, MultiProgress, ProgressBar, ProgressStyle};
-use millrace_http::operation::{Kind, Operation, OperationState};
 use millrace_server::terminal::Text;
+use millrace_services::operation::{Kind, Operation, OperationState};
 use millrace_types::Instant;
 use serde_json::json;
 
@@ -144,7 +144,7 @@ pub(super) fn verdict(operation: &Operation) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use millrace_http::operation::OperationProgress;
+    use millrace_services::operation::OperationProgress;
 
     fn operation(kind: Kind, moved: u64, partitions_left: u64) -> Operation {
         let (bytes_left, seconds_left) = (2_500_000 * partitions_left, Some(60 * partitions_left));

@@ -4,9 +4,9 @@
 
 use std::time::Duration;
 
-use millrace_http::operation::Operation;
-use millrace_http::status::ClusterStatus;
 use millrace_server::clock::Clock;
+use millrace_services::operation::Operation;
+use millrace_services::status::ClusterStatus;
 
 use super::display::Display;
 use crate::admin::AdminFlags;

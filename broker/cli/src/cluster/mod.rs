@@ -6,9 +6,8 @@ mod display;
 mod follow;
 mod status;
 
-use millrace_http::membership::Finalized;
-use millrace_http::operation::{Kind, NewOperation, Operation};
-use millrace_http::status::ClusterStatus;
+use millrace_services::operation::{Finalized, Kind, NewOperation, Operation};
+use millrace_services::status::ClusterStatus;
 use serde_json::{Value, json};
 
 pub(super) use self::args::ClusterArgs;

@@ -1,8 +1,8 @@
 //! `millrace cluster status`: the health, the brokers, the acceptors, the feature level and the operations.
 
 use indicatif::DecimalBytes;
-use millrace_http::status::{BrokerStatus, ClusterStatus};
-use millrace_http::verdict::{Status, Verdict};
+use millrace_services::status::{BrokerStatus, ClusterStatus};
+use millrace_services::verdict::{Status, Verdict};
 use serde_json::json;
 
 use super::display::verdict;

@@ -4,11 +4,11 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use millrace_client::ConsumerRecord;
-use millrace_http::records::form::document;
-use millrace_http::registry::{Decoder, add_decoded, schema_id};
 use millrace_schemas::format::{MAX_REFERENCES, Schema, Source};
 use millrace_schemas::registry::{Draft, Reference, format_of};
 use millrace_server::terminal::Text;
+use millrace_services::records::form::document;
+use millrace_services::registry::{Decoder, add_decoded, schema_id};
 use serde_json::Value;
 
 use crate::admin::AdminFlags;
@@ -71,7 +71,7 @@ impl Schemas {
     /// Returns `record` as one line of JSON, with its bytes and their decoded form.
     pub(super) fn json_line(&self, record: &ConsumerRecord) -> Text {
         let mut document = document(record);
-        add_decoded(&mut document, record, |bytes| self.decoder.decode(bytes));
+        add_decoded(&mut document, record, &mut |bytes| self.decoder.decode(bytes));
         Text::json(&document.to_string())
     }
 }

@@ -4,8 +4,8 @@ use std::str::FromStr;
 
 use jiff::Timestamp;
 use millrace_client::{ConsumerRecord, Header};
-use millrace_http::records::form::document;
 use millrace_server::terminal::Text;
+use millrace_services::records::form::document;
 
 use crate::escape::unescape;
 

@@ -10,8 +10,8 @@ use std::time::Duration;
 
 use clap::Args;
 use format::Format;
-use millrace_http::records::form::{FieldCondition, Filter, HeaderCondition, Start, Substring};
 use millrace_server::signals::{Ending, Signals};
+use millrace_services::records::form::{FieldCondition, Filter, HeaderCondition, Start, Substring};
 use run::Run;
 
 use super::CliResult;
@@ -33,7 +33,7 @@ pub struct ConsumeArgs {
     from_beginning: bool,
     /// Begin at an offset, `beginning`, `end`, the last N records of each partition (`-N`), or a time: `@` and a date
     /// such as 2026-01-31T14:00:00Z, a time ago such as -2h, or seconds or milliseconds since 1970.
-    #[arg(short, long, allow_hyphen_values = true, conflicts_with = "group")]
+    #[arg(short, long, allow_hyphen_values = true, conflicts_with = "group", value_parser = crate::clock::start)]
     offset: Option<Start>,
     /// Read these partitions only.
     #[arg(short, long, conflicts_with = "group")]

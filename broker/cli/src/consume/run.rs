@@ -12,8 +12,8 @@ use millrace_client::{
     Assignor, ClientError, Consumer, ConsumerConfig, ConsumerRecord, Isolation, OffsetReset, OffsetSpec,
     PartitionDescription, RebalanceListener, TopicPartition,
 };
-use millrace_http::records::form::{Filter, Start};
 use millrace_server::clock::Clock;
+use millrace_services::records::form::{Filter, Start};
 
 use super::ConsumeArgs;
 use super::decode::Schemas;

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use millrace_client::{Consumer, OffsetSpec, TopicPartition};
-use millrace_http::records::form::Start;
+use millrace_services::records::form::Start;
 
 use crate::error::CliError;
 

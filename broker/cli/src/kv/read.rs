@@ -4,8 +4,8 @@ use std::ffi::OsStr;
 use std::io::IsTerminal;
 
 use millrace_client::kv::Entry;
-use millrace_http::records::form::put;
 use millrace_server::terminal::Text;
+use millrace_services::records::form::put;
 use serde_json::Value;
 
 use super::args::{Keys, Place};

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use millrace_client::{Header, ProducerRecord};
-use millrace_http::records::form;
+use millrace_services::records::form;
 
 use super::ProduceArgs;
 use crate::escape::unescape;
@@ -57,7 +57,9 @@ impl Form {
         (record.partition, record.headers) = (self.partition, self.headers.clone());
         record.timestamp = self.timestamp;
         if self.is_json {
-            return form::read(text, record).map(Some).map_err(|reason| format!("{reason} in {}", shortened(text)));
+            return form::read(text, record, crate::clock::now())
+                .map(Some)
+                .map_err(|reason| format!("{reason} in {}", shortened(text)));
         }
         let Some(separator) = &self.separator else {
             record.value = self.value(line.slice_ref(text));

@@ -52,7 +52,7 @@ pub struct ProduceArgs {
     null: Option<String>,
     /// Timestamp for every record: a date such as 2026-01-31T14:00:00Z, a time ago such as -2h, or seconds or
     /// milliseconds since 1970 [default: the time of sending].
-    #[arg(long, value_name = "TIME", allow_hyphen_values = true, value_parser = millrace_http::time::parse)]
+    #[arg(long, value_name = "TIME", allow_hyphen_values = true, value_parser = crate::clock::time)]
     timestamp: Option<i64>,
     /// Read each line as a record in the form that `consume --json` prints: key, value, headers, timestamp and
     /// partition.

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use clap::Args;
-use millrace_http::backup::{Backup, backups_of};
+use millrace_services::backup::{Backup, backups_of};
 use millrace_stores::{Credentials, Store, StoreOptions};
 use millrace_tier::restore::{Archive, RestoreError};
 use millrace_tier::{Backoff, Failure, Outcome, Request};

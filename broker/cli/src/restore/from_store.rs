@@ -5,9 +5,9 @@
 use std::time::Duration;
 
 use clap::Args;
-use millrace_http::backup::{Backup, SavedTopic, Standing, Step};
 use millrace_metadata::SCHEMAS;
 use millrace_metadata::tiering::{cluster_folder, is_cluster_folder};
+use millrace_services::backup::{Backup, SavedTopic, Step, StepResult};
 use millrace_stores::{Store, contract};
 use millrace_tier::restore::{Archive, RestoreError, Survey};
 use millrace_tier::{Place, Request};
@@ -149,7 +149,7 @@ fn plan(args: &FromStore, archive: Archive<'_>, target: &Target, backup: &Backup
     let is_chosen = |topic: &&SavedTopic| (args.topic.is_empty() && !topic.mirror) || args.topic.contains(&topic.name);
     let chosen: Vec<_> = backup.topics.iter().filter(is_chosen).filter(|topic| !is_lost_registry(topic)).collect();
     let mut topics = each(&bar("reading topics", chosen.len()), &chosen, |saved| {
-        let mut topic = Planned { saved: (*saved).clone(), claimed: 0, standing: Standing::default() };
+        let mut topic = Planned { saved: (*saved).clone(), claimed: 0, checked: StepResult::default() };
         topic.saved.replication_factor = args.replication_factor.unwrap_or(saved.replication_factor);
         topic.saved.overrides.extend(args.config.clone());
         let Some(folder) = &saved.folder else { return Ok(topic) };
@@ -171,7 +171,7 @@ fn plan(args: &FromStore, archive: Archive<'_>, target: &Target, backup: &Backup
     })?;
     // The epochs are read first. If they are those of this cluster's leaders, the topic exists and gets no claim.
     for topic in bar("checking topics", topics.len()).wrap_iter(topics.iter_mut()) {
-        topic.standing = target.take(&topic.step(true))?;
+        topic.checked = target.take(&topic.step(true))?;
     }
     Ok(topics)
 }
@@ -187,8 +187,8 @@ fn claim(archive: Archive<'_>, topics: &[Planned], dry_run: bool) -> Result<Vec<
     each(&bar("partitions", partitions.len()), &partitions, |&(topic, partition)| {
         let survey = match topic.saved.folder.as_ref().map(|folder| Place::new(folder, partition)) {
             None => Survey::default(),
-            Some(place) if dry_run || topic.standing.exists => archive.survey_end(&place, topic.standing.epoch)?,
-            Some(place) => archive.pin(&place, topic.standing.epoch)?,
+            Some(place) if dry_run || topic.checked.exists => archive.survey_end(&place, topic.checked.epoch)?,
+            Some(place) => archive.pin(&place, topic.checked.epoch)?,
         };
         Ok(Extent::of(topic, partition, &survey))
     })
@@ -200,9 +200,9 @@ fn report(args: &FromStore, backup: &Backup, topics: &[Planned]) -> Report {
     let names = |is_meant: fn(&Planned) -> bool| -> Vec<&str> {
         topics.iter().filter(|topic| is_meant(topic)).map(|topic| topic.saved.name.as_str()).collect()
     };
-    report.note("already there, and left as they are", &names(|topic| topic.standing.exists));
-    report.note("not tiered, so empty", &names(|topic| !topic.standing.exists && topic.saved.folder.is_none()));
-    report.note("were mirrors, and take writes now", &names(|topic| !topic.standing.exists && topic.saved.mirror));
+    report.note("already there, and left as they are", &names(|topic| topic.checked.exists));
+    report.note("not tiered, so empty", &names(|topic| !topic.checked.exists && topic.saved.folder.is_none()));
+    report.note("were mirrors, and take writes now", &names(|topic| !topic.checked.exists && topic.saved.mirror));
     if backup.topics.iter().any(|topic| is_lost_registry(topic) && !topic.mirror) {
         report.note("not tiered, so the schemas of the registry are lost", &[SCHEMAS]);
     }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use indicatif::HumanBytes;
 use millrace_client::{OffsetAndMetadata, TopicPartition};
-use millrace_http::backup::{Backup, SavedTopic, Standing, Step};
+use millrace_services::backup::{Backup, SavedTopic, Step, StepResult};
 use millrace_tier::restore::Survey;
 use millrace_types::{LeaderEpoch, Offset, Timestamp};
 use serde::Serialize;
@@ -16,7 +16,7 @@ pub(super) struct Planned {
     pub(super) saved: SavedTopic,
     /// The greatest epoch in its folder.
     pub(super) claimed: LeaderEpoch,
-    pub(super) standing: Standing,
+    pub(super) checked: StepResult,
 }
 
 impl Planned {
@@ -38,8 +38,8 @@ pub(super) struct Extent {
 }
 
 impl Extent {
-    pub(super) fn of(Planned { saved, standing, .. }: &Planned, partition: i32, survey: &Survey) -> Self {
-        let (end, ends_at) = survey.end_before(standing.epoch);
+    pub(super) fn of(Planned { saved, checked, .. }: &Planned, partition: i32, survey: &Survey) -> Self {
+        let (end, ends_at) = survey.end_before(checked.epoch);
         let bytes = survey.bytes_below(end);
         let start = survey.manifest.log_start.min(end);
         Self { topic: saved.name.clone(), partition, tiered: saved.folder.is_some(), start, end, ends_at, bytes }

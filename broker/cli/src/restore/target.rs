@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use millrace_client::{Admin, OffsetAndMetadata, TopicPartition};
-use millrace_http::backup::{Standing, Step};
-use millrace_http::commands::Command;
+use millrace_services::backup::{Step, StepResult};
+use millrace_services::command::Command;
 use serde_json::json;
 use tokio::runtime::Runtime;
 
@@ -33,7 +33,7 @@ impl Target {
         Ok(self.runtime.block_on(self.admin.describe_cluster())?.cluster_id.unwrap_or_default())
     }
 
-    pub(super) fn take(&self, step: &Step) -> Result<Standing, CliError> {
+    pub(super) fn take(&self, step: &Step) -> Result<StepResult, CliError> {
         let command =
             Command { method: "POST".to_owned(), path: "/api/v1/restore".to_owned(), body: Some(json!(step)) };
         let answer = self.runtime.block_on(kafka_route::exchange(&self.admin, &command))?;

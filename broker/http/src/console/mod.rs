@@ -6,8 +6,9 @@ use actix_web::http::StatusCode;
 use actix_web::http::header::{CACHE_CONTROL, CONTENT_SECURITY_POLICY, CONTENT_TYPE, X_CONTENT_TYPE_OPTIONS};
 use actix_web::web::Path;
 use actix_web::{HttpResponse, get};
+use millrace_services::error::ErrorBody;
 
-use crate::error::{ApiError, ErrorBody};
+use crate::error::ApiError;
 use crate::route::{Need, Route};
 
 /// The Content-Security-Policy of the console: it may only load its own files and send requests to this interface. No

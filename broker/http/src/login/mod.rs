@@ -1,9 +1,9 @@
 //! Finds out who has sent a request: by its password, its token, its session cookie, or its connection's certificate.
 
 pub(super) mod cookie;
+mod memory;
 mod secrets;
 mod sessions;
-mod store;
 
 use std::rc::Rc;
 
@@ -19,8 +19,8 @@ use super::error::ApiError;
 use super::route::Need;
 use super::server::Connection;
 use super::site::Site;
+pub(super) use memory::Logins;
 pub(super) use secrets::{check_password, on_worker};
-pub(super) use store::Logins;
 
 /// The header in which the console sends its CSRF token.
 pub(super) const CSRF_HEADER: &str = "x-csrf-token";
@@ -71,14 +71,14 @@ fn by_certificate(site: &Site, connection: &Connection) -> Result<Principal, Api
 
 /// A browser adds the cookie to a request on its own. So a change must also prove that the console has sent it.
 fn by_cookie(caller: &Caller, request: &HttpRequest) -> Result<Principal, ApiError> {
-    let token = cookie::token(caller, request).ok_or_else(|| {
+    let token = cookie::token(&caller.state, request).ok_or_else(|| {
         ApiError::no_login("this request needs a login: send a user and a password with HTTP Basic, or use the console")
     })?;
-    let (now, image) = (caller.shared.clock.instant(), caller.shared.node.directory.image());
-    let user = caller.logins.session_user(now, &image, token);
+    let (now, image) = (caller.state.shared.clock.instant(), caller.node.directory.image());
+    let user = caller.state.logins.session_user(now, &image, token);
     let user = user.ok_or_else(|| ApiError::no_login("the session has ended; log in again"))?;
     let shown = header(request, CSRF_HEADER).unwrap_or_default();
-    let has_token = are_equal(shown.as_bytes(), caller.logins.csrf_token(token).as_bytes());
+    let has_token = are_equal(shown.as_bytes(), caller.state.logins.csrf_token(token).as_bytes());
     // A foreign `Origin` has been refused before the login, so only its presence is checked here.
     if request.method() == Method::GET || has_token && request.headers().contains_key(ORIGIN) {
         Ok(Principal::user(&user))

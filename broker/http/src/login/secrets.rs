@@ -37,17 +37,17 @@ pub(crate) async fn check_password(caller: &Caller, user: &str, password: Secret
     if settings(caller).mechanisms.iter().all(|mechanism| *mechanism == SaslMechanism::OAuthBearer) {
         return Err(refuse(caller, Some(user), "no mechanism with passwords is enabled").await);
     }
-    let (clock, image) = (caller.shared.clock, caller.shared.node.directory.image());
+    let (clock, image) = (caller.state.shared.clock, caller.node.directory.image());
     if !login::is_ready(&image) {
         return Err(ApiError::login_undecided(login::why_not_ready(&image)));
     }
-    let digest = caller.logins.of_password(&image, user, &password);
-    if !caller.logins.is_remembered(clock.instant(), &digest) {
+    let digest = caller.state.logins.of_password(&image, user, &password);
+    if !caller.state.logins.is_remembered(clock.instant(), &digest) {
         let check = PasswordCheck::new(&image, user, password);
         if !on_worker(caller, move || check.run()).await? {
             return Err(refuse(caller, Some(user), "wrong password or unknown user").await);
         }
-        caller.logins.remember(clock.instant(), digest);
+        caller.state.logins.remember(clock.instant(), digest);
     }
     Ok(image)
 }
@@ -55,10 +55,10 @@ pub(crate) async fn check_password(caller: &Caller, user: &str, password: Secret
 async fn check_token(caller: &Caller, token: Secret) -> Result<Principal, ApiError> {
     let settings = settings(caller);
     let is_enabled = settings.mechanisms.contains(&SaslMechanism::OAuthBearer);
-    let Some(verifier) = caller.shared.node.tokens.clone().filter(|_| is_enabled) else {
+    let Some(verifier) = caller.node.tokens.clone().filter(|_| is_enabled) else {
         return Err(refuse(caller, None, "OAUTHBEARER is not enabled").await);
     };
-    let (rules, clock) = (settings.tokens.clone(), caller.shared.clock);
+    let (rules, clock) = (settings.tokens.clone(), caller.state.shared.clock);
     let check = move || login::user_of_token(verifier, ADMIN_LISTENER, rules, clock.now().wall, &token);
     match on_worker(caller, check).await? {
         Ok(user) => Ok(Principal::user(&user)),
@@ -74,6 +74,7 @@ pub(crate) async fn on_worker<T: Send + 'static>(
 ) -> Result<T, ApiError> {
     let ip = caller.requester.host.parse().unwrap_or(IpAddr::V4(Ipv4Addr::UNSPECIFIED));
     caller
+        .state
         .shared
         .workers
         .logins
@@ -90,7 +91,7 @@ async fn refuse(caller: &Caller, user: Option<&str>, reason: &str) -> ApiError {
 }
 
 fn settings(caller: &Caller) -> &LoginSettings {
-    caller.shared.node.settings.logins.of(ADMIN_LISTENER)
+    caller.node.settings.logins.of(ADMIN_LISTENER)
 }
 
 #[cfg(test)]

@@ -11,7 +11,8 @@ use actix_web::body::SizedStream;
 use actix_web::http::header::ContentType;
 use bytes::Bytes;
 use futures_util::Stream;
-use tokio::sync::{OwnedSemaphorePermit, mpsc};
+use millrace_services::capacity::Rendered;
+use tokio::sync::mpsc;
 
 /// The bytes that the HTTP library gets at a time.
 const CHUNK: usize = 64 << 10;
@@ -30,7 +31,7 @@ impl Outlet {
     }
 
     /// Returns a response with `answer`, and keeps `place` until the client has read it.
-    pub(super) fn json(answer: String, place: OwnedSemaphorePermit) -> HttpResponse {
+    pub(super) fn json(Rendered { json: answer, place }: Rendered) -> HttpResponse {
         let (outlet, body) = Self::open();
         let body = SizedStream::new(answer.len() as u64, body);
         actix_rt::spawn(async move {

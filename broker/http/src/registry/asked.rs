@@ -2,17 +2,16 @@
 
 use std::collections::BTreeMap;
 
-use actix_web::http::StatusCode;
 use actix_web::web::{self, Payload};
 use actix_web::{HttpMessage, HttpRequest};
 use bytes::Bytes;
 use millrace_schemas::format::json_values;
 use millrace_schemas::registry::{self, Code, Deleted, Draft, Id, Level, Mode, Selector};
+use millrace_services::error::StatusCode;
+use millrace_services::registry::Refusal;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Map, Value};
-
-use super::refusal::Refusal;
 
 /// The most bytes of a body. Quoting may double the size of the largest schema.
 const BODY_MAX: usize = 2 << 20;

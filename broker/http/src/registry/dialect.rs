@@ -6,13 +6,15 @@ use actix_web::dev::{ServiceRequest, ServiceResponse};
 use actix_web::http::header::{CONTENT_TYPE, HeaderValue};
 use actix_web::http::{StatusCode, Uri};
 use actix_web::middleware::Next;
+use millrace_services::questions::to_json;
+use millrace_services::registry::Refusal;
 use serde_json::Value;
-
-use super::refusal::{self, Refusal};
-use crate::questions::to_json;
 
 /// The path of the registry in the HTTP interface.
 pub(super) const PREFIX: &str = "/registry";
+
+/// The type of all responses.
+pub(super) const MEDIA_TYPE: &str = "application/vnd.schemaregistry.v1+json";
 
 const NO_ROUTE: &str = "The schema registry does not have this route.";
 
@@ -39,8 +41,9 @@ pub(crate) async fn translate(
     let (mut head, body) = response.into_parts();
     let error: Value = serde_json::from_slice(&to_bytes(body).await.unwrap_or_default()).unwrap_or_default();
     let message = if head.status() == StatusCode::NOT_FOUND { Some(NO_ROUTE) } else { error["message"].as_str() };
-    let body = to_json(&Refusal::of_status(head.status(), message.unwrap_or_default()));
-    head.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(refusal::CONTENT_TYPE));
+    let status = millrace_services::error::StatusCode(head.status().as_u16());
+    let body = to_json(&Refusal::of_status(status, message.unwrap_or_default()));
+    head.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(MEDIA_TYPE));
     Ok(ServiceResponse::new(request, head.set_body(body).map_into_boxed_body()))
 }
 

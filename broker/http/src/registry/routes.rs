@@ -2,20 +2,19 @@
 
 use actix_web::web::{self, Payload, ServiceConfig};
 use actix_web::{HttpRequest, HttpResponse};
-use bytes::Bytes;
 use millrace_schemas::format::Format;
 use millrace_schemas::registry::{Change, Query};
+use millrace_services::questions::to_json;
+use millrace_services::registry::{self, Form, Refusal};
 use serde_json::{Value, json};
 use utoipa::openapi::path::{OperationBuilder, ParameterBuilder, ParameterIn};
 use utoipa::openapi::request_body::RequestBodyBuilder;
 use utoipa::openapi::{Content, HttpMethod, Object, Required, ResponseBuilder, Type};
 
 use super::asked::Asked;
-use super::dialect::PREFIX;
-use super::refusal::{CONTENT_TYPE, Refusal};
-use super::{query, write};
+use super::dialect::{MEDIA_TYPE, PREFIX};
 use crate::caller::Caller;
-use crate::questions::to_json;
+use crate::error::status;
 use crate::route::{Description, Need, Route, Rule};
 
 enum Wanted {
@@ -128,31 +127,28 @@ pub(crate) fn routes() -> Vec<Route> {
     TABLE.iter().map(route).collect()
 }
 
-async fn serve(read: Read, caller: Caller, request: HttpRequest, payload: Payload) -> Result<HttpResponse, Refusal> {
-    query::host(&caller)?;
+async fn serve(read: Read, caller: Caller, request: HttpRequest, payload: Payload) -> HttpResponse {
+    let refuse =
+        |refusal: Refusal| HttpResponse::build(status(refusal.status())).content_type(MEDIA_TYPE).json(refusal);
+    respond(read, caller, request, payload).await.unwrap_or_else(refuse)
+}
+
+async fn respond(read: Read, caller: Caller, request: HttpRequest, payload: Payload) -> Result<HttpResponse, Refusal> {
+    registry::admit(&caller)?;
     let asked = Asked::read(&request, payload).await?;
-    let ((offset, limit), as_descriptor) = (asked.window()?, asked.wants_descriptor());
-    let is_verbose = asked.flag("verbose");
-    let json = move |answer: Value| match answer {
-        Value::Object(mut fields) if !is_verbose => {
-            fields.remove("messages");
-            to_json(&fields)
-        }
-        Value::Array(all) => to_json(&all.into_iter().skip(offset).take(limit).collect::<Vec<_>>()),
-        other => to_json(&other),
-    };
-    let text = |answer: Value| Bytes::from(answer["schema"].as_str().unwrap_or_default().to_owned());
+    let json = Form::Json { window: asked.window()?, is_verbose: asked.flag("verbose") };
+    let as_descriptor = asked.wants_descriptor();
     let body = match read(&asked)? {
-        Wanted::Constant(answer) => json(answer),
-        Wanted::Query(wanted) => query::answer(&caller, wanted, as_descriptor, json).await?,
-        Wanted::Text(wanted) => query::answer(&caller, wanted, as_descriptor, text).await?,
-        Wanted::Change(change) => to_json(&write::change(&caller, &change).await?),
+        Wanted::Constant(answer) => json.render(answer),
+        Wanted::Query(wanted) => registry::answer(&caller, wanted, as_descriptor, json).await?,
+        Wanted::Text(wanted) => registry::answer(&caller, wanted, as_descriptor, Form::Text).await?,
+        Wanted::Change(change) => to_json(&registry::change(&caller, &change).await?),
     };
-    Ok(HttpResponse::Ok().content_type(CONTENT_TYPE).body(body))
+    Ok(HttpResponse::Ok().content_type(MEDIA_TYPE).body(body))
 }
 
 fn describe(method: HttpMethod, path: &str, summary: &str) -> Description {
-    let response = |text: &str| ResponseBuilder::new().description(text).content(CONTENT_TYPE, Content::default());
+    let response = |text: &str| ResponseBuilder::new().description(text).content(MEDIA_TYPE, Content::default());
     let mut operation = OperationBuilder::new().tag("registry").summary(Some(summary));
     operation = operation.response("200", response("The response of Confluent's Schema Registry API.").build());
     operation = operation.response("default", response("An object with `error_code` and `message`.").build());
@@ -160,7 +156,7 @@ fn describe(method: HttpMethod, path: &str, summary: &str) -> Description {
         let parameter = ParameterBuilder::new().name(name).parameter_in(ParameterIn::Path).required(Required::True);
         operation = operation.parameter(parameter.schema(Some(Object::with_type(Type::String))).build());
     }
-    let body = RequestBodyBuilder::new().content(CONTENT_TYPE, Content::default()).build();
+    let body = RequestBodyBuilder::new().content(MEDIA_TYPE, Content::default()).build();
     let operation = operation.request_body(matches!(method, HttpMethod::Post | HttpMethod::Put).then_some(body));
     Description { methods: vec![method], operation: operation.build(), schemas: Vec::new() }
 }

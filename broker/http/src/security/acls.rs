@@ -7,6 +7,7 @@ use actix_web::{HttpResponse, delete, get, post};
 use kafka_protocol::messages::create_acls_request::AclCreation;
 use kafka_protocol::messages::delete_acls_request::DeleteAclsFilter;
 use kafka_protocol::messages::{CreateAclsRequest, DeleteAclsRequest, DescribeAclsRequest};
+use millrace_services::error::ErrorBody;
 use millrace_types::acl::{Operation, PatternType, Permission, ResourceType, WILDCARD};
 use millrace_types::{ErrorCode, UnknownName};
 use serde::{Deserialize, Serialize};
@@ -14,7 +15,7 @@ use utoipa::{IntoParams, ToSchema};
 
 use super::text;
 use crate::caller::Caller;
-use crate::error::{ApiError, ErrorBody};
+use crate::error::ApiError;
 use crate::route::{Need, Route};
 
 /// The code that matches every value of a field in Kafka's ACL filters.

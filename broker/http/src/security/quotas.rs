@@ -6,13 +6,14 @@ use actix_web::web::Json;
 use actix_web::{HttpResponse, get, patch};
 use kafka_protocol::messages::alter_client_quotas_request::{EntityData, EntryData, OpData};
 use kafka_protocol::messages::{AlterClientQuotasRequest, DescribeClientQuotasRequest};
+use millrace_services::error::ErrorBody;
 use millrace_types::acl::Operation;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use super::text;
 use crate::caller::Caller;
-use crate::error::{ApiError, ErrorBody};
+use crate::error::ApiError;
 use crate::route::{Need, Route};
 
 /// The quotas of some clients.

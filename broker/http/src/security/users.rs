@@ -8,6 +8,7 @@ use kafka_protocol::messages::alter_user_scram_credentials_request::{
 use kafka_protocol::messages::{AlterUserScramCredentialsRequest, DescribeUserScramCredentialsRequest};
 use millrace_protocol::scram::salted_password;
 use millrace_server::random;
+use millrace_services::error::ErrorBody;
 use millrace_types::acl::Operation;
 use millrace_types::{ErrorCode, ScramMechanism, Secret};
 use serde::{Deserialize, Serialize};
@@ -15,7 +16,7 @@ use utoipa::ToSchema;
 
 use super::text;
 use crate::caller::Caller;
-use crate::error::{ApiError, ErrorBody};
+use crate::error::ApiError;
 use crate::login;
 use crate::route::{Need, Route};
 
@@ -90,7 +91,7 @@ async fn set(caller: Caller, user: Json<NewUser>) -> Result<HttpResponse, ApiErr
     responses((status = 204), (status = "default", body = ErrorBody)))]
 #[delete("/api/v1/users/{name}")]
 async fn delete(caller: Caller, name: Path<String>) -> Result<HttpResponse, ApiError> {
-    let image = caller.shared.node.directory.image();
+    let image = caller.node.directory.image();
     let stored = ScramMechanism::EVERY.iter().filter(|one| image.security().credential(&name, **one).is_some());
     let deletion = ScramCredentialDeletion::default().with_name(text(&name));
     let deletions: Vec<_> = stored.map(|mechanism| deletion.clone().with_mechanism(mechanism.code())).collect();

@@ -1,9 +1,9 @@
 //! Compares a schema with the versions of a subject, by the subject's compatibility level.
 
+use super::catalog::Version;
 use super::context::Context;
 use super::model::Level;
 use super::request::Deleted;
-use super::store::Version;
 use crate::format::Schema;
 
 /// The most violations that are reported.
@@ -16,7 +16,7 @@ pub(super) fn violations(
     new: &Schema,
     only: Option<(i32, Version)>,
 ) -> Vec<String> {
-    let (backward, forward, depth) = match cx.store.level(Some(subject)) {
+    let (backward, forward, depth) = match cx.catalog.level(Some(subject)) {
         Level::None => (false, false, 0),
         Level::Backward => (true, false, 1),
         Level::BackwardTransitive => (true, false, usize::MAX),
@@ -25,11 +25,11 @@ pub(super) fn violations(
         Level::Full => (true, true, 1),
         Level::FullTransitive => (true, true, usize::MAX),
     };
-    let versions = only.map_or_else(|| cx.store.versions(subject, Deleted::Without), |one| vec![one]);
+    let versions = only.map_or_else(|| cx.catalog.versions(subject, Deleted::Without), |one| vec![one]);
     let mut found = Vec::new();
     for (number, version) in versions.into_iter().rev().take(depth) {
-        let Ok(stored) = cx.store.schema(version.id) else { continue };
-        match cx.parsed.get(cx.store, stored) {
+        let Ok(stored) = cx.catalog.schema(version.id) else { continue };
+        match cx.parsed.get(cx.catalog, stored) {
             _ if stored.definition.format() != Ok(new.format()) => {
                 found.push(format!("version {number} is not of the type {}", new.format()));
             }

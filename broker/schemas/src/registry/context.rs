@@ -6,11 +6,11 @@ use millrace_types::acl::Operation;
 use serde_json::Value;
 
 use super::access::{Access, topic_of};
+use super::catalog::{Catalog, Place};
 use super::error::{Code, RegistryError};
 use super::model::{self, Definition, Id, Mode, Reference, fnv, format_of};
 use super::parsed::{self, Parsed, Strictness};
 use super::request::{Deleted, Draft};
-use super::store::{Place, Store};
 use crate::format::{Format, MAX_REFERENCES, Schema};
 
 /// The most bytes of the keys and values of one change. They fit a batch of a topic with default settings.
@@ -20,7 +20,7 @@ pub(super) const CHANGE_BYTES_MAX: usize = 1_000_000;
 pub(super) const BYTES_MAX: usize = 64 << 20;
 
 pub(super) struct Context<'a> {
-    pub(super) store: &'a Store,
+    pub(super) catalog: &'a Catalog,
     pub(super) parsed: &'a mut Parsed,
     pub(super) access: Access<'a>,
 }
@@ -53,18 +53,19 @@ impl Context<'_> {
             if !seen.insert(id) {
                 continue;
             }
-            for place in self.store.places(id, Deleted::With) {
+            for place in self.catalog.places(id, Deleted::With) {
                 if self.may_read(&place.0) {
                     return true;
                 }
-                open.extend(self.store.referrers(place));
+                open.extend(self.catalog.referrers(place));
             }
         }
         false
     }
 
     pub(super) fn require_read_version(&self, place: &Place) -> Result<(), RegistryError> {
-        self.require_read(&place.0).or_else(|no| self.may_read_any(self.store.referrers(place)).then_some(()).ok_or(no))
+        self.require_read(&place.0)
+            .or_else(|no| self.may_read_any(self.catalog.referrers(place)).then_some(()).ok_or(no))
     }
 
     pub(super) fn require_read_references(&self, definition: &Definition) -> Result<(), RegistryError> {
@@ -72,7 +73,7 @@ impl Context<'_> {
     }
 
     pub(super) fn require_writable(&self, subject: Option<&str>) -> Result<(), RegistryError> {
-        match (self.store.mode(subject), subject) {
+        match (self.catalog.mode(subject), subject) {
             (Mode::ReadWrite | Mode::Import, _) => Ok(()),
             (_, Some(subject)) => Code::NotPermitted.refuse(format!("Subject '{subject}' is in read-only mode.")),
             (_, None) => Code::NotPermitted.refuse("The registry is in read-only mode."),
@@ -80,7 +81,7 @@ impl Context<'_> {
     }
 
     pub(super) fn require_room(&self) -> Result<(), RegistryError> {
-        if self.store.bytes < BYTES_MAX {
+        if self.catalog.bytes < BYTES_MAX {
             return Ok(());
         }
         let limit = BYTES_MAX >> 20;
@@ -117,23 +118,23 @@ impl Context<'_> {
     /// Replaces the version -1 by the latest one, so that an id keeps its meaning.
     fn pin(&self, reference: &Reference) -> Result<Reference, RegistryError> {
         let subject = model::subject(&reference.subject)?;
-        let latest = || self.store.versions(&subject, Deleted::Without).pop().map_or(-1, |(number, _)| number);
+        let latest = || self.catalog.versions(&subject, Deleted::Without).pop().map_or(-1, |(number, _)| number);
         let version = if reference.version == -1 { latest() } else { reference.version };
         Ok(Reference { name: reference.name.clone(), subject, version })
     }
 
     /// Parses a client's schema. An error could quote a reference, so only their readers get it.
     pub(super) fn parse(&self, definition: &Definition, strictness: Strictness) -> Result<Schema, RegistryError> {
-        let parsed = parsed::parse(self.store, definition, strictness).map(|(schema, _)| schema);
+        let parsed = parsed::parse(self.catalog, definition, strictness).map(|(schema, _)| schema);
         parsed.or_else(|error| self.require_read_references(definition).and(Err(error)))
     }
 
     /// Whether the schema `id` is `definition`, which parses as `schema`.
     pub(super) fn is_same(&mut self, id: Id, definition: &Definition, schema: &Canonical<'_>) -> bool {
-        self.store.schemas.get(&id).is_some_and(|stored| {
+        self.catalog.schemas.get(&id).is_some_and(|stored| {
             stored.definition.has_frame_of(definition)
-                && parsed::fingerprint(self.store, stored) == Some(schema.fingerprint)
-                && self.parsed.get(self.store, stored).is_ok_and(|known| known.canonical() == schema.text)
+                && parsed::fingerprint(self.catalog, stored) == Some(schema.fingerprint)
+                && self.parsed.get(self.catalog, stored).is_ok_and(|known| known.canonical() == schema.text)
         })
     }
 
@@ -144,11 +145,11 @@ impl Context<'_> {
         wanted: &Definition,
         deleted: Deleted,
     ) -> Result<Found, RegistryError> {
-        let mut versions = self.store.versions(subject, deleted);
+        let mut versions = self.catalog.versions(subject, deleted);
         versions.sort_by_key(|(number, version)| (version.is_deleted, std::cmp::Reverse(*number)));
         // Equal text needs no parser. That is quick, and also finds imported schemas that the parser refuses.
         let has_text = |known: &Definition| known.schema == wanted.schema && known.has_frame_of(wanted);
-        let is_equal = |id: Id| self.store.schemas.get(&id).is_some_and(|stored| has_text(&stored.definition));
+        let is_equal = |id: Id| self.catalog.schemas.get(&id).is_some_and(|stored| has_text(&stored.definition));
         if let Some((number, version)) = versions.iter().find(|(_, version)| is_equal(version.id)) {
             return Ok(Found::Version(*number, version.id));
         }

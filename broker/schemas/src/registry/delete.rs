@@ -4,26 +4,26 @@ use std::collections::BTreeSet;
 
 use serde_json::{Value, json};
 
+use super::catalog::{Catalog, Version};
 use super::context::Context;
 use super::error::{Code, RegistryError};
 use super::model::{Definition, Id, Selector};
 use super::record::{DeleteSubjectValue, Key, Record, RetiredValue, SchemaValue};
 use super::request::Deleted;
-use super::store::{Store, Version};
 
 type Planned = Result<(Vec<Record>, Value), RegistryError>;
 
 pub(super) fn plan(cx: &Context<'_>, subject: &str, version: Option<Selector>, is_permanent: bool) -> Planned {
     cx.require_writable(Some(subject))?;
     match version {
-        Some(at) => one_version(cx.store, subject, at, is_permanent),
-        None => whole_subject(cx.store, subject, is_permanent),
+        Some(at) => one_version(cx.catalog, subject, at, is_permanent),
+        None => whole_subject(cx.catalog, subject, is_permanent),
     }
 }
 
-fn one_version(store: &Store, subject: &str, at: Selector, is_permanent: bool) -> Planned {
+fn one_version(catalog: &Catalog, subject: &str, at: Selector, is_permanent: bool) -> Planned {
     let among = if at == Selector::Latest && !is_permanent { Deleted::Without } else { Deleted::With };
-    let (number, version) = store.select(subject, at, among)?;
+    let (number, version) = catalog.select(subject, at, among)?;
     let name = format!("Subject '{subject}' Version {number}");
     if version.is_deleted && !is_permanent {
         return Code::VersionSoftDeleted.refuse(format!("{name} was soft deleted. Set permanent=true to remove it."));
@@ -31,21 +31,21 @@ fn one_version(store: &Store, subject: &str, at: Selector, is_permanent: bool) -
     if !version.is_deleted && is_permanent {
         return Code::VersionNotSoftDeleted.refuse(format!("{name} was not deleted first. Omit permanent=true."));
     }
-    check_unreferenced(store, subject, &[(number, version)], is_permanent)?;
+    check_unreferenced(catalog, subject, &[(number, version)], is_permanent)?;
     if is_permanent {
-        return Ok((remove(store, subject, &[(number, version)]), json!(number)));
+        return Ok((remove(catalog, subject, &[(number, version)]), json!(number)));
     }
-    let (id, definition) = (version.id, Definition::clone(&store.schema(version.id)?.definition));
+    let (id, definition) = (version.id, Definition::clone(&catalog.schema(version.id)?.definition));
     let value = SchemaValue { subject: subject.to_owned(), version: number, id, definition, deleted: true };
-    let mut records = vec![store.put(&Key::Schema { subject: subject.to_owned(), version: number }, &value)];
-    if store.versions(subject, Deleted::Without).len() == 1 {
-        records.extend(remove_settings(store, subject));
+    let mut records = vec![catalog.put(&Key::Schema { subject: subject.to_owned(), version: number }, &value)];
+    if catalog.versions(subject, Deleted::Without).len() == 1 {
+        records.extend(remove_settings(catalog, subject));
     }
     Ok((records, json!(number)))
 }
 
-fn whole_subject(store: &Store, subject: &str, is_permanent: bool) -> Planned {
-    let (all, live) = (store.subject(subject, Deleted::With)?, store.versions(subject, Deleted::Without));
+fn whole_subject(catalog: &Catalog, subject: &str, is_permanent: bool) -> Planned {
+    let (all, live) = (catalog.subject(subject, Deleted::With)?, catalog.versions(subject, Deleted::Without));
     let name = format!("Subject '{subject}'");
     if live.is_empty() && !is_permanent {
         return Code::SubjectSoftDeleted.refuse(format!("{name} was soft deleted. Set permanent=true to remove it."));
@@ -54,21 +54,21 @@ fn whole_subject(store: &Store, subject: &str, is_permanent: bool) -> Planned {
         return Code::SubjectNotSoftDeleted.refuse(format!("{name} was not deleted first. Omit permanent=true."));
     }
     let doomed = if is_permanent { &all } else { &live };
-    check_unreferenced(store, subject, doomed, is_permanent)?;
+    check_unreferenced(catalog, subject, doomed, is_permanent)?;
     let numbers = doomed.iter().map(|(number, _)| *number).collect();
     if is_permanent {
-        return Ok((remove(store, subject, doomed), numbers));
+        return Ok((remove(catalog, subject, doomed), numbers));
     }
     // The record replaces an earlier one with its key, so it must cover the versions that are deleted already.
     let value = DeleteSubjectValue { subject: subject.to_owned(), version: all.last().map_or(0, |(last, _)| *last) };
-    let mut records = vec![store.put(&Key::DeleteSubject { subject: subject.to_owned() }, &value)];
-    records.extend(remove_settings(store, subject));
+    let mut records = vec![catalog.put(&Key::DeleteSubject { subject: subject.to_owned() }, &value)];
+    records.extend(remove_settings(catalog, subject));
     Ok((records, numbers))
 }
 
 /// A soft-deleted schema still decodes records, so its references may be hidden but not removed.
 fn check_unreferenced(
-    store: &Store,
+    catalog: &Catalog,
     subject: &str,
     doomed: &[(i32, Version)],
     is_permanent: bool,
@@ -76,7 +76,7 @@ fn check_unreferenced(
     let among = if is_permanent { Deleted::With } else { Deleted::Without };
     let is_doomed = |(name, number): &(String, i32)| name == subject && doomed.iter().any(|one| one.0 == *number);
     for (number, _) in doomed {
-        if store.referrers(&(subject.to_owned(), *number)).any(|id| !store.places(id, among).all(is_doomed)) {
+        if catalog.referrers(&(subject.to_owned(), *number)).any(|id| !catalog.places(id, among).all(is_doomed)) {
             let message = format!("One or more references exist to version {number} of subject '{subject}'.");
             return Code::ReferenceExists.refuse(message);
         }
@@ -85,30 +85,30 @@ fn check_unreferenced(
 }
 
 /// Returns the tombstones of versions. A record for each id that loses its last version comes first.
-fn remove(store: &Store, subject: &str, doomed: &[(i32, Version)]) -> Vec<Record> {
+fn remove(catalog: &Catalog, subject: &str, doomed: &[(i32, Version)]) -> Vec<Record> {
     let numbers: BTreeSet<i32> = doomed.iter().map(|(number, _)| *number).collect();
     let ids: BTreeSet<Id> = doomed.iter().map(|(_, version)| version.id).collect();
     let mut records = Vec::new();
-    for (id, stored) in ids.into_iter().filter_map(|id| Some((id, store.schemas.get(&id)?))) {
+    for (id, stored) in ids.into_iter().filter_map(|id| Some((id, catalog.schemas.get(&id)?))) {
         if stored.places.iter().all(|(name, number)| name == subject && numbers.contains(number)) {
-            records.push(retirement(store, id, stored.definition.digest()));
+            records.push(retirement(catalog, id, stored.definition.digest()));
         }
     }
     for version in &numbers {
-        records.extend(store.tombstones(&Key::Schema { subject: subject.to_owned(), version: *version }));
+        records.extend(catalog.tombstones(&Key::Schema { subject: subject.to_owned(), version: *version }));
     }
-    if store.versions(subject, Deleted::With).len() == doomed.len() {
-        records.extend(store.tombstones(&Key::DeleteSubject { subject: subject.to_owned() }));
+    if catalog.versions(subject, Deleted::With).len() == doomed.len() {
+        records.extend(catalog.tombstones(&Key::DeleteSubject { subject: subject.to_owned() }));
     }
     records
 }
 
 /// Returns the record that keeps `id` from naming another schema.
-pub(super) fn retirement(store: &Store, id: Id, digest: u64) -> Record {
-    store.put(&Key::Noop { retired: Some(id) }, &RetiredValue { digest })
+pub(super) fn retirement(catalog: &Catalog, id: Id, digest: u64) -> Record {
+    catalog.put(&Key::Noop { retired: Some(id) }, &RetiredValue { digest })
 }
 
-fn remove_settings(store: &Store, subject: &str) -> Vec<Record> {
+fn remove_settings(catalog: &Catalog, subject: &str) -> Vec<Record> {
     let subject = Some(subject.to_owned());
-    [store.tombstones(&Key::Config { subject: subject.clone() }), store.tombstones(&Key::Mode { subject })].concat()
+    [catalog.tombstones(&Key::Config { subject: subject.clone() }), catalog.tombstones(&Key::Mode { subject })].concat()
 }

@@ -43,7 +43,7 @@ pub enum Code {
     /// The schema is too large to be stored.
     TooLarge = 42209,
     /// The log cannot be used.
-    Store = 50001,
+    Log = 50001,
 }
 
 impl Code {

@@ -6,13 +6,13 @@ use millrace_types::{LeaderEpoch, Offset};
 use serde_json::Value;
 
 use super::access::Access;
+use super::catalog::{Catalog, no_schema};
 use super::context::{BYTES_MAX, CHANGE_BYTES_MAX, Context};
 use super::error::{Code, RegistryError};
 use super::model::Id;
 use super::parsed::{self, Parsed};
 use super::record::Record;
 use super::request::{Change, Query};
-use super::store::{Store, no_schema};
 use super::{delete, read, register, settings};
 use crate::format::Schema;
 
@@ -61,7 +61,7 @@ pub struct Plan {
 
 #[derive(Default)]
 struct Replayed {
-    store: Store,
+    catalog: Catalog,
     position: Position,
 }
 
@@ -110,13 +110,13 @@ impl Registry {
             return Ok(0);
         }
         let target = self.loading.as_mut().unwrap_or(&mut self.current);
-        if target.store.bytes > REPLAY_BYTES_MAX {
-            return Code::Store.refuse(format!("The log has more than {} MiB of schemas.", REPLAY_BYTES_MAX >> 20));
+        if target.catalog.bytes > REPLAY_BYTES_MAX {
+            return Code::Log.refuse(format!("The log has more than {} MiB of schemas.", REPLAY_BYTES_MAX >> 20));
         }
-        let skipped = records.iter().flatten().filter(|record| target.store.apply(record).is_none()).count();
+        let skipped = records.iter().flatten().filter(|record| target.catalog.apply(record).is_none()).count();
         target.position = *next;
         if let Some(mut loaded) = self.loading.take_if(|_| next.offset >= *end) {
-            loaded.store.inherit_ids(&self.current.store);
+            loaded.catalog.inherit_ids(&self.current.catalog);
             (self.current, self.parsed) = (loaded, Parsed::default());
         }
         Ok(skipped)
@@ -125,13 +125,13 @@ impl Registry {
     /// Parses up to `count` schemas that have never been parsed. A registration compares its schema with all others,
     /// and would otherwise have to parse them first.
     pub fn prepare(&self, count: usize) {
-        let store = &self.current.store;
-        let fresh = store.schemas.values().filter(|stored| stored.fingerprint.get().is_none());
-        fresh.take(count).for_each(|stored| _ = parsed::fingerprint(store, stored));
+        let catalog = &self.current.catalog;
+        let fresh = catalog.schemas.values().filter(|stored| stored.fingerprint.get().is_none());
+        fresh.take(count).for_each(|stored| _ = parsed::fingerprint(catalog, stored));
     }
 
     fn context<'a>(&'a mut self, access: Access<'a>) -> Context<'a> {
-        Context { store: &self.current.store, parsed: &mut self.parsed, access }
+        Context { catalog: &self.current.catalog, parsed: &mut self.parsed, access }
     }
 
     /// Answers a query. With `as_descriptor`, a Protobuf schema is a descriptor in Base64 instead of text.
@@ -148,8 +148,8 @@ impl Registry {
     /// There is no such schema for this user, or it cannot be parsed.
     pub fn schema(&mut self, id: Id, access: Access<'_>) -> Result<Arc<Schema>, RegistryError> {
         let cx = self.context(access);
-        let stored = if cx.may_read_any([id]) { cx.store.schema(id) } else { no_schema(id) }?;
-        cx.parsed.get(cx.store, stored)
+        let stored = if cx.may_read_any([id]) { cx.catalog.schema(id) } else { no_schema(id) }?;
+        cx.parsed.get(cx.catalog, stored)
     }
 
     /// Plans a change. The state stays as it is until the records are replayed.
@@ -172,8 +172,9 @@ impl Registry {
             return Code::TooLarge.refuse(format!("The change needs records of more than {CHANGE_BYTES_MAX} bytes."));
         }
         if !records.is_empty() {
-            let ids = cx.store.unrecorded.iter().rev().take(RETIREMENTS_MAX);
-            records.extend(ids.filter_map(|id| Some(delete::retirement(cx.store, *id, *cx.store.retired.get(id)?))));
+            let ids = cx.catalog.unrecorded.iter().rev().take(RETIREMENTS_MAX);
+            records
+                .extend(ids.filter_map(|id| Some(delete::retirement(cx.catalog, *id, *cx.catalog.retired.get(id)?))));
         }
         Ok(Plan { records, at, answer })
     }

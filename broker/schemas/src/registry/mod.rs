@@ -5,6 +5,7 @@
 //! build on the same state.
 
 mod access;
+mod catalog;
 mod compatibility;
 mod context;
 mod delete;
@@ -17,7 +18,6 @@ mod record;
 mod register;
 mod request;
 mod settings;
-mod store;
 #[cfg(test)]
 mod tests;
 

@@ -3,9 +3,9 @@
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 
+use super::catalog::{Catalog, Stored};
 use super::error::{Code, RegistryError};
 use super::model::{Definition, Reference, fnv};
-use super::store::{Store, Stored};
 use crate::format::{MAX_REFERENCES, MAX_TOTAL_BYTES, Schema, Source, json_values};
 
 /// The most parsed schemas that are kept, and the most bytes of their text.
@@ -27,11 +27,11 @@ pub(super) enum Strictness {
 pub(super) struct Parsed(VecDeque<(Arc<Definition>, Arc<Schema>, usize)>);
 
 impl Parsed {
-    pub(super) fn get(&mut self, store: &Store, stored: &Stored) -> Result<Arc<Schema>, RegistryError> {
+    pub(super) fn get(&mut self, catalog: &Catalog, stored: &Stored) -> Result<Arc<Schema>, RegistryError> {
         if let Some((_, schema, _)) = self.0.iter().find(|(known, ..)| Arc::ptr_eq(known, &stored.definition)) {
             return Ok(Arc::clone(schema));
         }
-        let (schema, bytes) = parse(store, &stored.definition, Strictness::Stored)?;
+        let (schema, bytes) = parse(catalog, &stored.definition, Strictness::Stored)?;
         let schema = Arc::new(schema);
         self.0.push_front((Arc::clone(&stored.definition), Arc::clone(&schema), bytes));
         while self.0.len() > KEPT_MAX || self.0.iter().map(|(.., bytes)| bytes).sum::<usize>() > KEPT_BYTES_MAX {
@@ -42,19 +42,19 @@ impl Parsed {
 }
 
 /// Returns the hash of a stored schema's canonical form. Each schema is parsed for this only once.
-pub(super) fn fingerprint(store: &Store, stored: &Stored) -> Option<u64> {
+pub(super) fn fingerprint(catalog: &Catalog, stored: &Stored) -> Option<u64> {
     let compute =
-        || parse(store, &stored.definition, Strictness::Stored).ok().map(|(schema, _)| fnv(schema.canonical()));
+        || parse(catalog, &stored.definition, Strictness::Stored).ok().map(|(schema, _)| fnv(schema.canonical()));
     *stored.fingerprint.get_or_init(compute)
 }
 
 /// Returns the parsed schema, and the bytes of its text and references.
 pub(super) fn parse(
-    store: &Store,
+    catalog: &Catalog,
     definition: &Definition,
     strictness: Strictness,
 ) -> Result<(Schema, usize), RegistryError> {
-    let mut sources = Sources { store, seen: BTreeSet::new(), bytes: 0, found: Vec::new() };
+    let mut sources = Sources { catalog, seen: BTreeSet::new(), bytes: 0, found: Vec::new() };
     sources.add(&definition.references)?;
     let parse = match strictness {
         Strictness::New => Schema::parse,
@@ -70,7 +70,7 @@ pub(super) fn parse(
 
 /// Collects references, each after those that it needs.
 struct Sources<'a> {
-    store: &'a Store,
+    catalog: &'a Catalog,
     seen: BTreeSet<&'a str>,
     bytes: usize,
     found: Vec<Source>,
@@ -84,10 +84,10 @@ impl<'a> Sources<'a> {
             if !self.seen.insert(name) {
                 continue;
             }
-            let Some(found) = self.store.version(&(subject.clone(), *version)) else {
+            let Some(found) = self.catalog.version(&(subject.clone(), *version)) else {
                 return no_reference(subject, *version);
             };
-            let definition = &self.store.schema(found.id)?.definition;
+            let definition = &self.catalog.schema(found.id)?.definition;
             self.bytes += definition.schema.len();
             if self.seen.len() > MAX_REFERENCES || self.bytes > MAX_TOTAL_BYTES {
                 return too_many_references();

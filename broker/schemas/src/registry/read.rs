@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use serde_json::{Value, json};
 
+use super::catalog::{Place, no_schema};
 use super::compatibility::violations;
 use super::context::{Context, Found};
 use super::error::{Code, RegistryError};
@@ -11,7 +12,6 @@ use super::model::{Id, Selector};
 use super::parsed::Strictness;
 use super::request::{Deleted, Draft, Query};
 use super::settings;
-use super::store::{Place, no_schema};
 use crate::format::Format;
 
 type Answer = Result<Value, RegistryError>;
@@ -20,28 +20,29 @@ type Answer = Result<Value, RegistryError>;
 pub(super) fn answer(cx: &mut Context<'_>, query: &Query, as_descriptor: bool) -> Answer {
     match query {
         Query::Subjects(prefix, deleted) => {
-            let all = cx.store.subjects.range(prefix.clone()..).take_while(|(name, _)| name.starts_with(prefix));
+            let all = cx.catalog.subjects.range(prefix.clone()..).take_while(|(name, _)| name.starts_with(prefix));
             let chosen = all.filter(|(_, versions)| deleted.admits(versions.values().all(|one| one.is_deleted)));
             Ok(chosen.map(|(name, _)| name.as_str()).filter(|name| cx.may_read(name)).collect())
         }
         Query::Versions(subject, deleted) => {
             cx.require_read(subject)?;
-            cx.store.subject(subject, if *deleted == Deleted::Only { Deleted::With } else { *deleted })?;
-            Ok(cx.store.versions(subject, *deleted).into_iter().map(|(number, _)| number).collect())
+            cx.catalog.subject(subject, if *deleted == Deleted::Only { Deleted::With } else { *deleted })?;
+            Ok(cx.catalog.versions(subject, *deleted).into_iter().map(|(number, _)| number).collect())
         }
         Query::Version(subject, at, deleted) => {
             match at {
                 Selector::Latest => cx.require_read(subject)?,
                 Selector::Number(number) => cx.require_read_version(&(subject.clone(), *number))?,
             }
-            let (number, version) = cx.store.select(subject, *at, *deleted)?;
+            let (number, version) = cx.catalog.select(subject, *at, *deleted)?;
             Ok(placed(schema(cx, version.id, as_descriptor)?, subject, number, version.id))
         }
         Query::ReferencedBy(subject, at) => {
             cx.require_read(subject)?;
             let among = if *at == Selector::Latest { Deleted::Without } else { Deleted::With };
-            let place = (subject.clone(), cx.store.select(subject, *at, among)?.0);
-            let live = cx.store.referrers(&place).filter(|id| cx.store.places(*id, Deleted::Without).next().is_some());
+            let place = (subject.clone(), cx.catalog.select(subject, *at, among)?.0);
+            let live =
+                cx.catalog.referrers(&place).filter(|id| cx.catalog.places(*id, Deleted::Without).next().is_some());
             Ok(live.filter(|id| cx.may_read_any([*id])).collect())
         }
         Query::Schema(id) if cx.may_read_any([*id]) => schema(cx, *id, as_descriptor),
@@ -62,10 +63,10 @@ pub(super) fn answer(cx: &mut Context<'_>, query: &Query, as_descriptor: bool) -
 }
 
 fn schema(cx: &mut Context<'_>, id: Id, as_descriptor: bool) -> Answer {
-    let stored = cx.store.schema(id)?;
+    let stored = cx.catalog.schema(id)?;
     let mut answer = json!(*stored.definition);
     if as_descriptor && stored.definition.format() == Ok(Format::Protobuf) {
-        answer["schema"] = json!(cx.parsed.get(cx.store, stored)?.serialized());
+        answer["schema"] = json!(cx.parsed.get(cx.catalog, stored)?.serialized());
     }
     Ok(answer)
 }
@@ -79,12 +80,12 @@ fn places(cx: &Context<'_>, id: Id, deleted: Deleted) -> Result<Vec<Place>, Regi
     if !cx.may_read_any([id]) {
         return no_schema(id);
     }
-    Ok(cx.store.places(id, deleted).filter(|place| cx.may_read(&place.0)).cloned().collect())
+    Ok(cx.catalog.places(id, deleted).filter(|place| cx.may_read(&place.0)).cloned().collect())
 }
 
 fn lookup(cx: &mut Context<'_>, subject: &str, draft: &Draft, deleted: Deleted, as_descriptor: bool) -> Answer {
     cx.require_read_or_write(subject)?;
-    cx.store.subject(subject, deleted)?;
+    cx.catalog.subject(subject, deleted)?;
     let definition = cx.define(draft)?;
     let Found::Version(number, id) = cx.find(subject, &definition, deleted)? else {
         cx.require_read_references(&definition)?;
@@ -98,8 +99,8 @@ fn lookup(cx: &mut Context<'_>, subject: &str, draft: &Draft, deleted: Deleted, 
 fn compatibility(cx: &mut Context<'_>, subject: &str, at: Option<Selector>, draft: &Draft) -> Answer {
     cx.require_read_or_write(subject)?;
     let only = match at {
-        Some(Selector::Latest) => cx.store.versions(subject, Deleted::Without).pop(),
-        Some(at) => Some(cx.store.select(subject, at, Deleted::Without)?),
+        Some(Selector::Latest) => cx.catalog.versions(subject, Deleted::Without).pop(),
+        Some(at) => Some(cx.catalog.select(subject, at, Deleted::Without)?),
         None => None,
     };
     let definition = cx.define(draft)?;

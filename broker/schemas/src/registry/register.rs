@@ -3,6 +3,7 @@
 use millrace_types::acl::Operation;
 use serde_json::{Value, json};
 
+use super::catalog::Stored;
 use super::compatibility::violations;
 use super::context::{Canonical, Context, Found};
 use super::error::{Code, RegistryError};
@@ -10,7 +11,6 @@ use super::model::{Definition, Id, Mode};
 use super::parsed::{self, Strictness};
 use super::record::{Key, Record, SchemaValue};
 use super::request::{Deleted, Draft};
-use super::store::Stored;
 use crate::format::Schema;
 
 /// The most versions of a subject, soft-deleted ones included. It bounds the work of a transitive check.
@@ -29,7 +29,7 @@ pub(super) fn plan(cx: &mut Context<'_>, subject: &str, draft: &Draft) -> Result
     cx.require_writable(Some(subject))?;
     schema.text().clone_into(&mut definition.schema);
     let next = next_version(cx, subject)?;
-    let (id, version) = match (cx.store.mode(Some(subject)), wanted_id) {
+    let (id, version) = match (cx.catalog.mode(Some(subject)), wanted_id) {
         (Mode::Import, Some(id)) => {
             let version = wanted_version.unwrap_or(next);
             check_import(cx, (subject, version), id, &definition, &schema)?;
@@ -50,10 +50,10 @@ pub(super) fn plan(cx: &mut Context<'_>, subject: &str, draft: &Draft) -> Result
         }
     };
     // All records of an id have the same text, so compaction cannot change it.
-    let definition = cx.store.schemas.get(&id).map_or(definition, |stored| Definition::clone(&stored.definition));
+    let definition = cx.catalog.schemas.get(&id).map_or(definition, |stored| Definition::clone(&stored.definition));
     let key = Key::Schema { subject: subject.to_owned(), version };
     let value = SchemaValue { subject: subject.to_owned(), version, id, definition, deleted: false };
-    Ok((vec![cx.store.put(&key, &value)], answer(id, version)))
+    Ok((vec![cx.catalog.put(&key, &value)], answer(id, version)))
 }
 
 fn answer(id: Id, version: i32) -> Value {
@@ -62,7 +62,7 @@ fn answer(id: Id, version: i32) -> Value {
 
 fn next_version(cx: &Context<'_>, subject: &str) -> Result<i32, RegistryError> {
     cx.require_room()?;
-    let versions = cx.store.versions(subject, Deleted::With);
+    let versions = cx.catalog.versions(subject, Deleted::With);
     match versions.last().map_or(0, |(number, _)| *number).checked_add(1) {
         Some(next) if versions.len() < VERSIONS_MAX => Ok(next),
         _ => Code::NotPermitted.refuse(format!(
@@ -73,7 +73,7 @@ fn next_version(cx: &Context<'_>, subject: &str) -> Result<i32, RegistryError> {
 
 fn check_new(cx: &mut Context<'_>, subject: &str, definition: &Definition) -> Result<(), RegistryError> {
     for reference in &definition.references {
-        if cx.store.version(&(reference.subject.clone(), reference.version)).is_none_or(|found| found.is_deleted) {
+        if cx.catalog.version(&(reference.subject.clone(), reference.version)).is_none_or(|found| found.is_deleted) {
             return parsed::no_reference(&reference.subject, reference.version);
         }
     }
@@ -91,14 +91,15 @@ fn check_new(cx: &mut Context<'_>, subject: &str, definition: &Definition) -> Re
 /// Whether a new version may take `id`. It would show the stored text, whose comments the canonical form lacks.
 fn may_share(cx: &mut Context<'_>, id: Id, definition: &Definition, canonical: &Canonical<'_>) -> bool {
     let has_text = |stored: &Stored| stored.definition.schema == definition.schema;
-    cx.is_same(id, definition, canonical) && (cx.store.schemas.get(&id).is_some_and(has_text) || cx.may_read_any([id]))
+    cx.is_same(id, definition, canonical)
+        && (cx.catalog.schemas.get(&id).is_some_and(has_text) || cx.may_read_any([id]))
 }
 
 /// Returns an id that the schema may share with another subject, or else one that no schema has ever had.
 fn choose_id(cx: &mut Context<'_>, definition: &Definition, schema: &Schema) -> Result<Id, RegistryError> {
-    let (store, canonical) = (cx.store, Canonical::of(schema));
-    let known = store.schemas.keys().copied().find(|id| may_share(cx, *id, definition, &canonical));
-    let id = known.or_else(|| store.highest_id().checked_add(1));
+    let (catalog, canonical) = (cx.catalog, Canonical::of(schema));
+    let known = catalog.schemas.keys().copied().find(|id| may_share(cx, *id, definition, &canonical));
+    let id = known.or_else(|| catalog.highest_id().checked_add(1));
     id.map_or_else(|| Code::NotPermitted.refuse(format!("The registry has used the last id, {}.", Id::MAX)), Ok)
 }
 
@@ -110,15 +111,15 @@ fn check_import(
     schema: &Schema,
 ) -> Result<(), RegistryError> {
     cx.require(Operation::Write, None)?;
-    let is_free = if cx.store.schemas.contains_key(&id) {
+    let is_free = if cx.catalog.schemas.contains_key(&id) {
         may_share(cx, id, definition, &Canonical::of(schema))
     } else {
-        cx.store.retired.get(&id).is_none_or(|digest| *digest == definition.digest())
+        cx.catalog.retired.get(&id).is_none_or(|digest| *digest == definition.digest())
     };
     if !is_free {
         return Code::NotPermitted.refuse(format!("Overwrite new schema with id {id} is not permitted."));
     }
-    if cx.store.version(&(subject.to_owned(), version)).is_some_and(|taken| taken.id != id) {
+    if cx.catalog.version(&(subject.to_owned(), version)).is_some_and(|taken| taken.id != id) {
         return Code::NotPermitted.refuse(format!("Version {version} of subject '{subject}' has another schema."));
     }
     Ok(())

@@ -16,7 +16,7 @@ pub(super) fn level(cx: &Context<'_>, subject: Option<&str>, or_global: bool) ->
     if !or_global {
         require_own_level(cx, subject)?;
     }
-    Ok(json!({"compatibilityLevel": cx.store.level(subject)}))
+    Ok(json!({"compatibilityLevel": cx.catalog.level(subject)}))
 }
 
 pub(super) fn mode(cx: &Context<'_>, subject: Option<&str>, or_global: bool) -> Result<Value, RegistryError> {
@@ -24,7 +24,7 @@ pub(super) fn mode(cx: &Context<'_>, subject: Option<&str>, or_global: bool) -> 
     if !or_global {
         require_own_mode(cx, subject)?;
     }
-    Ok(json!({"mode": cx.store.mode(subject)}))
+    Ok(json!({"mode": cx.catalog.mode(subject)}))
 }
 
 pub(super) fn set_level(cx: &Context<'_>, subject: Option<&str>, level: Option<Level>) -> Planned {
@@ -32,28 +32,28 @@ pub(super) fn set_level(cx: &Context<'_>, subject: Option<&str>, level: Option<L
     let key = Key::Config { subject: subject.map(str::to_owned) };
     if level.is_none() {
         require_own_level(cx, subject)?;
-        return Ok((cx.store.tombstones(&key), json!({"compatibilityLevel": cx.store.level(subject)})));
+        return Ok((cx.catalog.tombstones(&key), json!({"compatibilityLevel": cx.catalog.level(subject)})));
     }
     subject.map_or(Ok(()), |_| cx.require_room())?;
     let value = ConfigValue { subject: subject.map(str::to_owned), level };
-    Ok((vec![cx.store.put(&key, &value)], json!({"compatibility": level})))
+    Ok((vec![cx.catalog.put(&key, &value)], json!({"compatibility": level})))
 }
 
 pub(super) fn set_mode(cx: &Context<'_>, subject: Option<&str>, mode: Option<Mode>, is_forced: bool) -> Planned {
-    let (key, before) = (Key::Mode { subject: subject.map(str::to_owned) }, cx.store.mode(subject));
+    let (key, before) = (Key::Mode { subject: subject.map(str::to_owned) }, cx.catalog.mode(subject));
     let Some(mode) = mode else {
         require_own_mode(cx, subject)?;
-        return Ok((cx.store.tombstones(&key), json!({"mode": before})));
+        return Ok((cx.catalog.tombstones(&key), json!({"mode": before})));
     };
     subject.map_or(Ok(()), |_| cx.require_room())?;
     if mode == Mode::Import && before != Mode::Import && !is_forced {
-        let concerned = cx.store.subjects.iter().filter(|(name, _)| subject.is_none_or(|subject| subject == *name));
+        let concerned = cx.catalog.subjects.iter().filter(|(name, _)| subject.is_none_or(|subject| subject == *name));
         if concerned.flat_map(|(_, versions)| versions.values()).any(|version| !version.is_deleted) {
             return Code::NotPermitted.refuse("Cannot import since found existing subjects. Set force=true to go on.");
         }
     }
     let value = ModeValue { subject: subject.map(str::to_owned), mode };
-    Ok((vec![cx.store.put(&key, &value)], json!({"mode": mode})))
+    Ok((vec![cx.catalog.put(&key, &value)], json!({"mode": mode})))
 }
 
 fn require_describe(cx: &Context<'_>, subject: &str) -> Result<(), RegistryError> {
@@ -62,14 +62,14 @@ fn require_describe(cx: &Context<'_>, subject: &str) -> Result<(), RegistryError
 }
 
 fn require_own_level(cx: &Context<'_>, subject: Option<&str>) -> Result<(), RegistryError> {
-    match subject.filter(|name| !cx.store.levels.contains_key(&Some((*name).to_owned()))) {
+    match subject.filter(|name| !cx.catalog.levels.contains_key(&Some((*name).to_owned()))) {
         Some(name) => Code::LevelNotSet.refuse(format!("Subject '{name}' has no compatibility level of its own.")),
         None => Ok(()),
     }
 }
 
 fn require_own_mode(cx: &Context<'_>, subject: Option<&str>) -> Result<(), RegistryError> {
-    match subject.filter(|name| !cx.store.modes.contains_key(&Some((*name).to_owned()))) {
+    match subject.filter(|name| !cx.catalog.modes.contains_key(&Some((*name).to_owned()))) {
         Some(name) => Code::ModeNotSet.refuse(format!("Subject '{name}' has no mode of its own.")),
         None => Ok(()),
     }

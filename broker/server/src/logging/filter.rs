@@ -12,11 +12,13 @@ const HTTP_SERVER: &str = "actix_server=warn,actix_http::h1::dispatcher=off";
 
 /// Targets that inherit the log level of another target, unless the filter names them. In earlier releases their code
 /// had that target, and filters written for those releases must keep working.
-const HEIRS: [(&str, &str); 4] = [
+const HEIRS: [(&str, &str); 6] = [
     ("millrace_node", "millrace_cluster"),
     ("millrace_node", "millrace_replica"),
     ("millrace_broker", "millrace_server"),
     ("millrace_broker::http", "millrace_http"),
+    ("millrace_broker::http", "millrace_services"),
+    ("millrace_http", "millrace_services"),
 ];
 
 /// Returns the directives that [`HEIRS`] get from `directive`, each with a comma.
@@ -75,7 +77,8 @@ mod tests {
     #[test]
     fn a_filter_for_the_broker_covers_its_former_modules() {
         let of = |directive| inherited(directive).collect::<String>();
-        assert_eq!(of("millrace_broker=debug"), "millrace_server=debug,millrace_http=debug,");
+        assert_eq!(of("millrace_broker=debug"), "millrace_server=debug,millrace_http=debug,millrace_services=debug,");
+        assert_eq!(of("millrace_http::backup=off"), "millrace_services::backup=off,");
         assert_eq!(of("millrace_broker::peer=trace"), "millrace_server::peer=trace,");
         assert!(of("millrace_broker::http::gate=off").contains("millrace_http::gate=off,"));
         assert_eq!(of("debug") + &of("millrace_brokers=debug"), "");

@@ -8,7 +8,7 @@ use millrace_node::wire::Frame;
 use millrace_types::{ErrorCode, Instant};
 
 use super::Meters;
-use super::traffic::{REQUEST_ERRORS, error_name};
+use super::traffic::REQUEST_ERRORS;
 
 /// The maximum number of request arrival times stored per connection. The entry of a request that gets no response
 /// (acks=0) is removed when a later request is answered.
@@ -55,7 +55,7 @@ impl Meters {
         if error_code != 0
             && let Ok(api) = ApiKey::try_from(key)
         {
-            let error = error_name(ErrorCode::from_code(error_code));
+            let error = ErrorCode::from_code(error_code).name();
             metrics::counter!(REQUEST_ERRORS, "api" => format!("{api:?}"), "error" => error).increment(1);
         }
     }

@@ -1,7 +1,5 @@
 //! The metrics of the clients' work: records in and out, errors, lag, and the age of transactions.
 
-use millrace_types::ErrorCode;
-
 super::rows! {
     GROUP_LAG_RECORDS = "millrace_group_lag_records", Gauge, Count, "group",
         "Records that a group of this coordinator has not read, for the thousand groups furthest behind. Absent while unknown.";
@@ -23,17 +21,4 @@ super::rows! {
         "Records that consumers have fetched from a topic on this broker, for the thousand busiest topics.";
     TRANSACTION_OLDEST_AGE = "millrace_transaction_oldest_age_seconds", Gauge, Seconds, "",
         "Age of the oldest incomplete transaction that this broker coordinates; 0 if there is none.";
-}
-
-/// Returns Kafka's name of an error code.
-#[must_use]
-pub fn error_name(code: ErrorCode) -> String {
-    let mut name = String::new();
-    for letter in format!("{code:?}").chars() {
-        if letter.is_ascii_uppercase() && !name.is_empty() {
-            name.push('_');
-        }
-        name.push(letter.to_ascii_uppercase());
-    }
-    name
 }

@@ -6,14 +6,9 @@ use millrace_cluster::calls::CallRefusal;
 use millrace_types::BrokerId;
 use thiserror::Error;
 
-use super::codec::CodecError;
-
 /// Why a request to another broker got no response.
 #[derive(Debug, Error)]
 pub enum RemoteError {
-    /// The request cannot be encoded, or the response not decoded.
-    #[error("broker {0}: {1}")]
-    Codec(BrokerId, CodecError),
     /// There is no connection to the broker, or it has ended.
     #[error("broker {0} is unreachable: {1}")]
     Unreachable(BrokerId, String),

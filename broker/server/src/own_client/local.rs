@@ -8,7 +8,6 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use kafka_protocol::protocol::Request;
 use millrace_cluster::calls::CallRefusal;
 use millrace_node::wire::Frame;
 use thiserror::Error;
@@ -16,22 +15,16 @@ use tokio::sync::{Semaphore, oneshot};
 
 use crate::calls::joined;
 use crate::inbox::parcel::{LocalRequest, Parcel, Requester};
-use crate::own_client::codec::{self, CodecError};
+use crate::own_client::frames;
 use crate::state::ServerState;
 
 /// The maximum number of requests in progress at a time; further ones wait. Other brokers may have 768 of them, and
 /// these may be long polls.
 const CONCURRENT: usize = 1_024;
 
-/// How long to wait for a response, unless the caller chooses.
-pub const TIMEOUT: Duration = Duration::from_secs(30);
-
 /// Why an in-process request got no response.
 #[derive(Debug, Error)]
 pub enum LocalError {
-    /// The request cannot be encoded, or the response not decoded.
-    #[error(transparent)]
-    Codec(#[from] CodecError),
     /// The broker refused the request: it closed the in-process connection instead of answering.
     #[error("the broker refused the request")]
     Refused,
@@ -54,21 +47,15 @@ impl LocalClient {
         Self { shared, permits: Arc::new(Semaphore::new(CONCURRENT)), next: Arc::default() }
     }
 
-    /// Sends a request of API version `version` in the name of `requester`, and waits for its response.
+    /// Sends an encoded request in the name of `requester`, and waits for its response.
     ///
     /// # Errors
     /// When the broker refuses the request or does not answer in time.
-    pub async fn call<R: Request>(
-        &self,
-        requester: &Requester,
-        request: &R,
-        version: i16,
-        timeout: Duration,
-    ) -> Result<R::Response, LocalError> {
-        let answered = tokio::time::timeout(timeout, self.exchange(requester, codec::encode(request, version)?));
+    pub async fn call(&self, requester: &Requester, request: Bytes, timeout: Duration) -> Result<Bytes, LocalError> {
+        let answered = tokio::time::timeout(timeout, self.exchange(requester, request));
         let frame = answered.await.map_err(|_| LocalError::Timeout(timeout))?.ok_or(LocalError::Refused)?;
         let frame = joined(frame).await.ok_or(LocalError::Refused)?;
-        Ok(codec::decode::<R>(codec::without_prefix(frame), version)?)
+        Ok(frames::without_prefix(frame))
     }
 
     /// Answers an encoded request that another broker has sent in the name of `requester`.
@@ -76,7 +63,7 @@ impl LocalClient {
     /// # Errors
     /// When the other broker may not send this request, or this broker refuses it.
     pub async fn answer(&self, requester: &Requester, request: Bytes) -> Result<Frame, CallRefusal> {
-        if !self.shared.peers.relays_everything() && codec::is_guarded(&request) {
+        if !self.shared.peers.relays_everything() && frames::is_guarded(&request) {
             return Err(CallRefusal::NotAuthenticated);
         }
         self.exchange(requester, request).await.ok_or(CallRefusal::Unsupported)

@@ -7,13 +7,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use kafka_protocol::protocol::Request;
 use millrace_cluster::calls::{BrokerCall, CallRefusal};
 use millrace_cluster::sessions::Plane;
 use millrace_types::BrokerId;
 
-use super::codec;
 use super::error::RemoteError;
+use super::frames;
 use super::old_releases::OldBrokers;
 use crate::calls::Failure;
 use crate::inbox::parcel::Requester;
@@ -43,24 +42,16 @@ impl RemoteClient {
         Self { old: OldBrokers::new(Arc::clone(&shared)), shared }
     }
 
-    /// Sends a request of API version `version` and waits for its response.
+    /// Sends an encoded request and waits for its response.
     ///
     /// # Errors
     /// When the broker cannot be reached, refuses the request, or does not answer in time.
-    pub async fn call<R: Request>(
-        &self,
-        errand: Errand<'_>,
-        request: &R,
-        version: i16,
-    ) -> Result<R::Response, RemoteError> {
-        let malformed = |error| RemoteError::Codec(errand.to, error);
-        let frame = codec::encode(request, version).map_err(malformed)?;
-        let response = if self.takes_calls(errand.to)? {
-            codec::without_prefix(self.send(errand, None, codec::is_guarded(&frame), frame).await?)
-        } else {
-            self.old.ask(errand.requester, errand.to, R::KEY, &frame).await?
-        };
-        codec::decode::<R>(response, version).map_err(malformed)
+    pub async fn call(&self, errand: Errand<'_>, request: Bytes) -> Result<Bytes, RemoteError> {
+        if self.takes_calls(errand.to)? {
+            return self.send(errand, None, frames::is_guarded(&request), request).await.map(frames::without_prefix);
+        }
+        let api_key = request.first_chunk().map_or(-1, |key| i16::from_be_bytes(*key));
+        self.old.ask(errand.requester, errand.to, api_key, &request).await
     }
 
     /// Asks the handler of the questions of `kind`. A question `is_guarded` if it carries records or a change.

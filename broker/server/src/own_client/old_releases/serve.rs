@@ -11,7 +11,7 @@ use millrace_cluster::trust::{MAX_RELAYED_REQUEST, Relay};
 use tokio::time::timeout;
 
 use crate::inbox::parcel::Requester;
-use crate::own_client::codec::is_guarded;
+use crate::own_client::frames::is_guarded;
 use crate::own_client::local::LocalClient;
 use crate::peer::reception::Visitor;
 use crate::state::ServerState;

@@ -1,0 +1,74 @@
+//! The routes of groups, and of the transactions that hold them back.
+
+use actix_web::web::{Json, Path, Query};
+use actix_web::{HttpResponse, delete, get, patch};
+use millrace_services::error::ErrorBody;
+use millrace_services::groups::{
+    self, GroupDescription, GroupFilter, GroupList, Reset, ResetResult, TransactionFilter, TransactionList,
+};
+use millrace_services::paging::Paging;
+use serde_json::value::RawValue;
+
+use crate::caller::Caller;
+use crate::error::ApiError;
+use crate::route::{Need, Route};
+
+/// Returns the routes of this module.
+pub(crate) fn routes() -> Vec<Route> {
+    vec![
+        Route::new(list_groups, Need::Login).for_commands(),
+        Route::new(describe_group, Need::Login).for_commands(),
+        Route::new(delete_group, Need::Login),
+        Route::new(reset_offsets, Need::Login),
+        Route::new(list_transactions, Need::Login).for_commands(),
+    ]
+}
+
+/// The groups of all brokers. Groups of a broker that does not answer are reported as unknown.
+#[utoipa::path(tag = "groups", params(Paging, GroupFilter),
+    responses((status = 200, body = GroupList), (status = "default", body = ErrorBody)))]
+#[get("/api/v1/groups")]
+async fn list_groups(
+    caller: Caller,
+    paging: Query<Paging>,
+    filter: Query<GroupFilter>,
+) -> Result<Json<GroupList>, ApiError> {
+    Ok(Json(groups::list_groups(caller.user, paging.into_inner(), filter.into_inner()).await?))
+}
+
+/// A group with its members, its offsets and its lag.
+#[utoipa::path(tag = "groups", params(("id", description = "The group's id")),
+    responses((status = 200, body = GroupDescription), (status = "default", body = ErrorBody)))]
+#[get("/api/v1/groups/{id}")]
+async fn describe_group(caller: Caller, id: Path<String>) -> Result<Json<GroupDescription>, ApiError> {
+    Ok(Json(groups::describe_group(caller.user, id.into_inner()).await?))
+}
+
+/// Deletes a group without members, with its offsets.
+#[utoipa::path(tag = "groups", params(("id", description = "The group's id")),
+    responses((status = 204), (status = "default", body = ErrorBody)))]
+#[delete("/api/v1/groups/{id}")]
+async fn delete_group(caller: Caller, id: Path<String>) -> Result<HttpResponse, ApiError> {
+    groups::delete_group(caller.user, id.into_inner()).await?;
+    Ok(HttpResponse::NoContent().finish())
+}
+
+/// Moves the offsets of a group without members, or shows where they would go.
+#[utoipa::path(tag = "groups", params(("id", description = "The group's id")), request_body = Reset,
+    responses((status = 200, body = ResetResult), (status = "default", body = ErrorBody)))]
+#[patch("/api/v1/groups/{id}/offsets")]
+async fn reset_offsets(
+    caller: Caller,
+    id: Path<String>,
+    body: Json<Box<RawValue>>,
+) -> Result<Json<ResetResult>, ApiError> {
+    Ok(Json(groups::reset_offsets(caller.user, id.into_inner(), body.into_inner()).await?))
+}
+
+/// The incomplete transactions that the user may describe, oldest first.
+#[utoipa::path(tag = "groups", params(TransactionFilter),
+    responses((status = 200, body = TransactionList), (status = "default", body = ErrorBody)))]
+#[get("/api/v1/transactions")]
+async fn list_transactions(caller: Caller, filter: Query<TransactionFilter>) -> Json<TransactionList> {
+    Json(groups::list_transactions(caller.user, filter.into_inner()).await)
+}

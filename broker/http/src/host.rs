@@ -1,0 +1,196 @@
+//! The real host of the services: the server's state, tokio's timers, and threads.
+
+use std::any::Any;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::future::{LocalBoxFuture, select};
+use millrace_ask::Brokers;
+use millrace_cluster::calls::{BrokerCall, CallRefusal, RoutedAnswer, RoutedCall};
+use millrace_cluster::keys::KeyRing;
+use millrace_metadata::{Command, CommandResult};
+use millrace_mirror::report::Report;
+use millrace_node::Call;
+use millrace_node::audit::AuditEvent;
+use millrace_node::wire::Frame;
+use millrace_server::config::Keys;
+use millrace_server::inbox::parcel;
+use millrace_server::own_client::error::RemoteError;
+use millrace_server::own_client::local::{LocalClient, LocalError};
+use millrace_server::own_client::remote::{self, RemoteClient};
+use millrace_server::own_client::{cores, metadata};
+use millrace_server::state::ServerState;
+use millrace_services::caller::Caller;
+use millrace_services::error::{Reply, ServiceError, StatusCode};
+use millrace_services::host::{Errand, Host, Job, Pool, Requester, Task};
+use millrace_storage::Disk;
+use millrace_types::{BrokerId, DirectoryId, Instant, Now};
+
+use crate::pools::Pools;
+use crate::server::Server;
+
+pub(crate) struct RealHost {
+    pub(crate) shared: Arc<ServerState>,
+    pub(crate) client: LocalClient,
+    pub(crate) others: RemoteClient,
+    pub(crate) keys: Keys,
+    pub(crate) pools: Pools,
+}
+
+impl Host for RealHost {
+    fn now(&self) -> Now {
+        self.shared.clock.now()
+    }
+
+    fn instant(&self) -> Instant {
+        self.shared.clock.instant()
+    }
+
+    fn sleep(&self, time: Duration) -> LocalBoxFuture<'_, ()> {
+        Box::pin(tokio::time::sleep(time))
+    }
+
+    fn random(&self) -> [u8; 24] {
+        millrace_server::random::bytes()
+    }
+
+    fn spawn(&self, task: LocalBoxFuture<'static, ()>) {
+        actix_rt::spawn(task);
+    }
+
+    fn spawn_apart(&self, name: &str, task: Task) -> Result<Box<dyn Any + Send>, ServiceError> {
+        let thread = Server::without_socket(name, async move |stopped| drop(select(stopped, task()).await));
+        Ok(Box::new(thread.map_err(|error| ServiceError::internal(error.to_string()))?))
+    }
+
+    fn execute(&self, pool: Pool, job: Job) {
+        self.pools.execute(pool, job);
+    }
+
+    fn request<'a>(&'a self, errand: Errand<'a>, frame: Bytes) -> Reply<'a, Bytes> {
+        Box::pin(async move {
+            let (Errand { to, timeout, .. }, requester) = (errand, &requester(errand));
+            if to == self.shared.node.settings.broker_id {
+                return self.client.call(requester, frame, timeout).await.map_err(of_local);
+            }
+            self.others.call(remote::Errand { to, requester, timeout }, frame).await.map_err(of_remote)
+        })
+    }
+
+    fn question<'a>(&'a self, errand: Errand<'a>, kind: &'a str, is_guarded: bool, body: Bytes) -> Reply<'a, Bytes> {
+        Box::pin(async move {
+            let errand = remote::Errand { to: errand.to, requester: &requester(errand), timeout: errand.timeout };
+            self.others.question(errand, kind, is_guarded, body).await.map_err(of_remote)
+        })
+    }
+
+    fn submit(&self, command: Command) -> LocalBoxFuture<'_, CommandResult> {
+        Box::pin(metadata::submit(&self.shared, command))
+    }
+
+    fn call(&self, call: RoutedCall) -> LocalBoxFuture<'_, RoutedAnswer> {
+        Box::pin(async move { cores::call(&self.shared, Call::Routed(call)).await.routed() })
+    }
+
+    fn connect(&self, addresses: &[String], cluster_id: Option<&str>) -> Result<Box<dyn Brokers>, String> {
+        Ok(Box::new(
+            millrace_server::mirror::connect(&self.shared, addresses, cluster_id).map_err(|it| it.to_string())?,
+        ))
+    }
+
+    fn disk(&self) -> Arc<dyn Disk> {
+        self.shared.storage.disk.clone()
+    }
+
+    fn store(&self, call: millrace_tier::Call) {
+        self.shared.store.call(call);
+    }
+
+    fn audit(&self, event: AuditEvent) {
+        self.shared.audit.record(event);
+    }
+
+    fn keys(&self) -> Option<Arc<KeyRing>> {
+        self.keys.current()
+    }
+
+    fn is_ready(&self) -> bool {
+        self.shared.is_ready()
+    }
+
+    fn sessions(&self) -> Vec<(BrokerId, Option<DirectoryId>)> {
+        let (report, me) = (self.shared.peers.report(), self.shared.me().key);
+        let others = report.sessions.iter().map(|(id, status)| (*id, status.session.map(|it| it.key.directory)));
+        others.chain([(me.broker, Some(me.directory))]).collect()
+    }
+
+    fn connections(&self) -> usize {
+        self.shared.clients.limits.total()
+    }
+
+    fn busiest_clients(&self, count: usize) -> Vec<([String; 3], usize)> {
+        let clients = self.shared.clients.roster.busiest(count).into_iter();
+        clients.map(|(name, connections)| (name.map(|part| part.to_string()), connections)).collect()
+    }
+
+    fn mirror_reports(&self) -> Vec<Report> {
+        millrace_server::mirror::reports(&self.shared)
+    }
+
+    fn take_produce_p99(&self) -> Option<Duration> {
+        self.shared.take_produce_p99()
+    }
+}
+
+impl RealHost {
+    /// Answers the calls of other brokers, until the calling thread ends.
+    pub(crate) async fn serve_calls(self: Arc<Self>, broker: Caller) {
+        let Some(mut calls) = self.shared.peers.calls.take_incoming() else { return };
+        while let Some(incoming) = calls.recv().await {
+            let (host, broker) = (Arc::clone(&self), broker.clone());
+            actix_rt::spawn(async move {
+                host.shared.peers.calls.serve(incoming, async |call| host.answer(&broker, call).await).await;
+            });
+        }
+    }
+
+    async fn answer(&self, broker: &Caller, call: BrokerCall) -> Result<Frame, CallRefusal> {
+        let BrokerCall { principal, host, question, body, .. } = call;
+        match question {
+            _ if self.shared.lacks_acls() => Err(CallRefusal::Busy),
+            None => self.client.answer(&parcel::Requester { principal, host }, body).await,
+            Some(kind) => {
+                let (requester, request) = (Requester { principal, host }, format!("question {kind}"));
+                let caller = Caller { requester, request, ..broker.clone() };
+                caller.answer(&kind, self.shared.peers.relays_everything(), body).await
+            }
+        }
+    }
+}
+
+fn requester(errand: Errand<'_>) -> parcel::Requester {
+    let Requester { principal, host } = errand.requester.clone();
+    parcel::Requester { principal, host }
+}
+
+fn of_local(error: LocalError) -> ServiceError {
+    let (status, name) = match error {
+        LocalError::Timeout(_) => (StatusCode::GATEWAY_TIMEOUT, "REQUEST_TIMED_OUT"),
+        LocalError::Refused => (StatusCode::INTERNAL_SERVER_ERROR, "UNKNOWN_SERVER_ERROR"),
+    };
+    ServiceError::new(status, name, error.to_string())
+}
+
+fn of_remote(error: RemoteError) -> ServiceError {
+    let (status, name) = match error {
+        RemoteError::Timeout(..) => (StatusCode::GATEWAY_TIMEOUT, "REQUEST_TIMED_OUT"),
+        RemoteError::Unreachable(..) | RemoteError::Refused(_, CallRefusal::Busy) => {
+            (StatusCode::SERVICE_UNAVAILABLE, "BROKER_NOT_AVAILABLE")
+        }
+        RemoteError::Refused(_, CallRefusal::NotAuthenticated) => (StatusCode::FORBIDDEN, "PEER_NOT_AUTHENTICATED"),
+        RemoteError::Refused(_, CallRefusal::Unsupported) => (StatusCode::CONFLICT, "UNSUPPORTED_VERSION"),
+        RemoteError::Refused(_, CallRefusal::TooLarge) => (StatusCode::PAYLOAD_TOO_LARGE, "MESSAGE_TOO_LARGE"),
+    };
+    ServiceError::new(status, name, error.to_string())
+}

@@ -1,0 +1,90 @@
+//! The routes that produce records.
+
+use actix_web::error::JsonPayloadError;
+use actix_web::http::header::{CONTENT_LENGTH, CONTENT_TYPE, ContentType};
+use actix_web::web::{Path, Payload};
+use actix_web::{HttpMessage, HttpRequest, HttpResponse, mime, post};
+use bytes::Bytes;
+use millrace_services::error::{ErrorBody, ServiceError};
+use millrace_services::records::proxy::{PLAIN, ProxyRecords, serve};
+use millrace_services::records::{self, NewRecords, Produced};
+use millrace_types::acl::Operation;
+
+use crate::caller::Caller;
+use crate::error::{ApiError, status};
+use crate::login;
+use crate::route::{BODY_MAX, Need, Route};
+
+/// Returns the routes of this module. The proxy checks the permission itself, so that a refusal has its form.
+pub(super) fn routes() -> Vec<Route> {
+    vec![
+        Route::new(to_topic, Need::Login),
+        Route::new(to_partition, Need::Login),
+        Route::new(publish, Need::Topic(Operation::Write)),
+    ]
+}
+
+/// Produces records with acks=all. If one has a condition in its headers, all are written or none.
+#[utoipa::path(tag = "records", params(("name" = String, Path, description = "The topic's name")),
+    request_body = NewRecords,
+    responses((status = 200, description = "The outcome of each record", body = Produced),
+        (status = 412, description = "A condition does not hold", body = ErrorBody),
+        (status = "default", description = "An error", body = ErrorBody)))]
+#[post("/api/v1/topics/{name}/records")]
+async fn publish(
+    caller: Caller,
+    name: Path<String>,
+    request: HttpRequest,
+    body: Payload,
+) -> Result<HttpResponse, ApiError> {
+    let body = json(&request, body).await?;
+    Ok(HttpResponse::Ok()
+        .content_type(ContentType::json())
+        .body(records::publish(caller.user, name.into_inner(), body).await?))
+}
+
+/// Produces records as REST Proxy v2 does.
+#[utoipa::path(tag = "records", params(("name" = String, Path, description = "The topic's name")),
+    request_body(content((ProxyRecords = "application/vnd.kafka.json.v2+json"),
+        (ProxyRecords = "application/vnd.kafka.binary.v2+json"))),
+    responses((status = 200, description = "`offsets` has the outcome of each record"),
+        (status = "default", description = "`error_code` and `message`")))]
+#[post("/topics/{name}")]
+async fn to_topic(caller: Caller, name: Path<String>, request: HttpRequest, body: Payload) -> HttpResponse {
+    proxy(caller, (&name, None), &request, body).await
+}
+
+/// Produces records to one partition as REST Proxy v2 does.
+#[utoipa::path(tag = "records",
+    params(("name" = String, Path, description = "The topic's name"),
+        ("partition" = i32, Path, description = "The partition index")),
+    request_body(content((ProxyRecords = "application/vnd.kafka.json.v2+json"),
+        (ProxyRecords = "application/vnd.kafka.binary.v2+json"))),
+    responses((status = 200, description = "`offsets` has the outcome of each record"),
+        (status = "default", description = "`error_code` and `message`")))]
+#[post("/topics/{name}/partitions/{partition}")]
+async fn to_partition(caller: Caller, path: Path<(String, i32)>, request: HttpRequest, body: Payload) -> HttpResponse {
+    proxy(caller, (&path.0, Some(path.1)), &request, body).await
+}
+
+async fn proxy(caller: Caller, to: (&str, Option<i32>), request: &HttpRequest, body: Payload) -> HttpResponse {
+    let content_type = login::header(request, CONTENT_TYPE).unwrap_or_default();
+    let (code, body) = serve(caller.user, to, content_type, json(request, body).await).await;
+    HttpResponse::build(status(code)).content_type(PLAIN).body(body)
+}
+
+/// Checks a body as the extractor `Json` does, but leaves the parsing to the optimized code of the services.
+async fn json(request: &HttpRequest, body: Payload) -> Result<Bytes, ServiceError> {
+    let (kind, limit) = (request.mime_type().ok().flatten(), BODY_MAX);
+    // A foreign web page can send other types without the browser asking first.
+    let is_json = kind.is_some_and(|kind| kind.subtype() == mime::JSON || kind.suffix() == Some(mime::JSON));
+    let fault = match login::header(request, CONTENT_LENGTH).and_then(|length| length.parse().ok()) {
+        _ if !is_json => JsonPayloadError::ContentType,
+        Some(length) if length > limit => JsonPayloadError::OverflowKnownLength { length, limit },
+        _ => match body.to_bytes_limited(limit).await {
+            Ok(read) => return read.map_err(|error| ServiceError::bad(&error)),
+            Err(_) => JsonPayloadError::Overflow { limit },
+        },
+    };
+    Err(ServiceError::bad(&fault))
+}

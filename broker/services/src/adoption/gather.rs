@@ -1,0 +1,97 @@
+//! Asks all brokers for the adopted partitions that they lead, and for the executor's findings.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::future::join_all;
+use millrace_metadata::adoption::Link;
+use millrace_metadata::{Image, Topic};
+use millrace_mirror::executor::Findings;
+use millrace_mirror::report::{Report, Reports, newest};
+use millrace_types::acl::Operation;
+use millrace_types::{Instant, TopicId, TopicPartition};
+use serde::{Deserialize, Serialize};
+
+use super::progress::Mirror;
+use crate::caller::{Caller, Question};
+use crate::error::ServiceError;
+use crate::host::Pool;
+use crate::questions::{from_json, to_json};
+
+const KIND: &str = "adoption";
+
+/// The wait for a broker that hangs. A question to a broker without a session fails at once.
+pub(super) const TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The outcome of the executor's last round.
+pub(super) struct Executor {
+    /// The link that it follows. The cluster may have another one for a moment.
+    pub(super) link: Option<Link>,
+    pub(super) findings: Findings,
+    /// Each round since this time has had errors.
+    pub(super) failing_since: Option<Instant>,
+}
+
+/// `None` unless this broker runs the executor.
+pub(super) type LastRound = parking_lot::Mutex<Option<Executor>>;
+
+/// The question.
+#[derive(Debug, Clone, Copy, Default, Serialize, Deserialize)]
+pub(crate) struct Wanted {
+    /// `None` asks for all topics.
+    pub(crate) topic: Option<TopicId>,
+    pub(crate) findings: bool,
+}
+
+type Answer = (Vec<Report>, Option<Findings>);
+
+/// The answers of all brokers. They are not filtered by any user's ACLs.
+#[derive(Debug, Default)]
+pub(crate) struct Gathered {
+    pub(super) reports: Reports,
+    /// Empty if no executor has answered.
+    pub(crate) findings: Findings,
+}
+
+impl Gathered {
+    /// Returns `None` unless the topic is adopted.
+    pub(crate) fn mirror<'a>(&'a self, image: &'a Image, topic: &'a Topic, number: i32) -> Option<Mirror<'a>> {
+        let report = self.reports.get(&TopicPartition::new(topic.id, number));
+        Some(Mirror { adopted: topic.adopted.as_ref()?, number, link: image.link(), report })
+    }
+
+    pub(super) fn mirrors<'a>(&'a self, image: &'a Image, topic: &'a Topic) -> impl Iterator<Item = Mirror<'a>> {
+        (0..topic.partition_count()).filter_map(move |number| self.mirror(image, topic, number))
+    }
+}
+
+/// A broker that is down or slow is left out.
+pub(crate) async fn gather(caller: &Caller, wanted: Wanted) -> Gathered {
+    let (broker, image) = (caller.as_broker(), caller.node.directory.image());
+    let ask = async |id| from_json::<Answer>(&broker.question_within(id, KIND, to_json(&wanted), TIMEOUT).await?);
+    let answers = join_all(image.brokers().keys().copied().map(&ask)).await;
+    let (reports, findings): (Vec<_>, Vec<_>) = answers.into_iter().flatten().unzip();
+    // An executor outlives its role and its link by a moment. The role belongs to the lowest id.
+    let findings = findings.into_iter().flatten().next().filter(|_| image.link().is_some());
+    Gathered { reports: newest(reports.into_iter().flatten()), findings: findings.unwrap_or_default() }
+}
+
+/// Returns the questions that this module answers.
+pub(super) fn questions() -> Vec<Question> {
+    vec![Question::describing(KIND, answer)]
+}
+
+async fn answer(caller: Caller, body: Bytes) -> Result<Bytes, ServiceError> {
+    caller.require_on_cluster(Operation::Describe)?;
+    let wanted: Wanted = from_json(&body)?;
+    let host = caller.host.clone();
+    let own = move || {
+        let mut reports = caller.host.mirror_reports();
+        reports.retain(|report| wanted.topic.is_none_or(|id| id == report.partition.topic));
+        let image = caller.node.directory.image();
+        let is_wanted = |it: &&Executor| wanted.findings && it.link.as_ref() == image.link();
+        let findings = caller.state::<LastRound>().lock().as_ref().filter(is_wanted).map(|it| it.findings.clone());
+        to_json(&(reports, findings))
+    };
+    host.work(Pool::Blocking, own).await
+}

@@ -1,0 +1,186 @@
+//! The content of a backup. The object is JSON: `{"version": 1, "checksum": CRC-32C of the next value, "backup": ..}`.
+
+use std::collections::BTreeMap;
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use millrace_cluster::keys::KeyRing;
+use millrace_metadata::config::TopicSettings;
+use millrace_metadata::security::{Quota, UserCredential};
+use millrace_metadata::{ConfigResource, Image, Topic, is_internal};
+use millrace_protocol::crc32c;
+use millrace_tier::FormatError;
+use millrace_types::acl::Acl;
+use millrace_types::{Offset, Secret, Timestamp};
+use serde::{Deserialize, Serialize};
+use serde_json::value::{RawValue, to_raw_value};
+use utoipa::ToSchema;
+
+const VERSION: u16 = 1;
+
+/// The folder of the backups in the folder of a cluster. The newest has the greatest name.
+#[must_use]
+pub fn backups_of(cluster_folder: &str) -> String {
+    format!("{cluster_folder}backups/")
+}
+
+/// All that a restore needs besides the records.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Backup {
+    /// The id of the cluster.
+    pub cluster_id: String,
+    /// The time of the backup.
+    pub taken_at: Timestamp,
+    /// The topics, without the internal ones.
+    pub topics: Vec<SavedTopic>,
+    /// The folders that wait for their purge.
+    pub purges: Vec<String>,
+    /// The dynamic settings of all brokers, of groups and of client metrics.
+    pub settings: Vec<(ConfigResource, BTreeMap<String, String>)>,
+    /// The ACLs.
+    pub acls: Vec<Acl>,
+    /// The quotas.
+    pub quotas: Vec<Quota>,
+    /// The names of the users.
+    pub users: Vec<String>,
+    /// Their credentials, sealed by the cluster key, in Base64. A cluster without a key leaves them out.
+    pub credentials: Option<String>,
+    /// The groups with offsets, by id.
+    pub groups: BTreeMap<String, SavedGroup>,
+}
+
+/// A topic in a backup.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct SavedTopic {
+    /// The name.
+    pub name: String,
+    /// The number of partitions.
+    pub partitions: i32,
+    /// The number of replicas.
+    pub replication_factor: i16,
+    /// The settings of the topic itself.
+    pub overrides: BTreeMap<String, String>,
+    /// The effective settings that delete records. They are set on the topic if the new cluster has other defaults.
+    pub retention: BTreeMap<String, String>,
+    /// The folder in the store; `null` without tiering.
+    pub folder: Option<String>,
+    /// Whether it was a mirror of another cluster's topic.
+    #[serde(default)]
+    pub mirror: bool,
+}
+
+/// A group in a backup.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SavedGroup {
+    /// Whether it is a share group.
+    pub is_share: bool,
+    /// The topic, the partition, the offset and the text of each commit.
+    pub offsets: Vec<(String, i32, Offset, String)>,
+}
+
+#[derive(Serialize, Deserialize)]
+struct Envelope<'a> {
+    version: u16,
+    checksum: u32,
+    #[serde(borrow)]
+    backup: &'a RawValue,
+}
+
+/// The settings that delete records.
+pub(super) fn retention(settings: &TopicSettings) -> BTreeMap<String, String> {
+    let policies = [settings.compact.then_some("compact"), settings.delete.then_some("delete")];
+    BTreeMap::from([
+        ("cleanup.policy".to_owned(), policies.into_iter().flatten().collect::<Vec<_>>().join(",")),
+        ("retention.bytes".to_owned(), settings.retention_bytes.to_string()),
+        ("retention.ms".to_owned(), settings.retention_ms.to_string()),
+    ])
+}
+
+/// The dynamic settings that belong neither to a topic nor to a single broker.
+pub(super) fn settings(image: &Image) -> impl Iterator<Item = (ConfigResource, &BTreeMap<String, String>)> {
+    let groups = image.group_configs().iter().map(|(id, own)| (ConfigResource::Group(id.clone()), own));
+    let metrics = image.client_metrics().iter().map(|(name, own)| (ConfigResource::ClientMetrics(name.clone()), own));
+    std::iter::once((ConfigResource::Broker(None), &image.broker_configs().default)).chain(groups).chain(metrics)
+}
+
+impl Backup {
+    /// Takes all but the time and the credentials from `image`.
+    pub(super) fn of(image: &Image, groups: BTreeMap<String, SavedGroup>) -> Self {
+        let saved = |topic: &Topic| SavedTopic {
+            name: topic.name.to_string(),
+            partitions: topic.partition_count(),
+            replication_factor: topic.replication_factor(),
+            overrides: topic.overrides.clone(),
+            retention: retention(&topic.settings),
+            folder: topic.tiering.folder.as_ref().map(|folder| folder.path.clone()),
+            mirror: topic.is_mirror(),
+        };
+        let mut users: Vec<String> = image.security().credentials().map(|user| user.name.clone()).collect();
+        users.dedup();
+        Self {
+            cluster_id: image.cluster_id().to_owned(),
+            topics: image.topics().filter(|topic| !is_internal(&topic.name)).map(|topic| saved(topic)).collect(),
+            purges: image.tiering().purges.keys().cloned().collect(),
+            settings: settings(image).map(|(resource, own)| (resource, own.clone())).collect(),
+            acls: image.security().acls().iter().cloned().collect(),
+            quotas: image.security().quotas().cloned().collect(),
+            users,
+            groups,
+            ..Self::default()
+        }
+    }
+
+    pub(super) fn seal(
+        &mut self,
+        credentials: &[UserCredential],
+        keys: &KeyRing,
+        nonce: [u8; 24],
+    ) -> serde_json::Result<()> {
+        let plain = Secret::new(serde_json::to_vec(credentials)?);
+        let sealed = keys.seal_backup(nonce, plain.expose());
+        self.credentials = sealed.filter(|_| !credentials.is_empty()).map(|sealed| STANDARD.encode(sealed));
+        Ok(())
+    }
+
+    /// Returns `None` if the backup has credentials that `keys` do not open.
+    pub(super) fn unseal(&self, keys: Option<&KeyRing>) -> Option<Vec<UserCredential>> {
+        let Some(sealed) = &self.credentials else { return Some(Vec::new()) };
+        serde_json::from_slice(Secret::new(keys?.open_backup(&STANDARD.decode(sealed).ok()?)?).expose()).ok()
+    }
+
+    pub(super) fn encode(&self) -> serde_json::Result<Vec<u8>> {
+        let backup = &to_raw_value(self)?;
+        serde_json::to_vec(&Envelope { version: VERSION, checksum: crc32c(backup.get().as_bytes()), backup })
+    }
+
+    /// Reads a backup.
+    ///
+    /// # Errors
+    /// See [`FormatError`].
+    pub fn decode(bytes: &[u8]) -> Result<Self, FormatError> {
+        let Envelope { version, checksum, backup } =
+            serde_json::from_slice(bytes).map_err(|_| FormatError::Malformed)?;
+        match version {
+            VERSION if checksum != crc32c(backup.get().as_bytes()) => Err(FormatError::Checksum),
+            VERSION => serde_json::from_str(backup.get()).map_err(|_| FormatError::Malformed),
+            other => Err(FormatError::Version(other)),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_backup_with_any_flipped_bit_is_refused() {
+        let backup = Backup { cluster_id: "c".to_owned(), taken_at: 17, ..Backup::default() };
+        let bytes = backup.encode().expect("JSON");
+        assert_eq!(Backup::decode(&bytes), Ok(backup));
+        for bit in 0..bytes.len() * 8 {
+            let mut changed = bytes.clone();
+            changed[bit / 8] ^= 1 << (bit % 8);
+            assert!(Backup::decode(&changed).is_err(), "bit {bit}");
+        }
+    }
+}

@@ -1,0 +1,98 @@
+//! The facts about a broker that only this broker knows: its version, its disk, its settings and its clients.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use millrace_types::BrokerId;
+use millrace_types::acl::Operation;
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use crate::caller::{Caller, Question};
+use crate::configs::{self, ConfigValue};
+use crate::error::ServiceError;
+use crate::questions::{from_json, to_json};
+
+const FIGURES: &str = "broker figures";
+const DETAILS: &str = "broker details";
+
+/// The list of brokers must not wait long for a slow one.
+const TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The most clients that a broker names.
+const CLIENTS_MAX: usize = 1_000;
+
+/// The figures of a broker. All are `null` if it does not answer.
+#[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
+#[schema(as = BrokerFigures)]
+pub struct Figures {
+    /// The version of its program.
+    version: Option<String>,
+    /// The size of the disk with its data directory.
+    disk_total_bytes: Option<u64>,
+    /// The bytes that can still be written there.
+    disk_free_bytes: Option<u64>,
+    /// The number of its client connections.
+    connections: Option<usize>,
+}
+
+/// The settings and the clients of a broker.
+#[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
+#[schema(as = BrokerDetails)]
+pub struct Details {
+    /// Every setting, with the value in effect. Empty for a user without DESCRIBE_CONFIGS on the cluster, and `null` if
+    /// the broker does not answer.
+    configs: Option<Vec<ConfigValue>>,
+    /// The 1,000 clients with the most connections; `null` if the broker does not answer.
+    clients: Option<Vec<ConnectedClient>>,
+}
+
+/// The connections of one client.
+#[derive(Debug, Serialize, Deserialize, ToSchema)]
+pub(crate) struct ConnectedClient {
+    /// The client id of its first request.
+    client_id: String,
+    /// Its user.
+    principal: String,
+    /// Its IP address.
+    host: String,
+    /// The number of its connections.
+    connections: usize,
+}
+
+/// Returns the questions that this module answers.
+pub(crate) fn questions() -> Vec<Question> {
+    vec![Question::describing(FIGURES, own_figures), Question::describing(DETAILS, own_details)]
+}
+
+/// Asks a broker for its figures.
+pub async fn figures(caller: &Caller, broker: BrokerId) -> Figures {
+    let answer = caller.question_within(broker, FIGURES, Bytes::new(), TIMEOUT).await;
+    answer.and_then(|answer| from_json(&answer)).unwrap_or_default()
+}
+
+/// Asks a broker for its settings and clients.
+pub async fn details(caller: &Caller, broker: BrokerId) -> Details {
+    let answer = caller.question(broker, DETAILS, Bytes::new()).await;
+    answer.and_then(|answer| from_json(&answer)).unwrap_or_default()
+}
+
+async fn own_figures(caller: Caller, _: Bytes) -> Result<Bytes, ServiceError> {
+    caller.require_on_cluster(Operation::Describe)?;
+    let space = caller.node.directory.space();
+    Ok(to_json(&Figures {
+        version: Some(env!("CARGO_PKG_VERSION").to_owned()),
+        disk_total_bytes: space.total(),
+        disk_free_bytes: space.free(),
+        connections: Some(caller.host.connections()),
+    }))
+}
+
+async fn own_details(caller: Caller, _: Bytes) -> Result<Bytes, ServiceError> {
+    caller.require_on_cluster(Operation::Describe)?;
+    let clients = caller.host.busiest_clients(CLIENTS_MAX).into_iter().map(|(name, connections)| {
+        let [client_id, principal, host] = name;
+        ConnectedClient { client_id, principal, host, connections }
+    });
+    Ok(to_json(&Details { clients: Some(clients.collect()), configs: Some(configs::of_this_broker(&caller).await?) }))
+}

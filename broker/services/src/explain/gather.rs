@@ -1,0 +1,133 @@
+//! Collects the facts about a topic from this broker's own state and from the brokers that host its partitions.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+
+use futures_util::future::{join_all, join3};
+use kafka_protocol::messages::DescribeLogDirsRequest;
+use kafka_protocol::messages::describe_log_dirs_request::DescribableLogDirTopic;
+use millrace_cluster::Directory;
+use millrace_metadata::config::AckPolicy;
+use millrace_metadata::{Assignment, Image, Topic};
+use millrace_node::api::reports::{self, ReplicaReport};
+use millrace_types::{BrokerId, TopicPartition};
+
+use super::facts::{BrokerFacts, MirrorFacts, PartitionFacts, TopicFacts};
+use crate::adoption::{self, Wanted};
+use crate::caller::Caller;
+use crate::codec::topic_name;
+use crate::error::ServiceError;
+use crate::status::has_majority;
+
+/// The answer of one broker.
+struct Reported {
+    unreachable: Vec<BrokerId>,
+    replicas: BTreeMap<i32, ReplicaReport>,
+}
+
+/// The facts about some partitions of a topic.
+pub(super) struct Gathered {
+    pub(super) topic: TopicFacts,
+    pub(super) partitions: Vec<PartitionFacts>,
+    /// A sentence for each running broker that has not reported, and for records that are set aside.
+    pub(super) notes: Vec<String>,
+}
+
+/// Gathers the facts about the partitions `numbers`. Each of their brokers gets one request, all at the same time.
+pub(super) async fn gather(caller: &Caller, image: &Image, topic: &Topic, numbers: Range<i32>) -> Gathered {
+    let (directory, me) = (&caller.node.directory, caller.me());
+    let assignments = || numbers.clone().filter_map(|number| Some((number, topic.assignment(number)?)));
+    let ids: BTreeSet<BrokerId> = assignments().flat_map(|(_, one)| one.involved()).chain([me]).collect();
+    let gossip = |id: BrokerId| directory.observed().gossip(id).map(|gossip| gossip.liveness);
+    // A request to a broker without a session fails at once. If another broker reaches it, a note says so.
+    let answers = ids.iter().copied().map(|id| {
+        let numbers = assignments().filter(|(_, one)| one.has_replica(id)).map(|(number, _)| number).collect();
+        async move { (id, ask(caller, id, &topic.name, numbers).await) }
+    });
+    let (answers, mut tiers, adoption) =
+        join3(join_all(answers), crate::tiers::gather(caller, &topic.name), mirrors(caller, topic)).await;
+    let (now, bytes_per_second) = (caller.host.now().wall, image.adopt_bytes_per_second());
+    let mut answers: BTreeMap<BrokerId, Result<Reported, String>> = answers.into_iter().collect();
+    let broker = |id: &BrokerId| BrokerFacts {
+        has_session: directory.is_reachable(*id),
+        gossip: gossip(*id),
+        unreachable: answers.get(id).and_then(|answer| Some(answer.as_ref().ok()?.unreachable.clone())),
+        is_leaving: image.membership().is_leaving(*id),
+    };
+    let facts = TopicFacts {
+        name: topic.name.to_string(),
+        min_in_sync: usize::try_from(topic.settings.min_insync_replicas).unwrap_or(1),
+        waits_for_all: topic.settings.ack_policy == AckPolicy::InSync,
+        me,
+        brokers: ids.iter().map(|id| (*id, broker(id))).collect(),
+        operations: image.membership().operations.values().map(|one| (one.number, one.kind.name())).collect(),
+        has_acceptors: has_majority(caller, image),
+    };
+    let failed = answers.iter().filter_map(|(id, answer)| Some((*id, answer.as_ref().err()?)));
+    let note = |(id, cause)| format!("Broker {id} runs, but the state of its logs and its disk is unknown: {cause}.");
+    let alarms = image.brokers().keys().flat_map(|id| set_aside(directory, *id, topic, &numbers));
+    let notes = failed.filter(|(id, _)| facts.is_running(*id)).map(note).chain(alarms).chain(tiers.notes);
+    let notes = notes.chain(stray_write(&adoption, topic, &numbers)).collect();
+    let partitions = assignments().map(|(number, assignment)| {
+        let at = TopicPartition::new(topic.id, number);
+        let report = |id| Some((id, answers.get_mut(&id)?.as_mut().ok()?.replicas.remove(&number)?));
+        PartitionFacts {
+            number,
+            assignment: assignment.clone(),
+            known_leader: directory.leader(&at),
+            last_in_sync: directory.last_in_sync(&at).map(|brokers| brokers.to_vec()).unwrap_or_default(),
+            reports: assignment.involved().filter_map(report).collect(),
+            wiped: wiped(image, assignment),
+            tiers: tiers.partitions.remove(&number),
+            mirror: adoption.mirror(image, topic, number).map(|it| MirrorFacts {
+                progress: it.progress(now),
+                cause: it.cause(),
+                bytes_per_second,
+            }),
+        }
+    });
+    Gathered { partitions: partitions.collect(), topic: facts, notes }
+}
+
+/// Asks nobody unless the topic is adopted.
+async fn mirrors(caller: &Caller, topic: &Topic) -> adoption::Gathered {
+    let wanted = Wanted { topic: Some(topic.id), findings: !topic.is_mirror() };
+    if topic.adopted.is_some() { adoption::gather(caller, wanted).await } else { adoption::Gathered::default() }
+}
+
+fn stray_write(adoption: &adoption::Gathered, topic: &Topic, numbers: &Range<i32>) -> Option<String> {
+    let text = "The source has records above the cut, which are missing here. `millrace adopt status` names them.";
+    let mut stray = adoption.findings.stray.iter();
+    stray.any(|one| one.topic == *topic.name && numbers.contains(&one.partition)).then(|| text.to_owned())
+}
+
+/// A sentence for each of the partitions `numbers` of which broker `id` has set records aside.
+fn set_aside(directory: &Directory, id: BrokerId, topic: &Topic, numbers: &Range<i32>) -> Vec<String> {
+    let note = |at: TopicPartition| {
+        format!(
+            "Partition {} has lost committed records. Broker {id} has set them aside: run `millrace restore list` there.",
+            at.partition
+        )
+    };
+    let all = directory.observed().set_aside(id).into_iter();
+    all.filter(|at| at.topic == topic.id && numbers.contains(&at.partition)).map(note).collect()
+}
+
+fn wiped(image: &Image, assignment: &Assignment) -> Vec<BrokerId> {
+    let placed = assignment.hosts().zip(&assignment.directories);
+    let changed = placed.filter(|(id, directory)| image.broker(*id).is_some_and(|now| now.directory != **directory));
+    changed.map(|(id, _)| id).collect()
+}
+
+async fn ask(caller: &Caller, broker: BrokerId, topic: &str, numbers: Vec<i32>) -> Result<Reported, String> {
+    let wanted = DescribableLogDirTopic::default().with_topic(topic_name(topic)).with_partitions(numbers);
+    let request = DescribeLogDirsRequest::default().with_topics(Some(vec![wanted]));
+    let request = request.with_unknown_tagged_fields(reports::asking());
+    let response = caller.ask(broker, &request, 4).await.map_err(|error| error.message().to_owned())?;
+    ServiceError::check(response.error_code, None).map_err(|error| error.message().to_owned())?;
+    let unreachable = reports::read_unreachable(&response.unknown_tagged_fields).ok_or("it has an older release")?;
+    let partitions = response.results.iter().flat_map(|result| &result.topics).flat_map(|topic| &topic.partitions);
+    let replicas =
+        partitions.filter_map(|one| Some((one.partition_index, ReplicaReport::read(&one.unknown_tagged_fields)?)));
+    Ok(Reported { unreachable, replicas: replicas.collect() })
+}

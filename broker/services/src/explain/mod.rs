@@ -1,0 +1,95 @@
+//! Explains in plain sentences why partitions are unavailable, under-replicated or slow.
+//!
+//! `gather.rs` collects facts from this broker and the others, so any broker can explain any partition. The explanation
+//! is a pure function of these facts.
+
+mod facts;
+mod findings;
+mod gather;
+mod mirror;
+#[cfg(test)]
+mod tests;
+mod tiered;
+mod with_leader;
+mod without_leader;
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+
+use millrace_types::ErrorCode;
+use millrace_types::acl::Operation;
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use self::facts::{PartitionFacts, TopicFacts};
+use self::findings::Findings;
+use self::gather::{Gathered, gather};
+use crate::caller::Caller;
+use crate::error::{Reply, ServiceError};
+
+pub use self::findings::{Health, PartitionExplanation};
+
+/// The most partitions that one response explains. The others are only counted.
+const EXPLAINED_MAX: usize = 100;
+
+/// The explanation of a topic, or of one of its partitions.
+#[derive(Debug, Serialize, Deserialize, ToSchema)]
+pub struct Explanation {
+    /// The topic.
+    pub topic: String,
+    /// The broker that sent this response.
+    pub(crate) broker_id: i32,
+    /// The number of partitions of each health.
+    pub counts: BTreeMap<Health, usize>,
+    /// At most 100 partitions, the worst first.
+    pub partitions: Vec<PartitionExplanation>,
+    /// The number of partitions that are only counted.
+    pub omitted: usize,
+    /// A sentence for each running broker whose state is unknown or whose remote store fails, and for committed
+    /// records that are set aside.
+    pub notes: Vec<String>,
+}
+
+/// Explains the topic `name`, or one of its partitions.
+pub fn explanation<'a>(caller: &'a Caller, name: &'a str, partition: Option<i32>) -> Reply<'a, Explanation> {
+    Box::pin(async move {
+        // An explanation shows the disks of brokers and the sessions between them.
+        caller.require_on_cluster(Operation::Describe)?;
+        let missing = |message| ServiceError::missing(ErrorCode::UnknownTopicOrPartition, message);
+        let image = caller.node.directory.image();
+        let topic = image.topic(name).ok_or_else(|| missing(format!("there is no topic {name}")))?;
+        let count = topic.partition_count();
+        let numbers = match partition {
+            None => 0..count,
+            Some(number) if (0..count).contains(&number) => number..number + 1,
+            Some(number) => return Err(missing(format!("topic {name} has no partition {number}, only {count}"))),
+        };
+        Ok(explain_all(gather(caller, &image, topic, numbers).await))
+    })
+}
+
+fn explain_all(Gathered { topic, partitions, notes }: Gathered) -> Explanation {
+    let mut partitions: Vec<PartitionExplanation> = partitions.iter().map(|one| explain(&topic, one)).collect();
+    let mut counts = BTreeMap::new();
+    partitions.iter().for_each(|one| *counts.entry(one.health).or_default() += 1);
+    partitions.sort_by_key(|one| (Reverse(one.health), one.partition));
+    let omitted = partitions.len().saturating_sub(EXPLAINED_MAX);
+    partitions.truncate(EXPLAINED_MAX);
+    Explanation { topic: topic.name, broker_id: topic.me.0, counts, partitions, omitted, notes }
+}
+
+/// Explains one partition.
+fn explain(topic: &TopicFacts, partition: &PartitionFacts) -> PartitionExplanation {
+    let mut findings = Findings::new(topic, partition);
+    match partition.leader(topic) {
+        Some(leader) => with_leader::explain(&mut findings, &leader),
+        None => without_leader::explain(&mut findings),
+    }
+    if let Some(mirror) = &partition.mirror {
+        mirror::explain(&mut findings, mirror);
+    }
+    if let Some(tiers) = &partition.tiers {
+        tiered::explain(&mut findings, tiers);
+    }
+    findings.written
+}

@@ -1,0 +1,144 @@
+//! Lists the groups of the cluster. The names and states are those of this moment, and the lag is that of the last
+//! samples.
+
+use std::collections::BTreeMap;
+
+use futures_util::future::{join, join_all};
+use kafka_protocol::messages::ListGroupsRequest;
+use kafka_protocol::messages::list_groups_response::ListedGroup;
+use millrace_metadata::CONSUMER_OFFSETS;
+use millrace_types::BrokerId;
+use serde::{Deserialize, Serialize};
+use utoipa::{IntoParams, ToSchema};
+
+use super::summary::GroupSummary;
+use crate::caller::Caller;
+use crate::error::{Reply, ServiceError};
+use crate::history::{self, GroupFigures};
+use crate::lag::coordinators::{self, NO_LEADER};
+use crate::paging::Paging;
+
+/// The groups of all brokers.
+#[derive(Debug, Serialize, ToSchema)]
+pub struct GroupList {
+    /// The known groups, by default in the order of their names.
+    groups: Vec<GroupRow>,
+    /// The number of groups that pass the filters, on all pages.
+    total: usize,
+    /// The coordinators whose groups are missing in the list; empty when the list is complete.
+    unknown: Vec<UnknownGroups>,
+}
+
+/// A group in a list. Its figures are `null` until its first sample, and without the permission to describe it.
+#[derive(Debug, Serialize, ToSchema)]
+pub(crate) struct GroupRow {
+    /// The id, the state and the protocols.
+    #[serde(flatten)]
+    summary: GroupSummary,
+    /// The number of members.
+    members: Option<usize>,
+    /// The topics that the group reads.
+    topics: Vec<String>,
+    /// The lag in records.
+    lag: Option<i64>,
+    /// Whether a partition has no commit, so that the lag is an upper bound.
+    lag_at_most: bool,
+    /// The age of the oldest record at which the group stands.
+    lag_seconds: Option<f64>,
+    /// Whether `lag` leaves out a partition whose lag is unknown, so that it is a lower bound.
+    lag_at_least: bool,
+    /// Whether `lag_seconds` leaves out a partition whose age is unknown, so that it is a lower bound.
+    lag_seconds_at_least: bool,
+    /// The lag in the last 30 samples, oldest first; empty for a group without a history.
+    trend: Vec<Option<f64>>,
+}
+
+/// A coordinator that could not be asked, so any groups that it has are missing from the list.
+#[derive(Debug, Serialize, ToSchema)]
+pub(crate) struct UnknownGroups {
+    /// The coordinator; `null` while there is none.
+    coordinator: Option<i32>,
+    /// The partitions of `__consumer_offsets` that store the groups.
+    partitions: Vec<i32>,
+    /// The reason why the groups are unknown.
+    reason: String,
+}
+
+/// The filter that only the list of groups has.
+#[derive(Debug, Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+pub struct GroupFilter {
+    /// Only groups that read this topic in the last sample.
+    topic: Option<String>,
+}
+
+/// The groups of all brokers.
+pub fn list_groups(caller: Caller, paging: Paging, filter: GroupFilter) -> Reply<'static, GroupList> {
+    Box::pin(async move {
+        let order = paging.order(&["id", "state", "lag", "lag_seconds", "members"])?;
+        let ((listed, unknown), (mut sampled, _)) = join(all(&caller), history::groups(&caller, |_| true)).await;
+        let rows = listed.into_values().filter(|group| paging.matches(&group.id));
+        let mut rows: Vec<GroupRow> = rows.map(|group| row(sampled.remove(&group.id), group)).collect();
+        if let Some(topic) = filter.topic.as_ref().filter(|topic| !topic.is_empty()) {
+            rows.retain(|row| row.topics.contains(topic));
+        }
+        rows.sort_by(|one, other| match order.field {
+            "state" => order.compare(Some(&one.summary.state), Some(&other.summary.state)),
+            "lag" => order.compare(one.lag, other.lag),
+            "lag_seconds" => order.compare(one.lag_seconds, other.lag_seconds),
+            "members" => order.compare(one.members, other.members),
+            _ => order.compare(Some(&one.summary.id), Some(&other.summary.id)),
+        });
+        Ok(GroupList { total: rows.len(), groups: paging.page(rows)?, unknown })
+    })
+}
+
+fn row(figures: Option<GroupFigures>, summary: GroupSummary) -> GroupRow {
+    let lag = figures.as_ref().map(|figures| figures.lag);
+    GroupRow {
+        summary,
+        // The Kafka protocol refuses to describe the members of a group that is assigned a hidden topic.
+        members: figures.as_ref().filter(|figures| figures.is_whole).map(|figures| figures.members),
+        topics: figures.iter().flat_map(|figures| &figures.topics).map(ToString::to_string).collect(),
+        lag: lag.and_then(|lag| lag.records),
+        lag_at_most: lag.is_some_and(|lag| lag.at_most),
+        lag_seconds: lag.and_then(|lag| lag.seconds),
+        lag_at_least: lag.is_some_and(|lag| lag.records_at_least),
+        lag_seconds_at_least: lag.is_some_and(|lag| lag.seconds_at_least),
+        trend: figures.map(|figures| figures.trend).unwrap_or_default(),
+    }
+}
+
+/// Returns the groups of all coordinators by id. While a group moves, both its old and its new one may list it.
+async fn all(caller: &Caller) -> (BTreeMap<String, GroupSummary>, Vec<UnknownGroups>) {
+    let asked =
+        coordinators::of_topic(caller, CONSUMER_OFFSETS).into_iter().map(|(coordinator, partitions)| async move {
+            let listed = match coordinator {
+                Some(broker) => listed(caller, broker).await.map_err(|error| error.to_string()),
+                None => Err(NO_LEADER.to_owned()),
+            };
+            let coordinator = coordinator.map(|broker| broker.0);
+            listed.map_err(|reason| UnknownGroups { coordinator, partitions, reason })
+        });
+    let (mut groups, mut unknown) = (BTreeMap::new(), Vec::new());
+    for answer in join_all(asked).await {
+        match answer {
+            Ok(listed) => groups.extend(listed.into_iter().map(|group| (group.id.clone(), group))),
+            Err(lacking) => unknown.push(lacking),
+        }
+    }
+    (groups, unknown)
+}
+
+/// Returns the groups of one coordinator.
+async fn listed(caller: &Caller, broker: BrokerId) -> Result<Vec<GroupSummary>, ServiceError> {
+    let response = coordinators::read(caller, broker, &ListGroupsRequest::default(), 5).await?;
+    ServiceError::check(response.error_code, None)?;
+    let summary = |group: ListedGroup| GroupSummary {
+        id: group.group_id.to_string(),
+        state: group.group_state.to_string(),
+        protocol_type: group.protocol_type.to_string(),
+        group_type: group.group_type.to_string(),
+    };
+    Ok(response.groups.into_iter().map(summary).collect())
+}

@@ -1,0 +1,16 @@
+//! Lists and changes groups, and lists the transactions that hold them back.
+
+mod describe;
+mod list;
+mod remove;
+mod reset;
+mod summary;
+mod target;
+mod transactions;
+
+pub use describe::{GroupDescription, describe_group};
+pub use list::{GroupFilter, GroupList, list_groups};
+pub use remove::delete_group;
+pub use reset::{Reset, ResetResult, reset_offsets};
+pub use target::{Obstacle, Target};
+pub use transactions::{HeldPartition, Transaction, TransactionFilter, TransactionList, list_transactions};

@@ -1,0 +1,210 @@
+//! Moves the committed offsets of a group.
+//!
+//! A dry run turns a target into offsets. A second request commits exactly these, however the log has grown meanwhile.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use futures_util::future::join3;
+use kafka_protocol::messages::OffsetCommitRequest;
+use kafka_protocol::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
+use millrace_ask::{EARLIEST, LATEST};
+use millrace_types::ErrorCode;
+use millrace_types::acl::{Operation, ResourceType};
+use serde::{Deserialize, Serialize};
+use serde_json::value::RawValue;
+use utoipa::ToSchema;
+
+use super::summary::{self, group_id, no_group};
+use super::target::{MEMBERS, Obstacle, Target};
+use crate::caller::Caller;
+use crate::codec::topic_name;
+use crate::error::{Reply, ServiceError, StatusCode};
+use crate::lag::coordinators;
+use crate::lag::positions::Group;
+use crate::offsets::{Offsets, Partitions, offsets};
+
+/// A reset, with either `to` or `offsets`.
+#[derive(Debug, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct Reset {
+    /// `earliest`, `latest`, an offset such as `1000`, a shift such as `-100`, or a time such as `-2h`.
+    to: Option<String>,
+    /// With `to`, moves all partitions of these topics. By default it moves the partitions that the group reads.
+    #[serde(default)]
+    topics: Vec<String>,
+    /// The exact offsets to commit, as a dry run has returned them.
+    offsets: Option<Vec<MovedOffset>>,
+    /// Only returns the offsets. This also works while the group has members.
+    #[serde(default)]
+    dry_run: bool,
+}
+
+/// The offset of a partition before and after a reset.
+#[derive(Debug, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct MovedOffset {
+    /// The topic.
+    topic: String,
+    /// The partition.
+    partition: i32,
+    /// The committed offset; `null` without one. It is ignored in a request.
+    old: Option<i64>,
+    /// The new offset.
+    offset: i64,
+}
+
+/// The result of a reset.
+#[derive(Debug, Serialize, ToSchema)]
+pub struct ResetResult {
+    /// Whether the offsets were committed.
+    applied: bool,
+    /// The reason why the offsets cannot be committed now.
+    blocked_by: Option<String>,
+    /// The offsets, by topic and partition.
+    offsets: Vec<MovedOffset>,
+}
+
+/// The target of each partition, by topic and number.
+type Plan = BTreeMap<(String, i32), Target>;
+
+/// Moves the offsets of a group without members, or shows where they would go.
+pub fn reset_offsets(caller: Caller, id: String, body: Box<RawValue>) -> Reply<'static, ResetResult> {
+    Box::pin(async move {
+        #[derive(Deserialize)]
+        struct Intent {
+            dry_run: bool,
+        }
+        // The permission comes first, so that a refusal does not depend on the rest of the body.
+        let is_dry = serde_json::from_str(body.get()).is_ok_and(|intent: Intent| intent.dry_run);
+        let operation = if is_dry { Operation::Describe } else { Operation::Read };
+        caller.require(operation, ResourceType::Group, &id)?;
+        let reset: Reset = serde_json::from_str(body.get()).map_err(|error| ServiceError::bad(&error))?;
+        let group = summary::load(&caller, &id).await?.map(|(_, group)| group);
+        let plan = plan(&caller, &id, &reset, group.as_ref())?;
+        let image = caller.node.directory.image();
+        for topic in plan.keys().map(|(topic, _)| topic).collect::<BTreeSet<_>>() {
+            caller.require(operation, ResourceType::Topic, topic)?;
+        }
+        let exists = |(name, number): &&(String, i32)| {
+            image.topic(name).is_some_and(|topic| topic.assignment(*number).is_some())
+        };
+        if let Some((name, number)) = plan.keys().find(|key| !exists(key)) {
+            let message = format!("there is no partition {number} of a topic {name}");
+            return Err(ServiceError::missing(ErrorCode::UnknownTopicOrPartition, message));
+        }
+        let offsets = resolve(&caller, plan, group.as_ref(), reset.offsets.is_some()).await?;
+        match (group.as_ref().and_then(obstacle), reset.dry_run) {
+            (obstacle, true) => Ok(ResetResult { applied: false, blocked_by: obstacle.map(|(_, why)| why), offsets }),
+            (Some((error, why)), false) => Err(ServiceError::new(StatusCode::CONFLICT, error, why)),
+            (None, false) => {
+                commit(&caller, &id, &offsets).await?;
+                caller.changed(format!("reset {} offsets of group {id}", offsets.len()));
+                Ok(ResetResult { applied: true, blocked_by: None, offsets })
+            }
+        }
+    })
+}
+
+fn plan(caller: &Caller, id: &str, reset: &Reset, group: Option<&Group>) -> Result<Plan, ServiceError> {
+    let mut plan = Plan::new();
+    match (&reset.to, &reset.offsets) {
+        (Some(to), None) => {
+            let target =
+                Target::parse(to, caller.host.now().wall).map_err(|reason: String| ServiceError::bad(&reason))?;
+            let image = caller.node.directory.image();
+            for name in reset.topics.iter().collect::<BTreeSet<_>>() {
+                // A missing topic gets one partition, so that it is refused after the check of its permission.
+                let count = image.topic(name).map_or(1, |topic| topic.partition_count());
+                plan.extend((0..count).map(|number| ((name.clone(), number), target)));
+            }
+            if reset.topics.is_empty() {
+                let positions = group.ok_or_else(|| no_group(id))?.positions.iter();
+                plan.extend(positions.map(|at| ((at.topic.to_string(), at.partition.partition), target)));
+            }
+        }
+        (None, Some(offsets)) if reset.topics.is_empty() => {
+            for MovedOffset { topic, partition, offset, .. } in offsets {
+                if plan.insert((topic.clone(), *partition), Target::Offset(*offset)).is_some() {
+                    return Err(ServiceError::bad(&format!("`offsets` names {topic}-{partition} twice")));
+                }
+            }
+        }
+        _ => return Err(ServiceError::bad(&"give either `to`, optionally with `topics`, or `offsets`")),
+    }
+    if plan.is_empty() {
+        return Err(ServiceError::bad(&"there is no partition to move; name the topics in `topics`"));
+    }
+    Ok(plan)
+}
+
+/// Asks the leaders for the offsets of the targets. If `is_exact`, an offset outside its log is an error.
+async fn resolve(
+    caller: &Caller,
+    plan: Plan,
+    group: Option<&Group>,
+    is_exact: bool,
+) -> Result<Vec<MovedOffset>, ServiceError> {
+    let mut wanted = Partitions::new();
+    for (topic, partition) in plan.keys() {
+        wanted.entry(topic.clone()).or_default().push(*partition);
+    }
+    let by_time = async {
+        match plan.values().next() {
+            Some(Target::Time(time)) => Some(offsets(caller, &wanted, *time).await),
+            _ => None,
+        }
+    };
+    let (starts, ends, by_time) =
+        join3(offsets(caller, &wanted, EARLIEST), offsets(caller, &wanted, LATEST), by_time).await;
+    let positions = group.iter().flat_map(|group| &group.positions);
+    let committed: Offsets =
+        positions.filter_map(|at| Some(((at.topic.to_string(), at.partition.partition), at.committed?))).collect();
+    let moved = |(key, target): ((String, i32), Target)| {
+        let (name, old) = (format!("{}-{}", key.0, key.1), committed.get(&key).copied());
+        let by_time = by_time.as_ref().map_or(Some(&-1), |found| found.get(&key));
+        let (Some(start), Some(end), Some(by_time)) = (starts.get(&key), ends.get(&key), by_time) else {
+            let message = format!("{name} has no leader, or its leader does not answer; nothing was changed");
+            return Err(ServiceError::new(StatusCode::SERVICE_UNAVAILABLE, "LEADER_NOT_AVAILABLE", message));
+        };
+        let offset = target.offset(*start..=*end, old, *by_time);
+        // A consumer that finds its offset outside the log jumps to the end by default.
+        if is_exact && target != Target::Offset(offset) {
+            let message = format!("the offset of {name} must be from {start} to {end} now; nothing was changed");
+            return Err(ServiceError::new(StatusCode::CONFLICT, "OFFSET_OUT_OF_RANGE", message));
+        }
+        Ok(MovedOffset { topic: key.0, partition: key.1, old, offset })
+    };
+    plan.into_iter().map(moved).collect()
+}
+
+/// Returns the name of the error and the reason if the group's offsets cannot be changed now.
+fn obstacle(Group { described, .. }: &Group) -> Option<(&'static str, String)> {
+    Some(match Obstacle::of(&described.protocol_type, described.members.len())? {
+        share @ Obstacle::ShareGroup => ("INVALID_REQUEST", share.reason("this")),
+        members => ("NON_EMPTY_GROUP", members.reason("the group")),
+    })
+}
+
+async fn commit(caller: &Caller, id: &str, offsets: &[MovedOffset]) -> Result<(), ServiceError> {
+    let partition = |moved: &MovedOffset| {
+        OffsetCommitRequestPartition::default()
+            .with_partition_index(moved.partition)
+            .with_committed_offset(moved.offset)
+    };
+    let topics = offsets.chunk_by(|one, other| one.topic == other.topic).filter_map(|moved| {
+        let topic = OffsetCommitRequestTopic::default().with_name(topic_name(&moved.first()?.topic));
+        Some(topic.with_partitions(moved.iter().map(partition).collect()))
+    });
+    let request = OffsetCommitRequest::default().with_group_id(group_id(id)).with_generation_id_or_member_epoch(-1);
+    let response = caller.ask(coordinators::find(caller, id).await?, &request.with_topics(topics.collect()), 8).await?;
+    for code in response.topics.iter().flat_map(|topic| &topic.partitions).map(|partition| partition.error_code) {
+        if code == ErrorCode::UnknownMemberId.code() {
+            ServiceError::check(
+                ErrorCode::NonEmptyGroup.code(),
+                Some(&format!("members have just joined the group; {MEMBERS}")),
+            )?;
+        }
+        ServiceError::check(code, None)?;
+    }
+    Ok(())
+}

@@ -1,0 +1,74 @@
+//! The figures of `/metrics` whose cost grows with the topics, the partitions and the groups.
+
+use std::cmp::Reverse;
+use std::fmt::{Display, Write};
+use std::sync::Arc;
+
+use millrace_types::TopicPartition;
+
+use super::state::History;
+use crate::caller::Caller;
+
+/// The most topics, and the most groups, that have series. It bounds the size of a scrape.
+const SHOWN: usize = 1_000;
+
+/// The figures of one broker. Traffic is given as bytes in, records in, bytes out and records out.
+#[derive(Debug, Default)]
+pub struct Scrape {
+    /// The bytes of the first topics.
+    pub sizes: Vec<(Arc<str>, u64)>,
+    /// The traffic of the busiest topics.
+    pub busiest: Vec<(Arc<str>, [u64; 4])>,
+    /// The traffic of all topics that are not internal.
+    pub total: [u64; 4],
+    /// The lag of the groups that are furthest behind, in records and in seconds.
+    pub lags: Vec<(String, Option<i64>, Option<f64>)>,
+    /// The age of the oldest incomplete transaction.
+    pub oldest_transaction_seconds: Option<f64>,
+    /// The ranges of corrupt records that await repair.
+    pub corrupt_ranges: usize,
+}
+
+impl Scrape {
+    /// Reads the figures. No ACL filters them.
+    pub fn of(broker: &Caller) -> Self {
+        let (directory, history) = (&broker.node.directory, broker.state::<History>());
+        let (image, counted) = (directory.image(), history.traffic(directory));
+        let mut all = Self { total: counted.total, ..Self::default() };
+        for topic in image.topics() {
+            let mut bytes = 0;
+            for view in
+                (0..topic.partition_count()).filter_map(|at| directory.partition(&TopicPartition::new(topic.id, at)))
+            {
+                bytes += view.log.size_bytes();
+                all.corrupt_ranges += view.log.quarantined().len();
+            }
+            all.sizes.push((Arc::clone(&topic.name), bytes));
+            all.busiest.extend(counted.topics.get(&topic.id).map(|counts| (Arc::clone(&topic.name), *counts)));
+        }
+        // The sort is stable, so equal topics stay in the order of their names.
+        all.busiest.sort_by_key(|(_, [bytes_in, _, bytes_out, _])| Reverse(bytes_in + bytes_out));
+        all.busiest.truncate(SHOWN);
+        all.sizes.truncate(SHOWN);
+        let Some(sample) = history.sample(broker.host.instant()) else { return all };
+        // An id can have 32 kB, and clients choose it.
+        let short = sample.groups.iter().filter(|(group, _)| u8::try_from(group.id.len()).is_ok());
+        let mut lags: Vec<_> = short.map(|(group, _)| (group.id.as_str(), group.total())).collect();
+        lags.sort_unstable_by_key(|(id, lag)| (Reverse((lag.seconds.map(|seconds| seconds as u64), lag.records)), *id));
+        all.lags = lags.iter().take(SHOWN).map(|(id, lag)| ((*id).to_owned(), lag.records, lag.seconds)).collect();
+        Self { oldest_transaction_seconds: sample.oldest_transaction_seconds, ..all }
+    }
+}
+
+/// Appends one line in Prometheus's format. With an empty `key` it has no label.
+pub fn write_series(out: &mut String, name: &str, key: &str, label: &str, value: &dyn Display) {
+    let _infallible = match key {
+        "" => writeln!(out, "{name} {value}"),
+        key => writeln!(out, "{name}{{{key}=\"{}\"}} {value}", escape(label)),
+    };
+}
+
+/// A group id may have any character.
+fn escape(label: &str) -> String {
+    label.replace('\\', "\\\\").replace('"', "\\\"").replace('\n', "\\n")
+}

@@ -1,0 +1,194 @@
+//! The position of a group in each of its partitions, and the lag that follows from it.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use kafka_protocol::messages::describe_groups_response::DescribedGroup;
+use kafka_protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
+use kafka_protocol::messages::offset_fetch_response::OffsetFetchResponseGroup;
+use kafka_protocol::messages::{DescribeGroupsRequest, GroupId, OffsetFetchRequest};
+use kafka_protocol::protocol::StrBytes;
+use millrace_client::core::assignor::protocol::read_assignment;
+use millrace_types::acl::{Operation, ResourceType};
+use millrace_types::{BrokerId, Offset, Timestamp, TopicPartition};
+use serde::{Deserialize, Serialize};
+
+use super::coordinators::read;
+use super::leaders::{self, Unread};
+use crate::caller::Caller;
+use crate::error::ServiceError;
+
+/// A group as its coordinator knows it.
+pub(crate) struct Group {
+    pub(crate) described: DescribedGroup,
+    /// The partitions with a commit or an owner, by topic and number. Topics that the caller may not describe are left
+    /// out.
+    pub(crate) positions: Vec<Position>,
+}
+
+/// The position of a group in one partition.
+#[derive(Debug, Clone)]
+pub(crate) struct Position {
+    pub(crate) topic: Arc<str>,
+    pub(crate) partition: TopicPartition,
+    pub(crate) committed: Option<Offset>,
+    pub(crate) metadata: Option<String>,
+    /// The member that reads the partition. A share group can have several, of which this is one.
+    pub(crate) member: Option<StrBytes>,
+    /// `None` until [`measure`] has an answer of the leader.
+    pub(crate) unread: Option<Unread>,
+}
+
+/// The lag in one or more partitions. `None` means unknown.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Lag {
+    pub(crate) records: Option<i64>,
+    pub(crate) seconds: Option<f64>,
+    /// Whether a partition has no commit, so that its member may be anywhere in the log.
+    pub(crate) at_most: bool,
+    /// Whether `records` leaves out a partition whose lag is unknown.
+    pub(crate) records_at_least: bool,
+    /// Whether `seconds` leaves out a partition whose age is unknown.
+    pub(crate) seconds_at_least: bool,
+}
+
+impl Lag {
+    /// Adds up the records, and takes the greatest age. With an unknown part, the others give a lower bound, so that one
+    /// partition cannot hide a group that is far behind. A bound of 0 says nothing, and is unknown.
+    pub(crate) fn total(parts: impl Iterator<Item = Self>) -> Self {
+        let (mut records, mut seconds, mut at_most) = (0_i64, 0.0_f64, false);
+        let (mut lacks_records, mut lacks_seconds) = (false, false);
+        for part in parts {
+            records = records.saturating_add(part.records.unwrap_or(0));
+            seconds = seconds.max(part.seconds.unwrap_or(0.0));
+            at_most |= part.at_most;
+            lacks_records |= part.records.is_none() || part.records_at_least;
+            lacks_seconds |= part.seconds.is_none() || part.seconds_at_least;
+        }
+        Self {
+            records: (records > 0 || !lacks_records).then_some(records),
+            seconds: (seconds > 0.0 || !lacks_seconds).then_some(seconds),
+            at_most,
+            records_at_least: lacks_records && records > 0,
+            seconds_at_least: lacks_seconds && seconds > 0.0,
+        }
+    }
+
+    /// Returns the records if those of every partition are known.
+    pub(crate) fn all_records(self) -> Option<i64> {
+        self.records.filter(|_| !self.records_at_least)
+    }
+}
+
+impl Position {
+    pub(crate) fn lag(&self, now: Timestamp) -> Lag {
+        let records = self.unread.map(|unread| unread.high_watermark.saturating_sub(unread.found.next).max(0));
+        // Producers that set no timestamp write -1 or 0, which would be an age of decades.
+        let written = self.unread.and_then(|unread| unread.found.timestamp).filter(|timestamp| *timestamp > 0);
+        let seconds = if records == Some(0) { Some(0.0) } else { written.map(|written| age(written, now)) };
+        Lag { records, seconds, at_most: self.committed.is_none(), ..Lag::default() }
+    }
+
+    fn place(&self) -> (TopicPartition, Offset) {
+        (self.partition, self.committed.unwrap_or(0))
+    }
+}
+
+/// Returns the seconds since `then`. A time from a clock that is ahead has the age 0.
+pub(crate) fn age(then: Timestamp, now: Timestamp) -> f64 {
+    now.saturating_sub(then).max(0) as f64 / 1_000.0
+}
+
+/// Reads the members and the commits of groups from their coordinator, in the order of `ids`, which must differ.
+pub(crate) async fn load(
+    caller: &Caller,
+    coordinator: BrokerId,
+    ids: &[GroupId],
+) -> Result<Vec<Result<Group, ServiceError>>, ServiceError> {
+    // Version 5 describes the groups of all three protocols in classic terms.
+    let described = read(caller, coordinator, &DescribeGroupsRequest::default().with_groups(ids.to_vec()), 5).await?;
+    let all_topics = |id: &GroupId| OffsetFetchRequestGroup::default().with_group_id(id.clone()).with_topics(None);
+    let request = OffsetFetchRequest::default().with_groups(ids.iter().map(all_topics).collect());
+    let fetched = read(caller, coordinator, &request, 8).await?;
+    let group = |(described, fetched): (DescribedGroup, OffsetFetchResponseGroup)| {
+        ServiceError::check(described.error_code, None)?;
+        ServiceError::check(fetched.error_code, None)?;
+        Ok(Group { positions: positions(caller, &described, &fetched), described })
+    };
+    Ok(described.groups.into_iter().zip(fetched.groups).map(group).collect())
+}
+
+fn positions(caller: &Caller, described: &DescribedGroup, fetched: &OffsetFetchResponseGroup) -> Vec<Position> {
+    let image = caller.node.directory.image();
+    let blank = |name: &str, number: i32| {
+        let topic = image.topic(name).filter(|topic| topic.assignment(number).is_some())?;
+        let (topic, partition) = (Arc::clone(&topic.name), TopicPartition::new(topic.id, number));
+        let position = Position { topic, partition, committed: None, metadata: None, member: None, unread: None };
+        Some(((Arc::clone(&position.topic), number), position))
+    };
+    let mut positions = BTreeMap::new();
+    for topic in &fetched.topics {
+        for commit in topic.partitions.iter().filter(|commit| commit.committed_offset >= 0) {
+            let Some((key, position)) = blank(&topic.name, commit.partition_index) else { continue };
+            let metadata = commit.metadata.as_deref().filter(|text| !text.is_empty()).map(str::to_owned);
+            positions.insert(key, Position { committed: Some(commit.committed_offset), metadata, ..position });
+        }
+    }
+    // Other protocols, such as that of Kafka Connect, have assignments in formats of their own.
+    let has_consumers = matches!(described.protocol_type.as_str(), "consumer" | "share");
+    for member in described.members.iter().filter(|_| has_consumers) {
+        for assigned in read_assignment(member.member_assignment.clone()).unwrap_or_default() {
+            if caller.may(Operation::Describe, ResourceType::Topic, &assigned.topic)
+                && let Some((key, position)) = blank(&assigned.topic, assigned.partition)
+            {
+                positions.entry(key).or_insert(position).member = Some(member.member_id.clone());
+            }
+        }
+    }
+    positions.into_values().collect()
+}
+
+/// Asks the leaders for the first unread record of each position.
+pub(crate) async fn measure(caller: &Caller, mut positions: Vec<&mut Position>) {
+    let unread = leaders::ask(caller, positions.iter().map(|position| position.place())).await;
+    for position in &mut positions {
+        position.unread = unread.get(&position.place()).copied();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use millrace_types::TopicId;
+
+    use super::*;
+    use crate::lag::unread::Found;
+
+    fn lag(committed: Option<Offset>, found: Option<(Offset, Option<Timestamp>)>) -> Lag {
+        let unread = found.map(|(next, timestamp)| Unread { high_watermark: 10, found: Found { next, timestamp } });
+        let partition = TopicPartition::new(TopicId(uuid::Uuid::nil()), 0);
+        Position { topic: "t".into(), partition, committed, metadata: None, member: None, unread }.lag(100_000)
+    }
+
+    #[test]
+    fn an_age_is_never_negative_and_never_counted_from_1970() {
+        let seconds = |timestamp| lag(Some(3), Some((3, timestamp))).seconds;
+        assert_eq!([Some(97_500), Some(200_000), Some(i64::MAX)].map(seconds), [Some(2.5), Some(0.0), Some(0.0)]);
+        assert_eq!([Some(0), Some(-1), Some(i64::MIN), None].map(seconds), [None; 4]);
+    }
+
+    #[test]
+    fn a_total_has_all_records_and_the_greatest_age_or_is_a_lower_bound() {
+        let (read, behind) = (lag(Some(9), Some((10, None))), lag(Some(3), Some((3, Some(90_000)))));
+        let uncommitted = lag(None, Some((0, Some(40_000))));
+        let total = Lag::total([read, behind, uncommitted].into_iter());
+        assert_eq!(read, Lag { records: Some(0), seconds: Some(0.0), ..Lag::default() });
+        assert_eq!(total, Lag { records: Some(17), seconds: Some(60.0), at_most: true, ..Lag::default() });
+        let (leaderless, timeless) = (lag(Some(3), None), lag(Some(3), Some((3, Some(0)))));
+        let bound = Lag::total([behind, leaderless].into_iter());
+        assert_eq!(bound, Lag { records_at_least: true, seconds_at_least: true, ..behind });
+        assert_eq!((Lag::total([bound, read].into_iter()), bound.all_records()), (bound, None));
+        let ageless = Lag::total([timeless, behind].into_iter());
+        assert_eq!(ageless, Lag { records: Some(14), seconds_at_least: true, ..behind });
+        assert_eq!(Lag::total([read, leaderless].into_iter()), Lag::default(), "at least 0 is unknown");
+    }
+}

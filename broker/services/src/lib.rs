@@ -1,0 +1,42 @@
+//! The services of a broker beside the Kafka protocol: adoption, backups, health, history, lag, the schema registry,
+//! and the search in records (`docs/internals/services.md`).
+//!
+//! They reach clocks, threads, files and other brokers only through [`host::Host`]. Each acts in the name of a
+//! [`caller::Caller`], whose ACLs apply.
+//!
+//! Public functions return boxed futures. The body of an `async fn` would be compiled in the crate that polls it, and
+//! the crates above this one are not optimized for speed.
+
+#![forbid(unsafe_code)]
+
+pub mod adoption;
+pub mod background;
+pub mod backup;
+pub mod broker_details;
+pub mod caller;
+pub mod capacity;
+pub mod codec;
+pub mod command;
+pub mod configs;
+pub mod error;
+pub mod explain;
+pub mod groups;
+pub mod history;
+pub mod host;
+mod lag;
+pub mod missing;
+mod offsets;
+pub mod operation;
+mod ours;
+pub mod paging;
+pub mod partitions;
+pub mod questions;
+pub mod records;
+pub mod registry;
+pub mod status;
+#[cfg(test)]
+mod tests;
+pub mod tiers;
+pub mod time;
+pub mod topic_list;
+pub mod verdict;

@@ -1,0 +1,180 @@
+//! Fetches ranges of several partitions from their leaders, one request at a time.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::time::Duration;
+
+use kafka_protocol::messages::fetch_response::PartitionData;
+use millrace_ask::{Ask, EARLIEST, Failure, FetchLimits, Fetched, Patience, Read, backoff};
+use millrace_types::{BrokerId, ErrorCode, Instant, Offset};
+
+use super::cursor::Order;
+use super::lane::{FETCH_BYTES, Lane};
+use super::piece::Piece;
+use super::report::Reasons;
+use super::source::Source;
+use crate::error::ServiceError;
+use crate::records::topic::NO_LEADER;
+
+/// The longest wait before the leaders are looked up again.
+const WAIT_MAX: Duration = Duration::from_millis(100);
+
+/// The partitions that are still to be fetched.
+pub(super) struct Fetcher<'a> {
+    source: &'a Source,
+    pub(super) lanes: BTreeMap<i32, Lane>,
+    /// The partitions that come before all others.
+    preferred: Vec<i32>,
+    /// For each partition that fails: since when, and the moment of the next attempt.
+    failing: BTreeMap<i32, (Instant, Instant)>,
+    /// The moment from which each broker may be asked again, by the user's quota and the pace of all readers.
+    pauses: BTreeMap<BrokerId, Instant>,
+    /// The partitions that were given up.
+    pub(super) unreachable: Reasons,
+}
+
+impl<'a> Fetcher<'a> {
+    pub(super) fn new(
+        source: &'a Source,
+        ranges: &BTreeMap<i32, Range<Offset>>,
+        order: Order,
+        preferred: Vec<i32>,
+    ) -> Self {
+        let lanes = ranges.iter().map(|(partition, range)| (*partition, Lane::new(order, range.clone()))).collect();
+        let (failing, pauses, unreachable) = Default::default();
+        Self { source, lanes, preferred, failing, pauses, unreachable }
+    }
+
+    /// Returns the next pieces. The list is empty when nothing is left to fetch, or at `deadline`.
+    pub(super) async fn next(&mut self, deadline: Instant) -> Result<Vec<Piece>, ServiceError> {
+        let time = deadline.since(self.source.topic.now());
+        self.source.topic.caller.host.within(time, self.find_pieces()).await.unwrap_or_else(|| Ok(Vec::new()))
+    }
+
+    async fn find_pieces(&mut self) -> Result<Vec<Piece>, ServiceError> {
+        loop {
+            let deleted = |(partition, lane): (&i32, &mut Lane)| {
+                let offsets = lane.skip_deleted()?;
+                Some(Piece { partition: *partition, offsets, batches: None, aborted: Vec::new() })
+            };
+            let mut pieces: Vec<Piece> = self.lanes.iter_mut().filter_map(deleted).collect();
+            self.lanes.retain(|_, lane| !lane.unfetched.is_empty());
+            if pieces.is_empty() && !self.lanes.is_empty() {
+                match self.plan() {
+                    Ok((leader, partitions)) => pieces = self.fetch(leader, &partitions).await?,
+                    Err(ready) => {
+                        self.source.topic.caller.host.sleep(ready.since(self.source.topic.now()).min(WAIT_MAX)).await
+                    }
+                }
+            }
+            if !pieces.is_empty() || self.lanes.is_empty() {
+                return Ok(pieces);
+            }
+        }
+    }
+
+    /// Chooses the lane that is furthest behind, and further ones of its leader as far as they fit into the response.
+    /// If every lane must wait, returns the end of the shortest wait.
+    fn plan(&mut self) -> Result<(BrokerId, Vec<i32>), Instant> {
+        let place = |(partition, lane): (&i32, &Lane)| {
+            (!self.preferred.contains(partition), lane.frontier, *partition, lane.bytes)
+        };
+        let mut queue: Vec<_> = self.lanes.iter().map(place).collect();
+        queue.sort_unstable();
+        let (now, mut ready) = (self.source.topic.now(), Instant::NEVER);
+        let (mut broker, mut chosen, mut room) = (None, Vec::new(), FETCH_BYTES);
+        for (_, _, partition, bytes) in queue {
+            let leader = self.source.topic.leader(partition);
+            let retry = self.failing.get(&partition).map(|(_, next)| *next);
+            let pause = leader.and_then(|leader| self.pauses.get(&leader).copied());
+            match (retry.max(pause).filter(|until| *until > now), leader) {
+                (Some(until), _) => ready = ready.min(until),
+                (None, None) => self.fail(partition, NO_LEADER.to_owned(), false),
+                (None, Some(leader)) if *broker.get_or_insert(leader) != leader => {}
+                (None, Some(_)) if bytes > room => break,
+                (None, Some(_)) => {
+                    chosen.push(partition);
+                    room -= bytes;
+                }
+            }
+        }
+        broker.map(|broker| (broker, chosen)).ok_or(ready)
+    }
+
+    async fn fetch(&mut self, leader: BrokerId, partitions: &[i32]) -> Result<Vec<Piece>, ServiceError> {
+        let Fetched { answers, throttle_time_ms } = self.request(leader, partitions).await;
+        if let (Some(Err(failure @ Failure::Unknown(_))), 0) = (answers.first(), throttle_time_ms) {
+            let is_led = |partition: &i32| self.source.topic.leader(*partition) == Some(leader);
+            let led: Vec<i32> = self.lanes.keys().copied().filter(is_led).collect();
+            // Another attempt at a broker that hangs or refuses would only waste time.
+            let is_final = failure.code() != ErrorCode::BrokerNotAvailable;
+            led.into_iter().for_each(|partition| self.fail(partition, failure.reason(), is_final));
+            return Ok(Vec::new());
+        }
+        let bytes = answers.iter().flatten().filter_map(|one| one.records.as_ref()).map(|records| records.len()).sum();
+        let (now, throttle) = (self.source.topic.now(), u64::try_from(throttle_time_ms).unwrap_or(0));
+        let paced = self.source.topic.caller.records.pace(now, bytes);
+        self.pauses.insert(leader, paced.max(now.after(Duration::from_millis(throttle))));
+        let (mut pieces, mut outside) = (Vec::new(), Vec::new());
+        for (&partition, answer) in partitions.iter().zip(answers) {
+            match answer {
+                // Over its quota, a fetch has no records.
+                Ok(_) | Err(Failure::Unknown(_)) if bytes == 0 && throttle > 0 => {}
+                Ok(_) if bytes == 0 => self.fail(partition, "the leader returns no records".to_owned(), false),
+                Ok(answer) => pieces.extend(self.accept(partition, answer)),
+                Err(failure) if failure.code() == ErrorCode::OffsetOutOfRange => outside.push(partition),
+                Err(failure) => self.fail(partition, self.source.reason(&failure)?, false),
+            }
+        }
+        self.find_log_starts(outside).await?;
+        Ok(pieces)
+    }
+
+    /// Makes one attempt, since other lanes go on while a partition waits for its next one.
+    async fn request(&self, leader: BrokerId, partitions: &[i32]) -> Fetched {
+        let read = |&partition: &i32| {
+            let lane = self.lanes.get(&partition)?;
+            Some(Read { partition, offset: lane.offset(), last_epoch: -1, max_bytes: lane.bytes as i32 })
+        };
+        let (Source { topic, is_committed, .. }, reads) =
+            (self.source, Vec::from_iter(partitions.iter().filter_map(read)));
+        let limits = FetchLimits { max_bytes: FETCH_BYTES as i32, wait: Duration::ZERO, is_committed: *is_committed };
+        let (brokers, leaders) = (&self.source.brokers(), &|_: &str, _| Some(topic.at(leader)));
+        Ask { brokers, leaders, patience: Patience::NONE }.fetch(&topic.name, &reads, limits).await
+    }
+
+    fn accept(&mut self, partition: i32, answer: PartitionData) -> Option<Piece> {
+        let batches = answer.records.unwrap_or_default();
+        let lane = self.lanes.get_mut(&partition)?;
+        // The first batch may still hold records that are deleted.
+        lane.log_start = lane.log_start.max(answer.log_start_offset.min(lane.offset()));
+        let offsets = lane.accept(&batches)?;
+        self.failing.remove(&partition);
+        let aborted = answer.aborted_transactions.iter().flatten().map(|it| (it.first_offset, it.producer_id.0));
+        Some(Piece { partition, offsets, batches: Some(batches), aborted: aborted.collect() })
+    }
+
+    /// Handles partitions that do not have the fetched offset. Usually, retention has deleted it.
+    async fn find_log_starts(&mut self, partitions: Vec<i32>) -> Result<(), ServiceError> {
+        let starts = self.source.list(partitions.clone(), EARLIEST, &mut Reasons::new()).await?;
+        for partition in partitions {
+            let Some(lane) = self.lanes.get_mut(&partition) else { continue };
+            let offset = lane.offset();
+            match starts.get(&partition).filter(|(start, _)| *start > offset) {
+                Some((start, _)) => lane.log_start = *start,
+                None => self.fail(partition, format!("the log has no offset {offset}"), false),
+            }
+        }
+        Ok(())
+    }
+
+    fn fail(&mut self, partition: i32, reason: String, is_final: bool) {
+        let now = self.source.topic.now();
+        let (since, next) = self.failing.entry(partition).or_insert((now, now));
+        *next = now.after(backoff(now.since(*since)));
+        if is_final || now.since(*since) >= self.source.patience {
+            self.lanes.remove(&partition);
+            self.unreachable.insert(partition, reason);
+        }
+    }
+}

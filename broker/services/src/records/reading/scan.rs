@@ -1,0 +1,110 @@
+//! Reads ranges of offsets until a goal is reached, fetching the next batches while a worker filters the present ones.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::ops::Range;
+use std::pin::pin;
+
+use crc_fast::CrcAlgorithm;
+use futures_util::future::{Either, select};
+use millrace_client::core::producer::partitioner::partition_of_key;
+use millrace_types::Offset;
+
+use super::decoding::Decoding;
+use super::fetcher::Fetcher;
+use super::finder::Finder;
+use super::piece::Piece;
+use super::report::{Reasons, SkippedOffsets, Stopped};
+use super::source::Source;
+use crate::capacity::Capacity;
+use crate::error::ServiceError;
+use crate::registry::Lookup;
+
+pub(crate) use super::finder::Goal;
+
+/// The result of a scan.
+#[derive(Debug)]
+pub(crate) struct Found {
+    /// The partition, the offset and the JSON of each record.
+    pub(crate) hits: Vec<(i32, Offset, String)>,
+    /// The rest of each range.
+    pub(crate) unread: BTreeMap<i32, Range<Offset>>,
+    pub(crate) stopped: Stopped,
+    /// The records that were looked at.
+    pub(crate) records: u64,
+    /// The bytes of their batches, unpacked, and of the JSON that was decoded for the filter.
+    pub(crate) bytes: u64,
+    pub(crate) skipped: Vec<SkippedOffsets>,
+    pub(crate) unreachable: Reasons,
+}
+
+pub(crate) async fn scan(
+    source: &Source,
+    ranges: &BTreeMap<i32, Range<Offset>>,
+    goal: Goal,
+) -> Result<Found, ServiceError> {
+    let (topic, deadline) = (&source.topic, goal.deadline);
+    let workers = &topic.caller.records;
+    let mut fetcher = Fetcher::new(source, ranges, goal.order, likely(goal.filter.key.as_deref(), topic.partitions()?));
+    let mut lookup = Lookup::new(&topic.caller);
+    let decoding = if lookup.is_on() { Decoding::of(&goal.filter) } else { Decoding::default() };
+    let mut finder = Finder::new(topic.name.clone(), ranges, goal, topic.caller.host.clone());
+    finder.decoding = decoding;
+    let mut pieces = fetcher.next(deadline).await?;
+    while !pieces.is_empty() {
+        fetcher.lanes.retain(|partition, _| finder.wants(*partition));
+        let reading = pin!(read(workers, &mut lookup, finder, pieces.into()));
+        (finder, pieces) = match select(reading, pin!(fetcher.next(deadline))).await {
+            Either::Left((read, fetching)) => match read? {
+                read if read.is_done() => (read, Vec::new()),
+                read => (read, fetching.await?),
+            },
+            Either::Right((fetched, reading)) => (reading.await?, fetched?),
+        };
+        if finder.is_done() {
+            break;
+        }
+    }
+    let (decoder, _) = lookup.find(finder.schema_ids()).await;
+    let (hits, mut finder) = workers.work(move || (finder.answer(&decoder), finder)).await?;
+    let (unread, mut unreachable) = (finder.unread(), fetcher.unreachable);
+    unreachable.append(&mut finder.unreachable);
+    let is_end = unread.iter().all(|(partition, range)| range.is_empty() || unreachable.contains_key(partition));
+    let stopped = if is_end { Stopped::End } else { finder.stopped(hits.len()) };
+    let Finder { records, bytes, skipped, .. } = finder;
+    Ok(Found { hits, unread, stopped, records, bytes, skipped, unreachable })
+}
+
+/// Reads `pieces` on a worker, and looks up the schemas that the filter needs for them.
+async fn read(
+    workers: &Capacity,
+    lookup: &mut Lookup<'_>,
+    mut finder: Finder,
+    mut pieces: VecDeque<Piece>,
+) -> Result<Finder, ServiceError> {
+    loop {
+        let reading = workers.work(move || {
+            finder.read_all(&mut pieces);
+            (finder, pieces)
+        });
+        (finder, pieces) = reading.await?;
+        let Some(missing) = finder.missing.take() else { return Ok(finder) };
+        let (found, is_certain) = lookup.find(missing.ids.clone()).await;
+        finder.learn(missing, found, is_certain);
+    }
+}
+
+/// Returns the partitions that clients choose for a key: by murmur2 as in Java, and by CRC-32 as in librdkafka.
+fn likely(key: Option<&[u8]>, partitions: i32) -> Vec<i32> {
+    let (Some(key), Ok(count @ 1..)) = (key, usize::try_from(partitions)) else { return Vec::new() };
+    let crc = crc_fast::checksum(CrcAlgorithm::Crc32IsoHdlc, key);
+    vec![partition_of_key(key, count), (crc % count as u64) as i32]
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn a_key_is_sought_first_where_common_clients_put_it() {
+        // The CRC-32 of these digits is 0xCBF43926, the check value of that algorithm.
+        assert_eq!(super::likely(Some(b"123456789"), 1_000).get(1), Some(&((0xCBF4_3926_u32 % 1_000) as i32)));
+    }
+}

@@ -1,0 +1,104 @@
+//! Keeps the core up to date with the log: once a second, and before an answer that must be current.
+
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use millrace_ask::{EARLIEST, LATEST, Patience};
+use millrace_schemas::registry::{Code, Page, Position, Registry};
+
+use super::log::{self, Fetched, Log};
+use super::refusal::Refusal;
+use super::worker::{Round, Worker};
+use crate::caller::Caller;
+
+/// The time between two rounds that no request has asked for.
+const INTERVAL: Duration = Duration::from_secs(1);
+
+/// The most schemas that are parsed in advance after such a round.
+const PREPARED: usize = 200;
+
+/// How long a round waits for a leader. An election takes a fraction of this.
+const PATIENCE: Duration = Duration::from_secs(3);
+
+/// Follows the log for as long as the broker runs, if the registry is on. It does not create the topic.
+pub(crate) async fn run(broker: Caller) {
+    let Some(worker) = Worker::of(&broker) else { return };
+    let mut had_failed = false;
+    loop {
+        if Log::exists(&broker) {
+            let outcome = catch_up(&broker, worker).await;
+            if let (Err(cause), false) = (&outcome, had_failed) {
+                tracing::warn!(%cause, "the schema registry cannot read its topic");
+            }
+            had_failed = outcome.is_err();
+            let _busy = worker.run(|registry| registry.prepare(PREPARED)).await;
+        }
+        broker.host.sleep(INTERVAL).await;
+    }
+}
+
+/// Returns when the core has all records that were committed before the call. Concurrent calls share a round.
+pub(super) async fn catch_up(caller: &Caller, worker: Worker<'_>) -> Result<(), Refusal> {
+    let begun_before = worker.state.rounds.load(Ordering::Acquire);
+    let mut round = worker.state.round.lock().await;
+    if round.number <= begun_before {
+        let number = worker.state.rounds.fetch_add(1, Ordering::AcqRel) + 1;
+        let outcome =
+            Patience::new(caller, PATIENCE).read(async || read_to_end(caller, worker, &mut round).await).await;
+        if outcome.as_ref().is_err_and(Refusal::is_unavailable) {
+            worker.run(|registry| registry.is_loading().then(|| registry.reload())).await?;
+        }
+        (round.number, round.failure) = (number, outcome.err());
+    }
+    round.failure.clone().map_or(Ok(()), Err)
+}
+
+async fn read_to_end(caller: &Caller, worker: Worker<'_>, round: &mut Round) -> Result<(), Refusal> {
+    let log = Log::find(caller).await?;
+    if round.source.is_some_and(|(topic, _)| log.as_ref().is_none_or(|log| log.topic != topic)) {
+        if log.as_ref().is_some_and(|log| log.is_mirror) {
+            tracing::info!("_schemas was copied anew from the source; the schema registry reads it again");
+        } else {
+            tracing::error!(
+                "_schemas was deleted and its schemas are lost; give all brokers the same schema.registry.enable"
+            );
+        }
+        worker.run(Registry::reload).await?;
+        round.source = None;
+    }
+    let Some(log) = log else {
+        let empty = Page { records: Vec::new(), next: Position::default(), end: 0 };
+        worker.run(move |registry| registry.replay(&empty)).await??;
+        return Ok(());
+    };
+    let (source, end) = (Some((log.topic, log.leader.epoch)), log.offset(LATEST).await?);
+    loop {
+        let (from, is_loading) = worker.run(|registry| (registry.position(), registry.is_loading())).await?;
+        // After a loss of committed records, a new leader's log may end at the same offset with other records.
+        if !is_loading && from.offset >= end && round.source == source {
+            return Ok(());
+        }
+        let page = match log.fetch(from).await? {
+            Fetched::Batches(batches) => {
+                let page = worker.run(move |_| log::page(batches, from, end)).await?;
+                page.map_err(|error| Refusal::of(Code::Log, format!("The topic _schemas is corrupt: {error}")))?
+            }
+            Fetched::Elsewhere if from.offset == 0 => {
+                Page { records: Vec::new(), next: Position { offset: log.offset(EARLIEST).await?, ..from }, end }
+            }
+            Fetched::Elsewhere => {
+                tracing::warn!(offset = from.offset, "_schemas has lost records; the schema registry reads it again");
+                worker.run(Registry::reload).await?;
+                return Err(Refusal::unavailable("its leader has other records than this broker has read"));
+            }
+        };
+        if page.next.offset <= from.offset && from.offset < end {
+            return Err(Refusal::unavailable("its leader has sent no records"));
+        }
+        round.source = source;
+        let skipped = worker.run(move |registry| registry.replay(&page)).await??;
+        if skipped > 0 {
+            tracing::warn!(skipped, "the schema registry skips records of contexts, and those that it cannot read");
+        }
+    }
+}

@@ -1,0 +1,174 @@
+//! The topic `_schemas`: its creation, and the Kafka requests that the broker sends to its leader in its own name.
+
+use std::time::Duration;
+
+use bytes::{Buf, Bytes};
+use millrace_ask::{Ask, Failure, FetchLimits, Leader, Patience, Read};
+use millrace_metadata::{Command, CommandResult, DeleteTopics, SCHEMAS};
+use millrace_protocol::{BatchBuilder, BatchHeader, Codec, RecordError, RecordIter};
+use millrace_schemas::registry::{Code, Page, Position, Record};
+use millrace_types::{ErrorCode, Offset, TopicId, TopicPartition};
+
+use super::refusal::Refusal;
+use crate::adoption::{Wanted, gather};
+use crate::caller::Caller;
+use crate::ours::Ours;
+
+/// The most bytes of one fetch, unless a batch is larger.
+const PAGE_BYTES: i32 = 1 << 20;
+
+/// A page ends after the batch with which its records exceed this size, since compression could hide any size.
+const UNPACKED_BYTES: usize = 8 << 20;
+
+/// How long an append waits for its commit.
+const COMMIT_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The partition and its leader, as this broker knows them now.
+pub(super) struct Log {
+    broker: Caller,
+    pub(super) topic: TopicId,
+    pub(super) leader: Leader,
+    pub(super) is_mirror: bool,
+}
+
+/// The outcome of a fetch.
+pub(super) enum Fetched {
+    Batches(Bytes),
+    /// The leader's log does not have the position.
+    Elsewhere,
+}
+
+impl Log {
+    pub(super) fn exists(caller: &Caller) -> bool {
+        caller.node.directory.image().topic(SCHEMAS).is_some()
+    }
+
+    /// Like [`Self::open`], but returns `None` instead of creating the topic, which a link may yet have to mirror.
+    pub(super) async fn find(caller: &Caller) -> Result<Option<Self>, Refusal> {
+        // A command that changes nothing is answered only after a majority has confirmed this broker's metadata.
+        if !Self::exists(caller)
+            && let CommandResult::Failed(error) =
+                caller.host.submit(Command::DeleteTopics(DeleteTopics::default())).await
+        {
+            return Err(Refusal::unavailable(error.message));
+        }
+        if Self::exists(caller) { Self::open(caller).await.map(Some) } else { Ok(None) }
+    }
+
+    /// Finds the leader. Creates the topic first, or gives one that clients have filled the settings that it needs.
+    pub(super) async fn open(caller: &Caller) -> Result<Self, Refusal> {
+        let directory = &caller.node.directory;
+        if !Self::exists(caller)
+            && directory.image().link().is_some()
+            && gather(caller, Wanted { topic: None, findings: true }).await.findings.read_at.is_none()
+        {
+            return Err(Refusal::unavailable("the source may have it, and the link has not read its topics yet"));
+        }
+        let known = directory.image().topic(SCHEMAS).cloned();
+        let mirror = known.as_ref().filter(|topic| topic.is_mirror());
+        // A client would take "not found" for final.
+        if mirror.and_then(|topic| topic.adopted.as_ref()).is_some_and(|adopted| !adopted.is_copied) {
+            return Err(Refusal::unavailable("its first copy from the source is not complete"));
+        }
+        if let Some(count) = known.as_ref().map(|topic| topic.partition_count()).filter(|count| *count != 1) {
+            let text = format!("The topic {SCHEMAS} has {count} partitions, but the registry needs exactly one.");
+            return Err(Refusal::of(Code::Log, text));
+        }
+        let flushes = |value: &String| value == "1";
+        let fit = known.as_ref().filter(|topic| topic.settings.compact && !topic.settings.delete);
+        let fit = fit.filter(|topic| topic.overrides.get("flush.messages").is_some_and(flushes));
+        // The settings of a mirror follow the source.
+        let topic = match mirror.or(fit) {
+            Some(topic) => topic.id,
+            None => match caller.host.submit(Command::EnsureInternalTopic { name: SCHEMAS.to_owned() }).await {
+                CommandResult::InternalTopic { id, .. } => id,
+                CommandResult::Failed(error) => {
+                    let text = format!("The topic {SCHEMAS} cannot be set up: {}", error.message);
+                    return Err(Refusal::of(Code::Log, text));
+                }
+                _ => return Err(Refusal::unavailable("it was not created")),
+            },
+        };
+        let leader = directory.leader(&TopicPartition::new(topic, 0));
+        let leader = leader.ok_or_else(|| Refusal::unavailable("it has no leader"))?;
+        let topic_id = directory.image().topic_by_id(topic).map_or(topic, |known| known.public_id()).0;
+        let leader = Leader { broker: leader.broker, epoch: leader.epoch, topic_id };
+        Ok(Self { broker: caller.as_broker(), topic, leader, is_mirror: mirror.is_some() })
+    }
+
+    /// Returns the offset at one of the special timestamps of `ListOffsets`. A new leader names no end before it knows
+    /// all that its predecessors have committed.
+    pub(super) async fn offset(&self, timestamp: i64) -> Result<Offset, Refusal> {
+        let (brokers, leaders) = (&Ours::new(&self.broker), &|_: &str, _| Some(self.leader));
+        let ask = Ask { brokers, leaders, patience: Patience::NONE };
+        Ok(ask.list_offsets(&[(SCHEMAS, 0)], timestamp, false).await.remove(0).map_err(unread)?.0)
+    }
+
+    pub(super) async fn fetch(&self, from: Position) -> Result<Fetched, Refusal> {
+        let (brokers, leaders) = (&Ours::new(&self.broker), &|_: &str, _| Some(self.leader));
+        let reads = [Read { partition: 0, offset: from.offset, last_epoch: from.epoch, max_bytes: PAGE_BYTES }];
+        let limits = FetchLimits { max_bytes: PAGE_BYTES, wait: Duration::ZERO, is_committed: false };
+        let mut fetched = Ask { brokers, leaders, patience: Patience::NONE }.fetch(SCHEMAS, &reads, limits).await;
+        match fetched.answers.remove(0) {
+            Ok(found) if found.diverging_epoch.epoch < 0 => Ok(Fetched::Batches(found.records.unwrap_or_default())),
+            Err(failure) if failure.code() != ErrorCode::OffsetOutOfRange => Err(unread(failure)),
+            _ => Ok(Fetched::Elsewhere),
+        }
+    }
+
+    /// Appends `records` to this broker's replica if it leads and its log ends at `at`, and waits for their commit.
+    pub(super) async fn append(&self, at: Offset, records: &[Record]) -> Result<(), Refusal> {
+        if self.is_mirror {
+            let text = format!(
+                "The registry is read-only, because {SCHEMAS} is a mirror of another cluster's topic. Use that cluster's \
+                 registry, or run `millrace adopt promote {SCHEMAS}`."
+            );
+            return Err(Refusal::of(Code::NotPermitted, text));
+        }
+        let empty = BatchBuilder::new(self.broker.host.now().wall, Codec::None);
+        let batch = records.iter().fold(empty, |batch, record| batch.push(Some(&record.key), record.value.as_deref()));
+        let batch = batch.build().map_err(|error| Refusal::of(Code::Log, error.to_string()))?;
+        // The base offset is the first field of a batch, and the checksum does not cover it.
+        let batch = [&at.to_be_bytes()[..], batch.get(size_of::<Offset>()..).unwrap_or_default()].concat();
+        let (brokers, leaders) = (&Ours::new(&self.broker), &|_: &str, _| Some(self.leader));
+        let ask = Ask { brokers, leaders, patience: Patience::NONE };
+        let answer = ask.produce(SCHEMAS, &[(0, batch.into())], COMMIT_TIMEOUT).await.answers.remove(0);
+        let Err(failure) = answer else { return Ok(()) };
+        match failure.code() {
+            ErrorCode::OffsetOutOfRange => Err(Refusal::unavailable("an earlier change is not committed yet")),
+            code @ ErrorCode::NotEnoughReplicas => Err(Refusal::unavailable(code.message())),
+            code @ (ErrorCode::MessageTooLarge | ErrorCode::RecordListTooLarge) => {
+                Err(Refusal::of(Code::TooLarge, format!("The topic {SCHEMAS} refuses the change: {}", code.message())))
+            }
+            _ => Err(Refusal::uncertain(failure.reason())),
+        }
+    }
+}
+
+/// Converts the failure of a read.
+fn unread(failure: Failure) -> Refusal {
+    match failure.code() {
+        ErrorCode::PolicyViolation | ErrorCode::UnsupportedVersion => Refusal::of(Code::Log, failure.reason()),
+        _ => Refusal::unavailable(failure.reason()),
+    }
+}
+
+/// Unpacks the batches that were fetched at `from`. The last one may be incomplete.
+pub(super) fn page(mut batches: Bytes, from: Position, end: Offset) -> Result<Page, RecordError> {
+    let (mut page, mut bytes) = (Page { records: Vec::new(), next: from, end }, 0);
+    while let Some(header) = BatchHeader::parse(&batches).ok().filter(|header| header.size() <= batches.len()) {
+        for record in RecordIter::new(&batches)? {
+            let millrace_protocol::Record { offset, key, value, .. } = record?;
+            bytes += size_of::<Record>() + key.iter().chain(&value).map(Bytes::len).sum::<usize>();
+            if offset >= from.offset {
+                page.records.push(key.filter(|_| !header.is_control()).map(|key| Record { key, value }));
+            }
+        }
+        page.next = Position { offset: header.last_offset() + 1, epoch: header.leader_epoch };
+        batches.advance(header.size());
+        if bytes > UNPACKED_BYTES {
+            break;
+        }
+    }
+    Ok(page)
+}

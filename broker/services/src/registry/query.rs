@@ -1,0 +1,104 @@
+//! Answers queries from this broker's core, under the ACLs of the caller.
+
+use bytes::Bytes;
+use futures_util::future::LocalBoxFuture;
+use millrace_metadata::SCHEMAS;
+use millrace_schemas::registry::{Query, RegistryError};
+use millrace_types::acl::{Operation, ResourceType};
+use serde_json::Value;
+
+use super::follow::catch_up;
+use super::refusal::Refusal;
+use super::worker::Worker;
+use crate::caller::Caller;
+use crate::error::StatusCode;
+use crate::questions::to_json;
+
+/// The form of an answer.
+#[derive(Debug, Clone, Copy)]
+pub enum Form {
+    /// Only the text of the schema.
+    Text,
+    /// JSON.
+    Json {
+        /// The items of a list to skip, and the most to show.
+        window: (usize, usize),
+        /// Whether the messages of a check are shown.
+        is_verbose: bool,
+    },
+}
+
+impl Form {
+    /// Returns the body of the response.
+    pub fn render(self, answer: Value) -> Bytes {
+        match (self, answer) {
+            (Self::Text, answer) => answer["schema"].as_str().unwrap_or_default().to_owned().into(),
+            (Self::Json { is_verbose: false, .. }, Value::Object(mut fields)) => {
+                fields.remove("messages");
+                to_json(&fields)
+            }
+            (Self::Json { window: (offset, limit), .. }, Value::Array(all)) => {
+                to_json(&all.into_iter().skip(offset).take(limit).collect::<Vec<_>>())
+            }
+            (_, other) => to_json(&other),
+        }
+    }
+}
+
+/// Fails unless the registry is on, and the caller may use it at all.
+pub fn admit(caller: &Caller) -> Result<(), Refusal> {
+    worker(caller).map(drop)
+}
+
+/// Returns the registry, if it is on and the caller may use it at all.
+pub(super) fn worker(caller: &Caller) -> Result<Worker<'_>, Refusal> {
+    let off = "The schema registry is off. Start all brokers with schema.registry.enable=true.";
+    let worker = Worker::of(caller).ok_or_else(|| Refusal::of_status(StatusCode::NOT_FOUND, off))?;
+    // A command that arrives through a Kafka connection has passed that connection's login.
+    if caller.requester.principal.is_anonymous() {
+        caller.require_record_access()?;
+    }
+    Ok(worker)
+}
+
+/// Returns the caller's permissions, for use on the worker.
+pub(super) fn access(caller: &Caller) -> impl Fn(Operation, Option<&str>) -> bool + Send + use<> {
+    let caller = caller.clone();
+    move |operation, topic| caller.may(operation, ResourceType::Topic, topic.unwrap_or(SCHEMAS))
+}
+
+/// Converts an error of the core, and writes a missing permission to the audit log.
+pub(super) fn refusal(caller: &Caller, error: RegistryError) -> Refusal {
+    if let RegistryError::Denied(operation, topic) = &error
+        && let Err(denied) = caller.require(*operation, ResourceType::Topic, topic.as_deref().unwrap_or(SCHEMAS))
+    {
+        return denied.into();
+    }
+    error.into()
+}
+
+/// Answers `query`. The answer is rendered on the worker too, since a list can be long.
+///
+/// An answer that only a deletion can change is given at once, so clients go on while the log has no leader. All
+/// others, and every "not found", wait for the log.
+pub fn answer(
+    caller: &Caller,
+    query: Query,
+    as_descriptor: bool,
+    form: Form,
+) -> LocalBoxFuture<'_, Result<Bytes, Refusal>> {
+    Box::pin(async move {
+        let worker = worker(caller)?;
+        let ask = |query: Query| {
+            let access = access(caller);
+            worker.run(move |registry| registry.read(&query, as_descriptor, &access).map(|found| form.render(found)))
+        };
+        if query.is_lasting()
+            && let Ok(found) = ask(query.clone()).await?
+        {
+            return Ok(found);
+        }
+        catch_up(caller, worker).await?;
+        ask(query).await?.map_err(|error| refusal(caller, error))
+    })
+}

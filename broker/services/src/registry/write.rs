@@ -1,0 +1,92 @@
+//! Changes. Any broker takes them, and the leader of `_schemas` plans and appends them.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::future::LocalBoxFuture;
+use millrace_ask::{Failure, Patience};
+use millrace_schemas::registry::{Change, Code, RegistryError};
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+use super::follow::catch_up;
+use super::log::Log;
+use super::query::{self, access, refusal};
+use super::refusal::Refusal;
+use super::worker::Worker;
+use crate::caller::{Caller, Question};
+use crate::error::ServiceError;
+use crate::questions::{from_json, to_json};
+
+const CHANGE: &str = "registry.change";
+
+/// The time after which a change is not tried again.
+const PATIENCE: Duration = Duration::from_secs(10);
+
+#[derive(Serialize, Deserialize)]
+struct Done {
+    answer: Value,
+    has_written: bool,
+}
+
+pub(crate) fn questions() -> Vec<Question> {
+    vec![Question::guarded(CHANGE, serve)]
+}
+
+/// Carries out a change, and returns its response once it is committed.
+pub fn change<'a>(caller: &'a Caller, change: &'a Change) -> LocalBoxFuture<'a, Result<Value, Refusal>> {
+    Box::pin(async move {
+        let (worker, (operation, topic)) = (query::worker(caller)?, change.permission());
+        if !access(caller)(operation, topic) {
+            return Err(refusal(caller, RegistryError::Denied(operation, topic.map(str::to_owned))));
+        }
+        let (body, mut doubt) = (to_json(change), None);
+        let attempt = async || match relay(caller, body.clone()).await {
+            Err(failure) if failure.is_uncertain() => Err(Failure::Unknown(doubt.insert(failure).clone())),
+            outcome => outcome.map_err(Failure::Refused),
+        };
+        let done = match Patience::new(caller, PATIENCE).write(change.is_repeatable(), attempt).await {
+            Ok(done) => done,
+            Err(Failure::Refused(failure)) => return Err(failure),
+            Err(Failure::Unknown(failure)) => {
+                caller.changed(format!("schema registry, with an unknown outcome: {change}"));
+                return Err(doubt.filter(|_| failure.is_unavailable()).unwrap_or(failure));
+            }
+        };
+        if done.has_written || doubt.is_some() {
+            caller.changed(format!("schema registry: {change}: {}", done.answer));
+            // The client's next query must not find a version that it has deleted. The change holds even if this fails.
+            let _unavailable = catch_up(caller, worker).await;
+        }
+        Ok(done.answer)
+    })
+}
+
+async fn relay(caller: &Caller, change: Bytes) -> Result<Done, Refusal> {
+    let answer = caller.question(Log::open(caller).await?.leader.broker, CHANGE, change).await;
+    answer.and_then(|answer| from_json(&answer)).map_err(|error| Refusal::of_call(&error))?
+}
+
+async fn serve(caller: Caller, body: Bytes) -> Result<Bytes, ServiceError> {
+    Ok(to_json(&lead(&caller, from_json(&body)?).await))
+}
+
+async fn lead(caller: &Caller, change: Change) -> Result<Done, Refusal> {
+    let me = caller.me();
+    let off = || Refusal::of(Code::Log, format!("Broker {me} leads _schemas, but its schema registry is off."));
+    let worker = Worker::of(caller).ok_or_else(off)?;
+    let _turn = worker.state.writer.lock().await;
+    let log = Log::open(caller).await?;
+    if log.leader.broker != me {
+        return Err(Refusal::unavailable(format!("broker {me} is no longer its leader")));
+    }
+    catch_up(caller, worker).await?;
+    let access = access(caller);
+    let plan = worker.run(move |registry| registry.plan(&change, &access)).await?;
+    let plan = plan.map_err(|error| refusal(caller, error))?;
+    let has_written = !plan.records.is_empty();
+    if has_written {
+        log.append(plan.at, &plan.records).await?;
+    }
+    Ok(Done { answer: plan.answer, has_written })
+}

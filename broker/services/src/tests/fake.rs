@@ -1,0 +1,158 @@
+//! A host without threads, whose clock moves only while a test waits. No broker answers it.
+
+use std::any::Any;
+use std::cell::RefCell;
+use std::future::poll_fn;
+use std::pin::pin;
+use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::Relaxed;
+use std::task::Poll;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::FutureExt;
+use futures_util::future::LocalBoxFuture;
+use millrace_ask::Brokers;
+use millrace_cluster::calls::{RoutedAnswer, RoutedCall};
+use millrace_cluster::keys::KeyRing;
+use millrace_metadata::{Command, CommandResult};
+use millrace_mirror::report::Report;
+use millrace_node::audit::AuditEvent;
+use millrace_storage::{Disk, FaultPlan, SimDisk};
+use millrace_types::{BrokerId, DirectoryId, Instant, Now};
+use parking_lot::Mutex;
+
+use crate::error::{Reply, ServiceError, StatusCode};
+use crate::host::{Errand, Host, Job, Pool, Task};
+
+thread_local! {
+    static TASKS: RefCell<Vec<LocalBoxFuture<'static, ()>>> = RefCell::default();
+}
+
+pub(crate) struct Fake {
+    micros: AtomicU64,
+    disk: Arc<SimDisk>,
+    /// The receiver of each Kafka request.
+    pub(super) requests: Mutex<Vec<BrokerId>>,
+}
+
+pub(super) fn directory(broker: i32) -> DirectoryId {
+    DirectoryId(uuid::Uuid::from_u128(broker as u128))
+}
+
+impl Fake {
+    pub(crate) fn new() -> Arc<Self> {
+        let disk = Arc::new(SimDisk::new(1, FaultPlan::default()));
+        Arc::new(Self { micros: AtomicU64::new(0), disk, requests: Mutex::default() })
+    }
+
+    /// Polls `work` and the spawned tasks once in each virtual millisecond. Returns the result and its time.
+    pub(super) fn run<T>(&self, work: impl Future<Output = T>) -> (T, Duration) {
+        let (mut work, began) = (pin!(work), self.instant());
+        loop {
+            if let Some(result) = work.as_mut().now_or_never() {
+                return (result, self.instant().since(began));
+            }
+            let mut tasks = TASKS.take();
+            tasks.retain_mut(|task| task.now_or_never().is_none());
+            TASKS.with_borrow_mut(|spawned| spawned.append(&mut tasks));
+            assert!(self.micros.fetch_add(1_000, Relaxed) < 600_000_000, "the work does not end");
+        }
+    }
+
+    fn hang<'a>(&'a self, errand: Errand<'a>) -> Reply<'a, Bytes> {
+        let error = ServiceError::new(StatusCode::GATEWAY_TIMEOUT, "REQUEST_TIMED_OUT", "it hangs".to_owned());
+        Box::pin(self.sleep(errand.timeout).map(|()| Err(error)))
+    }
+}
+
+impl Host for Fake {
+    fn now(&self) -> Now {
+        Now { instant: self.instant(), wall: 1_800_000_000_000 + self.instant().as_micros() as i64 / 1_000 }
+    }
+
+    fn instant(&self) -> Instant {
+        Instant::from_micros(self.micros.load(Relaxed))
+    }
+
+    fn sleep(&self, time: Duration) -> LocalBoxFuture<'_, ()> {
+        let end = self.instant().after(time);
+        Box::pin(poll_fn(move |_| if self.instant() >= end { Poll::Ready(()) } else { Poll::Pending }))
+    }
+
+    fn random(&self) -> [u8; 24] {
+        [0; 24]
+    }
+
+    fn spawn(&self, task: LocalBoxFuture<'static, ()>) {
+        TASKS.with_borrow_mut(|tasks| tasks.push(task));
+    }
+
+    fn spawn_apart(&self, _: &str, _: Task) -> Result<Box<dyn Any + Send>, ServiceError> {
+        panic!("no test expects this call")
+    }
+
+    fn execute(&self, _: Pool, job: Job) {
+        job();
+    }
+
+    fn request<'a>(&'a self, errand: Errand<'a>, _: Bytes) -> Reply<'a, Bytes> {
+        self.requests.lock().push(errand.to);
+        self.hang(errand)
+    }
+
+    fn question<'a>(&'a self, errand: Errand<'a>, _: &'a str, _: bool, _: Bytes) -> Reply<'a, Bytes> {
+        self.hang(errand)
+    }
+
+    fn submit(&self, _: Command) -> LocalBoxFuture<'_, CommandResult> {
+        panic!("no test expects this call")
+    }
+
+    fn call(&self, _: RoutedCall) -> LocalBoxFuture<'_, RoutedAnswer> {
+        panic!("no test expects this call")
+    }
+
+    fn connect(&self, _: &[String], _: Option<&str>) -> Result<Box<dyn Brokers>, String> {
+        panic!("no test expects this call")
+    }
+
+    fn disk(&self) -> Arc<dyn Disk> {
+        self.disk.clone()
+    }
+
+    fn store(&self, _: millrace_tier::Call) {
+        panic!("no test expects this call")
+    }
+
+    fn audit(&self, _: AuditEvent) {}
+
+    fn keys(&self) -> Option<Arc<KeyRing>> {
+        None
+    }
+
+    fn is_ready(&self) -> bool {
+        true
+    }
+
+    fn sessions(&self) -> Vec<(BrokerId, Option<DirectoryId>)> {
+        vec![(BrokerId(1), Some(directory(1)))]
+    }
+
+    fn connections(&self) -> usize {
+        panic!("no test expects this call")
+    }
+
+    fn busiest_clients(&self, _: usize) -> Vec<([String; 3], usize)> {
+        panic!("no test expects this call")
+    }
+
+    fn mirror_reports(&self) -> Vec<Report> {
+        Vec::new()
+    }
+
+    fn take_produce_p99(&self) -> Option<Duration> {
+        None
+    }
+}

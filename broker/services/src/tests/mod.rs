@@ -1,0 +1,103 @@
+//! Runs the real services of broker 1 on a fake host.
+
+pub(crate) mod fake;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use millrace_cluster::Directory;
+use millrace_cluster::leaders::Hint;
+use millrace_metadata::config::BrokerConfig;
+use millrace_metadata::{
+    Acceptor, Broker, BrokerRole, Change, Command, CreateTopics, Endpoint, Entry, Image, Local, NewTopic, SCHEMAS,
+    TopicIds, apply, plan,
+};
+use millrace_node::{FrontState, Settings};
+use millrace_schemas::registry::Query;
+use millrace_types::{BrokerId, TopicPartition};
+use serde_json::{Value, json};
+
+use self::fake::{Fake, directory};
+use crate::caller::{Caller, Options};
+use crate::host::Host;
+use crate::{background, history, records, registry, verdict};
+
+/// Starts in a cluster of two, with the topics `t` and `_schemas`. Broker 2 is down, and no partition has a leader.
+fn start(host: &Arc<Fake>) -> Caller {
+    let config = BrokerConfig::new([("node.id", "1"), ("schema.registry.enable", "true")]).unwrap();
+    let settings = Arc::new(Settings::new(&config, 1, "/data".to_owned()));
+    let (mut image, mut ids) = (Image::new(Local { broker: Some(BrokerId(1)), config }), TopicIds::new(1));
+    let acceptors = vec![Acceptor { broker: BrokerId(1), directory: directory(1) }];
+    apply(&mut image, &Entry::new(vec![Change::Genesis { cluster_id: "c".to_owned(), acceptors }])).unwrap();
+    let register = |id| {
+        Command::RegisterBroker(Broker {
+            id: BrokerId(id),
+            rack: None,
+            endpoints: vec![Endpoint { listener: "L".to_owned(), host: format!("broker{id}.test"), port: 9092 }],
+            directory: directory(id),
+            incarnation: 1,
+            role: BrokerRole::Data,
+            peer: None,
+            feature_level: 0,
+        })
+    };
+    let topics = vec![NewTopic { partitions: 1, replication_factor: 2, ..NewTopic::with_defaults("t") }];
+    let create = Command::CreateTopics(CreateTopics { topics, validate_only: false });
+    for command in [register(1), register(2), create, Command::EnsureInternalTopic { name: SCHEMAS.to_owned() }] {
+        let planned = plan(&image, &mut ids, command);
+        apply(&mut image, &planned.entry.unwrap_or_else(|| panic!("{:?}", planned.result))).unwrap();
+    }
+    let node = Arc::new(FrontState::new(Arc::new(Directory::new(image)), settings, 1));
+    background::create(host.clone(), node, Options { record_threads: 1, has_registry: true, ..Options::default() })
+}
+
+#[test]
+fn the_verdict_waits_two_seconds_for_a_silent_broker_and_is_then_reused() {
+    let host = Fake::new();
+    let broker = start(&host);
+    for seconds in [2, 0] {
+        let (verdict, time) = host.run(verdict::judge(&broker));
+        let causes: Vec<_> = verdict.unwrap().causes.into_iter().map(|cause| (cause.kind, cause.broker)).collect();
+        assert_eq!(json!(causes), json!([["no-leader", null], ["broker-down", 2]]));
+        assert_eq!(time.as_secs(), seconds);
+    }
+}
+
+#[test]
+fn the_history_has_a_point_for_each_ten_seconds_after_a_restart() {
+    let host = Fake::new();
+    let live = |seconds| {
+        let (broker, clock) = (start(&host), Arc::clone(&host));
+        let stopped = Box::pin(async move { clock.sleep(Duration::from_secs(seconds)).await });
+        host.run(background::run_slow(broker.clone(), stopped));
+        let options = serde_json::from_value(json!({"broker": 1})).unwrap();
+        let points = json!(host.run(history::series(broker, options)).0.unwrap());
+        points["series"]["bytes_in"].as_array().unwrap().iter().filter(|point| !point.is_null()).count()
+    };
+    assert_eq!([live(35), live(20)], [3, 5]);
+}
+
+#[test]
+fn the_registry_gives_up_on_a_log_without_a_leader_after_three_seconds() {
+    let host = Fake::new();
+    let (answer, time) = host.run(registry::answer(&start(&host), Query::Schema(1), false, registry::Form::Text));
+    assert_eq!(answer.unwrap_err().to_string(), "The topic _schemas is not available: it has no leader");
+    assert_eq!(time.as_secs(), 3);
+}
+
+#[test]
+fn a_record_waits_for_an_election_and_is_not_sent_again_after_a_timeout() {
+    let host = Fake::new();
+    let broker = start(&host);
+    let (clock, directory) = (Arc::clone(&host), Arc::clone(&broker.node.directory));
+    host.spawn(Box::pin(async move {
+        clock.sleep(Duration::from_secs(1)).await;
+        let (leader, at) = (BrokerId(2), TopicPartition::new(directory.image().topic("t").unwrap().id, 0));
+        directory.hints().set_reachable(leader, true);
+        directory.hints().put(at, Some(Hint { leader, epoch: 1, in_sync: [leader].into() }));
+    }));
+    let (answer, _) = host.run(records::publish(broker, "t".to_owned(), r#"{"records": [{"value": "v"}]}"#.into()));
+    let answer: Value = serde_json::from_slice(&answer.unwrap()).unwrap();
+    assert_eq!(answer["results"], json!([{"error": "REQUEST_TIMED_OUT", "message": "it hangs"}]));
+    assert_eq!(*host.requests.lock(), [BrokerId(2)]);
+}

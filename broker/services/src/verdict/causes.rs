@@ -1,0 +1,227 @@
+//! Words the troubles of a survey for operators.
+
+use std::cmp::Reverse;
+
+use indicatif::{DecimalBytes, HumanCount};
+use millrace_types::BrokerId;
+use millrace_types::acl::{Operation, ResourceType};
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use super::report::Fault;
+use super::survey::{Affected, Survey, Trouble, survey};
+use crate::adoption::Alarm;
+use crate::caller::Caller;
+use crate::error::Reply;
+use crate::tiers::ADVICE;
+
+/// The most topics that a cause names.
+const TOPICS_MAX: usize = 10;
+
+/// The health of a cluster, from best to worst.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "lowercase")]
+#[schema(as = ClusterHealth)]
+pub enum Status {
+    /// Nothing needs attention.
+    Healthy,
+    /// Clients are served, but the cluster tolerates fewer failures than it should.
+    Degraded,
+    /// Some partitions cannot be read or written, or topics and settings cannot change.
+    Unavailable,
+}
+
+/// The health of the cluster with its causes.
+#[derive(Debug, Serialize, Deserialize, ToSchema)]
+pub struct Verdict {
+    /// The status of the worst cause.
+    pub status: Status,
+    /// The causes, the worst first.
+    pub causes: Vec<Cause>,
+}
+
+/// One reason why the cluster is not healthy.
+#[derive(Debug, Serialize, Deserialize, ToSchema)]
+pub struct Cause {
+    /// How bad it is.
+    pub status: Status,
+    /// `no-majority`, `metadata-halted`, `broker-down`, `no-session`, `disk-failed`, `disk-full`, `corrupt-records`,
+    /// `disk-hung`, `no-leader`, `unwritable`, `records-set-aside`, `out-of-sync`, `uploads-stalled`, `purge-stalled`,
+    /// `remote-read-failed`, `backup-stalled`, `link-failing`, `stray-write`, `mirror-stopped`, `mirror-behind` or
+    /// `disk-nearly-full`.
+    pub kind: String,
+    /// One line for people.
+    pub summary: String,
+    /// The steps that would help.
+    pub advice: String,
+    /// The broker that it concerns.
+    pub broker: Option<i32>,
+    /// At most 10 of the affected topics that the user may describe.
+    pub topics: Vec<String>,
+}
+
+/// Finds out whether the cluster is healthy, and the causes if it is not.
+pub fn judge(caller: &Caller) -> Reply<'_, Verdict> {
+    Box::pin(async move {
+        let survey = survey(caller).await?;
+        Ok(verdict(&survey, &|topic| caller.may(Operation::Describe, ResourceType::Topic, topic)))
+    })
+}
+
+/// Returns the verdict. It names only topics that `is_visible` accepts.
+fn verdict(survey: &Survey, is_visible: &dyn Fn(&str) -> bool) -> Verdict {
+    let cause = |(trouble, affected): (&Trouble, &Affected)| {
+        let visible = affected.topics.iter().filter(|name| is_visible(name));
+        // Users know their own topics better than the internal ones.
+        let (mut topics, internal): (Vec<_>, Vec<_>) = visible.partition(|name| !name.starts_with("__"));
+        topics.extend(internal);
+        let topics = topics.into_iter().take(TOPICS_MAX).map(ToString::to_string).collect();
+        let (kind, broker, summary, advice) = words(trouble, affected.partitions);
+        let is_outage = matches!(trouble, Trouble::NoMajority | Trouble::NoLeader | Trouble::Unwritable);
+        let status = if is_outage { Status::Unavailable } else { Status::Degraded };
+        Cause { status, kind: kind.to_owned(), summary, advice, broker: broker.map(|id| id.0), topics }
+    };
+    let mut causes: Vec<Cause> = survey.troubles.iter().map(cause).collect();
+    causes.sort_by_key(|cause| Reverse(cause.status));
+    Verdict { status: causes.first().map_or(Status::Healthy, |worst| worst.status), causes }
+}
+
+/// The kind, the broker, the summary and the advice of a cause.
+type Words = (&'static str, Option<BrokerId>, String, String);
+
+fn words(trouble: &Trouble, count: u64) -> Words {
+    let they = |one: &str, many: &str| partitions(count, one, many);
+    let explain = || "`millrace explain TOPIC` shows what each partition waits for.".to_owned();
+    match *trouble {
+        Trouble::NoMajority => (
+            "no-majority",
+            None,
+            "No majority of the acceptors is reachable: topics, settings and brokers cannot change".to_owned(),
+            "Start the brokers that are down, or mend the network to them.".to_owned(),
+        ),
+        Trouble::Halted(id, ref why) => (
+            "metadata-halted",
+            Some(id),
+            format!("The metadata log of broker {id} has stopped: {why}"),
+            format!("Read the errors in the log of broker {id}, remove their cause, and restart it."),
+        ),
+        Trouble::Down(id) => {
+            let effect = if count == 0 { String::new() } else { format!(": {} a replica", they("lacks", "lack")) };
+            let advice =
+                format!("Start broker {id}. If it is lost for good, run `millrace cluster decommission {id}`.");
+            ("broker-down", Some(id), format!("Broker {id} is down{effect}"), advice)
+        }
+        Trouble::Cut(one, other) => (
+            "no-session",
+            None,
+            format!("Brokers {one} and {other} run, but have no session with each other"),
+            "Check that they reach each other's peer address, and look for refusals in their logs.".to_owned(),
+        ),
+        Trouble::Disk(id, fault) => disk(id, fault, count),
+        Trouble::NoLeader => ("no-leader", None, format!("{} no leader", they("has", "have")), explain()),
+        Trouble::Unwritable => {
+            ("unwritable", None, format!("{} writes with acks=all", they("refuses", "refuse")), explain())
+        }
+        Trouble::SetAside(id) => (
+            "records-set-aside",
+            Some(id),
+            format!("{} lost committed records, which broker {id} has set aside", they("has", "have")),
+            format!("Run `millrace restore list` on broker {id}."),
+        ),
+        Trouble::Behind(id) => (
+            "out-of-sync",
+            Some(id),
+            format!("Broker {id} is behind: {} a replica that is out of sync", they("has", "have")),
+            format!(
+                "After a restart it catches up by itself. Otherwise check the disk and the network of broker {id}."
+            ),
+        ),
+        Trouble::Store(id, ref why) => {
+            store("uploads-stalled", Some(id), &format!("Uploads of broker {id} are stalled, so its disk grows"), why)
+        }
+        Trouble::Purge(id, ref why) => store("purge-stalled", Some(id), "Deleted records stay in the store", why),
+        Trouble::RemoteRead(id, ref why) => {
+            store("remote-read-failed", Some(id), &format!("A remote read of broker {id} has just failed"), why)
+        }
+        Trouble::Backup(ref why) => store("backup-stalled", None, "The backup in the store is out of date", why),
+        Trouble::Link => (
+            "link-failing",
+            None,
+            "The link to the source keeps failing".to_owned(),
+            "`millrace adopt status` names the cause. If the source is retired, run `millrace adopt end`.".to_owned(),
+        ),
+        Trouble::Mirror(alarm) => mirror(alarm, count),
+        Trouble::NearlyFull(id, free) => (
+            "disk-nearly-full",
+            Some(id),
+            format!("The disk of broker {id} is nearly full: {} are free", DecimalBytes(free)),
+            MAKE_ROOM.to_owned(),
+        ),
+    }
+}
+
+fn store(kind: &'static str, broker: Option<BrokerId>, summary: &str, why: &str) -> Words {
+    (kind, broker, format!("{summary}: {why}"), ADVICE.to_owned())
+}
+
+fn mirror(alarm: Alarm, count: u64) -> Words {
+    let (have, are) = (partitions(count, "has", "have"), partitions(count, "is", "are"));
+    let explain = "`millrace explain TOPIC` names the cause and the remedies.";
+    let (kind, summary, advice) = match alarm {
+        Alarm::StrayWrite => (
+            "stray-write",
+            format!("{have} records at the source that are missing here since the promotion"),
+            "Move their producer to this cluster. `millrace adopt status` names the offsets.",
+        ),
+        Alarm::Stopped => ("mirror-stopped", format!("{have} stopped copying the source"), explain),
+        Alarm::Behind => ("mirror-behind", format!("{are} at least 30 s behind the source"), explain),
+    };
+    (kind, None, summary, advice.to_owned())
+}
+
+const MAKE_ROOM: &str = "Enlarge the disk, or lower retention.bytes or retention.ms of the largest topics.";
+
+fn disk(id: BrokerId, fault: Fault, count: u64) -> Words {
+    let repair = || format!("Read the errors in the log of broker {id}, and check its disk.");
+    let (kind, state, advice) = match fault {
+        Fault::Failed => ("disk-failed", "has failed", format!("{} Then restart it.", repair())),
+        Fault::Full => ("disk-full", "is full", MAKE_ROOM.to_owned()),
+        Fault::Corrupt => ("corrupt-records", "has corrupt records", repair()),
+        Fault::Hung => ("disk-hung", "hangs", repair()),
+    };
+    let effect = if count == 0 { String::new() } else { format!(": {} affected", partitions(count, "is", "are")) };
+    (kind, Some(id), format!("The disk of broker {id} {state}{effect}"), advice)
+}
+
+/// Returns "1 partition" or "1,200 partitions" with the fitting form of a verb.
+fn partitions(count: u64, one: &str, many: &str) -> String {
+    if count == 1 { format!("1 partition {one}") } else { format!("{} partitions {many}", HumanCount(count)) }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn outages_come_first_and_hidden_topics_stay_hidden() {
+        let affected = |partitions, topics: &[&str]| Affected {
+            partitions,
+            topics: topics.iter().map(|name| (*name).into()).collect(),
+        };
+        let mut survey = Survey::default();
+        assert_eq!(verdict(&survey, &|_| true).status, Status::Healthy);
+        survey.troubles.insert(Trouble::Down(BrokerId(3)), affected(1_540, &["__consumer_offsets", "a", "secret"]));
+        survey.troubles.insert(Trouble::Disk(BrokerId(2), Fault::Full), affected(1, &["a"]));
+        assert_eq!(verdict(&survey, &|_| true).status, Status::Degraded);
+        survey.troubles.insert(Trouble::NoLeader, affected(1, &["a"]));
+        let Verdict { status, causes } = verdict(&survey, &|topic| topic != "secret");
+        let summaries: Vec<&str> = causes.iter().map(|cause| cause.summary.as_str()).collect();
+        let expected = [
+            "1 partition has no leader",
+            "Broker 3 is down: 1,540 partitions lack a replica",
+            "The disk of broker 2 is full: 1 partition is affected",
+        ];
+        assert_eq!((status, summaries), (Status::Unavailable, expected.to_vec()));
+        assert_eq!(causes[1].topics, ["a", "__consumer_offsets"]);
+    }
+}

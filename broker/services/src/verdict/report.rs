@@ -1,0 +1,123 @@
+//! The facts about its own health that each broker tells the others.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::future::join_all;
+use millrace_node::FrontState;
+use millrace_node::tiers::TierTotals;
+use millrace_replica::PartitionView;
+use millrace_types::acl::Operation;
+use millrace_types::{BrokerId, Instant, Offset, TopicPartition};
+use serde::{Deserialize, Serialize};
+
+use crate::adoption::Alarms;
+use crate::caller::{Caller, Question};
+use crate::error::ServiceError;
+use crate::host::Pool;
+use crate::questions::{from_json, to_json};
+
+const KIND: &str = "health";
+
+/// The verdict must not wait long for a slow broker.
+const TIMEOUT: Duration = Duration::from_secs(2);
+
+/// A fault of a replica's disk, from best to worst.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(super) enum Fault {
+    Hung,
+    Corrupt,
+    Full,
+    Failed,
+}
+
+/// The state of one broker that only this broker knows.
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct Report {
+    /// The registered brokers with which it has no session.
+    pub(super) unreachable: Vec<BrokerId>,
+    /// The reason why its metadata log has stopped.
+    pub(super) halt: Option<String>,
+    /// The free bytes and the size of its disk.
+    pub(super) disk: Option<(u64, u64)>,
+    /// The worst fault of each of its replicas that has one, by topic id and partition number.
+    pub(super) faults: BTreeMap<uuid::Uuid, BTreeMap<i32, Fault>>,
+    /// Whether it cannot verify the remote store or upload to it, with the cause.
+    pub(super) store_trouble: Option<String>,
+    /// The topic of each partition whose uploads are stalled, in order.
+    pub(super) stalled: Vec<uuid::Uuid>,
+    /// The reason why it cannot delete objects in the store.
+    pub(super) purge_failure: Option<String>,
+    /// The cause of a remote read that has failed lately.
+    pub(super) read_failure: Option<String>,
+    /// The reason why its backups keep failing.
+    pub(super) backup_failure: Option<String>,
+    pub(super) adoption: Alarms,
+}
+
+impl Report {
+    pub(super) fn fault(&self, at: TopicPartition) -> Option<Fault> {
+        self.faults.get(&at.topic.0)?.get(&at.partition).copied()
+    }
+
+    fn of(front: &FrontState, now: Instant, adoption: Alarms) -> Self {
+        let (directory, tiers) = (&front.directory, TierTotals::of(front, now));
+        let mut faults: BTreeMap<_, BTreeMap<_, _>> = BTreeMap::new();
+        for view in directory.partitions_where(|view| fault(view).is_some()) {
+            let at = view.partition;
+            faults.entry(at.topic.0).or_default().extend(fault(&view).map(|fault| (at.partition, fault)));
+        }
+        Self {
+            unreachable: directory
+                .image()
+                .brokers()
+                .keys()
+                .copied()
+                .filter(|id| !directory.is_reachable(*id))
+                .collect(),
+            halt: directory.observed().halt().map(ToString::to_string),
+            disk: directory.space().free().zip(directory.space().total()),
+            faults,
+            store_trouble: tiers.trouble,
+            stalled: tiers.stalled.iter().map(|at| at.topic.0).collect(),
+            purge_failure: tiers.purge_failure,
+            read_failure: tiers.read_failure,
+            backup_failure: tiers.backup_failure,
+            adoption,
+        }
+    }
+}
+
+fn fault(view: &PartitionView) -> Option<Fault> {
+    let faults = [
+        (view.readable_end() != Offset::MAX, Fault::Failed),
+        (view.is_full(), Fault::Full),
+        (!view.log.quarantined().is_empty(), Fault::Corrupt),
+        (view.is_hung(), Fault::Hung),
+    ];
+    faults.into_iter().find_map(|(has, fault)| has.then_some(fault))
+}
+
+/// Returns the questions that this module answers.
+pub(crate) fn questions() -> Vec<Question> {
+    vec![Question::describing(KIND, answer)]
+}
+
+async fn answer(caller: Caller, _: Bytes) -> Result<Bytes, ServiceError> {
+    caller.require_on_cluster(Operation::Describe)?;
+    let (host, now) = (caller.host.clone(), caller.host.instant());
+    let own = move || to_json(&Report::of(&caller.node, now, Alarms::of(&caller)));
+    host.work(Pool::Blocking, own).await
+}
+
+/// Asks all brokers. One that is down, slow or of an old release is left out.
+pub(super) async fn gather(broker: &Caller) -> BTreeMap<BrokerId, Report> {
+    let image = broker.node.directory.image();
+    let ask = async |id: BrokerId| {
+        let answer = broker.question_within(id, KIND, Bytes::new(), TIMEOUT).await.ok()?;
+        Some((id, from_json::<Report>(&answer).ok()?))
+    };
+    join_all(image.brokers().keys().map(|id| ask(*id))).await.into_iter().flatten().collect()
+}

@@ -1,0 +1,227 @@
+//! Finds the troubles of a cluster, and counts the partitions that each affects. One survey serves all users.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use millrace_cluster::{Directory, Leader};
+use millrace_metadata::{Assignment, Image, Topic};
+use millrace_types::{BrokerId, Instant, TopicId, TopicPartition};
+use tokio::sync::Mutex;
+
+use super::report::{self, Fault, Report};
+use crate::adoption::Alarm;
+use crate::caller::Caller;
+use crate::error::ServiceError;
+use crate::explain::Health;
+use crate::host::Pool;
+use crate::status::has_majority;
+
+/// How long a survey is reused while no leader, in-sync set or session changes.
+const LIFE: Duration = Duration::from_secs(1);
+
+/// A disk with fewer free bytes is full, even if no replica has been refused for long enough to say so.
+const FULL: u64 = 1 << 20;
+
+/// A disk counts as nearly full if less than one part in so many is free.
+const NEARLY_FULL: u64 = 50;
+
+/// A cause of ill health. Among equally bad ones, the first explains the later ones.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Trouble {
+    /// This broker reaches no majority of the acceptors.
+    NoMajority,
+    /// The metadata log of a broker has stopped, for this reason.
+    Halted(BrokerId, String),
+    Down(BrokerId),
+    /// Two running brokers have no session with each other.
+    Cut(BrokerId, BrokerId),
+    Disk(BrokerId, Fault),
+    NoLeader,
+    /// Fewer replicas are in sync than `min.insync.replicas`, or the leader's disk takes no records.
+    Unwritable,
+    SetAside(BrokerId),
+    /// A running broker has replicas that are out of sync.
+    Behind(BrokerId),
+    /// A broker cannot verify the remote store or upload to it, for this reason.
+    Store(BrokerId, String),
+    /// A broker cannot delete objects in the remote store, for this reason.
+    Purge(BrokerId, String),
+    RemoteRead(BrokerId, String),
+    Backup(String),
+    /// Errors keep a broker from copying the source.
+    Link,
+    Mirror(Alarm),
+    /// The disk of a broker has only so many free bytes.
+    NearlyFull(BrokerId, u64),
+}
+
+/// The partitions that a trouble affects.
+#[derive(Debug, Default)]
+pub(super) struct Affected {
+    pub(super) partitions: u64,
+    pub(super) topics: Vec<Arc<str>>,
+}
+
+/// The troubles of the cluster at one time.
+#[derive(Debug, Default)]
+pub(crate) struct Survey {
+    pub(super) troubles: BTreeMap<Trouble, Affected>,
+    /// The health of the worst partition of each topic that is not healthy.
+    ill: BTreeMap<Arc<str>, Health>,
+}
+
+/// The last survey, with its time and the generation of the directory that it describes.
+#[derive(Debug, Default)]
+struct Surveys(Mutex<Option<(Instant, u64, Arc<Survey>)>>);
+
+/// Returns a current survey. It is not filtered by the caller's ACLs.
+pub(crate) async fn survey(caller: &Caller) -> Result<Arc<Survey>, ServiceError> {
+    let directory = Arc::clone(&caller.node.directory);
+    let (asked_at, asked_about) = (caller.host.instant(), directory.generation());
+    let mut last = caller.state::<Surveys>().0.lock().await;
+    if let Some((_, _, survey)) =
+        last.as_ref().filter(|(at, known, _)| *known >= asked_about && asked_at < at.after(LIFE))
+    {
+        return Ok(Arc::clone(survey));
+    }
+    let generation = directory.generation();
+    let reports = report::gather(&caller.as_broker()).await;
+    let has_majority = has_majority(caller, &directory.image());
+    let make = move || Arc::new(Survey::of(&directory, &reports, has_majority));
+    let survey = caller.host.work(Pool::Blocking, make).await?;
+    *last = Some((caller.host.instant(), generation, Arc::clone(&survey)));
+    Ok(survey)
+}
+
+/// The brokers, as far as partitions depend on them.
+struct Brokers<'a> {
+    reports: &'a BTreeMap<BrokerId, Report>,
+    down: Vec<BrokerId>,
+}
+
+impl Survey {
+    /// Returns the health of a topic's worst partition.
+    pub(crate) fn health(&self, topic: &str) -> Health {
+        self.ill.get(topic).copied().unwrap_or(Health::Healthy)
+    }
+
+    fn of(directory: &Directory, reports: &BTreeMap<BrokerId, Report>, has_majority: bool) -> Self {
+        let (image, mut survey) = (directory.image(), Self::default());
+        let is_reached = |id: &BrokerId| reports.values().any(|report| !report.unreachable.contains(id));
+        let is_down = |id: &BrokerId| !directory.is_reachable(*id) && !is_reached(id);
+        let brokers = Brokers { reports, down: image.brokers().keys().copied().filter(is_down).collect() };
+        survey.note_brokers(&brokers, has_majority);
+        for topic in image.topics() {
+            for (number, assignment) in (0..).zip(&topic.partitions) {
+                let at = TopicPartition::new(topic.id, number);
+                let health = survey.note_partition(&brokers, (topic, at, assignment), directory.leader(&at));
+                if health > survey.health(&topic.name) {
+                    survey.ill.insert(Arc::clone(&topic.name), health);
+                }
+            }
+        }
+        for id in image.brokers().keys() {
+            let lost = directory.observed().set_aside(*id);
+            for topic in lost.iter().filter_map(|at| image.topic_by_id(at.topic)) {
+                survey.note(Trouble::SetAside(*id), topic);
+            }
+        }
+        for (id, report) in reports {
+            let Some(cause) = &report.store_trouble else { continue };
+            for topic in report.stalled.iter().filter_map(|topic| image.topic_by_id(TopicId(*topic))) {
+                survey.note(Trouble::Store(*id, cause.clone()), topic);
+                survey.ill.insert(Arc::clone(&topic.name), survey.health(&topic.name).max(Health::Slow));
+            }
+        }
+        survey.note_mirrors(&image, reports);
+        survey
+    }
+
+    fn note_mirrors(&mut self, image: &Image, reports: &BTreeMap<BrokerId, Report>) {
+        let lists = reports.values().flat_map(|report| &report.adoption.partitions);
+        let alarms = lists.flat_map(|(alarm, ids)| ids.iter().filter_map(|id| Some((*alarm, image.topic_by_id(*id)?))));
+        let mut alarms: Vec<_> = alarms.collect();
+        alarms.sort_by_key(|&(_, topic)| &topic.name);
+        for (alarm, topic) in alarms {
+            self.note(Trouble::Mirror(alarm), topic);
+            let health = match alarm {
+                Alarm::StrayWrite => continue,
+                Alarm::Stopped => Health::Stopped,
+                Alarm::Behind => Health::Slow,
+            };
+            self.ill.insert(Arc::clone(&topic.name), self.health(&topic.name).max(health));
+        }
+    }
+
+    fn note_brokers(&mut self, Brokers { reports, down }: &Brokers<'_>, has_majority: bool) {
+        let mut troubles: Vec<Trouble> = down.iter().copied().map(Trouble::Down).collect();
+        troubles.extend((!has_majority).then_some(Trouble::NoMajority));
+        for (id, report) in *reports {
+            troubles.extend(report.halt.clone().map(|why| Trouble::Halted(*id, why)));
+            troubles.extend(report.store_trouble.clone().map(|why| Trouble::Store(*id, why)));
+            troubles.extend(report.purge_failure.clone().map(|why| Trouble::Purge(*id, why)));
+            troubles.extend(report.read_failure.clone().map(|why| Trouble::RemoteRead(*id, why)));
+            troubles.extend(report.backup_failure.clone().map(Trouble::Backup));
+            troubles.extend(report.adoption.is_link_failing.then_some(Trouble::Link));
+            let cut = report.unreachable.iter().filter(|other| !down.contains(other));
+            troubles.extend(cut.map(|other| Trouble::Cut(*id.min(other), *id.max(other))));
+            troubles.extend(match report.disk {
+                Some((free, _)) if free < FULL => Some(Trouble::Disk(*id, Fault::Full)),
+                Some((free, total)) if free < total / NEARLY_FULL && report.faults.is_empty() => {
+                    Some(Trouble::NearlyFull(*id, free))
+                }
+                _ => None,
+            });
+        }
+        self.troubles.extend(troubles.into_iter().map(|trouble| (trouble, Affected::default())));
+    }
+
+    /// Counts a partition for its troubles, and returns its health.
+    fn note_partition(
+        &mut self,
+        brokers: &Brokers<'_>,
+        (topic, at, assignment): (&Topic, TopicPartition, &Assignment),
+        leader: Option<Leader>,
+    ) -> Health {
+        let fault = |id: BrokerId| brokers.reports.get(&id)?.fault(at);
+        let mut health = if assignment.reassignment.is_some() { Health::Moving } else { Health::Healthy };
+        let mut in_sync = 0;
+        for id in assignment.hosts() {
+            let is_in_sync = leader.as_ref().is_some_and(|leader| leader.in_sync.contains(&id));
+            let trouble = match fault(id) {
+                _ if brokers.down.contains(&id) => Some(Trouble::Down(id)),
+                Some(fault) => Some(Trouble::Disk(id, fault)),
+                None => (leader.is_some() && !is_in_sync && assignment.has_replica(id)).then_some(Trouble::Behind(id)),
+            };
+            // A dead broker leaves the in-sync replicas a little later than its sessions end.
+            in_sync += usize::from(is_in_sync && !brokers.down.contains(&id));
+            if let Some(trouble) = trouble {
+                let is_slow = is_in_sync && trouble == Trouble::Disk(id, Fault::Hung);
+                health = health.max(if is_slow { Health::Slow } else { Health::UnderReplicated });
+                self.note(trouble, topic);
+            }
+        }
+        let Some(leader) = leader else {
+            self.note(Trouble::NoLeader, topic);
+            return Health::Unavailable;
+        };
+        in_sync += leader.in_sync.iter().filter(|id| !assignment.replicas.contains(id)).count();
+        // The setting is capped at the number of replicas, as in Kafka.
+        let needed = usize::try_from(topic.settings.min_insync_replicas).unwrap_or(1);
+        let needed = needed.min(assignment.replicas.len()).min(assignment.target_replicas().len());
+        if in_sync < needed || fault(leader.broker) >= Some(Fault::Full) {
+            self.note(Trouble::Unwritable, topic);
+            return Health::Unwritable;
+        }
+        health
+    }
+
+    fn note(&mut self, trouble: Trouble, topic: &Topic) {
+        let affected = self.troubles.entry(trouble).or_default();
+        affected.partitions += 1;
+        if affected.topics.last() != Some(&topic.name) {
+            affected.topics.push(Arc::clone(&topic.name));
+        }
+    }
+}
