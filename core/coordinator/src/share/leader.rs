@@ -1,25 +1,12 @@
-//! Follows a partition from one leader's log to the next.
+//! What a share group knows of a partition's leader, and how far the next leader's log agrees with it.
 //!
 //! A new leader's log can lack records that the group has read: after a forced configuration, an unclean recovery, a
 //! power loss without flushes, or the loss of the only replica's disk. New records then get offsets that the group has
 //! finished with. The length of the log does not show this, because it may have grown again. The leader epochs do, as
 //! for other consumers (KIP-320).
 
-use std::time::Duration;
-
 use millrace_mutation::mutation;
 use millrace_types::{Instant, LeaderEpoch, Offset};
-
-use super::delivery::Delivery;
-use crate::request::share::PartitionExchange;
-use crate::state::SharePosition;
-
-/// The most leader epochs that are stored for a partition.
-const MAX_EPOCHS: usize = 8;
-
-/// How long a leader with an older epoch is refused while the newer one is silent. A deposed leader resigns much
-/// sooner. So a caller that persists has a log that began again, and the group must not wait for the old one for ever.
-const FENCE: Duration = Duration::from_secs(30);
 
 /// The leader that has called last.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -61,7 +48,7 @@ impl Leader {
     /// Returns the offset up to which the log of another leader has the same records (share groups D8). Two logs are
     /// equal up to the earlier end of their last common epoch.
     #[mutation(KeepPositionAfterLoss => Offset::MAX)]
-    fn common_end(&self, epoch: LeaderEpoch, theirs: &[(LeaderEpoch, Offset)]) -> Offset {
+    pub(super) fn common_end(&self, epoch: LeaderEpoch, theirs: &[(LeaderEpoch, Offset)]) -> Offset {
         if self.epoch == 0 {
             return Offset::MAX;
         }
@@ -74,56 +61,5 @@ impl Leader {
             None => start_above(theirs, self.epoch),
         };
         if self.is_reused_by(epoch) { end.min(start_above(theirs, epoch.saturating_sub(1))) } else { end }
-    }
-}
-
-impl Delivery {
-    /// Adapts the state to the log of the calling leader, which runs in `process`. Returns the position that the caller
-    /// is told if it may deliver nothing yet.
-    pub(super) fn follow(
-        &mut self,
-        request: &PartitionExchange,
-        process: Option<u64>,
-        now: Instant,
-    ) -> Result<(), SharePosition> {
-        let (epoch, known) = (request.leader_epoch, &mut self.leader);
-        if !known.has_replaced(epoch) {
-            known.fences_since = None;
-        } else if process.is_some() && now < known.fences_since.get_or_insert(now).after(FENCE) {
-            return Err(SharePosition::Fenced);
-        }
-        if process.is_none() {
-            // Such a caller cannot send its epochs.
-            if epoch > known.epoch {
-                self.replace_leader(Leader::of_epoch(epoch));
-            }
-        } else if (epoch, process) != (known.epoch, known.process) {
-            if request.epochs.is_empty() {
-                return Err(SharePosition::Unverified);
-            }
-            let end = known.common_end(epoch, &request.epochs).max(request.log_start).max(0);
-            if end < self.next {
-                let (partition, from) = (request.partition, self.next);
-                tracing::warn!(?partition, from, to = end, "a share group goes back, because the log has lost records");
-                self.edit(&[end..=Offset::MAX], |_, _| None);
-                self.next = end;
-            }
-            let epochs = request.epochs.iter().skip(request.epochs.len().saturating_sub(MAX_EPOCHS)).copied().collect();
-            self.replace_leader(Leader { epoch, process, epochs, ..Leader::default() });
-        }
-        if request.log_start > self.start() {
-            self.edit(&[0..=request.log_start - 1], |_, _| None);
-            self.pass(request.log_start);
-        }
-        Ok(())
-    }
-
-    /// Clients do not acknowledge records of a previous leader, and that leader may have died before it sent them. So
-    /// its locks end, and their deliveries do not count.
-    fn replace_leader(&mut self, leader: Leader) {
-        if leader.epoch != self.leader.epoch || self.leader.process.is_some() {
-            self.take_back(|_| true);
-        }
-        (self.leader, self.has_changed) = (leader, true);
     }
 }

@@ -5,7 +5,7 @@
 //!
 //! - `members` answers heartbeats and assigns partitions.
 //! - `delivery` tracks the records of one partition that are in flight. `acquire` selects the records for a member,
-//!   and `leader` follows the partition from one leader's log to the next.
+//!   and `follow` follows the partition from the log of one `leader` to the next.
 //! - `exchange` answers the calls of partition leaders, whose wire format is in `codec`.
 //! - `admin` describes, resets and deletes groups. `imported` takes over start offsets from another cluster.
 //! - `record` is the format in the log, and `store` writes and replays it.
@@ -16,6 +16,7 @@ mod changes;
 mod codec;
 mod delivery;
 mod exchange;
+mod follow;
 mod imported;
 mod leader;
 mod members;

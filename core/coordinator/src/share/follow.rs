@@ -1,0 +1,68 @@
+//! Adapts the delivery state of a partition to the log of the leader that calls.
+
+use std::time::Duration;
+
+use millrace_types::{Instant, Offset};
+
+use super::delivery::Delivery;
+use super::leader::Leader;
+use crate::request::share::PartitionExchange;
+use crate::state::SharePosition;
+
+/// The most leader epochs that are stored for a partition.
+const MAX_EPOCHS: usize = 8;
+
+/// How long a leader with an older epoch is refused while the newer one is silent. A deposed leader resigns much
+/// sooner. So a caller that persists has a log that began again, and the group must not wait for the old one for ever.
+const FENCE: Duration = Duration::from_secs(30);
+
+impl Delivery {
+    /// Adapts the state to the log of the calling leader, which runs in `process`. Returns the position that the caller
+    /// is told if it may deliver nothing yet.
+    pub(super) fn follow(
+        &mut self,
+        request: &PartitionExchange,
+        process: Option<u64>,
+        now: Instant,
+    ) -> Result<(), SharePosition> {
+        let (epoch, known) = (request.leader_epoch, &mut self.leader);
+        if !known.has_replaced(epoch) {
+            known.fences_since = None;
+        } else if process.is_some() && now < known.fences_since.get_or_insert(now).after(FENCE) {
+            return Err(SharePosition::Fenced);
+        }
+        if process.is_none() {
+            // Such a caller cannot send its epochs.
+            if epoch > known.epoch {
+                self.replace_leader(Leader::of_epoch(epoch));
+            }
+        } else if (epoch, process) != (known.epoch, known.process) {
+            if request.epochs.is_empty() {
+                return Err(SharePosition::Unverified);
+            }
+            let end = known.common_end(epoch, &request.epochs).max(request.log_start).max(0);
+            if end < self.next {
+                let (partition, from) = (request.partition, self.next);
+                tracing::warn!(?partition, from, to = end, "a share group goes back, because the log has lost records");
+                self.edit(&[end..=Offset::MAX], |_, _| None);
+                self.next = end;
+            }
+            let epochs = request.epochs.iter().skip(request.epochs.len().saturating_sub(MAX_EPOCHS)).copied().collect();
+            self.replace_leader(Leader { epoch, process, epochs, ..Leader::default() });
+        }
+        if request.log_start > self.start() {
+            self.edit(&[0..=request.log_start - 1], |_, _| None);
+            self.pass(request.log_start);
+        }
+        Ok(())
+    }
+
+    /// Clients do not acknowledge records of a previous leader, and that leader may have died before it sent them. So
+    /// its locks end, and their deliveries do not count.
+    fn replace_leader(&mut self, leader: Leader) {
+        if leader.epoch != self.leader.epoch || self.leader.process.is_some() {
+            self.take_back(|_| true);
+        }
+        (self.leader, self.has_changed) = (leader, true);
+    }
+}
