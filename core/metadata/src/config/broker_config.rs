@@ -1,4 +1,4 @@
-//! The configuration with which a broker's process starts, from its file, environment and flags.
+//! Checks and reads the configuration with which a broker's process starts, from its file, environment and flags.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -7,23 +7,8 @@ use millrace_types::CollectSmall;
 
 use super::key::{ConfigError, list};
 use super::layers::Layers;
+use super::startup_values::BrokerConfig;
 use super::{listener_key, mechanism_prefix, startup_key};
-
-/// The startup configuration of a broker. All keys and values are valid.
-#[derive(Clone, Default, PartialEq, Eq)]
-pub struct BrokerConfig {
-    values: BTreeMap<String, String>,
-}
-
-// The values of sensitive keys, such as a private key, are left out (security S25).
-impl fmt::Debug for BrokerConfig {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let is_sensitive = |name| startup_key(name).is_none_or(|key| key.sensitive);
-        f.debug_map()
-            .entries(self.iter().map(|(name, value)| (name, if is_sensitive(name) { "[hidden]" } else { value })))
-            .finish()
-    }
-}
 
 /// All errors in a startup configuration.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -104,12 +89,6 @@ impl BrokerConfig {
         (shortest > longest).then(|| ConfigError::Conflict(text()))
     }
 
-    /// The value set for `name`, if there is one.
-    #[must_use]
-    pub fn get(&self, name: &str) -> Option<&str> {
-        self.values.get(name).map(String::as_str)
-    }
-
     /// Returns the startup value of the key `name`: the configured value, or else the default. Returns `None` if the
     /// key has neither.
     #[must_use]
@@ -154,11 +133,6 @@ impl BrokerConfig {
         let prefix = format!("{}.", mechanism.to_ascii_lowercase());
         let own = self.iter().filter_map(|(name, value)| Some((name.strip_prefix(&prefix)?, value)));
         Self { values: self.iter().chain(own).map(|(name, value)| (name.to_owned(), value.to_owned())).collect_small() }
-    }
-
-    /// Every key that is set, with its value.
-    pub fn iter(&self) -> impl Iterator<Item = (&str, &str)> {
-        self.values.iter().map(|(name, value)| (name.as_str(), value.as_str()))
     }
 
     fn layers(&self) -> Layers<'_> {

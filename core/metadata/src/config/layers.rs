@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use millrace_types::BrokerId;
 
-use super::broker_config::BrokerConfig;
 use super::key::{Key, Synonym};
+use super::startup_values::BrokerConfig;
 use super::{broker_key, topic_key};
 
 /// The dynamic configuration of brokers, which was set at run time. It is part of the replicated state.

@@ -20,12 +20,13 @@ mod registry_keys;
 mod replica_keys;
 mod security_keys;
 mod settings;
+mod startup_values;
 mod store_keys;
 mod tiering;
 mod topic_keys;
 
 pub use adoption_keys::ADOPTION_KEYS;
-pub use broker_config::{BrokerConfig, BrokerConfigErrors};
+pub use broker_config::BrokerConfigErrors;
 pub use broker_keys::BROKER_KEYS;
 pub use client_metrics::{CLIENT_METRICS_KEYS, client_metrics_key};
 pub use describe::{
@@ -45,6 +46,7 @@ pub use security_keys::{SECURITY_KEYS, listener_key, mechanism_prefix};
 pub use settings::{
     AckPolicy, Compression, Defaults, Origin, TimestampType, TopicSettings, UncleanRecovery, WitnessPlacement,
 };
+pub use startup_values::BrokerConfig;
 pub use store_keys::STORE_KEYS;
 pub(crate) use tiering::AS_TOTAL;
 pub use tiering::TIERING_KEYS;

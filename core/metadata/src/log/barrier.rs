@@ -9,7 +9,7 @@ use crate::identity::Proposer;
 
 use super::core::Log;
 use super::message::Message;
-use super::proposer::Stage;
+use super::round::Stage;
 
 impl Log {
     /// Starts a read barrier by asking the acceptors whether the next slot is still undecided.

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use millrace_mutation::mutation;
+use millrace_types::BrokerId;
 use millrace_types::field::{BigEndian, Reader};
-use millrace_types::{BrokerId, Instant};
 
 use crate::ballot::Value;
 use crate::identity::Proposer;
@@ -13,28 +13,11 @@ use crate::record::{Replay, snapshot_records};
 
 use super::core::Log;
 use super::message::Message;
-use super::proposer::Stage;
+use super::round::Stage;
 use super::tail::Tail;
 
 /// The largest snapshot that is accepted, in bytes.
 const MAX_SNAPSHOT_BYTES: u64 = 512 * 1024 * 1024;
-
-/// Tracks this broker's fetch of missing metadata, and the snapshot that it serves to other brokers.
-#[derive(Debug, Default)]
-pub(super) struct CatchUp {
-    /// The broker to which the pending fetch was sent, and the deadline of that fetch.
-    pub(super) asked: Option<(BrokerId, Instant)>,
-    /// The epoch of a snapshot that is being fetched, and the bytes received so far.
-    assembly: Option<(u64, Vec<u8>)>,
-    /// The epoch and the bytes of the snapshot that others fetch in parts.
-    served: Option<(u64, Arc<[u8]>)>,
-}
-
-impl CatchUp {
-    pub(super) const fn is_in_progress(&self) -> bool {
-        self.asked.is_some()
-    }
-}
 
 impl Log {
     /// Fetches the missing entries from the broker that is furthest ahead.

@@ -12,17 +12,16 @@ use crate::image::Image;
 use crate::record::Restored;
 use crate::topic_ids::TopicIds;
 
-use super::batch::{Batch, Origin, PendingAnswer, Request, storage_failed, timed_out};
-use super::catch_up::CatchUp;
+use super::chores::{CatchUp, Upkeep};
 use super::event::{Effect, Event, Halt};
-use super::journal::Journal;
 use super::members::Members;
 use super::message::Message;
-use super::proposer::{Round, Stage};
+use super::request::{Batch, Origin, PendingAnswer, Request, storage_failed, timed_out};
+use super::round::{Round, Stage};
 use super::sessions::Sessions;
 use super::settings::Settings;
 use super::tail::Tail;
-use super::upkeep::Upkeep;
+use super::writes::Journal;
 
 /// Arguments of [`Log::new`].
 #[derive(Debug, Clone)]

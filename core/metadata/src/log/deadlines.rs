@@ -3,7 +3,7 @@
 use millrace_types::Instant;
 
 use super::core::Log;
-use super::proposer::Stage;
+use super::round::Stage;
 
 impl Log {
     /// Returns when the host must deliver the next [`super::Event::Timer`]. Returns [`Instant::NEVER`] if the log has

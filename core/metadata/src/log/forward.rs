@@ -7,11 +7,11 @@ use crate::command::Command;
 use crate::identity::{Proposal, Proposer};
 use crate::outcome::CommandResult;
 
-use super::batch::{Origin, Request};
 use super::codec::forward_fits;
 use super::core::Log;
 use super::message::Message;
-use super::proposer::Stage;
+use super::request::{Origin, Request};
+use super::round::Stage;
 
 impl Log {
     /// Forwards the batch's commands to the competing proposer `to`. Returns `false` if that is not possible, for

@@ -11,9 +11,9 @@ use crate::membership::MembershipChange;
 use crate::outcome::CommandResult;
 
 use super::acceptor::founding_quorum;
-use super::batch::{Origin, Request};
 use super::core::Log;
 use super::event::Halt;
+use super::request::{Origin, Request};
 
 /// Staggers the brokers' attempts to found the cluster, so that the first one can usually finish undisturbed.
 const FOUNDER_DELAY: Duration = Duration::from_millis(50);

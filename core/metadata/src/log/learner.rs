@@ -14,7 +14,7 @@ use crate::record::encoded_entry_record;
 use super::core::Log;
 use super::event::Halt;
 use super::message::Message;
-use super::proposer::{Round, Stage};
+use super::round::{Round, Stage};
 
 impl Log {
     /// Applies `value`, the entry that was chosen for the next epoch. If the entry cannot be applied, halts the log and

@@ -4,8 +4,8 @@ use millrace_types::{BrokerId, ErrorCode};
 
 use crate::outcome::{CommandResult, ItemError};
 
-use super::batch::timed_out;
 use super::core::Log;
+use super::request::timed_out;
 
 impl Log {
     fn unreachable_acceptors(&self) -> Vec<BrokerId> {

@@ -27,6 +27,7 @@ mod acceptor;
 mod barrier;
 mod batch;
 mod catch_up;
+mod chores;
 mod codec;
 mod core;
 mod deadlines;
@@ -41,11 +42,14 @@ mod message;
 #[cfg(any(test, feature = "mutations"))]
 mod mutants;
 mod proposer;
+mod request;
 mod restored;
+mod round;
 mod sessions;
 mod settings;
 mod tail;
 mod upkeep;
+mod writes;
 
 pub use codec::{DecodeError, MAX_MESSAGE_BYTES};
 pub use core::{Log, LogOptions};

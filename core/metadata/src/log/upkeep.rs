@@ -19,37 +19,12 @@ use crate::membership::{Founder, MembershipCommand};
 use crate::plan::outdated_brokers;
 use crate::redundancy::{ShortTopic, short_topics};
 
-use super::batch::{Origin, Request};
 use super::core::Log;
+use super::request::{Origin, Request};
 
 /// The time between two attempts to raise one internal topic. An attempt has no effect if a broker of an earlier release
 /// plans it, or one that reaches fewer brokers.
 const RAISE_INTERVAL: Duration = Duration::from_secs(1);
-
-/// The state of the log's maintenance commands. Most commands are due once a condition has lasted for some time, so the
-/// fields record when each condition began.
-#[derive(Debug, Default)]
-pub(super) struct Upkeep {
-    /// Whether a command of this module waits for its result.
-    pub(super) is_submitted: bool,
-    /// No command is submitted before this time, because the last one failed.
-    pub(super) paused_until: Option<Instant>,
-    /// Whether this process saw empty logs on all founding brokers, which means that the cluster is new. A new cluster
-    /// never needs a downgrade, so its feature level is finalized without delay.
-    pub(super) has_founded: bool,
-    /// The time of the next command, if the conditions stay as they are.
-    pub(super) due: Option<Instant>,
-    /// The time since which all brokers have supported this release's feature level.
-    upgraded: Option<Instant>,
-    /// The desired set of acceptors if it differs from the current set, and the time since which it has been desired.
-    wanted: Option<(Vec<Acceptor>, Instant)>,
-    /// The unreachable acceptors, each with the time since which it has been unreachable.
-    unreachable: BTreeMap<BrokerId, Instant>,
-    /// The brokers that have an id but have not registered yet, each with the time when it was first seen.
-    admitted: BTreeMap<BrokerId, Instant>,
-    /// When each internal topic was last to be raised.
-    raised: BTreeMap<String, Instant>,
-}
 
 impl Log {
     /// Queues the next command that is due.

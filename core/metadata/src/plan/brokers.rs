@@ -3,13 +3,13 @@
 use millrace_mutation::mutation;
 use millrace_types::{BrokerId, DirectoryId, ErrorCode};
 
+use super::membership::{done, duty_of, removal};
 use super::{Planned, internal_topic, operations};
 use crate::broker::Broker;
 use crate::entry::Change;
 use crate::image::Image;
 use crate::membership::{
-    Admission, Applicant, Ended, FEATURE_LEVEL, MAX_BROKER_ID, MembershipChange, MembershipCommand, MembershipResult,
-    OperationKind,
+    Admission, Applicant, FEATURE_LEVEL, MAX_BROKER_ID, MembershipChange, MembershipCommand, MembershipResult,
 };
 use crate::outcome::CommandResult;
 
@@ -41,12 +41,6 @@ pub(super) fn plan(image: &Image, command: MembershipCommand) -> Planned {
             CommandResult::Membership(MembershipResult::Reserved(image.membership().producer_id_ranges)),
         ),
     }
-}
-
-/// A command that succeeds with these changes.
-pub(super) fn done(changes: impl IntoIterator<Item = MembershipChange>) -> Planned {
-    let changes = changes.into_iter().map(Change::Membership).collect();
-    Planned::new(changes, CommandResult::Membership(MembershipResult::Done))
 }
 
 pub(super) fn register(image: &Image, broker: Broker) -> Planned {
@@ -184,26 +178,4 @@ fn forget(image: &Image, id: BrokerId) -> Planned {
         return Planned::refused(ErrorCode::InvalidRequest, &text);
     }
     done(removal(image, id))
-}
-
-/// Returns the changes that remove a broker and end the operations that involve it. The caller must have checked with
-/// `duty_of` that the broker is on no partition and is not an acceptor.
-pub(super) fn removal(image: &Image, id: BrokerId) -> impl Iterator<Item = MembershipChange> {
-    let ended = image.membership().operations.values().filter_map(move |operation| match operation.kind {
-        OperationKind::Replace { new, .. } if new == id => Some((operation.number, Ended::Cancelled)),
-        kind => (kind.subject() == Some(id)).then_some((operation.number, Ended::Done)),
-    });
-    ended.map(|(number, how)| MembershipChange::EndOperation(number, how)).chain([MembershipChange::RemoveBroker(id)])
-}
-
-/// Describes why the broker cannot be removed yet: it is assigned to a partition, or is an acceptor. Returns `None` if
-/// it can be removed (I26).
-#[mutation(RemoveNamed => None)]
-pub(super) fn duty_of(image: &Image, id: BrokerId) -> Option<String> {
-    let partition = image.topics().find_map(|topic| {
-        let number = topic.partitions.iter().position(|assignment| assignment.involved().any(|host| host == id))?;
-        Some(format!("it holds partition {}-{number}", topic.name))
-    });
-    let is_acceptor = image.acceptors().iter().any(|acceptor| acceptor.broker == id);
-    partition.or_else(|| is_acceptor.then(|| "it is an acceptor of the metadata log".to_owned()))
 }

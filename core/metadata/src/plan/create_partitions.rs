@@ -45,7 +45,7 @@ fn add(image: &Image, request: &NewPartitions, total: &mut usize) -> Result<NewA
     if topic.is_mirror() {
         return Err(image.mirror_refusal(topic));
     }
-    super::internal_topic::check_not_of_registry(image, &topic.name)?;
+    super::internal_config::check_not_of_registry(image, &topic.name)?;
     if holds_state(&topic.name) {
         // A group's coordinator is chosen by the hash of the group's name modulo the number of partitions. Adding
         // partitions would move groups away from their stored offsets.

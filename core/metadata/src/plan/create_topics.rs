@@ -6,7 +6,7 @@ use std::sync::Arc;
 use millrace_types::{BrokerId, CollectSmall, ErrorCode, TopicId};
 
 use super::manual::{check_replicas, too_few_brokers};
-use super::{MAX_PARTITIONS_PER_COMMAND, Planned, duplicates, internal_topic, topic_config};
+use super::{MAX_PARTITIONS_PER_COMMAND, Planned, duplicates, internal_config, topic_config};
 use crate::command::{CreateTopics, NewTopic};
 use crate::entry::{Change, TopicRecord};
 use crate::image::Image;
@@ -102,7 +102,7 @@ impl<'a> Draft<'a> {
             return Err(ItemError::new(ErrorCode::TopicAlreadyExists, text));
         }
         if !self.is_copy {
-            internal_topic::check_not_of_registry(self.image, name)?;
+            internal_config::check_not_of_registry(self.image, name)?;
         }
         let here = || self.names.get(&Colliding(Arc::from(name))).map(|colliding| &colliding.0);
         let other = self.image.colliding(name).or_else(here);
@@ -162,12 +162,12 @@ fn configs(topic: &NewTopic, image: &Image) -> Result<BTreeMap<String, String>, 
         return Err(ItemError::new(ErrorCode::InvalidConfig, text));
     }
     let mut overrides =
-        if holds_state(&topic.name) { internal_topic::configs(&topic.name, None) } else { BTreeMap::new() };
+        if holds_state(&topic.name) { internal_config::configs(&topic.name, None) } else { BTreeMap::new() };
     for (key, value) in &topic.configs {
         overrides.insert(key.clone(), value.clone().unwrap_or_default());
     }
     let overrides = topic_config::check(&topic.name, overrides, image)?;
-    internal_topic::check_fixed(&topic.name, &overrides).map(|()| overrides)
+    internal_config::check_fixed(&topic.name, &overrides).map(|()| overrides)
 }
 
 /// Validates the client's manual replica assignment, and returns it in partition order, with witnesses where needed.

@@ -52,7 +52,7 @@ fn delete(image: &Image, topic: &TopicRef, deleted: &mut BTreeSet<TopicId>) -> O
         }
     };
     if !found.is_mirror() {
-        super::internal_topic::check_not_of_registry(image, &found.name)?;
+        super::internal_config::check_not_of_registry(image, &found.name)?;
     }
     if holds_state(&found.name) {
         let text = format!("Topic '{}' is internal to the cluster and cannot be deleted.", found.name);

@@ -1,21 +1,20 @@
 //! `EnsureInternalTopic`: creates a topic in which the cluster keeps its own state, or gives it the replicas that it
 //! lacks.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use millrace_types::{CollectSmall, ErrorCode};
 
+use super::internal_config::{configs, fixed_configs};
 use super::reassignments::witness;
 use super::{Planned, create_topics, manual, topic_config};
-use crate::config::Defaults;
 use crate::entry::{Change, TopicRecord};
 use crate::image::Image;
 use crate::membership::{Move, Operation, OperationKind};
 use crate::moves::{Absent, Load, Planner};
 use crate::name::{CONSUMER_OFFSETS, SCHEMAS, TRANSACTION_STATE, holds_state, is_internal};
 use crate::named::Named;
-use crate::outcome::{CommandResult, ItemError};
+use crate::outcome::CommandResult;
 use crate::placement::{Placement, Witnesses, place};
 use crate::reassignment::{PartitionTarget, TopicTargets};
 use crate::redundancy::short_topics;
@@ -69,40 +68,6 @@ pub(super) fn plan(image: &Image, ids: &mut TopicIds, name: &str) -> Planned {
     Planned::new(vec![Change::CreateTopic(record)], result)
 }
 
-/// Returns the settings that the internal topic `name` must keep.
-///
-/// A coordinator sends markers once its decision is committed. `__transaction_state` therefore flushes every record, or
-/// a power loss could erase a decision that some partitions have carried out (transactions T1).
-/// So does `_schemas`, or a power loss could free an id that records already carry.
-fn fixed_configs(name: &str) -> &'static [(&'static str, &'static str)] {
-    match name {
-        TRANSACTION_STATE | SCHEMAS => &[("cleanup.policy", "compact"), ("flush.messages", "1")],
-        _ if holds_state(name) => &[("cleanup.policy", "compact")],
-        _ => &[],
-    }
-}
-
-/// Refuses `overrides` of an internal topic that lack one of its fixed settings.
-pub(super) fn check_fixed(name: &str, overrides: &BTreeMap<String, String>) -> Result<(), ItemError> {
-    let fixed = if holds_state(name) { fixed_configs(name) } else { &[] };
-    match fixed.iter().find(|(key, value)| overrides.get(*key).map(String::as_str) != Some(value)) {
-        Some((key, value)) => Err(ItemError::new(
-            ErrorCode::InvalidConfig,
-            format!("The internal topic '{name}' must keep {key}={value}."),
-        )),
-        None => Ok(()),
-    }
-}
-
-/// Refuses a client's change of the topic that the schema registry owns.
-pub(super) fn check_not_of_registry(image: &Image, name: &str) -> Result<(), ItemError> {
-    if !image.defaults().is_of_registry(name) {
-        return Ok(());
-    }
-    let text = format!("Topic '{name}' belongs to the schema registry. Clients cannot change it while that is on.");
-    Err(ItemError::new(ErrorCode::InvalidTopicException, text))
-}
-
 /// Gives an existing internal topic its fixed settings. Release 0.1.0 let clients create `__transaction_state` as an
 /// ordinary topic. A mirror keeps the settings of its source.
 fn adopt(topic: &Topic) -> Option<Change> {
@@ -139,20 +104,4 @@ pub(super) fn shrink_offsets_segments(image: &Image) -> Option<Change> {
     let mut overrides = topic.overrides.clone();
     overrides.insert("segment.bytes".to_owned(), bytes.to_string());
     (has_former_default && takes_every_batch).then_some(Change::SetTopicConfig { id: topic.id, overrides })
-}
-
-/// Returns the overrides with which the internal topic `name` is created, as in Kafka. They include those that come from
-/// the broker's keys only if `defaults` is given.
-pub(super) fn configs(name: &str, defaults: Option<&Defaults>) -> BTreeMap<String, String> {
-    let mut configs: Vec<_> = fixed_configs(name).iter().map(|(key, value)| (*key, (*value).to_owned())).collect();
-    configs.push(("compression.type", "producer".to_owned()));
-    match defaults {
-        Some(defaults) if name == TRANSACTION_STATE => configs.extend([
-            ("min.insync.replicas", defaults.transaction_topic_min_in_sync.to_string()),
-            ("segment.bytes", defaults.transaction_topic_segment_bytes.to_string()),
-        ]),
-        Some(defaults) => configs.push(("segment.bytes", defaults.offsets_topic_segment_bytes.to_string())),
-        None => {}
-    }
-    configs.into_iter().map(|(key, value)| (key.to_owned(), value)).collect_small()
 }

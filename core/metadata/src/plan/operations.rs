@@ -9,7 +9,7 @@ use millrace_types::{BrokerId, ErrorCode, TopicId, TopicPartition};
 
 pub(super) use self::begin::begin;
 use super::Planned;
-use super::brokers::{done, duty_of, removal};
+use super::membership::{done, duty_of, removal};
 use super::reassignments::witness;
 use crate::entry::Change;
 use crate::image::Image;

@@ -64,10 +64,10 @@ fn topic(image: &Image, name: &str, operation: &ConfigOperation) -> Result<Optio
     };
     let wanted = changed(&topic.overrides, operation, topic_key)?;
     if !tiering::is_only_change(&topic.overrides, &wanted) {
-        super::internal_topic::check_not_of_registry(image, name)?;
+        super::internal_config::check_not_of_registry(image, name)?;
     }
     let overrides = topic_config::check(name, wanted, image)?;
-    super::internal_topic::check_fixed(name, &overrides)?;
+    super::internal_config::check_fixed(name, &overrides)?;
     adoption::check_own_keys(image, topic, &overrides)?;
     Ok((overrides != topic.overrides).then(|| Change::SetTopicConfig { id: topic.id, overrides }))
 }

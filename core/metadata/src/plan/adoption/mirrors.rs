@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use millrace_types::{ErrorCode, TopicId, generation_of};
 
-use super::carrier::{replication_factor, with_own_keys};
+use super::own_settings::{replication_factor, with_own_keys};
 use super::{Refused, conflict, invalid};
 use crate::adoption::{Adopted, AdoptionChange, MirrorTopic, Reading};
 use crate::apply::apply_change;

@@ -2,12 +2,13 @@
 
 mod carrier;
 mod mirrors;
+mod own_settings;
 mod progress;
 
 use millrace_types::ErrorCode;
 
-pub(super) use self::carrier::check_own_keys;
 pub use self::carrier::{Carried, Carrier, Omitted};
+pub(super) use self::own_settings::check_own_keys;
 use super::{Planned, security};
 use crate::adoption::{AdoptionChange, AdoptionCommand, Link, Reading};
 use crate::entry::Change;

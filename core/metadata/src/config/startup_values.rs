@@ -1,0 +1,35 @@
+//! The values that are set for a broker's start, without defaults. They are one layer of its configuration.
+
+use std::collections::BTreeMap;
+use std::fmt;
+
+use super::startup_key;
+
+/// The startup configuration of a broker. All keys and values are valid.
+#[derive(Clone, Default, PartialEq, Eq)]
+pub struct BrokerConfig {
+    pub(super) values: BTreeMap<String, String>,
+}
+
+// The values of sensitive keys, such as a private key, are left out (security S25).
+impl fmt::Debug for BrokerConfig {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let is_sensitive = |name| startup_key(name).is_none_or(|key| key.sensitive);
+        f.debug_map()
+            .entries(self.iter().map(|(name, value)| (name, if is_sensitive(name) { "[hidden]" } else { value })))
+            .finish()
+    }
+}
+
+impl BrokerConfig {
+    /// The value set for `name`, if there is one.
+    #[must_use]
+    pub fn get(&self, name: &str) -> Option<&str> {
+        self.values.get(name).map(String::as_str)
+    }
+
+    /// Every key that is set, with its value.
+    pub fn iter(&self) -> impl Iterator<Item = (&str, &str)> {
+        self.values.iter().map(|(name, value)| (name.as_str(), value.as_str()))
+    }
+}

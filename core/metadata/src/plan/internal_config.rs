@@ -1,0 +1,60 @@
+//! The settings of the internal topics, and the changes that clients may not make to them.
+
+use std::collections::BTreeMap;
+
+use millrace_types::{CollectSmall, ErrorCode};
+
+use crate::config::Defaults;
+use crate::image::Image;
+use crate::name::{SCHEMAS, TRANSACTION_STATE, holds_state};
+use crate::outcome::ItemError;
+
+/// Returns the settings that the internal topic `name` must keep.
+///
+/// A coordinator sends markers once its decision is committed. `__transaction_state` therefore flushes every record, or
+/// a power loss could erase a decision that some partitions have carried out (transactions T1).
+/// So does `_schemas`, or a power loss could free an id that records already carry.
+pub(super) fn fixed_configs(name: &str) -> &'static [(&'static str, &'static str)] {
+    match name {
+        TRANSACTION_STATE | SCHEMAS => &[("cleanup.policy", "compact"), ("flush.messages", "1")],
+        _ if holds_state(name) => &[("cleanup.policy", "compact")],
+        _ => &[],
+    }
+}
+
+/// Refuses `overrides` of an internal topic that lack one of its fixed settings.
+pub(super) fn check_fixed(name: &str, overrides: &BTreeMap<String, String>) -> Result<(), ItemError> {
+    let fixed = if holds_state(name) { fixed_configs(name) } else { &[] };
+    match fixed.iter().find(|(key, value)| overrides.get(*key).map(String::as_str) != Some(value)) {
+        Some((key, value)) => Err(ItemError::new(
+            ErrorCode::InvalidConfig,
+            format!("The internal topic '{name}' must keep {key}={value}."),
+        )),
+        None => Ok(()),
+    }
+}
+
+/// Refuses a client's change of the topic that the schema registry owns.
+pub(super) fn check_not_of_registry(image: &Image, name: &str) -> Result<(), ItemError> {
+    if !image.defaults().is_of_registry(name) {
+        return Ok(());
+    }
+    let text = format!("Topic '{name}' belongs to the schema registry. Clients cannot change it while that is on.");
+    Err(ItemError::new(ErrorCode::InvalidTopicException, text))
+}
+
+/// Returns the overrides with which the internal topic `name` is created, as in Kafka. They include those that come from
+/// the broker's keys only if `defaults` is given.
+pub(super) fn configs(name: &str, defaults: Option<&Defaults>) -> BTreeMap<String, String> {
+    let mut configs: Vec<_> = fixed_configs(name).iter().map(|(key, value)| (*key, (*value).to_owned())).collect();
+    configs.push(("compression.type", "producer".to_owned()));
+    match defaults {
+        Some(defaults) if name == TRANSACTION_STATE => configs.extend([
+            ("min.insync.replicas", defaults.transaction_topic_min_in_sync.to_string()),
+            ("segment.bytes", defaults.transaction_topic_segment_bytes.to_string()),
+        ]),
+        Some(defaults) => configs.push(("segment.bytes", defaults.offsets_topic_segment_bytes.to_string())),
+        None => {}
+    }
+    configs.into_iter().map(|(key, value)| (key.to_owned(), value)).collect_small()
+}
