@@ -4,7 +4,7 @@ use std::ops::Range;
 
 use millrace_types::Offset;
 
-use super::keys::Keys;
+use super::suspects::Keys;
 use crate::compare::first_difference;
 use crate::error::Result;
 use crate::job::context::{Partition, Progress, distance};

@@ -4,67 +4,18 @@
 //! alone. A second pass finds the last values of the keys that stay suspect, since one side may have purged a tombstone.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::hash::{DefaultHasher, Hasher};
-use std::ops::{Range, RangeInclusive};
+use std::ops::Range;
 
-use millrace_protocol::RawRecord;
 use millrace_types::Offset;
 
 use super::batches::Pair;
+use super::suspects::{Keys, hash};
 use crate::error::Result;
 use crate::job::context::{Progress, distance};
-use crate::job::reader::{Batch, OPEN_END, Reader};
+use crate::job::reader::{OPEN_END, Reader};
 use crate::source::End;
 
-/// The most suspects in memory, about 30 MB. Others wait for a further pass.
-pub(in crate::job) const KEYS_MAX: usize = if cfg!(test) { 8 } else { 500_000 };
-
-pub(super) struct Keys {
-    /// The hashes that this pass covers.
-    share: RangeInclusive<u64>,
-    /// The second pass enters the offset of each cluster's last value. A tombstone is no value.
-    suspects: BTreeMap<u64, [Option<Offset>; 2]>,
-    is_second: bool,
-}
-
 impl Keys {
-    pub(super) fn is_first_pass(&self) -> bool {
-        *self.share.start() == 0 && !self.is_second
-    }
-
-    /// Takes the batches that the clusters have at the same offsets.
-    pub(super) fn add(&mut self, readers: &[Reader<'_>; 2], batches: &[Option<Batch>; 2]) -> Result<()> {
-        let identity = |side: usize| batches[side].as_ref().map(|batch| (batch.header.crc, batch.is_visible));
-        if self.suspects.is_empty() && identity(0) == identity(1) {
-            return Ok(());
-        }
-        let mut records = Vec::new();
-        for (side, batch) in batches.iter().enumerate().filter_map(|(side, batch)| Some((side, batch.as_ref()?))) {
-            readers[side].records(batch, |offset, record| {
-                records.extend(hash(record).map(|key| (offset, key, side, record.value.is_some())));
-            })?;
-        }
-        records.sort_by_key(|(offset, ..)| *offset);
-        for copies in records.chunk_by(|one, other| one.0 == other.0) {
-            let (offset, key, _, has_value) = copies[0];
-            if self.is_second {
-                if let Some(last) = self.suspects.get_mut(&key) {
-                    copies.iter().for_each(|(_, _, side, _)| last[*side] = has_value.then_some(offset));
-                }
-            } else if copies.len() > 1 {
-                self.suspects.remove(&key);
-            } else if self.share.contains(&key) {
-                self.suspects.insert(key, [None; 2]);
-                if self.suspects.len() > KEYS_MAX
-                    && let Some((left_out, _)) = self.suspects.pop_last()
-                {
-                    self.share = *self.share.start()..=left_out - 1;
-                }
-            }
-        }
-        Ok(())
-    }
-
     /// Drops the keys that were written again from `end` on, which lets compaction take all their earlier records.
     /// Returns whether the source still has all records from there.
     async fn drop_rewritten(&mut self, pair: Pair<'_>, end: Offset) -> Result<bool> {
@@ -142,10 +93,4 @@ pub(super) async fn last_values(pair: Pair<'_>, range: Range<Offset>) -> Result<
         next = keys.share.end().checked_add(1);
     }
     Ok(None)
-}
-
-fn hash(record: &RawRecord<'_>) -> Option<u64> {
-    let mut hasher = DefaultHasher::new();
-    hasher.write(record.key?);
-    Some(hasher.finish())
 }

@@ -3,7 +3,8 @@
 mod batches;
 mod keys;
 mod run;
+mod suspects;
 
-#[cfg(test)]
-pub(super) use self::keys::KEYS_MAX;
 pub use self::run::verify;
+#[cfg(test)]
+pub(super) use self::suspects::KEYS_MAX;
