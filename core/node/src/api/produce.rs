@@ -4,6 +4,7 @@
 //! decompressed or compressed. The partition's replica then assigns offsets, appends the batch, and answers once the
 //! request's `acks` setting is satisfied. A batch that begins a transaction first waits for its coordinator.
 
+mod append;
 mod legacy;
 mod respond;
 mod verify;
@@ -19,9 +20,10 @@ use millrace_replica::{Acks, MAX_BATCH};
 use millrace_types::acl::Operation;
 use millrace_types::{ErrorCode, Instant, Offset, TopicPartition};
 
+use self::append::Append;
 use self::respond::Verdict;
 use self::verify::Verifier;
-use self::waiting::{Append, Producing};
+use self::waiting::Producing;
 use super::access::Resource;
 use super::{Api, Context, Step, adopted, lookup};
 use crate::deadline;

@@ -14,6 +14,7 @@
 //!                                                               Stopped <--append answered-- Stopping <----+
 //! ```
 
+mod batch;
 mod checkpoint;
 mod core;
 mod early;

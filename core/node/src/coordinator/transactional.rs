@@ -8,7 +8,7 @@ use millrace_replica::{Acks, PartitionAnswer, PartitionOp};
 use millrace_storage::AppendError;
 use millrace_types::{ErrorCode, Instant, NO_SEQUENCE, Now};
 
-use super::serve::{AppendFault, finish};
+use super::batch::{AppendFault, finish};
 use crate::call::Answer;
 
 /// The maximum number of transactional writes that a coordinator has in flight.

@@ -10,8 +10,8 @@ use millrace_cluster::calls::{RoutedAnswer, RoutedCall};
 use millrace_protocol::ValidBatches;
 use millrace_types::{ErrorCode, Producer, TopicPartition, TransactionFlow, VerificationToken};
 
+use super::append::{Append, Place};
 use super::respond::Verdict;
-use super::waiting::{Append, Place};
 use crate::api::Context;
 use crate::call::Call;
 use crate::connection_state::BatchId;

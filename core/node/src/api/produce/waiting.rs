@@ -5,10 +5,11 @@ use std::collections::VecDeque;
 use kafka_protocol::messages::produce_response::{PartitionProduceResponse, TopicProduceResponse};
 use kafka_protocol::messages::{ProduceResponse, TopicName};
 use millrace_protocol::{BatchError, CheckJob, ValidBatches};
-use millrace_replica::{Acks, PartitionOp};
-use millrace_types::{Instant, Offset, TopicPartition};
+use millrace_replica::PartitionOp;
+use millrace_types::{Instant, TopicPartition};
 use uuid::Uuid;
 
+use super::append::{Append, Place};
 use super::respond::{self, Verdict};
 use super::verify::{Admission, Batch, Verifier};
 use crate::api::elections::Wait;
@@ -21,19 +22,6 @@ use crate::wire::{self, WireError};
 /// The reason given for closing the connection when a produce with acks 0 fails. The client gets no response, so it
 /// cannot learn of the failure in any other way. Kafka does the same.
 const CLOSING: &str = "a produce request with acks 0 failed";
-
-/// The partition, acks and deadline for an append.
-#[derive(Clone, Copy)]
-pub(super) struct Append {
-    pub(super) partition: TopicPartition,
-    pub(super) acks: Acks,
-    pub(super) deadline: Instant,
-    /// The offset that the batch must get, if it is one of the schema registry.
-    pub(super) at: Option<Offset>,
-}
-
-/// The topic index and partition index of an entry in the response.
-pub(super) type Place = (usize, usize);
 
 /// A call to a replica, and the response entry that its answer fills in.
 struct Slot {

@@ -1,9 +1,8 @@
 //! Reads a partition for a share group, and lists the batches that the group's coordinator may hand out.
 
 use std::collections::BTreeMap;
-use std::ops::{Range, RangeInclusive};
+use std::ops::RangeInclusive;
 
-use bytes::Bytes;
 use millrace_coordinator::{Offer, PartitionExchange, SharePosition};
 use millrace_metadata::Image;
 use millrace_metadata::config::by_duration;
@@ -11,10 +10,10 @@ use millrace_protocol::{BatchHeader, RawRecord};
 use millrace_replica::PartitionView;
 use millrace_storage::{AbortedTransaction, ByTime, ReadError, Slice, WarmJob};
 use millrace_tier::Search;
-use millrace_types::{ErrorCode, LeaderEpoch, Now, Offset, Timestamp};
+use millrace_types::{ErrorCode, Instant, LeaderEpoch, Now, Offset, Timestamp};
 
 use super::part::Part;
-use super::waiting::Wanted;
+use super::records::batches;
 use crate::remote::{BothTiers, Unread};
 
 /// The most bytes that are read from one partition, unless a single batch is larger.
@@ -30,6 +29,18 @@ const MAX_COLD: usize = 8;
 const SURPLUS: i64 = 4;
 /// The most leader epochs that the coordinator is told of one log.
 const MAX_EPOCHS: usize = 256;
+
+/// The limits of a fetch.
+#[derive(Debug, Clone, Copy)]
+pub(in crate::api) struct Wanted {
+    /// This is 0 if the client is over its quota. The request then only acknowledges records.
+    pub(in crate::api) max_records: i32,
+    /// Whether `max_records` also cuts a batch (KIP-1206).
+    pub(in crate::api) is_exact: bool,
+    pub(in crate::api) min_bytes: usize,
+    pub(in crate::api) max_bytes: usize,
+    pub(in crate::api) deadline: Instant,
+}
 
 /// The group's settings that concern the leader of a partition.
 #[derive(Debug, Clone, Copy)]
@@ -259,22 +270,4 @@ fn epochs(view: &PartitionView, own: LeaderEpoch) -> Vec<(LeaderEpoch, Offset)> 
         all.push((own, view.log.log_end()));
     }
     all.split_off(all.len().saturating_sub(MAX_EPOCHS))
-}
-
-/// Iterates over the headers of the batches in `bytes`, each with the batch's place in `bytes`.
-fn batches(bytes: &[u8]) -> impl Iterator<Item = (BatchHeader, Range<usize>)> {
-    let mut position = 0;
-    std::iter::from_fn(move || {
-        let header = BatchHeader::parse(bytes.get(position..)?).ok()?;
-        let place = position..position + header.size();
-        position = place.end;
-        (position <= bytes.len()).then_some((header, place))
-    })
-}
-
-/// Returns the batches of `bytes` from the one with offset `first` to the one with offset `last`, without a copy.
-pub(super) fn cut(bytes: &Bytes, first: Offset, last: Offset) -> Bytes {
-    let reached = batches(bytes).take_while(|(header, _)| header.base_offset <= last);
-    let places = reached.filter(|(header, _)| header.last_offset() >= first).map(|(_, place)| place);
-    places.reduce(|all, next| all.start..next.end).map_or_else(Bytes::new, |place| bytes.slice(place))
 }

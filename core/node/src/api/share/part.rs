@@ -12,7 +12,7 @@ use millrace_tier::Search;
 use millrace_types::acl::Operation;
 use millrace_types::{ErrorCode, Offset, TopicPartition};
 
-use super::offer;
+use super::records;
 use crate::api::leaders::Leaders;
 use crate::api::{Context, lookup};
 
@@ -145,7 +145,7 @@ impl Part {
         self.fail_pending(answer.acknowledged);
         let span = answer.acquired.first().zip(answer.acquired.last());
         self.records =
-            span.map_or_else(Bytes::new, |(first, last)| offer::cut(&self.records, *first.0.start(), *last.0.end()));
+            span.map_or_else(Bytes::new, |(first, last)| records::cut(&self.records, *first.0.start(), *last.0.end()));
         (self.acquired, self.position) = (answer.acquired, Some(answer.position));
         if answer.position == SharePosition::Fenced && self.fetches {
             self.error = ErrorCode::NotLeaderOrFollower;

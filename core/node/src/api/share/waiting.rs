@@ -15,7 +15,7 @@ use millrace_cluster::calls::RoutedAnswer;
 use millrace_coordinator::{PartitionExchange, Refusal, ShareAnswer, ShareCall, ShareOrigin, SharePosition};
 use millrace_types::{ErrorCode, Instant, TopicPartition};
 
-use super::offer::{Offers, Reading};
+use super::offer::{Offers, Reading, Wanted};
 use super::part::Part;
 use super::session::{self, Opened, Request, to_coordinator};
 use crate::api::{Context, Resume, Step, Waiting};
@@ -36,18 +36,6 @@ const WITHHELD_WAIT: Duration = Duration::from_millis(20);
 const MAX_LATE_CALLS: u32 = 3;
 /// How often records are loaded into the page cache for one call. The pages can be evicted before they are read.
 const MAX_WARM_ROUNDS: u32 = 3;
-
-/// The limits of a fetch.
-#[derive(Debug, Clone, Copy)]
-pub(in crate::api) struct Wanted {
-    /// This is 0 if the client is over its quota. The request then only acknowledges records.
-    pub(in crate::api) max_records: i32,
-    /// Whether `max_records` also cuts a batch (KIP-1206).
-    pub(in crate::api) is_exact: bool,
-    pub(in crate::api) min_bytes: usize,
-    pub(in crate::api) max_bytes: usize,
-    pub(in crate::api) deadline: Instant,
-}
 
 /// The result of a request: its group id and the partitions of its response in order, or an error of the whole.
 pub(in crate::api) type Outcome<'a> = Result<(&'a str, &'a [Part]), Refusal>;
