@@ -14,7 +14,7 @@ use millrace_types::SecurityProtocol;
 
 use super::boot::LISTENER;
 use super::port::Port;
-use super::process::Process;
+use super::process::{Client, Process};
 use super::tap::{Step, Tap};
 use super::{Notice, Sent};
 use crate::observed::Guarded;
@@ -25,15 +25,6 @@ const HOSTS: [&str; 3] = ["10.0.0.1", "10.0.0.2", "::ffff:10.0.0.1"];
 
 /// The most thread time that a request counts against `request_percentage`, in microseconds.
 const WORK: u64 = 2_000;
-
-/// A client connection, and the received frames that its core has not accepted yet.
-#[derive(Debug)]
-pub(super) struct Client {
-    hosted: HostedConnection,
-    frames: VecDeque<Bytes>,
-    /// `None` on a listener without SASL.
-    tap: Option<Box<Tap>>,
-}
 
 impl Process {
     /// Accepts a client connection on `link`. Returns `false` if the broker is not listening.

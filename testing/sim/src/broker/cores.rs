@@ -12,9 +12,10 @@ use millrace_node::coordinator::CoordinatorEvent;
 use millrace_node::host::{Address, GossipInput, Message, MetadataInput, Threads, Undeliverable, send_call};
 use millrace_node::metadata_core::MetadataEvent;
 use millrace_protocol::BatchHeader;
-use millrace_replica::{Caller, ConnectionId, PartitionOp, ReplicaEvent, ReplyTo};
+use millrace_replica::{Caller, PartitionOp, ReplicaEvent, ReplyTo};
 use millrace_types::{Instant, TopicPartition};
 
+use super::host::OWN;
 use super::port::{Event, Port};
 use super::process::Process;
 use super::{Notice, Sent};
@@ -27,9 +28,6 @@ use crate::observed::Violation;
 /// start and stop the other cores. Storage results are sent under the metadata core's address too, so that they cannot
 /// overtake a start or stop message.
 const STORAGE: Address = Address::Metadata;
-
-/// The caller of the broker's own calls. No client connection has this id.
-pub(super) const OWN: ConnectionId = ConnectionId(u64::MAX);
 
 impl Process {
     /// Calls a core in the broker's own name.

@@ -20,7 +20,6 @@ use millrace_replica::{Caller, ConnectionId, Part, PartitionAnswer, PartitionOp,
 use millrace_storage::{FlushWork, Log, LogConfig, LogError, OpenSegments, Recovery, StorageJob, TierSizes, Upkeep};
 use millrace_types::{BrokerId, Incarnation, Instant, TopicPartition};
 
-use super::cores::OWN;
 use super::disk_work::{Job, StorageThreads};
 use super::echo::Echoes;
 use super::port::{Event, Port};
@@ -31,6 +30,9 @@ use crate::invariant::served::Served;
 use crate::observed::Violation;
 use crate::options::SecurityOptions;
 use crate::queue::Micros;
+
+/// The caller of the broker's own calls. No client connection has this id.
+pub(super) const OWN: ConnectionId = ConnectionId(u64::MAX);
 
 /// The state of a process outside of its cores.
 pub(super) struct Services {

@@ -1,15 +1,18 @@
 //! One process of a broker: its cores, the state that the invariant checkers read, and its orderly stop.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
 use std::sync::Arc;
 
+use bytes::Bytes;
 use millrace_cluster::join::Member;
 use millrace_cluster::sessions::SessionsEvent;
 use millrace_cluster::{Contact, Directory};
 use millrace_metadata::{Image, PeerAddress};
 use millrace_node::coordinator::CoordinatorId;
-use millrace_node::host::{Address, HostedCoordinator, HostedMetadata, HostedPartition, HostedSessions, Stage};
+use millrace_node::host::{
+    Address, HostedConnection, HostedCoordinator, HostedMetadata, HostedPartition, HostedSessions, Stage,
+};
 use millrace_node::metadata_core::{MetadataEvent, Orphans};
 use millrace_raft::{Raft, ReplicaKey};
 use millrace_replica::{ConnectionId, Part, PartitionView};
@@ -17,11 +20,20 @@ use millrace_storage::{DataDir, ProducerSummary, StorageJob, remove_partition_di
 use millrace_types::{BrokerId, DirectoryId, TopicPartition};
 use uuid::Uuid;
 
-use super::connections::Client;
 use super::disk_work::Job;
 use super::host::Services;
 use super::port::{Event, Port};
+use super::tap::Tap;
 use super::{Notice, Sent};
+
+/// A client connection, and the received frames that its core has not accepted yet.
+#[derive(Debug)]
+pub(super) struct Client {
+    pub(super) hosted: HostedConnection,
+    pub(super) frames: VecDeque<Bytes>,
+    /// `None` on a listener without SASL.
+    pub(super) tap: Option<Box<Tap>>,
+}
 
 /// One process of a broker, from its start to its stop or crash.
 pub struct Process {
