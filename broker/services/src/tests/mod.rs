@@ -8,6 +8,7 @@ use std::time::Duration;
 use millrace_cluster::Directory;
 use millrace_cluster::leaders::Hint;
 use millrace_metadata::config::BrokerConfig;
+use millrace_metadata::membership::{FEATURE_LEVEL, MembershipCommand};
 use millrace_metadata::{
     Acceptor, Broker, BrokerRole, Change, Command, CreateTopics, Endpoint, Entry, Image, Local, NewTopic, SCHEMAS,
     TopicIds, apply, plan,
@@ -22,7 +23,7 @@ use crate::caller::{Caller, Options};
 use crate::host::Host;
 use crate::{background, history, records, registry, verdict};
 
-/// Starts in a cluster of two, with the topics `t` and `_schemas`. Broker 2 is down, and no partition has a leader.
+/// Starts with the topics `t` and `_schemas`. Brokers 2 and 3 are down, and no partition has a leader.
 fn start(host: &Arc<Fake>) -> Caller {
     let config = BrokerConfig::new([("node.id", "1"), ("schema.registry.enable", "true")]).unwrap();
     let settings = Arc::new(Settings::new(&config, 1, "/data".to_owned()));
@@ -38,12 +39,20 @@ fn start(host: &Arc<Fake>) -> Caller {
             incarnation: 1,
             role: BrokerRole::Data,
             peer: None,
-            feature_level: 0,
+            feature_level: FEATURE_LEVEL,
         })
     };
-    let topics = vec![NewTopic { partitions: 1, replication_factor: 2, ..NewTopic::with_defaults("t") }];
+    let topics = vec![NewTopic { partitions: 1, replication_factor: 3, ..NewTopic::with_defaults("t") }];
     let create = Command::CreateTopics(CreateTopics { topics, validate_only: false });
-    for command in [register(1), register(2), create, Command::EnsureInternalTopic { name: SCHEMAS.to_owned() }] {
+    let finalize = Command::Membership(MembershipCommand::Finalize);
+    for command in [
+        register(1),
+        register(2),
+        register(3),
+        finalize,
+        create,
+        Command::EnsureInternalTopic { name: SCHEMAS.to_owned() },
+    ] {
         let planned = plan(&image, &mut ids, command);
         apply(&mut image, &planned.entry.unwrap_or_else(|| panic!("{:?}", planned.result))).unwrap();
     }
@@ -58,7 +67,7 @@ fn the_verdict_waits_two_seconds_for_a_silent_broker_and_is_then_reused() {
     for seconds in [2, 0] {
         let (verdict, time) = host.run(verdict::judge(&broker));
         let causes: Vec<_> = verdict.unwrap().causes.into_iter().map(|cause| (cause.kind, cause.broker)).collect();
-        assert_eq!(json!(causes), json!([["no-leader", null], ["broker-down", 2]]));
+        assert_eq!(json!(causes), json!([["no-leader", null], ["broker-down", 2], ["broker-down", 3]]));
         assert_eq!(time.as_secs(), seconds);
     }
 }
