@@ -5,7 +5,7 @@
 //! [`caller::Caller`], whose ACLs apply.
 //!
 //! Public functions return boxed futures. The body of an `async fn` would be compiled in the crate that polls it, and
-//! the crates above this one are not optimized for speed.
+//! the crates above this one are optimized only for size for speed.
 
 #![forbid(unsafe_code)]
 

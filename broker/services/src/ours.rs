@@ -72,6 +72,7 @@ impl Brokers for Ours<'_> {
                     StatusCode::GATEWAY_TIMEOUT => ErrorCode::RequestTimedOut,
                     StatusCode::FORBIDDEN => ErrorCode::PolicyViolation,
                     StatusCode::CONFLICT => ErrorCode::UnsupportedVersion,
+                    _ if api == "Produce" => ErrorCode::BrokerNotAvailable,
                     _ => ErrorCode::UnknownServerError,
                 };
                 ClientError::Broker { api, code, message: Some(error.message().into()) }

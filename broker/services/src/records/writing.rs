@@ -170,9 +170,8 @@ impl<'a> Writer<'a> {
         let reason = &answer.as_ref().err().map(Failure::reason).unwrap_or_default();
         let code = match answer.as_ref().map_err(|failure| (failure.is_unknown(), failure.code())) {
             Ok(_) => ErrorCode::None,
-            // These two stand for a request that has not got through to the leader.
+            // This stands for a request that has not got through to the leader.
             Err((true, ErrorCode::PolicyViolation)) => ErrorCode::ClusterAuthorizationFailed,
-            Err((true, ErrorCode::UnknownServerError)) => ErrorCode::BrokerNotAvailable,
             Err((_, code)) => code,
         };
         let blamed = blamed.iter().filter_map(|index| usize::try_from(*index).ok());
