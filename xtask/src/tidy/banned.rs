@@ -5,16 +5,7 @@ use super::source::Source;
 
 /// Folders that hold deterministic state machines (cores). They may use no clock, random source, thread, file or
 /// socket.
-const CORES: &[&str] = &[
-    "protocol/",
-    "core/raft/",
-    "core/metadata/",
-    "core/coordinator/",
-    "core/replica/",
-    "core/cluster/",
-    "core/node/",
-    "client/src/core/",
-];
+const CORES: &[&str] = &["protocol/", "core/", "client/src/core/", "broker/services/"];
 /// Paths whose code may read the clock: the code that drives the state machines, and the storage threads, which measure
 /// disk latency.
 ///
@@ -26,22 +17,34 @@ const CLOCKS: &[&str] = &[
     "client/src/",
     "testing/kit/",
     "bench/",
+    "testing/driver/",
+    "testing/histories/",
     "testing/sim/src/main.rs",
     "xtask/",
 ];
 /// Paths whose code may print to the terminal.
 const TERMINALS: &[&str] = &[
+    "protocol/types/src/mutation.rs",
     "broker/src/main.rs",
     "broker/src/process.rs",
     "broker/cli/src/",
     "testing/kit/src/broker.rs",
     "bench/",
+    "testing/driver/",
+    "testing/histories/",
     "testing/sim/src/main.rs",
     "xtask/",
 ];
 /// Folders whose code may call `thread::sleep`. That code waits for other processes, and polling is the only way to do
 /// so.
-const POLLS: &[&str] = &["broker/cli/src/remote/store.rs", "testing/kit/src/waiting.rs", "bench/", "xtask/"];
+const POLLS: &[&str] = &[
+    "broker/cli/src/remote/store.rs",
+    "testing/kit/src/waiting.rs",
+    "bench/",
+    "testing/driver/",
+    "testing/histories/",
+    "xtask/",
+];
 
 /// The files in which a ban applies.
 enum Place {
@@ -94,6 +97,9 @@ const BANS: &[Ban] = &[
     ban("std::fs", Place::Below(CORES), false, "an effect that the host carries out"),
     ban("std::env", Place::Below(CORES), false, "a setting from the host"),
     ban("TcpStream", Place::Below(CORES), false, "an effect that the host carries out"),
+    ban("tokio::time", Place::Below(CORES), false, "the clock of the host"),
+    ban("tokio::spawn", Place::Below(CORES), false, "a task of the host"),
+    ban("tokio::task", Place::Below(CORES), false, "a task of the host"),
     ban("println!", Place::Except(TERMINALS), false, "`tracing`"),
     ban("print!", Place::Except(TERMINALS), false, "`tracing`"),
     ban("eprintln!", Place::Except(TERMINALS), false, "`tracing`"),

@@ -20,6 +20,7 @@ const CORES: &[&str] = &[
     "core/replica",
     "core/cluster",
     "core/node",
+    "core/ask",
     "core/mirror",
 ];
 /// Calls that every core's configuration must ban.

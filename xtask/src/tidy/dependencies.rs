@@ -16,7 +16,7 @@ struct Rule {
 }
 
 const RULES: &[Rule] = &[
-    Rule { folder: "types", uses: &[], others: Some(&["serde", "uuid", "zeroize"]) },
+    Rule { folder: "types", uses: &[], others: Some(&["bytes", "serde", "uuid", "zeroize"]) },
     Rule {
         folder: "protocol",
         uses: &["types"],
@@ -150,24 +150,29 @@ const RULES: &[Rule] = &[
             "types",
             "protocol",
             "mutation",
-            "raft",
             "metadata",
             "coordinator",
             "storage",
             "replica",
             "cluster",
             "client",
+            "ask",
+            "fake",
         ],
-        others: Some(&[
-            "bytes",
-            "futures-util",
-            "kafka-protocol",
-            "regex-lite",
-            "serde",
-            "thiserror",
-            "tracing",
-            "uuid",
-        ]),
+        others: Some(&["bytes", "futures-util", "kafka-protocol", "serde", "thiserror", "tracing", "uuid"]),
+    },
+    Rule {
+        folder: "ask",
+        uses: &["types", "protocol", "cluster", "client"],
+        others: Some(&["bytes", "futures-util", "kafka-protocol", "uuid"]),
+    },
+    Rule {
+        folder: "services",
+        uses: &[
+            "types", "protocol", "metadata", "storage", "tier", "replica", "cluster", "node", "client", "ask",
+            "mirror", "schemas",
+        ],
+        others: None,
     },
     Rule { folder: "stores", uses: &["metadata", "storage", "tier", "client"], others: None },
     Rule { folder: "schemas", uses: &["types", "mutation"], others: None },
@@ -175,7 +180,7 @@ const RULES: &[Rule] = &[
         folder: "http",
         uses: &[
             "types", "protocol", "metadata", "storage", "tier", "replica", "cluster", "node", "client", "schemas",
-            "mirror", "server",
+            "mirror", "server", "ask", "services",
         ],
         others: None,
     },
@@ -183,7 +188,7 @@ const RULES: &[Rule] = &[
         folder: "cli",
         uses: &[
             "types", "protocol", "metadata", "storage", "tier", "replica", "node", "client", "schemas", "stores",
-            "server", "http",
+            "server", "services",
         ],
         others: None,
     },
@@ -211,12 +216,17 @@ const RULES: &[Rule] = &[
             "mirror",
             "stores",
             "kit",
+            "ask",
         ],
         others: None,
     },
-    Rule { folder: "client", uses: &["types", "protocol"], others: None },
+    Rule { folder: "client", uses: &["types", "protocol", "fake"], others: None },
+    Rule { folder: "support", uses: &["types"], others: Some(&[]) },
+    Rule { folder: "fake", uses: &["types", "protocol"], others: None },
+    Rule { folder: "driver", uses: &["types", "client", "kit"], others: None },
+    Rule { folder: "histories", uses: &["types", "client", "kit", "driver"], others: None },
     Rule { folder: "kit", uses: &["protocol"], others: None },
-    Rule { folder: "bench", uses: &["types", "client", "kit"], others: None },
+    Rule { folder: "bench", uses: &["types", "client", "kit", "driver", "histories", "fake"], others: None },
     Rule {
         folder: "sim",
         uses: &[
@@ -232,6 +242,8 @@ const RULES: &[Rule] = &[
             "node",
             "client",
             "mirror",
+            "ask",
+            "fake",
         ],
         others: None,
     },
@@ -289,6 +301,7 @@ fn dependencies(manifest: &toml::Table) -> Vec<String> {
 
 fn allowed(rule: &Rule, name: &str) -> bool {
     match name.strip_prefix("millrace-") {
+        Some("support") => true,
         // A crate may list itself as a dev-dependency, to switch on a feature for its tests.
         Some(folder) => rule.folder == folder || rule.uses.contains(&folder),
         None => rule.others.is_none_or(|others| others.contains(&name)),
