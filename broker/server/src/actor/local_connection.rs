@@ -32,7 +32,7 @@ pub(super) fn serve(local: &Rc<Local>, request: LocalRequest) {
 }
 
 /// Passes the response on, or wakes the actor when the caller gives up. A batch that waits for a lock would otherwise
-/// get it for nobody.
+/// get it for nobody, and a long poll would outlive its place among the requests in progress.
 async fn forward(
     response: oneshot::Receiver<Frame>,
     mut reply: oneshot::Sender<Frame>,

@@ -3,7 +3,8 @@
 use std::sync::Arc;
 
 use millrace_mutation::mutation;
-use millrace_types::{BrokerId, Instant};
+use millrace_types::BrokerId;
+use millrace_types::field::{BigEndian, Reader};
 
 use crate::ballot::Value;
 use crate::identity::Proposer;
@@ -12,28 +13,11 @@ use crate::record::{Replay, snapshot_records};
 
 use super::core::Log;
 use super::message::Message;
-use super::proposer::Stage;
+use super::round::Stage;
 use super::tail::Tail;
 
 /// The largest snapshot that is accepted, in bytes.
 const MAX_SNAPSHOT_BYTES: u64 = 512 * 1024 * 1024;
-
-/// Tracks this broker's fetch of missing metadata, and the snapshot that it serves to other brokers.
-#[derive(Debug, Default)]
-pub(super) struct CatchUp {
-    /// The broker to which the pending fetch was sent, and the deadline of that fetch.
-    pub(super) asked: Option<(BrokerId, Instant)>,
-    /// The epoch of a snapshot that is being fetched, and the bytes received so far.
-    assembly: Option<(u64, Vec<u8>)>,
-    /// The epoch and the bytes of the snapshot that others fetch in parts.
-    served: Option<(u64, Arc<[u8]>)>,
-}
-
-impl CatchUp {
-    pub(super) const fn is_in_progress(&self) -> bool {
-        self.asked.is_some()
-    }
-}
 
 impl Log {
     /// Fetches the missing entries from the broker that is furthest ahead.
@@ -169,16 +153,14 @@ impl Log {
     fn read_snapshot(&self, epoch: u64, bytes: &[u8]) -> Option<(Image, Vec<Vec<u8>>)> {
         let mut replay = Replay::new(self.head.local().clone());
         let mut records = Vec::new();
-        let mut rest = bytes;
-        while let Some((length, following)) = rest.split_first_chunk::<4>() {
-            let length = usize::try_from(u32::from_be_bytes(*length)).ok()?;
-            let (record, following) = following.split_at_checked(length)?;
+        let mut from = Reader::<BigEndian>::new(bytes);
+        while !from.rest().is_empty() {
+            let record = from.bytes("record").ok()?;
             replay.feed(record).ok()?;
             records.push(record.to_vec());
-            rest = following;
         }
         let image = replay.finish().ok()?;
-        let whole = rest.is_empty() && image.epoch() == epoch && image.cluster_id() == self.cluster_id;
+        let whole = image.epoch() == epoch && image.cluster_id() == self.cluster_id;
         whole.then_some((image, records))
     }
 

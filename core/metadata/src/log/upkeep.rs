@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use millrace_mutation::mutation;
-use millrace_types::{BrokerId, Instant};
+use millrace_types::{BrokerId, CollectSmall, Instant};
 
 use crate::acceptor_choice::{Health, choose};
 use crate::command::Command;
@@ -19,37 +19,12 @@ use crate::membership::{Founder, MembershipCommand};
 use crate::plan::outdated_brokers;
 use crate::redundancy::{ShortTopic, short_topics};
 
-use super::batch::{Origin, Request};
 use super::core::Log;
+use super::request::{Origin, Request};
 
 /// The time between two attempts to raise one internal topic. An attempt has no effect if a broker of an earlier release
 /// plans it, or one that reaches fewer brokers.
 const RAISE_INTERVAL: Duration = Duration::from_secs(1);
-
-/// The state of the log's maintenance commands. Most commands are due once a condition has lasted for some time, so the
-/// fields record when each condition began.
-#[derive(Debug, Default)]
-pub(super) struct Upkeep {
-    /// Whether a command of this module waits for its result.
-    pub(super) is_submitted: bool,
-    /// No command is submitted before this time, because the last one failed.
-    pub(super) paused_until: Option<Instant>,
-    /// Whether this process saw empty logs on all founding brokers, which means that the cluster is new. A new cluster
-    /// never needs a downgrade, so its feature level is finalized without delay.
-    pub(super) has_founded: bool,
-    /// The time of the next command, if the conditions stay as they are.
-    pub(super) due: Option<Instant>,
-    /// The time since which all brokers have supported this release's feature level.
-    upgraded: Option<Instant>,
-    /// The desired set of acceptors if it differs from the current set, and the time since which it has been desired.
-    wanted: Option<(Vec<Acceptor>, Instant)>,
-    /// The unreachable acceptors, each with the time since which it has been unreachable.
-    unreachable: BTreeMap<BrokerId, Instant>,
-    /// The brokers that have an id but have not registered yet, each with the time when it was first seen.
-    admitted: BTreeMap<BrokerId, Instant>,
-    /// When each internal topic was last to be raised.
-    raised: BTreeMap<String, Instant>,
-}
 
 impl Log {
     /// Queues the next command that is due.
@@ -108,11 +83,13 @@ impl Log {
             let session = self.sessions.get(*id).filter(|session| Some(session.peer.directory) == directory);
             session.is_some_and(|session| session.has_caught_up())
         };
-        let current: BTreeSet<BrokerId> = self.sessions.brokers().filter(is_current).chain([self.me.broker]).collect();
+        let current: BTreeSet<BrokerId> =
+            self.sessions.brokers().filter(is_current).chain([self.me.broker]).collect_small();
         let unreachable = image.acceptors().iter().map(|acceptor| acceptor.broker).filter(|id| !current.contains(id));
         keep_since(&mut self.upkeep.unreachable, unreachable, self.now);
         let is_dead = |since: &Instant| since.after(self.settings.acceptor_timeout) <= self.now;
-        let dead = self.upkeep.unreachable.iter().filter(|(_, since)| is_dead(since)).map(|(id, _)| *id).collect();
+        let dead =
+            self.upkeep.unreachable.iter().filter(|(_, since)| is_dead(since)).map(|(id, _)| *id).collect_small();
         let listed = self.members.brokers().keys();
         let awaited =
             listed.filter(|id| image.broker(**id).is_none() && !image.membership().has_removed_id(**id)).count();
@@ -205,5 +182,5 @@ fn can_decide(acceptors: &[Acceptor], health: &Health) -> bool {
 /// Updates the map `since` so that its keys are exactly `brokers`. A broker that was already in the map keeps its time,
 /// and a new one gets `now`.
 fn keep_since(since: &mut BTreeMap<BrokerId, Instant>, brokers: impl Iterator<Item = BrokerId>, now: Instant) {
-    *since = brokers.map(|id| (id, since.get(&id).copied().unwrap_or(now))).collect();
+    *since = brokers.map(|id| (id, since.get(&id).copied().unwrap_or(now))).collect_small();
 }

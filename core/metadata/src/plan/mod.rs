@@ -12,8 +12,10 @@ mod create_topics;
 mod delete_topics;
 mod edit;
 mod group_config;
+mod internal_config;
 mod internal_topic;
 mod manual;
+mod membership;
 mod operations;
 mod reassignments;
 mod security;
@@ -23,7 +25,7 @@ mod topic_config;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use millrace_types::ErrorCode;
+use millrace_types::{CollectSmall, ErrorCode};
 
 pub use self::adoption::{Carried, Carrier, Omitted, check_link};
 pub use self::brokers::outdated_brokers;
@@ -101,7 +103,7 @@ fn duplicates<'a, T: Ord + ?Sized + 'a>(items: impl IntoIterator<Item = &'a T>) 
     for item in items {
         *seen.entry(item).or_default() += 1;
     }
-    seen.into_iter().filter_map(|(item, count)| (count > 1).then_some(item)).collect()
+    seen.into_iter().filter_map(|(item, count)| (count > 1).then_some(item)).collect_small()
 }
 
 #[cfg(test)]

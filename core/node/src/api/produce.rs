@@ -4,6 +4,7 @@
 //! decompressed or compressed. The partition's replica then assigns offsets, appends the batch, and answers once the
 //! request's `acks` setting is satisfied. A batch that begins a transaction first waits for its coordinator.
 
+mod append;
 mod legacy;
 mod respond;
 mod verify;
@@ -19,13 +20,14 @@ use millrace_replica::{Acks, MAX_BATCH};
 use millrace_types::acl::Operation;
 use millrace_types::{ErrorCode, Instant, Offset, TopicPartition};
 
+use self::append::Append;
 use self::respond::Verdict;
 use self::verify::Verifier;
-use self::waiting::{Append, Producing};
+use self::waiting::Producing;
 use super::access::Resource;
 use super::{Api, Context, Step, adopted, lookup};
 use crate::deadline;
-use crate::standing::min_in_sync;
+use crate::partition_counts::min_in_sync;
 use crate::wire::{self, WireError};
 
 /// The API `Produce`. Versions 0 to 2 are advertised, since older librdkafka disables compression without them

@@ -1,27 +1,39 @@
 //! One process of a broker: its cores, the state that the invariant checkers read, and its orderly stop.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
 use std::sync::Arc;
 
+use bytes::Bytes;
 use millrace_cluster::join::Member;
 use millrace_cluster::sessions::SessionsEvent;
 use millrace_cluster::{Contact, Directory};
 use millrace_metadata::{Image, PeerAddress};
 use millrace_node::coordinator::CoordinatorId;
-use millrace_node::host::{Address, HostedCoordinator, HostedMetadata, HostedPartition, HostedSessions, Stage};
-use millrace_node::metadata_store::{MetadataEvent, Orphans};
+use millrace_node::host::{
+    Address, HostedConnection, HostedCoordinator, HostedMetadata, HostedPartition, HostedSessions, Stage,
+};
+use millrace_node::metadata_core::{MetadataEvent, Orphans};
 use millrace_raft::{Raft, ReplicaKey};
 use millrace_replica::{ConnectionId, Part, PartitionView};
 use millrace_storage::{DataDir, ProducerSummary, StorageJob, remove_partition_dir};
 use millrace_types::{BrokerId, DirectoryId, TopicPartition};
 use uuid::Uuid;
 
-use super::connections::Client;
 use super::disk_work::Job;
 use super::host::Services;
 use super::port::{Event, Port};
+use super::tap::Tap;
 use super::{Notice, Sent};
+
+/// A client connection, and the received frames that its core has not accepted yet.
+#[derive(Debug)]
+pub(super) struct Client {
+    pub(super) hosted: HostedConnection,
+    pub(super) frames: VecDeque<Bytes>,
+    /// `None` on a listener without SASL.
+    pub(super) tap: Option<Box<Tap>>,
+}
 
 /// One process of a broker, from its start to its stop or crash.
 pub struct Process {
@@ -162,7 +174,7 @@ impl Process {
     /// Returns the metadata on the broker's disk. The broker publishes this metadata only after it has registered.
     #[must_use]
     pub const fn durable_image(&self) -> &Arc<Image> {
-        self.metadata.store().image()
+        self.metadata.core().image()
     }
 
     /// Returns the state that the broker publishes to its threads.
@@ -254,7 +266,7 @@ impl Process {
     /// or a log could not be opened.
     #[must_use]
     pub fn is_closed(&self) -> bool {
-        self.services.has_offline_log || self.metadata.store().is_poisoned() || self.services.storage.is_wal_closed()
+        self.services.has_offline_log || self.metadata.core().is_poisoned() || self.services.storage.is_wal_closed()
     }
 
     /// Begins an orderly stop.

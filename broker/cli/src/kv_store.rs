@@ -1,0 +1,53 @@
+//! Creates and opens the key-value stores of `millrace kv` and `millrace lock`.
+
+use std::time::Duration;
+
+use millrace_client::admin::NewTopic;
+use millrace_client::core::kv::{TOPIC_SETTINGS, only_partition};
+use millrace_client::kv::{Store, StoreConfig};
+use millrace_client::{Admin, ClientError, Secured};
+
+use super::connect::Connect;
+use super::error::CliError;
+use super::missing::{Kind, describe_topic};
+
+/// A holder must notice soon that an outage is over, because its lease runs meanwhile.
+const BACKOFF_MAX: Duration = Duration::from_millis(100);
+
+/// Creates the topic of a key-value store. `replicas` is -1 for the broker's default.
+pub(super) async fn create(
+    admin: &Admin,
+    name: &str,
+    replicas: i16,
+    configs: Vec<(String, String)>,
+) -> Result<(), ClientError> {
+    let mut topic = NewTopic::new(name, 1);
+    topic.replication_factor = replicas;
+    topic.configs.extend(TOPIC_SETTINGS.map(|(key, value)| (key.to_owned(), value.to_owned())));
+    topic.configs.extend(configs);
+    admin.create_topics(&[topic], false).await?.into_iter().try_for_each(|(_, outcome)| outcome)
+}
+
+/// Opens an existing key-value store.
+pub(super) async fn open(connect: &Connect, topic: &str, named: Option<i32>) -> Result<Store, CliError> {
+    let partition = partition(connect, Kind::KvStore, topic, named).await?;
+    Ok(config(connect, topic, Some(partition))?.open().await?)
+}
+
+pub(super) fn config(connect: &Connect, topic: &str, partition: Option<i32>) -> Result<Secured<StoreConfig>, CliError> {
+    let mut config = StoreConfig::new("", topic);
+    (config.client, config.partition) = (connect.client(), partition);
+    (config.client.reconnect_backoff_max, config.client.retry_backoff_max) = (BACKOFF_MAX, BACKOFF_MAX);
+    connect.secure(config)
+}
+
+/// Returns the partition that is `named`, or else the only one of the topic.
+pub(super) async fn partition(connect: &Connect, kind: Kind, topic: &str, named: Option<i32>) -> Result<i32, CliError> {
+    let admin = connect.admin().await?;
+    let described = describe_topic(&admin, kind, topic).await;
+    admin.close().await;
+    only_partition(topic, named, described?.partitions.len()).map_err(|error| match error {
+        ClientError::Config { .. } => CliError::new(format!("{error}\n  Use --partition.")),
+        error => error.into(),
+    })
+}
