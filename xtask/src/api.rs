@@ -1,11 +1,10 @@
 //! Compares the public interface of the client crate with that of each release, with cargo-semver-checks.
 
 use std::path::Path;
-use std::process::{Command, Stdio};
 
 use serde::Deserialize;
 
-use crate::cargo;
+use crate::{cargo, git};
 
 /// The crate that programs outside this repository use.
 const PACKAGE: &str = "millrace-client";
@@ -39,7 +38,7 @@ pub(crate) fn run(root: &Path) -> Result<(), String> {
         return Err("cargo-semver-checks is not installed: `cargo install --locked cargo-semver-checks`".to_owned());
     }
     for commit in commits {
-        if !is_known(root, &commit) {
+        if git::output(root, &["cat-file", "-e", &format!("{commit}^{{commit}}")]).is_err() {
             return Err(format!("the release {commit} is not in this clone: `git fetch --unshallow`"));
         }
         println!("comparing {PACKAGE} with {commit}");
@@ -55,12 +54,6 @@ fn released(manifest: &str) -> Result<Vec<String>, String> {
     let manifest: Manifest =
         toml::from_str(manifest).map_err(|error| format!("Cargo.toml, [workspace.metadata.release]: {error}"))?;
     Ok(manifest.workspace.metadata.release.commits)
-}
-
-fn is_known(root: &Path, commit: &str) -> bool {
-    let mut git = Command::new("git");
-    git.current_dir(root).args(["cat-file", "-e", &format!("{commit}^{{commit}}")]).stderr(Stdio::null());
-    git.status().is_ok_and(|status| status.success())
 }
 
 #[cfg(test)]

@@ -23,16 +23,10 @@ const IMPURE_DEPENDENCIES: &[&str] = &["actix", "actix-rt", "actix-web", "tokio"
 /// Runs all pre-commit checks in `root`. `skip_tests` omits `cargo test --workspace` and the fresh seeds, for a caller
 /// that runs them separately.
 pub(crate) fn run(root: &Path, skip_tests: bool) -> Result<(), String> {
-    step("rustfmt", || cargo::run(root, &["fmt", "--all", "--", "--check"], &[]))?;
-    step("tidy", || tidy::run(root))?;
+    form(root)?;
     // The linters mostly download, so they run beside the compiler.
-    std::thread::scope(|scope| {
-        let linters = scope.spawn(|| step("linters", || lint(root)));
-        step("clippy", || {
-            cargo::run(root, &["clippy", "--workspace", "--all-targets", "--locked", "--", "-D", "warnings"], &[])
-        })?;
-        linters.join().unwrap_or_else(|_| Err("the thread of the linters has panicked".to_owned()))
-    })?;
+    let (linters, clippy) = together(|| step("linters", || lint(root)), || clippy(root));
+    clippy.and(linters)?;
     step("purity of the cores", || purity(root))?;
     if !skip_tests {
         step("tests", || cargo::run(root, &["test", "--workspace", "--locked"], &[]))?;
@@ -40,6 +34,27 @@ pub(crate) fn run(root: &Path, skip_tests: bool) -> Result<(), String> {
     step("licences, bans and sources", || licences::run(root))?;
     step("generated documents", || docs::run(root, true))?;
     if skip_tests { Ok(()) } else { step("fresh seeds", || seeds::few(root)) }
+}
+
+/// Runs the checks that need no compiler.
+pub(crate) fn form(root: &Path) -> Result<(), String> {
+    let format = || step("rustfmt", || cargo::run(root, &["fmt", "--all", "--", "--check"], &[]));
+    let (format, tidy) = together(format, || step("tidy", || tidy::run(root)));
+    format.and(tidy)
+}
+
+/// Lints all code, with tests and examples. Cargo skips the crates that a change does not affect.
+pub(crate) fn clippy(root: &Path) -> Result<(), String> {
+    let command = ["clippy", "--quiet", "--workspace", "--all-targets", "--locked", "--", "-D", "warnings"];
+    step("clippy", || cargo::run(root, &command, &[]))
+}
+
+/// Runs two steps side by side.
+pub(crate) fn together<T: Send>(first: impl FnOnce() -> T + Send, second: impl FnOnce() -> T) -> (T, T) {
+    std::thread::scope(|scope| {
+        let (first, second) = (scope.spawn(first), second());
+        (first.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)), second)
+    })
 }
 
 /// Checks the files that are not Rust.
@@ -54,7 +69,7 @@ pub(crate) fn fix(root: &Path) -> Result<(), String> {
 }
 
 /// Runs `work` between two lines with its name, and prints its result and duration.
-pub(crate) fn step(name: &str, work: impl FnOnce() -> Result<(), String>) -> Result<(), String> {
+pub(crate) fn step<T>(name: &str, work: impl FnOnce() -> Result<T, String>) -> Result<T, String> {
     println!("==> {name}");
     let start = Instant::now();
     let result = work().map_err(|message| format!("{name}: {message}"));

@@ -10,23 +10,27 @@ const TARGET: &str = concat!("bolero", "::check!");
 
 /// Runs every fuzz target for `seconds`.
 pub(crate) fn run(root: &Path, seconds: u64) -> Result<(), String> {
-    let programs = Programs::build(root)?;
     let tree = Tree::read(root).map_err(|error| format!("cannot list the files: {error}"))?;
-    let mut jobs = Vec::new();
+    let mut found = Vec::new();
     for path in tree.with_extension("rs") {
         let source = std::fs::read_to_string(root.join(path)).map_err(|error| format!("{path}: {error}"))?;
         for function in targets(&source) {
             let (folder, name) = test_of(path, function).ok_or_else(|| format!("{path} is not in a library"))?;
-            let program = programs.test(folder, &format!("millrace_{folder}"))?;
-            // Tests stand in the file's own module, or in its module `tests`.
-            let names = [name.clone(), name.replace(function, &format!("tests::{function}"))];
-            let listed = program.list(&[function])?;
-            let name = names.iter().find(|name| listed.contains(name)).ok_or_else(|| format!("no test {name}"))?;
-            let mut job = program.job(&["--exact", name]);
-            job.command.env("BOLERO_RANDOM_ITERATIONS", usize::MAX.to_string());
-            job.command.env("BOLERO_RANDOM_TEST_TIME_MS", seconds.saturating_mul(1000).to_string());
-            jobs.push(job);
+            found.push((folder, name, function.to_owned()));
         }
+    }
+    let programs = Programs::optimized(root, &found.iter().map(|(folder, ..)| format!("millrace-{folder}")).collect())?;
+    let mut jobs = Vec::new();
+    for (folder, name, function) in &found {
+        let program = programs.test(folder, &format!("millrace_{folder}"))?;
+        // Tests stand in the file's own module, or in its module `tests`.
+        let names = [name.clone(), name.replace(function, &format!("tests::{function}"))];
+        let listed = program.list(&[function])?;
+        let name = names.iter().find(|name| listed.contains(name)).ok_or_else(|| format!("no test {name}"))?;
+        let mut job = program.job(&["--exact", name]);
+        job.command.env("BOLERO_RANDOM_ITERATIONS", usize::MAX.to_string());
+        job.command.env("BOLERO_RANDOM_TEST_TIME_MS", seconds.saturating_mul(1000).to_string());
+        jobs.push(job);
     }
     println!("{} targets", jobs.len());
     run_all(jobs).map(drop)

@@ -3,14 +3,18 @@
 
 mod api;
 mod cargo;
+mod change;
 mod ci;
+mod crates;
 mod docs;
 mod fuzz;
+mod git;
 mod licences;
 mod mutations;
 mod package;
 mod programs;
 mod release;
+mod results;
 mod script;
 mod seeds;
 mod sim;
@@ -40,7 +44,9 @@ enum Command {
         #[arg(long)]
         skip_tests: bool,
     },
-    /// Run the long checks that `ci` leaves out, or some parts of them. Runs every part even if one fails.
+    /// Lint a change, and run the tests of its crates, some seeds and some tests of real processes.
+    Test(change::Options),
+    /// Run the long checks that `ci` leaves out. Skips the parts that have passed on this commit.
     ReleaseCheck(release::Options),
     /// Simulate a few hundred seeds that depend on the commit. `ci` includes this.
     FreshSeeds,
@@ -73,6 +79,7 @@ fn main() -> ExitCode {
     let root = root();
     let result = match arguments.command {
         Command::Ci { skip_tests } => ci::run(&root, skip_tests),
+        Command::Test(options) => ci::step("the change", || change::run(&root, &options)),
         Command::ReleaseCheck(options) => release::run(&root, &options),
         Command::FreshSeeds => seeds::few(&root),
         Command::Tidy => tidy::run(&root),

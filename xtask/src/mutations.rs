@@ -27,12 +27,13 @@ const FINDERS: &[(&str, &str, &[&str])] = &[
     ("metadata", "cluster", &["mutations::", "--include-ignored"]),
     ("raft", "millrace_raft", &[]),
     ("metadata", "millrace_metadata", &[]),
-    ("storage", "crash", &["is_caught"]),
+    ("storage", "storage", &["is_caught"]),
     ("storage", "millrace_storage", &[]),
     ("coordinator", "millrace_coordinator", &[]),
     ("replica", "millrace_replica", &[]),
     ("cluster", "millrace_cluster", &[]),
     ("node", "millrace_node", &[]),
+    ("mirror", "millrace_mirror", &[]),
 ];
 
 /// Prefix that a test prints before the name of a mutation that it has caught.

@@ -1,7 +1,8 @@
 //! Finds the programs that `cargo test --workspace` builds, and runs them side by side.
 //!
-//! Any other cargo command would select other features of the dependencies, and so compile all of them a second time.
+//! `cargo test -p CRATE` would select other features of the dependencies, and so compile them a second time.
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::Mutex;
@@ -10,6 +11,11 @@ use std::time::Instant;
 use serde_json::Value;
 
 use crate::cargo;
+use crate::crates::Crate;
+
+/// Packages that together select the same features as `--workspace`. Only the small last one has a library, so they
+/// add almost nothing to a build with `--lib`.
+const ALL_FEATURES: &[&str] = &["-p", "xtask", "-p", "millrace-bench", "-p", "millrace-mutation"];
 
 /// A test program or a binary.
 #[derive(Debug)]
@@ -39,9 +45,33 @@ impl Programs {
         Self::built_by(root, &["test", "--workspace", "--no-run"], &[])
     }
 
-    /// Builds only the binary `millrace` and one small test program, with the same features. Returns its path.
+    /// Builds the test programs of `crates`, and the `others` by their names.
+    pub(crate) fn of(root: &Path, crates: &BTreeSet<&Crate>, others: &[(&Crate, &str)]) -> Result<Self, String> {
+        let mut command = [&["test", "--no-run", "--lib"], ALL_FEATURES].concat();
+        for one in crates {
+            command.extend(["-p", &one.name]);
+            for target in &one.targets {
+                match target.kind.first().map(String::as_str) {
+                    Some("test") => command.extend(["--test", &target.name]),
+                    Some("bin") => command.extend(["--bin", &target.name]),
+                    _ => {}
+                }
+            }
+        }
+        command.extend(others.iter().flat_map(|(one, name)| ["-p", &one.name, "--test", name]));
+        Self::built_by(root, &command, &[])
+    }
+
+    /// Builds the unit tests of `packages` without `.cargo/rustc.sh`, so that they are as fast as their libraries.
+    pub(crate) fn optimized(root: &Path, packages: &BTreeSet<String>) -> Result<Self, String> {
+        let mut command = [&["test", "--no-run", "--lib"], ALL_FEATURES].concat();
+        command.extend(packages.iter().flat_map(|package| ["-p", package]));
+        Self::built_by(root, &command, &[("RUSTC_WORKSPACE_WRAPPER", "")])
+    }
+
+    /// Builds only the binary `millrace` and one test program, with the same features. Returns its path.
     pub(crate) fn broker(root: &Path) -> Result<PathBuf, String> {
-        Self::built_by(root, &["test", "--workspace", "--no-run", "--test", "garbage"], &[])?.binary("millrace")
+        Self::built_by(root, &["test", "--workspace", "--no-run", "--test", "processes"], &[])?.binary("millrace")
     }
 
     /// Builds the simulator with the profile `sim`. Returns its path.
@@ -80,6 +110,11 @@ impl Programs {
         self.0.iter().filter(|program| program.is_test)
     }
 
+    /// The test programs of `crates`.
+    pub(crate) fn tests_of(&self, crates: &BTreeSet<&Crate>) -> impl Iterator<Item = &Program> {
+        self.tests().filter(|program| crates.iter().any(|one| one.folder() == program.folder))
+    }
+
     /// The test program `name` of the crate in `folder`.
     pub(crate) fn test(&self, folder: &str, name: &str) -> Result<&Program, String> {
         let found = self.tests().find(|program| program.folder.ends_with(folder) && program.name == name);
@@ -94,6 +129,15 @@ impl Program {
         command.args(arguments).current_dir(&self.folder).env("CARGO_MANIFEST_DIR", &self.folder);
         let folder = self.folder.file_name().unwrap_or_default().display();
         Job { name: format!("{folder}: {} {}", self.name, arguments.join(" ")), command }
+    }
+
+    /// Like [`Program::job`], but fails if one of the `filters` selects no test, since such a run would pass.
+    pub(crate) fn selected(&self, filters: &[&str]) -> Result<Job, String> {
+        let names = self.list(&[])?;
+        match filters.iter().find(|filter| !names.iter().any(|name| name.contains(**filter))) {
+            Some(filter) => Err(format!("{} has no test with `{filter}` in its name", self.name)),
+            None => Ok(self.job(filters)),
+        }
     }
 
     /// The names of the tests that `arguments` select.
@@ -115,6 +159,7 @@ impl Job {
     fn output(&mut self) -> Result<String, String> {
         let output = self.command.output().map_err(|error| format!("cannot start it: {error}"))?;
         let [out, err] = [&output.stdout, &output.stderr].map(|bytes| String::from_utf8_lossy(bytes).into_owned());
+        err.lines().filter(|line| line.starts_with("skipped: ")).for_each(|line| println!("{line}"));
         if output.status.success() { Ok(out) } else { Err(format!("{out}{err}")) }
     }
 
@@ -158,6 +203,17 @@ pub(crate) fn all_passed<T>(results: impl Iterator<Item = Result<T, String>>) ->
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_build_of_some_crates_has_the_features_of_the_workspace() {
+        let features = |packages: &[&str]| -> BTreeSet<String> {
+            let tree = [&["tree", "--frozen", "--prefix", "none", "--format", "{p} {f}"], packages].concat();
+            let tree = String::from_utf8(cargo::output(&crate::root(), &tree).unwrap()).unwrap();
+            tree.lines().map(|line| line.trim_end_matches(" (*)").to_owned()).collect()
+        };
+        let missing = &features(&["--workspace"]) - &features(ALL_FEATURES);
+        assert!(missing.is_empty(), "add these to the dev-dependencies in xtask/Cargo.toml: {missing:#?}");
+    }
 
     #[test]
     fn outputs_keep_their_order_and_every_failure_is_named() {

@@ -4,19 +4,21 @@ use std::cell::OnceCell;
 use std::path::{Path, PathBuf};
 use std::time::Instant;
 
-use clap::{Args, ValueEnum};
+use clap::{Args, ValueEnum, value_parser};
 
 use crate::ci::step;
 use crate::programs::{Job, Programs, all_passed, run_all};
+use crate::results::{Check, Results};
+use crate::seeds::{KINDS, Kind};
 use crate::simulator::Simulator;
-use crate::{api, cargo, fuzz, mutations, package, script, seeds};
+use crate::{api, cargo, fuzz, git, mutations, package, script, seeds};
 
 /// Parts of the names of ignored tests that the part `ignored` leaves out: tools, programs that other tests start, and
 /// the searches that the part `mutations` runs.
 const NOT_RUN: &[&str] = &["print_trace", "child_", "a_thread_panics", "seeds_notice_their_mutations"];
 
 /// A part of the checks.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, ValueEnum)]
 enum Part {
     /// Build the documentation of the crates, and compare the client's interface with that of each release.
     Api,
@@ -61,11 +63,17 @@ enum Part {
 pub(crate) struct Options {
     /// The parts to run; by default all.
     parts: Vec<Part>,
+    /// Also run the parts that have passed on this commit.
+    #[arg(long)]
+    again: bool,
+    /// Run nothing, and print the results. Fails unless the parts have passed on this commit.
+    #[arg(long, conflicts_with = "again")]
+    status: bool,
     /// Number of seeds of each kind of simulation.
-    #[arg(long, default_value_t = 2_000)]
+    #[arg(long, default_value_t = 2_000, value_parser = value_parser!(u64).range(1..))]
     seeds: u64,
     /// Seconds for each fuzz target.
-    #[arg(long, default_value_t = 60)]
+    #[arg(long, default_value_t = 60, value_parser = value_parser!(u64).range(1..))]
     fuzz_seconds: u64,
     /// The binary for the parts from `openapi` to `chart` [default: a new one, as `cargo xtask package` builds it].
     #[arg(long, value_name = "FILE")]
@@ -74,21 +82,58 @@ pub(crate) struct Options {
     simulator: Simulator,
 }
 
-/// Runs the selected parts, and prints one line for each at the end.
+/// The unit that has a result. The long parts have one for each kind of simulation, so an interruption loses less.
+#[derive(Debug, Clone, Copy)]
+enum Step {
+    Whole(Part),
+    Mutate(&'static Kind),
+    Sweep(&'static Kind),
+}
+
+/// Runs the selected parts unless they have passed on this commit, and prints the results of all parts.
 pub(crate) fn run(root: &Path, options: &Options) -> Result<(), String> {
-    let parts = if options.parts.is_empty() { Part::value_variants() } else { &options.parts[..] };
+    let all = Part::value_variants();
+    let steps = |parts: &[Part]| parts.iter().flat_map(|part| part.steps()).collect::<Vec<_>>();
+    let selected = steps(if options.parts.is_empty() { all } else { &options.parts });
+    let subject = Subject::read(root, options)?;
+    let check = |one: &Step| one.check(&subject, options);
+    let mut results = Results::read(root)?;
     let built = OnceCell::new();
     let binary = || built.get_or_init(|| package::program(root, options.binary.as_deref())).clone();
-    let mut summary = Vec::new();
-    let outcome = all_passed(parts.iter().map(|part| {
-        let (name, start) = (part.name(), Instant::now());
-        let result = step(&name, || part.run(root, options, &binary));
-        let verdict = if result.is_ok() { "ok" } else { "FAILED" };
-        summary.push(format!("{name:<11} {verdict:<6} {:>5} s", start.elapsed().as_secs()));
-        result
-    }));
-    println!("\n{}", summary.join("\n"));
-    outcome.map(drop)
+    for one in &selected {
+        let (check, start) = (check(one), Instant::now());
+        if options.status || (results.has_passed(&check) && !options.again) {
+            continue;
+        }
+        let result = step(&check.step, || one.run(root, options, &binary)).inspect_err(|error| eprintln!("{error}"));
+        if Subject::read(root, options)? != subject {
+            eprintln!("the checkout or the binary has changed during {}, so its result does not count", check.step);
+            break;
+        }
+        results.record(root, check, result.is_ok(), start.elapsed().as_secs())?;
+    }
+    println!("\n{}", results.table(&steps(all).iter().map(check).collect::<Vec<_>>()));
+    match selected.iter().filter(|one| !results.has_passed(&check(one))).count() {
+        0 => Ok(()),
+        open => Err(format!("{open} of the {} selected steps have not passed", selected.len())),
+    }
+}
+
+/// The code under test.
+#[derive(Debug, PartialEq, Eq)]
+struct Subject {
+    /// None if the checkout has uncommitted changes.
+    commit: Option<String>,
+    /// The hash of the file in `--binary`.
+    binary: Option<String>,
+}
+
+impl Subject {
+    fn read(root: &Path, options: &Options) -> Result<Self, String> {
+        let commit = git::changed(root, "HEAD")?.is_empty().then(|| git::output(root, &["rev-parse", "HEAD"]));
+        let hash = |file| git::output(root, &["hash-object", &package::program(root, Some(file))?.to_string_lossy()]);
+        Ok(Self { commit: commit.transpose()?, binary: options.binary.as_deref().map(hash).transpose()? })
+    }
 }
 
 impl Part {
@@ -96,34 +141,46 @@ impl Part {
         format!("{self:?}").to_lowercase()
     }
 
-    fn run(self, root: &Path, options: &Options, binary: &dyn Fn() -> Result<PathBuf, String>) -> Result<(), String> {
-        let simulator = || options.simulator.build(root);
+    fn steps(self) -> Vec<Step> {
         match self {
-            Self::Api => {
-                let doc = ["doc", "--workspace", "--no-deps", "--locked"];
+            Self::Mutations => [Step::Whole(self)].into_iter().chain(KINDS.iter().map(Step::Mutate)).collect(),
+            Self::Seeds => KINDS.iter().map(Step::Sweep).collect(),
+            _ => vec![Step::Whole(self)],
+        }
+    }
+}
+
+impl Step {
+    fn check(self, subject: &Subject, options: &Options) -> Check {
+        let (step, options) = match (self, &subject.binary) {
+            (Self::Mutate(kind), _) => (format!("mutations {}", kind.name()), String::new()),
+            (Self::Sweep(kind), _) => (format!("seeds {}", kind.name()), format!("--seeds {}", options.seeds)),
+            (Self::Whole(part @ Part::Fuzz), _) => (part.name(), format!("--fuzz-seconds {}", options.fuzz_seconds)),
+            (Self::Whole(part), Some(hash)) if (Part::Openapi..=Part::Chart).contains(&part) => {
+                (part.name(), format!("--binary {hash:.12}"))
+            }
+            (Self::Whole(part), _) => (part.name(), String::new()),
+        };
+        Check { step, commit: subject.commit.clone(), options }
+    }
+
+    fn run(self, root: &Path, options: &Options, binary: &dyn Fn() -> Result<PathBuf, String>) -> Result<(), String> {
+        match self {
+            Self::Mutate(kind) => kind.mutate(&options.simulator.build(root)?),
+            Self::Sweep(kind) => kind.sweep(root, &options.simulator.build(root)?, options.seeds),
+            Self::Whole(Part::Api) => {
+                let doc = ["doc", "--workspace", "--no-deps", "--keep-going", "--locked"];
                 all_passed([cargo::run(root, &doc, &[("RUSTDOCFLAGS", "-D warnings")]), api::run(root)].into_iter())
                     .map(drop)
             }
-            Self::Histories => histories(root, &Programs::build(root)?),
-            Self::Mutations => {
-                let results = [mutations::run(root), simulator().and_then(|simulator| seeds::mutate(&simulator))];
-                all_passed(results.into_iter()).map(drop)
+            Self::Whole(Part::Histories) => histories(root, &Programs::build(root)?),
+            Self::Whole(Part::Mutations) => mutations::run(root),
+            Self::Whole(Part::Fuzz) => fuzz::run(root, options.fuzz_seconds),
+            Self::Whole(Part::Ignored) => ignored(&Programs::build(root)?),
+            Self::Whole(Part::Install) => script::run(root, "testing/checks/run.sh", &["install".as_ref()]),
+            Self::Whole(part) => {
+                script::run(root, "testing/checks/run.sh", &[part.name().as_ref(), binary()?.as_ref()])
             }
-            Self::Seeds => seeds::sweep(root, &simulator()?, Some(options.seeds)),
-            Self::Fuzz => fuzz::run(root, options.fuzz_seconds),
-            Self::Ignored => ignored(&Programs::build(root)?),
-            Self::Openapi
-            | Self::Schemas
-            | Self::Console
-            | Self::Monitoring
-            | Self::Graphs
-            | Self::Tiered
-            | Self::Conditional
-            | Self::Adoption
-            | Self::Deb
-            | Self::Image
-            | Self::Chart => script::run(root, "testing/checks/run.sh", &[self.name().as_ref(), binary()?.as_ref()]),
-            Self::Install => script::run(root, "testing/checks/run.sh", &["install".as_ref()]),
         }
     }
 }
@@ -161,9 +218,9 @@ fn ignored(programs: &Programs) -> Result<(), String> {
         let jobs = if has_timeouts { &mut processes } else { &mut cores };
         jobs.extend(ignored.map(|name| program.job(&["--ignored", "--exact", name])));
     }
-    processes.push(programs.test("storage", "disk_contract")?.job(&["keeps_the_contract"]));
+    processes.push(programs.test("storage", "storage")?.selected(&["keeps_the_contract"])?);
     let alone = all_passed(processes.into_iter().map(|mut job| {
-        job.command.env("MILLRACE_DISK_FULL", "required").env("MILLRACE_FILESYSTEMS", "required");
+        job.command.env("MILLRACE_SKIP", "never");
         job.run()
     }));
     all_passed([alone, run_all(cores)].into_iter()).map(drop)

@@ -1,46 +1,56 @@
 //! Runs every kind of simulation: with seeds that no earlier commit has used, or with its mutations.
 
 use std::path::Path;
-use std::process::Command;
 
+use crate::git;
 use crate::programs::{Job, Programs, all_passed, processors};
 
-/// The kinds of simulation: the simulator's option, and the number of seeds in the gate.
-pub(crate) const KINDS: &[(&str, u64)] = &[
-    ("", 100),
-    ("--cluster", 30),
-    ("--membership", 75),
-    ("--exactly-once", 15),
-    ("--security", 15),
-    ("--share", 15),
-    ("--tiered", 30),
-    ("--keys", 30),
-    ("--adoption", 30),
+/// A kind of simulation.
+#[derive(Debug)]
+pub(crate) struct Kind {
+    /// The simulator's option. A single broker needs none.
+    pub(crate) option: &'static str,
+    /// The number of seeds in the gate.
+    in_gate: u64,
+    /// The help of the same option of `cargo xtask sim`, if it has one.
+    pub(crate) help: Option<&'static str>,
+}
+
+pub(crate) const KINDS: &[Kind] = &[
+    Kind { option: "", in_gate: 100, help: None },
+    Kind { option: "--cluster", in_gate: 30, help: None },
+    Kind { option: "--membership", in_gate: 75, help: Some("Let brokers join and leave") },
+    Kind { option: "--exactly-once", in_gate: 15, help: Some("Add compacted topics, transactions and KIP-848 groups") },
+    Kind { option: "--security", in_gate: 15, help: Some("Add logins, ACLs and quotas") },
+    Kind { option: "--share", in_gate: 15, help: Some("Add a share group") },
+    Kind { option: "--tiered", in_gate: 30, help: Some("Add a store and tiered topics") },
+    Kind { option: "--keys", in_gate: 30, help: Some("Use a key-value store and locks") },
+    Kind { option: "--adoption", in_gate: 30, help: Some("Adopt a second cluster") },
 ];
+
+impl Kind {
+    pub(crate) fn name(&self) -> &'static str {
+        self.option.strip_prefix("--").unwrap_or("single")
+    }
+
+    /// Runs `seeds` fresh seeds.
+    pub(crate) fn sweep(&self, root: &Path, simulator: &Path, seeds: u64) -> Result<(), String> {
+        let options = format!("--from {} --seeds {seeds} --go-on", first_seed(root)?);
+        job(simulator, self.option, &options).run().map(|totals| print!("{totals}"))
+    }
+
+    /// Breaks the rules in turn. Fails if the simulator misses one that it is expected to notice.
+    pub(crate) fn mutate(&self, simulator: &Path) -> Result<(), String> {
+        // The expectations are those for three brokers.
+        let kind = self.option.replace("--cluster", "--cluster 3");
+        job(simulator, &kind, "--all-mutations --expected-only --seeds 400").run().map(|rows| print!("{rows}"))
+    }
+}
 
 /// Runs the gate's seeds.
 pub(crate) fn few(root: &Path) -> Result<(), String> {
-    sweep(root, &Programs::build(root)?.binary("millrace-sim")?, None)
-}
-
-/// Runs `seeds` fresh seeds of each kind, or by default as many as the gate does.
-pub(crate) fn sweep(root: &Path, simulator: &Path, seeds: Option<u64>) -> Result<(), String> {
-    let from = first_seed(root)?;
-    let run = |(kind, few): &(&str, u64)| {
-        let options = format!("--from {from} --seeds {} --go-on", seeds.unwrap_or(*few));
-        job(simulator, kind, &options).run().map(|totals| print!("{totals}"))
-    };
-    all_passed(KINDS.iter().map(run)).map(drop)
-}
-
-/// Breaks the rules of each kind in turn. Fails if the simulator misses one that it is expected to notice.
-pub(crate) fn mutate(simulator: &Path) -> Result<(), String> {
-    let run = |(kind, _): &(&str, u64)| {
-        // The expectations are those for three brokers.
-        let kind = kind.replace("--cluster", "--cluster 3");
-        job(simulator, &kind, "--all-mutations --expected-only --seeds 400").run().map(|rows| print!("{rows}"))
-    };
-    all_passed(KINDS.iter().map(run)).map(drop)
+    let simulator = Programs::build(root)?.binary("millrace-sim")?;
+    all_passed(KINDS.iter().map(|kind| kind.sweep(root, &simulator, kind.in_gate))).map(drop)
 }
 
 /// Returns the job that runs one kind of simulation on all processors.
@@ -50,9 +60,8 @@ pub(crate) fn job(simulator: &Path, kind: &str, options: &str) -> Job {
 
 /// Derives a seed from the hash of the commit's tree, so that a clone of the commit runs the same seeds.
 fn first_seed(root: &Path) -> Result<u64, String> {
-    let output = Command::new("git").current_dir(root).args(["rev-parse", "HEAD^{tree}"]).output();
-    let hash = output.map_err(|error| format!("cannot start git: {error}"))?.stdout;
-    seed_of(&String::from_utf8_lossy(&hash)).ok_or_else(|| "fresh seeds need a clone with a commit".to_owned())
+    let hash = git::output(root, &["rev-parse", "HEAD^{tree}"])?;
+    seed_of(&hash).ok_or_else(|| "fresh seeds need a clone with a commit".to_owned())
 }
 
 fn seed_of(hash: &str) -> Option<u64> {

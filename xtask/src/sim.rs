@@ -3,8 +3,9 @@
 use std::path::Path;
 use std::process::Command;
 
-use clap::Args;
+use clap::{Arg, ArgAction, ArgMatches, Args, FromArgMatches};
 
+use crate::seeds::KINDS;
 use crate::simulator::Simulator;
 
 /// Options of a sweep: a simulator run over a range of seeds.
@@ -16,30 +17,11 @@ pub(crate) struct Sweep {
     /// The first seed.
     #[arg(long, default_value_t = 0)]
     from: u64,
-    /// Number of brokers; with 0, the seed decides.
+    /// Number of brokers; with 0, or with another kind of simulation, the seed decides.
     #[arg(long, default_value_t = 5, group = "kind")]
     brokers: usize,
-    /// Let brokers join and leave; the seed decides their number.
-    #[arg(long, group = "kind")]
-    membership: bool,
-    /// Add compacted topics, transactions and KIP-848 groups; the seed decides the number of brokers.
-    #[arg(long, group = "kind")]
-    exactly_once: bool,
-    /// Add logins, ACLs and quotas; the seed decides the number of brokers.
-    #[arg(long, group = "kind")]
-    security: bool,
-    /// Add a share group; the seed decides the number of brokers.
-    #[arg(long, group = "kind")]
-    share: bool,
-    /// Add a store and tiered topics; the seed decides the number of brokers.
-    #[arg(long, group = "kind")]
-    tiered: bool,
-    /// Use a key-value store and locks; the seed decides the number of brokers.
-    #[arg(long, group = "kind")]
-    keys: bool,
-    /// Adopt a second cluster; the seed decides the number of brokers.
-    #[arg(long, group = "kind")]
-    adoption: bool,
+    #[command(flatten)]
+    chosen: Chosen,
     /// Number of threads.
     #[arg(long, default_value_t = 2)]
     threads: usize,
@@ -50,20 +32,34 @@ pub(crate) struct Sweep {
     simulator: Simulator,
 }
 
+/// The option of the chosen kind.
+struct Chosen(Option<&'static str>);
+
+impl Args for Chosen {
+    fn augment_args(command: clap::Command) -> clap::Command {
+        let flags = KINDS.iter().filter_map(|kind| Some(Arg::new(kind.name()).long(kind.name()).help(kind.help?)));
+        command.args(flags.map(|flag| flag.action(ArgAction::SetTrue).group("kind")))
+    }
+
+    fn augment_args_for_update(command: clap::Command) -> clap::Command {
+        Self::augment_args(command)
+    }
+}
+
+impl FromArgMatches for Chosen {
+    fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
+        Ok(Self(KINDS.iter().find(|kind| kind.help.is_some() && matches.get_flag(kind.name())).map(|kind| kind.option)))
+    }
+
+    fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {
+        Self::from_arg_matches(matches).map(|chosen| *self = chosen)
+    }
+}
+
 impl Sweep {
     /// Runs the sweep.
     pub(crate) fn run(&self, root: &Path) -> Result<(), String> {
-        let kinds = [
-            ("--membership", self.membership),
-            ("--exactly-once", self.exactly_once),
-            ("--security", self.security),
-            ("--share", self.share),
-            ("--tiered", self.tiered),
-            ("--keys", self.keys),
-            ("--adoption", self.adoption),
-        ];
-        let chosen = kinds.iter().find(|(_, is_chosen)| *is_chosen);
-        let cluster = chosen.map_or_else(|| format!("--cluster={}", self.brokers), |(kind, _)| (*kind).to_owned());
+        let cluster = self.chosen.0.map_or_else(|| format!("--cluster={}", self.brokers), str::to_owned);
         let mut command = Command::new(self.simulator.build(root)?);
         command.args([cluster, format!("--from={}", self.from), format!("--seeds={}", self.seeds)]);
         command.arg(format!("--threads={}", self.threads)).args(self.go_on.then_some("--go-on"));

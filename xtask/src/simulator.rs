@@ -43,7 +43,7 @@ impl Simulator {
             let recording = build(format!("-Cprofile-generate={}", profile.display()))?;
             let (from, seeds) = TRAINING;
             let train = |kind| seeds::job(&recording, kind, &format!("--from {from} --seeds {seeds}")).run();
-            all_passed(seeds::KINDS.iter().map(|(kind, _)| train(kind)))?;
+            all_passed(seeds::KINDS.iter().map(|kind| train(kind.option)))?;
             let status = Command::new(tool).args(["merge", "-o"]).args([&merged, &profile]).status();
             status.ok().filter(|status| status.success()).ok_or("llvm-profdata has failed")?;
         }
