@@ -64,6 +64,10 @@ impl Host for RealHost {
         Ok(Box::new(thread.map_err(|error| ServiceError::internal(error.to_string()))?))
     }
 
+    fn give_way(&self) {
+        std::thread::yield_now();
+    }
+
     fn execute(&self, pool: Pool, job: Job) {
         self.pools.execute(pool, job);
     }

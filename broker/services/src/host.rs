@@ -73,6 +73,8 @@ pub trait Host: Send + Sync {
     fn spawn_apart(&self, name: &str, task: Task) -> Result<Box<dyn Any + Send>, ServiceError>;
     /// Queues `job`, or drops it if the pool cannot take it.
     fn execute(&self, pool: Pool, job: Job);
+    /// Lets other threads run in the middle of a long job.
+    fn give_way(&self) {}
 
     /// Sends a Kafka request to a broker, which may be this one. Neither frame has a length prefix.
     fn request<'a>(&'a self, errand: Errand<'a>, frame: Bytes) -> Reply<'a, Bytes>;

@@ -87,7 +87,7 @@ struct Selection<'a> {
 pub(super) struct Finder {
     topic: Arc<str>,
     goal: Goal,
-    clock: Arc<dyn Host>,
+    host: Arc<dyn Host>,
     partitions: BTreeMap<i32, Progress>,
     hits: BTreeMap<Rank, Hit>,
     hit_bytes: usize,
@@ -118,7 +118,7 @@ impl Finder {
         topic: Arc<str>,
         ranges: &BTreeMap<i32, Range<Offset>>,
         goal: Goal,
-        clock: Arc<dyn Host>,
+        host: Arc<dyn Host>,
     ) -> Self {
         let progress = |unread: &Range<Offset>| Progress { unread: unread.clone(), time: i64::MIN, is_closed: false };
         let partitions = ranges.iter().map(|(partition, range)| (*partition, progress(range))).collect();
@@ -126,7 +126,7 @@ impl Finder {
         Self {
             topic,
             goal,
-            clock,
+            host,
             partitions,
             hits,
             hit_bytes: 0,
@@ -155,7 +155,7 @@ impl Finder {
 
     /// Whether the bytes or the time are used up. Each request makes some progress in any case.
     fn is_spent(&self) -> bool {
-        self.has_moved && (self.spent >= self.goal.read_bytes || self.clock.instant() >= self.goal.deadline)
+        self.has_moved && (self.spent >= self.goal.read_bytes || self.host.instant() >= self.goal.deadline)
     }
 
     /// Reads and removes pieces, until the goal allows no more or schemas are [`Self::missing`].
@@ -221,7 +221,7 @@ impl Finder {
     fn pause(&mut self) {
         if self.spent - self.yielded >= YIELD_BYTES {
             self.yielded = self.spent;
-            std::thread::yield_now();
+            self.host.give_way();
         }
     }
 
@@ -402,7 +402,7 @@ impl Finder {
     /// may be full before the last hit. The others are then left to the next request.
     pub(super) fn answer(&mut self, decoder: &Decoder) -> Vec<(i32, Offset, String)> {
         let (mut answer, mut bytes) = (Vec::new(), 0);
-        let deadline = if decoder.0.is_empty() { Instant::NEVER } else { self.clock.instant().after(DECODING_TIME) };
+        let deadline = if decoder.0.is_empty() { Instant::NEVER } else { self.host.instant().after(DECODING_TIME) };
         while let Some(first) = self.hits.first_entry().filter(|_| !self.is_late) {
             let hit = first.get();
             let json = if self.goal.as_changes {
@@ -416,7 +416,7 @@ impl Finder {
             }
             answer.push((hit.record.partition, hit.record.offset, json));
             first.remove();
-            self.is_late = self.clock.instant() >= deadline;
+            self.is_late = self.host.instant() >= deadline;
         }
         while !self.hits.is_empty() {
             self.drop_last();
