@@ -12,7 +12,8 @@ const HTTP_SERVER: &str = "actix_server=warn,actix_http::h1::dispatcher=off";
 
 /// Targets that inherit the log level of another target, unless the filter names them. In earlier releases their code
 /// had that target, and filters written for those releases must keep working.
-const HEIRS: [(&str, &str); 6] = [
+const HEIRS: [(&str, &str); 7] = [
+    ("millrace_node::metadata_store", "millrace_node::metadata_core"),
     ("millrace_node", "millrace_cluster"),
     ("millrace_node", "millrace_replica"),
     ("millrace_broker", "millrace_server"),
