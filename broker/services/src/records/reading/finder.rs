@@ -114,12 +114,7 @@ pub(super) struct Finder {
 }
 
 impl Finder {
-    pub(super) fn new(
-        topic: Arc<str>,
-        ranges: &BTreeMap<i32, Range<Offset>>,
-        goal: Goal,
-        host: Arc<dyn Host>,
-    ) -> Self {
+    pub(super) fn new(topic: Arc<str>, ranges: &BTreeMap<i32, Range<Offset>>, goal: Goal, host: Arc<dyn Host>) -> Self {
         let progress = |unread: &Range<Offset>| Progress { unread: unread.clone(), time: i64::MIN, is_closed: false };
         let partitions = ranges.iter().map(|(partition, range)| (*partition, progress(range))).collect();
         let (hits, skipped) = Default::default();
