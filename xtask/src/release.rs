@@ -176,7 +176,7 @@ impl Step {
             Self::Whole(Part::Histories) => histories(root, &Programs::build(root)?),
             Self::Whole(Part::Mutations) => mutations::run(root),
             Self::Whole(Part::Fuzz) => fuzz::run(root, options.fuzz_seconds),
-            Self::Whole(Part::Ignored) => ignored(&Programs::build(root)?),
+            Self::Whole(Part::Ignored) => ignored(root),
             Self::Whole(Part::Install) => script::run(root, "testing/checks/run.sh", &["install".as_ref()]),
             Self::Whole(part) => {
                 script::run(root, "testing/checks/run.sh", &[part.name().as_ref(), binary()?.as_ref()])
@@ -208,9 +208,13 @@ fn simulated_histories(root: &Path, programs: &Programs) -> Result<(), String> {
     })
 }
 
-fn ignored(programs: &Programs) -> Result<(), String> {
+fn ignored(root: &Path) -> Result<(), String> {
+    let programs = Programs::build(root)?;
+    // One test of this crate visits millions of states.
+    let optimized = Programs::optimized(root, &["millrace-cluster".to_owned()].into())?;
     let (mut cores, mut processes) = (Vec::new(), Vec::new());
     for program in programs.tests() {
+        let program = optimized.tests().find(|other| other.name == program.name).unwrap_or(program);
         let names = program.list(&["--ignored"])?;
         let ignored = names.iter().filter(|name| !NOT_RUN.iter().any(|part| name.contains(part)));
         // Tests of real processes have timeouts, so they get the machine for themselves.
