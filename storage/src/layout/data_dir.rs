@@ -87,8 +87,8 @@ pub struct DataDir {
     boot_id: String,
     clean: bool,
     fresh: bool,
-    /// The lock file; closing it releases the lock. `None` for a simulated directory.
-    _lock: Option<fs::File>,
+    /// `None` for a simulated directory.
+    _lock: Option<Lock>,
 }
 
 /// A locked directory that may belong to no cluster yet. The functions of [`super::joining`] work on its disk.
@@ -97,7 +97,7 @@ pub struct LockedDir {
     root: PathBuf,
     disk: Arc<dyn Disk>,
     boot_id: String,
-    lock: fs::File,
+    lock: Lock,
 }
 
 impl LockedDir {
@@ -119,9 +119,8 @@ impl LockedDir {
             parent.sync_all().map_err(failed("fsync"))?;
         }
         let lock = fs::File::options().write(true).create(true).truncate(false).open(root.join(LOCK));
-        let lock = lock.map_err(failed("open"))?;
-        take(&lock, root, FlockOperation::NonBlockingLockExclusive)?;
-        let boot_id = boot_id(&lock).map_err(failed("read the boot id of"))?;
+        let lock = Lock::take(lock.map_err(failed("open"))?, root, FlockOperation::NonBlockingLockExclusive)?;
+        let boot_id = boot_id(&lock.0).map_err(failed("read the boot id of"))?;
         if let Some(cause) = missing_durability(root) {
             tracing::warn!(
                 directory = %root.display(), cause,
@@ -171,9 +170,8 @@ impl DataDir {
         let failed = |operation| move |error| DiskError::io(root, operation, error);
         // If the LOCK file is missing, no broker is running, so lock the identity file instead.
         let lock = fs::File::open(root.join(LOCK)).or_else(|_| fs::File::open(root.join(file)));
-        let lock = lock.map_err(failed("open"))?;
-        take(&lock, root, FlockOperation::NonBlockingLockShared)?;
-        let boot_id = boot_id(&lock).map_err(failed("read the boot id of"))?;
+        let lock = Lock::take(lock.map_err(failed("open"))?, root, FlockOperation::NonBlockingLockShared)?;
+        let boot_id = boot_id(&lock.0).map_err(failed("read the boot id of"))?;
         let disk = Arc::new(OverlayDisk::new(Arc::new(RealDisk::open_read_only(root)?)));
         // A placeholder that is never used, since the directory already has an identity.
         let new = NewIdentity { directory_id: DirectoryId(uuid::Uuid::nil()), cluster_id: String::new() };
@@ -285,11 +283,26 @@ fn foreign(root: &Path) -> io::Result<Option<String>> {
     Ok(None)
 }
 
-/// Takes a lock without waiting.
-fn take(lock: &fs::File, root: &Path, operation: FlockOperation) -> Result<(), DataDirError> {
-    match flock(lock, operation) {
-        Err(rustix::io::Errno::WOULDBLOCK) => Err(DataDirError::Locked { root: root.to_owned() }),
-        result => Ok(result.map_err(|error| DiskError::io(root, "flock", error.into()))?),
+/// A locked file.
+#[derive(Debug)]
+struct Lock(fs::File);
+
+impl Lock {
+    /// Takes the lock without waiting.
+    fn take(file: fs::File, root: &Path, operation: FlockOperation) -> Result<Self, DataDirError> {
+        match flock(&file, operation) {
+            Ok(()) => Ok(Self(file)),
+            Err(rustix::io::Errno::WOULDBLOCK) => Err(DataDirError::Locked { root: root.to_owned() }),
+            Err(error) => Err(DiskError::io(root, "flock", error.into()).into()),
+        }
+    }
+}
+
+impl Drop for Lock {
+    /// Closing the file is not enough: a child process of any thread has a copy of the descriptor until its `exec`.
+    fn drop(&mut self) {
+        // After an error, the lock ends with the last copy.
+        flock(&self.0, FlockOperation::Unlock).ok();
     }
 }
 
@@ -298,4 +311,19 @@ fn take(lock: &fs::File, root: &Path, operation: FlockOperation) -> Result<(), D
 fn boot_id(file: &fs::File) -> io::Result<String> {
     let boot = fs::read_to_string("/proc/sys/kernel/random/boot_id")?;
     Ok(format!("{}/{:x}", boot.trim(), fstatvfs(file)?.f_fsid))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_copy_of_the_descriptor_does_not_keep_the_lock() {
+        let root = tempfile::tempdir().expect("a directory");
+        let first = LockedDir::lock(root.path()).expect("free");
+        let _of_a_child = first.lock.0.try_clone().expect("a descriptor");
+        assert!(matches!(LockedDir::lock(root.path()), Err(DataDirError::Locked { .. })));
+        drop(first);
+        LockedDir::lock(root.path()).expect("free again");
+    }
 }
