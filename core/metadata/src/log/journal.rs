@@ -4,7 +4,6 @@
 use millrace_mutation::mutation;
 use millrace_types::BrokerId;
 
-use crate::ballot::Cell;
 use crate::entry::Entry;
 use crate::image::Image;
 use crate::record::{cell_record, snapshot_records};
@@ -29,7 +28,7 @@ impl Log {
     /// The slot's promised and accepted ballots must survive until the entry is durable. So no separate record clears
     /// them (M6).
     #[mutation(ForgetCellEarly => {
-        self.cell = self.cell.take().map(|cell| Cell { promised: None, accepted: None, ..cell });
+        self.cell = self.cell.take().map(|cell| crate::ballot::Cell { promised: None, accepted: None, ..cell });
         self.write_cell();
         self.journal.add_entry(record, entry, after)
     })]
