@@ -62,11 +62,16 @@ impl Programs {
         Self::built_by(root, &command, &[])
     }
 
-    /// Builds the unit tests of `packages` without `.cargo/rustc.sh`, so that they are as fast as their libraries.
+    /// Builds the unit tests of `packages` at the level of their libraries, which `.cargo/rustc.sh` otherwise lowers.
     pub(crate) fn optimized(root: &Path, packages: &BTreeSet<String>) -> Result<Self, String> {
         let mut command = [&["test", "--no-run", "--lib"], ALL_FEATURES].concat();
         command.extend(packages.iter().flat_map(|package| ["-p", package]));
-        Self::built_by(root, &command, &[("RUSTC_WORKSPACE_WRAPPER", "")])
+        // Cargo does not see the variable, but it builds a missing program again.
+        let built = Self::built_by(root, &command, &[])?;
+        for Program { path, .. } in built.tests().filter(|program| packages.contains(&program.name.replace('_', "-"))) {
+            std::fs::remove_file(path).map_err(|error| format!("cannot remove {}: {error}", path.display()))?;
+        }
+        Self::built_by(root, &command, &[("OPTIMIZE_TESTS", "1")])
     }
 
     /// Builds only the binary `millrace` and one test program, with the same features. Returns its path.
