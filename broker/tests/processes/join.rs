@@ -167,9 +167,38 @@ fn a_copy_of_the_only_acceptor_serves_no_client_while_the_other_broker_is_away()
     joined.begin(3, &[], &[]).logged("not serving clients");
 }
 
+/// Tears the metadata journal behind its last acceptance, as a kill does before the chosen entry is written.
+fn lose_the_chosen_entry(directory: &Path) {
+    let file = directory.join("metadata/metadata-00000000000000000001.journal");
+    let mut bytes = std::fs::read(&file).expect("the journal");
+    let starts = |at: &usize, text: &str| bytes[*at..].starts_with(text.as_bytes());
+    let cell = (0..bytes.len()).rfind(|at| starts(at, r#"{"cell""#)).expect("an acceptance");
+    let entry = (cell..bytes.len()).find(|at| starts(at, r#"{"entry""#)).unwrap_or(bytes.len());
+    bytes[entry..].fill(0);
+    std::fs::write(file, bytes).expect("written");
+}
+
+#[test]
+fn a_copy_that_has_only_accepted_the_other_broker_serves_no_client() {
+    let joined = with_copy_of_the_acceptor(["1", "2"]);
+    lose_the_chosen_entry(&joined.directory(3));
+    joined.broker(2).pause();
+    joined.begin(3, &[], &[]).logged("not serving clients");
+}
+
 #[test]
 fn an_unnoticed_copy_of_the_only_acceptor_stops_when_the_other_broker_returns() {
-    let mut joined = with_copy_of_the_acceptor(["5", "2"]);
+    unnoticed_copy_stops(with_copy_of_the_acceptor(["5", "2"]));
+}
+
+#[test]
+fn an_unnoticed_copy_that_has_only_accepted_the_other_broker_stops() {
+    let joined = with_copy_of_the_acceptor(["5", "2"]);
+    lose_the_chosen_entry(&joined.directory(3));
+    unnoticed_copy_stops(joined);
+}
+
+fn unnoticed_copy_stops(mut joined: Joined) {
     let mut hide = Command::new("sh");
     assert!(
         hide.args(["-ec", "rm origin.json; touch qstate/*"])

@@ -24,7 +24,8 @@ const SERVING_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Whether the broker `me` is the only acceptor of a cluster with other brokers, according to its stored metadata.
 pub(super) fn needs_acceptance(stored: &Image, me: ReplicaKey) -> bool {
-    stored.brokers().len() > 1 && stored.is_only_acceptor(me.directory)
+    // The registration of an admitted broker may be chosen, and not applied yet.
+    stored.brokers().len() + stored.membership().admitted.len() > 1 && stored.is_only_acceptor(me.directory)
 }
 
 /// Delays the start until another broker has a session with this one. Without a session the start continues after
