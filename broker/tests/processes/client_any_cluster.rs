@@ -289,6 +289,13 @@ async fn the_latest_values_come_once_and_changes_follow() {
             producer.commit().await.unwrap();
         };
         write(&[("a", Some("1")), ("b", Some("2")), ("a", Some("3")), ("b", None)]).await;
+        // A commit is answered before its markers are written, so its records become visible later.
+        let consumer = Consumer::connect(reader(&bootstrap, &topic)).await.unwrap();
+        consumer.assign(&[0, 1, 2].map(|partition| TopicPartition::new(&*topic, partition))).unwrap();
+        let mut visible = 0;
+        while visible < 4 {
+            visible += consumer.poll(Duration::from_secs(5)).await.unwrap().len();
+        }
         // The partitions end with transaction markers, which the reader has to pass without getting a record.
         let mut values = LatestValues::connect(ConsumerConfig::new(&bootstrap), &topic, 1 << 20).await.unwrap();
         assert!(matches!(values.next().await, Ok(KeyUpdate::Value(record)) if record.value_text() == "3"));
