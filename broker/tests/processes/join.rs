@@ -167,12 +167,12 @@ fn a_copy_of_the_only_acceptor_serves_no_client_while_the_other_broker_is_away()
     joined.begin(3, &[], &[]).logged("not serving clients");
 }
 
-/// Tears the metadata journal behind its last acceptance, as a kill does before the chosen entry is written.
+/// Tears the metadata journal behind its first acceptance, as a kill does before the chosen entry is written.
 fn lose_the_chosen_entry(directory: &Path) {
     let file = directory.join("metadata/metadata-00000000000000000001.journal");
     let mut bytes = std::fs::read(&file).expect("the journal");
     let starts = |at: &usize, text: &str| bytes[*at..].starts_with(text.as_bytes());
-    let cell = (0..bytes.len()).rfind(|at| starts(at, r#"{"cell""#)).expect("an acceptance");
+    let cell = (0..bytes.len()).find(|at| starts(at, r#""accepted":{"#)).expect("an acceptance");
     let entry = (cell..bytes.len()).find(|at| starts(at, r#"{"entry""#)).unwrap_or(bytes.len());
     bytes[entry..].fill(0);
     std::fs::write(file, bytes).expect("written");
