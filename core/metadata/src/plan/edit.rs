@@ -11,6 +11,10 @@ use crate::outcome::ItemError;
 /// The keys that are set, with their values.
 pub(super) type Configs = BTreeMap<String, String>;
 
+pub(super) fn invalid(message: &str) -> ItemError {
+    ItemError::new(ErrorCode::InvalidConfig, message)
+}
+
 /// Returns the configuration that results from applying `operation` to `current`. `key_of` looks up a key's definition.
 pub(super) fn changed(
     current: &Configs,

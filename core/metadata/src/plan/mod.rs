@@ -18,6 +18,7 @@ mod manual;
 mod membership;
 mod operations;
 mod reassignments;
+mod restore_topic;
 mod security;
 mod set_configs;
 mod tiering;
@@ -75,7 +76,7 @@ pub fn plan(image: &Image, ids: &mut TopicIds, command: Command) -> Planned {
         Command::RegisterBroker(broker) => brokers::register(image, broker),
         Command::Membership(command) => brokers::plan(image, command),
         Command::Security(command) => security::plan(image, ids, command),
-        Command::RestoreTopic(request) => tiering::restore(image, ids, request),
+        Command::RestoreTopic(request) => restore_topic::plan(image, ids, request),
         Command::ReportStore(report) => tiering::report(image, report),
         Command::Adoption(command) => adoption::plan(image, ids, command),
         Command::AlterReassignments(request) => reassignments::alter(image, &request),

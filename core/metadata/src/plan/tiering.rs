@@ -1,25 +1,18 @@
-//! Checks the topic keys of tiered storage (KIP-405, KIP-950), and plans restores and the reports about the store.
+//! Checks the topic keys of tiered storage (KIP-405, KIP-950), and plans the reports about the store.
 
-use millrace_types::{ErrorCode, TopicId};
+use millrace_types::ErrorCode;
 
 use super::Planned;
-use super::create_topics::Draft;
-use super::edit::Configs;
-use super::topic_config::invalid;
-use crate::command::RestoreTopic;
+use super::edit::{Configs, invalid};
 use crate::config::{AS_TOTAL, list};
 use crate::entry::Change;
 use crate::image::Image;
 use crate::name::holds_state;
 use crate::outcome::{CommandResult, ItemError, Outcome};
-use crate::tiering::{Folder, StoreReport, TieringChange, TieringRecord, is_enabled, topic_of_folder};
-use crate::topic_ids::TopicIds;
+use crate::tiering::{StoreReport, TieringChange, is_enabled};
 
 /// No topic gets a folder while this many purges wait.
 pub(super) const MAX_PURGES: usize = 10_000;
-
-/// The last generation whose leader epochs fit into 31 bits (rule R15).
-pub(super) const MAX_GENERATION: u32 = 2_047;
 
 /// Checks the new, normalized overrides of the topic `name`, which may exist already.
 pub(super) fn check(name: &str, new: &Configs, image: &Image) -> Outcome<()> {
@@ -126,40 +119,4 @@ pub(super) fn report(image: &Image, report: StoreReport) -> Planned {
         _ => None,
     };
     Planned::new(change.into_iter().map(Change::Tiering).collect(), CommandResult::StoreReported)
-}
-
-pub(super) fn restore(image: &Image, ids: &mut TopicIds, request: RestoreTopic) -> Planned {
-    let RestoreTopic { mut topic, path, generation, validate_only } = request;
-    let (name, mut changes) = (topic.name.clone(), Vec::new());
-    topic.configs.push(("remote.storage.enable".to_owned(), Some("true".to_owned())));
-    let outcome = Draft::of_copies(image).create(ids, topic).and_then(|(mut record, mut created)| {
-        let id = check_restored_folder(image, &path, generation)?;
-        (record.id, created.id) = (id, id);
-        // The topic is new here, so every later folder gets a greater id than 1.
-        let folder = Some(Box::new(Folder { id: 1, path, is_restored: true }));
-        let tiering = TieringRecord { folder, gone_folder: 0, first_generation: generation };
-        if !validate_only {
-            changes = vec![Change::CreateTopic(record), Change::Tiering(TieringChange::SetTopic(id, tiering))];
-        }
-        Ok(created)
-    });
-    Planned::new(changes, CommandResult::CreatedTopics(vec![(name, outcome)]))
-}
-
-/// Returns the id of the folder's topic. A purge will delete all below `path`, so no other name may pass.
-fn check_restored_folder(image: &Image, path: &str, generation: u32) -> Outcome<TopicId> {
-    let refuse = |text: String| Err(ItemError::new(ErrorCode::InvalidRequest, text));
-    let Some(id) = topic_of_folder(path) else {
-        return refuse("A topic's folder has the form <cluster id>/<topic id>-<number>/.".to_owned());
-    };
-    if let Some(owner) = image.topic_by_id(id).or_else(|| image.topic_by_public_id(id)) {
-        return refuse(format!("The folder {path} belongs to the topic '{}' of this cluster.", owner.name));
-    }
-    if image.tiering().purges.keys().any(|purged| topic_of_folder(purged) == Some(id)) {
-        return refuse(format!("This cluster has deleted the topic of the folder {path}, and purges its objects."));
-    }
-    if !(1..=MAX_GENERATION).contains(&generation) {
-        return refuse(format!("The generation of a restored topic must be from 1 to {MAX_GENERATION}."));
-    }
-    Ok(id)
 }

@@ -2,8 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use millrace_types::ErrorCode;
-
+use super::edit::invalid;
 use crate::config::{Compression, ConfigError, list, topic_key};
 use crate::image::Image;
 use crate::name::holds_state;
@@ -90,8 +89,4 @@ fn check_lz4(checked: &Overrides, image: &Image) -> Result<(), ItemError> {
 fn non_default<'a>(checked: &'a Overrides, key: &str) -> Option<&'a String> {
     let default = topic_key(key)?.default_text();
     checked.get(key).filter(|value| default.as_ref() != Some(*value))
-}
-
-pub(super) fn invalid(message: &str) -> ItemError {
-    ItemError::new(ErrorCode::InvalidConfig, message)
 }

@@ -15,7 +15,7 @@ use crate::image::Image;
 use crate::name::is_internal;
 use crate::outcome::{ItemError, Outcome};
 use crate::plan::create_topics::Draft;
-use crate::plan::tiering::MAX_GENERATION;
+use crate::plan::restore_topic::MAX_GENERATION;
 use crate::plan::{create_partitions, topic_config};
 use crate::tiering::TieringChange;
 use crate::topic::Topic;
