@@ -70,8 +70,8 @@ impl Launcher {
         self.list_by(cluster, count, "", &|_, to| self.place(to).peer.clone())
     }
 
-    /// Like [`Launcher::list`], but broker `from` finds broker `to` at `way(from, to)`. `last` holds extra lines for the
-    /// entry of the last broker.
+    /// Like [`Launcher::list`], but broker `from` finds broker `to` at `way(from, to)`. `last` holds extra lines for
+    /// the entry of the last broker.
     pub fn list_by(
         &self,
         cluster: &str,

@@ -6,7 +6,8 @@ use std::time::Duration;
 use jiff::{Span, SpanRelativeTo};
 use millrace_metadata::config::topic_key;
 
-/// Reads a time within `range_ms`, with the units of the configuration file, or in a form such as `PT30S` or `00:00:30`.
+/// Reads a time within `range_ms`, with the units of the configuration file, or in a form such as `PT30S` or
+/// `00:00:30`.
 ///
 /// A number other than 0 needs its unit, because seconds and milliseconds are both usual.
 #[must_use]

@@ -38,8 +38,8 @@ pub struct ExactlyOnce {
     /// Seconds of the transaction timeout.
     #[arg(long, default_value = "10", value_parser = seconds)]
     pub(super) transaction_timeout: Duration,
-    /// Seconds by which a transaction may hold the last stable offset beyond its timeout. Apache Kafka looks for expired
-    /// transactions only every 10 seconds.
+    /// Seconds by which a transaction may hold the last stable offset beyond its timeout. Apache Kafka looks for
+    /// expired transactions only every 10 seconds.
     #[arg(long, default_value = "12", value_parser = seconds)]
     pub(super) grace: Duration,
 }

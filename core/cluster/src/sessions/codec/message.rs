@@ -31,8 +31,8 @@ pub struct PeerMessage {
 }
 
 impl PeerMessage {
-    /// Clears the fields that a broker of the given protocol version cannot read. The copy of a compacted log to or from
-    /// such a broker begins again instead of resuming, and its epochs have no nonces.
+    /// Clears the fields that a broker of the given protocol version cannot read. The copy of a compacted log to or
+    /// from such a broker begins again instead of resuming, and its epochs have no nonces.
     pub(crate) fn limit_to(&mut self, protocol: u16) {
         match &mut self.message {
             _ if protocol >= 4 => {}
