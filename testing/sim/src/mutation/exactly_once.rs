@@ -9,10 +9,10 @@ use millrace_storage::mutation::Mutation as Storage;
 
 use super::Catcher::{self, Simulator, Test};
 
-const COORDINATOR_TESTS: Catcher = Test("the tests of coordinator/");
-const NODE_TESTS: Catcher = Test("the tests of node/");
-const RAFT_TESTS: Catcher = Test("the tests of raft/");
-const REPLICA_TESTS: Catcher = Test("the tests of replica/");
+const COORDINATOR_TESTS: Catcher = Test("the tests of core/coordinator/");
+const NODE_TESTS: Catcher = Test("the tests of core/node/");
+const RAFT_TESTS: Catcher = Test("the tests of core/raft/");
+const REPLICA_TESTS: Catcher = Test("the tests of core/replica/");
 const STORAGE_TESTS: Catcher = Test("the tests of storage/");
 
 pub(super) const CLUSTER: &[(Cluster, Catcher)] = &[

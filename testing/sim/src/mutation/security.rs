@@ -7,8 +7,8 @@ use millrace_node::mutation::Mutation as Node;
 
 use super::Catcher::{self, Simulator, Test};
 
-const NODE_TESTS: Catcher = Test("the tests of node/");
-const METADATA_TESTS: Catcher = Test("the tests of metadata/");
+const NODE_TESTS: Catcher = Test("the tests of core/node/");
+const METADATA_TESTS: Catcher = Test("the tests of core/metadata/");
 
 pub(super) const NODE: &[(Node, Catcher)] = &[
     (Node::ServeWithoutLogin, Simulator), // seed 0, session

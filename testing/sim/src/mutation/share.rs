@@ -4,7 +4,7 @@ use millrace_coordinator::mutation::Mutation as Coordinator;
 
 use super::Catcher::{self, Simulator, Test};
 
-const COORDINATOR_TESTS: Catcher = Test("the tests of coordinator/");
+const COORDINATOR_TESTS: Catcher = Test("the tests of core/coordinator/");
 
 pub(super) const COORDINATOR: &[(Coordinator, Catcher)] = &[
     (Coordinator::KeepDeliveryInMemory, Simulator),
