@@ -86,7 +86,7 @@ impl Caller {
     }
 }
 
-/// Encodes a question or an answer. A value that JSON cannot hold becomes empty, which [`from_json`] refuses.
+/// Encodes a question or an answer. A value that JSON cannot hold becomes empty, which `from_json` refuses.
 pub fn to_json(value: &impl Serialize) -> Bytes {
     serde_json::to_vec(value).unwrap_or_default().into()
 }
