@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::membership::{FEATURE_LEVEL, MembershipChange};
+use crate::mutation::{Mutation, assert_noticed};
 use crate::tiering::{StoreReport, TieringChange, cluster_folder};
 use crate::{
     Change, ConfigOperation, ConfigOperationKind, ConfigResource, DeleteTopics, Entry, ResourceChange, RestoreTopic,
@@ -72,6 +73,22 @@ fn tiering_needs_a_finalized_upgrade_a_store_and_room_for_a_purge() {
     let purges = (0..plan::tiering::MAX_PURGES).map(|n| Change::Tiering(TieringChange::SetPurge(n.to_string(), None)));
     apply(&mut cluster.image, &Entry::new(purges.collect())).unwrap();
     assert!(set(&mut cluster, "t", ON).unwrap_err().contains("wait for their purge"));
+}
+
+#[test]
+fn no_purge_waits_for_the_folder_of_a_topic_that_is_tiered_again() {
+    let mut cluster = tiered();
+    set(&mut cluster, "t", OFF).unwrap();
+    set(&mut cluster, "t", ON).unwrap();
+    let folder = cluster.image.topic("t").unwrap().tiering.folder.clone().unwrap();
+    let purges = &cluster.image.tiering().purges;
+    assert!(purges.len() == 1 && purges.keys().all(|path| **path != *folder.path), "{purges:?}");
+}
+
+#[test]
+fn a_reused_folder_is_noticed() {
+    let broken = [(Mutation::ReuseFolder, no_purge_waits_for_the_folder_of_a_topic_that_is_tiered_again as fn())];
+    assert_noticed("a_reused_folder_is_noticed", &broken);
 }
 
 #[test]
