@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-use crossbeam_channel::{Receiver, Sender, bounded};
+use crossbeam_channel::{Receiver, RecvTimeoutError, Sender, bounded};
 
 use super::job::FlushJob;
 use super::stats::StorageStats;
@@ -19,11 +19,10 @@ use crate::shared_journal::SharedJournal;
 
 /// Maximum number of jobs in one group; further ones wait for the next.
 const MAX_GROUP: usize = 16_384;
-/// Minimum time between two WAL flushes that the group commit requests. After each group, it appends every partition's
-/// flushed offset to the WAL, and a WAL flush makes those offsets durable.
+/// How long the flushed offsets of a group wait in the WAL before a flush of the WAL is requested.
 ///
-/// A power loss may lose the offsets that were recorded after the last WAL flush. Recovery must then check more
-/// records. Flushing the WAL after every group would avoid that, but cost a second flush per group.
+/// A power loss may lose them until then, and recovery would take corruption in their records for a torn write.
+/// Flushing the WAL after every group would avoid that, but cost a second flush per group.
 const WAL_FLUSH_INTERVAL: Duration = Duration::from_millis(100);
 /// Maximum number of files queued for the helper threads. If the queue is full, the group commit thread flushes the
 /// file itself.
@@ -46,28 +45,22 @@ pub(super) struct GroupCommit {
     pub(super) journal: SharedJournal,
     /// Wakes the thread of the checkpoints; holds at most one wake-up.
     pub(super) checkpoint: Sender<()>,
-    pub(super) wal_flush: WalFlushTimer,
-}
-
-/// When a flush of the write-ahead log was last requested.
-#[derive(Debug, Default)]
-pub(super) struct WalFlushTimer(Option<Instant>);
-
-impl WalFlushTimer {
-    /// Whether the next WAL flush is due. If so, restarts the timer.
-    fn is_due(&mut self, now: Instant) -> bool {
-        let due = self.0.is_none_or(|requested| now.duration_since(requested) >= WAL_FLUSH_INTERVAL);
-        self.0 = if due { Some(now) } else { self.0 };
-        due
-    }
 }
 
 impl GroupCommit {
     /// Serves the queue until a stop message, or until all senders are gone.
-    pub(super) fn run(mut self) {
-        let mut stopping = false;
+    pub(super) fn run(self) {
+        let (mut stopping, mut wal_due) = (false, None);
         while !stopping {
-            let Ok(FlushMessage::Job(job, ticket)) = self.queue.recv() else { break };
+            if wal_due.take_if(|due| *due <= Instant::now()).is_some() {
+                self.wal.request_flush();
+            }
+            let message = wal_due.map_or_else(|| Ok(self.queue.recv()?), |due| self.queue.recv_deadline(due));
+            let (job, ticket) = match message {
+                Ok(FlushMessage::Job(job, ticket)) => (job, ticket),
+                Err(RecvTimeoutError::Timeout) => continue,
+                Ok(FlushMessage::Stop) | Err(RecvTimeoutError::Disconnected) => break,
+            };
             let mut group = vec![(job, ticket)];
             while group.len() < MAX_GROUP {
                 match self.queue.try_recv() {
@@ -77,15 +70,12 @@ impl GroupCommit {
                 }
             }
             self.commit(group);
+            wal_due.get_or_insert_with(|| Instant::now() + WAL_FLUSH_INTERVAL);
         }
     }
 
-    fn commit(&mut self, group: Vec<(Box<FlushJob>, u64)>) {
+    fn commit(&self, group: Vec<(Box<FlushJob>, u64)>) {
         let start = Instant::now();
-        if self.wal_flush.is_due(start) {
-            // In parallel with this group's flush, the WAL thread makes the flushed offsets of previous groups durable.
-            self.wal.request_flush();
-        }
         let works: Vec<_> = group.iter().map(|(job, _)| (job.tp, &job.work)).collect();
         let result = self.journal.flush_group(&works, |files| {
             StorageStats::add(&self.stats.grouped_files, files.len());
@@ -173,19 +163,5 @@ impl Helpers {
             outcome = outcome.and(result);
         }
         outcome
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_flush_of_the_write_ahead_log_is_due_with_the_first_group_and_then_once_per_interval() {
-        let (mut timer, begin) = (WalFlushTimer::default(), Instant::now());
-        assert!(timer.is_due(begin));
-        assert!(!timer.is_due(begin + WAL_FLUSH_INTERVAL / 2));
-        assert!(timer.is_due(begin + WAL_FLUSH_INTERVAL));
-        assert!(!timer.is_due(begin + WAL_FLUSH_INTERVAL + WAL_FLUSH_INTERVAL / 2));
     }
 }

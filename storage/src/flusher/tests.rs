@@ -258,6 +258,19 @@ fn a_flushed_offset_is_durable_with_the_next_flush_of_the_write_ahead_log() {
 }
 
 #[test]
+fn a_flushed_offset_becomes_durable_although_nothing_else_is_written() {
+    let stage = Stage::new(StorageOptions::default());
+    stage.flush(0, 7, stage.dirty_file("f"));
+    stage.outcome().1.unwrap();
+    let deadline = std::time::Instant::now() + std::time::Duration::from_secs(30);
+    // A power loss keeps unflushed pages at random, so one of them proves nothing.
+    while (0..32).any(|_| stage.flushed(0) != Some(7)) {
+        assert!(std::time::Instant::now() < deadline, "the write-ahead log is never flushed");
+        std::thread::yield_now();
+    }
+}
+
+#[test]
 fn a_truncation_voids_the_offset_of_a_flush_under_way() {
     let stage = Stage::new(StorageOptions::default());
     stage.flush(0, 20, stage.gated_file("f"));

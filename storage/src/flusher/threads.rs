@@ -9,7 +9,7 @@ use std::thread::{Builder, JoinHandle};
 use crossbeam_channel::{Receiver, bounded};
 use parking_lot::Mutex;
 
-use super::group::{FlushMessage, GroupCommit, Helpers, WalFlushTimer};
+use super::group::{FlushMessage, GroupCommit, Helpers};
 use super::handle::{Gate, JobMessage, Queues, StorageHandle};
 use super::job::StorageJob;
 use super::stats::StorageStats;
@@ -90,7 +90,6 @@ impl StorageThreads {
             helpers,
             journal: options.journal.clone(),
             checkpoint,
-            wal_flush: WalFlushTimer::default(),
         };
         // Put the group commit's thread first in the join order: the others exit only after it has ended.
         flush.insert(0, spawn("flush-0", move || group.run())?);

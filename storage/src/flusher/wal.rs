@@ -90,11 +90,8 @@ impl SharedWal {
         Self { inner: Mutex::new(inner), flushed: Mutex::default(), dirty: AtomicBool::new(false), wake, stats }
     }
 
-    /// Asks the WAL thread to make everything appended so far durable.
+    /// Asks the WAL thread to make everything durable that is appended, or waits to be appended.
     pub(super) fn request_flush(&self) {
-        if !self.dirty.load(Ordering::Acquire) {
-            return;
-        }
         match self.wake.try_send(()) {
             // Both errors are harmless. `Full`: a wake-up is already pending and covers this request too.
             // `Disconnected`: the WAL thread has ended, so nothing is acknowledged any more.
