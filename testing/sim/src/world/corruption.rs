@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 
 use millrace_protocol::BatchHeader;
 use millrace_storage::wal::Wal;
-use millrace_storage::{Disk, TOPICS_DIR, WAL_DIR, parse_partition_dir};
+use millrace_storage::{Disk, DiskError, TOPICS_DIR, WAL_DIR, parse_partition_dir};
 use millrace_types::TopicPartition;
 
 use super::{HEAL, Phase, World};
@@ -43,6 +43,7 @@ impl World {
         let bit = u8::try_from(self.fault_dice.below(8)).unwrap_or(0);
         let in_flushed = self.fault_dice.chance(50) && extent.flushed > 0;
         let position = if in_flushed {
+            let Ok(()) = self.keep_flushed_offsets(at) else { return };
             self.fault_dice.below(extent.flushed)
         } else if last && extent.used < extent.len {
             // Pick a byte in the unused space after the last batch. To recovery, a flipped bit there looks like a torn
@@ -72,7 +73,7 @@ impl World {
         let extent = self.extent(at, partition, &path, first);
         let Some(extent) = extent.filter(|extent| extent.flushed > 0) else { return false };
         // Skip segments with unflushed batches, which a crash alone can lose.
-        if extent.flushed < extent.used {
+        if extent.flushed < extent.used || self.keep_flushed_offsets(at).is_err() {
             return false;
         }
         let (kind, from) = (self.fault_dice.below(3), self.fault_dice.below(extent.flushed));
@@ -141,6 +142,18 @@ impl World {
                 let why = ledger::read(&view.log, view.log.local_start()..view.log.high_watermark()).err()?;
                 Some(format!("{partition} on {} is corrupted: {why:?}", machine.broker))
             })
+        })
+    }
+
+    /// Makes the flushed offsets in the write-ahead log durable, as a broker does 100 ms after a flush. If a power loss
+    /// took them, no recovery could tell the corruption from a torn write.
+    fn keep_flushed_offsets(&self, at: usize) -> Result<(), DiskError> {
+        let (disk, dir) = (&self.brokers[at].disk, Path::new(WAL_DIR));
+        disk.list(dir)?.iter().filter(|entry| entry.name.ends_with(".journal")).try_for_each(|entry| {
+            let file = disk.open(&dir.join(&entry.name), 0)?;
+            // After a failed flush, pages can be clean although the disk lacks them.
+            file.write_at(0, &[&file.copy(0..file.len())?])?;
+            file.flush()
         })
     }
 
