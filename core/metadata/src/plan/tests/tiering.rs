@@ -76,22 +76,6 @@ fn tiering_needs_a_finalized_upgrade_a_store_and_room_for_a_purge() {
 }
 
 #[test]
-fn no_purge_waits_for_the_folder_of_a_topic_that_is_tiered_again() {
-    let mut cluster = tiered();
-    set(&mut cluster, "t", OFF).unwrap();
-    set(&mut cluster, "t", ON).unwrap();
-    let folder = cluster.image.topic("t").unwrap().tiering.folder.clone().unwrap();
-    let purges = &cluster.image.tiering().purges;
-    assert!(purges.len() == 1 && purges.keys().all(|path| **path != *folder.path), "{purges:?}");
-}
-
-#[test]
-fn a_reused_folder_is_noticed() {
-    let broken = [(Mutation::ReuseFolder, no_purge_waits_for_the_folder_of_a_topic_that_is_tiered_again as fn())];
-    assert_noticed("a_reused_folder_is_noticed", &broken);
-}
-
-#[test]
 fn contradicting_keys_are_refused_only_on_a_tiered_topic() {
     for (name, pairs, reason) in [
         ("t", "retention.ms=5 local.retention.ms=6", "more than retention.ms property value: 5"),
@@ -163,6 +147,12 @@ fn a_folder_that_is_given_up_is_purged_and_never_used_again() {
         }
     }
     assert!(!cluster.image.tiering().is_used());
+}
+
+#[test]
+fn a_reused_folder_is_noticed() {
+    let broken = [(Mutation::ReuseFolder, a_folder_that_is_given_up_is_purged_and_never_used_again as fn())];
+    assert_noticed("a_reused_folder_is_noticed", &broken);
 }
 
 #[test]
