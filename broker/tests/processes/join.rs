@@ -379,6 +379,13 @@ fn a_broker_without_a_peer_port_stays_alone() {
     refused(crate::common::command(&joined.directory(2), &["peer.listener=off"]), "a cluster with other brokers");
 }
 
+#[test]
+fn a_broker_that_has_only_accepted_another_one_needs_its_peer_port() {
+    let joined = with_copy_of_the_acceptor(["1", "2"]);
+    lose_the_chosen_entry(&joined.directory(3));
+    refused(crate::common::command(&joined.directory(3), &["peer.listener=off"]), "a cluster with other brokers");
+}
+
 /// Five brokers start at random times and are killed at random, and must still found one cluster.
 ///
 /// Run it with `MILLRACE_FOUNDINGS=200 cargo test -p millrace-broker --test processes join:: -- --ignored`. `MILLRACE_SEED` repeats

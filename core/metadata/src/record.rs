@@ -116,6 +116,23 @@ pub struct Restored {
     pub unsnapshotted: (usize, usize),
 }
 
+impl Restored {
+    /// Returns the image with every entry that is known to be chosen.
+    ///
+    /// An entry that the only acceptor has accepted is chosen, although the journal lacks its record. It may register a
+    /// broker that is already serving.
+    #[must_use]
+    pub fn chosen(&self) -> Image {
+        let accepted = self.cell.as_ref().and_then(|cell| cell.accepted.as_ref());
+        let applied = accepted.filter(|_| self.image.acceptors().len() == 1).and_then(|(_, entry)| {
+            let mut image = self.image.clone();
+            // The metadata log reports an entry that cannot be applied.
+            apply_encoded(&mut image, entry).ok().map(|_| image)
+        });
+        applied.unwrap_or_else(|| self.image.clone())
+    }
+}
+
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 enum Record<'a> {

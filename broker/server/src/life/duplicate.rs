@@ -7,7 +7,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use millrace_metadata::Image;
+use millrace_node::metadata_core::MetadataCore;
 use millrace_raft::ReplicaKey;
 
 use super::reminder::Reminder;
@@ -23,9 +23,8 @@ const INTERVAL: Duration = Duration::from_millis(5);
 const SERVING_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Whether the broker `me` is the only acceptor of a cluster with other brokers, according to its stored metadata.
-pub(super) fn needs_acceptance(stored: &Image, me: ReplicaKey) -> bool {
-    // The registration of an admitted broker may be chosen, and not applied yet.
-    stored.brokers().len() + stored.membership().admitted.len() > 1 && stored.is_only_acceptor(me.directory)
+pub(super) fn needs_acceptance(stored: &MetadataCore, me: ReplicaKey) -> bool {
+    stored.started_with_others() && stored.image().is_only_acceptor(me.directory)
 }
 
 /// Delays the start until another broker has a session with this one. Without a session the start continues after

@@ -15,7 +15,7 @@ use std::sync::Arc;
 use millrace_cluster::Contact;
 use millrace_cluster::join::{Binding, JoinOptions, Loner, LonerDecision};
 use millrace_metadata::membership::Founder;
-use millrace_metadata::{Broker, BrokerRole, Image, Local, Replay, Restored, apply_encoded};
+use millrace_metadata::{Broker, BrokerRole, Image, Local, Replay};
 use millrace_storage::joining::{self, Affiliation, Blank, CoFounder, Joined};
 use millrace_storage::{
     DataDir, DataDirError, Disk, Identity, Journal, JournalOptions, LockedDir, METADATA_DIR, NewIdentity, OverlayDisk,
@@ -101,14 +101,9 @@ pub fn preview(disk: &Arc<dyn Disk>) -> Option<Image> {
     let (_, records, _) = Journal::open(&overlay, Path::new(METADATA_DIR), "metadata", options).ok()?;
     let mut replay = Replay::new(Local::default());
     records.iter().try_for_each(|record| replay.feed(record)).ok()?;
-    let Restored { mut image, cell, .. } = replay.restore().ok()?;
-    // An entry that the only acceptor has accepted is chosen. It may register a broker that is already serving.
-    if let Some((_, entry)) = cell.and_then(|cell| cell.accepted).filter(|_| image.acceptors().len() == 1) {
-        apply_encoded(&mut image, &entry).ok()?;
-    }
     // An empty metadata journal although partition logs exist means that the journal was lost. Return `None` in that
     // case, so that the directory is not mistaken for that of an empty cluster.
-    Some(image).filter(|image| image.epoch() > 0 || !has_logs)
+    Some(replay.restore().ok()?.chosen()).filter(|image| image.epoch() > 0 || !has_logs)
 }
 
 fn registration(image: &Image, directory: DirectoryId) -> Option<&Broker> {

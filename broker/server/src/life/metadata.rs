@@ -59,7 +59,7 @@ pub(super) fn open(
         seed: random::uuid().as_u128(),
     };
     let core = MetadataCore::new(options, &records)?.with_initial_users(config.initial_users()?);
-    check_reach(config, entered, core.image())?;
+    check_reach(config, entered, &core)?;
     Ok((core, journal))
 }
 
@@ -94,7 +94,8 @@ fn founders(config: &Config, identity: &Identity) -> Members {
 }
 
 /// Fails if the broker was removed, or would wait forever for members that it cannot connect to.
-fn check_reach(config: &Config, entered: &Entered, image: &Image) -> Result<(), StartError> {
+fn check_reach(config: &Config, entered: &Entered, core: &MetadataCore) -> Result<(), StartError> {
+    let image = core.image();
     let (me, identity, path) = (own_id(&config.broker), entered.data_dir.identity(), config.absolute_data_dir());
     if image.membership().has_removed(identity.directory_id) {
         return Err(StartError::Removed { path });
@@ -102,7 +103,7 @@ fn check_reach(config: &Config, entered: &Entered, image: &Image) -> Result<(), 
     if let Some(deciders) = deciders_without_address(image, me).filter(|_| config.members.is_none()) {
         return Err(StartError::NoClusterFile { path, me, deciders });
     }
-    let has_others = image.brokers().keys().any(|id| *id != me) || (identity.joined.is_some() && image.epoch() == 0);
+    let has_others = core.started_with_others() || (identity.joined.is_some() && image.epoch() == 0);
     if entered.port.is_none() && has_others {
         let text = "`peer.listener` is off, but the data directory belongs to a cluster with other brokers";
         return Err(StartError::Contradiction(text.to_owned()));

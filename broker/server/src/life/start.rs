@@ -121,7 +121,7 @@ impl Member {
         let found = orphans::find(&*disk, core.image(), &wal, me)?;
         orphans::forget(&found, &*disk, &mut wal, &mut remembered)?;
         let core = core.with_left_behind(found.left_behind());
-        let doubts = (core.is_restored(), duplicate::needs_acceptance(core.image(), me));
+        let doubts = (core.is_restored(), duplicate::needs_acceptance(&core, me));
         let audit = AuditLog::start(&config.broker, me.broker, clock)?;
         let mut node = front(config, wal.starts().current.incarnation, core.image(), contacts);
         node.tokens = Some(tokens);

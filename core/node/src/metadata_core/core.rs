@@ -52,6 +52,8 @@ pub struct MetadataOptions {
 pub struct MetadataCore {
     log: Log,
     broker: BrokerId,
+    /// Whether the journal had chosen another broker's registration at the start.
+    has_others: bool,
     /// Whether the cluster has no other broker.
     alone: bool,
     /// The published metadata image. It reflects only durable entries.
@@ -90,9 +92,11 @@ impl MetadataCore {
         }
         let restored = replay.restore_for(&cluster_id, &broker)?;
         let settings = Settings { max_queued: MAX_QUEUED, ..log };
+        let has_others = restored.chosen().brokers().keys().any(|id| *id != broker.id);
         Ok(Self {
             broker: broker.id,
-            alone: members.is_alone() && restored.image.brokers().len() <= 1,
+            has_others,
+            alone: members.is_alone() && !has_others,
             image: Arc::new(restored.image.clone()),
             log: Log::new(LogOptions { cluster_id, broker, members, settings, seed }, restored),
             asked: BTreeMap::new(),
@@ -128,6 +132,12 @@ impl MetadataCore {
     #[must_use]
     pub const fn image(&self) -> &Arc<Image> {
         &self.image
+    }
+
+    /// Whether the journal had chosen another broker's registration at the start. The image may not have it yet.
+    #[must_use]
+    pub const fn started_with_others(&self) -> bool {
+        self.has_others
     }
 
     /// Whether the metadata log has failed and accepts no changes until the process restarts.
