@@ -32,8 +32,8 @@ pub fn log_config(topic: &TopicSettings, image: &Image) -> LogConfig {
         retention_bytes: if has_retention { topic.retention_bytes } else { -1 },
         compaction: compaction(topic, image),
         conditional: topic.conditional_bytes.map(|bytes| ConditionalConfig {
-            // The old keys of a tiered log are not on the disk.
-            max_bytes: if topic.tier.is_some() { 0 } else { bytes },
+            // The old keys of a tiered log are not on the disk, unless it is compacted (rule B17).
+            max_bytes: if topic.tier.as_ref().is_some_and(|tier| !tier.keeps_all_local) { 0 } else { bytes },
             keeps_values: topic.compact,
         }),
         tier: topic.tier.clone(),

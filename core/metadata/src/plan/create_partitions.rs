@@ -5,11 +5,10 @@ use std::collections::BTreeSet;
 use millrace_types::ErrorCode;
 
 use super::manual::{check_replicas, too_few_brokers};
-use super::{MAX_PARTITIONS_PER_COMMAND, Planned, duplicates};
+use super::{MAX_PARTITIONS_PER_COMMAND, Planned, duplicates, kinds};
 use crate::command::{CreatePartitions, NewPartitions};
 use crate::entry::{Change, NewAssignments};
 use crate::image::Image;
-use crate::name::holds_state;
 use crate::named::Named;
 use crate::outcome::{CommandResult, ItemError};
 use crate::placement::{Placement, Witnesses, place};
@@ -42,16 +41,7 @@ pub(super) fn plan(image: &Image, request: CreatePartitions) -> Planned {
 fn add(image: &Image, request: &NewPartitions, total: &mut usize) -> Result<NewAssignments, ItemError> {
     let unknown = ErrorCode::UnknownTopicOrPartition;
     let topic = image.topic(&request.name).ok_or_else(|| ItemError::new(unknown, unknown.message()))?;
-    if topic.is_mirror() {
-        return Err(image.mirror_refusal(topic));
-    }
-    super::internal_config::check_not_of_registry(image, &topic.name)?;
-    if holds_state(&topic.name) {
-        // A group's coordinator is chosen by the hash of the group's name modulo the number of partitions. Adding
-        // partitions would move groups away from their stored offsets.
-        let text = format!("The number of partitions of the internal topic '{}' cannot be changed.", topic.name);
-        return Err(ItemError::new(ErrorCode::InvalidTopicException, text));
-    }
+    kinds::check(image, topic, kinds::Request::AddPartitions)?;
     grow(image, topic, request, total)
 }
 

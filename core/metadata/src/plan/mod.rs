@@ -14,6 +14,7 @@ mod edit;
 mod group_config;
 mod internal_config;
 mod internal_topic;
+mod kinds;
 mod manual;
 mod membership;
 mod operations;

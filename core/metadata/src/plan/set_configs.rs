@@ -3,7 +3,7 @@
 use millrace_types::{BrokerId, ErrorCode};
 
 use super::edit::{Configs, changed};
-use super::{Planned, adoption, client_metrics, duplicates, group_config, tiering, topic_config};
+use super::{Planned, adoption, client_metrics, duplicates, group_config, kinds, tiering, topic_config};
 use crate::command::{ConfigOperation, ConfigOperationKind, ConfigResource, ResourceChange, SetConfigs};
 use crate::config::{broker_key, startup_key, topic_key, why_no_effect};
 use crate::entry::Change;
@@ -67,8 +67,7 @@ fn topic(image: &Image, name: &str, operation: &ConfigOperation) -> Result<Optio
         super::internal_config::check_not_of_registry(image, name)?;
     }
     let overrides = topic_config::check(name, wanted, image)?;
-    super::internal_config::check_fixed(name, &overrides)?;
-    adoption::check_own_keys(image, topic, &overrides)?;
+    kinds::check(image, topic, kinds::Request::Configure(&overrides))?;
     Ok((overrides != topic.overrides).then(|| Change::SetTopicConfig { id: topic.id, overrides }))
 }
 

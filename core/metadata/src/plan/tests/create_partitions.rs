@@ -4,7 +4,7 @@ use super::*;
 use crate::command::{CreatePartitions, NewPartitions};
 use crate::name::CONSUMER_OFFSETS;
 
-fn grow(cluster: &mut Cluster, topics: Vec<NewPartitions>) -> Vec<Result<(), (ErrorCode, String)>> {
+pub(super) fn grow(cluster: &mut Cluster, topics: Vec<NewPartitions>) -> Vec<Result<(), (ErrorCode, String)>> {
     match cluster.run(Command::CreatePartitions(CreatePartitions { topics, validate_only: false })) {
         CommandResult::CreatedPartitions(results) => {
             results.into_iter().map(|(_, outcome)| outcome.map_err(|error| (error.code, error.message))).collect()
@@ -13,7 +13,7 @@ fn grow(cluster: &mut Cluster, topics: Vec<NewPartitions>) -> Vec<Result<(), (Er
     }
 }
 
-fn to(name: &str, count: i32) -> NewPartitions {
+pub(super) fn to(name: &str, count: i32) -> NewPartitions {
     NewPartitions { name: name.to_owned(), count, assignments: None }
 }
 
