@@ -5,6 +5,8 @@
 //! could exhaust memory. At the limit, the broker stops reading from connections with a large incomplete request. Only
 //! the request closest to completion continues, so that requests still finish and free memory. A client that stalls for
 //! longer than [`SILENCE`] is disconnected if other connections are waiting for memory.
+//!
+//! An incomplete request counts with its whole buffer. Huge pages make that resident before its bytes have arrived.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -29,6 +31,8 @@ pub(crate) const AGAIN: Duration = Duration::from_millis(20);
 #[derive(Debug, Clone, Copy)]
 struct Begun {
     arrived: usize,
+    /// The bytes that count against the limit.
+    reserved: usize,
     missing: usize,
     /// The time of the request's last progress, and the bytes received by then. Progress means another [`SMALL`] bytes.
     ///
@@ -71,7 +75,7 @@ impl Arriving {
         Self { bound, bytes, in_flight, requests: Mutex::default(), hang_ups }
     }
 
-    /// Returns the received bytes of incomplete requests.
+    /// Returns the bytes that are reserved for incomplete requests.
     pub fn bytes(&self) -> usize {
         self.bytes.load(Ordering::Relaxed)
     }
@@ -98,12 +102,13 @@ impl Arriving {
     }
 
     /// Records that a connection has received `arrived` bytes of its request, and still lacks `missing` bytes.
-    fn note(&self, connection: u64, arrived: usize, missing: usize, now: Instant) {
+    fn note(&self, connection: u64, (arrived, reserved): (usize, usize), missing: usize, now: Instant) {
         let mut requests = self.requests.lock();
-        let begun = requests.begun.entry(connection).or_insert(Begun { arrived: 0, missing, moved: (now, 0) });
-        self.bytes.fetch_add(arrived, Ordering::Relaxed);
-        self.bytes.fetch_sub(begun.arrived, Ordering::Relaxed);
-        (begun.arrived, begun.missing) = (arrived, missing);
+        let new = Begun { arrived: 0, reserved: 0, missing, moved: (now, 0) };
+        let begun = requests.begun.entry(connection).or_insert(new);
+        self.bytes.fetch_add(reserved, Ordering::Relaxed);
+        self.bytes.fetch_sub(begun.reserved, Ordering::Relaxed);
+        (begun.arrived, begun.reserved, begun.missing) = (arrived, reserved, missing);
         if arrived >= begun.moved.1 + SMALL {
             begun.moved = (now, arrived);
         }
@@ -113,7 +118,7 @@ impl Arriving {
     fn remove(&self, connection: u64) {
         let mut requests = self.requests.lock();
         if let Some(begun) = requests.begun.remove(&connection) {
-            self.bytes.fetch_sub(begun.arrived, Ordering::Relaxed);
+            self.bytes.fetch_sub(begun.reserved, Ordering::Relaxed);
         }
         requests.next = requests.next.filter(|next| *next != connection);
     }
@@ -154,13 +159,24 @@ pub(crate) struct Arrival {
     all: Arc<Arriving>,
     /// The number under which the connection is registered in `HangUps`.
     connection: u64,
-    arrived: usize,
+    /// The received and the reserved bytes as they were last noted.
+    noted: (usize, usize),
+    /// The size of the connection's buffer.
+    buffer: usize,
 }
 
 impl Arrival {
     /// Creates the memory accounting for a new connection.
     pub(crate) const fn new(all: Arc<Arriving>, connection: u64) -> Self {
-        Self { all, connection, arrived: 0 }
+        Self { all, connection, noted: (0, 0), buffer: 0 }
+    }
+
+    /// Notes the size of the connection's buffer. Returns whether it may grow only with the bytes that arrive.
+    ///
+    /// Otherwise a few slow clients would reserve all memory, and be taken for stalled ones.
+    pub(crate) fn holds(&mut self, buffer: usize) -> bool {
+        self.buffer = buffer;
+        self.all.bytes() >= self.all.bound / 2 || self.all.is_full()
     }
 
     /// Shares the socket with `HangUps`, the table through which other threads can close the connection. The table then
@@ -171,7 +187,7 @@ impl Arrival {
 
     /// Whether the memory limit allows reading more of a request that has `arrived` bytes and still lacks `missing`.
     pub(crate) fn may_read(&mut self, arrived: usize, missing: usize, now: impl FnOnce() -> Instant) -> bool {
-        if arrived < SMALL || !self.all.is_full() {
+        if arrived < SMALL || self.buffer >= arrived + missing || !self.all.is_full() {
             return true;
         }
         let now = now();
@@ -182,17 +198,18 @@ impl Arrival {
     /// Records that `arrived` bytes of the current request were received and `missing` bytes remain. Called when
     /// reading pauses. A small or complete request is not tracked.
     pub(crate) fn note(&mut self, arrived: usize, missing: usize, now: impl FnOnce() -> Instant) {
-        if arrived < SMALL || missing == 0 {
+        let held = (arrived, self.buffer.min(arrived + missing).max(arrived));
+        if (arrived < SMALL && held.1 < 2 * SMALL) || missing == 0 {
             self.end();
-        } else if arrived != self.arrived {
-            self.all.note(self.connection, arrived, missing, now());
-            self.arrived = arrived;
+        } else if held != self.noted {
+            self.all.note(self.connection, held, missing, now());
+            self.noted = held;
         }
     }
 
     /// Records that the connection no longer has a partly received request.
     pub(crate) fn end(&mut self) {
-        if std::mem::take(&mut self.arrived) > 0 {
+        if std::mem::take(&mut self.noted).1 > 0 {
             self.all.remove(self.connection);
         }
     }
@@ -248,6 +265,23 @@ mod tests {
         assert_eq!((done, all.bytes()), (50, 0), "every request is complete");
         // The peak may exceed the limit by `SMALL` bytes per client, plus the one request that is allowed to finish.
         assert!(most <= 10 * MIB + 5 * MIB + 50 * SMALL, "{most} bytes");
+    }
+
+    #[test]
+    fn a_buffer_counts_before_its_bytes_arrive() {
+        let (all, mut crowd) = crowd(4 * MIB, 5);
+        let mut begin = |at_client: usize| {
+            let is_frugal = crowd[at_client].holds(MIB);
+            crowd[at_client].note(10, MIB - 10, || at(1));
+            is_frugal
+        };
+        assert_eq!([0, 1, 2, 3].map(&mut begin), [false, false, true, true]);
+        assert_eq!(all.bytes(), 4 * MIB);
+        crowd[0].note(SMALL, 1, || at(1));
+        crowd[4].holds(2 * MIB);
+        crowd[4].note(MIB, 2 * MIB, || at(1));
+        assert!(crowd[1].may_read(SMALL, MIB - SMALL, || at(1)), "it needs no more memory");
+        assert!(!crowd[4].may_read(MIB, 2 * MIB, || at(1)));
     }
 
     #[test]

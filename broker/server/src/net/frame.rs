@@ -84,6 +84,11 @@ impl FrameReader {
         (self.buffer.len(), length.saturating_sub(self.clear().len()))
     }
 
+    /// Returns the bytes that are allocated for the current frame and those behind it.
+    pub(crate) fn reserved(&self) -> usize {
+        self.buffer.capacity()
+    }
+
     /// Sets the largest allowed frame.
     pub(crate) fn limit(&mut self, max: usize) {
         self.max = max;

@@ -122,9 +122,7 @@ impl Socket {
 
     fn set_limits(&self, is_restricted: bool, max_frame: usize) {
         self.restricted.set(is_restricted);
-        let mut reader = self.reader.borrow_mut();
-        reader.set_frugal(is_restricted);
-        reader.limit(max_frame);
+        self.reader.borrow_mut().limit(max_frame);
     }
 
     pub(crate) fn is_restricted(&self) -> bool {
@@ -193,6 +191,8 @@ impl Socket {
             } else {
                 (reader.progress(), READ_PER_TURN)
             };
+            let is_frugal = arrival.holds(reader.reserved()) || self.restricted.get();
+            reader.set_frugal(is_frugal);
             let starved = self.starved.get();
             if starved || self.read_this_turn.get() > budget {
                 arrival.note(arrived, missing, || self.clock.instant());
