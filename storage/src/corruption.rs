@@ -26,7 +26,7 @@ impl fmt::Display for Corruption {
             f,
             "{} is corrupt at byte {}: {}; offsets {} to {} were flushed and cannot be read. Other replicas of the partition \
              replace them. Without another replica the partition serves the records below and takes no writes: restore the file \
-             from a copy, or remove the partition",
+             from a copy, or give the corrupt records up by setting unclean.recovery.strategy=after:0 for the topic",
             self.file.display(),
             self.position,
             self.reason,

@@ -53,7 +53,7 @@ pub use layout::{LockedDir, PartitionRemoval, joining, parse_partition_dir, part
 pub use layout::{SET_ASIDE_DIR, SetAside, sync_removals};
 pub use log::{Appended, Log, Maintenance, PrepareJob, Prepared};
 pub use log::{BatchSearch, FirstBatches, SegmentCheck, SetAsideJob, Truncation, TruncationDone, TruncationJob};
-pub use log::{Export, ExportError, SnapshotJob, TailJob};
+pub use log::{Export, ExportError, GapDone, GapJob, GapStep, GapWork, SnapshotJob, TailJob};
 pub use poison::Poison;
 pub use producer_state::{OpenTransaction, ProducerSummary, is_snapshot};
 pub use recovery::{Known, Recovery, TruncatedTail};

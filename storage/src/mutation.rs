@@ -15,6 +15,16 @@ pub enum Mutation {
     ForgetCommitted,
     /// The file with the records that are set aside may lose its name in a power loss (rule R23).
     SetAsideNotDurable,
+    /// A gap is filled with batches of another epoch, or with a wrong checksum (rule W8).
+    FillGapWithAnyBatch,
+    /// The batches that close a gap are not flushed (rule W8).
+    GapNotFlushed,
+    /// A replay leaves out the intact batches of a corrupt record of the shared journal (rule F7).
+    DropCorruptRecord,
+    /// A replay takes bytes from earlier use of the journal's file for a part of a torn record (rule F7).
+    SalvageUnflushed,
+    /// The only voter of a restored data directory goes on with its next epoch (rule R22).
+    RepeatRestoredEpoch,
     /// Recovery does not finish a truncation that was begun.
     ForgetTruncation,
     /// A truncation lowers the log end offset and leaves the bytes after it.

@@ -21,7 +21,7 @@ pub(super) fn recovery(check: &mut LogCheck, dir: &Path, known: &Known, recovery
     }
     if let Some(corruption) = &recovery.corruption {
         let next_start = format!(
-            "fetches again from offset {} if there are other replicas; else serves the records below, takes no \
+            "repairs the log from offset {} on if there are other replicas; else serves the records below, takes no \
              writes, truncates nothing",
             corruption.offset
         );

@@ -28,12 +28,14 @@ mod read_ahead;
 mod real;
 mod real_file;
 mod sim;
+mod whole;
 
 pub use contract::{DirEntry, Disk, File, FileRef, Space};
 pub use error::DiskError;
 pub use mmap::mapped_count;
-pub(crate) use mount::missing_durability;
+pub(crate) use mount::{missing_durability, mount_instance};
 pub use overlay::OverlayDisk;
-pub(crate) use read_ahead::ReadAhead;
+pub(crate) use read_ahead::{ReadAhead, read_around_errors, unreadable_pages};
 pub use real::RealDisk;
 pub use sim::{CrashKind, Fault, FaultPlan, Operation, SimDisk};
+pub(crate) use whole::write_durably;

@@ -1,8 +1,25 @@
-//! Recognises mounts on which `fdatasync` succeeds although it makes nothing durable.
+//! Facts about the mount of a data directory: whether its flushes are durable, and which page cache it has.
 
+use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
 use rustix::fs::{AtFlags, CWD, StatxFlags, statx};
+
+/// `STATX_MNT_ID_UNIQUE`, from Linux 6.8 on. The ids of mounts are otherwise used again.
+const UNIQUE_MOUNT: StatxFlags = StatxFlags::from_bits_retain(0x4000);
+
+/// Returns a text that changes when the filesystem of `root` is mounted anew, and so loses its page cache.
+///
+/// These filesystems have a folder in `/sys/fs` while they are mounted anywhere, and its inode number is not used again.
+/// For others, the id of the mount has to do. It also changes with each container, which then only looks like a reboot.
+pub(crate) fn mount_instance(root: &Path) -> String {
+    let Ok(found) = statx(CWD, root, AtFlags::empty(), StatxFlags::MNT_ID | UNIQUE_MOUNT) else { return String::new() };
+    let device = std::fs::read_link(format!("/sys/dev/block/{}:{}", found.stx_dev_major, found.stx_dev_minor));
+    let folder =
+        |kind| std::fs::metadata(Path::new("/sys/fs").join(kind).join(device.as_ref().ok()?.file_name()?)).ok();
+    let folder = ["ext4", "xfs", "f2fs"].into_iter().find_map(folder);
+    folder.map_or_else(|| format!("mount-{}", found.stx_mnt_id), |folder| format!("filesystem-{}", folder.ino()))
+}
 
 /// Returns why flushes below `root` make nothing durable, if its mount shows a reason.
 pub(crate) fn missing_durability(root: &Path) -> Option<&'static str> {

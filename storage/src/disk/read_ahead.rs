@@ -3,6 +3,8 @@
 use std::cell::Cell;
 use std::ops::Range;
 
+use bytes::Bytes;
+
 use super::{DiskError, FileRef};
 
 /// Size of one read-ahead, in bytes.
@@ -57,4 +59,38 @@ impl ReadAhead {
             }
         }
     }
+}
+
+/// Returns the bytes of `file` from `position` on. Pages that the device cannot read are zeros.
+///
+/// # Errors
+/// The file cannot be mapped.
+pub(crate) fn read_around_errors(file: &FileRef, position: u64) -> Result<Bytes, DiskError> {
+    let range = position.min(file.len())..file.len();
+    let len = usize::try_from(range.end - range.start).unwrap_or(usize::MAX);
+    let (mapped, unreadable) = (file.read(range.start, len)?, unreadable_pages(file, range.clone()));
+    if unreadable.is_empty() {
+        return Ok(mapped);
+    }
+    let (mut bytes, within) =
+        (Vec::with_capacity(len), |at: u64| (at.clamp(range.start, range.end) - range.start) as usize);
+    for page in unreadable {
+        bytes.extend_from_slice(&mapped[bytes.len()..within(page.start)]);
+        bytes.resize(within(page.end), 0);
+    }
+    bytes.extend_from_slice(&mapped[bytes.len()..]);
+    Ok(bytes.into())
+}
+
+/// Reads `range` into memory, and returns the whole pages of it for which that has failed.
+pub(crate) fn unreadable_pages(file: &FileRef, range: Range<u64>) -> Vec<Range<u64>> {
+    if range.is_empty() || file.warm(range.clone()).is_ok() {
+        return Vec::new();
+    }
+    let (first, last) = (range.start / PAGE, (range.end - 1) / PAGE);
+    if first == last {
+        return std::iter::once(first * PAGE..file.len().min((first + 1) * PAGE)).collect();
+    }
+    let middle = (first + last).div_ceil(2) * PAGE;
+    [unreadable_pages(file, range.start..middle), unreadable_pages(file, middle..range.end)].concat()
 }

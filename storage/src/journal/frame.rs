@@ -94,6 +94,14 @@ impl Header {
         bytes
     }
 
+    /// Like [`Header::decode`], but corrects one wrong bit.
+    pub(super) fn correct(bytes: &[u8]) -> Result<Self, BadHeader> {
+        Self::decode(bytes).or_else(|bad| {
+            let mut guesses = bytes.first_chunk::<USED>().into_iter().flat_map(|used| with_one_bit_flipped(*used));
+            guesses.find_map(|guess| Self::decode(&guess).ok()).ok_or(bad)
+        })
+    }
+
     pub(super) fn decode(bytes: &[u8]) -> Result<Self, BadHeader> {
         let bytes = bytes.get(..USED).ok_or(BadHeader::Corrupt)?;
         if bytes[..8] != MAGIC {
@@ -142,6 +150,38 @@ impl<'a> Frame<'a> {
         };
         (found == sum).then_some(Self { kind, sequence, durable, payload })
     }
+}
+
+/// Returns the payload of the frame at `position` with its one wrong bit corrected, if a single bit explains its checksum.
+///
+/// Other corruption passes for that with a probability of 2 in a billion for each byte of the frame.
+pub(super) fn corrected(bytes: &[u8], generation: u64, position: u64) -> Option<Vec<u8>> {
+    let bytes = bytes.get(usize::try_from(position).ok()?..)?;
+    let head: [u8; FRAME_LEN] = *bytes.first_chunk()?;
+    let word = |head: &[u8; FRAME_LEN], at: usize| u32::from_le_bytes([0, 1, 2, 3].map(|byte| head[at + byte]));
+    let payload = |head: &[u8; FRAME_LEN]| bytes[FRAME_LEN..].get(..word(head, 8) as usize);
+    let syndrome = |head: &[u8; FRAME_LEN]| {
+        let payload = payload(head).filter(|_| word(head, 0) == tag(generation))?;
+        Some(crc(&[&generation.to_le_bytes(), &position.to_le_bytes(), &head[8..], payload]) ^ word(head, 4))
+    };
+    if let Some(head) = with_one_bit_flipped(head).find(|head| syndrome(head) == Some(0)) {
+        return payload(&head).map(<[u8]>::to_vec);
+    }
+    // A wrong bit changes the checksum by a value that depends only on its distance from the end.
+    const POLYNOMIAL: u32 = 0x82f6_3b78;
+    let (syndrome, mut payload) = (syndrome(&head)?, payload(&head)?.to_vec());
+    let changes = std::iter::successors(Some(POLYNOMIAL), |change| Some(change >> 1 ^ ((change & 1) * POLYNOMIAL)));
+    let (bit, _) = (0..8 * payload.len()).rev().zip(changes).find(|(_, change)| *change == syndrome)?;
+    payload[bit / 8] ^= 1 << (bit % 8);
+    Some(payload)
+}
+
+fn with_one_bit_flipped<const N: usize>(bytes: [u8; N]) -> impl Iterator<Item = [u8; N]> {
+    (0..8 * N).map(move |bit| {
+        let mut flipped = bytes;
+        flipped[bit / 8] ^= 1 << (bit % 8);
+        flipped
+    })
 }
 
 #[cfg(test)]

@@ -21,4 +21,4 @@ mod tests;
 
 pub use append::{Journal, JournalFlush};
 pub use error::{JournalError, JournalOptions, JournalReport};
-pub(crate) use reused::{ReusedFile, read_reused};
+pub(crate) use reused::{ReusedFile, Soundness, read_reused};

@@ -11,8 +11,8 @@ use millrace_mutation::mutation;
 
 use super::error::JournalError;
 use super::file::Writer;
-use super::frame::{BadHeader, Frame, HEADER_LEN, Header, Kind, VERSION, padded_len, tag};
-use crate::disk::{Disk, DiskError, FileRef};
+use super::frame::{BadHeader, FRAME_LEN, Frame, HEADER_LEN, Header, Kind, VERSION, corrected, padded_len, tag};
+use crate::disk::{Disk, DiskError, FileRef, read_around_errors};
 
 /// The bytes of one write while a new file is filled. The page cache takes its unit from the first write of a range,
 /// and a flush has to look at each block of that unit.
@@ -51,8 +51,7 @@ impl ReusedFile {
     }
 
     fn empty(file: FileRef, generation: u64) -> Result<Self, DiskError> {
-        let header = Header { generation, first_sequence: 0, snapshot_end: HEADER_LEN, snapshot_records: 0 };
-        file.write_at(0, &[&header.encode()])?;
+        file.write_at(0, &[&header_of(generation).encode()])?;
         flush_header(&file)?;
         Ok(Self::new(file, generation))
     }
@@ -86,6 +85,10 @@ impl ReusedFile {
     }
 }
 
+const fn header_of(generation: u64) -> Header {
+    Header { generation, first_sequence: 0, snapshot_end: HEADER_LEN, snapshot_records: 0 }
+}
+
 fn fill(file: &FileRef) -> Result<(), DiskError> {
     static ZEROS: [u8; FILL] = [0; FILL];
     for position in (0..file.len()).step_by(FILL) {
@@ -112,30 +115,61 @@ fn flush_record(file: &FileRef) -> Result<(), DiskError> {
     file.flush()
 }
 
-/// Calls `each` with every intact record of `file`, also with those behind a corrupt one. Returns the position of the
-/// first corrupt record, if any. A bad last record counts as a torn write.
+/// How far the bytes of a record can be trusted.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Soundness {
+    Intact,
+    /// One wrong bit was corrected.
+    Corrected,
+    /// The bytes between two good records. They were flushed, and are corrupt.
+    Corrupt,
+    /// The bytes behind the last good record. They are corrupt or torn, and may be from earlier use of the file.
+    Last,
+}
+
+/// How far the bytes of a last record are searched if its length is lost.
+const LAST_MAX: usize = 1 << 20;
+
+/// Calls `each` with the position and the bytes of every record of `file`, also of those behind a corrupt one.
 ///
 /// # Errors
-/// The file cannot be read, or its header is corrupt or of a later version.
-pub(crate) fn read_reused(file: &FileRef, mut each: impl FnMut(&[u8])) -> Result<Option<u64>, JournalError> {
-    file.warm(0..file.len())?;
-    let bytes = file.read(0, usize::try_from(file.len()).unwrap_or(usize::MAX))?;
-    let path = file.path().to_owned();
-    let Header { generation, .. } = Header::decode(&bytes).map_err(|bad| match bad {
+/// The file cannot be mapped, or its header is corrupt or of a later version.
+pub(crate) fn read_reused(file: &FileRef, mut each: impl FnMut(u64, &[u8], Soundness)) -> Result<(), JournalError> {
+    let (bytes, path) = (read_around_errors(file, 0)?, file.path().to_owned());
+    let header = Header::correct(&bytes).map(|header| header.generation);
+    let generation = header.map_err(|bad| match bad {
         BadHeader::Corrupt => JournalError::Corrupt { path, position: 0, what: "the header fails its checksum" },
         BadHeader::Version(found) => JournalError::UnknownVersion { path, found, known: VERSION },
     })?;
-    let tag = tag(generation).to_le_bytes();
-    let (mut end, mut corrupt) = (HEADER_LEN, None);
+    let (tag, mut end) = (tag(generation).to_le_bytes(), HEADER_LEN);
     let next_after = |end: u64| {
         let words = (end..).step_by(8).zip(bytes.get(end as usize..)?.chunks_exact(8));
         let mut tagged = words.filter(|(_, word)| word.starts_with(&tag));
         tagged.find_map(|(position, _)| Some((position, Frame::decode(&bytes, generation, position)?)))
     };
-    while let Some((position, frame)) = next_after(end) {
-        corrupt = corrupt.or_else(|| (position > end).then_some(end));
-        each(frame.payload);
+    loop {
+        let next = next_after(end);
+        while next.is_none_or(|(position, _)| position > end)
+            && let Some(record) = corrected(&bytes, generation, end)
+        {
+            each(end, &record, Soundness::Corrected);
+            end += padded_len(record.len());
+        }
+        let Some((position, frame)) = next else { break };
+        if position > end {
+            each(end, &bytes[end as usize..position as usize], Soundness::Corrupt);
+        }
+        each(position, frame.payload, Soundness::Intact);
         end = position + padded_len(frame.payload.len());
     }
-    Ok(corrupt)
+    let rest = bytes.get(end as usize..).unwrap_or_default();
+    let len = match rest.first_chunk::<FRAME_LEN>() {
+        Some(head @ &[_, _, _, _, _, _, _, _, a, b, c, d, ..]) if head.starts_with(&tag) => {
+            u32::from_le_bytes([a, b, c, d]) as usize
+        }
+        Some(head) if *head == [0; FRAME_LEN] => LAST_MAX,
+        _ => return Ok(()),
+    };
+    each(end, &rest[..rest.len().min(FRAME_LEN.saturating_add(len))], Soundness::Last);
+    Ok(())
 }

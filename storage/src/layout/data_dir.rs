@@ -13,7 +13,7 @@ use super::identity::{self, Identity, NewIdentity};
 use super::joining::JOINING;
 use super::names;
 use super::restored::{self, Evidence};
-use crate::disk::{Disk, DiskError, OverlayDisk, RealDisk, missing_durability};
+use crate::disk::{Disk, DiskError, OverlayDisk, RealDisk, missing_durability, mount_instance};
 use crate::journal::JournalOptions;
 use crate::wal::{NewStart, Wal, WalError};
 
@@ -120,7 +120,7 @@ impl LockedDir {
         }
         let lock = fs::File::options().write(true).create(true).truncate(false).open(root.join(LOCK));
         let lock = Lock::take(lock.map_err(failed("open"))?, root, FlockOperation::NonBlockingLockExclusive)?;
-        let boot_id = boot_id(&lock.0).map_err(failed("read the boot id of"))?;
+        let boot_id = boot_id(&lock.0, root).map_err(failed("read the boot id of"))?;
         if let Some(cause) = missing_durability(root) {
             tracing::warn!(
                 directory = %root.display(), cause,
@@ -171,7 +171,7 @@ impl DataDir {
         // If the LOCK file is missing, no broker is running, so lock the identity file instead.
         let lock = fs::File::open(root.join(LOCK)).or_else(|_| fs::File::open(root.join(file)));
         let lock = Lock::take(lock.map_err(failed("open"))?, root, FlockOperation::NonBlockingLockShared)?;
-        let boot_id = boot_id(&lock.0).map_err(failed("read the boot id of"))?;
+        let boot_id = boot_id(&lock.0, root).map_err(failed("read the boot id of"))?;
         let disk = Arc::new(OverlayDisk::new(Arc::new(RealDisk::open_read_only(root)?)));
         // A placeholder that is never used, since the directory already has an identity.
         let new = NewIdentity { directory_id: DirectoryId(uuid::Uuid::nil()), cluster_id: String::new() };
@@ -208,7 +208,7 @@ impl DataDir {
         self.clean
     }
 
-    /// Identifies the current boot of the operating system, and the filesystem.
+    /// Identifies the current boot of the operating system, the filesystem and its mount.
     ///
     /// If this value is the same as in the previous broker process, the page cache has survived the restart. All writes
     /// of that process are then still in the page cache or on the disk.
@@ -240,21 +240,47 @@ impl DataDir {
     /// # Errors
     /// [`WalError`].
     pub fn open_wal(&self, options: JournalOptions, nonce: u64, now: Timestamp) -> Result<Wal, WalError> {
-        let start = NewStart {
-            directory: self.identity.directory_id,
-            boot_id: self.boot_id.clone(),
-            nonce: nonce << u32::BITS,
-        };
-        let dir = Path::new(names::WAL_DIR);
-        let known = match self.restored()? {
-            None => return Wal::open(&self.disk, dir, options, start),
-            Some(Evidence::Refused(known)) => restoration_of(known),
-            Some(Evidence::Copied | Evidence::Declared | Evidence::CorruptJournal) => 0,
-        };
-        let least = u64::try_from(now).unwrap_or(0).max(known + 1);
-        let wal = Wal::open_restored(&self.disk, dir, options, start, Some(least))?;
-        restored::unmark(&*self.disk)?;
+        let known = |evidence| if let Evidence::Refused(known) = evidence { restoration_of(known) } else { 0 };
+        let least = self.restored()?.map(|evidence| u64::try_from(now).unwrap_or(0).max(known(evidence) + 1));
+        self.open_wal_in(least, options, nonce, now)
+    }
+
+    /// Like [`DataDir::open_wal`], for the only broker of a cluster. It has nobody to catch up with, so it begins no
+    /// restoration.
+    ///
+    /// # Errors
+    /// [`WalError`].
+    pub fn open_wal_alone(&self, options: JournalOptions, nonce: u64, now: Timestamp) -> Result<Wal, WalError> {
+        self.open_wal_in(None, options, nonce, now)
+    }
+
+    fn open_wal_in(
+        &self,
+        restoration: Option<u64>,
+        options: JournalOptions,
+        nonce: u64,
+        now: Timestamp,
+    ) -> Result<Wal, WalError> {
+        let (directory, boot_id) = (self.identity.directory_id, self.boot_id.clone());
+        let start = NewStart { directory, boot_id, nonce: nonce << u32::BITS };
+        let mut wal = Wal::open_restored(&self.disk, Path::new(names::WAL_DIR), options, start, restoration)?;
+        if self.restored()?.is_some() {
+            wal.skip_forgotten_epochs(now)?;
+            restored::unmark(&*self.disk)?;
+        }
         Ok(wal)
+    }
+
+    /// Checks that the filesystem of the data directory `disk` still takes writes, without writing anything.
+    ///
+    /// # Errors
+    /// It is shut down, read-only or gone.
+    pub fn probe(disk: &dyn Disk) -> Result<(), DiskError> {
+        match disk.open(Path::new(identity::IDENTITY), 0) {
+            Ok(_) | Err(DiskError::NoDescriptor { .. }) => Ok(()),
+            Err(DiskError::Io { source, .. }) if source.kind() == io::ErrorKind::PermissionDenied => Ok(()),
+            Err(error) => Err(error),
+        }
     }
 
     /// Records durably that everything is flushed, as the last step of a clean stop.
@@ -307,10 +333,11 @@ impl Drop for Lock {
 }
 
 /// Returns the kernel's random boot id combined with the id of the filesystem that holds `file`. The filesystem id is
-/// included because a copy of the directory on another filesystem does not share the page cache.
-fn boot_id(file: &fs::File) -> io::Result<String> {
+/// included because a copy of the directory on another filesystem does not share the page cache. The mount follows
+/// after a space, since a filesystem that is mounted again has lost its page cache too.
+fn boot_id(file: &fs::File, root: &Path) -> io::Result<String> {
     let boot = fs::read_to_string("/proc/sys/kernel/random/boot_id")?;
-    Ok(format!("{}/{:x}", boot.trim(), fstatvfs(file)?.f_fsid))
+    Ok(format!("{}/{:x} {}", boot.trim(), fstatvfs(file)?.f_fsid, mount_instance(root)))
 }
 
 #[cfg(test)]

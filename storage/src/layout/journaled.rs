@@ -3,13 +3,14 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use millrace_types::Incarnation;
+use millrace_types::{Incarnation, TopicPartition};
 
 use super::identity::mark_journaled;
 use super::restored::{self, Evidence};
 use super::{DataDir, WAL_DIR, partition_dir};
 use crate::disk::Disk;
 use crate::journal::JournalError;
+use crate::recovery::Known;
 use crate::segment::{FileKind, file_name};
 use crate::shared_journal::{Replayed, SharedJournal, SharedJournalOptions, Surroundings, examine};
 use crate::wal::Wal;
@@ -26,17 +27,24 @@ impl SharedJournal {
         options: SharedJournalOptions,
         random: u64,
     ) -> Result<(Self, Replayed), JournalError> {
-        Self::open_as(disk, options, random, 0)
+        Self::open_as(disk, options, random, 0, &|_| Known::default())
     }
 
-    fn open_as(
+    pub(crate) fn open_as(
         disk: &Arc<dyn Disk>,
         options: SharedJournalOptions,
         random: u64,
         incarnation: Incarnation,
+        known: &dyn Fn(TopicPartition) -> Known,
     ) -> Result<(Self, Replayed), JournalError> {
         let segment_path = |partition, base| partition_dir(partition).join(file_name(base, FileKind::Log));
-        Self::replay(disk, options, random, Surroundings { segment_path, before_file: mark_journaled, incarnation })
+        Self::replay(
+            disk,
+            options,
+            random,
+            Surroundings { segment_path, before_file: mark_journaled, incarnation },
+            known,
+        )
     }
 }
 
@@ -75,6 +83,7 @@ impl DataDir {
         wal: &Wal,
     ) -> Result<(SharedJournal, Replayed), JournalError> {
         let start = &wal.starts().current;
-        SharedJournal::open_as(self.disk(), options, start.nonce, start.incarnation)
+        let known = |tp| wal.partition(tp).map(|state| Known::from_state(state, false)).unwrap_or_default();
+        SharedJournal::open_as(self.disk(), options, start.nonce, start.incarnation, &known)
     }
 }

@@ -194,8 +194,31 @@ mod tests {
 
     #[test]
     fn restored_replicas_that_count_are_noticed() {
-        let broken = [(Mutation::RestoredReplicasCount, each_restoration_is_later_than_all_that_are_known as fn())];
+        let broken = [
+            (Mutation::RestoredReplicasCount, each_restoration_is_later_than_all_that_are_known as fn()),
+            (Mutation::RepeatRestoredEpoch, the_only_voter_of_a_copy_leads_no_epoch_again),
+        ];
         assert_noticed("restored_replicas_that_count_are_noticed", &broken);
+    }
+
+    #[test]
+    fn the_only_voter_of_a_copy_leads_no_epoch_again() {
+        let folder = tempfile::tempdir().expect("a directory");
+        let epoch = |name: &str, now| {
+            let new = NewIdentity { directory_id: DirectoryId::from_u128(1), cluster_id: "c".to_owned() };
+            let dir = DataDir::open(&folder.path().join(name), new).expect("opens");
+            let options = JournalOptions { create: dir.is_fresh(), ..JournalOptions::default() };
+            let mut wal = dir.open_wal_alone(options, 5, now).expect("opens");
+            if wal.partition(PARTITION).is_none() {
+                let vote = Record::Vote { tp: PARTITION, epoch: 1, voted_for: None };
+                wal.write(&[vote, Record::Epoch { tp: PARTITION, epoch: 1, start: 0 }]).expect("written");
+                wal.flush().expect("flushed");
+            }
+            wal.partition(PARTITION).expect("known").epoch
+        };
+        assert_eq!([epoch("a", 0), epoch("a", 0)], [1, 1]);
+        shell(folder.path(), "cp -a a b && cp -a a c");
+        assert_eq!([epoch("b", 0), epoch("b", 9_000), epoch("c", 9_000)], [1_025, 1_025, 1_034]);
     }
 
     #[test]

@@ -1,13 +1,16 @@
-//! The names of the files in `set-aside/`. Each holds record batches as a segment does.
+//! The files in `set-aside/`. Each reports that a partition has lost committed records, and holds the batches that are
+//! left of them as a segment does.
 
 use std::path::Path;
 
+use bytes::Bytes;
+use millrace_mutation::mutation;
 use millrace_types::{LeaderEpoch, Offset, TopicPartition};
 
 use super::names::parse_partition_dir;
-use crate::disk::{Disk, DiskError};
+use crate::disk::{Disk, DiskError, write_durably};
 
-/// Directory of the committed records that a leader has told a replica to remove.
+/// Directory of the committed records that a log has lost.
 pub const SET_ASIDE_DIR: &str = "set-aside";
 
 /// The records of one file in [`SET_ASIDE_DIR`].
@@ -38,6 +41,14 @@ impl SetAside {
         Some(Self { partition, from: from.parse().ok()?, to: to.parse().ok()?, epoch: epoch.parse().ok()? })
     }
 
+    /// Durably writes the file with `batches`, or replaces it.
+    pub(crate) fn write(&self, disk: &dyn Disk, batches: &[Bytes]) -> Result<(), DiskError> {
+        let dir = Path::new(SET_ASIDE_DIR);
+        disk.create_dir(dir)?;
+        write_durably(disk, &dir.join(format!("{}.tmp", self.partition)), &dir.join(self.file_name()), batches)?;
+        sync_names(disk)
+    }
+
     /// Lists the files of a data directory.
     ///
     /// # Errors
@@ -48,4 +59,10 @@ impl SetAside {
             entries => Ok(entries?.iter().filter_map(|entry| Self::parse(&entry.name)).collect()),
         }
     }
+}
+
+#[mutation(SetAsideNotDurable => Ok(()))]
+fn sync_names(disk: &dyn Disk) -> Result<(), DiskError> {
+    disk.sync_dir(Path::new(SET_ASIDE_DIR))?;
+    disk.sync_dir(Path::new(""))
 }

@@ -12,6 +12,7 @@ mod epochs;
 mod exchange;
 mod export;
 mod flush;
+mod gap;
 mod open;
 mod prepare;
 mod removal;
@@ -43,6 +44,7 @@ pub use append::Appended;
 pub use deleted_batches::{BatchSearch, FirstBatches};
 pub use export::{Export, ExportError};
 use flush::FlushState;
+pub use gap::{GapDone, GapJob, GapStep, GapWork};
 use prepare::Ahead;
 pub use prepare::{PrepareJob, Prepared};
 use removal::Removal;
@@ -85,6 +87,7 @@ pub struct Log {
     committed: committed::Committed,
     /// See [`Log::removals`].
     removals: u64,
+    gap: Option<Box<gap::Gap>>,
 }
 
 impl Log {

@@ -9,6 +9,7 @@ use millrace_types::{Now, Offset, TopicPartition};
 use super::Log;
 use super::committed::Committed;
 use super::flush::FlushState;
+use super::gap::Gap;
 use super::prepare::Ahead;
 use super::removal::Removal;
 use super::roll::GROWTH_MAX;
@@ -20,7 +21,7 @@ use crate::error::LogError;
 use crate::exchange::finish_interrupted;
 use crate::flush_work::FlushWork;
 use crate::poison::Poison;
-use crate::recovery::{Known, Recovery, open};
+use crate::recovery::{Checksums, Known, Opened, Recovery, open};
 use crate::segment::Home;
 use crate::view::PublishedLog;
 
@@ -44,20 +45,39 @@ impl Log {
         let home = config.home(disk, dir, partition);
         release_earlier(&home)?;
         finish_interrupted(&home)?;
-        let opened = open(&home, partition, &config, known, now)?;
+        let opened = open(&home, partition, &config, (known, Checksums::Doubtful), now)?;
+        Self::of(home, config, PublishedLog::empty(), opened, known, now)
+    }
+
+    /// Continues with the result of another recovery. The views of the log show that from now on.
+    pub(super) fn reopen(&mut self, opened: Opened, known: &Known, now: Now) -> Result<Recovery, LogError> {
+        let (log, recovery) =
+            Self::of(self.home.clone(), self.config.clone(), self.published.clone(), opened, known, now)?;
+        *self = log;
+        Ok(recovery)
+    }
+
+    fn of(
+        home: Home,
+        config: LogConfig,
+        published: Arc<PublishedLog>,
+        opened: Opened,
+        known: &Known,
+        now: Now,
+    ) -> Result<(Self, Recovery), LogError> {
+        let (partition, gap) = (home.partition, Gap::of(&opened, known));
         let mut recovery = opened.recovery;
         let latest_epoch = opened.epochs.latest();
         let Some(active) = opened.segments.last().cloned() else {
-            return Err(LogError::Layout(format!("{}: no segment to append to", dir.display())));
+            return Err(LogError::Layout(format!("{}: no segment to append to", home.dir.display())));
         };
         let mut flush = FlushState::new(opened.flushed);
-        let published = PublishedLog::new(opened.segments, opened.epochs, opened.start, opened.end);
+        published.load(opened.segments, opened.epochs, opened.start, opened.end);
         published.set_tier(known.tier.truncated(opened.end));
         published.set_high_watermark(published.local_start());
         published.set_max_message_bytes(config.batch_limit());
-        if let Some(corruption) = &recovery.corruption {
-            published.corruption.store(Some(Arc::new(corruption.clone())));
-        } else {
+        published.corruption.store(recovery.corruption.clone().map(Arc::new));
+        if recovery.corruption.is_none() {
             flush.recovered(&published.segments.load(), now.instant);
             let work = flush.take(opened.end, latest_epoch, &home, &Poison::default())?;
             recovery.flush = work.map(|work| FlushWork { rewritten: opened.rewritten, ..work });
@@ -98,6 +118,7 @@ impl Log {
             backlog: Backlog::of(&compacted),
             committed: Committed::default(),
             removals: 0,
+            gap,
         };
         log.restore_transactions();
         log.restore_committed();

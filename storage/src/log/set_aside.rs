@@ -4,16 +4,13 @@ use std::ops::Range;
 use std::path::Path;
 use std::sync::Arc;
 
-use millrace_mutation::mutation;
 use millrace_types::Offset;
 
 use super::Log;
-use crate::disk::{Disk, DiskError};
+use crate::disk::{Disk, DiskError, read_around_errors};
+use crate::flusher::StorageJob;
 use crate::layout::{SET_ASIDE_DIR, SetAside};
 use crate::segment::Segment;
-
-/// The bytes that are copied at a time.
-const CHUNK: u64 = 1 << 20;
 
 /// The blocking work that sets the end of a log aside. It can be repeated, also after a crash, and then replaces its
 /// file.
@@ -34,6 +31,17 @@ impl Log {
         segments.retain(|segment| segment.is_created() && segment.next() > from);
         SetAsideJob { records, disk: Arc::clone(&self.home.disk), segments }
     }
+
+    /// Returns the job that removes the file of `records`, once the log holds all of them again.
+    #[must_use]
+    pub fn discard_set_aside(&self, records: SetAside) -> StorageJob {
+        let (disk, path) = (Arc::clone(&self.home.disk), Path::new(SET_ASIDE_DIR).join(records.file_name()));
+        StorageJob::background("discard set-aside records", move || {
+            if let Err(error) = disk.remove_if_there(&path) {
+                tracing::warn!(%error, "cannot remove set-aside records that the log holds again");
+            }
+        })
+    }
 }
 
 impl SetAsideJob {
@@ -42,31 +50,12 @@ impl SetAsideJob {
     /// # Errors
     /// The disk fails or is full.
     pub fn run(&self) -> Result<(), DiskError> {
-        let (disk, dir) = (&self.disk, Path::new(SET_ASIDE_DIR));
-        let ranges = self.segments.iter().map(|segment| self.range_in(segment)).collect::<Result<Vec<_>, _>>()?;
-        let len = ranges.iter().map(|range| range.end - range.start).sum();
-        let temporary = dir.join(format!("{}.tmp", self.records.partition));
-        disk.create_dir(dir)?;
-        disk.remove_if_there(&temporary)?;
-        let copy = disk.create(&temporary, len, len)?;
-        let mut written = 0;
-        for (segment, mut range) in self.segments.iter().zip(ranges) {
-            while !range.is_empty() {
-                let end = range.end.min(range.start + CHUNK);
-                copy.write_at(written, &[&segment.file()?.copy(range.start..end)?])?;
-                written += end - range.start;
-                range.start = end;
-            }
-        }
-        copy.flush()?;
-        disk.rename(&temporary, &dir.join(self.records.file_name()))?;
-        self.sync_names(dir)
-    }
-
-    #[mutation(SetAsideNotDurable => Ok(()))]
-    fn sync_names(&self, dir: &Path) -> Result<(), DiskError> {
-        self.disk.sync_dir(dir)?;
-        self.disk.sync_dir(Path::new(""))
+        let read = |segment: &Arc<Segment>| {
+            let range = self.range_in(segment)?;
+            let rest = read_around_errors(&segment.file()?, range.start)?;
+            Ok(rest.slice(..rest.len().min((range.end - range.start) as usize)))
+        };
+        self.records.write(&*self.disk, &self.segments.iter().map(read).collect::<Result<Vec<_>, DiskError>>()?)
     }
 
     /// The bytes of `segment` to copy. They are not parsed, so a corrupt batch does not hide those after it.

@@ -2,6 +2,7 @@
 
 mod corrupt_end;
 mod deletion;
+mod gap;
 mod rewrite;
 mod set_aside;
 mod transactions;

@@ -201,6 +201,7 @@ impl Log {
         self.continue_at(&truncation);
         self.published.set_segments(kept.clone());
         self.published.corruption.store(None);
+        self.gap = None;
         self.grown_from = to;
         self.published.truncate_quarantine(if drops_all { Offset::MIN } else { to });
         let max_producers = self.config.max_producers;

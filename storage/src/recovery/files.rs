@@ -13,17 +13,17 @@ use crate::segment::{COMMITTED, FileKind, Home, SPARE, file_name, parse_file_nam
 
 /// The offsets parsed from the directory's file names, by kind of file. Files with other names are left alone.
 #[derive(Debug, Default)]
-pub(super) struct Files {
+pub(crate) struct Files {
     pub(super) logs: BTreeSet<Offset>,
     /// Lengths of the segments' files.
-    pub(super) lens: BTreeMap<Offset, u64>,
+    pub(crate) lens: BTreeMap<Offset, u64>,
     pub(super) indexes: BTreeSet<Offset>,
     pub(super) snapshots: BTreeSet<Offset>,
 }
 
 impl Files {
     /// Lists the directory and removes files that were not written completely. `None` when there is no directory.
-    pub(super) fn list(home: &Home) -> Result<Option<Self>, DiskError> {
+    pub(crate) fn list(home: &Home) -> Result<Option<Self>, DiskError> {
         let entries = match home.disk.list(&home.dir) {
             Ok(entries) => entries,
             Err(error) if error.is_not_found() => return Ok(None),

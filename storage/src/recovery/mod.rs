@@ -5,6 +5,7 @@ mod epochs;
 mod files;
 mod open;
 mod rewrite;
+mod salvage;
 mod scan;
 mod sealed;
 mod truncate;
@@ -18,9 +19,10 @@ use crate::flush_work::FlushWork;
 use crate::wal::{self, HardState};
 
 pub(crate) use epochs::Epochs;
-pub(crate) use files::{remove_segment, remove_segments_but, remove_snapshot, remove_snapshots_above};
-pub(crate) use open::open;
-pub(crate) use scan::{Bad, Expected, scan};
+pub(crate) use files::{Files, remove_segment, remove_segments_but, remove_snapshot, remove_snapshots_above};
+pub(crate) use open::{Checksums, Opened, open};
+pub(crate) use salvage::{MAGIC_AT, salvage};
+pub(crate) use scan::{Bad, Expected, intact_batch, scan};
 pub(crate) use truncate::{flush_truncated, sync_removed, zero_from};
 
 /// The inputs of a log's recovery other than its files: the log's state from the write-ahead log, and whether unflushed
@@ -75,6 +77,12 @@ impl Known {
         }
     }
 
+    /// The offset at which a failed flush or an interrupted truncation ends the log.
+    fn bound(&self) -> Offset {
+        let unflushed = self.suspect.then(|| self.flushed.unwrap_or(0));
+        self.truncating.map(|(to, _)| to).into_iter().chain(unflushed).min().unwrap_or(Offset::MAX)
+    }
+
     /// The first offset that the disk must have.
     pub(crate) fn local_start(&self) -> Offset {
         self.log_start.unwrap_or(0).max(self.tier.local_start)
@@ -93,8 +101,8 @@ pub struct Recovery {
     pub scanned_bytes: u64,
     /// The flush to run before everything below the log end offset counts as flushed.
     pub flush: Option<FlushWork>,
-    /// Bad bytes below the flushed offset. Nothing was truncated, and the log refuses appends until it is truncated to
-    /// the corruption ([`Log::truncate_to_corruption`](crate::Log::truncate_to_corruption)).
+    /// Bad bytes below the flushed offset. Nothing was truncated, and the log refuses appends until this gap is
+    /// closed ([`Log::gap_job`](crate::Log::gap_job)) or the log is truncated to it.
     pub corruption: Option<Corruption>,
     /// Sealed segments that have bad or missing bytes, but whose offsets and epochs are known from their sidecars. The
     /// log accepts appends but rejects reads of these segments. Each must be checked and repaired

@@ -30,6 +30,15 @@ const UNFLUSHED: &str = "a flush failed: the data in the page cache may not be o
 /// The reason reported when a valid batch is removed to finish an interrupted truncation.
 const INTERRUPTED: &str = "a truncation was begun here and not finished";
 
+/// The batches of scanned segments whose checksums a recovery verifies.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Checksums {
+    /// Those that a crash may have torn.
+    Doubtful,
+    /// All, since the disk has already returned wrong bytes.
+    All,
+}
+
 /// The parts of an opened log.
 #[derive(Debug)]
 pub(crate) struct Opened {
@@ -45,6 +54,8 @@ pub(crate) struct Opened {
     pub(crate) rewritten: bool,
     /// Offset of the producer snapshot that recovery loaded, if it is not at a segment boundary.
     pub(crate) odd_snapshot: Option<Offset>,
+    /// The segment and the position in it at which the first corrupt batch belongs.
+    pub(crate) gap_place: (Offset, u64),
     pub(crate) recovery: Recovery,
 }
 
@@ -56,12 +67,12 @@ pub(crate) fn open(
     home: &Home,
     partition: TopicPartition,
     config: &LogConfig,
-    known: &Known,
+    (known, checksums): (&Known, Checksums),
     now: Now,
 ) -> Result<Opened, LogError> {
     let mut known = Cow::Borrowed(known);
     for _ in 0..MAX_SCANS {
-        if let Some(opened) = try_open(home, partition, config, &known, now)? {
+        if let Some(opened) = try_open(home, partition, config, (&known, checksums), now)? {
             return Ok(opened);
         }
         known.to_mut().clean = false;
@@ -74,7 +85,7 @@ fn try_open(
     home: &Home,
     partition: TopicPartition,
     config: &LogConfig,
-    known: &Known,
+    (known, checksums): (&Known, Checksums),
     now: Now,
 ) -> Result<Option<Opened>, LogError> {
     let start = known.local_start();
@@ -86,6 +97,7 @@ fn try_open(
         home,
         config,
         known,
+        checksums,
         now,
         segments: Vec::new(),
         unfinished: Vec::new(),
@@ -136,6 +148,7 @@ pub(super) struct Opening<'a> {
     pub(super) home: &'a Home,
     pub(super) config: &'a LogConfig,
     pub(super) known: &'a Known,
+    checksums: Checksums,
     pub(super) now: Now,
     /// Lengths of the files by the base offsets of their segments.
     pub(super) lens: BTreeMap<Offset, u64>,
@@ -232,7 +245,7 @@ impl Opening<'_> {
             offset: base,
             epoch: self.epoch,
             epochs: Epochs::new(self.known),
-            trusted_below: if self.known.clean { self.flushed() } else { base },
+            trusted_below: if self.trusts_flushed() { self.flushed() } else { base },
             whole_tail: !self.known.clean,
             upto,
             why,
@@ -280,7 +293,11 @@ impl Opening<'_> {
     /// The corruption may begin inside that batch's header and falsify its last offset. The log would then end in the
     /// middle of one of the leader's batches, and this replica could never append the records that it fetches.
     fn must_verify_last_batch(&self, end: Offset, following: Option<Offset>) -> bool {
-        self.known.clean && following != Some(end) && self.lacks_flushed(end)
+        self.trusts_flushed() && following != Some(end) && self.lacks_flushed(end)
+    }
+
+    fn trusts_flushed(&self) -> bool {
+        self.known.clean && self.checksums == Checksums::Doubtful
     }
 
     /// Whether flushed records are missing if the log ends at `end`. Deleted records do not count.
@@ -327,6 +344,9 @@ impl Opening<'_> {
     fn finish(mut self, partition: TopicPartition, start: Offset) -> Result<Opened, LogError> {
         // In a corrupt log, the last good batch may end below the log start offset. The log is then treated as empty.
         let end = self.next.max(start);
+        // A segment that was loaded from its sidecar has no index in memory, and must keep its extent.
+        let scanned = self.segments.last().filter(|last| last.content().read().index().is_some());
+        let gap_place = scanned.map_or((self.next, 0), |last| (last.base(), last.used()));
         if let Some(last) = self.segments.last() {
             last.set_sealed(false);
             self.unfinished.retain(|segment| segment.base() != last.base());
@@ -368,9 +388,19 @@ impl Opening<'_> {
             suffix_lost,
         };
         let Self { segments, unfinished, rewritten, .. } = self;
-        let opened =
-            Opened { segments, epochs, producers, start, end, flushed, unfinished, rewritten, odd_snapshot, recovery };
-        Ok(opened)
+        Ok(Opened {
+            segments,
+            epochs,
+            producers,
+            start,
+            end,
+            flushed,
+            unfinished,
+            rewritten,
+            odd_snapshot,
+            gap_place,
+            recovery,
+        })
     }
 
     /// Returns the `Truncated` WAL record if recovery truncated the log, dropped an epoch (rule W5) or finished a

@@ -4,6 +4,7 @@ use millrace_mutation::mutation;
 use millrace_protocol::{BatchHeader, HEADER_LEN};
 use millrace_types::{LeaderEpoch, Offset};
 
+use super::Known;
 use super::epochs::Epochs;
 use crate::disk::ReadAhead;
 
@@ -114,6 +115,14 @@ pub(crate) fn scan(bytes: &[u8], expected: Expected<'_>, mut each: impl FnMut(&B
             }
         }
     }
+}
+
+/// Returns the header of the batch at the start of `bytes`, if a recovery would accept the batch at `offset`.
+pub(crate) fn intact_batch(bytes: &[u8], offset: Offset, known: &Known) -> Option<BatchHeader> {
+    let (epochs, upto) = (Epochs::new(known), known.bound());
+    let expected =
+        Expected { offset, epoch: 0, epochs, trusted_below: offset, whole_tail: false, upto, why: "", file: None };
+    good_batch(bytes, &mut Scan { position: 0, next: offset, epoch: 0, scanned: 0, bad: None }, &expected).ok()
 }
 
 /// Validates the batch at the start of `rest` and returns its header. The error holds the reason and the size that the

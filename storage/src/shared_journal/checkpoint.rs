@@ -14,7 +14,7 @@ use super::entry::Entry;
 use super::examine::file_path;
 use super::{Inner, JOURNAL_DIR, SharedJournal};
 use crate::disk::{DiskError, FileRef};
-use crate::journal::{ReusedFile, read_reused};
+use crate::journal::{ReusedFile, Soundness, read_reused};
 
 /// So many segments are written back together. More would make the flushes of the journal wait longer.
 const AT_ONCE: usize = 16;
@@ -164,8 +164,8 @@ impl Inner {
     #[mutation(DropFailedEntries => Ok(()))]
     pub(super) fn keep_failed(&self, file: &FileRef, spare: &mut Spare) -> Result<(), DiskError> {
         let (failed, mut kept) = (self.held.lock().failed.clone(), Vec::new());
-        let keep = |record: &[u8]| {
-            Entry::all(record)
+        let keep = |_, record: &[u8], soundness| {
+            Entry::all(if matches!(soundness, Soundness::Intact | Soundness::Corrected) { record } else { &[] })
                 .filter(|entry| failed.contains_key(&entry.partition))
                 .for_each(|entry| entry.encode(&mut kept));
         };

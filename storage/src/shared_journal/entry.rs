@@ -5,10 +5,13 @@
 //! 16  4  partition         28  4  position in its file          36     the bytes
 //! ```
 
+use millrace_protocol::BatchHeader;
 use millrace_types::field::{LittleEndian, Reader, Writer};
 use millrace_types::{Offset, TopicPartition};
 
 use crate::flush_work::JournalEntry;
+use crate::recovery::MAGIC_AT;
+use crate::segment::Walk;
 
 /// Bytes of an entry before those of the segment.
 pub(super) const HEAD: usize = 36;
@@ -42,6 +45,39 @@ impl<'a> Entry<'a> {
             Some(Self { partition, base, position: position.into(), bytes: from.bytes("bytes").ok()? })
         })
         .fuse()
+    }
+
+    /// Searches the bytes of corrupt records for intact batches. Returns each as an entry of its own, with its
+    /// header. No checksum covers the place that such an entry names.
+    pub(super) fn salvage(bytes: &'a [u8]) -> Vec<(Self, BatchHeader)> {
+        let (mut found, mut at) = (Vec::new(), 0);
+        while let Some(skipped) =
+            bytes.get(at + HEAD + MAGIC_AT..).and_then(|rest| rest.iter().position(|byte| *byte == 2))
+        {
+            at += skipped;
+            let is_plausible = |entry: &Self| {
+                BatchHeader::parse(entry.bytes).is_ok_and(|first| {
+                    let relative = first.base_offset.checked_sub(entry.base);
+                    first.size() <= entry.bytes.len()
+                        && relative.is_some_and(|relative| u32::try_from(relative).is_ok())
+                })
+            };
+            let Some(entry) = Self::all(&bytes[at..]).next().filter(is_plausible) else {
+                at += 1;
+                continue;
+            };
+            at += HEAD;
+            for walked in Walk::new(entry.bytes) {
+                let Some(batch) = entry.bytes.get(walked.position..walked.end()) else { break };
+                if walked.header.is_checksum_valid(batch) {
+                    let position = entry.position + walked.position as u64;
+                    found.push((Self { position, bytes: batch, ..entry }, walked.header));
+                }
+                // The records of a batch are not searched, since a user may have written an entry into them.
+                at += batch.len();
+            }
+        }
+        found
     }
 }
 

@@ -10,7 +10,7 @@ use millrace_types::Incarnation;
 
 use super::JOURNAL_DIR;
 use crate::disk::Disk;
-use crate::journal::{JournalError, read_reused};
+use crate::journal::{JournalError, Soundness, read_reused};
 use crate::wal::ProcessStart;
 
 pub(super) fn file_path(generation: u64, incarnation: Incarnation) -> PathBuf {
@@ -41,7 +41,9 @@ pub(crate) fn is_foreign(path: &Path, starts: &[ProcessStart]) -> bool {
     })
 }
 
-/// Whether the file has a corrupt record.
+/// Whether the file has a corrupt record that cannot be corrected.
 pub(crate) fn is_corrupt(disk: &dyn Disk, path: &Path) -> Result<bool, JournalError> {
-    Ok(read_reused(&disk.open(path, 0)?, |_| {})?.is_some())
+    let mut is_corrupt = false;
+    read_reused(&disk.open(path, 0)?, |_, _, soundness| is_corrupt |= soundness == Soundness::Corrupt)?;
+    Ok(is_corrupt)
 }

@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use millrace_mutation::mutation;
+use millrace_protocol::BatchHeader;
 use millrace_types::{Offset, TopicPartition};
 use parking_lot::Mutex;
 
@@ -15,7 +16,8 @@ use super::checkpoint::{Spare, flush_segments};
 use super::entry::Entry;
 use super::{Inner, JOURNAL_DIR, SharedJournal, SharedJournalOptions, Surroundings};
 use crate::disk::{Disk, DiskError, FileRef};
-use crate::journal::{JournalError, read_reused};
+use crate::journal::{JournalError, Soundness, read_reused};
+use crate::recovery::{Known, intact_batch};
 
 /// The result of a replay.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -24,6 +26,8 @@ pub struct Replayed {
     pub bytes: u64,
     /// The file and position of corrupt records. If a segment lacks their bytes, the recovery of its log reports that.
     pub corrupt: Vec<(PathBuf, u64)>,
+    /// The file and position of records in which one wrong bit was corrected.
+    pub corrected: Vec<(PathBuf, u64)>,
 }
 
 /// The files of the segments that have entries; `None` for a segment that was deleted.
@@ -35,6 +39,7 @@ impl SharedJournal {
         options: SharedJournalOptions,
         random: u64,
         around: Surroundings,
+        known: &dyn Fn(TopicPartition) -> Known,
     ) -> Result<(Self, Replayed), JournalError> {
         let inner = Inner {
             disk: Arc::clone(disk),
@@ -53,7 +58,7 @@ impl SharedJournal {
                 let files = files?;
                 let named = |suffix| files.iter().filter(move |file| file.name.ends_with(suffix));
                 named(".tmp").try_for_each(|file| disk.remove_file(&dir.join(&file.name)))?;
-                named(".journal").try_for_each(|file| inner.replay(&dir.join(&file.name), &mut replayed))?;
+                named(".journal").try_for_each(|file| inner.replay(&dir.join(&file.name), known, &mut replayed))?;
                 // The previous process may have ended between the removal of a file and this step.
                 disk.sync_dir(dir)?;
             }
@@ -63,20 +68,30 @@ impl SharedJournal {
 }
 
 impl Inner {
-    fn replay(&self, path: &Path, replayed: &mut Replayed) -> Result<(), JournalError> {
+    /// `known` has the state of each log in the write-ahead log.
+    fn replay(
+        &self,
+        path: &Path,
+        known: &dyn Fn(TopicPartition) -> Known,
+        replayed: &mut Replayed,
+    ) -> Result<(), JournalError> {
         let (file, mut opened, mut failed) = (self.disk.open(path, 0)?, Opened::new(), BTreeMap::new());
-        let corrupt = read_reused(&file, |record| {
-            for entry in Entry::all(record) {
-                match self.write(entry, &mut opened) {
-                    Ok(()) => replayed.bytes += entry.bytes.len() as u64,
+        read_reused(&file, |position, record, soundness| {
+            if soundness == Soundness::Corrupt {
+                tracing::error!(file = %path.display(), position, "a record of the shared journal is corrupt; its intact batches are replayed");
+                replayed.corrupt.push((path.to_owned(), position));
+            } else if soundness == Soundness::Corrected {
+                tracing::warn!(file = %path.display(), position, "one bit of the shared journal was corrupt, and is corrected; check the disk");
+                replayed.corrected.push((path.to_owned(), position));
+            }
+            let is_intact = soundness == Soundness::Intact;
+            for entry in if is_intact { Entry::all(record).collect() } else { salvaged(record, soundness, known) } {
+                match self.write(entry, is_intact, &mut opened) {
+                    Ok(bytes) => replayed.bytes += bytes,
                     Err(error) => drop(failed.entry(entry.partition).or_insert(error)),
                 }
             }
         })?;
-        if let Some(position) = corrupt {
-            tracing::error!(file = %path.display(), position, "a record of the shared journal is corrupt; the others are replayed");
-            replayed.corrupt.push((path.to_owned(), position));
-        }
         let files: Vec<_> = opened.into_iter().filter_map(|((partition, _), file)| Some((partition, file?))).collect();
         failed.extend(flush_segments(&files));
         self.held.lock().failed.extend(failed);
@@ -86,8 +101,10 @@ impl Inner {
         Ok(self.disk.remove_file(path)?)
     }
 
-    #[mutation(NoReplay => Ok(()))]
-    fn write(&self, entry: Entry<'_>, opened: &mut Opened) -> Result<(), DiskError> {
+    /// Writes `entry` to its segment, and returns the number of bytes. A salvaged entry may name a wrong place, so it
+    /// only fills zeros.
+    #[mutation(NoReplay => Ok(0))]
+    fn write(&self, entry: Entry<'_>, is_intact: bool, opened: &mut Opened) -> Result<u64, DiskError> {
         let key = (entry.partition, entry.base);
         if let btree_map::Entry::Vacant(place) = opened.entry(key) {
             // A segment's name is durable before its first entry, so a missing file was removed.
@@ -97,8 +114,36 @@ impl Inner {
             };
             place.insert(file.inspect(|file| file.allow_closing()));
         }
-        let Some(Some(file)) = opened.get(&key) else { return Ok(()) };
-        file.allocate(entry.position + entry.bytes.len() as u64)?;
-        file.write_at(entry.position, &[entry.bytes])
+        let Some(Some(file)) = opened.get(&key) else { return Ok(0) };
+        let (len, end) = (entry.bytes.len() as u64, entry.position + entry.bytes.len() as u64);
+        if !is_intact {
+            let present = file.copy(entry.position.min(file.len())..end.min(file.len()));
+            let is_free =
+                present.is_ok_and(|own| own.iter().zip(entry.bytes).all(|(own, new)| *own == 0 || own == new));
+            if !is_free || entry.position > file.len() + self.options.max_bytes {
+                return Ok(0);
+            }
+        }
+        file.allocate(end)?;
+        file.write_at(entry.position, &[entry.bytes]).map(|()| len)
     }
+}
+
+/// Returns the batches to replay from a record that is not intact (rule F7).
+#[mutation(DropCorruptRecord => Vec::new())]
+fn salvaged<'a>(record: &'a [u8], soundness: Soundness, known: &dyn Fn(TopicPartition) -> Known) -> Vec<Entry<'a>> {
+    let is_due = |(entry, header): &(Entry<'_>, BatchHeader)| {
+        let known = known(entry.partition);
+        is_in_log(header, &known, soundness) && intact_batch(entry.bytes, header.base_offset, &known).is_some()
+    };
+    Entry::salvage(record).into_iter().filter(is_due).map(|(entry, _)| entry).collect()
+}
+
+/// Whether a salvaged batch still has its place in the log. It may be left from earlier use of the journal's file, and
+/// truncated, deleted or compacted since. A batch of the last record is known to be current only if it was flushed.
+#[mutation(SalvageUnflushed => true)]
+fn is_in_log(header: &BatchHeader, known: &Known, soundness: Soundness) -> bool {
+    let last = header.base_offset.saturating_add(header.last_offset_delta.into());
+    let is_compacted = header.base_offset < known.compacted.compared.max(known.compacted.cleaned);
+    !is_compacted && last >= known.local_start() && (soundness != Soundness::Last || Some(last) < known.flushed)
 }

@@ -228,19 +228,59 @@ fn a_log_that_cannot_be_replayed_stays_closed_until_the_next_start() {
     }
 }
 
-#[test]
-fn a_corrupt_record_is_reported_and_hides_no_later_one() {
-    let mut rig = Rig::new(1);
-    (0..3).for_each(|_| rig.write(100).unwrap());
+/// A journal with three records, of two batches each. Only the journal has them on the disk.
+fn journaled() -> (Rig, PathBuf) {
+    let mut rig = Rig::new(2);
+    (0..3).for_each(|_| rig.write(10).unwrap());
     let file = rig.files().remove(0);
-    let flipped = |position| {
-        let disk = rig.disk.crash(CrashKind::Process);
-        disk.flip_bit(&file, position, 0).unwrap();
-        Rig::start(disk).map(|next| next.replayed)
-    };
-    let bytes = 2 * batches(&rig.logs[0])[1].len() as u64;
-    assert_eq!(flipped(4_200).unwrap(), Replayed { bytes, corrupt: vec![(file.clone(), 4_096)] });
-    assert!(matches!(flipped(20), Err(JournalError::Corrupt { position: 0, .. })));
+    (rig, file)
+}
+
+/// The length of a record of [`journaled`].
+const RECORD: u64 = 264;
+
+/// Starts after a power loss and a flip of the lowest bit at each of `positions`.
+fn flipped(
+    rig: &Rig,
+    file: &Path,
+    positions: &[u64],
+    flushed: Offset,
+) -> Result<(Replayed, [Offset; 2]), JournalError> {
+    let disk = rig.disk.crash(CrashKind::Power);
+    for at in 0..2 {
+        let (segment, kept) = (disk.open(&segment(at), 0).unwrap(), batches(&rig.logs[at])[0].len());
+        segment.zero(kept as u64..segment.len()).unwrap();
+    }
+    positions.iter().for_each(|position| disk.flip_bit(file, *position, 0).unwrap());
+    let known = |_| Known { flushed: Some(flushed), ..Known::default() };
+    let (journal, replayed) = SharedJournal::open_as(&(Arc::new(disk.clone()) as _), OPTIONS, 7, 0, &known)?;
+    let next = Rig { disk, journal, replayed: replayed.clone(), logs: Vec::new() };
+    Ok((replayed, [0, 1].map(|at| next.open(at).unwrap().log_end())))
+}
+
+#[test]
+fn any_one_wrong_bit_is_corrected() {
+    let (rig, file) = journaled();
+    for position in (0..48).chain(4_096..4_096 + 3 * RECORD) {
+        let (replayed, ends) = flipped(&rig, &file, &[position], 0).unwrap();
+        assert_eq!((replayed.corrupt, ends), (vec![], [4, 4]), "byte {position}");
+    }
+    assert_eq!(flipped(&rig, &file, &[4_200], 0).unwrap().0.corrected, [(file.clone(), 4_096)]);
+    assert!(matches!(flipped(&rig, &file, &[1, 2], 0), Err(JournalError::Corrupt { position: 0, .. })));
+}
+
+#[test]
+fn a_corrupt_record_is_reported_and_costs_only_its_corrupt_batch() {
+    let (rig, file) = journaled();
+    let (replayed, ends) = flipped(&rig, &file, &[4_230, 4_231], 0).unwrap();
+    assert_eq!((replayed.corrupt, ends), (vec![(file, 4_096)], [1, 4]));
+}
+
+#[test]
+fn only_flushed_batches_are_taken_from_a_corrupt_last_record() {
+    let (rig, file) = journaled();
+    let ends = |flushed| flipped(&rig, &file, &[4_230 + 2 * RECORD, 4_231 + 2 * RECORD], flushed).unwrap().1;
+    assert_eq!([ends(4), ends(3)], [[3, 4], [3, 3]]);
 }
 
 #[test]
@@ -350,6 +390,8 @@ fn a_broken_rule_of_the_shared_journal_is_noticed() {
             (Mutation::OpenWithEntries, a_partition_that_returns_gets_no_records_of_its_earlier_replica),
             (Mutation::ExchangeWithEntries, a_compacted_segment_gets_no_entries),
             (Mutation::RepairWithEntries, a_repaired_segment_gets_no_entries),
+            (Mutation::DropCorruptRecord, a_corrupt_record_is_reported_and_costs_only_its_corrupt_batch),
+            (Mutation::SalvageUnflushed, only_flushed_batches_are_taken_from_a_corrupt_last_record),
         ],
     );
 }

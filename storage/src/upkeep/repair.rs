@@ -19,10 +19,10 @@ use millrace_protocol::{BatchHeader, CRC_START, HEADER_LEN, crc32c};
 use millrace_types::Offset;
 use parking_lot::Mutex;
 
-use super::check::verify;
+use super::check::{check, verify};
 use super::{CorruptRange, UpkeepResult};
 use crate::custody::{Custody, Lease};
-use crate::disk::{DiskError, FileRef};
+use crate::disk::{DiskError, FileRef, unreadable_pages};
 use crate::epoch_cache::EpochCache;
 use crate::segment::{Content, FileKind, Home, Segment, file_name};
 use crate::view::PublishedLog;
@@ -30,22 +30,17 @@ use crate::view::PublishedLog;
 /// Bytes copied at once.
 const COPY: u64 = 4 << 20;
 
-/// Page size in bytes. A read error affects a whole page.
-const PAGE: u64 = 4096;
-
 /// Copies `range`. Pages that the device cannot read stay zero; the scrub finds them as another corrupt range.
 fn copy(from: &FileRef, to: &FileRef, range: Range<u64>) -> Result<(), DiskError> {
-    let len = range.end - range.start;
-    let bytes = from.read(range.start, usize::try_from(len).unwrap_or(usize::MAX))?;
-    match from.warm(range.clone()) {
-        Ok(()) => to.write_at(range.start, &[&bytes]),
-        Err(_) if range.start / PAGE == (range.end - 1) / PAGE => Ok(()),
-        Err(_) => {
-            let middle = ((range.start + len / 2) / PAGE).max(range.start / PAGE + 1) * PAGE;
-            copy(from, to, range.start..middle)?;
-            copy(from, to, middle..range.end)
+    let mut start = range.start;
+    for page in unreadable_pages(from, range.clone()).into_iter().chain(std::iter::once(range.end..range.end)) {
+        let len = usize::try_from(page.start.saturating_sub(start)).unwrap_or(usize::MAX);
+        if len > 0 {
+            to.write_at(start, &[&from.read(start, len)?])?;
         }
+        start = page.end;
     }
+    Ok(())
 }
 
 /// A repair under way. Clones share it.
@@ -116,7 +111,7 @@ impl SegmentRepair {
             Ok(next) => next,
             Err(reason) => return UpkeepResult::Refused { reason },
         };
-        let written = repair.write(at.0, records).and_then(|()| {
+        let written = repair.write(at.0, records).and_then(|()| repair.keep_intact(next)).and_then(|next| {
             if next.1 == repair.corrupt.to { repair.finish(next.0) } else { Ok(UpkeepResult::Filled { next }) }
         });
         written.unwrap_or_else(|error| {
@@ -198,6 +193,22 @@ impl Inner {
             None => slot.insert(self.begin()?).clone(),
         };
         file.write_at(position, &[records])
+    }
+
+    /// Copies the segment's own intact batches from `at` on, and returns the position and offset after them. They may
+    /// be the last good copy.
+    fn keep_intact(&self, at: (u64, Offset)) -> Result<(u64, Offset), DiskError> {
+        if self.skips() || at.1 == self.corrupt.to {
+            return Ok(at);
+        }
+        let own = check(&self.segment, at, self.corrupt.to, &self.epochs)?;
+        let next = own.corrupt.map_or((own.next, own.due), |bad| (bad.position, bad.from));
+        if let Some(file) = &*self.file.lock()
+            && next != at
+        {
+            copy(&self.segment.file()?, file, at.0..next.0)?;
+        }
+        Ok(next)
     }
 
     /// Creates the replacement file and copies everything outside the corrupt range into it.

@@ -436,6 +436,17 @@ fn a_repair_that_the_disk_fails_leaves_the_old_file() {
     );
 }
 
+#[test]
+fn a_repair_needs_no_copy_of_the_intact_batches_in_its_range() {
+    let (disk, mut log) = written();
+    let (base, good, _) = second(&disk, &log);
+    disk.flip_bit(&path(base), 200, 1).unwrap();
+    let corrupt = scrub(&mut log).unwrap();
+    let [first, _] = <[Bytes; 2]>::try_from(lent(&good, &corrupt)).expect("two batches");
+    assert!(matches!(repair(&log, &corrupt, vec![first]), UpkeepResult::Repaired));
+    assert_eq!(contents(&disk, base), good);
+}
+
 /// The segment is deleted (if `deletes`) or truncated while its repair is under way. The repair must give up, and must
 /// not bring the removed records back.
 fn too_late(deletes: bool) {
@@ -443,6 +454,7 @@ fn too_late(deletes: bool) {
     let (base, good, offsets) = second(&disk, &log);
     disk.flip_bit(&path(base), 200, 1).unwrap();
     let corrupt = scrub(&mut log).unwrap();
+    disk.flip_bit(&path(base), corrupt.position + corrupt.len - 1, 1).unwrap();
     let repair = log.begin_repair(&corrupt).unwrap();
     let [first, second] = <[Bytes; 2]>::try_from(lent(&good, &corrupt)).expect("two batches");
     let first = UpkeepJob::fill(&repair, (corrupt.position, corrupt.from), first).run();

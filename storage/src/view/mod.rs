@@ -27,6 +27,12 @@ pub struct LogView {
 }
 
 impl LogView {
+    /// Whether the log ends at corrupt records for now.
+    #[must_use]
+    pub fn has_gap(&self) -> bool {
+        self.published.corruption.load().is_some()
+    }
+
     pub(crate) const fn new(published: Arc<PublishedLog>) -> Self {
         Self { published }
     }

@@ -48,26 +48,35 @@ pub(crate) struct PublishedLog {
 }
 
 impl PublishedLog {
-    pub(crate) fn new(segments: Segments, epochs: EpochCache, start: Offset, end: Offset) -> Arc<Self> {
-        let size = segments.iter().map(|segment| segment.used()).sum();
+    pub(crate) fn empty() -> Arc<Self> {
         Arc::new(Self {
-            longest_aborted: AtomicI64::new(longest_aborted_in(&segments)),
-            segments: ArcSwap::from_pointee(segments),
-            epochs: RwLock::new(epochs),
+            longest_aborted: AtomicI64::new(0),
+            segments: ArcSwap::default(),
+            epochs: RwLock::default(),
             corruption: ArcSwapOption::empty(),
             quarantined: RwLock::default(),
             first_quarantined: AtomicI64::new(Offset::MAX),
-            start: AtomicI64::new(start),
+            start: AtomicI64::new(0),
             evicted: AtomicI64::new(0),
             tiered: RwLock::default(),
-            end: AtomicI64::new(end),
-            high_watermark: AtomicI64::new(start),
+            end: AtomicI64::new(0),
+            high_watermark: AtomicI64::new(0),
             unstable: Unstable::default(),
             compared: AtomicI64::new(0),
             copied_end: AtomicI64::new(0),
-            size: AtomicU64::new(size),
+            size: AtomicU64::new(0),
             max_message_bytes: AtomicUsize::new(usize::MAX),
         })
+    }
+
+    /// Publishes the result of a recovery. Readers get no records until the high watermark is raised again.
+    pub(crate) fn load(&self, segments: Segments, epochs: EpochCache, start: Offset, end: Offset) {
+        self.reset(start);
+        self.truncate_quarantine(Offset::MIN);
+        self.note_aborted(&segments);
+        self.set_segments(segments);
+        *self.epochs.write() = epochs;
+        self.set_end(end);
     }
 
     pub(crate) fn start(&self) -> Offset {

@@ -7,11 +7,13 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use millrace_mutation::mutation;
-use millrace_types::{DirectoryId, Offset, START_BITS, TopicPartition, restoration_of};
+use millrace_types::{
+    DirectoryId, Offset, START_BITS, Timestamp, TopicPartition, first_epoch, generation_above, restoration_of,
+};
 use thiserror::Error;
 
 use super::codec::{self, DecodeError};
-use super::record::{Beat, ProcessStart, Record, ReportedStart, SeenStart};
+use super::record::{Beat, ProcessStart, Record, ReportedStart, SeenStart, Voter, VoterRole};
 use super::state::{HardState, ProcessStarts, STARTS_KEPT, State};
 use crate::disk::{Disk, DiskError};
 use crate::journal::{Journal, JournalError, JournalFlush, JournalOptions, JournalReport};
@@ -101,6 +103,9 @@ fn recovering(state: &State) -> Vec<Record> {
     state.partitions.keys().map(|tp| Record::Recovering { tp: *tp, recovering: true }).collect()
 }
 
+/// The epochs that the only voter of a restored directory skips at least.
+const SKIPPED_EPOCHS: i64 = 1_024;
+
 /// The open write-ahead log.
 #[derive(Debug)]
 pub struct Wal {
@@ -152,6 +157,29 @@ impl Wal {
         wal.write(&records)?;
         wal.flush_start()?;
         Ok(wal)
+    }
+
+    /// Durably raises the epoch of each partition without other voters, above those that it may have led after the copy
+    /// of this directory was taken (rule R22). Clients would otherwise take new records for those that they have read.
+    ///
+    /// The step grows with the wall clock `now`, so that two restorations of one copy get different epochs.
+    #[mutation(RepeatRestoredEpoch => Ok(()))]
+    pub(crate) fn skip_forgotten_epochs(&mut self, now: Timestamp) -> Result<(), DiskError> {
+        let step = i32::try_from(SKIPPED_EPOCHS + (now / 1_000).rem_euclid(SKIPPED_EPOCHS)).unwrap_or(0);
+        let is_voter = |voter: &&Voter| voter.role != VoterRole::Learner;
+        let skip = |(tp, state): (TopicPartition, &HardState)| {
+            let voters = state.configuration.iter().flat_map(|known| &known.voters).filter(is_voter).count();
+            // The last epochs of a generation stay free for elections.
+            let last = first_epoch(generation_above(state.epoch)) - 2 * step;
+            let epoch = state.epoch.saturating_add(step);
+            (voters <= 1 && !state.epochs.is_empty() && epoch < last).then_some(Record::Vote {
+                tp,
+                epoch,
+                voted_for: None,
+            })
+        };
+        self.write(&self.partitions().filter_map(skip).collect::<Vec<_>>())?;
+        self.flush()
     }
 
     /// Flushes the process start record: the incarnation number must be durable before it is used.

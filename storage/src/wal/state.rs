@@ -134,11 +134,14 @@ impl State {
 
     fn add_start(&mut self, start: &ProcessStart) {
         let rebooted = self.starts.last().is_some_and(|last| last.boot_id != start.boot_id);
+        // The mount, which follows a space, can change although the page cache stays.
+        let boot = |start: &ProcessStart| start.boot_id.split(' ').next().map(str::to_owned);
+        let is_cache_empty = self.starts.last().is_some_and(|last| boot(last) != boot(start));
         for partition in self.partitions.values_mut() {
             partition.missed_loss = partition.lost_cache;
             partition.lost_cache |= rebooted;
             // A reboot clears the suspect flag: the page cache is empty, so all data that reads back is on the disk.
-            partition.suspect &= !rebooted;
+            partition.suspect &= !is_cache_empty;
         }
         let restoration = restoration_of(start.incarnation);
         if self.starts.last().is_some_and(|last| restoration_of(last.incarnation) < restoration) {

@@ -392,6 +392,14 @@ mod table {
         (Storage::DropFailedEntries, JOURNAL),
         (Storage::KeepFailureToItself, JOURNAL),
         (Storage::ReplayForeignFile, JOURNAL),
+        (Storage::DropCorruptRecord, JOURNAL),
+        (Storage::SalvageUnflushed, JOURNAL),
+        (Storage::FillGapWithAnyBatch, Test("storage/src/log/tests/gap.rs: a_broken_rule_of_gaps_is_noticed")),
+        (Storage::GapNotFlushed, Test("storage/src/log/tests/gap.rs: a_broken_rule_of_gaps_is_noticed")),
+        (
+            Storage::RepeatRestoredEpoch,
+            Test("storage/src/layout/restored.rs: restored_replicas_that_count_are_noticed"),
+        ),
         (Storage::OpenWithEntries, JOURNAL),
         (Storage::ExchangeWithEntries, JOURNAL),
         (Storage::RepairWithEntries, JOURNAL),
@@ -420,6 +428,7 @@ mod table {
         ),
         (Storage::IncarnationNotFlushed, Simulator),
     ];
+
 
     const REPLICA: &[(Replica, Catcher)] = &[
         (Replica::CommitBeforeFlush, Simulator),

@@ -75,7 +75,11 @@ fn shared_journal(data_dir: &DataDir, wal: &Wal, report: &mut Report) {
     };
     for (file, position) in replayed.corrupt {
         let what = format!("the record at byte {position} is corrupt");
-        report.add(Severity::Corruption, &file, what, "replays the others, and counts as restored");
+        report.add(Severity::Corruption, &file, what, "replays its intact batches, and counts as restored");
+    }
+    for (file, position) in replayed.corrected {
+        let what = format!("one bit of the record at byte {position} is corrupt");
+        report.add(Severity::Recovery, &file, what, "corrects it, and replays the record");
     }
 }
 

@@ -35,6 +35,8 @@ pub(super) struct Entered {
     pub(super) data_dir: DataDir,
     /// Whether this is the first start on a restored directory.
     pub(super) is_restored: bool,
+    /// Whether the stored metadata have no other broker.
+    pub(super) is_alone: bool,
     /// `None` if the peer port is turned off.
     pub(super) port: Option<PeerPort>,
     pub(super) role: BrokerRole,
@@ -80,15 +82,15 @@ pub(super) async fn enter(
     let data_dir = open(config, locked)?;
     settle_id(config, data_dir.identity(), registered)?;
     let is_founder = data_dir.identity().joined.is_none();
-    let is_alone = image.as_ref().is_some_and(|image| is_founder && image.brokers().len() <= 1);
+    let is_alone = image.as_ref().is_some_and(|image| is_founder && image.brokers().len() <= 1) || data_dir.is_fresh();
     data_dir.examine_journal().map_err(StartError::SharedJournal)?;
     let is_restored = data_dir.restored()?.is_some();
-    restored::announce(config, &data_dir, is_alone || data_dir.is_fresh())?;
+    restored::announce(config, &data_dir, is_alone)?;
     if let Some(port) = &port {
         port.tls.become_member(own_id(&config.broker), &data_dir.identity().cluster_id)?;
     }
     let role = config.peering.role.map(MemberRole::of_log).or_else(|| registered.map(|own| own.role));
-    Ok(Entered { data_dir, is_restored, port, role: role.unwrap_or_default(), contacts })
+    Ok(Entered { data_dir, is_restored, is_alone, port, role: role.unwrap_or_default(), contacts })
 }
 
 /// Replays the metadata journal without changing it. Returns `None` after an error, which startup reports later, when

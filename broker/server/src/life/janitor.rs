@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use metrics_exporter_prometheus::PrometheusHandle;
 use millrace_replica::DiskSpace;
-use millrace_storage::{Disk, StorageJob};
+use millrace_storage::{DataDir, Disk, StorageJob};
 
 use super::majority;
 use super::tier_watch::TierWatch;
@@ -52,17 +52,18 @@ pub(crate) fn start(shared: &Arc<ServerState>, recorder: PrometheusHandle) {
     });
 }
 
-/// Reads the free space on a storage thread, one job at a time, so that a hanging disk does not fill the queue.
+/// Reads the free space and probes the filesystem on a storage thread. One job runs at a time, so that a hanging disk
+/// does not fill the queue.
 async fn watch_disk_space(shared: Arc<ServerState>) {
     loop {
         let (disk, space) = (Arc::clone(&shared.storage.disk), Arc::clone(shared.node.directory.space()));
-        let (running, ended) = tokio::sync::oneshot::channel::<()>();
+        let (done, probed) = tokio::sync::oneshot::channel();
         let job = StorageJob::new("disk space", move || {
             read_disk_space(&*disk, &space);
-            drop(running);
+            drop(done.send(DataDir::probe(&*disk)));
         });
         match shared.storage.threads.run(job) {
-            Ok(()) => drop(ended.await),
+            Ok(()) => probed.await.into_iter().for_each(|probe| shared.life.set_disk_failure(probe.err())),
             Err(error) => tracing::debug!(%error, "cannot queue the free disk space check; it runs again later"),
         }
         tokio::time::sleep(SPACE_INTERVAL).await;

@@ -28,8 +28,8 @@ pub(super) fn announce(config: &Config, data_dir: &DataDir, is_alone: bool) -> R
         );
         return Ok(());
     }
-    restored::unmark(&**data_dir.disk())?;
     if let Evidence::Refused(_) = evidence {
+        restored::unmark(&**data_dir.disk())?;
         return Err(StartError::Superseded { path: config.absolute_data_dir() });
     }
     tracing::info!(why = %evidence, "the data directory is restored; the only broker continues from its state");

@@ -260,7 +260,8 @@ fn storage_options(config: &Config, data_dir: &DataDir, wal: &Wal) -> Result<Sto
 fn open(entered: &Entered, clock: Clock) -> Result<(Wal, BTreeMap<TopicPartition, Remembered>), StartError> {
     let data_dir = &entered.data_dir;
     let options = JournalOptions { create: data_dir.is_fresh(), ..JournalOptions::default() };
-    let wal = data_dir.open_wal(options, random::seed(), clock.now().wall)?;
+    let open = if entered.is_alone { DataDir::open_wal_alone } else { DataDir::open_wal };
+    let wal = open(data_dir, options, random::seed(), clock.now().wall)?;
     // The logs have lost no written data if the last stop flushed them, or if the machine has not rebooted since: the
     // page cache survives even a killed process. A snapshot has not taken the page cache along.
     let clean = data_dir.was_clean() || (wal.starts().same_boot() && !entered.is_restored);

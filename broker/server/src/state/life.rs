@@ -4,6 +4,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
+use millrace_storage::DiskError;
 use millrace_types::Incarnation;
 use tokio::sync::{Notify, watch};
 
@@ -21,6 +22,8 @@ pub struct LifeState {
     refused_as_duplicate: AtomicBool,
     /// Whether a log was closed with records that may not be durable.
     unflushed: AtomicBool,
+    /// The reason why the filesystem of the data directory takes no writes.
+    pub(super) disk_failure: arc_swap::ArcSwapOption<DiskError>,
 }
 
 impl LifeState {
@@ -62,6 +65,14 @@ impl LifeState {
     /// Sets the redundancy that this broker has yet to add to the cluster after its start.
     pub(crate) fn set_awaited(&self, reason: Option<String>) {
         self.awaited.store(reason.map(Arc::new));
+    }
+
+    /// Publishes the result of the latest probe of the filesystem.
+    pub(crate) fn set_disk_failure(&self, failure: Option<DiskError>) {
+        let before = self.disk_failure.swap(failure.clone().map(Arc::new));
+        if let Some(error) = failure.filter(|_| before.is_none()) {
+            tracing::error!(%error, "the filesystem of the data directory has failed; this broker is not ready");
+        }
     }
 
     /// Sets whether clients can be served.

@@ -184,6 +184,9 @@ impl ServerState {
         let starting = (!self.is_ready()).then(|| "starting or stopping".to_owned());
         let halted = || self.node.directory.observed().halt().map(|why| format!("the metadata log has stopped: {why}"));
         let awaited = || self.life.awaited.load().as_deref().cloned();
-        halted().or(starting).or_else(|| self.without_majority()).or_else(awaited)
+        let failed = self.life.disk_failure.load().as_ref().map(|error| format!("the filesystem has failed: {error}"));
+        let is_closed = self.storage.threads.stats().snapshot().wal_closed;
+        let closed = || is_closed.then(|| "a flush of the write-ahead log has failed".to_owned());
+        failed.or_else(closed).or_else(halted).or(starting).or_else(|| self.without_majority()).or_else(awaited)
     }
 }

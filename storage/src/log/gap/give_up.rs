@@ -1,0 +1,112 @@
+//! The ways past a gap whose records no replica can lend. Each keeps the intact batches behind it.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+
+use bytes::Bytes;
+use millrace_protocol::{BatchHeader, HEADER_LEN};
+use millrace_types::Offset;
+
+use super::GapJob;
+use crate::disk::{DiskError, read_around_errors, write_durably};
+use crate::layout::SetAside;
+use crate::recovery::salvage;
+use crate::segment::{FileKind, Walk, file_name};
+
+impl GapJob {
+    /// The bytes of a segment from `position` on. A missing file has none.
+    fn rest_of(&self, (base, position): (Offset, u64)) -> Result<Bytes, DiskError> {
+        match self.home.disk.open(&self.path(base), 0) {
+            Err(error) if error.is_not_found() => Ok(Bytes::new()),
+            file => read_around_errors(&file?, position),
+        }
+    }
+
+    fn loss(&self, offsets: Range<Offset>) -> SetAside {
+        let epoch = self.gap.epoch_at(offsets.end - 1).unwrap_or(0);
+        SetAside { partition: self.home.partition, from: offsets.start, to: offsets.end, epoch }
+    }
+
+    /// Begins a segment with the batch that holds the first offset of the log, and returns whether that batch is
+    /// intact. The next recovery removes the segment with the gap.
+    pub(super) fn pass_deleted(&self) -> Result<bool, DiskError> {
+        let (bytes, start) = (self.rest_of(self.gap.place)?, self.gap.known.local_start());
+        let runs = salvage(&bytes, self.gap.next, &self.gap.known);
+        let Some(run) = runs.iter().find(|run| (run.offsets.start..=run.offsets.end).contains(&start)) else {
+            return Ok(false);
+        };
+        let bytes = bytes.slice(run.positions.start..);
+        let deleted = Walk::new(&bytes).take_while(|walked| walked.header.last_offset() < start);
+        let last = deleted.take_while(|walked| walked.end() <= run.positions.len()).last();
+        let (position, base) = last.map_or((0, run.offsets.start), |last| (last.end(), last.header.last_offset() + 1));
+        self.write_segment(base, &[bytes.slice(position..)])?;
+        Ok(true)
+    }
+
+    /// Moves the rest of the gap's file into a new segment, with fillers for its corrupt records.
+    pub(super) fn give_up(&self, files: &BTreeMap<Offset, u64>) -> Result<(), DiskError> {
+        let (first, (base, position)) = (self.gap.next, self.gap.place);
+        let bytes = self.rest_of(self.gap.place)?;
+        let following = files.range(first + 1..).next().map_or(Offset::MAX, |(base, _)| *base);
+        let runs = salvage(&bytes, first, &self.gap.known).into_iter().filter(|run| run.offsets.end <= following);
+        let end = following.min(self.gap.flushed());
+        let (mut parts, mut next, mut lost_upto) = (Vec::new(), first, first);
+        for (offsets, positions) in runs.map(|run| (run.offsets, run.positions)).chain([(end..end, 0..0)]) {
+            if next < offsets.start {
+                let (partition, to) = (self.home.partition, offsets.start);
+                tracing::error!(%partition, from = next, to, "corrupt records are lost: no other replica has them");
+                parts.extend(self.fillers(next..to));
+                lost_upto = to;
+            }
+            parts.push(bytes.slice(positions));
+            next = next.max(offsets.end);
+        }
+        if lost_upto > first {
+            self.loss(first..lost_upto).write(&*self.home.disk, &[])?;
+        }
+        if base != first && lost_upto > first && bytes.len() >= HEADER_LEN {
+            // A recovery that skips checksums must end the old file here too.
+            let file = self.home.disk.open(&self.path(base), 0)?;
+            file.zero(position..position + HEADER_LEN as u64)?;
+            file.flush()?;
+        }
+        self.write_segment(first, &parts)
+    }
+
+    /// Fillers for `offsets`. None spans two epochs.
+    fn fillers(&self, offsets: Range<Offset>) -> impl Iterator<Item = Bytes> {
+        let mut next = offsets.start;
+        std::iter::from_fn(move || {
+            let from = Some(next).filter(|from| *from < offsets.end)?;
+            let later = self.gap.known.epochs.iter().map(|(_, start)| *start).find(|start| *start > from);
+            next = later.unwrap_or(Offset::MAX).min(offsets.end).min(from.saturating_add(i32::MAX.into()));
+            // The epochs of deleted records are forgotten.
+            let epoch = self.gap.epoch_at(from).or_else(|| Some(self.gap.known.epochs.first()?.0));
+            Some(Bytes::copy_from_slice(&BatchHeader::filler(&(from..next), epoch.unwrap_or(0))))
+        })
+    }
+
+    /// Durably creates or replaces the segment `base`.
+    fn write_segment(&self, base: Offset, parts: &[Bytes]) -> Result<(), DiskError> {
+        let (disk, dir, path) = (&*self.home.disk, &self.home.dir, self.path(base));
+        disk.create_dir(dir)?;
+        disk.remove_if_there(&dir.join(file_name(base, FileKind::Index)))?;
+        write_durably(disk, &path.with_extension("log.tmp"), &path, parts)?;
+        dir.ancestors().try_for_each(|dir| disk.sync_dir(dir))
+    }
+
+    /// Sets aside every intact batch from the gap on.
+    pub(super) fn set_aside(&self, files: &BTreeMap<Offset, u64>) -> Result<SetAside, DiskError> {
+        let (first, mut parts, mut end) = (self.gap.next, Vec::new(), self.gap.flushed());
+        let later = files.range(first..).map(|(base, _)| *base).filter(|base| *base != self.gap.place.0);
+        for (place, offset) in std::iter::once((self.gap.place, first)).chain(later.map(|base| ((base, 0), base))) {
+            let bytes = self.rest_of(place)?;
+            for run in salvage(&bytes, offset, &self.gap.known) {
+                end = end.max(run.offsets.end);
+                parts.push(bytes.slice(run.positions));
+            }
+        }
+        let records = self.loss(first..end);
+        records.write(&*self.home.disk, &parts).map(|()| records)
+    }
+}
