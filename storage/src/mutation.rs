@@ -23,6 +23,8 @@ pub enum Mutation {
     DropCorruptRecord,
     /// A replay takes bytes from earlier use of the journal's file for a part of a torn record (rule F7).
     SalvageUnflushed,
+    /// A start refuses a file of the shared journal whose header was being rewritten at a crash (rule F2).
+    RefuseTornHeader,
     /// The only voter of a restored data directory goes on with its next epoch (rule R22).
     RepeatRestoredEpoch,
     /// Recovery does not finish a truncation that was begun.

@@ -89,6 +89,24 @@ const fn header_of(generation: u64) -> Header {
     Header { generation, first_sequence: 0, snapshot_end: HEADER_LEN, snapshot_records: 0 }
 }
 
+/// Returns the generation of a header that [`ReusedFile::clear`] had begun to overwrite at a crash. The old records are
+/// then still valid, and no longer needed, so the old and the new generation are both right.
+///
+/// The checksum comes before the generation. It is either the new one, or still ends like the old one.
+#[mutation(RefuseTornHeader => None)]
+fn torn_generation(bytes: &[u8]) -> Option<u64> {
+    let stored = u64::from_le_bytes(*bytes.get(16..)?.first_chunk()?);
+    // A torn generation lacks the carry into its higher bytes.
+    let mut later = (1..=1 << 10).chain([1 << 16, 1 << 24]).map(|step| stored.wrapping_add(step));
+    let old = header_of(stored).encode();
+    if bytes[..12] != old[..12] || bytes.get(24..old.len())? != &old[24..] {
+        return None;
+    }
+    later
+        .find(|new| header_of(*new).encode()[12..16] == bytes[12..16])
+        .or_else(|| (bytes[15] == old[15]).then_some(stored))
+}
+
 fn fill(file: &FileRef) -> Result<(), DiskError> {
     static ZEROS: [u8; FILL] = [0; FILL];
     for position in (0..file.len()).step_by(FILL) {
@@ -137,7 +155,7 @@ const LAST_MAX: usize = 1 << 20;
 pub(crate) fn read_reused(file: &FileRef, mut each: impl FnMut(u64, &[u8], Soundness)) -> Result<(), JournalError> {
     let (bytes, path) = (read_around_errors(file, 0)?, file.path().to_owned());
     let header = Header::correct(&bytes).map(|header| header.generation);
-    let generation = header.map_err(|bad| match bad {
+    let generation = header.or_else(|bad| torn_generation(&bytes).ok_or(bad)).map_err(|bad| match bad {
         BadHeader::Corrupt => JournalError::Corrupt { path, position: 0, what: "the header fails its checksum" },
         BadHeader::Version(found) => JournalError::UnknownVersion { path, found, known: VERSION },
     })?;

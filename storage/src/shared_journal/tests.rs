@@ -284,6 +284,21 @@ fn only_flushed_batches_are_taken_from_a_corrupt_last_record() {
 }
 
 #[test]
+fn a_crash_may_tear_the_header_of_a_file_that_is_being_emptied() {
+    let (rig, file) = journaled();
+    let header = || rig.disk.open(&file, 0).unwrap().copy(0..48).unwrap();
+    let old = header();
+    rig.journal.checkpoint().unwrap();
+    for written in 0..48 {
+        let disk = rig.disk.crash(CrashKind::Process);
+        disk.open(&file, 0).unwrap().write_at(written as u64, &[&old[written..]]).unwrap();
+        let next = Rig::start(disk).unwrap();
+        assert!(next.replayed.corrupt.is_empty() && next.open(0).unwrap().log_end() == 4, "{written} bytes");
+    }
+    assert_ne!(old, header());
+}
+
+#[test]
 fn only_a_file_of_another_history_is_foreign() {
     let start = |(incarnation, random): (u64, u64)| crate::wal::ProcessStart {
         directory: DirectoryId::from_u128(1),
@@ -392,6 +407,7 @@ fn a_broken_rule_of_the_shared_journal_is_noticed() {
             (Mutation::RepairWithEntries, a_repaired_segment_gets_no_entries),
             (Mutation::DropCorruptRecord, a_corrupt_record_is_reported_and_costs_only_its_corrupt_batch),
             (Mutation::SalvageUnflushed, only_flushed_batches_are_taken_from_a_corrupt_last_record),
+            (Mutation::RefuseTornHeader, a_crash_may_tear_the_header_of_a_file_that_is_being_emptied),
         ],
     );
 }

@@ -394,6 +394,7 @@ mod table {
         (Storage::ReplayForeignFile, JOURNAL),
         (Storage::DropCorruptRecord, JOURNAL),
         (Storage::SalvageUnflushed, JOURNAL),
+        (Storage::RefuseTornHeader, JOURNAL),
         (Storage::FillGapWithAnyBatch, Test("storage/src/log/tests/gap.rs: a_broken_rule_of_gaps_is_noticed")),
         (Storage::GapNotFlushed, Test("storage/src/log/tests/gap.rs: a_broken_rule_of_gaps_is_noticed")),
         (
