@@ -125,7 +125,7 @@ fn name(refusal: &ForceRefusal) -> &'static str {
     match refusal {
         ForceRefusal::NotHere => "NO_REPLICA_HERE",
         ForceRefusal::Led(_) => "LEADER_KNOWN",
-        ForceRefusal::Recent(_) => "ELECTION_MAY_HELP",
+        ForceRefusal::Recent(_) | ForceRefusal::Corrupt => "ELECTION_MAY_HELP",
         ForceRefusal::Unknown(_) => "UNKNOWN_VOTER",
         ForceRefusal::NotNamed(_) => "NOT_NAMED",
         ForceRefusal::LeftOut(_) => "SURVIVOR_LEFT_OUT",

@@ -251,6 +251,9 @@ pub enum ForceRefusal {
     /// A reachable broker is missing from the requested voters.
     #[error("broker {0} is reachable and holds records: name it too, or stop it if its replica is to be given up")]
     LeftOut(BrokerId),
+    /// The replica was waiting for corrupt records of its log.
+    #[error("this replica was waiting for corrupt records; it now sets the later ones aside: ask again after 5 s")]
+    Corrupt,
     /// Another forced configuration is still being persisted.
     #[error("a configuration is being forced already")]
     UnderWay,

@@ -7,8 +7,8 @@ use std::fmt;
 
 use bytes::Bytes;
 use millrace_storage::{
-    BatchSearch, DiskError, FirstBatches, LogError, Pass, PassResult, PrepareJob, Prepared, SetAsideJob, SnapshotJob,
-    StorageJob, TailJob, TruncationDone, TruncationJob, UpkeepJob, UpkeepResult, WarmJob,
+    BatchSearch, DiskError, FirstBatches, GapDone, GapJob, LogError, Pass, PassResult, PrepareJob, Prepared,
+    SetAsideJob, SnapshotJob, StorageJob, TailJob, TruncationDone, TruncationJob, UpkeepJob, UpkeepResult, WarmJob,
 };
 use millrace_tier::{Pack, Packed, Ticket};
 use millrace_types::{LeaderEpoch, Offset, Timestamp};
@@ -22,6 +22,8 @@ pub enum JobResult {
     Prepared(Prepared),
     /// A sealed segment was checked, repaired, or read for another replica's repair.
     Upkeep(UpkeepResult),
+    /// Work on the gap of the log has ended.
+    Gap(GapDone),
     /// A step of compaction has run.
     Compacted(PassResult),
     /// A truncation of the log has ended, successfully or not.
@@ -67,6 +69,10 @@ impl DiskJob {
 
     pub(crate) fn upkeep(job: UpkeepJob) -> Self {
         Self::new("upkeep", move || JobResult::Upkeep(job.run()))
+    }
+
+    pub(crate) fn gap(job: GapJob) -> Self {
+        Self { is_background: true, ..Self::new("repair a gap", move || JobResult::Gap(job.run())) }
     }
 
     /// The next step of `pass`. `now` is the wall-clock time.

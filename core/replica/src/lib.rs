@@ -28,6 +28,7 @@
 //! | `adoption.rs` | whether the leader of an adopted topic copies or takes writes |
 //! | `tiering.rs` | uploads to the store, and the deletion of uploaded segments |
 //! | `upkeep.rs` | the search for corrupt records, and their repair from other replicas |
+//! | `gap.rs` | the repair of corrupt records at which the start had to stop, before the replica takes part |
 //! | `state.rs`, `lifecycle.rs` | the state that these parts share: consensus, log, published view, phase |
 //! | `witness/` | the core of a witness |
 //!
@@ -45,6 +46,7 @@ mod fetching;
 mod fitness;
 mod flush;
 mod force;
+mod gap;
 mod hard_state;
 mod job;
 mod keys;

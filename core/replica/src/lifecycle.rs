@@ -80,6 +80,11 @@ impl Lifecycle {
         self.phase = Phase::Running;
     }
 
+    /// Returns to the `Opened` phase, after the log was recovered again.
+    pub(crate) const fn reopen(&mut self) {
+        self.phase = Phase::Opened;
+    }
+
     /// Marks the replica as failed, so the log accepts no more writes. A stopping replica continues to stop.
     pub(crate) const fn fail(&mut self) {
         if !self.is_stopping() {

@@ -243,7 +243,7 @@ impl LogWriter {
 
     /// Whether no flush, truncation or write is under way.
     pub(crate) fn is_idle(&self) -> bool {
-        !self.flushing.is_running() && !self.truncating.has_job() && self.writes.is_empty()
+        !self.flushing.is_running() && !self.truncating.has_job() && self.writes.is_empty() && !self.findings.has_job
     }
 
     /// Fails if the log is poisoned by an earlier failed write. The failed write may have been for this log alone, or

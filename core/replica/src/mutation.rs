@@ -17,6 +17,14 @@ pub enum Mutation {
     AcknowledgeDuplicateAtOnce,
     /// A log is truncated at the corruption before the write-ahead log records that the replica is recovering.
     TruncateBeforeRecovering,
+    /// A log is truncated at its gap without a wait for the replicas that may lend the records (rule W8).
+    TruncateAtGap,
+    /// A replica with a gap says that it lacks the records behind it (rule W8).
+    DenyBehindGap,
+    /// Only committed records are lent, so a gap cannot be repaired without a leader (rule W8).
+    LendOnlyCommitted,
+    /// A replica whose last flushed batch was corrupt counts as if it had lost nothing after it (rule R11).
+    TrustEndOfGap,
     /// Records from sealed segments are sent to a follower without verifying their checksums.
     ServeUnchecked,
     /// A replica with a corrupt log keeps leading, or still runs for leader.

@@ -1,5 +1,6 @@
 //! The state machine of a replica: dispatches each event to the component that handles it.
 
+mod before_gap;
 mod invariants;
 mod promotion;
 mod raft_effects;
@@ -10,7 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use millrace_raft::{Configuration, Event, Raft, ReplicaInstance, Settings};
-use millrace_storage::{DiskError, Log, LogConfig, Recovery};
+use millrace_storage::{DiskError, GapWork, Log, LogConfig, Recovery};
 use millrace_tier::{StoreHealth, Uploader};
 use millrace_types::{Instant, Now, Offset, TopicPartition};
 
@@ -23,6 +24,7 @@ use crate::event::{ReplicaEffect, ReplicaEvent};
 use crate::fetching::Fetching;
 use crate::fitness::Fitness;
 use crate::force::Force;
+use crate::gap::GapRepair;
 use crate::hard_state::HardState;
 use crate::job::JobResult;
 use crate::lifecycle::{Lifecycle, Phase};
@@ -81,6 +83,7 @@ pub struct Replica {
     reservation: Reservation,
     serving: Serving,
     upkeep: Upkeep,
+    gap: Option<Box<GapRepair>>,
     /// Only replicas with tiered storage pay for it.
     tiering: Option<Box<Tiering>>,
     store: Arc<StoreHealth>,
@@ -104,6 +107,8 @@ impl Replica {
         let first = Configuration { cut: hard_state.configuration.as_ref().and_then(|known| known.cut), ..first };
         hard_state.doubt_sole_vote(me, &first);
         let view = Arc::new(PartitionView::new(partition, log.view()));
+        let repair = |found| Box::new(GapRepair::new(found, hard_state.clone(), first.clone(), log.size_bytes()));
+        let gap = recovery.corruption.clone().map(repair);
         let restored = hard_state.restored(&log, &recovery, first);
         let settings = consensus::settings(log.config(), replication, &timing);
         let lacks_epochs = hard_state.epochs != log.epoch_cache().entries();
@@ -120,6 +125,7 @@ impl Replica {
             reservation: Reservation::new(parts.space),
             serving: Serving::new(parts.fetch_max_bytes, parts.room),
             upkeep: Upkeep::default(),
+            gap,
             tiering: None,
             store: parts.store,
             fitness: Fitness::default(),
@@ -215,9 +221,9 @@ impl Replica {
             ReplicaEvent::Timer => self.timer = Instant::NEVER,
             ReplicaEvent::Configure { log, replication } => self.configure(now, *log, replication, out),
             ReplicaEvent::Peer { envelope, records } => self.receive(now, *envelope, records, out),
-            ReplicaEvent::SessionUp(peer) => self.deliver_session(now, Event::SessionUp(peer), out),
+            ReplicaEvent::SessionUp(peer) => self.session_changed(now, peer.key.broker, Event::SessionUp(peer), out),
             ReplicaEvent::SessionDown { broker, last_frame } => {
-                self.deliver_session(now, Event::SessionDown { broker, last_frame }, out);
+                self.session_changed(now, broker, Event::SessionDown { broker, last_frame }, out);
             }
             ReplicaEvent::HoldCampaign(holds) => self.deliver_running(now, Event::HoldCampaign(holds), out),
             ReplicaEvent::Refetch => self.deliver_running(now, Event::Refetch, out),
@@ -226,6 +232,9 @@ impl Replica {
             ReplicaEvent::Target(target) => self.members.set_target(target),
             ReplicaEvent::Retire(retires) => self.state.lifecycle.set_retires(retires),
             ReplicaEvent::Change(change) => self.deliver_running(now, Event::Change(change), out),
+            ReplicaEvent::Force { token, .. } if self.repairs_gap() && !self.state.is_alone() => {
+                self.force_past_gap(token, out)
+            }
             ReplicaEvent::Force { token, voters } => {
                 if let Some(event) = self.force.request(now, token, &voters, &self.state, out) {
                     self.deliver(now, event, out);
@@ -274,6 +283,7 @@ impl Replica {
                     self.give_up(failed, out);
                 }
             }
+            JobResult::Gap(done) => self.gap_done(now, done, out),
             JobResult::Compacted(result) => {
                 let removal_limit = self.removal_limit();
                 if let Some(offset) = self.state.log.pass_done(now, result, removal_limit, out) {
@@ -340,6 +350,8 @@ impl Replica {
             Ok(Written::Copied) => self.refetch_if_written(now, out),
             Ok(Written::Truncated { end }) => self.deliver_running(now, Event::TruncationDone { end }, out),
             Ok(Written::TruncateToCorruption) => self.start_truncated(now, out),
+            Ok(Written::BeforeGap) if self.state.is_alone() => self.work_on_gap(now, GapWork::GiveUp, out),
+            Ok(Written::BeforeGap) => self.gap.iter_mut().for_each(|gap| gap.resume(now.instant, false)),
             Ok(Written::LogStart { start }) => {
                 self.raise_log_start(now, start, out);
                 self.requests.log_start_durable(token);
@@ -367,6 +379,7 @@ impl Replica {
     fn configure(&mut self, now: Now, log: LogConfig, replication: Replication, out: &mut Vec<ReplicaEffect>) {
         self.state.log.configure(log);
         self.replication = replication;
+        self.gap.iter_mut().for_each(|gap| gap.wake(now.instant));
         if matches!(self.state.lifecycle.phase(), Phase::Opened | Phase::Running | Phase::Stopping) {
             self.deliver(now, Event::Configure(self.settings()), out);
         }

@@ -57,9 +57,15 @@ impl State {
         self.view.leader_epoch().is_some()
     }
 
+    /// Whether the replica has yet to start, because its log has a gap.
+    pub(crate) fn awaits_repair(&self) -> bool {
+        self.lifecycle.phase() == Phase::Opened && self.log.stored().gap().is_some()
+    }
+
     /// Whether a write that arrives now should wait: this replica may lead soon.
     pub(crate) fn may_lead_soon(&self) -> bool {
         let phase = self.lifecycle.phase();
-        phase == Phase::Opened || (phase == Phase::Running && (self.is_elected() || self.is_alone()))
+        (phase == Phase::Opened && !self.awaits_repair())
+            || (phase == Phase::Running && (self.is_elected() || self.is_alone()))
     }
 }

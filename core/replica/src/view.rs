@@ -317,6 +317,12 @@ impl PartitionView {
         self.corrupt.store(true, Ordering::Release);
     }
 
+    /// Takes back [`Self::set_corrupt`].
+    pub(crate) fn set_intact(&self) {
+        self.limit_reads(Offset::MAX);
+        self.corrupt.store(false, Ordering::Release);
+    }
+
     /// Limits reads to the offsets below `end`.
     pub fn limit_reads(&self, end: Offset) {
         self.readable_end.store(end, Ordering::Release);

@@ -430,6 +430,7 @@ mod table {
         (Storage::IncarnationNotFlushed, Simulator),
     ];
 
+    const GAPS: Catcher = Test("core/replica/src/tests/gap.rs: a_broken_rule_of_gaps_is_noticed");
 
     const REPLICA: &[(Replica, Catcher)] = &[
         (Replica::CommitBeforeFlush, Simulator),
@@ -441,6 +442,10 @@ mod table {
             Replica::TruncateBeforeRecovering,
             Test("core/replica/src/tests/corruption.rs: a_replica_that_forgets_its_corruption_is_noticed"),
         ),
+        (Replica::TruncateAtGap, GAPS),
+        (Replica::DenyBehindGap, GAPS),
+        (Replica::LendOnlyCommitted, GAPS),
+        (Replica::TrustEndOfGap, GAPS),
         (Replica::ServeUnchecked, Test("core/replica/src/tests/repair.rs: a_broken_rule_of_upkeep_is_noticed")),
         (Replica::LeadCorrupt, Test("core/replica/src/tests/repair.rs: a_broken_rule_of_upkeep_is_noticed")),
         (Replica::NeverLeadCorrupt, Test("core/replica/src/tests/repair.rs: a_broken_rule_of_upkeep_is_noticed")),

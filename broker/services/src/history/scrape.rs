@@ -41,7 +41,7 @@ impl Scrape {
                 (0..topic.partition_count()).filter_map(|at| directory.partition(&TopicPartition::new(topic.id, at)))
             {
                 bytes += view.log.size_bytes();
-                all.corrupt_ranges += view.log.quarantined().len();
+                all.corrupt_ranges += view.log.quarantined().len() + usize::from(view.log.has_gap());
             }
             all.sizes.push((Arc::clone(&topic.name), bytes));
             all.busiest.extend(counted.topics.get(&topic.id).map(|counts| (Arc::clone(&topic.name), *counts)));

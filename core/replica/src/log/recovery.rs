@@ -1,5 +1,5 @@
-//! Handles the result of log recovery, and repairs a corrupt tail: the log is truncated at the corruption, and the rest
-//! is fetched again from other replicas.
+//! Handles the result of log recovery, and the log's side of a gap. If no replica can lend the corrupt records, the
+//! later ones are set aside, the log is truncated at the gap, and the rest is fetched again.
 //!
 //! This replica had acknowledged the lost records, so they may have been committed because of those acknowledgements.
 //! So the replica first records in the write-ahead log that it is recovering (rule R11), and only then truncates the
@@ -13,7 +13,9 @@ use std::ops::Range;
 
 use millrace_mutation::mutation;
 use millrace_storage::wal;
-use millrace_storage::{Corruption, DetectedBy, FlushWork, LogError, Recovery, Truncation};
+use millrace_storage::{
+    Corruption, DetectedBy, FlushWork, GapDone, GapJob, GapStep, GapWork, LogError, Recovery, SetAside, Truncation,
+};
 use millrace_types::{LeaderEpoch, Now, Offset};
 
 use super::writes::Purpose;
@@ -29,6 +31,8 @@ struct Lost {
     epoch: LeaderEpoch,
     /// The size of the log without the lost records.
     kept: u64,
+    /// The file that reports the loss.
+    aside: SetAside,
 }
 
 /// The findings from opening the log, each kept until the replica has dealt with it.
@@ -40,11 +44,13 @@ pub(super) struct Findings {
     lacks_epochs: bool,
     /// The records found corrupt when the log was opened. Cleared once they have been refetched.
     lost: Option<Lost>,
+    /// Whether a storage thread works on the gap.
+    pub(super) has_job: bool,
 }
 
 impl Findings {
     pub(super) const fn new(recovery: Recovery, lacks_epochs: bool) -> Self {
-        Self { recovery: Some(recovery), lacks_epochs, lost: None }
+        Self { recovery: Some(recovery), lacks_epochs, lost: None, has_job: false }
     }
 
     /// Records that the write-ahead log now has all epochs of the log.
@@ -68,6 +74,34 @@ impl LogWriter {
             tracing::error!(%partition, end, "acknowledged records may be lost from this offset on: a page cache was lost, or a flush failed");
         }
         recovery
+    }
+
+    /// Keeps the result of another recovery for the start.
+    pub(crate) fn found(&mut self, recovery: Recovery, lacks_epochs: bool) {
+        self.findings = Findings::new(recovery, lacks_epochs);
+    }
+
+    pub(crate) fn gap_job(&mut self, work: GapWork, now: Now) -> Option<GapJob> {
+        self.log.gap_job(work, now).inspect(|_| self.findings.has_job = true)
+    }
+
+    /// Ends the job on the gap, and applies its result if that is still wanted.
+    pub(crate) fn gap_done(&mut self, done: Option<GapDone>, now: Now) -> Option<Result<GapStep, LogError>> {
+        self.findings.has_job = false;
+        done.map(|done| self.log.gap_done(done, now))
+    }
+
+    pub(crate) fn write_before_gap(&mut self, records: Vec<wal::Record>, out: &mut Vec<ReplicaEffect>) {
+        self.write(records, Purpose::BeforeGap, out);
+    }
+
+    /// Records that the flushed records may have fillers among them. Readers and followers expect those only in the
+    /// compacted part of a log.
+    pub(crate) fn announce_fillers(&mut self, out: &mut Vec<ReplicaEffect>) {
+        let own = self.log.compaction_state();
+        let compared = own.compared.max(self.log.gap().map_or(0, |gap| gap.end));
+        let record = self.log.set_compaction_state(wal::CompactionState { compared, ..own });
+        self.write_before_gap(vec![record], out);
     }
 
     /// Called when the replica joins the consensus. Updates the write-ahead log and flushes the whole log, since after
@@ -98,7 +132,6 @@ impl LogWriter {
     /// beyond that point get a storage error, so that consumers do not mistake the gap for the end of the log.
     pub(crate) fn serve_intact_part(&self, corruption: &Corruption) {
         tracing::error!(partition = %self.log.partition(), %corruption, "the replica only serves reads");
-        self.log.upkeep().found(DetectedBy::Start, 0);
         self.view.set_corrupt(corruption.offset);
         self.view.log.set_high_watermark(self.log.log_end());
     }
@@ -109,6 +142,7 @@ impl LogWriter {
         &mut self,
         corruption: &Corruption,
         epoch: LeaderEpoch,
+        aside: SetAside,
         out: &mut Vec<ReplicaEffect>,
     ) {
         tracing::error!(
@@ -118,15 +152,14 @@ impl LogWriter {
             reason = corruption.reason,
             from = corruption.offset,
             to = corruption.flushed,
-            "the log is corrupt; it is truncated there, and the rest is fetched from other replicas"
+            "no replica lends these corrupt records; the later ones are set aside, and the log is truncated"
         );
         let Some(truncation) = self.log.truncate_to_corruption() else {
             debug_assert!(false, "recovery has found corruption");
             return;
         };
-        self.log.upkeep().found(DetectedBy::Start, 0);
         self.findings.lost =
-            Some(Lost { range: corruption.offset..corruption.flushed, epoch, kept: self.log.size_bytes() });
+            Some(Lost { range: corruption.offset..corruption.flushed, epoch, kept: self.log.size_bytes(), aside });
         let records = self.records_before(&truncation);
         self.truncating.begin(truncation);
         self.write(records, Purpose::TruncateToCorruption, out);
@@ -162,9 +195,9 @@ impl LogWriter {
     /// had them.
     ///
     /// The records may have been lost before the latest restart; only a log line is written then.
-    pub(crate) fn recovered(&mut self) {
+    pub(crate) fn recovered(&mut self, out: &mut Vec<ReplicaEffect>) {
         let (partition, end) = (self.log.partition(), self.log.log_end());
-        let Some(Lost { range, epoch, kept }) = self.findings.lost.take() else {
+        let Some(Lost { range, epoch, kept, aside }) = self.findings.lost.take() else {
             tracing::info!(%partition, end, "lost records have been fetched again");
             return;
         };
@@ -178,6 +211,7 @@ impl LogWriter {
             let bytes = self.log.size_bytes().saturating_sub(kept);
             tracing::info!(%partition, from, to, end, bytes, "corrupt records have been repaired from other replicas");
             self.log.upkeep().repaired(DetectedBy::Start, bytes);
+            out.extend((same >= aside.to).then(|| ReplicaEffect::DetachedJob(self.log.discard_set_aside(aside))));
         }
     }
 

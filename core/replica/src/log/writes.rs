@@ -26,6 +26,8 @@ pub(super) enum Purpose {
     Truncated { end: Offset },
     /// The records that precede the truncation of a corrupt log: the recovering flag and the planned truncation.
     TruncateToCorruption,
+    /// The records that must be durable before the work on a gap goes on.
+    BeforeGap,
     /// The epochs of the log that the write-ahead log lacked.
     Epochs,
     /// How far the log was compacted from which records are copied next.
@@ -51,6 +53,8 @@ pub(crate) enum Written {
     Truncated { end: Offset },
     /// The log may now be truncated at the first corrupt record.
     TruncateToCorruption,
+    /// The work on the gap may go on.
+    BeforeGap,
     /// The new log start offset.
     LogStart { start: Offset },
     /// The compaction state that copied records need.
@@ -200,6 +204,7 @@ impl LogWriter {
                 Written::Truncated { end }
             }
             Purpose::TruncateToCorruption => Written::TruncateToCorruption,
+            Purpose::BeforeGap => Written::BeforeGap,
             Purpose::Epochs => {
                 self.findings.epochs_written();
                 Written::Other

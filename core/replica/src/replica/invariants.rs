@@ -10,11 +10,16 @@ use crate::state::State;
 pub(super) struct Before {
     high_watermark: Offset,
     is_truncating: bool,
+    has_gap: bool,
 }
 
 impl Before {
     pub(super) fn of(state: &State) -> Self {
-        Self { high_watermark: state.high_watermark(), is_truncating: state.log.is_truncating() }
+        Self {
+            high_watermark: state.high_watermark(),
+            is_truncating: state.log.is_truncating(),
+            has_gap: state.log.stored().gap().is_some(),
+        }
     }
 }
 
@@ -46,6 +51,8 @@ impl State {
         let may_fall = is_forced || (is_truncating && (raft.is_volatile() || is_emptied));
         // Committed records that are set aside have raised an alarm of their own (rule R23).
         let may_fall = may_fall || self.log.is_setting_aside();
+        // The only voter serves the records below its gap, and begins anew once that is given up.
+        let may_fall = may_fall || before.has_gap;
         let before = before.high_watermark;
         debug_assert!(before <= high_watermark || may_fall, "the high watermark falls: {before} <= {high_watermark}");
         debug_assert!(flushed <= end, "flushed <= log end: {flushed} <= {end}");

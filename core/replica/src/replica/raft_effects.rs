@@ -127,7 +127,7 @@ impl Replica {
                     self.requests.refuse_uncommitted(out);
                 }
             }
-            Effect::Recovered => self.state.log.recovered(),
+            Effect::Recovered => self.state.log.recovered(out),
             Effect::Configured(members) => {
                 tracing::debug!(partition = %self.state.partition(), version = members.id.version, "configuration changed");
                 self.force.configured(&members, &self.state, out);
@@ -151,6 +151,9 @@ impl Replica {
         let is_running = self.state.lifecycle.is_running();
         if !is_running || !self.state.raft.is_taking_part() {
             serving::refuse_fetch(&envelope, out);
+        }
+        if self.repairs_gap() && self.state.lifecycle.phase() == Phase::Opened {
+            return self.receive_before_gap(now, &envelope, records, out);
         }
         if !is_running || self.state.lifecycle.is_retired() {
             // Drop the message. A retired replica has been removed from the partition and its log is about to be

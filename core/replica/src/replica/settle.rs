@@ -25,11 +25,12 @@ impl Replica {
     /// Does everything that is due after an event, and asks for the next timer.
     pub(super) fn settle(&mut self, now: Now, out: &mut Vec<ReplicaEffect>) {
         self.state.log.watch_disk(now);
+        self.settle_gap(now, out);
         self.tick(now, out);
         self.compact(now, out);
         self.keep_up(now, out);
         self.follow_adoption(now, out);
-        let has_keys = self.requests.has_keys(&self.state);
+        let has_keys = self.requests.has_keys(&self.state) && !self.state.awaits_repair();
         if has_keys {
             self.requests.follow_log(now, &self.state, out);
         }
@@ -171,6 +172,9 @@ impl Replica {
     /// Requests a new timer if the next deadline is earlier than the current timer.
     fn schedule(&mut self, now: Now, out: &mut Vec<ReplicaEffect>) {
         let mut next = self.requests.deadline().min(self.state.log.set_aside_deadline());
+        if let Some(gap) = self.gap.as_ref().filter(|_| self.repairs_gap()) {
+            next = next.min(gap.deadline());
+        }
         if self.state.lifecycle.is_running() {
             let consensus = self.state.raft.deadline().min(self.members.deadline());
             next = next.min(consensus).min(self.fetching.deadline()).min(self.serving.deadline());

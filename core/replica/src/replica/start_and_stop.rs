@@ -1,7 +1,7 @@
 //! The start, the failure and the stop of a replica.
 
 use millrace_raft::{Event, FlushMode, Settings};
-use millrace_storage::{Corruption, FlushWork};
+use millrace_storage::{Corruption, DetectedBy, FlushWork};
 use millrace_types::{ErrorCode, Instant, Now};
 
 use super::Replica;
@@ -12,22 +12,18 @@ use crate::log::LogFailed;
 use crate::view::Leadership;
 
 impl Replica {
-    /// Starts Raft, whose first write records any changes made by log recovery. A corrupt log is truncated before Raft
-    /// starts. A sole voter cannot refetch the lost records, so its corrupt log becomes read-only instead.
+    /// Starts Raft, whose first write records any changes made by log recovery. A gap in the log is dealt with first.
     pub(super) fn start(&mut self, now: Now, out: &mut Vec<ReplicaEffect>) {
         if self.state.lifecycle.phase() != Phase::Opened {
             return;
         }
+        if let Some(gap) = &mut self.gap {
+            self.state.log.stored().upkeep().found(DetectedBy::Start, 0);
+            return gap.resume(now.instant, false);
+        }
         let recovery = self.state.log.start(now);
         self.upkeep.check_segments(&recovery.corrupt_segments, self.state.log.stored());
-        match &recovery.corruption {
-            Some(corruption) if self.state.is_alone() => self.start_read_only(corruption),
-            Some(corruption) => {
-                let epoch = self.state.raft.epoch();
-                self.state.log.plan_truncation_to_corruption(corruption, epoch, out);
-            }
-            None => self.take_part(now, recovery.flush, out),
-        }
+        self.take_part(now, recovery.flush, out);
     }
 
     /// Truncates the log at the corruption once the WAL record for that is durable, then joins the consensus.
@@ -37,7 +33,7 @@ impl Replica {
             return;
         }
         match self.state.log.truncate_to_corruption() {
-            Ok(()) => self.take_part(now, None, out),
+            Ok(()) => self.start(now, out),
             Err(failed) => self.give_up(failed, out),
         }
     }
@@ -49,7 +45,7 @@ impl Replica {
         self.state.log.started(flush, out);
     }
 
-    fn start_read_only(&mut self, corruption: &Corruption) {
+    pub(super) fn start_read_only(&mut self, corruption: &Corruption) {
         self.state.lifecycle.fail();
         self.state.log.serve_intact_part(corruption);
         let (view, raft) = (&self.state.view, &self.state.raft);

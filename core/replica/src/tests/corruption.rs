@@ -1,11 +1,11 @@
-//! Tests corruption found at startup. A sealed segment is repaired in place. The active segment is truncated at the
-//! corruption and refetched. No acknowledged record is lost.
+//! Tests corruption found at startup. It is repaired in place from the other replicas, and no acknowledged record is lost.
 
 use std::path::{Path, PathBuf};
 
 use millrace_storage::{CrashKind, Disk, LogConfig, SimDisk, Upkeep, partition_dir};
 use millrace_types::Offset;
 
+use crate::ReplicaEvent;
 use crate::mutation::{Mutation, with_broken};
 use crate::testing::Cluster;
 
@@ -104,20 +104,20 @@ pub(super) type Harm = fn(&SimDisk, &Path, &[Offset]);
 /// How the replica is expected to handle the corruption at startup.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Found {
-    /// The log is truncated at the corruption, and the replica is recovering.
-    Truncated,
-    /// Like `Truncated`, but only after a power loss. After a mere process crash, recovery does not verify flushed
-    /// records, so it misses this corruption.
-    TruncatedAfterPowerLoss,
+    /// The log ends at the corruption until that is repaired.
+    Gap,
+    /// Like `Gap`, but only after a power loss. After a mere process crash, recovery does not verify flushed records,
+    /// so it misses this corruption.
+    GapAfterPowerLoss,
     /// The log is opened with the corruption still in it.
     Kept,
 }
 
 const HARMS: [(&str, Found, Harm); 10] = [
-    ("a bit of the active segment", Found::TruncatedAfterPowerLoss, |disk, dir, bases| {
+    ("a bit of the active segment", Found::GapAfterPowerLoss, |disk, dir, bases| {
         disk.flip_bit(&log_file(dir, bases[bases.len() - 1]), 100, 3).expect("there");
     }),
-    ("a header of the active segment", Found::Truncated, |disk, dir, bases| {
+    ("a header of the active segment", Found::Gap, |disk, dir, bases| {
         disk.flip_bit(&log_file(dir, bases[bases.len() - 1]), 16, 0).expect("there");
     }),
     ("a truncated sealed segment", Found::Kept, |disk, dir, bases| {
@@ -141,12 +141,12 @@ const HARMS: [(&str, Found, Harm); 10] = [
     ("a segment that is missing", Found::Kept, |disk, dir, bases| {
         disk.remove_file(&log_file(dir, bases[1])).expect("there");
     }),
-    ("a segment that is missing with its index", Found::Truncated, |disk, dir, bases| {
+    ("a segment that is missing with its index", Found::Gap, |disk, dir, bases| {
         let file = log_file(dir, bases[1]);
         disk.remove_file(&file).expect("there");
         disk.remove_file(&file.with_extension("index")).expect("there");
     }),
-    ("no segment at all", Found::Truncated, |disk, dir, bases| {
+    ("no segment at all", Found::Gap, |disk, dir, bases| {
         bases.iter().for_each(|base| disk.remove_file(&log_file(dir, *base)).expect("there"));
     }),
 ];
@@ -162,10 +162,9 @@ fn corruption_found_at_the_start_is_repaired_from_other_replicas() {
                 let dir = dir(&cluster);
                 cluster.crash_after(at, kind, |disk| hurt(disk, &dir, harm));
                 cluster.start(at);
-                let recovers = cluster.replica(at).consensus().status().recovering;
-                let truncates =
-                    found == Found::Truncated || (found == Found::TruncatedAfterPowerLoss && kind == CrashKind::Power);
-                assert_eq!(recovers, truncates, "{name} after {kind:?}");
+                let recovers = cluster.view(at).log.has_gap();
+                let is_gap = found == Found::Gap || (found == Found::GapAfterPowerLoss && kind == CrashKind::Power);
+                assert_eq!(recovers, is_gap, "{name} after {kind:?}");
                 let knows = !cluster.view(at).log.quarantined().is_empty();
                 assert_eq!(knows, found == Found::Kept, "{name} goes unnoticed after {kind:?}");
                 if !recovers && !knows {
@@ -204,7 +203,8 @@ fn a_repair_at_the_start_may_be_interrupted_anywhere() {
                 }
                 cluster.crash(at, kind);
                 cluster.start(at);
-                let recovers = cluster.replica(at).consensus().status().recovering;
+                let log = cluster.view(at).log.clone();
+                let recovers = log.has_gap() || (found == Found::Gap && log.log_end() == 14);
                 let knows = found == Found::Kept && !cluster.view(at).log.quarantined().is_empty();
                 assert!(done > 5 || recovers || knows, "{name} is forgotten after {done}");
                 cluster.run_until(name, is_healed);
@@ -237,8 +237,9 @@ fn records_that_no_replica_has_are_reported_as_lost() {
 
 /// Only the leader and one follower hold the last record.
 ///
-/// That follower restarts with a corrupt log, truncates it, and at once crashes again. Now only the leader has the
-/// record, and the leader is down. The two followers must not elect a leader until it returns.
+/// That follower restarts with a corrupt log while the leader is down. The third replica is out of reach,
+/// and an operator gives up the wait for both. The follower truncates its log, and at once crashes again. The two must
+/// not elect a leader until the old one returns.
 fn two_of_three_hold_it() {
     let mut cluster = written(13, 10);
     let leader = cluster.leader().expect("a leader");
@@ -252,7 +253,11 @@ fn two_of_three_hold_it() {
     cluster.crash(leader, CrashKind::Power);
     cluster.start(corrupted);
     cluster.nodes[corrupted].hold = true;
-    cluster.work_once(corrupted);
+    cluster.step(corrupted, ReplicaEvent::Force { token: 1, voters: Vec::new() });
+    cluster.run(3_000);
+    while cluster.view(corrupted).log.has_gap() {
+        assert!(cluster.work_once(corrupted));
+    }
     cluster.crash(corrupted, CrashKind::Power);
     cluster.isolate(behind, true);
     cluster.start(corrupted);

@@ -11,6 +11,7 @@ mod deleting;
 mod failure;
 mod faults;
 mod forcing;
+mod gap;
 mod leaving;
 mod lifecycle;
 mod moving;

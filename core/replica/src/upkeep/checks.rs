@@ -64,6 +64,11 @@ impl Upkeep {
         }
     }
 
+    /// Whether `offset` cannot be read only because it has not been checked yet.
+    pub(super) fn is_about_to_check(&self, offset: Offset) -> bool {
+        self.checks.iter().any(|check| check.hidden.as_ref().is_some_and(|hidden| hidden.contains(&offset)))
+    }
+
     pub(super) fn check_suspicious(&mut self, now: Now, state: &mut State, out: &mut Vec<ReplicaEffect>) {
         while !self.is_busy && self.repairs.len() < MAX_REPAIRS {
             let Some(check) = self.checks.front() else { return };

@@ -3,8 +3,10 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use millrace_mutation::mutation;
 use millrace_raft::{Envelope, Message, RepairRequest, RepairResponse, ReplicaKey};
 use millrace_storage::UpkeepJob;
+use millrace_types::Offset;
 
 use super::Upkeep;
 use crate::event::ReplicaEffect;
@@ -33,15 +35,15 @@ impl Lending {
         let compacted = state.log.compacted();
         let is_steady = compacted.removals == response.compacted.removals && compacted.removals.is_multiple_of(2);
         let records = if is_steady && !state.log.is_truncating() { records } else { Bytes::new() };
-        if state.lifecycle.is_running() {
+        if state.lifecycle.is_running() || state.awaits_repair() {
             respond(to, RepairResponse { compacted, ..response }, records, out);
         }
     }
 }
 
 impl Upkeep {
-    /// Handles another replica's repair request. The response has records only if they are committed and still in this
-    /// log, and fewer than `MAX_LENDING` such reads are in progress.
+    /// Handles another replica's repair request. The response has records only if they are still in this log, and
+    /// fewer than `MAX_LENDING` such reads are in progress.
     pub(crate) fn lend(
         &mut self,
         envelope: &Envelope,
@@ -53,8 +55,12 @@ impl Upkeep {
             return;
         }
         let RepairRequest { token, from, upto } = request;
-        let (to, upto) = (envelope.from.key, upto.min(state.high_watermark()));
+        if self.is_about_to_check(from) {
+            // An empty response would say that the records are corrupt.
+            return;
+        }
         let response = RepairResponse { token, from, compacted: state.log.compacted() };
+        let (to, upto) = (envelope.from.key, upto.min(lendable_end(&response, upto, state)));
         // Compaction may drop deleted records without recording that, so a compacted log does not lend them.
         let first =
             if response.compacted.compared > 0 { state.view.log.local_start() } else { state.view.log.first_kept() };
@@ -69,6 +75,16 @@ impl Upkeep {
             respond(to, response, Bytes::new(), out);
         }
     }
+}
+
+/// Returns the offset below which records may be lent for a request that ends at `upto`.
+///
+/// The borrower compares the epochs, so it may get uncommitted records, and needs no leader. The rebuild of a compacted
+/// log, whose requests have no end, relies on committed ones.
+#[mutation(LendOnlyCommitted => state.high_watermark())]
+fn lendable_end(response: &RepairResponse, upto: Offset, state: &State) -> Offset {
+    let is_compacted = upto == Offset::MAX || response.from < response.compacted.compared;
+    if is_compacted { state.high_watermark() } else { state.log.stored().log_end() }
 }
 
 fn respond(to: ReplicaKey, response: RepairResponse, records: Bytes, out: &mut Vec<ReplicaEffect>) {

@@ -1,0 +1,194 @@
+//! Decides how a replica gets past a gap that its start has found (rule W8).
+//!
+//! The replica takes no part in the consensus meanwhile. It borrows the missing batches from any replica that has them,
+//! and lends its own records below the gap. That suffices if all replicas have gaps: a good copy of the lowest missing
+//! batch lies below the gap of its replica, so that batch is repaired first, and then the next lowest one.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+use std::time::Duration;
+
+use bytes::Bytes;
+use millrace_mutation::mutation;
+use millrace_raft::{Configuration, Event, Message, RepairRequest, RepairResponse, ReplicaKey, UncleanRecovery};
+use millrace_storage::{Corruption, GapWork};
+use millrace_types::{BrokerId, Instant, Offset};
+
+use crate::event::ReplicaEffect;
+use crate::hard_state::HardState;
+use crate::state::State;
+
+/// The time between two requests for the same batch, and between two jobs on a full disk.
+const RETRY: Duration = Duration::from_millis(250);
+/// How long the other replicas must lack a batch until it counts as lost. One that is busy answers as if it lacked it.
+const PATIENCE: Duration = Duration::from_secs(2);
+
+/// The state of a replica whose log has a gap.
+#[derive(Debug)]
+pub(crate) struct GapRepair {
+    /// The latest finding of recovery.
+    pub(crate) corruption: Corruption,
+    /// The inputs of the consensus, which begins anew after each recovery.
+    pub(crate) hard_state: HardState,
+    pub(crate) first: Configuration,
+    pub(crate) sessions: BTreeMap<BrokerId, Event>,
+    /// The size of the log when the gap was found.
+    pub(crate) kept: u64,
+    /// Whether the last flushed batch may be replaced, since the replica has recorded that it is recovering.
+    pub(crate) may_end: bool,
+    /// Whether an operator has asked to go on without the other replicas.
+    pub(crate) is_forced: bool,
+    /// The replica that has announced itself as the leader.
+    pub(crate) leader: Option<ReplicaKey>,
+    /// Whether a job or a write is under way, or the replica has not started.
+    is_busy: bool,
+    due: Instant,
+    missing: Missing,
+}
+
+/// The search for one missing batch.
+#[derive(Debug, Default)]
+struct Missing {
+    offset: Option<Offset>,
+    since: Instant,
+    /// The replica that has lent the batch before it.
+    lender: Option<ReplicaKey>,
+    /// The records of at most one response of each replica. They are tried in turn, since some may be of another epoch.
+    offers: BTreeMap<ReplicaKey, Bytes>,
+    lacking: BTreeSet<ReplicaKey>,
+    /// Since when no replica is left that may have the batch.
+    hopeless_since: Option<Instant>,
+    has_tried_deleted: bool,
+}
+
+impl GapRepair {
+    pub(crate) fn new(corruption: Corruption, hard_state: HardState, first: Configuration, kept: u64) -> Self {
+        Self {
+            corruption,
+            hard_state,
+            first,
+            sessions: BTreeMap::new(),
+            kept,
+            may_end: false,
+            is_forced: false,
+            leader: None,
+            is_busy: true,
+            due: Instant::ZERO,
+            missing: Missing::default(),
+        }
+    }
+
+    pub(crate) const fn deadline(&self) -> Instant {
+        if self.is_busy { Instant::NEVER } else { self.due }
+    }
+
+    /// Notes that a job or a write has begun.
+    pub(crate) const fn wait(&mut self) {
+        self.is_busy = true;
+    }
+
+    /// Goes on at once, or after a pause if the last job has achieved nothing.
+    pub(crate) fn resume(&mut self, now: Instant, pauses: bool) {
+        (self.is_busy, self.due) = (false, if pauses { now.after(RETRY) } else { now });
+    }
+
+    /// Looks at the settings and sessions again.
+    pub(crate) fn wake(&mut self, now: Instant) {
+        self.due = self.due.min(now);
+    }
+
+    /// Returns the work that is due. Otherwise asks the other replicas for the missing batches, if that is due.
+    pub(crate) fn settle(
+        &mut self,
+        now: Instant,
+        state: &State,
+        strategy: UncleanRecovery,
+        out: &mut Vec<ReplicaEffect>,
+    ) -> Option<GapWork> {
+        let Range { start: from, end: upto } = state.log.stored().gap().filter(|_| self.deadline() <= now)?;
+        if self.missing.offset != Some(from) {
+            self.missing =
+                Missing { offset: Some(from), since: now, lender: self.missing.lender, ..Missing::default() };
+        }
+        if from < state.log.stored().local_start() && !std::mem::replace(&mut self.missing.has_tried_deleted, true) {
+            return Some(GapWork::PassDeleted);
+        }
+        let limit =
+            if let UncleanRecovery::After(wait) = strategy { self.missing.since.after(wait) } else { Instant::NEVER };
+        if state.is_alone() {
+            self.due = limit;
+            return (limit <= now).then_some(GapWork::GiveUp);
+        }
+        if let Some((lender, records)) = self.missing.offers.pop_first() {
+            // It lacks the batch, unless the job gets on and so begins the search for another one.
+            self.missing.lacking.insert(lender);
+            self.missing.lender = Some(lender);
+            return Some(GapWork::Fill { records, may_end: self.may_end });
+        }
+        let me = state.raft.me().key;
+        let voters: BTreeSet<ReplicaKey> = state.raft.configuration().data_voters().filter(|key| *key != me).collect();
+        if self.is_lost(now, &voters, limit <= now || state.lifecycle.retires()) {
+            return Some(GapWork::SetAside);
+        }
+        self.due = now.after(RETRY);
+        let lenders = self
+            .missing
+            .lender
+            .take()
+            .map_or_else(|| voters.into_iter().chain(self.leader).collect(), |one| BTreeSet::from([one]));
+        let message = Message::Repair(RepairRequest { token: 0, from, upto });
+        let ask = |to| ReplicaEffect::Send { to, message: message.clone(), records: Bytes::new(), catch_up: false };
+        out.extend(lenders.into_iter().map(ask));
+        None
+    }
+
+    /// Whether the missing batch cannot be borrowed. A leader has all committed records, so its word is enough.
+    /// Without one, a voter that does not answer may have the only good copy.
+    #[mutation(TruncateAtGap => true)]
+    fn is_lost(&mut self, now: Instant, voters: &BTreeSet<ReplicaKey>, waits_for_none: bool) -> bool {
+        let Missing { lacking, hopeless_since, .. } = &mut self.missing;
+        let is_lacked = voters.is_subset(lacking) || self.leader.is_some_and(|leader| lacking.contains(&leader));
+        if is_lacked || waits_for_none || self.is_forced {
+            hopeless_since.get_or_insert(now);
+        }
+        hopeless_since.is_some_and(|since| since.after(PATIENCE) <= now)
+    }
+
+    /// Handles a response. Compacted batches differ between replicas, so they would not fit.
+    pub(crate) fn borrowed(
+        &mut self,
+        now: Instant,
+        lender: ReplicaKey,
+        response: RepairResponse,
+        records: Bytes,
+        state: &State,
+    ) {
+        if Some(response.from) != self.missing.offset {
+            return;
+        }
+        if records.is_empty() || response.from < response.compacted.compared.max(state.log.compacted().compared) {
+            self.missing.lacking.insert(lender);
+        } else {
+            self.missing.offers.insert(lender, records);
+            self.wake(now);
+        }
+    }
+
+    /// Notes that the records of the last lender are not those of this log.
+    pub(crate) const fn refused(&mut self) {
+        self.missing.lender = None;
+    }
+
+    /// Notes that the missing batch was lent, but could not be written yet.
+    pub(crate) fn postponed(&mut self) {
+        (self.missing.hopeless_since, self.missing.lacking) = (None, BTreeSet::new());
+    }
+}
+
+/// Whether a replica with a gap may answer a request for the records `from` an offset on.
+///
+/// It may have those behind its gap, and can tell only later. An empty response would say that it lacks them.
+#[mutation(DenyBehindGap => true)]
+pub(crate) fn may_answer(from: Offset, gap: &Range<Offset>) -> bool {
+    from <= gap.start
+}
