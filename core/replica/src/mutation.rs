@@ -121,6 +121,10 @@ pub enum Mutation {
     ExpireEarly,
     /// A renewal changes the token (rule C8).
     RenewWithNewToken,
+    /// Retention and DeleteRecords remove the keys of a store without tombstones (rule C9).
+    RemoveKeysInSilence,
+    /// A store gives the offsets of lost records to new ones (rule C10).
+    RepeatLostOffsets,
     /// A record is appended although its lock has another token.
     IgnoreFence,
     /// A mirror takes batches that were fetched for another epoch or log end (rule E2).

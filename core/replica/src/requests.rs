@@ -20,6 +20,7 @@ mod early;
 mod held;
 mod last_stable;
 mod purgatory;
+mod removals;
 mod watchers;
 
 use std::time::Duration;
@@ -30,7 +31,7 @@ use millrace_storage::{AppendError, Appended};
 use millrace_types::{ErrorCode, Instant, LeaderEpoch, Now, Offset};
 
 use self::conditional::Conditional;
-use self::deletions::Deletions;
+use self::deletions::{Deletions, TO_HIGH_WATERMARK};
 use self::early::Early;
 use self::purgatory::{Purgatory, Reply, Waiting};
 use self::watchers::Watchers;
@@ -153,7 +154,12 @@ impl Requests {
                 // `FLUSH_PATIENCE`, even if the client's timeout is shorter. The same holds for a produce.
                 let deadline =
                     if state.is_alone() { deadline.max(now.instant.after(FLUSH_PATIENCE)) } else { deadline };
-                self.deletions.delete(from, (before, deadline), state, out);
+                let before = if before == TO_HIGH_WATERMARK { state.raft.latest().unwrap_or(before) } else { before };
+                if before <= state.high_watermark() && before > 0 && self.deletable(before, state) < before {
+                    self.keep_early(now, from, PartitionOp::DeleteRecords { before, deadline }, out);
+                } else {
+                    self.deletions.delete(from, (before, deadline), state, out);
+                }
             }
         }
         Next::Nothing

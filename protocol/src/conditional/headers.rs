@@ -7,6 +7,7 @@ use millrace_types::Offset;
 use thiserror::Error;
 
 use super::ABSENT;
+use crate::header::{BatchHeader, HEADER_LEN};
 use crate::raw_record::RawRecord;
 
 /// The header with the offset that the record must get.
@@ -19,6 +20,11 @@ pub const FENCE: &str = "millrace.fence";
 pub const LEASE_MS: &str = "millrace.lease.ms";
 /// The header with the time for which the batch may wait for the deletion of a key that it expects to be absent.
 pub const WAIT_MS: &str = "millrace.wait.ms";
+
+/// The header of a tombstone that the leader has appended, for an expired lease or a key that retention removes.
+///
+/// It lacks the prefix `millrace.`, which earlier releases accept only for conditions.
+pub const EXPIRED: &str = "millrace-expired";
 
 /// The shortest and the longest lease: a tenth of a second, and a day.
 pub const LEASE_RANGE_MS: RangeInclusive<i64> = 100..=86_400_000;
@@ -155,6 +161,23 @@ impl<'a> Fence<'a> {
 #[must_use]
 pub fn known_header(name: &[u8]) -> Option<&'static str> {
     NAMES.into_iter().find(|known| name.trim_ascii().eq_ignore_ascii_case(known.as_bytes()))
+}
+
+/// Whether the header `name` is a condition. It was checked in the record's own log, so a copy must leave it out.
+#[must_use]
+pub fn is_condition(name: &[u8]) -> bool {
+    known_header(name).is_some_and(|known| known != LEASE_MS)
+}
+
+/// Whether `batch` is a tombstone that the leader has appended itself.
+#[must_use]
+pub fn is_expiry(batch: &[u8]) -> bool {
+    let is_single = BatchHeader::parse(batch).is_ok_and(|header| header.records == 1 && !header.has_producer());
+    let record =
+        batch.get(HEADER_LEN..).filter(|_| is_single).and_then(|mut records| RawRecord::take(&mut records).ok());
+    record.filter(|record| record.value.is_none()).is_some_and(|record| {
+        record.headers().into_iter().flatten().flatten().any(|(name, _)| name == Some(EXPIRED.as_bytes()))
+    })
 }
 
 fn number(name: &str, text: &[u8], range: RangeInclusive<i64>) -> Result<i64, Malformed> {

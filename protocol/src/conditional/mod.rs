@@ -9,8 +9,8 @@ mod tests;
 
 pub use batch::{KeyedBatch, KeyedRecord};
 pub use headers::{
-    Conditions, EXPECTED_KEY_OFFSET, EXPECTED_OFFSET, FENCE, Fence, LEASE_MS, LEASE_RANGE_MS, MAX_LEASED_KEY,
-    MAX_WAIT_MS, Malformed, WAIT_MS, known_header,
+    Conditions, EXPECTED_KEY_OFFSET, EXPECTED_OFFSET, EXPIRED, FENCE, Fence, LEASE_MS, LEASE_RANGE_MS, MAX_LEASED_KEY,
+    MAX_WAIT_MS, Malformed, WAIT_MS, is_condition, is_expiry, known_header,
 };
 pub use read::{Entry, Lease, Page, Query};
 pub use refusal::{Condition, Refusal, Unmet};

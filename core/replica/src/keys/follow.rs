@@ -208,6 +208,16 @@ impl Keys {
         self.index.version(key).offset != ABSENT
     }
 
+    /// Whether the keys are those of a store, and can be read and watched.
+    pub(crate) fn is_readable(&self) -> bool {
+        self.config.keeps_values && self.config.max_bytes > 0 && self.trouble.is_none()
+    }
+
+    /// The first key from `from` on whose last record is below `start`.
+    pub(crate) fn first_below(&self, from: &[u8], start: Offset) -> Option<&[u8]> {
+        self.index.first_below(from, start)
+    }
+
     /// Whether a key may have been deleted since the last call.
     pub(crate) fn take_deleted(&mut self) -> bool {
         std::mem::take(&mut self.has_deleted)

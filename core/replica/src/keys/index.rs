@@ -80,6 +80,12 @@ impl Index {
         }
     }
 
+    /// The first key from `from` on whose last record is below `start`.
+    pub(super) fn first_below(&self, from: &[u8], start: Offset) -> Option<&[u8]> {
+        let mut later = self.last.range::<[u8], _>((Bound::Included(from), Bound::Unbounded));
+        later.find(|(_, last)| last.offset < start).map(|(key, _)| &**key)
+    }
+
     /// Forgets the keys whose last record is below `start`.
     pub(super) fn forget_below(&mut self, start: Offset) {
         for (key, last) in self.last.extract_if(.., |_, last| last.offset < start) {

@@ -24,6 +24,12 @@ impl LogWriter {
         self.note_append(appended, now)
     }
 
+    /// Appends a filler of `count` offsets.
+    pub(crate) fn append_filler(&mut self, count: Offset, epoch: LeaderEpoch, now: Now) -> Result<(), AppendError> {
+        let appended = self.log.append_copied(&[], self.log.log_end() + count, epoch, now);
+        self.note_append(appended, now)
+    }
+
     /// If transactions are open, and the source has deleted the offsets after our end: returns the end of these
     /// offsets. They may have had the markers, so abort markers take their place.
     pub(crate) fn lost_markers_end(&self, copy: &SourceBatches) -> Option<Offset> {

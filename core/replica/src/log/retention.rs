@@ -63,10 +63,17 @@ impl LogWriter {
 
     /// Applies retention once per check interval, and removes old files and idle producers whenever they are due.
     /// Retention may delete only records below `deletable`. With `None`, as on a follower, it deletes no records.
-    pub(crate) fn delete_old(&mut self, now: Now, deletable: Option<Offset>, out: &mut Vec<ReplicaEffect>) {
+    ///
+    /// Returns the log start offset that retention asks for; see [`LogWriter::retain_from`].
+    pub(crate) fn delete_old(
+        &mut self,
+        now: Now,
+        deletable: Option<Offset>,
+        out: &mut Vec<ReplicaEffect>,
+    ) -> Option<Offset> {
         let retention = &mut self.retention;
         if retention.next_check > now.instant {
-            return;
+            return None;
         }
         let due = if retention.next_retention <= now.instant {
             retention.next_retention = now.instant.after(retention.interval);
@@ -77,8 +84,17 @@ impl LogWriter {
         let next = due.next.map_or(retention.next_retention, |next| next.min(retention.next_retention));
         retention.next_check = next.max(now.instant.after(MIN_CHECK));
         out.extend(due.jobs.into_iter().map(ReplicaEffect::DetachedJob));
-        if let Some((start, record)) = due.start {
-            self.write(vec![record], Purpose::LogStart { start }, out);
+        due.start.map(|(start, _)| start)
+    }
+
+    /// Raises the log start offset to `allowed`. Retention tries again soon if it has `wanted` more.
+    pub(crate) fn retain_from(&mut self, now: Now, (wanted, allowed): (Offset, Offset), out: &mut Vec<ReplicaEffect>) {
+        if allowed > self.log.log_start() {
+            self.write_log_start(allowed, out);
+        }
+        if allowed < wanted {
+            let soon = now.instant.after(MIN_CHECK);
+            (self.retention.next_retention, self.retention.next_check) = (soon, soon);
         }
     }
 

@@ -26,12 +26,16 @@ impl Replica {
 
     pub(super) fn follow_adoption(&mut self, now: Now, out: &mut Vec<ReplicaEffect>) {
         let origin = self.replication.origin;
+        // A store can have a filler anywhere (rule C10).
+        let (log, cut) = (self.state.log.stored(), self.state.raft.configuration().cut);
+        if log.config().conditional.is_some() || origin != Origin::Own {
+            log.set_copied_end(cut.filter(|_| log.config().conditional.is_none()).unwrap_or(Offset::MAX));
+        }
         if origin == Origin::Own {
             return;
         }
         let leads = self.state.lifecycle.phase() == Phase::Running && self.state.is_ready_to_lead();
         let State { adoption, raft, log, view, .. } = &mut self.state;
-        log.stored().set_copied_end(raft.configuration().cut.unwrap_or(Offset::MAX));
         adoption.follow(origin, leads.then(|| raft.epoch()), raft);
         if let Some(start) = adoption.next_start(log.stored().log_start(), raft) {
             log.write_log_start(start, out);

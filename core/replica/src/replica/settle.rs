@@ -33,6 +33,9 @@ impl Replica {
         let has_keys = self.requests.has_keys(&self.state) && !self.state.awaits_repair();
         if has_keys {
             self.requests.follow_log(now, &self.state, out);
+            if let Some(next) = self.requests.skip_lost_offsets(now, &mut self.state) {
+                self.follow_up(now, next, out);
+            }
         }
         if self.state.lifecycle.is_running() && self.state.log.is_intact() {
             self.requests.pass_deleted_batches(&mut self.state, out);
@@ -53,7 +56,10 @@ impl Replica {
             // when its leader reports a higher log start offset.
             let is_local = self.tiering.as_ref().is_none_or(|tiering| tiering.retains_locally(self.state.log.stored()));
             let deletable = self.state.raft.latest().filter(|_| is_local && self.state.leads());
-            self.state.log.delete_old(now, deletable, out);
+            if let Some(wanted) = self.state.log.delete_old(now, deletable, out) {
+                let allowed = self.requests.deletable(wanted, &self.state);
+                self.state.log.retain_from(now, (wanted, allowed), out);
+            }
         }
         if self.state.lifecycle.is_running() {
             self.state.log.flush_if_due(now, out);
@@ -90,7 +96,7 @@ impl Replica {
     fn serve_keys(&mut self, now: Now, out: &mut Vec<ReplicaEffect>) {
         for _ in 0..MAX_KEY_APPENDS {
             let contender = self.requests.next_contender(now, &mut self.state, out);
-            let Some(next) = contender.or_else(|| self.requests.end_lease(now, &mut self.state)) else { break };
+            let Some(next) = contender.or_else(|| self.requests.expire_key(now, &mut self.state)) else { break };
             self.follow_up(now, next, out);
         }
         // A write that has waited may have been appended and committed without its keys, which need a load then.

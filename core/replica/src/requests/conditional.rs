@@ -1,15 +1,16 @@
-//! The requests to a topic with conditional appends, and the tombstones that end its leases (rules C1 to C4, C7).
+//! The requests to a topic with conditional appends, and the tombstones that end its leases (rules C1 to C4, C7, C9, C10).
 
 use std::time::Duration;
 
 use millrace_mutation::mutation;
-use millrace_protocol::conditional::{ABSENT, Condition, KeyedBatch, Query, Refusal};
-use millrace_protocol::{BatchBuilder, BatchLimits, Codec, ValidBatches};
+use millrace_protocol::conditional::{ABSENT, Condition, EXPIRED, KeyedBatch, Query, Refusal};
+use millrace_protocol::{BatchBuilder, BatchLimits, Codec, RecordFields, ValidBatches};
 use millrace_storage::{AppendError, Appended, ConditionalConfig, Log};
-use millrace_types::{ErrorCode, Instant, LeaderEpoch, Now};
+use millrace_types::{ErrorCode, Instant, LeaderEpoch, Now, Offset};
 
 use super::contenders::{Contender, Contenders};
 use super::held::Held;
+use super::removals::Removals;
 use super::{FLUSH_PATIENCE, Next, Requests, admit, answer, operation, refuse};
 use crate::call::{Acks, PartitionAnswer, PartitionOp, ReplyTo};
 use crate::event::ReplicaEffect;
@@ -28,6 +29,7 @@ pub(super) struct Conditional {
     keys: Keys,
     held: Held,
     pub(super) contenders: Contenders,
+    removals: Removals,
     /// No lease ends before this time.
     expire_from: Instant,
 }
@@ -53,11 +55,21 @@ impl Conditional {
         Next::Probe
     }
 
-    /// The key whose lease this leader must end next, and the time.
-    fn expiring(&self, state: &State) -> Option<(Instant, &[u8])> {
-        let first =
-            self.keys.first_lease(state.log.stored().log_end()).filter(|_| state.leads() && state.takes_writes());
-        first.map(|(ends, key)| (ends.max(self.expire_from), key))
+    /// The time at which this leader must append its next tombstone.
+    fn next_expiry(&self, state: &State) -> Option<Instant> {
+        let end = state.log.stored().log_end();
+        let removal = (self.removals.is_due(state) && !self.keys.is_behind(end)).then_some(Instant::ZERO);
+        let first = removal.or_else(|| Some(self.keys.first_lease(end)?.0));
+        first
+            .filter(|_| state.leads() && state.takes_writes() && lost_offsets(state).is_none())
+            .map(|at| at.max(self.expire_from))
+    }
+
+    /// The key whose lease is over, or else one whose record is about to be removed.
+    fn expired_key(&mut self, now: Instant, state: &State) -> Option<Box<[u8]>> {
+        self.next_expiry(state).filter(|at| *at <= now)?;
+        let lease = self.keys.first_lease(state.log.stored().log_end()).filter(|(ends, _)| *ends <= now);
+        lease.map(|(_, key)| Box::from(key)).or_else(|| self.removals.next_key(&self.keys, state))
     }
 }
 
@@ -72,8 +84,8 @@ impl Requests {
         let (log, compacted) = (state.log.stored(), state.log.compacted());
         let config = log.config().conditional.unwrap_or(ConditionalConfig { max_bytes: 0, keeps_values: false });
         let Conditional { keys, .. } = &mut **self.conditional.get_or_insert_with(|| {
-            let (held, contenders) = Default::default();
-            Box::new(Conditional { keys: Keys::new(config), held, contenders, expire_from: Instant::ZERO })
+            let (held, contenders, removals) = Default::default();
+            Box::new(Conditional { keys: Keys::new(config), held, contenders, removals, expire_from: Instant::ZERO })
         });
         let may_load = state.lifecycle.phase() == Phase::Running && !state.log.is_truncating();
         let source = Source {
@@ -140,7 +152,7 @@ impl Requests {
         let (log, has_conditions) = (state.log.stored(), entry.keyed().is_some_and(KeyedBatch::has_conditions));
         let (acks, deadline) = if has_conditions { committed(acks, deadline, now) } else { (acks, deadline) };
         let conditional = self.enabled(state);
-        if has_conditions && conditional.is_none() {
+        if (has_conditions && conditional.is_none()) || lost_offsets(state).is_some() {
             refuse(out, from, ErrorCode::NotLeaderOrFollower);
             return Next::Nothing;
         }
@@ -190,10 +202,32 @@ impl Requests {
         due.map(|Contender { from, op, .. }| self.call(now, from, op, state, out))
     }
 
-    /// Ends the next lease that is over, if there is one.
-    pub(crate) fn end_lease(&mut self, now: Now, state: &mut State) -> Option<Next> {
-        let conditional = self.conditional.as_ref().filter(|_| state.lifecycle.phase() == Phase::Running)?;
-        let (_, key) = conditional.expiring(state).filter(|(ends, _)| *ends <= now.instant)?;
+    /// Appends a filler over the offsets that a lost end of the log may have had, if that is due.
+    pub(crate) fn skip_lost_offsets(&mut self, now: Now, state: &mut State) -> Option<Next> {
+        let is_due = self.conditional.as_ref().is_some_and(|one| one.expire_from <= now.instant);
+        let count = lost_offsets(state).filter(|_| is_due && state.lifecycle.phase() == Phase::Running)?;
+        match state.log.append_filler(count, state.raft.admission().ok()?, now) {
+            Ok(()) => Some(Next::Appended),
+            Err(error) => {
+                self.conditional.as_mut()?.expire_from = now.instant.after(EXPIRY_PAUSE);
+                state.log.append_failed(&error).err().map(Next::GiveUp)
+            }
+        }
+    }
+
+    /// Returns how far the log start offset may rise towards `start` now. A full disk takes no tombstones, and needs
+    /// the space.
+    #[mutation(RemoveKeysInSilence => start)]
+    pub(crate) fn deletable(&mut self, start: Offset, state: &State) -> Offset {
+        let is_watched =
+            |one: &&mut Conditional| one.keys.is_readable() && state.takes_writes() && !state.log.disk_is_full();
+        self.enabled(state).filter(is_watched).map_or(start, |one| one.removals.allow(start, state))
+    }
+
+    /// Appends the next tombstone that is due, if there is one.
+    pub(crate) fn expire_key(&mut self, now: Now, state: &mut State) -> Option<Next> {
+        let conditional = self.conditional.as_mut().filter(|_| state.lifecycle.phase() == Phase::Running)?;
+        let key = &conditional.expired_key(now.instant, state)?;
         // A holder cannot renew its lease while acks=all is refused, so the lease stays too.
         let append = tombstone(key, state.log.stored(), now).zip(admit(Acks::All, state).ok());
         match append.map(|(batch, epoch)| self.append(Entry::Batches(batch, None, None), epoch, now, state)) {
@@ -216,9 +250,27 @@ impl Requests {
     /// The time of the next load, expiry, or end of a wait.
     pub(crate) fn keys_deadline(&self, state: &State) -> Instant {
         let Some(conditional) = &self.conditional else { return Instant::NEVER };
-        let expiry = conditional.expiring(state).map_or(Instant::NEVER, |(ends, _)| ends);
+        let expiry = conditional.next_expiry(state).unwrap_or(Instant::NEVER);
         expiry.min(conditional.keys.deadline()).min(conditional.held.deadline()).min(conditional.contenders.deadline())
     }
+}
+
+/// Returns the number of offsets that a store's new leader must skip, so that no token or revision repeats (rule C10).
+///
+/// A forced recovery and a restore skip many epochs. Every later leader sees that, until a record follows the skip.
+#[mutation(RepeatLostOffsets => None)]
+fn lost_offsets(state: &State) -> Option<Offset> {
+    const MANY_EPOCHS: i64 = 1_024;
+    let (log, epoch) = (state.log.stored(), state.raft.epoch());
+    let is_store = log.config().conditional.is_some_and(|config| config.keeps_values && config.max_bytes > 0);
+    if !is_store || !state.is_ready_to_lead() || !state.takes_writes() {
+        return None;
+    }
+    let last = state.view.log.epoch_at(log.log_end() - 1).or_else(|| state.view.has_cut().then_some(epoch));
+    let skipped = i64::from(epoch) - i64::from(last.unwrap_or(0));
+    let is_lost = skipped >= MANY_EPOCHS || (skipped > 0 && state.raft.status().unanimous);
+    // A later restore of the same copy skips more epochs, and so more offsets.
+    is_lost.then(|| (skipped.max(MANY_EPOCHS) << 20).min(i32::MAX.into()))
 }
 
 /// Turns acks=1 into acks=all. Another writer could win the same condition under the next leader.
@@ -243,7 +295,10 @@ fn awaited_key(batch: &KeyedBatch, refusal: Refusal) -> Option<Box<[u8]>> {
 }
 
 fn tombstone(key: &[u8], log: &Log, now: Now) -> Option<ValidBatches> {
-    let batch = BatchBuilder::new(now.wall, Codec::None).push(Some(key), None).build().ok()?;
+    let (mut builder, headers) =
+        (BatchBuilder::new(now.wall, Codec::None), std::iter::once((EXPIRED.as_bytes(), None)));
+    builder.append(now.wall, &RecordFields { key: Some(key), value: None, headers });
+    let batch = builder.build().ok()?;
     let limits =
         BatchLimits { is_conditional: true, timestamp_type: log.config().timestamp_type, ..BatchLimits::default() };
     ValidBatches::check(batch, &limits, now.wall).ok()

@@ -11,7 +11,7 @@ use crate::event::ReplicaEffect;
 use crate::state::State;
 
 /// The special `before` offset with which `DeleteRecords` asks to delete up to the high watermark.
-const TO_HIGH_WATERMARK: Offset = -1;
+pub(super) const TO_HIGH_WATERMARK: Offset = -1;
 
 /// The pending DeleteRecords requests.
 #[derive(Debug, Default)]
@@ -39,7 +39,6 @@ impl Deletions {
         if self.replicating.is_full() {
             return refuse(out, from, ErrorCode::RequestTimedOut);
         }
-        let before = if before == TO_HIGH_WATERMARK { high_watermark } else { before };
         if !(0..=high_watermark).contains(&before) {
             return refuse(out, from, ErrorCode::OffsetOutOfRange);
         }

@@ -1,8 +1,9 @@
-//! Stories of conditional appends (rules C1 to C8). [`keyed`] describes the notation of their batches.
+//! Stories of conditional appends (rules C1 to C10). [`keyed`] describes the notation of their batches.
 
 mod checks;
 mod index;
 mod locks;
+mod losses;
 
 use std::time::Duration;
 
@@ -149,6 +150,8 @@ fn broken_rules_of_conditional_appends_are_noticed() {
             (Mutation::ExpireEarly, locks::a_token_is_valid_until_the_renewed_lease_ends),
             (Mutation::RenewWithNewToken, locks::a_token_is_valid_until_the_renewed_lease_ends),
             (Mutation::IgnoreFence, locks::a_token_is_valid_until_the_renewed_lease_ends),
+            (Mutation::RemoveKeysInSilence, losses::keys_get_tombstones_before_their_records_are_deleted),
+            (Mutation::RepeatLostOffsets, losses::no_token_repeats_after_a_forced_recovery),
         ],
     );
 }

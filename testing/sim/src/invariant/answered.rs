@@ -38,7 +38,13 @@ pub(crate) fn check_done(
 
 /// Checks the reason for which `change` was refused.
 pub(crate) fn check_refusal(log: &KeyLog, begun: Offset, change: &Change, unmet: Unmet) -> Result<(), Violation> {
-    if (begun..=log.end).any(|end| log.unmet(change, end) == Some((unmet.condition, unmet.found))) {
+    // A filler can cover a billion offsets. Between two records, only the condition on the offset tells them apart.
+    let after_records = log.changes.range(begun..).map(|(offset, _)| offset + 1);
+    let ends = after_records.chain([begun, unmet.found]).chain(change.offset);
+    if ends
+        .filter(|end| (begun..=log.end).contains(end))
+        .any(|end| log.unmet(change, end) == Some((unmet.condition, unmet.found)))
+    {
         return Ok(());
     }
     violation("answered", format!("{change:?} has {unmet:?} nowhere in {begun}..={}", log.end))

@@ -19,4 +19,6 @@ pub(super) const REPLICA: &[(Replica, Catcher)] = &[
     (Replica::ExpireEarly, Simulator),
     (Replica::RenewWithNewToken, Simulator),
     (Replica::IgnoreFence, Simulator),
+    (Replica::RemoveKeysInSilence, BESIDE),
+    (Replica::RepeatLostOffsets, BESIDE),
 ];

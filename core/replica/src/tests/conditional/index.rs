@@ -119,14 +119,15 @@ fn a_full_index_takes_only_batches_that_need_no_more_room() {
 
 #[test]
 fn keys_below_the_log_start_are_absent_and_take_no_room() {
-    for limit in [1_000, 100] {
+    // An index that is too large for its limit knows no keys, so it appends no tombstone (rule C9).
+    for (limit, end) in [(1_000, 3), (100, 2)] {
         let mut store = KvStore::new(1);
         store.write("a=1 lease.ms=100, b=1", "at 0");
         store.configure(config(limit));
         store.cluster.call(0, PartitionOp::DeleteRecords { before: 1, deadline: Instant::NEVER });
         store.cluster.run(200);
         let page = store.page(Query::key("a".into()));
-        assert_eq!(page, Page { end: 2, complete_from: 1, keys: 1, bytes: 98, ..Page::default() });
+        assert_eq!(page, Page { end, complete_from: 1, keys: 1, bytes: 98, ..Page::default() });
     }
 }
 

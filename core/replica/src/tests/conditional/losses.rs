@@ -1,0 +1,50 @@
+//! Keys whose records are removed or lost (rules C9, C10).
+
+use super::*;
+use crate::tests::forcing::{broker, force, wait_out};
+
+#[test]
+pub(super) fn keys_get_tombstones_before_their_records_are_deleted() {
+    for brokers in [1, 3] {
+        let mut store = KvStore::new(brokers);
+        store.write("a=1, b=1, c=1", "at 0");
+        store.write("b=2", "at 3");
+        let call = store.cluster.call(store.at, PartitionOp::DeleteRecords { before: 3, deadline: Instant::NEVER });
+        assert!(!matches!(store.answer(call), PartitionAnswer::Failed(_)));
+        assert_eq!((store.list(), store.end()), ("b=2@3".to_owned(), 6), "a watch sees the end of a and c");
+        assert_eq!(store.cluster.view(store.at).log.log_start(), 3);
+    }
+}
+
+#[test]
+fn retention_deletes_keys_by_tombstones_and_then_comes_to_rest() {
+    let mut store = KvStore::new(3);
+    store.write("a=1, b=1", "at 0");
+    store.configure(LogConfig { retention_ms: 1_000, ..config(4 << 20) });
+    store.cluster.run(1_000_000);
+    assert_eq!((store.list(), store.end()), (String::new(), 4));
+    assert!(store.cluster.view(store.at).log.log_start() >= 2);
+}
+
+#[test]
+pub(super) fn no_token_repeats_after_a_forced_recovery() {
+    let mut store = KvStore::new(3);
+    store.write("a=1", "at 0");
+    let survivor = (store.at + 1) % 3;
+    store.cluster.run(100);
+    store.cluster.isolate(survivor, false);
+    store.write("lock=old expected.key.offset=-1 lease.ms=60000", "at 1");
+    (0..3).filter(|at| *at != survivor).for_each(|at| store.cluster.crash(at, CrashKind::Power));
+    wait_out(&mut store.cluster);
+    let me = broker(&store.cluster, survivor);
+    force(&mut store.cluster, survivor, &[me]).unwrap();
+    store.follow_leader();
+    store.cluster.run(100);
+    let token = store.end();
+    assert!(token > 1 << 20, "{token}");
+    store.write("lock=new expected.key.offset=-1 lease.ms=60000", &format!("at {token}"));
+    store.write("k=1 fence=1:lock", &format!("Fence is {token}"));
+    store.restart();
+    store.cluster.run(1_000);
+    assert_eq!((store.list(), store.end()), (format!("a=1@0 lock=new@{token}"), token + 1));
+}
