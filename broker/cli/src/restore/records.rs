@@ -102,7 +102,8 @@ fn print_batch(batch: &Bytes, name: SetAside, out: &mut impl Write) -> Result<()
             headers: record.headers()?.map(|fields| fields.map(header_of)).collect::<Result<_, _>>()?,
         })
     }) {
-        let record = record.map_err(|error| error.to_string())?;
+        let mut record = record.map_err(|error| error.to_string())?;
+        record.headers.retain(|header| !millrace_protocol::conditional::is_condition(header.key.as_bytes()));
         if record.offset >= name.from {
             writeln!(out, "{}", json_line(&record)).map_err(|error| error.to_string())?;
         }

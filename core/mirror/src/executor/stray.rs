@@ -2,20 +2,23 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
-use millrace_ask::Brokers;
+use millrace_ask::{Ask, Brokers, FetchLimits, Leader, Patience, Read};
 use millrace_metadata::{Image, Topic};
+use millrace_protocol::conditional::is_expiry;
 use millrace_types::{Offset, TopicPartition};
 
 use super::findings::Stray;
 use crate::change::scope::names;
 use crate::error::{Error, Result};
+use crate::follower::batches::first;
 use crate::host::Here;
 use crate::source::{self, End};
 
 #[derive(Default)]
 pub(super) struct Watch {
-    /// A cut never changes, so the leaders are asked only until all are known.
+    /// A cut never changes, so the leaders are asked only until all are known. Expiries at the source move it on.
     cuts: BTreeMap<TopicPartition, Offset>,
     /// A finding stays while the source cannot be read.
     found: BTreeMap<TopicPartition, Stray>,
@@ -50,7 +53,17 @@ impl Watch {
                 // All records are stray in a topic or partition that the source has created since the promotion.
                 let is_new = cluster.origin_of(topic).is_none() || index >= topic.partition_count();
                 let Some(from) = is_new.then_some(0).or_else(|| self.cuts.get(&at).copied()) else { continue };
-                match ends.of(&topic.name, index) {
+                let (end, mut from) = (ends.of(&topic.name, index), from);
+                if !is_new && topic.settings.conditional_bytes.is_some() && end.as_ref().is_ok_and(|to| *to > from) {
+                    let leader = cluster.origin_of(topic).and_then(|theirs| theirs.leader(index));
+                    let (next, is_stray) = after_expiries(source, leader, (&topic.name, index), from).await;
+                    self.cuts.insert(at, next);
+                    if !is_stray {
+                        continue;
+                    }
+                    from = next;
+                }
+                match end {
                     Ok(to) if to > from => {
                         self.add(at, Stray { topic: topic.name.to_string(), partition: index, from, to })
                     }
@@ -68,6 +81,30 @@ impl Watch {
         }
         self.found.insert(at, stray);
     }
+}
+
+/// Passes the tombstones from offset `from` on by which the source's leader has ended leases. Returns the next offset,
+/// and whether the records there are stray, or cannot be read.
+async fn after_expiries(
+    source: &dyn Brokers,
+    leader: Option<Leader>,
+    (topic, partition): (&str, i32),
+    from: Offset,
+) -> (Offset, bool) {
+    const MAX_BYTES: i32 = 1 << 20;
+    let ask = Ask { brokers: source, leaders: &|_, _| leader, patience: Patience::NONE };
+    let reads = [Read { partition, offset: from, last_epoch: -1, max_bytes: MAX_BYTES }];
+    let limits = FetchLimits { max_bytes: MAX_BYTES, wait: Duration::ZERO, is_committed: false };
+    let Ok(data) = ask.fetch(topic, &reads, limits).await.answers.remove(0) else { return (from, true) };
+    let (mut rest, mut next) = (data.records.unwrap_or_default(), from);
+    while let Ok(Some(header)) = first(&rest, next) {
+        let batch = rest.split_to(header.size());
+        if header.records > 0 && header.last_offset() >= next && !is_expiry(&batch) {
+            return (next, true);
+        }
+        next = next.max(header.last_offset() + 1);
+    }
+    (next, false)
 }
 
 fn watched(image: &Image) -> Vec<Arc<Topic>> {

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use millrace_metadata::adoption::Returned;
+use millrace_protocol::conditional::is_expiry;
 use millrace_types::Offset;
 
 use crate::error::{Error, Result};
@@ -64,7 +65,29 @@ pub(super) async fn progress(
             return Ok(Ok(Returned { upto, source_end, sending: None, ..note }));
         }
     }
+    if partition.topic.settings.conditional_bytes.is_some()
+        && end > note.source_end
+        && let Some(upto) =
+            upto_among_expiries(Reader::new(theirs, partition, note.source_end..end, End::High), note).await?
+    {
+        // The expiries have taken offsets, so the sequence of the earlier producer cannot go on.
+        return Ok(Ok(Returned { upto, source_end: end, ..Returned::default() }));
+    }
     let expected = if note.source_end == cut { "the cut" } else { "the end of the returned records" };
     let cause = if end < note.source_end { "has lost records" } else { "has records that this cluster lacks" };
     Ok(Err(format!("{partition}: the source {cause}: it ends at offset {end}, and {expected} is {}", note.source_end)))
+}
+
+/// Returns how far our records have arrived, if the source has only expiries of its own and the noted batch.
+async fn upto_among_expiries(mut reader: Reader<'_>, note: Returned) -> Result<Option<Offset>> {
+    let (mut upto, mut sending) = (note.upto, note.sending);
+    while let Some(batch) = reader.peek().await? {
+        if let Some((sent, _)) = sending.take_if(|_| Some(batch.header.producer_id) == note.producer) {
+            upto = sent;
+        } else if !is_expiry(&batch.bytes) {
+            return Ok(None);
+        }
+        reader.pop();
+    }
+    Ok(reader.skipped_to.is_none().then_some(upto))
 }

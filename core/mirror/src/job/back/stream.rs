@@ -5,6 +5,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use millrace_ask::{Ask, Failure, Patience};
 use millrace_metadata::adoption::Returned;
+use millrace_protocol::conditional::is_condition;
 use millrace_protocol::{BatchBuilder, Codec, RecordFields};
 use millrace_types::acl::Operation;
 use millrace_types::{Offset, ProducerId};
@@ -101,6 +102,7 @@ impl<'a> Stream<'a> {
     pub(super) async fn next_batch(&mut self, producer: ProducerId) -> Result<Option<Bytes>> {
         let (Returned { upto, source_end, .. }, end) = (self.note, self.reader.unread.end);
         let (mut builder, mut codec, mut full_at) = (BatchBuilder::with_capacity(0), Codec::None, None);
+        let has_conditions = self.partition.topic.settings.conditional_bytes.is_some();
         while full_at.is_none()
             && let Some(batch) = self.reader.peek().await?
         {
@@ -113,6 +115,7 @@ impl<'a> Stream<'a> {
                 }
                 let headers = record.headers().into_iter().flatten().flatten();
                 let headers = headers.map(|(name, value)| (name.unwrap_or_default(), value));
+                let headers = headers.filter(|(name, _)| !has_conditions || !is_condition(name));
                 let fields = RecordFields { key: record.key, value: record.value, headers };
                 while let Some(position) = self.waiting.pop_if(|position| position.offset <= offset) {
                     self.due.push(Position { offset: source_end + i64::from(builder.records()), ..position });
