@@ -35,3 +35,9 @@ impl fmt::Display for Corruption {
         )
     }
 }
+
+/// Returns the positions in `bytes` at which a batch may begin, judging by its format version.
+pub(crate) fn possible_batches(bytes: &[u8]) -> impl Iterator<Item = usize> {
+    const MAGIC_AT: usize = 16;
+    bytes.iter().skip(MAGIC_AT).enumerate().filter(|(_, magic)| **magic == 2).map(|(at, _)| at)
+}

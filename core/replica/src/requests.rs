@@ -150,19 +150,30 @@ impl Requests {
                 return self.produce(now, from, (Entry::Marker(marker, token), Acks::All, deadline), state, out);
             }
             (PartitionOp::DeleteRecords { before, deadline }, Phase::Opened | Phase::Running) => {
-                // On a sole replica, the request waits only for the local disk. So it may wait for at least
-                // `FLUSH_PATIENCE`, even if the client's timeout is shorter. The same holds for a produce.
-                let deadline =
-                    if state.is_alone() { deadline.max(now.instant.after(FLUSH_PATIENCE)) } else { deadline };
-                let before = if before == TO_HIGH_WATERMARK { state.raft.latest().unwrap_or(before) } else { before };
-                if before <= state.high_watermark() && before > 0 && self.deletable(before, state) < before {
-                    self.keep_early(now, from, PartitionOp::DeleteRecords { before, deadline }, out);
-                } else {
-                    self.deletions.delete(from, (before, deadline), state, out);
-                }
+                self.delete_records(now, from, (before, deadline), state, out);
             }
         }
         Next::Nothing
+    }
+
+    /// Raises the log start offset, once the keys below it have their tombstones (rule C9).
+    fn delete_records(
+        &mut self,
+        now: Now,
+        from: ReplyTo,
+        (before, deadline): (Offset, Instant),
+        state: &mut State,
+        out: &mut Vec<ReplicaEffect>,
+    ) {
+        // On a sole replica, the request waits only for the local disk. So it may wait for at least
+        // `FLUSH_PATIENCE`, even if the client's timeout is shorter. The same holds for a produce.
+        let deadline = if state.is_alone() { deadline.max(now.instant.after(FLUSH_PATIENCE)) } else { deadline };
+        let before = if before == TO_HIGH_WATERMARK { state.raft.latest().unwrap_or(before) } else { before };
+        if before <= state.high_watermark() && before > 0 && self.deletable(before, state) < before {
+            self.keep_early(now, from, PartitionOp::DeleteRecords { before, deadline }, out);
+        } else {
+            self.deletions.delete(from, (before, deadline), state, out);
+        }
     }
 
     /// Appends a batch or a marker. With acks=all, the answer waits for the high watermark to pass it. With acks=1, the

@@ -10,7 +10,7 @@ use super::restored::{self, Evidence};
 use super::{DataDir, WAL_DIR, partition_dir};
 use crate::disk::Disk;
 use crate::journal::JournalError;
-use crate::recovery::Known;
+use crate::recovery::{Known, is_in_log};
 use crate::segment::{FileKind, file_name};
 use crate::shared_journal::{Replayed, SharedJournal, SharedJournalOptions, Surroundings, examine};
 use crate::wal::Wal;
@@ -38,13 +38,10 @@ impl SharedJournal {
         known: &dyn Fn(TopicPartition) -> Known,
     ) -> Result<(Self, Replayed), JournalError> {
         let segment_path = |partition, base| partition_dir(partition).join(file_name(base, FileKind::Log));
-        Self::replay(
-            disk,
-            options,
-            random,
-            Surroundings { segment_path, before_file: mark_journaled, incarnation },
-            known,
-        )
+        let around = Surroundings { segment_path, before_file: mark_journaled, incarnation };
+        Self::replay(disk, options, random, around, &|tp, batch, header, is_last| {
+            is_in_log(batch, header, &known(tp), is_last)
+        })
     }
 }
 

@@ -212,6 +212,18 @@ impl FlushState {
 }
 
 impl Log {
+    /// Closes the log for writes after a failed flush, until the process restarts (rule W7).
+    #[mutation(RetryFailedFlush => self.flush.retry())]
+    pub fn poison(&mut self, why: &DiskError) {
+        self.poison.set(why);
+    }
+
+    /// Whether a write or flush has failed.
+    #[must_use]
+    pub fn is_poisoned(&self) -> bool {
+        self.poison.is_set()
+    }
+
     /// Returns the work that flushes the files written since the previous call. Returns `None` if there are no such
     /// files, or if the log is poisoned or corrupt. The caller reports the result with [`Log::flushed`] or
     /// [`Log::poison`].

@@ -27,13 +27,11 @@ mod upkeep;
 
 use std::sync::Arc;
 
-use millrace_mutation::mutation;
 use millrace_types::{LeaderEpoch, Offset, TopicPartition};
 
 use crate::compaction::Backlog;
 use crate::config::LogConfig;
 use crate::custody::Custody;
-use crate::disk::DiskError;
 use crate::poison::Poison;
 use crate::producer_state::ProducerState;
 use crate::segment::{Home, Segment};
@@ -132,18 +130,6 @@ impl Log {
         self.published.set_max_message_bytes(config.batch_limit());
         let LogConfig { journal, tier_sizes, open_segments, upkeep, .. } = self.config.clone();
         self.config = LogConfig { journal, tier_sizes, open_segments, upkeep, ..config };
-    }
-
-    /// Closes the log for writes after a failed flush, until the process restarts (rule W7).
-    #[mutation(RetryFailedFlush => self.flush.retry())]
-    pub fn poison(&mut self, why: &DiskError) {
-        self.poison.set(why);
-    }
-
-    /// Whether a write or flush has failed.
-    #[must_use]
-    pub fn is_poisoned(&self) -> bool {
-        self.poison.is_set()
     }
 
     fn segments(&self) -> Vec<Arc<Segment>> {

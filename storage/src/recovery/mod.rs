@@ -21,7 +21,7 @@ use crate::wal::{self, HardState};
 pub(crate) use epochs::Epochs;
 pub(crate) use files::{Files, remove_segment, remove_segments_but, remove_snapshot, remove_snapshots_above};
 pub(crate) use open::{Checksums, Opened, open};
-pub(crate) use salvage::{MAGIC_AT, salvage};
+pub(crate) use salvage::{is_in_log, salvage};
 pub(crate) use scan::{Bad, Expected, intact_batch, scan};
 pub(crate) use truncate::{flush_truncated, sync_removed, zero_from};
 

@@ -5,11 +5,13 @@
 
 use std::ops::Range;
 
+use millrace_mutation::mutation;
 use millrace_protocol::BatchHeader;
 use millrace_types::Offset;
 
 use super::Known;
 use super::scan::intact_batch;
+use crate::corruption::possible_batches;
 
 /// Consecutive intact batches.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -52,15 +54,23 @@ fn resume(bytes: &[u8], at: usize, next: Offset, known: &Known) -> Option<(usize
         None => Some(*after) == known.flushed,
     };
     claimed.filter(is_confirmed).or_else(|| {
-        let magics = (at + 1..).zip(bytes.get(at + 1 + MAGIC_AT..)?).filter(|(_, magic)| **magic == 2);
-        let mut later = magics.filter_map(|(at, _)| Some((at, header_at(at)?.base_offset)));
+        let possible = possible_batches(bytes.get(at + 1..)?).map(|skipped| at + 1 + skipped);
+        let mut later = possible.filter_map(|at| Some((at, header_at(at)?.base_offset)));
         let last = next.saturating_add(i32::MAX.into());
         later.find(|(at, offset)| (next + 1..=last).contains(offset) && batch_at(bytes, *at, *offset, known).is_some())
     })
 }
 
-/// The position of the format version in a batch.
-pub(crate) const MAGIC_AT: usize = 16;
+/// Whether a batch from a corrupt record of the shared journal still has its place in the log (rule F7). It may be left
+/// from earlier use of the journal's file, and truncated, deleted or compacted since. A batch of the last record is known
+/// to be current only if it was flushed.
+#[mutation(SalvageUnflushed => true)]
+pub(crate) fn is_in_log(batch: &[u8], header: &BatchHeader, known: &Known, is_of_last: bool) -> bool {
+    let last = header.base_offset.saturating_add(header.last_offset_delta.into());
+    let is_compacted = header.base_offset < known.compacted.compared.max(known.compacted.cleaned);
+    let is_kept = !is_compacted && last >= known.local_start() && (!is_of_last || Some(last) < known.flushed);
+    is_kept && intact_batch(batch, header.base_offset, known).is_some()
+}
 
 #[cfg(test)]
 mod tests {

@@ -9,9 +9,8 @@ use millrace_protocol::BatchHeader;
 use millrace_types::field::{LittleEndian, Reader, Writer};
 use millrace_types::{Offset, TopicPartition};
 
+use crate::corruption::possible_batches;
 use crate::flush_work::JournalEntry;
-use crate::recovery::MAGIC_AT;
-use crate::segment::Walk;
 
 /// Bytes of an entry before those of the segment.
 pub(super) const HEAD: usize = 36;
@@ -51,9 +50,7 @@ impl<'a> Entry<'a> {
     /// header. No checksum covers the place that such an entry names.
     pub(super) fn salvage(bytes: &'a [u8]) -> Vec<(Self, BatchHeader)> {
         let (mut found, mut at) = (Vec::new(), 0);
-        while let Some(skipped) =
-            bytes.get(at + HEAD + MAGIC_AT..).and_then(|rest| rest.iter().position(|byte| *byte == 2))
-        {
+        while let Some(skipped) = bytes.get(at + HEAD..).and_then(|rest| possible_batches(rest).next()) {
             at += skipped;
             let is_plausible = |entry: &Self| {
                 BatchHeader::parse(entry.bytes).is_ok_and(|first| {
@@ -67,14 +64,15 @@ impl<'a> Entry<'a> {
                 continue;
             };
             at += HEAD;
-            for walked in Walk::new(entry.bytes) {
-                let Some(batch) = entry.bytes.get(walked.position..walked.end()) else { break };
-                if walked.header.is_checksum_valid(batch) {
-                    let position = entry.position + walked.position as u64;
-                    found.push((Self { position, bytes: batch, ..entry }, walked.header));
+            let (mut rest, mut position) = (entry.bytes, entry.position);
+            while let Ok(header) = BatchHeader::parse(rest)
+                && let Some((batch, later)) = rest.split_at_checked(header.size())
+            {
+                if header.is_checksum_valid(batch) {
+                    found.push((Self { position, bytes: batch, ..entry }, header));
                 }
                 // The records of a batch are not searched, since a user may have written an entry into them.
-                at += batch.len();
+                (rest, position, at) = (later, position + batch.len() as u64, at + batch.len());
             }
         }
         found

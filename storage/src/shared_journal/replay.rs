@@ -17,7 +17,6 @@ use super::entry::Entry;
 use super::{Inner, JOURNAL_DIR, SharedJournal, SharedJournalOptions, Surroundings};
 use crate::disk::{Disk, DiskError, FileRef};
 use crate::journal::{JournalError, Soundness, read_reused};
-use crate::recovery::{Known, intact_batch};
 
 /// The result of a replay.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -30,6 +29,9 @@ pub struct Replayed {
     pub corrected: Vec<(PathBuf, u64)>,
 }
 
+/// Tells whether a batch from a corrupt record, which may be the last one, belongs into the log of its partition.
+type IsInLog<'a> = &'a dyn Fn(TopicPartition, &[u8], &BatchHeader, bool) -> bool;
+
 /// The files of the segments that have entries; `None` for a segment that was deleted.
 type Opened = BTreeMap<(TopicPartition, Offset), Option<FileRef>>;
 
@@ -39,7 +41,7 @@ impl SharedJournal {
         options: SharedJournalOptions,
         random: u64,
         around: Surroundings,
-        known: &dyn Fn(TopicPartition) -> Known,
+        is_in_log: IsInLog<'_>,
     ) -> Result<(Self, Replayed), JournalError> {
         let inner = Inner {
             disk: Arc::clone(disk),
@@ -58,7 +60,7 @@ impl SharedJournal {
                 let files = files?;
                 let named = |suffix| files.iter().filter(move |file| file.name.ends_with(suffix));
                 named(".tmp").try_for_each(|file| disk.remove_file(&dir.join(&file.name)))?;
-                named(".journal").try_for_each(|file| inner.replay(&dir.join(&file.name), known, &mut replayed))?;
+                named(".journal").try_for_each(|file| inner.replay(&dir.join(&file.name), is_in_log, &mut replayed))?;
                 // The previous process may have ended between the removal of a file and this step.
                 disk.sync_dir(dir)?;
             }
@@ -68,13 +70,7 @@ impl SharedJournal {
 }
 
 impl Inner {
-    /// `known` has the state of each log in the write-ahead log.
-    fn replay(
-        &self,
-        path: &Path,
-        known: &dyn Fn(TopicPartition) -> Known,
-        replayed: &mut Replayed,
-    ) -> Result<(), JournalError> {
+    fn replay(&self, path: &Path, is_in_log: IsInLog<'_>, replayed: &mut Replayed) -> Result<(), JournalError> {
         let (file, mut opened, mut failed) = (self.disk.open(path, 0)?, Opened::new(), BTreeMap::new());
         read_reused(&file, |position, record, soundness| {
             if soundness == Soundness::Corrupt {
@@ -85,7 +81,7 @@ impl Inner {
                 replayed.corrected.push((path.to_owned(), position));
             }
             let is_intact = soundness == Soundness::Intact;
-            for entry in if is_intact { Entry::all(record).collect() } else { salvaged(record, soundness, known) } {
+            for entry in if is_intact { Entry::all(record).collect() } else { salvaged(record, soundness, is_in_log) } {
                 match self.write(entry, is_intact, &mut opened) {
                     Ok(bytes) => replayed.bytes += bytes,
                     Err(error) => drop(failed.entry(entry.partition).or_insert(error)),
@@ -131,19 +127,9 @@ impl Inner {
 
 /// Returns the batches to replay from a record that is not intact (rule F7).
 #[mutation(DropCorruptRecord => Vec::new())]
-fn salvaged<'a>(record: &'a [u8], soundness: Soundness, known: &dyn Fn(TopicPartition) -> Known) -> Vec<Entry<'a>> {
+fn salvaged<'a>(record: &'a [u8], soundness: Soundness, is_in_log: IsInLog<'_>) -> Vec<Entry<'a>> {
     let is_due = |(entry, header): &(Entry<'_>, BatchHeader)| {
-        let known = known(entry.partition);
-        is_in_log(header, &known, soundness) && intact_batch(entry.bytes, header.base_offset, &known).is_some()
+        is_in_log(entry.partition, entry.bytes, header, soundness == Soundness::Last)
     };
     Entry::salvage(record).into_iter().filter(is_due).map(|(entry, _)| entry).collect()
-}
-
-/// Whether a salvaged batch still has its place in the log. It may be left from earlier use of the journal's file, and
-/// truncated, deleted or compacted since. A batch of the last record is known to be current only if it was flushed.
-#[mutation(SalvageUnflushed => true)]
-fn is_in_log(header: &BatchHeader, known: &Known, soundness: Soundness) -> bool {
-    let last = header.base_offset.saturating_add(header.last_offset_delta.into());
-    let is_compacted = header.base_offset < known.compacted.compared.max(known.compacted.cleaned);
-    !is_compacted && last >= known.local_start() && (soundness != Soundness::Last || Some(last) < known.flushed)
 }
