@@ -109,6 +109,13 @@ impl<'a> Importer<'a> {
     async fn settle(&mut self, errors: &mut Vec<Error>) {
         let Some(waiting) = &self.waiting else { return };
         let (reports, image) = (self.here.reports().await, self.here.image());
+        // A forced promotion has stopped its copy, so records for which these offsets wait may never arrive.
+        let is_promoted = |topic: &Arc<Topic>| image.topic_by_id(topic.id).is_some_and(|now| !now.is_mirror());
+        if mirrors(&waiting.image).iter().any(is_promoted) {
+            self.waiting = None;
+            self.findings.borrow_mut().offsets_wait_for = None;
+            return;
+        }
         let (mirrors, mut copied, mut holder) = (mirrors(&image), Vec::new(), None);
         for topic in &mirrors {
             match waiting.goals.behind(topic, &reports, |report| report.stable) {
