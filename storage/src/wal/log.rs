@@ -162,7 +162,7 @@ impl Wal {
     /// Durably raises the epoch of each partition without other voters, above those that it may have led after the copy
     /// of this directory was taken (rule R22). Clients would otherwise take new records for those that they have read.
     ///
-    /// The step grows with the wall clock `now`, so that two restorations of one copy get different epochs.
+    /// The step depends on the wall clock `now`, so that two restorations of one copy rarely get the same epoch.
     #[mutation(RepeatRestoredEpoch => Ok(()))]
     pub(crate) fn skip_forgotten_epochs(&mut self, now: Timestamp) -> Result<(), DiskError> {
         let step = i32::try_from(SKIPPED_EPOCHS + (now / 1_000).rem_euclid(SKIPPED_EPOCHS)).unwrap_or(0);

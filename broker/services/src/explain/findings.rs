@@ -184,11 +184,15 @@ impl<'a> Findings<'a> {
             }
             DiskFault::Failed => {
                 self.say(format!("The log on broker {id} is not served to its end: a flush failed, or it is corrupt."));
-                self.advise(format!("Read the errors in the log of broker {id}, repair its disk, and restart it."));
+                self.advise(format!(
+                    "Read the errors in the log of broker {id}, repair its disk, and restart it. If the only replica \
+                     is corrupt, restore its segment from a copy, or give up the corrupt batches with `millrace topic \
+                     alter {name} --config unclean.recovery.strategy=after:0`."
+                ));
                 format!("a restart of broker {id} on a sound disk")
             }
             DiskFault::Corrupt => {
-                self.say(format!("Broker {id} has corrupt records, which only another replica can repair."));
+                self.say(format!("Broker {id} has corrupt records, which only a good copy can repair."));
                 format!("the repair of corrupt records on broker {id}")
             }
         }

@@ -269,7 +269,7 @@ fn lost_offsets(state: &State) -> Option<Offset> {
     let last = state.view.log.epoch_at(log.log_end() - 1).or_else(|| state.view.has_cut().then_some(epoch));
     let skipped = i64::from(epoch) - i64::from(last.unwrap_or(0));
     let is_lost = skipped >= MANY_EPOCHS || (skipped > 0 && state.raft.status().unanimous);
-    // A later restore of the same copy skips more epochs, and so more offsets.
+    // Two restores of one copy skip different numbers of epochs, and so get different offsets.
     is_lost.then(|| (skipped.max(MANY_EPOCHS) << 20).min(i32::MAX.into()))
 }
 
