@@ -38,6 +38,8 @@ pub(crate) struct GapRepair {
     pub(crate) may_end: bool,
     /// Whether an operator has asked to go on without the other replicas.
     pub(crate) is_forced: bool,
+    /// Whether the log has refused to give its corrupt records up.
+    pub(crate) is_kept: bool,
     /// The replica that has announced itself as the leader.
     pub(crate) leader: Option<ReplicaKey>,
     /// Whether a job or a write is under way, or the replica has not started.
@@ -71,6 +73,7 @@ impl GapRepair {
             kept,
             may_end: false,
             is_forced: false,
+            is_kept: false,
             leader: None,
             is_busy: true,
             due: Instant::ZERO,
@@ -116,8 +119,8 @@ impl GapRepair {
         let limit =
             if let UncleanRecovery::After(wait) = strategy { self.missing.since.after(wait) } else { Instant::NEVER };
         if state.is_alone() {
-            self.due = limit;
-            return (limit <= now).then_some(GapWork::GiveUp);
+            self.due = if self.is_kept { Instant::NEVER } else { limit };
+            return (self.due <= now).then_some(GapWork::GiveUp);
         }
         if let Some((lender, records)) = self.missing.offers.pop_first() {
             // It lacks the batch, unless the job gets on and so begins the search for another one.

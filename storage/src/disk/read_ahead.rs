@@ -61,12 +61,12 @@ impl ReadAhead {
     }
 }
 
-/// Returns the bytes of `file` from `position` on. Pages that the device cannot read are zeros.
+/// Returns the bytes of `range`, as far as `file` has them. Pages that the device cannot read are zeros.
 ///
 /// # Errors
 /// The file cannot be mapped.
-pub(crate) fn read_around_errors(file: &FileRef, position: u64) -> Result<Bytes, DiskError> {
-    let range = position.min(file.len())..file.len();
+pub(crate) fn read_around_errors(file: &FileRef, range: Range<u64>) -> Result<Bytes, DiskError> {
+    let range = range.start.min(file.len())..range.end.min(file.len());
     let len = usize::try_from(range.end - range.start).unwrap_or(usize::MAX);
     let (mapped, unreadable) = (file.read(range.start, len)?, unreadable_pages(file, range.clone()));
     if unreadable.is_empty() {

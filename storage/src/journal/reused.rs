@@ -153,7 +153,7 @@ const LAST_MAX: usize = 1 << 20;
 /// # Errors
 /// The file cannot be mapped, or its header is corrupt or of a later version.
 pub(crate) fn read_reused(file: &FileRef, mut each: impl FnMut(u64, &[u8], Soundness)) -> Result<(), JournalError> {
-    let (bytes, path) = (read_around_errors(file, 0)?, file.path().to_owned());
+    let (bytes, path) = (read_around_errors(file, 0..file.len())?, file.path().to_owned());
     let header = Header::correct(&bytes).map(|header| header.generation);
     let generation = header.or_else(|bad| torn_generation(&bytes).ok_or(bad)).map_err(|bad| match bad {
         BadHeader::Corrupt => JournalError::Corrupt { path, position: 0, what: "the header fails its checksum" },

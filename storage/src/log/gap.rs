@@ -6,13 +6,13 @@
 
 mod give_up;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
 use bytes::Bytes;
 use millrace_mutation::mutation;
 use millrace_protocol::{BatchHeader, HEADER_LEN};
-use millrace_types::{LeaderEpoch, Now, Offset};
+use millrace_types::{LeaderEpoch, Now, Offset, ProducerId};
 
 use super::Log;
 use crate::config::LogConfig;
@@ -77,6 +77,8 @@ pub enum GapStep {
     /// The corruption reaches the last flushed batch, which was not replaced. It may also have taken later records,
     /// whose flushed offset was not durable yet. So the replica must first record that it is recovering.
     AtEnd,
+    /// The corrupt records are not given up. Without a marker, an aborted transaction could count as committed.
+    Kept,
     /// The log was recovered again. It may have another gap.
     Reopened(Box<Recovery>),
     /// This file is durable.
@@ -89,6 +91,8 @@ pub struct GapJob {
     home: Home,
     config: LogConfig,
     gap: Gap,
+    /// The producers whose transactions are open at the gap.
+    open_transactions: BTreeSet<ProducerId>,
     work: Option<GapWork>,
     now: Now,
 }
@@ -115,7 +119,15 @@ impl Log {
     pub fn gap_job(&self, work: GapWork, now: Now) -> Option<GapJob> {
         let mut gap = Gap::clone(self.gap.as_ref()?);
         gap.known.compacted = self.compacted;
-        Some(GapJob { home: self.home.clone(), config: self.config.clone(), gap, work: Some(work), now })
+        let open_transactions = self.producers.open_transactions().map(|open| open.producer.id).collect();
+        Some(GapJob {
+            home: self.home.clone(),
+            config: self.config.clone(),
+            gap,
+            open_transactions,
+            work: Some(work),
+            now,
+        })
     }
 
     /// Applies the result of a job. Views of the log stay valid.
@@ -156,7 +168,7 @@ impl GapJob {
             // The other work needs a log that shows its files as they are.
             _ if self.gap.has_written => None,
             Some(GapWork::PassDeleted) => (!self.pass_deleted()?).then_some(GapStep::Open),
-            Some(GapWork::GiveUp) => self.give_up(&files).map(|()| None)?,
+            Some(GapWork::GiveUp) => (!self.give_up(&files)?).then_some(GapStep::Kept),
             Some(GapWork::SetAside) => Some(GapStep::SetAside(self.set_aside(&files)?)),
             None => None,
         })

@@ -50,11 +50,7 @@ impl SetAsideJob {
     /// # Errors
     /// The disk fails or is full.
     pub fn run(&self) -> Result<(), DiskError> {
-        let read = |segment: &Arc<Segment>| {
-            let range = self.range_in(segment)?;
-            let rest = read_around_errors(&segment.file()?, range.start)?;
-            Ok(rest.slice(..rest.len().min((range.end - range.start) as usize)))
-        };
+        let read = |segment: &Arc<Segment>| read_around_errors(&segment.file()?, self.range_in(segment)?);
         self.records.write(&*self.disk, &self.segments.iter().map(read).collect::<Result<Vec<_>, DiskError>>()?)
     }
 

@@ -1,7 +1,7 @@
 //! Finds the intact batches behind corrupt bytes.
 //!
-//! A record can hold bytes that look like a batch, and only the header of its own batch tells them apart. So a repair
-//! never relies on this search. It serves where no replica has the corrupt records any more.
+//! A record can hold bytes that look like a batch, and only the header of its own batch tells them apart. So this search
+//! serves only where no replica has the corrupt records any more.
 
 use std::ops::Range;
 

@@ -8,6 +8,7 @@ use millrace_protocol::BatchHeader;
 use millrace_types::Offset;
 
 use super::check::{check, intact_prefix};
+use super::lend::{find_intact, is_quarantined};
 use super::{CorruptRange, Rebuild, RebuildStep, SegmentRepair, Upkeep};
 use crate::disk::DiskError;
 use crate::epoch_cache::EpochCache;
@@ -169,6 +170,9 @@ impl UpkeepJob {
                 // The exchange poisons the log itself if a failure leaves the files in doubt.
                 (_, Err(error)) => UpkeepResult::Failed { error, fatal: false },
             },
+            Task::Lend { id, view, from, upto } if is_quarantined(&view, from) => {
+                UpkeepResult::Lent { id, records: find_intact(&view, from, upto).unwrap_or_default(), corrupt_at: None }
+            }
             Task::Lend { id, view, from, upto } => {
                 let (records, corrupt_at) = read_intact(&view, from, upto);
                 UpkeepResult::Lent { id, records, corrupt_at }

@@ -8,6 +8,7 @@
 mod check;
 mod handle;
 mod job;
+mod lend;
 mod rebuild;
 mod repair;
 #[cfg(test)]

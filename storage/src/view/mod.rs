@@ -23,7 +23,7 @@ pub use slice::{ReadError, Slice, WarmJob};
 /// A log as its readers see it. Clones share it; every method may be called from any thread.
 #[derive(Debug, Clone)]
 pub struct LogView {
-    published: Arc<PublishedLog>,
+    pub(crate) published: Arc<PublishedLog>,
 }
 
 impl LogView {

@@ -94,6 +94,7 @@ impl Replica {
         match step {
             Ok(GapStep::Open) => gap.wake(now.instant),
             Ok(GapStep::Refused) => gap.refused(),
+            Ok(GapStep::Kept) => gap.is_kept = true,
             Ok(GapStep::AtEnd) => {
                 gap.wait();
                 gap.postponed();

@@ -3,11 +3,12 @@
 use std::time::Duration;
 
 use millrace_raft::UncleanRecovery;
-use millrace_storage::{CrashKind, Disk, LogConfig, SetAside, SimDisk};
+use millrace_storage::{CrashKind, Disk, LogConfig, SetAside, SimDisk, Upkeep};
 use millrace_support::Dice;
 use millrace_types::Offset;
 
 use super::corruption::{bytes, compare, dir, is_healed, log_file, write, written_with};
+use super::transactions::{abort, answer, begin};
 use crate::call::PartitionOp;
 use crate::mutation::{Mutation, assert_noticed};
 use crate::settings::Replication;
@@ -171,7 +172,45 @@ fn the_only_replica_gives_up_its_corrupt_batches_only_when_told_to() {
         let kept: Vec<usize> = cluster.values(0).iter().map(|value| value.parse().expect("a number")).collect();
         assert_eq!(kept, (0..=RECORDS).filter(|n| ![10, 20].contains(n)).collect::<Vec<_>>());
     }
-    assert_eq!(set_aside(&cluster, 0), [(10, 21, 0)]);
+    assert_eq!(set_aside(&cluster, 0), [(10, 11, 0), (20, 21, 0)]);
+}
+
+/// The first transaction is aborted, and the second one is still open.
+#[test]
+fn a_marker_is_never_given_up() {
+    for (position, is_given_up) in [(70, true), (73 + 70, false)] {
+        let mut cluster = Cluster::led(6, 1, one_segment(), 1);
+        begin(&mut cluster, 0, 0);
+        answer(&mut cluster, 0, abort(1));
+        begin(&mut cluster, 0, 1);
+        cluster.crash(0, CrashKind::Process);
+        cluster.start(0);
+        cluster.run(200);
+        corrupt(&mut cluster, 0, &[(0, position)]);
+        cluster.start(0);
+        set_strategy(&mut cluster, UncleanRecovery::After(Duration::ZERO), 1);
+        cluster.run(5_000);
+        assert_eq!((cluster.view(0).log.has_gap(), set_aside(&cluster, 0).len()), (!is_given_up, is_given_up.into()));
+    }
+}
+
+/// A process crash leaves the checksums to the scrub. Its ranges reach to the next index entry, so they overlap.
+#[test]
+fn replicas_lend_the_intact_batches_within_their_corrupt_ranges() {
+    for has_gap in [false, true] {
+        let config = LogConfig { upkeep: Upkeep::new(1 << 30), index_interval_bytes: 1 << 20, ..one_segment() };
+        let mut cluster = written_with(7, RECORDS, config);
+        set_strategy(&mut cluster, UncleanRecovery::Manual, 2);
+        let (good, file) = (bytes(&cluster, 0), log_file(&dir(&cluster), 0));
+        for at in 0..3 {
+            let kind = if has_gap && at > 0 { CrashKind::Power } else { CrashKind::Process };
+            let flip = |disk: &SimDisk, offset: u64| disk.flip_bit(&file, (offset + at as u64) * BATCH + 100, 0);
+            cluster.crash_after(at, kind, |disk| [3, 6, 9].into_iter().try_for_each(|n| flip(disk, n)).expect("there"));
+        }
+        (0..3).for_each(|at| cluster.start(at));
+        cluster.run(120_000);
+        heals_without_loss(&mut cluster, &good);
+    }
 }
 
 #[test]

@@ -18,7 +18,7 @@ impl GapJob {
     fn rest_of(&self, (base, position): (Offset, u64)) -> Result<Bytes, DiskError> {
         match self.home.disk.open(&self.path(base), 0) {
             Err(error) if error.is_not_found() => Ok(Bytes::new()),
-            file => read_around_errors(&file?, position),
+            file => read_around_errors(&file?, position..u64::MAX),
         }
     }
 
@@ -43,34 +43,48 @@ impl GapJob {
         Ok(true)
     }
 
-    /// Moves the rest of the gap's file into a new segment, with fillers for its corrupt records.
-    pub(super) fn give_up(&self, files: &BTreeMap<Offset, u64>) -> Result<(), DiskError> {
+    /// Moves the rest of the gap's file into a new segment, with fillers for its corrupt records. Returns `false`, and
+    /// changes nothing, if the marker of a transaction may be among them.
+    pub(super) fn give_up(&self, files: &BTreeMap<Offset, u64>) -> Result<bool, DiskError> {
         let (first, (base, position)) = (self.gap.next, self.gap.place);
         let bytes = self.rest_of(self.gap.place)?;
         let following = files.range(first + 1..).next().map_or(Offset::MAX, |(base, _)| *base);
         let runs = salvage(&bytes, first, &self.gap.known).into_iter().filter(|run| run.offsets.end <= following);
         let end = following.min(self.gap.flushed());
-        let (mut parts, mut next, mut lost_upto) = (Vec::new(), first, first);
+        let (mut parts, mut lost, mut open) = (Vec::new(), Vec::new(), self.open_transactions.clone());
+        let (mut next, mut at) = (first, 0);
         for (offsets, positions) in runs.map(|run| (run.offsets, run.positions)).chain([(end..end, 0..0)]) {
             if next < offsets.start {
-                let (partition, to) = (self.home.partition, offsets.start);
-                tracing::error!(%partition, from = next, to, "corrupt records are lost: no other replica has them");
-                parts.extend(self.fillers(next..to));
-                lost_upto = to;
+                if !open.is_empty() && !is_one_data_batch(&bytes[at..], &(next..offsets.start)) {
+                    let (partition, to) = (self.home.partition, offsets.start);
+                    tracing::error!(%partition, from = next, to, "these corrupt records may end a transaction, so they are not given up; restore the segment from a copy");
+                    return Ok(false);
+                }
+                parts.extend(self.fillers(next..offsets.start));
+                lost.push(next..offsets.start);
             }
-            parts.push(bytes.slice(positions));
-            next = next.max(offsets.end);
+            let run = bytes.slice(positions.clone());
+            for header in Walk::new(&run).map(|walked| walked.header).filter(BatchHeader::is_transactional) {
+                if header.is_control() {
+                    open.remove(&header.producer_id)
+                } else {
+                    open.insert(header.producer_id)
+                };
+            }
+            parts.push(run);
+            (next, at) = (next.max(offsets.end), positions.end);
         }
-        if lost_upto > first {
-            self.loss(first..lost_upto).write(&*self.home.disk, &[])?;
+        for Range { start: from, end: to } in lost.iter().cloned() {
+            tracing::error!(partition = %self.home.partition, from, to, "corrupt records are lost: no other replica has them");
+            self.loss(from..to).write(&*self.home.disk, &[])?;
         }
-        if base != first && lost_upto > first && bytes.len() >= HEADER_LEN {
+        if base != first && !lost.is_empty() && bytes.len() >= HEADER_LEN {
             // A recovery that skips checksums must end the old file here too.
             let file = self.home.disk.open(&self.path(base), 0)?;
             file.zero(position..position + HEADER_LEN as u64)?;
             file.flush()?;
         }
-        self.write_segment(first, &parts)
+        self.write_segment(first, &parts).map(|()| true)
     }
 
     /// Fillers for `offsets`. None spans two epochs.
@@ -109,4 +123,14 @@ impl GapJob {
         let records = self.loss(first..end);
         records.write(&*self.home.disk, &parts).map(|()| records)
     }
+}
+
+/// Whether the corrupt `bytes` begin with a header that claims exactly `offsets`, and cannot be that of a marker.
+fn is_one_data_batch(bytes: &[u8], offsets: &Range<Offset>) -> bool {
+    /// The size of every marker.
+    const MARKER_LEN: usize = 78;
+    BatchHeader::parse(bytes).is_ok_and(|header| {
+        let is_exact = header.base_offset == offsets.start && header.last_offset() + 1 == offsets.end;
+        is_exact && !header.is_control() && header.size() != MARKER_LEN
+    })
 }
