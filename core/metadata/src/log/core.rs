@@ -186,8 +186,10 @@ impl Log {
 
     fn handle(&mut self, event: Event) {
         if self.halted.is_some() {
-            if let Event::Commit { ticket, .. } = event {
-                self.answer_failure(Origin::Local(ticket), &storage_failed());
+            match event {
+                Event::Commit { ticket, .. } => self.answer_failure(Origin::Local(ticket), &storage_failed()),
+                Event::SessionUp(peer) => self.tell_of_split(peer.broker),
+                _ => {}
             }
             return;
         }

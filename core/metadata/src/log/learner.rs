@@ -1,7 +1,7 @@
 //! The learner: it applies chosen entries in their order (M6, M12).
 
 use millrace_mutation::mutation;
-use millrace_types::Instant;
+use millrace_types::{BrokerId, Instant};
 
 use crate::apply::apply_encoded;
 use crate::ballot::Value;
@@ -12,7 +12,7 @@ use crate::image::Image;
 use crate::record::encoded_entry_record;
 
 use super::core::Log;
-use super::event::Halt;
+use super::event::{Effect, Halt};
 use super::message::Message;
 use super::round::{Round, Stage};
 
@@ -122,7 +122,16 @@ impl Log {
     /// spread the inconsistency (M14).
     pub(super) fn check_hash(&mut self, from: Proposer, epoch: u64, other: ChainHash) {
         if let Some(own) = self.contradict(from, epoch, other) {
+            let others: Vec<_> = self.sessions.brokers().filter(|broker| *broker != from.broker).collect();
             self.halt(Halt::Hash { epoch, own, other, from });
+            others.into_iter().for_each(|broker| self.tell_of_split(broker));
+        }
+    }
+
+    /// Sends the hash at which the log has halted. A broker of the other history may meet nobody who still answers.
+    pub(super) fn tell_of_split(&mut self, to: BrokerId) {
+        if let Some(Halt::Hash { epoch, own, .. }) = self.halted {
+            self.out.push(Effect::Send { to, message: Message::Status { applied: epoch, hash: own } });
         }
     }
 

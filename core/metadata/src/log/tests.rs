@@ -121,14 +121,16 @@ fn a_different_hash_at_the_same_epoch_stops_the_log() {
     let mut log = log(1, 1);
     let [token] = writes(&step(&mut log, Event::Start))[..] else { panic!("one write") };
     step(&mut log, Event::Persisted { token });
-    step(&mut log, Event::SessionUp(process(2)));
+    [2, 3].into_iter().for_each(|id| drop(step(&mut log, Event::SessionUp(process(id)))));
     let message = Message::Status { applied: 1, hash: ChainHash::default() };
-    let stopped = step(&mut log, Event::Receive { from: process(2), message });
-    let [Effect::Send { message: Message::Status { .. }, .. }, Effect::Halted(Halt::Hash { epoch: 1, .. })] =
-        stopped[..]
-    else {
-        panic!("it tells the other broker, and stops: {stopped:?}");
-    };
+    let mut effects = step(&mut log, Event::Receive { from: process(2), message });
+    assert!(matches!(log.halted(), Some(Halt::Hash { epoch: 1, .. })));
+    effects.extend(step(&mut log, Event::SessionUp(process(4))));
+    let told = effects.iter().map(|effect| match effect {
+        Effect::Send { to, message: Message::Status { applied: 1, .. } } => Some(to.0),
+        _ => None,
+    });
+    assert_eq!(told.collect::<Vec<_>>(), [Some(2), None, Some(3), Some(4)], "it tells every broker: {effects:?}");
     let answered = step(&mut log, Event::Commit { ticket: 1, command: create("a") });
     let [Effect::Answer { result: CommandResult::Failed(ItemError { code, .. }), .. }] = &answered[..] else {
         panic!("{answered:?}");
