@@ -26,6 +26,8 @@ pub struct Recreated {
     sent: BTreeMap<Value, Sent>,
     /// The log and offset of each acknowledged value.
     acked: BTreeMap<Value, (TopicPartition, Offset, Ack)>,
+    /// For each log end offset that a replica has reached, the time at which the first one did.
+    appended: BTreeMap<TopicPartition, BTreeMap<Offset, Tick>>,
     /// The number of deleted logs that had records.
     pub deleted: u64,
 }
@@ -47,13 +49,21 @@ impl Recreated {
         log.end
     }
 
+    /// Records that a replica of `partition` has the log end offset `end`.
+    pub fn appended(&mut self, partition: TopicPartition, end: Offset, now: Tick) {
+        let ends = self.appended.entry(partition).or_default();
+        if ends.last_key_value().is_none_or(|(known, _)| *known < end) {
+            ends.insert(end, now);
+        }
+    }
+
     /// Adds the newly committed records in `log`, which starts at the offset that [`Self::end`] returned.
     ///
     /// # Errors
-    /// A value in `log` was already acknowledged by an earlier topic of the same name, which has been deleted since.
+    /// A value in `log` was appended after an earlier topic of the same name had acknowledged it.
     ///
-    /// The opposite order is allowed. A topic that is being deleted can still commit a batch that the producer has
-    /// given up on, and the producer's retry then goes to the recreated topic.
+    /// A producer that gets no response may send its retry to the other topic, in either direction: a broker with stale
+    /// metadata still serves the deleted one. The first attempt can commit after the retry was acknowledged.
     pub fn committed(&mut self, partition: TopicPartition, log: FinalLog) -> Result<(), Violation> {
         let known = self.logs.entry(partition).or_default();
         known.end = log.end;
@@ -61,7 +71,11 @@ impl Recreated {
             known.records.insert(offset, value);
             self.places.entry(value).or_default().push((partition, offset));
             let place = |log: TopicPartition| self.order.iter().position(|seen| *seen == log);
-            if let Some((other, ..)) = self.acked.get(&value).filter(|(other, ..)| place(*other) < place(partition)) {
+            let appended = self.appended.get(&partition).and_then(|ends| ends.range(offset + 1..).next());
+            let is_later = |ack: &Ack| appended.is_none_or(|(_, at)| *at > ack.acked);
+            let acked =
+                self.acked.get(&value).filter(|(other, _, ack)| place(*other) < place(partition) && is_later(ack));
+            if let Some((other, ..)) = acked {
                 let text =
                     format!("{value} is committed in {partition} at {offset}, but was acknowledged in {other} before");
                 return violation(NAME, text);

@@ -19,7 +19,12 @@ impl World {
         let partition = view.partition;
         let known = self.history.recreated.end(partition);
         let is_watched = self.options.cluster.churned_clients && !self.names.contains_key(&partition);
-        if !is_watched || view.log.high_watermark() <= known {
+        if !is_watched {
+            return;
+        }
+        let now = self.history.tick();
+        self.history.recreated.appended(partition, view.log.log_end(), now);
+        if view.log.high_watermark() <= known {
             return;
         }
         let Some(process) = &self.brokers[at].process else { return };
