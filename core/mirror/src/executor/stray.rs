@@ -56,7 +56,8 @@ impl Watch {
                 let (end, mut from) = (ends.of(&topic.name, index), from);
                 if !is_new && topic.settings.conditional_bytes.is_some() && end.as_ref().is_ok_and(|to| *to > from) {
                     let leader = cluster.origin_of(topic).and_then(|theirs| theirs.leader(index));
-                    let (next, is_stray) = after_expiries(source, leader, (&topic.name, index), from).await;
+                    let read = after_expiries(source, leader, (&topic.name, index), from).await;
+                    let Ok((next, is_stray)) = read.map_err(|error| errors.push(error)) else { continue };
                     self.cuts.insert(at, next);
                     if !is_stray {
                         continue;
@@ -84,27 +85,27 @@ impl Watch {
 }
 
 /// Passes the tombstones from offset `from` on by which the source's leader has ended leases. Returns the next offset,
-/// and whether the records there are stray, or cannot be read.
+/// and whether the records there are stray.
 async fn after_expiries(
     source: &dyn Brokers,
     leader: Option<Leader>,
     (topic, partition): (&str, i32),
     from: Offset,
-) -> (Offset, bool) {
+) -> Result<(Offset, bool)> {
     const MAX_BYTES: i32 = 1 << 20;
     let ask = Ask { brokers: source, leaders: &|_, _| leader, patience: Patience::NONE };
     let reads = [Read { partition, offset: from, last_epoch: -1, max_bytes: MAX_BYTES }];
     let limits = FetchLimits { max_bytes: MAX_BYTES, wait: Duration::ZERO, is_committed: false };
-    let Ok(data) = ask.fetch(topic, &reads, limits).await.answers.remove(0) else { return (from, true) };
+    let data = ask.fetch(topic, &reads, limits).await.answers.remove(0).map_err(millrace_ask::Failure::into_cause)?;
     let (mut rest, mut next) = (data.records.unwrap_or_default(), from);
     while let Ok(Some(header)) = first(&rest, next) {
         let batch = rest.split_to(header.size());
         if header.records > 0 && header.last_offset() >= next && !is_expiry(&batch) {
-            return (next, true);
+            return Ok((next, true));
         }
         next = next.max(header.last_offset() + 1);
     }
-    (next, false)
+    Ok((next, false))
 }
 
 fn watched(image: &Image) -> Vec<Arc<Topic>> {
