@@ -57,11 +57,10 @@ pub use log::{Export, ExportError, GapDone, GapJob, GapStep, GapWork, SnapshotJo
 pub use poison::Poison;
 pub use producer_state::{OpenTransaction, ProducerSummary, is_snapshot};
 pub use recovery::{Known, Recovery, TruncatedTail};
-pub use segment::{OpenSegments, Walk, Walked, search_batches};
+pub use segment::{OpenSegments, Walk, Walked, intact_prefix, search_batches};
 pub use shared_journal::{JOURNAL_DIR, Replayed, SharedJournal, SharedJournalOptions};
 pub use upkeep::{
     CorruptRange, DetectedBy, ScrubPosition, ScrubTurn, SegmentRepair, Upkeep, UpkeepJob, UpkeepResult, UpkeepSnapshot,
-    intact_prefix,
 };
 pub use upkeep::{Rebuild, RebuildStep};
 pub use view::{ByTime, LogView, ReadError, Slice, WarmJob, leading_empty};

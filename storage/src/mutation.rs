@@ -19,8 +19,16 @@ pub enum Mutation {
     FillGapWithAnyBatch,
     /// The batches that close a gap are not flushed (rule W8).
     GapNotFlushed,
+    /// Consumers get bytes that may come from the disk, without a check (rule W8).
+    TrustReadBytes,
+    /// A recovery takes the producer of a flushed batch from its header, without a check (rule W8).
+    TrustFlushedProducer,
+    /// A recovery takes the length of a segment's last flushed batch from its header, without a check (rule W8).
+    TrustLastLength,
     /// A replay leaves out the intact batches of a corrupt record of the shared journal (rule F7).
     DropCorruptRecord,
+    /// A start takes a batch that the shared journal has lost for a torn write, although later ones follow (rule F7).
+    ForgetJournaledFlushes,
     /// A replay takes bytes from earlier use of the journal's file for a part of a torn record (rule F7).
     SalvageUnflushed,
     /// A start refuses a file of the shared journal whose header was being rewritten at a crash (rule F2).

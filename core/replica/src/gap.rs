@@ -120,7 +120,7 @@ impl GapRepair {
             if let UncleanRecovery::After(wait) = strategy { self.missing.since.after(wait) } else { Instant::NEVER };
         if state.is_alone() {
             self.due = if self.is_kept { Instant::NEVER } else { limit };
-            return (self.due <= now).then_some(GapWork::GiveUp);
+            return (self.due <= now).then_some(GapWork::WeighGivingUp);
         }
         if let Some((lender, records)) = self.missing.offers.pop_first() {
             // It lacks the batch, unless the job gets on and so begins the search for another one.

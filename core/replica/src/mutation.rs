@@ -23,6 +23,8 @@ pub enum Mutation {
     DenyBehindGap,
     /// Only committed records are lent, so a gap cannot be repaired without a leader (rule W8).
     LendOnlyCommitted,
+    /// A leader waits with a repair until the corrupt range is committed (rule W8).
+    RepairOnlyCommitted,
     /// A replica whose last flushed batch was corrupt counts as if it had lost nothing after it (rule R11).
     TrustEndOfGap,
     /// Records from sealed segments are sent to a follower without verifying their checksums.

@@ -104,6 +104,9 @@ impl Upkeep {
 
     /// Starts the next job that is due: a check of suspected corruption, a repair, or a step of the scrub.
     pub(crate) fn settle(&mut self, now: Now, state: &mut State, out: &mut Vec<ReplicaEffect>) {
+        if let Some(offset) = state.view.log.take_suspect() {
+            self.check_later(offset);
+        }
         self.check_suspicious(now, state, out);
         self.repair(now, state, out);
         let discard = |files: Rebuild| StorageJob::background("discard a repair", move || files.discard());

@@ -16,6 +16,10 @@ pub fn generation_of(epoch: LeaderEpoch) -> u32 {
     u32::try_from(epoch / EPOCHS_PER_GENERATION).unwrap_or(0)
 }
 
+/// The epochs that the only voter of a restored directory skips at least. Such a leap tells later leaders that the end
+/// of the log may be lost.
+pub const SKIPPED_EPOCHS: i64 = 1_024;
+
 /// The first generation whose epochs all lie above `epoch`.
 #[must_use]
 pub fn generation_above(epoch: LeaderEpoch) -> u32 {

@@ -145,7 +145,7 @@ pub(crate) enum Soundness {
     Last,
 }
 
-/// How far the bytes of a last record are searched if its length is lost.
+/// How far the bytes of a last record are searched at least, since its head may be the corrupt part.
 const LAST_MAX: usize = 1 << 20;
 
 /// Calls `each` with the position and the bytes of every record of `file`, also of those behind a corrupt one.
@@ -183,10 +183,9 @@ pub(crate) fn read_reused(file: &FileRef, mut each: impl FnMut(u64, &[u8], Sound
     let rest = bytes.get(end as usize..).unwrap_or_default();
     let len = match rest.first_chunk::<FRAME_LEN>() {
         Some(head @ &[_, _, _, _, _, _, _, _, a, b, c, d, ..]) if head.starts_with(&tag) => {
-            u32::from_le_bytes([a, b, c, d]) as usize
+            LAST_MAX.max(u32::from_le_bytes([a, b, c, d]) as usize)
         }
-        Some(head) if *head == [0; FRAME_LEN] => LAST_MAX,
-        _ => return Ok(()),
+        _ => LAST_MAX,
     };
     each(end, &rest[..rest.len().min(FRAME_LEN.saturating_add(len))], Soundness::Last);
     Ok(())

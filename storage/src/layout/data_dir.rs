@@ -264,7 +264,10 @@ impl DataDir {
         let (directory, boot_id) = (self.identity.directory_id, self.boot_id.clone());
         let start = NewStart { directory, boot_id, nonce: nonce << u32::BITS };
         let mut wal = Wal::open_restored(&self.disk, Path::new(names::WAL_DIR), options, start, restoration)?;
-        if self.restored()?.is_some() {
+        if let Some(evidence) = self.restored()? {
+            if evidence == Evidence::CorruptJournal {
+                self.recall_flushes(&mut wal)?;
+            }
             wal.skip_forgotten_epochs(now)?;
             restored::unmark(&*self.disk)?;
         }

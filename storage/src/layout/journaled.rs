@@ -3,6 +3,7 @@
 use std::path::Path;
 use std::sync::Arc;
 
+use millrace_mutation::mutation;
 use millrace_types::{Incarnation, TopicPartition};
 
 use super::identity::mark_journaled;
@@ -13,7 +14,7 @@ use crate::journal::JournalError;
 use crate::recovery::{Known, is_in_log};
 use crate::segment::{FileKind, file_name};
 use crate::shared_journal::{Replayed, SharedJournal, SharedJournalOptions, Surroundings, examine};
-use crate::wal::Wal;
+use crate::wal::{Record, Wal};
 
 impl SharedJournal {
     /// Replays the journal of the data directory `disk`, and returns it empty. `random` must be new for each start.
@@ -68,6 +69,16 @@ impl DataDir {
             }
         }
         Ok(())
+    }
+
+    /// Records in `wal` how far the logs were flushed by the word of a corrupt journal (rule F7). A recovery would
+    /// otherwise take a lost batch for a torn write, and truncate the intact ones behind it.
+    #[mutation(ForgetJournaledFlushes => Ok(()))]
+    pub(super) fn recall_flushes(&self, wal: &mut Wal) -> Result<(), JournalError> {
+        let is_news = |(tp, upto): &(_, _)| wal.partition(*tp).is_some_and(|state| state.flushed < Some(*upto));
+        let ends = examine::flushed_offsets(&**self.disk())?.into_iter().filter(is_news);
+        let records: Vec<Record> = ends.map(|(tp, upto)| Record::Flushed { tp, upto }).collect();
+        Ok(wal.write(&records).and_then(|()| wal.flush())?)
     }
 
     /// Opens and replays the shared journal. It must be opened after `wal`, and before any log is read or removed.

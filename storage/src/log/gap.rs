@@ -63,6 +63,8 @@ pub enum GapWork {
     PassDeleted,
     /// Gives the corrupt records of one file up, puts fillers in their place, and reports the loss in `set-aside/`.
     GiveUp,
+    /// Only finds out whether [`GapWork::GiveUp`] would be refused.
+    WeighGivingUp,
     /// Copies the intact batches behind the gap to `set-aside/`, so that the log can be truncated.
     SetAside,
 }
@@ -79,6 +81,8 @@ pub enum GapStep {
     AtEnd,
     /// The corrupt records are not given up. Without a marker, an aborted transaction could count as committed.
     Kept,
+    /// The corrupt records can be given up.
+    MayGiveUp,
     /// The log was recovered again. It may have another gap.
     Reopened(Box<Recovery>),
     /// This file is durable.
@@ -169,6 +173,9 @@ impl GapJob {
             _ if self.gap.has_written => None,
             Some(GapWork::PassDeleted) => (!self.pass_deleted()?).then_some(GapStep::Open),
             Some(GapWork::GiveUp) => (!self.give_up(&files)?).then_some(GapStep::Kept),
+            Some(GapWork::WeighGivingUp) => {
+                Some(self.replacement(&files)?.map_or(GapStep::Kept, |_| GapStep::MayGiveUp))
+            }
             Some(GapWork::SetAside) => Some(GapStep::SetAside(self.set_aside(&files)?)),
             None => None,
         })

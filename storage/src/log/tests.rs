@@ -6,6 +6,7 @@ mod gap;
 mod rewrite;
 mod set_aside;
 mod transactions;
+mod unchecked;
 
 use std::path::Path;
 use std::sync::Arc;

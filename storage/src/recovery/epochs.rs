@@ -28,10 +28,9 @@ impl<'a> Epochs<'a> {
     #[mutation(AcceptAnyEpoch => true)]
     pub(crate) fn allow(&self, offset: Offset, epoch: LeaderEpoch) -> bool {
         let Some((known, latest)) = self.known.and_then(|known| Some((known, known.epoch?))) else { return true };
-        // For a batch below the log start offset, accept any epoch: the write-ahead log does not keep the epochs of
-        // deleted records.
+        // The write-ahead log does not keep the epochs of deleted records, but none is above those that it keeps.
         if offset < known.log_start.unwrap_or(0) {
-            return true;
+            return epoch <= known.epochs.first().map_or(latest, |first| first.0);
         }
         let after = known.epochs.partition_point(|(_, start)| *start <= offset);
         let floor = after.checked_sub(1).and_then(|at| known.epochs.get(at)).map(|at| at.0);
@@ -81,7 +80,7 @@ mod tests {
         let epochs = vec![(1, 0), (2, 10), (4, 20), (5, 20)];
         let known = Known { epoch: Some(9), log_start: Some(3), flushed: Some(30), epochs, ..Known::default() };
         let allowed = |offset| (0..12).filter(|epoch| Epochs::new(&known).allow(offset, *epoch)).collect::<Vec<_>>();
-        assert_eq!(allowed(2).len(), 12, "below the log start offset");
+        assert_eq!(allowed(2), [0, 1], "below the log start offset");
         assert_eq!((allowed(3), allowed(9), allowed(10)), (vec![1], vec![1], vec![2]));
         assert_eq!((allowed(20), allowed(29)), (vec![5], vec![5]), "the epoch that has records");
         assert_eq!(allowed(30), [5, 6, 7, 8, 9], "behind the flushed offset, up to the latest");

@@ -61,14 +61,15 @@ fn resume(bytes: &[u8], at: usize, next: Offset, known: &Known) -> Option<(usize
     })
 }
 
-/// Whether a batch from a corrupt record of the shared journal still has its place in the log (rule F7). It may be left
-/// from earlier use of the journal's file, and truncated, deleted or compacted since. A batch of the last record is known
-/// to be current only if it was flushed.
+/// Whether a batch from a corrupt record of the shared journal still has its place in the log (rule F7).
+///
+/// A batch of the last record is known to be current only if it was flushed. It may be left from earlier use of the
+/// journal's file, and truncated, deleted or compacted since.
 #[mutation(SalvageUnflushed => true)]
 pub(crate) fn is_in_log(batch: &[u8], header: &BatchHeader, known: &Known, is_of_last: bool) -> bool {
     let last = header.base_offset.saturating_add(header.last_offset_delta.into());
     let is_compacted = header.base_offset < known.compacted.compared.max(known.compacted.cleaned);
-    let is_kept = !is_compacted && last >= known.local_start() && (!is_of_last || Some(last) < known.flushed);
+    let is_kept = !is_of_last || (!is_compacted && last >= known.local_start() && Some(last) < known.flushed);
     is_kept && intact_batch(batch, header.base_offset, known).is_some()
 }
 

@@ -1,8 +1,10 @@
 //! The recovery scan: finds the longest prefix of a segment that consists of valid, consecutive batches.
 
+use std::collections::BTreeMap;
+
 use millrace_mutation::mutation;
 use millrace_protocol::{BatchHeader, HEADER_LEN};
-use millrace_types::{LeaderEpoch, Offset};
+use millrace_types::{LeaderEpoch, Offset, ProducerId};
 
 use super::Known;
 use super::epochs::Epochs;
@@ -18,7 +20,7 @@ pub(crate) struct Expected<'a> {
     pub(crate) epoch: LeaderEpoch,
     /// The known leader epochs.
     pub(crate) epochs: Epochs<'a>,
-    /// Batches below this offset are known to be flushed, so the scan does not verify their checksums.
+    /// Batches below this offset are known to be flushed, so the scan verifies few of their checksums.
     pub(crate) trusted_below: Offset,
     /// Whether to check that all bytes after the last batch are zero. A power loss can leave data after a gap of zeros.
     pub(crate) whole_tail: bool,
@@ -84,6 +86,7 @@ pub(crate) struct Bad {
 /// Scans `bytes`, a segment from its start, and calls `each` with every good batch.
 pub(crate) fn scan(bytes: &[u8], expected: Expected<'_>, mut each: impl FnMut(&BatchHeader)) -> Scan {
     let mut scan = Scan { position: 0, next: expected.offset, epoch: expected.epoch, scanned: 0, bad: None };
+    let mut producers = Producers::default();
     loop {
         let rest = bytes.get(scan.position..).unwrap_or_default();
         let front = rest.get(..HEADER_LEN).unwrap_or(rest);
@@ -102,7 +105,7 @@ pub(crate) fn scan(bytes: &[u8], expected: Expected<'_>, mut each: impl FnMut(&B
             }
             return scan;
         }
-        match good_batch(rest, &mut scan, &expected) {
+        match good_batch(rest, &mut scan, &expected, &mut producers) {
             Ok(header) => {
                 each(&header);
                 scan.position += header.size();
@@ -122,12 +125,23 @@ pub(crate) fn intact_batch(bytes: &[u8], offset: Offset, known: &Known) -> Optio
     let (epochs, upto) = (Epochs::new(known), known.bound());
     let expected =
         Expected { offset, epoch: 0, epochs, trusted_below: offset, whole_tail: false, upto, why: "", file: None };
-    good_batch(bytes, &mut Scan { position: 0, next: offset, epoch: 0, scanned: 0, bad: None }, &expected).ok()
+    good_batch(
+        bytes,
+        &mut Scan { position: 0, next: offset, epoch: 0, scanned: 0, bad: None },
+        &expected,
+        &mut Producers::default(),
+    )
+    .ok()
 }
 
 /// Validates the batch at the start of `rest` and returns its header. The error holds the reason and the size that the
 /// header claims.
-fn good_batch(rest: &[u8], scan: &mut Scan, expected: &Expected<'_>) -> Result<BatchHeader, (String, usize)> {
+fn good_batch(
+    rest: &[u8],
+    scan: &mut Scan,
+    expected: &Expected<'_>,
+    producers: &mut Producers,
+) -> Result<BatchHeader, (String, usize)> {
     let header = BatchHeader::parse(rest).map_err(|error| (error.to_string(), 0))?;
     let size = header.size();
     let wrong = |reason: String| Err((reason, size));
@@ -151,7 +165,8 @@ fn good_batch(rest: &[u8], scan: &mut Scan, expected: &Expected<'_>) -> Result<B
         return wrong(format!("a batch of {size} bytes reaches beyond the file"));
     };
     // A marker is always verified, because one flipped bit in it could turn an abort into a commit.
-    if header.last_offset() >= expected.trusted_below || header.is_control() {
+    let is_doubtful = header.is_control() || !producers.expects(&header) || is_last(rest, size, scan, expected);
+    if header.last_offset() >= expected.trusted_below || is_doubtful {
         if !expected.delivers(scan.position, batch) {
             return wrong(NOT_DELIVERED.to_owned());
         }
@@ -161,6 +176,36 @@ fn good_batch(rest: &[u8], scan: &mut Scan, expected: &Expected<'_>) -> Result<B
         }
     }
     Ok(header)
+}
+
+/// Whether no batch follows the `size` bytes at the start of `rest`. Only a checksum can then confirm their length.
+#[mutation(TrustLastLength => false)]
+fn is_last(rest: &[u8], size: usize, scan: &Scan, expected: &Expected<'_>) -> bool {
+    let next = &rest[size..rest.len().min(size + HEADER_LEN)];
+    !expected.delivers(scan.position + size, next) || is_zero(next)
+}
+
+/// The epoch, the attributes and the last sequence of the latest batch of some producers.
+#[derive(Default)]
+struct Producers(BTreeMap<ProducerId, (i16, i16, i32)>);
+
+impl Producers {
+    const MAX: usize = 10_000;
+
+    /// Whether the producer's fields in `header` follow from its previous batch, and so cannot be corrupt. The state of
+    /// producers is rebuilt from them, and a wrong one would let a retry be appended twice.
+    #[mutation(TrustFlushedProducer => true)]
+    fn expects(&mut self, header: &BatchHeader) -> bool {
+        let BatchHeader { producer_id, producer_epoch, base_sequence, attributes, .. } = *header;
+        if !header.has_producer() {
+            return (producer_id, producer_epoch, base_sequence) == (-1, -1, -1) && !header.is_transactional();
+        }
+        if self.0.len() >= Self::MAX {
+            self.0.clear();
+        }
+        let previous = self.0.insert(producer_id, (producer_epoch, attributes, header.last_sequence()));
+        previous == Some((producer_epoch, attributes, base_sequence.wrapping_sub(1)))
+    }
 }
 
 /// Whether the batch starts at `next`. A log must have no offset gaps.

@@ -34,7 +34,7 @@ pub(crate) use read::{Found, Range as ReadRange};
 pub use search::search_batches;
 pub(crate) use search::{Pages, Searched, Sought, Stamped};
 pub(crate) use walk::FileWalk;
-pub use walk::{Walk, Walked};
+pub use walk::{Walk, Walked, intact_prefix};
 pub(crate) use whole_file::{read_whole, sidecar_head, write_whole};
 
 /// A segment. Its owner appends to it, and any number of readers read it. Its file is closed when it is not used, see
@@ -59,6 +59,9 @@ pub(crate) struct Segment {
     pinned: AtomicBool,
     /// The error of the latest attempt to load pages into memory. The next read of cold pages reports it.
     warm_failure: Mutex<Option<DiskError>>,
+    /// The bytes below this position may have been read from the disk: the file is older than this process, or its pages
+    /// have left the page cache.
+    reread_below: AtomicU64,
     /// Locked while the index is read from a file or written to one.
     indexing: Mutex<()>,
     /// Counts truncations and removals of the file. A repair of corrupt records is abandoned if the count has changed
@@ -81,6 +84,7 @@ impl Segment {
             path: home.dir.join(file_name(base, FileKind::Log)),
             base,
             limit: AtomicU64::new(limit),
+            reread_below: AtomicU64::new(if created { u64::MAX } else { 0 }),
             content: RwLock::new(content),
             sealed: AtomicBool::new(false),
             created: AtomicBool::new(created),

@@ -1,6 +1,7 @@
 //! Reads of one segment: complete batches between offsets.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use millrace_types::Offset;
@@ -10,6 +11,9 @@ use crate::disk::{DiskError, ReadAhead};
 
 /// Bytes at the end of the active segment that are assumed to be in memory, since they were written recently.
 const WARM_TAIL: u64 = 16 << 20;
+
+/// A longer read asks the kernel whether even those bytes are in memory. For a shorter one, checksums are cheaper.
+const SHORT_READ: u64 = 64 << 10;
 
 /// The range of a segment to read.
 #[derive(Debug, Clone, Copy)]
@@ -27,8 +31,11 @@ pub(crate) struct Range {
 /// The result of a read of a segment.
 #[derive(Debug)]
 pub(crate) enum Found {
-    /// Complete batches, with the base offset of the first one and the offset after the last one.
-    Batches { bytes: Bytes, first: Offset, next: Offset },
+    /// Complete batches, with the base offset of the first one and the offset after the last one. They are as they
+    /// were appended if `is_cached`, since their pages have been in memory ever since.
+    Batches { bytes: Bytes, first: Offset, next: Offset, is_cached: bool },
+    /// The batch with the first offset cannot be found.
+    Corrupt,
     /// The range is not in memory.
     Cold,
 }
@@ -43,30 +50,34 @@ impl Segment {
         let file = self.file()?;
         let end = within(start, end, file.len());
         let touched = start.saturating_add(range.max_bytes as u64).min(end);
-        if self.may_be_cold(start) && !file.is_resident(start..touched) {
+        let asks_kernel = self.may_be_cold(start) || touched - start > SHORT_READ;
+        if asks_kernel && !file.is_resident(start..touched) {
+            self.doubt_pages();
             return self.warm_failed().map(|()| Found::Cold);
         }
+        if !asks_kernel {
+            self.doubt_pages();
+        }
+        let is_cached = asks_kernel && start >= self.reread_below.load(Ordering::Relaxed);
         let bytes = file.read(start, usize::try_from(end - start).unwrap_or(usize::MAX))?;
-        let empty = Found::Batches { bytes: Bytes::new(), first: range.from, next: range.from };
+        let empty = Found::Batches { bytes: Bytes::new(), first: range.from, next: range.from, is_cached };
         let Some(first) = Walk::new(&bytes).find(|walked| walked.header.last_offset() >= range.from) else {
-            return Ok(empty);
+            return Ok(if range.from < self.content().read().next() { Found::Corrupt } else { empty });
         };
-        if first.header.is_filler() && first.header.base_offset < range.from && !self.is_in_sequence(&bytes, range.from)
-        {
-            // Report the batch as one that begins too late, which makes the caller refuse the read.
-            return Ok(Found::Batches { bytes, first: range.from + 1, next: range.from + 1 });
+        if first.header.base_offset < range.from && !is_cached && !self.is_in_sequence(&bytes, range.from) {
+            return Ok(Found::Corrupt);
         }
         let (end, next) = self.extend(&bytes, start, (first.position, first.header.base_offset), range);
         if end == first.position {
             return Ok(empty);
         }
-        Ok(Found::Batches { bytes: bytes.slice(first.position..end), first: first.header.base_offset, next })
+        Ok(Found::Batches { bytes: bytes.slice(first.position..end), first: first.header.base_offset, next, is_cached })
     }
 
     /// Whether the batches up to the one that holds `offset` have consecutive offsets. `bytes` begins at the last
     /// indexed batch at or below `offset`.
     ///
-    /// No checksum covers a base offset. A filler with a corrupt one could seem to cover records that follow it, and
+    /// No checksum covers a base offset. A batch with a corrupt one could seem to cover records that follow it, and
     /// the reader would skip them.
     fn is_in_sequence(self: &Arc<Self>, bytes: &[u8], offset: Offset) -> bool {
         let mut walk = Walk::new(bytes);
@@ -81,6 +92,11 @@ impl Segment {
             }
         }
         true
+    }
+
+    /// Notes that pages may come back from the disk, also those that the kernel reads ahead.
+    pub(crate) fn doubt_pages(&self) {
+        self.reread_below.fetch_max(self.used(), Ordering::Relaxed);
     }
 
     /// Whether the page at `position` may have left the page cache. If so, a read must first check that it is in
@@ -106,6 +122,7 @@ impl Segment {
         if let Some(error) = &failure {
             tracing::warn!(%error, "cannot read a range of a segment into memory");
         }
+        self.doubt_pages();
         *self.warm_failure.lock() = failure;
     }
 
@@ -175,6 +192,7 @@ impl Segment {
     /// # Errors
     /// The file cannot be opened or mapped. A missing file is not an error and yields no batches.
     pub(crate) fn walk(self: &Arc<Self>) -> Result<FileWalk, DiskError> {
+        self.doubt_pages();
         match self.file() {
             Ok(file) => {
                 let bytes = file.read(0, usize::try_from(self.used().min(file.len())).unwrap_or(usize::MAX))?;

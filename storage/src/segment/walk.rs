@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use millrace_protocol::{BatchHeader, HEADER_LEN};
+use millrace_types::Offset;
 
 use crate::disk::{DiskError, ReadAhead};
 
@@ -92,4 +93,22 @@ impl FileWalk {
         self.position = walked.map_or(self.position, |walked| walked.end());
         Ok(walked)
     }
+}
+
+/// Returns the length in bytes of the valid prefix of `records`, and the offset after that prefix.
+///
+/// The prefix ends at the first batch that is incomplete, out of sequence, or fails its checksum. If the prefix is
+/// empty, the returned offset is `from`.
+#[must_use]
+pub fn intact_prefix(records: &[u8], from: Offset) -> (usize, Offset) {
+    let (mut end, mut next) = (0, from);
+    for walked in Walk::new(records) {
+        let batch = records.get(walked.position..walked.end()).unwrap_or_default();
+        let follows = end == 0 || walked.header.base_offset == next;
+        if !follows || walked.header.last_offset_delta < 0 || !walked.header.is_checksum_valid(batch) {
+            break;
+        }
+        (end, next) = (walked.end(), walked.header.last_offset() + 1);
+    }
+    (end, next)
 }

@@ -3,14 +3,17 @@
 //! A file's name says which start has written it: the upper half of its first generation is that of the start's nonce,
 //! and the incarnation follows.
 
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use millrace_mutation::mutation;
-use millrace_types::Incarnation;
+use millrace_types::{Incarnation, Offset, TopicPartition};
 
 use super::JOURNAL_DIR;
+use super::entry::Entry;
 use crate::disk::Disk;
 use crate::journal::{JournalError, Soundness, read_reused};
+use crate::segment::intact_prefix;
 use crate::wal::ProcessStart;
 
 pub(super) fn file_path(generation: u64, incarnation: Incarnation) -> PathBuf {
@@ -46,4 +49,24 @@ pub(crate) fn is_corrupt(disk: &dyn Disk, path: &Path) -> Result<bool, JournalEr
     let mut is_corrupt = false;
     read_reused(&disk.open(path, 0)?, |_, _, soundness| is_corrupt |= soundness == Soundness::Corrupt)?;
     Ok(is_corrupt)
+}
+
+/// Returns for each log the offset after its last batch in the journal. All earlier records of the log were flushed too.
+/// A bad last record does not count, since it may be torn.
+pub(crate) fn flushed_offsets(disk: &dyn Disk) -> Result<BTreeMap<TopicPartition, Offset>, JournalError> {
+    let mut ends = BTreeMap::new();
+    for path in files(disk)? {
+        read_reused(&disk.open(&path, 0)?, |_, record, soundness| {
+            let entries: Vec<Entry<'_>> = match soundness {
+                Soundness::Intact | Soundness::Corrected => Entry::all(record).collect(),
+                Soundness::Corrupt => Entry::salvage(record).into_iter().map(|(entry, _)| entry).collect(),
+                Soundness::Last => Vec::new(),
+            };
+            for entry in entries {
+                let end = ends.entry(entry.partition).or_default();
+                *end = intact_prefix(entry.bytes, 0).1.max(*end);
+            }
+        })?;
+    }
+    Ok(ends)
 }

@@ -33,6 +33,10 @@ fn batches(log: &Log) -> Vec<Bytes> {
     (log.log_start()..log.log_end()).map(read).collect()
 }
 
+fn empty_disk() -> SimDisk {
+    SimDisk::new(1, FaultPlan { write_back_percent: 0, ..FaultPlan::default() })
+}
+
 /// A process with a journal and some logs.
 struct Rig {
     disk: SimDisk,
@@ -47,10 +51,13 @@ impl Rig {
         Ok(Self { disk, journal, replayed, logs: Vec::new() })
     }
 
-    /// Each log has one record in its own file, and the journal has an empty file.
     fn new(logs: usize) -> Self {
-        let mut rig =
-            Self::start(SimDisk::new(1, FaultPlan { write_back_percent: 0, ..FaultPlan::default() })).unwrap();
+        Self::on(empty_disk(), logs)
+    }
+
+    /// Each log has one record in its own file, and the journal has an empty file.
+    fn on(disk: SimDisk, logs: usize) -> Self {
+        let mut rig = Self::start(disk).unwrap();
         rig.logs = (0..logs).map(|at| rig.open(at).unwrap()).collect();
         rig.write(100).unwrap();
         rig.journal.checkpoint().unwrap();
@@ -229,8 +236,8 @@ fn a_log_that_cannot_be_replayed_stays_closed_until_the_next_start() {
 }
 
 /// A journal with three records, of two batches each. Only the journal has them on the disk.
-fn journaled() -> (Rig, PathBuf) {
-    let mut rig = Rig::new(2);
+fn journaled(disk: SimDisk) -> (Rig, PathBuf) {
+    let mut rig = Rig::on(disk, 2);
     (0..3).for_each(|_| rig.write(10).unwrap());
     let file = rig.files().remove(0);
     (rig, file)
@@ -260,7 +267,7 @@ fn flipped(
 
 #[test]
 fn any_one_wrong_bit_is_corrected() {
-    let (rig, file) = journaled();
+    let (rig, file) = journaled(empty_disk());
     for position in (0..48).chain(4_096..4_096 + 3 * RECORD) {
         let (replayed, ends) = flipped(&rig, &file, &[position], 0).unwrap();
         assert_eq!((replayed.corrupt, ends), (vec![], [4, 4]), "byte {position}");
@@ -271,21 +278,44 @@ fn any_one_wrong_bit_is_corrected() {
 
 #[test]
 fn a_corrupt_record_is_reported_and_costs_only_its_corrupt_batch() {
-    let (rig, file) = journaled();
+    let (rig, file) = journaled(empty_disk());
     let (replayed, ends) = flipped(&rig, &file, &[4_230, 4_231], 0).unwrap();
     assert_eq!((replayed.corrupt, ends), (vec![(file, 4_096)], [1, 4]));
 }
 
 #[test]
 fn only_flushed_batches_are_taken_from_a_corrupt_last_record() {
-    let (rig, file) = journaled();
+    let (rig, file) = journaled(empty_disk());
     let ends = |flushed| flipped(&rig, &file, &[4_230 + 2 * RECORD, 4_231 + 2 * RECORD], flushed).unwrap().1;
     assert_eq!([ends(4), ends(3)], [[3, 4], [3, 3]]);
+    for (field, at) in [("tag", 0), ("length", 8)] {
+        let at = 4_096 + 2 * RECORD + at;
+        assert_eq!(flipped(&rig, &file, &[at, at + 1], 4).unwrap().1, [4, 4], "{field}");
+    }
+}
+
+#[test]
+fn a_corrupt_journal_tells_how_far_the_logs_were_flushed() {
+    let open = |disk: &SimDisk| {
+        let new = NewIdentity { directory_id: DirectoryId::from_u128(1), cluster_id: "c".to_owned() };
+        DataDir::open_on(Arc::new(disk.clone()), new, "boot".to_owned()).unwrap()
+    };
+    let disk = empty_disk();
+    drop(open(&disk));
+    let (rig, file) = journaled(disk);
+    let options = crate::JournalOptions { create: true, ..crate::JournalOptions::default() };
+    let mut wal = open(&rig.disk).open_wal(options.clone(), 1, 0).unwrap();
+    wal.write(&[crate::wal::Record::Flushed { tp: tp(0), upto: 1 }]).and_then(|()| wal.flush()).unwrap();
+    let disk = rig.disk.crash(CrashKind::Power);
+    [4_230, 4_231].into_iter().for_each(|position| disk.flip_bit(&file, position, 0).unwrap());
+    let dir = open(&disk);
+    dir.examine_journal().unwrap();
+    assert_eq!(dir.open_wal(options, 2, 0).unwrap().partition(tp(0)).unwrap().flushed, Some(4));
 }
 
 #[test]
 fn a_crash_may_tear_the_header_of_a_file_that_is_being_emptied() {
-    let (rig, file) = journaled();
+    let (rig, file) = journaled(empty_disk());
     let header = || rig.disk.open(&file, 0).unwrap().copy(0..48).unwrap();
     let old = header();
     rig.journal.checkpoint().unwrap();
@@ -406,6 +436,7 @@ fn a_broken_rule_of_the_shared_journal_is_noticed() {
             (Mutation::ExchangeWithEntries, a_compacted_segment_gets_no_entries),
             (Mutation::RepairWithEntries, a_repaired_segment_gets_no_entries),
             (Mutation::DropCorruptRecord, a_corrupt_record_is_reported_and_costs_only_its_corrupt_batch),
+            (Mutation::ForgetJournaledFlushes, a_corrupt_journal_tells_how_far_the_logs_were_flushed),
             (Mutation::SalvageUnflushed, only_flushed_batches_are_taken_from_a_corrupt_last_record),
             (Mutation::RefuseTornHeader, a_crash_may_tear_the_header_of_a_file_that_is_being_emptied),
         ],

@@ -7,7 +7,7 @@ use millrace_types::Offset;
 
 use crate::disk::{DiskError, ReadAhead};
 use crate::epoch_cache::EpochCache;
-use crate::segment::{Segment, Walk};
+use crate::segment::Segment;
 
 /// Number of bytes to check in one step. A step always finishes its last batch, so it may check more.
 pub(crate) const STEP: u64 = 1 << 20;
@@ -96,6 +96,9 @@ pub(crate) fn check(
         Some(file) if position < len => file.read(position, usize::try_from(len - position).unwrap_or(usize::MAX))?,
         _ => bytes::Bytes::new(),
     };
+    if file.as_ref().is_some_and(|file| !file.is_resident(position.min(len)..len.min(position + STEP))) {
+        segment.doubt_pages();
+    }
     let ahead = file.map(ReadAhead::new);
     let verify_at = |at: usize, due: Offset| {
         let rest = bytes.get(at..).unwrap_or_default();
@@ -143,22 +146,4 @@ fn end_of_corruption(
         at = segment.resume_behind(at.0, end);
     }
     at
-}
-
-/// Returns the length in bytes of the valid prefix of `records`, and the offset after that prefix.
-///
-/// The prefix ends at the first batch that is incomplete, out of sequence, or fails its checksum. If the prefix is
-/// empty, the returned offset is `from`.
-#[must_use]
-pub fn intact_prefix(records: &[u8], from: Offset) -> (usize, Offset) {
-    let (mut end, mut next) = (0, from);
-    for walked in Walk::new(records) {
-        let batch = records.get(walked.position..walked.end()).unwrap_or_default();
-        let follows = end == 0 || walked.header.base_offset == next;
-        if !follows || walked.header.last_offset_delta < 0 || !walked.header.is_checksum_valid(batch) {
-            break;
-        }
-        (end, next) = (walked.end(), walked.header.last_offset() + 1);
-    }
-    (end, next)
 }

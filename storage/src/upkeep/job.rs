@@ -7,12 +7,13 @@ use bytes::Bytes;
 use millrace_protocol::BatchHeader;
 use millrace_types::Offset;
 
-use super::check::{check, intact_prefix};
+use super::check::check;
 use super::lend::{find_intact, is_quarantined};
 use super::{CorruptRange, Rebuild, RebuildStep, SegmentRepair, Upkeep};
 use crate::disk::DiskError;
 use crate::epoch_cache::EpochCache;
 use crate::segment::Segment;
+use crate::segment::intact_prefix;
 use crate::view::{LogView, Slice};
 
 /// Maximum bytes to read at once for another replica that is repairing its copy. A single larger batch is still

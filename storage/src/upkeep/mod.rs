@@ -14,7 +14,7 @@ mod repair;
 #[cfg(test)]
 pub(crate) mod tests;
 
-pub use check::{CorruptRange, intact_prefix};
+pub use check::CorruptRange;
 pub(crate) use check::{STEP, verify};
 pub use handle::{DetectedBy, ScrubTurn, Upkeep, UpkeepSnapshot};
 pub(crate) use job::Cursor;

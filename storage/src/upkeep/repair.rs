@@ -22,7 +22,7 @@ use parking_lot::Mutex;
 use super::check::{check, verify};
 use super::{CorruptRange, UpkeepResult};
 use crate::custody::{Custody, Lease};
-use crate::disk::{DiskError, FileRef, unreadable_pages};
+use crate::disk::{DiskError, FileRef, read_around_errors};
 use crate::epoch_cache::EpochCache;
 use crate::segment::{Content, FileKind, Home, Segment, file_name};
 use crate::view::PublishedLog;
@@ -32,15 +32,7 @@ const COPY: u64 = 4 << 20;
 
 /// Copies `range`. Pages that the device cannot read stay zero; the scrub finds them as another corrupt range.
 fn copy(from: &FileRef, to: &FileRef, range: Range<u64>) -> Result<(), DiskError> {
-    let mut start = range.start;
-    for page in unreadable_pages(from, range.clone()).into_iter().chain(std::iter::once(range.end..range.end)) {
-        let len = usize::try_from(page.start.saturating_sub(start)).unwrap_or(usize::MAX);
-        if len > 0 {
-            to.write_at(start, &[&from.read(start, len)?])?;
-        }
-        start = page.end;
-    }
-    Ok(())
+    to.write_at(range.start, &[&read_around_errors(from, range)?])
 }
 
 /// A repair under way. Clones share it.

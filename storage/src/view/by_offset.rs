@@ -74,9 +74,10 @@ impl LogView {
             Found::Batches { bytes, first, .. } if first > from && !bytes.is_empty() => {
                 Err(ReadError::Quarantined { from, to: first })
             }
-            Found::Batches { bytes, first, next } => {
+            Found::Corrupt => Err(ReadError::Quarantined { from, to: from + 1 }),
+            Found::Batches { bytes, first, next, is_cached } => {
                 let is_older = segments.last().is_some_and(|last| last.base() > segment.base());
-                Ok(Slice { bytes, first, next, is_older, cold: None })
+                Ok(Slice { bytes, first, next, is_older, is_cached, cold: None })
             }
             Found::Cold => Ok(Slice { cold: Some(WarmJob::new(segment.clone(), range)), ..empty }),
         }

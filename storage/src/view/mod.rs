@@ -27,6 +27,12 @@ pub struct LogView {
 }
 
 impl LogView {
+    /// Whether records are known to be corrupt.
+    #[must_use]
+    pub fn is_corrupt(&self) -> bool {
+        self.has_gap() || !self.quarantined().is_empty()
+    }
+
     /// Whether the log ends at corrupt records for now.
     #[must_use]
     pub fn has_gap(&self) -> bool {

@@ -28,6 +28,8 @@ pub(crate) struct PublishedLog {
     quarantined: RwLock<Vec<Range<Offset>>>,
     /// Start offset of the first quarantined range; `i64::MAX` if there is none.
     first_quarantined: AtomicI64,
+    /// An offset at which a consumer has met corruption, until the replica takes it; otherwise -1.
+    pub(crate) suspect: AtomicI64,
     start: AtomicI64,
     /// See [`TierState::local_start`].
     evicted: AtomicI64,
@@ -56,6 +58,7 @@ impl PublishedLog {
             corruption: ArcSwapOption::empty(),
             quarantined: RwLock::default(),
             first_quarantined: AtomicI64::new(Offset::MAX),
+            suspect: AtomicI64::new(-1),
             start: AtomicI64::new(0),
             evicted: AtomicI64::new(0),
             tiered: RwLock::default(),

@@ -1,4 +1,6 @@
-//! Reads for consumers, which skip the batches that compaction has left without records.
+//! Reads for consumers. They get no corrupt batch, and skip those that compaction has left without records.
+
+use std::sync::atomic::Ordering;
 
 use bytes::BytesMut;
 use millrace_mutation::mutation;
@@ -6,7 +8,7 @@ use millrace_protocol::{BatchHeader, RawRecord};
 use millrace_types::Offset;
 
 use super::{LogView, ReadError, Slice};
-use crate::segment::{Walk, Walked};
+use crate::segment::{Walk, Walked, intact_prefix};
 
 /// Maximum number of reads by which one call skips batches without records.
 const MAX_SKIPS: usize = 256;
@@ -26,8 +28,31 @@ impl LogView {
     ///
     /// # Errors
     /// See [`ReadError`].
-    #[mutation(ServeFillersAlone => self.read(from, upto, max_bytes, at_least_one))]
     pub fn read_records(
+        &self,
+        from: Offset,
+        upto: Offset,
+        max_bytes: usize,
+        at_least_one: bool,
+    ) -> Result<Slice, ReadError> {
+        let read = self.read_past_empty(from, upto, max_bytes, at_least_one).and_then(intact_part);
+        if let Err(ReadError::Quarantined { from, .. }) = read
+            && self.published.readable(from, upto).is_ok()
+        {
+            self.published.suspect.store(from, Ordering::Relaxed);
+        }
+        read
+    }
+
+    /// Takes the offset at which [`LogView::read_records`] has last met corruption that the log does not know of.
+    #[must_use]
+    pub fn take_suspect(&self) -> Option<Offset> {
+        let suspect = &self.published.suspect;
+        (suspect.load(Ordering::Relaxed) >= 0).then(|| suspect.swap(-1, Ordering::Relaxed))
+    }
+
+    #[mutation(ServeFillersAlone => self.read(from, upto, max_bytes, at_least_one))]
+    fn read_past_empty(
         &self,
         from: Offset,
         upto: Offset,
@@ -98,6 +123,18 @@ impl LogView {
             .take_while(|one| one.end() <= end)
             .for_each(|one| copy.extend_from_slice(&bytes[one.position..one.end()]));
         Slice { bytes: copy.freeze(), next, ..slice }
+    }
+}
+
+/// Ends `slice` before its first corrupt batch (rule W8). Many clients verify no checksums, and none can verify offsets.
+#[mutation(TrustReadBytes => Ok(slice))]
+fn intact_part(slice: Slice) -> Result<Slice, ReadError> {
+    if slice.is_cached || slice.bytes.is_empty() {
+        return Ok(slice);
+    }
+    match intact_prefix(&slice.bytes, slice.first) {
+        (0, _) => Err(ReadError::Quarantined { from: slice.first, to: slice.first + 1 }),
+        (len, next) => Ok(Slice { bytes: slice.bytes.slice(..len), next, ..slice }),
     }
 }
 

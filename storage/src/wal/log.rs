@@ -8,7 +8,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use millrace_mutation::mutation;
 use millrace_types::{
-    DirectoryId, Offset, START_BITS, Timestamp, TopicPartition, first_epoch, generation_above, restoration_of,
+    DirectoryId, Offset, SKIPPED_EPOCHS, START_BITS, Timestamp, TopicPartition, first_epoch, generation_above,
+    restoration_of,
 };
 use thiserror::Error;
 
@@ -102,9 +103,6 @@ fn replay(path: &Path, records: &[Bytes]) -> Result<State, WalError> {
 fn recovering(state: &State) -> Vec<Record> {
     state.partitions.keys().map(|tp| Record::Recovering { tp: *tp, recovering: true }).collect()
 }
-
-/// The epochs that the only voter of a restored directory skips at least.
-const SKIPPED_EPOCHS: i64 = 1_024;
 
 /// The open write-ahead log.
 #[derive(Debug)]

@@ -77,8 +77,14 @@ impl ProcessStarts {
     /// process wrote is still in the page cache or on disk.
     #[must_use]
     pub fn same_boot(&self) -> bool {
-        self.earlier.last().is_some_and(|earlier| earlier.boot_id == self.current.boot_id)
+        self.earlier.last().is_some_and(|earlier| !has_lost_cache(earlier, &self.current))
     }
+}
+
+/// Whether the page cache may have gone between two starts. Earlier releases did not name the mount, which follows a
+/// space, so only the rest of their boot id can be compared.
+fn has_lost_cache(earlier: &ProcessStart, later: &ProcessStart) -> bool {
+    earlier.boot_id != later.boot_id && later.boot_id.split(' ').next() != Some(&earlier.boot_id)
 }
 
 /// The replayed state of the whole write-ahead log.
@@ -133,7 +139,7 @@ impl State {
     }
 
     fn add_start(&mut self, start: &ProcessStart) {
-        let rebooted = self.starts.last().is_some_and(|last| last.boot_id != start.boot_id);
+        let rebooted = self.starts.last().is_some_and(|last| has_lost_cache(last, start));
         // The mount, which follows a space, can change although the page cache stays.
         let boot = |start: &ProcessStart| start.boot_id.split(' ').next().map(str::to_owned);
         let is_cache_empty = self.starts.last().is_some_and(|last| boot(last) != boot(start));
@@ -162,7 +168,7 @@ impl State {
     /// This has a limit. Only `STARTS_KEPT` process starts are kept, so a partition loses a flag that it still has
     /// after so many starts without another reboot.
     pub(super) fn records(&self) -> impl Iterator<Item = Record> {
-        let differ = |pair: &[ProcessStart]| matches!(pair, [a, b] if a.boot_id != b.boot_id);
+        let differ = |pair: &[ProcessStart]| matches!(pair, [a, b] if has_lost_cache(a, b));
         let reboot = self.starts.windows(2).rposition(differ);
         let (before, after) = self.starts.split_at(reboot.map_or(0, |at| at + 1));
         let starts = |starts: &[ProcessStart]| starts.iter().cloned().map(Record::ProcessStart).collect::<Vec<_>>();

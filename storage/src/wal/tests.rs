@@ -240,6 +240,19 @@ fn the_newest_epoch_below_the_start_is_kept() {
 }
 
 #[test]
+fn a_mount_counts_only_if_both_starts_name_it() {
+    for (earlier, later, is_lost) in
+        [("a", "a 1", false), ("a 1", "a 1", false), ("a 1", "a 2", true), ("a", "b 1", true)]
+    {
+        assert_eq!(
+            partition(&[start_in(earlier), flushed(1), start_in(later)]).lost_cache,
+            is_lost,
+            "{earlier}, {later}"
+        );
+    }
+}
+
+#[test]
 fn a_log_stays_suspect_until_it_is_truncated_or_the_machine_reboots() {
     let suspect = Record::Suspect { tp: tp(0) };
     let is_suspect = |later: &[Record]| partition(&[&[start_in("a"), suspect.clone()], later].concat()).suspect;

@@ -252,6 +252,12 @@ fn a_missing_leader_is_explained() {
         (|s| s.stop(1).stop(2).stop(3).depose(), NONE, "and it has 0", &["!force"]),
         (|s| s.stop(1).cut(2, 3).depose(), NONE, "a session between brokers 2 and 3", &["!force"]),
         (|s| s.cut(2, 3).depose(), NONE, "an election", &["no session between brokers 2 and 3"]),
+        (
+            |s| s.stop(1).fault(2, DiskFault::Corrupt).depose(),
+            NONE,
+            "the repair of corrupt",
+            &["Start broker 1.", "!force"],
+        ),
         (|s| s.stop(1).fault(2, DiskFault::Hung).depose(), NONE, "and it has 1", &["broker 2 hangs"]),
         (
             |s| s.behind(2, 50_000).stop(1).depose().with(|s| s.partition.wiped = ids(&[2, 3])),

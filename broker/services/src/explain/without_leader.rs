@@ -24,6 +24,8 @@ pub(super) fn explain(findings: &mut Findings<'_>) {
     let majority = partition.majority();
     let supporters = |candidate: &BrokerId| able.iter().filter(|id| !topic.is_cut(*candidate, **id)).count();
     let mut candidates = able.iter().filter(|id| partition.assignment.has_replica(**id));
+    let is_corrupt =
+        |id: &BrokerId| partition.reports.get(id).is_some_and(|one| one.faults.contains(&DiskFault::Corrupt));
     if able.len() < majority {
         let awaited = match voters[..] {
             [only] => format!("the replica on broker {only}"),
@@ -33,6 +35,11 @@ pub(super) fn explain(findings: &mut Findings<'_>) {
         advise_force(findings, &able);
     } else if let Some(cut) = cuts.first().filter(|_| candidates.all(|id| supporters(id) < majority)) {
         findings.wait(Health::Unavailable, cut);
+    } else if able.iter().filter(|id| !is_corrupt(id)).count() < majority {
+        findings
+            .say("A replica with a gap in its log votes only after it has borrowed the missing records.".to_owned());
+        findings
+            .wait(Health::Unavailable, "the repair of corrupt records, for which any replica may have the good copy");
     } else {
         await_election(findings, &able);
     }

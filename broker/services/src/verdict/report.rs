@@ -94,7 +94,7 @@ fn fault(view: &PartitionView) -> Option<Fault> {
     let faults = [
         (view.readable_end() != Offset::MAX, Fault::Failed),
         (view.is_full(), Fault::Full),
-        (view.log.has_gap() || !view.log.quarantined().is_empty(), Fault::Corrupt),
+        (view.log.is_corrupt(), Fault::Corrupt),
         (view.is_hung(), Fault::Hung),
     ];
     faults.into_iter().find_map(|(has, fault)| has.then_some(fault))

@@ -83,7 +83,7 @@ impl ReplicaReport {
             (view.is_hung(), DiskFault::Hung),
             (view.is_full(), DiskFault::Full),
             (view.readable_end() != Offset::MAX, DiskFault::Failed),
-            (view.log.has_gap() || !view.log.quarantined().is_empty(), DiskFault::Corrupt),
+            (view.log.is_corrupt(), DiskFault::Corrupt),
             (view.waits_for_space(), DiskFault::NoRoom),
         ];
         Self {

@@ -25,10 +25,6 @@ impl Replica {
         let repairs = self.repairs_gap();
         let Some(gap) = self.gap.as_mut().filter(|gap| repairs && gap.deadline() <= now.instant) else { return };
         match gap.settle(now.instant, &self.state, self.replication.unclean_recovery, out) {
-            Some(GapWork::GiveUp) => {
-                gap.wait();
-                self.state.log.announce_fillers(out);
-            }
             Some(work) => self.work_on_gap(now, work, out),
             None if self.state.is_alone() && self.state.lifecycle.phase() == Phase::Opened => {
                 let corruption = gap.corruption.clone();
@@ -95,6 +91,10 @@ impl Replica {
             Ok(GapStep::Open) => gap.wake(now.instant),
             Ok(GapStep::Refused) => gap.refused(),
             Ok(GapStep::Kept) => gap.is_kept = true,
+            Ok(GapStep::MayGiveUp) => {
+                gap.wait();
+                self.state.log.announce_fillers(out);
+            }
             Ok(GapStep::AtEnd) => {
                 gap.wait();
                 gap.postponed();

@@ -5,14 +5,14 @@ use std::time::Duration;
 use millrace_raft::UncleanRecovery;
 use millrace_storage::{CrashKind, Disk, LogConfig, SetAside, SimDisk, Upkeep};
 use millrace_support::Dice;
-use millrace_types::Offset;
+use millrace_types::{Instant, Offset};
 
 use super::corruption::{bytes, compare, dir, is_healed, log_file, write, written_with};
 use super::transactions::{abort, answer, begin};
-use crate::call::PartitionOp;
+use crate::call::{Acks, PartitionOp};
 use crate::mutation::{Mutation, assert_noticed};
 use crate::settings::Replication;
-use crate::testing::Cluster;
+use crate::testing::{Cluster, batch};
 
 const RECORDS: usize = 30;
 /// The size of a batch of [`write`].
@@ -213,10 +213,31 @@ fn replicas_lend_the_intact_batches_within_their_corrupt_ranges() {
     }
 }
 
+/// The follower needs the leader's last record, which lies in the same corrupt range as a batch that it can lend.
+#[test]
+fn a_leader_repairs_a_range_that_ends_above_its_high_watermark() {
+    let config = LogConfig { upkeep: Upkeep::new(1 << 30), index_interval_bytes: 1 << 20, ..one_segment() };
+    let mut cluster = written_with(8, RECORDS, config);
+    set_strategy(&mut cluster, UncleanRecovery::Manual, 2);
+    let (leader, file) = (cluster.leader().expect("a leader"), log_file(&dir(&cluster), 0));
+    let others = [(leader + 1) % 3, (leader + 2) % 3];
+    others.into_iter().for_each(|at| cluster.crash(at, CrashKind::Process));
+    cluster.produce(leader, batch(&["uncommitted"]), Acks::All, Instant::NEVER);
+    cluster.run(200);
+    cluster.crash_after(leader, CrashKind::Process, |disk| disk.flip_bit(&file, 3 * BATCH + 100, 0).expect("there"));
+    cluster.start(leader);
+    cluster.run_until("the scrub", |cluster| !cluster.view(leader).log.quarantined().is_empty());
+    cluster.start(others[0]);
+    cluster.run_until("the repair", |cluster| cluster.view(leader).log.quarantined().is_empty());
+    cluster.start(others[1]);
+    cluster.run_until("healed", is_healed);
+    compare(&cluster, RECORDS + 1);
+}
+
 #[test]
 fn corrupt_records_that_are_deleted_need_no_repair() {
     let mut cluster = alone();
-    cluster.call(0, PartitionOp::DeleteRecords { before: 12, deadline: millrace_types::Instant::NEVER });
+    cluster.call(0, PartitionOp::DeleteRecords { before: 12, deadline: Instant::NEVER });
     cluster.run(200);
     corrupt(&mut cluster, 0, &[(10, 100)]);
     cluster.start(0);
@@ -232,6 +253,7 @@ fn a_broken_rule_of_gaps_is_noticed() {
         &[
             (Mutation::TruncateAtGap, three_different_bad_blocks_lose_nothing),
             (Mutation::LendOnlyCommitted, three_different_bad_blocks_lose_nothing),
+            (Mutation::RepairOnlyCommitted, a_leader_repairs_a_range_that_ends_above_its_high_watermark),
             (Mutation::DenyBehindGap, replicas_wait_for_the_last_good_copy),
             (Mutation::TrustEndOfGap, a_replica_is_recovering_only_if_its_last_flushed_batch_was_corrupt),
         ],

@@ -38,8 +38,8 @@ pub(super) enum Checking {
 }
 
 impl Upkeep {
-    /// Queues a check of the segment from offset `at` on, after a record read for another replica looked corrupt. Does
-    /// nothing if a check is already queued.
+    /// Queues a check of the segment from offset `at` on, after a record read for a replica or a consumer looked corrupt.
+    /// Does nothing if a check is already queued.
     pub(crate) fn check_later(&mut self, at: Offset) {
         if self.checks.is_empty() {
             let cause = DetectedBy::Replication;

@@ -1,6 +1,6 @@
 //! Repair: corrupt records are replaced by those of another replica.
 //!
-//! A replica requests only committed records, and only if it still knows their offsets and epochs. Replicas that hold a
+//! A replica requests records only if it still knows their offsets and epochs. Replicas that hold a
 //! record of the same offset and epoch hold the same bytes. So any replica may be asked, leader or not, and a late
 //! response does no harm. That does not hold for compacted records: `rebuilding.rs` has the rules for them.
 
@@ -8,6 +8,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use bytes::Bytes;
+use millrace_mutation::mutation;
 use millrace_raft::{Envelope, Message, Raft, RepairRequest, RepairResponse, ReplicaKey};
 use millrace_storage::{CorruptRange, DetectedBy, Log, Rebuild, RebuildStep, SegmentRepair, UpkeepJob, UpkeepResult};
 use millrace_types::{Instant, Now, Offset, SortSmall};
@@ -126,6 +127,17 @@ impl Repair {
         self.corrupt().to > high_watermark && self.since.max(led).after(PATIENCE) <= now
     }
 
+    fn is_committed(&self, state: &State) -> bool {
+        self.corrupt().to.max(state.log.compacted().compared) <= state.high_watermark()
+    }
+
+    /// Whether the repair must begin before its records are committed. A follower may have to truncate them, but no
+    /// follower gets past a leader's corrupt range, even if it has the corrupt batches.
+    #[mutation(RepairOnlyCommitted => false)]
+    fn cannot_wait(&self, state: &State) -> bool {
+        state.is_elected() && self.rebuilding.is_none() && self.corrupt().from >= state.log.compacted().compared
+    }
+
     fn is_late(&self, log: &Log) -> bool {
         log.remaining(self.corrupt()).is_none() || self.segment.is_late()
     }
@@ -212,8 +224,8 @@ impl Upkeep {
         if !repair.is_borrowing() || repair.asked.is_some() || repair.again_at > now.instant {
             return;
         }
-        let is_committed = repair.corrupt().to.max(state.log.compacted().compared) <= state.high_watermark();
-        let Some(to) = others.iter().cycle().nth(repair.first_asked + repair.refusals).filter(|_| is_committed) else {
+        let is_due = repair.is_committed(state) || repair.cannot_wait(state);
+        let Some(to) = others.iter().cycle().nth(repair.first_asked + repair.refusals).filter(|_| is_due) else {
             repair.again_at = now.instant.after(if others.is_empty() { PAUSE } else { UNTIL_COMMITTED });
             return;
         };
@@ -248,6 +260,7 @@ impl Upkeep {
         let (offset, own) = (response.from, state.log.compacted());
         let lender = Lender { replica: envelope.from, compacted: response.compacted };
         let is_compacted = repair.corrupt().from < own.compared.max(lender.compacted.compared);
+        let may_rebuild = repair.rebuilding.is_some() || repair.is_committed(state);
         repair.asked = None;
         match &mut repair.rebuilding {
             None if !is_compacted && !records.is_empty() => return repair.received = Some(records),
@@ -257,7 +270,7 @@ impl Upkeep {
             }
             Some(_) if records.is_empty() => {}
             None if !is_compacted => {}
-            _ if state.log.is_truncating() => {}
+            _ if state.log.is_truncating() || !may_rebuild => {}
             // A rebuild begins, or begins again because this replica's records do not fit to those borrowed so far.
             _ => {
                 self.abandoned.extend(repair.abandon_rebuild());

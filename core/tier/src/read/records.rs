@@ -75,5 +75,5 @@ fn take(batches: &Bytes, offsets: &Range<Offset>, max_bytes: usize) -> Option<(S
     let last =
         Walk::new(batches).take_while(|one| one.end() <= max_bytes && one.header.last_offset() < offsets.end).last()?;
     let (bytes, next) = (batches.slice(..last.end()), last.header.last_offset() + 1);
-    Some((Slice { bytes, first: offsets.start, next, is_older: true, cold: None }, last.header.leader_epoch))
+    Some((Slice { bytes, first: offsets.start, next, is_older: true, ..Slice::default() }, last.header.leader_epoch))
 }

@@ -13,6 +13,14 @@ use crate::layout::SetAside;
 use crate::recovery::salvage;
 use crate::segment::{FileKind, Walk, file_name};
 
+/// The rest of a file, with fillers for its corrupt records.
+pub(super) struct Replacement {
+    parts: Vec<Bytes>,
+    lost: Vec<Range<Offset>>,
+    /// Whether the old file has room for a batch at the gap.
+    has_old_header: bool,
+}
+
 impl GapJob {
     /// The bytes of a segment from `position` on. A missing file has none.
     fn rest_of(&self, (base, position): (Offset, u64)) -> Result<Bytes, DiskError> {
@@ -43,10 +51,9 @@ impl GapJob {
         Ok(true)
     }
 
-    /// Moves the rest of the gap's file into a new segment, with fillers for its corrupt records. Returns `false`, and
-    /// changes nothing, if the marker of a transaction may be among them.
-    pub(super) fn give_up(&self, files: &BTreeMap<Offset, u64>) -> Result<bool, DiskError> {
-        let (first, (base, position)) = (self.gap.next, self.gap.place);
+    /// Returns `None` if the marker of a transaction may be among the corrupt records.
+    pub(super) fn replacement(&self, files: &BTreeMap<Offset, u64>) -> Result<Option<Replacement>, DiskError> {
+        let first = self.gap.next;
         let bytes = self.rest_of(self.gap.place)?;
         let following = files.range(first + 1..).next().map_or(Offset::MAX, |(base, _)| *base);
         let runs = salvage(&bytes, first, &self.gap.known).into_iter().filter(|run| run.offsets.end <= following);
@@ -58,7 +65,7 @@ impl GapJob {
                 if !open.is_empty() && !is_one_data_batch(&bytes[at..], &(next..offsets.start)) {
                     let (partition, to) = (self.home.partition, offsets.start);
                     tracing::error!(%partition, from = next, to, "these corrupt records may end a transaction, so they are not given up; restore the segment from a copy");
-                    return Ok(false);
+                    return Ok(None);
                 }
                 parts.extend(self.fillers(next..offsets.start));
                 lost.push(next..offsets.start);
@@ -74,11 +81,18 @@ impl GapJob {
             parts.push(run);
             (next, at) = (next.max(offsets.end), positions.end);
         }
+        Ok(Some(Replacement { parts, lost, has_old_header: bytes.len() >= HEADER_LEN }))
+    }
+
+    /// Moves the [`Replacement`] into a new segment. Returns `false`, and changes nothing, if there is none.
+    pub(super) fn give_up(&self, files: &BTreeMap<Offset, u64>) -> Result<bool, DiskError> {
+        let (first, (base, position)) = (self.gap.next, self.gap.place);
+        let Some(Replacement { parts, lost, has_old_header }) = self.replacement(files)? else { return Ok(false) };
         for Range { start: from, end: to } in lost.iter().cloned() {
             tracing::error!(partition = %self.home.partition, from, to, "corrupt records are lost: no other replica has them");
             self.loss(from..to).write(&*self.home.disk, &[])?;
         }
-        if base != first && !lost.is_empty() && bytes.len() >= HEADER_LEN {
+        if base != first && !lost.is_empty() && has_old_header {
             // A recovery that skips checksums must end the old file here too.
             let file = self.home.disk.open(&self.path(base), 0)?;
             file.zero(position..position + HEADER_LEN as u64)?;
