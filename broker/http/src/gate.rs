@@ -5,7 +5,9 @@ use std::time::Duration;
 
 use actix_web::body::MessageBody;
 use actix_web::dev::{ServiceRequest, ServiceResponse};
-use actix_web::http::header::{ACCEPT, HOST, HeaderValue, ORIGIN, USER_AGENT, WWW_AUTHENTICATE};
+use actix_web::http::header::{
+    ACCEPT, CONTENT_LENGTH, HOST, HeaderValue, ORIGIN, TRANSFER_ENCODING, USER_AGENT, WWW_AUTHENTICATE,
+};
 use actix_web::http::{Method, StatusCode, Version};
 use actix_web::middleware::Next;
 use actix_web::web::Data;
@@ -34,7 +36,11 @@ pub(super) async fn admit(
     let challenge = challenge(request.request());
     let mut response = match check(request.request()).await {
         Ok(true) => {
-            let answered = tokio::time::timeout(TIMEOUT, next.call(request)).await;
+            let handled = async {
+                let _reserved = reserve_body(request.request()).await;
+                next.call(request).await
+            };
+            let answered = tokio::time::timeout(TIMEOUT, handled).await;
             answered.map_err(|_| ApiError::too_slow(TIMEOUT))??.map_into_boxed_body()
         }
         Ok(false) => {
@@ -47,6 +53,15 @@ pub(super) async fn admit(
         response.headers_mut().insert(WWW_AUTHENTICATE, HeaderValue::from_static(challenge));
     }
     Ok(response)
+}
+
+/// Waits until the memory budget has room for a large body, as it is received, parsed and written.
+async fn reserve_body(request: &HttpRequest) -> Option<impl Sized + use<>> {
+    const SMALL: usize = 16 << 10;
+    let chunked = || request.headers().contains_key(TRANSFER_ENCODING).then_some(usize::MAX);
+    let length = header(request, CONTENT_LENGTH).and_then(|text| text.parse().ok()).or_else(chunked);
+    let bytes = 4 * length.filter(|length| *length > SMALL)?.min(route::BODY_MAX);
+    Some(request.app_data::<Data<State>>()?.shared.clients.memory.reserve_body(bytes).await)
 }
 
 /// Returns `false` if there is no such route. For a request that may be served, stores its [`Caller`].

@@ -93,7 +93,8 @@ fn sample(shared: &ServerState) {
     gauge!(names::ARBITER_COMPLETIONS_BOUND).set(figure(COMPLETION_BOUND));
     gauge!(names::BROKER_READY).set(if shared.is_ready() { 1.0 } else { 0.0 });
     gauge!(names::CONNECTIONS).set(figure(shared.clients.limits.total()));
-    gauge!(names::CONNECTIONS_BOUND).set(figure(settings.limits.max_connections()));
+    gauge!(names::CONNECTIONS_BOUND)
+        .set(figure(settings.limits.max_connections().min(shared.clients.memory.connections())));
     let (strangers, stranger_bytes) = shared.clients.strangers.load();
     gauge!(names::tls::UNAUTHENTICATED_CONNECTIONS).set(figure(strangers));
     gauge!(names::tls::UNAUTHENTICATED_BYTES).set(figure(stranger_bytes));
@@ -124,8 +125,7 @@ fn sample_requests(shared: &ServerState) {
                 .sum(),
         )
     };
-    gauge!(names::REQUESTS_ARRIVING_BYTES).set(figure(shared.clients.arriving.bytes()));
-    gauge!(names::REQUESTS_BYTES_BOUND).set(figure(shared.clients.arriving.bound()));
+    names::memory::sample(&shared.clients.memory);
     gauge!(names::REQUESTS_IN_FLIGHT).set(sum(|counted| &counted.requests));
     gauge!(names::REQUESTS_IN_FLIGHT_BYTES).set(sum(|counted| &counted.request_bytes));
     gauge!(names::PRODUCE_WAITING).set(sum(|counted| &counted.produces));

@@ -135,7 +135,8 @@ fn admit(
     shared: &ServerState,
 ) -> io::Result<()> {
     let limits = &shared.node.settings.limits;
-    let (wanted, possible) = (limits.max_connections(), shared.clients.descriptors.clients);
+    let wanted = limits.max_connections().min(shared.clients.memory.connections());
+    let possible = shared.clients.descriptors.clients;
     let permit = shared.clients.limits.acquire(client.ip(), wanted.min(possible), limits.max_connections_per_ip());
     let permit = match permit {
         Ok(permit) => permit,
@@ -144,6 +145,10 @@ fn admit(
                 Exceeded::Total if possible < wanted => {
                     shared.meters.refused_in_all.increment(1);
                     shared.clients.descriptors.report_refusal();
+                }
+                Exceeded::Total if wanted < limits.max_connections() => {
+                    shared.meters.refused_in_all.increment(1);
+                    tracing::warn!(connections = wanted, "a connection is refused: memory.budget.bytes allows no more");
                 }
                 Exceeded::Total => shared.meters.refused_in_all.increment(1),
                 Exceeded::PerAddress => shared.meters.refused_per_ip.increment(1),

@@ -9,6 +9,7 @@ pub mod follower;
 pub mod keys;
 mod latencies;
 pub mod logins;
+pub mod memory;
 pub mod peer_tls;
 pub mod process;
 pub mod quotas;
@@ -39,6 +40,7 @@ const TABLES: &[&[Metric]] = &[
     METRICS,
     audit::METRICS,
     keys::METRICS,
+    memory::METRICS,
     adoption::METRICS,
     follower::METRICS,
     logins::METRICS,
@@ -267,9 +269,9 @@ rows! {
     REQUEST_SECONDS = "millrace_request_seconds", Histogram, Seconds, "api",
         "Time from the arrival of a request until its response is passed to the socket.";
     REQUESTS_ARRIVING_BYTES = "millrace_requests_arriving_bytes", Gauge, Bytes, "",
-        "Received bytes of incomplete requests above 64 KiB.";
+        "Memory reserved for requests that are arriving or unanswered, and for the buffers of their connections.";
     REQUESTS_BYTES_BOUND = "millrace_requests_bytes_bound", Gauge, Bytes, "",
-        "Bytes of unanswered requests above 64 KiB, above which others wait (queued.max.request.bytes).";
+        "The memory for requests, at which further ones wait (queued.max.request.bytes).";
     REQUESTS_IN_FLIGHT = "millrace_requests_in_flight", Gauge, Count, "",
         "Unanswered requests. A connection with connection.max.in.flight.requests of them is not read.";
     REQUESTS_IN_FLIGHT_BYTES = "millrace_requests_in_flight_bytes", Gauge, Bytes, "",

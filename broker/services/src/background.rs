@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use futures_util::future::LocalBoxFuture;
+use millrace_metadata::config::Share;
 use millrace_node::FrontState;
 
 use crate::caller::{Caller, Options, Question, Services, States};
@@ -25,7 +26,8 @@ fn questions() -> Vec<Question> {
 
 /// Creates the services of a broker, and returns the broker as their caller.
 pub fn create(host: Arc<dyn Host>, node: Arc<FrontState>, options: Options) -> Caller {
-    let records = Capacity::new(&host, options.connections, options.record_threads);
+    let memory = node.settings.memory(Share::Searches);
+    let records = Capacity::new(&host, options.connections, options.record_threads, memory);
     Caller::of_broker(Arc::new(Services {
         host,
         node,

@@ -20,6 +20,10 @@ const BYTES_PER_SECOND: f64 = 1e9;
 /// How far readers may be ahead of that rate. Timers cannot wait for less than a millisecond.
 const BURST: Duration = Duration::from_millis(3);
 
+/// The memory of a search and of a tail, while no batch exceeds 1 MiB.
+const SEARCH_BYTES: usize = 16 << 20;
+const TAIL_BYTES: usize = 6 << 20;
+
 /// The limits that all requests for records share.
 pub struct Capacity {
     pub(crate) searches: Places,
@@ -80,14 +84,18 @@ impl Places {
 impl Capacity {
     /// Tails and waiting acquires last long. They leave half of the interface's `connections` to other requests, and
     /// further ones are refused at once.
-    pub(crate) fn new(host: &Arc<dyn Host>, connections: usize, threads: usize) -> Self {
+    ///
+    /// Each place reserves a part of `memory`, so a small share has fewer places.
+    pub(crate) fn new(host: &Arc<dyn Host>, connections: usize, threads: usize, memory: usize) -> Self {
         let lasting = (connections / 4).clamp(1, 32);
+        let searches = (memory / 2 / SEARCH_BYTES).clamp(1, 4);
+        let readers = (memory.saturating_sub(searches * SEARCH_BYTES) / TAIL_BYTES).max(1);
 
         Self {
-            searches: Places::new(host, "searches", 4, PLACE_WAIT),
-            tails: Places::new(host, "tails", lasting, Duration::ZERO),
+            searches: Places::new(host, "searches", searches, PLACE_WAIT),
+            tails: Places::new(host, "tails", lasting.min(readers), Duration::ZERO),
             timelines: Places::new(host, "timelines", 2, PLACE_WAIT),
-            lists: Places::new(host, "lists", 16, PLACE_WAIT),
+            lists: Places::new(host, "lists", readers.min(16), PLACE_WAIT),
             acquires: Places::new(host, "acquires", lasting, Duration::ZERO),
             produces: Mutes::default(),
             reads: Mutes::default(),

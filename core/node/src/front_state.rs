@@ -7,6 +7,8 @@ use std::sync::atomic::{AtomicI64, AtomicU64, AtomicUsize};
 use millrace_cluster::Directory;
 use millrace_coordinator::Pattern;
 use millrace_metadata::Image;
+use millrace_metadata::config::Share;
+use millrace_replica::KeyMemory;
 use millrace_tier::Reader;
 use millrace_types::Now;
 use parking_lot::Mutex;
@@ -33,6 +35,8 @@ pub struct FrontState {
     pub fetch_sessions: FetchSessions,
     /// The reader of remote records, with its cache.
     pub remote: Reader,
+    /// The memory for the keys of conditional appends.
+    pub key_memory: Arc<KeyMemory>,
     /// The number of share sessions of all connections (KIP-932).
     pub share_sessions: Arc<AtomicUsize>,
     /// A random number by which the coordinators of share groups tell this process from earlier ones.
@@ -59,12 +63,14 @@ impl FrontState {
     /// Creates the shared state at startup. `seed` must be random, so that fetch session ids differ after a restart.
     #[must_use]
     pub fn new(directory: Arc<Directory>, settings: Arc<Settings>, seed: u64) -> Self {
-        let fetch_sessions = FetchSessions::new(settings.max_incremental_fetch_session_cache_slots, seed);
+        let fetch_sessions = FetchSessions::new(settings.max_incremental_fetch_session_cache_slots, seed)
+            .within(settings.memory(Share::FetchSessions));
         let producer_ids = ProducerIds::new(settings.broker_id);
-        let (responses, warned) = (Responses::default(), AtomicI64::new(i64::MIN));
+        let (responses, warned) = (Responses::within(settings.memory(Share::ResponseCache)), AtomicI64::new(i64::MIN));
         Self {
             quotas: Quotas::new(Arc::clone(&directory), &settings),
             remote: Reader::new(settings.remote_cache_bytes),
+            key_memory: Arc::new(KeyMemory::new(settings.memory(Share::Keys) as u64)),
             directory,
             settings,
             fetch_sessions,

@@ -79,8 +79,9 @@ impl Kept {
 }
 
 /// A broker's cache of large responses.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct Responses {
+    max_bytes: usize,
     kept: Mutex<VecDeque<Kept>>,
     /// A logical clock that orders request arrivals and the starts of response builds.
     moment: AtomicU64,
@@ -88,6 +89,12 @@ pub(crate) struct Responses {
 }
 
 impl Responses {
+    /// A cache of at most `bytes`, and of at most [`KEPT_BYTES`].
+    pub(crate) fn within(bytes: usize) -> Self {
+        let (kept, moment, building) = Default::default();
+        Self { max_bytes: bytes.min(KEPT_BYTES), kept, moment, building }
+    }
+
     /// Stamps an arriving request with the current logical time. `generation` is the current change counter of the
     /// `Directory`.
     pub(crate) fn ask(&self, generation: u64) -> Asked {
@@ -137,7 +144,7 @@ impl Responses {
         kept.retain(|old| old.question != new.question);
         kept.push_back(new);
         let mut bytes: usize = kept.iter().map(Kept::size).sum();
-        while kept.len() > 1 && (bytes > KEPT_BYTES || kept.len() > KEPT) {
+        while kept.len() > 1 && (bytes > self.max_bytes || kept.len() > KEPT) {
             bytes -= kept.pop_front().map_or(0, |old| old.size());
         }
     }
@@ -172,7 +179,7 @@ mod tests {
 
     #[test]
     fn one_response_answers_all_questions_asked_before_it_was_built() {
-        let responses = Responses::default();
+        let responses = Responses::within(usize::MAX);
         let crowd: Vec<Asked> = (0..300).map(|_| responses.ask(5)).collect();
         let built = crowd.iter().filter(|asked| builds(&responses, &question(1), **asked, None)).count();
         assert_eq!(built, 1);
@@ -182,7 +189,7 @@ mod tests {
 
     #[test]
     fn a_response_holds_until_the_directory_changes() {
-        let responses = Responses::default();
+        let responses = Responses::within(usize::MAX);
         assert!(builds(&responses, &question(1), responses.ask(5), Some(5)));
         assert!(responses.find(&question(1), responses.ask(5)).is_some());
         assert!(responses.find(&question(1), responses.ask(6)).is_none());
@@ -195,7 +202,7 @@ mod tests {
 
     #[test]
     fn cached_responses_are_bounded_in_number_and_bytes() {
-        let responses = Responses::default();
+        let responses = Responses::within(usize::MAX);
         let keep = |number, len| {
             let asked = responses.ask(1);
             responses.find_or_build(&question(number), asked, || Some(1), || Ok(body(len))).expect("built");

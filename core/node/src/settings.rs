@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use millrace_coordinator::{Assignor, ConsumerConfig, ConsumerTiming, Migration, ShareSettings};
 use millrace_metadata::Image;
-use millrace_metadata::config::{BrokerConfig, RACK_AWARE_SELECTOR};
+use millrace_metadata::config::{BrokerConfig, RACK_AWARE_SELECTOR, Share};
 use millrace_metadata::security::Authorizer;
 use millrace_types::{BrokerId, Incarnation};
 
@@ -26,9 +26,10 @@ pub struct Settings {
     pub auto_create_topics: bool,
     /// The maximum size of a request in bytes (`socket.request.max.bytes`).
     pub socket_request_max_bytes: usize,
-    /// The maximum total size, in bytes, of the large requests in progress (`queued.max.request.bytes`). A request
-    /// counts while it is being received, and until it has a response.
+    /// The memory for the requests of all connections (`queued.max.request.bytes`).
     pub queued_max_request_bytes: usize,
+    /// The start-up configuration, for the shares of the memory budget.
+    budget: BrokerConfig,
     /// The maximum number of requests of one connection without a response (`connection.max.in.flight.requests`).
     pub max_in_flight_requests: usize,
     /// The most bytes of unanswered Produce requests of one user (`principal.max.in.flight.bytes`); 0 for no limit.
@@ -203,6 +204,7 @@ impl Settings {
             socket_request_max_bytes: size("socket.request.max.bytes"),
             // A negative value means no bound, as in Kafka.
             queued_max_request_bytes: usize::try_from(config.number("queued.max.request.bytes")).unwrap_or(usize::MAX),
+            budget: config.clone(),
             max_in_flight_requests: size("connection.max.in.flight.requests"),
             principal_max_in_flight_bytes: int(config.number("principal.max.in.flight.bytes")).unsigned_abs(),
             quota_samples: int(config.number("quota.window.num")).unsigned_abs(),
@@ -241,6 +243,12 @@ impl Settings {
                 max_connections_per_ip: limit("max.connections.per.ip"),
             },
         }
+    }
+
+    /// The bytes of a share of the memory budget.
+    #[must_use]
+    pub fn memory(&self, share: Share) -> usize {
+        self.budget.memory(share)
     }
 
     /// Updates the dynamically configurable limits from a metadata image.

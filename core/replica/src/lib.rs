@@ -78,7 +78,7 @@ pub use call::{Acks, Caller, ConnectionId, PartitionAnswer, PartitionOp, Replica
 pub use event::{FORCE_PATIENCE, ForceRefusal, Forced, ReplicaEffect, ReplicaEvent, TargetVoters};
 pub use hard_state::{HardState, Part};
 pub use job::{DiskJob, JobResult};
-pub use keys::Loaded;
+pub use keys::{KeyMemory, Loaded};
 pub use replica::{Replica, ReplicaParts};
 pub use room::{ROOM_BOUND, Room};
 pub use settings::{MAX_BATCH, Replication, log_config};

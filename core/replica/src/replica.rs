@@ -27,6 +27,7 @@ use crate::force::Force;
 use crate::gap::GapRepair;
 use crate::hard_state::HardState;
 use crate::job::JobResult;
+use crate::keys::KeyMemory;
 use crate::lifecycle::{Lifecycle, Phase};
 use crate::log::{LogWriter, Written};
 use crate::members::Members;
@@ -71,6 +72,8 @@ pub struct ReplicaParts {
     pub space: Arc<DiskSpace>,
     /// Whether the broker's remote store is that of the cluster.
     pub store: Arc<StoreHealth>,
+    /// The memory for keys, which the broker's replicas share.
+    pub key_memory: Arc<KeyMemory>,
 }
 
 /// The state machine of one replica.
@@ -119,6 +122,7 @@ impl Replica {
                 lifecycle: Lifecycle::default(),
                 adoption: Adoption::new(replication.origin),
                 view,
+                key_memory: parts.key_memory,
             },
             requests: Requests::default(),
             fetching: Fetching::default(),

@@ -60,6 +60,9 @@ pub enum Refusal {
     /// The log cannot be read at this offset.
     #[error("the partition's keys are unknown, because its log cannot be read at offset {0}")]
     Unreadable(Offset),
+    /// The batch would make the keys of all partitions of the broker exceed their share of its memory.
+    #[error("the broker has no memory for more keys: delete keys, or raise memory.budget.bytes")]
+    NoMemory,
 }
 
 impl Refusal {
@@ -69,9 +72,12 @@ impl Refusal {
         match self {
             Self::Unmet(_) => ErrorCode::InvalidRecord,
             Self::Unreadable(_) => ErrorCode::KafkaStorageError,
-            Self::NotEnabled | Self::NoKeys | Self::NotCompacted | Self::Full(_) | Self::TooManyKeys(_) => {
-                ErrorCode::PolicyViolation
-            }
+            Self::NotEnabled
+            | Self::NoKeys
+            | Self::NotCompacted
+            | Self::Full(_)
+            | Self::TooManyKeys(_)
+            | Self::NoMemory => ErrorCode::PolicyViolation,
         }
     }
 }

@@ -23,6 +23,7 @@ pub(super) struct Context<'a> {
     pub(super) catalog: &'a Catalog,
     pub(super) parsed: &'a mut Parsed,
     pub(super) access: Access<'a>,
+    pub(super) max_bytes: usize,
 }
 
 impl Context<'_> {
@@ -81,11 +82,12 @@ impl Context<'_> {
     }
 
     pub(super) fn require_room(&self) -> Result<(), RegistryError> {
-        if self.catalog.bytes < BYTES_MAX {
+        if self.catalog.bytes < self.max_bytes {
             return Ok(());
         }
-        let limit = BYTES_MAX >> 20;
-        Code::NotPermitted.refuse(format!("The registry is full at {limit} MiB. Delete schemas permanently."))
+        let limit = self.max_bytes >> 20;
+        let or = if self.max_bytes < BYTES_MAX { ", or raise memory.budget.bytes" } else { "" };
+        Code::NotPermitted.refuse(format!("The registry is full at {limit} MiB. Delete schemas permanently{or}."))
     }
 
     /// Checks the form of a client's schema, without parsing its text.

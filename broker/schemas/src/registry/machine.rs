@@ -71,15 +71,27 @@ pub struct Registry {
     /// A replay from the start of the log. It replaces `current` when it has reached the end.
     loading: Option<Replayed>,
     parsed: Parsed,
+    max_bytes: usize,
 }
 
 impl Default for Registry {
     fn default() -> Self {
-        Self { current: Replayed::default(), loading: Some(Replayed::default()), parsed: Parsed::default() }
+        Self {
+            current: Replayed::default(),
+            loading: Some(Replayed::default()),
+            parsed: Parsed::default(),
+            max_bytes: BYTES_MAX,
+        }
     }
 }
 
 impl Registry {
+    /// Lowers the memory above which the registry takes nothing new to `bytes`.
+    pub fn within(&mut self, bytes: usize) -> &mut Self {
+        self.max_bytes = bytes.min(BYTES_MAX);
+        self
+    }
+
     /// The place from which the next page must be read.
     #[must_use]
     pub fn position(&self) -> Position {
@@ -131,7 +143,7 @@ impl Registry {
     }
 
     fn context<'a>(&'a mut self, access: Access<'a>) -> Context<'a> {
-        Context { catalog: &self.current.catalog, parsed: &mut self.parsed, access }
+        Context { catalog: &self.current.catalog, parsed: &mut self.parsed, access, max_bytes: self.max_bytes }
     }
 
     /// Answers a query. With `as_descriptor`, a Protobuf schema is a descriptor in Base64 instead of text.

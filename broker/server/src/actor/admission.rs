@@ -15,7 +15,6 @@ use super::connection;
 use super::seat::Seat;
 use crate::inbox::parcel::Accepted;
 use crate::metrics::tls::{TLS_HANDSHAKES, TLS_HANDSHAKES_FAILED, UNAUTHENTICATED_CLOSED};
-use crate::net::arriving::Arrival;
 use crate::net::socket::Socket;
 use crate::net::strangers::{Dismissal, Limit, Stranger};
 use crate::tls::{Failure, ListenerSecurity, handshake};
@@ -40,8 +39,8 @@ pub(super) fn serve(local: &Rc<Local>, accepted: Accepted) {
         Err(error) => return tracing::warn!(%client, %error, "cannot set up a client connection"),
     };
     let shared = &local.shared;
-    let arrival = Arrival::new(Arc::clone(&shared.clients.arriving), hang_up.number());
-    let socket = Socket::new(stream, shared.node.settings.socket_request_max_bytes, arrival, shared.clock);
+    let max_frame = shared.node.settings.socket_request_max_bytes;
+    let socket = Socket::new(stream, max_frame, Arc::clone(&shared.clients.memory), &hang_up, shared.clock);
     let origin = Origin::plaintext(listener, client.ip().to_canonical().to_string().into());
     let origin = Origin { protocol: security.protocol, ..origin };
     let seat = Seat::take(local, permit, hang_up);

@@ -56,6 +56,7 @@ pub(super) fn start(
         silent_for: 0,
         has_more: false,
         congested: false,
+        ends_fetch: false,
         end: End::Open,
         stranger,
         listed: None,
@@ -128,6 +129,8 @@ struct Client {
     has_more: bool,
     /// Whether the last read was skipped because the client has left too many response bytes unread.
     congested: bool,
+    /// Whether the core has yet to hear that the memory of its waiting fetch is needed.
+    ends_fetch: bool,
     end: End,
     /// Counts the connection against the limits of strangers, until its SASL login is done.
     stranger: Option<Stranger>,
@@ -146,7 +149,9 @@ impl Client {
             self.end = if core.holds_records() { End::Ended } else { End::Lost };
         }
         let Some(moved) = self.socket.take_sweep() else { return };
-        let is_held_back = presence == Some(Presence::Connected) || self.user_bytes.parked().is_some();
+        let is_held_back = presence == Some(Presence::Connected)
+            || self.user_bytes.parked().is_some()
+            || self.socket.waits_for_memory();
         let waits_for_broker = (!core.is_idle() || is_held_back) && self.socket.is_drained();
         self.silent_for = if moved > 0 || waits_for_broker { 0 } else { self.silent_for + 1 };
         if self.end == End::Open && self.local.connections.is_too_silent(self.silent_for) {
@@ -198,6 +203,9 @@ impl Client {
 
     fn pull(&mut self, core: &Connection) -> Option<ConnectionEvent> {
         self.note_login(core);
+        if std::mem::take(&mut self.ends_fetch) {
+            return Some(ConnectionEvent::EndFetch);
+        }
         // A stranger has one request at a time. So a request that follows its login gets the limit of a known client.
         let may_read = self.stranger.is_none() || core.is_idle();
         // Records behind a waiting Fetch are outside their user's bound, so they must not pile up there.
@@ -233,7 +241,12 @@ impl Client {
         self.socket.flush();
         self.sweep(core);
         let load = core.load();
-        // The requests of a stranger do not count against the memory of large requests, which known clients need.
+        let settled = self.socket.settle(&ConnectionLoad {
+            requests: load.requests + usize::from(self.user_bytes.parked().is_some()),
+            ..load
+        });
+        self.ends_fetch |= settled.ends_fetch;
+        // The requests of a stranger do not count against the memory of requests, which known clients need.
         match &mut self.stranger {
             Some(stranger) => stranger.holds(self.socket.memory()),
             None => {
@@ -242,7 +255,7 @@ impl Client {
         }
         self.user_bytes.release(|| core.produce_bytes());
         let drained = self.socket.is_drained();
-        let has_more = std::mem::take(&mut self.has_more);
+        let has_more = std::mem::take(&mut self.has_more) || settled.may_read || settled.ends_fetch;
         // Reading may have stopped early, at the turn's byte limit or because the client left too many responses
         // unread. The bytes still in the socket cause no new wake-up, so the actor itself must ask for another turn:
         // see `has_more` and `uncongested`.

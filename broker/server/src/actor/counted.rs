@@ -22,7 +22,6 @@ impl Counted {
     pub(super) fn set(&mut self, load: ConnectionLoad) {
         if load != self.counted {
             self.local.connections.exchange_load(self.counted, load);
-            self.local.shared.clients.arriving.exchange_in_flight(self.counted.bytes, load.bytes);
             self.counted = load;
         }
     }

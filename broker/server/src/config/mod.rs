@@ -17,6 +17,7 @@ mod layers;
 mod listeners;
 mod logins;
 mod members;
+mod memory;
 mod path;
 mod peer_tls;
 mod peering;

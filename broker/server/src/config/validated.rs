@@ -97,6 +97,7 @@ impl Config {
         let broker = values.noted("broker.rack", id::with_rack(broker, members.as_ref()))?;
         let is_alone = members.is_none() && peering.as_ref().is_some_and(|peering| peering.seeds.is_empty());
         let broker = values.noted(store::URL, store::with_store(broker, is_alone))?;
+        let broker = broker.with_memory(super::memory::available(Path::new("/")));
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
         let arbiters = match usize::try_from(broker.number("num.network.threads")) {
             Ok(0) | Err(_) => default_arbiters(cores).max(1),

@@ -78,15 +78,25 @@ impl FrameReader {
         Ok(Some(self.buffer.split_to(length).freeze()))
     }
 
-    /// Returns how many bytes of the current frame have been received, and how many are still missing.
+    /// Returns how many bytes of the current frame have been received, and how many are still missing at least.
     pub(crate) fn progress(&self) -> (usize, usize) {
         let length = self.announced().ok().flatten().map_or(0, |length| 4 + length);
-        (self.buffer.len(), length.saturating_sub(self.clear().len()))
+        (self.buffer.len(), length.saturating_sub(self.buffer.len()))
     }
 
-    /// Returns the bytes that are allocated for the current frame and those behind it.
-    pub(crate) fn reserved(&self) -> usize {
-        self.buffer.capacity()
+    /// Whether the buffer can take another byte.
+    pub(crate) fn has_room(&self) -> bool {
+        self.buffer.len() < self.buffer.capacity()
+    }
+
+    /// The size of a buffer that is enough to learn the length of a frame.
+    pub(crate) const fn smallest(&self) -> usize {
+        FIRST_ROOM + self.slack
+    }
+
+    /// The size of a buffer in which the current frame can be completed, or else its length be read.
+    pub(crate) fn least(&self) -> Result<usize, FrameError> {
+        Ok(self.announced()?.map_or(FIRST_ROOM, |length| 4 + length) + self.slack)
     }
 
     /// Sets the largest allowed frame.
@@ -150,10 +160,27 @@ impl FrameReader {
 
     /// Returns the buffer with room for the next read.
     pub(crate) fn room(&mut self) -> Result<&mut BytesMut, FrameError> {
+        self.wanted()?.into_iter().for_each(|capacity| self.reallocate(capacity));
+        Ok(&mut self.buffer)
+    }
+
+    /// Returns the buffer as it is.
+    pub(crate) const fn buffer(&mut self) -> &mut BytesMut {
+        &mut self.buffer
+    }
+
+    /// Returns the size of the new buffer that the next read should get, if the present one does not do.
+    pub(crate) fn wanted(&mut self) -> Result<Option<usize>, FrameError> {
         let arrived = self.buffer.len();
-        let usual = if self.longest == 0 || self.is_frugal { FIRST_ROOM } else { READ_ROOM };
+        let usual = match self.longest {
+            _ if self.is_frugal => FIRST_ROOM,
+            1.. if self.trusts => READ_ROOM,
+            longest => (16 * longest).clamp(FIRST_ROOM, READ_ROOM),
+        };
         let missing = match self.announced()? {
             Some(length) => (4 + length + self.slack).saturating_sub(arrived),
+            // Unanswered frames keep their whole buffer in use, so a client's next ones should share it.
+            None if !self.trusts && self.buffer.capacity() - arrived >= usual / 4 => return Ok(None),
             None => usual,
         };
         let trust = match self.longest.max(arrived) {
@@ -167,26 +194,15 @@ impl FrameReader {
         let trusted = missing.min(trust.saturating_sub(arrived).max(arrived));
         let free = self.buffer.capacity() - arrived;
         let enough = if arrived < trust { free >= trusted } else { free > 0 };
-        if !enough {
-            self.grow(trusted.max(usual));
-        }
-        Ok(&mut self.buffer)
+        let additional = trusted.max(usual);
+        Ok((!enough && !self.buffer.try_reclaim(additional)).then_some(arrived + additional))
     }
 
-    /// Makes room for `additional` bytes after the received ones, copying only the received bytes.
-    fn grow(&mut self, additional: usize) {
-        if !self.buffer.try_reclaim(additional) {
-            let mut grown = BytesMut::with_capacity(self.buffer.len() + additional);
-            grown.extend_from_slice(&self.buffer);
-            self.buffer = grown;
-        }
-    }
-
-    /// Frees the buffer while the connection is idle.
-    pub(crate) fn release(&mut self) {
-        if self.buffer.is_empty() {
-            self.buffer = BytesMut::new();
-        }
+    /// Copies the received bytes into a new buffer of `capacity` bytes.
+    pub(crate) fn reallocate(&mut self, capacity: usize) {
+        let mut new = BytesMut::with_capacity(capacity);
+        new.extend_from_slice(&self.buffer);
+        self.buffer = new;
     }
 
     fn announced(&self) -> Result<Option<usize>, FrameError> {

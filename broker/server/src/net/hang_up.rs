@@ -54,12 +54,6 @@ impl HangUps {
         Ok(HangUp { all: Arc::clone(self), number })
     }
 
-    /// Replaces a connection's duplicate descriptor with `stream`, the socket that its arbiter now serves.
-    pub(super) fn share(&self, number: u64, stream: Arc<tokio::net::TcpStream>) {
-        let old = self.streams.lock().get_mut(&number).map(|handle| std::mem::replace(handle, Handle::Served(stream)));
-        self.release(old);
-    }
-
     /// Returns the number of connections that wait for their arbiter.
     pub(crate) fn waiting(&self) -> usize {
         self.waiting.load(Ordering::Relaxed)
@@ -69,13 +63,6 @@ impl HangUps {
         if let Some(Handle::Waiting(second)) = handle {
             drop(second);
             self.waiting.fetch_sub(1, Ordering::Relaxed);
-        }
-    }
-
-    /// Closes one connection, if it is still open.
-    pub(super) fn hang_up(&self, number: u64) {
-        if let Some(stream) = self.streams.lock().get(&number) {
-            stream.shut_down();
         }
     }
 
@@ -95,9 +82,11 @@ pub(crate) struct HangUp {
 }
 
 impl HangUp {
-    /// Returns the connection's number, which is never reused.
-    pub(crate) const fn number(&self) -> u64 {
-        self.number
+    /// Replaces the connection's duplicate descriptor with `stream`, the socket that its arbiter now serves.
+    pub(super) fn share(&self, stream: Arc<tokio::net::TcpStream>) {
+        let replace = |handle| std::mem::replace(handle, Handle::Served(stream));
+        let old = self.all.streams.lock().get_mut(&self.number).map(replace);
+        self.all.release(old);
     }
 }
 
@@ -150,7 +139,7 @@ mod tests {
         let hang_up = all.add(&served).expect("taken");
         assert_eq!(all.waiting(), 1);
         let served = Arc::new(tokio::net::TcpStream::from_std(served).expect("registered"));
-        all.share(hang_up.number(), Arc::clone(&served));
+        hang_up.share(Arc::clone(&served));
         assert_eq!(all.waiting(), 0);
         all.hang_up_all();
         assert_eq!(client.read(&mut [0]).expect("the end"), 0);

@@ -2,11 +2,12 @@
 
 pub(crate) mod accept_rate;
 pub mod address;
-pub(crate) mod arriving;
 pub(crate) mod frame;
 pub(crate) mod hang_up;
 pub(crate) mod in_flight;
 pub(crate) mod limits;
+pub mod memory;
+mod pool;
 pub(crate) mod presence;
 pub(crate) mod records;
 pub mod roster;

@@ -5,25 +5,30 @@
 //! single wake-up.
 
 mod encrypted;
+mod reserved;
 
 use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::VecDeque;
 use std::io::{self, IoSlice};
 use std::rc::Rc;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::{Buf, Bytes};
+use futures_util::future::OptionFuture;
 use millrace_node::wire::Frame;
 use tokio::io::Interest;
 use tokio::net::TcpStream;
 use tokio::sync::Notify;
 
-use super::arriving::{AGAIN, Arrival};
 use super::frame::{FrameError, FrameReader};
+use super::hang_up::HangUp;
+use super::memory::ClientMemory;
 use super::presence::Presence;
 use super::records::HANDSHAKE;
 use crate::clock::Clock;
 use encrypted::Encrypted;
+use reserved::Reserved;
 
 /// The limit on a connection's unsent response bytes. Above it, the broker reads no further requests from the client.
 const WRITE_BOUND: usize = 4 << 20;
@@ -36,6 +41,9 @@ const RESTRICTED_READ_PER_TURN: usize = 64 * 1024;
 
 /// The maximum number of chunks in one write.
 const CHUNKS_PER_WRITE: usize = 64;
+
+/// How often the pace of a client that holds memory is checked.
+const PACE_CHECK: Duration = Duration::from_millis(500);
 
 /// The result of a read.
 #[derive(Debug)]
@@ -61,10 +69,16 @@ pub(crate) struct Socket {
     tls: OnceCell<Box<RefCell<Encrypted>>>,
     /// Whether the client has yet to log in.
     restricted: Cell<bool>,
-    arrival: RefCell<Arrival>,
+    reserved: RefCell<Reserved>,
     clock: Clock,
-    /// Whether reading is paused because large requests have reached the broker's memory limit.
-    waits_for_room: Cell<bool>,
+    /// Whether a request has got the memory for which it waited, and the actor does not know that yet.
+    has_memory: Cell<bool>,
+    /// Whether the client holds memory, and must keep a pace.
+    is_measured: Cell<bool>,
+    /// Whether nothing is read until the next check of the pace.
+    is_paused: Cell<bool>,
+    /// Whether the client has left in the middle of a request that waits for memory.
+    has_left: Cell<bool>,
     read_this_turn: Cell<usize>,
     out: RefCell<VecDeque<Bytes>>,
     out_bytes: Cell<usize>,
@@ -80,18 +94,27 @@ pub(crate) struct Socket {
 }
 
 impl Socket {
-    /// Wraps `stream`. Frames above `max_frame` bytes are rejected, and `arrival` tracks the memory of large frames.
-    pub(crate) fn new(stream: TcpStream, max_frame: usize, arrival: Arrival, clock: Clock) -> Rc<Self> {
+    /// Wraps `stream`. Frames above `max_frame` bytes are rejected.
+    pub(crate) fn new(
+        stream: TcpStream,
+        max_frame: usize,
+        memory: Arc<ClientMemory>,
+        hang_up: &HangUp,
+        clock: Clock,
+    ) -> Rc<Self> {
         let stream = Arc::new(stream);
-        arrival.share_socket(Arc::clone(&stream));
+        hang_up.share(Arc::clone(&stream));
         Rc::new(Self {
             stream,
             reader: RefCell::new(FrameReader::new(max_frame)),
             tls: OnceCell::new(),
             restricted: Cell::new(false),
-            arrival: RefCell::new(arrival),
+            reserved: RefCell::new(Reserved::new(memory)),
             clock,
-            waits_for_room: Cell::new(false),
+            has_memory: Cell::new(false),
+            is_measured: Cell::new(false),
+            is_paused: Cell::new(false),
+            has_left: Cell::new(false),
             read_this_turn: Cell::new(0),
             out: RefCell::default(),
             out_bytes: Cell::new(0),
@@ -122,7 +145,10 @@ impl Socket {
 
     fn set_limits(&self, is_restricted: bool, max_frame: usize) {
         self.restricted.set(is_restricted);
-        self.reader.borrow_mut().limit(max_frame);
+        let reader = &mut self.reader.borrow_mut();
+        reader.limit(max_frame);
+        reader.set_frugal(is_restricted);
+        self.reserved.borrow_mut().shrink(reader);
     }
 
     pub(crate) fn is_restricted(&self) -> bool {
@@ -146,7 +172,13 @@ impl Socket {
 
     /// Whether the unsent responses exceed their limit. If so, no more requests are read until the client catches up.
     pub(crate) fn is_congested(&self) -> bool {
-        self.out_bytes.get() > if self.restricted.get() { 0 } else { WRITE_BOUND }
+        let is_strict = || self.restricted.get() || self.reserved.borrow().lacks_room_for_responses();
+        self.out_bytes.get() > WRITE_BOUND || (!self.is_drained() && is_strict())
+    }
+
+    /// Whether a request waits for memory.
+    pub(crate) fn waits_for_memory(&self) -> bool {
+        self.reserved.borrow().is_waiting()
     }
 
     /// Whether all bytes were written to the kernel.
@@ -170,13 +202,19 @@ impl Socket {
     }
 
     /// Reads the next frame.
-    pub(crate) fn receive(&self) -> Incoming {
-        let (mut reader, mut arrival) = (self.reader.borrow_mut(), self.arrival.borrow_mut());
+    pub(crate) fn receive(self: &Rc<Self>) -> Incoming {
+        let (mut reader, mut reserved) = (self.reader.borrow_mut(), self.reserved.borrow_mut());
         let mut tls = self.tls.get().map(|tls| tls.borrow_mut());
+        if self.has_left.get() {
+            return Incoming::Ended;
+        }
+        if self.is_paused.get() || (!self.restricted.get() && reserved.must_await_response()) {
+            return Incoming::Nothing;
+        }
         loop {
             match reader.next() {
                 Ok(Some(frame)) => {
-                    arrival.end();
+                    reserved.frame_read(&mut reader);
                     return Incoming::Frame(frame);
                 }
                 Ok(None) => {}
@@ -185,26 +223,16 @@ impl Socket {
             if let Some(end) = tls.as_ref().and_then(|tls| tls.end()) {
                 return end;
             }
-            // The frames of a client that has not logged in do not count against the memory of large requests.
-            let ((arrived, missing), budget) = if self.restricted.get() {
-                ((0, 0), RESTRICTED_READ_PER_TURN)
-            } else {
-                (reader.progress(), READ_PER_TURN)
-            };
-            let is_frugal = arrival.holds(reader.reserved()) || self.restricted.get();
-            reader.set_frugal(is_frugal);
-            let starved = self.starved.get();
-            if starved || self.read_this_turn.get() > budget {
-                arrival.note(arrived, missing, || self.clock.instant());
-                return if starved { Incoming::Nothing } else { Incoming::Enough };
-            }
-            if !arrival.may_read(arrived, missing, || self.clock.instant()) {
-                self.waits_for_room.set(true);
-                self.interest_changed.notify_one();
+            if self.starved.get() {
                 return Incoming::Nothing;
             }
-            let room = match reader.room() {
-                Ok(room) => room,
+            if self.read_this_turn.get() > if self.restricted.get() { RESTRICTED_READ_PER_TURN } else { READ_PER_TURN }
+            {
+                return Incoming::Enough;
+            }
+            let room = match self.make_room(&mut reader, &mut reserved) {
+                Ok(true) => reader.buffer(),
+                Ok(false) => return Incoming::Nothing,
                 Err(error) => return Incoming::Invalid(error),
             };
             match if tls.is_some() { self.read_encrypted(room) } else { self.stream.try_read_buf(room) } {
@@ -212,6 +240,7 @@ impl Socket {
                 Ok(count) => {
                     let overhead = tls.as_mut().map_or(0, |tls| tls.decrypt(&mut reader, count));
                     self.read_this_turn.set(self.read_this_turn.get() + count + overhead);
+                    reserved.received.add(count);
                     self.count(count);
                 }
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
@@ -228,6 +257,7 @@ impl Socket {
     pub(crate) fn enqueue(&self, frame: Frame) {
         self.out_bytes.set(self.out_bytes.get() + frame.len());
         self.out.borrow_mut().extend(frame.into_chunks());
+        self.reserved.borrow_mut().queued = None;
     }
 
     /// Writes queued responses until the kernel's buffer is full, and resets the read budget. Called after each turn.
@@ -247,7 +277,7 @@ impl Socket {
                 .count();
             match self.stream.try_write_vectored(slices.get(..count).unwrap_or(&[])) {
                 Ok(written) => {
-                    self.count(written);
+                    self.count_sent(written);
                     self.out_bytes.set(self.out_bytes.get().saturating_sub(written));
                     discard(&mut out, written);
                 }
@@ -279,31 +309,36 @@ impl Socket {
             return None;
         }
         let moved = self.moved.replace(0);
-        if moved == 0 {
-            self.reader.borrow_mut().release();
+        if moved == 0 && self.reader.borrow().progress().0 == 0 {
+            self.reserved.borrow_mut().shrink(&mut self.reader.borrow_mut());
         }
         Some(moved)
     }
 
     /// Calls `wake` whenever a read or write that had to wait can be retried. Returns only if the socket fails.
     pub(crate) async fn wait_ready(self: Rc<Self>, wake: impl Fn()) {
+        let mut check = None;
         loop {
-            if self.waits_for_room.replace(false) {
-                tokio::time::sleep(AGAIN).await;
+            if self.has_memory.replace(false) {
                 wake();
             }
             let interest = match (self.starved.get(), self.blocked.get()) {
-                (true, true) => Interest::READABLE | Interest::WRITABLE,
-                (true, false) => Interest::READABLE,
-                (false, true) => Interest::WRITABLE,
-                (false, false) => {
-                    self.interest_changed.notified().await;
+                (true, true) => Some(Interest::READABLE | Interest::WRITABLE),
+                (true, false) => Some(Interest::READABLE),
+                (false, true) => Some(Interest::WRITABLE),
+                (false, false) => None,
+            };
+            // The time of a check stays, however often the actor is woken before it.
+            check = self.is_measured.get().then(|| check.unwrap_or_else(|| tokio::time::Instant::now() + PACE_CHECK));
+            let ready = tokio::select! {
+                Some(ready) = OptionFuture::from(interest.map(|interest| self.stream.ready(interest))) => ready,
+                () = self.interest_changed.notified() => continue,
+                Some(()) = OptionFuture::from(check.map(tokio::time::sleep_until)) => {
+                    check = None;
+                    self.is_paused.set(false);
+                    wake();
                     continue;
                 }
-            };
-            let ready = tokio::select! {
-                ready = self.stream.ready(interest) => ready,
-                () = self.interest_changed.notified() => continue,
             };
             match ready {
                 Ok(ready) => {
@@ -321,6 +356,11 @@ impl Socket {
             }
             wake();
         }
+    }
+
+    fn count_sent(&self, bytes: usize) {
+        self.reserved.borrow_mut().sent.add(bytes);
+        self.count(bytes);
     }
 
     fn count(&self, bytes: usize) {

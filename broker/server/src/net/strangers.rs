@@ -8,11 +8,12 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use millrace_metadata::config::BrokerConfig;
+use millrace_metadata::config::{BrokerConfig, Share};
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
-/// The limit on the buffers of all strangers together. Above it, the stranger with the largest buffers is closed.
+/// The limit on the buffers of all strangers together, unless the budget is small. Above it,
+/// the stranger with the largest buffers is closed.
 const MAX_BYTES: usize = 64 << 20;
 
 /// The number of a stranger's steps that count as progress. A TLS handshake and a SCRAM login together have fewer.
@@ -52,6 +53,7 @@ pub struct Strangers {
     pub(crate) timeout: Duration,
     total: usize,
     per_address: usize,
+    max_bytes: usize,
     table: Mutex<Table>,
 }
 
@@ -103,7 +105,8 @@ impl Strangers {
         let count = |limit: Limit| usize::try_from(config.number(limit.name())).unwrap_or(1);
         let timeout = Duration::from_millis(config.number(Limit::Time.name()).unsigned_abs());
         let (total, per_address) = (count(Limit::Total), count(Limit::PerAddress));
-        Arc::new(Self { timeout, total, per_address, table: Mutex::default() })
+        let max_bytes = MAX_BYTES.min(config.memory(Share::Connections) / 2);
+        Arc::new(Self { timeout, total, per_address, max_bytes, table: Mutex::default() })
     }
 
     /// Adds a new connection from `address`, and dismisses another stranger if a limit is reached.
@@ -164,7 +167,7 @@ impl Stranger {
         let table = &mut *self.all.table.lock();
         let Some(entry) = table.entries.get_mut(&self.key) else { return };
         table.bytes = table.bytes - std::mem::replace(&mut entry.bytes, bytes) + bytes;
-        while table.bytes > MAX_BYTES
+        while table.bytes > self.all.max_bytes
             && let Some((&largest, _)) = table.entries.iter().rev().max_by_key(|(_, entry)| entry.bytes)
         {
             table.dismiss(largest, Limit::Memory);

@@ -6,10 +6,10 @@ use millrace_node::Settings;
 
 use crate::calls::Commands;
 use crate::descriptors::Shares;
-use crate::net::arriving::Arriving;
 use crate::net::hang_up::HangUps;
 use crate::net::in_flight::InFlight;
 use crate::net::limits::Limits;
+use crate::net::memory::ClientMemory;
 use crate::net::roster::Roster;
 use crate::net::strangers::Strangers;
 
@@ -24,8 +24,8 @@ pub struct ClientState {
     pub descriptors: Shares,
     /// Lets another thread close the client connections when their arbiters hang.
     pub(crate) hang_ups: Arc<HangUps>,
-    /// Limits the total memory that large client requests use.
-    pub arriving: Arc<Arriving>,
+    /// The memory for connections, requests and responses.
+    pub memory: Arc<ClientMemory>,
     /// Limits the bytes of each user's unanswered Produce requests.
     pub in_flight: Arc<InFlight>,
     /// The connections by client.
@@ -36,15 +36,14 @@ pub struct ClientState {
 
 impl ClientState {
     pub(super) fn new(settings: &Settings, strangers: Arc<Strangers>) -> Self {
-        let hang_ups = Arc::<HangUps>::default();
         Self {
             limits: Arc::default(),
             strangers,
             roster: Arc::default(),
             commands: Commands::new(),
             descriptors: Shares::of_process(),
-            arriving: Arc::new(Arriving::new(settings.queued_max_request_bytes, Arc::clone(&hang_ups))),
-            hang_ups,
+            memory: ClientMemory::new(settings),
+            hang_ups: Arc::default(),
             in_flight: InFlight::new(settings.principal_max_in_flight_bytes),
         }
     }

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
+use millrace_metadata::config::Share;
 use millrace_schemas::registry::Registry;
 use millrace_types::{LeaderEpoch, TopicId};
 use tokio::sync::Mutex;
@@ -39,12 +40,18 @@ pub(super) struct Round {
 pub(super) struct Worker<'a> {
     host: &'a Arc<dyn Host>,
     pub(super) state: &'a State,
+    /// The registry's share of the memory budget.
+    memory: usize,
 }
 
 impl<'a> Worker<'a> {
     /// Returns `None` if the registry is off.
     pub(super) fn of(caller: &'a Caller) -> Option<Self> {
-        caller.options.has_registry.then(|| Self { host: &caller.host, state: caller.state() })
+        caller.options.has_registry.then(|| Self {
+            host: &caller.host,
+            state: caller.state(),
+            memory: caller.node.settings.memory(Share::Schemas),
+        })
     }
 
     /// Runs `job` on the worker, unless the future is dropped before its turn.
@@ -54,6 +61,7 @@ impl<'a> Worker<'a> {
     ) -> Result<T, Refusal> {
         let core = Arc::clone(&self.state.core);
         let busy = |_| Refusal::of_status(StatusCode::TOO_MANY_REQUESTS, "The schema registry is busy; try again.");
-        self.host.work(Pool::Registry, move || job(&mut core.lock())).await.map_err(busy)
+        let memory = self.memory;
+        self.host.work(Pool::Registry, move || job(core.lock().within(memory))).await.map_err(busy)
     }
 }

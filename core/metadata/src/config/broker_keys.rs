@@ -308,7 +308,7 @@ pub const BROKER_KEYS: &[Key] = &[
     key(
         "log.cleaner.dedupe.buffer.size",
         long(1024, 134_217_728),
-        "Maximum memory for the keys of compaction, for all logs together. A key takes 30 bytes. A log with more new keys is compacted in several passes.",
+        "Maximum memory for the keys of compaction, for all logs together. A key takes 30 bytes. A log with more new keys is compacted in several passes. A small memory.budget.bytes lowers the default.",
     )
     .unit(Unit::Bytes),
     key("log.cleaner.enable", Kind::Boolean(true), "Whether this broker compacts its logs. Without compaction, the internal topics grow without limit."),
@@ -363,6 +363,14 @@ pub const BROKER_KEYS: &[Key] = &[
         int(1, 2_000),
         "The most partitions in the answer to one DescribeTopicPartitions request. The client requests the others with the returned cursor.",
     ),
+    key(
+        "memory.budget.bytes",
+        Kind::Long(Number { default: None, min: super::memory::MIN_BUDGET, max: i64::MAX }),
+        "The memory of the broker, without the page cache. Connections, requests, responses, caches, searches, schemas and \
+         keys have shares of it. By default three quarters of the cgroup's limit, or else of the machine's memory.",
+    )
+    .unit(Unit::Bytes)
+    .decided_at_start(),
     key(
         "monitoring.listener",
         Kind::Text(Some(""), Valid::Any),
@@ -430,8 +438,8 @@ pub const BROKER_KEYS: &[Key] = &[
     key(
         "queued.max.request.bytes",
         long(-1, 268_435_456),
-        "The most bytes of unanswered requests above 64 KiB, of all connections together; -1 for no limit. Above the limit, \
-         further large requests are read one after another, and a client that stops sending in the middle of one is disconnected.",
+        "Memory for the requests of all connections, from their first byte to their response; -1 for no limit. At the limit, \
+         requests wait, and clients that send too slowly are disconnected. A small memory.budget.bytes lowers the default.",
     )
     .unit(Unit::Bytes),
     key(

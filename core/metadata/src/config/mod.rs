@@ -16,6 +16,7 @@ mod key;
 mod layers;
 mod log_keys;
 mod markdown;
+mod memory;
 mod registry_keys;
 mod replica_keys;
 mod security_keys;
@@ -40,6 +41,7 @@ pub use key::{ConfigError, Key, Kind, Number, Only, Scope, Synonym, Unit, Update
 pub use layers::{Candidate, DynamicConfigs, Layers, Source};
 pub use log_keys::LOG_KEYS;
 pub use markdown::markdown;
+pub use memory::{DEFAULT_KEY_BYTES, Share};
 pub use registry_keys::REGISTRY_KEYS;
 pub use replica_keys::{RACK_AWARE_SELECTOR, REPLICA_KEYS};
 pub use security_keys::{SECURITY_KEYS, listener_key, mechanism_prefix};

@@ -28,7 +28,8 @@ pub const TIERING_KEYS: &[Key] = &[
     key(
         "remote.cache.bytes",
         long(4 << 20, 256 << 20),
-        "Memory for reads from the remote store, including downloads in progress and records that responses hold.",
+        "Memory for reads from the remote store, including downloads in progress and records that responses hold. A \
+         small memory.budget.bytes lowers the default.",
     )
     .unit(Unit::Bytes),
     key(

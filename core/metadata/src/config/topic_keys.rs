@@ -98,7 +98,7 @@ pub const TOPIC_KEYS: &[Key] = &[
     ),
     key(
         "conditional.append.max.bytes",
-        long(0, 268_435_456),
+        long(0, super::DEFAULT_KEY_BYTES.cast_signed()),
         "Memory for the keys of one replica of a topic with conditional.append.enable. A key counts 96 bytes and 1.25 \
          times its length, in a compacted topic with its value. 0 keeps no keys, so that only offsets can be expected.",
     )

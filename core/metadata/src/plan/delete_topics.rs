@@ -4,11 +4,10 @@ use std::collections::BTreeSet;
 
 use millrace_types::{ErrorCode, TopicId};
 
-use super::{Planned, duplicates};
+use super::{Planned, duplicates, kinds};
 use crate::command::{DeleteTopics, TopicRef};
 use crate::entry::Change;
 use crate::image::Image;
-use crate::name::holds_state;
 use crate::outcome::{CommandResult, DeletedTopic, ItemError, Outcome};
 
 pub(super) fn plan(image: &Image, request: DeleteTopics) -> Planned {
@@ -51,13 +50,7 @@ fn delete(image: &Image, topic: &TopicRef, deleted: &mut BTreeSet<TopicId>) -> O
             image.topic_by_public_id(*id).ok_or_else(|| ItemError::new(code, code.message()))?
         }
     };
-    if !found.is_mirror() {
-        super::internal_config::check_not_of_registry(image, &found.name)?;
-    }
-    if holds_state(&found.name) {
-        let text = format!("Topic '{}' is internal to the cluster and cannot be deleted.", found.name);
-        return Err(ItemError::new(ErrorCode::InvalidTopicException, text));
-    }
+    kinds::check(image, found, kinds::Request::Delete)?;
     if !deleted.insert(found.id) {
         let text = "The provided topic name maps to an ID that was already supplied.";
         return Err(ItemError::new(ErrorCode::InvalidRequest, text));

@@ -14,7 +14,7 @@ mod edit;
 mod group_config;
 mod internal_config;
 mod internal_topic;
-mod kinds;
+pub mod kinds;
 mod manual;
 mod membership;
 mod operations;

@@ -3,9 +3,9 @@
 use millrace_types::{BrokerId, ErrorCode};
 
 use super::edit::{Configs, changed};
-use super::{Planned, adoption, client_metrics, duplicates, group_config, kinds, tiering, topic_config};
+use super::{Planned, adoption, client_metrics, duplicates, group_config, kinds, topic_config};
 use crate::command::{ConfigOperation, ConfigOperationKind, ConfigResource, ResourceChange, SetConfigs};
-use crate::config::{broker_key, startup_key, topic_key, why_no_effect};
+use crate::config::{Layers, broker_key, list, startup_key, topic_key, why_no_effect};
 use crate::entry::Change;
 use crate::image::Image;
 use crate::outcome::{CommandResult, ItemError};
@@ -63,9 +63,6 @@ fn topic(image: &Image, name: &str, operation: &ConfigOperation) -> Result<Optio
         return Err(ItemError::new(ErrorCode::UnknownTopicOrPartition, text));
     };
     let wanted = changed(&topic.overrides, operation, topic_key)?;
-    if !tiering::is_only_change(&topic.overrides, &wanted) {
-        super::internal_config::check_not_of_registry(image, name)?;
-    }
     let overrides = topic_config::check(name, wanted, image)?;
     kinds::check(image, topic, kinds::Request::Configure(&overrides))?;
     Ok((overrides != topic.overrides).then(|| Change::SetTopicConfig { id: topic.id, overrides }))
@@ -89,7 +86,23 @@ fn broker(image: &Image, id: Option<BrokerId>, operation: &ConfigOperation) -> R
     for (key, value) in changed(current, operation, broker_key)? {
         overrides.insert(key.clone(), broker_value(&key, &value, image)?);
     }
+    check_inherited_policy(image, id, current, &overrides)?;
     Ok((overrides != *current).then_some(Change::SetBrokerConfig { broker: id, overrides }))
+}
+
+/// Refuses the `new` settings of a broker, or of all, if their cleanup policy does not suit a topic that inherits it.
+fn check_inherited_policy(image: &Image, id: Option<BrokerId>, old: &Configs, new: &Configs) -> Result<(), ItemError> {
+    const KEY: &str = "log.cleanup.policy";
+    if old.get(KEY) == new.get(KEY) {
+        return Ok(());
+    }
+    let layers = match id {
+        None => Layers { broker: None, default: new, ..image.layers() },
+        Some(_) => Layers { broker: Some(new), ..image.layers() },
+    };
+    let request =
+        kinds::Request::Inherit { compacts: list(&layers.broker_value(KEY).unwrap_or_default()).contains(&"compact") };
+    image.topics().try_for_each(|topic| kinds::check(image, topic, request))
 }
 
 /// Refuses the operation if it sets Kafka keys that this broker does not implement, naming them all in one error.
@@ -133,9 +146,6 @@ fn broker_value(key: &str, value: &str, image: &Image) -> Result<String, ItemErr
     }
     if key.starts_with("adopt.") && !image.membership().is_up_to_date() {
         return Err(ItemError::new(ErrorCode::InvalidRequest, adoption::NOT_FINALIZED));
-    }
-    if key == "log.cleanup.policy" {
-        tiering::check_default_policy(&value, image)?;
     }
     Ok(value)
 }

@@ -4,7 +4,7 @@ use millrace_types::ErrorCode;
 
 use super::Planned;
 use super::edit::{Configs, invalid};
-use crate::config::{AS_TOTAL, list};
+use crate::config::AS_TOTAL;
 use crate::entry::Change;
 use crate::image::Image;
 use crate::name::holds_state;
@@ -22,37 +22,16 @@ pub(super) fn check(name: &str, new: &Configs, image: &Image) -> Outcome<()> {
     }
     let tiered = image.topic(name).filter(|topic| topic.tiering.folder.is_some());
     if !is_enabled(new) {
-        if tiered.is_none() || is_set("remote.log.delete.on.disable") {
-            return Ok(());
-        }
-        return Err(invalid(
-            "It is invalid to disable remote storage without deleting remote data. If you want to keep the remote data \
-             and turn to read only, please set `remote.storage.enable=true,remote.log.copy.disable=true`. If you want \
-             to disable remote storage and delete all remote data, please set \
-             `remote.storage.enable=false,remote.log.delete.on.disable=true`.",
-        ));
+        return Ok(());
     }
     if tiered.is_none() {
         check_new_folder(name, image)?;
     }
-    match new.get("cleanup.policy") {
-        None if image.defaults().topic.compact => {
-            return Err(invalid("A tiered topic does not inherit compaction from the broker. Set its cleanup.policy."));
-        }
-        Some(policy) if compacts(policy) && tiered.is_some_and(|topic| !topic.settings.compact) => {
-            return Err(invalid(&format!(
-                "Invalid value {policy} for configuration cleanup.policy: a tiered topic cannot become compacted, \
-                 because some of its records may be only in the remote store"
-            )));
-        }
-        _ => {}
+    if !new.contains_key("cleanup.policy") && image.defaults().topic.compact {
+        return Err(invalid("A tiered topic does not inherit compaction from the broker. Set its cleanup.policy."));
     }
     let copies = !is_set("remote.log.copy.disable");
     ["retention.bytes", "retention.ms"].into_iter().try_for_each(|key| check_local_retention(key, copies, new, image))
-}
-
-fn compacts(policy: &str) -> bool {
-    list(policy).contains(&"compact")
 }
 
 fn check_new_folder(name: &str, image: &Image) -> Outcome<()> {
@@ -90,14 +69,6 @@ fn check_local_retention(key: &str, copies: bool, new: &Configs, image: &Image) 
         ),
     };
     Err(invalid(&format!("Invalid value {local} for configuration local.{key}: {reason}")))
-}
-
-/// Refuses a new `log.cleanup.policy` that would make a tiered topic compacted.
-pub(super) fn check_default_policy(policy: &str, image: &Image) -> Outcome<()> {
-    let heir = image.topics().find(|one| one.tiering.folder.is_some() && !one.overrides.contains_key("cleanup.policy"));
-    let Some(name) = heir.filter(|_| compacts(policy)).map(|topic| &topic.name) else { return Ok(()) };
-    let text = format!("The tiered topic '{name}' cannot become compacted. Set its own cleanup.policy first.");
-    Err(ItemError::new(ErrorCode::InvalidRequest, text))
 }
 
 /// Whether the overrides have keys of tiered storage, and differ in no others.

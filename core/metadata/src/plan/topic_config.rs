@@ -24,6 +24,11 @@ pub(super) fn check(name: &str, overrides: Overrides, image: &Image) -> Result<O
         let value = row.normalize(&value).map_err(|error: ConfigError| invalid(&error.to_string()))?;
         checked.insert(key, value);
     }
+    if checked.get("conditional.append.enable").is_some_and(|on| on == "true") {
+        // A restart with another default would make it a store, or switch a store off.
+        let inherited = image.layers().topic_value(&checked, "cleanup.policy");
+        checked.extend(inherited.map(|policy| ("cleanup.policy".to_owned(), policy)));
+    }
     check_compaction(name, &checked, image)?;
     check_lz4(&checked, image)?;
     check_conditional(name, &checked, image)?;

@@ -12,7 +12,7 @@ use kafka_protocol::messages::add_partitions_to_txn_response::{
 };
 use kafka_protocol::messages::{AddPartitionsToTxnRequest, AddPartitionsToTxnResponse, ApiKey};
 use millrace_coordinator::transaction::{AddPartitions, NamedPartition, TransactionRequest};
-use millrace_metadata::{Image, TRANSACTION_STATE};
+use millrace_metadata::{Image, kinds};
 use millrace_types::acl::Operation;
 use millrace_types::{ErrorCode, Producer, TransactionFlow};
 
@@ -90,12 +90,10 @@ fn refusal(
 
 /// Returns the partition, if a transaction may include it.
 fn find(image: &Image, name: &str, partition: i32) -> Result<NamedPartition, ErrorCode> {
-    match image.topic(name).filter(|topic| topic.assignment(partition).is_some()) {
-        None => Err(ErrorCode::UnknownTopicOrPartition),
-        Some(_) if name == TRANSACTION_STATE => Err(ErrorCode::InvalidTopicException),
-        Some(topic) if topic.is_mirror() => Err(ErrorCode::PolicyViolation),
-        Some(topic) => Ok((Arc::clone(&topic.name), partition)),
-    }
+    let topic = image.topic(name).filter(|topic| topic.assignment(partition).is_some());
+    let topic = topic.ok_or(ErrorCode::UnknownTopicOrPartition)?;
+    kinds::check(image, topic, kinds::Request::Transact).map_err(|refusal| refusal.code)?;
+    Ok((Arc::clone(&topic.name), partition))
 }
 
 /// Builds the request for one transaction. Either all of its partitions are added, or none.

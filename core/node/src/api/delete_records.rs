@@ -6,7 +6,7 @@ use bytes::Bytes;
 use kafka_protocol::messages::delete_records_request::DeleteRecordsPartition;
 use kafka_protocol::messages::delete_records_response::{DeleteRecordsPartitionResult, DeleteRecordsTopicResult};
 use kafka_protocol::messages::{ApiKey, DeleteRecordsRequest, DeleteRecordsResponse};
-use millrace_metadata::Image;
+use millrace_metadata::{Image, kinds};
 use millrace_replica::{PartitionAnswer, PartitionOp};
 use millrace_types::acl::Operation;
 use millrace_types::{ErrorCode, Instant, Offset, TopicPartition};
@@ -49,14 +49,18 @@ fn begin(
     deadline: Instant,
 ) -> Result<u64, ErrorCode> {
     let topic = cx.topic_for(Operation::Delete, image, topic)?;
+    let view = lookup::hosted(cx.directory, topic, wanted.partition_index);
+    let passes_corruption = view.as_ref().is_ok_and(|view| gives_up_corruption(&view.log.quarantined(), wanted.offset));
+    let allowed = kinds::check(image, topic, kinds::Request::DeleteRecords { passes_corruption }).map_err(|no| no.code);
     if topic.internal {
-        return Err(ErrorCode::InvalidTopicException);
+        allowed?;
     }
-    let view = lookup::hosted(cx.directory, topic, wanted.partition_index)?;
+    let view = view?;
     lookup::led(&view, -1)?;
-    let may_delete = topic.settings.delete || gives_up_corruption(&view.log.quarantined(), wanted.offset);
-    if !may_delete || adopted::is_read_only(topic, &view) {
-        return Err(ErrorCode::PolicyViolation);
+    // The leader may know of a promotion before the metadata do.
+    let is_promoted = topic.is_mirror() && !adopted::is_read_only(topic, &view);
+    if !is_promoted || !topic.settings.delete {
+        allowed?;
     }
     if wanted.offset < -1 {
         return Err(ErrorCode::OffsetOutOfRange);

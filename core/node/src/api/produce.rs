@@ -13,8 +13,8 @@ mod waiting;
 use bytes::Bytes;
 use kafka_protocol::messages::produce_request::PartitionProduceData;
 use kafka_protocol::messages::{ApiKey, ProduceRequest};
-use millrace_metadata::Topic;
 use millrace_metadata::config::{Compression, TimestampType as TopicTimestampType};
+use millrace_metadata::{Image, Topic, kinds};
 use millrace_protocol::{BatchLimits, CheckJob, Codec, Levels, TimestampType, conditional};
 use millrace_replica::{Acks, MAX_BATCH};
 use millrace_types::acl::Operation;
@@ -77,7 +77,7 @@ fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
             // The checks are in Kafka's order: permission, the topic exists, the acks are valid, it is not internal.
             let target = found.and_then(|topic| {
                 let is_of_registry = image.defaults().is_of_registry(&topic.name);
-                Ok(Target { acks: acks?, deadline, topic: writable(cx, topic, is_of_registry)?, is_of_registry })
+                Ok(Target { acks: acks?, deadline, topic: writable(cx, &image, topic)?, is_of_registry })
             });
             let number = data.index;
             match target.map_err(Verdict::refused).and_then(|target| accept(cx, target, data)) {
@@ -97,11 +97,12 @@ struct Target<'a> {
     is_of_registry: bool,
 }
 
-/// Returns an error for internal topics, to which clients may not write. Only a broker writes the topic of the schema
-/// registry, and each of its batches names the offset that it must get.
-fn writable<'a>(cx: &Context<'_>, topic: &'a Topic, is_of_registry: bool) -> Result<&'a Topic, ErrorCode> {
-    let is_closed = topic.internal || is_of_registry && !cx.connection.principal.is_broker();
-    if is_closed { Err(ErrorCode::InvalidTopicException) } else { Ok(topic) }
+/// Refuses the kinds of topics to which this client may not write. [`accept`] refuses a mirror, once the leader is known.
+fn writable<'a>(cx: &Context<'_>, image: &Image, topic: &'a Topic) -> Result<&'a Topic, ErrorCode> {
+    match kinds::check(image, topic, kinds::Request::Produce { is_broker: cx.connection.principal.is_broker() }) {
+        Err(refusal) if !topic.is_mirror() || refusal.code != ErrorCode::PolicyViolation => Err(refusal.code),
+        _ => Ok(topic),
+    }
 }
 
 /// Checks that a partition can accept a write. Returns the append's parameters and the job that validates

@@ -82,6 +82,11 @@ pub trait Waiting: Send {
         false
     }
 
+    /// The approximate bytes of its state that grow with the request, beside the request's frame.
+    fn memory(&self) -> usize {
+        0
+    }
+
     /// Shortens the wait, because a later request's response is ready and cannot be sent until this request finishes.
     fn hurry(&mut self, now: Instant) {
         let _ = now;

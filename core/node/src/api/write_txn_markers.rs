@@ -12,7 +12,7 @@ use kafka_protocol::messages::write_txn_markers_response::{
 };
 use kafka_protocol::messages::{ApiKey, WriteTxnMarkersRequest, WriteTxnMarkersResponse};
 use millrace_cluster::calls::{RoutedAnswer, RoutedCall};
-use millrace_metadata::{Image, TRANSACTION_STATE};
+use millrace_metadata::{Image, kinds};
 use millrace_types::acl::Operation;
 use millrace_types::{ErrorCode, Marker, Producer, TransactionFlow, TransactionOutcome};
 
@@ -86,12 +86,7 @@ fn routed(image: &Image, topic: &str, partition: i32, marker: Marker) -> Result<
     if !image.membership().is_finalized() {
         return Err(ErrorCode::UnsupportedVersion);
     }
-    if &*topic.name == TRANSACTION_STATE {
-        return Err(ErrorCode::InvalidTopicException);
-    }
-    if topic.is_mirror() {
-        return Err(ErrorCode::PolicyViolation);
-    }
+    kinds::check(image, topic, kinds::Request::Transact).map_err(|refusal| refusal.code)?;
     if marker.producer.id < 0 || marker.producer.epoch < 0 {
         return Err(ErrorCode::InvalidRequest);
     }

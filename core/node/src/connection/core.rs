@@ -405,6 +405,10 @@ impl Core for Connection {
             }
             ConnectionEvent::Worked(time) => return self.state.throttle.worked(now.instant, time),
             ConnectionEvent::Timer => self.expired(now, out),
+            ConnectionEvent::EndFetch => {
+                let at = self.requests.iter().position(Request::is_waiting_fetch);
+                at.map_or(Ok(()), |at| self.resume(now, self.front + at as u64, out, |fetch, cx| fetch.expire(cx)))
+            }
             ConnectionEvent::Closed => return self.shut(now, out),
         };
         match outcome.and_then(|()| self.proceed(now, out)) {

@@ -56,6 +56,8 @@ pub enum ConnectionEvent {
     Worked(Duration),
     /// The timer set by the latest `Timer` effect has fired.
     Timer,
+    /// The broker needs the memory of the waiting Fetch, which is therefore answered with the records that it has.
+    EndFetch,
     /// The socket is closed: abandon the waiting requests.
     Closed,
 }

@@ -4,8 +4,10 @@ use kafka_protocol::messages::ApiKey;
 
 use super::request::{Request, State};
 
-/// Counts of in-flight requests, used only for metrics. The limits on requests are enforced elsewhere: by
-/// [`super::Connection::wants_frames`], and by each replica for the requests that wait there.
+/// The memory for any request, until it is answered.
+const REQUEST_BYTES: usize = 512;
+
+/// Counts of in-flight requests, for metrics and the memory budget.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct ConnectionLoad {
     /// The number of requests.
@@ -18,6 +20,10 @@ pub struct ConnectionLoad {
     pub produce_bytes: usize,
     /// Fetch requests that wait for records or for pages from the disk.
     pub fetches: usize,
+    /// The memory of their state.
+    pub fetch_memory: usize,
+    /// The memory of the state of the other requests.
+    pub memory: usize,
 }
 
 impl ConnectionLoad {
@@ -26,13 +32,18 @@ impl ConnectionLoad {
         let mut load = Self::default();
         for request in requests {
             load.requests += 1;
+            load.memory += REQUEST_BYTES;
             load.bytes += request.size;
             match (request.api.key, &request.state) {
-                (ApiKey::Produce, State::Waiting(_)) => {
+                (ApiKey::Produce, State::Waiting(produce)) => {
+                    load.memory += produce.memory();
                     load.produces += 1;
                     load.produce_bytes += request.size;
                 }
-                (ApiKey::Fetch, State::Waiting(_)) => load.fetches += 1,
+                (ApiKey::Fetch, State::Waiting(fetch)) => {
+                    load.fetches += 1;
+                    load.fetch_memory += fetch.memory();
+                }
                 _ => {}
             }
         }
@@ -50,6 +61,8 @@ impl ConnectionLoad {
             produces: figure(self.produces, before.produces, after.produces),
             produce_bytes: figure(self.produce_bytes, before.produce_bytes, after.produce_bytes),
             fetches: figure(self.fetches, before.fetches, after.fetches),
+            fetch_memory: figure(self.fetch_memory, before.fetch_memory, after.fetch_memory),
+            memory: figure(self.memory, before.memory, after.memory),
         }
     }
 }

@@ -17,7 +17,9 @@ const EVICTION: Duration = Duration::from_secs(120);
 
 /// The maximum number of partitions of a session; a fetch of more partitions is served without a session.
 const MAX_PARTITIONS: usize = 100_000;
-/// The maximum number of partitions of all sessions: about 300 MB with the longest topic names.
+/// The memory of a partition in a session, with the longest topic name.
+const PARTITION_BYTES: usize = 300;
+/// The maximum number of partitions of all sessions.
 const MAX_TOTAL_PARTITIONS: usize = 1_000_000;
 
 /// A fetch session, shared between the cache and the connections. The lock is never held beyond the current step.
@@ -31,6 +33,7 @@ pub(crate) type SharedSession = Arc<Mutex<FetchSession>>;
 #[derive(Debug)]
 pub struct FetchSessions {
     slots: usize,
+    max_partitions: usize,
     cache: Mutex<Cache>,
 }
 
@@ -58,7 +61,17 @@ impl FetchSessions {
     /// session id. With a different seed, that id is unlikely to match another client's new session.
     #[must_use]
     pub fn new(slots: usize, seed: u64) -> Self {
-        Self { slots, cache: Mutex::new(Cache { entries: BTreeMap::new(), partitions: 0, seed }) }
+        Self {
+            slots,
+            max_partitions: MAX_TOTAL_PARTITIONS,
+            cache: Mutex::new(Cache { entries: BTreeMap::new(), partitions: 0, seed }),
+        }
+    }
+
+    /// Lowers the number of partitions of all sessions to those that fit into `bytes`.
+    #[must_use]
+    pub(crate) fn within(self, bytes: usize) -> Self {
+        Self { max_partitions: self.max_partitions.min(bytes / PARTITION_BYTES), ..self }
     }
 
     /// Returns the number of sessions, for the metric.
@@ -96,7 +109,7 @@ impl FetchSessions {
             let victim = cache.victim(now, partitions)?;
             cache.remove(victim);
         }
-        if cache.partitions + partitions > MAX_TOTAL_PARTITIONS {
+        if cache.partitions + partitions > self.max_partitions {
             return None;
         }
         let id = cache.draw_id();
@@ -122,7 +135,7 @@ impl FetchSessions {
         entry.used = now;
         let former = std::mem::replace(&mut entry.partitions, partitions);
         cache.partitions = cache.partitions - former + partitions;
-        let fits = partitions <= MAX_PARTITIONS && cache.partitions <= MAX_TOTAL_PARTITIONS;
+        let fits = partitions <= MAX_PARTITIONS && cache.partitions <= self.max_partitions;
         if !fits {
             cache.remove(id);
         }

@@ -88,6 +88,7 @@ impl OpenedLog {
             room,
             space: Arc::clone(node.directory.space()),
             store: Arc::clone(node.directory.store()),
+            key_memory: Arc::clone(&node.key_memory),
         })
     }
 }

@@ -9,7 +9,13 @@ use millrace_types::Offset;
 use super::index::{Index, Version};
 
 /// Checks `batch` for an append at the offset `end`. The index may grow to `max_bytes`, and is not kept if that is 0.
-pub(super) fn check(batch: &KeyedBatch, end: Offset, index: &Index, max_bytes: u64) -> Result<(), Refusal> {
+/// The broker has memory for an index of `room` bytes.
+pub(super) fn check(
+    batch: &KeyedBatch,
+    end: Offset,
+    index: &Index,
+    (max_bytes, room): (u64, u64),
+) -> Result<(), Refusal> {
     let mut earlier: BTreeMap<&[u8], Version> = BTreeMap::new();
     let mut bytes = index.bytes();
     for (record, at) in batch.records(end).zip(0..) {
@@ -34,6 +40,9 @@ pub(super) fn check(batch: &KeyedBatch, end: Offset, index: &Index, max_bytes: u
             bytes = bytes - before.bytes + after.bytes;
             if bytes > max_bytes.max(index.bytes()) {
                 return Err(Refusal::Full(max_bytes));
+            }
+            if bytes > room.max(index.bytes()) {
+                return Err(Refusal::NoMemory);
             }
             earlier.insert(key, after);
         }

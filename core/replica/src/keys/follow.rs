@@ -1,6 +1,7 @@
 //! Keeps the key index equal to the log (rules C5, C6).
 
 use std::ops::Range;
+use std::sync::Arc;
 use std::time::Duration;
 
 use millrace_mutation::mutation;
@@ -11,6 +12,7 @@ use millrace_types::{Instant, LeaderEpoch, Offset};
 use super::check::check;
 use super::index::Index;
 use super::load::{Load, Loaded};
+use super::memory::{Counted, KeyMemory};
 
 /// The time between two loads of a follower that has caught up.
 const FOLLOWER_PAUSE: Duration = Duration::from_millis(50);
@@ -51,6 +53,7 @@ enum Loading {
 pub(crate) struct Keys {
     config: ConditionalConfig,
     index: Index,
+    counted: Counted,
     start: Offset,
     next: Offset,
     removed: (Offset, u64),
@@ -61,10 +64,11 @@ pub(crate) struct Keys {
 }
 
 impl Keys {
-    pub(crate) fn new(config: ConditionalConfig) -> Self {
+    pub(crate) fn new(config: ConditionalConfig, memory: Arc<KeyMemory>) -> Self {
         Self {
             config,
             index: Index::new(config.keeps_values),
+            counted: Counted::new(memory),
             start: 0,
             next: 0,
             removed: (0, 0),
@@ -99,6 +103,7 @@ impl Keys {
         if std::mem::replace(&mut self.led, source.led) != source.led && source.led.is_some() {
             self.index.leases.restart(now);
         }
+        self.counted.set(self.index.bytes());
         freeing
     }
 
@@ -174,6 +179,7 @@ impl Keys {
                 self.has_deleted |= record.value.is_none();
             }
         }
+        self.counted.set(self.index.bytes());
     }
 
     /// The time of the next load.
@@ -189,7 +195,8 @@ impl Keys {
 
     /// Checks `batch` for an append at the offset `end`.
     pub(crate) fn check(&self, batch: &KeyedBatch, end: Offset) -> Result<(), Refusal> {
-        self.trouble.map_or_else(|| check(batch, end, &self.index, self.config.max_bytes), Err)
+        let max_bytes = self.config.max_bytes;
+        self.trouble.map_or_else(|| check(batch, end, &self.index, (max_bytes, self.counted.most(max_bytes))), Err)
     }
 
     pub(crate) fn read(&self, query: &Query, now: Instant) -> Result<Page, Refusal> {

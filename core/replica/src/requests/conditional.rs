@@ -1,12 +1,13 @@
 //! The requests to a topic with conditional appends, and the tombstones that end its leases (rules C1 to C4, C7, C9, C10).
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use millrace_mutation::mutation;
 use millrace_protocol::conditional::{ABSENT, Condition, EXPIRED, KeyedBatch, Query, Refusal};
 use millrace_protocol::{BatchBuilder, BatchLimits, Codec, RecordFields, ValidBatches};
 use millrace_storage::{AppendError, Appended, ConditionalConfig, Log};
-use millrace_types::{ErrorCode, Instant, LeaderEpoch, Now, Offset};
+use millrace_types::{ErrorCode, Instant, LeaderEpoch, Now, Offset, SKIPPED_EPOCHS};
 
 use super::contenders::{Contender, Contenders};
 use super::held::Held;
@@ -85,7 +86,13 @@ impl Requests {
         let config = log.config().conditional.unwrap_or(ConditionalConfig { max_bytes: 0, keeps_values: false });
         let Conditional { keys, .. } = &mut **self.conditional.get_or_insert_with(|| {
             let (held, contenders, removals) = Default::default();
-            Box::new(Conditional { keys: Keys::new(config), held, contenders, removals, expire_from: Instant::ZERO })
+            Box::new(Conditional {
+                keys: Keys::new(config, Arc::clone(&state.key_memory)),
+                held,
+                contenders,
+                removals,
+                expire_from: Instant::ZERO,
+            })
         });
         let may_load = state.lifecycle.phase() == Phase::Running && !state.log.is_truncating();
         let source = Source {
@@ -260,7 +267,6 @@ impl Requests {
 /// A forced recovery and a restore skip many epochs. Every later leader sees that, until a record follows the skip.
 #[mutation(RepeatLostOffsets => None)]
 fn lost_offsets(state: &State) -> Option<Offset> {
-    const MANY_EPOCHS: i64 = 1_024;
     let (log, epoch) = (state.log.stored(), state.raft.epoch());
     let is_store = log.config().conditional.is_some_and(|config| config.keeps_values && config.max_bytes > 0);
     if !is_store || !state.is_ready_to_lead() || !state.takes_writes() {
@@ -268,9 +274,9 @@ fn lost_offsets(state: &State) -> Option<Offset> {
     }
     let last = state.view.log.epoch_at(log.log_end() - 1).or_else(|| state.view.has_cut().then_some(epoch));
     let skipped = i64::from(epoch) - i64::from(last.unwrap_or(0));
-    let is_lost = skipped >= MANY_EPOCHS || (skipped > 0 && state.raft.status().unanimous);
+    let is_lost = skipped >= SKIPPED_EPOCHS || (skipped > 0 && state.raft.status().unanimous);
     // Two restores of one copy skip different numbers of epochs, and so get different offsets.
-    is_lost.then(|| (skipped.max(MANY_EPOCHS) << 20).min(i32::MAX.into()))
+    is_lost.then(|| (skipped.max(SKIPPED_EPOCHS) << 20).min(i32::MAX.into()))
 }
 
 /// Turns acks=1 into acks=all. Another writer could win the same condition under the next leader.

@@ -168,6 +168,7 @@ impl Storage {
             room: Arc::clone(&self.room),
             space: Arc::clone(&self.space),
             store: Arc::clone(&self.store),
+            key_memory: Arc::new(crate::KeyMemory::new(u64::MAX)),
         })
     }
 

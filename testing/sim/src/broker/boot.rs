@@ -163,6 +163,7 @@ pub fn start(mut start: Start<'_>) -> Result<Process, String> {
         create: data_dir.is_fresh(),
         ..JournalOptions::default()
     };
+    data_dir.examine_journal().map_err(|error| error.to_string())?;
     // The number of the process grows as a wall clock does.
     let wal = data_dir.open_wal(options.clone(), dice.number(), start.number.cast_signed());
     let mut wal = wal.map_err(|error| error.to_string())?;

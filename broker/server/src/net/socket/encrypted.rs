@@ -70,6 +70,11 @@ impl Socket {
         self.tls.get_or_init(|| Box::new(RefCell::new(tls)));
     }
 
+    /// The encrypted bytes that the kernel has not taken yet.
+    pub(super) fn unsent_records(&self) -> usize {
+        self.tls.get().map_or(0, |tls| tls.borrow().unsent.len())
+    }
+
     pub(super) fn read_encrypted(&self, room: &mut BytesMut) -> io::Result<usize> {
         self.stream.try_read_buf(&mut room.limit(READ_SIZE))
     }
@@ -144,7 +149,7 @@ impl Socket {
                 Err(error) => self.write_failed(&error),
             }
         }
-        self.count(written);
+        self.count_sent(written);
         written
     }
 }

@@ -41,7 +41,7 @@ fn source(name: &str, partitions: i32, configs: &str) -> MirrorTopic {
 }
 
 /// A cluster with its own topic `t`, a link, and the mirror `m`.
-fn linked(config: &[(&str, &str)]) -> Cluster {
+pub(super) fn linked(config: &[(&str, &str)]) -> Cluster {
     let mut cluster = at_level(FEATURE_LEVEL, config);
     cluster.adopt(Adopt::Link(link("source"))).unwrap();
     cluster.mirror(source("m", 2, "retention.ms=5")).unwrap();

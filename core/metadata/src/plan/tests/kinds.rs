@@ -1,39 +1,131 @@
-//! Tests of the changes that a kind of topic refuses.
+//! Walks the table of `docs/operating/topic_kinds.md`: every kind of topic against every request.
 
+use super::adoption::linked;
 use super::create_partitions::{grow, to};
-use super::tiering::{at_level, set};
+use super::tiering::{at_level, reloaded, set};
 use super::*;
+use crate::kinds::{Request, check};
 use crate::membership::FEATURE_LEVEL;
+use crate::{CONSUMER_OFFSETS, DeleteTopics, SCHEMAS, TRANSACTION_STATE, TopicRef};
+
+const PAGE: &str = include_str!("../../../../../docs/operating/topic_kinds.md");
 
 const KEYS: &str = "conditional.append.enable=true";
 const STORE: &str = "conditional.append.enable=true cleanup.policy=compact";
-const OFFSETS: &str = "conditional.append.enable=true conditional.append.max.bytes=0";
 const TIER: &str = "remote.storage.enable=true";
+const CONFIG: [(&str, &str); 2] = [("remote.store.url", "s3://bucket"), ("schema.registry.enable", "true")];
 
-fn with(pairs: &str) -> Cluster {
-    let mut cluster = at_level(FEATURE_LEVEL, &[("remote.store.url", "s3://bucket")]);
-    set(&mut cluster, "t", pairs).unwrap();
-    cluster
+/// A cluster with a topic of the kind that heads a column, and the name of that topic.
+fn with(kind: &str) -> (Cluster, &'static str) {
+    let mut cluster = linked(&CONFIG);
+    let (name, pairs) = match kind {
+        "plain" => ("t", String::new()),
+        "compacted" => ("t", "cleanup.policy=compact".to_owned()),
+        "tiered" => ("t", TIER.to_owned()),
+        "conditional" => ("t", KEYS.to_owned()),
+        "store" => ("t", STORE.to_owned()),
+        "tiered store" => ("t", format!("{STORE} {TIER}")),
+        "mirror" => return (cluster, "m"),
+        "groups" => (CONSUMER_OFFSETS, String::new()),
+        "transactions" => (TRANSACTION_STATE, String::new()),
+        "schemas" => (SCHEMAS, String::new()),
+        _ => panic!("no such kind: {kind}"),
+    };
+    if name == "t" {
+        set(&mut cluster, name, &pairs).unwrap();
+    } else {
+        cluster.run(Command::EnsureInternalTopic { name: name.to_owned() });
+    }
+    (cluster, name)
+}
+
+/// Makes the request that heads a row. Returns the reason of a refusal.
+fn ask(cluster: &mut Cluster, name: &str, row: &str) -> Result<(), String> {
+    let ask = |request| check(&cluster.image, cluster.image.topic(name).unwrap(), request);
+    let outcome = match row {
+        "produce" => ask(Request::Produce { is_broker: false }),
+        "add to a transaction" => ask(Request::Transact),
+        "delete records" => ask(Request::DeleteRecords { passes_corruption: false }),
+        "give up corrupt records" => ask(Request::DeleteRecords { passes_corruption: true }),
+        "add partitions" => return grow(cluster, vec![to(name, 99)]).remove(0).map(drop).map_err(|(_, text)| text),
+        "delete the topic" => {
+            let result = cluster.run(Command::DeleteTopics(DeleteTopics { topics: vec![TopicRef::Name(name.into())] }));
+            let CommandResult::DeletedTopics(mut results) = result else { panic!("{result:?}") };
+            results.remove(0).1.map(drop)
+        }
+        "restart with another `log.cleanup.policy`" => {
+            let config =
+                crate::config::BrokerConfig::new(CONFIG.into_iter().chain([("log.cleanup.policy", "compact")]));
+            cluster.image =
+                reloaded(&cluster.image, crate::Local { config: config.unwrap(), ..cluster.image.local().clone() });
+            Ok(())
+        }
+        _ => {
+            let pair = row.trim_matches('`');
+            assert!(pair.contains('='), "no such request: {row}");
+            return set(cluster, if pair.starts_with("log.") { "" } else { name }, pair);
+        }
+    };
+    outcome.map_err(|refusal| refusal.message)
 }
 
 #[test]
-fn a_topic_with_conditions_on_keys_gets_no_more_partitions() {
-    for (kind, is_allowed) in [(KEYS, false), (STORE, false), (OFFSETS, true), (TIER, true)] {
-        assert_eq!(grow(&mut with(kind), vec![to("t", 2)])[0].is_ok(), is_allowed, "{kind}");
+fn every_cell_works_or_is_refused_with_its_reason() {
+    let cells = |line: &'static str| line.trim_matches('|').split('|').map(str::trim).collect::<Vec<_>>();
+    let table: Vec<_> = PAGE
+        .lines()
+        .skip_while(|line| !line.starts_with("| request"))
+        .take_while(|line| !line.is_empty())
+        .map(cells)
+        .collect();
+    let reason = |number: &str| {
+        let row = PAGE.lines().map(cells).find(|row| row[0] == number).unwrap();
+        row[1].trim_matches('"')
+    };
+    assert!(table.len() > 15 && table[0].len() > 10, "the table is read");
+    let mut wrong = Vec::new();
+    for (row, (kind, column)) in
+        table[2..].iter().flat_map(|row| table[0].iter().zip(0..).skip(1).map(move |kind| (row, kind)))
+    {
+        let (mut cluster, name) = with(kind);
+        let guarantees = |cluster: &Cluster| {
+            let settings = &cluster.image.topic(name)?.settings;
+            let is_remote = settings.tier.as_ref().is_some_and(|tier| !tier.keeps_all_local);
+            let has_keys = settings.conditional_bytes > Some(0) && !is_remote;
+            Some([has_keys, has_keys && settings.compact, is_remote && !settings.compact])
+        };
+        let (before, outcome) = (guarantees(&cluster).unwrap(), ask(&mut cluster, name, row[0]));
+        let is_kept = guarantees(&cluster).is_none_or(|after| before.iter().zip(after).all(|(had, has)| has || !had));
+        let is_right = match (row[column], &outcome) {
+            ("yes", Ok(())) => is_kept,
+            ("ends", Ok(())) => !is_kept,
+            ("yes" | "ends", Err(_)) | (_, Ok(())) => false,
+            (number, Err(text)) => text.contains(reason(number)) && is_kept,
+        };
+        wrong.extend((!is_right).then(|| format!("{kind}, {}: {outcome:?}, is_kept={is_kept}", row[0])));
+    }
+    assert!(wrong.is_empty(), "{wrong:#?}");
+}
+
+#[test]
+fn conditions_on_keys_are_given_up_with_a_change() {
+    for (kind, change) in [("store", "cleanup.policy=delete"), ("conditional", TIER)] {
+        let (mut cluster, name) = with(kind);
+        assert_eq!(set(&mut cluster, name, &format!("{change} conditional.append.max.bytes=0")), Ok(()));
+        assert!(grow(&mut cluster, vec![to(name, 2)])[0].is_ok());
     }
 }
 
 #[test]
-fn a_change_of_settings_ends_conditions_on_keys_only_if_it_says_so() {
-    for (kind, change, is_allowed) in [
-        (STORE, "cleanup.policy=delete", false),
-        (STORE, "cleanup.policy=compact,delete", true),
-        (STORE, TIER, true),
-        (KEYS, TIER, false),
-        (KEYS, "cleanup.policy=compact", true),
-        (OFFSETS, TIER, true),
-    ] {
-        assert_eq!(set(&mut with(kind), "t", change).is_ok(), is_allowed, "{kind}: {change}");
-        assert_eq!(set(&mut with(kind), "t", &format!("{change} conditional.append.max.bytes=0")), Ok(()));
-    }
+fn a_store_keeps_the_compaction_that_it_has_inherited() {
+    let mut cluster = at_level(FEATURE_LEVEL, &[("log.cleanup.policy", "compact")]);
+    set(&mut cluster, "t", KEYS).unwrap();
+    let restarted = reloaded(&cluster.image, at_level(FEATURE_LEVEL, &[]).image.local().clone());
+    assert!(restarted.topic("t").unwrap().settings.compact);
+
+    // An earlier release has left the policy to the brokers.
+    let (id, overrides) =
+        (restarted.topic("t").unwrap().id, [("conditional.append.enable".into(), "true".into())].into());
+    apply(&mut cluster.image, &crate::Entry::new(vec![crate::Change::SetTopicConfig { id, overrides }])).unwrap();
+    assert!(set(&mut cluster, "", "log.cleanup.policy=delete").unwrap_err().contains("is a store"));
 }

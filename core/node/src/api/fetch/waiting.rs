@@ -306,6 +306,10 @@ impl Waiting for Fetching {
 
     /// Called when the wait for records, or for an election, times out. No page-cache read can be in progress here,
     /// because `finish` clears the deadline before it starts such a read.
+    fn memory(&self) -> usize {
+        self.outcomes.capacity() * size_of::<(Outcome, Target, TopicPartition, usize)>()
+    }
+
     fn expire(&mut self, cx: &mut Context<'_>) -> Result<Resume, WireError> {
         if self.election.is_some() && cx.now.instant < self.deadline {
             return self.elected(cx);

@@ -23,6 +23,9 @@ use crate::wire::{self, WireError};
 /// cannot learn of the failure in any other way. Kafka does the same.
 const CLOSING: &str = "a produce request with acks 0 failed";
 
+/// The memory for one partition of a request, until it is answered.
+const PARTITION_BYTES: usize = 600;
+
 /// A call to a replica, and the response entry that its answer fills in.
 struct Slot {
     token: u64,
@@ -57,6 +60,8 @@ pub(super) struct Producing {
     left: usize,
     /// The number of invalid records that the response names.
     named: usize,
+    /// The bytes of the partitions' state, here and in their replicas, and of batches that were compressed anew.
+    memory: usize,
 }
 
 impl Producing {
@@ -73,6 +78,7 @@ impl Producing {
             verifier,
             left: 0,
             named: 0,
+            memory: 0,
         }
     }
 
@@ -141,6 +147,7 @@ impl Producing {
     }
 
     fn push(&mut self, response: PartitionProduceResponse) -> Place {
+        self.memory += PARTITION_BYTES;
         let topic = self.response.responses.len().saturating_sub(1);
         let Some(responses) = self.response.responses.last_mut() else { return (topic, 0) };
         responses.partition_responses.push(response);
@@ -242,12 +249,17 @@ impl Waiting for Producing {
         self.check_next(cx);
         match checked {
             Ok(batches) => {
+                self.memory += batches.memory();
                 let admission = self.verifier.admit(cx, Batch { append, place, batches });
                 self.proceed(cx, admission);
             }
             Err(error) => self.conclude(cx.version, append.partition, place, Verdict::bad_batch(&error)),
         }
         self.finish_if_complete(cx)
+    }
+
+    fn memory(&self) -> usize {
+        self.memory
     }
 
     /// A lock that went to a closed connection would be held for nobody until its lease ends.

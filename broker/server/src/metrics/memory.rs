@@ -1,0 +1,28 @@
+//! The metrics of the memory budget.
+
+use metrics::{counter, gauge};
+
+use super::{REQUESTS_ARRIVING_BYTES, REQUESTS_BYTES_BOUND, figure};
+use crate::net::memory::ClientMemory;
+
+super::rows! {
+    CLOSED = "millrace_memory_closed_connections_total", Counter, Count, "",
+        "Connections closed for lack of memory: their responses did not fit, or they were too slow while others waited.";
+    WAITING = "millrace_memory_waiting_connections", Gauge, Count, "",
+        "Connections whose next request waits for memory.";
+    RESPONSES = "millrace_responses_bytes", Gauge, Bytes, "",
+        "Memory reserved for responses that clients have not taken, and for waiting fetches. Mapped records do not count.";
+    RESPONSES_BOUND = "millrace_responses_bytes_bound", Gauge, Bytes, "",
+        "The share of memory.budget.bytes for responses.";
+}
+
+/// Copies the current figures into the metrics.
+pub fn sample(memory: &ClientMemory) {
+    let (requests, responses) = (memory.requests(), memory.responses());
+    gauge!(REQUESTS_ARRIVING_BYTES).set(figure(requests.0));
+    gauge!(REQUESTS_BYTES_BOUND).set(figure(requests.1));
+    gauge!(RESPONSES).set(figure(responses.0));
+    gauge!(RESPONSES_BOUND).set(figure(responses.1));
+    gauge!(WAITING).set(figure(memory.waiting()));
+    counter!(CLOSED).absolute(memory.closed());
+}

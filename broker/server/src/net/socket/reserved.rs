@@ -1,0 +1,305 @@
+//! The memory that a [`Socket`] reserves for its requests and responses (`docs/internals/memory.md`).
+
+use std::cell::Cell;
+use std::collections::VecDeque;
+use std::rc::Rc;
+use std::sync::Arc;
+
+use actix_rt::task::JoinHandle;
+use bytes::Bytes;
+use millrace_node::connection::ConnectionLoad;
+
+use super::Socket;
+use crate::net::frame::{FrameError, FrameReader};
+use crate::net::memory::{ClientMemory, Progress};
+use crate::net::pool::Reservation;
+
+/// The most uncounted buffers of a connection that hold unanswered requests.
+const FREE_BUFFERS: usize = 2;
+
+/// The state of requests, and responses, belong to the connection's own memory up to this size.
+const FREE_BYTES: usize = 8 << 10;
+
+/// The reservations of one socket.
+#[derive(Debug)]
+pub(super) struct Reserved {
+    all: Arc<ClientMemory>,
+    /// That of the reader's buffer. The smallest buffers have none.
+    current: Option<Reservation>,
+    /// Whether that buffer is for one frame only. Its memory is not spare, so others may be waiting for it.
+    is_exact: bool,
+    /// The numbers of frames: all that were read, those before the current buffer, and the answered ones.
+    frames: u64,
+    earlier: u64,
+    answered: u64,
+    /// The earlier buffers with unanswered frames, each with the number of frames up to its last one.
+    retired: VecDeque<(u64, Option<Reservation>)>,
+    wait: Option<Wait>,
+    /// Whether reading goes on when a request is answered.
+    awaits_response: bool,
+    /// For the state of the unanswered requests, that of a waiting fetch, and the queued responses.
+    state: Option<Reservation>,
+    fetch: Option<Reservation>,
+    responses: Option<Reservation>,
+    /// The memory of the queued responses, unless more were queued since it was counted.
+    pub(super) queued: Option<usize>,
+    pub(super) received: Progress,
+    pub(super) sent: Progress,
+}
+
+/// The next steps that a connection's memory asks for.
+#[derive(Debug, Default)]
+pub(crate) struct Settled {
+    /// Reading can go on, although no byte has arrived.
+    pub(crate) may_read: bool,
+    /// The waiting fetch must be answered.
+    pub(crate) ends_fetch: bool,
+}
+
+/// A request that waits for memory.
+struct Wait {
+    granted: Rc<Cell<Option<Reservation>>>,
+    task: JoinHandle<()>,
+}
+
+impl std::fmt::Debug for Wait {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("Wait")
+    }
+}
+
+impl Drop for Wait {
+    fn drop(&mut self) {
+        self.task.abort();
+    }
+}
+
+impl Reserved {
+    pub(super) fn new(all: Arc<ClientMemory>) -> Self {
+        Self {
+            all,
+            current: None,
+            is_exact: false,
+            frames: 0,
+            earlier: 0,
+            answered: 0,
+            retired: VecDeque::new(),
+            wait: None,
+            awaits_response: false,
+            state: None,
+            fetch: None,
+            responses: None,
+            queued: None,
+            received: Progress::default(),
+            sent: Progress::default(),
+        }
+    }
+
+    /// Moves the unhandled bytes into a new buffer of `capacity` bytes, for which `reservation` was made.
+    fn replace(&mut self, reader: &mut FrameReader, capacity: usize, reservation: Option<Reservation>) {
+        reader.reallocate(capacity);
+        let old = std::mem::replace(&mut self.current, reservation);
+        if self.frames > self.earlier.max(self.answered) {
+            self.retired.push_back((self.frames, old));
+        }
+        (self.earlier, self.is_exact) = (self.frames, false);
+    }
+
+    fn replace_exactly(&mut self, reader: &mut FrameReader, reservation: Reservation) {
+        self.replace(reader, reservation.bytes(), Some(reservation));
+        self.is_exact = true;
+    }
+
+    /// Takes the memory for which a request has waited, if it is granted.
+    fn end_wait(&mut self, reader: &mut FrameReader) {
+        if let Some(reservation) = self.wait.as_ref().and_then(|wait| wait.granted.take()) {
+            self.wait = None;
+            self.replace_exactly(reader, reservation);
+        }
+    }
+
+    /// Gives up the reader's buffer, if its unhandled bytes fit into an uncounted one.
+    pub(super) fn shrink(&mut self, reader: &mut FrameReader) {
+        let (unhandled, _) = reader.progress();
+        if unhandled <= reader.smallest() {
+            self.replace(reader, unhandled, None);
+        }
+    }
+
+    /// Notes that `reader` has returned a frame.
+    pub(super) fn frame_read(&mut self, reader: &mut FrameReader) {
+        self.frames += 1;
+        self.received.rest();
+        if self.is_exact {
+            self.shrink(reader);
+        }
+    }
+
+    /// Whether responses must be taken before further requests are read.
+    pub(super) fn lacks_room_for_responses(&self) -> bool {
+        self.all.responses.is_crowded()
+    }
+
+    /// Whether the next request must wait for a response, because the state of requests has overdrawn the main pool.
+    pub(super) fn must_await_response(&mut self) -> bool {
+        let must = self.frames > self.answered && self.all.main.is_overdrawn();
+        self.awaits_response |= must;
+        must
+    }
+
+    /// The reservations of all buffers, the newest first.
+    fn buffers(&self) -> impl Iterator<Item = &Reservation> {
+        self.current.iter().chain(self.retired.iter().rev().filter_map(|(_, reservation)| reservation.as_ref()))
+    }
+
+    /// Frees the buffers of answered requests, and counts the state of the others. That is known only after they are
+    /// decoded, so it holds up later requests in the same pool. Returns whether a request was answered.
+    fn follow(&mut self, load: &ConnectionLoad) -> bool {
+        let before = std::mem::replace(&mut self.answered, self.frames.saturating_sub(load.requests as u64));
+        self.retired.drain(..self.retired.partition_point(|(frames, _)| *frames <= self.answered));
+        let bytes = load.memory / FREE_BYTES * FREE_BYTES;
+        if bytes != self.state.as_ref().map_or(0, Reservation::bytes) {
+            let pool = self.buffers().next().map_or(&self.all.main, Reservation::pool);
+            self.state = (bytes > 0).then(|| pool.charge(bytes));
+        }
+        self.answered > before
+    }
+
+    /// Counts the waiting fetch. Returns whether it must end, because it does not fit or others wait for its buffer.
+    fn ends_fetch(&mut self, load: &ConnectionLoad) -> bool {
+        let needed = Some(load.fetch_memory).filter(|bytes| *bytes > FREE_BYTES);
+        if needed != self.fetch.as_ref().map(Reservation::bytes) {
+            self.fetch = None;
+            self.fetch = needed.and_then(|bytes| self.all.responses.try_spare(bytes));
+        }
+        let is_awaited =
+            |(_, held): &(u64, Option<Reservation>)| held.as_ref().is_some_and(|held| held.pool().waiting() > 0);
+        (needed.is_some() && self.fetch.is_none()) || (load.fetches > 0 && self.retired.iter().any(is_awaited))
+    }
+
+    pub(super) const fn is_waiting(&self) -> bool {
+        self.wait.is_some()
+    }
+}
+
+impl Socket {
+    /// Gives `reader` room for the next read, or returns `false` and wakes the actor later.
+    pub(super) fn make_room(self: &Rc<Self>, reader: &mut FrameReader, own: &mut Reserved) -> Result<bool, FrameError> {
+        own.end_wait(reader);
+        if own.is_waiting() {
+            return Ok(false);
+        }
+        let Some(wanted) = reader.wanted()?.filter(|_| !own.is_exact) else { return Ok(true) };
+        let has_free = own.retired.iter().filter(|(_, reservation)| reservation.is_none()).count() < FREE_BUFFERS;
+        let (smallest, least) = (reader.smallest(), reader.least()?);
+        // The buffers of a client that has not logged in have a limit of their own.
+        if self.restricted.get() || (wanted <= smallest && has_free) {
+            own.replace(reader, wanted, None);
+        } else if let Some(spare) = own.all.main.try_spare(wanted) {
+            own.replace(reader, wanted, Some(spare));
+        } else if reader.has_room() {
+            // An announced length alone must not reserve memory.
+        } else if least <= smallest {
+            own.awaits_response = !has_free;
+            if has_free {
+                own.replace(reader, smallest, None);
+            }
+            return Ok(has_free);
+        } else if let Some(reservation) = own.all.main.try_reserve(least) {
+            own.replace_exactly(reader, reservation);
+        } else {
+            own.shrink(reader);
+            own.wait = Some(self.wait_for(Arc::clone(&own.all), least, reader.progress().1));
+            return Ok(false);
+        }
+        Ok(true)
+    }
+
+    fn wait_for(self: &Rc<Self>, all: Arc<ClientMemory>, bytes: usize, missing: usize) -> Wait {
+        let granted = Rc::new(Cell::new(None));
+        let (slot, stream, socket) = (Rc::clone(&granted), Arc::clone(&self.stream), Rc::downgrade(self));
+        let task = actix_rt::spawn(async move {
+            let reservation = all.reserve(bytes, missing, &stream).await;
+            if let Some(socket) = socket.upgrade() {
+                socket.has_left.set(reservation.is_none());
+                slot.set(reservation);
+                socket.has_memory.set(true);
+                socket.interest_changed.notify_one();
+            }
+        });
+        Wait { granted, task }
+    }
+
+    /// Frees and reserves memory after a turn, which has left the requests of `load` unanswered.
+    ///
+    /// The socket fails if its responses do not fit, or if its client is too slow with memory that others need.
+    pub(crate) fn settle(&self, load: &ConnectionLoad) -> Settled {
+        if self.restricted.get() {
+            return Settled::default();
+        }
+        let is_clients_turn = self.starved.get() || self.is_congested();
+        let (reader, own) = (&mut *self.reader.borrow_mut(), &mut *self.reserved.borrow_mut());
+        own.end_wait(reader);
+        let may_read = own.follow(load) && std::mem::take(&mut own.awaits_response);
+        // The client would repeat its fetch at once, so it is not read until the next check.
+        let ends_fetch = own.ends_fetch(load) && !self.is_paused.replace(true);
+        let is_between_frames = reader.progress().0 == 0;
+        if is_between_frames
+            && own.current.is_some()
+            && is_clients_turn
+            && own.all.main.used() > own.all.main.size() / 8
+        {
+            own.shrink(reader);
+        }
+        let stalls = match own.current.as_ref().filter(|_| is_clients_turn && !is_between_frames && own.wait.is_none())
+        {
+            Some(held) => own.received.is_behind(own.all.pace(held), self.clock.instant()) && held.pool().waiting() > 0,
+            None => {
+                own.received.rest();
+                false
+            }
+        };
+        let refusal = self.reserve_responses(own).or_else(|| stalls.then_some("it sends a request too slowly"));
+        if let Some(reason) = refusal.filter(|_| !self.broken.replace(true)) {
+            let client = self.stream.peer_addr().ok().map(tracing::field::display);
+            tracing::warn!(client, reason, "closed a client for lack of memory; see memory.budget.bytes");
+            own.all.count_closed();
+        }
+        let is_measured = own.received.is_measured() || own.sent.is_measured();
+        let is_measured =
+            is_measured || self.is_paused.get() || (load.fetches > 0 && own.retired.iter().any(|old| old.1.is_some()));
+        if !self.is_measured.replace(is_measured) && is_measured {
+            self.interest_changed.notify_one();
+        }
+        Settled { may_read, ends_fetch }
+    }
+
+    /// Returns the reason to close the connection, if there is one.
+    fn reserve_responses(&self, own: &mut Reserved) -> Option<&'static str> {
+        let is_blocked = self.blocked.get() && !self.is_drained();
+        let queued = || self.out.borrow().iter().map(owned_bytes).sum();
+        let unsent = if is_blocked { *own.queued.get_or_insert_with(queued) + self.unsent_records() } else { 0 };
+        let needed = Some(unsent).filter(|bytes| *bytes > FREE_BYTES);
+        if needed != own.responses.as_ref().map(Reservation::bytes) {
+            own.responses = None;
+            own.responses = needed.and_then(|bytes| own.all.responses.try_reserve(bytes));
+        }
+        match &own.responses {
+            None if needed.is_some() => Some("its responses do not fit"),
+            Some(held) => {
+                let is_behind = own.sent.is_behind(own.all.pace(held), self.clock.instant());
+                (is_behind && held.pool().is_crowded()).then_some("it reads its responses too slowly")
+            }
+            None => {
+                own.sent.rest();
+                None
+            }
+        }
+    }
+}
+
+/// The memory that a chunk of a response keeps in use. A large one that has other owners is a part of a mapped segment,
+/// or of a cache with a bound of its own.
+fn owned_bytes(chunk: &Bytes) -> usize {
+    size_of::<Bytes>() + if chunk.is_unique() || chunk.len() < 4 << 10 { chunk.len() } else { 0 }
+}

@@ -1,0 +1,102 @@
+//! The broker's memory budget, and its shares (`docs/operating/sizing.md`).
+
+use super::startup_values::BrokerConfig;
+
+const BUDGET: &str = "memory.budget.bytes";
+
+/// The least budget. The least `remote.cache.bytes` is its share of it.
+pub(super) const MIN_BUDGET: i64 = 64 << 20;
+
+/// The default of `conditional.append.max.bytes`.
+pub const DEFAULT_KEY_BYTES: u64 = 256 << 20;
+
+/// A part of the budget. No part borrows from another one, so none can starve another one.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Share {
+    /// The state and the first buffers of client connections.
+    Connections,
+    /// The buffers of requests.
+    Requests,
+    /// The key indexes of conditional appends.
+    Keys,
+    /// Searches and tails over HTTP.
+    Searches,
+    /// Responses that their clients have not taken, and fetches that wait.
+    Responses,
+    /// Reads from the remote store.
+    RemoteCache,
+    /// The schemas of the registry.
+    Schemas,
+    /// The keys of a pass of compaction.
+    Compaction,
+    /// Fetch sessions.
+    FetchSessions,
+    /// The large responses that clients share.
+    ResponseCache,
+}
+
+/// The shares that have a key of their own.
+const KEYED: [(Share, &str); 3] = [
+    (Share::Requests, "queued.max.request.bytes"),
+    (Share::RemoteCache, "remote.cache.bytes"),
+    (Share::Compaction, "log.cleaner.dedupe.buffer.size"),
+];
+
+impl Share {
+    /// The share in 32nds. One more is left for the rest of the process.
+    const fn parts(self) -> i64 {
+        match self {
+            Self::Connections => 8,
+            Self::Requests => 6,
+            Self::Keys | Self::Searches => 4,
+            Self::Responses | Self::RemoteCache | Self::Schemas => 2,
+            Self::Compaction | Self::FetchSessions | Self::ResponseCache => 1,
+        }
+    }
+}
+
+impl BrokerConfig {
+    /// The bytes of `share`. Without a budget, as in a simulation, there is no limit to speak of.
+    #[must_use]
+    pub fn memory(&self, share: Share) -> usize {
+        let budget = self.get(BUDGET).and_then(|text| text.parse().ok()).unwrap_or(i64::MAX);
+        usize::try_from(budget / 32 * share.parts()).unwrap_or(usize::MAX)
+    }
+
+    /// Decides the budget of a process that may use `available` bytes, and lowers the default of each key to its share.
+    /// Keys that are set stay as they are.
+    #[must_use]
+    pub fn with_memory(mut self, available: Option<u64>) -> Self {
+        if let Some(available) = available.and_then(|bytes| i64::try_from(bytes).ok()) {
+            // The kernel charges sockets and the page cache to the same limit.
+            self.values.entry(BUDGET.to_owned()).or_insert_with(|| (available / 4 * 3).max(MIN_BUDGET).to_string());
+        }
+        for (share, key) in KEYED {
+            let bytes = self.memory(share);
+            if usize::try_from(self.number(key)).is_ok_and(|default| bytes < default) {
+                self.values.entry(key.to_owned()).or_insert_with(|| bytes.to_string());
+            }
+        }
+        self
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn mib(pairs: &[(&str, &str)], available: u64) -> [i64; 4] {
+        let config = BrokerConfig::new(pairs.iter().copied()).unwrap().with_memory(Some(available << 20));
+        assert_eq!(BrokerConfig::new(config.iter()).as_ref(), Ok(&config), "the decided values are valid");
+        [BUDGET, KEYED[0].1, KEYED[1].1, KEYED[2].1].map(|key| config.number(key) >> 20)
+    }
+
+    #[test]
+    fn a_budget_lowers_the_defaults_and_no_key_that_is_set() {
+        assert_eq!(mib(&[], 16_384), [12_288, 256, 256, 128]);
+        assert_eq!(mib(&[], 1_024), [768, 144, 48, 24]);
+        assert_eq!(mib(&[], 1), [64, 12, 4, 2]);
+        assert_eq!(mib(&[(BUDGET, "512 MiB")], 16_384), [512, 96, 32, 16]);
+        assert_eq!(mib(&[(KEYED[0].1, "-1"), (KEYED[1].1, "1GiB")], 1_024), [768, -1, 1_024, 24]);
+    }
+}
