@@ -26,6 +26,7 @@ pub(crate) const KINDS: &[Kind] = &[
     Kind { option: "--tiered", in_gate: 30, help: Some("Add a store and tiered topics") },
     Kind { option: "--keys", in_gate: 30, help: Some("Use a key-value store and locks") },
     Kind { option: "--adoption", in_gate: 30, help: Some("Adopt a second cluster") },
+    Kind { option: "--corruption", in_gate: 30, help: Some("Corrupt the segments and journals of all replicas") },
 ];
 
 impl Kind {

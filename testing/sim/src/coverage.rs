@@ -1,10 +1,10 @@
-//! Counts the cases of tiered storage, of keys and locks, or of adoption, that a sweep has reached.
+//! Counts the cases of tiered storage, of keys and locks, of adoption, or of corruption, that a sweep has reached.
 
 use std::fmt;
 use std::ops::AddAssign;
 
-/// A case of tiered storage, from [`Case::Grant`] on one of keys and locks, and from [`Case::Copied`] on one of
-/// adoption.
+/// A case of tiered storage, from [`Case::Grant`] on one of keys and locks, from [`Case::Copied`] on one of
+/// adoption, and from [`Case::CorruptSegment`] on one of corruption.
 #[derive(Debug, Clone, Copy)]
 pub enum Case {
     /// An object with records or a page has reached the store.
@@ -77,10 +77,16 @@ pub enum Case {
     MovedRetry,
     /// A consumer has come from beyond the cut.
     ForeignTruncation,
+    /// A batch in an active segment was corrupted.
+    CorruptSegment,
+    /// A batch in a journal was corrupted.
+    CorruptJournal,
+    /// That was in a partition all of whose replicas had been corrupted.
+    AllCorrupt,
 }
 
 /// The names of the cases, in their order.
-const NAMES: [&str; 35] = [
+const NAMES: [&str; 38] = [
     "uploads",
     "pages",
     "remote reads",
@@ -116,6 +122,9 @@ const NAMES: [&str; 35] = [
     "batches above a cut",
     "retries that moved",
     "consumers beyond a cut",
+    "corrupt batches in active segments",
+    "corrupt batches in journals",
+    "of both with all replicas hit",
 ];
 
 /// How often each [`Case`] has happened.
@@ -139,8 +148,10 @@ impl Coverage {
 
     /// The counts and names of the cases of the sweep's kind.
     fn cases(&self) -> impl Iterator<Item = (&u64, &'static str)> {
-        let (keys, adoption) = (Case::Grant as usize, Case::Copied as usize);
-        let own = [keys..adoption, adoption..NAMES.len()].into_iter().find(|own| self.0[own.start] > 0);
+        let [keys, adoption, corruption] = [Case::Grant, Case::Copied, Case::CorruptSegment].map(|case| case as usize);
+        let own = [keys..adoption, adoption..corruption, corruption..NAMES.len()]
+            .into_iter()
+            .find(|own| self.0[own.start] > 0);
         own.unwrap_or(0..keys).map(|case| (&self.0[case], NAMES[case]))
     }
 

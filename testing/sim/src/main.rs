@@ -30,32 +30,35 @@ struct Arguments {
     #[arg(long)]
     seed: Option<u64>,
     /// Simulate a cluster of this many brokers instead of a single broker. Without a number, the seed decides the size.
-    #[arg(long, value_name = "BROKERS", num_args = 0..=1, default_missing_value = "0")]
+    #[arg(long, value_name = "BROKERS", num_args = 0..=1, default_missing_value = "0", group = "kind")]
     cluster: Option<usize>,
     /// Reassign partitions in every run.
     #[arg(long, requires = "cluster")]
     moves: bool,
     /// Simulate clusters whose brokers join and leave.
-    #[arg(long, conflicts_with = "cluster")]
+    #[arg(long, group = "kind")]
     membership: bool,
     /// Simulate clusters with compacted topics, transactions and KIP-848 groups.
-    #[arg(long, conflicts_with_all = ["cluster", "membership"])]
+    #[arg(long, group = "kind")]
     exactly_once: bool,
     /// Simulate clusters with logins, ACLs and quotas.
-    #[arg(long, conflicts_with_all = ["cluster", "membership", "exactly_once"])]
+    #[arg(long, group = "kind")]
     security: bool,
     /// Simulate clusters with a share group.
-    #[arg(long, conflicts_with_all = ["cluster", "membership", "exactly_once", "security"])]
+    #[arg(long, group = "kind")]
     share: bool,
     /// Simulate clusters with tiered storage.
-    #[arg(long, conflicts_with_all = ["cluster", "membership", "exactly_once", "security", "share"])]
+    #[arg(long, group = "kind")]
     tiered: bool,
     /// Simulate clusters with a key-value store and locks.
-    #[arg(long, conflicts_with_all = ["cluster", "membership", "exactly_once", "security", "share", "tiered"])]
+    #[arg(long, group = "kind")]
     keys: bool,
     /// Simulate clusters that adopt another cluster.
-    #[arg(long, conflicts_with_all = ["cluster", "membership", "exactly_once", "security", "share", "tiered", "keys"])]
+    #[arg(long, group = "kind")]
     adoption: bool,
+    /// Simulate clusters in which all replicas have corrupt segments and journals.
+    #[arg(long, group = "kind")]
+    corruption: bool,
     /// Write the calls of each run to SEED.jsonl in this folder, for the checker in testing/checks/linearizable.
     #[arg(long, value_name = "FOLDER", requires = "keys")]
     histories: Option<PathBuf>,
@@ -75,8 +78,7 @@ struct Arguments {
     #[arg(long)]
     mutation: Option<String>,
     /// Break each rule in turn, and fail if the simulator misses one that it is expected to detect. With
-    /// `--membership`, `--exactly-once`, `--security`, `--share`, `--tiered`, `--keys` or `--adoption` these are the
-    /// rules that only such runs exercise, and otherwise all others.
+    /// a kind of run other than `--cluster` these are the rules that only such runs exercise, and otherwise all others.
     #[arg(long)]
     all_mutations: bool,
     /// With `--all-mutations`: leave out the rules that only other tests are expected to detect.
@@ -124,6 +126,7 @@ impl Arguments {
             None if self.tiered => Profile::Tiered,
             None if self.keys => Profile::Keys,
             None if self.adoption => Profile::Adoption,
+            None if self.corruption => Profile::Corruption,
             None => Profile::Single,
             Some(0) if self.moves => Profile::Moving(5),
             Some(0) => Profile::Drawn,
@@ -239,9 +242,8 @@ fn run(arguments: &Arguments) -> Result<ExitCode, String> {
     unwritten.into_inner().map_or(Ok(()), Err)?;
     print(&totals, begin);
     let exceptions = totals.counts.reached.check_exceptions().inspect_err(|why| println!("{why}"));
-    let is_long =
-        matches!((sweep.profile, sweep.kinds), (Profile::Tiered | Profile::Keys | Profile::Adoption, Kinds::All))
-            && totals.seeds >= Coverage::COMPLETE_WITHIN;
+    let has_cases = matches!(sweep.profile, Profile::Tiered | Profile::Keys | Profile::Adoption | Profile::Corruption);
+    let is_long = has_cases && sweep.kinds == Kinds::All && totals.seeds >= Coverage::COMPLETE_WITHIN;
     let missing =
         totals.counts.coverage.missing().filter(|_| is_long).inspect(|case| println!("the sweep has no {case}"));
     Ok(if totals.failed.is_empty() && exceptions.is_ok() && missing.is_none() {

@@ -3,6 +3,8 @@
 #[cfg(feature = "mutations")]
 mod adoption;
 #[cfg(feature = "mutations")]
+mod corruption;
+#[cfg(feature = "mutations")]
 mod exactly_once;
 #[cfg(feature = "mutations")]
 mod keys;
@@ -54,16 +56,8 @@ impl Rule {
     /// Whether `--all-mutations` breaks the rule in runs of the kind `profile`.
     #[must_use]
     pub fn belongs_to(&self, profile: Profile) -> bool {
-        let has_own_rules = matches!(
-            profile,
-            Profile::Membership
-                | Profile::ExactlyOnce
-                | Profile::Security
-                | Profile::Share
-                | Profile::Tiered
-                | Profile::Keys
-                | Profile::Adoption
-        );
+        let has_own_rules =
+            !matches!(profile, Profile::Single | Profile::Drawn | Profile::Brokers(_) | Profile::Moving(_));
         self.only_in == has_own_rules.then_some(profile)
     }
 
@@ -110,6 +104,7 @@ pub fn with_broken<T>(name: Option<&str>, body: impl FnOnce() -> T) -> Result<T,
             return Err(format!("no rule {name}; --list shows them"));
         }
         let storage = named(name, table::STORAGE.iter().chain(exactly_once::STORAGE).chain(tiered::STORAGE).copied());
+        let storage = storage.or_else(|| named(name, corruption::STORAGE.iter().copied()));
         let node = named(name, table::node().chain(exactly_once::NODE.iter().copied()));
         let replica = named(name, table::replica().chain(exactly_once::REPLICA.iter().copied()));
         let replica = replica.or_else(|| named(name, membership::REPLICA.iter().chain(keys::REPLICA).copied()));
@@ -150,7 +145,7 @@ mod table {
     use millrace_storage::mutation::Mutation as Storage;
 
     use super::Catcher::{self, Simulator, Test};
-    use super::{Profile, Rule, adoption, exactly_once, keys, membership, security, share, tiered};
+    use super::{Profile, Rule, adoption, corruption, exactly_once, keys, membership, security, share, tiered};
 
     pub(super) fn all() -> Vec<Rule> {
         let storage = STORAGE.iter().map(|(mutation, catcher)| single(mutation, *catcher));
@@ -188,6 +183,8 @@ mod table {
             .chain(only_in(Profile::Adoption, adoption::REPLICA))
             .chain(only_in(Profile::Adoption, adoption::NODE))
             .chain(only_in(Profile::Adoption, adoption::COORDINATOR))
+            .chain(only_in(Profile::Corruption, corruption::STORAGE))
+            .chain(only_in(Profile::Corruption, corruption::REPLICA))
             .collect()
     }
 
@@ -260,7 +257,7 @@ mod table {
     ];
 
     pub(super) fn replica() -> impl Iterator<Item = (Replica, Catcher)> {
-        REPLICA.iter().chain(MEMBERS).chain(adoption::REPLICA).copied()
+        REPLICA.iter().chain(MEMBERS).chain(adoption::REPLICA).chain(corruption::REPLICA).copied()
     }
 
     /// The mutations of the metadata core and the group coordinators.
@@ -392,11 +389,7 @@ mod table {
         (Storage::DropFailedEntries, JOURNAL),
         (Storage::KeepFailureToItself, JOURNAL),
         (Storage::ReplayForeignFile, JOURNAL),
-        (Storage::DropCorruptRecord, JOURNAL),
-        (Storage::SalvageUnflushed, JOURNAL),
         (Storage::RefuseTornHeader, JOURNAL),
-        (Storage::FillGapWithAnyBatch, Test("storage/src/log/tests/gap.rs: a_broken_rule_of_gaps_is_noticed")),
-        (Storage::GapNotFlushed, Test("storage/src/log/tests/gap.rs: a_broken_rule_of_gaps_is_noticed")),
         (
             Storage::RepeatRestoredEpoch,
             Test("storage/src/layout/restored.rs: restored_replicas_that_count_are_noticed"),
@@ -430,8 +423,6 @@ mod table {
         (Storage::IncarnationNotFlushed, Simulator),
     ];
 
-    const GAPS: Catcher = Test("core/replica/src/tests/gap.rs: a_broken_rule_of_gaps_is_noticed");
-
     const REPLICA: &[(Replica, Catcher)] = &[
         (Replica::CommitBeforeFlush, Simulator),
         (Replica::LeadBeforeDurable, Simulator),
@@ -442,10 +433,6 @@ mod table {
             Replica::TruncateBeforeRecovering,
             Test("core/replica/src/tests/corruption.rs: a_replica_that_forgets_its_corruption_is_noticed"),
         ),
-        (Replica::TruncateAtGap, GAPS),
-        (Replica::DenyBehindGap, GAPS),
-        (Replica::LendOnlyCommitted, GAPS),
-        (Replica::TrustEndOfGap, GAPS),
         (Replica::ServeUnchecked, Test("core/replica/src/tests/repair.rs: a_broken_rule_of_upkeep_is_noticed")),
         (Replica::LeadCorrupt, Test("core/replica/src/tests/repair.rs: a_broken_rule_of_upkeep_is_noticed")),
         (Replica::NeverLeadCorrupt, Test("core/replica/src/tests/repair.rs: a_broken_rule_of_upkeep_is_noticed")),

@@ -2,6 +2,7 @@
 
 mod adoption;
 mod cluster;
+mod corruption;
 mod exactly_once;
 mod faults;
 mod focus;
@@ -54,6 +55,8 @@ pub enum Profile {
     Keys,
     /// A cluster that adopts another one.
     Adoption,
+    /// A cluster in which all replicas have corrupt segments and journals.
+    Corruption,
 }
 
 impl Profile {
@@ -72,6 +75,7 @@ impl Profile {
             Self::Tiered => " --tiered".to_owned(),
             Self::Keys => " --keys".to_owned(),
             Self::Adoption => " --adoption".to_owned(),
+            Self::Corruption => " --corruption".to_owned(),
         }
     }
 }
@@ -252,6 +256,9 @@ impl Options {
         }
         if profile == Profile::Adoption {
             options.draw_adoption(dice, kinds);
+        }
+        if profile == Profile::Corruption {
+            options.corrupt_everywhere(dice, kinds);
         }
         options
     }

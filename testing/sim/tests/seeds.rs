@@ -20,6 +20,17 @@ const SHORT_SECURITY: [u64; 2] = [156, 142];
 const SHORT_SHARE: [u64; 2] = [0, 7];
 /// The most stored seeds that run at once. Each keeps the disks of its cluster in memory.
 const MAX_THREADS: usize = 4;
+/// The kinds of runs that a seed file names.
+const NAMED: [Profile; 8] = [
+    Profile::Membership,
+    Profile::ExactlyOnce,
+    Profile::Security,
+    Profile::Share,
+    Profile::Tiered,
+    Profile::Keys,
+    Profile::Adoption,
+    Profile::Corruption,
+];
 
 fn run(seed: u64, profile: Profile) -> Report {
     millrace_sim::run(seed, profile, Kinds::All, false)
@@ -45,33 +56,15 @@ fn checked(seed: u64, profile: Profile) -> Report {
 
 /// Parses a seed file.
 ///
-/// A line is `[moves] [BROKERS] SEED`, `membership SEED`, `exactly-once SEED`, `security SEED`, `share SEED`,
-/// `tiered SEED`, `keys SEED` or `adoption SEED`, and `#` begins a comment. `BROKERS` is the size of a cluster (0 lets
-/// the seed decide), and `moves` forces reassignments.
+/// A line is `[moves] [BROKERS] SEED`, or the option of a kind of run and a seed, such as `keys SEED`. `#` begins a
+/// comment. `BROKERS` is the size of a cluster (0 lets the seed decide), and `moves` forces reassignments.
 fn seeds(file: &Path) -> Vec<(u64, Profile)> {
     let text = std::fs::read_to_string(file).unwrap();
     let lines = text.lines().map(|line| line.split('#').next().unwrap_or("").trim()).filter(|line| !line.is_empty());
     let seed = |line: &str| {
-        if let Some(seed) = line.strip_prefix("membership ") {
-            return (seed.parse().unwrap(), Profile::Membership);
-        }
-        if let Some(seed) = line.strip_prefix("exactly-once ") {
-            return (seed.parse().unwrap(), Profile::ExactlyOnce);
-        }
-        if let Some(seed) = line.strip_prefix("security ") {
-            return (seed.parse().unwrap(), Profile::Security);
-        }
-        if let Some(seed) = line.strip_prefix("share ") {
-            return (seed.parse().unwrap(), Profile::Share);
-        }
-        if let Some(seed) = line.strip_prefix("tiered ") {
-            return (seed.parse().unwrap(), Profile::Tiered);
-        }
-        if let Some(seed) = line.strip_prefix("keys ") {
-            return (seed.parse().unwrap(), Profile::Keys);
-        }
-        if let Some(seed) = line.strip_prefix("adoption ") {
-            return (seed.parse().unwrap(), Profile::Adoption);
+        let (word, rest) = line.split_once(' ').unwrap_or_default();
+        if let Some(profile) = NAMED.into_iter().find(|profile| profile.arguments() == format!(" --{word}")) {
+            return (rest.parse().unwrap(), profile);
         }
         let (moves, line) = line.strip_prefix("moves ").map_or((false, line), |rest| (true, rest));
         let numbers: Option<Vec<u64>> = line.split(' ').map(|number| number.parse().ok()).collect();
@@ -191,6 +184,11 @@ fn keys_and_locks_work_in_the_first_seeds() {
 #[test]
 fn adoption_works_in_the_first_seeds() {
     reach_every_case(Profile::Adoption);
+}
+
+#[test]
+fn corruption_of_all_replicas_loses_nothing_in_the_first_seeds() {
+    reach_every_case(Profile::Corruption);
 }
 
 fn reach_every_case(profile: Profile) {

@@ -57,6 +57,8 @@ pub struct ClusterOptions {
     pub replaced: Option<Replaced>,
     /// The index of the only machine whose replicated logs get corrupted.
     pub corrupt_machine: Option<usize>,
+    /// Whether the logs and journals of all machines get corrupted, as far as one copy of each batch stays intact.
+    pub corrupts_all: bool,
     /// `log.scrub.bytes.per.second`.
     pub scrub: u64,
     /// Mean time between two reassignment requests; 0 for no reassignments.
@@ -107,6 +109,7 @@ impl Default for ClusterOptions {
             timing: Settings::default(),
             replaced: None,
             corrupt_machine: None,
+            corrupts_all: false,
             scrub: 0,
             moves_ms: 0,
             witness_any: false,
@@ -129,6 +132,7 @@ impl ClusterOptions {
                 usize::try_from(dice.pick(&[1, 2, 3, 3, 3, 3, 3, 4, 5])).unwrap_or(3)
             }
             Profile::Adoption => dice.pick(&[1, 1, 2, 3, 3, 3, 3, 3, 3, 3]),
+            Profile::Corruption => dice.pick(&[3, 3, 3, 3, 3, 4, 5]),
             Profile::Tiered => dice.pick(&[1, 2, 3, 3, 3, 3, 3, 3, 3, 4]),
             Profile::Membership => {
                 usize::try_from(dice.pick(&[1, 1, 1, 2, 2, 3, 3, 3, 3, 3, 3, 3, 4, 4, 5, 6])).unwrap_or(3)
@@ -168,6 +172,7 @@ impl ClusterOptions {
             timing: timing(dice),
             replaced: None,
             corrupt_machine: None,
+            corrupts_all: false,
             scrub: 0,
             moves_ms: 0,
             witness_any: false,

@@ -32,6 +32,9 @@ impl World {
         if self.phase != Phase::Safety || !self.fault_dice.chance(percent) {
             return;
         }
+        if self.options.cluster.corrupts_all {
+            return self.corrupt_copies(at);
+        }
         if self.options.is_cluster() {
             // Each attempt picks a random segment, and most segments do not qualify for corruption. So try up to 60.
             let _none_found = (0..60).find(|_| self.corrupt_sealed_segment(at));
@@ -147,7 +150,7 @@ impl World {
 
     /// Makes the flushed offsets in the write-ahead log durable, as a broker does 100 ms after a flush. If a power loss
     /// took them, no recovery could tell the corruption from a torn write.
-    fn keep_flushed_offsets(&self, at: usize) -> Result<(), DiskError> {
+    pub(super) fn keep_flushed_offsets(&self, at: usize) -> Result<(), DiskError> {
         let (disk, dir) = (&self.brokers[at].disk, Path::new(WAL_DIR));
         disk.list(dir)?.iter().filter(|entry| entry.name.ends_with(".journal")).try_for_each(|entry| {
             let file = disk.open(&dir.join(&entry.name), 0)?;

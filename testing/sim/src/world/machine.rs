@@ -74,6 +74,8 @@ pub(super) struct Machine {
     pub(super) power_armed: bool,
     /// The replicated partitions whose log was corrupted on this machine.
     pub(super) corrupted: BTreeSet<TopicPartition>,
+    /// The batches that corruption has ever hit on this machine, by their checksums.
+    pub(super) corrupted_batches: BTreeSet<u32>,
     /// The operator's copies of the segment files of these logs, from before their corruption.
     pub(super) segment_copies: BTreeMap<TopicPartition, BTreeMap<PathBuf, Bytes>>,
     /// The key of this machine's replicas. `None` until a process has started on the current disk.
@@ -124,6 +126,7 @@ impl Machine {
             earlier_disk_fault: false,
             power_armed: false,
             corrupted: BTreeSet::new(),
+            corrupted_batches: BTreeSet::new(),
             segment_copies: BTreeMap::new(),
             key: None,
             off: false,

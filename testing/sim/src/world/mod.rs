@@ -2,6 +2,7 @@
 
 mod adoption;
 mod clients;
+mod corrupt_copies;
 mod corruption;
 mod crash;
 mod exactly_once;

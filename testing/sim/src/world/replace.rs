@@ -122,7 +122,12 @@ impl World {
         let mut files = self.members().flat_map(|machine| SetAside::list(&machine.disk).unwrap_or_default());
         let is_kept =
             |file: &SetAside| !may_lose && self.names.contains_key(&file.partition) && self.is_durable(file.partition);
-        let found = files.find(is_kept);
+        // A replica with a gap cannot know whether the leader lacks its records because they were never committed.
+        let is_committed = |file: &SetAside| {
+            let first = self.ghosts.get(&file.partition).and_then(|ghost| ghost.committed.get(&file.from));
+            !self.options.cluster.corrupts_all || first.is_some_and(|(batch, _)| batch.epoch <= file.epoch)
+        };
+        let found = files.find(|file| is_kept(file) && is_committed(file));
         drop(files);
         if let Some(file) = found {
             self.history.violated("completeness", format!("committed records were set aside: {file:?}"));

@@ -40,12 +40,13 @@ impl World {
             ids.map(|id| Machine::new(BrokerId(id), SimDisk::new(dice.number(), plan.clone()))).collect();
         for machine in &mut brokers {
             machine.clock.drift = options.cluster.drift.draw(&mut dice);
-            // Compaction, transactions, users and share groups need brokers that all have the newest feature level.
+            // Compaction, transactions, users, share groups and the shared journal need the newest feature level.
             machine.is_upgraded = options.exactly_once.is_some()
                 || options.security.is_some()
                 || options.share.is_some()
                 || options.keys.is_some()
-                || options.adoption.is_some();
+                || options.adoption.is_some()
+                || options.cluster.corrupts_all;
         }
         let members = brokers.iter().filter(|_| options.is_cluster()).map(|machine| machine.broker).collect();
         let witnesses = options.cluster.witnesses.iter().map(|at| brokers[*at].broker).collect();

@@ -242,7 +242,7 @@ impl World {
         // A corrupt replica delays its candidacy by five seconds, to let an intact replica win. If no other replica can
         // win, the partition has no leader during that delay. So runs with corruption get twice the time limit.
         // So do runs with one election at a time, in which the split votes of all partitions add up.
-        let is_slow = self.options.cluster.corrupt_machine.is_some() || self.options.cluster.sessions.elections == 1;
+        let is_slow = self.options.corrupts_replicas() || self.options.cluster.sessions.elections == 1;
         let within = if is_slow { 2 * LEADER_WITHIN } else { LEADER_WITHIN };
         let missing = self.leaderless.iter().find(|(_, since)| now >= **since + within);
         if let Some(part) = missing.map(|(part, _)| part.clone()) {
