@@ -48,6 +48,12 @@ enum Part {
     Conditional,
     /// Adopt a real Apache Kafka with its applications, and recover from the loss of a cluster.
     Adoption,
+    /// Cut the power of real ext4 and XFS filesystems, and break the broker's beliefs about them.
+    Power,
+    /// Open the data directories of each release, also after a kill and after a power cut.
+    Releases,
+    /// Keep the memory budget with 5,000 connections.
+    Memory,
     /// Check the Debian package, and install, upgrade and purge it.
     Deb,
     /// Build the image, and run it as Testcontainers and Compose do.

@@ -1,0 +1,99 @@
+"""Opens data directories that each release has written: after a clean stop, a kill and a power cut.
+
+Usage: `releases.py BINARY`. It needs root. The first run builds the releases, without optimization.
+"""
+
+from __future__ import annotations
+
+import argparse
+import shutil
+import tomllib
+from pathlib import Path
+
+from confluent_kafka import Consumer, TopicPartition
+
+from brokers import Cluster
+from disks import Ledger, disk
+from machine import ROOT, isolate, passed, run
+
+BUILT = ROOT / "target/checks/releases"
+
+
+def built(commit: str) -> Path:
+    """Returns the binary of a release."""
+    binary, source = BUILT / commit, BUILT / "source"
+    if not binary.exists():
+        shutil.rmtree(source, ignore_errors=True)
+        source.mkdir(parents=True)
+        run("git", "-C", ROOT, "archive", "--output", BUILT / "source.tar", commit)
+        run("tar", "--extract", "--touch", "--file", BUILT / "source.tar", "--directory", source)
+        manifest = source / "Cargo.toml"
+        manifest.write_text(manifest.read_text().split("\n[profile.")[0] + "\n[profile.dev]\ndebug = false\n")
+        run("cargo", "build", "--locked", "--bin", "millrace", "--manifest-path", manifest, "--target-dir", BUILT)
+        shutil.copy(BUILT / "debug/millrace", binary)
+    return binary
+
+
+def committed(cluster: Cluster, new: int | None = None) -> int:
+    """Returns a group's offset, after committing `new` if that is given."""
+    consumer = Consumer({"bootstrap.servers": cluster.bootstrap, "group.id": "readers", "log_level": 0})
+    try:
+        if new is not None:
+            consumer.commit(offsets=[TopicPartition("flushed", 0, new)], asynchronous=False)
+        return int(consumer.committed([TopicPartition("flushed", 0)], timeout=30)[0].offset)
+    finally:
+        consumer.close()
+
+
+def check(binary: Path, old: Path, ending: str) -> str:
+    """Writes with `old`, ends it, and reads with `binary`."""
+    cluster = Cluster(old, 1)
+    broker = cluster.brokers[0]
+    # The first release knows only these flags.
+    broker.flags = [*broker.flags[:4], "--data-dir", ""]
+    with disk("ext4") as own:
+        own.give_to(broker)
+        with cluster:
+            ledgers = [Ledger(cluster, "flushed", 20, "segment.bytes=4096")]
+            if ending != "a power cut":
+                ledgers.append(Ledger(cluster, "cached", 2, "flush.messages=100000"))
+            for ledger in ledgers:
+                ledger.begin(broker)
+                ledger.write(broker, 100)
+            assert committed(cluster, 7) == 7 and broker.process
+            if ending == "a clean stop":
+                broker.process.terminate()
+                assert broker.process.wait(60) == 0
+            elif ending == "a power cut":
+                own.cut()
+            broker.kill()
+            if ending == "a power cut":
+                own.remount()
+            journaled = sum(path.read_bytes().count(b"x" * 40) for path in own.data.glob("journal/*.journal"))
+            broker.binary = cluster.binary = binary
+            cluster.start(broker)
+            count = sum(ledger.check() for ledger in ledgers)
+            assert committed(cluster) == 7
+            assert " ERROR " not in broker.log.read_text(), broker.log.read_text()
+            broker.process.terminate()
+            assert broker.process.wait(60) == 0
+            cluster.run("check", str(own.data))
+    return f"{old.name:.7} after {ending}: {count} records, {journaled} in the shared journal"
+
+
+def main() -> None:
+    """Runs the check."""
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("binary", type=Path)
+    binary = parser.parse_args().binary.resolve()
+    commits = tomllib.loads((ROOT / "Cargo.toml").read_text())["workspace"]["metadata"]["release"]["commits"]
+    releases = [built(commit) for commit in commits]
+    isolate()
+    for old in releases:
+        for ending in ("a clean stop", "a kill", "a power cut"):
+            passed(result := check(binary, old, ending))
+    assert " 0 in the" not in result, "the last release has left no journal to replay"
+
+
+if __name__ == "__main__":
+    main()
