@@ -3,8 +3,11 @@
 //! The replica takes no part in the consensus meanwhile. It borrows the missing batches from any replica that has them,
 //! and lends its own records below the gap. That suffices if all replicas have gaps: a good copy of the lowest missing
 //! batch lies below the gap of its replica, so that batch is repaired first, and then the next lowest one.
+//!
+//! No replica may have the lowest one any more, since it was deleted. So a replica that is about to give its gap up
+//! first lends the intact batches behind it.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Range;
 use std::time::Duration;
 
@@ -22,6 +25,9 @@ use crate::state::State;
 const RETRY: Duration = Duration::from_millis(250);
 /// How long the other replicas must lack a batch until it counts as lost. One that is busy answers as if it lacked it.
 const PATIENCE: Duration = Duration::from_secs(2);
+
+/// The token of the requests for a gap. Those of other repairs begin at 1.
+const TOKEN: u64 = 0;
 
 /// The state of a replica whose log has a gap.
 #[derive(Debug)]
@@ -61,6 +67,8 @@ struct Missing {
     /// Since when no replica is left that may have the batch.
     hopeless_since: Option<Instant>,
     has_tried_deleted: bool,
+    /// The requests for records behind the gap. A job serves the first one.
+    borrowers: VecDeque<(ReplicaKey, RepairRequest)>,
 }
 
 impl GapRepair {
@@ -128,6 +136,9 @@ impl GapRepair {
             self.missing.lender = Some(lender);
             return Some(GapWork::Fill { records, may_end: self.may_end });
         }
+        if let Some((_, request)) = self.missing.borrowers.front() {
+            return Some(GapWork::Lend(request.from));
+        }
         let me = state.raft.me().key;
         let voters: BTreeSet<ReplicaKey> = state.raft.configuration().data_voters().filter(|key| *key != me).collect();
         if self.is_lost(now, &voters, limit <= now || state.lifecycle.retires()) {
@@ -139,7 +150,7 @@ impl GapRepair {
             .lender
             .take()
             .map_or_else(|| voters.into_iter().chain(self.leader).collect(), |one| BTreeSet::from([one]));
-        let message = Message::Repair(RepairRequest { token: 0, from, upto });
+        let message = Message::Repair(RepairRequest { token: TOKEN, from, upto });
         let ask = |to| ReplicaEffect::Send { to, message: message.clone(), records: Bytes::new(), catch_up: false };
         out.extend(lenders.into_iter().map(ask));
         None
@@ -155,6 +166,38 @@ impl GapRepair {
             hopeless_since.get_or_insert(now);
         }
         hopeless_since.is_some_and(|since| since.after(PATIENCE) <= now)
+    }
+
+    /// Queues a request for records behind the gap, if the gap will not be repaired. Until then the request stays
+    /// without a response, since an empty one would say that this replica lacks them.
+    #[mutation(KeepBehindGap => ())]
+    pub(crate) fn asked(&mut self, now: Instant, borrower: ReplicaKey, request: RepairRequest) {
+        if self.missing.hopeless_since.is_some()
+            && self.missing.borrowers.iter().all(|(key, _)| key.broker != borrower.broker)
+        {
+            self.missing.borrowers.push_back((borrower, request));
+            self.wake(now);
+        }
+    }
+
+    /// Answers the first queued request. Another replica with a gap may need further batches, so this one waits longer.
+    pub(crate) fn lent(&mut self, now: Instant, records: Bytes, state: &State, out: &mut Vec<ReplicaEffect>) {
+        let Some((to, RepairRequest { token, from, .. })) = self.missing.borrowers.pop_front() else { return };
+        if token == TOKEN && !records.is_empty() {
+            self.missing.hopeless_since.iter_mut().for_each(|since| *since = now);
+        }
+        let message = Message::RepairResponse(RepairResponse { token, from, compacted: state.log.compacted() });
+        out.push(ReplicaEffect::Send { to, message, records, catch_up: false });
+        self.wake(now);
+    }
+
+    /// Asks `broker` anew after a change of its session. It may need records of this replica once it has restarted.
+    pub(crate) fn session_changed(&mut self, now: Instant, broker: BrokerId, event: Event) {
+        self.sessions.insert(broker, event);
+        if self.missing.lacking.extract_if(.., |key| key.broker == broker).count() > 0 {
+            self.missing.hopeless_since = None;
+        }
+        self.wake(now);
     }
 
     /// Handles a response. Compacted batches differ between replicas, so they would not fit.
@@ -185,12 +228,11 @@ impl GapRepair {
     /// Notes that the missing batch was lent, but could not be written yet.
     pub(crate) fn postponed(&mut self) {
         (self.missing.hopeless_since, self.missing.lacking) = (None, BTreeSet::new());
+        self.missing.borrowers.clear();
     }
 }
 
-/// Whether a replica with a gap may answer a request for the records `from` an offset on.
-///
-/// It may have those behind its gap, and can tell only later. An empty response would say that it lacks them.
+/// Whether a replica with a gap can tell at once if it has the records `from` an offset on.
 #[mutation(DenyBehindGap => true)]
 pub(crate) fn may_answer(from: Offset, gap: &Range<Offset>) -> bool {
     from <= gap.start

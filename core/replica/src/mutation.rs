@@ -21,6 +21,8 @@ pub enum Mutation {
     TruncateAtGap,
     /// A replica with a gap says that it lacks the records behind it (rule W8).
     DenyBehindGap,
+    /// A replica gives its gap up without lending the records behind it (rule W8).
+    KeepBehindGap,
     /// Only committed records are lent, so a gap cannot be repaired without a leader (rule W8).
     LendOnlyCommitted,
     /// A leader waits with a repair until the corrupt range is committed (rule W8).

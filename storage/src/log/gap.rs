@@ -65,6 +65,8 @@ pub enum GapWork {
     GiveUp,
     /// Only finds out whether [`GapWork::GiveUp`] would be refused.
     WeighGivingUp,
+    /// Reads intact batches behind the gap for another replica, from this offset on.
+    Lend(Offset),
     /// Copies the intact batches behind the gap to `set-aside/`, so that the log can be truncated.
     SetAside,
 }
@@ -83,6 +85,8 @@ pub enum GapStep {
     Kept,
     /// The corrupt records can be given up.
     MayGiveUp,
+    /// The batches to lend, if the first one is intact.
+    Lent(Bytes),
     /// The log was recovered again. It may have another gap.
     Reopened(Box<Recovery>),
     /// This file is durable.
@@ -176,6 +180,7 @@ impl GapJob {
             Some(GapWork::WeighGivingUp) => {
                 Some(self.replacement(&files)?.map_or(GapStep::Kept, |_| GapStep::MayGiveUp))
             }
+            Some(GapWork::Lend(from)) => Some(GapStep::Lent(self.lend(from, &files)?)),
             Some(GapWork::SetAside) => Some(GapStep::SetAside(self.set_aside(&files)?)),
             None => None,
         })

@@ -18,7 +18,7 @@ use crate::view::{LogView, Slice};
 
 /// Maximum bytes to read at once for another replica that is repairing its copy. A single larger batch is still
 /// returned whole.
-const LEND: usize = 1 << 20;
+pub(crate) const LEND: usize = 1 << 20;
 /// Maximum attempts to load a range into memory. Its pages may be evicted again before they are read.
 const MAX_WARM_ROUNDS: usize = 2;
 

@@ -18,6 +18,7 @@ pub use check::CorruptRange;
 pub(crate) use check::{STEP, verify};
 pub use handle::{DetectedBy, ScrubTurn, Upkeep, UpkeepSnapshot};
 pub(crate) use job::Cursor;
+pub(crate) use job::LEND;
 pub use job::{ScrubPosition, UpkeepJob, UpkeepResult};
 pub use rebuild::{Rebuild, RebuildStep};
 pub use repair::SegmentRepair;

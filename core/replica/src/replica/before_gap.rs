@@ -45,8 +45,7 @@ impl Replica {
     /// Tells the consensus of a session, and keeps the news for the one that follows the next recovery.
     pub(super) fn session_changed(&mut self, now: Now, broker: BrokerId, event: Event, out: &mut Vec<ReplicaEffect>) {
         if let Some(gap) = &mut self.gap {
-            gap.sessions.insert(broker, event.clone());
-            gap.wake(now.instant);
+            gap.session_changed(now.instant, broker, event.clone());
         }
         self.deliver_session(now, event, out);
     }
@@ -72,6 +71,7 @@ impl Replica {
             Message::Repair(request) if may_answer(request.from, &missing) => {
                 self.upkeep.lend(envelope, request, &self.state, out)
             }
+            Message::Repair(request) => gap.asked(now.instant, envelope.from.key, request),
             Message::RepairResponse(response) => {
                 gap.borrowed(now.instant, envelope.from.key, response, records, &self.state)
             }
@@ -90,6 +90,7 @@ impl Replica {
         match step {
             Ok(GapStep::Open) => gap.wake(now.instant),
             Ok(GapStep::Refused) => gap.refused(),
+            Ok(GapStep::Lent(records)) => gap.lent(now.instant, records, &self.state, out),
             Ok(GapStep::Kept) => gap.is_kept = true,
             Ok(GapStep::MayGiveUp) => {
                 gap.wait();

@@ -77,6 +77,17 @@ fn three_different_bad_blocks_lose_nothing() {
 }
 
 #[test]
+fn two_replicas_repair_each_other_while_the_third_is_down() {
+    let mut cluster = three(10);
+    for (at, offset) in [(0, 5), (1, 15), (2, 25)] {
+        corrupt(&mut cluster, at, &[(offset, 100)]);
+    }
+    (0..2).for_each(|at| cluster.start(at));
+    cluster.run_until("a leader", |cluster| cluster.leader().is_some());
+    assert_eq!(write(&mut cluster, RECORDS), RECORDS as Offset);
+}
+
+#[test]
 fn replicas_wait_for_the_last_good_copy() {
     let mut cluster = three(2);
     let good = bytes(&cluster, 0);
@@ -246,14 +257,29 @@ fn corrupt_records_that_are_deleted_need_no_repair() {
     assert_eq!((cluster.values(0).len(), set_aside(&cluster, 0)), (RECORDS + 1 - 12, vec![]));
 }
 
+/// No replica has the deleted batch at which the first one's gap begins, and only that one has the batch at 20.
+#[test]
+fn a_gap_that_cannot_be_repaired_hides_no_good_copy() {
+    let mut cluster = three(9);
+    let leader = cluster.leader().expect("a leader");
+    cluster.call(leader, PartitionOp::DeleteRecords { before: 12, deadline: Instant::NEVER });
+    cluster.run(2_000);
+    let good = bytes(&cluster, 0);
+    corrupt(&mut cluster, 0, &[(10, 100), (11, 100), (12, 100)]);
+    (1..3).for_each(|at| corrupt(&mut cluster, at, &[(10, 100), (20, 100)]));
+    (0..3).for_each(|at| cluster.start(at));
+    heals_without_loss(&mut cluster, &good);
+}
+
 #[test]
 fn a_broken_rule_of_gaps_is_noticed() {
     assert_noticed(
         "a_broken_rule_of_gaps_is_noticed",
         &[
             (Mutation::TruncateAtGap, three_different_bad_blocks_lose_nothing),
-            (Mutation::LendOnlyCommitted, three_different_bad_blocks_lose_nothing),
+            (Mutation::LendOnlyCommitted, two_replicas_repair_each_other_while_the_third_is_down),
             (Mutation::RepairOnlyCommitted, a_leader_repairs_a_range_that_ends_above_its_high_watermark),
+            (Mutation::KeepBehindGap, a_gap_that_cannot_be_repaired_hides_no_good_copy),
             (Mutation::DenyBehindGap, replicas_wait_for_the_last_good_copy),
             (Mutation::TrustEndOfGap, a_replica_is_recovering_only_if_its_last_flushed_batch_was_corrupt),
         ],

@@ -12,6 +12,7 @@ use crate::disk::{DiskError, read_around_errors, write_durably};
 use crate::layout::SetAside;
 use crate::recovery::salvage;
 use crate::segment::{FileKind, Walk, file_name};
+use crate::upkeep::LEND;
 
 /// The rest of a file, with fillers for its corrupt records.
 pub(super) struct Replacement {
@@ -123,18 +124,39 @@ impl GapJob {
         dir.ancestors().try_for_each(|dir| disk.sync_dir(dir))
     }
 
+    /// The places from the gap on at which the offset of a batch is known, with that offset.
+    fn places(&self, files: &BTreeMap<Offset, u64>) -> Vec<((Offset, u64), Offset)> {
+        let later = files.range(self.gap.next..).map(|(base, _)| *base).filter(|base| *base != self.gap.place.0);
+        std::iter::once((self.gap.place, self.gap.next)).chain(later.map(|base| ((base, 0), base))).collect()
+    }
+
+    /// Returns consecutive intact batches, of which the first begins at `from`.
+    pub(super) fn lend(&self, from: Offset, files: &BTreeMap<Offset, u64>) -> Result<Bytes, DiskError> {
+        let Some((place, offset)) = self.places(files).into_iter().rfind(|(_, offset)| *offset <= from) else {
+            return Ok(Bytes::new());
+        };
+        let bytes = self.rest_of(place)?;
+        let run = salvage(&bytes, offset, &self.gap.known).into_iter().find(|run| run.offsets.contains(&from));
+        let run = run.map_or_else(Bytes::new, |run| bytes.slice(run.positions));
+        let mut batches = Walk::new(&run).skip_while(|walked| walked.header.base_offset != from);
+        let Some(first) = batches.next() else { return Ok(Bytes::new()) };
+        let start = first.end() - first.header.size();
+        let last = batches.take_while(|walked| walked.end() <= start + LEND).last().unwrap_or(first);
+        // A copy, since the file is about to be truncated.
+        Ok(Bytes::copy_from_slice(&run[start..last.end()]))
+    }
+
     /// Sets aside every intact batch from the gap on.
     pub(super) fn set_aside(&self, files: &BTreeMap<Offset, u64>) -> Result<SetAside, DiskError> {
-        let (first, mut parts, mut end) = (self.gap.next, Vec::new(), self.gap.flushed());
-        let later = files.range(first..).map(|(base, _)| *base).filter(|base| *base != self.gap.place.0);
-        for (place, offset) in std::iter::once((self.gap.place, first)).chain(later.map(|base| ((base, 0), base))) {
+        let (mut parts, mut end) = (Vec::new(), self.gap.flushed());
+        for (place, offset) in self.places(files) {
             let bytes = self.rest_of(place)?;
             for run in salvage(&bytes, offset, &self.gap.known) {
                 end = end.max(run.offsets.end);
                 parts.push(bytes.slice(run.positions));
             }
         }
-        let records = self.loss(first..end);
+        let records = self.loss(self.gap.next..end);
         records.write(&*self.home.disk, &parts).map(|()| records)
     }
 }

@@ -24,6 +24,7 @@ pub(super) const STORAGE: &[(Storage, Catcher)] = &[
 pub(super) const REPLICA: &[(Replica, Catcher)] = &[
     (Replica::TruncateAtGap, Simulator),
     (Replica::DenyBehindGap, GAPS),
+    (Replica::KeepBehindGap, GAPS),
     (Replica::LendOnlyCommitted, Simulator),
     (Replica::RepairOnlyCommitted, GAPS),
     (Replica::TrustEndOfGap, GAPS),
