@@ -127,7 +127,12 @@ impl World {
             let first = self.ghosts.get(&file.partition).and_then(|ghost| ghost.committed.get(&file.from));
             !self.options.cluster.corrupts_all || first.is_some_and(|(batch, _)| batch.epoch <= file.epoch)
         };
-        let found = files.find(|file| is_kept(file) && is_committed(file));
+        // Nor can it know that the others have deleted them meanwhile.
+        let is_deleted = |file: &SetAside| {
+            let mut mirrors = self.brokers.iter().filter_map(|machine| machine.mirrors.get(&file.partition));
+            self.options.cluster.corrupts_all && mirrors.any(|mirror| mirror.start > file.from)
+        };
+        let found = files.find(|file| is_kept(file) && is_committed(file) && !is_deleted(file));
         drop(files);
         if let Some(file) = found {
             self.history.violated("completeness", format!("committed records were set aside: {file:?}"));
