@@ -1,18 +1,19 @@
 //! Opens the shared journal in its data directory.
 
+use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::Arc;
 
 use millrace_mutation::mutation;
-use millrace_types::{Incarnation, TopicPartition};
+use millrace_types::{Incarnation, Offset, TopicPartition};
 
 use super::identity::mark_journaled;
 use super::restored::{self, Evidence};
 use super::{DataDir, WAL_DIR, partition_dir};
-use crate::disk::Disk;
+use crate::disk::{Disk, DiskError, read_around_errors};
 use crate::journal::JournalError;
-use crate::recovery::{Known, is_in_log};
-use crate::segment::{FileKind, file_name};
+use crate::recovery::{Known, is_in_log, salvage};
+use crate::segment::{FileKind, file_name, parse_file_name};
 use crate::shared_journal::{Replayed, SharedJournal, SharedJournalOptions, Surroundings, examine};
 use crate::wal::{Record, Wal};
 
@@ -76,9 +77,37 @@ impl DataDir {
     #[mutation(ForgetJournaledFlushes => Ok(()))]
     pub(super) fn recall_flushes(&self, wal: &mut Wal) -> Result<(), JournalError> {
         let is_news = |(tp, upto): &(_, _)| wal.partition(*tp).is_some_and(|state| state.flushed < Some(*upto));
-        let ends = examine::flushed_offsets(&**self.disk())?.into_iter().filter(is_news);
-        let records: Vec<Record> = ends.map(|(tp, upto)| Record::Flushed { tp, upto }).collect();
+        let mut ends = examine::flushed_offsets(&**self.disk())?;
+        for (tp, state) in wal.partitions() {
+            if let Some(end) = self.flush_later_segments(tp, &Known::from_state(state, false))? {
+                ends.entry(tp).and_modify(|known| *known = end.max(*known)).or_insert(end);
+            }
+        }
+        let records: Vec<Record> =
+            ends.into_iter().filter(is_news).map(|(tp, upto)| Record::Flushed { tp, upto }).collect();
         Ok(wal.write(&records).and_then(|()| wal.flush())?)
+    }
+
+    /// Flushes a log that has intact batches in a segment above its flushed offset, and returns their end. That segment
+    /// may have been flushed by itself, while only the journal had the end of the one before it.
+    fn flush_later_segments(&self, tp: TopicPartition, known: &Known) -> Result<Option<Offset>, DiskError> {
+        let (disk, dir, flushed) = (self.disk(), partition_dir(tp), known.flushed.unwrap_or(0));
+        let entries = match disk.list(&dir) {
+            Err(error) if error.is_not_found() => return Ok(None),
+            entries => entries?,
+        };
+        let names = entries.iter().filter_map(|entry| parse_file_name(&entry.name));
+        let bases: BTreeSet<Offset> = names.filter(|(_, kind)| *kind == FileKind::Log).map(|(base, _)| base).collect();
+        let (open, mut end) = (|base| disk.open(&dir.join(file_name(base, FileKind::Log)), 0), None);
+        // The epoch of a flushed batch is always in the write-ahead log.
+        let as_flushed = Known { flushed: Some(Offset::MAX), ..known.clone() };
+        for base in bases.range(flushed + 1..).filter(|_| !known.suspect && known.truncating.is_none()) {
+            let bytes = read_around_errors(&open(*base)?, 0..u64::MAX)?;
+            end = salvage(&bytes, *base, &as_flushed).last().map(|run| run.offsets.end).or(end);
+        }
+        let first = bases.range(..=flushed).next_back().copied().unwrap_or(flushed);
+        bases.range(first..).filter(|_| end.is_some()).try_for_each(|base| open(*base)?.flush())?;
+        end.map(|end| disk.sync_dir(&dir).map(|()| end)).transpose()
     }
 
     /// Opens and replays the shared journal. It must be opened after `wal`, and before any log is read or removed.

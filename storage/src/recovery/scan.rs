@@ -165,7 +165,7 @@ fn good_batch(
         return wrong(format!("a batch of {size} bytes reaches beyond the file"));
     };
     // A marker is always verified, because one flipped bit in it could turn an abort into a commit.
-    let is_doubtful = header.is_control() || !producers.expects(&header) || is_last(rest, size, scan, expected);
+    let is_doubtful = header.is_control() || !producers.expects(&header) || is_last(rest, &header, scan, expected);
     if header.last_offset() >= expected.trusted_below || is_doubtful {
         if !expected.delivers(scan.position, batch) {
             return wrong(NOT_DELIVERED.to_owned());
@@ -178,11 +178,14 @@ fn good_batch(
     Ok(header)
 }
 
-/// Whether no batch follows the `size` bytes at the start of `rest`. Only a checksum can then confirm their length.
+/// Whether no batch continues the one at the start of `rest`. Only a checksum can then confirm its length and its last
+/// offset.
 #[mutation(TrustLastLength => false)]
-fn is_last(rest: &[u8], size: usize, scan: &Scan, expected: &Expected<'_>) -> bool {
+fn is_last(rest: &[u8], header: &BatchHeader, scan: &Scan, expected: &Expected<'_>) -> bool {
+    let size = header.size();
     let next = &rest[size..rest.len().min(size + HEADER_LEN)];
-    !expected.delivers(scan.position + size, next) || is_zero(next)
+    let continues = || BatchHeader::parse(next).is_ok_and(|next| next.base_offset == header.last_offset() + 1);
+    !(expected.delivers(scan.position + size, next) && continues())
 }
 
 /// The epoch, the attributes and the last sequence of the latest batch of some producers.

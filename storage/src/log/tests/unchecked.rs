@@ -42,6 +42,12 @@ fn a_start_finds_a_corrupt_length_of_the_last_batch() {
     assert_eq!(opened(4, 10).0.gap(), Some(4..BATCHES));
 }
 
+/// The batch then seems to end at the flushed offset, and the one behind it looks like a torn tail.
+#[test]
+fn a_start_finds_a_corrupt_last_offset() {
+    assert_eq!(opened(3, 26).0.gap(), Some(3..BATCHES));
+}
+
 #[test]
 fn trust_in_unchecked_bytes_is_noticed() {
     assert_noticed(
