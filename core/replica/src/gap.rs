@@ -170,7 +170,7 @@ impl GapRepair {
 
     /// Queues a request for records behind the gap, if the gap will not be repaired. Until then the request stays
     /// without a response, since an empty one would say that this replica lacks them.
-    #[mutation(KeepBehindGap => ())]
+    #[mutation(KeepBehindGap)]
     pub(crate) fn asked(&mut self, now: Instant, borrower: ReplicaKey, request: RepairRequest) {
         if self.missing.hopeless_since.is_some()
             && self.missing.borrowers.iter().all(|(key, _)| key.broker != borrower.broker)

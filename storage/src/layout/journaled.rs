@@ -13,7 +13,7 @@ use super::{DataDir, WAL_DIR, partition_dir};
 use crate::disk::{Disk, DiskError, read_around_errors};
 use crate::journal::JournalError;
 use crate::recovery::{Known, is_in_log, salvage};
-use crate::segment::{FileKind, file_name, parse_file_name};
+use crate::segment::{FileKind, file_name, intact_prefix, parse_file_name};
 use crate::shared_journal::{Replayed, SharedJournal, SharedJournalOptions, Surroundings, examine};
 use crate::wal::{Record, Wal};
 
@@ -77,7 +77,7 @@ impl DataDir {
     #[mutation(ForgetJournaledFlushes => Ok(()))]
     pub(super) fn recall_flushes(&self, wal: &mut Wal) -> Result<(), JournalError> {
         let is_news = |(tp, upto): &(_, _)| wal.partition(*tp).is_some_and(|state| state.flushed < Some(*upto));
-        let mut ends = examine::flushed_offsets(&**self.disk())?;
+        let mut ends = examine::flushed_offsets(&**self.disk(), |batches| intact_prefix(batches, 0).1)?;
         for (tp, state) in wal.partitions() {
             if let Some(end) = self.flush_later_segments(tp, &Known::from_state(state, false))? {
                 ends.entry(tp).and_modify(|known| *known = end.max(*known)).or_insert(end);

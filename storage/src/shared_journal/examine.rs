@@ -13,7 +13,6 @@ use super::JOURNAL_DIR;
 use super::entry::Entry;
 use crate::disk::Disk;
 use crate::journal::{JournalError, Soundness, read_reused};
-use crate::segment::intact_prefix;
 use crate::wal::ProcessStart;
 
 pub(super) fn file_path(generation: u64, incarnation: Incarnation) -> PathBuf {
@@ -53,7 +52,10 @@ pub(crate) fn is_corrupt(disk: &dyn Disk, path: &Path) -> Result<bool, JournalEr
 
 /// Returns for each log the offset after its last batch in the journal. All earlier records of the log were flushed too.
 /// A bad last record does not count, since it may be torn.
-pub(crate) fn flushed_offsets(disk: &dyn Disk) -> Result<BTreeMap<TopicPartition, Offset>, JournalError> {
+pub(crate) fn flushed_offsets(
+    disk: &dyn Disk,
+    end_of: fn(&[u8]) -> Offset,
+) -> Result<BTreeMap<TopicPartition, Offset>, JournalError> {
     let mut ends = BTreeMap::new();
     for path in files(disk)? {
         read_reused(&disk.open(&path, 0)?, |_, record, soundness| {
@@ -64,7 +66,7 @@ pub(crate) fn flushed_offsets(disk: &dyn Disk) -> Result<BTreeMap<TopicPartition
             };
             for entry in entries {
                 let end = ends.entry(entry.partition).or_default();
-                *end = intact_prefix(entry.bytes, 0).1.max(*end);
+                *end = end_of(entry.bytes).max(*end);
             }
         })?;
     }
