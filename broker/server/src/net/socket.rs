@@ -329,11 +329,11 @@ impl Socket {
                 (false, false) => None,
             };
             // The time of a check stays, however often the actor is woken before it.
-            check = self.is_measured.get().then(|| check.unwrap_or_else(|| tokio::time::Instant::now() + PACE_CHECK));
+            check = self.is_measured.get().then(|| check.unwrap_or_else(|| Box::pin(tokio::time::sleep(PACE_CHECK))));
             let ready = tokio::select! {
                 Some(ready) = OptionFuture::from(interest.map(|interest| self.stream.ready(interest))) => ready,
                 () = self.interest_changed.notified() => continue,
-                Some(()) = OptionFuture::from(check.map(tokio::time::sleep_until)) => {
+                Some(()) = OptionFuture::from(check.as_mut()) => {
                     check = None;
                     self.is_paused.set(false);
                     wake();
