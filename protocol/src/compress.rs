@@ -1,5 +1,9 @@
 //! Kafka's compression codecs for the records of a batch, with a limit on the decompressed size.
 
+#![allow(unreachable_patterns, reason = "a build with all codecs lacks none")]
+#![cfg_attr(not(feature = "default"), allow(unused, reason = "the helpers serve some of the codecs"))]
+
+#[cfg(feature = "snappy")]
 mod snappy;
 
 use std::borrow::Cow;
@@ -84,6 +88,13 @@ impl Codec {
         }
     }
 
+    /// Whether this build has the Cargo feature of the codec.
+    #[must_use]
+    pub const fn is_built_in(self) -> bool {
+        [true, cfg!(feature = "gzip"), cfg!(feature = "snappy"), cfg!(feature = "lz4"), cfg!(feature = "zstd")]
+            [self as usize]
+    }
+
     /// Decompresses `bytes`. Bytes without compression are borrowed, not copied.
     ///
     /// # Errors
@@ -92,14 +103,19 @@ impl Codec {
         let decompressed = match self {
             Self::None if bytes.len() > limit => return Err(CodecError::TooLarge { codec: self, limit }),
             Self::None => return Ok(Cow::Borrowed(bytes)),
+            #[cfg(feature = "gzip")]
             Self::Gzip => read_bounded(self, flate2::read::MultiGzDecoder::new(bytes), limit)?,
+            #[cfg(feature = "snappy")]
             Self::Snappy => snappy::decompress(bytes, limit)?,
+            #[cfg(feature = "lz4")]
             Self::Lz4 => read_bounded(self, lz4_flex::frame::FrameDecoder::new(bytes), limit)?,
+            #[cfg(feature = "zstd")]
             Self::Zstd => {
                 let decoder =
                     zstd::stream::read::Decoder::with_buffer(bytes).map_err(|error| malformed(self, &error))?;
                 read_bounded(self, decoder, limit)?
             }
+            _ => return Err(self.missing()),
         };
         Ok(Cow::Owned(decompressed))
     }
@@ -112,13 +128,16 @@ impl Codec {
         let failed = |error: &dyn std::fmt::Display| malformed(self, error);
         match self {
             Self::None => out.extend_from_slice(bytes),
+            #[cfg(feature = "gzip")]
             Self::Gzip => {
                 let level = u32::try_from(levels.gzip).ok().filter(|level| (1..=9).contains(level));
                 let level = level.map_or_else(flate2::Compression::default, flate2::Compression::new);
                 let mut encoder = flate2::write::GzEncoder::new(out, level);
                 encoder.write_all(bytes).and_then(|()| encoder.try_finish()).map_err(|error| failed(&error))?;
             }
+            #[cfg(feature = "snappy")]
             Self::Snappy => snappy::compress(bytes, out)?,
+            #[cfg(feature = "lz4")]
             Self::Lz4 => {
                 // Kafka's Java client can read only blocks that do not depend on each other.
                 let frame = lz4_flex::frame::FrameInfo::new()
@@ -128,6 +147,7 @@ impl Codec {
                 encoder.write_all(bytes).map_err(|error| failed(&error))?;
                 encoder.finish().map_err(|error| failed(&error))?;
             }
+            #[cfg(feature = "zstd")]
             Self::Zstd => {
                 // Compress in one call, so that the encoder knows the input length. Otherwise the highest levels
                 // allocate hundreds of megabytes even for a tiny batch.
@@ -138,8 +158,13 @@ impl Codec {
                     out.extend_from_slice(&packed);
                 }
             }
+            _ => return Err(self.missing()),
         }
         Ok(())
+    }
+
+    fn missing(self) -> CodecError {
+        malformed(self, &format!("this build lacks the Cargo feature `{}`", format!("{self:?}").to_lowercase()))
     }
 }
 
