@@ -119,7 +119,7 @@ impl Admin {
         Secured::plain(config).connect_within(patience).await
     }
 
-    fn start(Secured { config, security }: Secured<ClientConfig>) -> Result<Self> {
+    fn start(Secured { config, security, .. }: Secured<ClientConfig>) -> Result<Self> {
         let core = AdminCore::new(config.clone(), Random::new(seed()))?;
         let front = AdminFront { core, calls: BTreeMap::new(), lookups: BTreeMap::new() };
         let patience = PATIENCE.min(config.api_timeout);

@@ -2,16 +2,24 @@
 //! of Kafka unless stated otherwise.
 
 mod group_protocol;
+mod partitioner;
 mod share;
 mod transaction;
 
 use std::time::Duration;
 
 pub use self::group_protocol::GroupProtocol;
+pub use self::partitioner::Partitioner;
 pub use self::share::{AcknowledgementMode, ShareConfig};
 pub use self::transaction::TransactionConfig;
 use crate::error::{ClientError, Result};
 use crate::record::Codec;
+
+/// How long a consumer that gives up partitions waits for their unfinished records, by default.
+pub(crate) const DRAIN_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The time limit of closing a consumer, unless its `api_timeout` is shorter.
+pub(crate) const CLOSE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Settings that all clients share.
 #[derive(Debug, Clone)]
@@ -215,6 +223,12 @@ impl ProducerConfig {
     /// [`ClientError::Config`], with the name of the invalid setting.
     pub fn validate(&self) -> Result<()> {
         self.client.validate()?;
+        if !self.codec.is_built_in() {
+            let name = self.codec.name();
+            return Err(ClientError::config(format!(
+                "the codec {name} needs the Cargo feature `{name}` of millrace-client"
+            )));
+        }
         if self.idempotence && self.acks != Acks::All {
             return Err(ClientError::config("idempotence needs acks=all; switch idempotence off or set acks to all"));
         }

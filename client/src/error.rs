@@ -269,6 +269,17 @@ pub enum ClientError {
         /// The lowest revision from which no deletion is missing.
         complete_from: Offset,
     },
+    /// A [`Received`](crate::Received) record was not marked as done. No commit passes it until the application seeks in
+    /// its partition, so the next owner of the partition reads it again.
+    #[error("{topic}-{partition}: the record at offset {offset} is not marked as done, so no commit passes it")]
+    Unfinished {
+        /// Name of the topic.
+        topic: Arc<str>,
+        /// The partition index.
+        partition: i32,
+        /// The offset at which to seek in order to read the record again.
+        offset: Offset,
+    },
 }
 
 impl ClientError {
@@ -298,6 +309,7 @@ impl ClientError {
             | Self::Security { .. }
             | Self::ConditionFailed { .. }
             | Self::RevisionGone { .. }
+            | Self::Unfinished { .. }
             | Self::Closed => false,
         }
     }

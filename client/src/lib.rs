@@ -47,12 +47,14 @@
 //!
 //! - [`Producer`] sends records in batches. [`Producer::send`] returns a [`Delivery`]: await it to get the offset, or
 //!   drop it. The producer is idempotent by default, so a retry does not write a record twice.
-//! - [`Consumer`] reads records with [`Consumer::poll`] or [`Consumer::stream`]. After [`Consumer::subscribe`], the
-//!   members of a group share the partitions of the topics. With [`Consumer::assign`], the application chooses the
-//!   partitions.
+//! - [`Consumer`] reads records with [`Consumer::recv`], [`Consumer::records`] or [`Consumer::partitions`], and
+//!   commits those that are marked as [done](Received::done). [`Consumer::poll`] suits a plain loop. After
+//!   [`Consumer::subscribe`], the members of a group share the partitions of the topics. With [`Consumer::assign`], the
+//!   application chooses the partitions.
 //! - [`Admin`] manages topics, configuration, groups and their offsets, and also users, ACLs and quotas.
 //!
-//! The module [`security`] adds TLS and a login to any of them.
+//! The module [`security`] adds TLS and a login to any of them, and [`Properties`] configures them from text under
+//! Kafka's names. `GUIDE.md` in the crate begins with a whole service, and has a table for users of rdkafka.
 //!
 //! # Transactions, new groups and compacted topics
 //!
@@ -77,6 +79,16 @@
 //! [`possibly_written`](ClientError::possibly_written) that the record may be in the log although its delivery has
 //! failed. In a transaction, [`is_abortable`](ClientError::is_abortable) means that the application must abort it.
 //!
+//! # Cancellation
+//!
+//! Any future of this crate may be dropped, as in `select!`. A method that takes records loses none by that. A method
+//! that changes something goes on once it has been polled, and only its result is lost. [`Producer::send`] is the
+//! exception: a call that has not returned has added no record.
+//!
+//! # Features
+//!
+//! `tls`, `gzip`, `snappy`, `lz4` and `zstd` are on by default. `tls` and `zstd` need a C compiler.
+//!
 //! # Other runtimes
 //!
 //! The module [`core`] contains the same clients as state machines without sockets, clock or random source. They run on
@@ -85,6 +97,7 @@
 #![forbid(unsafe_code)]
 
 pub mod admin;
+#[cfg(feature = "tls")]
 #[doc(hidden)]
 pub mod certificates;
 pub mod config;
@@ -94,7 +107,9 @@ mod error;
 mod finding;
 pub mod kv;
 mod model;
+mod murmur;
 mod net;
+#[cfg(feature = "tls")]
 pub mod pem;
 mod producer;
 pub mod properties;
@@ -103,24 +118,30 @@ pub mod raw;
 mod recognise;
 pub mod record;
 mod resolve;
+mod secret_file;
 pub mod security;
+mod settings;
 mod share;
+mod statistics;
 mod wire;
 
 pub use admin::Admin;
-pub use millrace_types::{ErrorCode, LeaderEpoch, Offset, Timestamp};
+pub use futures_util::future::BoxFuture;
+pub use millrace_types::{ErrorCode, LeaderEpoch, Offset, Timestamp, TopicId};
 pub use millrace_types::{SaslMechanism, ScramMechanism, Secret, SecurityProtocol, acl, quota};
 
-pub use config::{AcknowledgementMode, GroupProtocol, ShareConfig, TransactionConfig};
+pub use config::{AcknowledgementMode, GroupProtocol, Partitioner, ShareConfig, TransactionConfig};
 pub use config::{Acks, Assignor, ClientConfig, ConsumerConfig, Isolation, OffsetReset, ProducerConfig};
-pub use consumer::{Consumer, KeyUpdate, LatestValues, RebalanceListener};
+pub use consumer::{Consumer, KeyUpdate, LatestValues, PartitionRecords, RebalanceListener, Receipt, Received};
 pub use error::{ClientError, OtherProtocol, Result, SecurityProblem};
 pub use model::share::{Acknowledgement, AcknowledgementResults, ShareRecord};
 pub use model::{Broker, ConsumerRecord, FoundOffset, Header, OffsetAndMetadata, OffsetSpec, PartitionDescription};
 pub use model::{GroupOffsets, ProducerRecord, RecordMetadata, TopicPartition};
+#[cfg(feature = "tls")]
 pub use net::explain_tls_error;
 pub use producer::{Delivery, Producer, TransactionalProducer};
+pub use properties::Properties;
 pub use record::Codec;
 pub use security::{Sasl, Secured, Security, Tls};
-pub use share::ShareConsumer;
+pub use share::{Job, ShareConsumer};
 pub use wire::FrameReader;

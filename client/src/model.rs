@@ -182,13 +182,16 @@ pub struct GroupOffsets {
     pub(crate) generation: i32,
     pub(crate) member_id: String,
     pub(crate) instance_id: Option<String>,
+    /// The ids of the topics in which the records were read.
+    pub(crate) topic_ids: BTreeMap<Arc<str>, uuid::Uuid>,
 }
 
 impl GroupOffsets {
     /// Offsets that belong to no member, as for a consumer with manually assigned partitions.
     #[must_use]
     pub fn new(group_id: impl Into<String>, offsets: BTreeMap<TopicPartition, OffsetAndMetadata>) -> Self {
-        Self { offsets, group_id: group_id.into(), generation: -1, member_id: String::new(), instance_id: None }
+        let (group_id, member_id, topic_ids) = (group_id.into(), String::new(), BTreeMap::new());
+        Self { offsets, group_id, generation: -1, member_id, instance_id: None, topic_ids }
     }
 
     /// The id of the group member that has read the records. It is empty if the offsets belong to no member.

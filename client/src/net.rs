@@ -6,10 +6,13 @@
 
 mod diagnose;
 mod driven;
+mod locked;
 mod login;
 mod socket;
 #[cfg(test)]
+#[cfg(feature = "tls")]
 mod tests;
+#[cfg_attr(not(feature = "tls"), path = "net/without_tls.rs")]
 mod tls;
 
 use std::collections::BTreeMap;
@@ -18,17 +21,20 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
 use millrace_types::{Instant, Now};
+use tokio::runtime::Handle;
 use tokio::sync::{Notify, mpsc};
 use tokio::task::{AbortHandle, JoinHandle};
 
 use self::driven::{Driven, Report, keep_time};
+pub(crate) use self::locked::yield_turn;
 pub(crate) use self::login::entropy;
 use self::socket::{Endpoint, Socket};
+#[cfg(feature = "tls")]
 pub use self::tls::explain_tls_error;
 use crate::config::ClientConfig;
 use crate::core::{ConnectionId, Machine, NetOutput};
 use crate::error::{ClientError, Result};
-use crate::security::{Sasl, Security, Tls};
+use crate::security::{Sasl, Security};
 use crate::wire::FrameReader;
 
 /// Capacity of each connection's write queue, in frames. The core keeps fewer requests than this in flight, so a full
@@ -45,6 +51,9 @@ pub(crate) trait Front: Send + 'static {
 
     /// Delivers one event.
     fn deliver(&mut self, event: <Self::Machine as Machine>::Event);
+
+    /// Runs after the state machine has advanced, and all its events are delivered.
+    fn advanced(&mut self, _now: Now, _runtime: &Handle) {}
 }
 
 /// The state behind the mutex: the state machine, the code that delivers its events, and its connections.
@@ -52,8 +61,10 @@ struct Inner<F> {
     front: F,
     connections: BTreeMap<ConnectionId, Link>,
     deadline: Instant,
+    /// The last reading of both clocks.
+    read: Now,
     closed: bool,
-    tls: Option<Arc<rustls::ClientConfig>>,
+    tls: Option<tls::Config>,
     sasl: Option<Sasl>,
 }
 
@@ -69,6 +80,8 @@ struct Link {
 pub(crate) struct Host<F: Front> {
     inner: Mutex<Inner<F>>,
     clock: Clock,
+    /// The runtime of all tasks. The application may call the client from any thread.
+    runtime: Handle,
     timer: Arc<Notify>,
     /// Notified each time the state machine has advanced, so that waiting tasks can check its progress.
     pub(crate) moved: Notify,
@@ -90,15 +103,28 @@ impl Clock {
     }
 
     pub(crate) fn now(self) -> Now {
-        let micros = u64::try_from(self.start.elapsed().as_micros()).unwrap_or(u64::MAX);
         let wall = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis();
-        Now { instant: Instant::from_micros(micros), wall: i64::try_from(wall).unwrap_or(i64::MAX) }
+        Now { instant: self.instant(), wall: i64::try_from(wall).unwrap_or(i64::MAX) }
+    }
+
+    fn instant(self) -> Instant {
+        Instant::from_micros(u64::try_from(self.start.elapsed().as_micros()).unwrap_or(u64::MAX))
+    }
+
+    /// Like [`Clock::now`], but takes the wall time from `read` if that is a fraction of its unit old.
+    fn after(self, read: &mut Now) -> Now {
+        let instant = self.instant();
+        if instant.since(read.instant) > Duration::from_micros(50) {
+            *read = self.now();
+            return *read;
+        }
+        Now { instant, ..*read }
     }
 
     fn tokio(self, at: Instant) -> tokio::time::Instant {
         // A time in the far future would overflow the clock, so cap it at one day from now. The timer then wakes up,
         // finds nothing due and sleeps again.
-        let after = Duration::from_micros(at.as_micros().min(self.now().instant.as_micros() + 86_400_000_000));
+        let after = Duration::from_micros(at.as_micros().min(self.instant().as_micros() + 86_400_000_000));
         tokio::time::Instant::from_std(self.start + after)
     }
 }
@@ -116,34 +142,38 @@ impl<F: Front> Host<F> {
     /// # Errors
     /// The certificates or credentials in `security` cannot be used.
     pub(crate) fn start(mut front: F, config: &ClientConfig, security: &Security) -> Result<Arc<Self>> {
-        let (tls, sasl) = (security.tls().map(Tls::rustls_config).transpose()?, security.sasl().cloned());
+        let (tls, sasl) = (security.tls().map(tls::config).transpose()?, security.sasl().cloned());
         if let Some(sasl) = &sasl {
             sasl.validate()?;
             front.machine().cluster().log_in_with_tasks(sasl.credentials().cloned(), entropy()?);
         }
         front.machine().cluster().check_cluster_id();
         let counts_writes = front.machine().counts_writes();
-        let inner = Inner { front, connections: BTreeMap::new(), deadline: Instant::NEVER, closed: false, tls, sasl };
+        let reason = "a client must be created inside a tokio runtime";
+        let (runtime, clock) = (Handle::try_current().map_err(|_| ClientError::State { reason })?, Clock::start());
+        let (connections, deadline, read) = (BTreeMap::new(), Instant::NEVER, clock.now());
+        let inner = Inner { front, connections, deadline, read, closed: false, tls, sasl };
         let host = Arc::new(Self {
             inner: Mutex::new(inner),
-            clock: Clock::start(),
+            clock,
+            runtime,
             timer: Arc::new(Notify::new()),
             moved: Notify::new(),
             max_response_bytes: config.max_response_bytes,
             connect_timeout: config.connect_timeout,
             counts_writes,
         });
-        tokio::spawn(keep_time(Arc::<Self>::downgrade(&host), Arc::clone(&host.timer)));
+        host.runtime.spawn(keep_time(Arc::<Self>::downgrade(&host), Arc::clone(&host.timer)));
         host.with(|_, _| ());
         Ok(host)
     }
 
     /// Runs `call` with the core locked, then advances the core and carries out its network operations and events.
     pub(crate) fn with<T>(self: &Arc<Self>, call: impl FnOnce(&mut F, Now) -> T) -> T {
-        let mut inner = self.lock();
-        let now = self.clock.now();
-        let result = call(&mut inner.front, now);
-        self.carry_out(&mut inner, now);
+        let mut locked = self.locked();
+        let now = locked.now;
+        let result = call(&mut locked, now);
+        locked.advance();
         result
     }
 
@@ -151,8 +181,36 @@ impl<F: Front> Host<F> {
     /// wait until the state machine next advances.
     pub(crate) fn peek<T>(&self, call: impl FnOnce(&mut F, Now) -> T) -> T {
         let mut inner = self.lock();
-        let now = self.clock.now();
+        let now = self.clock.after(&mut inner.read);
         call(&mut inner.front, now)
+    }
+
+    /// Runs `call` with the state machine locked, and advances it if `call` returns true.
+    pub(crate) fn change(self: &Arc<Self>, call: impl FnOnce(&mut F) -> bool) {
+        let mut inner = self.lock();
+        if call(&mut inner.front) {
+            self.carry_out(&mut inner, self.clock.now());
+        }
+    }
+
+    /// Waits until `is_reached` holds.
+    pub(crate) async fn until(self: &Arc<Self>, mut is_reached: impl FnMut(&mut F) -> bool) {
+        loop {
+            let moved = self.moved.notified();
+            if self.peek(|front, _| is_reached(front)) {
+                return;
+            }
+            moved.await;
+        }
+    }
+
+    /// Runs `work` on the client's runtime, where it goes on even if the returned future is dropped.
+    pub(crate) fn spawn<T: Send + 'static, W: Future<Output = Result<T>> + Send + 'static>(
+        &self,
+        work: W,
+    ) -> impl Future<Output = Result<T>> + use<T, W, F> {
+        let task = self.runtime.spawn(work);
+        async { task.await.unwrap_or(Err(ClientError::Closed)) }
     }
 
     /// The present time of the process's monotonic clock.
@@ -217,8 +275,10 @@ impl<F: Front> Host<F> {
         while let Some(sasl) = &inner.sasl
             && let Some(task) = inner.front.machine().cluster().poll_task()
         {
+            let _entered = self.runtime.enter();
             login::spawn_task(Arc::<Self>::downgrade(self), task, sasl.clone(), self.connect_timeout);
         }
+        inner.front.advanced(now, &self.runtime);
         let deadline = inner.front.machine().deadline(now);
         // Only an earlier deadline has to wake the timer. If the deadline has moved later, the timer fires early, finds
         // nothing due and sleeps again.
@@ -233,8 +293,8 @@ impl<F: Front> Host<F> {
         let (frames, queue) = mpsc::channel(WRITE_QUEUE);
         let name = Arc::from(format!("{}:{}", address.0, address.1));
         let endpoint = Endpoint { address, name, tls: inner.tls.clone(), logs_in: inner.sasl.is_some() };
-        let task =
-            tokio::spawn(Socket { host: Arc::<Self>::downgrade(self), id, endpoint }.run(self.connect_timeout, queue));
+        let socket = Socket { host: Arc::<Self>::downgrade(self), id, endpoint };
+        let task = self.runtime.spawn(socket.run(self.connect_timeout, queue));
         Link { frames, tasks: vec![task.abort_handle()] }
     }
 }

@@ -3,12 +3,13 @@
 //! Kafka's users often have their keys in other formats. This module recognises those, and its errors contain the
 //! command that converts them. No error contains any part of a file, because the file may hold a key.
 
-use std::io::Read;
 use std::path::{Path, PathBuf};
 
 use millrace_types::Secret;
 use rustls::pki_types::pem::{Error, PemObject};
 pub use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+
+use crate::secret_file::read_at_most;
 
 /// The size limit of a file. A bundle of all public certificate authorities has about 250 KB.
 const FILE_BYTES_MAX: u64 = 4 << 20;
@@ -137,16 +138,6 @@ pub fn read(path: &Path) -> Result<Secret<Vec<u8>>, PemError> {
         }
         (None, _) => Ok(bytes),
     }
-}
-
-/// Returns the contents of a file, or `None` if it has more than `limit` bytes.
-pub(crate) fn read_at_most(path: &Path, limit: u64) -> std::io::Result<Option<Secret<Vec<u8>>>> {
-    let file = std::fs::File::open(path)?;
-    // A buffer that grows would leave copies of a key in freed memory.
-    let mut bytes = Vec::with_capacity(usize::try_from(file.metadata()?.len().min(limit) + 1).unwrap_or(0));
-    let read = file.take(limit + 1).read_to_end(&mut bytes);
-    let bytes = Secret::new(bytes);
-    Ok((read? as u64 <= limit).then_some(bytes))
 }
 
 /// Returns all certificates of `pem` in their order, and skips other sections.

@@ -1,61 +1,43 @@
 //! The producer on tokio.
 
+mod delivery;
 mod secured;
 mod transactional;
 
 use std::collections::BTreeMap;
-use std::future::Future;
-use std::pin::Pin;
 use std::sync::Arc;
-use std::task::{Context, Poll};
 use std::time::Duration;
 
-use futures_util::FutureExt;
-use futures_util::future::Shared;
-use millrace_types::Timestamp;
+use millrace_types::Now;
+use tokio::runtime::Handle;
 use tokio::sync::{Notify, oneshot};
 
+pub use self::delivery::Delivery;
+use self::delivery::{BatchOutcome, Outcome, Unseen};
 pub use self::transactional::TransactionalProducer;
 use crate::config::ProducerConfig;
-use crate::core::producer::{Appended, BatchId, Part, ProducerCore, ProducerEvent, Written};
+use crate::core::producer::{BatchId, Counts, ProducerCore, ProducerEvent};
 use crate::error::{ClientError, Result};
-use crate::model::{PartitionDescription, ProducerRecord, RecordMetadata};
+use crate::model::{PartitionDescription, ProducerRecord};
 use crate::net::{Front, Host};
 use crate::security::Secured;
+use crate::statistics::{Level, Total};
 
-/// Outcome of a batch.
-#[derive(Debug, Clone)]
-enum BatchOutcome {
-    /// All records have the same outcome.
-    Whole(Result<Written>),
-    /// A broker refused the batch, and it was resent in smaller parts. Each part has its own outcome.
-    Parts(Arc<[Part]>),
-}
-
-impl BatchOutcome {
-    /// Returns the result for the record at index `position` in the batch. In the result, `base_offset` is that
-    /// record's own offset, or -1 if the broker reported none.
-    fn of(&self, position: i32) -> Result<Written> {
-        let (first, result) = match self {
-            Self::Whole(result) => (0, result),
-            Self::Parts(parts) => {
-                let part = parts.iter().rfind(|part| part.first <= position).ok_or(ClientError::Closed)?;
-                (part.first, &part.result)
-            }
-        };
-        let written = result.clone()?;
-        let offset = if written.base_offset < 0 { -1 } else { written.base_offset + i64::from(position - first) };
-        Ok(Written { base_offset: offset, ..written })
-    }
-}
-
-/// A future for the outcome of a batch. Each record's `Delivery` holds a clone of it.
-type Outcome = Shared<oneshot::Receiver<BatchOutcome>>;
+/// The counters, in the order of the fields of [`Counts`].
+const TOTALS: [&str; 4] = [
+    "millrace_client_produced_records_total",
+    "millrace_client_produced_bytes_total",
+    "millrace_client_failed_records_total",
+    "millrace_client_retried_batches_total",
+];
 
 /// The client's state machine, and the application calls that wait for its results.
 struct ProducerFront {
     core: ProducerCore,
-    batches: BTreeMap<BatchId, (oneshot::Sender<BatchOutcome>, Outcome)>,
+    batches: BTreeMap<BatchId, Arc<Outcome>>,
+    unseen: Arc<Unseen>,
+    totals: [Total; 4],
+    buffered: Level,
     flushes: BTreeMap<u64, oneshot::Sender<()>>,
     changed: Arc<Notify>,
 }
@@ -71,14 +53,14 @@ impl Front for ProducerFront {
         // `send` fails only if the caller has dropped its future and no longer needs the result.
         match event {
             ProducerEvent::Batch(id, result) => {
-                if let Some((waiting, _)) = self.batches.remove(&id) {
+                if let Some(waiting) = self.batches.remove(&id) {
                     let parts = self.core.parts(id);
                     let outcome = if parts.is_empty() {
                         BatchOutcome::Whole(result)
                     } else {
                         BatchOutcome::Parts(Arc::from(parts))
                     };
-                    let _ignored = waiting.send(outcome);
+                    waiting.set(outcome);
                 }
             }
             ProducerEvent::Flushed(flush) => {
@@ -89,41 +71,21 @@ impl Front for ProducerFront {
             ProducerEvent::Changed => self.changed.notify_waiters(),
         }
     }
-}
 
-impl ProducerFront {
-    fn outcome(&mut self, batch: BatchId) -> Outcome {
-        let begin = || {
-            let (send, receive) = oneshot::channel();
-            (send, receive.shared())
-        };
-        self.batches.entry(batch).or_insert_with(begin).1.clone()
+    fn advanced(&mut self, _: Now, _: &Handle) {
+        let Counts { records, bytes, failed_records, retries } = self.core.counts;
+        let counts = [records, bytes, failed_records, retries];
+        self.totals.iter_mut().zip(counts).for_each(|(total, count)| total.set(count));
+        self.buffered.set(self.core.buffered_bytes() as f64);
     }
 }
 
-/// A future for the outcome of one record. It is ready when the record is acknowledged or has failed. Dropping it does
-/// not cancel the record.
-#[derive(Debug)]
-pub struct Delivery {
-    outcome: Outcome,
-    topic: Arc<str>,
-    partition: i32,
-    position: i32,
-    timestamp: Timestamp,
-}
-
-impl Future for Delivery {
-    type Output = Result<RecordMetadata>;
-
-    fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
-        let Poll::Ready(outcome) = self.outcome.poll_unpin(context) else { return Poll::Pending };
-        let written = outcome.map_err(|_| ClientError::Closed)?.of(self.position)?;
-        Poll::Ready(Ok(RecordMetadata {
-            topic: Arc::clone(&self.topic),
-            partition: self.partition,
-            offset: written.base_offset,
-            timestamp: if written.log_append_time < 0 { self.timestamp } else { written.log_append_time },
-        }))
+impl Drop for ProducerFront {
+    fn drop(&mut self) {
+        self.batches.values().for_each(|outcome| outcome.set(BatchOutcome::Whole(Err(ClientError::Closed))));
+        if let Err(error) = self.unseen.take() {
+            tracing::warn!(%error, "a producer was dropped without a flush, and records have failed unseen");
+        }
     }
 }
 
@@ -176,15 +138,27 @@ impl Producer {
         Secured::plain(config).connect_lazy()
     }
 
-    fn start(core: ProducerCore, Secured { config, security }: &Secured<ProducerConfig>) -> Result<Self> {
-        let changed = Arc::new(Notify::new());
-        let front =
-            ProducerFront { core, batches: BTreeMap::new(), flushes: BTreeMap::new(), changed: Arc::clone(&changed) };
+    fn start(
+        core: ProducerCore,
+        Secured { config, security, partitioner, .. }: &Secured<ProducerConfig>,
+    ) -> Result<Self> {
+        let (changed, id) = (Arc::new(Notify::new()), &config.client.client_id);
+        let front = ProducerFront {
+            core: core.with_partitioner(partitioner.clone()),
+            batches: BTreeMap::new(),
+            unseen: Arc::default(),
+            totals: TOTALS.map(|name| Total::new(name, id)),
+            buffered: Level::new("millrace_client_buffered_bytes", id),
+            flushes: BTreeMap::new(),
+            changed: Arc::clone(&changed),
+        };
         Ok(Self { host: Host::start(front, &config.client, security)?, changed, max_block: config.max_block })
     }
 
     /// Adds `record` to the buffer, and returns a future for its outcome. Waits if the topic's metadata is not known
     /// yet or the buffer is full.
+    ///
+    /// Cancel-safe: a call that has not returned has added no record.
     ///
     /// # Errors
     /// The record is invalid, or the wait has taken longer than `max_block`.
@@ -193,7 +167,8 @@ impl Producer {
     }
 
     /// Sends records of one partition as one batch: all are written, at consecutive offsets, or none. The future has
-    /// the offset of the first. A later record without a key or partition follows the first.
+    /// the offset of the first. A later record without a key or partition follows the first. Cancel-safe like
+    /// [`Producer::send`].
     ///
     /// # Errors
     /// The errors of [`Producer::send`], or there is no record, or the records have different partitions.
@@ -212,8 +187,11 @@ impl Producer {
         let waited = tokio::time::timeout(self.max_block, self.append_when_possible(records)).await;
         waited.unwrap_or_else(|_| {
             let cause = self.host.peek(|front, _| front.core.topic_error(&records.first()?.topic));
-            let full = || self.append(records).err();
-            Err(what(cause.or_else(full)))
+            match cause {
+                Some(cause) => Err(what(Some(cause))),
+                // This attempt finds the reason, and its record counts if it succeeds.
+                None => self.append(records).map_err(|error| what(Some(error)))?.ok_or_else(|| what(None)),
+            }
         })
     }
 
@@ -249,29 +227,36 @@ impl Producer {
     }
 
     fn append(&self, records: &[ProducerRecord]) -> Result<Option<Delivery>> {
-        let append = |front: &mut ProducerFront, now| {
-            let appended = front.core.append_atomic(now, records)?;
-            Ok(appended.map(|appended| (appended, front.outcome(appended.batch))))
-        };
+        let mut front = self.host.locked();
+        let now = front.now;
+        let appended = front.core.append_atomic(now, records);
         // After a missing permission, the state machine has to run in order to refresh the topic's metadata.
-        let appended = self.host.peek(append).inspect_err(|error: &ClientError| {
-            if error.is_unauthorized() {
-                self.host.with(|_, _| ());
-            }
-        });
-        let Some(((appended, outcome), record)) = appended?.zip(records.first()) else { return Ok(None) };
-        if appended.wake {
-            self.host.with(|_, _| ());
+        if appended.as_ref().is_err_and(ClientError::is_unauthorized) {
+            front.advance();
         }
-        let Appended { partition, position, timestamp, .. } = appended;
-        Ok(Some(Delivery { outcome, topic: Arc::clone(&record.topic), partition, position, timestamp }))
+        let Some((appended, record)) = appended?.zip(records.first()) else { return Ok(None) };
+        let ProducerFront { batches, unseen, .. } = &mut *front;
+        let outcome = batches.entry(appended.batch).or_insert_with(|| Outcome::new(record, &appended, unseen));
+        let delivery = Delivery::new(outcome, &appended);
+        if appended.wake {
+            front.advance();
+        }
+        Ok(Some(delivery))
     }
 
     /// Sends all buffered records without further delay, and waits until each is acknowledged or has failed.
     ///
+    /// Cancel-safe: the records are still sent, and the next flush returns their error.
+    ///
     /// # Errors
-    /// The producer is closed. The outcome of each record is in its [`Delivery`].
+    /// A record has failed since the last flush, and its [`Delivery`] was dropped without returning that error. The
+    /// error is that of the first such record.
     pub async fn flush(&self) -> Result<()> {
+        self.flushed().await?;
+        self.host.peek(|front, _| front.unseen.take())
+    }
+
+    async fn flushed(&self) -> Result<()> {
         let (send, receive) = oneshot::channel();
         self.host.with(|front, _| {
             let flush = front.core.flush();
@@ -280,7 +265,7 @@ impl Producer {
         receive.await.map_err(|_| ClientError::Closed)
     }
 
-    /// Returns the partitions of `topic`. Waits until they are known.
+    /// Returns the partitions of `topic`. Waits until they are known. Cancel-safe: it changes nothing.
     ///
     /// # Errors
     /// The topic's metadata is still unknown after `max_block`, or the broker reports a non-retriable error for the
@@ -322,12 +307,20 @@ impl Producer {
 
     /// Flushes the buffer and closes the connections. Other clones can no longer send records.
     ///
+    /// Cancel-safe: the producer still flushes and closes.
+    ///
     /// # Errors
-    /// The producer is already closed.
+    /// The error of [`Producer::flush`]. The producer is closed nevertheless.
     pub async fn close(self) -> Result<()> {
-        let flushed = self.flush().await;
+        let host = Arc::clone(&self.host);
+        host.peek(|front, _| front.core.refuse_records());
+        let flushed = host.spawn(async move { self.flushed().await.inspect(|()| self.shut()) });
+        flushed.await?;
+        host.peek(|front, _| front.unseen.take())
+    }
+
+    fn shut(&self) {
         self.host.with(|front, now| front.core.close(now));
         self.host.shut();
-        flushed
     }
 }

@@ -1,13 +1,18 @@
 //! The share consumer on tokio.
 
+mod job;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use millrace_types::Now;
+use tokio::runtime::Handle;
 use tokio::sync::{Notify, oneshot};
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 
-use crate::config::ShareConfig;
+pub use self::job::Job;
+use crate::config::{CLOSE_TIMEOUT, DRAIN_TIMEOUT, ShareConfig};
 use crate::core::Random;
 use crate::core::call::CallId;
 use crate::core::cluster::Goal;
@@ -16,15 +21,24 @@ use crate::error::{ClientError, Result};
 use crate::finding::{LONGEST, PATIENCE};
 use crate::model::TopicPartition;
 use crate::model::share::{Acknowledgement, AcknowledgementResults, ShareRecord};
-use crate::net::{Front, Host, seed};
+use crate::net::{Front, Host, seed, yield_turn};
 use crate::security::Secured;
+use crate::statistics::Total;
+
+/// The counters of acknowledgements that have succeeded, and of those that have failed.
+const TOTALS: [&str; 2] =
+    ["millrace_client_acknowledged_records_total", "millrace_client_failed_acknowledgements_total"];
 
 /// The client's state machine, and the application calls that wait for its results.
 struct ShareFront {
     core: ShareCore,
     commits: BTreeMap<CallId, oneshot::Sender<AcknowledgementResults>>,
-    leaving: Option<oneshot::Sender<()>>,
+    leaving: Vec<oneshot::Sender<()>>,
     changed: Arc<Notify>,
+    is_closing: bool,
+    /// The first error of a commit that was cancelled.
+    unseen: Option<ClientError>,
+    totals: [(Total, u64); 2],
 }
 
 impl Front for ShareFront {
@@ -37,14 +51,23 @@ impl Front for ShareFront {
     fn deliver(&mut self, event: ShareEvent) {
         // `send` fails only if the caller has dropped its future and no longer needs the result.
         match event {
-            ShareEvent::Changed => self.changed.notify_one(),
-            ShareEvent::Acknowledged(partition, records, Err(error)) => {
-                tracing::warn!(%partition, records = records.len(), %error, "acknowledgements have failed");
+            ShareEvent::Changed => self.changed.notify_waiters(),
+            ShareEvent::Acknowledged(partition, records, result) => {
+                self.totals[usize::from(result.is_err())].1 += records.len() as u64;
+                if let Err(error) = result {
+                    tracing::warn!(%partition, records = records.len(), %error, "acknowledgements have failed");
+                }
             }
-            ShareEvent::Acknowledged(..) => {}
-            ShareEvent::Committed(id, results) => _ = self.commits.remove(&id).map(|waiting| waiting.send(results)),
-            ShareEvent::Left => _ = self.leaving.take().map(|waiting| waiting.send(())),
+            ShareEvent::Committed(id, results) => {
+                let lost = self.commits.remove(&id).and_then(|waiting| waiting.send(results).err());
+                self.unseen = self.unseen.take().or_else(|| lost?.into_values().find_map(Result::err));
+            }
+            ShareEvent::Left => self.leaving.drain(..).for_each(|waiting| _ = waiting.send(())),
         }
+    }
+
+    fn advanced(&mut self, _: Now, _: &Handle) {
+        self.totals.iter_mut().for_each(|(total, count)| total.set(*count));
     }
 }
 
@@ -55,27 +78,89 @@ impl Front for ShareFront {
 /// partition, unless its configuration at the broker has another `share.auto.offset.reset`.
 ///
 /// ```no_run
-/// use std::time::Duration;
-///
-/// use millrace_client::{Acknowledgement, AcknowledgementMode, ShareConfig, ShareConsumer};
+/// use futures_util::TryStreamExt;
+/// use millrace_client::{ShareConfig, ShareConsumer};
 ///
 /// # async fn example(process: fn(&str) -> bool) -> millrace_client::Result<()> {
 /// let mut config = ShareConfig::new("127.0.0.1:9092", "workers");
-/// config.acknowledgement_mode = AcknowledgementMode::Explicit;
-/// let mut consumer = ShareConsumer::connect(config).await?;
+/// config.max_poll_records = 8;
+/// let consumer = ShareConsumer::connect(config).await?;
 /// consumer.subscribe(&["jobs"])?;
-/// for job in consumer.poll(Duration::from_secs(10)).await? {
-///     let is_done = process(&job.value_text());
-///     consumer.acknowledge(&job, if is_done { Acknowledgement::Accept } else { Acknowledgement::Release })?;
-/// }
+/// let work = consumer.jobs().try_for_each_concurrent(8, async |job| {
+///     if process(&job.value_text()) { job.accept() } else { job.release() }
+///     Ok(())
+/// });
+/// work.await?;
 /// consumer.close().await
 /// # }
 /// ```
-pub struct ShareConsumer {
+///
+/// When the consumer and its streams are dropped, it closes in the background.
+pub struct ShareConsumer(Arc<Shared>);
+
+/// The part of a share consumer that its streams hold too.
+struct Shared {
     host: Arc<Host<ShareFront>>,
     changed: Arc<Notify>,
     /// Interval at which a waiting `poll` calls the core, so that the consumer stays in its group.
     patience: Duration,
+    close_timeout: Duration,
+}
+
+impl Drop for Shared {
+    fn drop(&mut self) {
+        if !self.host.peek(|front, _| front.is_closing) {
+            drop(self.leave(true));
+        }
+    }
+}
+
+impl Shared {
+    /// Waits until `take` finds something, or until `timeout`.
+    async fn take<T>(&self, limit: Duration, take: fn(&mut ShareCore, Now) -> Result<Option<T>>) -> Result<Option<T>> {
+        let end = Instant::now() + limit.min(LONGEST);
+        loop {
+            let changed = self.changed.notified();
+            if self.host.locked().is_turn_over() {
+                yield_turn().await;
+                continue;
+            }
+            if let Some(taken) = self.host.with(|front, now| take(&mut front.core, now))? {
+                return Ok(Some(taken));
+            }
+            let _woken = tokio::time::timeout_at(end.min(Instant::now() + self.patience), changed).await;
+            if Instant::now() >= end {
+                return Ok(None);
+            }
+        }
+    }
+
+    /// The one way out: waits for the jobs, commits, and leaves the group, all within one time limit.
+    fn leave(&self, closes: bool) -> impl Future<Output = Result<AcknowledgementResults>> + use<> {
+        let (host, limit) = (Arc::clone(&self.host), self.close_timeout);
+        host.with(|front, _| {
+            front.is_closing |= closes;
+            front.core.stop_reading();
+        });
+        self.host.spawn(async move {
+            let deadline = Instant::now() + limit;
+            let drained = timeout(DRAIN_TIMEOUT.min(limit / 2), host.until(|front| !front.core.has_jobs())).await;
+            let ((send, mut results), (tell, left)) = (oneshot::channel(), oneshot::channel());
+            host.with(|front, now| {
+                front.commits.insert(front.core.leave(now), send);
+                front.leaving.push(tell);
+            });
+            let has_left = tokio::time::timeout_at(deadline, left).await.is_ok();
+            let results = results.try_recv().ok().filter(|_| has_left);
+            if closes {
+                host.with(|front, now| front.core.close(now));
+                host.shut();
+            }
+            let results = results.ok_or_else(|| ClientError::timeout("leaving the share group", None))?;
+            drained.map_err(|_| ClientError::timeout("waiting for the decisions about jobs", None))?;
+            host.peek(|front, _| front.unseen.take()).map_or(Ok(results), Err)
+        })
+    }
 }
 
 impl std::fmt::Debug for ShareConsumer {
@@ -115,37 +200,35 @@ impl ShareConsumer {
     /// # Errors
     /// `topics` is empty, or a cancelled [`ShareConsumer::unsubscribe`] has not finished yet.
     pub fn subscribe(&self, topics: &[&str]) -> Result<()> {
-        self.host.with(|front, now| front.core.subscribe(now, topics))
+        self.0.host.with(|front, now| front.core.subscribe(now, topics))
     }
 
     /// Returns the partitions that the group has assigned to this consumer, in order. Other members may have them too.
     #[must_use]
     pub fn assignment(&self) -> Vec<TopicPartition> {
-        self.host.peek(|front, _| front.core.assignment())
+        self.0.host.peek(|front, _| front.core.assignment())
     }
 
     /// Returns the next records, or an empty list after `timeout`. It first sends the acknowledgements of the previous
     /// poll, without waiting for their outcome. In the implicit mode, it accepts all records of that poll.
     ///
-    /// Cancelling the call loses no records.
+    /// Cancel-safe: a call that has not returned has taken no records.
     ///
     /// # Errors
     /// The consumer is not subscribed, a record of the previous poll lacks its explicit acknowledgement, a batch is
     /// corrupt, or a broker refuses the consumer. The application can keep polling, unless the error
     /// [`is_fatal`](ClientError::is_fatal).
     pub async fn poll(&mut self, timeout: Duration) -> Result<Vec<ShareRecord>> {
-        let end = Instant::now() + timeout.min(LONGEST);
-        loop {
-            let records = self.host.with(|front, now| front.core.poll(now))?;
-            if !records.is_empty() {
-                return Ok(records);
-            }
-            let _woken =
-                tokio::time::timeout_at(end.min(Instant::now() + self.patience), self.changed.notified()).await;
-            if Instant::now() >= end {
-                return Ok(Vec::new());
-            }
-        }
+        let poll = |core: &mut ShareCore, now| Ok(Some(core.poll(now)?).filter(|records| !records.is_empty()));
+        Ok(self.0.take(timeout, poll).await?.unwrap_or_default())
+    }
+
+    /// Renews the lock of a record of the last poll until it is acknowledged, for at most `max_poll_interval`.
+    ///
+    /// # Errors
+    /// The record's acknowledgement has been sent already, or the brokers are older than Apache Kafka 4.2.
+    pub fn keep_locked(&self, record: &ShareRecord) -> Result<()> {
+        self.0.host.with(|front, now| front.core.keep_locked(now, record))
     }
 
     /// Notes the decision about a record of the last poll. The next poll, commit or close sends it.
@@ -153,7 +236,7 @@ impl ShareConsumer {
     /// # Errors
     /// The mode is implicit, or the record's acknowledgement has been sent already.
     pub fn acknowledge(&self, record: &ShareRecord, decision: Acknowledgement) -> Result<()> {
-        self.host.peek(|front, _| front.core.acknowledge(record, decision))
+        self.0.host.peek(|front, _| front.core.acknowledge(record, decision))
     }
 
     /// Sends the acknowledgements and waits for the brokers. In the implicit mode, it accepts all records of the last
@@ -163,39 +246,36 @@ impl ShareConsumer {
     /// sent, and its first error. Acknowledgements fail if their lock has expired, their partition has a new leader, or
     /// their connection has ended. They are not repeated: the group delivers the records again.
     ///
+    /// Cancel-safe: the acknowledgements are still sent, and [`ShareConsumer::close`] returns their error.
+    ///
     /// # Errors
     /// The consumer is closed.
     pub async fn commit(&self) -> Result<AcknowledgementResults> {
         let (send, receive) = oneshot::channel();
-        self.host.with(|front, _| front.commits.insert(front.core.commit(), send));
+        self.0.host.with(|front, _| front.commits.insert(front.core.commit(), send));
         receive.await.map_err(|_| ClientError::Closed)
     }
 
-    /// Commits the explicit acknowledgements, releases all other records, and leaves the group. Returns the same
-    /// results as [`ShareConsumer::commit`].
+    /// Waits up to 10 seconds for the decisions about [jobs](Job), commits the explicit acknowledgements, releases all
+    /// other records, and leaves the group. Returns the same results as [`ShareConsumer::commit`].
+    ///
+    /// Cancel-safe: the consumer still leaves.
     ///
     /// # Errors
-    /// The consumer is closed.
+    /// The brokers have not responded within 30 seconds or `api_timeout`, whichever is shorter, a job had no decision in
+    /// time, or a cancelled commit has failed.
     pub async fn unsubscribe(&mut self) -> Result<AcknowledgementResults> {
-        let ((send, results), (tell, left)) = (oneshot::channel(), oneshot::channel());
-        self.host.with(|front, now| {
-            front.commits.insert(front.core.leave(now), send);
-            front.leaving = Some(tell);
-        });
-        left.await.map_err(|_| ClientError::Closed)?;
-        results.await.map_err(|_| ClientError::Closed)
+        self.0.leave(false).await
     }
 
     /// Unsubscribes and closes the connections. In the implicit mode, this releases the records of the last poll: call
-    /// [`ShareConsumer::commit`] first if they are processed.
+    /// [`ShareConsumer::commit`] first if they are processed. Cancel-safe: the consumer still closes.
     ///
     /// # Errors
-    /// An acknowledgement since the last commit has failed. The consumer is closed nevertheless.
-    pub async fn close(mut self) -> Result<()> {
-        let results = self.unsubscribe().await;
-        self.host.with(|front, now| front.core.close(now));
-        self.host.shut();
-        results?.into_values().collect()
+    /// An acknowledgement since the last commit has failed, or the errors of [`ShareConsumer::unsubscribe`]. The
+    /// consumer is closed nevertheless.
+    pub async fn close(self) -> Result<()> {
+        self.0.leave(true).await?.into_values().collect()
     }
 }
 
@@ -214,7 +294,7 @@ impl Secured<ShareConfig> {
     /// The errors of that function, or a certificate or the login is refused.
     pub async fn connect_within(self, patience: Duration) -> Result<ShareConsumer> {
         let consumer = self.connect_lazy()?;
-        consumer.host.find(Goal::Broker, patience).await?;
+        consumer.0.host.find(Goal::Broker, patience).await?;
         Ok(consumer)
     }
 
@@ -224,8 +304,18 @@ impl Secured<ShareConfig> {
     /// The configuration is invalid, or a file with certificates or a token cannot be used.
     pub fn connect_lazy(self) -> Result<ShareConsumer> {
         let (core, changed) = (ShareCore::new(self.config.clone(), Random::new(seed()))?, Arc::new(Notify::new()));
-        let front = ShareFront { core, commits: BTreeMap::new(), leaving: None, changed: Arc::clone(&changed) };
-        let host = Host::start(front, &self.config.client, &self.security)?;
-        Ok(ShareConsumer { host, changed, patience: (self.config.max_poll_interval / 3).min(LONGEST) })
+        let client = &self.config.client;
+        let front = ShareFront {
+            core,
+            commits: BTreeMap::new(),
+            leaving: Vec::new(),
+            changed: Arc::clone(&changed),
+            is_closing: false,
+            unseen: None,
+            totals: TOTALS.map(|name| (Total::new(name, &client.client_id), 0)),
+        };
+        let (host, patience) = (Host::start(front, client, &self.security)?, self.config.max_poll_interval / 3);
+        let close_timeout = client.api_timeout.min(CLOSE_TIMEOUT);
+        Ok(ShareConsumer(Arc::new(Shared { host, changed, patience: patience.min(LONGEST), close_timeout })))
     }
 }

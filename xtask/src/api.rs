@@ -30,12 +30,17 @@ struct Release {
     commits: Vec<String>,
 }
 
-/// Fails if the client's public API has a breaking change since any release.
+/// Fails if the client's public API has a breaking change since any release, or if it does not build with fewer
+/// features.
 pub(crate) fn run(root: &Path) -> Result<(), String> {
     let manifest = std::fs::read_to_string(root.join("Cargo.toml")).map_err(|error| format!("Cargo.toml: {error}"))?;
     let commits = released(&manifest)?;
     if cargo::output(root, &["semver-checks", "--version"]).is_err() {
         return Err("cargo-semver-checks is not installed: `cargo install --locked cargo-semver-checks`".to_owned());
+    }
+    for features in ["", "tls", "gzip,snappy,lz4,zstd"] {
+        let lint = ["clippy", "--quiet", "--locked", "-p", PACKAGE, "--no-default-features", "--features", features];
+        cargo::run(root, &[&lint[..], &["--", "-D", "warnings"]].concat(), &[])?;
     }
     for commit in commits {
         if git::output(root, &["cat-file", "-e", &format!("{commit}^{{commit}}")]).is_err() {

@@ -32,9 +32,12 @@ pub struct ShareConfig {
     /// `max.poll.interval.ms`: maximum time between two polls. After that, the consumer leaves its group until it polls
     /// again, so that other members get its partitions.
     pub max_poll_interval: Duration,
-    /// `max.poll.records`: maximum number of records that one poll returns. The consumer asks each broker for as many,
-    /// and a broker may round that up to whole batches.
+    /// `max.poll.records`: maximum number of records that one poll returns, and of jobs without a decision. The
+    /// consumer asks each broker for as many.
     pub max_poll_records: usize,
+    /// `share.acquire.mode`: whether a broker must keep to `max_poll_records` (`record_limit`), instead of rounding it up
+    /// to whole batches (`batch_optimized`). On by default, unlike in Kafka. Apache Kafka has it since 4.2.
+    pub strict_limit: bool,
     /// `fetch.min.bytes`: bytes of records that the broker waits for before it answers a fetch.
     pub fetch_min_bytes: i32,
     /// `fetch.max.wait.ms`: maximum time that the broker waits for `fetch_min_bytes`.
@@ -56,6 +59,7 @@ impl ShareConfig {
             acknowledgement_mode: AcknowledgementMode::Implicit,
             max_poll_interval: Duration::from_secs(300),
             max_poll_records: 500,
+            strict_limit: true,
             fetch_min_bytes: 1,
             fetch_max_wait: Duration::from_millis(500),
             fetch_max_bytes: 50 << 20,

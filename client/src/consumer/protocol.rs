@@ -31,7 +31,7 @@ impl Consumer {
     /// # Errors
     /// The consumer does not use [`GroupProtocol::Consumer`], has manually assigned partitions, or `pattern` is empty.
     pub fn subscribe_pattern(&self, pattern: &str) -> Result<()> {
-        self.host.with(|front, now| front.core.subscribe_pattern(now, pattern))
+        self.host.with(|front, now| front.select(|core| core.subscribe_pattern(now, pattern)))
     }
 
     /// Subscribes to a pattern like [`Consumer::subscribe_pattern`], with a listener for changes of the assignment.

@@ -46,7 +46,8 @@ impl Secured<ConsumerConfig> {
     /// # Errors
     /// The configuration is invalid, or a file with certificates or a token cannot be used.
     pub fn connect_lazy(self) -> Result<Consumer> {
-        self.connect_lazy_with(GroupProtocol::Classic)
+        let protocol = self.protocol.clone();
+        self.connect_lazy_with(protocol)
     }
 
     /// Creates a consumer like [`Consumer::connect_lazy_with`].

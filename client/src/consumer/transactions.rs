@@ -5,17 +5,18 @@ use crate::error::Result;
 use crate::model::GroupOffsets;
 
 impl Consumer {
-    /// Returns the offsets after all records that `poll` has returned, for
+    /// Returns the offsets after all records that the application has taken, for
     /// [`TransactionalProducer::send_offsets`](crate::TransactionalProducer::send_offsets).
     ///
-    /// End the transaction before the next poll, because a poll may give partitions to other members. Switch
-    /// `auto_commit` off, or the consumer commits offsets outside of transactions too.
+    /// Switch `auto_commit` off, or the consumer commits offsets outside of transactions too.
     ///
     /// # Errors
-    /// The consumer has no group. If it has been removed from its group, the error
-    /// [`is_abortable`](crate::ClientError::is_abortable).
+    /// The consumer has no group. The error [`is_abortable`](crate::ClientError::is_abortable) if the offsets would not
+    /// cover all records since the last call: their partition was revoked, their topic was deleted, the consumer has
+    /// been removed from its group, or a [`Received`](crate::Received) record is not done. Abort the transaction then,
+    /// and call [`Consumer::rewind`].
     pub fn group_offsets(&self) -> Result<GroupOffsets> {
-        self.host.peek(|front, _| front.core.group_offsets())
+        self.host.peek(|front, _| front.core.cover_by_transaction())
     }
 
     /// Moves all partitions back to the group's committed offsets, so that the records of an aborted transaction are

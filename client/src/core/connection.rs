@@ -16,7 +16,7 @@ use millrace_types::{ErrorCode, Instant, TransactionFlow};
 
 use super::login::Exchange;
 use crate::error::{ClientError, Result};
-use crate::wire::{ApiVersions, api_of, decode_response, encode_request, text, throttle_time_ms};
+use crate::wire::{ApiVersions, COMMIT_BY_ID, api_of, decode_response, encode_request, text, throttle_time_ms};
 
 /// Identity of a request within one client.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -156,6 +156,12 @@ impl Connection {
     pub(crate) fn transaction_version(&self) -> Option<(i64, i16)> {
         let State::Ready(versions) = &self.state else { return None };
         Some(versions.transaction_version)
+    }
+
+    /// Whether the broker has `version` of `api`, once that is known.
+    pub(crate) fn supports(&self, api: ApiKey, version: i16) -> Option<bool> {
+        let State::Ready(versions) = &self.state else { return None };
+        Some(versions.choose(api, version) == Some(version))
     }
 
     /// Whether the socket is connected, but the broker has not responded yet.
@@ -394,6 +400,7 @@ fn ceiling(request: &RequestKind, flow: TransactionFlow) -> i16 {
         // From version 13 on, these requests identify topics only by id (KIP-516). Use 12 at most if an id is unknown.
         RequestKind::Fetch(fetch) if fetch.topics.iter().any(|topic| topic.topic_id.is_nil()) => 12,
         RequestKind::Produce(produce) if produce.topic_data.iter().any(|topic| topic.topic_id.is_nil()) => 12,
+        RequestKind::OffsetCommit(commit) if commit.topics.iter().any(|it| it.topic_id.is_nil()) => COMMIT_BY_ID - 1,
         _ => i16::MAX,
     }
 }

@@ -15,7 +15,7 @@ use uuid::Uuid;
 use super::{ConnectionId, Machine, NetOutput};
 use crate::error::ClientError;
 use crate::record::{BatchBuilder, Codec, ProducerStamp, RecordFields};
-use crate::wire::{supported, text};
+use crate::wire::{readable, text};
 
 /// A request that the client under test has sent.
 #[derive(Debug)]
@@ -227,10 +227,10 @@ fn read(connection: ConnectionId, port: u16, mut frame: Bytes) -> Sent {
     Sent { connection, port, request, correlation_id: header.correlation_id, version }
 }
 
-/// Builds an ApiVersions response that offers every API version that this client supports.
+/// Builds an ApiVersions response that offers every API version that this client supports and the codec can read.
 pub(crate) fn versions() -> m::ApiVersionsResponse {
     let row = |key: i16| {
-        let range = supported(ApiKey::try_from(key).ok()?)?;
+        let range = readable(ApiKey::try_from(key).ok()?)?;
         let row = m::api_versions_response::ApiVersion::default();
         Some(row.with_api_key(key).with_min_version(range.min).with_max_version(range.max))
     };

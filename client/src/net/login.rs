@@ -5,7 +5,6 @@ use std::sync::Weak;
 use std::time::Duration;
 
 use futures_util::FutureExt;
-use ring::rand::{SecureRandom, SystemRandom};
 
 use super::driven::Driven;
 use crate::core::login::Task;
@@ -15,9 +14,7 @@ use crate::security::Sasl;
 /// Returns random bytes from the operating system, which are fit for nonces and salts.
 pub(crate) fn entropy() -> Result<[u8; 32]> {
     let mut bytes = [0; 32];
-    SystemRandom::new()
-        .fill(&mut bytes)
-        .map_err(|_| ClientError::State { reason: "the system has no random source" })?;
+    getrandom::fill(&mut bytes).map_err(|_| ClientError::State { reason: "the system has no random source" })?;
     Ok(bytes)
 }
 

@@ -30,7 +30,7 @@ pub(super) struct Endpoint {
     pub(super) address: (Arc<str>, u16),
     /// `host:port`, for error messages.
     pub(super) name: Arc<str>,
-    pub(super) tls: Option<Arc<rustls::ClientConfig>>,
+    pub(super) tls: Option<tls::Config>,
     pub(super) logs_in: bool,
 }
 

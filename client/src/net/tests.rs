@@ -15,7 +15,7 @@ use super::*;
 use crate::core::testing::versions;
 use crate::wire::text;
 use crate::{ConsumerConfig, OtherProtocol, ProducerConfig, ProducerRecord};
-use crate::{SecurityProblem as Problem, TopicPartition, pem};
+use crate::{SecurityProblem as Problem, Tls, TopicPartition, pem};
 
 /// Every call in these tests must end by itself, and not by a timeout.
 const NEVER: Duration = Duration::from_secs(3600);

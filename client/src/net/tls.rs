@@ -11,13 +11,16 @@ use tokio_rustls::client::TlsStream;
 
 use crate::certificates::{in_words, tls_fault};
 use crate::error::{ClientError, SecurityProblem};
+use crate::security::Tls;
+
+pub(super) type Config = Arc<rustls::ClientConfig>;
+
+pub(super) fn config(tls: &Tls) -> Result<Config, ClientError> {
+    tls.rustls_config()
+}
 
 /// Performs the handshake, which checks that the broker's certificate is valid for `host`.
-pub(super) async fn handshake(
-    config: &Arc<rustls::ClientConfig>,
-    host: &str,
-    stream: TcpStream,
-) -> io::Result<TlsStream<TcpStream>> {
+pub(super) async fn handshake(config: &Config, host: &str, stream: TcpStream) -> io::Result<TlsStream<TcpStream>> {
     let invalid = |_| io::Error::new(io::ErrorKind::InvalidInput, "no certificate can have this host name");
     let name = ServerName::try_from(host.to_owned()).map_err(invalid)?;
     TlsConnector::from(Arc::clone(config)).connect(name, stream).await

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::{Producer, TransactionalProducer};
-use crate::config::{ProducerConfig, TransactionConfig};
+use crate::config::{Partitioner, ProducerConfig, TransactionConfig};
 use crate::core::Random;
 use crate::core::cluster::Goal;
 use crate::core::producer::ProducerCore;
@@ -12,7 +12,21 @@ use crate::finding::PATIENCE;
 use crate::net::seed;
 use crate::security::Secured;
 
+impl ProducerConfig {
+    /// Adds a partitioner to this configuration. The result has the functions that connect.
+    #[must_use]
+    pub fn partitioner(self, partitioner: Partitioner) -> Secured<Self> {
+        Secured::plain(self).partitioner(partitioner)
+    }
+}
+
 impl Secured<ProducerConfig> {
+    /// Sets the way in which records without a partition get one.
+    #[must_use]
+    pub fn partitioner(self, partitioner: Partitioner) -> Self {
+        Self { partitioner, ..self }
+    }
+
     /// Creates a producer like [`Producer::connect`].
     ///
     /// # Errors
@@ -57,6 +71,6 @@ impl Secured<ProducerConfig> {
     pub fn connect_lazy_transactional(self, transactions: TransactionConfig) -> Result<TransactionalProducer> {
         let core = ProducerCore::transactional(self.config.clone(), transactions, Random::new(seed()))?;
         let api_timeout = self.config.client.api_timeout;
-        Ok(TransactionalProducer { producer: Producer::start(core, &self)?, api_timeout })
+        Ok(TransactionalProducer { producer: Producer::start(core, &self)?, api_timeout, is_closing: false })
     }
 }

@@ -18,11 +18,21 @@ use crate::security::Secured;
 /// - [`ClientError::is_retriable`]: call the same method again. The producer has kept trying in the meantime.
 /// - [`ClientError::is_fatal`]: drop the producer. Usually a newer producer with the same id has fenced it.
 ///
-/// If a future of `init`, `commit` or `abort` is dropped, its work continues.
+/// All methods are cancel-safe. A cancelled `send` has added no record, and the work of the others continues. If the
+/// producer is dropped, it closes in the background, so that its open transaction does not hold up readers.
 #[derive(Debug)]
 pub struct TransactionalProducer {
     pub(super) producer: Producer,
     pub(super) api_timeout: Duration,
+    pub(super) is_closing: bool,
+}
+
+impl Drop for TransactionalProducer {
+    fn drop(&mut self) {
+        if !self.is_closing {
+            drop(self.begin_closing());
+        }
+    }
 }
 
 impl TransactionalProducer {
@@ -57,7 +67,10 @@ impl TransactionalProducer {
     /// # Errors
     /// The producer is not initialized, or the previous transaction has not ended.
     pub fn begin(&mut self) -> Result<()> {
-        self.start(ProducerCore::begin_transaction)
+        self.start(ProducerCore::begin_transaction)?;
+        // The end of the previous transaction has accounted for its records.
+        let _former = self.producer.host.peek(|front, _| front.unseen.take());
+        Ok(())
     }
 
     /// Adds `record` to the open transaction, like [`Producer::send`]. The [`Delivery`] may be dropped: if it fails,
@@ -103,7 +116,7 @@ impl TransactionalProducer {
     /// Sends all buffered records, and waits until each is acknowledged or has failed. The transaction stays open.
     ///
     /// # Errors
-    /// The producer is closed.
+    /// The error of [`Producer::flush`].
     pub async fn flush(&self) -> Result<()> {
         self.producer.flush().await
     }
@@ -119,14 +132,24 @@ impl TransactionalProducer {
     /// # Errors
     /// The transaction could not be ended. The producer is closed nevertheless.
     pub async fn close(mut self) -> Result<()> {
-        let committed = if self.state() == TransactionState::Committing { self.commit().await } else { Ok(()) };
-        let aborted = match self.state() {
-            TransactionState::Open | TransactionState::MustAbort(_) | TransactionState::Aborting => self.abort().await,
-            _ => Ok(()),
-        };
-        self.producer.host.with(|front, now| front.core.close(now));
-        self.producer.host.shut();
-        committed.and(aborted)
+        self.begin_closing().await
+    }
+
+    fn begin_closing(&mut self) -> impl Future<Output = Result<()>> + use<> {
+        self.is_closing = true;
+        let mut this = Self { producer: self.producer.clone(), api_timeout: self.api_timeout, is_closing: true };
+        self.producer.host.spawn(async move {
+            let committed = if this.state() == TransactionState::Committing { this.commit().await } else { Ok(()) };
+            let aborted = match this.state() {
+                TransactionState::Open | TransactionState::MustAbort(_) | TransactionState::Aborting => {
+                    this.abort().await
+                }
+                _ => Ok(()),
+            };
+            this.producer.shut();
+            let _aborted = this.producer.host.peek(|front, _| front.unseen.take());
+            committed.and(aborted)
+        })
     }
 
     fn start(&self, action: impl FnOnce(&mut ProducerCore) -> Result<()>) -> Result<()> {

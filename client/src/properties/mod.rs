@@ -13,12 +13,20 @@ use millrace_types::Secret;
 pub use self::encoding::decode;
 pub use self::syntax::{BadEscape, Property, parse};
 use crate::error::{ClientError, Result};
-use crate::pem::read_at_most;
+use crate::secret_file::read_at_most;
 
 /// The size limit of a file. It leaves room for certificates as values.
 const FILE_BYTES_MAX: u64 = 1 << 20;
 
 /// The settings of a client by their keys. If a key occurs twice, the last value applies. `Debug` shows no values.
+///
+/// ```no_run
+/// # async fn example() -> millrace_client::Result<()> {
+/// let settings = millrace_client::Properties::default().with("bootstrap.servers", "kafka-1:9092").with("group.id", "billing");
+/// let (producer, consumer) = (settings.producer()?.connect().await?, settings.consumer()?.connect().await?);
+/// # Ok(())
+/// # }
+/// ```
 #[derive(Debug, Clone, Default)]
 pub struct Properties {
     file: Option<PathBuf>,
@@ -69,6 +77,13 @@ impl Properties {
     /// Sets or replaces the value of `key`.
     pub fn set(&mut self, key: &str, value: impl Into<Secret>) {
         self.values.insert(key.to_owned(), value.into());
+    }
+
+    /// Returns these properties with `value` for `key`.
+    #[must_use]
+    pub fn with(mut self, key: &str, value: impl Into<Secret>) -> Self {
+        self.set(key, value);
+        self
     }
 
     /// Returns the keys in alphabetical order.

@@ -54,6 +54,11 @@ impl Codec {
         }
     }
 
+    /// Whether this build has the Cargo feature of the codec.
+    pub(crate) const fn is_built_in(self) -> bool {
+        self.shared().is_built_in()
+    }
+
     /// The corresponding codec of `millrace-protocol`.
     pub(super) const fn shared(self) -> protocol::Codec {
         match self {

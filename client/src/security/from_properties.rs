@@ -12,6 +12,31 @@ use crate::properties::Properties;
 const PROTOCOL: &str = "security.protocol";
 const TOKEN_URL: &str = "sasl.oauthbearer.token.endpoint.url";
 
+/// The keys that a file may have for the settings of security. The last three are for Java's client alone.
+pub(crate) const KEYS: [&str; 21] = [
+    PROTOCOL,
+    TOKEN_URL,
+    "sasl.mechanism",
+    "sasl.mechanisms",
+    "sasl.jaas.config",
+    "sasl.username",
+    "sasl.password",
+    "ssl.truststore.location",
+    "ssl.truststore.certificates",
+    "ssl.ca.location",
+    "ssl.ca.pem",
+    "ssl.keystore.location",
+    "ssl.keystore.certificate.chain",
+    "ssl.certificate.location",
+    "ssl.certificate.pem",
+    "ssl.keystore.key",
+    "ssl.key.location",
+    "ssl.key.pem",
+    "ssl.truststore.type",
+    "ssl.keystore.type",
+    "sasl.login.callback.handler.class",
+];
+
 impl Security {
     /// Reads the text of a properties file. Keys that are not in this table are ignored.
     ///

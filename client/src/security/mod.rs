@@ -13,15 +13,20 @@
 
 mod from_properties;
 mod jaas;
+#[cfg(feature = "tls")]
+mod rustls_config;
 mod sasl;
 #[cfg(test)]
+#[cfg(feature = "tls")]
 mod tests;
 mod tls;
 
 use millrace_types::SecurityProtocol;
 
+pub(crate) use self::from_properties::KEYS;
 pub use self::sasl::Sasl;
 pub use self::tls::Tls;
+use crate::config::{GroupProtocol, Partitioner};
 
 /// The way in which a client connects. The default is plaintext without a login.
 #[derive(Debug, Clone, Default)]
@@ -76,7 +81,7 @@ impl Security {
     /// for each `connect` function of that client.
     #[must_use]
     pub fn secure<C>(&self, config: C) -> Secured<C> {
-        Secured { config, security: self.clone() }
+        Secured { security: self.clone(), ..Secured::plain(config) }
     }
 }
 
@@ -88,11 +93,19 @@ pub struct Secured<C> {
     pub config: C,
     /// The way in which the client connects.
     pub security: Security,
+    /// A new field in a configuration would break programs that list all fields, so later settings are here.
+    pub(crate) partitioner: Partitioner,
+    pub(crate) protocol: GroupProtocol,
 }
 
 impl<C> Secured<C> {
     /// Plaintext without a login.
     pub(crate) fn plain(config: C) -> Self {
-        Self { config, security: Security::new() }
+        Self {
+            config,
+            security: Security::new(),
+            partitioner: Partitioner::default(),
+            protocol: GroupProtocol::Classic,
+        }
     }
 }

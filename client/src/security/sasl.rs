@@ -11,7 +11,7 @@ use millrace_types::{SaslMechanism, ScramMechanism, Secret};
 
 use crate::core::login::Credentials;
 use crate::error::{ClientError, Result};
-use crate::pem::read_at_most;
+use crate::secret_file::read_at_most;
 
 /// The size limit of a token file. Brokers accept 512 KiB in a login by default.
 const TOKEN_BYTES_MAX: u64 = 512 << 10;

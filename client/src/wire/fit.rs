@@ -26,6 +26,17 @@ pub(crate) fn fit(request: &mut RequestKind, version: i16) {
                     topic.partitions.iter_mut().for_each(|partition| partition.current_leader_epoch = -1);
                 }
             }
+            for topic in &mut fetch.forgotten_topics_data {
+                if version >= 13 {
+                    topic.topic = TopicName::default();
+                } else {
+                    topic.topic_id = Uuid::nil();
+                }
+            }
+            // Such a broker grants no session, so every fetch names all partitions.
+            if version < 7 {
+                (fetch.session_id, fetch.session_epoch) = (0, -1);
+            }
             // Before version 11 clients could fetch only from leaders, so the rack had no meaning.
             if version < 11 {
                 fetch.rack_id = Default::default();
@@ -90,6 +101,9 @@ fn fit_group(request: &mut RequestKind, version: i16) {
             }
         }
         RequestKind::OffsetCommit(commit) => {
+            if version < super::COMMIT_BY_ID {
+                commit.topics.iter_mut().for_each(|topic| topic.topic_id = Uuid::nil());
+            }
             if version < 7 {
                 commit.group_instance_id = None;
             }

@@ -185,7 +185,7 @@ fn the_check_of_lengths_accepts_the_responses_of_the_codec() {
     let mut checked = 0;
     for version in 0..=16 {
         for (api, response) in responses(version) {
-            if supported(api).is_none_or(|range| version < range.min || version > range.max) {
+            if readable(api).is_none_or(|range| version < range.min || version > range.max) {
                 continue;
             }
             let mut body = BytesMut::new();
@@ -254,7 +254,7 @@ fn requests_can_be_encoded_for_every_version() {
     ];
     for request in requests {
         let (api, label) = api_of(&request).expect("known");
-        let range = supported(api).expect("supported");
+        let range = readable(api).expect("supported");
         for version in range.min..=range.max {
             let frame = encode_request(request.clone(), version, 5, &StrBytes::new());
             let frame = frame.unwrap_or_else(|error| panic!("{label} {version}: {error}"));
@@ -292,7 +292,7 @@ proptest! {
         api in 0i16..48, version in 0i16..17, bytes in proptest::collection::vec(any::<u8>(), 0..200),
     ) {
         let Ok(api) = ApiKey::try_from(api) else { return Ok(()) };
-        if supported(api).is_some_and(|range| version >= range.min && version <= range.max) {
+        if readable(api).is_some_and(|range| version >= range.min && version <= range.max) {
             let mut frame = BytesMut::new();
             frame.put_i32(1);
             frame.extend_from_slice(&bytes);

@@ -15,7 +15,7 @@ pub(crate) const fn supported(api: ApiKey) -> Option<VersionRange> {
         ApiKey::Fetch => (4, 16),
         ApiKey::ListOffsets => (1, 8),
         ApiKey::Metadata => (1, 12),
-        ApiKey::OffsetCommit => (2, 9),
+        ApiKey::OffsetCommit => (2, 10),
         ApiKey::OffsetFetch => (1, 8),
         ApiKey::FindCoordinator => (0, 4),
         ApiKey::JoinGroup => (0, 9),
@@ -35,8 +35,8 @@ pub(crate) const fn supported(api: ApiKey) -> Option<VersionRange> {
         ApiKey::EndTxn => (0, 5),
         ApiKey::TxnOffsetCommit => (0, 5),
         ApiKey::ConsumerGroupHeartbeat => (0, 1),
-        ApiKey::ShareGroupHeartbeat | ApiKey::ShareFetch | ApiKey::ShareAcknowledge => (1, 1),
-        ApiKey::ShareGroupDescribe => (1, 1),
+        ApiKey::ShareFetch | ApiKey::ShareAcknowledge => (1, 2),
+        ApiKey::ShareGroupHeartbeat | ApiKey::ShareGroupDescribe => (1, 1),
         ApiKey::ConsumerGroupDescribe | ApiKey::DescribeShareGroupOffsets | ApiKey::AlterShareGroupOffsets => (0, 0),
         ApiKey::DescribeLogDirs => (1, 4),
         ApiKey::OffsetForLeaderEpoch => (2, 4),
@@ -54,6 +54,13 @@ pub(crate) const fn supported(api: ApiKey) -> Option<VersionRange> {
         _ => return None,
     };
     Some(VersionRange { min, max })
+}
+
+/// The supported versions whose requests the codec can read.
+#[cfg(test)]
+pub(crate) fn readable(api: ApiKey) -> Option<VersionRange> {
+    let is_newer = matches!(api, ApiKey::OffsetCommit | ApiKey::ShareFetch | ApiKey::ShareAcknowledge);
+    supported(api).map(|range| VersionRange { max: range.max - i16::from(is_newer), ..range })
 }
 
 /// The versions that a broker supports.

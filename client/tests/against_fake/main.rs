@@ -3,6 +3,8 @@
 #![allow(clippy::unwrap_used, clippy::expect_used)]
 
 mod addresses;
+mod guide;
+mod statistics;
 
 use std::collections::BTreeSet;
 use std::future::Future;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use kafka_protocol::messages::{ProduceResponse, RequestKind, ResponseKind};
+use kafka_protocol::messages::{ApiKey, ProduceResponse, RequestKind, ResponseKind};
 use kafka_protocol::protocol::StrBytes;
 use millrace_types::{CollectSmall, Instant, Random, TransactionFlow};
 
@@ -151,6 +151,21 @@ impl Cluster {
     pub(crate) fn transaction_version(&self) -> i16 {
         let reported = self.connections.values().filter_map(|(_, connection)| connection.transaction_version());
         reported.max().map_or(0, |(_, level)| level)
+    }
+
+    /// Whether every connected broker has `version` of `api`.
+    pub(crate) fn all_support(&self, api: ApiKey, version: i16) -> bool {
+        self.connections.values().all(|(_, connection)| connection.supports(api, version).unwrap_or(true))
+    }
+
+    /// Closes the connection to the coordinator of `group`, which fails its requests.
+    pub(crate) fn hang_up_on_coordinator(&mut self, now: Instant, group: &str) {
+        let link = self.coordinator(group).and_then(|broker| self.links.get(&LinkKey::Group(broker)));
+        let Some((id, (_, connection))) = link.and_then(|link| self.connections.get_key_value(&link.connection?))
+        else {
+            return;
+        };
+        self.close(now, *id, &ClientError::Disconnected { address: Arc::clone(&connection.address) });
     }
 
     /// The coordinator of `group`, if known.

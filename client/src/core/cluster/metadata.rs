@@ -80,6 +80,8 @@ pub(crate) struct Metadata {
     pub(crate) topics: BTreeMap<Arc<str>, Topic>,
     /// Version of the cache, incremented with each Metadata response.
     pub(crate) version: u64,
+    /// The time of the last Metadata response.
+    pub(crate) applied_at: Instant,
     /// Partitions with a new leader epoch. The producer or consumer drains this list.
     pub(crate) moved: Vec<TopicPartition>,
     /// Brokers that have lost a partition's leadership to another broker. `Cluster` drains this set.
@@ -110,6 +112,7 @@ impl Metadata {
             controller: -1,
             topics: BTreeMap::new(),
             version: 0,
+            applied_at: Instant::ZERO,
             moved: Vec::new(),
             left: BTreeSet::new(),
             asking: None,
@@ -252,7 +255,7 @@ impl Metadata {
     pub(crate) fn apply(&mut self, now: Instant, response: MetadataResponse, pause: Duration, max_age: Duration) {
         self.asking = None;
         self.failures = 0;
-        self.version += 1;
+        (self.version, self.applied_at) = (self.version + 1, now);
         self.next_try = now.after(pause);
         self.expires = now.after(max_age);
         self.cluster_id = response.cluster_id.as_ref().map(|id| Arc::from(id.as_str()));
@@ -372,7 +375,7 @@ impl Metadata {
             self.add_node(node.node_id.0, &node.host, node.port, node.rack.as_deref());
         }
         for topic in &response.responses {
-            for row in &topic.partition_responses {
+            for row in topic.partition_responses.iter().filter(|row| row.current_leader.leader_id.0 >= 0) {
                 let leader = &row.current_leader;
                 self.hint(&topic.name.0, row.index, leader.leader_id.0, leader.leader_epoch);
             }

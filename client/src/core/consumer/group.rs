@@ -15,7 +15,7 @@
 //! ```
 //!
 //! The consumer leaves `Received` and `Losing` only when the application polls. A rejoin that revokes partitions also
-//! waits for a poll.
+//! waits for a poll. If those partitions have unfinished records, `Draining` comes before `Committing`.
 //!
 //! A member of the consumer protocol (KIP-848) uses the same phases, except `Planning`, `Syncing` and `Received`.
 
@@ -29,7 +29,6 @@ use super::ConsumerCore;
 use super::commits::refusal;
 use super::incremental::Incremental;
 use super::join::Planned;
-use super::reader::{Reader, Stage};
 use crate::config::Assignor;
 use crate::core::assignor::Member;
 use crate::core::backoff::Backoff;
@@ -66,6 +65,8 @@ pub(super) enum Phase {
     Planning(Vec<Member>, Option<Assignor>),
     Syncing(RequestId),
     Received(Vec<TopicPartition>),
+    /// Waits for unfinished records, until the first poll after this time.
+    Draining(Instant, Vec<TopicPartition>, AfterRevocation),
     Committing(CallId, Vec<TopicPartition>, AfterRevocation),
     Revoking(Vec<TopicPartition>, AfterRevocation),
     Assigning(Vec<TopicPartition>),
@@ -161,6 +162,8 @@ impl ConsumerCore {
 
     /// Notes that a poll has returned records. The application may be processing them until its next poll.
     pub(super) fn records_returned(&mut self) {
+        self.counts.records += 1;
+        self.returned += 1;
         if let Some(group) = &mut self.group {
             group.polling = false;
         }
@@ -182,6 +185,10 @@ impl ConsumerCore {
         matches!(phase, Some(Phase::Committing(..) | Phase::Revoking(..) | Phase::Losing))
     }
 
+    pub(super) fn is_losing(&self) -> bool {
+        self.group.as_ref().is_some_and(|group| matches!(group.phase, Phase::Losing))
+    }
+
     /// The error that has ended the membership for good.
     pub(super) fn group_fatal(&self) -> Option<ClientError> {
         self.group.as_ref()?.fatal.clone()
@@ -195,9 +202,10 @@ impl ConsumerCore {
             return;
         }
         let Some(group) = &mut self.group else { return };
+        self.counts.rebalances += 1;
         match std::mem::replace(&mut group.phase, Phase::Stable) {
             Phase::Revoking(partitions, then) => {
-                self.readers.retain(|partition, _| !partitions.contains(partition));
+                self.readers.retain(|entry| partitions.binary_search(&entry.partition).is_err());
                 match then {
                     AfterRevocation::Join => self.unjoin(now.instant),
                     AfterRevocation::Apply(assigned) => {
@@ -215,7 +223,6 @@ impl ConsumerCore {
             Phase::Assigning(_) => self.compare_topics_again(),
             other => group.phase = other,
         }
-        self.drop_unassigned();
         self.changed = true;
     }
 
@@ -259,6 +266,7 @@ impl ConsumerCore {
             self.unjoin(now);
         } else if let Some(group) = &mut self.group {
             group.phase = Phase::Losing;
+            self.readers.for_each(|entry| entry.reader.is_closing = true);
             self.changed = true;
         }
     }
@@ -266,17 +274,18 @@ impl ConsumerCore {
     /// Does the group work that is due: sends a heartbeat, joins, or continues a rebalance.
     pub(super) fn group_advance(&mut self, now: Instant) {
         self.check_poll_interval(now);
+        self.finish_draining(now);
         if self.incremental().is_some() {
             return self.advance_incremental(now);
         }
         self.send_heartbeat(now);
-        let cooperative = self.is_cooperative();
+        let (cooperative, is_leaving) = (self.is_cooperative(), self.is_leaving());
         let Some(group) = &mut self.group else { return };
         let alive = group.last_poll.is_some_and(|at| at.after(self.config.max_poll_interval) > now);
         match &group.phase {
             Phase::Planning(..) => self.plan(now),
             // A leaving consumer does not rejoin, because its final commits need the current generation.
-            _ if self.leaving.is_some() => {}
+            _ if is_leaving => {}
             Phase::Unjoined if alive && group.rejoin_at <= now => self.send_join(now),
             Phase::Stable if group.rejoin.is_some() && (cooperative || self.readers.is_empty()) => {
                 group.phase = Phase::Unjoined;
@@ -307,7 +316,8 @@ impl ConsumerCore {
         let patience = group.last_poll.map_or(Instant::ZERO, |at| at.after(self.config.max_poll_interval));
         let join = match group.phase {
             // If the application has stopped polling, no timer is needed: its next poll triggers the join.
-            Phase::Unjoined if patience > now && self.leaving.is_none() => group.rejoin_at,
+            Phase::Unjoined if patience > now && !self.is_leaving() => group.rejoin_at,
+            Phase::Draining(until, ..) if until > now => until,
             _ => Instant::NEVER,
         };
         let patience = if group.generation >= 0 && group.last_poll.is_some() { patience } else { Instant::NEVER };
@@ -315,11 +325,31 @@ impl ConsumerCore {
         beat.min(session).min(join).min(patience).min(names)
     }
 
-    /// Starts to revoke `partitions`; `then` is the step that follows.
-    ///
-    /// The revocation first waits for the automatic commit (if enabled) and for the application's pending commits.
-    /// After the next join, it would be too late to commit offsets for the revoked partitions.
+    /// Starts to revoke the sorted `partitions`; `then` is the step that follows.
     fn revoke(&mut self, now: Instant, partitions: Vec<TopicPartition>, then: AfterRevocation) {
+        for partition in &partitions {
+            self.readers.get_mut(partition).into_iter().for_each(|reader| reader.is_closing = true);
+        }
+        let Some(group) = &mut self.group else { return };
+        group.phase = Phase::Draining(now.after(self.drain_timeout), partitions, then);
+        self.finish_draining(now);
+    }
+
+    /// Ends the wait for unfinished records. It outlasts its limit while the application does not poll, since a
+    /// handler that takes one record at a time is then still at work.
+    fn finish_draining(&mut self, now: Instant) {
+        let Some(group) = self.group.as_mut().filter(|_| !self.is_stopping) else { return };
+        let Phase::Draining(until, ..) = group.phase else { return };
+        if !group.polling || (self.readers.is_draining() && group.last_poll.is_none_or(|at| at < until)) {
+            self.changed |= until <= now;
+        } else if let Phase::Draining(_, partitions, then) = std::mem::replace(&mut group.phase, Phase::Stable) {
+            self.commit_before_revoking(now, partitions, then);
+        }
+    }
+
+    /// Waits for the automatic commit (if enabled) and for the application's pending commits. After the next join, it
+    /// would be too late to commit offsets for the revoked partitions.
+    fn commit_before_revoking(&mut self, now: Instant, partitions: Vec<TopicPartition>, then: AfterRevocation) {
         let call = self.commit_processed(now).or_else(|| self.commits.last());
         let Some(group) = &mut self.group else { return };
         group.phase = match call {
@@ -342,10 +372,9 @@ impl ConsumerCore {
     }
 
     fn add(&mut self, assigned: Vec<TopicPartition>) {
-        let added: Vec<TopicPartition> =
-            assigned.into_iter().filter(|partition| !self.readers.contains_key(partition)).collect();
-        for partition in &added {
-            self.readers.insert(partition.clone(), Reader::new(Stage::Committed));
+        let added = self.readers.add(assigned);
+        if self.is_stopping {
+            self.readers.for_each(|entry| entry.reader.is_closing = true);
         }
         // A lookup from an earlier ownership of a partition could miss what another member has committed since.
         let is_stale = |(_, asked): &mut (CallId, Vec<TopicPartition>)| asked.iter().any(|at| added.contains(at));

@@ -118,8 +118,10 @@ impl ConsumerCore {
 
     /// Ends the membership for good.
     pub(super) fn end_membership(&mut self, error: ClientError) {
+        if !self.readers.is_empty() {
+            self.lost = self.assignment();
+        }
         self.readers.clear();
-        self.ahead.clear();
         if let Some(group) = &mut self.group {
             group.phase = Phase::Out;
             group.generation = -1;

@@ -3,27 +3,74 @@
 //! The consumer finishes its pending commits before it leaves. Afterwards the coordinator would refuse the commits, and
 //! the connections might already be closed.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use kafka_protocol::messages as m;
 use kafka_protocol::messages::{RequestKind, ResponseKind};
-use millrace_types::{Instant, Now};
+use millrace_types::{CollectSmall, Instant, Now};
 
 use super::group::Phase;
-use super::{ConsumerCore, ConsumerEvent, Selection};
+use super::{ConsumerCore, ConsumerEvent, Rebalance, Selection};
 use crate::core::call::CallId;
 use crate::core::cluster::Target;
-use crate::error::Result;
+use crate::error::{ClientError, Result};
 use crate::wire::text;
 
 impl ConsumerCore {
+    /// Stops returning records and taking part in rebalances. The consumer keeps its partitions until it leaves, so
+    /// that it can commit their offsets.
+    pub(crate) fn stop_reading(&mut self, is_dropped: bool) {
+        (self.is_stopping, self.is_dropped, self.changed) = (true, is_dropped, true);
+        self.readers.for_each(|entry| entry.reader.is_closing = true);
+    }
+
+    pub(super) const fn is_leaving(&self) -> bool {
+        self.is_stopping || self.leaving.is_some()
+    }
+
+    /// Whether a partition that is being given up has unfinished records.
+    pub(crate) fn is_draining(&mut self) -> bool {
+        self.readers.is_draining() && !self.is_losing()
+    }
+
+    /// The change by which a member gives up all partitions of which the application knows.
+    pub(crate) fn last_rebalance(&mut self) -> Option<Rebalance> {
+        if let Some(lost) = self.take_lost() {
+            return Some(lost);
+        }
+        let group = self.group.as_ref().filter(|_| matches!(self.selection, Selection::Topics(_)))?;
+        let mut partitions = self.assignment();
+        if let Phase::Assigning(added) = &group.phase {
+            let added: BTreeSet<_> = added.iter().collect_small();
+            partitions.retain(|partition| !added.contains(partition));
+        }
+        let change = if self.is_losing() { Rebalance::Lost } else { Rebalance::Revoked };
+        (!partitions.is_empty()).then(|| change(partitions))
+    }
+
+    /// Returns the loss of partitions by an error that has ended the membership, once.
+    pub(crate) fn take_lost(&mut self) -> Option<Rebalance> {
+        (!self.lost.is_empty()).then(|| Rebalance::Lost(std::mem::take(&mut self.lost)))
+    }
+
     /// Starts to leave the group and give up all partitions. First waits up to `api_timeout` for pending commits; polls
     /// return nothing meanwhile. [`ConsumerEvent::Left`] reports completion.
     pub fn leave(&mut self, now: Now) {
         let latest = now.instant.after(self.config.client.api_timeout);
         self.leaving.get_or_insert(latest);
         self.leave_when_committed(now.instant);
+    }
+
+    /// Leaves without a further wait for commits. Returns whether any was pending.
+    pub(crate) fn abandon_commits(&mut self, now: Now) -> bool {
+        let is_waiting = self.leaving.is_some();
+        if is_waiting {
+            self.end_commits(&ClientError::timeout("OffsetCommit", self.cluster.trouble()));
+            self.leave_at_once(now.instant);
+        }
+        is_waiting
     }
 
     pub(super) fn leave_when_committed(&mut self, now: Instant) {
@@ -42,9 +89,8 @@ impl ConsumerCore {
     }
 
     pub(super) fn leave_at_once(&mut self, now: Instant) {
-        self.leaving = None;
+        (self.leaving, self.is_stopping, self.changed) = (None, false, true);
         self.readers.clear();
-        self.ahead.clear();
         self.selection = Selection::Nothing;
         let is_silent = !self.announces_leaving();
         let Some(group) = &mut self.group else {
@@ -57,6 +103,10 @@ impl ConsumerCore {
         }
         group.rejoin = None;
         group.heartbeat = None;
+        if group.incremental.is_none() && matches!(group.phase, Phase::Joining(_) | Phase::Syncing(_)) && !is_silent {
+            // The coordinator would read LeaveGroup only after the rebalance, and meanwhile give this member partitions.
+            self.cluster.hang_up_on_coordinator(now, &group.id);
+        }
         let call = if group.member_id.is_empty() || is_silent { None } else { self.send_leave(now) };
         let Some(group) = &mut self.group else { return };
         group.generation = -1;

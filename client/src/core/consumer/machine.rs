@@ -3,23 +3,23 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
+use std::time::Duration;
 
 use millrace_types::{CollectSmall, Instant, Now, Offset, SortSmall};
 
-use super::ahead;
 use super::commits::Commits;
-use super::fetcher::Fetch;
 use super::group::Group;
 use super::reader::{Reader, Stage};
+use super::readers::Readers;
 use super::seen::TopicsSeen;
-use super::{ConsumerEvent, Polled, Purpose, Selection};
+use super::session::Session;
+use super::{ConsumerEvent, Counts, Purpose, Selection};
 use crate::config::ConsumerConfig;
 use crate::core::call::{CallId, Calls};
-use crate::core::cluster::RequestId;
 use crate::core::lookup::{Ask, LookupId, Lookups};
 use crate::core::{Cluster, Machine, Random};
 use crate::error::{ClientError, Result};
-use crate::model::{ConsumerRecord, OffsetSpec, TopicPartition};
+use crate::model::{OffsetSpec, TopicPartition};
 
 /// The consumer.
 #[derive(Debug)]
@@ -29,14 +29,17 @@ pub struct ConsumerCore {
     pub(super) calls: Calls,
     pub(super) lookups: Lookups,
     pub(super) selection: Selection,
-    pub(super) readers: BTreeMap<TopicPartition, Reader>,
+    pub(super) readers: Readers,
     /// Partitions whose start position is not looked up yet, at the application's request. `hold` adds a partition, and
     /// `release` removes it.
     pub(super) held: BTreeSet<TopicPartition>,
     /// Start offsets that the application has passed to `release`. Each applies if the group has no committed offset.
     pub(super) fallbacks: BTreeMap<TopicPartition, Offset>,
     pub(super) topics_seen: TopicsSeen,
-    pub(super) fetches: BTreeMap<RequestId, Fetch>,
+    /// The fetch sessions by broker.
+    pub(super) sessions: BTreeMap<i32, Session>,
+    /// The version of `readers` whose slots the sessions have.
+    pub(super) sessions_version: u64,
     pub(super) purposes: BTreeMap<LookupId, Purpose>,
     pub(super) committed_call: Option<(CallId, Vec<TopicPartition>)>,
     pub(super) group: Option<Group>,
@@ -47,10 +50,17 @@ pub struct ConsumerCore {
     pub(super) next_commit: Instant,
     /// Set while the consumer is leaving: the time until which it waits for its pending commits.
     pub(super) leaving: Option<Instant>,
-    /// Records that `poll_one` has buffered and the application has not taken yet.
-    pub(super) ahead: VecDeque<ConsumerRecord>,
-    /// The partition that the previous poll read last. The next poll starts after it, so that partitions take turns.
-    pub(super) turn: Option<TopicPartition>,
+    /// Whether the consumer has stopped reading, and is about to leave.
+    pub(super) is_stopping: bool,
+    /// Whether the application has dropped the consumer, and may not have processed the records of its last poll.
+    pub(super) is_dropped: bool,
+    /// The partitions of a membership that has ended with an error, until the application is told.
+    pub(super) lost: Vec<TopicPartition>,
+    /// How long a partition that is given up waits for its unfinished records.
+    pub(crate) drain_timeout: Duration,
+    /// The number of records since the last poll began.
+    pub(super) returned: usize,
+    pub(crate) counts: Counts,
     pub(super) metadata_version: u64,
     pub(super) changed: bool,
     pub(super) closed: bool,
@@ -72,11 +82,12 @@ impl ConsumerCore {
             calls: Calls::default(),
             lookups: Lookups::default(),
             selection: Selection::Nothing,
-            readers: BTreeMap::new(),
+            readers: Readers::default(),
             held: BTreeSet::new(),
             fallbacks: BTreeMap::new(),
             topics_seen: TopicsSeen::default(),
-            fetches: BTreeMap::new(),
+            sessions: BTreeMap::new(),
+            sessions_version: 0,
             purposes: BTreeMap::new(),
             committed_call: None,
             group,
@@ -85,8 +96,12 @@ impl ConsumerCore {
             committed_lookups: BTreeSet::new(),
             next_commit: Instant::NEVER,
             leaving: None,
-            ahead: VecDeque::new(),
-            turn: None,
+            is_stopping: false,
+            is_dropped: false,
+            lost: Vec::new(),
+            drain_timeout: crate::config::DRAIN_TIMEOUT.min(config.max_poll_interval / 3),
+            returned: 0,
+            counts: Counts::default(),
             metadata_version: 0,
             changed: false,
             closed: false,
@@ -100,7 +115,7 @@ impl ConsumerCore {
     /// # Errors
     /// The consumer is subscribed.
     pub fn assign(&mut self, now: Now, partitions: &[TopicPartition]) -> Result<()> {
-        if self.leaving.is_some() {
+        if self.is_leaving() {
             // Finish leaving now. If leaving completed later, it would remove the newly assigned partitions too.
             self.leave_at_once(now.instant);
         }
@@ -109,11 +124,9 @@ impl ConsumerCore {
         }
         self.selection = Selection::Partitions;
         let kept: BTreeSet<&TopicPartition> = partitions.iter().collect_small();
-        self.readers.retain(|partition, _| kept.contains(partition));
-        for partition in partitions {
-            self.readers.entry(partition.clone()).or_insert_with(|| Reader::new(Stage::Committed));
-        }
-        self.drop_unassigned();
+        self.readers.retain(|entry| kept.contains(&entry.partition));
+        self.readers.add(partitions.to_vec());
+        self.changed = true;
         self.next_commit = now.instant.after(self.config.auto_commit_interval);
         let topics: Vec<Arc<str>> = partitions.iter().map(|partition| Arc::clone(&partition.topic)).collect();
         self.topics_seen.keep(&topics);
@@ -128,6 +141,9 @@ impl ConsumerCore {
     pub fn subscribe(&mut self, now: Now, topics: &[&str]) -> Result<()> {
         if self.group.is_none() {
             return Err(ClientError::State { reason: "subscribing needs a group_id" });
+        }
+        if self.is_stopping {
+            self.leave_at_once(now.instant);
         }
         if self.selection == Selection::Partitions && !self.readers.is_empty() {
             return Err(ClientError::State { reason: "give up the assigned partitions before subscribing" });
@@ -154,89 +170,13 @@ impl ConsumerCore {
         self.readers.keys().cloned().collect()
     }
 
-    /// Begins a poll. The records of earlier polls now count as processed.
-    pub fn poll_begun(&mut self, now: Now) {
-        for reader in self.readers.values_mut().filter(|reader| reader.stage == Stage::Reading) {
-            reader.processed = Some((reader.position, reader.leader_epoch));
-        }
-        for (partition, begin) in self.not_returned() {
-            if let Some(reader) = self.readers.get_mut(&partition) {
-                reader.processed = Some(begin);
-            }
-        }
-        self.group_polled(now.instant);
-        self.auto_commit(now.instant);
-    }
-
-    /// Returns a pending rebalance or error, or else up to `max` buffered records. Successive polls read the partitions
-    /// in round-robin order.
-    ///
-    /// # Errors
-    /// Returns the next pending error. The application can keep polling unless the error is fatal.
-    pub fn poll(&mut self, max: usize) -> Result<Polled> {
-        if self.closed {
-            return Err(ClientError::Closed);
-        }
-        if self.leaving.is_some() {
-            return Ok(Polled::Nothing);
-        }
-        if let Some(rebalance) = self.pending_rebalance() {
-            return Ok(Polled::Rebalance(rebalance));
-        }
-        if let Some(error) = self.group_fatal().or_else(|| self.errors.pop_front()) {
-            return Err(self.on_group(error));
-        }
-        let failed = self.readers.values().find_map(|reader| match &reader.stage {
-            Stage::Failed(error) => Some(error.clone()),
-            _ => None,
-        });
-        if let Some(error) = failed {
-            return Err(error);
-        }
-        if self.withholds_records() {
-            return Ok(Polled::Nothing);
-        }
-        let kept: Vec<ConsumerRecord> = std::iter::from_fn(|| self.next_ahead()).take(max).collect();
-        if !kept.is_empty() {
-            self.records_returned();
-            return Ok(Polled::Records(kept));
-        }
-        let ready = |(partition, reader): (&TopicPartition, &Reader)| reader.has_records().then(|| partition.clone());
-        let mut partitions: Vec<TopicPartition> = self.readers.iter().filter_map(ready).collect();
-        if let Some(last) = &self.turn {
-            let behind = partitions.partition_point(|partition| partition <= last).min(partitions.len());
-            partitions.rotate_left(behind);
-        }
-        let mut records = Vec::new();
-        for partition in partitions {
-            if records.len() >= max {
-                break;
-            }
-            let Some(reader) = self.readers.get_mut(&partition) else { continue };
-            match reader.take(&partition, &self.config, max, &mut records) {
-                Ok(()) => self.turn = Some(partition),
-                Err(error) if records.is_empty() => return Err(error),
-                // Return the records collected so far, and queue the error for the next poll.
-                Err(error) => {
-                    self.report_error(error);
-                    break;
-                }
-            }
-        }
-        if records.is_empty() {
-            return Ok(Polled::Nothing);
-        }
-        self.records_returned();
-        Ok(Polled::Records(records))
-    }
-
     /// Seeks the partition to `offset`.
     ///
     /// # Errors
     /// The partition is not assigned to this consumer.
     pub fn seek(&mut self, partition: &TopicPartition, offset: Offset) -> Result<()> {
         self.reader(partition)?.start_at(offset.max(0), -1);
-        self.ahead.retain(|record| ahead::partition(record) != *partition);
+        self.forget_abandoned(partition);
         Ok(())
     }
 
@@ -246,7 +186,7 @@ impl ConsumerCore {
     /// The partition is not assigned to this consumer.
     pub fn seek_to(&mut self, partition: &TopicPartition, spec: OffsetSpec) -> Result<()> {
         self.reader(partition)?.find(Stage::Reset(spec, None));
-        self.ahead.retain(|record| ahead::partition(record) != *partition);
+        self.forget_abandoned(partition);
         Ok(())
     }
 
@@ -265,10 +205,9 @@ impl ConsumerCore {
     /// # Errors
     /// The partition is not assigned to this consumer, or it has no valid position and `offset_reset` is `None`.
     pub fn position(&mut self, partition: &TopicPartition) -> Result<Option<Offset>> {
-        let not_returned = self.not_returned().get(partition).map(|(offset, _)| *offset);
         let reader = self.reader(partition)?;
         match &reader.stage {
-            Stage::Reading | Stage::Validating(_) => Ok(not_returned.or(Some(reader.position))),
+            Stage::Reading | Stage::Validating(_) => Ok(Some(reader.position)),
             Stage::Failed(error) => Err(error.clone()),
             Stage::Committed | Stage::Reset(..) => self.barrier(partition).map_or(Ok(None), Err),
         }
@@ -279,6 +218,12 @@ impl ConsumerCore {
     pub fn high_watermarks(&self) -> BTreeMap<TopicPartition, Offset> {
         let known = self.readers.iter().filter(|(_, reader)| reader.high_watermark >= 0);
         known.map(|(partition, reader)| (partition.clone(), reader.high_watermark)).collect()
+    }
+
+    /// The number of records of each partition that were not returned yet, as of the last fetch.
+    pub(crate) fn lags(&self) -> impl Iterator<Item = (&TopicPartition, Offset)> {
+        let known = self.readers.iter().filter(|(_, reader)| reader.high_watermark >= 0 && reader.has_position());
+        known.map(|(partition, reader)| (partition, reader.high_watermark.saturating_sub(reader.position).max(0)))
     }
 
     /// Begins to look up offsets for the application.
@@ -293,7 +238,6 @@ impl ConsumerCore {
         self.closed = true;
         self.changed = true;
         self.readers.clear();
-        self.ahead.clear();
         self.cluster.stop(now.instant);
         self.end_commits(&ClientError::Closed);
     }
@@ -359,6 +303,7 @@ impl Machine for ConsumerCore {
             self.count_partitions();
             self.check_topics();
             self.report_denied_topics();
+            self.readers.for_each(|_| ());
         }
         self.abandon_moved();
         self.group_advance(instant);
@@ -378,11 +323,10 @@ impl Machine for ConsumerCore {
     }
 
     fn deadline(&self, now: Now) -> Instant {
-        let readers = self.readers.values().map(|reader| reader.retry_at).filter(|at| *at > now.instant);
         let calls = self.calls.deadline().min(self.commits.deadline()).min(self.auto_commit_deadline());
         let leaving = self.leaving.unwrap_or(Instant::NEVER);
         let own = [leaving, calls, self.lookups.deadline(now.instant), self.group_deadline(now.instant)];
-        readers.chain(own).fold(self.cluster.deadline(now.instant), Instant::min)
+        own.into_iter().fold(self.cluster.deadline(now.instant).min(self.readers.deadline()), Instant::min)
     }
 
     fn poll_event(&mut self) -> Option<ConsumerEvent> {

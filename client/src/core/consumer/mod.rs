@@ -1,9 +1,8 @@
 //! The consumer as a state machine. Its inputs are subscriptions and polls, its outputs records and rebalances.
 //!
 //! Records count as processed when the application polls again. So automatic commits and revocations of partitions
-//! happen only during a poll.
+//! happen only during a poll. Records with a ticket count as processed when the application finishes them.
 
-mod ahead;
 mod commits;
 mod fetcher;
 mod group;
@@ -13,18 +12,22 @@ mod join;
 mod leaving;
 mod machine;
 mod offsets;
+mod polling;
 mod positions;
 mod reader;
+mod readers;
+mod receipts;
 mod refusals;
 mod seen;
+mod session;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 pub use self::group::Rebalance;
 pub use self::machine::ConsumerCore;
-use self::reader::Reader;
 pub(super) use self::reader::corrupt;
+pub(crate) use self::receipts::{AssignmentId, Ticket};
 use super::call::CallId;
 use super::lookup::LookupId;
 use crate::error::Result;
@@ -57,6 +60,15 @@ pub enum Polled {
     Rebalance(Rebalance),
     /// The poll has nothing to return yet.
     Nothing,
+}
+
+/// Totals since the consumer was created.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct Counts {
+    pub(crate) records: u64,
+    pub(crate) bytes: u64,
+    pub(crate) rebalances: u64,
+    pub(crate) failed_commits: u64,
 }
 
 /// The reason why the consumer itself looks up an offset.

@@ -1,12 +1,14 @@
 //! Commits offsets, on request or at an interval, and looks up committed offsets.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use kafka_protocol::messages::{RequestKind, ResponseKind};
-use millrace_types::{ErrorCode, Instant, Now};
+use millrace_types::{CollectSmall, ErrorCode, Instant, Now, Offset};
 
 use super::commits::Reason;
-use super::reader::Stage;
+use super::reader::{Reader, Stage};
+use super::receipts::{Position, Receipts};
 use super::{ConsumerCore, ConsumerEvent, Selection};
 use crate::core::admin::read::committed;
 use crate::core::admin::request::offset_fetch;
@@ -17,21 +19,49 @@ use crate::model::{GroupOffsets, OffsetAndMetadata, TopicPartition};
 
 impl ConsumerCore {
     /// Returns the offsets to commit: for each partition with a valid position, the offset of the next record that the
-    /// application will receive.
+    /// application will receive, or else of its first unfinished one.
     #[must_use]
     pub fn positions(&self) -> BTreeMap<TopicPartition, OffsetAndMetadata> {
-        self.positions_in(|stage| *stage == Stage::Reading)
+        if self.is_dropped {
+            return self.processed();
+        }
+        // A partition that is being checked for truncation is not left out, or its last records would be repeated.
+        self.offsets_by(|reader| reader.has_position().then_some((reader.position, reader.leader_epoch)))
     }
 
-    fn positions_in(&self, counts: fn(&Stage) -> bool) -> BTreeMap<TopicPartition, OffsetAndMetadata> {
-        let reading = self.readers.iter().filter(|(_, reader)| counts(&reader.stage));
-        let not_returned = self.not_returned();
-        let offset = |(partition, reader): (&TopicPartition, &super::Reader)| {
-            let position = (reader.position, reader.leader_epoch);
-            let (offset, leader_epoch) = not_returned.get(partition).copied().unwrap_or(position);
-            (partition.clone(), OffsetAndMetadata { offset, leader_epoch, metadata: String::new() })
+    /// Returns the offsets after the records that count as processed.
+    pub(crate) fn processed(&self) -> BTreeMap<TopicPartition, OffsetAndMetadata> {
+        self.offsets_by(|reader| reader.processed)
+    }
+
+    /// The offset of the next record of each partition that is being read.
+    pub(crate) fn next_offsets(&self) -> BTreeMap<TopicPartition, Offset> {
+        let reading = self.readers.iter().filter(|(_, reader)| reader.stage == Stage::Reading);
+        reading.map(|(partition, reader)| (partition.clone(), reader.position)).collect_small()
+    }
+
+    fn offsets_by(&self, position: fn(&Reader) -> Option<Position>) -> BTreeMap<TopicPartition, OffsetAndMetadata> {
+        let offset = |(partition, reader): (&TopicPartition, &Reader)| {
+            let (offset, leader_epoch) = reader.receipts.limit(position(reader)?);
+            Some((partition.clone(), OffsetAndMetadata { offset, leader_epoch, metadata: String::new() }))
         };
-        reading.map(offset).collect()
+        self.readers.iter().filter_map(offset).collect()
+    }
+
+    /// Returns [`Self::group_offsets`] if they cover all records since the last call, commit or rewind.
+    ///
+    /// Otherwise the transaction would have results without their offsets, and the records would be processed again.
+    pub(crate) fn cover_by_transaction(&mut self) -> Result<GroupOffsets> {
+        let offsets = self.group_offsets()?;
+        let reason = "a partition was revoked or deleted after records of this transaction were read from it";
+        let torn = std::mem::take(&mut self.readers.is_torn).then_some(ClientError::State { reason });
+        if let Some(cause) = torn.or_else(|| self.check_finished().err()) {
+            return Err(ClientError::MustAbort { cause: Box::new(cause) });
+        }
+        for slot in 0..self.readers.len() {
+            self.readers.at_quietly(slot).into_iter().for_each(|entry| entry.is_uncovered = false);
+        }
+        Ok(offsets)
     }
 
     /// Returns the positions together with this consumer's membership, for a producer to commit in a transaction.
@@ -40,10 +70,10 @@ impl ConsumerCore {
     /// There is no group. If this consumer has been removed from its group, the error is abortable.
     pub fn group_offsets(&self) -> Result<GroupOffsets> {
         let group = self.group.as_ref().ok_or(ClientError::State { reason: "committing needs a group_id" })?;
-        // A partition that is being checked for truncation must not be left out. The transaction would then contain the
-        // results of its records without their offset.
-        let positions = self.positions_in(|stage| matches!(stage, Stage::Reading | Stage::Validating(_)));
-        let offsets = GroupOffsets::new(&*group.id, positions);
+        let mut offsets = GroupOffsets::new(&*group.id, self.positions());
+        for (partition, reader) in self.readers.iter().filter(|(_, reader)| !reader.topic_id.is_nil()) {
+            offsets.topic_ids.insert(Arc::clone(&partition.topic), reader.topic_id);
+        }
         if self.selection == Selection::Partitions {
             return Ok(offsets);
         }
@@ -59,15 +89,16 @@ impl ConsumerCore {
     /// Moves all partitions back to the group's committed offsets, and drops the fetched records. Call it after
     /// aborting a transaction. `offset_reset` applies to a partition without a committed offset.
     pub fn rewind(&mut self) {
-        self.ahead.clear();
+        self.readers.is_torn = false;
+        self.errors.retain(|error| !matches!(error, ClientError::Unfinished { .. }));
         // A lookup that is in flight may have been answered before the last commit.
         if let Some((call, _)) = self.committed_call.take() {
             self.calls.cancel(call);
         }
-        for reader in self.readers.values_mut() {
-            reader.find(Stage::Committed);
-            reader.processed = None;
-        }
+        self.readers.for_each(|entry| {
+            entry.reader.find(Stage::Committed);
+            (entry.reader.processed, entry.reader.receipts, entry.is_uncovered) = (None, Receipts::default(), false);
+        });
     }
 
     /// Whether closing should commit the positions first. True if `auto_commit` is on and the consumer is either a
@@ -78,6 +109,12 @@ impl ConsumerCore {
             group.generation >= 0 || (self.selection == Selection::Partitions && !self.readers.is_empty())
         });
         self.config.auto_commit && member
+    }
+
+    /// Whether the automatic commit lacks records that it can no longer cover, since the member was expelled.
+    pub(crate) fn has_lost_work(&self) -> bool {
+        let is_uncovered = |slot| self.readers.at(slot).is_some_and(|entry| entry.is_uncovered);
+        self.config.auto_commit && self.is_losing() && (0..self.readers.len()).any(is_uncovered)
     }
 
     /// Begins to commit `offsets`. [`ConsumerEvent::Committed`] reports completion.
@@ -95,26 +132,19 @@ impl ConsumerCore {
             return None;
         }
         self.next_commit = now.after(self.config.auto_commit_interval);
-        let processed: BTreeMap<TopicPartition, OffsetAndMetadata> = self
-            .readers
-            .iter()
-            .filter_map(|(partition, reader)| {
-                let (offset, leader_epoch) = reader.processed?;
-                Some((partition.clone(), OffsetAndMetadata { offset, leader_epoch, metadata: String::new() }))
-            })
-            .collect();
+        let processed = self.processed();
         if processed.is_empty() { None } else { self.begin_commit(now, &processed, Reason::Automatic).ok() }
     }
 
     /// Commits automatically when the interval has passed.
     pub(super) fn auto_commit(&mut self, now: Instant) {
-        if self.next_commit <= now && !self.commits.has_automatic() {
+        if self.next_commit <= now && self.config.auto_commit && !self.commits.has_automatic() {
             let _call = self.commit_processed(now);
         }
     }
 
     /// Whether all returned records count as processed, because the application has polled again since receiving them.
-    pub(super) fn is_all_processed(&self) -> bool {
+    pub(crate) fn is_all_processed(&self) -> bool {
         self.group.as_ref().is_some_and(|group| group.polling)
     }
 

@@ -8,9 +8,10 @@ use kafka_protocol::messages::{RequestKind, ResponseKind};
 use millrace_types::{Instant, Offset};
 use uuid::Uuid;
 
-use super::ahead;
 use super::fetcher::reset_stage;
 use super::reader::Stage;
+use super::readers::{Entry, Slot};
+use super::session::Session;
 use super::{ConsumerCore, Purpose};
 use crate::config::OffsetReset;
 use crate::core::admin::read::committed;
@@ -37,53 +38,50 @@ impl ConsumerCore {
 
     /// Starts the lookups for partitions without a valid position.
     pub(super) fn locate(&mut self, now: Instant) {
-        self.update_recreated_topics();
+        self.review(now);
         self.fetch_committed(now);
         self.look_up(now);
         self.validate(now);
     }
 
-    /// Resets the readers of topics that were deleted and recreated. Offsets and leader epochs restart in the new
+    /// Resets a reader whose topic was deleted and recreated. Offsets and leader epochs restart in the new
     /// topic, so the old position is invalid. Reading restarts from the beginning even if `offset_reset` is "latest",
     /// because every record in the new topic is unread. If `offset_reset` is "none", the application must seek.
-    fn update_recreated_topics(&mut self) {
+    pub(super) fn update_topic_id(&mut self, slot: Slot) {
+        let Some(Entry { partition, reader, is_uncovered, .. }) = self.readers.at_quietly(slot) else { return };
+        let id = self.cluster.metadata.topic(&partition.topic).map_or(Uuid::nil(), |topic| topic.id);
+        if id.is_nil() || id == reader.topic_id {
+            return;
+        }
+        self.sessions.values_mut().for_each(Session::restart);
+        if reader.topic_id.is_nil() {
+            reader.topic_id = id;
+            return;
+        }
+        tracing::warn!(%partition, "the topic was deleted and created again");
         let may_choose = self.config.offset_reset != OffsetReset::None;
         let reset = if may_choose { OffsetReset::Earliest } else { OffsetReset::None };
-        let not_returned = self.not_returned();
-        for (partition, reader) in &mut self.readers {
-            let id = self.cluster.metadata.topic(&partition.topic).map_or(Uuid::nil(), |topic| topic.id);
-            if id.is_nil() || id == reader.topic_id {
-                continue;
-            }
-            if reader.topic_id.is_nil() {
-                reader.topic_id = id;
-                continue;
-            }
-            tracing::warn!(%partition, "the topic was deleted and created again");
-            let stage = match &reader.stage {
-                Stage::Reading | Stage::Validating(_) => reset_stage(reset, partition),
-                // Repeat a pending offset lookup: its answer may refer to the deleted topic.
-                Stage::Reset(spec, _) => Stage::Reset(*spec, None),
-                stage @ (Stage::Committed | Stage::Failed(_)) => stage.clone(),
-            };
-            let read = not_returned.get(partition).copied().unwrap_or((reader.position, reader.leader_epoch));
-            reader.topic_recreated(id, stage, read);
-            self.ahead.retain(|record| ahead::partition(record) != *partition);
-            self.committed_call = None;
-            self.changed = true;
-        }
+        let stage = match &reader.stage {
+            Stage::Reading | Stage::Validating(_) => reset_stage(reset, partition),
+            // Repeat a pending offset lookup: its answer may refer to the deleted topic.
+            Stage::Reset(spec, _) => Stage::Reset(*spec, None),
+            stage @ (Stage::Committed | Stage::Failed(_)) => stage.clone(),
+        };
+        reader.topic_recreated(id, stage);
+        self.readers.is_torn |= std::mem::take(is_uncovered);
+        self.committed_call = None;
+        self.changed = true;
     }
 
     fn fetch_committed(&mut self, now: Instant) {
         if self.committed_call.is_some() {
             return;
         }
-        let wanting: Vec<TopicPartition> = self
-            .readers
-            .iter()
-            .filter(|(p, r)| r.stage == Stage::Committed && r.retry_at <= now && !self.held.contains(p))
-            .map(|(p, _)| p.clone())
-            .collect();
+        let wants = |Entry { partition, reader, .. }: &&Entry| {
+            reader.stage == Stage::Committed && reader.retry_at <= now && !self.held.contains(partition)
+        };
+        let unsettled = self.readers.unsettled().into_iter().filter_map(|slot| self.readers.at(slot));
+        let wanting: Vec<TopicPartition> = unsettled.filter(wants).map(|entry| entry.partition.clone()).collect();
         let Some(group) = self.group_id() else {
             for partition in wanting {
                 let stage = reset_stage(self.config.offset_reset, &partition);
@@ -139,7 +137,8 @@ impl ConsumerCore {
 
     fn look_up(&mut self, now: Instant) {
         let mut asks = BTreeMap::new();
-        for (partition, reader) in &mut self.readers {
+        for slot in self.readers.unsettled() {
+            let Some(Entry { partition, reader, .. }) = self.readers.at_quietly(slot) else { continue };
             let Stage::Reset(mut spec, None) = reader.stage else { continue };
             if reader.retry_at > now {
                 continue;
@@ -174,7 +173,8 @@ impl ConsumerCore {
     fn validate(&mut self, now: Instant) {
         let mut asks = BTreeMap::new();
         let version = self.cluster.metadata.version;
-        for (partition, reader) in &mut self.readers {
+        for slot in self.readers.unsettled() {
+            let Some(Entry { partition, reader, .. }) = self.readers.at_mut(slot) else { continue };
             let leader = self.cluster.metadata.leader(&partition.topic, partition.partition);
             if reader.switched_back && leader.is_some_and(|(_, epoch)| epoch < reader.leader_epoch) {
                 // The metadata is stale: its leader epoch is older than the epoch of records already read. The leader
@@ -187,7 +187,7 @@ impl ConsumerCore {
                 continue;
             }
             let Some((_, epoch)) = leader.filter(|(_, epoch)| *epoch > reader.checked_epoch) else { continue };
-            if reader.stage != Stage::Reading || reader.fetching.is_some() || reader.retry_at > now {
+            if reader.stage != Stage::Reading || reader.retry_at > now {
                 continue;
             }
             // There is nothing to validate if the last record read has no leader epoch (-1), or is from the current
@@ -205,7 +205,7 @@ impl ConsumerCore {
         let Some(id) = self.begin_lookup(now, asks.clone(), Purpose::Validate) else { return };
         for partition in asks.keys() {
             if let Some(reader) = self.readers.get_mut(partition) {
-                reader.stage = Stage::Validating(id);
+                (reader.stage, reader.fetching) = (Stage::Validating(id), None);
             }
         }
     }
@@ -266,9 +266,6 @@ impl ConsumerCore {
                     position: reader.position,
                     end_offset: found.offset,
                 };
-                // Drop buffered records at or after the truncation point, so that they are neither returned nor
-                // committed.
-                self.ahead.retain(|record| record.offset < found.offset || ahead::partition(record) != *partition);
                 if self.config.offset_reset == OffsetReset::None {
                     reader.find(Stage::Failed(truncated));
                 } else {

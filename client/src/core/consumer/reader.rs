@@ -7,9 +7,9 @@ use bytes::Bytes;
 use millrace_types::{Instant, LeaderEpoch, Offset, ProducerId, Random};
 use uuid::Uuid;
 
+use super::receipts::Receipts;
 use crate::config::{ClientConfig, ConsumerConfig, Isolation};
 use crate::core::backoff::Backoff;
-use crate::core::cluster::RequestId;
 use crate::core::lookup::LookupId;
 use crate::error::{ClientError, Result};
 use crate::model::{ConsumerRecord, OffsetSpec, TopicPartition};
@@ -35,7 +35,6 @@ pub(super) enum Stage {
 #[derive(Debug)]
 struct Chunk {
     batches: VecDeque<Batch>,
-    bytes: usize,
     /// Aborted transactions that begin after the batch that is being read, each as its first offset and its producer
     /// id.
     aborted: VecDeque<(Offset, ProducerId)>,
@@ -78,12 +77,16 @@ pub(super) struct Reader {
     /// The partition's leader epoch when the position was last checked for truncation.
     pub(super) checked_epoch: LeaderEpoch,
     pub(super) paused: bool,
-    pub(super) fetching: Option<RequestId>,
+    /// Whether the partition is about to be given up, so that it returns no further records.
+    pub(super) is_closing: bool,
+    pub(super) receipts: Receipts,
+    /// The broker whose session has the present `next_fetch`, and the leader epoch that it was told.
+    pub(super) fetching: Option<(i32, LeaderEpoch)>,
     pub(super) retry_at: Instant,
     /// The follower that the leader has recommended, and until when to read from it (KIP-392).
     pub(super) preferred: Option<(i32, Instant)>,
     /// Until this time, the reader fetches from the leader even if the leader recommends a follower.
-    at_leader_until: Instant,
+    pub(super) at_leader_until: Instant,
     /// A version of the metadata cache that is known to name the wrong leader. The reader fetches nothing until the
     /// cache has a newer version.
     pub(super) wrong_metadata: Option<u64>,
@@ -114,6 +117,8 @@ impl Reader {
             next_fetch: 0,
             checked_epoch: -1,
             paused: false,
+            is_closing: false,
+            receipts: Receipts::default(),
             fetching: None,
             retry_at: Instant::ZERO,
             preferred: None,
@@ -137,6 +142,22 @@ impl Reader {
         self.leader_epoch = leader_epoch;
         self.next_fetch = offset;
         self.processed = Some((offset, leader_epoch));
+        self.receipts.restart_at(offset);
+    }
+
+    pub(super) const fn has_position(&self) -> bool {
+        matches!(self.stage, Stage::Reading | Stage::Validating(_))
+    }
+
+    /// The id of the topic to which the application's `offset` belongs. An offset that this reader has not reached may
+    /// have been read in a deleted topic.
+    pub(super) fn topic_of(&self, offset: Offset) -> Uuid {
+        let former = self.former.back().filter(|former| self.position < offset && offset <= former.read.0);
+        former.map_or(self.topic_id, |former| former.topic_id)
+    }
+
+    pub(super) fn is_fetching_from(&self, broker: i32) -> bool {
+        self.fetching.is_some_and(|(source, _)| source == broker)
     }
 
     /// Drops the fetched records, and enters `stage` to look up a new position.
@@ -157,7 +178,7 @@ impl Reader {
         self.chunks.clear();
         self.records = None;
         self.buffered = 0;
-        self.next_fetch = self.position;
+        (self.next_fetch, self.fetching) = (self.position, None);
     }
 
     /// Whether the last buffered batch has a higher leader epoch than the last consumed record.
@@ -166,21 +187,21 @@ impl Reader {
         last.is_some_and(|batch| batch.header.leader_epoch > self.leader_epoch)
     }
 
-    /// Resets the reader to `stage` because its topic was recreated with the id `topic_id`. `read` is the position
-    /// reached in the old topic.
+    /// Resets the reader to `stage` because its topic was recreated with the id `topic_id`.
     ///
     /// A broker with stale metadata may briefly report the old topic id again. So the reader remembers its position for
     /// each id, and resumes there if that id reappears.
-    pub(super) fn topic_recreated(&mut self, topic_id: Uuid, stage: Stage, read: (Offset, LeaderEpoch)) {
+    pub(super) fn topic_recreated(&mut self, topic_id: Uuid, stage: Stage) {
         let mut former = std::mem::take(&mut self.former);
-        if matches!(self.stage, Stage::Reading | Stage::Validating(_)) {
+        if self.has_position() {
+            let read = self.receipts.limit((self.position, self.leader_epoch));
             former.push_back(FormerTopic { topic_id: self.topic_id, read });
         }
         let known = former.iter().position(|log| log.topic_id == topic_id).and_then(|at| former.remove(at));
         if former.len() > FORMER_TOPICS_MAX {
             former.pop_front();
         }
-        *self = Self { topic_id, former, paused: self.paused, ..Self::new(stage) };
+        *self = Self { topic_id, former, paused: self.paused, is_closing: self.is_closing, ..Self::new(stage) };
         if let Some(log) = known {
             self.switched_back = true;
             self.start_at(log.read.0, log.read.1);
@@ -201,6 +222,7 @@ impl Reader {
     /// Resets the backoff after a fetch with valid batches. If a corrupt batch was found earlier, the backoff is reset
     /// only once the position has passed that batch.
     pub(super) fn fetch_succeeded(&mut self) {
+        self.fetching = None;
         self.corrupt_at = self.corrupt_at.filter(|at| self.position <= *at);
         if self.corrupt_at.is_none() {
             self.failures = 0;
@@ -233,16 +255,20 @@ impl Reader {
 
     /// Whether to fetch this partition now.
     pub(super) fn wants_fetch(&self, now: Instant, config: &ConsumerConfig) -> bool {
-        let half = usize::try_from(config.max_partition_fetch_bytes).unwrap_or(0) / 2;
-        self.stage == Stage::Reading
-            && !self.paused
-            && self.fetching.is_none()
-            && self.retry_at <= now
-            && self.buffered <= half
+        self.is_active() && self.retry_at <= now && !self.is_full(config)
+    }
+
+    /// Whether more than one response is buffered.
+    pub(super) fn is_full(&self, config: &ConsumerConfig) -> bool {
+        self.buffered > usize::try_from(config.max_partition_fetch_bytes).unwrap_or(0)
+    }
+
+    const fn is_active(&self) -> bool {
+        !self.paused && !self.is_closing && matches!(self.stage, Stage::Reading)
     }
 
     pub(super) fn has_records(&self) -> bool {
-        !self.paused && self.stage == Stage::Reading && self.is_ahead()
+        self.is_active() && self.is_ahead()
     }
 
     /// Whether the reader has buffered records that the application has not taken yet.
@@ -260,7 +286,6 @@ impl Reader {
         records: Bytes,
         mut aborted: Vec<(Offset, ProducerId)>,
     ) -> std::result::Result<(), RecordError> {
-        let bytes = records.len();
         let mut batches = VecDeque::new();
         let mut rest = Batches::new(records);
         let mut bad = None;
@@ -291,8 +316,8 @@ impl Reader {
         }
         // Keep the batches before a corrupt one. The next fetch begins with the corrupt batch and reports it.
         aborted.sort_unstable();
-        self.buffered += bytes;
-        self.chunks.push_back(Chunk { batches, bytes, aborted: aborted.into(), open_aborted: BTreeSet::new() });
+        self.buffered += batches.iter().map(|batch| batch.header.total_bytes()).sum::<usize>();
+        self.chunks.push_back(Chunk { batches, aborted: aborted.into(), open_aborted: BTreeSet::new() });
         Ok(())
     }
 
@@ -310,29 +335,27 @@ impl Reader {
         if beyond || batch.header.base_offset > last { Err(RecordError::Invalid("offset")) } else { Ok(batch) }
     }
 
-    /// Appends records to `out` until it holds `max`, and advances the position.
+    /// Returns the next buffered record, and advances the position.
     ///
     /// # Errors
     /// A batch is corrupt. The position stays before it, and the consumer fetches it again after a pause.
-    pub(super) fn take(
+    pub(super) fn next(
         &mut self,
         partition: &TopicPartition,
         config: &ConsumerConfig,
-        max: usize,
-        out: &mut Vec<ConsumerRecord>,
-    ) -> Result<()> {
-        while out.len() < max {
+    ) -> Result<Option<ConsumerRecord>> {
+        loop {
             if self.records.is_none() && !self.next_batch(partition, config)? {
-                return Ok(());
+                return Ok(None);
             }
-            let Some((records, leader_epoch, last_offset)) = &mut self.records else { return Ok(()) };
+            let Some((records, leader_epoch, last_offset)) = &mut self.records else { return Ok(None) };
             let (leader_epoch, last_offset) = (*leader_epoch, *last_offset);
             match records.next() {
                 Some(Ok(record)) if record.offset < self.position => {}
                 Some(Ok(record)) => {
                     self.position = record.offset + 1;
                     self.leader_epoch = leader_epoch;
-                    out.push(ConsumerRecord {
+                    return Ok(Some(ConsumerRecord {
                         topic: Arc::clone(&partition.topic),
                         partition: partition.partition,
                         offset: record.offset,
@@ -341,7 +364,7 @@ impl Reader {
                         key: record.key,
                         value: record.value,
                         headers: record.headers,
-                    });
+                    }));
                 }
                 Some(Err(error)) => return Err(self.corrupt(partition, &error)),
                 None => {
@@ -353,7 +376,6 @@ impl Reader {
                 }
             }
         }
-        Ok(())
     }
 
     /// Makes the next buffered batch the current one, skipping batches that the application must not see. Returns
@@ -362,10 +384,10 @@ impl Reader {
         loop {
             let Some(chunk) = self.chunks.front_mut() else { return Ok(false) };
             let Some(batch) = chunk.batches.pop_front() else {
-                self.buffered = self.buffered.saturating_sub(chunk.bytes);
                 self.chunks.pop_front();
                 continue;
             };
+            self.buffered = self.buffered.saturating_sub(batch.header.total_bytes());
             match open(chunk, &batch, config) {
                 Ok(Some(records)) => {
                     self.records = Some((records, batch.header.leader_epoch, batch.header.last_offset()));

@@ -1,20 +1,21 @@
 //! Buffers the producer's records in per-partition batches, and enforces the memory limit.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use millrace_types::{Now, Random, Timestamp};
 use uuid::Uuid;
 
-use super::partitioner::{Sticky, partition_of_key};
+use super::partitioner::Sticky;
 use super::queue::{Batch, BatchId, PartitionQueue};
-use crate::config::ProducerConfig;
+use super::schedule::Filed;
+use crate::config::{Partitioner, ProducerConfig};
 use crate::core::cluster::metadata::{Metadata, Topic};
 use crate::error::{ClientError, Result};
 use crate::model::ProducerRecord;
 use crate::record::{BatchBuilder, HEADER_BYTES, RecordFields};
 
-/// Initial capacity of a batch. It grows with its records.
+/// The largest initial capacity of a batch. It grows with its records.
 const FIRST_BYTES: usize = 16 << 10;
 
 /// Upper bound of a Produce request's size without its batches.
@@ -34,7 +35,8 @@ pub struct Appended {
     pub partition: i32,
     /// The record's timestamp in milliseconds.
     pub timestamp: Timestamp,
-    /// Whether the caller has to call `advance` on the producer, because the record has started a batch or filled it.
+    /// Whether the caller has to call `advance` on the producer, because the record has made a batch due, or has
+    /// started one that no timer would send in time.
     pub wake: bool,
     /// Whether the record has started the batch.
     pub first: bool,
@@ -46,6 +48,8 @@ struct TopicQueues {
     /// Id of the topic to which the batches were sent, or nil while it is unknown.
     id: Uuid,
     partitions: Vec<PartitionQueue>,
+    /// The place of each queue in the schedule.
+    filed: Vec<Filed>,
     sticky: Sticky,
     /// Size of the largest batch that a broker has accepted for this topic.
     taken: usize,
@@ -68,6 +72,9 @@ pub(super) struct Accumulator {
     topics: Vec<TopicQueues>,
     /// The partitions with records.
     pub(super) active: BTreeSet<Place>,
+    /// The partitions that have changed since their last review.
+    pub(super) dirty: VecDeque<Place>,
+    pub(super) partitioner: Partitioner,
     /// Batches that have neither been acknowledged nor failed.
     pub(super) outstanding: BTreeSet<BatchId>,
     /// Used bytes of the buffer.
@@ -108,7 +115,7 @@ impl Accumulator {
         let place = self.place(&record.topic, topic.id);
         let partition = self.partition(place, config, random, record, topic)?;
         for other in rest {
-            let by_key = || other.key.as_ref().map(|key| partition_of_key(key, topic.partitions.len()));
+            let by_key = || self.partitioner.partition(other, topic.partitions.len());
             if other.topic != record.topic || other.partition.or_else(by_key).is_some_and(|own| own != partition) {
                 return Err(ClientError::State { reason: "the records of an atomic batch must have one partition" });
             }
@@ -117,6 +124,7 @@ impl Accumulator {
         let at = usize::try_from(partition).unwrap_or(0);
         if topic.partitions.len() <= at {
             topic.partitions.resize_with(at + 1, PartitionQueue::default);
+            topic.filed.resize_with(at + 1, Filed::default);
         }
         let batch_bytes = config.batch_size.min(config.max_request_size - REQUEST_BYTES).min(topic.batch_bytes());
         let queue = topic.partitions.get_mut(at).ok_or(ClientError::Closed)?;
@@ -125,7 +133,7 @@ impl Accumulator {
         if first {
             let id = BatchId(self.next_id);
             self.next_id += 1;
-            let capacity = if is_atomic { 0 } else { batch_bytes.min(FIRST_BYTES) };
+            let capacity = if is_atomic { 0 } else { batch_bytes.min(FIRST_BYTES).min(queue.expected_bytes()) };
             let mut batch = Batch::new(id, capacity.max(size + HEADER_BYTES), now.instant);
             batch.charge = HEADER_BYTES;
             self.used += HEADER_BYTES;
@@ -147,8 +155,12 @@ impl Accumulator {
         self.used += size;
         topic.sticky.used(size);
         let full = batch.bytes() >= batch_bytes;
-        let wake = first || full || queue.waiting.len() > 1;
-        let batch = queue.waiting.back().map_or(BatchId(0), |batch| batch.id);
+        let (batch, waiting) = (batch.id, queue.waiting.len());
+        // Behind further batches, the partition is due already.
+        let wake = (waiting == 1 && (full || is_atomic)) || (waiting == 2 && first);
+        if first || wake {
+            self.queue((place, partition));
+        }
         Ok(Appended { batch, position, partition, timestamp, wake, first })
     }
 
@@ -172,7 +184,7 @@ impl Accumulator {
     ) -> Result<i32> {
         let count = topic.partitions.len();
         let exists = |partition: i32| usize::try_from(partition).is_ok_and(|at| at < count);
-        if let Some(partition) = record.partition {
+        if let Some(partition) = record.partition.or_else(|| self.partitioner.partition(record, count)) {
             let unknown = || ClientError::UnknownPartition {
                 topic: Arc::clone(&record.topic),
                 partition,
@@ -180,31 +192,18 @@ impl Accumulator {
             };
             return exists(partition).then_some(partition).ok_or_else(unknown);
         }
-        if let Some(key) = &record.key {
-            return Ok(partition_of_key(key, count));
-        }
-        let Some(queues) = self.topics.get_mut(place) else { return Ok(0) };
-        let (lengths, sticky) = (&queues.partitions, &mut queues.sticky);
-        let with_leader = || {
-            let row = |at: usize| (at as i32, lengths.get(at).map_or(0, |queue| queue.waiting.len()));
-            let led: Vec<(i32, usize)> = (0..count)
-                .filter(|at| topic.partitions.get(*at).is_some_and(|partition| partition.leader >= 0))
-                .map(row)
-                .collect();
-            // If no partition has a leader, all of them are candidates.
-            if led.is_empty() { (0..count).map(row).collect() } else { led }
+        let Some(TopicQueues { partitions, sticky, .. }) = self.topics.get_mut(place) else { return Ok(0) };
+        let queue_of = |at: usize| {
+            topic.partitions.get(at).filter(|partition| partition.leader >= 0)?;
+            Some(partitions.get(at).filter(|_| config.adaptive_partitioning).map_or(0, |queue| queue.waiting.len()))
         };
-        let chosen = sticky.choose(random, config.batch_size, config.adaptive_partitioning, with_leader);
-        if topic.partitions.get(usize::try_from(chosen).unwrap_or(0)).is_some_and(|partition| partition.leader >= 0) {
-            return Ok(chosen);
-        }
-        sticky.forget();
-        Ok(sticky.choose(random, config.batch_size, config.adaptive_partitioning, with_leader))
+        Ok(i32::try_from(sticky.choose(random, config.batch_size, count, queue_of)).unwrap_or(0))
     }
 
-    /// Updates the queues of topics that were deleted and created again.
+    /// Handles new metadata, in which topics may have been deleted and created again.
     pub(super) fn update_recreated_topics(&mut self, metadata: &Metadata) {
         for topic in &mut self.topics {
+            topic.sticky.forget_leaderless();
             let id = metadata.topic(&topic.name).map_or(Uuid::nil(), |known| known.id);
             if id.is_nil() || id == topic.id {
                 continue;
@@ -223,7 +222,11 @@ impl Accumulator {
 
     /// Name of the topic at `place`.
     pub(super) fn topic(&self, place: Place) -> Arc<str> {
-        self.topics.get(place.0).map(|topic| Arc::clone(&topic.name)).unwrap_or_default()
+        self.name(place).cloned().unwrap_or_default()
+    }
+
+    pub(super) fn name(&self, place: Place) -> Option<&Arc<str>> {
+        Some(&self.topics.get(place.0)?.name)
     }
 
     /// Id of the topic at `place`, or nil while it is unknown.
@@ -231,9 +234,24 @@ impl Accumulator {
         self.topics.get(place.0).map_or(Uuid::nil(), |topic| topic.id)
     }
 
-    /// The queue at `place`.
+    /// The queue at `place`, which becomes dirty.
     pub(super) fn queue(&mut self, place: Place) -> Option<&mut PartitionQueue> {
-        self.topics.get_mut(place.0)?.partitions.get_mut(usize::try_from(place.1).ok()?)
+        let (topic, at) = (self.topics.get_mut(place.0)?, usize::try_from(place.1).ok()?);
+        if !std::mem::replace(&mut topic.filed.get_mut(at)?.is_dirty, true) {
+            self.dirty.push_back(place);
+        }
+        topic.partitions.get_mut(at)
+    }
+
+    /// Makes all partitions with records dirty.
+    pub(super) fn touch_all(&mut self) {
+        self.active.iter().copied().collect::<Vec<_>>().into_iter().for_each(|place| _ = self.queue(place));
+    }
+
+    /// Ends the review of a queue, and returns its former place in the schedule.
+    pub(super) fn refile(&mut self, place: Place, new: Filed) -> Filed {
+        let filed = self.topics.get_mut(place.0).and_then(|topic| topic.filed.get_mut(usize::try_from(place.1).ok()?));
+        filed.map(|filed| std::mem::replace(filed, new)).unwrap_or_default()
     }
 
     /// Read-only access to the queue of the partition at `place`.

@@ -9,10 +9,11 @@ use millrace_types::{ErrorCode, Instant, Now};
 use super::accumulator::{Accumulator, Appended, Place};
 use super::identity::Identities;
 use super::queue::BatchId;
+use super::schedule::Schedule;
 use super::split::Split;
 use super::transaction::Transactions;
-use super::{Part, ProducerEvent};
-use crate::config::{Acks, ProducerConfig};
+use super::{Counts, Part, ProducerEvent};
+use crate::config::{Acks, Partitioner, ProducerConfig};
 use crate::core::call::Calls;
 use crate::core::cluster::RequestId;
 use crate::core::cluster::metadata::{Partition, Topic};
@@ -27,6 +28,8 @@ pub struct ProducerCore {
     pub(super) cluster: Cluster,
     pub(super) calls: Calls,
     pub(super) accumulator: Accumulator,
+    pub(super) schedule: Schedule,
+    pub(crate) counts: Counts,
     pub(super) identities: Identities,
     /// The state of transactions, if the producer has a transactional id.
     pub(super) transactions: Option<Transactions>,
@@ -49,6 +52,7 @@ pub struct ProducerCore {
     /// batch's event, the next call of `poll_event` removes the entry.
     pub(super) finished_splits: BTreeMap<BatchId, Vec<Part>>,
     last_split: Option<BatchId>,
+    is_closing: bool,
 }
 
 impl ProducerCore {
@@ -62,6 +66,8 @@ impl ProducerCore {
             cluster: Cluster::new(config.client.clone(), random, config.max_in_flight, true),
             calls: Calls::default(),
             accumulator: Accumulator::default(),
+            schedule: Schedule::default(),
+            counts: Counts::default(),
             identities: Identities::new(config.idempotence),
             transactions: None,
             requests: BTreeMap::new(),
@@ -75,12 +81,20 @@ impl ProducerCore {
             splits: BTreeMap::new(),
             finished_splits: BTreeMap::new(),
             last_split: None,
+            is_closing: false,
             config,
         })
     }
 
     pub(super) fn with_transactions(self, transactions: Transactions) -> Self {
         Self { transactions: Some(transactions), ..self }
+    }
+
+    /// Sets the way in which records without a partition get one.
+    #[must_use]
+    pub fn with_partitioner(mut self, partitioner: Partitioner) -> Self {
+        self.accumulator.partitioner = partitioner;
+        self
     }
 
     /// Adds a record to the buffer. Returns `None` while the topic's metadata is not known.
@@ -101,6 +115,9 @@ impl ProducerCore {
         if let Some(error) = &self.fatal {
             return Err(error.clone());
         }
+        if self.is_closing {
+            return Err(ClientError::Closed);
+        }
         if let Some(transactions) = &self.transactions {
             transactions.check_open()?;
         }
@@ -109,8 +126,15 @@ impl ProducerCore {
         let Some(topic) = self.cluster.metadata.topics.get(&record.topic).filter(is_usable) else {
             return self.check_waiting(&record.topic).map(|()| None);
         };
-        let random = &mut self.cluster.random;
-        self.accumulator.append(now, &self.config, random, (record, rest), topic).map(Some)
+        let (was_short, random) = (self.is_short_of_memory(), &mut self.cluster.random);
+        let mut appended = self.accumulator.append(now, &self.config, random, (record, rest), topic)?;
+        // A timer that expires within the linger time finds the new batch soon enough.
+        let next = self.schedule.deadline();
+        let is_timed = now.instant < next && next <= now.instant.after(self.config.linger);
+        let queue = || self.accumulator.peek(self.accumulator.find(&record.topic, appended.partition)?);
+        let lacks_timer = appended.first && !is_timed && queue().is_some_and(|queue| queue.waiting.len() == 1);
+        appended.wake |= lacks_timer || was_short != self.is_short_of_memory();
+        Ok(Some(appended))
     }
 
     /// Returns why the metadata of `topic` is unavailable, if known. Callers use this as the cause in a timeout error.
@@ -148,9 +172,16 @@ impl ProducerCore {
     /// [`ProducerEvent::Flushed`] reports once each of these records has been acknowledged or has failed.
     pub fn flush(&mut self) -> u64 {
         self.next_flush += 1;
-        self.flush_below = self.accumulator.next_batch();
+        self.stop_lingering();
         self.flushes.push((self.next_flush, self.flush_below));
         self.next_flush
+    }
+
+    pub(super) fn stop_lingering(&mut self) {
+        self.flush_below = self.accumulator.next_batch();
+        for place in self.schedule.brokers.values().flat_map(|ready| &ready.lingering) {
+            self.accumulator.queue(*place);
+        }
     }
 
     /// If a broker refused `batch` and the producer resent it in smaller parts, returns the result of each part. Call
@@ -164,6 +195,12 @@ impl ProducerCore {
     #[must_use]
     pub fn buffered_bytes(&self) -> usize {
         self.accumulator.used
+    }
+
+    /// Refuses further records. Those in the buffer are still sent.
+    pub(crate) fn refuse_records(&mut self) {
+        self.is_closing = true;
+        self.events.push_back(ProducerEvent::Changed);
     }
 
     /// Fails all unacknowledged records and closes the connections.
@@ -216,19 +253,22 @@ impl ProducerCore {
             } else {
                 self.identified(instant, result);
             }
+            self.accumulator.touch_all();
         }
         if self.cluster.metadata.version != self.metadata_version {
             self.metadata_version = self.cluster.metadata.version;
             self.accumulator.update_recreated_topics(&self.cluster.metadata);
             self.fail_denied();
+            self.accumulator.touch_all();
             self.events.push_back(ProducerEvent::Changed);
         }
         self.fail_refused();
         self.abandon_moved();
-        self.expire(instant);
+        self.review(instant);
         self.identify(instant);
         self.drain(instant);
         self.advance_transaction(instant);
+        self.review(instant);
         self.finish_flushes();
         self.cluster.advance(instant);
     }
@@ -251,7 +291,7 @@ impl Machine for ProducerCore {
     }
 
     fn deadline(&self, now: Now) -> Instant {
-        self.cluster.deadline(now.instant).min(self.calls.deadline()).min(self.batch_deadline(now.instant))
+        self.cluster.deadline(now.instant).min(self.calls.deadline()).min(self.schedule.deadline())
     }
 
     fn counts_writes(&self) -> bool {

@@ -6,6 +6,7 @@ mod machine;
 pub mod partitioner;
 mod queue;
 mod refusals;
+mod schedule;
 mod sender;
 mod split;
 mod transaction;
@@ -38,6 +39,15 @@ pub struct Part {
     pub count: i32,
     /// The offset and timestamp at which the part was written, or the error.
     pub result: Result<Written>,
+}
+
+/// Totals since the producer was created.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct Counts {
+    pub(crate) records: u64,
+    pub(crate) bytes: u64,
+    pub(crate) failed_records: u64,
+    pub(crate) retries: u64,
 }
 
 /// An event for the owner of the producer.

@@ -1,78 +1,43 @@
 //! Chooses the partition of a record.
 //!
-//! Records with a key use the same hash as the Java client. Keyless records stick to one partition until they would
+//! By default, records with a key use the same hash as the Java client. Keyless records stick to one partition until they would
 //! fill a batch. The next partition is then chosen at random, favouring shorter queues (KIP-480, KIP-794).
 
 use crate::core::Random;
+pub use crate::murmur::{murmur2, partition_of_key};
 
-/// Computes the same hash as `Utils.murmur2` of Kafka's Java client.
-#[must_use]
-pub fn murmur2(data: &[u8]) -> u32 {
-    const M: u32 = 0x5bd1_e995;
-    const SEED: u32 = 0x9747_b28c;
-    let mut hash = SEED ^ (data.len() as u32);
-    let mut words = data.chunks_exact(4);
-    for word in &mut words {
-        let mut mixed = word.iter().rev().fold(0u32, |value, byte| (value << 8) | u32::from(*byte)).wrapping_mul(M);
-        mixed ^= mixed >> 24;
-        hash = hash.wrapping_mul(M) ^ mixed.wrapping_mul(M);
-    }
-    let rest = words.remainder();
-    if !rest.is_empty() {
-        hash ^= rest.iter().rev().fold(0u32, |value, byte| (value << 8) | u32::from(*byte));
-        hash = hash.wrapping_mul(M);
-    }
-    hash ^= hash >> 13;
-    hash = hash.wrapping_mul(M);
-    hash ^ (hash >> 15)
-}
-
-/// Hashes `key` to one of `count` partitions. Returns 0 if `count` is 0.
-#[must_use]
-pub fn partition_of_key(key: &[u8], count: usize) -> i32 {
-    let positive = (murmur2(key) & 0x7fff_ffff) as usize;
-    positive.checked_rem(count).and_then(|partition| i32::try_from(partition).ok()).unwrap_or(0)
-}
+/// The number of partitions that are drawn for records without a key. The one with the shortest queue is chosen.
+const DRAWS: usize = 4;
 
 /// The sticky partition for records without a key. It changes after one batch's worth of bytes.
 #[derive(Debug, Default)]
 pub(super) struct Sticky {
-    current: Option<i32>,
+    /// The partition, and whether it had a leader when it was chosen.
+    current: Option<(usize, bool)>,
     bytes: usize,
 }
 
 impl Sticky {
-    /// Returns the partition to use. `queues` returns the number of waiting batches for each partition with a leader.
-    /// With `adaptive`, a partition with a shorter queue is chosen more often.
+    /// Returns one of `count` partitions. `queue_of` returns the number of waiting batches of one that has a leader.
     pub(super) fn choose(
         &mut self,
         random: &mut Random,
         batch_size: usize,
-        adaptive: bool,
-        queues: impl Fn() -> Vec<(i32, usize)>,
-    ) -> i32 {
-        if let Some(current) = self.current
-            && self.bytes < batch_size
+        count: usize,
+        queue_of: impl Fn(usize) -> Option<usize>,
+    ) -> usize {
+        if let Some((current, had_leader)) = self.current.filter(|(at, _)| self.bytes < batch_size && *at < count)
+            && (!had_leader || queue_of(current).is_some())
         {
             return current;
         }
-        let queues = queues();
-        let longest = queues.iter().map(|(_, length)| *length).max().unwrap_or(0);
-        let weight = |length: usize| if adaptive { longest + 1 - length } else { 1 };
-        let total: usize = queues.iter().map(|(_, length)| weight(*length)).sum();
-        let mut drawn = random.below(total);
-        let mut chosen = queues.first().map_or(0, |(partition, _)| *partition);
-        for (partition, length) in &queues {
-            chosen = *partition;
-            let weight = weight(*length);
-            if drawn < weight {
-                break;
-            }
-            drawn -= weight;
-        }
-        self.current = Some(chosen);
-        self.bytes = 0;
-        chosen
+        let drawn: [usize; DRAWS] = std::array::from_fn(|_| random.below(count));
+        let shortest = drawn.into_iter().filter_map(|at| Some((at, queue_of(at)?))).min_by_key(|(_, length)| *length);
+        let [first, ..] = drawn;
+        let led =
+            shortest.map(|(at, _)| at).or_else(|| (first..count).chain(0..first).find(|at| queue_of(*at).is_some()));
+        (self.current, self.bytes) = (Some((led.unwrap_or(first), led.is_some())), 0);
+        led.unwrap_or(first)
     }
 
     /// Counts `bytes` towards the threshold at which a new sticky partition is chosen.
@@ -80,9 +45,9 @@ impl Sticky {
         self.bytes = self.bytes.saturating_add(bytes);
     }
 
-    /// Discards the chosen partition, so that the next call of `choose` picks again.
-    pub(super) fn forget(&mut self) {
-        self.current = None;
+    /// Chooses again for the next record, if no partition had a leader.
+    pub(super) fn forget_leaderless(&mut self) {
+        self.current.take_if(|(_, had_leader)| !*had_leader);
     }
 }
 
@@ -115,15 +80,15 @@ mod tests {
     fn records_without_a_key_use_one_partition_until_a_batch_is_full() {
         let mut random = Random::new(1);
         let mut sticky = Sticky::default();
-        let queues = || vec![(0, 0), (1, 0), (2, 0)];
-        let first = sticky.choose(&mut random, 100, true, queues);
+        let queues = |_| Some(0);
+        let first = sticky.choose(&mut random, 100, 3, queues);
         sticky.used(99);
-        assert_eq!(sticky.choose(&mut random, 100, true, queues), first);
+        assert_eq!(sticky.choose(&mut random, 100, 3, queues), first);
         sticky.used(1);
         let mut counts = [0u32; 3];
         for _ in 0..3000 {
-            let chosen = sticky.choose(&mut random, 100, true, queues);
-            counts[chosen as usize] += 1;
+            let chosen = sticky.choose(&mut random, 100, 3, queues);
+            counts[chosen] += 1;
             sticky.used(100);
         }
         assert!(counts.iter().all(|count| (800..1200).contains(count)), "{counts:?}");
@@ -135,10 +100,10 @@ mod tests {
         let mut sticky = Sticky::default();
         let mut counts = [0u32; 2];
         for _ in 0..3000 {
-            let chosen = sticky.choose(&mut random, 1, true, || vec![(0, 9), (1, 0)]);
-            counts[chosen as usize] += 1;
+            let chosen = sticky.choose(&mut random, 1, 2, |at| Some([9, 0][at]));
+            counts[chosen] += 1;
             sticky.used(1);
         }
-        assert!(counts[1] > 7 * counts[0], "{counts:?}: expected 10 to 1");
+        assert!(counts[1] > 7 * counts[0], "{counts:?}: expected 15 to 1");
     }
 }

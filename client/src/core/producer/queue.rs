@@ -210,9 +210,16 @@ pub(super) struct PartitionQueue {
     last_unsettled: Option<BatchId>,
     /// The offset after the last acknowledged record. With acks=all, all offsets below it are committed.
     pub(super) acknowledged_end: Offset,
+    /// The buffer memory of the last batch that was sent.
+    last_charge: usize,
 }
 
 impl PartitionQueue {
+    /// The likely size of the next batch. Most partitions of a large topic never fill one.
+    pub(super) fn expected_bytes(&self) -> usize {
+        if self.waiting.is_empty() { self.last_charge.saturating_mul(2).max(512) } else { usize::MAX }
+    }
+
     pub(super) fn is_idle(&self) -> bool {
         self.waiting.is_empty() && self.in_flight.is_empty() && !self.needs_reset
     }
@@ -258,7 +265,7 @@ impl PartitionQueue {
 
     /// Records that the batch is in flight in `request`.
     pub(super) fn sent(&mut self, mut batch: Batch, request: RequestId, leader_epoch: LeaderEpoch) {
-        batch.attempts = batch.attempts.saturating_add(1);
+        (batch.attempts, self.last_charge) = (batch.attempts.saturating_add(1), batch.charge);
         self.in_flight.push_back(InFlight { batch: Some(batch), request, leader_epoch });
     }
 

@@ -12,7 +12,8 @@ use millrace_types::{CollectSmall, ErrorCode, Instant};
 use uuid::Uuid;
 
 use super::accumulator::Place;
-use super::queue::{Batch, PartitionQueue, Taken};
+use super::queue::{Batch, Taken};
+use super::schedule::Ready;
 use super::split::is_about_records;
 use super::{ProducerCore, Written};
 use crate::config::Acks;
@@ -49,84 +50,54 @@ pub(crate) const fn may_follow_append(code: ErrorCode) -> bool {
 impl ProducerCore {
     /// Sends all batches that are due and can be sent.
     pub(super) fn drain(&mut self, now: Instant) {
-        let Some(_) = self.identities.stamp() else { return };
-        let mut brokers: BTreeMap<i32, (bool, Vec<Place>)> = BTreeMap::new();
-        for place in self.active() {
-            if self.transactions.as_ref().is_some_and(|transactions| !transactions.may_write(place)) {
-                continue;
-            }
-            self.restart_sequence(place);
-            let idempotent = self.identities.enabled();
-            let Some(queue) = self.accumulator.peek(place).filter(|queue| queue.may_send(now, idempotent)) else {
-                continue;
-            };
-            let due = self.is_due(now, queue);
-            let topic = self.accumulator.topic(place);
-            match self.cluster.metadata.leader(&topic, place.1) {
-                Some((leader, _)) => {
-                    let (any_due, places) = brokers.entry(leader).or_default();
-                    *any_due |= due;
-                    places.push(place);
-                }
-                None => {
-                    self.cluster.metadata.want(now, &topic);
-                    self.cluster.metadata.look_again();
-                }
-            }
-        }
-        for (broker, (_, places)) in brokers.into_iter().filter(|(_, (due, _))| *due) {
-            self.drain_broker(now, broker, places);
-        }
-    }
-
-    /// Sends Produce requests to `broker` while its connection has room. The first request also takes batches whose
-    /// linger time has not expired yet.
-    fn drain_broker(&mut self, now: Instant, broker: i32, mut places: Vec<Place>) {
-        if let Some(last) = self.turn.get(&broker) {
-            let behind = places.partition_point(|place| place <= last).min(places.len());
-            places.rotate_left(behind);
-        }
-        let idempotent = self.identities.enabled();
-        while !places.is_empty() && self.cluster.ready(now, broker) {
-            let (loaded, left) = self.load(now, &places);
-            if loaded.is_empty() {
-                return;
-            }
-            if let Some(last) = loaded.last() {
+        self.review(now);
+        let brokers: Vec<i32> = self.schedule.brokers.keys().copied().collect();
+        for broker in brokers {
+            let mut is_first = true;
+            while let Some(places) = self.next_places(now, broker, std::mem::take(&mut is_first)) {
+                let loaded = self.load(now, &places);
+                let Some(last) = loaded.last() else { break };
                 self.turn.insert(broker, last.place);
+                self.send(now, broker, loaded);
+                self.review(now);
             }
-            self.send(now, broker, loaded);
-            // The next request takes the partitions that did not fit into this one, then those with another batch due.
-            let mut next = left;
-            for place in places {
-                let again = self
-                    .accumulator
-                    .peek(place)
-                    .is_some_and(|queue| queue.may_send(now, idempotent) && self.is_due(now, queue));
-                if again && !next.contains(&place) {
-                    next.push(place);
-                }
-            }
-            places = next;
         }
+        self.review(now);
     }
 
-    /// Takes one batch of each partition, as many as fit into a request. Also returns the partitions that did not fit.
-    fn load(&mut self, now: Instant, places: &[Place]) -> (Vec<Loaded>, Vec<Place>) {
-        let (mut loaded, mut left, mut bytes_used) = (Vec::new(), Vec::new(), 512);
+    /// The partitions for the next request to `broker`, if one is due and its connection has room. The first request
+    /// also takes batches whose linger time has not expired yet.
+    fn next_places(&mut self, now: Instant, broker: i32, is_first: bool) -> Option<Vec<Place>> {
+        let is_short = self.is_short_of_memory();
+        let Ready { due, lingering } =
+            self.schedule.brokers.get(&broker).filter(|_| self.identities.stamp().is_some())?;
+        if (due.is_empty() && (lingering.is_empty() || !is_short)) || !self.cluster.ready(now, broker) {
+            return None;
+        }
+        let mut places: Vec<Place> =
+            if is_first || is_short { due.union(lingering).copied().collect() } else { due.iter().copied().collect() };
+        let behind = self.turn.get(&broker).map_or(0, |last| places.partition_point(|place| place <= last));
+        places.rotate_left(behind);
+        Some(places)
+    }
+
+    /// Takes one batch of each partition, as many as fit into a request.
+    fn load(&mut self, now: Instant, places: &[Place]) -> Vec<Loaded> {
+        let (mut loaded, mut bytes_used) = (Vec::with_capacity(places.len()), 512);
         let identity = self.identities.stamp().flatten();
         let (codec, limit) = (self.config.codec, self.config.max_request_size.min(REQUEST_BYTES));
         for place in places {
             let Some(queue) = self.accumulator.queue(*place) else { continue };
-            if !queue.may_send(now, identity.is_some()) {
+            // A failure since the review may have ended the transaction.
+            let may_write = self.transactions.as_ref().is_none_or(|transactions| transactions.may_write(*place));
+            if !may_write || !queue.may_send(now, identity.is_some()) {
                 continue;
             }
             let Some(head) = queue.waiting.front_mut() else { continue };
             head.seal(codec);
             let size = head.bytes() + 32;
             if bytes_used + size > limit && !loaded.is_empty() {
-                left.push(*place);
-                continue;
+                break;
             }
             match queue.take(codec, identity) {
                 Some(Taken::Send(batch, bytes)) => {
@@ -140,21 +111,21 @@ impl ProducerCore {
                 None => {}
             }
         }
-        (loaded, left)
+        loaded
     }
 
     fn send(&mut self, now: Instant, broker: i32, loaded: Vec<Loaded>) {
-        let mut topics: BTreeMap<(Arc<str>, Uuid), Vec<PartitionProduceData>> = BTreeMap::new();
+        let mut topics: BTreeMap<usize, Vec<PartitionProduceData>> = BTreeMap::new();
         for item in &loaded {
             let mut data =
                 PartitionProduceData::default().with_index(item.place.1).with_records(Some(item.bytes.clone()));
             if item.batch.has_condition {
                 data.unknown_tagged_fields.insert(TAG, Bytes::new());
             }
-            let topic = (self.accumulator.topic(item.place), self.accumulator.topic_id(item.place));
-            topics.entry(topic).or_default().push(data);
+            topics.entry(item.place.0).or_default().push(data);
         }
-        let topic = |((name, id), data): ((Arc<str>, Uuid), Vec<PartitionProduceData>)| {
+        let topic = |(topic, data): (usize, Vec<PartitionProduceData>)| {
+            let (name, id) = (self.accumulator.topic((topic, 0)), self.accumulator.topic_id((topic, 0)));
             TopicProduceData::default().with_name(TopicName(text(&name))).with_topic_id(id).with_partition_data(data)
         };
         let timeout = self.config.client.request_timeout;
@@ -170,8 +141,9 @@ impl ProducerCore {
         let id = self.cluster.send_ready(now, broker, RequestKind::Produce(request), answered);
         let places = loaded.iter().map(|item| item.place).collect();
         for item in loaded {
-            let topic = self.accumulator.topic(item.place);
-            let epoch = self.cluster.metadata.leader(&topic, item.place.1).map_or(-1, |(_, epoch)| epoch);
+            let leader =
+                self.accumulator.name(item.place).and_then(|it| self.cluster.metadata.leader(it, item.place.1));
+            let epoch = leader.map_or(-1, |(_, epoch)| epoch);
             if let Some(queue) = self.accumulator.queue(item.place) {
                 queue.sent(item.batch, id, epoch);
             }
@@ -182,30 +154,32 @@ impl ProducerCore {
     /// Handles the response to a Produce request.
     pub(super) fn produced(&mut self, now: Instant, id: RequestId, result: Result<ResponseKind>) {
         let Some(places) = self.requests.remove(&id) else { return };
-        let mut rows: BTreeMap<(String, i32), PartitionProduceResponse> = BTreeMap::new();
+        let mut rows: Vec<(Place, PartitionProduceResponse)> = Vec::new();
         let written = self.config.acks == Acks::None && result.is_ok();
         let missing = match result {
             Ok(ResponseKind::Produce(mut response)) => {
                 self.name_topics(&places, &mut response);
                 self.cluster.metadata.take_hints(&response);
                 for topic in response.responses {
-                    let name = topic.name.to_string();
-                    rows.extend(topic.partition_responses.into_iter().map(|row| ((name.clone(), row.index), row)));
+                    let Some((at, _)) = self.accumulator.find(&topic.name, 0) else { continue };
+                    rows.extend(topic.partition_responses.into_iter().map(|row| ((at, row.index), row)));
                 }
                 ClientError::protocol("Produce", "a partition is missing")
             }
             Ok(_) => ClientError::protocol("Produce", "a response to another request"),
             Err(error) => error,
         };
+        let mut order: Vec<(Place, usize)> = rows.iter().map(|(place, _)| *place).zip(0..).collect();
+        order.sort_unstable();
         for place in places {
-            let topic = self.accumulator.topic(place);
-            let row = rows.remove(&(topic.to_string(), place.1));
+            let found = order.binary_search_by_key(&place, |(place, _)| *place).ok();
+            let row = found.and_then(|at| rows.get(order.get(at)?.1)).map(|(_, row)| row);
             // Skip this partition if its batch is no longer in flight. For example, the batch was requeued after a
             // leader change.
             let Some(landed) = self.accumulator.queue(place).and_then(|queue| queue.landed(id)) else { continue };
             let Some(batch) = landed else { continue };
             match row {
-                Some(row) => self.answered(now, place, batch, &row),
+                Some(row) => self.answered(now, place, batch, row),
                 // With acks=0, a request succeeds as soon as it is written to the socket.
                 None if written => self.acknowledged(&batch, Written { base_offset: -1, log_append_time: -1 }),
                 None => self.lost(now, place, batch, missing.clone()),
@@ -218,7 +192,8 @@ impl ProducerCore {
         if response.responses.iter().all(|topic| !topic.name.is_empty()) {
             return;
         }
-        let ids = places.iter().map(|place| (self.accumulator.topic_id(*place), self.accumulator.topic(*place)));
+        let firsts = places.chunk_by(|one, next| one.0 == next.0).filter_map(<[Place]>::first);
+        let ids = firsts.map(|place| (self.accumulator.topic_id(*place), self.accumulator.topic(*place)));
         let names: BTreeMap<Uuid, Arc<str>> = ids.collect_small();
         for topic in response.responses.iter_mut().filter(|topic| topic.name.is_empty()) {
             topic.name = names.get(&topic.topic_id).map_or_else(TopicName::default, |name| TopicName(text(name)));
@@ -307,6 +282,7 @@ impl ProducerCore {
         let attempt = batch.attempts.saturating_sub(1);
         let pause = self.cluster.random.backoff(first_backoff(client, &error), client.retry_backoff_max, attempt);
         batch.last_error = Some(error);
+        self.counts.retries += 1;
         if let Some(queue) = self.accumulator.queue(place) {
             queue.requeue(batch, now.after(pause));
         }
@@ -352,69 +328,8 @@ impl ProducerCore {
         })
     }
 
-    /// Gives up the records whose delivery timeout has passed.
-    pub(super) fn expire(&mut self, now: Instant) {
-        let timeout = self.config.delivery_timeout;
-        for place in self.active() {
-            let Some(queue) = self.accumulator.queue(place) else { continue };
-            if queue.oldest().is_some_and(|oldest| oldest.after(timeout) <= now) {
-                // The subtraction cannot underflow, because the oldest batch is at least `timeout` old.
-                let before = Instant::from_micros(now.as_micros().saturating_sub(timeout.as_micros() as u64));
-                let late = queue.expire(before);
-                let leader_error = self.cluster.leader_error(&self.accumulator.topic(place), place.1);
-                for mut batch in late {
-                    let cause = self.cluster.trouble().or_else(|| leader_error.clone());
-                    let cause = cause.or_else(|| batch.last_error.take()).or_else(|| self.cluster_error());
-                    self.give_up(batch, ClientError::timeout("delivery", cause));
-                }
-            }
-            if self.accumulator.peek(place).is_some_and(PartitionQueue::is_idle) {
-                self.accumulator.active.remove(&place);
-            }
-        }
-    }
-
-    /// Restarts the sequence numbers of a partition if necessary.
-    fn restart_sequence(&mut self, place: Place) {
-        if let Some(queue) = self.accumulator.queue(place)
-            && queue.needs_reset
-        {
-            let spent = queue.reset();
-            self.identities.raise(spent);
-        }
-    }
-
-    /// Whether the first batch of a queue should be sent without waiting for more records.
-    fn is_due(&self, now: Instant, queue: &PartitionQueue) -> bool {
-        let Some(head) = queue.waiting.front() else { return false };
-        head.attempts > 0
-            || queue.waiting.len() > 1
-            || !head.is_open()
-            || head.bytes() >= self.batch_bytes()
-            || head.created.after(self.config.linger) <= now
-            || head.id < self.flush_below
-            // Stop lingering once the buffer is more than half full, so that memory is freed sooner.
-            || self.accumulator.used.saturating_mul(2) > self.config.buffer_memory
-    }
-
-    fn batch_bytes(&self) -> usize {
-        self.config.batch_size.min(self.config.max_request_size - 512)
-    }
-
-    /// Returns the time when the next batch becomes due, can be sent again or expires.
-    pub(super) fn batch_deadline(&self, now: Instant) -> Instant {
-        let times = self.accumulator.active.iter().filter_map(|place| self.accumulator.peek(*place)).map(|queue| {
-            let expiry = queue.oldest().map_or(Instant::NEVER, |oldest| oldest.after(self.config.delivery_timeout));
-            let linger = queue.waiting.front().map_or(Instant::NEVER, |head| head.created.after(self.config.linger));
-            // Ignore times in the past. Such a batch is waiting for a connection, a response or metadata, and `advance`
-            // runs anyway when any of these arrives.
-            [queue.retry_at, linger].into_iter().filter(|at| *at > now).fold(expiry, Instant::min)
-        });
-        times.min().unwrap_or(Instant::NEVER)
-    }
-
     /// Returns the reason why batches could not be sent, if known.
-    fn cluster_error(&self) -> Option<ClientError> {
+    pub(super) fn cluster_error(&self) -> Option<ClientError> {
         let topics: BTreeSet<ErrorCode> =
             self.cluster.metadata.topics.values().map(|topic| topic.error).collect_small();
         let code = topics.into_iter().find(|code| *code != ErrorCode::None);

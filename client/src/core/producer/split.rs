@@ -67,7 +67,15 @@ impl ProducerCore {
     /// Records the result of a batch, or of a part of one. Emits the batch's event once all parts have a result.
     pub(super) fn settled(&mut self, batch: &Batch, result: Result<Written>) {
         self.accumulator.release(batch);
-        self.events.push_back(ProducerEvent::Changed);
+        if self.events.front() != Some(&ProducerEvent::Changed) {
+            self.events.push_back(ProducerEvent::Changed);
+        }
+        if result.is_ok() {
+            self.counts.records += u64::from(batch.count.unsigned_abs());
+            self.counts.bytes += batch.bytes() as u64;
+        } else {
+            self.counts.failed_records += u64::from(batch.count.unsigned_abs());
+        }
         let mut result = result;
         if let Some(split) = self.splits.get_mut(&batch.id) {
             split.left -= batch.count;

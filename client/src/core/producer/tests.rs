@@ -5,6 +5,7 @@ mod failover;
 mod giving_up;
 mod moving;
 mod refused;
+mod scheduling;
 mod transaction_walk;
 mod transactions;
 

@@ -7,6 +7,7 @@ use millrace_types::{CollectSmall, Instant, Now, SortSmall};
 
 use super::member::Member;
 use super::outcomes::Outcomes;
+use super::requests::Leaders;
 use super::session::{Origin, Pause, Session, Verdict};
 use super::{Key, ShareEvent};
 use crate::config::{AcknowledgementMode, ShareConfig};
@@ -25,14 +26,17 @@ pub struct ShareCore {
     pub(super) config: ShareConfig,
     pub(super) cluster: Cluster,
     pub(super) member: Member,
+    pub(super) leaders: Leaders,
     /// The sessions by broker.
     pub(super) sessions: BTreeMap<i32, Session>,
     /// The partitions whose last fetch has failed.
     pub(super) pauses: BTreeMap<Key, Pause>,
     /// The acquired records that no poll has returned yet. Each broker has contributed one response at most.
-    pub(super) buffered: VecDeque<(Origin, ShareRecord)>,
+    pub(super) buffered: VecDeque<Buffered>,
     /// The records of the last poll whose acknowledgements are not queued yet, by ticket.
-    handed: BTreeMap<u64, Handed>,
+    pub(super) handed: BTreeMap<u64, Handed>,
+    /// The jobs on which the application has not decided, by ticket.
+    pub(super) jobs: BTreeMap<u64, Handed>,
     pub(super) outcomes: Outcomes,
     /// The last number that was given to a session or to a delivery.
     pub(super) last_number: u64,
@@ -41,19 +45,48 @@ pub struct ShareCore {
     pub(super) empty_polls: u64,
     /// Whether the last poll has found no records.
     pub(super) is_hungry: bool,
+    /// Whether the consumer waits for its jobs in order to leave.
+    pub(super) is_stopping: bool,
     pub(super) is_leaving: bool,
     errors: VecDeque<ClientError>,
     pub(super) changed: bool,
     pub(super) events: VecDeque<ShareEvent>,
 }
 
-/// A record that the application has.
+/// An acquired record that no poll has returned yet.
 #[derive(Debug)]
-struct Handed {
-    origin: Origin,
-    partition: TopicPartition,
-    offset: i64,
-    decision: Option<Acknowledgement>,
+pub(super) struct Buffered {
+    pub(super) origin: Origin,
+    pub(super) record: ShareRecord,
+    /// The end of its lock.
+    pub(super) expires: Instant,
+}
+
+/// A record that the application has.
+#[derive(Debug, Clone)]
+pub(super) struct Handed {
+    pub(super) origin: Origin,
+    pub(super) partition: TopicPartition,
+    pub(super) offset: i64,
+    pub(super) expires: Instant,
+    pub(super) renews_until: Instant,
+    pub(super) decision: Option<Acknowledgement>,
+}
+
+impl Handed {
+    pub(super) fn of(&Buffered { origin, ref record, expires }: &Buffered) -> Self {
+        let partition = TopicPartition::new(Arc::clone(&record.topic), record.partition);
+        Self { origin, partition, offset: record.offset, expires, renews_until: Instant::ZERO, decision: None }
+    }
+
+    pub(super) fn verdict(self, decision: Acknowledgement, commit: Option<u64>) -> Verdict {
+        Verdict { decision: Some(decision), commit, renews: false, ..self.renewal() }
+    }
+
+    pub(super) fn renewal(self) -> Verdict {
+        let Self { origin: Origin { topic_id, .. }, partition, offset, .. } = self;
+        Verdict { topic_id, partition, offsets: offset..=offset, decision: None, renews: true, commit: None }
+    }
 }
 
 impl ShareCore {
@@ -70,14 +103,17 @@ impl ShareCore {
             config,
             cluster,
             member,
+            leaders: Leaders::default(),
             sessions: BTreeMap::new(),
             pauses: BTreeMap::new(),
             buffered: VecDeque::new(),
             handed: BTreeMap::new(),
+            jobs: BTreeMap::new(),
             outcomes: Outcomes::default(),
             last_number: 0,
             empty_polls: 0,
             is_hungry: false,
+            is_stopping: false,
             is_leaving: false,
             errors: VecDeque::new(),
             changed: false,
@@ -93,7 +129,7 @@ impl ShareCore {
         if topics.is_empty() {
             return Err(ClientError::State { reason: "a subscription needs at least one topic" });
         }
-        if self.is_leaving {
+        if self.is_leaving || self.is_stopping {
             return Err(ClientError::State { reason: "the consumer is still leaving its group" });
         }
         self.member.subscribe(now.instant, topics.iter().map(|topic| Arc::from(*topic)).collect_small());
@@ -122,6 +158,21 @@ impl ShareCore {
     /// The consumer is not subscribed, a record of the previous poll lacks its explicit acknowledgement, or a request
     /// has failed. The application can keep polling unless the error is fatal.
     pub fn poll(&mut self, now: Now) -> Result<Vec<ShareRecord>> {
+        self.begin_poll(now)?;
+        // Records come before errors, because their locks are running.
+        let count = self.buffered.len().min(self.config.max_poll_records);
+        if count == 0 {
+            return self.go_hungry().map(|()| Vec::new());
+        }
+        self.is_hungry = false;
+        let hand_out = |buffered: Buffered| {
+            self.handed.insert(buffered.record.ticket, Handed::of(&buffered));
+            buffered.record
+        };
+        Ok(self.buffered.drain(..count).map(hand_out).collect())
+    }
+
+    pub(super) fn begin_poll(&mut self, now: Now) -> Result<()> {
         if self.cluster.is_stopped() {
             return Err(ClientError::Closed);
         }
@@ -133,19 +184,19 @@ impl ShareCore {
             return Err(ClientError::State { reason: "acknowledge each record of the previous poll first" });
         }
         self.member.polls_until = now.instant.after(self.config.max_poll_interval);
-        // Records come before errors, because their locks are running.
-        let count = self.buffered.len().min(self.config.max_poll_records);
-        self.is_hungry = count == 0;
-        if self.is_hungry {
-            self.empty_polls += 1;
-            return self.errors.pop_front().map_or_else(|| Ok(Vec::new()), Err);
-        }
-        let hand_out = |(origin, record): (Origin, ShareRecord)| {
-            let partition = TopicPartition::new(Arc::clone(&record.topic), record.partition);
-            self.handed.insert(record.ticket, Handed { origin, partition, offset: record.offset, decision: None });
-            record
+        // The group delivers these records again, so they would be processed twice.
+        let sessions = &self.sessions;
+        let is_lost = |Buffered { origin, expires, .. }: &mut Buffered| {
+            *expires <= now.instant || sessions.get(&origin.broker).is_none_or(|it| it.number != origin.session)
         };
-        Ok(self.buffered.drain(..count).map(hand_out).collect())
+        while self.buffered.pop_front_if(is_lost).is_some() {}
+        Ok(())
+    }
+
+    /// Notes a poll without records, and returns the next error.
+    pub(super) fn go_hungry(&mut self) -> Result<()> {
+        (self.is_hungry, self.empty_polls) = (!self.is_stopping, self.empty_polls + 1);
+        self.errors.pop_front().map_or(Ok(()), Err)
     }
 
     /// Notes the decision about a record of the last poll. The next poll or commit sends it, and until then another
@@ -157,14 +208,17 @@ impl ShareCore {
         if self.implied().is_some() {
             return Err(ClientError::State { reason: "acknowledging a record needs the explicit mode" });
         }
+        self.handed_mut(record)?.decision = Some(decision);
+        Ok(())
+    }
+
+    pub(super) fn handed_mut(&mut self, record: &ShareRecord) -> Result<&mut Handed> {
         let is_same = |handed: &&mut Handed| {
             (&handed.partition.topic, handed.partition.partition, handed.offset)
                 == (&record.topic, record.partition, record.offset)
         };
         let handed = self.handed.get_mut(&record.ticket).filter(is_same);
-        handed.ok_or(ClientError::State { reason: "the record does not wait for an acknowledgement" })?.decision =
-            Some(decision);
-        Ok(())
+        handed.ok_or(ClientError::State { reason: "the record does not wait for an acknowledgement" })
     }
 
     /// Sends the acknowledgements now. [`ShareEvent::Committed`] has the outcome of all since the previous commit,
@@ -180,6 +234,8 @@ impl ShareCore {
     pub fn leave(&mut self, now: Now) -> CallId {
         self.queue_decisions(None);
         self.handed.clear();
+        self.jobs.clear();
+        self.is_stopping = false;
         self.buffered.clear();
         self.member.unsubscribe(now.instant);
         (self.is_leaving, self.is_hungry, self.changed) = (true, false, true);
@@ -197,19 +253,21 @@ impl ShareCore {
         (self.config.acknowledgement_mode == AcknowledgementMode::Implicit).then_some(Acknowledgement::Accept)
     }
 
+    fn queue_decisions(&mut self, implied: Option<Acknowledgement>) {
+        let decided = self.handed.extract_if(.., |_, handed| handed.decision.or(implied).is_some());
+        let decided: Vec<_> =
+            decided.filter_map(|(_, it)| it.decision.or(implied).map(|decision| (it, decision))).collect();
+        self.queue(decided);
+    }
+
     /// Queues each decision at the session that has acquired the record.
     ///
     /// The decision fails if that session has ended. The broker has released the record then, and in another session
     /// the decision could apply to a later delivery.
-    fn queue_decisions(&mut self, implied: Option<Acknowledgement>) {
+    pub(super) fn queue(&mut self, decided: impl IntoIterator<Item = (Handed, Acknowledgement)>) {
         let mut orphans = Vec::new();
-        for (ticket, handed) in std::mem::take(&mut self.handed) {
-            let Some(decision) = handed.decision.or(implied) else {
-                self.handed.insert(ticket, handed);
-                continue;
-            };
-            let Handed { origin, partition, offset, .. } = handed;
-            let verdict = Verdict::decided(origin.topic_id, partition, offset, decision, self.outcomes.expect());
+        for (handed, decision) in decided {
+            let (origin, verdict) = (handed.origin, handed.verdict(decision, Some(self.outcomes.expect())));
             match self.sessions.get_mut(&origin.broker).filter(|session| session.number == origin.session) {
                 Some(session) => session.queued.push(verdict),
                 None => orphans.push(verdict),
@@ -218,7 +276,7 @@ impl ShareCore {
         self.settle(orphans, |_| Err(Session::ended()));
     }
 
-    /// Whether the consumer or the application has records for which no acknowledgement is queued.
+    /// Whether the consumer or the last poll has records for which no acknowledgement is queued.
     pub(super) fn holds_records(&self) -> bool {
         !self.buffered.is_empty() || !self.handed.is_empty()
     }
@@ -273,7 +331,10 @@ impl Machine for ShareCore {
 
     fn deadline(&self, now: Now) -> Instant {
         let pauses = self.pauses.values().map(|pause| pause.until);
-        let own = pauses.chain(self.member.deadlines()).filter(|at| *at > now.instant);
+        let own = pauses
+            .chain(self.member.deadlines())
+            .chain(self.sessions.values().map(|session| session.renew_at))
+            .filter(|at| *at > now.instant);
         own.fold(self.cluster.deadline(now.instant), Instant::min)
     }
 

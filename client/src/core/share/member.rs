@@ -47,6 +47,8 @@ pub(super) struct Member {
     /// Whether the next heartbeat has the subscription. The response to such a heartbeat has the assignment.
     needs_full_heartbeat: bool,
     assignment: BTreeSet<Key>,
+    /// Counts the changes of the subscription and the assignment.
+    pub(super) version: u64,
     next: Pause,
     /// When a member that cannot reach its coordinator stops trying to leave. Its session then ends by itself.
     gives_up_at: Instant,
@@ -65,6 +67,7 @@ impl Member {
             epoch: None,
             needs_full_heartbeat: true,
             assignment: BTreeSet::new(),
+            version: 0,
             next: Pause::default(),
             gives_up_at: Instant::NEVER,
         }
@@ -72,6 +75,7 @@ impl Member {
 
     pub(super) fn subscribe(&mut self, now: Instant, topics: BTreeSet<Arc<str>>) {
         (self.topics, self.needs_full_heartbeat, self.next.until) = (topics, true, now);
+        self.version += 1;
     }
 
     pub(super) fn unsubscribe(&mut self, now: Instant) {
@@ -90,6 +94,7 @@ impl Member {
     /// Forgets the membership. The next heartbeat has `epoch`.
     fn begin(&mut self, epoch: Option<i32>) {
         self.assignment.clear();
+        self.version += 1;
         (self.epoch, self.in_flight, self.needs_full_heartbeat) = (epoch, None, true);
         self.gives_up_at = Instant::NEVER;
     }
@@ -164,6 +169,7 @@ impl ShareCore {
             let topics = assignment.topic_partitions.into_iter();
             member.assignment =
                 topics.flat_map(|topic| topic.partitions.into_iter().map(move |at| (topic.topic_id, at))).collect();
+            member.version += 1;
             self.pauses.retain(|key, _| member.assignment.contains(key));
         }
     }

@@ -6,12 +6,14 @@
 //! ```
 //!
 //! A record's lock runs from the moment at which the broker sends it, and each delivery counts towards the group's
-//! limit. So the consumer fetches only while a poll waits and it holds no records.
+//! limit. So the consumer fetches only while a poll waits and it has no records to return.
 
 mod acquired;
+mod jobs;
 mod machine;
 mod member;
 mod outcomes;
+mod renewal;
 mod requests;
 mod responses;
 mod session;

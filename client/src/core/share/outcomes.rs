@@ -24,6 +24,8 @@ struct Commit {
     open: usize,
     /// The first error of each partition, or else its success.
     results: AcknowledgementResults,
+    /// The number of errors in `results`.
+    failed: usize,
 }
 
 impl Outcomes {
@@ -37,6 +39,14 @@ impl Outcomes {
         self.commits.entry(self.next).or_default();
         self.next += 1;
         CallId(self.next - 1)
+    }
+
+    /// Returns an error that the next commit would report, instead of that commit.
+    pub(super) fn take_failure(&mut self) -> Result<()> {
+        let commit = self.commits.get_mut(&self.next).filter(|commit| commit.failed > 0);
+        let Some(Commit { results, failed, .. }) = commit else { return Ok(()) };
+        *failed -= 1;
+        results.extract_if(.., |_, result| result.is_err()).next().map_or(Ok(()), |(_, result)| result)
     }
 
     /// Removes the oldest commit if it is complete.
@@ -59,6 +69,8 @@ impl ShareCore {
                 let known = commit.results.entry(partition.clone()).or_insert(Ok(()));
                 if known.is_ok() {
                     known.clone_from(&result);
+                    commit.failed += usize::from(result.is_err());
+                    self.changed |= result.is_err();
                 }
             }
             let decisions = verdicts.iter().filter_map(|verdict| Some((*verdict.offsets.start(), verdict.decision?)));

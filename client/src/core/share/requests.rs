@@ -1,7 +1,9 @@
 //! Decides on the next request of each session, and builds it.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
+use bytes::Bytes;
 use kafka_protocol::messages::{
     GroupId, RequestKind, ShareAcknowledgeRequest, ShareFetchRequest, share_acknowledge_request as acknowledge,
     share_fetch_request as fetch,
@@ -13,9 +15,18 @@ use super::session::{CLOSE, Flight, OPEN, Session, Verdict};
 use super::{Key, ShareCore};
 use crate::core::cluster::Target;
 use crate::model::TopicPartition;
-use crate::wire::text;
+use crate::wire::{STRICT_LIMIT, text};
 
-type Partitions = BTreeMap<Key, TopicPartition>;
+/// Partitions, which a session shares with [`Leaders`] while it has exactly those of its broker.
+pub(super) type Partitions = Arc<BTreeMap<Key, TopicPartition>>;
+
+/// The assigned partitions by their leaders.
+#[derive(Debug, Default)]
+pub(super) struct Leaders {
+    /// The versions of the metadata and of the assignment from which they were taken.
+    versions: (u64, u64),
+    partitions: BTreeMap<i32, Partitions>,
+}
 
 /// Acknowledgements as first offset, last offset and type.
 type Runs = Vec<(Offset, Offset, i8)>;
@@ -23,39 +34,54 @@ type Runs = Vec<(Offset, Offset, i8)>;
 impl ShareCore {
     /// Sends a request in each session that has none in flight and needs one.
     pub(super) fn send_requests(&mut self, now: Instant) {
-        let mut leaders = self.by_leader();
+        self.update_leaders();
+        let mut leaders = self.leaders.partitions.clone();
         let holds_records = self.holds_records();
-        let may_fetch = self.is_hungry && !holds_records;
+        let may_fetch = self.is_hungry && !holds_records && self.room() > 0;
         let mut sessions = std::mem::take(&mut self.sessions);
         for broker in leaders.keys() {
             sessions.entry(*broker).or_insert_with(|| {
                 self.last_number += 1;
-                Session { number: self.last_number, ..Session::default() }
+                Session { number: self.last_number, renew_at: Instant::NEVER, ..Session::default() }
             });
         }
         sessions.retain(|broker, session| session.epoch != OPEN || leaders.contains_key(broker));
         for (broker, session) in sessions.iter_mut().filter(|(_, session)| session.in_flight.is_none()) {
             let mut wanted = leaders.remove(broker).unwrap_or_default();
-            let closes = wanted.is_empty() && !holds_records;
-            wanted.retain(|key, _| self.pauses.get(key).is_none_or(|pause| pause.until <= now));
+            let has_jobs = || self.jobs.values().any(|job| job.origin.session == session.number);
+            let closes = wanted.is_empty() && !holds_records && !has_jobs();
+            for (key, _) in self.pauses.iter().filter(|(_, pause)| pause.until > now) {
+                if wanted.contains_key(key) {
+                    Arc::make_mut(&mut wanted).remove(key);
+                }
+            }
             // A fetch would also acquire records of each partition whose acknowledgements it carries.
             let fits = session.queued.iter().all(|verdict| wanted.contains_key(&verdict.key()));
-            let request = if may_fetch && fits && !wanted.is_empty() && session.fetched_for < self.empty_polls {
-                self.fetch_request(session, wanted)
+            // Renewals go alone, so that a refused one cannot fail a decision.
+            let renewals = self.renewals(now, session);
+            let decisions = (!renewals.is_empty()).then(|| std::mem::replace(&mut session.queued, renewals));
+            let fetches = may_fetch && fits && decisions.is_none() && session.fetched_for < self.empty_polls;
+            let request = if fetches && !wanted.is_empty() {
+                self.fetch_request(now, session, wanted)
             } else if closes || !session.queued.is_empty() {
                 self.acknowledge_request(session, closes)
             } else {
                 continue;
             };
             let id = self.cluster.send(now, Target::Broker(*broker), request, self.config.client.request_timeout);
-            session.in_flight = Some(Flight { id, closes, verdicts: std::mem::take(&mut session.queued) });
+            let verdicts = std::mem::replace(&mut session.queued, decisions.unwrap_or_default());
+            session.in_flight = Some(Flight { id, sent: now, closes, verdicts });
         }
         self.sessions = sessions;
     }
 
     /// Groups the assigned partitions by their leaders, and asks for the metadata of those without one.
-    fn by_leader(&mut self) -> BTreeMap<i32, Partitions> {
+    fn update_leaders(&mut self) {
         let moved = std::mem::take(&mut self.cluster.metadata.moved);
+        let versions = (self.cluster.metadata.version, self.member.version);
+        if moved.is_empty() && versions == self.leaders.versions {
+            return;
+        }
         let mut leaders: BTreeMap<i32, Partitions> = BTreeMap::new();
         for (key, partition) in self.assigned().collect::<Vec<_>>() {
             let leader = partition.as_ref().and_then(|it| self.cluster.metadata.leader(&it.topic, it.partition));
@@ -66,15 +92,16 @@ impl ShareCore {
             if self.pauses.contains_key(&key) && moved.contains(&partition) {
                 self.pauses.remove(&key);
             }
-            leaders.entry(leader).or_default().insert(key, partition);
+            Arc::make_mut(leaders.entry(leader).or_default()).insert(key, partition);
         }
-        leaders
+        self.leaders = Leaders { versions, partitions: leaders };
     }
 
     /// Builds a fetch that changes the partitions of `session` to `wanted`.
-    fn fetch_request(&self, session: &mut Session, wanted: Partitions) -> RequestKind {
+    fn fetch_request(&self, now: Instant, session: &mut Session, wanted: Partitions) -> RequestKind {
         let mut named = runs(&mut session.queued);
-        for key in wanted.keys().filter(|key| !session.partitions.contains_key(*key)) {
+        let compared = if Arc::ptr_eq(&wanted, &session.partitions) { 0 } else { usize::MAX };
+        for key in wanted.keys().take(compared).filter(|key| !session.partitions.contains_key(*key)) {
             named.entry(*key).or_default();
         }
         let batch = |(first, last, kind)| {
@@ -87,21 +114,27 @@ impl ShareCore {
         });
         let topics =
             by_topic(rows).map(|(id, rows)| fetch::FetchTopic::default().with_topic_id(id).with_partitions(rows));
-        let forgotten = by_topic(session.partitions.keys().copied().filter(|key| !wanted.contains_key(key)))
-            .map(|(id, partitions)| fetch::ForgottenTopic::default().with_topic_id(id).with_partitions(partitions))
-            .collect();
-        let max_records = i32::try_from(self.config.max_poll_records).unwrap_or(i32::MAX);
-        let request = ShareFetchRequest::default()
+        let forgotten =
+            by_topic(session.partitions.keys().take(compared).copied().filter(|key| !wanted.contains_key(key)))
+                .map(|(id, partitions)| fetch::ForgottenTopic::default().with_topic_id(id).with_partitions(partitions))
+                .collect();
+        let max_records = i32::try_from(self.room()).unwrap_or(i32::MAX);
+        // The next renewal has to wait for the response.
+        let wait = self.config.fetch_max_wait.min(session.renew_at.since(now));
+        let mut request = ShareFetchRequest::default()
             .with_group_id(Some(GroupId(text(&self.member.group))))
             .with_member_id(Some(text(&self.member.id)))
             .with_share_session_epoch(session.take_epoch())
-            .with_max_wait_ms(i32::try_from(self.config.fetch_max_wait.as_millis()).unwrap_or(i32::MAX))
+            .with_max_wait_ms(i32::try_from(wait.as_millis()).unwrap_or(i32::MAX))
             .with_min_bytes(self.config.fetch_min_bytes)
             .with_max_bytes(self.config.fetch_max_bytes)
             .with_max_records(max_records)
             .with_batch_size(max_records)
             .with_topics(topics.collect())
             .with_forgotten_topics_data(forgotten);
+        if self.config.strict_limit {
+            request.unknown_tagged_fields.insert(STRICT_LIMIT, Bytes::new());
+        }
         (session.partitions, session.fetched_for) = (wanted, self.empty_polls);
         RequestKind::ShareFetch(request)
     }

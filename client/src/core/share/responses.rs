@@ -1,6 +1,7 @@
 //! Handles the responses to `ShareFetch` and `ShareAcknowledge`.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use kafka_protocol::messages::share_fetch_response::PartitionData;
 use kafka_protocol::messages::{ResponseKind, ShareAcknowledgeResponse, ShareFetchResponse};
@@ -8,6 +9,8 @@ use kafka_protocol::protocol::StrBytes;
 use millrace_types::{ErrorCode, Instant};
 
 use super::acquired::Acquired;
+use super::machine::Buffered;
+use super::renewal::expiry;
 use super::session::{Origin, Session, Verdict};
 use super::{Key, ShareCore};
 use crate::core::cluster::RequestId;
@@ -33,6 +36,8 @@ impl ShareCore {
             ResponseKind::ShareAcknowledge(response) => self.acknowledged(&session, &response),
             _ => Err(ClientError::protocol(FETCH, "a response to another request")),
         });
+        let is_done = |key| confirmed.as_ref().is_ok_and(|confirmed| confirmed.get(&key) == Some(&Ok(())));
+        self.renewed(&session, flight.sent, &flight.verdicts, is_done);
         self.settle(flight.verdicts, |key| {
             let row = confirmed.as_ref().map_err(Clone::clone)?.get(&key).cloned();
             row.unwrap_or_else(|| Err(ClientError::protocol(ACKNOWLEDGE, "a partition has no result")))
@@ -48,7 +53,7 @@ impl ShareCore {
     /// the epoch is unknown. The next fetch opens another session.
     fn session_lost(&mut self, now: Instant, session: Session, error: ClientError) {
         self.settle(session.queued, |_| Err(Session::ended()));
-        for key in session.partitions.into_keys() {
+        for key in session.partitions.keys().copied() {
             self.pauses.entry(key).or_default().extend(now, &mut self.cluster);
         }
         let is_of_session = matches!(
@@ -101,7 +106,8 @@ impl ShareCore {
         for node in &response.node_endpoints {
             self.cluster.metadata.add_node(node.node_id.0, &node.host, node.port, node.rack.as_deref());
         }
-        let mut confirmed = Confirmed::new();
+        let (mut confirmed, buffered) = (Confirmed::new(), self.buffered.len());
+        session.lock = Duration::from_millis(response.acquisition_lock_timeout_ms.try_into().unwrap_or(0));
         for topic in response.responses {
             let origin = Origin { broker, session: session.number, topic_id: topic.topic_id };
             for row in topic.partitions {
@@ -115,9 +121,12 @@ impl ShareCore {
                     self.cluster.metadata.hint(&partition.topic, key.1, hint.leader_id, hint.leader_epoch);
                     self.retry_or_report(error.on_topic(&partition.topic));
                 } else if !self.is_leaving {
-                    session.queued.extend(self.take_records(now, origin, partition, row));
+                    session.queued.extend(self.take_records(now, (origin, session.lock), partition, row));
                 }
             }
+        }
+        if self.buffered.len() > buffered {
+            session.renew_at = session.renew_at.min(session.next_renewal(now));
         }
         // A pause that is over was not extended above, so its partition works again.
         self.pauses.retain(|key, pause| pause.until > now || !session.partitions.contains_key(key));
@@ -128,14 +137,15 @@ impl ShareCore {
     fn take_records(
         &mut self,
         now: Instant,
-        origin: Origin,
+        (origin, lock): (Origin, Duration),
         partition: &TopicPartition,
         row: PartitionData,
     ) -> Vec<Verdict> {
         let Acquired { records, missing, defect } = Acquired::read(partition, row, &self.config);
         for (record, delivery_count) in records {
             self.last_number += 1;
-            self.buffered.push_back((origin, ShareRecord { record, delivery_count, ticket: self.last_number }));
+            let record = ShareRecord { record, delivery_count, ticket: self.last_number };
+            self.buffered.push_back(Buffered { origin, record, expires: expiry(now, lock) });
         }
         // To report a gap would finish the offsets for good. The broker may repair a corrupt batch, so its offsets are
         // released, and the pause keeps them from reaching the delivery limit at once.
@@ -145,7 +155,14 @@ impl ShareCore {
             self.report(error);
         }
         let topic_id = origin.topic_id;
-        let verdict = |offsets| Verdict { topic_id, partition: partition.clone(), offsets, decision, commit: None };
+        let verdict = |offsets| Verdict {
+            topic_id,
+            partition: partition.clone(),
+            offsets,
+            decision,
+            renews: false,
+            commit: None,
+        };
         missing.into_iter().map(verdict).collect()
     }
 }

@@ -1,12 +1,13 @@
 //! The state of the share session with one broker, and the acknowledgements that it carries.
 
-use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
+use std::time::Duration;
 
 use millrace_types::{ErrorCode, Instant, Offset};
 use uuid::Uuid;
 
 use super::Key;
+use super::requests::Partitions;
 use crate::core::Cluster;
 use crate::core::backoff::Backoff;
 use crate::core::cluster::RequestId;
@@ -28,12 +29,15 @@ pub(super) struct Session {
     /// The epoch of the next request.
     pub(super) epoch: i32,
     /// The partitions that the broker fetches from for this session.
-    pub(super) partitions: BTreeMap<Key, TopicPartition>,
+    pub(super) partitions: Partitions,
     /// The acknowledgements for the next request.
     pub(super) queued: Vec<Verdict>,
     pub(super) in_flight: Option<Flight>,
     /// The count of empty polls at the last fetch.
     pub(super) fetched_for: u64,
+    /// The duration of a lock, or zero if the broker has named none.
+    pub(super) lock: Duration,
+    pub(super) renew_at: Instant,
 }
 
 impl Session {
@@ -41,6 +45,11 @@ impl Session {
     pub(super) fn ended() -> ClientError {
         let message = "the session that acquired the records has ended";
         ClientError::broker_with("ShareAcknowledge", ErrorCode::ShareSessionNotFound, Some(message))
+    }
+
+    /// The time at which to renew a lock that begins at `now`. A fetch in flight may delay that.
+    pub(super) fn next_renewal(&self, now: Instant) -> Instant {
+        if self.lock.is_zero() { Instant::NEVER } else { now.after(self.lock / 3) }
     }
 
     /// Returns the epoch of a request, and advances it.
@@ -54,6 +63,7 @@ impl Session {
 #[derive(Debug)]
 pub(super) struct Flight {
     pub(super) id: RequestId,
+    pub(super) sent: Instant,
     pub(super) closes: bool,
     pub(super) verdicts: Vec<Verdict>,
 }
@@ -72,24 +82,14 @@ pub(super) struct Verdict {
     pub(super) topic_id: Uuid,
     pub(super) partition: TopicPartition,
     pub(super) offsets: RangeInclusive<Offset>,
-    /// `None` says that the offsets have no records.
+    /// `None` says that the offsets have no records, unless their locks are renewed.
     pub(super) decision: Option<Acknowledgement>,
+    pub(super) renews: bool,
     /// The commit that reports the outcome. `None` if the consumer has decided, and not the application.
     pub(super) commit: Option<u64>,
 }
 
 impl Verdict {
-    /// The application's decision about one record.
-    pub(super) const fn decided(
-        topic_id: Uuid,
-        partition: TopicPartition,
-        offset: Offset,
-        decision: Acknowledgement,
-        commit: u64,
-    ) -> Self {
-        Self { topic_id, partition, offsets: offset..=offset, decision: Some(decision), commit: Some(commit) }
-    }
-
     pub(super) const fn key(&self) -> Key {
         (self.topic_id, self.partition.partition)
     }
@@ -97,6 +97,7 @@ impl Verdict {
     /// The acknowledgement type of the protocol.
     pub(super) const fn wire(&self) -> i8 {
         match self.decision {
+            None if self.renews => crate::wire::RENEW,
             None => 0,
             Some(Acknowledgement::Accept) => 1,
             Some(Acknowledgement::Release) => 2,
@@ -118,7 +119,7 @@ impl Pause {
         let (first, longest) = (cluster.config.retry_backoff, cluster.config.retry_backoff_max);
         let pause = cluster.random.backoff(first, longest, self.failures);
         // A request can fail within the step that sends it. Without any pause, that step would never end.
-        self.until = now.after(pause.max(std::time::Duration::from_micros(1)));
+        self.until = now.after(pause.max(Duration::from_micros(1)));
         self.failures = self.failures.saturating_add(1);
     }
 }

@@ -24,7 +24,7 @@ impl ConsumerCore {
         let Some(group) = &mut self.group else { return };
         let is_polled = group.last_poll.is_some_and(|at| at.after(self.config.max_poll_interval) > now);
         match group.phase {
-            _ if self.leaving.is_some() => {}
+            _ if self.leaving.is_some() || self.is_stopping => {}
             Phase::Unjoined if is_polled && group.rejoin_at <= now => self.send_first_heartbeat(now),
             // Partitions change only during a poll, because the application is then not processing their records.
             Phase::Stable if group.polling => {

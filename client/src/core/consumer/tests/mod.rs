@@ -9,6 +9,7 @@ mod membership;
 mod newer;
 mod planning;
 mod reading;
+mod sessions;
 mod transactions;
 mod truncation;
 

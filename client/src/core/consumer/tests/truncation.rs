@@ -64,7 +64,7 @@ fn a_recreated_topic_is_read_from_its_beginning() {
             assert!(matches!(poll(&mut core, &mut net), Err(ClientError::NoPosition { partition: 0, .. })));
             continue;
         }
-        let processed: Vec<_> = core.readers.values().filter_map(|reader| reader.processed).collect();
+        let processed: Vec<_> = core.readers.iter().filter_map(|(_, reader)| reader.processed).collect();
         assert_eq!(processed, [], "offsets of the old log must not be committed for the new one");
         let asked = net.sent.iter().find_map(|sent| match &sent.request {
             RequestKind::ListOffsets(request) => Some(request.topics[0].partitions[0].timestamp),
@@ -160,7 +160,10 @@ fn records_that_were_not_returned_are_dropped_if_the_log_was_truncated_before_th
     let sent = net.next();
     answer_epoch_end(&mut core, &mut net, &sent, 12);
     assert_eq!(core.positions()[&partition(0)].offset, 11);
+    assert_eq!(poll(&mut core, &mut net), Ok(Polled::Nothing), "no record of the old log");
+    let sent = net.next();
+    assert_eq!((sent.port, fetch_offsets(&sent)), (9002, vec![(0, 11)]));
+    net.answer(&mut core, &sent, fetched(1, 0, ErrorCode::None, batch(10, &["a", "b"])));
     assert_eq!(values(poll(&mut core, &mut net).expect("a record")), [(11, "b".to_owned())]);
     assert_eq!(core.positions()[&partition(0)].offset, 12);
-    assert_eq!(fetch_offsets(&net.next()), [(0, 12)]);
 }

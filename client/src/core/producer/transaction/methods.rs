@@ -94,7 +94,9 @@ impl ProducerCore {
     /// Whether the group coordinator has yet to accept offsets from [`Self::send_offsets`].
     #[must_use]
     pub fn has_pending_offsets(&self) -> bool {
-        self.transactions.as_ref().is_some_and(|transactions| !transactions.progress.offsets.is_empty())
+        self.transactions
+            .as_ref()
+            .is_some_and(|it| !it.progress.offsets.is_empty() || !it.progress.unchecked.is_empty())
     }
 
     /// Starts to commit the open transaction. The state becomes `Ready` when it is committed, or else `MustAbort` or
@@ -109,7 +111,7 @@ impl ProducerCore {
             TransactionState::Ready if transactions.ended == Some(TransactionOutcome::Commit) => {}
             _ => return Err(transactions.refusal()),
         }
-        self.flush_below = self.accumulator.next_batch();
+        self.stop_lingering();
         Ok(())
     }
 

@@ -15,10 +15,11 @@ mod methods;
 mod requests;
 mod responses;
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use millrace_types::{TransactionFlow, TransactionOutcome};
+use uuid::Uuid;
 
 use super::accumulator::Place;
 use crate::config::TransactionConfig;
@@ -58,6 +59,8 @@ enum Step {
     AddPartitions(Vec<Place>),
     AddGroup(String),
     CommitOffsets,
+    /// TxnOffsetCommit names topics, so their ids are compared after it.
+    CheckTopics,
     End(TransactionOutcome),
 }
 
@@ -70,6 +73,8 @@ struct Progress {
     groups: BTreeSet<String>,
     /// Offsets that the group coordinator has not accepted yet, oldest first.
     offsets: VecDeque<GroupOffsets>,
+    /// The ids of the topics of accepted offsets, until a broker has confirmed them.
+    unchecked: BTreeMap<Arc<str>, Uuid>,
     /// Whether the producer has sent a request that may have opened the transaction at the coordinator.
     may_be_open: bool,
     /// Whether a response has shown that the coordinator knows the transaction.

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use kafka_protocol::messages as m;
+use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::messages::{RequestKind, TopicName, TransactionalId};
 use millrace_types::{Instant, TransactionFlow, TransactionOutcome};
 
@@ -51,6 +52,7 @@ impl ProducerCore {
             _ => return,
         };
         transactions.progress.offsets.clear();
+        transactions.progress.unchecked.clear();
         let is_retry =
             |(call, step): &mut (_, Step)| !matches!(step, Step::Init | Step::End(_)) && !self.calls.is_running(*call);
         if let Some((call, _)) = transactions.call.take_if(is_retry) {
@@ -80,12 +82,12 @@ impl ProducerCore {
 
     /// Returns the next step that adds partitions or offsets to the transaction, if one is needed.
     fn next_part(&self, transactions: &Transactions) -> Option<Step> {
-        let is_new = |place: &Place| {
-            !transactions.may_write(*place) && self.accumulator.peek(*place).is_some_and(|queue| !queue.is_idle())
-        };
-        let places: Vec<Place> = self.accumulator.active.iter().copied().filter(is_new).collect();
+        let places: Vec<Place> = self.schedule.unadded.iter().copied().collect();
         if !places.is_empty() {
             return Some(Step::AddPartitions(places));
+        }
+        if !transactions.progress.unchecked.is_empty() {
+            return Some(Step::CheckTopics);
         }
         let group = &transactions.progress.offsets.front()?.group_id;
         let is_added = transactions.flow == TransactionFlow::V2 || transactions.progress.groups.contains(group);
@@ -126,6 +128,12 @@ impl ProducerCore {
                     .with_producer_epoch(epoch);
                 let target = Target::Coordinator(Arc::from(offsets.group_id.as_str()));
                 return Some((target, RequestKind::TxnOffsetCommit(request)));
+            }
+            Step::CheckTopics => {
+                let row = |name: &Arc<str>| MetadataRequestTopic::default().with_name(Some(TopicName(text(name))));
+                let topics = transactions.progress.unchecked.keys().map(row).collect();
+                let request = m::MetadataRequest::default().with_topics(Some(topics));
+                return Some((Target::Any, RequestKind::Metadata(request.with_allow_auto_topic_creation(false))));
             }
             Step::End(outcome) => RequestKind::EndTxn(
                 m::EndTxnRequest::default()

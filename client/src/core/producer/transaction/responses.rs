@@ -1,9 +1,9 @@
 //! Handles the coordinators' responses to a transactional producer, and decides which errors are fatal.
 
-use kafka_protocol::messages::ResponseKind;
+use kafka_protocol::messages::{MetadataResponse, ResponseKind};
 use millrace_types::{ErrorCode, Instant, TransactionFlow, TransactionOutcome};
 
-use super::{Step, TransactionState};
+use super::{Progress, Step, TransactionState};
 use crate::core::call::{CallId, transaction_error};
 use crate::core::producer::queue::{Identity, PartitionQueue};
 use crate::core::producer::{ProducerCore, ProducerEvent};
@@ -21,7 +21,11 @@ impl ProducerCore {
         let Some(transactions) = self.transactions.as_mut().filter(|_| self.fatal.is_none()) else { return };
         let Some((_, step)) = transactions.call.take_if(|(call, _)| *call == id) else { return };
         self.events.push_back(ProducerEvent::Changed);
-        match result.and_then(|response| read(&step, &response)) {
+        let read = |response| match response {
+            ResponseKind::Metadata(response) => check_topics(&response, &transactions.progress).map(|()| None),
+            response => read(&step, &response),
+        };
+        match result.and_then(read) {
             Ok(identity) => self.step_succeeded(step, identity),
             Err(error) => {
                 let offsets = transactions.progress.offsets.front();
@@ -46,7 +50,10 @@ impl ProducerCore {
             }
             Step::AddPartitions(places) => progress.partitions.extend(places),
             Step::AddGroup(group) => drop(progress.groups.insert(group)),
-            Step::CommitOffsets => drop(progress.offsets.pop_front()),
+            Step::CommitOffsets => {
+                progress.unchecked.extend(progress.offsets.pop_front().into_iter().flat_map(|it| it.topic_ids))
+            }
+            Step::CheckTopics => progress.unchecked.clear(),
             Step::End(outcome) => ended = Some(outcome),
         }
         if let Some(identity) = identity {
@@ -119,6 +126,18 @@ fn is_abortable(step: &Step, error: &ClientError) -> bool {
         ) => false,
         _ => !is_lasting,
     }
+}
+
+/// Fails if offsets were accepted for a later topic than the one in which their records were read.
+fn check_topics(response: &MetadataResponse, progress: &Progress) -> Result<()> {
+    for topic in response.topics.iter().filter(|topic| !topic.topic_id.is_nil()) {
+        let name = topic.name.as_deref().map_or("", |name| name.as_str());
+        if progress.unchecked.get(name).is_some_and(|id| *id != topic.topic_id) {
+            let message = format!("the topic {name} was deleted after its records were read");
+            return Err(ClientError::broker_with("TxnOffsetCommit", ErrorCode::UnknownTopicId, Some(&message)));
+        }
+    }
+    Ok(())
 }
 
 /// Returns the error in a response, or else the new producer id and epoch if the response has them.

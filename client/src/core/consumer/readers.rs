@@ -1,0 +1,302 @@
+//! The readers of all assigned partitions, and the sets of those that need attention.
+//!
+//! Mutable access to a reader marks it as dirty, and only dirty readers are filed into the sets anew. So the cost of a
+//! record or a response does not depend on the number of partitions.
+
+use std::collections::{BTreeSet, VecDeque};
+
+use millrace_types::{Instant, SortSmall};
+
+use super::reader::{Reader, Stage};
+use crate::config::ConsumerConfig;
+use crate::error::Result;
+use crate::model::{ConsumerRecord, TopicPartition};
+
+/// The index of a reader. It is valid until [`Readers::version`] changes.
+pub(super) type Slot = usize;
+
+/// A reader, and its place in the sets.
+#[derive(Debug)]
+pub(super) struct Entry {
+    pub(super) partition: TopicPartition,
+    pub(super) reader: Reader,
+    /// Tells this assignment of the partition from all others.
+    pub(super) id: u64,
+    /// Whether records were returned that no commit or transaction has covered yet.
+    pub(super) is_uncovered: bool,
+    /// Whether a stream of its own takes the records.
+    pub(super) is_split: bool,
+    /// Whether the position has moved since the last poll began.
+    has_moved: bool,
+    pub(super) filed: Filed,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Filed {
+    is_dirty: bool,
+    is_ready: bool,
+    buffered: usize,
+    timer: Option<Instant>,
+    pub(super) is_pausing: bool,
+    /// The broker in whose session the partition is.
+    pub(super) broker: Option<i32>,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Readers {
+    /// Sorted by partition.
+    entries: Vec<Entry>,
+    pub(super) version: u64,
+    last_id: u64,
+    sets: Sets,
+    /// Whether a partition was removed while it had uncovered records.
+    pub(super) is_torn: bool,
+    /// The ids of the split partitions that have got records, or have ended.
+    pub(super) woken: BTreeSet<u64>,
+}
+
+#[derive(Debug, Default)]
+struct Sets {
+    dirty: Vec<Slot>,
+    moved: Vec<Slot>,
+    /// The readers with records, in the order of their turns. Split ones are left out.
+    ready: VecDeque<Slot>,
+    /// The number of records that the first of `ready` has returned in its turn.
+    taken: usize,
+    failed: BTreeSet<Slot>,
+    /// The readers that need a position, or a check of it.
+    unsettled: BTreeSet<Slot>,
+    /// The readers that can be split off.
+    unsplit: BTreeSet<Slot>,
+    /// The closing readers that have unfinished records.
+    draining: BTreeSet<Slot>,
+    timers: BTreeSet<(Instant, Slot)>,
+    /// The buffered bytes of the readers that are not paused.
+    buffered: usize,
+}
+
+/// Makes `slot` a member of `set` or not. Returns whether that has changed the set.
+pub(super) fn put(set: &mut BTreeSet<Slot>, slot: Slot, is_member: bool) -> bool {
+    if is_member { set.insert(slot) } else { set.remove(&slot) }
+}
+
+impl Readers {
+    pub(super) fn len(&self) -> usize {
+        self.entries.len()
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.entries.is_empty()
+    }
+
+    pub(super) fn iter(&self) -> impl Iterator<Item = (&TopicPartition, &Reader)> {
+        self.entries.iter().map(|entry| (&entry.partition, &entry.reader))
+    }
+
+    pub(super) fn keys(&self) -> impl Iterator<Item = &TopicPartition> {
+        self.entries.iter().map(|entry| &entry.partition)
+    }
+
+    pub(super) fn slot(&self, partition: &TopicPartition) -> Option<Slot> {
+        self.entries.binary_search_by(|entry| entry.partition.cmp(partition)).ok()
+    }
+
+    /// Finds the assignment `id`, which was last seen at `slot`.
+    pub(super) fn slot_of(&self, id: u64, slot: Slot) -> Option<Slot> {
+        let is_it = |entry: &Entry| entry.id == id;
+        if self.entries.get(slot).is_some_and(is_it) { Some(slot) } else { self.entries.iter().position(is_it) }
+    }
+
+    pub(super) fn contains_key(&self, partition: &TopicPartition) -> bool {
+        self.slot(partition).is_some()
+    }
+
+    pub(super) fn get_mut(&mut self, partition: &TopicPartition) -> Option<&mut Reader> {
+        Some(&mut self.at_mut(self.slot(partition)?)?.reader)
+    }
+
+    pub(super) fn at(&self, slot: Slot) -> Option<&Entry> {
+        self.entries.get(slot)
+    }
+
+    pub(super) fn at_mut(&mut self, slot: Slot) -> Option<&mut Entry> {
+        let entry = self.entries.get_mut(slot)?;
+        if !std::mem::replace(&mut entry.filed.is_dirty, true) {
+            self.sets.dirty.push(slot);
+        }
+        Some(entry)
+    }
+
+    /// Access for a change that concerns no set.
+    pub(super) fn at_quietly(&mut self, slot: Slot) -> Option<&mut Entry> {
+        self.entries.get_mut(slot)
+    }
+
+    pub(super) fn for_each(&mut self, mut change: impl FnMut(&mut Entry)) {
+        (0..self.len()).for_each(|slot| self.at_mut(slot).into_iter().for_each(&mut change));
+    }
+
+    /// Adds a reader for each of `partitions` that has none. Returns those partitions.
+    pub(super) fn add(&mut self, mut partitions: Vec<TopicPartition>) -> Vec<TopicPartition> {
+        let mut seen = BTreeSet::new();
+        partitions.retain(|partition| !self.contains_key(partition) && seen.insert(partition.clone()));
+        for partition in partitions.iter().cloned() {
+            self.last_id += 1;
+            let (reader, id, filed) = (Reader::new(Stage::Committed), self.last_id, Filed::default());
+            let entry = Entry { partition, reader, id, is_uncovered: false, is_split: false, has_moved: false, filed };
+            self.entries.push(entry);
+        }
+        if !partitions.is_empty() {
+            self.entries.sort_small_by(|one, other| one.partition.cmp(&other.partition));
+            self.renumber();
+        }
+        partitions
+    }
+
+    pub(super) fn retain(&mut self, is_kept: impl Fn(&Entry) -> bool) {
+        let before = self.len();
+        for entry in self.entries.extract_if(.., |entry| !is_kept(entry)) {
+            self.is_torn |= entry.is_uncovered;
+            self.woken.extend(entry.is_split.then_some(entry.id));
+        }
+        if self.len() < before {
+            self.renumber();
+        }
+    }
+
+    pub(super) fn clear(&mut self) {
+        self.retain(|_| false);
+    }
+
+    fn renumber(&mut self) {
+        self.version += 1;
+        self.sets = Sets { dirty: (0..self.len()).collect(), ..Sets::default() };
+        for (slot, entry) in self.entries.iter_mut().enumerate() {
+            entry.filed = Filed { is_dirty: true, ..Filed::default() };
+            self.sets.moved.extend(entry.has_moved.then_some(slot));
+        }
+    }
+
+    pub(super) fn has_dirty(&self) -> bool {
+        !self.sets.dirty.is_empty()
+    }
+
+    /// Returns the dirty readers, and those whose timer has expired. Each stays dirty until [`Self::reviewed`].
+    pub(super) fn take_dirty(&mut self, now: Instant) -> Vec<Slot> {
+        while let Some((_, slot)) = self.sets.timers.first().copied().filter(|(at, _)| *at <= now) {
+            self.sets.timers.pop_first();
+            self.at_mut(slot).into_iter().for_each(|entry| entry.filed.timer = None);
+        }
+        std::mem::take(&mut self.sets.dirty)
+    }
+
+    pub(super) fn reviewed(&mut self, now: Instant, slot: Slot, is_unsettled: bool) {
+        self.file(slot);
+        let (Some(Entry { reader, filed, is_split, .. }), sets) = (self.entries.get_mut(slot), &mut self.sets) else {
+            return;
+        };
+        let timer = reader.preferred.map(|(_, until)| until).into_iter().chain([reader.retry_at]);
+        let timer = timer.filter(|at| *at > now).min();
+        if timer != filed.timer {
+            std::mem::replace(&mut filed.timer, timer).map(|old| sets.timers.remove(&(old, slot)));
+            sets.timers.extend(timer.map(|at| (at, slot)));
+        }
+        put(&mut sets.unsettled, slot, is_unsettled);
+        put(&mut sets.unsplit, slot, !*is_split && !reader.is_closing && reader.retry_at <= now);
+        filed.is_dirty = false;
+    }
+
+    /// Updates the sets that a poll needs, without a wait for the next review.
+    pub(super) fn file_dirty(&mut self) {
+        (0..self.sets.dirty.len())
+            .for_each(|at| self.sets.dirty.get(at).copied().into_iter().for_each(|it| self.file(it)));
+    }
+
+    fn file(&mut self, slot: Slot) {
+        let (Some(Entry { reader, filed, is_split, id, .. }), sets) = (self.entries.get_mut(slot), &mut self.sets)
+        else {
+            return;
+        };
+        if *is_split {
+            self.woken.extend((reader.has_records() || reader.is_closing).then_some(*id));
+        } else if reader.has_records() && !std::mem::replace(&mut filed.is_ready, true) {
+            sets.ready.push_back(slot);
+        }
+        put(&mut sets.failed, slot, matches!(reader.stage, Stage::Failed(_)));
+        put(&mut sets.draining, slot, reader.is_closing && reader.receipts.has_unfinished());
+        // The buffers of paused partitions do not drain, so they could use up the limit and block all others.
+        let buffered = if reader.paused { 0 } else { reader.buffered };
+        sets.buffered = sets.buffered + buffered - std::mem::replace(&mut filed.buffered, buffered);
+    }
+
+    pub(super) fn deadline(&self) -> Instant {
+        self.sets.timers.first().map_or(Instant::NEVER, |(at, _)| *at)
+    }
+
+    pub(super) const fn buffered(&self) -> usize {
+        self.sets.buffered
+    }
+
+    pub(super) fn unsettled(&self) -> Vec<Slot> {
+        self.sets.unsettled.iter().copied().collect()
+    }
+
+    pub(super) fn first_failed(&self) -> Option<&Reader> {
+        Some(&self.at(*self.sets.failed.first()?)?.reader)
+    }
+
+    pub(super) fn take_unsplit(&mut self) -> Option<Slot> {
+        self.sets.unsplit.pop_first()
+    }
+
+    /// Whether a closing reader has unfinished records.
+    pub(super) fn is_draining(&mut self) -> bool {
+        self.file_dirty();
+        !self.sets.draining.is_empty()
+    }
+
+    /// Lets the records that were returned so far count as processed.
+    pub(super) fn mark_processed(&mut self) {
+        for slot in self.sets.moved.drain(..) {
+            let Some(Entry { reader, has_moved, .. }) = self.entries.get_mut(slot) else { continue };
+            *has_moved = false;
+            if reader.has_position() {
+                reader.processed = Some((reader.position, reader.leader_epoch));
+            }
+        }
+    }
+
+    /// Returns the reader whose turn it is. A turn ends after `quantum` records.
+    pub(super) fn next_ready(&mut self, quantum: usize) -> Option<Slot> {
+        loop {
+            let slot = *self.sets.ready.front()?;
+            let entry = self.entries.get_mut(slot)?;
+            let is_ready = !entry.is_split && entry.reader.has_records();
+            if is_ready && self.sets.taken < quantum.max(1) {
+                self.sets.taken += 1;
+                return Some(slot);
+            }
+            (entry.filed.is_ready, self.sets.taken) = (is_ready, 0);
+            self.sets.ready.pop_front();
+            self.sets.ready.extend(is_ready.then_some(slot));
+        }
+    }
+
+    /// Takes the next record of a reader. That makes it dirty only if a fetch may have become possible.
+    pub(super) fn take(&mut self, slot: Slot, config: &ConsumerConfig) -> Result<Option<ConsumerRecord>> {
+        let Some(entry) = self.entries.get_mut(slot) else { return Ok(None) };
+        if !std::mem::replace(&mut entry.has_moved, true) {
+            self.sets.moved.push(slot);
+        }
+        let (was_full, total) = (entry.reader.is_full(config), self.sets.buffered);
+        let record = entry.reader.next(&entry.partition, config);
+        entry.is_uncovered |= matches!(record, Ok(Some(_)));
+        let buffered = entry.reader.buffered;
+        self.sets.buffered = total + buffered - std::mem::replace(&mut entry.filed.buffered, buffered);
+        let has_room = (self.sets.buffered + 1..=total).contains(&config.prefetch_max_bytes.max(1));
+        if record.is_err() || has_room || was_full != entry.reader.is_full(config) {
+            self.at_mut(slot);
+        }
+        record
+    }
+}

@@ -1,0 +1,57 @@
+//! Records that the application takes one at a time, and decides on in any order.
+
+use millrace_types::Now;
+
+use super::ShareCore;
+use super::machine::Handed;
+use crate::error::Result;
+use crate::model::share::{Acknowledgement, ShareRecord};
+
+impl ShareCore {
+    /// Returns the next record as a job, whose lock is renewed. If there is none, the consumer fetches, unless the
+    /// application has `max_poll_records` jobs.
+    ///
+    /// # Errors
+    /// The errors of [`Self::poll`], or the decision about an earlier job has failed.
+    pub(crate) fn next_job(&mut self, now: Now) -> Result<Option<ShareRecord>> {
+        self.begin_poll(now)?;
+        self.outcomes.take_failure()?;
+        if self.is_stopping || self.room() == 0 {
+            self.is_hungry = false;
+            return Ok(None);
+        }
+        let Some(buffered) = self.buffered.pop_front() else { return self.go_hungry().map(|()| None) };
+        self.is_hungry = false;
+        let renews_until = now.instant.after(self.config.max_poll_interval);
+        self.jobs.insert(buffered.record.ticket, Handed { renews_until, ..Handed::of(&buffered) });
+        Ok(Some(buffered.record))
+    }
+
+    /// Sends the decision about a job. It does nothing after the consumer has left.
+    pub(crate) fn decide(&mut self, ticket: u64, decision: Acknowledgement) {
+        self.changed |= self.room() == 0;
+        if let Some(job) = self.jobs.remove(&ticket) {
+            self.queue([(job, decision)]);
+        }
+    }
+
+    /// The number of further records that the application may have.
+    pub(super) fn room(&self) -> usize {
+        self.config.max_poll_records.saturating_sub(self.jobs.len())
+    }
+
+    pub(crate) fn has_jobs(&self) -> bool {
+        !self.jobs.is_empty()
+    }
+
+    /// Stops handing out jobs, and releases the records that the application has not got.
+    pub(crate) fn stop_reading(&mut self) {
+        (self.is_stopping, self.is_hungry) = (true, false);
+        for buffered in std::mem::take(&mut self.buffered) {
+            let session = self.sessions.get_mut(&buffered.origin.broker);
+            if let Some(session) = session.filter(|session| session.number == buffered.origin.session) {
+                session.queued.push(Handed::of(&buffered).verdict(Acknowledgement::Release, None));
+            }
+        }
+    }
+}
