@@ -144,9 +144,14 @@ async fn topics_are_created_changed_and_deleted() {
         for (_, outcome) in admin.alter_configs(&[(resource.clone(), vec![change])], false).await.unwrap() {
             outcome.unwrap();
         }
-        let configs = admin.describe_configs(&[resource]).await.unwrap().remove(0).1.unwrap();
-        let retention = configs.iter().find(|config| config.name == "retention.ms").unwrap();
-        assert_eq!((retention.value.as_deref(), retention.is_default), (Some("12345678"), false));
+        // A Kafka broker learns of the change after its controller has answered.
+        let retention = loop {
+            let configs = admin.describe_configs(std::slice::from_ref(&resource)).await.unwrap().remove(0).1.unwrap();
+            if let Some(set) = configs.into_iter().find(|config| config.name == "retention.ms" && !config.is_default) {
+                break set;
+            }
+        };
+        assert_eq!(retention.value.as_deref(), Some("12345678"));
         assert!(admin.list_topics().await.unwrap().iter().any(|listed| listed.name == topic));
         for (_, outcome) in admin.delete_topics(&[&topic]).await.unwrap() {
             outcome.unwrap();

@@ -16,6 +16,7 @@ mod check;
 mod clean_marker;
 mod client_any_cluster;
 mod client_api;
+mod client_service;
 mod cluster;
 mod command_line;
 mod container;
