@@ -35,6 +35,7 @@ pub fn run(cli: Cli, broker: serve::RunBroker) -> ExitCode {
         Some(Command::Acl(args)) => acl::run(&args),
         Some(Command::Quota(args)) => quota::run(&args),
         Some(Command::Check(args)) => check::run(&args),
+        Some(Command::Backup(args)) => crate::backup::run(&args),
         Some(Command::Remote(args)) => remote::run(&args),
         Some(Command::Restore(args)) => restore::run(&args),
         Some(Command::Config(args)) => config::run(&args),

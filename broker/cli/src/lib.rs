@@ -5,6 +5,7 @@
 mod acl;
 mod admin;
 mod adopt;
+mod backup;
 mod broker;
 mod check;
 mod clock;
@@ -116,7 +117,9 @@ pub enum Command {
     Quota(quota::QuotaArgs),
     /// Check a data directory and report what the next start would recover. Changes nothing.
     Check(check::CheckArgs),
-    /// Check the remote store of tiered storage.
+    /// Take a restore point in the remote store, or list them.
+    Backup(backup::BackupArgs),
+    /// Check the remote store of tiered storage, or delete its unexplained objects.
     Remote(remote::RemoteArgs),
     /// Restore a cluster from its remote store, declare a data directory as restored, or get back set-aside records.
     Restore(restore::RestoreArgs),

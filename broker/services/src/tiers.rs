@@ -38,6 +38,9 @@ pub struct PartitionTiers {
     pub upload_lag_bytes: u64,
     /// How long the oldest of them has waited.
     pub upload_lag_seconds: u64,
+    /// The objects that the last sweep has left, since they may have records that the log lacks.
+    #[serde(default)]
+    pub unexplained_objects: u64,
     /// Why the uploads are stalled; `null` if they are not.
     pub trouble: Option<String>,
 }
@@ -102,6 +105,7 @@ fn own(caller: &Caller, name: &str) -> Option<Answer> {
             remote_bytes: uploads.remote_bytes,
             upload_lag_bytes: uploads.lag_bytes,
             upload_lag_seconds: uploads.lag.as_secs(),
+            unexplained_objects: uploads.unexplained,
             trouble: uploads.trouble.map(shown),
         };
         Some((view.leader_epoch()?, at.partition, tiers))

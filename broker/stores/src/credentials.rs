@@ -20,21 +20,26 @@ pub(crate) type Opened = Result<Arc<dyn Store>, OpenError>;
 /// A store that is built again whenever the text of its credentials has changed.
 struct Following<F> {
     file: PathBuf,
+    profile: Option<String>,
     build: F,
     current: Mutex<(String, Arc<dyn Store>)>,
 }
 
-/// Returns the store that `build` makes from the current text of `file`.
-pub(crate) fn following(file: &Path, build: impl Fn(&str) -> Opened + Send + Sync + 'static) -> Opened {
-    let text = read(file)?;
+/// Returns the store that `build` makes from the current text of `profile` in `file`.
+pub(crate) fn following(
+    file: &Path,
+    profile: Option<String>,
+    build: impl Fn(&str) -> Opened + Send + Sync + 'static,
+) -> Opened {
+    let text = read(file, profile.as_deref())?;
     let store = build(&text)?;
-    Ok(Arc::new(Following { file: file.to_owned(), build, current: Mutex::new((text, store)) }))
+    Ok(Arc::new(Following { file: file.to_owned(), profile, build, current: Mutex::new((text, store)) }))
 }
 
 impl<F: Fn(&str) -> Opened + Send + Sync> Store for Following<F> {
     fn call(&self, request: &Request) -> Outcome {
         // Reading a small file costs little beside a request, and unlike its time it misses no change.
-        let store = read(&self.file).and_then(|text| {
+        let store = read(&self.file, self.profile.as_deref()).and_then(|text| {
             let mut current = self.current.lock();
             if current.0 != text {
                 current.1 = (self.build)(&text)?;
@@ -46,12 +51,39 @@ impl<F: Fn(&str) -> Opened + Send + Sync> Store for Following<F> {
     }
 }
 
-fn read(path: &Path) -> Result<String, OpenError> {
+fn read(path: &Path, profile: Option<&str>) -> Result<String, OpenError> {
     let text = File::open(path).and_then(|file| std::io::read_to_string(file.take(MAX_BYTES)));
-    text.map_err(|error| OpenError::File { path: path.to_owned(), error })
+    section(
+        text.map_err(|error| OpenError::File { path: path.to_owned(), error })?.trim_start_matches('\u{feff}'),
+        profile,
+    )
 }
 
-/// The value of the line `name=value` in `text`. Other lines are ignored, so an AWS file with one profile works.
+/// The lines of `profile`: by default of the only one, or of `default`. A file without sections is one profile.
+fn section(text: &str, profile: Option<&str>) -> Result<String, OpenError> {
+    fn name_in(line: &str) -> Option<&str> {
+        let name = line.trim().strip_prefix('[')?.split_once(']')?.0.trim();
+        Some(name.strip_prefix("profile ").unwrap_or(name).trim())
+    }
+    let names: Vec<&str> = text.lines().filter_map(name_in).collect();
+    let wanted = match (&names[..], profile) {
+        ([], _) => return Ok(text.to_owned()),
+        (_, Some(name)) | (&[name], None) => name,
+        _ => "default",
+    };
+    if !names.contains(&wanted) {
+        let text = format!("the file has no profile [{wanted}]; remote.credentials.profile chooses one");
+        return Err(OpenError::Credentials(text));
+    }
+    let mut current = wanted;
+    let own = text.lines().filter(|line| {
+        current = name_in(line).unwrap_or(current);
+        current == wanted
+    });
+    Ok(own.collect::<Vec<_>>().join("\n"))
+}
+
+/// The value of the line `name=value` in `text`. Other lines are ignored.
 pub(crate) fn optional<'a>(text: &'a str, name: &str) -> Result<Option<&'a str>, OpenError> {
     let pairs = text.lines().filter_map(|line| line.split_once('='));
     let mut values = pairs.filter(|(key, _)| key.trim().eq_ignore_ascii_case(name)).map(|(_, value)| value.trim());

@@ -1,6 +1,6 @@
 //! The settings of ureq for all HTTP requests: those to a store, of the command line, and for the keys of tokens.
 //!
-//! Only the user names the host. So a request follows no redirect, and uses no proxy from the environment. ureq's own
+//! Only the user names the host. So ureq follows no redirect, and takes no proxy from the environment. ureq's own
 //! TLS takes no verifier, so the connection gets the TLS of the Kafka client, and both accept the same certificates.
 
 use std::io::{self, Read, Write};
@@ -46,24 +46,34 @@ impl Protection {
         let mut ips = addresses.iter().map(|address| address.ip().to_canonical());
         !matches!(self, Self::Loopback) || ips.all(|ip| ip.is_loopback() || ip.is_unspecified())
     }
+
+    pub(crate) fn admit(&self, addresses: &[SocketAddr]) -> Result<(), Error> {
+        if self.admits(addresses) { Ok(()) } else { Err(Error::TlsRequired) }
+    }
+
+    /// Adds TLS to `socket`, if that is the protection.
+    pub(crate) fn protect(
+        &self,
+        details: &ConnectionDetails<'_>,
+        socket: Box<dyn Transport>,
+    ) -> Result<Box<dyn Transport>, Error> {
+        let Self::Tls(config) = self else { return Ok(socket) };
+        let host = details.uri.host().unwrap_or_default().trim_matches(['[', ']']);
+        let name = ServerName::try_from(host.to_owned()).map_err(io::Error::other)?;
+        let session = ClientConnection::new(Arc::clone(config), name).map_err(io::Error::other)?;
+        let stream = StreamOwned::new(session, TransportAdapter::new(socket, Arc::clone(&details.current_time)));
+        let buffers = LazyBuffers::new(details.config.input_buffer_size(), details.config.output_buffer_size());
+        Ok(Box::new(Encrypted { stream, buffers }))
+    }
 }
 
 impl Connector for Protection {
     type Out = Box<dyn Transport>;
 
     fn connect(&self, details: &ConnectionDetails<'_>, _: Option<()>) -> Result<Option<Self::Out>, Error> {
-        if !self.admits(&details.addrs) {
-            return Err(Error::TlsRequired);
-        }
+        self.admit(&details.addrs)?;
         let socket = TcpConnector::default().connect(details, None::<()>)?.ok_or(Error::ConnectionFailed)?;
-        let socket: Box<dyn Transport> = Box::new(socket);
-        let Self::Tls(config) = self else { return Ok(Some(socket)) };
-        let host = details.uri.host().unwrap_or_default().trim_matches(['[', ']']);
-        let name = ServerName::try_from(host.to_owned()).map_err(io::Error::other)?;
-        let session = ClientConnection::new(Arc::clone(config), name).map_err(io::Error::other)?;
-        let stream = StreamOwned::new(session, TransportAdapter::new(socket, Arc::clone(&details.current_time)));
-        let buffers = LazyBuffers::new(details.config.input_buffer_size(), details.config.output_buffer_size());
-        Ok(Some(Box::new(Encrypted { stream, buffers })))
+        self.protect(details, Box::new(socket)).map(Some)
     }
 }
 

@@ -1,6 +1,6 @@
 //! The real stores of tiered storage: S3 and its compatibles, GCS, Azure, HDFS and a directory.
 //!
-//! A store makes each call once and blocks meanwhile. Retries belong to the cores, and threads to the server.
+//! A call blocks. Brokers and commands share one policy for it (`policy.rs`); the threads belong to the server.
 
 #![forbid(unsafe_code)]
 
@@ -11,13 +11,18 @@ mod credentials;
 pub mod http_client;
 mod open;
 mod options;
+mod policy;
+mod progress;
+mod proxy;
+mod socket;
 mod store;
 mod tree;
 mod web;
 
 pub use open::open;
-pub use options::{Credentials, OpenError, StoreOptions};
-pub use store::{Store, time_limit, timed_out};
+pub use options::{Credentials, OpenError, S3Options, StoreOptions};
+pub use progress::Progress;
+pub use store::{Store, timed_out};
 
 #[cfg(test)]
 mod tests;

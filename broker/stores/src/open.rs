@@ -1,17 +1,16 @@
-//! Chooses the store for a URL, and checks the paths of its requests.
+//! Chooses the store for a URL.
 
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use bytes::Bytes;
-use millrace_tier::{Outcome, Request, Response, StoreError};
 use url::Url;
 
 use crate::cloud::{Account, Identity};
 use crate::credentials::{self, Opened};
 use crate::http_client::Protection;
-use crate::options::{Credentials, OpenError, StoreOptions};
-use crate::store::{Store, refused};
+use crate::options::{Credentials, Environment, OpenError, StoreOptions};
+use crate::policy::{Patient, is_path};
+use crate::store::Store;
 use crate::tree::{Directory, Hdfs};
 use crate::web::Web;
 
@@ -20,26 +19,50 @@ use crate::web::Web;
 /// # Errors
 /// The options are invalid, or a file that they name is unusable.
 pub fn open(options: &StoreOptions) -> Result<Arc<dyn Store>, OpenError> {
-    let store = if options.url.contains("://") || options.url.starts_with("file:") {
-        let url = plain_url(&options.url).ok_or(OpenError::Url)?;
+    open_in(options, &|name| std::env::var(name).ok().filter(|value| !value.is_empty()))
+}
+
+pub(crate) fn open_in(options: &StoreOptions, environment: Environment<'_>) -> Opened {
+    let (first, others) = namenodes(&options.url);
+    if options.s3.encryption.is_some() && !first.to_lowercase().starts_with("s3://") {
+        return Err(OpenError::Conflict(
+            "remote.store.encryption is only for S3; other stores encrypt by their own settings",
+        ));
+    }
+    if options.s3.key_id.is_some() && !options.s3.encryption.as_ref().is_some_and(|kind| kind.starts_with("aws:kms")) {
+        return Err(OpenError::Conflict("remote.store.encryption.key.id needs remote.store.encryption=aws:kms"));
+    }
+    let store: Arc<dyn Store> = if first.contains("://") || first.starts_with("file:") {
+        let url = plain_url(&first).ok_or(OpenError::Url)?;
         match url.scheme() {
-            "file" => Arc::new(Directory::new(url.to_file_path().map_err(|()| OpenError::Url)?)),
-            _ => on_network(url, options)?,
+            "file" => Arc::new(Directory::new(url.to_file_path().map_err(|()| OpenError::Url)?, options)),
+            _ => on_network(url, others, options, environment)?,
         }
-    } else if options.url.split('/').next().is_some_and(|first| first.contains(':')) {
+    } else if first.split('/').next().is_some_and(|first| first.contains(':')) {
         // A mistyped URL such as `s3:/bucket` must not become a local directory.
         return Err(OpenError::Url);
     } else {
-        Arc::new(Directory::new(std::path::absolute(PathBuf::from(&options.url)).map_err(|_| OpenError::Url)?))
+        Arc::new(Directory::new(std::path::absolute(PathBuf::from(first)).map_err(|_| OpenError::Url)?, options))
     };
-    Ok(Arc::new(Checked(store)))
+    Ok(Arc::new(Patient::new(store, options)))
+}
+
+/// Returns the URL with only its first namenode, and the others.
+fn namenodes(url: &str) -> (String, Vec<String>) {
+    let Some((scheme, rest)) = url.split_once("://").filter(|(scheme, _)| scheme.to_lowercase().ends_with("webhdfs"))
+    else {
+        return (url.to_owned(), Vec::new());
+    };
+    let (hosts, path) = rest.split_at(rest.find('/').unwrap_or(rest.len()));
+    let mut hosts = hosts.split(',').map(str::trim);
+    (format!("{scheme}://{}{path}", hosts.next().unwrap_or_default()), hosts.map(str::to_owned).collect())
 }
 
 fn plain_url(text: &str) -> Option<Url> {
     Url::parse(text).ok().filter(|url| url.password().is_none() && url.query().is_none() && url.fragment().is_none())
 }
 
-fn on_network(url: Url, options: &StoreOptions) -> Opened {
+fn on_network(url: Url, namenodes: Vec<String>, options: &StoreOptions, environment: Environment<'_>) -> Opened {
     let prefix = url.path().trim_matches('/');
     if !url.has_host() || url.as_str().contains('%') || !(prefix.is_empty() || is_path(prefix)) {
         return Err(OpenError::Url);
@@ -48,53 +71,29 @@ fn on_network(url: Url, options: &StoreOptions) -> Opened {
     if options.endpoint.as_deref().is_some_and(|endpoint| !plain_url(endpoint).is_some_and(is_http)) {
         return Err(OpenError::Endpoint);
     }
-    if options.region.iter().flat_map(|region| region.bytes()).any(|byte| !byte.is_ascii_alphanumeric() && byte != b'-')
-    {
-        return Err(OpenError::Region);
-    }
-    let web = Arc::new(Web::new(options, Protection::None)?);
+    let web = Arc::new(Web::new(options, Protection::None, environment)?);
     if matches!(url.scheme(), "webhdfs" | "swebhdfs") {
-        let build = move |token: Option<&str>| -> Opened { Ok(Arc::new(Hdfs::new(&url, token, Arc::clone(&web))?)) };
+        let build = move |token: Option<&str>| -> Opened {
+            Ok(Arc::new(Hdfs::new(&url, &namenodes, token, Arc::clone(&web))?))
+        };
         return match &options.credentials {
             Credentials::Static(None) => build(None),
-            Credentials::Static(Some(file)) => {
-                credentials::following(file, move |text| build(Some(credentials::required(text, "delegation")?)))
-            }
+            Credentials::Static(Some(file)) => credentials::following(file, options.profile.clone(), move |text| {
+                build(Some(credentials::required(text, "delegation")?))
+            }),
             _ => Err(OpenError::Credentials("HDFS takes only static credentials".to_owned())),
         };
     }
-    let account = Account::new(&url, options, web)?;
-    let environment = |name: &str| std::env::var(name).ok().filter(|value| !value.is_empty());
+    let (is_s3, account) = (url.scheme() == "s3", Account::new(&url, options, web, environment)?);
+    let profile = options.profile.clone().or_else(|| environment("AWS_PROFILE").filter(|_| is_s3));
     match &options.credentials {
         Credentials::Static(None) => Err(OpenError::Credentials(
             "set remote.credentials.file, or set remote.credentials to web-identity or instance".to_owned(),
         )),
-        Credentials::Static(Some(file)) => credentials::following(file, move |text| account.open(Identity::File(text))),
-        Credentials::WebIdentity => account.open(Identity::Web(&environment)),
-        Credentials::Instance => account.open(Identity::Instance(&environment)),
-    }
-}
-
-/// Whether `path` stays below the root. A restore reads paths from the store, so they are not trusted.
-fn is_path(path: &str) -> bool {
-    path.split('/').all(|part| !matches!(part, "" | "." | "..")) && !path.contains(char::is_control)
-}
-
-/// Refuses invalid paths, and adds the request to the cause of each error.
-struct Checked(Arc<dyn Store>);
-
-impl Store for Checked {
-    fn call(&self, request: &Request) -> Outcome {
-        let is_valid = match request {
-            Request::Put(path, _) | Request::Get(path, _) | Request::Delete(path) => is_path(path),
-            Request::List { folder, .. } => folder.is_empty() || folder.strip_suffix('/').is_some_and(is_path),
-        };
-        let outcome = match request {
-            _ if !is_valid => Err(refused("the path is invalid")),
-            // HTTP cannot express an empty range.
-            Request::Get(_, Some(range)) if range.is_empty() => Ok(Response::Bytes(Bytes::new())),
-            _ => self.0.call(request),
-        };
-        outcome.map_err(|error| StoreError { cause: format!("{} ({request})", error.cause), ..error })
+        Credentials::Static(Some(file)) => {
+            credentials::following(file, profile, move |text| account.open(Identity::File(text)))
+        }
+        Credentials::WebIdentity => account.open(Identity::Web(environment)),
+        Credentials::Instance => account.open(Identity::Instance(environment)),
     }
 }

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use millrace_client::ClientError;
 use millrace_metadata::config::BrokerConfig;
+use millrace_types::Secret;
 use thiserror::Error;
 
 /// The place of a store, and the way to it.
@@ -23,7 +24,35 @@ pub struct StoreOptions {
     pub truststore: Option<PathBuf>,
     /// `remote.store.timeout.ms`.
     pub timeout: Duration,
+    /// The pauses between the attempts of one call, in all. The cores of a broker repeat a failed call for ever.
+    pub patience: Duration,
+    /// `remote.credentials.profile`.
+    pub profile: Option<String>,
+    /// `remote.store.proxy`.
+    pub proxy: Option<Secret<String>>,
+    /// The bytes per second of all puts.
+    pub upload_rate: Option<u64>,
+    /// The bytes per second of all gets.
+    pub download_rate: Option<u64>,
+    /// The settings that only S3 has.
+    pub s3: S3Options,
 }
+
+/// The settings that only S3 has.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct S3Options {
+    /// Whether the bucket is part of the host's name, if `remote.store.addressing` decides that.
+    pub is_host: Option<bool>,
+    /// `remote.store.checksum`.
+    pub has_checksum: bool,
+    /// `remote.store.encryption`.
+    pub encryption: Option<String>,
+    /// `remote.store.encryption.key.id`.
+    pub key_id: Option<String>,
+}
+
+/// Looks up an environment variable.
+pub(crate) type Environment<'a> = &'a dyn Fn(&str) -> Option<String>;
 
 /// The source of credentials. If it fails, no other is tried (rule B16).
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -51,6 +80,15 @@ pub enum OpenError {
     /// The region could not be part of a host name.
     #[error("the store's region may have only letters, digits and hyphens")]
     Region,
+    /// The proxy has another form.
+    #[error(
+        "the store's proxy must be http://host:port, perhaps with a user and a password; remote.store.proxy=none \
+         ignores HTTPS_PROXY and HTTP_PROXY"
+    )]
+    Proxy,
+    /// Two settings contradict each other.
+    #[error("{0}")]
+    Conflict(&'static str),
     /// The file of credentials cannot be read.
     #[error("cannot read the store's credentials from {}: {error}", path.display())]
     File {
@@ -79,7 +117,9 @@ impl StoreOptions {
         config.value("remote.store.url").filter(|url| !url.is_empty()).map(|url| Self::with(url, config))
     }
 
-    fn with(url: String, config: &BrokerConfig) -> Self {
+    /// The store at `url`, with the other keys of `config`.
+    #[must_use]
+    pub fn with(url: String, config: &BrokerConfig) -> Self {
         let text = |key| config.value(key).filter(|value| !value.is_empty());
         let file = text("remote.credentials.file").map(PathBuf::from);
         let credentials = text("remote.credentials").and_then(|name| Credentials::named(&name, file));
@@ -90,14 +130,26 @@ impl StoreOptions {
             region: text("remote.store.region"),
             truststore: text("remote.store.truststore.location").map(PathBuf::from),
             timeout: Duration::from_millis(config.number("remote.store.timeout.ms").unsigned_abs()),
+            patience: Duration::from_secs(1),
+            profile: text("remote.credentials.profile"),
+            proxy: text("remote.store.proxy").map(Secret::new),
+            upload_rate: text("remote.log.manager.copy.max.bytes.per.second").and_then(|rate| rate.parse().ok()),
+            download_rate: text("remote.log.manager.fetch.max.bytes.per.second").and_then(|rate| rate.parse().ok()),
+            s3: S3Options {
+                is_host: text("remote.store.addressing")
+                    .filter(|style| style != "auto")
+                    .map(|style| style == "virtual"),
+                has_checksum: text("remote.store.checksum").is_none_or(|kind| kind != "none"),
+                encryption: text("remote.store.encryption").filter(|kind| kind != "none"),
+                key_id: text("remote.store.encryption.key.id"),
+            },
         }
     }
 }
 
 impl Credentials {
     /// The source for a value of `remote.credentials`. Only `static` uses `file`.
-    #[must_use]
-    pub fn named(name: &str, file: Option<PathBuf>) -> Option<Self> {
+    fn named(name: &str, file: Option<PathBuf>) -> Option<Self> {
         match name {
             "static" => Some(Self::Static(file)),
             "web-identity" => Some(Self::WebIdentity),

@@ -1,7 +1,5 @@
 //! The interface of a store, and the limits that all stores share.
 
-use std::time::Duration;
-
 use millrace_tier::{Failure, Outcome, Request, StoreError};
 
 /// The most bytes that a get returns: twice the records of the largest object.
@@ -9,28 +7,17 @@ pub(crate) const MAX_GET: u64 = 256 << 20;
 
 /// A store (rule B1).
 pub trait Store: Send + Sync {
-    /// Carries out `request` once. This blocks, and must not be called from an asynchronous task.
+    /// Carries out `request`. This blocks, and must not be called from an asynchronous task.
     ///
-    /// A store on the network returns within [`time_limit`]. A directory takes as long as its filesystem.
+    /// A store on the network fails a call that makes no progress. A directory takes as long as its filesystem, but
+    /// reports its [`Progress`](crate::Progress).
     ///
     /// # Errors
     /// The error names the cause, and holds no secret.
     fn call(&self, request: &Request) -> Outcome;
 }
 
-/// The time that `request` may take: `timeout`, and a second for each MiB that it may move.
-#[must_use]
-pub fn time_limit(timeout: Duration, request: &Request) -> Duration {
-    let bytes = match request {
-        Request::Put(_, parts) => parts.iter().map(|part| part.len() as u64).sum(),
-        Request::Get(_, Some(range)) => range.end.saturating_sub(range.start).min(MAX_GET),
-        Request::Get(_, None) => MAX_GET,
-        Request::List { .. } | Request::Delete(_) => 0,
-    };
-    timeout + Duration::from_secs(bytes >> 20)
-}
-
-/// The error of a call that has passed its time limit.
+/// The error of a call without progress.
 #[must_use]
 pub fn timed_out() -> StoreError {
     unavailable("the store did not answer within remote.store.timeout.ms")

@@ -1,5 +1,6 @@
-//! HTTP requests to a store, with a deadline, on connections that are kept alive.
+//! HTTP requests to a store, on connections that are kept alive.
 
+use std::borrow::Borrow;
 use std::collections::{BTreeMap, VecDeque};
 use std::io::{self, Read};
 use std::sync::{Arc, OnceLock, Weak};
@@ -18,8 +19,12 @@ use ureq::{Agent, AsSendBody, Error, SendBody};
 
 use crate::buffers::Spare;
 use crate::http_client::{self, Protection};
-use crate::options::{OpenError, StoreOptions};
-use crate::store::{MAX_GET, refused, time_limit, timed_out, too_large, unavailable};
+use crate::options::{Environment, OpenError, StoreOptions};
+use crate::policy::Pace;
+use crate::progress;
+use crate::proxy::Proxies;
+use crate::socket::Dialer;
+use crate::store::{MAX_GET, refused, timed_out, too_large, unavailable};
 
 /// Bodies from this size on get their memory from [`Spare`].
 const LARGE: usize = 32 << 10;
@@ -33,7 +38,10 @@ const MAX_ERROR: u64 = 64 << 10;
 /// The HTTP client of one store.
 #[derive(Debug)]
 pub(crate) struct Web {
-    timeout: Duration,
+    pub(crate) timeout: Duration,
+    proxies: Arc<Proxies>,
+    upload: Arc<Pace>,
+    download: Pace,
     plain: Agent,
     /// The system's CAs are loaded at the first use, since a machine that needs none may have none.
     secure: OnceLock<Result<Agent, StoreError>>,
@@ -43,18 +51,20 @@ pub(crate) struct Web {
 
 impl Web {
     /// A client whose requests without TLS have the protection `plain`.
-    pub(crate) fn new(options: &StoreOptions, plain: Protection) -> Result<Self, OpenError> {
-        let timeout = options.timeout;
+    pub(crate) fn new(
+        options: &StoreOptions,
+        plain: Protection,
+        environment: Environment<'_>,
+    ) -> Result<Self, OpenError> {
+        let proxies = Arc::new(Proxies::new(options.proxy.as_ref().map(|url| url.expose().as_str()), environment)?);
+        let (timeout, upload, download) =
+            (options.timeout, Pace::new(options.upload_rate), Pace::new(options.download_rate));
         let secure = match &options.truststore {
-            Some(path) => OnceLock::from(Ok(secure_agent(&Tls::new().ca_file(path), timeout)?)),
+            Some(path) => OnceLock::from(Ok(secure_agent(&Tls::new().ca_file(path), &proxies, timeout)?)),
             None => OnceLock::new(),
         };
-        Ok(Self { timeout, plain: agent(plain, timeout), secure, spare: Mutex::default() })
-    }
-
-    /// The deadline of a call that begins now.
-    pub(crate) fn deadline(&self, request: &millrace_tier::Request) -> Instant {
-        Instant::now() + time_limit(self.timeout, request)
+        let plain = agent(plain, &proxies, timeout);
+        Ok(Self { timeout, proxies, upload: upload.into(), download, plain, secure, spare: Mutex::default() })
     }
 
     fn spare(&self) -> Arc<Spare> {
@@ -65,22 +75,26 @@ impl Web {
     }
 
     /// Sends `request`, and returns the whole response of any status.
-    pub(crate) fn send(&self, request: Request<Vec<Bytes>>, deadline: Instant) -> Result<Response<Bytes>, StoreError> {
+    pub(crate) fn send(&self, request: Request<Vec<Bytes>>) -> Result<Response<Bytes>, StoreError> {
         let (mut head, parts) = request.into_parts();
         let agent = if head.uri.scheme_str() == Some("https") {
-            let load = || secure_agent(&Tls::new(), self.timeout).map_err(|error| refused(error.to_string()));
+            let load =
+                || secure_agent(&Tls::new(), &self.proxies, self.timeout).map_err(|error| refused(error.to_string()));
             self.secure.get_or_init(load).as_ref().map_err(Clone::clone)?
         } else {
             &self.plain
         };
-        let spare = self.spare();
+        let (spare, has_proxy) = (self.spare(), self.proxies.of(&head.uri).is_some());
+        progress::expect(self.timeout);
         let response = if matches!(head.method, Method::PUT | Method::POST) {
             head.headers.insert(CONTENT_LENGTH, parts.iter().map(Bytes::len).sum::<usize>().into());
-            run(agent, Request::from_parts(head, SendBody::from_owned_reader(Parts(parts.into()))), deadline, &spare)
+            let body = SendBody::from_owned_reader(Paced(Parts(parts.into()), Arc::clone(&self.upload)));
+            run(agent, Request::from_parts(head, body), &self.download, &spare)
         } else {
             head.headers.remove(CONTENT_LENGTH);
-            run(agent, Request::from_parts(head, ()), deadline, &spare)
+            run(agent, Request::from_parts(head, ()), &self.download, &spare)
         };
+        let peer = if has_proxy { "the store or its proxy" } else { "the store" };
         response.map_err(|error| match error {
             Error::BodyExceedsLimit(_) => too_large(),
             Error::Timeout(_) => timed_out(),
@@ -89,44 +103,46 @@ impl Web {
             Error::Io(error) if error.get_ref().is_some_and(|inner| inner.is::<rustls::Error>()) => {
                 refused(format!("TLS with the store failed: {error}"))
             }
-            Error::Io(error) => unavailable(format!("the store is unreachable: {error}")),
-            error => unavailable(format!("the store is unreachable: {error}")),
+            Error::ConnectProxyFailed(status) => {
+                unavailable(format!("the proxy refuses the way to the store: {status}"))
+            }
+            Error::Io(error) => unavailable(format!("{peer} is unreachable: {error}")),
+            error => unavailable(format!("{peer} is unreachable: {error}")),
         })
     }
 }
 
 /// The status and the error code of a response. Its other text is left out, since it may repeat keys and tokens.
 pub(crate) fn summary(status: u16, code: &str) -> String {
-    let is_word = (1..=64).contains(&code.len()) && code.bytes().all(|byte| byte.is_ascii_alphanumeric());
+    let is_word = (1..=64).contains(&code.len())
+        && code.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"._".contains(&byte));
     if is_word { format!("status {status}, {code}") } else { format!("status {status}") }
 }
 
-fn secure_agent(tls: &Tls, timeout: Duration) -> Result<Agent, OpenError> {
-    Ok(agent(Protection::Tls(tls.rustls_config().map_err(|error| OpenError::Trust(Box::new(error)))?), timeout))
+fn secure_agent(tls: &Tls, proxies: &Arc<Proxies>, timeout: Duration) -> Result<Agent, OpenError> {
+    let config = tls.rustls_config().map_err(|error| OpenError::Trust(Box::new(error)))?;
+    Ok(agent(Protection::Tls(config), proxies, timeout))
 }
 
-fn agent(protection: Protection, timeout: Duration) -> Agent {
+fn agent(protection: Protection, proxies: &Arc<Proxies>, timeout: Duration) -> Agent {
     let config = http_client::settings()
         .max_idle_connections(IDLE_CONNECTIONS)
         .max_idle_connections_per_host(IDLE_CONNECTIONS)
         .max_idle_age(REUSE)
         .input_buffer_size(64 << 10)
         .output_buffer_size(64 << 10)
-        .timeout_resolve(Some(timeout))
-        .timeout_connect(Some(timeout))
-        .timeout_per_read(Some(timeout))
-        .timeout_per_write(Some(timeout));
-    Agent::with_parts(config.build(), protection, Addresses::default())
+        .timeout_resolve(Some(timeout));
+    let addresses = Addresses(Mutex::default(), Arc::clone(proxies));
+    Agent::with_parts(config.build(), Dialer { protection, proxies: Arc::clone(proxies), timeout }, addresses)
 }
 
 fn run(
     agent: &Agent,
     request: Request<impl AsSendBody>,
-    deadline: Instant,
+    pace: &Pace,
     spare: &Arc<Spare>,
 ) -> Result<Response<Bytes>, Error> {
-    let left = deadline.checked_duration_since(Instant::now()).ok_or(Error::Timeout(ureq::Timeout::Global))?;
-    let (head, body) = agent.run(agent.configure_request(request).timeout_global(Some(left)).build())?.into_parts();
+    let (head, body) = agent.run(request)?.into_parts();
     let (expected, most) =
         if head.status.is_success() { (body.content_length().unwrap_or(0), MAX_GET) } else { (0, MAX_ERROR) };
     if expected > MAX_GET {
@@ -136,15 +152,24 @@ fn run(
     if expected >= LARGE
         && let Some(mut buffer) = spare.take(expected)
     {
-        body.into_reader().read_exact(buffer.as_mut())?;
+        Paced(body.into_reader(), pace).read_exact(buffer.as_mut())?;
         return Ok(Response::from_parts(head, Bytes::from_owner(buffer)));
     }
     let mut bytes = Vec::with_capacity(expected);
-    if body.into_reader().take(most + 1).read_to_end(&mut bytes)? as u64 > MAX_GET {
+    if Paced(body.into_reader(), pace).take(most + 1).read_to_end(&mut bytes)? as u64 > MAX_GET {
         return Err(Error::BodyExceedsLimit(MAX_GET));
     }
     // The cache of remote reads counts lengths, so a buffer that has grown must not keep its spare room.
     Ok(Response::from_parts(head, bytes.into_boxed_slice().into()))
+}
+
+/// A body that keeps to a rate.
+struct Paced<R, P>(R, P);
+
+impl<R: Read, P: Borrow<Pace>> Read for Paced<R, P> {
+    fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
+        self.0.read(into).inspect(|amount| self.1.borrow().pass(*amount))
+    }
 }
 
 /// The body of a request, which is sent without joining its parts.
@@ -164,11 +189,12 @@ impl Read for Parts {
 }
 
 /// Recently resolved hosts. Without them ureq starts a thread and asks the name server for each request.
-#[derive(Debug, Default)]
-struct Addresses(Mutex<BTreeMap<String, (Instant, ResolvedSocketAddrs)>>);
+#[derive(Debug)]
+struct Addresses(Mutex<BTreeMap<String, (Instant, ResolvedSocketAddrs)>>, Arc<Proxies>);
 
 impl Resolver for Addresses {
     fn resolve(&self, uri: &Uri, config: &Config, timeout: NextTimeout) -> Result<ResolvedSocketAddrs, Error> {
+        let uri = self.1.of(uri).map_or(uri, |proxy| &proxy.uri);
         let host = uri.authority().map_or("", |authority| authority.as_str());
         if let Some((_, addresses)) = self.0.lock().get(host).filter(|(since, _)| since.elapsed() < REUSE) {
             return Ok(addresses.clone());

@@ -5,6 +5,7 @@ pub mod numbers;
 pub mod peer_port;
 pub mod proxy;
 pub mod shell;
+pub mod site;
 pub mod transactions;
 pub mod users;
 

@@ -47,6 +47,7 @@ mod records;
 mod redundancy;
 mod registry;
 mod remote_restore;
+mod restore_points;
 mod restored;
 mod secure;
 mod secured_client;

@@ -1,99 +1,14 @@
-//! `millrace restore --from` and `millrace remote check`, with a directory as the store.
-
-use std::io::{Seek, Write};
-use std::path::PathBuf;
+//! `millrace restore --from` and `millrace remote check`, with a directory as the store. Most buckets here
+//! have no restore points, as those of earlier releases.
 
 use serde_json::{Value, json};
-use tempfile::TempDir;
 
 use crate::common::cluster::Cluster;
 use crate::common::numbers::{PARTITIONS, TOPIC};
+use crate::common::site::{PROMPT, Site, TIERED, await_tiered, create};
 use crate::common::transactions::Writer;
 use crate::common::users::initial_users;
-use crate::common::{Broker, commit, program, until};
-
-const TIERED: (&str, &str) = ("remote.storage.enable", "true");
-const PROMPT: (&str, &str) = ("remote.segment.ms", "50");
-
-/// A folder with a store, keys and data directories.
-struct Site(TempDir);
-
-impl Site {
-    fn new() -> Self {
-        Self(tempfile::tempdir().expect("a folder"))
-    }
-
-    fn path(&self, name: &str) -> PathBuf {
-        self.0.path().join(name)
-    }
-
-    fn store(&self) -> String {
-        format!("remote.store.url={}", self.path("store").display())
-    }
-
-    fn key(&self, letter: &str) -> String {
-        std::fs::write(self.path(letter), letter.repeat(42) + "A=\n").expect("written");
-        format!("cluster.key.file={}", self.path(letter).display())
-    }
-
-    /// Starts a lone broker. Its cluster id is `name` up to the first dot.
-    fn start(&self, name: &str, more: &[&str]) -> Broker {
-        let (id, store) = (format!("cluster.id={}", name.split('.').next().expect("a part")), self.store());
-        let own = [&id, &store, "remote.backup.interval.ms=50", "offsets.topic.num.partitions=1"];
-        Broker::start(&self.path(name), &[&own, more].concat())
-    }
-
-    /// Returns the exit code and all output of a command.
-    fn run(&self, broker: &Broker, line: &str, input: &str) -> (i32, String) {
-        let mut file = tempfile::tempfile().expect("a file");
-        file.write_all(input.as_bytes()).and_then(|()| file.rewind()).expect("written");
-        let mut command = program();
-        command.env("MILLRACE_BOOTSTRAP", broker.address.to_string()).env("MILLRACE_PASSWORD", "password");
-        let output = command.args(line.split(' ')).current_dir(&self.0).stdin(file).output().expect("it runs");
-        (
-            output.status.code().expect("no signal"),
-            String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into(),
-        )
-    }
-
-    fn ok(&self, broker: &Broker, line: &str) -> String {
-        self.ends(broker, line, 0, "")
-    }
-
-    fn ends(&self, broker: &Broker, line: &str, code: i32, text: &str) -> String {
-        let (ended, output) = self.run(broker, line, "");
-        assert!(ended == code && output.contains(text), "{line}: {ended}: {output}");
-        output
-    }
-
-    /// The committed records of partition 0, with their offsets and times.
-    fn records(&self, broker: &Broker, topic: &str) -> Vec<Value> {
-        let line = format!("consume {topic} --partition 0 --from-beginning --exit-at-end --read-committed --json");
-        self.ok(broker, &line).lines().map(|line| serde_json::from_str(line).expect(line)).collect()
-    }
-
-    fn files(&self, folder: &str) -> Vec<PathBuf> {
-        let entries = std::fs::read_dir(self.path("store").join(folder)).into_iter().flatten().flatten();
-        let mut paths: Vec<_> = entries.map(|entry| entry.path()).collect();
-        paths.sort();
-        paths
-    }
-
-    fn await_backup(&self, cluster: &str, text: &str) -> String {
-        let newest = || std::fs::read_to_string(self.files(&format!("{cluster}/backups")).pop()?).ok();
-        until("a backup", || newest().filter(|backup| backup.contains(text)))
-    }
-}
-
-fn create(broker: &Broker, topic: &str, partitions: i32, configs: &[(&str, &str)]) {
-    assert_eq!(broker.connect().create_topic(topic, partitions, configs), 0);
-    broker.connect().await_leaders(topic);
-}
-
-fn await_tiered(broker: &Broker, topic: &str, offset: i64) {
-    let partitions = || broker.json("GET", &format!("/api/v1/topics/{topic}/partitions"), "").1;
-    until("the upload", || (partitions()[0]["tiers"]["tiered_offset"] == offset).then_some(()));
-}
+use crate::common::{Broker, commit, until};
 
 /// Leaves a committed record, an aborted one and a plain one in the store. Both markers come after them.
 async fn write_across_the_end(old: &Broker) {
@@ -113,6 +28,7 @@ async fn write_across_the_end(old: &Broker) {
 #[tokio::test]
 async fn a_new_cluster_goes_on_with_the_records_and_groups_of_a_lost_one() {
     let site = Site::new();
+    let no_points = site.forbid_points();
     let old = site.start("old", &["log.retention.ms=-1", "log.cleaner.backoff.ms=10"]);
     create(&old, TOPIC, PARTITIONS, &[TIERED, ("segment.bytes", "8192")]);
     create(&old, "table", 1, &[TIERED, PROMPT, ("cleanup.policy", "compact")]);
@@ -125,6 +41,7 @@ async fn a_new_cluster_goes_on_with_the_records_and_groups_of_a_lost_one() {
     commit(&mut old.connect(), "ahead", TOPIC, 0, 6);
     site.await_backup("old", "ahead");
     old.kill();
+    drop(no_points);
 
     let settings = ["log.retention.ms=1", "group.initial.rebalance.delay.ms=0", "offsets.topic.num.partitions=1"];
     let mut new =
@@ -160,6 +77,7 @@ async fn a_new_cluster_goes_on_with_the_records_and_groups_of_a_lost_one() {
 
 /// Leaves the store of a cluster with a topic `t`, the user alice, an ACL and a quota.
 fn lose_secured_cluster(site: &Site) {
+    let _no_points = site.forbid_points();
     let users = initial_users(site.0.path(), &[("alice", "password")]);
     let old = site.start("old", &[&site.key("a"), &users, "authorizer.class.name=standard", "super.users=ANONYMOUS"]);
     create(&old, "t", 1, &[TIERED, PROMPT]);
@@ -253,7 +171,7 @@ fn a_promoted_topic_is_restored_and_a_mirror_only_by_its_name() {
     assert_eq!(old.connect().produce("moved", 0, &["ours"]), Ok(1));
     await_tiered(&old, "moved", 2);
     let records = site.records(&old, "moved");
-    site.await_backup("old", r#""mirror":false"#);
+    site.ok(&old, "backup create");
     old.kill();
 
     let new = site.start("new", &[]);

@@ -129,6 +129,8 @@ pub enum Mutation {
     InitialUsersAgain,
     /// Tiered storage B15: a topic that is tiered again gets the folder that is being purged.
     ReuseFolder,
+    /// Tiered storage B21: a topic that a restored cluster creates counts its epochs and tokens from zero.
+    RepeatNumbersOfLostTopic,
 }
 
 impl Mutation {

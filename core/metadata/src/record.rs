@@ -296,7 +296,9 @@ fn tiering_changes(image: &Image) -> impl Iterator<Item = TieringChange> {
         )
     });
     let purges = image.tiering.purges.iter().map(|(path, at)| TieringChange::SetPurge(path.clone(), *at));
-    topics.chain(purges).chain(image.tiering.store_id.map(TieringChange::SetStore))
+    let (generation, is_restoring) = (image.tiering.generation, image.tiering.is_restoring);
+    let restored = (generation > 0).then_some(TieringChange::SetRestored(generation, is_restoring));
+    topics.chain(purges).chain(image.tiering.store_id.map(TieringChange::SetStore)).chain(restored)
 }
 
 /// The approximate size of a change in bytes, used only to split a snapshot into parts.

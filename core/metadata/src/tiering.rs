@@ -43,6 +43,10 @@ pub struct Tiering {
     pub purges: BTreeMap<String, Option<Timestamp>>,
     /// The number of topics with a folder.
     pub topics: usize,
+    /// The generation of the last restore into this cluster, or 0. New stores and the registry begin in it.
+    pub generation: u32,
+    /// Whether that restore has yet to end. A restore point would then lack topics or the offsets of groups.
+    pub is_restoring: bool,
 }
 
 impl Tiering {
@@ -58,7 +62,7 @@ impl Tiering {
 pub enum TieringChange {
     /// Replaces the state of a topic that was just created, by a restore or a snapshot.
     SetTopic(TopicId, TieringRecord),
-    /// Sets the first generation of a mirror that was just created.
+    /// Sets the first generation of a topic that was just created.
     SetGeneration(TopicId, u32),
     /// Sets the id of the store.
     SetStore(u64),
@@ -66,6 +70,8 @@ pub enum TieringChange {
     SetPurge(String, Option<Timestamp>),
     /// Ends the purge of a folder.
     EndPurge(String),
+    /// Sets the generation of a restore, and whether it has yet to end.
+    SetRestored(u32, bool),
 }
 
 /// A broker's report about the store. One that comes too late changes nothing.
@@ -77,6 +83,10 @@ pub enum StoreReport {
     Emptied(String, Timestamp),
     /// The folder of a purge has stayed empty.
     Purged(String),
+    /// A restore with this generation begins.
+    Restored(u32),
+    /// The restore has ended, or is given up.
+    RestoreEnded,
 }
 
 /// The folder with all that the cluster writes, with a slash at its end. A character of the id that some store cannot

@@ -5,6 +5,7 @@ use millrace_coordinator::transaction::{TransactionRequest, TransactionResponse}
 use millrace_coordinator::{GroupRequest, GroupResponse, HeldImports, ShareResponse};
 use millrace_metadata::{Command, CommandResult};
 use millrace_replica::{PartitionAnswer, PartitionOp};
+use millrace_tier::point::{Paused, PointAnswer};
 use millrace_types::{BrokerId, ErrorCode, Instant, TopicPartition};
 
 /// A call of one core to another.
@@ -61,6 +62,10 @@ impl Answer {
             Self::Group(GroupResponse::Share(ShareResponse::Call(answer))) => RoutedAnswer::Data(answer.encode()),
             Self::Group(GroupResponse::Import(imported)) => RoutedAnswer::Data(imported.encode()),
             Self::Group(GroupResponse::ListImports(held)) => RoutedAnswer::Data(HeldImports::encode(&held)),
+            Self::Partition(PartitionAnswer::Point(answer)) => RoutedAnswer::Data(answer.encode()),
+            Self::Transaction(TransactionResponse::Paused { epoch, stamp, missing }) => {
+                RoutedAnswer::Data(PointAnswer::Paused(Paused { epoch, stamp, missing }).encode())
+            }
             Self::Partition(PartitionAnswer::MarkerCommitted { .. })
             | Self::Metadata(CommandResult::DeletedTopics(_)) => RoutedAnswer::Done,
             Self::Transaction(TransactionResponse::Done) | Self::Group(GroupResponse::MarkerWritten) => {

@@ -9,6 +9,8 @@ pub enum Mutation {
     TargetOfFirstDirectories,
     /// A restored broker votes as an intact one in a partition that it got after the copy was taken (rule R22).
     TrustForgottenPartition,
+    /// The only replica of a tiered partition begins empty after the loss of its disk (tiered storage B22).
+    BeginEmptyAlone,
     /// Replicas are not notified when a broker registers a new data directory.
     RetargetNobody,
     /// A replica is told to retire as soon as a reassignment away from its broker starts, instead of when the

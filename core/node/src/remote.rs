@@ -41,6 +41,8 @@ pub struct BothTiers<'a> {
     pub front: &'a FrontState,
     /// The replica.
     pub view: &'a PartitionView,
+    /// The connection that reads, for its share of the cache.
+    pub consumer: u64,
     /// The current time.
     pub now: Instant,
     /// Collects the work for the host.
@@ -107,12 +109,11 @@ impl BothTiers<'_> {
         let folder = &tier.filter(|tier| tier.folder == tiered.folder).ok_or(ReadError::Remote)?.path;
         let Downloads { awaited, retry } = self.downloads;
         let awaited = awaited.get_or_insert_default();
-        read(&RemoteLog { partition, folder, offsets, tiered, epoch_at: &|offset| log.epoch_at(offset) }).map_err(
-            |miss| {
-                awaited.extend(miss.awaited);
-                *retry = Some(miss.retry.min(retry.unwrap_or(Instant::NEVER)));
-                Unread::Remote { has_failed: miss.has_failed }
-            },
-        )
+        let (consumer, epoch_at) = (self.consumer, &|offset| log.epoch_at(offset));
+        read(&RemoteLog { consumer, partition, folder, offsets, tiered, epoch_at }).map_err(|miss| {
+            awaited.extend(miss.awaited);
+            *retry = Some(miss.retry.min(retry.unwrap_or(Instant::NEVER)));
+            Unread::Remote { has_failed: miss.has_failed }
+        })
     }
 }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use millrace_metadata::{Broker, Image};
 use millrace_replica::PartitionView;
-use millrace_tier::Trouble;
+use millrace_tier::{PointStatus, Trouble};
 use millrace_types::{Instant, TopicPartition};
 
 use crate::front_state::FrontState;
@@ -37,6 +37,8 @@ pub struct Uploads {
     pub lag_bytes: u64,
     /// How long the oldest of them has waited.
     pub lag: Duration,
+    /// The number of objects that may have records which the log lacks.
+    pub unexplained: u64,
     /// The reason why the uploads are stalled.
     pub trouble: Option<String>,
     /// The reason why expired objects stay in the store.
@@ -60,6 +62,7 @@ impl Uploads {
         Some(Self {
             remote_bytes: status.remote_bytes,
             objects: status.objects,
+            unexplained: status.unexplained,
             lag_bytes: status.waiting_bytes,
             lag,
             sweep_failure,
@@ -77,6 +80,8 @@ pub struct TierTotals {
     pub remote_bytes: u64,
     /// The sum of [`Uploads::objects`].
     pub objects: u64,
+    /// The sum of [`Uploads::unexplained`].
+    pub unexplained: u64,
     /// The sum of [`Uploads::lag_bytes`].
     pub lag_bytes: u64,
     /// The greatest [`Uploads::lag`].
@@ -89,8 +94,10 @@ pub struct TierTotals {
     pub purge_failure: Option<String>,
     /// The cause of a remote read that has failed lately.
     pub read_failure: Option<String>,
-    /// The reason why backups keep failing.
+    /// The reason why backups keep failing, or why the newest restore point is out of date.
     pub backup_failure: Option<String>,
+    /// The state of the restore points, and the age above which the newest is out of date.
+    pub points: (PointStatus, Duration),
 }
 
 impl TierTotals {
@@ -103,13 +110,17 @@ impl TierTotals {
             return all;
         }
         (all.trouble, all.purge_failure) = (directory.store().doubt(), directory.store().purge_failure());
-        (all.read_failure, all.backup_failure) = (read_failure(&front.remote, now), directory.store().backup_failure());
+        let interval = Duration::from_millis(image.local().config.number("remote.backup.interval.ms").unsigned_abs());
+        all.points = (directory.store().points(), PointStatus::limit(interval));
+        all.backup_failure = all.points.0.overdue(now, interval).or_else(|| directory.store().backup_failure());
+        all.read_failure = read_failure(&front.remote, now);
         let settings = |view: &PartitionView| image.topic_by_id(view.partition.topic)?.settings.tier.as_deref();
         for view in directory.partitions_where(|view| settings(view).is_some()) {
             all.local_bytes += view.log.size_bytes();
             let Some(uploads) = Uploads::of(&view, now) else { continue };
             all.remote_bytes = all.remote_bytes.saturating_add(uploads.remote_bytes.unwrap_or(0));
             all.objects += uploads.objects;
+            all.unexplained += uploads.unexplained;
             all.lag_bytes += uploads.lag_bytes;
             all.lag = all.lag.max(uploads.lag);
             all.stalled.extend(uploads.trouble.is_some().then_some(view.partition));

@@ -4,6 +4,7 @@ use bytes::Bytes;
 use millrace_protocol::ValidBatches;
 use millrace_protocol::conditional::{Query, Refusal};
 use millrace_storage::{AppendError, ProducerSummary};
+use millrace_tier::point::{PointAnswer, Want};
 use millrace_types::{ErrorCode, Instant, LeaderEpoch, Marker, Offset, Timestamp, VerificationToken};
 
 /// Identifies a connection within the broker process. The broker's internal clients also get an id.
@@ -121,6 +122,11 @@ pub enum PartitionOp {
         /// The time at which the request times out.
         deadline: Instant,
     },
+    /// Tell the end of the log, for a restore point. Answered with [`PartitionAnswer::Point`] once that end is committed
+    /// and a majority has confirmed the leader.
+    Measure,
+    /// Upload the records of a restore point, and keep their manifest. Answered at once with [`PartitionAnswer::Point`].
+    Anchor(Box<Want>),
     /// Statistics about the replica: sizes, producers.
     Describe,
 }
@@ -153,6 +159,8 @@ pub enum PartitionAnswer {
     },
     /// An encoded [`Page`](millrace_protocol::conditional::Page).
     Page(Bytes),
+    /// The result of a step of a restore point.
+    Point(Box<PointAnswer>),
     /// A topic with conditional appends has refused a batch or a read.
     Declined(Refusal),
     /// The high watermark has passed the watched offset, or the leader or the log start offset has changed.

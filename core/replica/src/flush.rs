@@ -11,6 +11,8 @@ pub(crate) struct Flushing {
     is_running: bool,
     /// Number of flushes that were begun.
     begun: u64,
+    /// Whether the next flush is due regardless of the topic's policy.
+    is_wanted: bool,
 }
 
 impl Flushing {
@@ -30,7 +32,7 @@ impl Flushing {
         if self.is_running || unflushed == 0 {
             return None;
         }
-        let is_due = unflushed >= log.config().flush_messages || self.deadline(log) <= now.instant;
+        let is_due = self.is_wanted || unflushed >= log.config().flush_messages || self.deadline(log) <= now.instant;
         if is_due { log.take_flush() } else { log.take_rolled_flush() }
     }
 
@@ -42,10 +44,14 @@ impl Flushing {
         }
     }
 
+    pub(crate) const fn want(&mut self) {
+        self.is_wanted = true;
+    }
+
     /// A flush has begun.
     pub(crate) fn begin(&mut self) {
         debug_assert!(!self.is_running, "one flush at a time");
-        self.is_running = true;
+        (self.is_running, self.is_wanted) = (true, false);
         self.begun += 1;
     }
 

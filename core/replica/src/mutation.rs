@@ -127,6 +127,10 @@ pub enum Mutation {
     RenewWithNewToken,
     /// Retention and DeleteRecords remove the keys of a store without tombstones (rule C9).
     RemoveKeysInSilence,
+    /// A second restore of one copy gives the offsets of the first again (rule C10).
+    RepeatSkippedOffsets,
+    /// A lock of the lost cluster still holds after a restore (rule C11).
+    KeepRestoredLease,
     /// A store gives the offsets of lost records to new ones (rule C10).
     RepeatLostOffsets,
     /// A record is appended although its lock has another token.

@@ -17,7 +17,7 @@ use millrace_types::{Instant, Now, Offset, TopicPartition};
 
 use self::invariants::Before;
 use crate::adoption::Adoption;
-use crate::call::{PartitionOp, ReplyTo};
+use crate::call::{PartitionAnswer, PartitionOp, ReplyTo};
 use crate::consensus;
 use crate::core::Core;
 use crate::event::{ReplicaEffect, ReplicaEvent};
@@ -252,6 +252,13 @@ impl Replica {
 
     /// Handles a request from a connection, a group coordinator or the metadata core.
     fn call(&mut self, now: Now, from: ReplyTo, op: PartitionOp, out: &mut Vec<ReplicaEffect>) {
+        let op = match (op, &mut self.tiering) {
+            (PartitionOp::Anchor(want), Some(tiering)) if self.state.leads() => {
+                let answer = PartitionAnswer::Point(Box::new(tiering.anchor(want, &mut self.state)));
+                return out.push(ReplicaEffect::Answer { to: from, answer });
+            }
+            (op, _) => op,
+        };
         if let Some((from, op)) = self.requests.take_predecessor(&op) {
             self.call(now, from, op, out);
         }

@@ -9,7 +9,7 @@
 //! | watch | the high watermark, or another leader | `watchers.rs` |
 //! | a write before this replica leads | the outcome of the election | `early.rs` |
 //! | a write or copy to an adopted topic | a majority that holds the configuration | `early.rs` |
-//! | read by key, failed condition | the high watermark, and a probe | `held.rs` |
+//! | read by key, failed condition, end of a restore point | the high watermark, and a probe | `held.rs` |
 //! | produce that may wait for a key | the deletion of the key | `contenders.rs` |
 
 mod conditional;
@@ -28,11 +28,13 @@ use std::time::Duration;
 use millrace_mutation::mutation;
 use millrace_raft::Refusal;
 use millrace_storage::{AppendError, Appended};
+use millrace_tier::point::{Extent, PointAnswer};
 use millrace_types::{ErrorCode, Instant, LeaderEpoch, Now, Offset};
 
 use self::conditional::Conditional;
 use self::deletions::{Deletions, TO_HIGH_WATERMARK};
 use self::early::Early;
+use self::held::Held;
 use self::purgatory::{Purgatory, Reply, Waiting};
 use self::watchers::Watchers;
 use crate::adoption::Stage;
@@ -87,6 +89,8 @@ pub(crate) struct Requests {
     is_searching: bool,
     watchers: Watchers,
     early: Early,
+    /// The ends of restore points.
+    measured: Held,
     /// Only replicas with conditional appends pay for it.
     conditional: Option<Box<Conditional>>,
 }
@@ -120,6 +124,12 @@ impl Requests {
                     refuse(out, from, ErrorCode::ThrottlingQuotaExceeded);
                 }
             }
+            (PartitionOp::Measure, Phase::Running) if state.leads() && !self.measured.is_full() => {
+                self.measured.push(from, PartitionAnswer::Point(Box::new(measure(state))), state, now.instant);
+                return Next::Probe;
+            }
+            // The replica takes an anchor to its uploader, if it has one.
+            (PartitionOp::Measure | PartitionOp::Anchor(_), _) => refuse(out, from, ErrorCode::NotLeaderOrFollower),
             (op, Phase::Opened | Phase::Running) if !state.leads() => {
                 if state.may_lead_soon() {
                     self.keep_early(now, from, op, out);
@@ -296,7 +306,8 @@ impl Requests {
     }
 
     /// Fails the requests whose deadline has passed. Records already appended stay in the log and may still commit.
-    pub(crate) fn expire(&mut self, now: Now, out: &mut Vec<ReplicaEffect>) {
+    pub(crate) fn expire(&mut self, now: Now, state: &State, out: &mut Vec<ReplicaEffect>) {
+        self.measured.release(state, now.instant, out);
         for requests in [&mut self.awaiting_commit, &mut self.awaiting_flush] {
             while let Some(request) = requests.expire(now.instant) {
                 refuse(out, request.from, ErrorCode::RequestTimedOut);
@@ -314,7 +325,7 @@ impl Requests {
     /// The earliest deadline of a request.
     pub(crate) fn deadline(&self) -> Instant {
         let produced = self.awaiting_commit.deadline().min(self.awaiting_flush.deadline());
-        produced.min(self.deletions.deadline()).min(self.early.deadline())
+        produced.min(self.deletions.deadline()).min(self.early.deadline()).min(self.measured.deadline())
     }
 
     /// Fails the waiting acks=all produces when too few replicas are in sync, since their records may not commit for a
@@ -343,7 +354,7 @@ impl Requests {
     pub(crate) fn stop(&mut self, out: &mut Vec<ReplicaEffect>) {
         self.refuse_early(out);
         self.conditional.iter_mut().for_each(|conditional| conditional.refuse_all(ErrorCode::NotLeaderOrFollower, out));
-        for from in self.watchers.take() {
+        for from in self.watchers.take().chain(self.measured.take()) {
             refuse(out, from, ErrorCode::NotLeaderOrFollower);
         }
     }
@@ -353,7 +364,9 @@ impl Requests {
         self.conditional.iter_mut().for_each(|conditional| conditional.refuse_all(error, out));
         let early = self.early.take().into_iter().map(|(from, _)| from);
         let produced = self.awaiting_commit.take().chain(self.awaiting_flush.take()).map(|request| request.from);
-        for from in early.chain(produced).chain(self.deletions.take()).chain(self.watchers.take()) {
+        for from in
+            early.chain(produced).chain(self.deletions.take()).chain(self.watchers.take()).chain(self.measured.take())
+        {
             refuse(out, from, error);
         }
     }
@@ -415,6 +428,15 @@ fn produced(request: &Waiting, state: &State, out: &mut Vec<ReplicaEffect>) {
         }
     };
     answer(out, request.from, produced);
+}
+
+fn measure(state: &State) -> PointAnswer {
+    let (log, view) = (state.log.stored(), &state.view.log);
+    let (start, end) = (log.log_start(), log.log_end());
+    let stable = view.open_transactions().iter().map(|open| open.first_offset).fold(end, Offset::min).max(start);
+    let tiered = log.config().tier.as_ref().map_or(0, |tier| log.tiered().offset_in(tier.folder));
+    let (broker, epoch) = (state.raft.me().key.broker, state.raft.epoch());
+    PointAnswer::Measured(Extent { broker, epoch, start, stable, end, last_epoch: view.epoch_at(end - 1), tiered })
 }
 
 fn describe(state: &State) -> ReplicaDescription {

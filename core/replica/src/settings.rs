@@ -58,7 +58,7 @@ pub fn log_config(topic: &TopicSettings, image: &Image) -> LogConfig {
             image.defaults().producer_expiration_ms
         },
         max_producers: usize::try_from(config.number("producer.ids.max.per.partition")).unwrap_or(1),
-        is_journaled: image.membership().is_up_to_date(),
+        is_journaled: image.membership().has_level_2(),
         ..LogConfig::default()
     }
 }

@@ -7,6 +7,7 @@ use std::time::Duration;
 use millrace_raft::Tiers;
 use millrace_storage::wal::TierState;
 use millrace_storage::{Log, LogError};
+use millrace_tier::point::{PointAnswer, Want};
 use millrace_tier::{EpochMark, Manifest, Scene, StoreHealth, TierStatus, Trouble, UploadEffect, Uploader};
 use millrace_types::{Instant, Now, Offset, TierSettings, Tiered, restore_epoch};
 
@@ -65,6 +66,31 @@ impl Tiering {
     pub(crate) fn uploader(&mut self) -> Option<&mut Uploader> {
         self.shown = None;
         self.uploader.as_deref_mut()
+    }
+
+    /// Takes the request of a restore point to the uploader (rule B20).
+    pub(crate) fn anchor(&mut self, mut want: Box<Want>, state: &mut State) -> PointAnswer {
+        let (log, extent) = (state.log.stored(), &mut want.extent);
+        let last = state.view.log.epoch_at(extent.end - 1);
+        if log.log_end() < extent.end || last.zip(extent.last_epoch).is_some_and(|(own, measured)| own != measured) {
+            return PointAnswer::Overtaken;
+        }
+        // A deletion that the measured leader had begun may have been lost in an election.
+        extent.start = extent.start.min(log.log_start());
+        let (end, copies) = (extent.end, log.config().tier.as_ref().is_some_and(|tier| tier.copies));
+        let (is_open, is_unflushed) = (state.view.log.last_stable_offset() < end, log.final_end() < end);
+        let uploader = self.uploader.as_mut().filter(|uploader| uploader.term().1 == state.raft.epoch());
+        if !copies && uploader.as_ref().and_then(|one| one.confirmed()).is_some_and(|manifest| manifest.end() < end) {
+            return PointAnswer::Overtaken;
+        }
+        if is_unflushed && !is_open {
+            state.log.want_flush();
+        }
+        uploader.and_then(|uploader| uploader.anchor(want)).unwrap_or_else(|| {
+            let trouble = state.view.tier_status().and_then(|status| status.trouble.clone());
+            let usual = if is_open { "a transaction is open" } else { "its records are being uploaded" };
+            PointAnswer::Waiting(trouble.map_or_else(|| usual.to_owned(), |trouble| trouble.to_string()))
+        })
     }
 
     /// Whether retention may judge by the local segments. They must be the whole log, and a store that was never
@@ -229,6 +255,7 @@ impl Tiering {
         state.view.set_tier_status(Some(TierStatus {
             remote_bytes: if log.log_end() == 0 { Some(0) } else { manifest.map(Manifest::bytes) },
             objects: manifest.map_or(0, Manifest::objects),
+            unexplained: uploader.map_or(0, Uploader::unexplained),
             waiting_bytes: waiting.map_or(0, |(bytes, _)| bytes),
             waiting_since: waiting.map(|(_, at)| Instant::from_micros(now.instant.as_micros().saturating_sub(ago(at)))),
             trouble,

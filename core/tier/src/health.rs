@@ -1,5 +1,9 @@
-//! Whether this broker's store is that of its cluster (rule B16).
+//! The state of this broker's work in the store, above all whether the store is that of its cluster (rule B16).
 
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use millrace_types::{Instant, Timestamp};
 use parking_lot::RwLock;
 
 pub(crate) const UNREAD: &str = "the broker has not read the id of the store yet";
@@ -10,6 +14,56 @@ pub struct StoreHealth {
     id: RwLock<Result<(), String>>,
     purge_failure: RwLock<Option<String>>,
     backup_failure: RwLock<Option<String>>,
+    /// The folders that a backup names as deleted; `None` for a host without backups.
+    announced: RwLock<Option<BTreeSet<String>>>,
+    points: RwLock<PointStatus>,
+}
+
+/// This broker's work on restore points.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct PointStatus {
+    /// While this broker takes the scheduled points: a time, and the age of the newest point at that time. Without a
+    /// point, the age counts from the first attempt.
+    since: Option<(Instant, Duration)>,
+    /// Whether that age is of a point.
+    pub exists: bool,
+    /// A command waits for a point from this time or later.
+    pub wanted: Option<Timestamp>,
+    /// The reason why the last attempt has failed, or why the present one waits.
+    pub trouble: Option<String>,
+}
+
+impl PointStatus {
+    /// Notes whether this broker takes the scheduled points.
+    pub fn follow_schedule(&mut self, is_scheduled: bool, now: Instant) {
+        self.since = self.since.or(Some((now, Duration::ZERO))).filter(|_| is_scheduled);
+        self.exists &= is_scheduled;
+    }
+
+    /// Notes a point that had `age` at the time `at`.
+    pub fn found(&mut self, at: Instant, age: Duration) {
+        (self.since, self.exists, self.trouble) = (self.since.and(Some((at, age))), true, None);
+    }
+
+    /// The age of the newest point, if this broker takes the scheduled ones.
+    #[must_use]
+    pub fn age(&self, now: Instant) -> Option<Duration> {
+        self.since.map(|(at, age)| age + now.since(at))
+    }
+
+    /// The age above which the newest point is out of date.
+    #[must_use]
+    pub fn limit(interval: Duration) -> Duration {
+        interval.saturating_mul(3).saturating_add(Duration::from_mins(1))
+    }
+
+    /// Describes a newest point that is out of date.
+    #[must_use]
+    pub fn overdue(&self, now: Instant, interval: Duration) -> Option<String> {
+        let minutes = self.age(now).filter(|age| *age > Self::limit(interval))?.as_secs() / 60;
+        let cause = self.trouble.as_deref().unwrap_or("the store is slow");
+        Some(format!("no restore point has succeeded for {minutes} min: {cause}"))
+    }
 }
 
 impl Default for StoreHealth {
@@ -18,6 +72,8 @@ impl Default for StoreHealth {
             id: RwLock::new(Err(UNREAD.to_owned())),
             purge_failure: RwLock::default(),
             backup_failure: RwLock::default(),
+            announced: RwLock::new(Some(BTreeSet::new())),
+            points: RwLock::default(),
         }
     }
 }
@@ -56,6 +112,27 @@ impl StoreHealth {
     /// Publishes or withdraws that reason.
     pub fn set_backup_failure(&self, cause: Option<String>) {
         *self.backup_failure.write() = cause;
+    }
+
+    /// Lets the keeper empty these folders, which a backup names as deleted, or with `None` all. A restore would
+    /// otherwise take a deleted topic for damage.
+    pub fn allow_purges(&self, folders: Option<BTreeSet<String>>) {
+        *self.announced.write() = folders;
+    }
+
+    pub(crate) fn may_purge(&self, folder: &str) -> bool {
+        self.announced.read().as_ref().is_none_or(|folders| folders.contains(folder))
+    }
+
+    /// The state of the restore points.
+    #[must_use]
+    pub fn points(&self) -> PointStatus {
+        self.points.read().clone()
+    }
+
+    /// Changes that state.
+    pub fn note_points(&self, change: impl FnOnce(&mut PointStatus)) {
+        change(&mut self.points.write());
     }
 
     pub(crate) fn set_purge_failure(&self, cause: Option<String>) {

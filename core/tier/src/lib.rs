@@ -1,10 +1,11 @@
 //! Tiered storage: the formats in the store, and the state machines that upload, read and delete.
 //!
-//! Nothing here calls a store. A state machine returns a [`Call`], and its host makes it. The rules B1 to B18 are in
+//! Nothing here calls a store. A state machine returns a [`Call`], and its host makes it. The rules B1 to B22 are in
 //! `docs/internals/tiered_storage.md`.
 
 #![forbid(unsafe_code)]
 
+mod edit;
 mod health;
 pub mod keeper;
 mod manifest;
@@ -12,6 +13,7 @@ mod memory;
 pub mod mutation;
 mod name;
 mod object;
+pub mod point;
 mod read;
 pub mod restore;
 mod status;
@@ -19,8 +21,8 @@ mod store;
 mod upload;
 mod wire;
 
-pub use health::StoreHealth;
-pub use manifest::{Entry, EpochMark, Manifest, Page};
+pub use health::{PointStatus, StoreHealth};
+pub use manifest::{Anchor, Entry, EpochMark, Manifest, Page};
 pub use memory::MemoryStore;
 pub use name::{Name, Place};
 pub use object::{Block, Footer};

@@ -11,6 +11,9 @@ use crate::wire::{FormatError, Stored, open, seal};
 const MANIFEST: &[u8; 4] = b"MRTM";
 const PAGE: &[u8; 4] = b"MRTP";
 
+/// The most ranges of unexplained names. Beyond that, the oldest two become one.
+const MAX_UNEXPLAINED: usize = 16;
+
 /// An object with records.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Entry {
@@ -119,6 +122,23 @@ pub struct EpochMark {
     pub nonce: u32,
 }
 
+/// A manifest that a restore point names. Sweeps spare it, and the objects that the point's groups have yet to read.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Anchor {
+    /// The name of that manifest.
+    pub name: Name,
+    /// The objects from this name up to the manifest's stay, even if their records have expired.
+    pub first: Option<Name>,
+    /// The lowest offset that a group of the point has yet to read.
+    pub needed: Offset,
+    /// The log start offset of that manifest.
+    pub log_start: Offset,
+    /// Its end.
+    pub end: Offset,
+    /// Its [`Manifest::copied_at`].
+    pub copied_at: Timestamp,
+}
+
 /// A partition's log in the store. Invariant: `pages` and then `entries` cover their offsets without a gap.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Manifest {
@@ -136,11 +156,46 @@ pub struct Manifest {
     pub compared: Offset,
     /// The purged offset of that log.
     pub purged: Offset,
-    /// The name of a manifest that was cut, and the time until which no name up to that one is deleted (rule B7).
+    /// Earlier releases spare all names up to that of a manifest which they have cut, until this time.
     pub spared: Option<(Name, Timestamp)>,
+    /// The ranges of names, with both ends, in which an unlisted object may have records that the log lacks (rule B7).
+    pub unexplained: Vec<(Name, Name)>,
+    /// The manifests of restore points, oldest first (rule B20).
+    pub anchors: Vec<Anchor>,
+    /// Only in the pinned manifest of a restore point: the transactions that are open at the end begin here or later.
+    /// They are aborted, so the footers from here on may be wrong.
+    pub undecided: Option<Offset>,
 }
 
 impl Manifest {
+    /// A manifest without records, which spares the same names as this one.
+    pub(crate) fn emptied(&self) -> Self {
+        let (unexplained, anchors) = (self.unexplained.clone(), self.anchors.clone());
+        Self { spared: self.spared, unexplained, anchors, ..Self::default() }
+    }
+
+    /// Lets the unlisted objects from `first` to `last` stay until an operator deletes them.
+    pub(crate) fn leave_unexplained(&mut self, first: Name, last: Name) {
+        self.unexplained.push((first, last));
+        if self.unexplained.len() > MAX_UNEXPLAINED {
+            let (first, last) = self.unexplained.remove(0);
+            self.unexplained[0] = (first.min(self.unexplained[0].0), last.max(self.unexplained[0].1));
+        }
+    }
+
+    /// Whether an unlisted object of this name may have records that the log lacks.
+    #[must_use]
+    pub fn is_unexplained(&self, name: Name) -> bool {
+        !name.is_claim() && self.unexplained.iter().any(|(first, last)| (*first..=*last).contains(&name))
+    }
+
+    /// Whether a restore point needs the manifest `name`, or else the object `name`.
+    #[must_use]
+    pub fn is_anchored(&self, name: Name, is_manifest: bool) -> bool {
+        let spares = |anchor: &Anchor| anchor.first.is_some_and(|first| (first..anchor.name).contains(&name));
+        self.anchors.iter().any(|anchor| if is_manifest { anchor.name == name } else { spares(anchor) })
+    }
+
     /// The offset after the last record, or the log start offset if there is none.
     #[must_use]
     pub fn end(&self) -> Offset {
@@ -170,7 +225,14 @@ impl Manifest {
     pub fn encode(&self) -> Bytes {
         seal(MANIFEST, |out| {
             out.put(&self.log_start).put(&self.copied_at).put(&self.compared).put(&self.purged);
-            out.put(&self.epochs).put(&self.pages).put(&self.entries).all(&self.spared);
+            out.put(&self.epochs).put(&self.pages).put(&self.entries);
+            if self.unexplained.is_empty() && self.anchors.is_empty() && self.undecided.is_none() {
+                out.all(&self.spared);
+            } else {
+                // Earlier releases stop reading after the first of these.
+                out.put(&self.spared.unwrap_or_default()).put(&self.unexplained).put(&self.anchors);
+                out.put(&self.undecided);
+            }
         })
     }
 
@@ -180,7 +242,7 @@ impl Manifest {
     /// See [`FormatError`].
     pub fn decode(bytes: &[u8]) -> Result<Self, FormatError> {
         let from = &mut open(MANIFEST, bytes)?;
-        let manifest = Self {
+        let mut manifest = Self {
             log_start: from.get("log_start")?,
             copied_at: from.get("copied_at")?,
             compared: from.get("compared")?,
@@ -188,8 +250,12 @@ impl Manifest {
             epochs: from.get("epochs")?,
             pages: from.get("pages")?,
             entries: from.get("entries")?,
-            spared: from.when(!from.rest().is_empty(), "spared")?,
+            spared: from.when(!from.rest().is_empty(), "spared")?.filter(|spared| *spared != Default::default()),
+            ..Self::default()
         };
+        if !from.rest().is_empty() {
+            (manifest.unexplained, (manifest.anchors, manifest.undecided)) = from.get("spared names")?;
+        }
         let has_order = manifest.epochs.is_sorted_by(|a, b| a.epoch < b.epoch && a.start <= b.start);
         let is_valid = has_order && manifest.log_start >= 0 && is_gapless(manifest.spans());
         is_valid.then_some(manifest).ok_or(FormatError::Malformed)
@@ -203,6 +269,7 @@ fn is_gapless(mut spans: impl Iterator<Item = Range<Offset>>) -> bool {
 
 fields!(Stored, Name { epoch, counter }, EpochMark { epoch, start, nonce });
 fields!(Stored, Entry { name, base, end, max_timestamp, stored_at, bytes, footer_len, snapshot_len });
+fields!(Stored, Anchor { name, first, needed, log_start, end, copied_at });
 fields!(Stored, Page { name, base, end, max_timestamp, bytes, objects });
 
 #[cfg(test)]
@@ -255,7 +322,8 @@ mod tests {
         let (name, old) = (Name { epoch: 1, counter: 2 }, Entry { max_timestamp: 6, stored_at: 7, ..entry(4, 3, 5) });
         let (page, epochs) = (Page::of(name, &[old]).unwrap(), vec![EpochMark { epoch: 1, start: 2, nonce: 9 }]);
         let (pages, entries, spared) = (vec![page], vec![entry(3, 5, 9)], Some((name, 8)));
-        let manifest = Manifest { log_start: 4, epochs, pages, entries, copied_at: 5, compared: 6, purged: 7, spared };
+        let first = Manifest { log_start: 4, copied_at: 5, compared: 6, purged: 7, ..Manifest::default() };
+        let manifest = Manifest { epochs, pages, entries, spared, ..first };
         let blocks = vec![crate::object::Block { base: 1, position: 2, len: 3, max_timestamp: 4, checksum: 5 }];
         let aborted = vec![millrace_storage::AbortedTransaction { producer_id: 6, first_offset: 7, marker_offset: 8 }];
         let unsealed = |bytes: Bytes| bytes.slice(..bytes.len() - 4);
@@ -266,6 +334,6 @@ mod tests {
             let read = read.or_else(|_| page.decode(bytes).map(|entries| Page::encode(&entries)));
             read.or_else(|_| Footer::decode(bytes).map(|footer| footer.encode())).ok().map(unsealed)
         };
-        assert_eq!(millrace_types::field::fingerprint(samples, recode), 0xdc49_bf40_f4e2_e040);
+        assert_eq!(millrace_types::field::fingerprint(samples, recode), 0xe969_cfa6_0fab_4b8f);
     }
 }

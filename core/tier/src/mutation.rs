@@ -20,6 +20,18 @@ pub enum Mutation {
     CountTwice,
     /// A leader keeps the objects with records that its log has given up (rule B7).
     KeepDivergedManifest,
+    /// A listing counts although it lacks the object that was just put (rule B5).
+    TrustListing,
+    /// A sweep deletes the objects that may have records which the log lacks (rule B7).
+    SweepUnexplained,
+    /// A sweep deletes the manifest and the objects of a restore point (rule B20).
+    SweepAnchored,
+    /// A restore point takes a copy that was compacted with later records (rule B20).
+    AnchorLaterCompaction,
+    /// A restore commits the transactions that were open at its point (rule B21).
+    CommitUndecided,
+    /// The leader of a restored log keeps the footers with the old cluster's outcomes (rule B21).
+    KeepUndecidedFooters,
 }
 
 millrace_types::mutation_switch!(Mutation);

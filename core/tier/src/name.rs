@@ -48,6 +48,12 @@ impl Place {
         Self(format!("{folder}{partition}/"))
     }
 
+    /// The partition that a name in a topic's folder stands for.
+    #[must_use]
+    pub fn partition_of(name: &str) -> Option<i32> {
+        name.strip_suffix('/')?.parse().ok().filter(|number| *number >= 0 && name == format!("{number}/"))
+    }
+
     /// The folder with all objects of the partition.
     #[must_use]
     pub fn folder(&self) -> &str {
@@ -64,6 +70,12 @@ impl Place {
     #[must_use]
     pub fn manifest(&self, name: Name) -> String {
         format!("{}manifests/{name}", self.0)
+    }
+
+    /// The folder of the objects with records, and of the pages.
+    #[must_use]
+    pub fn objects(&self) -> String {
+        format!("{}data/", self.0)
     }
 
     /// The path of an object with records, or of a page.

@@ -10,6 +10,8 @@ pub struct TierStatus {
     pub remote_bytes: Option<u64>,
     /// The number of objects with records.
     pub objects: u64,
+    /// The number of objects that the last sweep has left, since they may have records that the log lacks.
+    pub unexplained: u64,
     /// The size of the sealed segments that wait for their upload.
     pub waiting_bytes: u64,
     /// Since when the oldest of them has waited under this leader.

@@ -1,4 +1,4 @@
-//! Reads sealed segments for their upload, and verifies every batch (rule B3).
+//! Reads segments for their upload, and verifies every batch (rule B3).
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -17,7 +17,7 @@ use crate::view::{LogView, PublishedLog, ReadError, Slice};
 /// How often a read loads the same pages before it gives up.
 const MAX_LOADS: usize = 8;
 
-/// The records of one sealed segment from some offset on. Its methods may block on disk I/O.
+/// A range of the records of one segment. Its methods may block on disk I/O.
 #[derive(Debug)]
 pub struct Export {
     /// The offsets.
@@ -51,16 +51,18 @@ impl Log {
         self.view().last_stable_offset().min(self.flush.decided())
     }
 
-    /// Returns the sealed segments that end within `offsets`, from the start of `offsets` on.
+    /// Returns the records at `offsets`, by segment. They lie below the [final end](Self::final_end), and `offsets` ends
+    /// between two batches.
     pub fn exports(&self, offsets: Range<Offset>) -> impl Iterator<Item = Export> + '_ {
         let segments = self.published.segments.load_full();
         let first = segments.partition_point(|segment| segment.base() <= offsets.start).saturating_sub(1);
-        (first..segments.len() - 1).map_while(move |at| {
-            let segment = segments.get(at).filter(|segment| segment.next() <= offsets.end)?.clone();
+        (first..segments.len()).map_while(move |at| {
+            let segment = segments.get(at).filter(|segment| segment.base() < offsets.end)?.clone();
+            let end = segment.next().min(offsets.end);
             Some(Export {
-                offsets: offsets.start.max(segment.base())..segment.next(),
+                offsets: offsets.start.max(segment.base())..end,
                 published: self.published.clone(),
-                snapshot: self.snapshot_at(segment.next()),
+                snapshot: self.snapshot_at(end),
                 segment,
             })
         })

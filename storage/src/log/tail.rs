@@ -12,7 +12,7 @@ use crate::recovery::remove_snapshot;
 use crate::segment::Home;
 use crate::view::LogView;
 
-/// Finds the producer snapshot at the start of a segment. It may block on disk I/O.
+/// Finds the producer snapshot at an offset between two batches. It may block on disk I/O.
 #[derive(Debug)]
 pub struct SnapshotJob {
     home: Home,

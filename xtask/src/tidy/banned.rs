@@ -38,7 +38,8 @@ const TERMINALS: &[&str] = &[
 /// Folders whose code may call `thread::sleep`. That code waits for other processes, and polling is the only way to do
 /// so.
 const POLLS: &[&str] = &[
-    "broker/cli/src/remote/store.rs",
+    "broker/cli/src/backup.rs",
+    "broker/stores/src/progress.rs",
     "testing/kit/src/waiting.rs",
     "bench/",
     "testing/driver/",

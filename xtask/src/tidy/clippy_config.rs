@@ -22,6 +22,7 @@ const CORES: &[&str] = &[
     "core/node",
     "core/ask",
     "core/mirror",
+    "core/backup",
 ];
 /// Calls that every core's configuration must ban.
 const CORE_BANS: &[&str] = &[

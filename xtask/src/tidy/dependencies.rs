@@ -162,6 +162,11 @@ const RULES: &[Rule] = &[
         others: Some(&["bytes", "futures-util", "kafka-protocol", "serde", "thiserror", "tracing", "uuid"]),
     },
     Rule {
+        folder: "backup",
+        uses: &["types", "protocol", "mutation", "metadata", "tier", "cluster", "client", "ask"],
+        others: Some(&["base64", "futures-util", "kafka-protocol", "serde", "serde_json", "thiserror", "tracing"]),
+    },
+    Rule {
         folder: "ask",
         uses: &["types", "protocol", "cluster", "client"],
         others: Some(&["bytes", "futures-util", "kafka-protocol", "uuid"]),
@@ -169,12 +174,12 @@ const RULES: &[Rule] = &[
     Rule {
         folder: "services",
         uses: &[
-            "types", "protocol", "metadata", "storage", "tier", "replica", "cluster", "node", "client", "ask",
-            "mirror", "schemas",
+            "backup", "types", "protocol", "metadata", "storage", "tier", "replica", "cluster", "node", "client",
+            "ask", "mirror", "schemas",
         ],
         others: None,
     },
-    Rule { folder: "stores", uses: &["metadata", "storage", "tier", "client"], others: None },
+    Rule { folder: "stores", uses: &["types", "metadata", "storage", "tier", "client"], others: None },
     Rule { folder: "schemas", uses: &["types", "mutation"], others: None },
     Rule {
         folder: "http",
@@ -187,8 +192,8 @@ const RULES: &[Rule] = &[
     Rule {
         folder: "cli",
         uses: &[
-            "types", "protocol", "metadata", "storage", "tier", "replica", "node", "client", "schemas", "stores",
-            "server", "services",
+            "backup", "types", "protocol", "metadata", "storage", "tier", "replica", "node", "client", "schemas",
+            "stores", "server", "services",
         ],
         others: None,
     },
@@ -230,6 +235,8 @@ const RULES: &[Rule] = &[
     Rule {
         folder: "sim",
         uses: &[
+            "backup",
+            "schemas",
             "types",
             "protocol",
             "raft",

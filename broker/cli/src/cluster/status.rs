@@ -32,7 +32,7 @@ pub(super) fn run(flags: &AdminFlags) -> Result<(), CliError> {
 }
 
 /// Returns the status with the worst cause, and a line for each further cause and each advice.
-fn health_lines(Verdict { status, causes }: &Verdict) -> Vec<String> {
+fn health_lines(Verdict { status, causes, .. }: &Verdict) -> Vec<String> {
     let name = |status: &Status| json!(status).as_str().unwrap_or_default().to_owned();
     if causes.is_empty() {
         return vec![name(status)];

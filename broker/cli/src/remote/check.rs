@@ -5,14 +5,16 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use clap::Args;
 use indicatif::HumanBytes;
+use millrace_backup::Backup;
+use millrace_backup::restore::{RESTORES, newest_backup};
 use millrace_metadata::tiering::{is_cluster_folder, topic_of_folder};
-use millrace_stores::{Store, contract};
+use millrace_stores::contract;
 use millrace_tier::restore::{Archive, Flaw, RestoreError};
 use millrace_tier::{Place, Request, Response};
 use serde::Serialize;
 use serde_json::json;
 
-use super::store::{StoreFlags, backups, partition_of, read_backup};
+use super::store::StoreFlags;
 use super::work::{bar, each};
 use crate::connect::print;
 use crate::error::CliError;
@@ -40,7 +42,7 @@ pub(super) struct CheckArgs {
 }
 
 #[derive(Default, Serialize)]
-struct Report {
+pub(super) struct Report {
     probes: usize,
     partitions: usize,
     objects: u64,
@@ -59,8 +61,11 @@ struct Finding {
 
 impl Report {
     fn add(&mut self, kind: &'static str, path: String, detail: String) {
-        let count =
-            if matches!(kind, "orphan" | "pending" | "unknown") { &mut self.warnings } else { &mut self.errors };
+        let count = if matches!(kind, "orphan" | "pending" | "unexplained" | "unknown") {
+            &mut self.warnings
+        } else {
+            &mut self.errors
+        };
         *count += 1;
         self.findings.extend((*count <= MAX_LISTED).then_some(Finding { kind, path, detail }));
     }
@@ -71,6 +76,9 @@ impl Report {
             Flaw::Size(size, stated) => ("size", format!("it has {size} bytes instead of {stated}")),
             Flaw::Corrupt(error) => ("corrupt", error.to_string()),
             Flaw::Orphan => ("orphan", "the leader's next sweep deletes it".to_owned()),
+            Flaw::Unexplained => {
+                ("unexplained", "it may have records that the log lacks; `millrace remote clean` deletes it".to_owned())
+            }
             Flaw::Pending => ("pending", "its upload is under way, or was interrupted".to_owned()),
             Flaw::Unknown => ("unknown", "no broker writes such a name".to_owned()),
         };
@@ -93,7 +101,7 @@ pub(super) fn run(args: &CheckArgs) -> Result<(), CliError> {
     let places = places(Archive(&|request| store.call(request)), &mut report)?;
     let probes = if args.no_probes { &[] } else { contract::PROBES };
     for probe in bar("probes", probes.len()).wrap_iter(probes.iter()) {
-        if let Err(reason) = probe.run(&store) {
+        if let Err(reason) = probe.run(&*store) {
             report.add("probe", probe.name.to_owned(), reason);
         }
     }
@@ -115,17 +123,17 @@ pub(super) fn run(args: &CheckArgs) -> Result<(), CliError> {
 }
 
 /// Returns the partitions of all folders that are not being purged.
-fn places(archive: Archive<'_>, report: &mut Report) -> Result<Vec<Place>, RestoreError> {
+pub(super) fn places(archive: Archive<'_>, report: &mut Report) -> Result<Vec<Place>, RestoreError> {
     let (mut folders, mut used, mut purged) = (Vec::new(), BTreeSet::new(), BTreeSet::new());
-    for cluster in archive.children("")?.into_iter().filter(|name| name != contract::FOLDER) {
+    for cluster in archive.children("")?.into_iter().filter(|name| name != contract::FOLDER && name != RESTORES) {
         let names = if is_cluster_folder(&cluster) { archive.children(&cluster)? } else { Vec::new() };
-        let is_own = |name: &String| matches!(name.as_str(), "backups/" | "ids/");
+        let is_own = |name: &String| matches!(name.as_str(), "backups/" | "points/" | "ids/");
         if !names.iter().any(|name| is_own(name) || topic_of_folder(&format!("{cluster}{name}")).is_some()) {
             report.flaw(cluster, Flaw::Unknown);
             continue;
         }
         folders.extend(names.iter().filter(|name| !is_own(name)).map(|name| format!("{cluster}{name}")));
-        match backups(archive, &cluster)?.last().map(|path| read_backup(archive, path)).transpose() {
+        match newest_backup(archive, &cluster)?.map(|path| archive.decode(path, None, Backup::decode)).transpose() {
             Err(RestoreError::Corrupt(path, error)) => report.flaw(path, Flaw::Corrupt(error)),
             backup => {
                 let backup = backup?.unwrap_or_default();
@@ -144,7 +152,7 @@ fn places(archive: Archive<'_>, report: &mut Report) -> Result<Vec<Place>, Resto
             report.add("unknown", folder.clone(), "no cluster has this folder in its newest backup".to_owned());
         }
         for name in names {
-            match partition_of(&name) {
+            match Place::partition_of(&name) {
                 Some(partition) => places.push(Place::new(folder, partition)),
                 None => report.flaw(format!("{folder}{name}"), Flaw::Unknown),
             }

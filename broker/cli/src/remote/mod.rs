@@ -1,12 +1,13 @@
 //! `millrace remote`, and the access of commands to the store of tiered storage.
 
 mod check;
+mod clean;
 mod store;
 mod work;
 
 use clap::{Args, Subcommand};
 
-pub(super) use self::store::{StoreFlags, backups, partition_of, read_backup};
+pub(super) use self::store::{StoreFlags, time};
 pub(super) use self::work::{bar, each};
 use super::CliResult;
 
@@ -21,6 +22,8 @@ pub struct RemoteArgs {
 enum RemoteCommand {
     /// Test a store, and compare its objects with their manifests. Needs no broker, and deletes only its own probes.
     Check(check::CheckArgs),
+    /// Delete the objects that `check` reports as unexplained. They may be the last copy of records that a log has lost.
+    Clean(clean::CleanArgs),
 }
 
 /// Runs the command.
@@ -28,6 +31,8 @@ enum RemoteCommand {
 /// # Errors
 /// The store cannot be reached, or the check has found an error.
 pub(super) fn run(args: &RemoteArgs) -> CliResult {
-    let RemoteCommand::Check(args) = &args.command;
-    Ok(check::run(args)?)
+    Ok(match &args.command {
+        RemoteCommand::Check(args) => check::run(args),
+        RemoteCommand::Clean(args) => clean::run(args),
+    }?)
 }

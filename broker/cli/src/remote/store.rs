@@ -1,19 +1,19 @@
-//! Opens a store from flags, and finds the backups in it.
+//! Opens a store from flags, and gives its errors their exit codes.
 
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
 
 use clap::Args;
-use millrace_services::backup::{Backup, backups_of};
-use millrace_stores::{Credentials, Store, StoreOptions};
-use millrace_tier::restore::{Archive, RestoreError};
-use millrace_tier::{Backoff, Failure, Outcome, Request};
+use millrace_metadata::config::{BrokerConfig, STORE_KEYS};
+use millrace_stores::{Store, StoreOptions};
+use millrace_tier::Failure;
+use millrace_tier::restore::RestoreError;
+use millrace_types::Timestamp;
 
+use crate::connect::key_value;
 use crate::error::CliError;
 use crate::exit_code::{EXIT_REFUSED, EXIT_UNREACHABLE};
-
-/// How often a call is repeated while the store is unavailable.
-const RETRIES: usize = 4;
 
 /// The flags that go with the URL of a store.
 #[derive(Debug, Args)]
@@ -34,35 +34,31 @@ pub(crate) struct StoreFlags {
     /// The certificates that the store's must lead to, as `remote.store.truststore.location`.
     #[arg(long, value_name = "FILE", help_heading = "Store")]
     truststore: Option<PathBuf>,
-}
-
-/// A store whose calls are repeated for a short time.
-pub(crate) struct Patient(Arc<dyn Store>);
-
-impl Store for Patient {
-    fn call(&self, request: &Request) -> Outcome {
-        let mut backoff = Backoff::default();
-        for _ in 0..RETRIES {
-            match self.0.call(request) {
-                Err(error) if error.failure == Failure::Unavailable => std::thread::sleep(backoff.pause()),
-                outcome => return outcome,
-            }
-        }
-        self.0.call(request)
-    }
+    /// Any other broker key of the store, such as remote.store.encryption=aws:kms. May be repeated.
+    #[arg(long, value_name = "KEY=VALUE", value_parser = key_value, help_heading = "Store")]
+    set: Vec<(String, String)>,
 }
 
 impl StoreFlags {
-    pub(crate) fn open(&self, url: &str) -> Result<Patient, CliError> {
-        let credentials = Credentials::named(&self.credentials, self.credentials_file.clone());
-        let options = StoreOptions {
-            credentials: credentials.ok_or_else(|| CliError::new("--credentials names no source"))?,
-            endpoint: self.endpoint.clone(),
-            region: self.region.clone(),
-            truststore: self.truststore.clone(),
-            ..StoreOptions::new(url)
-        };
-        millrace_stores::open(&options).map(Patient).map_err(|error| CliError::new(error.to_string()))
+    /// Opens the store as a broker would. A command has no core that repeats its calls, so the store is more patient.
+    pub(crate) fn open(&self, url: &str) -> Result<Arc<dyn Store>, CliError> {
+        if let Some((name, _)) = self.set.iter().find(|(name, _)| STORE_KEYS.iter().all(|key| key.name != name)) {
+            return Err(CliError::new(format!("--set {name}: the store has no such key")));
+        }
+        let path = |path: &Option<PathBuf>| path.as_ref().map(|path| path.display().to_string());
+        let flags = [
+            ("remote.credentials", Some(self.credentials.clone())),
+            ("remote.credentials.file", path(&self.credentials_file)),
+            ("remote.store.endpoint", self.endpoint.clone()),
+            ("remote.store.region", self.region.clone()),
+            ("remote.store.truststore.location", path(&self.truststore)),
+        ];
+        let flags = flags.into_iter().filter_map(|(key, value)| Some((key.to_owned(), value?)));
+        let values: BTreeMap<String, String> = flags.chain(self.set.clone()).collect();
+        let config = BrokerConfig::new(values).map_err(|error| CliError::new(error.to_string()))?;
+        let options = StoreOptions::with(url.to_owned(), &config);
+        let patient = StoreOptions { patience: options.timeout, ..options };
+        millrace_stores::open(&patient).map_err(|error| CliError::new(error.to_string()))
     }
 }
 
@@ -73,16 +69,17 @@ impl From<RestoreError> for CliError {
     }
 }
 
-/// The paths of the backups in the folder of a cluster, the newest last.
-pub(crate) fn backups(archive: Archive<'_>, cluster: &str) -> Result<Vec<String>, RestoreError> {
-    Ok(archive.list(&backups_of(cluster))?.into_iter().map(|object| object.path).collect())
+impl From<millrace_backup::Error> for CliError {
+    fn from(error: millrace_backup::Error) -> Self {
+        match error {
+            millrace_backup::Error::Archive(error) => error.into(),
+            millrace_backup::Error::Missing(text) => Self::missing(text),
+            error => Self::with_code(EXIT_REFUSED, error.to_string()),
+        }
+    }
 }
 
-pub(crate) fn read_backup(archive: Archive<'_>, path: &str) -> Result<Backup, RestoreError> {
-    Backup::decode(&archive.get(path, None)?).map_err(|error| RestoreError::Corrupt(path.to_owned(), error))
-}
-
-/// The partition that a name in a topic's folder stands for.
-pub(crate) fn partition_of(name: &str) -> Option<i32> {
-    name.strip_suffix('/')?.parse().ok().filter(|number| *number >= 0 && name == format!("{number}/"))
+/// The time of a backup, a point or a record.
+pub(crate) fn time(millis: Timestamp) -> String {
+    jiff::Timestamp::from_millisecond(millis).map_or_else(|_| millis.to_string(), |time| format!("{time:.0}"))
 }

@@ -2,8 +2,8 @@
 //! committed records that were set aside.
 
 mod from_store;
-mod plan;
 mod records;
+mod report;
 mod target;
 
 use std::path::PathBuf;

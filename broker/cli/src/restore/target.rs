@@ -3,17 +3,19 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use millrace_backup::SavedGroup;
+use millrace_backup::restore::{Step, StepResult};
 use millrace_client::{Admin, OffsetAndMetadata, TopicPartition};
-use millrace_services::backup::{Step, StepResult};
 use millrace_services::command::Command;
-use serde_json::json;
+use serde::de::DeserializeOwned;
+use serde_json::{Value, json};
 use tokio::runtime::Runtime;
 
 use crate::connect::Connect;
 use crate::error::CliError;
 use crate::exit_code::{EXIT_REFUSED, EXIT_UNREACHABLE};
 use crate::remote::bar;
-use crate::{admin, kafka_route};
+use crate::{admin, backup, kafka_route};
 
 /// The time between two looks at the leaders.
 const POLL: Duration = Duration::from_millis(100);
@@ -33,13 +35,24 @@ impl Target {
         Ok(self.runtime.block_on(self.admin.describe_cluster())?.cluster_id.unwrap_or_default())
     }
 
-    pub(super) fn take(&self, step: &Step) -> Result<StepResult, CliError> {
-        let command =
-            Command { method: "POST".to_owned(), path: "/api/v1/restore".to_owned(), body: Some(json!(step)) };
+    fn post<T: DeserializeOwned>(&self, path: &str, body: &Value) -> Result<T, CliError> {
+        let command = Command { method: "POST".to_owned(), path: format!("/api/v1/{path}"), body: Some(body.clone()) };
         let answer = self.runtime.block_on(kafka_route::exchange(&self.admin, &command))?;
         let (status, body) =
             answer.ok_or_else(|| CliError::with_code(EXIT_REFUSED, "the broker has an older release"))?;
-        admin::read("the cluster", status, body).map_err(|error| match step {
+        admin::read("the cluster", status, body)
+    }
+
+    /// Ends the restore with the cluster's first restore point, unless the cluster can take none.
+    pub(super) fn end(&self, patience: Duration) -> Result<(), CliError> {
+        match backup::create(&|order| self.post("restore-points", order), patience) {
+            Err(error) if error.code != EXIT_REFUSED => Err(error),
+            _ => Ok(()),
+        }
+    }
+
+    pub(super) fn take(&self, step: &Step) -> Result<StepResult, CliError> {
+        self.post("restore", &json!(step)).map_err(|error| match step {
             Step::Topic { topic, .. } => CliError::with_code(error.code, format!("topic {}: {error}", topic.name)),
             _ => error,
         })
@@ -75,14 +88,17 @@ impl Target {
         }
     }
 
-    /// Commits `offsets` where the group has none, so that a second run does not move it back.
-    pub(super) fn commit(
-        &self,
-        group: &str,
-        offsets: &BTreeMap<TopicPartition, OffsetAndMetadata>,
-    ) -> Result<(), CliError> {
+    /// Commits the `saved` offsets where the group has none, so that a second run does not move it back.
+    pub(super) fn commit(&self, group: &str, saved: &SavedGroup) -> Result<(), CliError> {
+        let commit = |(topic, partition, offset, text): &(String, i32, i64, String)| {
+            (
+                TopicPartition::new(topic.as_str(), *partition),
+                OffsetAndMetadata { metadata: text.clone(), ..(*offset).into() },
+            )
+        };
         let committed = self.runtime.block_on(async {
-            let (present, mut missing) = (self.admin.group_offsets(group).await?, offsets.clone());
+            let present = self.admin.group_offsets(group).await?;
+            let mut missing: BTreeMap<_, _> = saved.offsets.iter().map(commit).collect();
             missing.retain(|partition, _| !present.contains_key(partition));
             if missing.is_empty() {
                 return Ok(());

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use millrace_types::{LeaderEpoch, Offset};
+use millrace_types::{LeaderEpoch, Offset, SKIPPED_EPOCHS, generation_of};
 use serde_json::Value;
 
 use super::access::Access;
@@ -21,6 +21,9 @@ const REPLAY_BYTES_MAX: usize = 4 * BYTES_MAX;
 
 /// The most ids that another registry has retired, and that one change records in passing.
 const RETIREMENTS_MAX: usize = 100;
+
+/// The ids that each generation skips.
+const LEAP: Id = 1_000_000;
 
 /// A place in the log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -162,6 +165,22 @@ impl Registry {
         let cx = self.context(access);
         let stored = if cx.may_read_any([id]) { cx.catalog.schema(id) } else { no_schema(id) }?;
         cx.parsed.get(cx.catalog, stored)
+    }
+
+    /// Plans the leap of the ids that must precede any change by the leader of `epoch`, if one is due.
+    ///
+    /// A restore or a forced recovery skips many epochs, and may have lost the newest schemas while records with their
+    /// ids survive. Each generation leaps further, so two restores of one copy give different ids.
+    #[must_use]
+    pub fn plan_leap(&self, epoch: LeaderEpoch) -> Option<Plan> {
+        let Replayed { catalog, position } = &self.current;
+        if i64::from(epoch) - i64::from(position.epoch) < SKIPPED_EPOCHS {
+            return None;
+        }
+        let generations = generation_of(epoch).saturating_sub(generation_of(position.epoch));
+        let leap = Id::try_from(generations).ok()?.saturating_mul(LEAP).max(LEAP / 10);
+        let id = [leap, LEAP / 10].into_iter().find_map(|leap| catalog.highest_id().checked_add(leap))?;
+        Some(Plan { records: vec![delete::retirement(catalog, id, 0)], at: position.offset, answer: Value::Null })
     }
 
     /// Plans a change. The state stays as it is until the records are replayed.

@@ -6,6 +6,10 @@ use millrace_node::tiers::TierTotals;
 use millrace_types::Instant;
 
 super::rows! {
+    POINT_AGE = "millrace_restore_point_age_seconds", Gauge, Seconds, "",
+        "Age of the newest restore point, or without one the time since the first attempt. It is 0 on the brokers that take no scheduled points.";
+    POINT_LIMIT = "millrace_restore_point_max_age_seconds", Gauge, Seconds, "",
+        "Age above which the newest restore point is out of date: three times remote.backup.interval.ms, and a minute.";
     LOCAL_BYTES = "millrace_tiered_local_bytes", Gauge, Bytes, "",
         "Size of this broker's replicas of tiered topics on its disk.";
     STALLED = "millrace_tiered_partitions_stalled", Gauge, Count, "",
@@ -18,6 +22,8 @@ super::rows! {
         "Objects with records in the remote store, of the partitions led by this broker.";
     TROUBLE = "millrace_tiered_trouble", Gauge, Count, "",
         "1 while this broker cannot verify the remote store, or its uploads, remote reads, deletions or backups fail.";
+    UNEXPLAINED = "millrace_tiered_unexplained_objects", Gauge, Count, "",
+        "Objects that may have records which the logs lack, of the partitions led by this broker, at their last sweep. Only `millrace remote clean` deletes them.";
     LAG_BYTES = "millrace_tiered_upload_lag_bytes", Gauge, Bytes, "",
         "Size of the sealed segments that wait for their upload by this broker.";
     LAG_SECONDS = "millrace_tiered_upload_lag_seconds", Gauge, Seconds, "",
@@ -29,6 +35,9 @@ pub fn sample(front: &FrontState, now: Instant) {
     let tiers = TierTotals::of(front, now);
     let causes = [tiers.trouble, tiers.purge_failure, tiers.read_failure, tiers.backup_failure];
     for (name, value) in [
+        (POINT_AGE, tiers.points.0.age(now).map_or(0, |age| age.as_secs())),
+        (POINT_LIMIT, tiers.points.1.as_secs()),
+        (UNEXPLAINED, tiers.unexplained),
         (LOCAL_BYTES, tiers.local_bytes),
         (STALLED, tiers.stalled.len() as u64),
         (PURGES, front.directory.image().tiering().purges.len() as u64),

@@ -1,9 +1,10 @@
 //! The waiting and running calls of one lane, with their deadlines.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
 use std::time::Duration;
 
-use millrace_stores::time_limit;
+use millrace_stores::Progress;
 use millrace_tier::{Call, Failure, Outcome, Request};
 use millrace_types::Instant;
 
@@ -17,10 +18,10 @@ pub(super) type Done = Box<dyn FnOnce(Instant, Outcome) -> Vec<Call> + Send>;
 pub(super) struct Queue {
     /// The calls without a thread, with the times of their arrival.
     waiting: VecDeque<(Instant, Call)>,
-    /// The deadline of each running call by its ticket, and its receiver unless it has expired.
-    running: BTreeMap<u64, (Instant, Option<Done>)>,
+    /// Each running call by its ticket: its deadline unless it shows progress, and its receiver unless it has expired.
+    running: BTreeMap<u64, (Instant, Arc<Progress>, Option<Done>)>,
     tickets: u64,
-    /// When the store last answered. While it answers, a long queue is a backlog and no failure.
+    /// When the store last answered or moved bytes. While it does, a long queue is a backlog and no failure.
     answered: Instant,
 }
 
@@ -37,12 +38,13 @@ impl Queue {
         self.waiting.push_back((now, call));
     }
 
-    /// Takes the oldest waiting call, and returns its ticket and its request.
-    pub(super) fn begin(&mut self, now: Instant, timeout: Duration) -> Option<(u64, Request)> {
+    /// Takes the oldest waiting call, and returns its ticket, its request and its progress.
+    pub(super) fn begin(&mut self, now: Instant, timeout: Duration) -> Option<(u64, Request, Arc<Progress>)> {
         let (_, Call { request, done, .. }) = self.waiting.pop_front()?;
         self.tickets += 1;
-        self.running.insert(self.tickets, (now.after(time_limit(timeout, &request)), Some(done)));
-        Some((self.tickets, request))
+        let progress = Arc::default();
+        self.running.insert(self.tickets, (now.after(timeout), Arc::clone(&progress), Some(done)));
+        Some((self.tickets, request, progress))
     }
 
     /// Returns the receiver of a call that has returned, unless the call has expired.
@@ -50,16 +52,19 @@ impl Queue {
         if !outcome.as_ref().is_err_and(|error| error.failure == Failure::Unavailable) {
             self.answered = now;
         }
-        self.running.remove(&ticket)?.1
+        self.running.remove(&ticket)?.2
     }
 
-    /// Takes the receivers of the calls that have run for too long, or have waited that long for a silent store.
+    /// Takes the receivers of the calls without progress, and of those that have waited as long for a silent store.
     pub(super) fn expire(&mut self, now: Instant, timeout: Duration) -> Vec<Done> {
-        let late = self.running.values_mut().filter(|(deadline, _)| *deadline <= now);
-        let mut expired: Vec<_> = late.filter_map(|(_, done)| done.take()).collect();
+        if self.running.values().filter(|(_, progress, _)| progress.take_moved()).count() > 0 {
+            self.answered = now;
+        }
+        let late = self.running.values_mut().filter(|(deadline, progress, _)| *deadline <= now && !progress.is_alive());
+        let mut expired: Vec<_> = late.filter_map(|(.., done)| done.take()).collect();
         if self.answered.after(timeout) <= now {
             for (since, call) in std::mem::take(&mut self.waiting) {
-                if since.max(self.answered).after(time_limit(timeout, &call.request)) <= now {
+                if since.max(self.answered).after(timeout) <= now {
                     expired.push(call.done);
                 } else {
                     self.waiting.push_back((since, call));

@@ -66,7 +66,7 @@ fn a_backlog_does_not_expire_while_the_store_answers() {
     let (mut queue, (sender, _)) = (Queue::default(), bounded(0));
     let (at, timeout) = (Instant::from_micros, Duration::from_micros(10));
     (0..2).for_each(|_| queue.push(at(0), call(Lane::Read, &sender, vec![])));
-    let (ticket, _) = queue.begin(at(0), timeout).unwrap();
+    let (ticket, ..) = queue.begin(at(0), timeout).unwrap();
     assert!(queue.end(at(9), ticket, &Ok(Response::Done)).is_some());
     assert_eq!([18, 19].map(|now| queue.expire(at(now), timeout).len()), [0, 1]);
 }

@@ -136,14 +136,15 @@ impl Shared {
         let mut state = self.state.lock();
         while !state.is_stopped {
             let begun = self.clock.instant();
-            let Some((ticket, request)) = state.queues[lane].begin(begun, self.timeout) else {
+            let Some((ticket, request, progress)) = state.queues[lane].begin(begun, self.timeout) else {
                 if self.arrived[lane].wait_for(&mut state, IDLE).timed_out() && state.queues[lane].waiting() == 0 {
                     break;
                 }
                 continue;
             };
             MutexGuard::unlocked(&mut state, || {
-                let outcome = self.store.as_ref().map_or_else(no_store, |store| store.call(&request));
+                let outcome =
+                    self.store.as_ref().map_or_else(no_store, |store| progress.watch(|| store.call(&request)));
                 let now = self.clock.instant();
                 store::count_call(&request, &outcome, now.since(begun));
                 drop(request);

@@ -12,6 +12,11 @@ pub(super) fn explain(findings: &mut Findings<'_>, tiers: &PartitionTiers) {
         let (bytes, seconds) = (DecimalBytes(tiers.upload_lag_bytes), tiers.upload_lag_seconds);
         sizes = format!("{sizes} Uploads are {bytes} and {seconds} s behind.");
     }
+    if tiers.unexplained_objects > 0 {
+        let count = tiers.unexplained_objects;
+        sizes =
+            format!("{sizes} {count} objects may have records that the log lacks; `millrace remote check` lists them.");
+    }
     if let Some(cause) = &tiers.trouble {
         findings.say(format!("Uploads are stalled: {cause}."));
         findings.say("The disks of its replicas grow, because only uploaded segments may leave them.".to_owned());

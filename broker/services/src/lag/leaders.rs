@@ -157,7 +157,7 @@ fn search(
         return None;
     }
     let log = (*partition, &view.log, view.compacts());
-    let mut tiers = BothTiers { front: &caller.node, view: &view, now, downloads };
+    let mut tiers = BothTiers { front: &caller.node, view: &view, consumer: u64::MAX, now, downloads };
     let mut remote = |offsets, max_bytes| tiers.read(offsets, (max_bytes, true), true).ok();
     let find = |offset: &Offset| findings.find(now, log, (start.max(*offset), end), &has_time, &mut remote);
     Some((end, offsets.iter().map(find).collect()))

@@ -7,7 +7,7 @@ use millrace_ask::{Ask, Failure, FetchLimits, Leader, Patience, Read};
 use millrace_metadata::{Command, CommandResult, DeleteTopics, SCHEMAS};
 use millrace_protocol::{BatchBuilder, BatchHeader, Codec, RecordError, RecordIter};
 use millrace_schemas::registry::{Code, Page, Position, Record};
-use millrace_types::{ErrorCode, Offset, TopicId, TopicPartition};
+use millrace_types::{ErrorCode, Offset, TopicId, TopicPartition, generation_of};
 
 use super::refusal::Refusal;
 use crate::adoption::{Wanted, gather};
@@ -29,6 +29,8 @@ pub(super) struct Log {
     pub(super) topic: TopicId,
     pub(super) leader: Leader,
     pub(super) is_mirror: bool,
+    /// Whether the leader's generation is that of an adoption, which has skipped epochs but lost nothing.
+    pub(super) is_of_adoption: bool,
 }
 
 /// The outcome of a fetch.
@@ -93,7 +95,10 @@ impl Log {
         let leader = leader.ok_or_else(|| Refusal::unavailable("it has no leader"))?;
         let topic_id = directory.image().topic_by_id(topic).map_or(topic, |known| known.public_id()).0;
         let leader = Leader { broker: leader.broker, epoch: leader.epoch, topic_id };
-        Ok(Self { broker: caller.as_broker(), topic, leader, is_mirror: mirror.is_some() })
+        let is_of_adoption = known
+            .as_ref()
+            .is_some_and(|topic| topic.adopted.is_some() && topic.first_generation == generation_of(leader.epoch));
+        Ok(Self { broker: caller.as_broker(), topic, leader, is_mirror: mirror.is_some(), is_of_adoption })
     }
 
     /// Returns the offset at one of the special timestamps of `ListOffsets`. A new leader names no end before it knows

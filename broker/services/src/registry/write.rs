@@ -81,6 +81,13 @@ async fn lead(caller: &Caller, change: Change) -> Result<Done, Refusal> {
         return Err(Refusal::unavailable(format!("broker {me} is no longer its leader")));
     }
     catch_up(caller, worker).await?;
+    let epoch = log.leader.epoch;
+    if !log.is_of_adoption
+        && let Some(leap) = worker.run(move |registry| registry.plan_leap(epoch)).await?
+    {
+        log.append(leap.at, &leap.records).await?;
+        catch_up(caller, worker).await?;
+    }
     let access = access(caller);
     let plan = worker.run(move |registry| registry.plan(&change, &access)).await?;
     let plan = plan.map_err(|error| refusal(caller, error))?;

@@ -38,6 +38,9 @@ pub struct Verdict {
     pub status: Status,
     /// The causes, the worst first.
     pub causes: Vec<Cause>,
+    /// The age of the newest restore point; absent if the cluster has none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub restore_point_age_seconds: Option<u64>,
 }
 
 /// One reason why the cluster is not healthy.
@@ -83,7 +86,8 @@ fn verdict(survey: &Survey, is_visible: &dyn Fn(&str) -> bool) -> Verdict {
     };
     let mut causes: Vec<Cause> = survey.troubles.iter().map(cause).collect();
     causes.sort_by_key(|cause| Reverse(cause.status));
-    Verdict { status: causes.first().map_or(Status::Healthy, |worst| worst.status), causes }
+    let status = causes.first().map_or(Status::Healthy, |worst| worst.status);
+    Verdict { status, causes, restore_point_age_seconds: survey.point_age }
 }
 
 /// The kind, the broker, the summary and the advice of a cause.
@@ -214,7 +218,7 @@ mod tests {
         survey.troubles.insert(Trouble::Disk(BrokerId(2), Fault::Full), affected(1, &["a"]));
         assert_eq!(verdict(&survey, &|_| true).status, Status::Degraded);
         survey.troubles.insert(Trouble::NoLeader, affected(1, &["a"]));
-        let Verdict { status, causes } = verdict(&survey, &|topic| topic != "secret");
+        let Verdict { status, causes, .. } = verdict(&survey, &|topic| topic != "secret");
         let summaries: Vec<&str> = causes.iter().map(|cause| cause.summary.as_str()).collect();
         let expected = [
             "1 partition has no leader",

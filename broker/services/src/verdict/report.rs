@@ -54,6 +54,8 @@ pub(super) struct Report {
     pub(super) read_failure: Option<String>,
     /// The reason why its backups keep failing.
     pub(super) backup_failure: Option<String>,
+    /// The age in seconds of the newest restore point, if this broker takes them.
+    pub(super) point_age: Option<u64>,
     pub(super) adoption: Alarms,
 }
 
@@ -85,6 +87,7 @@ impl Report {
             purge_failure: tiers.purge_failure,
             read_failure: tiers.read_failure,
             backup_failure: tiers.backup_failure,
+            point_age: tiers.points.0.age(now).filter(|_| tiers.points.0.exists).map(|age| age.as_secs()),
             adoption,
         }
     }

@@ -67,6 +67,8 @@ pub(super) struct Affected {
 #[derive(Debug, Default)]
 pub(crate) struct Survey {
     pub(super) troubles: BTreeMap<Trouble, Affected>,
+    /// The age in seconds of the newest restore point.
+    pub(super) point_age: Option<u64>,
     /// The health of the worst partition of each topic that is not healthy.
     ill: BTreeMap<Arc<str>, Health>,
 }
@@ -157,6 +159,7 @@ impl Survey {
     fn note_brokers(&mut self, Brokers { reports, down }: &Brokers<'_>, has_majority: bool) {
         let mut troubles: Vec<Trouble> = down.iter().copied().map(Trouble::Down).collect();
         troubles.extend((!has_majority).then_some(Trouble::NoMajority));
+        self.point_age = reports.values().filter_map(|report| report.point_age).min();
         for (id, report) in *reports {
             troubles.extend(report.halt.clone().map(|why| Trouble::Halted(*id, why)));
             troubles.extend(report.store_trouble.clone().map(|why| Trouble::Store(*id, why)));

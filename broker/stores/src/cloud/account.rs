@@ -5,24 +5,24 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey as S3Key};
+use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey as S3Key, Checksum};
 use object_store::azure::{AzureConfigKey as AzureKey, MicrosoftAzureBuilder};
 use object_store::gcp::GoogleCloudStorageBuilder;
 use object_store::list::PaginatedListStore;
 use object_store::{ObjectStore, RetryConfig};
+use parking_lot::Mutex;
 use url::Url;
 
 use super::bucket::Bucket;
+use super::region::{Regional, is_region};
+use super::token::lasting;
 use super::transport::Transport;
 use crate::credentials::{Opened, optional, required};
-use crate::options::{OpenError, StoreOptions};
+use crate::options::{Environment, OpenError, S3Options, StoreOptions};
 use crate::web::Web;
 
 /// The file in the home directory that the library prefers to the metadata service of GCS.
 const GCLOUD_LOGIN: &str = ".config/gcloud/application_default_credentials.json";
-
-/// Looks up an environment variable.
-type Environment<'a> = &'a dyn Fn(&str) -> Option<String>;
 
 /// A source of credentials, with its input.
 #[derive(Clone, Copy)]
@@ -45,11 +45,17 @@ pub(crate) struct Account {
     prefix: String,
     endpoint: Option<String>,
     region: Option<String>,
+    s3: S3Options,
     web: Arc<Web>,
 }
 
 impl Account {
-    pub(crate) fn new(url: &Url, options: &StoreOptions, web: Arc<Web>) -> Result<Self, OpenError> {
+    pub(crate) fn new(
+        url: &Url,
+        options: &StoreOptions,
+        web: Arc<Web>,
+        environment: Environment<'_>,
+    ) -> Result<Self, OpenError> {
         let is_name = |host: &&str| host.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-._".contains(&byte));
         let host = Some(url.authority()).filter(is_name).ok_or(OpenError::Url)?;
         let mut parts = url.path().split('/').filter(|part| !part.is_empty());
@@ -64,30 +70,58 @@ impl Account {
             bucket: bucket.to_owned(),
             prefix: parts.flat_map(|part| [part, "/"]).collect(),
             endpoint: options.endpoint.as_deref().map(|endpoint| endpoint.trim_end_matches('/').to_owned()),
-            region: options.region.clone(),
+            region: options
+                .region
+                .clone()
+                .or_else(|| ["AWS_REGION", "AWS_DEFAULT_REGION"].into_iter().find_map(environment)),
+            s3: options.s3.clone(),
             web,
         })
     }
 
     pub(crate) fn open(&self, identity: Identity<'_>) -> Opened {
-        let (transport, once) =
-            (Transport(Arc::clone(&self.web)), RetryConfig { max_retries: 0, ..Default::default() });
+        let transport = Transport { web: Arc::clone(&self.web), named_region: Arc::default() };
+        let (once, timeout) = (RetryConfig { max_retries: 0, ..Default::default() }, self.web.timeout);
         match &self.provider {
-            Provider::S3 => self.store(self.s3(identity)?.with_http_connector(transport).with_retry(once).build()),
+            Provider::S3 => {
+                let of_file = if let Identity::File(text) = identity { optional(text, "region")? } else { None };
+                let region = self.region.as_deref().or(of_file).unwrap_or("us-east-1").to_owned();
+                is_region(&region).then_some(()).ok_or(OpenError::Region)?;
+                let (named, prefix) = (Arc::clone(&transport.named_region), self.prefix.clone());
+                let builder = self.s3(identity)?.with_region(&region).with_http_connector(transport).with_retry(once);
+                let builder = builder.clone().with_credentials(lasting(built(builder.build())?.credentials(), timeout));
+                let build = move |region: &str| bucket(builder.clone().with_region(region).build(), &prefix);
+                Ok(Arc::new(Regional { current: Mutex::new((region.clone(), build(&region)?)), build, named }))
+            }
             Provider::Google => {
-                self.store(self.google(identity)?.with_http_connector(transport).with_retry(once).build())
+                let builder = self.google(identity)?.with_http_connector(transport).with_retry(once);
+                let tokens = lasting(built(builder.clone().build())?.credentials(), timeout);
+                bucket(builder.with_credentials(tokens).build(), &self.prefix)
             }
             Provider::Azure { account } => {
-                let builder = self.azure(identity)?.with_account(account);
-                self.store(builder.with_http_connector(transport).with_retry(once).build())
+                let builder =
+                    self.azure(identity)?.with_account(account).with_http_connector(transport).with_retry(once);
+                let tokens = lasting(built(builder.clone().build())?.credentials(), timeout);
+                bucket(builder.with_credentials(tokens).build(), &self.prefix)
             }
         }
     }
 
-    fn store(&self, built: object_store::Result<impl ObjectStore + PaginatedListStore>) -> Opened {
-        // The library's message may quote the key.
-        let client = built.map_err(|_| unusable("the key does not have the provider's format"))?;
-        Ok(Arc::new(Bucket { client, prefix: self.prefix.clone(), web: Arc::clone(&self.web) }))
+    /// Returns the endpoint, and whether the bucket is part of its host's name.
+    fn s3_endpoint(&self) -> Result<(Option<String>, bool), OpenError> {
+        // Amazon's certificate does not cover a bucket with a dot as a host name.
+        let is_host = self.s3.is_host.unwrap_or_else(|| self.endpoint.is_none() && !self.bucket.contains('.'));
+        let Some(endpoint) = self.endpoint.as_ref().filter(|_| is_host) else {
+            return Ok((self.endpoint.clone(), is_host));
+        };
+        let own = format!("://{}.", self.bucket);
+        match Url::parse(endpoint).ok().filter(|url| url.domain().is_some()) {
+            None => Err(OpenError::Conflict(
+                "remote.store.addressing=virtual needs an endpoint with a name, not an address",
+            )),
+            Some(_) if endpoint.contains(&own) => Ok((Some(endpoint.clone()), true)),
+            Some(_) => Ok((Some(endpoint.replacen("://", &own, 1)), true)),
+        }
     }
 
     fn s3(&self, identity: Identity<'_>) -> Result<AmazonS3Builder, OpenError> {
@@ -114,9 +148,13 @@ impl Account {
                 ]
             }
         };
-        keys.extend([(S3Key::Endpoint, self.endpoint.clone()), (S3Key::Region, self.region.clone())]);
-        // Amazon's certificate does not cover a bucket with a dot as a host name.
-        let is_host = self.endpoint.is_none() && !self.bucket.contains('.');
+        let (endpoint, is_host) = self.s3_endpoint()?;
+        keys.extend([
+            (S3Key::Endpoint, endpoint),
+            (S3Key::Checksum, self.s3.has_checksum.then(|| Checksum::SHA256.to_string())),
+        ]);
+        let encryption = [("aws_server_side_encryption", &self.s3.encryption), ("aws_sse_kms_key_id", &self.s3.key_id)];
+        keys.extend(encryption.into_iter().filter_map(|(key, value)| Some((key.parse().ok()?, value.clone()))));
         let builder = AmazonS3Builder::new().with_bucket_name(&self.bucket).with_virtual_hosted_style_request(is_host);
         Ok(given(keys).fold(builder, |builder, (key, value)| builder.with_config(key, value)))
     }
@@ -164,6 +202,15 @@ impl Account {
         let builder = MicrosoftAzureBuilder::new().with_container_name(&self.bucket).with_credential_type(kind);
         Ok(given(keys).fold(builder, |builder, (key, value)| builder.with_config(key, value)))
     }
+}
+
+fn built<C>(client: object_store::Result<C>) -> Result<C, OpenError> {
+    // The library's message may quote the key.
+    client.map_err(|_| unusable("the key does not have the provider's format"))
+}
+
+fn bucket(client: object_store::Result<impl ObjectStore + PaginatedListStore>, prefix: &str) -> Opened {
+    Ok(Arc::new(Bucket { client: built(client)?, prefix: prefix.to_owned() }))
 }
 
 fn given<K>(keys: Vec<(K, Option<String>)>) -> impl Iterator<Item = (K, String)> {

@@ -1,7 +1,6 @@
 //! The four calls on a bucket.
 
 use std::cell::Cell;
-use std::sync::Arc;
 
 use bytes::Bytes;
 use millrace_tier::{Listed, Outcome, Request, Response, StoreError};
@@ -10,9 +9,11 @@ use object_store::path::Path;
 use object_store::{GetOptions, ObjectStore, ObjectStoreExt, PutOptions};
 use tokio::runtime::{Builder, Runtime};
 
-use super::transport::{BeyondEnd, DEADLINE, cause, root};
-use crate::store::{Store, or_missing, refused, timed_out, unavailable};
-use crate::web::Web;
+use super::transport::{BeyondEnd, cause, root};
+use crate::store::{Store, or_missing, refused, unavailable};
+
+/// The most pages without a new object in one listing. A bucket with versions skips deleted objects in such pages.
+const MAX_EMPTY_PAGES: usize = 10_000;
 
 thread_local! {
     /// The runtime of this thread's last call. Threads cannot share one, since a call blocks it.
@@ -24,23 +25,20 @@ pub(super) struct Bucket<C> {
     pub(super) client: C,
     /// The root of the store: empty, or with a slash at its end.
     pub(super) prefix: String,
-    pub(super) web: Arc<Web>,
 }
 
 impl<C: ObjectStore + PaginatedListStore> Store for Bucket<C> {
     fn call(&self, request: &Request) -> Outcome {
-        wait(self.web.deadline(request), std::pin::pin!(self.run(request)))
+        wait(std::pin::pin!(self.run(request)))
     }
 }
 
-fn wait(deadline: std::time::Instant, call: std::pin::Pin<&mut dyn Future<Output = Outcome>>) -> Outcome {
+fn wait(call: std::pin::Pin<&mut dyn Future<Output = Outcome>>) -> Outcome {
     let runtime = RUNTIME.take().map_or_else(|| Builder::new_current_thread().enable_time().build(), Ok);
     let runtime = runtime.map_err(|error| unavailable(format!("cannot start a runtime: {error}")))?;
-    // The timer ends the wait for a token that another thread is fetching.
-    let timed = async { tokio::time::timeout_at(deadline.into(), call).await };
-    let outcome = runtime.block_on(DEADLINE.scope(deadline, timed));
+    let outcome = runtime.block_on(call);
     RUNTIME.set(Some(runtime));
-    outcome.map_err(|_| timed_out())?
+    outcome
 }
 
 impl<C: ObjectStore + PaginatedListStore> Bucket<C> {
@@ -75,8 +73,8 @@ async fn list(client: &dyn PaginatedListStore, prefix: &str, folder: &str, after
     let full = Some(format!("{prefix}{folder}")).filter(|full| !full.is_empty());
     let offset = after.filter(|after| *after > folder).map(|after| format!("{prefix}{after}"));
     let mut options = PaginatedListOptions { offset, ..PaginatedListOptions::default() };
-    // A page may be empty although more follow, and some servers ignore the offset. The deadline ends this loop.
-    loop {
+    // A page may be empty although more follow, and some servers ignore the offset.
+    for _ in 0..MAX_EMPTY_PAGES {
         let page = client.list_paginated(full.as_deref(), options).await.map_err(|error| cause(&error))?;
         let inside = page.result.objects.iter().filter_map(|object| {
             let path = object.location.as_ref().strip_prefix(prefix)?;
@@ -88,4 +86,5 @@ async fn list(client: &dyn PaginatedListStore, prefix: &str, folder: &str, after
         }
         options = PaginatedListOptions { page_token, ..PaginatedListOptions::default() };
     }
+    Err(unavailable("the store's listing does not advance"))
 }

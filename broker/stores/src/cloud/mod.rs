@@ -2,6 +2,8 @@
 
 mod account;
 mod bucket;
+mod region;
+mod token;
 mod transport;
 
 pub(crate) use account::{Account, Identity};

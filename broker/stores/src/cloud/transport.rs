@@ -4,7 +4,6 @@
 
 use std::error::Error;
 use std::sync::Arc;
-use std::time::Instant;
 
 use bytes::Bytes;
 use http_body_util::BodyExt;
@@ -13,18 +12,18 @@ use object_store::ClientOptions;
 use object_store::client::{
     HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpResponse, HttpService,
 };
-use ureq::http::{Request, Response, StatusCode};
+use parking_lot::Mutex;
+use ureq::http::{Method, Request, Response, StatusCode};
 
 use crate::store::{not_found, refused, unavailable};
 use crate::web::{Web, summary};
 
-tokio::task_local! {
-    /// The deadline of the running call. It also covers the requests for tokens, which take no argument from us.
-    pub(super) static DEADLINE: Instant;
-}
-
 #[derive(Debug, Clone)]
-pub(super) struct Transport(pub(super) Arc<Web>);
+pub(super) struct Transport {
+    pub(super) web: Arc<Web>,
+    /// The region that the service has last named as the bucket's.
+    pub(super) named_region: Arc<Mutex<Option<String>>>,
+}
 
 /// The error for a range that begins at or after the end of the object.
 #[derive(Debug, thiserror::Error)]
@@ -45,9 +44,22 @@ impl HttpService for Transport {
         while let Some(frame) = body.frame().await {
             parts.extend(frame?.into_data());
         }
-        let deadline = DEADLINE.try_with(|deadline| *deadline).map_err(failed)?;
-        let response = self.0.send(Request::from_parts(head, parts), deadline).map_err(failed)?;
-        match response.status() {
+        let (is_change, query) = (matches!(head.method, Method::PUT | Method::DELETE), head.uri.query().unwrap_or(""));
+        let is_listing = query.split('&').any(|pair| matches!(pair, "list-type=2" | "comp=list"));
+        let response = self.web.send(Request::from_parts(head, parts)).map_err(failed)?;
+        let (status, text) = (response.status(), || String::from_utf8_lossy(response.body()));
+        if matches!(status.as_u16(), 300..=400) {
+            let header = response.headers().get("x-amz-bucket-region").and_then(|value| value.to_str().ok());
+            let named = header.map(str::to_owned).or_else(|| element(&text(), "Region").map(str::to_owned));
+            named.into_iter().for_each(|region| *self.named_region.lock() = Some(region));
+        }
+        // A service can fail after it has sent its status, and the library takes any XML for an empty listing.
+        let is_broken = || (is_listing && !is_whole_listing(&text())) || (is_change && text().contains("<Error>"));
+        match status {
+            status if status.is_success() && is_broken() => {
+                let summary = summary(status.as_u16(), &code(&response));
+                Err(failed(unavailable(format!("the store's response is an error or incomplete: {summary}"))))
+            }
             status if status.is_success() => Ok(response.map(Into::into)),
             StatusCode::RANGE_NOT_SATISFIABLE => Err(failed(BeyondEnd)),
             _ => Err(failed(rejection(&response))),
@@ -55,15 +67,33 @@ impl HttpService for Transport {
     }
 }
 
+fn element<'a>(text: &'a str, name: &str) -> Option<&'a str> {
+    Some(text.split_once(&format!("<{name}>"))?.1.split_once('<')?.0.trim())
+}
+
+fn is_whole_listing(text: &str) -> bool {
+    let has_end = ["</ListBucketResult>", "</EnumerationResults>"].iter().any(|end| text.trim_end().ends_with(end));
+    let goes_on = element(text, "NextContinuationToken").is_some_and(|token| !token.is_empty());
+    has_end && !text.contains("<Error>") && (goes_on || element(text, "IsTruncated") != Some("true"))
+}
+
+/// The service's own code of an error: in XML, in a header, or in the JSON of a service for tokens.
+fn code(response: &Response<Bytes>) -> String {
+    let header = || response.headers().get("x-ms-error-code")?.to_str().ok().map(str::to_owned);
+    let json =
+        || serde_json::from_slice::<serde_json::Value>(response.body()).ok()?["error"].as_str().map(str::to_owned);
+    let xml = element(&String::from_utf8_lossy(response.body()), "Code").map(str::to_owned);
+    xml.or_else(header).or_else(json).unwrap_or_default()
+}
+
 fn failed(error: impl Error + Send + Sync + 'static) -> HttpError {
     HttpError::new(HttpErrorKind::Unknown, error)
 }
 
 fn rejection(response: &Response<Bytes>) -> StoreError {
-    let (status, body) = (response.status().as_u16(), String::from_utf8_lossy(response.body()));
-    let code = body.split_once("<Code>").and_then(|(_, rest)| rest.split_once('<')).map_or("", |(code, _)| code);
-    let summary = summary(status, code);
-    match (status, code) {
+    let (status, code) = (response.status().as_u16(), code(response));
+    let summary = summary(status, &code);
+    match (status, code.as_str()) {
         // A bare 404 may come from a proxy or a wrong endpoint, and does not prove that the object is missing.
         (404, "NoSuchKey" | "BlobNotFound") => not_found(),
         (_, "NoSuchBucket" | "ContainerNotFound" | "InvalidBucketName") => {
@@ -73,6 +103,7 @@ fn rejection(response: &Response<Bytes>) -> StoreError {
             refused(format!("the bucket has another region or endpoint: {summary}"))
         }
         (_, "RequestTimeTooSkewed") => refused(format!("this machine's clock differs from the store's: {summary}")),
+        (407, _) => refused(format!("the proxy refuses the login: {summary}")),
         (401 | 403, _) | (_, "ExpiredToken" | "InvalidToken" | "InvalidIdentityToken") => {
             refused(format!("the store refuses the credentials: {summary}"))
         }

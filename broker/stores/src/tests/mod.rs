@@ -1,8 +1,10 @@
 //! Tests of the directory, and of the other stores against a mock. `testing/checks/tiered.py` runs real servers.
 
+mod company;
 mod directory;
 mod mock;
 mod network;
+mod policy;
 
 use millrace_tier::Request;
 

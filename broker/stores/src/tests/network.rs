@@ -14,13 +14,13 @@ use crate::http_client::Protection;
 use crate::web::Web;
 use crate::{Credentials, StoreOptions, open};
 
-const KEYS: &str = "[default]\naws_access_key_id = first\naws_secret_access_key = hush\n";
+pub(super) const KEYS: &str = "[default]\naws_access_key_id = first\naws_secret_access_key = hush\n";
 
-fn options(url: &str, mock: &Mock, keys: &str) -> (NamedTempFile, StoreOptions) {
+pub(super) fn options(url: &str, mock: &Mock, keys: &str) -> (NamedTempFile, StoreOptions) {
     let file = NamedTempFile::new().unwrap();
     fs::write(&file, keys).unwrap();
     let credentials = Credentials::Static(Some(file.path().to_owned()));
-    (file, StoreOptions { credentials, endpoint: Some(mock.url()), ..StoreOptions::new(url) })
+    (file, StoreOptions { credentials, endpoint: Some(mock.url()), patience: Duration::ZERO, ..StoreOptions::new(url) })
 }
 
 #[test]
@@ -51,7 +51,7 @@ fn bodies_of_all_sizes_arrive_whole_on_one_connection() {
 }
 
 #[test]
-fn an_error_names_its_cause_without_secrets_and_is_not_retried() {
+fn an_error_names_its_cause_without_secrets() {
     let google = r#"{"private_key": "", "private_key_id": "", "client_email": "", "disable_oauth": true}"#;
     for (url, keys) in [("s3://bucket", KEYS), ("gs://bucket", google), ("az://account/box", "sas_token=sig=hush")] {
         for (status, code, failure, words) in [
@@ -140,8 +140,8 @@ fn temporary_credentials_come_only_from_the_chosen_source() {
         "AWS_EC2_METADATA_SERVICE_ENDPOINT" => Some(metadata.url()),
         _ => None,
     };
-    let web = Arc::new(Web::new(&options, Protection::Loopback).unwrap());
-    let account = Account::new(&options.url.parse().unwrap(), &options, web).unwrap();
+    let web = Arc::new(Web::new(&options, Protection::Loopback, &|_| None).unwrap());
+    let account = Account::new(&options.url.parse().unwrap(), &options, web, &|_| None).unwrap();
     assert!(account.open(Identity::Web(&|_| None)).is_err());
 
     let store = account.open(Identity::Web(&environment)).unwrap();
@@ -160,7 +160,8 @@ fn hdfs_does_not_take_a_broken_response_for_a_short_file() {
         format!("HTTP/1.1 307 X\r\nlocation: {}/a\r\ncontent-length: 0\r\n\r\n", datanode.url()),
         response(200, r#"{"FileStatus": {"length": 8}}"#),
     ]);
-    let store = open(&StoreOptions::new(format!("webhdfs://me@{}/root", namenode.address))).unwrap();
+    let options = StoreOptions::new(format!("webhdfs://me@{}/root", namenode.address));
+    let store = open(&StoreOptions { patience: Duration::ZERO, ..options }).unwrap();
     assert_eq!(store.call(&get("a")).unwrap_err().cause, "the datanode's response has the wrong length (get a)");
     assert!(namenode.requests()[0].starts_with("GET /webhdfs/v1/root/a?user.name=me&op=OPEN"));
 }

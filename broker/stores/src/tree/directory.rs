@@ -5,16 +5,27 @@ use std::io;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 use bytes::Bytes;
 use millrace_storage::{DirEntry, Disk, DiskError, RealDisk};
 use millrace_tier::{Outcome, Request, StoreError};
 
 use super::objects::{Files, Objects, STAGING, parents};
+use crate::options::StoreOptions;
+use crate::policy::{Pace, confirmation};
+use crate::progress;
 use crate::store::{MAX_GET, Store, not_found, or_missing, refused, too_large, unavailable};
+
+/// The most bytes between two reports of progress, and between two flushes.
+const STEP: usize = 1 << 20;
+const UNFLUSHED: u64 = 8 << 20;
 
 pub(crate) struct Directory {
     root: PathBuf,
+    timeout: Duration,
+    upload: Pace,
+    download: Pace,
     objects: Objects,
     /// Whether [`STAGING`] has been seen. If it is missing afterwards, the filesystem is no longer mounted. The empty
     /// mount point must then neither pass for an empty store nor receive uploads.
@@ -22,8 +33,16 @@ pub(crate) struct Directory {
 }
 
 impl Directory {
-    pub(crate) fn new(root: PathBuf) -> Self {
-        Self { root, objects: Objects::default(), was_seen: AtomicBool::new(false) }
+    pub(crate) fn new(root: PathBuf, options: &StoreOptions) -> Self {
+        let (upload, download) = (Pace::new(options.upload_rate), Pace::new(options.download_rate));
+        Self {
+            root,
+            timeout: options.timeout,
+            upload,
+            download,
+            objects: Objects::default(),
+            was_seen: AtomicBool::new(false),
+        }
     }
 
     /// Whether the store has been created. It is an error if it has vanished.
@@ -45,6 +64,7 @@ impl Directory {
 
     /// The disk is opened for each operation, since an open root would prevent unmounting.
     fn on_disk<T>(&self, work: impl FnOnce(&dyn Disk) -> Result<T, DiskError>) -> Result<T, StoreError> {
+        progress::expect(self.timeout);
         RealDisk::open(&self.root).and_then(|disk| work(&disk)).map_err(failed)
     }
 
@@ -66,10 +86,18 @@ impl Store for Directory {
 
 impl Files for Directory {
     fn write(&self, path: &str, parts: &[Bytes]) -> Result<(), StoreError> {
-        let parts: Vec<&[u8]> = parts.iter().map(|part| &part[..]).filter(|part| !part.is_empty()).collect();
         self.on_disk(|disk| {
             let file = disk.create(Path::new(path), parts.iter().map(|part| part.len() as u64).sum(), 0)?;
-            file.write_at(0, &parts)?;
+            let (mut written, mut flushed) = (0, 0);
+            for step in parts.iter().flat_map(|part| part.chunks(STEP)) {
+                self.upload.pass(step.len());
+                progress::expect(confirmation(self.timeout, written - flushed + step.len() as u64, Duration::ZERO));
+                file.write_at(written, &[step])?;
+                written += step.len() as u64;
+                if written - flushed >= UNFLUSHED {
+                    flushed = file.flush().map(|()| written)?;
+                }
+            }
             file.flush()
         })
     }
@@ -87,6 +115,9 @@ impl Files for Directory {
         if range.end.saturating_sub(range.start) > MAX_GET {
             return Err(too_large());
         }
+        let len = range.end.saturating_sub(range.start);
+        self.download.pass(usize::try_from(len).unwrap_or(0));
+        progress::expect(confirmation(self.timeout, len, Duration::from_secs(len >> 20)));
         // With a mapping, an error of a network filesystem would end the process.
         file.copy(range).map_err(failed)
     }

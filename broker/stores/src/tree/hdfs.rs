@@ -2,11 +2,13 @@
 
 use std::ops::Range;
 use std::sync::Arc;
-use std::time::Instant;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
 use millrace_storage::DirEntry;
 use millrace_tier::{Outcome, Request, StoreError};
+use parking_lot::Mutex;
 use serde_json::Value;
 use ureq::http::header::{CONTENT_TYPE, LOCATION};
 use ureq::http::{self, Method, Response, StatusCode};
@@ -20,52 +22,113 @@ use crate::web::{Web, summary};
 /// The most entries of a folder, which is also the highest limit that HDFS can be given.
 const MAX_ENTRIES: usize = 6_400_000;
 
+/// The limits of the time between two renewals of a token.
+const RENEWALS: [Duration; 2] = [Duration::from_secs(1), Duration::from_hours(1)];
+
+/// The time after a renewal that has failed.
+const RENEWAL_RETRY: Duration = Duration::from_mins(5);
+
 pub(crate) struct Hdfs {
-    /// The namenode, with the user or the token as the query.
-    namenode: Url,
+    namenodes: Vec<Url>,
+    /// The one that has answered last.
+    active: AtomicUsize,
+    user: Option<String>,
+    token: Option<String>,
+    next_renewal: Mutex<Instant>,
     /// The store's absolute path in HDFS, without a slash at its end.
     root: String,
     web: Arc<Web>,
     objects: Objects,
 }
 
-impl Hdfs {
-    pub(crate) fn new(url: &Url, token: Option<&str>, web: Arc<Web>) -> Result<Self, OpenError> {
-        let (scheme, port) = if url.scheme() == "swebhdfs" { ("https", 9871) } else { ("http", 9870) };
-        let (host, port) = (url.host_str().unwrap_or_default(), url.port().unwrap_or(port));
-        let mut namenode = Url::parse(&format!("{scheme}://{host}:{port}/webhdfs/v1")).map_err(|_| OpenError::Url)?;
-        let user = Some(("user.name", url.username())).filter(|(_, name)| !name.is_empty());
-        namenode.query_pairs_mut().extend_pairs(token.map(|token| ("delegation", token)).or(user));
-        Ok(Self { namenode, root: url.path().trim_end_matches('/').to_owned(), web, objects: Objects::default() })
-    }
-}
-
 impl Store for Hdfs {
     fn call(&self, request: &Request) -> Outcome {
-        self.objects.call(&Session { hdfs: self, deadline: self.web.deadline(request) }, request)
+        self.renew();
+        self.objects.call(self, request)
     }
 }
 
-/// The requests of one call, which share its deadline.
-struct Session<'a> {
-    hdfs: &'a Hdfs,
-    deadline: Instant,
-}
+impl Hdfs {
+    pub(crate) fn new(url: &Url, others: &[String], token: Option<&str>, web: Arc<Web>) -> Result<Self, OpenError> {
+        let (scheme, port) = if url.scheme() == "swebhdfs" { ("https", 9871) } else { ("http", 9870) };
+        let namenode = |url: &Url| {
+            Url::parse(&format!("{scheme}://{}:{}/webhdfs/v1", url.host_str()?, url.port().unwrap_or(port))).ok()
+        };
+        let other = |host: &String| namenode(&Url::parse(&format!("{}://{host}", url.scheme())).ok()?);
+        let namenodes = [namenode(url)].into_iter().chain(others.iter().map(other)).collect::<Option<_>>();
+        Ok(Self {
+            namenodes: namenodes.ok_or(OpenError::Url)?,
+            active: AtomicUsize::new(0),
+            user: Some(url.username().to_owned()).filter(|name| !name.is_empty()),
+            token: token.map(str::to_owned),
+            next_renewal: Mutex::new(Instant::now()),
+            root: url.path().trim_end_matches('/').to_owned(),
+            web,
+            objects: Objects::default(),
+        })
+    }
 
-impl Session<'_> {
+    /// Renews the token when half of its time is over. No token can renew itself, so this needs the renewer's name.
+    fn renew(&self) {
+        let Some((user, token)) = self.user.as_deref().zip(self.token.as_deref()) else { return };
+        let Some(mut next) = self.next_renewal.try_lock().filter(|next| **next <= Instant::now()) else { return };
+        let query = [("user.name", user), ("op", "RENEWDELEGATIONTOKEN"), ("token", token)];
+        let body = self.ask_active(&Method::PUT, &[""], &query).and_then(accepted);
+        let ends = body.and_then(|body| {
+            serde_json::from_slice::<Value>(&body).ok().and_then(|it| it["long"].as_u64()).ok_or_else(unexpected)
+        });
+        let pause = ends.map(|ends| {
+            (UNIX_EPOCH + Duration::from_millis(ends)).duration_since(SystemTime::now()).unwrap_or_default()
+        });
+        let pause = pause.inspect_err(|cause| tracing::warn!(%cause, "cannot renew the delegation token of HDFS"));
+        *next = Instant::now() + pause.map_or(RENEWAL_RETRY, |left| (left / 2).clamp(RENEWALS[0], RENEWALS[1]));
+    }
+
+    /// Asks the namenodes in turn, until one answers that is no standby.
+    fn ask_active(
+        &self,
+        method: &Method,
+        parts: &[&str],
+        query: &[(&str, &str)],
+    ) -> Result<Response<Bytes>, StoreError> {
+        let (first, mut failure) = (self.active.load(Ordering::Relaxed), unexpected());
+        for at in (first..self.namenodes.len()).chain(0..first) {
+            let mut url = self.namenodes[at].clone();
+            url.path_segments_mut().map_err(|()| unexpected())?.extend(parts);
+            url.query_pairs_mut().extend_pairs(query);
+            // A standby that checks a token wraps its exception in another.
+            let is_standby = |it: &Response<Bytes>| {
+                it.status().as_u16() >= 400 && String::from_utf8_lossy(it.body()).contains("StandbyException")
+            };
+            match self.send(method.clone(), url.as_str(), &[]) {
+                Ok(response) if is_standby(&response) => {
+                    failure = unavailable("no namenode is active: StandbyException")
+                }
+                Ok(response) => {
+                    self.active.store(at, Ordering::Relaxed);
+                    return Ok(response);
+                }
+                Err(error) => failure = error,
+            }
+        }
+        Err(failure)
+    }
+
     fn send(&self, method: Method, url: &str, body: &[Bytes]) -> Result<Response<Bytes>, StoreError> {
         let request = http::Request::builder().method(method).uri(url).header(CONTENT_TYPE, "application/octet-stream");
         // A namenode with protection against forged requests demands this header.
         let request = request.header("X-XSRF-HEADER", "millrace").body(body.to_vec()).map_err(|_| unexpected())?;
-        self.hdfs.web.send(request, self.deadline)
+        self.web.send(request)
     }
 
     fn ask(&self, method: Method, path: &str, query: &[(&str, &str)]) -> Result<Response<Bytes>, StoreError> {
-        let mut url = self.hdfs.namenode.clone();
-        let parts = self.hdfs.root.split('/').skip(1).chain(path.split('/'));
-        url.path_segments_mut().map_err(|()| unexpected())?.extend(parts);
-        url.query_pairs_mut().extend_pairs(query);
-        self.send(method, url.as_str(), &[])
+        let parts: Vec<&str> = self.root.split('/').skip(1).chain(path.split('/')).collect();
+        let login = self
+            .token
+            .as_deref()
+            .map(|token| ("delegation", token))
+            .or_else(|| self.user.as_deref().map(|user| ("user.name", user)));
+        self.ask_active(&method, &parts, &Vec::from_iter(login.into_iter().chain(query.iter().copied())))
     }
 
     /// Sends `body` to the datanode that `redirect` names.
@@ -79,7 +142,7 @@ impl Session<'_> {
             return Err(rejection(redirect));
         }
         let url = redirect.headers().get(LOCATION).and_then(|url| url.to_str().ok()).ok_or_else(unexpected)?;
-        if self.hdfs.namenode.scheme() == "https" && !url.starts_with("https://") {
+        if self.namenodes[0].scheme() == "https" && !url.starts_with("https://") {
             return Err(refused("the namenode redirects to a datanode without TLS"));
         }
         self.send(method, url, body)
@@ -91,7 +154,7 @@ impl Session<'_> {
     }
 }
 
-impl Files for Session<'_> {
+impl Files for Hdfs {
     fn write(&self, path: &str, parts: &[Bytes]) -> Result<(), StoreError> {
         // Without `sync_block`, the datanodes acknowledge from their page caches.
         let redirect = self.ask(Method::PUT, path, &[("op", "CREATE"), ("createflag", "create,sync_block")])?;
@@ -99,7 +162,7 @@ impl Files for Session<'_> {
     }
 
     fn rename(&self, from: &str, to: &str) -> Result<(), StoreError> {
-        let to = format!("{}/{to}", self.hdfs.root);
+        let to = format!("{}/{to}", self.root);
         let query = [("op", "RENAME"), ("destination", &to), ("renameoptions", "OVERWRITE")];
         // A gateway that ignores the option reports a failure as `false`, with the status 200.
         match self.json(Method::PUT, from, &query)?["boolean"].as_bool() {

@@ -74,6 +74,9 @@ pub enum RoutedCall {
     },
     /// Asks the leader of a partition for its high watermark. The answer is [`RoutedAnswer::Data`] with an `int64`.
     HighWatermark(TopicPartition),
+    /// Takes a step of a restore point (tiered storage B19). The body and the [`RoutedAnswer::Data`] have the format of
+    /// `millrace_tier::point`.
+    Point(TopicPartition, Bytes),
 }
 
 /// The answer to a [`RoutedCall`].
@@ -98,7 +101,7 @@ impl RoutedCall {
     #[must_use]
     pub const fn without_receiver(&self) -> RoutedAnswer {
         RoutedAnswer::Failed(match self {
-            Self::WriteMarker { .. } | Self::HighWatermark(_) => ErrorCode::NotLeaderOrFollower,
+            Self::WriteMarker { .. } | Self::HighWatermark(_) | Self::Point(..) => ErrorCode::NotLeaderOrFollower,
             Self::Verify { .. }
             | Self::FindTransaction { .. }
             | Self::Share { .. }

@@ -18,6 +18,7 @@ const DATA: u8 = 6;
 const HIGH_WATERMARK: u8 = 7;
 const IMPORT: u8 = 8;
 const LIST_IMPORTS: u8 = 9;
+const POINT: u8 = 10;
 
 /// A message between two brokers. An answer repeats the token of its call.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -55,6 +56,7 @@ impl Message {
                     RoutedCall::Import { group, body } => out.put(&IMPORT).put(head).put(group).put(body),
                     RoutedCall::ListImports { epoch, .. } => out.put(&LIST_IMPORTS).put(head).put(epoch),
                     RoutedCall::HighWatermark(_) => out.put(&HIGH_WATERMARK).put(head),
+                    RoutedCall::Point(_, body) => out.put(&POINT).put(head).put(body),
                 }
             }
         };
@@ -108,6 +110,7 @@ fn read_call(
         IMPORT => RoutedCall::Import { group: from.get("group id")?, body: from.get("offsets")? },
         LIST_IMPORTS => RoutedCall::ListImports { coordinator: destination.partition, epoch: from.get("epoch")? },
         HIGH_WATERMARK => RoutedCall::HighWatermark(destination),
+        POINT => RoutedCall::Point(destination, from.get("step")?),
         kind => return Err(FieldError::Kind("a routed call", kind)),
     })
 }

@@ -33,6 +33,9 @@ pub enum TransactionRequest {
     Describe(Arc<str>),
     /// Lists the transactional ids that pass a filter. The answer is `Listed`.
     List(Arc<TransactionFilter>),
+    /// Begins the markers of no transaction for this time, unless a pause is under way. Zero ends the pause. The answer
+    /// is `Paused`.
+    Pause(Duration),
 }
 
 /// The fields of `InitProducerId`.

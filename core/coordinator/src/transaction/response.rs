@@ -2,8 +2,9 @@
 
 use std::sync::Arc;
 
-use millrace_types::{ErrorCode, Producer, ProducerId, Timestamp};
+use millrace_types::{ErrorCode, LeaderEpoch, Producer, ProducerId, Timestamp};
 
+use super::request::NamedPartition;
 use super::state::TransactionState;
 
 /// The response to a [`TransactionRequest`](super::TransactionRequest).
@@ -17,6 +18,15 @@ pub enum TransactionResponse {
     Described(Box<DescribedTransaction>),
     /// The transactional ids that passed the filter, in ascending order.
     Listed(Vec<ListedTransaction>),
+    /// The state of the markers, for a restore point.
+    Paused {
+        /// The leader epoch of the coordinator.
+        epoch: LeaderEpoch,
+        /// Changes whenever the markers of a transaction begin.
+        stamp: (u64, u64),
+        /// The partitions that lack the marker of a commit whose markers have begun.
+        missing: Vec<NamedPartition>,
+    },
     /// The request was not served, because the client has used a newer connection since. The caller closes the
     /// connection of the request.
     Superseded,

@@ -26,6 +26,10 @@ pub(super) fn apply(image: &mut Image, change: &TieringChange) -> Result<(), App
             image.put(topic);
         }
         TieringChange::SetStore(id) => Arc::make_mut(&mut image.tiering).store_id = Some(*id),
+        TieringChange::SetRestored(generation, is_restoring) => {
+            let tiering = Arc::make_mut(&mut image.tiering);
+            (tiering.generation, tiering.is_restoring) = (*generation, *is_restoring);
+        }
         TieringChange::SetPurge(path, emptied_at) => {
             Arc::make_mut(&mut image.tiering).purges.insert(path.clone(), *emptied_at);
         }

@@ -95,7 +95,7 @@ const REASONS: &[(&str, &str)] = &[
     ("remote.log.metadata.", PLUGIN),
     ("remote.log.storage.manager.", PLUGIN),
     ("remote.log.storage.system.enable", "topics can be tiered whenever the broker has a store: see remote.store.url"),
-    ("remote.log.", "uploads, remote reads and deletions have fixed limits"),
+    ("remote.log.", "the store has fixed numbers of threads, and only the two rates max.bytes.per.second"),
     ("remote.", "tiered storage has only the `remote.` keys that `millrace config` lists"),
     ("replica.alter.log.dirs.io.max.bytes.per.second", ONE_DIRECTORY),
     ("replica.fetch.", REPLICATION),

@@ -1,9 +1,10 @@
 //! The keys by which a process reaches the store of tiered storage. No response reveals the place (rule B16).
 
 use super::broker_keys::{int, key};
-use super::key::{Key, Kind, Unit, Valid};
+use super::key::{Key, Kind, Unit, Valid, optional};
 
 const TEXT: Kind = Kind::Text(None, Valid::Any);
+const RATE: Kind = Kind::Long(optional(1, i64::MAX));
 
 /// The keys of the store, sorted by name.
 pub const STORE_KEYS: &[Key] = &[
@@ -19,16 +20,59 @@ pub const STORE_KEYS: &[Key] = &[
     )
     .sensitive(),
     key(
+        "remote.credentials.profile",
+        TEXT,
+        "The section of 'remote.credentials.file' to use. If unset: AWS_PROFILE, or the only section, or 'default'.",
+    ),
+    key(
+        "remote.log.manager.copy.max.bytes.per.second",
+        RATE,
+        "Rate at which each broker may upload to the store; unset for no limit.",
+    )
+    .unit(Unit::Bytes),
+    key(
+        "remote.log.manager.fetch.max.bytes.per.second",
+        RATE,
+        "Rate at which each broker may download from the store; unset for no limit.",
+    )
+    .unit(Unit::Bytes),
+    key(
+        "remote.store.addressing",
+        Kind::Text(Some("auto"), Valid::OneOf(&["auto", "path", "virtual"])),
+        "Whether the name of an S3 bucket is part of the path or of the host. 'auto' takes the host at Amazon, and the path at another endpoint or for a name with a dot.",
+    ),
+    key(
+        "remote.store.checksum",
+        Kind::Text(Some("sha256"), Valid::OneOf(&["sha256", "none"])),
+        "The checksum header of a put to S3, which Object Lock requires. 'none' is for a service that refuses it.",
+    ),
+    key(
+        "remote.store.encryption",
+        Kind::Text(Some("none"), Valid::OneOf(&["none", "AES256", "aws:kms", "aws:kms:dsse"])),
+        "The server-side encryption that each put to S3 asks for. With 'none' the bucket's default applies.",
+    ),
+    key("remote.store.encryption.key.id", TEXT, "The id, alias or ARN of the key for aws:kms or aws:kms:dsse."),
+    key(
         "remote.store.endpoint",
         TEXT,
         "The http:// or https:// address of a service that is compatible with S3, GCS or Azure; unset for the provider's own.",
     )
     .sensitive(),
-    key("remote.store.region", TEXT, "The region of an S3 bucket; us-east-1 if unset."),
+    key(
+        "remote.store.proxy",
+        TEXT,
+        "The HTTP proxy for the store, as http://host:port or http://user:password@host:port, or 'none'. If unset: HTTPS_PROXY or HTTP_PROXY. NO_PROXY applies in both cases.",
+    )
+    .sensitive(),
+    key(
+        "remote.store.region",
+        TEXT,
+        "The region of an S3 bucket. If unset: AWS_REGION, AWS_DEFAULT_REGION, the profile's, or us-east-1. The broker follows a bucket that names another.",
+    ),
     key(
         "remote.store.timeout.ms",
         int(100, 30_000),
-        "The deadline of a call to the store. While bytes flow, each MiB adds a second.",
+        "The time without progress after which a call to the store fails. A call whose bytes flow has no deadline.",
     )
     .unit(Unit::Millis),
     key(
@@ -39,7 +83,7 @@ pub const STORE_KEYS: &[Key] = &[
     key(
         "remote.store.url",
         TEXT,
-        "The store of tiered storage, the same for all brokers: s3://bucket/prefix, gs://bucket/prefix, az://account/container/prefix, webhdfs://user@host:port/path (swebhdfs with TLS), or a shared directory. Empty for none. If unset, a broker without 'cluster.join' and 'cluster.file' uses the folder 'remote' in its data directory.",
+        "The store of tiered storage, the same for all brokers: s3://bucket/prefix, gs://bucket/prefix, az://account/container/prefix, webhdfs://user@host:port/path (swebhdfs with TLS; several namenodes with commas), or a shared directory. Empty for none. If unset, a broker without 'cluster.join' and 'cluster.file' uses the folder 'remote' in its data directory.",
     )
     .sensitive(),
 ];

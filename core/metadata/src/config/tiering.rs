@@ -22,7 +22,7 @@ pub const TIERING_KEYS: &[Key] = &[
     key(
         "remote.backup.interval.ms",
         long(1, 300_000),
-        "How often the metadata and the offsets of groups are copied to the remote store, if they have changed.",
+        "The time between two restore points in the remote store. A restore loses about this much.",
     )
     .unit(Unit::Millis),
     key(

@@ -6,6 +6,7 @@ use millrace_mutation::mutation;
 use crate::command::Command;
 use crate::identity::{Proposal, Proposer};
 use crate::outcome::CommandResult;
+use crate::tiering::StoreReport;
 
 use super::codec::forward_fits;
 use super::core::Log;
@@ -46,11 +47,13 @@ impl Log {
     #[mutation(ForwardUnknownCommand => true)]
     fn all_can_read(&self, commands: &[Command]) -> bool {
         let is_new = |command: &Command| matches!(command, Command::Membership(_) | Command::Security(_));
-        let is_newest = |command: &Command| {
+        let is_newest = |command: &Command| matches!(command, Command::ReportStore(StoreReport::Restored(_)));
+        let is_newer = |command: &Command| {
             matches!(command, Command::RestoreTopic(_) | Command::ReportStore(_) | Command::Adoption(_))
         };
         let membership = self.head.membership();
         (membership.is_finalized() || !commands.iter().any(is_new))
+            && (membership.has_level_2() || !commands.iter().any(is_newer))
             && (membership.is_up_to_date() || !commands.iter().any(is_newest))
     }
 

@@ -15,9 +15,9 @@ pub use self::command::{Applicant, MembershipCommand, MembershipResult, Move};
 pub use self::operation::{Ended, EndedOperation, Operation, OperationKind};
 use crate::broker::PeerAddress;
 
-/// The feature level of this release. Level 1 has joins, operations and gossip, and level 2 the shared journal.
-/// Release 0.1.0 reports no level, which reads as 0.
-pub const FEATURE_LEVEL: u16 = 2;
+/// The feature level of this release. Level 1 has joins, operations and gossip, level 2 the shared journal, tiered
+/// storage, conditions and adoption, and level 3 restore points. Release 0.1.0 reports no level, which reads as 0.
+pub const FEATURE_LEVEL: u16 = 3;
 
 /// The highest broker id. Producer ids have no room for a greater one.
 pub const MAX_BROKER_ID: BrokerId = BrokerId(524_287);
@@ -81,7 +81,13 @@ impl Membership {
         self.feature_level >= 1
     }
 
-    /// Whether the upgrade to this release is finalized, so that brokers may use the shared journal.
+    /// Whether brokers may use the shared journal, tiered storage, conditional appends and adoption.
+    #[must_use]
+    pub const fn has_level_2(&self) -> bool {
+        self.feature_level >= 2
+    }
+
+    /// Whether the upgrade to this release is finalized, so that brokers take restore points.
     #[must_use]
     pub const fn is_up_to_date(&self) -> bool {
         self.feature_level >= FEATURE_LEVEL

@@ -70,7 +70,7 @@ pub fn plan(image: &Image, ids: &mut TopicIds, command: Command) -> Planned {
         _ if !image.membership().is_open() && !helps_to_open(&command) => {
             Planned::refused(ErrorCode::BrokerNotAvailable, "The cluster is new, and waits for its founders to join.")
         }
-        Command::CreateTopics(request) => create_topics::plan(image, ids, request),
+        Command::CreateTopics(request) => tiering::above_lost_cluster(image, create_topics::plan(image, ids, request)),
         Command::DeleteTopics(request) => delete_topics::plan(image, request),
         Command::CreatePartitions(request) => create_partitions::plan(image, request),
         Command::SetConfigs(request) => set_configs::plan(image, request),
@@ -83,7 +83,9 @@ pub fn plan(image: &Image, ids: &mut TopicIds, command: Command) -> Planned {
         Command::AlterReassignments(request) => reassignments::alter(image, &request),
         Command::FinishReassignment(request) => reassignments::finish(image, &request),
         Command::SetAcceptors { acceptors } => acceptors::plan(image, acceptors),
-        Command::EnsureInternalTopic { name } => internal_topic::plan(image, ids, &name),
+        Command::EnsureInternalTopic { name } => {
+            tiering::above_lost_cluster(image, internal_topic::plan(image, ids, &name))
+        }
     }
 }
 

@@ -144,7 +144,7 @@ fn broker_value(key: &str, value: &str, image: &Image) -> Result<String, ItemErr
         let text = format!("{key}: {}", topic_config::NOT_FINALIZED);
         return Err(ItemError::new(ErrorCode::InvalidRequest, text));
     }
-    if key.starts_with("adopt.") && !image.membership().is_up_to_date() {
+    if key.starts_with("adopt.") && !image.membership().has_level_2() {
         return Err(ItemError::new(ErrorCode::InvalidRequest, adoption::NOT_FINALIZED));
     }
     Ok(value)

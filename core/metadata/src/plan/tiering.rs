@@ -1,13 +1,15 @@
 //! Checks the topic keys of tiered storage (KIP-405, KIP-950), and plans the reports about the store.
 
+use millrace_mutation::mutation;
 use millrace_types::ErrorCode;
 
 use super::Planned;
 use super::edit::{Configs, invalid};
+use super::restore_topic::MAX_GENERATION;
 use crate::config::AS_TOTAL;
 use crate::entry::Change;
 use crate::image::Image;
-use crate::name::holds_state;
+use crate::name::{SCHEMAS, holds_state};
 use crate::outcome::{CommandResult, ItemError, Outcome};
 use crate::tiering::{StoreReport, TieringChange, is_enabled};
 
@@ -17,7 +19,7 @@ pub(super) const MAX_PURGES: usize = 10_000;
 /// Checks the new, normalized overrides of the topic `name`, which may exist already.
 pub(super) fn check(name: &str, new: &Configs, image: &Image) -> Outcome<()> {
     let is_set = |key: &str| new.get(key).is_some_and(|value| value == "true");
-    if (is_enabled(new) || new.contains_key("remote.segment.ms")) && !image.membership().is_up_to_date() {
+    if (is_enabled(new) || new.contains_key("remote.segment.ms")) && !image.membership().has_level_2() {
         return Err(invalid("Tiered storage needs a finalized upgrade: run `millrace cluster finalize`."));
     }
     let tiered = image.topic(name).filter(|topic| topic.tiering.folder.is_some());
@@ -77,9 +79,41 @@ pub(super) fn is_only_change(old: &Configs, new: &Configs) -> bool {
     !old.iter().chain(new).all(|pair| is_other(&pair)) && old.iter().filter(is_other).eq(new.iter().filter(is_other))
 }
 
+/// Lets the topics that give tokens and ids begin in the generation of the cluster's restore. The lost cluster may have
+/// had them after its last restore point, and their numbers must not repeat (rule B21).
+#[mutation(RepeatNumbersOfLostTopic => planned)]
+pub(super) fn above_lost_cluster(image: &Image, mut planned: Planned) -> Planned {
+    let generation = image.tiering().generation;
+    if let Some(entry) = planned.entry.as_mut().filter(|_| generation > 0) {
+        let numbered = entry.changes.iter().filter_map(|change| match change {
+            Change::CreateTopic(topic) => {
+                let has_conditions = topic.overrides.get("conditional.append.enable").is_some_and(|it| it == "true");
+                (has_conditions || topic.name == SCHEMAS).then_some(topic.id)
+            }
+            _ => None,
+        });
+        let raised: Vec<_> = numbered.map(|id| Change::Tiering(TieringChange::SetGeneration(id, generation))).collect();
+        entry.changes.extend(raised);
+    }
+    planned
+}
+
 pub(super) fn report(image: &Image, report: StoreReport) -> Planned {
     let tiering = image.tiering();
     let change = match report {
+        StoreReport::Restored(_) if !image.membership().is_up_to_date() => {
+            let text = "A restore needs a finalized upgrade: run `millrace cluster finalize`.";
+            return Planned::refused(ErrorCode::UnsupportedVersion, text);
+        }
+        StoreReport::Restored(generation) if generation > MAX_GENERATION => {
+            return Planned::refused(ErrorCode::InvalidRequest, "The store has used up the generations of restores.");
+        }
+        StoreReport::Restored(generation) => {
+            Some(TieringChange::SetRestored(generation.max(tiering.generation).max(1), true))
+        }
+        StoreReport::RestoreEnded if tiering.is_restoring => {
+            Some(TieringChange::SetRestored(tiering.generation, false))
+        }
         StoreReport::Marked(id) if tiering.is_used() && tiering.store_id.is_none() => Some(TieringChange::SetStore(id)),
         StoreReport::Emptied(path, at) if tiering.purges.contains_key(&path) => {
             Some(TieringChange::SetPurge(path, Some(at)))

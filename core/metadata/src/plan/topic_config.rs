@@ -38,7 +38,7 @@ pub(super) fn check(name: &str, overrides: Overrides, image: &Image) -> Result<O
 
 /// A broker of an earlier release would ignore conditions, and coordinators write transactions.
 fn check_conditional(name: &str, configs: &BTreeMap<String, String>, image: &Image) -> Result<(), ItemError> {
-    if configs.keys().any(|key| key.starts_with("conditional.")) && !image.membership().is_up_to_date() {
+    if configs.keys().any(|key| key.starts_with("conditional.")) && !image.membership().has_level_2() {
         return Err(invalid("Conditional appends need a finalized upgrade: run `millrace cluster finalize`."));
     }
     if holds_state(name) && configs.get("conditional.append.enable").is_some_and(|value| value == "true") {

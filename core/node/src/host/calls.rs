@@ -1,6 +1,7 @@
 //! Sends the calls of all cores, and carries out the effects of calls that involve another broker.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use millrace_cluster::calls::{
     CALL_TIMEOUT, Calls, CallsEffect, CallsEvent, Destination, Route, RoutedAnswer, RoutedCall, route,
@@ -10,6 +11,7 @@ use millrace_coordinator::transaction::{AddPartitions, TransactionRequest};
 use millrace_coordinator::{GroupRequest, Import, ShareCall, ShareRequest};
 use millrace_metadata::{CONSUMER_OFFSETS, Command, DeleteTopics};
 use millrace_replica::{Caller, Core, PartitionOp, ReplyTo};
+use millrace_tier::point::PointCall;
 use millrace_types::{ErrorCode, Now, TransactionFlow};
 
 use super::message::reply;
@@ -72,6 +74,14 @@ fn deliver(now: Now, from: ReplyTo, destination: Destination, call: RoutedCall, 
             let found = view.map(|view| RoutedAnswer::Data(view.log.high_watermark().to_be_bytes().to_vec().into()));
             return reply(from, Answer::Routed(found.unwrap_or_else(|| call.without_receiver())), host);
         }
+        RoutedCall::Point(partition, body) => match PointCall::decode(&body) {
+            Some(PointCall::Pause(millis)) => {
+                Call::Transaction(number, TransactionRequest::Pause(Duration::from_millis(millis.into())))
+            }
+            Some(PointCall::Measure) => Call::Partition(partition, PartitionOp::Measure),
+            Some(PointCall::Anchor(want)) => Call::Partition(partition, PartitionOp::Anchor(want)),
+            None => return reply(from, Answer::Gone(ErrorCode::InvalidRequest), host),
+        },
         RoutedCall::FindTransaction { producer_id: producer, topic, partition, .. } => {
             Call::Transaction(number, TransactionRequest::Find { producer, partition: (topic, partition) })
         }

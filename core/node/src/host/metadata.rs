@@ -212,7 +212,8 @@ impl HostedMetadata {
                 self.opening.insert(partition);
                 let remembered = self.maybe_forgotten.doubt(partition, self.remembered.remove(&partition));
                 let log = LogToOpen { partition, config: host.log_config(config), voters, remembered };
-                self.to_open.extend(self.seeding.admit(log, self.core.image(), host));
+                let is_older = self.maybe_forgotten.is_older(partition);
+                self.to_open.extend(self.seeding.admit(log, is_older, self.core.image(), host));
             }
             MetadataEffect::CreateWitness { partition, voters } => self.start_witness(partition, voters, host),
             MetadataEffect::RetireReplica { partition, retire } => {

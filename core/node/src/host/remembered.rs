@@ -50,19 +50,27 @@ impl Remembered {
 /// They are those of the first published image, which follows the registration. Later starts doubt them too, since a
 /// crash may have come between the registration and the first write of a replica.
 #[derive(Debug, Default)]
-pub(super) struct MaybeForgotten(Option<BTreeSet<TopicPartition>>);
+pub(super) struct MaybeForgotten {
+    older: Option<BTreeSet<TopicPartition>>,
+    is_restored: bool,
+}
 
 impl MaybeForgotten {
     pub(super) fn published(&mut self, image: &Image, me: ReplicaInstance) {
-        let hosted = parts(image, me.key.broker).take_while(|_| restoration_of(me.incarnation) > 0);
-        self.0.get_or_insert_with(|| hosted.map(|(partition, _)| partition).collect());
+        self.older.get_or_insert_with(|| parts(image, me.key.broker).map(|(partition, _)| partition).collect());
+        self.is_restored = restoration_of(me.incarnation) > 0;
+    }
+
+    /// Whether the broker had `partition` before this process registered, on this disk or on another.
+    pub(super) fn is_older(&self, partition: TopicPartition) -> bool {
+        self.older.as_ref().is_some_and(|all| all.contains(&partition))
     }
 
     /// Returns the state from which a replica or witness starts. It is recovering if it may have forgotten its log.
     #[mutation(TrustForgottenPartition => stored.unwrap_or_default())]
     pub(super) fn doubt(&self, partition: TopicPartition, stored: Option<Remembered>) -> Remembered {
         let mut remembered = stored.unwrap_or_default();
-        let is_doubted = self.0.as_ref().is_some_and(|all| all.contains(&partition));
+        let is_doubted = self.is_restored && self.is_older(partition);
         remembered.hard_state.recovering |= is_doubted && remembered.hard_state.epochs.is_empty();
         remembered
     }

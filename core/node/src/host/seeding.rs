@@ -1,19 +1,26 @@
-//! Gives the new replicas of restored topics their first logs, before these are opened (rule B18).
+//! Gives replicas their first logs from the store, before these are opened: those of restored topics (rule B18), and
+//! the only replica of a partition after the loss of its disk (B22).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use millrace_metadata::Image;
+use millrace_mutation::mutation;
 use millrace_raft::{Configuration, Voter};
+use millrace_replica::HardState;
 use millrace_storage::{StorageJob, wal};
 use millrace_tier::restore::{Next, RestoreError, Seed};
 use millrace_tier::{Backoff, Call, Lane, Outcome};
-use millrace_types::{Instant, Now, TopicPartition, restore_epoch};
+use millrace_types::{Instant, Now, TopicPartition, generation_above, restore_epoch};
 
 use super::{Host, LogToOpen, Message, MetadataInput, Remembered, WalWrite};
 
 /// The most seeds with a call or a job under way. Each holds one download.
 const MAX_ACTIVE: usize = 8;
+
+/// The time between two looks at a store that is not verified yet.
+const STORE_POLL: Duration = Duration::from_millis(100);
 
 /// The end of a step in the seeding of a log.
 #[derive(Debug)]
@@ -56,14 +63,22 @@ fn generation(image: &Image, partition: TopicPartition) -> u32 {
 }
 
 impl Seeding {
-    /// Returns `log` if it can be opened as it is. A seeded log has an epoch.
-    pub(super) fn admit(&mut self, log: LogToOpen, image: &Image, host: &impl Host) -> Option<LogToOpen> {
+    /// Returns `log` if it can be opened as it is. A seeded log has an epoch. A partition `is_older` than this process
+    /// if the broker may have had it on another disk.
+    pub(super) fn admit(
+        &mut self,
+        log: LogToOpen,
+        is_older: bool,
+        image: &Image,
+        host: &impl Host,
+    ) -> Option<LogToOpen> {
         // An adopted topic has a generation too, but its logs begin empty (rule E4).
         let is_adopted = image.topic_by_id(log.partition.topic).is_some_and(|topic| topic.adopted.is_some());
-        if is_adopted || log.remembered.hard_state.epoch > 0 || generation(image, log.partition) == 0 {
+        let is_alone = is_older && log.config.tier.is_some() && has_no_peers(&log, host);
+        if is_adopted || log.remembered.hard_state.epoch > 0 || (generation(image, log.partition) == 0 && !is_alone) {
             return Some(log);
         }
-        self.waiting.insert((Instant::ZERO, log.partition), seed(&log, image, host));
+        self.waiting.insert((Instant::ZERO, log.partition), seed(&log, is_alone, image, host));
         self.logs.insert(log.partition, (log, Backoff::default()));
         None
     }
@@ -78,7 +93,12 @@ impl Seeding {
         while self.deadline() <= now.instant
             && let Some(((_, partition), seed)) = self.waiting.pop_first()
         {
-            run(partition, seed, None, image, host);
+            let store = host.context().front.directory.store();
+            if seed.needs_verified_store() && !store.is_verified() && has_folder(&seed, partition, image) {
+                self.waiting.insert((now.instant.after(STORE_POLL), partition), seed);
+            } else {
+                run(partition, seed, None, image, host);
+            }
         }
     }
 
@@ -101,8 +121,11 @@ impl Seeding {
                 }
                 Ok(Next::Done(records)) if records.is_empty() => return Some(self.logs.remove(&partition)?.0),
                 Ok(Next::Done(mut records)) => {
-                    let recovering = self.logs.get(&partition)?.0.remembered.hard_state.recovering;
+                    let log = &self.logs.get(&partition)?.0;
+                    let recovering = log.remembered.hard_state.recovering;
                     records.insert(0, wal::Record::Recovering { tp: partition, recovering });
+                    let own = later_generation(log, &records, image).map(|own| own.retirement(partition));
+                    records.splice(..0, own.into_iter().flatten());
                     host.write_wal(WalWrite::seed(partition, records));
                 }
                 Err(error) => {
@@ -123,9 +146,27 @@ impl Seeding {
     }
 }
 
-fn seed(log: &LogToOpen, image: &Image, host: &impl Host) -> Box<Seed> {
+#[mutation(BeginEmptyAlone => false)]
+fn has_no_peers(log: &LogToOpen, host: &impl Host) -> bool {
+    log.voters.iter().map(|voter| voter.key).eq([host.context().me.key])
+}
+
+/// The configuration of a log that `records` begin above the generation of its topic, if they do.
+fn later_generation(log: &LogToOpen, records: &[wal::Record], image: &Image) -> Option<HardState> {
+    let voted = |record: &wal::Record| if let wal::Record::Vote { epoch, .. } = record { Some(*epoch) } else { None };
+    let own = generation_above(records.iter().find_map(voted)?);
+    let configuration = Some(Configuration::of_generation(own, log.voters.clone()));
+    (own > generation(image, log.partition)).then(|| HardState { configuration, ..HardState::default() })
+}
+
+fn has_folder(seed: &Seed, partition: TopicPartition, image: &Image) -> bool {
+    let folder = image.topic_by_id(partition.topic).and_then(|topic| topic.tiering.folder.as_ref());
+    folder.map(|folder| folder.id) == seed.folder()
+}
+
+fn seed(log: &LogToOpen, is_alone: bool, image: &Image, host: &impl Host) -> Box<Seed> {
     let (context, epoch) = (host.context(), restore_epoch(generation(image, log.partition)));
-    let mut seed = Box::new(Seed::new(Arc::clone(&context.disk), log.partition, log.config.clone(), epoch));
+    let mut seed = Box::new(Seed::new(Arc::clone(&context.disk), log.partition, log.config.clone(), epoch, is_alone));
     // A replica that joins later copies its log from the leader before it votes.
     if log.voters.iter().all(|voter| voter.key != context.me.key) {
         seed.abandon();
@@ -134,8 +175,7 @@ fn seed(log: &LogToOpen, image: &Image, host: &impl Host) -> Box<Seed> {
 }
 
 fn run(partition: TopicPartition, mut seed: Box<Seed>, outcome: Option<Outcome>, image: &Image, host: &mut impl Host) {
-    let folder = image.topic_by_id(partition.topic).and_then(|topic| topic.tiering.folder.as_ref());
-    if folder.is_none_or(|folder| !folder.is_restored) {
+    if !has_folder(&seed, partition, image) {
         seed.abandon();
     }
     let complete = host.completer();

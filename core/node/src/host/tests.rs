@@ -2,6 +2,7 @@
 
 mod gossip;
 mod recorder;
+mod seeding;
 mod supervisor;
 
 use std::sync::Arc;

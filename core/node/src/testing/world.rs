@@ -448,6 +448,7 @@ impl World {
             PartitionOp::DeleteRecords { .. } => "delete",
             PartitionOp::ReadKeys { .. } => "read keys",
             PartitionOp::Copy(_) => "copy",
+            PartitionOp::Measure | PartitionOp::Anchor(_) => "point",
             PartitionOp::Describe | PartitionOp::DescribeProducers => "describe",
         };
         self.log.push(format!("{kind} {}", partition.partition));

@@ -32,6 +32,8 @@ pub(crate) struct Source<'a> {
     pub(crate) stable: Offset,
     /// The epoch, if the replica is its leader. A mirror's leases begin at its promotion, so it has none until then.
     pub(crate) led: Option<LeaderEpoch>,
+    /// The offset at which the log was last restored from another cluster, or 0.
+    pub(crate) restored_at: Offset,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -100,6 +102,7 @@ impl Keys {
             // The keys or the corruption may have gone with the records.
             self.trouble = self.trouble.filter(|_| freeing.is_some());
         }
+        self.index.leases.restored_at = source.restored_at;
         if std::mem::replace(&mut self.led, source.led) != source.led && source.led.is_some() {
             self.index.leases.restart(now);
         }

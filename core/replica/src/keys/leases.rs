@@ -19,12 +19,14 @@ struct Running {
 pub(super) struct Leases {
     by_key: BTreeMap<Box<[u8]>, Running>,
     by_end: BTreeSet<(Instant, Box<[u8]>)>,
+    /// The lower tokens were given by a cluster that is lost. Their leases end at once (rule C11).
+    pub(super) restored_at: Offset,
 }
 
 impl Leases {
     /// Begins a lease of a key that has none.
     pub(super) fn begin(&mut self, key: &[u8], token: Offset, ttl: Duration, now: Instant) {
-        let ends = end_of(ttl, now);
+        let ends = if self.is_void(token) { now } else { end_of(ttl, now) };
         self.by_key.insert(key.into(), Running { token, ttl, ends });
         self.by_end.insert((ends, key.into()));
     }
@@ -37,13 +39,19 @@ impl Leases {
     /// Gives each lease its whole time again. Its holder could not renew it while the partition had no leader.
     #[mutation(KeepLeaseAfterElection)]
     pub(super) fn restart(&mut self, now: Instant) {
-        for (key, lease) in std::mem::take(self).by_key {
+        self.by_end.clear();
+        for (key, lease) in std::mem::take(&mut self.by_key) {
             self.begin(&key, lease.token, lease.ttl, now);
         }
     }
 
     pub(super) fn token(&self, key: &[u8]) -> Option<Offset> {
-        self.by_key.get(key).map(|lease| lease.token)
+        self.by_key.get(key).map(|lease| lease.token).filter(|token| !self.is_void(*token))
+    }
+
+    #[mutation(KeepRestoredLease => false)]
+    fn is_void(&self, token: Offset) -> bool {
+        token < self.restored_at
     }
 
     pub(super) fn describe(&self, key: &[u8], now: Instant) -> Option<Lease> {

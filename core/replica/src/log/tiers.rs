@@ -25,6 +25,11 @@ impl LogWriter {
         self.log.set_tier_state(state, now.instant);
     }
 
+    /// Makes the next flush due, since only flushed records are uploaded.
+    pub(crate) const fn want_flush(&mut self) {
+        self.flushing.want();
+    }
+
     /// Seals the active segment, which has records.
     pub(crate) fn seal(&mut self, now: Now, out: &mut Vec<ReplicaEffect>) {
         self.log.seal(now);

@@ -49,7 +49,7 @@ impl Replica {
             self.deliver(now, event, out);
         }
         self.requests.advance(&self.state, out);
-        self.requests.expire(now, out);
+        self.requests.expire(now, &self.state, out);
         self.tier(now, out);
         if self.state.lifecycle.phase() == Phase::Running && !self.state.log.is_truncating() {
             // Only a leader applies retention. On a follower `deletable` is `None`: a follower deletes records only

@@ -8,6 +8,7 @@ use millrace_protocol::conditional::{ABSENT, Condition, EXPIRED, KeyedBatch, Que
 use millrace_protocol::{BatchBuilder, BatchLimits, Codec, RecordFields, ValidBatches};
 use millrace_storage::{AppendError, Appended, ConditionalConfig, Log};
 use millrace_types::{ErrorCode, Instant, LeaderEpoch, Now, Offset, SKIPPED_EPOCHS};
+use millrace_types::{generation_above, generation_of, restore_epoch};
 
 use super::contenders::{Contender, Contenders};
 use super::held::Held;
@@ -102,6 +103,7 @@ impl Requests {
             removed: (compacted.purged, compacted.removals),
             stable: if may_load { state.view.log.last_stable_offset().min(state.view.readable_end()) } else { 0 },
             led: (state.is_elected() && state.takes_writes()).then(|| state.raft.epoch()),
+            restored_at: restored_at(state),
         };
         out.extend(keys.follow(&source, now.instant).map(ReplicaEffect::DetachedJob));
         out.extend(keys.load(&source, now.instant).map(|load| ReplicaEffect::Job(DiskJob::load_keys(load))));
@@ -275,8 +277,23 @@ fn lost_offsets(state: &State) -> Option<Offset> {
     let last = state.view.log.epoch_at(log.log_end() - 1).or_else(|| state.view.has_cut().then_some(epoch));
     let skipped = i64::from(epoch) - i64::from(last.unwrap_or(0));
     let is_lost = skipped >= SKIPPED_EPOCHS || (skipped > 0 && state.raft.status().unanimous);
-    // Two restores of one copy skip different numbers of epochs, and so get different offsets.
-    is_lost.then(|| (skipped.max(SKIPPED_EPOCHS) << 20).min(i32::MAX.into()))
+    // Two restores of one copy skip different numbers of epochs, or have different generations.
+    let count = if is_lost { skipped.max(SKIPPED_EPOCHS) << 20 } else { least_offset(epoch) - log.log_end() };
+    (count > 0).then(|| count.min(i32::MAX.into()))
+}
+
+/// The lowest offset of a store's new records in `epoch`. The generation before may have skipped offsets from the same
+/// end of the log, if both were restored from one copy.
+#[mutation(RepeatSkippedOffsets => 0)]
+fn least_offset(epoch: LeaderEpoch) -> Offset {
+    Offset::from(generation_of(epoch).saturating_sub(1)) << 33
+}
+
+/// The offset at which the log was last restored from another cluster's folder, or 0.
+fn restored_at(state: &State) -> Offset {
+    let is_restored = state.log.stored().config().tier.as_ref().is_some_and(|tier| tier.is_restored);
+    let mut marks = state.raft.epochs().rev().take_while(|_| is_restored);
+    marks.find(|mark| mark.epoch == restore_epoch(generation_above(mark.epoch))).map_or(0, |mark| mark.start)
 }
 
 /// Turns acks=1 into acks=all. Another writer could win the same condition under the next leader.
@@ -308,4 +325,25 @@ fn tombstone(key: &[u8], log: &Log, now: Now) -> Option<ValidBatches> {
     let limits =
         BatchLimits { is_conditional: true, timestamp_type: log.config().timestamp_type, ..BatchLimits::default() };
     ValidBatches::check(batch, &limits, now.wall).ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::mutation::{Mutation, assert_noticed};
+
+    /// Two restores of one copy begin at the same end, and a filler skips at most `i32::MAX` offsets.
+    #[test]
+    fn a_generation_begins_far_above_the_filler_of_the_one_before() {
+        for generation in 1..1_000 {
+            let [before, own] = [generation, generation + 1].map(|one| least_offset(restore_epoch(one) + 1));
+            assert!(own - before >= 4 * Offset::from(i32::MAX));
+        }
+    }
+
+    #[test]
+    fn a_repeated_leap_is_noticed() {
+        let rule = (Mutation::RepeatSkippedOffsets, a_generation_begins_far_above_the_filler_of_the_one_before as fn());
+        assert_noticed("requests/conditional.rs", &[rule]);
+    }
 }

@@ -87,6 +87,8 @@ pub(super) fn size(op: &PartitionOp) -> usize {
         PartitionOp::Watch { .. }
         | PartitionOp::DeleteRecords { .. }
         | PartitionOp::WriteMarker { .. }
+        | PartitionOp::Measure
+        | PartitionOp::Anchor(_)
         | PartitionOp::Describe
         | PartitionOp::DescribeProducers => 0,
     }
@@ -99,6 +101,10 @@ fn deadline(op: &PartitionOp) -> Instant {
         | PartitionOp::ReadKeys { deadline, .. }
         | PartitionOp::DeleteRecords { deadline, .. } => *deadline,
         PartitionOp::Copy(copy) => copy.deadline,
-        PartitionOp::Watch { .. } | PartitionOp::Describe | PartitionOp::DescribeProducers => Instant::NEVER,
+        PartitionOp::Watch { .. }
+        | PartitionOp::Measure
+        | PartitionOp::Anchor(_)
+        | PartitionOp::Describe
+        | PartitionOp::DescribeProducers => Instant::NEVER,
     }
 }

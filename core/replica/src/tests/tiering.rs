@@ -172,9 +172,9 @@ fn a_forced_leader_cuts_the_manifest_and_the_others_follow() {
     let before = stage.store.objects.clone();
     force(&mut stage.cluster, survivor, &[me]).expect("forced");
     stage.settle();
-    assert!(before.keys().all(|path| stage.store.objects.contains_key(path)), "the lost records stay for a while");
     stage.write("kept", 30);
     stage.assert_swept();
+    assert!(before.keys().all(|path| stage.store.objects.contains_key(path)), "the lost records stay");
     assert_eq!([stage.count("first"), stage.count("lost"), stage.count("kept")], [20, 0, 30]);
 
     stage.cluster.heal();

@@ -97,7 +97,8 @@ impl Purges {
                 self.folders.insert(path.clone(), Folder::new(*emptied_at, scene.now, self.grace));
             }
         }
-        let (path, first) = self.folders.iter().min_by_key(|(_, folder)| folder.due)?;
+        let allowed = self.folders.iter().filter(|(path, _)| scene.health.may_purge(path));
+        let (path, first) = allowed.min_by_key(|(_, folder)| folder.due)?;
         (first.due <= scene.now.instant).then(|| path.clone())
     }
 

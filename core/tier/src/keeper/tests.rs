@@ -48,6 +48,7 @@ impl World {
     fn tick(&mut self, at: usize) {
         let now = Now { instant: Instant::from_micros(u64::from(self.millis) * 1_000), wall: self.millis.into() };
         let Broker { keeper, health, store, effects } = &mut self.brokers[at];
+        health.allow_purges(None);
         let scene = Scene { now, store_id: self.store_id, purges: &self.purges.clone(), is_executor: at == 0, health };
         for effect in std::mem::take(effects) {
             match effect {

@@ -24,7 +24,8 @@ impl Cache {
         if is_finished {
             self.slots.entry(read.id).and_modify(|slot| slot.finished = Some((now, window)));
         }
-        let (mut from, mut left, mut spare, mut pending) = (read.id.end, window, self.spare_bytes(now), 0);
+        let spare = if window > 0 { self.spare_bytes(now, log.consumer) } else { 0 };
+        let (mut from, mut left, mut spare, mut pending) = (read.id.end, window, spare, 0);
         for _ in 0..MAX_PARTS {
             if from >= log.offsets.end || left == 0 {
                 return;
@@ -48,7 +49,7 @@ impl Cache {
             let Some(next) = next.filter(fits) else { return };
             (from, left, spare) = (next.id.end, left.saturating_sub(next.batch_bytes()), spare - next.size());
             pending += next.batch_bytes();
-            if self.request(now, next).has_failed {
+            if self.request(now, log.consumer, next).has_failed {
                 return;
             }
         }

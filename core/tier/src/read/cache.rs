@@ -9,6 +9,7 @@ use std::time::Duration;
 use millrace_types::{Instant, Offset};
 
 use super::part::{Level, Loaded, LogId, Part, PartId, Room};
+use super::shares::{Shares, Usage};
 use super::{ReadStats, Reader};
 use crate::name::Name;
 use crate::store::Backoff;
@@ -17,7 +18,7 @@ use crate::store::Backoff;
 pub(super) const UNREAD: Duration = Duration::from_secs(10);
 /// Unused parts and old failures are forgotten after this time.
 const IDLE: Duration = Duration::from_secs(60);
-/// The first download of the queue fails if it gets no room for this time.
+/// The next download fails if it gets no room for this time.
 const STARVED: Duration = Duration::from_secs(30);
 /// The most downloads in flight.
 const MAX_LOADING: usize = 64;
@@ -30,6 +31,8 @@ pub(super) type Wake = Box<dyn FnOnce() + Send>;
 pub(super) struct Slot {
     pub(super) part: Arc<Part>,
     pub(super) loaded: Option<Arc<Loaded>>,
+    /// The consumer that has asked for the part last.
+    pub(super) consumer: u64,
     /// The time of the last request for the part, and once it has arrived, the time of its arrival.
     pub(super) since: Instant,
     /// The time from which the loaded part may be evicted.
@@ -47,13 +50,12 @@ pub(super) struct Cache {
     blocks: BTreeMap<(Instant, PartId), usize>,
     indexes: BTreeMap<(Instant, PartId), usize>,
     index_bytes: usize,
-    /// The size of the parts that are queued or in flight.
-    pending_bytes: usize,
     used: Arc<AtomicUsize>,
     queue: VecDeque<PartId>,
-    /// Since when the first download of the queue has lacked room.
+    /// Since when the next download has lacked room.
     blocked_since: Option<Instant>,
-    loading: usize,
+    loading: BTreeSet<PartId>,
+    pub(super) shares: Shares,
     wakes: BTreeMap<u64, Wake>,
     /// The parts whose last download has failed, each with the time of its next attempt.
     failures: BTreeMap<(PartId, Name), (Instant, Backoff)>,
@@ -78,7 +80,7 @@ impl Cache {
 
     /// Queues the download of `part` in place of the slots that it overlaps, unless the queue is full. Returns the
     /// download to wait for, which is an earlier one if that overlaps.
-    pub(super) fn enqueue(&mut self, now: Instant, part: Part) -> Option<PartId> {
+    pub(super) fn enqueue(&mut self, now: Instant, consumer: u64, part: Part) -> Option<PartId> {
         let id = part.id;
         if self.queue.len() >= Reader::MAX_QUEUED {
             return None;
@@ -89,17 +91,48 @@ impl Cache {
             }
             self.evict(old.part.id);
         }
-        self.pending_bytes += part.size();
         self.queue.push_back(id);
         let (part, waiters) = (Arc::new(part), BTreeSet::new());
-        self.slots.insert(id, Slot { part, loaded: None, since: now, kept_until: now, finished: None, waiters });
+        let slot = Slot { part, loaded: None, consumer, since: now, kept_until: now, finished: None, waiters };
+        self.slots.insert(id, slot);
         Some(id)
     }
 
-    /// Takes the next download from the queue if it has room. None overtakes another, so every reader gets its turn.
+    /// The usage of the consumers with downloads in flight or unread blocks, without their responses.
+    fn usage(&self, now: Instant) -> BTreeMap<u64, Usage> {
+        let unread = self.blocks.keys().rev().take_while(|(until, _)| *until > now).map(|(_, id)| id);
+        let mut all = BTreeMap::<u64, Usage>::new();
+        for slot in unread.chain(&self.loading).filter_map(|id| self.slots.get(id)) {
+            let usage = all.entry(slot.consumer).or_default();
+            usage.bytes += slot.part.size();
+            usage.calls += usize::from(slot.loaded.is_none());
+        }
+        all
+    }
+
+    /// The place in the queue of the oldest download of the consumer that has least, among those within their share.
+    fn next_in_turn(&self, now: Instant) -> Option<usize> {
+        if self.queue.is_empty() || self.loading.len() >= MAX_LOADING {
+            return None;
+        }
+        let (all, [bytes, calls]) =
+            (self.usage(now), [self.stats.capacity, MAX_LOADING].map(|it| self.shares.part_of(it)));
+        let mut seen = BTreeSet::new();
+        let slots = self.queue.iter().enumerate().filter_map(|(at, id)| Some((at, self.slots.get(id)?)));
+        let turns = slots.filter(|(_, slot)| seen.insert(slot.consumer)).filter_map(|(at, slot)| {
+            let own = all.get(&slot.consumer).copied().unwrap_or_default();
+            let used = own.bytes + self.shares.held(slot.consumer);
+            // Any consumer may have one block, and indexes are small.
+            let has_room = own.bytes == 0 && used <= bytes || used + slot.part.size() <= bytes;
+            (own.calls < calls.max(1) && (has_room || slot.part.id.level != Level::Blocks)).then_some((used, at))
+        });
+        turns.min().map(|(_, at)| at)
+    }
+
+    /// Takes the next download from the queue if it has room.
     pub(super) fn begin(&mut self, now: Instant) -> Option<(Arc<Part>, Room)> {
-        self.drop_abandoned(now);
-        let part = Arc::clone(&self.slots.get(self.queue.front()?).filter(|_| self.loading < MAX_LOADING)?.part);
+        let at = self.next_in_turn(now)?;
+        let part = Arc::clone(&self.slots.get(&self.queue[at])?.part);
         if !self.make_room(now, part.size()) {
             if now.since(*self.blocked_since.get_or_insert(now)) >= STARVED {
                 self.blocked_since = None;
@@ -112,22 +145,24 @@ impl Cache {
             }
             return None;
         }
-        self.queue.pop_front();
-        (self.blocked_since, self.loading) = (None, self.loading + 1);
+        self.queue.remove(at);
+        self.blocked_since = None;
+        self.loading.insert(part.id);
         let room = Room::take(&self.used, part.size());
         self.stats.downloads += 1;
         self.stats.peak = self.stats.peak.max(self.used.load(Relaxed));
         Some((part, room))
     }
 
-    fn drop_abandoned(&mut self, now: Instant) {
-        while let Some(&id) = self.queue.front()
-            && self.slots.get(&id).is_none_or(|slot| now.since(slot.since) >= UNREAD)
-        {
-            self.queue.pop_front();
-            self.blocked_since = None;
-            self.end_wait(id);
-            self.slots.remove(&id);
+    pub(super) fn drop_abandoned(&mut self, now: Instant) {
+        for id in std::mem::take(&mut self.queue) {
+            if self.slots.get(&id).is_some_and(|slot| now.since(slot.since) < UNREAD) {
+                self.queue.push_back(id);
+            } else {
+                self.blocked_since = None;
+                self.end_wait(id);
+                self.slots.remove(&id);
+            }
         }
     }
 
@@ -174,13 +209,16 @@ impl Cache {
         order.insert((slot.kept_until, id), slot.part.size());
     }
 
-    /// The bytes that read-ahead may still take. It leaves half of the cache and of the calls to waiting requests.
-    pub(super) fn spare_bytes(&self, now: Instant) -> usize {
-        if self.blocked_since.is_some() || self.loading + self.queue.len() >= MAX_LOADING / 2 {
+    /// The bytes that the read-ahead of `consumer` may still take of its share.
+    pub(super) fn spare_bytes(&self, now: Instant, consumer: u64) -> usize {
+        let is_own = |slot: &&Slot| slot.consumer == consumer;
+        let queued = || self.queue.iter().filter_map(|id| self.slots.get(id)).filter(is_own);
+        let own = self.usage(now).remove(&consumer).unwrap_or_default();
+        if self.blocked_since.is_some() || own.calls + queued().count() >= self.shares.part_of(MAX_LOADING) {
             return 0;
         }
-        let unread = self.blocks.iter().rev().take_while(|((until, _), _)| *until > now).map(|(_, size)| size);
-        (self.stats.capacity / 2).saturating_sub(self.pending_bytes + unread.sum::<usize>())
+        let taken = own.bytes + queued().map(|slot| slot.part.size()).sum::<usize>();
+        self.shares.part_of(self.stats.capacity).saturating_sub(taken)
     }
 
     pub(super) fn wait(&mut self, waiter: u64, awaited: &[PartId], wake: Wake) -> bool {
@@ -194,13 +232,12 @@ impl Cache {
 
     fn end_wait(&mut self, id: PartId) -> Vec<Wake> {
         let Some(slot) = self.slots.get_mut(&id) else { return Vec::new() };
-        self.pending_bytes -= slot.part.size();
         std::mem::take(&mut slot.waiters).iter().filter_map(|waiter| self.wakes.remove(waiter)).collect()
     }
 
     /// Ends a download. The caller runs the returned functions after it has released the lock.
     pub(super) fn finish(&mut self, now: Instant, part: &Part, loaded: Option<Loaded>) -> Vec<Wake> {
-        self.loading -= 1;
+        self.loading.remove(&part.id);
         let wakes = self.end_wait(part.id);
         let Some((slot, loaded)) = self.slots.get_mut(&part.id).zip(loaded) else {
             self.slots.remove(&part.id);
@@ -243,6 +280,7 @@ impl Cache {
 
     pub(super) fn sweep(&mut self, now: Instant) {
         self.drop_abandoned(now);
+        self.shares.sweep(now);
         self.failures.retain(|_, (at, _)| now.since(*at) < IDLE);
         let idle = [&self.blocks, &self.indexes].map(|order| order.keys().take_while(|(at, _)| now.since(*at) >= IDLE));
         let ids: Vec<PartId> = idle.into_iter().flatten().map(|(_, id)| *id).collect();

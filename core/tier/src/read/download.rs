@@ -3,11 +3,11 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use millrace_types::Instant;
+use millrace_types::{Instant, Offset};
 
 use super::Reader;
 use super::part::{Content, Kind, Level, Loaded, Part, Room};
-use crate::manifest::Manifest;
+use crate::manifest::{Manifest, Page};
 use crate::name::Name;
 use crate::object::{Footer, first_corrupt};
 use crate::store::{Call, Failure, Lane, Listed, Outcome, Request, Response};
@@ -103,9 +103,7 @@ impl Download {
 fn decode(kind: &Kind, bytes: Bytes) -> Result<Content, String> {
     let (what, decoded) = match kind {
         Kind::Listing => return Err("the store has returned no listing".to_owned()),
-        Kind::Manifest(_) => {
-            ("manifest", Manifest::decode(&bytes).map(|all| Content::Entries(all.pages.into(), all.entries.into())))
-        }
+        Kind::Manifest(_) => ("manifest", Manifest::decode(&bytes).map(decided)),
         Kind::Page(page) => ("page", page.decode(&bytes).map(|all| Content::Entries(Box::default(), all.into()))),
         Kind::Footer(_) => ("footer", Footer::decode(&bytes).map(Content::Footer)),
         Kind::Blocks(index) => {
@@ -116,4 +114,12 @@ fn decode(kind: &Kind, bytes: Bytes) -> Result<Content, String> {
         }
     };
     decoded.map_err(|error| format!("the {what} is unreadable: {error}"))
+}
+
+/// The footers of a pinned manifest may show a transaction as committed that the restore has aborted (rule B21).
+fn decided(Manifest { pages, entries, undecided, .. }: Manifest) -> Content {
+    let end = undecided.unwrap_or(Offset::MAX);
+    let pages = pages.into_iter().filter(|page| page.base < end).map(|page| Page { end: page.end.min(end), ..page });
+    let entries = entries.iter().filter(|entry| entry.base < end).map(|entry| entry.cut(end));
+    Content::Entries(pages.collect(), entries.collect())
 }

@@ -30,16 +30,19 @@ impl Cache {
         from: &mut Offset,
         mut skips: impl FnMut(&Part) -> bool,
     ) -> Result<Option<Arc<Loaded>>, Miss> {
-        let id = LogId::of(log);
+        let (id, consumer) = (LogId::of(log), log.consumer);
+        self.shares.note_read(consumer, now);
         'parts: while *from < log.offsets.end {
-            let Some(slot) = self.lowest(id, *from) else { return Err(self.request(now, Part::listing(id, log))) };
+            let Some(slot) = self.lowest(id, *from) else {
+                return Err(self.request(now, consumer, Part::listing(id, log)));
+            };
             let (part, since) = (Arc::clone(&slot.part), slot.since);
             if skips(&part) {
                 *from = part.id.end;
                 continue;
             }
             let Some(loaded) = slot.loaded.clone() else {
-                self.slots.entry(part.id).and_modify(|slot| slot.since = now);
+                self.slots.entry(part.id).and_modify(|slot| (slot.since, slot.consumer) = (now, consumer));
                 return Err(miss(now, Some(part.id), self.next_attempt(&part).is_some()));
             };
             if part.id.level == Level::Blocks {
@@ -50,7 +53,7 @@ impl Cache {
             while let Some(child) = loaded.child(*from, 0, 0).filter(|_| *from < log.offsets.end) {
                 match (skips(&child), *from == first) {
                     (true, _) => *from = child.id.end,
-                    (false, true) => return Err(self.request(now, child)),
+                    (false, true) => return Err(self.request(now, consumer, child)),
                     // The cache may have a lower part at the new offset.
                     (false, false) => continue 'parts,
                 }
@@ -66,7 +69,7 @@ impl Cache {
     }
 
     /// Queues the download of `part`, unless it pauses after a failure.
-    pub(super) fn request(&mut self, now: Instant, part: Part) -> Miss {
+    pub(super) fn request(&mut self, now: Instant, consumer: u64, part: Part) -> Miss {
         let next_attempt = self.next_attempt(&part);
         if let Some(retry) = next_attempt.filter(|at| *at > now) {
             return Miss { awaited: None, retry, has_failed: true };
@@ -76,7 +79,7 @@ impl Cache {
             self.report(now, &part, &format!("the read needs {} bytes; raise remote.cache.bytes", part.size()));
             return miss(now, None, true);
         }
-        miss(now, self.enqueue(now, part), next_attempt.is_some())
+        miss(now, self.enqueue(now, consumer, part), next_attempt.is_some())
     }
 
     /// Drops all parts of a log because the blocks of `part` are not the log's (rule B7).

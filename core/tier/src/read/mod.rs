@@ -10,6 +10,7 @@ mod lookup;
 mod part;
 mod records;
 mod search;
+mod shares;
 #[cfg(test)]
 mod tests;
 
@@ -31,6 +32,8 @@ pub struct Reader(Arc<Mutex<Cache>>);
 
 /// A replica's knowledge of its records in the store.
 pub struct RemoteLog<'a> {
+    /// The connection that reads. Each gets its share of the cache and of the calls.
+    pub consumer: u64,
     /// The partition.
     pub partition: TopicPartition,
     /// The topic's folder.
@@ -93,6 +96,7 @@ impl Reader {
     #[must_use]
     pub fn calls(&self, now: Instant) -> Vec<Call> {
         let mut cache = self.0.lock();
+        cache.drop_abandoned(now);
         let begun = std::iter::from_fn(|| cache.begin(now));
         begun.map(|(part, room)| download::begin(self.clone(), part, room)).collect()
     }

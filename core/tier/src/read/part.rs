@@ -196,11 +196,13 @@ impl Loaded {
         (child.base..child.id.end).contains(&offset).then_some(child)
     }
 
-    /// Returns the batches from the block with `offset` on. They keep the room taken for as long as they live.
-    pub(super) fn batches(self: &Arc<Self>, offset: Offset) -> Bytes {
+    /// Returns the batches from the block with `offset` on. They keep the room taken for as long as they live, and also
+    /// that in their consumer's `share`.
+    pub(super) fn batches(self: &Arc<Self>, offset: Offset, share: Option<Room>) -> Bytes {
         let Kind::Blocks(Footer { blocks, .. }) = &self.part.kind else { return Bytes::new() };
         let earlier = blocks.iter().take(block_at(blocks, offset).unwrap_or(0));
-        Bytes::from_owner(Held(Arc::clone(self))).slice(earlier.map(|block| block.len as usize).sum::<usize>()..)
+        let held = Held { loaded: Arc::clone(self), _share: share };
+        Bytes::from_owner(held).slice(earlier.map(|block| block.len as usize).sum::<usize>()..)
     }
 
     /// Returns the aborted transactions that overlap `offsets`, which lie in these blocks.
@@ -212,11 +214,14 @@ impl Loaded {
     }
 }
 
-struct Held(Arc<Loaded>);
+struct Held {
+    loaded: Arc<Loaded>,
+    _share: Option<Room>,
+}
 
 impl AsRef<[u8]> for Held {
     fn as_ref(&self) -> &[u8] {
-        if let Content::Batches(bytes) = &self.0.content { bytes } else { &[] }
+        if let Content::Batches(bytes) = &self.loaded.content { bytes } else { &[] }
     }
 }
 

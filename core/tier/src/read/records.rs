@@ -29,7 +29,8 @@ impl Reader {
     ) -> Result<(Slice, Vec<AbortedTransaction>), Miss> {
         for skips in 0..=MAX_SKIPS {
             let Some(blocks) = self.0.lock().find(now, log, &mut from, |_| false)? else { break };
-            let (part, mut rest) = (&blocks.part, blocks.batches(from));
+            let share = self.0.lock().shares.hold(log.consumer, blocks.part.size());
+            let (part, mut rest) = (&blocks.part, blocks.batches(from, Some(share)));
             let first = Walk::new(&rest).find(|one| one.header.last_offset() >= from);
             let Some(first) = first.filter(|one| one.header.base_offset <= from) else {
                 return Err(self.0.lock().reject(now, part, from));

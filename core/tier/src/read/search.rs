@@ -82,7 +82,7 @@ impl Reader {
             let skips = |part: &Part| part.base >= upto || is_below(part.max_timestamp);
             let Some(blocks) = self.0.lock().find(now, log, from, skips)? else { break };
             let end = blocks.part.id.end.min(upto);
-            let found = search_batches(&blocks.batches(*from), *since, *from..end);
+            let found = search_batches(&blocks.batches(*from, None), *since, *from..end);
             let mut cache = self.0.lock();
             cache.keep(now, blocks.part.id, Duration::ZERO);
             match found {

@@ -3,16 +3,17 @@
 use std::ops::Range;
 
 use bytes::Bytes;
+use millrace_mutation::mutation;
 use millrace_storage::{AppendError, DiskError, LogError};
-use millrace_types::{LeaderEpoch, Offset, Timestamp};
+use millrace_types::LeaderEpoch;
 use thiserror::Error;
 
-use crate::manifest::{Entry, Manifest, Page};
+use crate::manifest::{Entry, Manifest};
 use crate::name::{Name, Place};
 use crate::store::{Failure, Listed, Outcome, Request, Response, StoreError};
 use crate::wire::FormatError;
 
-/// How often a reader starts again because a leader has replaced the manifest.
+/// How often a reader starts again because a leader has replaced the manifest, or because a listing lags.
 const ATTEMPTS: usize = 8;
 
 /// Why a partition cannot be read from the store, or be written to the disk.
@@ -64,31 +65,8 @@ pub struct Survey {
     pub manifest: Manifest,
     /// Whether there are objects, but no manifest. The first upload is incomplete, or a copy of the store is.
     pub lacks_manifest: bool,
-    /// Its entries, with those of the pages that were read.
+    /// Its entries, with those of its pages.
     pub entries: Vec<Entry>,
-}
-
-impl Survey {
-    /// The offset after the records from before `epoch`, and the greatest timestamp in the last of their objects.
-    #[must_use]
-    pub fn end_before(&self, epoch: LeaderEpoch) -> (Offset, Option<Timestamp>) {
-        let end = end_before(&self.manifest, epoch);
-        let last = self.entries.iter().rfind(|entry| entry.end <= end && entry.max_timestamp >= 0);
-        (end, last.map(|entry| entry.max_timestamp))
-    }
-
-    /// The size of the batches in the objects that begin below `end`, an offset from [`Survey::end_before`].
-    #[must_use]
-    pub fn bytes_below(&self, end: Offset) -> u64 {
-        let pages = self.manifest.pages.iter().filter(|page| page.end <= end);
-        let (paged, bytes) = pages.fold((0, 0), |(_, bytes), page| (page.end, bytes + page.bytes));
-        let rest = self.entries.iter().filter(|entry| (paged..end).contains(&entry.base));
-        bytes + rest.map(|entry| u64::from(entry.bytes)).sum::<u64>()
-    }
-}
-
-fn end_before(manifest: &Manifest, epoch: LeaderEpoch) -> Offset {
-    manifest.epochs.iter().find(|mark| mark.epoch >= epoch).map_or_else(|| manifest.end(), |mark| mark.start)
 }
 
 /// A store with blocking calls.
@@ -110,13 +88,17 @@ impl Archive<'_> {
         }
     }
 
-    pub(super) fn decode<T>(
+    /// Reads an object or a range, and decodes it. Corrupt bytes are fetched once more (rule B9).
+    pub fn decode<T>(
         self,
         path: String,
         range: Option<Range<u64>>,
-        decode: impl FnOnce(&[u8]) -> Result<T, FormatError>,
+        decode: impl Fn(&[u8]) -> Result<T, FormatError>,
     ) -> Result<T, RestoreError> {
-        decode(&self.get(&path, range)?).map_err(|error| RestoreError::Corrupt(path, error))
+        match decode(&self.get(&path, range.clone())?) {
+            Err(_) => decode(&self.get(&path, range)?).map_err(|error| RestoreError::Corrupt(path, error)),
+            Ok(decoded) => Ok(decoded),
+        }
     }
 
     fn page(self, folder: &str, after: Option<String>) -> Result<(Vec<Listed>, bool), RestoreError> {
@@ -138,6 +120,28 @@ impl Archive<'_> {
         }
     }
 
+    /// Lists `folder` until the listing has `witness`, an object that was just put there. A listing without it lags or
+    /// lies, and may lack others too.
+    #[mutation(TrustListing => self.list(folder))]
+    pub fn list_with(self, folder: &str, witness: &str) -> Result<Vec<Listed>, RestoreError> {
+        for _ in 0..ATTEMPTS {
+            let listed = self.list(folder)?;
+            if listed.iter().any(|object| object.path == witness) {
+                return Ok(listed);
+            }
+        }
+        let cause = format!("the listing of {folder} lacks an object that was just put");
+        Err(RestoreError::Store(StoreError { failure: Failure::Unavailable, cause }))
+    }
+
+    /// Lists `folder` with a probe in it, which `nonce` names.
+    pub fn list_probed(self, folder: &str, nonce: u64) -> Result<Vec<Listed>, RestoreError> {
+        let probe = format!("{folder}probe-{nonce:016x}");
+        self.call(&Request::Put(probe.clone(), Vec::new()))?;
+        let listed = self.list_with(folder, &probe);
+        self.call(&Request::Delete(probe)).and(listed)
+    }
+
     /// Lists the names directly in `folder`. That of a folder ends with a slash, and costs one call at most.
     pub fn children(self, folder: &str) -> Result<Vec<String>, RestoreError> {
         let (mut names, mut after) = (Vec::<String>::new(), None);
@@ -154,42 +158,40 @@ impl Archive<'_> {
 
     /// Reads the greatest manifest of a partition, with its pages.
     pub fn survey(self, place: &Place) -> Result<Survey, RestoreError> {
-        self.survey_with(place, &|_, _| true)
+        again_if_missing(|| self.survey_of(place, &names(&self.list(&place.manifests())?)))
     }
 
-    /// As [`Archive::survey`], but reads only the page that [`Survey::end_before`] needs for `epoch`, if any.
-    pub fn survey_end(self, place: &Place, epoch: LeaderEpoch) -> Result<Survey, RestoreError> {
-        self.survey_with(place, &|manifest, page| (page.base..page.end).contains(&(end_before(manifest, epoch) - 1)))
-    }
-
-    fn survey_with(self, place: &Place, needs: &dyn Fn(&Manifest, &Page) -> bool) -> Result<Survey, RestoreError> {
-        let attempt = || self.try_survey(place, needs);
-        let is_final = |result: &Result<Survey, RestoreError>| !matches!(result, Err(RestoreError::Missing(_)));
-        (1..ATTEMPTS).map(|_| attempt()).find(is_final).unwrap_or_else(attempt)
-    }
-
-    fn try_survey(self, place: &Place, needs: &dyn Fn(&Manifest, &Page) -> bool) -> Result<Survey, RestoreError> {
-        let names: Vec<Name> = self.list(&place.manifests())?.iter().filter_map(|one| Name::of(&one.path)).collect();
+    /// `names` are the partition's claims and manifests.
+    pub(super) fn survey_of(self, place: &Place, names: &[Name]) -> Result<Survey, RestoreError> {
         let name = names.iter().copied().rfind(|name| !name.is_claim());
-        let read = |name| self.decode(place.manifest(name), None, Manifest::decode);
-        let (manifest, mut entries) = (name.map(read).transpose()?.unwrap_or_default(), Vec::new());
-        for page in manifest.pages.iter().filter(|page| needs(&manifest, page)) {
-            entries.extend(self.decode(place.data(page.name), None, |bytes| page.decode(bytes))?);
-        }
-        entries.extend(&manifest.entries);
-        let lacks_manifest = name.is_none() && !self.page(&format!("{}data/", place.folder()), None)?.0.is_empty();
+        let manifest = name.map(|name| self.manifest(place, name)).transpose()?.unwrap_or_default();
+        let (entries, lacks_manifest) = (self.entries(place, &manifest)?, name.is_none() && self.has_objects(place)?);
         Ok(Survey { claimed: names.last().map_or(0, |last| last.epoch), name, manifest, lacks_manifest, entries })
     }
 
-    /// Claims the partition for `epoch` as a leader does (rule B5), and pins its manifest by a copy under that epoch.
-    ///
-    /// A leader of the old cluster may still put one more manifest. The copy outranks it, so all replicas begin alike.
-    pub fn pin(self, place: &Place, epoch: LeaderEpoch) -> Result<Survey, RestoreError> {
-        self.call(&Request::Put(place.manifest(Name { epoch, counter: 0 }), Vec::new()))?;
-        let survey = self.survey_end(place, epoch)?;
-        if survey.name < Some(pinned(epoch)) {
-            self.call(&Request::Put(place.manifest(pinned(epoch)), vec![survey.manifest.encode()]))?;
-        }
-        Ok(survey)
+    pub(super) fn manifest(self, place: &Place, name: Name) -> Result<Manifest, RestoreError> {
+        self.decode(place.manifest(name), None, Manifest::decode)
     }
+
+    pub(super) fn entries(self, place: &Place, manifest: &Manifest) -> Result<Vec<Entry>, RestoreError> {
+        let mut entries = Vec::new();
+        for page in &manifest.pages {
+            entries.extend(self.decode(place.data(page.name), None, |bytes| page.decode(bytes))?);
+        }
+        Ok([&entries[..], &manifest.entries].concat())
+    }
+
+    pub(super) fn has_objects(self, place: &Place) -> Result<bool, RestoreError> {
+        Ok(!self.page(&place.objects(), None)?.0.is_empty())
+    }
+}
+
+pub(super) fn names(listed: &[Listed]) -> Vec<Name> {
+    listed.iter().filter_map(|object| Name::of(&object.path)).collect()
+}
+
+/// Repeats `attempt` if it misses an object, which a leader may have replaced since the listing.
+pub(super) fn again_if_missing<T>(attempt: impl Fn() -> Result<T, RestoreError>) -> Result<T, RestoreError> {
+    let is_final = |result: &Result<T, RestoreError>| !matches!(result, Err(RestoreError::Missing(_)));
+    (1..ATTEMPTS).map(|_| attempt()).find(is_final).unwrap_or_else(attempt)
 }

@@ -23,6 +23,8 @@ pub enum Flaw {
     Corrupt(FormatError),
     /// The manifest does not list the object, and the next sweep deletes it.
     Orphan,
+    /// The manifest does not list the object, which may have records that the log lacks. Only a command deletes it.
+    Unexplained,
     /// The object is newer than the manifest.
     Pending,
     /// No broker writes such a name.
@@ -71,7 +73,7 @@ impl Archive<'_> {
                 Some(&size) if size < stated || (size > stated && entry.snapshot_len > 0) => {
                     audit.flaws.insert(path, Flaw::Size(size, stated));
                 }
-                Some(_) if checksums => drop(audit.note(self.verify(&path, entry))?),
+                Some(_) if checksums => drop(audit.note(self.verify(&path, entry, true))?),
                 Some(_) => {}
             }
         }
@@ -87,6 +89,8 @@ impl Archive<'_> {
             let flaw = match Name::of(&path).filter(|name| [place.data(*name), place.manifest(*name)].contains(&path)) {
                 None => Flaw::Unknown,
                 name if name <= survey.manifest.spared.map(|(uncut, _)| uncut) => continue,
+                Some(name) if latest.manifest.is_anchored(name, path == place.manifest(name)) => continue,
+                Some(name) if Some(name) < survey.name && latest.manifest.is_unexplained(name) => Flaw::Unexplained,
                 name if name < survey.name => Flaw::Orphan,
                 Some(name) if name.is_claim() => continue,
                 Some(_) => Flaw::Pending,
@@ -96,17 +100,16 @@ impl Archive<'_> {
         Ok(audit)
     }
 
-    fn verify(self, path: &str, entry: &Entry) -> Result<(), RestoreError> {
+    /// Checks the footer and the snapshot of an object, and if `has_blocks`, its records.
+    pub(super) fn verify(self, path: &str, entry: &Entry, has_blocks: bool) -> Result<(), RestoreError> {
         let footer = self.decode(path.to_owned(), Some(entry.footer()), Footer::decode)?;
-        let mut rest = &footer.blocks[..];
+        let mut rest = if has_blocks { &footer.blocks[..] } else { &[] };
         while let Some((blocks, range)) = chunk(rest) {
             self.decode(path.to_owned(), Some(range), |bytes| verified(blocks, bytes))?;
             rest = &rest[blocks.len()..];
         }
-        if entry.snapshot_len > 0 && !is_snapshot(entry.end, &self.get(path, Some(entry.snapshot()))?) {
-            return Err(RestoreError::Corrupt(path.to_owned(), FormatError::Checksum));
-        }
-        Ok(())
+        let check = |bytes: &[u8]| is_snapshot(entry.end, bytes).then_some(()).ok_or(FormatError::Checksum);
+        if entry.snapshot_len > 0 { self.decode(path.to_owned(), Some(entry.snapshot()), check) } else { Ok(()) }
     }
 }
 

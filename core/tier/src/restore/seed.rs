@@ -1,8 +1,9 @@
-//! The steps by which a replica of a restored topic gets its first log, before it votes.
+//! The steps by which a replica gets its first log from the store, before it votes: in a restored topic, or because it
+//! is the only replica and has lost its disk (rule B22).
 //!
 //! ```text
-//! Manifest -> Page* -> Tail? -> (Footer -> Blocks+)* -> the log
-//!    '-> Claims -> Folder? -> an empty log
+//! (Witness -> Search+)? -> Manifest -> Page* -> Tail? -> (Footer -> Blocks+)* -> the log
+//!                             '-> Later -> (Claims -> Folder)? -> an empty log
 //! ```
 //!
 //! The log begins at the last producer snapshot, which is normally the manifest's end. A compacted one has all objects.
@@ -14,14 +15,14 @@ use std::sync::Arc;
 use bytes::Bytes;
 use millrace_storage::wal::Record;
 use millrace_storage::{Disk, LogConfig, is_snapshot, remove_partition_dir, sync_removals};
-use millrace_types::{LeaderEpoch, TierSettings, TopicPartition};
+use millrace_types::{FolderId, LeaderEpoch, TierSettings, TopicPartition, generation_above, restore_epoch};
 
-use super::archive::{RestoreError, pinned};
+use super::archive::{RestoreError, names, pinned};
 use super::seedling::Seedling;
 use crate::manifest::{Entry, Manifest, Page};
 use crate::name::{Name, Place};
 use crate::object::{Block, Footer, verified};
-use crate::store::{Failure, Outcome, Request, Response};
+use crate::store::{Failure, Outcome, Request, Response, StoreError};
 use crate::wire::FormatError;
 
 /// The most bytes of one get, unless a block is larger.
@@ -35,6 +36,10 @@ pub struct Seed {
     config: LogConfig,
     /// The epoch of the restore.
     epoch: LeaderEpoch,
+    /// Whether the replica takes the greatest manifest, and begins above all claims.
+    is_alone: bool,
+    /// The manifest that it takes, and the epoch of its log.
+    chosen: (Name, LeaderEpoch),
     /// `None` if the log begins empty.
     source: Option<Arc<TierSettings>>,
     /// The call under way, and its purpose. Without one, the work begins anew.
@@ -46,7 +51,12 @@ pub struct Seed {
 
 #[derive(Debug)]
 enum Step {
+    /// Puts the lowest claim, by which a listing proves that it is current.
+    Witness,
+    Search(Vec<Name>),
     Manifest,
+    /// Lists the names above the pinned manifest.
+    Later,
     Claims,
     Folder,
     Page(Page),
@@ -65,11 +75,31 @@ pub enum Next {
 }
 
 impl Seed {
-    /// The seed of a replica that has never had an epoch. `epoch` is that of the restore.
+    /// The seed of a replica that has never had an epoch. `epoch` is that of the topic's restore, or 0. A replica that
+    /// `is_alone` has no peers, and its broker may have had the log on another disk.
     #[must_use]
-    pub fn new(disk: Arc<dyn Disk>, partition: TopicPartition, config: LogConfig, epoch: LeaderEpoch) -> Self {
-        let (source, manifest) = (config.tier.clone().filter(|tier| tier.is_restored), Manifest::default());
-        Self { disk, partition, config, epoch, source, asked: None, manifest, entries: VecDeque::new() }
+    pub fn new(
+        disk: Arc<dyn Disk>,
+        partition: TopicPartition,
+        config: LogConfig,
+        epoch: LeaderEpoch,
+        is_alone: bool,
+    ) -> Self {
+        let source = config.tier.clone().filter(|tier| tier.is_restored || is_alone);
+        let (manifest, entries, chosen) = (Manifest::default(), VecDeque::new(), (pinned(epoch), epoch));
+        Self { disk, partition, config, epoch, is_alone, chosen, source, asked: None, manifest, entries }
+    }
+
+    /// The folder from which the log comes, if any.
+    #[must_use]
+    pub fn folder(&self) -> Option<FolderId> {
+        self.source.as_ref().map(|source| source.folder)
+    }
+
+    /// Whether an empty listing lets the log begin empty. The store must then be known to be the cluster's.
+    #[must_use]
+    pub const fn needs_verified_store(&self) -> bool {
+        self.is_alone && self.source.is_some()
     }
 
     /// Lets the log begin empty, without a call to the store.
@@ -91,12 +121,19 @@ impl Seed {
             Some(Err(error)) if error.failure != Failure::NotFound => {
                 Err(RestoreError::of(&self.asked.insert((request, step)).0, error))
             }
-            Some(Err(_)) if matches!(step, Step::Manifest) => {
-                Ok(self.ask(Request::List { folder: place.manifests(), after: None }, Step::Claims))
+            Some(Err(_)) if matches!(step, Step::Manifest) && self.chosen.0 == pinned(self.epoch) => {
+                let after = Some(place.manifest(pinned(self.epoch)));
+                Ok(self.ask(Request::List { folder: place.manifests(), after }, Step::Later))
             }
             Some(Err(error)) => Err(RestoreError::of(&request, error)),
             Some(Ok(Response::Bytes(bytes))) => self.take(step, &bytes, &place),
-            Some(Ok(response)) => self.judge(&step, &response, &source),
+            Some(Ok(response)) => match step {
+                Step::Witness => {
+                    Ok(self.ask(Request::List { folder: place.manifests(), after: None }, Step::Search(Vec::new())))
+                }
+                Step::Search(found) => self.search(found, &response, &source),
+                step => self.judge(&step, &response, &source),
+            },
         }
     }
 
@@ -109,23 +146,65 @@ impl Seed {
         remove_partition_dir(&*self.disk, self.partition)?;
         sync_removals(&*self.disk)?;
         let Some(source) = &self.source else { return Ok(Next::Done(Vec::new())) };
-        let path = Place::new(&source.path, self.partition.partition).manifest(pinned(self.epoch));
-        Ok(self.ask(Request::Get(path, None), Step::Manifest))
+        let place = Place::new(&source.path, self.partition.partition);
+        self.chosen = (pinned(self.epoch), self.epoch);
+        Ok(if self.is_alone {
+            self.ask(Request::Put(place.manifest(Name::default()), Vec::new()), Step::Witness)
+        } else {
+            self.ask(Request::Get(place.manifest(self.chosen.0), None), Step::Manifest)
+        })
+    }
+
+    /// Takes a page of the claims and manifests. After the last, chooses the greatest manifest.
+    fn search(
+        &mut self,
+        mut found: Vec<Name>,
+        response: &Response,
+        source: &TierSettings,
+    ) -> Result<Next, RestoreError> {
+        let place = Place::new(&source.path, self.partition.partition);
+        if let Response::Page { objects, has_more } = response {
+            found.extend(names(objects));
+            if let Some(last) = objects.last().filter(|_| *has_more) {
+                let request = Request::List { folder: place.manifests(), after: Some(last.path.clone()) };
+                return Ok(self.ask(request, Step::Search(found)));
+            }
+        }
+        let Some((_, claimed)) = found.split_first().filter(|(witness, _)| **witness == Name::default()) else {
+            let cause = format!("the listing of {} lacks an object that was just put", place.manifests());
+            return Err(RestoreError::Store(StoreError { failure: Failure::Unavailable, cause }));
+        };
+        if let Some(last) = claimed.last().filter(|last| last.epoch > self.epoch) {
+            let manifest = claimed.iter().copied().rfind(|name| !name.is_claim());
+            self.chosen = (manifest.unwrap_or_default(), restore_epoch(generation_above(last.epoch)));
+            tracing::error!(partition = %self.partition, "the only replica has lost its log, and begins with the records in the store; those that were not uploaded are lost");
+            if manifest.is_none() {
+                (self.manifest, self.entries) = Default::default();
+                return self.find_start(&place);
+            }
+        } else if !source.is_restored {
+            return Ok(Next::Done(Vec::new()));
+        }
+        Ok(self.ask(Request::Get(place.manifest(self.chosen.0), None), Step::Manifest))
     }
 
     /// Decides by a listing whether the log may begin empty, since the pinned manifest is missing.
     ///
     /// It may if a leader of this cluster has swept the manifest, or if the partition was added after the restore. In
-    /// any other case, a leader with an empty log would delete the objects (rule B7).
+    /// any other case, a leader with an empty log would hide the uploaded records.
     fn judge(&mut self, step: &Step, response: &Response, source: &TierSettings) -> Result<Next, RestoreError> {
         let place = |partition| Place::new(&source.path, partition);
         let objects = if let Response::Page { objects, .. } = response { &objects[..] } else { &[] };
-        match (step, objects.iter().filter_map(|object| Name::of(&object.path)).max()) {
-            (Step::Claims, Some(last)) if last.epoch > self.epoch => Ok(Next::Done(Vec::new())),
-            (Step::Folder, Some(last)) if last.epoch >= self.epoch => Ok(Next::Done(Vec::new())),
+        match (step, names(objects).into_iter().rfind(|name| *name != Name::default())) {
+            (Step::Later | Step::Folder, Some(_)) => Ok(Next::Done(Vec::new())),
+            (Step::Later, None) => {
+                let folder = place(self.partition.partition).manifests();
+                Ok(self.ask(Request::List { folder, after: None }, Step::Claims))
+            }
             // A wrong store would lack the first partition too.
             (Step::Claims, None) if self.partition.partition > 0 => {
-                Ok(self.ask(Request::List { folder: place(0).manifests(), after: None }, Step::Folder))
+                let after = Some(place(0).manifest(Name { epoch: self.epoch - 1, counter: u32::MAX }));
+                Ok(self.ask(Request::List { folder: place(0).manifests(), after }, Step::Folder))
             }
             _ => Err(RestoreError::Missing(place(self.partition.partition).manifest(pinned(self.epoch)))),
         }
@@ -134,8 +213,8 @@ impl Seed {
     fn take(&mut self, step: Step, bytes: &Bytes, place: &Place) -> Result<Next, RestoreError> {
         let corrupt = |name| move |error| RestoreError::Corrupt(place.data(name), error);
         match step {
-            Step::Manifest | Step::Claims | Step::Folder => {
-                let path = place.manifest(pinned(self.epoch));
+            Step::Witness | Step::Search(_) | Step::Manifest | Step::Later | Step::Claims | Step::Folder => {
+                let path = place.manifest(self.chosen.0);
                 self.manifest = Manifest::decode(bytes).map_err(|error| RestoreError::Corrupt(path, error))?;
                 self.entries = self.manifest.entries.clone().into();
                 self.find_start(place)
@@ -172,7 +251,8 @@ impl Seed {
     /// Goes back through the entries and pages to the place where the log begins.
     fn find_start(&mut self, place: &Place) -> Result<Next, RestoreError> {
         let may_skip = self.source.as_ref().is_some_and(|source| !source.keeps_all_local);
-        let tail = self.entries.iter().rposition(|entry| may_skip && entry.snapshot_len > 0);
+        let is_decided = |entry: &Entry| self.manifest.undecided.is_none_or(|undecided| entry.end <= undecided);
+        let tail = self.entries.iter().rposition(|entry| may_skip && entry.snapshot_len > 0 && is_decided(entry));
         if let Some(entry) = tail.and_then(|at| self.entries.drain(..=at).next_back()) {
             let range = entry.footer().start..entry.snapshot().end;
             return Ok(self.ask(Request::Get(place.data(entry.name), Some(range)), Step::Tail(entry)));
@@ -195,7 +275,7 @@ impl Seed {
         } else if let Some(next) = self.entries.pop_front() {
             self.ask(Request::Get(place.data(next.name), Some(next.footer())), Step::Footer(log, next))
         } else {
-            Next::Done(log.complete(&self.manifest, self.epoch, &entry, &footer)?)
+            Next::Done(log.complete(&self.manifest, self.chosen.1, &entry, &footer)?)
         })
     }
 }

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use millrace_mutation::mutation;
 use millrace_storage::wal::{CompactionState, Record, TierState};
 use millrace_storage::{Disk, Known, Log, LogConfig, LogError, Walk, partition_dir};
 use millrace_types::{
@@ -67,7 +68,7 @@ impl Seedling {
     /// Ends the open transactions in `epoch`, and returns the WAL records of the log.
     ///
     /// Only records below the last stable offset are uploaded. So each of these transactions was decided, and the
-    /// `footer` of the `last` object lists it if it was aborted.
+    /// `footer` of the `last` object lists it if it was aborted. Those of a restore point are all aborted.
     pub(super) fn complete(
         mut self,
         manifest: &Manifest,
@@ -78,7 +79,7 @@ impl Seedling {
         let (tp, end) = (self.0.partition(), self.end());
         for open in self.0.producers().filter(|one| one.current_txn_start >= 0).collect::<Vec<_>>() {
             let mut across = footer.aborted.iter().filter(|one| one.first_offset < end && one.marker_offset >= end);
-            let is_aborted = across.any(|one| one.producer_id == open.producer_id);
+            let is_aborted = is_of_point(manifest) || across.any(|one| one.producer_id == open.producer_id);
             let marker = Marker {
                 producer: Producer { id: open.producer_id, epoch: open.producer_epoch },
                 outcome: if is_aborted { TransactionOutcome::Abort } else { TransactionOutcome::Commit },
@@ -99,7 +100,8 @@ impl Seedling {
             }));
         }
         let folder = self.0.config().tier.as_ref().map_or(0, |tier| tier.folder);
-        let tiered = Tiered { folder, offset: if end > manifest.log_start { end } else { 0 } };
+        let decided = manifest.undecided.unwrap_or(end).min(end);
+        let tiered = Tiered { folder, offset: if decided > manifest.log_start { decided } else { 0 } };
         let (compared, purged) = (manifest.compared.min(end), manifest.purged.min(end));
         records.extend([
             Record::Epoch { tp, epoch, start: end },
@@ -114,6 +116,12 @@ impl Seedling {
         }
         Ok(records)
     }
+}
+
+/// A transaction that was open at a point has its other records, and its offsets, only in part (rule B21).
+#[mutation(CommitUndecided => false)]
+fn is_of_point(manifest: &Manifest) -> bool {
+    manifest.undecided.is_some()
 }
 
 const fn at(wall: Timestamp) -> Now {

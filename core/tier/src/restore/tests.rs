@@ -17,6 +17,7 @@ use crate::{UploadEffect, Uploader};
 
 const NOW: Now = Now { instant: Instant::ZERO, wall: 1_000 };
 const EPOCH: i32 = (1 << 20) - 1;
+const ALL: Reach = Reach::Uploaded(i32::MAX);
 
 /// The end of the uploaded records. Producers 7 and 8 have a transaction across it, and only 8 aborts.
 const END: i64 = 24;
@@ -94,26 +95,20 @@ fn store() -> Mutex<MemoryStore> {
         }
     }
     let store = Mutex::new(store);
-    assert_eq!(pin(&store).end_before(EPOCH), (END, Some(NOW.wall)));
+    let origin = Archive(&|request| store.lock().call(request)).pin(&place(), EPOCH, ALL).unwrap();
+    assert_eq!((origin.offsets, origin.ends_at, origin.bytes), (0..END, Some(NOW.wall), pin(&store).manifest.bytes()));
     store
 }
 
 fn pin(store: &Mutex<MemoryStore>) -> Survey {
-    Archive(&|request| store.lock().call(request)).pin(&place(), EPOCH).unwrap()
-}
-
-#[test]
-fn a_claim_counts_all_bytes_without_reading_all_pages() {
-    let store = store();
-    let (brief, whole) = (pin(&store), Archive(&|request| store.lock().call(request)).survey(&place()).unwrap());
-    assert!(brief.entries.len() < whole.entries.len());
-    assert_eq!([brief.bytes_below(END), whole.bytes_below(END)], [whole.manifest.bytes(); 2]);
-    assert_eq!(whole.bytes_below(1), u64::from(whole.entries[0].bytes));
+    let archive = Archive(&|request| store.lock().call(request));
+    archive.pin(&place(), EPOCH, ALL).and_then(|_| archive.survey(&place())).unwrap()
 }
 
 /// Runs a seed. Each call fails once.
 fn grow(disk: &SimDisk, number: i32, all: bool, store: &Mutex<MemoryStore>) -> Result<Vec<Record>, RestoreError> {
-    let (mut seed, mut outcome) = (Seed::new(Arc::new(disk.clone()), partition(number), config(all), EPOCH), None);
+    let (mut seed, mut outcome) =
+        (Seed::new(Arc::new(disk.clone()), partition(number), config(all), EPOCH, false), None);
     loop {
         let request = match seed.advance(outcome)? {
             Next::Call(request) => request,
@@ -217,11 +212,13 @@ fn an_audit_tells_the_flaws_apart_in_listings_of_one_name() {
     let (archive, entries) = (Archive(&|request| store.lock().call(request)), pin(&store).entries);
     store.lock().page_len = 1;
     store.lock().objects.remove(&place().data(entries[0].name));
-    let names = [entries[1].name, pinned(4), pinned(EPOCH + 1)].map(|name| place().data(name));
+    let last = entries.last().unwrap().name;
+    let names = [entries[1].name, Name { counter: last.counter + 2, ..last }, pinned(4), pinned(EPOCH + 1)]
+        .map(|name| place().data(name));
     let others = ["c/t/0/data/x", "c/t/1/zz", "c/t/10/a", "c/t/x"].map(str::to_owned);
     store.lock().objects.extend(names.into_iter().chain(others).map(|path| (path, Bytes::new())));
-    let flaws: Vec<_> = archive.audit(&place(), true).unwrap().flaws.into_values().take(5).collect();
+    let flaws: Vec<_> = archive.audit(&place(), true).unwrap().flaws.into_values().take(6).collect();
     let size = Flaw::Size(0, entries[1].snapshot().end);
-    assert_eq!(flaws, [Flaw::Missing, size, Flaw::Orphan, Flaw::Pending, Flaw::Unknown]);
+    assert_eq!(flaws, [Flaw::Missing, size, Flaw::Orphan, Flaw::Unexplained, Flaw::Pending, Flaw::Unknown]);
     assert_eq!(archive.children("c/t/").unwrap(), ["0/", "1/", "10/", "x"]);
 }

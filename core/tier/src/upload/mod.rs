@@ -12,11 +12,11 @@
 //! | `uploader.rs` | these steps |
 //! | `plan.rs` | which records a round uploads, and which have expired |
 //! | `pack.rs` | the disk job that turns segments into objects |
-//! | `edit.rs` | the changes from one manifest to the next |
+//! | `anchors.rs` | the manifests that stay for restore points |
 //! | `sweeper.rs` | deletions |
 //! | `line.rs` | one call after the other, each repeated until it succeeds |
 
-mod edit;
+mod anchors;
 mod event;
 mod line;
 mod pack;

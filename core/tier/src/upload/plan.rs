@@ -16,30 +16,34 @@ const ROUND: u64 = 4;
 const DAY_MS: i64 = 24 * 3_600_000;
 
 /// Returns the job for the next objects, and whether they replace all earlier ones, which have `bytes` in all.
-pub(super) fn round(manifest: &Manifest, bytes: u64, scene: &Scene<'_>) -> Option<(Pack, bool)> {
+///
+/// A round ends with a sealed segment, or at `wanted` if a restore point needs the records up to there.
+pub(super) fn round(manifest: &Manifest, bytes: u64, wanted: Offset, scene: &Scene<'_>) -> Option<(Pack, bool)> {
     let Scene { log, settings, now, .. } = scene;
     let (from, sizes) = (manifest.end().max(log.log_start()), log.config().tier_sizes);
     let compared = log.compaction_state().compared;
     if !settings.copies {
         return None;
     }
+    let stable = stable_end(log);
+    let to = [wanted, from].into_iter().filter(|end| *end <= stable).fold(log.segment_start(stable), Offset::max);
     if settings.keeps_all_local {
         // Appending compacted records would mix two passes in one copy, and a deleted key could return.
         let may_append = from >= compared;
         let least = from.max(compared);
         let is_due = !scene.is_compacting && (!may_append || is_outgrown(manifest, bytes, scene));
-        if is_due && log.segment_start(stable_end(log)) >= least.max(log.log_start() + 1) {
-            return Some((Pack::new(log.exports(log.log_start()..stable_end(log)).collect(), sizes, now.wall)?, true));
+        if is_due && to >= least.max(log.log_start() + 1) {
+            return Some((Pack::new(log.exports(log.log_start()..to).collect(), sizes, now.wall)?, true));
         }
         if !may_append {
             return None;
         }
     }
-    if from >= log.sealed_end() {
+    if from >= to {
         return None;
     }
     let mut objects = 0;
-    let exports = log.exports(from..stable_end(log)).take_while(|export| {
+    let exports = log.exports(from..to).take_while(|export| {
         let has_room = objects < ROUND;
         objects += export.size().div_ceil(sizes.object.into());
         has_room

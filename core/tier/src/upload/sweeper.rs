@@ -1,4 +1,4 @@
-//! Deletes the names below the confirmed manifest that it does not list (rule B14).
+//! Deletes the names below the confirmed manifest that it neither lists nor spares (rule B14).
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -23,6 +23,8 @@ pub(super) struct Sweeper {
     /// Whether a manifest has dropped objects since the last sweep began.
     has_dropped: bool,
     next_whole: Instant,
+    /// The number of unexplained objects that the last whole sweep has found.
+    pub(super) unexplained: u64,
 }
 
 #[derive(Debug, Default)]
@@ -32,11 +34,13 @@ struct Sweep {
     paths: VecDeque<String>,
     after: Option<String>,
     is_listed: bool,
+    unexplained: u64,
 }
 
 impl Sweeper {
     pub(super) const fn new(line: Line) -> Self {
-        Self { line, garbage: VecDeque::new(), sweep: None, has_dropped: false, next_whole: Instant::ZERO }
+        let next_whole = Instant::ZERO;
+        Self { line, garbage: VecDeque::new(), sweep: None, has_dropped: false, next_whole, unexplained: 0 }
     }
 
     pub(super) fn discard(&mut self, path: String) {
@@ -71,10 +75,21 @@ impl Sweeper {
         if let Some(path) = sweep.paths.front() {
             let spared = manifest.spared.filter(|(_, until)| scene.now.wall < *until).map(|(name, _)| name);
             match Name::of(path).filter(|name| is_settled(*name, confirmed) && Some(*name) > spared) {
-                Some(name) if *path == line.place.manifest(name) => line.delete(path)?,
+                Some(name) if *path == line.place.manifest(name) => {
+                    let stays = is_anchored(manifest, name, true) || is_unexplained(manifest, name);
+                    if stays { Some(()) } else { line.delete(path) }?;
+                }
                 Some(name) if *path != line.place.data(name) => {}
-                Some(name) if !lists(manifest, name, line)? => line.delete(path)?,
-                Some(_) if !sweep.is_whole => (sweep.paths, sweep.is_listed) = (VecDeque::new(), true),
+                Some(name) if lists(manifest, name, line)? => {
+                    if sweep.is_whole {
+                        sweep.paths.pop_front();
+                    } else {
+                        (sweep.paths, sweep.is_listed) = (VecDeque::new(), true);
+                    }
+                    return Some(());
+                }
+                Some(name) if is_unexplained(manifest, name) => sweep.unexplained += 1,
+                Some(name) if !is_anchored(manifest, name, false) => line.delete(path)?,
                 _ => {}
             }
             sweep.paths.pop_front();
@@ -84,6 +99,7 @@ impl Sweeper {
             sweep.is_listed = sweep.after.is_none();
         } else {
             if sweep.is_whole {
+                self.unexplained = sweep.unexplained;
                 self.next_whole =
                     now.after(Duration::from_millis(scene.settings.sweep_interval_ms.unsigned_abs().max(1)));
             }
@@ -98,6 +114,16 @@ impl Sweeper {
 #[mutation(SweepLaterNames => name != confirmed)]
 fn is_settled(name: Name, confirmed: Name) -> bool {
     name < confirmed
+}
+
+#[mutation(SweepUnexplained => false)]
+fn is_unexplained(manifest: &Manifest, name: Name) -> bool {
+    manifest.is_unexplained(name)
+}
+
+#[mutation(SweepAnchored => false)]
+fn is_anchored(manifest: &Manifest, name: Name, is_manifest: bool) -> bool {
+    manifest.is_anchored(name, is_manifest)
 }
 
 fn lists(manifest: &Manifest, name: Name, line: &mut Line) -> Option<bool> {

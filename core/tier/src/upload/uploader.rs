@@ -11,9 +11,11 @@ use super::event::{Scene, Ticket, UploadEffect};
 use super::line::Line;
 use super::pack::Packed;
 use super::sweeper::Sweeper;
-use super::{edit, plan};
+use super::{anchors, plan};
+use crate::edit;
 use crate::manifest::{Entry, Manifest, Page};
 use crate::name::{Name, Place};
+use crate::point::{PointAnswer, Want};
 use crate::status::Trouble;
 use crate::store::{Lane, Outcome};
 
@@ -40,26 +42,25 @@ pub struct Uploader {
     next_retention: Instant,
     /// The reason why the last check of retention has failed.
     retention_trouble: Option<Trouble>,
+    /// The last request of a restore point, until a manifest serves it.
+    want: Option<Box<Want>>,
 }
 
 #[derive(Debug)]
 enum Step {
     Claim,
-    Find { after: Option<String>, greatest: Option<Name> },
+    Find { after: Option<String>, greatest: Option<Name>, has_own: bool },
     Read(Name),
     Cut(Name),
     Idle,
     Pack(Option<Packed>),
     Put(VecDeque<(Name, Vec<Bytes>)>),
     Publish,
-    Confirm { after: Option<String> },
+    Confirm { after: Option<String>, has_own: bool },
     Fenced,
 }
 
-/// For how many sweeps a manifest that was cut stays whole. It may list the last copy of acknowledged records.
-const SPARED_SWEEPS: i64 = 7;
-
-const FIND: Step = Step::Find { after: None, greatest: None };
+const FIND: Step = Step::Find { after: None, greatest: None, has_own: false };
 
 impl Uploader {
     /// The uploader of `partition` for the leader of `epoch`.
@@ -80,6 +81,7 @@ impl Uploader {
             raised: 0,
             next_retention: Instant::ZERO,
             retention_trouble: None,
+            want: None,
         }
     }
 
@@ -109,6 +111,23 @@ impl Uploader {
     pub fn trouble(&self) -> Option<Trouble> {
         let of_deletions = self.retention_trouble.as_ref().or(self.sweeper.line.trouble.as_ref());
         self.line.trouble.clone().or_else(|| of_deletions.map(|trouble| Trouble::Sweep(trouble.to_string())))
+    }
+
+    /// The number of objects that the last sweep has left unexplained.
+    #[must_use]
+    pub const fn unexplained(&self) -> u64 {
+        self.sweeper.unexplained
+    }
+
+    /// Works towards a manifest for a restore point (rule B20). Returns `None` until there is an answer.
+    pub fn anchor(&mut self, want: Box<Want>) -> Option<PointAnswer> {
+        let manifest = self.confirmed().filter(|_| !matches!(self.step, Step::Fenced));
+        if manifest.is_some_and(|manifest| anchors::is_overtaken(&want, manifest)) {
+            return Some(PointAnswer::Overtaken);
+        }
+        let found = manifest.and_then(|manifest| anchors::find(&want, manifest, self.name.epoch));
+        self.want = Some(want);
+        found.map(PointAnswer::Anchored)
     }
 
     /// Takes the outcome of a call.
@@ -142,12 +161,14 @@ impl Uploader {
         let (line, own) = (&mut self.line, self.name);
         self.step = match &mut self.step {
             Step::Claim => line.put(Lane::Control, line.place.manifest(own), Vec::new).map(|()| FIND)?,
-            Step::Find { after, greatest } => {
+            Step::Find { after, greatest, has_own } => {
                 let names = manifests(line, after)?;
                 *greatest = names.iter().copied().filter(|name| !name.is_claim()).max().or(*greatest);
+                *has_own |= names.contains(&own);
                 match names.last().filter(|last| **last > own) {
                     Some(later) => fence(line, *later),
                     None if after.is_some() => return Some(()),
+                    None if !is_fresh(line, *has_own) => Step::Claim,
                     None => greatest.map_or(Step::Cut(own), Step::Read),
                 }
             }
@@ -169,20 +190,22 @@ impl Uploader {
                     line.put(Lane::Upload, line.place.data(*name), || parts.clone())?;
                     return objects.pop_front().map(drop);
                 }
-                None => {
-                    self.name.counter += 1;
-                    Step::Publish
-                }
+                None => self.name_manifest(scene)?,
             },
             Step::Publish => {
                 line.put(Lane::Control, line.place.manifest(own), || vec![self.next.encode()])?;
-                Step::Confirm { after: None }
+                Step::Confirm { after: None, has_own: false }
             }
-            Step::Confirm { after } => match successor(&manifests(line, after)?, own) {
-                Some(later) => fence(line, later),
-                None if after.is_some() => return Some(()),
-                None => self.confirm(),
-            },
+            Step::Confirm { after, has_own } => {
+                let names = manifests(line, after)?;
+                *has_own |= names.contains(&own);
+                match successor(&names, own) {
+                    Some(later) => fence(line, later),
+                    None if after.is_some() => return Some(()),
+                    None if !is_fresh(line, *has_own) => Step::Publish,
+                    None => self.confirm(),
+                }
+            }
             Step::Fenced => return None,
         };
         Some(())
@@ -190,7 +213,10 @@ impl Uploader {
 
     /// Makes the manifest `name` of an earlier leader agree with the log (rule B7).
     fn cut(&mut self, name: Name, scene: &Scene<'_>, out: &mut Vec<UploadEffect>) -> Option<Step> {
-        let (partition, start) = (scene.log.partition(), scene.log.log_start());
+        let (partition, start, line) = (scene.log.partition(), scene.log.log_start(), &mut self.line);
+        if let Some(undecided) = undecided(&self.manifest) {
+            self.manifest = edit::keep(&self.manifest, 0..undecided, &mut |page| line.page(page))?;
+        }
         let (from, end) = (self.manifest.log_start.max(start), self.manifest.end());
         let lost = edit::divergence(&self.manifest, &(scene.epochs)(), from);
         // A compacted copy lacks values because of later records and markers, also of those above its end.
@@ -198,16 +224,19 @@ impl Uploader {
         let is_useless = is_compacted && (lost.is_some() || name.epoch < scene.recovered);
         self.outdated = if is_useless { lost.unwrap_or(end) } else { 0 };
         if let Some(kept) = is_useless.then_some(0).or(lost) {
-            self.manifest = edit::keep(&self.manifest, 0..kept, &mut self.line)?;
-            let kept_ms = scene.settings.sweep_interval_ms.saturating_mul(SPARED_SWEEPS);
-            self.manifest.spared = Some((name, scene.now.wall.saturating_add(kept_ms)));
+            let first = edit::first_above(&self.manifest, kept, &mut |page| line.page(page))?;
+            self.manifest = edit::keep(&self.manifest, 0..kept, &mut |page| line.page(page))?;
             if let Some(from) = lost {
-                let manifest = self.line.place.manifest(name);
-                tracing::error!(%partition, from, to = end, manifest, kept_ms, "the store has records that this log lacks; their manifest and objects are kept for a while, and then deleted");
+                self.manifest.leave_unexplained(first.unwrap_or(name), self.name);
+                let manifest = line.place.manifest(name);
+                tracing::error!(%partition, from, to = end, manifest, "the store has records that this log lacks; they stay until `millrace remote clean` deletes them");
             }
+        } else if name.is_claim() {
+            // Without a manifest, nothing tells whose the earlier objects are.
+            self.manifest.leave_unexplained(Name::default(), name);
         }
         if self.manifest.end() <= from {
-            self.manifest = Manifest { spared: self.manifest.spared, ..Manifest::default() };
+            self.manifest = self.manifest.emptied();
         }
         let (end, local_start) = (self.manifest.end().max(start), scene.log.local_start());
         if end < local_start {
@@ -246,10 +275,12 @@ impl Uploader {
             return None;
         }
         // An outdated copy serves a restore better than an empty manifest.
-        let needs_records = is_current || (scene.settings.keeps_all_local && start < self.outdated);
+        let is_served = self.is_served();
+        let needs_records = (is_current && is_served) || (scene.settings.keeps_all_local && start < self.outdated);
         // Deletions do not wait for records that cannot be read.
         let skips_upload = !needs_records && matches!(self.line.trouble, Some(Trouble::Local(_)));
-        let round = plan::round(&self.manifest, self.bytes, scene).filter(|_| !skips_upload);
+        let wanted = self.want.as_deref().map_or(0, |want| want.extent.end);
+        let round = plan::round(&self.manifest, self.bytes, wanted, scene).filter(|_| !skips_upload);
         if needs_records && round.is_none() {
             self.line.succeed();
             return None;
@@ -258,15 +289,42 @@ impl Uploader {
         self.next = if replaces || self.manifest.end() <= start {
             let (compacted, copied_at) = (scene.log.compaction_state(), scene.now.wall);
             let (compared, purged) = (compacted.compared, compacted.purged);
-            Manifest { log_start: start, copied_at, compared, purged, ..Manifest::default() }
+            Manifest { log_start: start, copied_at, compared, purged, ..self.manifest.emptied() }
         } else {
-            edit::keep(&self.manifest, start..Offset::MAX, &mut self.line)?
+            edit::keep(&self.manifest, start..Offset::MAX, &mut |page| self.line.page(page))?
         };
         self.next.spared = self.manifest.spared.filter(|(_, until)| scene.now.wall < *until);
         self.next.epochs = (scene.epochs)();
         let Some((pack, _)) = round else { return Some(self.name_objects(Ok(Vec::new()), scene)) };
         out.push(UploadEffect::Pack(self.line.ticket, pack));
         Some(Step::Pack(None))
+    }
+
+    /// Whether the restore point's request, if there is one, needs no manifest before the next records.
+    fn is_served(&mut self) -> bool {
+        let (manifest, epoch) = (&self.manifest, self.name.epoch);
+        let Some(want) = self.want.as_deref() else { return true };
+        if manifest.end() < want.extent.end {
+            return true;
+        }
+        let is_anchored = anchors::find(want, manifest, epoch).is_some();
+        let is_done = anchors::is_overtaken(want, manifest)
+            || (is_anchored && anchors::retained(want, manifest, epoch) == manifest.anchors);
+        self.want.take_if(|_| is_done).is_some()
+    }
+
+    /// Gives the next manifest its name and its anchors.
+    fn name_manifest(&mut self, scene: &Scene<'_>) -> Option<Step> {
+        let (name, next) = (Name { counter: self.name.counter + 1, ..self.name }, &mut self.next);
+        if let Some(want) = self.want.as_deref().filter(|want| next.end() >= want.extent.end) {
+            if anchors::find(want, next, name.epoch).is_none() && !anchors::is_overtaken(want, next) {
+                let anchor = anchors::new(want, next, name, scene.settings.keeps_all_local, &mut self.line)?;
+                next.anchors.push(anchor);
+            }
+            next.anchors = anchors::retained(want, next, name.epoch);
+        }
+        self.name = name;
+        Some(Step::Publish)
     }
 
     /// Raises the log start offset past `expired`. Their entries go with the next manifest, and the objects after that.
@@ -307,10 +365,15 @@ impl Uploader {
     fn confirm(&mut self) -> Step {
         let earlier = std::mem::replace(&mut self.manifest, std::mem::take(&mut self.next));
         (self.bytes, self.outdated) = (self.manifest.bytes(), 0);
-        if (earlier.log_start, earlier.copied_at) != (self.manifest.log_start, self.manifest.copied_at) {
+        let (now, is_released) = (&self.manifest, |name: &Name| !self.manifest.is_anchored(*name, true));
+        let released = || earlier.anchors.iter().filter(|anchor| is_released(&anchor.name));
+        let mut copies =
+            released().map(|one| (one.log_start, one.copied_at)).chain([(earlier.log_start, earlier.copied_at)]);
+        if copies.any(|copy| copy != (now.log_start, now.copied_at)) {
             self.sweeper.note_dropped();
         }
-        if let Some(name) = self.confirmed.replace(self.name) {
+        let replaced = self.confirmed.replace(self.name).filter(|name| !earlier.is_anchored(*name, true));
+        for name in released().map(|anchor| anchor.name).chain(replaced).filter(|name| !now.is_unexplained(*name)) {
             self.sweeper.discard(self.line.place.manifest(name));
         }
         self.line.succeed();
@@ -319,9 +382,27 @@ impl Uploader {
 }
 
 /// Of two leaders, each writes before it lists. So at least one of them sees the other.
-#[mutation(NoClaim => FIND)]
+#[mutation(NoClaim => Step::Find { after: None, greatest: None, has_own: true })]
 fn first_step() -> Step {
     Step::Claim
+}
+
+/// A listing that lacks this leader's last put lags or lies, so it may lack the names of others too.
+#[mutation(TrustListing => true)]
+fn is_fresh(line: &mut Line, has_own: bool) -> bool {
+    if !has_own {
+        line.fail(Trouble::Store(format!(
+            "the listing of {} lacks an object that was just put",
+            line.place.manifests()
+        )));
+    }
+    has_own
+}
+
+/// The restore has aborted transactions that the footers from this offset on may show as committed (rule B21).
+#[mutation(KeepUndecidedFooters => None)]
+fn undecided(manifest: &Manifest) -> Option<Offset> {
+    manifest.undecided
 }
 
 /// The name of a later leader among `names`. That leader may have read an earlier manifest than `own`.

@@ -3,7 +3,7 @@
 import { h } from "../vendor/preact.mjs";
 import { ask } from "./api.js";
 import { openForm } from "./dialog.js";
-import { capitalized, plural } from "./format.js";
+import { capitalized, duration, isKnown, plural } from "./format.js";
 import { Jump } from "./jump.js";
 import { button, joined, link, quiet, sentence, toneOf } from "./parts.js";
 import { logOut, mayOnCluster, read, session, userName } from "./store.js";
@@ -39,10 +39,9 @@ function verdict() {
   if (error) return { state: "unknown", causes: [{ status: "unavailable", summary: capitalized(error.message) }] };
   if (!health) return { line: "The cluster's health needs DESCRIBE on the cluster." };
   if (!health.data) return { line: h("span", { "aria-busy": true }, "Checking the cluster") };
-  const { status, causes } = health.data;
-  return {
-    state: status, causes, line: causes.length > 0 ? plural(causes.length, "cause") : "Nothing needs attention",
-  };
+  const { status, causes, restore_point_age_seconds: age } = health.data;
+  const line = causes.length > 0 ? plural(causes.length, "cause") : "Nothing needs attention";
+  return { state: status, causes, line: isKnown(age) ? `${line}. Last restore point: ${duration(age)} ago` : line };
 }
 
 /** The most causes that are shown before a click, so that they do not push the page off the screen. */

@@ -1,16 +1,23 @@
 //! Carries out decided transactions: writes their markers, and completes them.
 
+use std::collections::BTreeSet;
 use std::ops::Range;
 use std::sync::Arc;
+use std::time::Duration;
 
 use millrace_mutation::mutation;
+use millrace_types::TransactionOutcome::Commit;
 use millrace_types::{ErrorCode, Marker, Now, Offset};
 
 use super::TransactionShard;
 use super::due::Timer;
 use crate::transaction::Out;
 use crate::transaction::markers::MarkerToSend;
+use crate::transaction::response::TransactionResponse;
 use crate::transaction::state::TransactionState;
+
+/// The longest pause of the markers, whatever the caller asks for.
+const MAX_PAUSE: Duration = Duration::from_secs(30);
 
 impl TransactionShard {
     /// Reports that records are committed, the first of them at `base_offset`. `records` has their serial numbers,
@@ -26,16 +33,30 @@ impl TransactionShard {
         self.markers.next()
     }
 
+    /// Begins or ends a pause, in which a restore point finds each transaction in all its partitions or in none
+    /// (tiered storage B19).
+    pub(super) fn pause(&mut self, now: Now, time: Duration) -> TransactionResponse {
+        let until = self.paused_until.unwrap_or_else(|| now.instant.after(time.min(MAX_PAUSE)));
+        self.paused_until = Some(until).filter(|_| !time.is_zero());
+        let commits = |id| self.entries.get(id).is_some_and(|one| one.state == TransactionState::Prepare(Commit));
+        let missing: BTreeSet<_> =
+            self.completing.iter().filter(|(id, _)| commits(*id)).flat_map(|(_, missing)| missing).collect();
+        let missing = missing.into_iter().cloned().collect();
+        TransactionResponse::Paused { epoch: self.coordinator_epoch, stamp: self.stamp, missing }
+    }
+
     /// Queues the markers of the transactions whose `Prepare` record is committed.
     fn begin_decided(&mut self) {
-        while let Some(offset) = self.undecided.front().and_then(|(serial, _)| self.committed_offset(*serial)) {
+        while self.paused_until.is_none()
+            && let Some(offset) = self.undecided.front().and_then(|(serial, _)| self.committed_offset(*serial))
+        {
             if let Some((_, id)) = self.undecided.pop_front() {
                 self.begin_markers(&id, offset);
             }
         }
     }
 
-    /// Returns the offset of a record of the latest committed batch; `None` for a later record.
+    /// Returns the offset of a committed record; `None` for a later record.
     ///
     /// Markers must wait for their `Prepare` record. If that record were lost, the next coordinator could choose the
     /// other outcome (transactions T2).
@@ -59,6 +80,7 @@ impl TransactionShard {
         for partition in &stored.partitions {
             self.markers.push(Arc::clone(id), partition.clone(), marker);
         }
+        self.stamp.1 += 1;
         self.completing.insert(Arc::clone(id), stored.partitions.clone());
     }
 

@@ -29,6 +29,7 @@ impl TransactionShard {
     /// Starts the shard after its log has been replayed. Sets the deadlines, and sends the markers of every decided
     /// transaction again, because the log does not show which of them were written.
     pub fn loaded(&mut self, now: Now, out: &mut Out) {
+        self.stamp.0 = now.instant.as_micros();
         self.connections.retain(|id, _| self.entries.contains_key(id));
         for id in self.entries.keys().cloned().collect::<Vec<_>>() {
             self.schedule(now, &id);
@@ -42,12 +43,13 @@ impl TransactionShard {
     /// When [`TransactionShard::on_timer`] must be called; [`Instant::NEVER`] if no deadline is set.
     #[must_use]
     pub fn next_deadline(&self) -> Instant {
-        self.timers.next().min(self.markers.next_retry())
+        self.timers.next().min(self.markers.next_retry()).min(self.paused_until.unwrap_or(Instant::NEVER))
     }
 
     /// Handles the deadlines that have passed.
     pub fn on_timer(&mut self, now: Now, out: &mut Out) {
         self.markers.resume(now.instant);
+        self.paused_until.take_if(|until| *until <= now.instant);
         for _ in 0..TIMERS_PER_CALL {
             match self.timers.pop(now.instant) {
                 Some(Timer::State(id)) => self.time_out(now, &id, out),

@@ -49,6 +49,10 @@ pub struct TransactionShard {
     written: u64,
     /// The number of those records that are committed, and the offset after the last of them.
     committed: (u64, Offset),
+    /// The markers of further transactions wait until this time.
+    paused_until: Option<Instant>,
+    /// The time of the load, and the number of transactions whose markers have begun since.
+    stamp: (u64, u64),
 }
 
 /// A request that waits, with its token and the time at which it fails.
@@ -78,6 +82,8 @@ impl TransactionShard {
             replayed_decisions: BTreeMap::new(),
             written: 0,
             committed: (0, 0),
+            paused_until: None,
+            stamp: (0, 0),
         }
     }
 

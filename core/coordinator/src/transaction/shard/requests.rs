@@ -39,6 +39,7 @@ impl TransactionShard {
             TransactionRequest::Find { producer, partition } => {
                 return out.reply(token, self.find(*producer, partition));
             }
+            TransactionRequest::Pause(time) => return out.reply(token, self.pause(now, *time)),
             TransactionRequest::Describe(id) => return out.reply(token, self.describe(id)),
             TransactionRequest::List(filter) => return out.reply(token, self.list(now, filter)),
         };

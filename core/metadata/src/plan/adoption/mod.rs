@@ -64,7 +64,7 @@ pub(super) fn plan(image: &Image, ids: &mut TopicIds, command: AdoptionCommand) 
 pub fn check_link(image: &Image, link: &Link) -> Outcome<()> {
     let Link { name, addresses, pattern, cluster_id } = link;
     let is_text = |text: &String| (1..=MAX_TEXT_LEN).contains(&text.len()) && !text.contains(char::is_control);
-    if !image.membership().is_up_to_date() {
+    if !image.membership().has_level_2() {
         Err(ItemError::new(ErrorCode::UnsupportedVersion, NOT_FINALIZED))
     } else if !addresses.iter().chain([name, cluster_id]).all(is_text) {
         invalid(format!("A link's name, addresses and cluster id must each have 1 to {MAX_TEXT_LEN} printable bytes."))

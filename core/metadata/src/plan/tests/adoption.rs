@@ -78,7 +78,7 @@ impl Cluster {
 
 #[test]
 fn a_link_names_its_obstacle() {
-    assert!(at_level(FEATURE_LEVEL - 1, &[]).adopt(Adopt::Link(link("source"))).unwrap_err().contains("finalize"));
+    assert!(at_level(1, &[]).adopt(Adopt::Link(link("source"))).unwrap_err().contains("finalize"));
     let mut cluster = linked(&[]);
     for (command, cause) in [
         (Adopt::Link(link("cluster")), "own id"),

@@ -24,6 +24,7 @@ fn a_hundred_partitions_advance_together_in_any_cache() {
 fn a_response_holds_its_room_until_it_is_dropped() {
     let mut scene = Scene::new(8_000, 8);
     let response = scene.read(0, usize::MAX).unwrap();
+    scene.consumer = 1;
     for _ in 0..14 {
         assert!(scene.read(2, 1).is_err());
         scene.pass(5_000);
@@ -35,6 +36,19 @@ fn a_response_holds_its_room_until_it_is_dropped() {
     scene.pass(61_000);
     scene.reader.sweep(scene.now);
     assert_eq!(scene.reader.stats().used, 0);
+}
+
+#[test]
+fn a_consumer_that_holds_its_responses_starves_no_other() {
+    let (mut scene, mut held) = (Scene::new(100_000, 16), Vec::new());
+    for topic in (0..100).cycle().take(1_000) {
+        scene.topic = topic;
+        held.extend(scene.read_cached(0).ok());
+        scene.download();
+    }
+    assert!(!held.is_empty());
+    (scene.consumer, scene.topic) = (1, 100);
+    (0..16).for_each(|offset| assert!(scene.read(offset, 1).is_ok(), "offset {offset}"));
 }
 
 #[test]

@@ -37,6 +37,7 @@ pub(super) struct Scene {
     pub(super) now: Instant,
     /// Selects the topic that is read. All topics share one folder.
     pub(super) topic: u128,
+    pub(super) consumer: u64,
     pub(super) offsets: Range<Offset>,
     pub(super) manifest: Manifest,
     pub(super) aborted: Vec<AbortedTransaction>,
@@ -55,6 +56,7 @@ impl Scene {
             store: MemoryStore { page_len: 1, ..MemoryStore::default() },
             now: Instant::ZERO,
             topic: 0,
+            consumer: 0,
             offsets: 0..0,
             manifest: Manifest::default(),
             aborted: Vec::new(),
@@ -135,6 +137,7 @@ impl Scene {
 
     fn ask<T>(&self, ask: impl FnOnce(&Reader, Instant, &RemoteLog<'_>) -> T) -> T {
         let log = RemoteLog {
+            consumer: self.consumer,
             partition: TopicPartition::new(TopicId(uuid::Uuid::from_u128(self.topic)), 0),
             folder: "f/",
             offsets: self.offsets.clone(),

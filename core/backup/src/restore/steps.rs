@@ -1,23 +1,22 @@
 //! The steps of `millrace restore --from` that only a broker can take. Each step can be repeated.
 
-use millrace_metadata::security::{SecurityResult, UserCredential};
-use millrace_metadata::tiering::cluster_folder;
-use millrace_metadata::{Command, CommandResult, CreateTopics, Image, NewTopic, RestoreTopic};
+use millrace_metadata::security::UserCredential;
+use millrace_metadata::tiering::{StoreReport, cluster_folder};
+use millrace_metadata::{Command, CreateTopics, Image, NewTopic, RestoreTopic};
+use millrace_tier::Place;
 use millrace_tier::restore::pinned;
-use millrace_tier::{Place, Request};
 use millrace_types::{generation_above, restore_epoch};
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
 
-use super::format::{Backup, SavedTopic, retention};
-use super::{settings, store};
-use crate::caller::Caller;
-use crate::error::{Reply, ServiceError, StatusCode};
+use super::settings;
+use crate::error::{Error, Result};
+use crate::format::{Backup, SavedTopic, retention};
+use crate::host::Host;
+use crate::shelf;
 
 /// A step of a restore.
-#[derive(Debug, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case", deny_unknown_fields)]
-#[schema(as = RestoreStep)]
 pub enum Step {
     /// Checks that the broker has the same store as the command, and can read the backup.
     Check {
@@ -27,6 +26,11 @@ pub enum Step {
         backup: String,
         /// Whether the cluster key must open the credentials.
         users: bool,
+    },
+    /// Lets new stores and the registry begin above all that the lost cluster can have given.
+    Begin {
+        /// The generation of the restore.
+        generation: u32,
     },
     /// Adds the dynamic settings.
     Settings {
@@ -52,8 +56,7 @@ pub enum Step {
 }
 
 /// The result of the step `topic`. The other steps return the default values.
-#[derive(Debug, Clone, Copy, Default, Serialize, Deserialize, ToSchema)]
-#[schema(as = RestoreStanding)]
+#[derive(Debug, Clone, Copy, Default, Serialize, Deserialize)]
 pub struct StepResult {
     /// Whether the topic was there before this step.
     pub exists: bool,
@@ -61,54 +64,61 @@ pub struct StepResult {
     pub epoch: i32,
 }
 
-/// Takes one step of `millrace restore --from`.
-pub fn restore_step(caller: Caller, step: Step) -> Reply<'static, StepResult> {
-    Box::pin(async move {
-        let image = || caller.node.directory.image();
-        let (commands, change) = match step {
-            Step::Topic { topic, claimed, dry_run } => return create(&caller, topic, claimed, dry_run).await,
-            Step::Check { probe, backup, users } => {
-                if store::call(&caller, Request::Get(probe, Some(0..1))).await?.is_none() {
-                    return Err(refuse("the brokers have another store. Start them with this one as remote.store.url"));
-                }
-                return read(&caller, &backup, users).await.map(|_| StepResult::default());
+/// Takes one step of `millrace restore --from`. `changed` gets a text for the audit log after each change.
+///
+/// # Errors
+/// The store or the metadata log fails, or the step is refused.
+pub async fn take_step(host: &dyn Host, step: Step, changed: &dyn Fn(String)) -> Result<StepResult> {
+    let image = || host.directory().image();
+    let (commands, change) = match step {
+        Step::Topic { topic, claimed, dry_run } => return create(host, topic, claimed, dry_run, changed).await,
+        Step::Check { probe, backup, users } => {
+            if host.get(probe, Some(0..1)).await?.is_none() {
+                return Err(refuse("the brokers have another store. Start them with this one as remote.store.url"));
             }
-            Step::Settings { backup: path } => {
-                (settings::configs(&read(&caller, &path, false).await?.0, &image()), format!("the settings of {path}"))
-            }
-            Step::Security { backup: path, users } => {
-                let (backup, credentials) = read(&caller, &path, users).await?;
-                (settings::security(&backup, &credentials, &image()), format!("ACLs, quotas or users of {path}"))
-            }
-        };
-        for command in commands {
-            commit(&caller, command).await?;
-            caller.changed(format!("restored {change}"));
+            return read(host, &backup, users).await.map(|_| StepResult::default());
         }
-        Ok(StepResult::default())
-    })
+        Step::Begin { generation } => {
+            (vec![Command::ReportStore(StoreReport::Restored(generation))], format!("into generation {generation}"))
+        }
+        Step::Settings { backup: path } => {
+            (settings::configs(&read(host, &path, false).await?.0, &image()), format!("the settings of {path}"))
+        }
+        Step::Security { backup: path, users } => {
+            let (backup, credentials) = read(host, &path, users).await?;
+            (settings::security(&backup, &credentials, &image()), format!("ACLs, quotas or users of {path}"))
+        }
+    };
+    for command in commands {
+        host.commit(command).await?;
+        changed(format!("restored {change}"));
+    }
+    Ok(StepResult::default())
 }
 
-fn refuse(message: &str) -> ServiceError {
-    ServiceError::new(StatusCode::CONFLICT, "INVALID_REQUEST", message.to_owned())
+fn refuse(message: &str) -> Error {
+    Error::Refused(message.to_owned())
 }
 
-async fn read(caller: &Caller, path: &str, users: bool) -> Result<(Backup, Vec<UserCredential>), ServiceError> {
+async fn read(host: &dyn Host, path: &str, users: bool) -> Result<(Backup, Vec<UserCredential>)> {
     let gone = || refuse("the backup is gone or corrupt. If the old cluster still runs, stop it");
-    let backup = store::read(caller, path).await?.ok_or_else(gone)?;
-    let credentials = if users { backup.unseal(caller.host.keys().as_deref()) } else { Some(Vec::new()) };
+    let backup = shelf::read(host, path).await?.ok_or_else(gone)?;
+    let credentials =
+        if users { backup.unseal(host.keys().as_ref().map(|(keys, _)| &**keys)) } else { Some(Vec::new()) };
     let advice = "no cluster key of the broker opens the users of the backup. Add the old cluster's key to \
         cluster.key.file, or use --without-users";
     Ok((backup, credentials.ok_or_else(|| refuse(advice))?))
 }
 
 async fn create(
-    caller: &Caller,
+    host: &dyn Host,
     saved: SavedTopic,
     claimed: i32,
     validate_only: bool,
-) -> Result<StepResult, ServiceError> {
-    let image = caller.node.directory.image();
+    changed: &dyn Fn(String),
+) -> Result<StepResult> {
+    // A broker that has not heard of the topic yet would let the command claim it again, and so stop its leaders.
+    let image = if validate_only { host.latest_image().await? } else { host.directory().image() };
     if saved.folder.as_ref().is_some_and(|path| path.starts_with(&cluster_folder(image.cluster_id()))) {
         let advice = "a cluster with this cluster's id has written it, and their producer ids would collide. Restore \
             into a new cluster with another id";
@@ -116,25 +126,23 @@ async fn create(
     }
     if let Some(topic) = image.topic(&saved.name) {
         if saved.folder.is_some() && topic.tiering.folder.as_ref().map(|own| &own.path) != saved.folder.as_ref() {
-            let advice = "the cluster has another topic of this name. Delete that, or choose topics with --topic";
-            return Err(ServiceError::new(StatusCode::CONFLICT, "TOPIC_ALREADY_EXISTS", advice.to_owned()));
+            return Err(Error::NameTaken);
         }
         return Ok(StepResult { exists: true, epoch: restore_epoch(topic.first_generation) });
     }
     let (topic, generation) = (new_topic(&saved, &image), generation_above(claimed));
     // Only a user who may write to the store can take a folder over. It may belong to another cluster that runs.
     if let Some(folder) = saved.folder.as_ref().filter(|_| !validate_only) {
-        let path = Place::new(folder, 0).manifest(pinned(restore_epoch(generation)));
-        let found = store::call(caller, Request::Get(path, Some(0..1))).await?;
+        let found = host.get(Place::new(folder, 0).manifest(pinned(restore_epoch(generation))), Some(0..1)).await?;
         found.ok_or_else(|| refuse("its folder is not claimed. Use `millrace restore --from`"))?;
     }
     let command = match saved.folder {
         Some(path) => Command::RestoreTopic(RestoreTopic { topic, path, generation, validate_only }),
         None => Command::CreateTopics(CreateTopics { topics: vec![topic], validate_only }),
     };
-    commit(caller, command).await?;
+    host.commit(command).await?;
     if !validate_only {
-        caller.changed(format!("restored topic {}", saved.name));
+        changed(format!("restored topic {}", saved.name));
     }
     Ok(StepResult { exists: false, epoch: restore_epoch(generation) })
 }
@@ -151,16 +159,4 @@ fn new_topic(saved: &SavedTopic, image: &Image) -> NewTopic {
         configs: configs.into_iter().map(|(key, value)| (key, Some(value))).collect(),
         ..NewTopic::with_defaults(&saved.name)
     }
-}
-
-/// Submits `command`, and fails with the first item that is refused.
-async fn commit(caller: &Caller, command: Command) -> Result<(), ServiceError> {
-    let error = match caller.host.submit(command).await {
-        CommandResult::Failed(error) => Some(error),
-        CommandResult::CreatedTopics(items) => items.into_iter().find_map(|(_, outcome)| outcome.err()),
-        CommandResult::SetConfigs(items) => items.into_iter().find_map(|(_, outcome)| outcome.err()),
-        CommandResult::Security(SecurityResult::Altered(items)) => items.into_iter().find_map(Result::err),
-        _ => None,
-    };
-    error.map_or(Ok(()), |error| Err(ServiceError::of_membership(error)))
 }

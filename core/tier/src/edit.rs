@@ -5,19 +5,22 @@ use std::ops::Range;
 use millrace_mutation::mutation;
 use millrace_types::Offset;
 
-use super::line::Line;
-use crate::manifest::{EpochMark, Manifest, Page};
+use crate::manifest::{Entry, EpochMark, Manifest, Page};
+use crate::name::Name;
 
-/// Returns `manifest` with only the objects that overlap `offsets`. One end of `offsets` must lie outside of it.
-pub(super) fn keep(manifest: &Manifest, offsets: Range<Offset>, line: &mut Line) -> Option<Manifest> {
-    let overlaps = |base, end| end > offsets.start && base < offsets.end;
+/// Returns the entries of a page that count.
+pub(crate) type Pages<'a> = &'a mut dyn FnMut(&Page) -> Option<Vec<Entry>>;
+
+/// Returns `manifest` with only the objects that overlap `offsets`.
+pub(crate) fn keep(manifest: &Manifest, offsets: Range<Offset>, read: Pages<'_>) -> Option<Manifest> {
+    let overlaps = |base, end| end > offsets.start && base < offsets.end && !offsets.is_empty();
     let mut pages = Vec::new();
     for page in manifest.pages.iter().filter(|page| overlaps(page.base, page.end)) {
         if offsets.start <= page.base && page.end <= offsets.end {
             pages.push(*page);
         } else {
             let window = Page { base: offsets.start, end: offsets.end, ..*page };
-            pages.extend(Page::of(page.name, &window.counting(&line.page(page)?)));
+            pages.extend(Page::of(page.name, &window.counting(&read(page)?)));
         }
     }
     let entries = manifest.entries.iter().filter(|entry| overlaps(entry.base, entry.end));
@@ -26,13 +29,25 @@ pub(super) fn keep(manifest: &Manifest, offsets: Range<Offset>, line: &mut Line)
         epochs: manifest.epochs.clone(),
         pages,
         entries: entries.map(|entry| entry.cut(offsets.end)).collect(),
-        ..*manifest
+        copied_at: manifest.copied_at,
+        compared: manifest.compared,
+        purged: manifest.purged,
+        ..manifest.emptied()
+    })
+}
+
+/// The name of the first object that ends above `offset`, if there is one. All later objects have greater names.
+pub(crate) fn first_above(manifest: &Manifest, offset: Offset, read: Pages<'_>) -> Option<Option<Name>> {
+    let first = |entries: &[Entry]| entries.iter().find(|entry| entry.end > offset).map(|entry| entry.name);
+    Some(match manifest.pages.iter().find(|page| page.end > offset) {
+        Some(page) => first(&read(page)?),
+        None => first(&manifest.entries),
     })
 }
 
 /// The first offset from `from` on at which the manifest has another epoch than a log with `epochs` (rule B7).
 #[mutation(KeepDivergedManifest => None)]
-pub(super) fn divergence(manifest: &Manifest, epochs: &[EpochMark], from: Offset) -> Option<Offset> {
+pub(crate) fn divergence(manifest: &Manifest, epochs: &[EpochMark], from: Offset) -> Option<Offset> {
     let at = |marks: &[EpochMark], offset| marks[..marks.partition_point(|mark| mark.start <= offset)].last().copied();
     let differs = |offset: &Offset| match (at(&manifest.epochs, *offset), at(epochs, *offset)) {
         (Some(a), Some(b)) => a.epoch != b.epoch || (a.nonce != b.nonce && a.nonce != 0 && b.nonce != 0),

@@ -1,4 +1,5 @@
-//! The content of a backup. The object is JSON: `{"version": 1, "checksum": CRC-32C of the next value, "backup": ..}`.
+//! The content of a backup or a restore point. The object is JSON:
+//! `{"version": 1, "checksum": CRC-32C of the next value, "backup": ..}`.
 
 use std::collections::BTreeMap;
 
@@ -9,20 +10,13 @@ use millrace_metadata::config::TopicSettings;
 use millrace_metadata::security::{Quota, UserCredential};
 use millrace_metadata::{ConfigResource, Image, Topic, is_internal};
 use millrace_protocol::crc32c;
-use millrace_tier::FormatError;
+use millrace_tier::{FormatError, Name};
 use millrace_types::acl::Acl;
-use millrace_types::{Offset, Secret, Timestamp};
+use millrace_types::{LeaderEpoch, Offset, Secret, Timestamp};
 use serde::{Deserialize, Serialize};
 use serde_json::value::{RawValue, to_raw_value};
-use utoipa::ToSchema;
 
 const VERSION: u16 = 1;
-
-/// The folder of the backups in the folder of a cluster. The newest has the greatest name.
-#[must_use]
-pub fn backups_of(cluster_folder: &str) -> String {
-    format!("{cluster_folder}backups/")
-}
 
 /// All that a restore needs besides the records.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -47,10 +41,35 @@ pub struct Backup {
     pub credentials: Option<String>,
     /// The groups with offsets, by id.
     pub groups: BTreeMap<String, SavedGroup>,
+    /// Only in a restore point: the partitions with records, by their topic's folder and their number.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub ends: BTreeMap<String, BTreeMap<i32, SavedEnd>>,
+}
+
+/// A partition in a restore point.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SavedEnd {
+    /// The epoch and the counter of its manifest.
+    pub manifest: (LeaderEpoch, u32),
+    /// The log start offset of that manifest.
+    pub start: Offset,
+    /// The end of the records.
+    pub end: Offset,
+    /// The first offset of the open transactions, or else the end. `null` if the point could only take the uploaded
+    /// records: of a mirror, or of a topic whose uploads are switched off.
+    pub undecided: Option<Offset>,
+    /// The lowest offset below the end that a group has yet to read.
+    pub needed: Option<Offset>,
+}
+
+impl SavedEnd {
+    pub(crate) const fn name(&self) -> Name {
+        Name { epoch: self.manifest.0, counter: self.manifest.1 }
+    }
 }
 
 /// A topic in a backup.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SavedTopic {
     /// The name.
     pub name: String,
@@ -87,7 +106,7 @@ struct Envelope<'a> {
 }
 
 /// The settings that delete records.
-pub(super) fn retention(settings: &TopicSettings) -> BTreeMap<String, String> {
+pub(crate) fn retention(settings: &TopicSettings) -> BTreeMap<String, String> {
     let policies = [settings.compact.then_some("compact"), settings.delete.then_some("delete")];
     BTreeMap::from([
         ("cleanup.policy".to_owned(), policies.into_iter().flatten().collect::<Vec<_>>().join(",")),
@@ -97,7 +116,7 @@ pub(super) fn retention(settings: &TopicSettings) -> BTreeMap<String, String> {
 }
 
 /// The dynamic settings that belong neither to a topic nor to a single broker.
-pub(super) fn settings(image: &Image) -> impl Iterator<Item = (ConfigResource, &BTreeMap<String, String>)> {
+pub(crate) fn settings(image: &Image) -> impl Iterator<Item = (ConfigResource, &BTreeMap<String, String>)> {
     let groups = image.group_configs().iter().map(|(id, own)| (ConfigResource::Group(id.clone()), own));
     let metrics = image.client_metrics().iter().map(|(name, own)| (ConfigResource::ClientMetrics(name.clone()), own));
     std::iter::once((ConfigResource::Broker(None), &image.broker_configs().default)).chain(groups).chain(metrics)
@@ -105,7 +124,7 @@ pub(super) fn settings(image: &Image) -> impl Iterator<Item = (ConfigResource, &
 
 impl Backup {
     /// Takes all but the time and the credentials from `image`.
-    pub(super) fn of(image: &Image, groups: BTreeMap<String, SavedGroup>) -> Self {
+    pub(crate) fn of(image: &Image, groups: BTreeMap<String, SavedGroup>) -> Self {
         let saved = |topic: &Topic| SavedTopic {
             name: topic.name.to_string(),
             partitions: topic.partition_count(),
@@ -130,7 +149,7 @@ impl Backup {
         }
     }
 
-    pub(super) fn seal(
+    pub(crate) fn seal(
         &mut self,
         credentials: &[UserCredential],
         keys: &KeyRing,
@@ -143,12 +162,12 @@ impl Backup {
     }
 
     /// Returns `None` if the backup has credentials that `keys` do not open.
-    pub(super) fn unseal(&self, keys: Option<&KeyRing>) -> Option<Vec<UserCredential>> {
+    pub(crate) fn unseal(&self, keys: Option<&KeyRing>) -> Option<Vec<UserCredential>> {
         let Some(sealed) = &self.credentials else { return Some(Vec::new()) };
         serde_json::from_slice(Secret::new(keys?.open_backup(&STANDARD.decode(sealed).ok()?)?).expose()).ok()
     }
 
-    pub(super) fn encode(&self) -> serde_json::Result<Vec<u8>> {
+    pub(crate) fn encode(&self) -> serde_json::Result<Vec<u8>> {
         let backup = &to_raw_value(self)?;
         serde_json::to_vec(&Envelope { version: VERSION, checksum: crc32c(backup.get().as_bytes()), backup })
     }

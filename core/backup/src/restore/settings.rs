@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use millrace_metadata::security::{QuotaChange, SecurityCommand, UserChange, UserCredential};
 use millrace_metadata::{Command, ConfigOperation, ConfigOperationKind, Image, ResourceChange, SetConfigs};
 
-use super::format::{Backup, settings};
+use crate::format::{Backup, settings};
 
 /// The most items of one command.
 const ITEMS: usize = 500;

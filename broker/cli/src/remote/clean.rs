@@ -1,0 +1,55 @@
+//! `millrace remote clean`: deletes the objects that may have records which their log lacks (rule B7).
+
+use clap::Args;
+use millrace_tier::Request;
+use millrace_tier::restore::{Archive, Flaw};
+use serde_json::json;
+
+use super::check::{Report, places};
+use super::store::StoreFlags;
+use super::work::{bar, each};
+use crate::connect::print;
+use crate::error::CliError;
+use crate::exit_code::EXIT_REFUSED;
+
+/// Flags of `millrace remote clean`.
+#[derive(Debug, Args)]
+pub(super) struct CleanArgs {
+    /// The store, as `remote.store.url`.
+    url: String,
+    /// Only the objects whose paths begin with this, such as the folder of one topic.
+    #[arg(long, value_name = "PATH", default_value = "", hide_default_value = true, allow_hyphen_values = true)]
+    below: String,
+    /// Delete them. Without this flag they are only listed.
+    #[arg(long)]
+    yes: bool,
+    /// Print JSON.
+    #[arg(long)]
+    json: bool,
+    #[command(flatten)]
+    store: StoreFlags,
+}
+
+pub(super) fn run(args: &CleanArgs) -> Result<(), CliError> {
+    let store = args.store.open(&args.url)?;
+    let archive = Archive(&|request| store.call(request));
+    let mut places = places(archive, &mut Report::default())?;
+    places.retain(|place| place.folder().starts_with(&args.below) || args.below.starts_with(place.folder()));
+    let mut paths = Vec::new();
+    for audit in each(&bar("partitions", places.len()), &places, |place| archive.audit(place, false))? {
+        // The unexplained objects of a damaged partition may be its only whole copy.
+        let is_damaged = |flaw: &Flaw| matches!(flaw, Flaw::Missing | Flaw::Size(..) | Flaw::Corrupt(_));
+        if let Some((path, _)) = audit.flaws.iter().find(|(_, flaw)| is_damaged(flaw)) {
+            let text = format!("{path} is missing or corrupt, so nothing is deleted\n  Run `millrace remote check`.");
+            return Err(CliError::with_code(EXIT_REFUSED, text));
+        }
+        let unexplained = audit.flaws.into_iter().filter(|(_, flaw)| *flaw == Flaw::Unexplained).map(|(path, _)| path);
+        paths.extend(unexplained.filter(|path| path.starts_with(&args.below)));
+    }
+    if args.yes {
+        each(&bar("deleting", paths.len()), &paths, |path| archive.call(&Request::Delete(path.clone())))?;
+    }
+    let done = if args.yes { "deleted" } else { "nothing has changed; --yes deletes them" };
+    let summary = format!("unexplained objects: {}, {done}", paths.len());
+    print(args.json, &json!({"objects": paths, "deleted": args.yes}), || [&paths[..], &[summary]].concat())
+}

@@ -1,0 +1,210 @@
+//! The output of `millrace restore --from`: the points, the end of each partition, and all that is missing.
+
+use indicatif::HumanBytes;
+use millrace_backup::restore::{Plan, Planned};
+use millrace_backup::taken_at;
+use millrace_metadata::SCHEMAS;
+use millrace_types::{Offset, Timestamp};
+use serde::Serialize;
+
+use crate::connect::table;
+use crate::remote::time;
+
+/// The records of a partition that are restored.
+#[derive(Serialize)]
+struct Extent {
+    topic: String,
+    partition: i32,
+    tiered: bool,
+    start: Offset,
+    end: Offset,
+    ends_at: Option<Timestamp>,
+    bytes: u64,
+    /// The number of uploaded offsets after the point.
+    later: Offset,
+}
+
+/// A restore point of the lost cluster.
+#[derive(Serialize)]
+struct Point {
+    path: String,
+    taken_at: Timestamp,
+    chosen: bool,
+    /// The reason why it cannot be verified.
+    flaw: Option<String>,
+}
+
+/// The output of the command.
+#[derive(Default, Serialize)]
+pub(super) struct Report {
+    dry_run: bool,
+    cluster_id: String,
+    backup: String,
+    taken_at: Timestamp,
+    point: Option<String>,
+    points: Vec<Point>,
+    partitions: Vec<Extent>,
+    pub(super) groups: usize,
+    offsets_cut: usize,
+    users: usize,
+    acls: usize,
+    quotas: usize,
+    settings: usize,
+    notes: Vec<String>,
+}
+
+/// The parts of the lost cluster that a run restores.
+#[derive(Clone, Copy)]
+pub(super) struct Scope {
+    pub(super) dry_run: bool,
+    pub(super) is_whole: bool,
+    pub(super) has_users: bool,
+}
+
+impl Report {
+    pub(super) fn of(plan: &Plan, scope: Scope) -> Self {
+        let (source, chosen) = (&plan.source, plan.point.as_ref().map(|(path, _)| path));
+        let point = |path: &String| Point {
+            path: path.clone(),
+            taken_at: taken_at(path).unwrap_or_default(),
+            chosen: chosen == Some(path),
+            flaw: plan.rejected.get(path).cloned(),
+        };
+        let (groups, offsets_cut) = plan.offsets();
+        let mut report = Self {
+            dry_run: scope.dry_run,
+            cluster_id: source.backup.cluster_id.clone(),
+            backup: source.path.clone(),
+            taken_at: source.backup.taken_at,
+            point: chosen.cloned(),
+            points: source.points.iter().map(point).collect(),
+            partitions: plan.topics.iter().flat_map(extents).collect(),
+            groups: groups.values().filter(|group| !group.is_share).count(),
+            offsets_cut,
+            ..Self::default()
+        };
+        report.note_records(plan);
+        for (id, group) in groups.iter().filter(|(_, group)| group.is_share) {
+            let places: Vec<_> =
+                group.offsets.iter().map(|(topic, at, offset, _)| format!("{topic}-{at} at {offset}")).collect();
+            report.notes.push(format!("share group {id} is not restored; reset it to {}", places.join(", ")));
+        }
+        if scope.is_whole {
+            report.note_cluster(plan, scope.has_users);
+        }
+        report
+    }
+
+    fn note_records(&mut self, plan: &Plan) {
+        let names = |is_meant: &dyn Fn(&Planned) -> bool| -> Vec<&str> {
+            plan.topics
+                .iter()
+                .filter(|topic| !topic.checked.exists && is_meant(topic))
+                .map(|topic| &*topic.saved.name)
+                .collect()
+        };
+        self.notes.extend(plan.source.unread.iter().map(|error| format!("newer metadata is left out: {error}")));
+        self.notes.extend(plan.flaws.iter().map(|error| format!("records cannot be read: {error}")));
+        if let Some((_, point)) = &plan.point {
+            self.notes.push(format!("all that was written after {} is missing", time(point.taken_at)));
+            let later = names(&|topic| topic.origins.iter().any(|origin| origin.later > 0));
+            self.note("the store has later records, which stay there; --latest would restore them", &later);
+            let is_known = |topic: &Planned| point.topics.iter().any(|own| own.folder == topic.saved.folder);
+            self.note(
+                "tiered after the point, so empty",
+                &names(&|topic| topic.saved.folder.is_some() && !is_known(topic)),
+            );
+            let ends = |topic: &Planned| point.ends.get(topic.saved.folder.as_deref().unwrap_or_default());
+            let is_uncut =
+                |topic: &Planned| ends(topic).is_some_and(|ends| ends.values().any(|end| end.undecided.is_none()));
+            self.note("end with their last upload, and not at the point", &names(&is_uncut));
+        } else {
+            let cause =
+                if self.points.is_empty() { "the store has no restore point" } else { "no restore point is used" };
+            self.notes.push(format!(
+                "{cause}: each partition ends with its last upload, so transactions can be partial. The offsets of \
+                 groups are from {}",
+                time(plan.groups.1)
+            ));
+        }
+        let untiered = names(&|topic| topic.saved.folder.is_none());
+        self.note("not tiered, so empty, although groups keep the offsets of the input that filled them", &untiered);
+        self.note("were mirrors, and take writes now", &names(&|topic| topic.saved.mirror));
+        let existing: Vec<&str> =
+            plan.topics.iter().filter(|one| one.checked.exists).map(|one| &*one.saved.name).collect();
+        self.note("already there, and left as they are", &existing);
+        if plan
+            .source
+            .backup
+            .topics
+            .iter()
+            .any(|topic| topic.name == SCHEMAS && topic.folder.is_none() && !topic.mirror)
+        {
+            self.note("not tiered, so the schemas of the registry are lost", &[SCHEMAS]);
+        }
+    }
+
+    fn note_cluster(&mut self, plan: &Plan, has_users: bool) {
+        let backup = &plan.source.backup;
+        let mirrors: Vec<&str> = backup.topics.iter().filter(|topic| topic.mirror).map(|topic| &*topic.name).collect();
+        self.note("mirrors are left out; adopt their source again, or restore them with --topic", &mirrors);
+        let later: Vec<&str> =
+            backup.groups.keys().filter(|id| !plan.groups.0.contains_key(*id)).map(String::as_str).collect();
+        self.note("groups that had no offsets at the point", &later);
+        (self.acls, self.quotas) = (backup.acls.len(), backup.quotas.len());
+        self.settings = backup.settings.iter().map(|(_, values)| values.len()).sum();
+        let users: Vec<&str> = backup.users.iter().map(String::as_str).collect();
+        match backup.credentials {
+            None => self.note("the old cluster had no cluster key, so add these users again", &users),
+            Some(_) if !has_users => self.note("users that are left out", &users),
+            Some(_) => self.users = users.len(),
+        }
+    }
+
+    fn note(&mut self, what: &str, names: &[&str]) {
+        self.notes.extend((!names.is_empty()).then(|| format!("{what}: {}", names.join(", "))));
+    }
+
+    /// The lines that come before the first change.
+    pub(super) fn preview(&self) -> Vec<String> {
+        let mut points = vec![["TAKEN AT", "POINT", "STATE"].map(str::to_owned).to_vec()];
+        points.extend(self.points.iter().map(|point| {
+            let state = point.flaw.as_deref().unwrap_or(if point.chosen { "verified, chosen" } else { "not checked" });
+            vec![time(point.taken_at), point.path.clone(), state.to_owned()]
+        }));
+        let mut rows =
+            vec![["TOPIC", "PARTITION", "START", "END", "SIZE", "ENDS AT", "LATER"].map(str::to_owned).to_vec()];
+        rows.extend(self.partitions.iter().filter(|one| one.tiered).map(|one| {
+            let [partition, start, end, later] =
+                [one.partition.into(), one.start, one.end, one.later].map(|it| it.to_string());
+            let ends_at = one.ends_at.map_or_else(|| "-".to_owned(), time);
+            vec![one.topic.clone(), partition, start, end, HumanBytes(one.bytes).to_string(), ends_at, later]
+        }));
+        let tables = [points, rows].into_iter().filter(|rows| rows.len() > 1).flat_map(|rows| table(&rows));
+        tables.chain(self.notes.iter().cloned()).collect()
+    }
+
+    /// The lines after the last change.
+    pub(super) fn summary(&self) -> Vec<String> {
+        let Self { cluster_id, groups, offsets_cut, users, acls, quotas, settings, .. } = self;
+        let counts = format!(
+            "groups: {groups} (offsets moved back to the end: {offsets_cut}), users: {users}, ACLs: {acls}, quotas: \
+             {quotas}, settings: {settings}"
+        );
+        let done = if self.dry_run { "dry run, nothing has changed: would restore" } else { "restored" };
+        vec![counts, format!("{done} from cluster {cluster_id}, backup of {}", time(self.taken_at))]
+    }
+}
+
+fn extents(topic: &Planned) -> impl Iterator<Item = Extent> {
+    topic.origins.iter().zip(0..).map(|(origin, partition)| Extent {
+        topic: topic.saved.name.clone(),
+        partition,
+        tiered: topic.saved.folder.is_some(),
+        start: origin.offsets.start,
+        end: origin.offsets.end,
+        ends_at: origin.ends_at,
+        bytes: origin.bytes,
+        later: origin.later,
+    })
+}

@@ -1,0 +1,158 @@
+//! Hosts the backups, the restore points and the broker's part in a restore (`core/backup/`).
+
+use std::any::Any;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::LocalBoxFuture;
+use kafka_protocol::messages::{RequestKind, ResponseKind};
+use millrace_ask::{Brokers, Clock};
+pub use millrace_backup::restore::{Step, StepResult};
+use millrace_backup::{Error, Shelf, Work, point, taken_at};
+use millrace_client::ClientError;
+use millrace_client::core::raw::Target;
+use millrace_cluster::Directory;
+use millrace_cluster::calls::{RoutedAnswer, RoutedCall};
+use millrace_cluster::keys::KeyRing;
+use millrace_metadata::{Command, CommandResult};
+use millrace_tier::{Call, Failure, Lane, Outcome, Request, StoreError};
+use millrace_types::acl::{Operation, ResourceType};
+use millrace_types::{Now, Timestamp};
+use serde::{Deserialize, Serialize};
+use tokio::sync::oneshot;
+use utoipa::ToSchema;
+
+use crate::caller::Caller;
+use crate::error::{Reply, ServiceError, StatusCode};
+use crate::host::Pool;
+use crate::ours::Ours;
+
+/// The restore points in the store.
+#[derive(Debug, Serialize, Deserialize, ToSchema)]
+pub struct RestorePoints {
+    /// The broker's time, in milliseconds since 1970.
+    pub now: i64,
+    /// The points, the newest first.
+    pub points: Vec<RestorePoint>,
+    /// Why this broker's last attempt has failed, or why its present one waits; `null` if neither.
+    pub trouble: Option<String>,
+    /// The topics that are not tiered. They are empty after a restore.
+    pub untiered: Vec<String>,
+}
+
+/// A restore point.
+#[derive(Debug, Serialize, Deserialize, ToSchema)]
+pub struct RestorePoint {
+    /// Its path in the store, for `millrace restore --point`.
+    pub path: String,
+    /// It has all that was acknowledged before this time, in milliseconds since 1970.
+    pub taken_at: i64,
+}
+
+/// The request for a restore point.
+#[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct PointOrder {
+    /// A point from this time or later suffices, so the request can be repeated. By default the present time.
+    pub since: Option<i64>,
+}
+
+struct Broker(Caller);
+
+impl Clock for Broker {
+    fn now(&self) -> Now {
+        self.0.host.now()
+    }
+
+    fn sleep(&self, time: Duration) -> LocalBoxFuture<'_, ()> {
+        self.0.host.sleep(time)
+    }
+}
+
+impl Brokers for Broker {
+    fn ask(&self, to: Target, request: RequestKind) -> LocalBoxFuture<'_, Result<ResponseKind, ClientError>> {
+        Box::pin(async move { Ours::new(&self.0).ask(to, request).await })
+    }
+}
+
+impl millrace_backup::Host for Broker {
+    fn directory(&self) -> &Directory {
+        &self.0.node.directory
+    }
+
+    fn is_executor(&self) -> bool {
+        millrace_node::host::is_executor(self.directory())
+    }
+
+    fn command(&self, command: Command) -> LocalBoxFuture<'_, CommandResult> {
+        self.0.host.submit(command)
+    }
+
+    fn call(&self, call: RoutedCall) -> LocalBoxFuture<'_, RoutedAnswer> {
+        self.0.host.call(call)
+    }
+
+    fn store(&self, request: Request) -> LocalBoxFuture<'_, Outcome> {
+        let (reply, outcome) = oneshot::channel();
+        self.0.host.store(Call::new(Lane::Control, request, |outcome| drop(reply.send(outcome))));
+        let stopping = || Err(StoreError { failure: Failure::Unavailable, cause: "it is stopping".to_owned() });
+        Box::pin(async move { outcome.await.unwrap_or_else(|_| stopping()) })
+    }
+
+    fn work(&self, work: Work) -> LocalBoxFuture<'_, Option<Box<dyn Any + Send>>> {
+        Box::pin(async { self.0.host.work(Pool::Blocking, work).await.ok() })
+    }
+
+    fn keys(&self) -> Option<(Arc<KeyRing>, [u8; 24])> {
+        Some((self.0.host.keys()?, self.0.host.random()))
+    }
+}
+
+fn refusal(error: Error) -> ServiceError {
+    let (status, code) = match error {
+        Error::Metadata(error) => return ServiceError::of_membership(error),
+        Error::Store(StoreError { failure: Failure::Refused, .. }) => (StatusCode::CONFLICT, "KAFKA_STORAGE_ERROR"),
+        Error::Store(_) | Error::Archive(_) | Error::Interrupted(_) => {
+            (StatusCode::SERVICE_UNAVAILABLE, "KAFKA_STORAGE_ERROR")
+        }
+        Error::Missing(_) | Error::Refused(_) => (StatusCode::CONFLICT, "INVALID_REQUEST"),
+        Error::NameTaken => (StatusCode::CONFLICT, "TOPIC_ALREADY_EXISTS"),
+    };
+    ServiceError::new(status, code, error.to_string())
+}
+
+/// Takes the backups and the restore points.
+pub(crate) async fn run(broker: Caller) {
+    millrace_backup::run(&Broker(broker)).await;
+}
+
+/// Takes one step of `millrace restore --from`.
+pub fn restore_step(caller: Caller, step: Step) -> Reply<'static, StepResult> {
+    Box::pin(async move {
+        let (broker, changed) = (Broker(caller.as_broker()), |change| caller.changed(change));
+        millrace_backup::restore::take_step(&broker, step, &changed).await.map_err(refusal)
+    })
+}
+
+/// Lists the restore points. With `order`, this broker takes one unless the store has it.
+pub fn restore_points(caller: Caller, order: Option<PointOrder>) -> Reply<'static, RestorePoints> {
+    Box::pin(async move {
+        let (broker, directory, now) = (Broker(caller.as_broker()), &caller.node.directory, caller.host.now().wall);
+        let image = directory.image();
+        let paths = if image.tiering().is_used() { Shelf::Points.list(&broker, &image).await } else { Ok(Vec::new()) };
+        let point = |path: String| Some(RestorePoint { taken_at: taken_at(&path)?, path });
+        let points: Vec<_> = paths.map_err(refusal)?.into_iter().rev().filter_map(point).collect();
+        let is_missing = |since: &Timestamp| points.iter().all(|point| point.taken_at < *since);
+        if let Some(order) = order.filter(|order| is_missing(&order.since.unwrap_or(now)) || order.since.is_none()) {
+            point::request(&broker, order.since.unwrap_or(now).min(now)).await.map_err(refusal)?;
+            if order.since.is_none() {
+                caller.changed("asked for a restore point".to_owned());
+            }
+        }
+        let image = directory.image();
+        let untiered = image.topics().filter(|topic| topic.tiering.folder.is_none() && !topic.internal);
+        let untiered = untiered.filter(|topic| caller.may(Operation::Describe, ResourceType::Topic, &topic.name));
+        let untiered = untiered.map(|topic| topic.name.to_string()).collect();
+        Ok(RestorePoints { now, points, trouble: directory.store().points().trouble, untiered })
+    })
+}

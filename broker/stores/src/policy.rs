@@ -1,0 +1,107 @@
+//! The one policy for calls to any store, of brokers and commands alike (rule B16): valid paths, retries, time-outs by
+//! progress, and the limits of the rates.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use millrace_tier::{Backoff, Failure, Outcome, Request, Response, StoreError};
+use parking_lot::Mutex;
+
+use crate::options::StoreOptions;
+use crate::progress;
+use crate::store::{Store, refused};
+
+/// The most patience with a store that has never answered. Its address is probably wrong.
+const FIRST_PATIENCE: Duration = Duration::from_millis(1_500);
+
+/// The most bytes that are assumed to wait in buffers on the way to the store, and the least rate at which they leave.
+const BUFFERED: u64 = 8 << 20;
+const LEAST_RATE: u64 = 256 << 10;
+
+/// The most that the time of sending adds to the wait for the answer.
+const MAX_DRAIN: Duration = Duration::from_mins(2);
+
+/// Whether `path` stays below the root. A restore reads paths from the store, so they are not trusted.
+pub(crate) fn is_path(path: &str) -> bool {
+    path.split('/').all(|part| !matches!(part, "" | "." | "..")) && !path.contains(char::is_control)
+}
+
+/// Refuses invalid paths, repeats calls while the store is unavailable, and adds the request to the cause of each error.
+pub(crate) struct Patient {
+    store: Arc<dyn Store>,
+    patience: Duration,
+    has_answered: AtomicBool,
+}
+
+impl Patient {
+    pub(crate) fn new(store: Arc<dyn Store>, options: &StoreOptions) -> Self {
+        Self { store, patience: options.patience, has_answered: AtomicBool::new(false) }
+    }
+
+    /// All four calls are safe to repeat (rule B2).
+    fn repeat(&self, request: &Request) -> Outcome {
+        let (began, mut backoff, mut paused) = (Instant::now(), Backoff::default(), Duration::ZERO);
+        loop {
+            let outcome = self.store.call(request);
+            if !outcome.as_ref().is_err_and(|error| error.failure == Failure::Unavailable) {
+                self.has_answered.store(true, Ordering::Relaxed);
+                return outcome;
+            }
+            let is_known = self.has_answered.load(Ordering::Relaxed);
+            let (patience, pause) =
+                (if is_known { self.patience } else { self.patience.min(FIRST_PATIENCE) }, backoff.pause());
+            paused += pause;
+            if paused > patience || began.elapsed() > patience.saturating_mul(4) {
+                return outcome;
+            }
+            progress::sleep(pause);
+        }
+    }
+}
+
+impl Store for Patient {
+    fn call(&self, request: &Request) -> Outcome {
+        let is_valid = match request {
+            Request::Put(path, _) | Request::Get(path, _) | Request::Delete(path) => is_path(path),
+            Request::List { folder, .. } => folder.is_empty() || folder.strip_suffix('/').is_some_and(is_path),
+        };
+        let outcome = match request {
+            _ if !is_valid => Err(refused("the path is invalid")),
+            // HTTP cannot express an empty range.
+            Request::Get(_, Some(range)) if range.is_empty() => Ok(Response::Bytes(Bytes::new())),
+            _ => self.repeat(request),
+        };
+        outcome.map_err(|error| StoreError { cause: format!("{} ({request})", error.cause), ..error })
+    }
+}
+
+/// The wait for the confirmation of `bytes` whose sending has taken `sending`. Their way through buffers shows no progress.
+pub(crate) fn confirmation(timeout: Duration, bytes: u64, sending: Duration) -> Duration {
+    timeout + Duration::from_millis(bytes.min(BUFFERED) * 1_000 / LEAST_RATE) + sending.min(MAX_DRAIN)
+}
+
+/// The limit of a rate, which all calls share in the order of their arrival.
+#[derive(Debug)]
+pub(crate) struct Pace {
+    bytes_per_second: Option<u64>,
+    free_at: Mutex<Instant>,
+}
+
+impl Pace {
+    pub(crate) fn new(bytes_per_second: Option<u64>) -> Self {
+        Self { bytes_per_second, free_at: Mutex::new(Instant::now()) }
+    }
+
+    /// Counts `bytes` that move, and waits until the rate allows them.
+    pub(crate) fn pass(&self, bytes: usize) {
+        progress::moved();
+        let Some(rate) = self.bytes_per_second.filter(|_| bytes > 0) else { return };
+        let (now, mut free_at) = (Instant::now(), self.free_at.lock());
+        let turn = now.max(*free_at);
+        *free_at = turn + Duration::from_secs_f64(bytes as f64 / rate.max(1) as f64);
+        drop(free_at);
+        progress::sleep(turn - now);
+    }
+}

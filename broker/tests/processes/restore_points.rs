@@ -1,0 +1,134 @@
+//! Restore points, and the objects that a log lacks, with a directory as the store.
+
+use serde_json::{Value, json};
+
+use crate::common::cluster::Cluster;
+use crate::common::numbers::{PARTITIONS, TOPIC};
+use crate::common::site::{PROMPT, Site, TIERED, await_tiered, create};
+use crate::common::transactions::Writer;
+use crate::common::{Broker, until};
+
+/// Only commands take points after the first.
+const RARELY: &str = "remote.backup.interval.ms=1h";
+const REGISTRY: &str = "schema.registry.enable=true";
+
+#[tokio::test]
+async fn a_point_has_whole_transactions_with_their_offsets_and_later_records_stay() {
+    let site = Site::new();
+    let old = site.start("old", &[RARELY]);
+    create(&old, TOPIC, PARTITIONS, &[TIERED]);
+    create(&old, "later", 1, &[TIERED, PROMPT]);
+    create(&old, "plain", 1, &[]);
+    let mut job = Writer::connect(&old.address.to_string(), "job", false).await;
+    job.write().await;
+    job.commit().await;
+    assert_eq!(old.connect().produce("later", 0, &["before"]), Ok(0));
+    let mut open = Writer::connect(&old.address.to_string(), "open", false).await;
+    open.write().await;
+    let since = old.json("POST", "/api/v1/restore-points", "{}").1["now"].as_i64();
+    let points = || old.json("GET", "/api/v1/restore-points", "").1;
+    until("the wait", || points()["trouble"].as_str().filter(|text| text.contains("a transaction is open")).map(drop));
+    open.commit().await;
+    let first =
+        |found: &Value| found["points"].as_array()?.iter().rfind(|one| one["taken_at"].as_i64() >= since).cloned();
+    let (point, found) = until("the point", || Some(points()).and_then(|found| Some((first(&found)?, found))));
+    assert_eq!(found["untiered"], json!(["plain"]));
+    assert!(old.json("GET", "/api/v1/cluster/health", "").1["restore_point_age_seconds"].is_u64());
+    assert_eq!(old.connect().produce("later", 0, &["after"]), Ok(1));
+    await_tiered(&old, "later", 2);
+    old.kill();
+
+    let (new, point) = (site.start("new", &["remote.sweep.interval.ms=50"]), point["path"].as_str());
+    let line = format!("restore --from ./store --point {}", point.expect("a point"));
+    let preview = site.ends(&new, &format!("{line} --dry-run"), 0, "--latest would restore them: later");
+    assert!(preview.contains("verified, chosen") && preview.contains("filled them: plain"), "{preview}");
+    site.ends(&new, "restore --from ./store --latest --dry-run --json", 0, r#""end":2,"#);
+    site.ok(&new, &line);
+    job.check(&new.address.to_string()).await;
+    assert_eq!((site.records(&new, TOPIC).len(), site.records(&new, "later").len()), (1, 1));
+
+    assert_eq!(new.connect().produce("later", 0, &["new"]), Ok(1));
+    until("a sweep", || (new.metric("millrace_tiered_unexplained_objects") > 0.0).then_some(()));
+    site.ends(&new, "remote check ./store --no-probes", 0, "unexplained");
+    site.ends(&new, "remote clean ./store", 0, "nothing has changed");
+    site.ends(&new, "remote clean ./store --yes", 0, "deleted");
+    site.ends(&new, "remote clean ./store", 0, "unexplained objects: 0");
+    site.ends(&new, "remote check ./store --no-probes --checksums", 0, "errors: 0");
+}
+
+#[test]
+fn a_restore_passes_over_a_point_that_is_not_whole() {
+    let site = Site::new();
+    let old = site.start("old", &[RARELY]);
+    create(&old, "t", 1, &[TIERED]);
+    for offset in 0..2 {
+        assert_eq!(old.connect().produce("t", 0, &["x"]), Ok(offset));
+        site.ok(&old, "backup create");
+    }
+    old.kill();
+    let folder = site.files("old").into_iter().find(|path| path.join("0").exists()).expect("the topic's folder");
+    std::fs::remove_file(site.files(&folder.join("0/data").display().to_string()).pop().expect("an object"))
+        .expect("removed");
+    let new = site.start("new", &[]);
+    site.ends(&new, "restore --from ./store", 0, "is missing in the store");
+    assert_eq!(site.records(&new, "t").len(), 1);
+}
+
+fn register(broker: &Broker, size: u8) -> i64 {
+    let schema = json!({"schema": json!({"type": "fixed", "name": "f", "size": size}).to_string()});
+    let path = format!("/registry/subjects/s{size}/versions");
+    until("the registry", || broker.json("POST", &path, &schema.to_string()).1["id"].as_i64())
+}
+
+#[test]
+fn no_schema_id_and_no_token_repeats_in_any_restore_of_a_point() {
+    let site = Site::new();
+    let acquire = |broker: &Broker, lock: &str| -> i64 {
+        site.ok(broker, &format!("lock {lock} --acquire --ttl 5min")).trim().parse().expect("a token")
+    };
+    let old = site.start("old", &[RARELY, REGISTRY]);
+    let (saved, held) = (register(&old, 1), acquire(&old, "held"));
+    let found: Value = serde_json::from_str(&site.ok(&old, "backup create --json")).expect("JSON");
+    let mut last = (register(&old, 2), acquire(&old, "other"));
+    old.kill();
+    let new = site.start("new", &[RARELY, REGISTRY]);
+    site.ok(&new, &format!("restore --from ./store --point {}", found["points"][0]["path"].as_str().expect("a point")));
+    for (broker, size) in [(Some(new), 3), (None, 4)] {
+        let broker = broker.unwrap_or_else(|| {
+            let again = site.start("again", &[REGISTRY]);
+            site.ok(&again, "restore --from ./store --cluster new");
+            again
+        });
+        assert!(
+            until("the schema", || Some(broker.http("GET", &format!("/registry/schemas/ids/{saved}"), ""))
+                .filter(|it| it.0 == 200))
+            .1
+            .contains("fixed")
+        );
+        assert_ne!(site.run(&broker, &format!("lock held --release {held}"), "").0, 0, "the lease has ended");
+        let next = (register(&broker, size), acquire(&broker, "held"));
+        assert!(next.0 > last.0 && next.1 > last.1, "{next:?} follows {last:?}");
+        last = next;
+    }
+}
+
+#[test]
+fn the_only_replica_returns_from_the_store_after_the_loss_of_its_disk() {
+    let site = Site::new();
+    let mut cluster = Cluster::start(3, &[], &[&site.store(), "remote.sweep.interval.ms=50"]);
+    let line = "topic create t --partitions 1 --replication-factor 1 --config remote.storage.enable=true";
+    until("the topic", || (site.run(cluster.broker(1), line, "").0 == 0).then_some(()));
+    assert_eq!(site.run(cluster.broker(1), "produce t", "a\nb\n").0, 0);
+    site.ok(cluster.broker(1), "backup create");
+    let lost = cluster.leader("t", 0, None);
+    cluster.kill(lost);
+    std::fs::remove_dir_all(cluster.directory(lost)).expect("removed");
+    cluster.restart(lost);
+    cluster.broker(lost).logged("the only replica has lost its log");
+    assert_eq!(site.run(cluster.broker(lost), "produce t", "c\n").0, 0);
+    site.ok(cluster.broker(lost), "backup create");
+    cluster.kill(lost);
+    cluster.restart(lost);
+    assert_eq!(site.ok(cluster.broker(lost), "consume t --from-beginning --exit-at-end"), "a\nb\nc\n");
+    site.ends(cluster.broker(lost), "remote check ./store --no-probes --checksums", 0, "errors: 0");
+}

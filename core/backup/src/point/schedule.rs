@@ -1,0 +1,161 @@
+//! Decides when a broker takes a restore point: on the schedule while it is the executor, and for a command.
+
+use std::time::Duration;
+
+use millrace_metadata::tiering::StoreReport;
+use millrace_metadata::{
+    Broker, Command, ConfigOperation, ConfigOperationKind, ConfigResource, Image, ResourceChange, SCHEMAS, SetConfigs,
+    Topic,
+};
+use millrace_mutation::mutation;
+use millrace_types::{ErrorCode, FolderId, Instant, Timestamp, TopicId};
+
+use super::publish::Taker;
+use crate::error::{Error, Result};
+use crate::host::Host;
+use crate::writer::{POLL, QUIET, SOON, interval};
+
+/// A point uploads from every busy partition. So after a new topic, a large cluster waits this much longer for each.
+const PER_PARTITION: Duration = Duration::from_millis(100);
+
+/// The topics that belong into a point, each with its folder and its number of partitions.
+type Scope = Vec<(TopicId, FolderId, i32)>;
+
+fn scope(image: &Image) -> Scope {
+    let topics = image.topics().filter(|topic| topic.tiering.folder.is_some() || lacks_folder(topic));
+    topics
+        .map(|one| (one.id, one.tiering.folder.as_ref().map_or(0, |folder| folder.id), one.partition_count()))
+        .collect()
+}
+
+/// Whether `topic` has keys, locks or schemas, and nobody has decided about its tiering.
+#[mutation(LeaveOutNumbers => false)]
+pub(super) fn lacks_folder(topic: &Topic) -> bool {
+    let is_meant = &*topic.name == SCHEMAS || topic.settings.conditional_bytes.is_some_and(|bytes| bytes > 0);
+    is_meant && topic.settings.compact && !topic.is_mirror() && !topic.overrides.contains_key("remote.storage.enable")
+}
+
+/// Tiers the stores and the schemas. They are compacted, so their records stay on the disks.
+async fn add_folders(host: &dyn Host) -> Result<()> {
+    let change = |topic: &Topic| {
+        let policy = if topic.settings.delete { "compact,delete" } else { "compact" };
+        let policy = (!topic.overrides.contains_key("cleanup.policy")).then_some(("cleanup.policy", policy));
+        let values = policy.into_iter().chain([("remote.storage.enable", "true")]);
+        let values = values.map(|(key, value)| (key.to_owned(), ConfigOperationKind::Set, Some(value.to_owned())));
+        let resource = ConfigResource::Topic(topic.name.to_string());
+        ResourceChange { resource, operation: ConfigOperation::Incremental(values.collect()) }
+    };
+    let image = host.directory().image();
+    let resources: Vec<_> = image.topics().filter(|topic| lacks_folder(topic)).map(|topic| change(topic)).collect();
+    if resources.is_empty() {
+        return Ok(());
+    }
+    host.commit(Command::SetConfigs(SetConfigs { resources, validate_only: false })).await
+}
+
+/// Lets this broker take a point that begins at `since` or later. This ends a restore.
+///
+/// # Errors
+/// The cluster or this broker cannot take points.
+pub async fn request(host: &dyn Host, since: Timestamp) -> Result<()> {
+    let refuse = |text: &str| Err(Error::Refused(text.to_owned()));
+    let image = host.directory().image();
+    if !image.membership().is_up_to_date() {
+        return refuse("restore points need a finalized upgrade: run `millrace cluster finalize`");
+    }
+    if !image.local().broker.and_then(|id| image.broker(id)).is_some_and(Broker::holds_data) {
+        return refuse("this broker is a witness, and has no store: ask another");
+    }
+    if host.latest_image().await?.tiering().is_restoring {
+        host.commit(Command::ReportStore(StoreReport::RestoreEnded)).await?;
+    }
+    let added = add_folders(host).await;
+    if host.directory().image().tiering().topics == 0 {
+        return added.and_then(|()| refuse("no topic is tiered: set remote.storage.enable=true on those to back up"));
+    }
+    host.directory().store().note_points(|status| status.wanted = status.wanted.max(Some(since)));
+    Ok(())
+}
+
+/// The executor's plan.
+struct Schedule {
+    /// The time of the next point.
+    due: Instant,
+    /// The time of the next point if it would have other topics than `scope`, and the last metadata that has these.
+    early: Instant,
+    scope: Option<(Scope, u64)>,
+}
+
+impl Schedule {
+    fn is_due(&mut self, now: Instant, image: &Image) -> bool {
+        let has_changed = |(known, epoch): &mut (Scope, u64)| {
+            let has_changed = *epoch != image.epoch() && *known != scope(image);
+            *epoch = if has_changed { *epoch } else { image.epoch() };
+            has_changed
+        };
+        self.due <= now || (self.early <= now && self.scope.as_mut().is_none_or(has_changed))
+    }
+}
+
+pub(crate) async fn run(host: &dyn Host) {
+    let (directory, mut taker) = (host.directory(), Taker::default());
+    let (health, interval) = (directory.store(), interval(&directory.image()));
+    let (mut schedule, mut retry_at, mut quiet_until) = (None::<Schedule>, Instant::ZERO, Instant::ZERO);
+    let is_scheduled = || {
+        let image = directory.image();
+        image.tiering().is_used() && image.membership().is_up_to_date() && host.is_executor()
+    };
+    loop {
+        host.sleep(POLL.min(interval)).await;
+        let (now, is_scheduled_now) = (host.now(), is_scheduled());
+        schedule = schedule.filter(|_| is_scheduled_now);
+        health.note_points(|status| status.follow_schedule(is_scheduled_now, now.instant));
+        let is_wanted = health.points().wanted.is_some();
+        let is_due =
+            is_scheduled_now && schedule.as_mut().is_none_or(|own| own.is_due(now.instant, &directory.image()));
+        if !is_wanted && (!is_due || now.instant < retry_at) {
+            continue;
+        }
+        let attempt = async {
+            health.doubt().map_or(Ok(()), |doubt| Err(Error::Interrupted(doubt)))?;
+            if schedule.is_none() && !is_wanted {
+                // The schedule follows the store, so no restart delays a point.
+                let age = |at: Timestamp| Duration::from_millis(u64::try_from(now.wall - at).unwrap_or(0));
+                if let Some(age) = taker.refresh(host).await?.map(age) {
+                    return Ok((age, None));
+                }
+            }
+            let is_refused = match add_folders(host).await {
+                Err(Error::Metadata(refusal))
+                    if matches!(refusal.code, ErrorCode::InvalidConfig | ErrorCode::PolicyViolation) =>
+                {
+                    let cause = refusal.message;
+                    tracing::warn!(%cause, "a store of keys or the schemas cannot be tiered, so restore points lack them");
+                    true
+                }
+                result => result.map(|()| false)?,
+            };
+            let goes_on = || is_scheduled() || health.points().wanted.is_some();
+            let image = taker.take(host, is_refused, &goes_on).await?;
+            health.note_points(|status| status.wanted = status.wanted.filter(|since| *since > now.wall));
+            Ok::<_, Error>((Duration::ZERO, Some((scope(&image), image.epoch()))))
+        };
+        match attempt.await {
+            Ok((age, scope)) => {
+                let partitions =
+                    scope.iter().flat_map(|(scope, _)| scope).map(|(.., count)| count.unsigned_abs()).sum();
+                let early = now.instant.after(SOON.max(PER_PARTITION * partitions));
+                schedule = Some(Schedule { due: now.instant.after(interval.saturating_sub(age)), early, scope });
+                health.note_points(|status| status.found(now.instant, age));
+            }
+            Err(cause) => {
+                retry_at = host.now().instant.after(SOON.min(interval) / 4);
+                health.note_points(|status| status.trouble = Some(cause.to_string()));
+                if health.points().overdue(now.instant, interval).is_some() && quiet_until <= now.instant {
+                    quiet_until = now.instant.after(QUIET);
+                    tracing::warn!(%cause, "the newest restore point is out of date; retrying");
+                }
+            }
+        }
+    }
+}

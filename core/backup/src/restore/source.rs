@@ -1,0 +1,173 @@
+//! Finds the backups and the points of a lost cluster, and the restores that came before (rule B21).
+//!
+//! Each restore leaves an object `restores/<generation>.<new cluster>.<lost cluster>` with the path of its point. So a
+//! second run goes on with the same point, and another cluster takes a higher generation.
+
+use millrace_metadata::tiering::cluster_folder;
+use millrace_mutation::mutation;
+use millrace_tier::restore::{Archive, RestoreError};
+use millrace_tier::{FormatError, Request};
+use millrace_types::{LeaderEpoch, restore_epoch};
+
+use crate::error::{Error, Result};
+use crate::format::Backup;
+use crate::shelf::{Shelf, taken_at};
+
+/// The folder of the restores, in the store's root.
+pub const RESTORES: &str = "restores/";
+
+/// An earlier restore.
+#[derive(Debug)]
+struct Restore {
+    generation: u32,
+    into: String,
+    from: String,
+}
+
+impl Restore {
+    fn path(&self) -> String {
+        let [into, from] = [&self.into, &self.from].map(|folder| folder.trim_end_matches('/'));
+        format!("{RESTORES}{:04}.{into}.{from}", self.generation)
+    }
+
+    fn of(path: &str) -> Option<Self> {
+        let mut parts = path.strip_prefix(RESTORES)?.split('.');
+        let (generation, mut folder) = (parts.next()?.parse().ok()?, || Some(format!("{}/", parts.next()?)));
+        Some(Self { generation, into: folder()?, from: folder()? })
+    }
+}
+
+/// All that the store has of a lost cluster, besides its records.
+#[derive(Debug)]
+pub struct Source {
+    /// The path of the backup or point with the newest metadata that can be read.
+    pub path: String,
+    /// Its content.
+    pub backup: Backup,
+    /// The reasons why newer ones cannot be read.
+    pub unread: Vec<RestoreError>,
+    /// The paths of the points, the newest first.
+    pub points: Vec<String>,
+    /// The folders of the lost cluster and of the new one.
+    from: String,
+    into: String,
+    restores: Vec<Restore>,
+    pub(super) nonce: u64,
+}
+
+/// The path of the backup or point with the newest metadata in the folder of a cluster.
+///
+/// # Errors
+/// The store fails.
+pub fn newest_backup(archive: Archive<'_>, cluster: &str) -> std::result::Result<Option<String>, RestoreError> {
+    let all = [archive.list(&Shelf::Backups.of(cluster))?, archive.list(&Shelf::Points.of(cluster))?];
+    Ok(newest_first(all.into_iter().flatten().map(|object| object.path)).into_iter().next())
+}
+
+fn newest_first(paths: impl Iterator<Item = String>) -> Vec<String> {
+    let mut paths: Vec<_> = paths.filter(|path| taken_at(path).is_some()).collect();
+    paths.sort_by(|a, b| b.rsplit('/').next().cmp(&a.rsplit('/').next()));
+    paths
+}
+
+#[allow(clippy::missing_errors_doc, reason = "each method fails as Error describes")]
+impl Source {
+    /// Reads the cluster with the folder `from` for a restore into the cluster `into`. It takes the metadata of the
+    /// backup `chosen`, if there is one. `nonce` names its probes.
+    pub fn read(archive: Archive<'_>, from: &str, into: &str, chosen: Option<&str>, nonce: u64) -> Result<Self> {
+        // An old point must not be taken because a listing lags or lies.
+        let list =
+            |folder: &str| archive.list_probed(folder, nonce).map(|all| all.into_iter().map(|object| object.path));
+        let (points, backups) = (newest_first(list(&Shelf::Points.of(from))?), list(&Shelf::Backups.of(from))?);
+        let restores = list(RESTORES)?.filter_map(|path| Restore::of(&path)).collect();
+        let newest = || newest_first(points.iter().cloned().chain(backups));
+        let mut unread = Vec::new();
+        for path in chosen.map_or_else(newest, |path| vec![path.to_owned()]) {
+            match archive.decode(path.clone(), None, Backup::decode) {
+                Ok(backup) => {
+                    let (from, into) = (from.to_owned(), cluster_folder(into));
+                    return Ok(Self { path, backup, unread, points, from, into, restores, nonce });
+                }
+                Err(error @ RestoreError::Store(_)) => return Err(error.into()),
+                Err(error) => unread.push(error),
+            }
+        }
+        Err(unread.into_iter().next().map_or_else(|| Error::Missing("the store has no backup".to_owned()), Error::from))
+    }
+
+    fn own(&self) -> Option<&Restore> {
+        self.restores.iter().rfind(|one| (&one.into, &one.from) == (&self.into, &self.from))
+    }
+
+    /// The choice of an earlier run into this cluster: the path of its point, or nothing for the uploaded records.
+    pub(super) fn earlier_choice(&self, archive: Archive<'_>) -> Result<Option<String>> {
+        let read = |own: &Restore| archive.decode(own.path(), None, choice_in);
+        Ok(self.own().map(read).transpose()?)
+    }
+
+    /// The first epoch of the clusters that came after the lost one.
+    pub(super) fn first_later_epoch(&self) -> LeaderEpoch {
+        let later = self.restores.iter().filter(|one| one.from == self.from).map(|one| restore_epoch(one.generation));
+        later.min().unwrap_or(LeaderEpoch::MAX)
+    }
+
+    /// The generation of this restore, which is at least `least`. A pinned manifest never changes, so another choice
+    /// than that of the earlier run needs a new one.
+    #[mutation(RepeatGeneration => least)]
+    pub(super) fn generation(&self, least: u32, is_same_choice: bool) -> u32 {
+        let highest = self.restores.iter().map(|one| one.generation).max().unwrap_or(0);
+        let is_own = self.own().is_some_and(|own| own.generation == highest && is_same_choice);
+        least.max(if is_own { highest } else { highest + 1 })
+    }
+
+    /// Leaves the object of this restore in the store.
+    pub(super) fn register(&self, archive: Archive<'_>, generation: u32, choice: &str) -> Result<()> {
+        let path = Restore { generation, into: self.into.clone(), from: self.from.clone() }.path();
+        let text = format!("{choice}\n{}", checksum_of(choice));
+        Ok(archive.call(&Request::Put(path, vec![text.into()])).map(drop)?)
+    }
+}
+
+fn choice_in(bytes: &[u8]) -> std::result::Result<String, FormatError> {
+    let (choice, checksum) = std::str::from_utf8(bytes).unwrap_or_default().rsplit_once('\n').unwrap_or_default();
+    (checksum == checksum_of(choice)).then(|| choice.to_owned()).ok_or(FormatError::Checksum)
+}
+
+fn checksum_of(choice: &str) -> String {
+    format!("{:08x}", millrace_protocol::crc32c(choice.as_bytes()))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Mutex;
+
+    use millrace_tier::MemoryStore;
+
+    use super::*;
+    use crate::mutation::{Mutation, assert_noticed};
+
+    /// The first restore may have given tokens and ids, and left no epoch in the lost cluster's folders.
+    #[test]
+    fn each_restore_of_a_store_has_a_higher_generation_but_a_second_run_keeps_its_own() {
+        let store = Mutex::new(MemoryStore::default());
+        store
+            .lock()
+            .unwrap()
+            .objects
+            .insert("a/backups/1-1-1.json".to_owned(), Backup::default().encode().unwrap().into());
+        let archive = Archive(&|request| store.lock().unwrap().call(request));
+        let restore = |into, choice: &str| {
+            let source = Source::read(archive, "a/", into, None, 7).unwrap();
+            let generation = source.generation(1, source.earlier_choice(archive).unwrap().as_deref() == Some(choice));
+            source.register(archive, generation, choice).unwrap();
+            generation
+        };
+        assert_eq!([restore("b", "x"), restore("b", "x"), restore("c", "x"), restore("c", "y")], [1, 1, 2, 3]);
+    }
+
+    #[test]
+    fn a_repeated_generation_is_noticed() {
+        let scenario = each_restore_of_a_store_has_a_higher_generation_but_a_second_run_keeps_its_own;
+        assert_noticed("restore/source.rs", &[(Mutation::RepeatGeneration, scenario)]);
+    }
+}

@@ -1,0 +1,120 @@
+//! The calls by which a broker takes a restore point, and their answers (rules B19, B20).
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use millrace_types::field::{Field, Reader, Writer};
+use millrace_types::{BrokerId, LeaderEpoch, Offset, fields, kinds};
+
+use crate::manifest::Anchor;
+use crate::name::Name;
+use crate::wire::Stored;
+
+/// A call to the leader of a partition. Each is safe to repeat.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum PointCall {
+    /// Lets a transaction coordinator begin no markers for so many milliseconds. With 0 it goes on.
+    Pause(u32),
+    /// Asks for the end of the log. The leader answers when that is committed, and a majority has confirmed it.
+    Measure,
+    /// Asks for a manifest that stays. The leader answers at once, so the caller repeats this until it has one.
+    Anchor(Box<Want>),
+}
+
+/// The answer to a [`PointCall`].
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum PointAnswer {
+    /// The state of a transaction coordinator.
+    Paused(Paused),
+    /// The state of a log.
+    Measured(Extent),
+    /// The manifest is not there yet, for this reason.
+    Waiting(String),
+    /// The manifest is confirmed.
+    Anchored(Anchor),
+    /// Compaction or a recovery has changed the records below the end.
+    Overtaken,
+}
+
+/// The state of a transaction coordinator.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Paused {
+    /// The epoch that it leads.
+    pub epoch: LeaderEpoch,
+    /// It has begun the markers of no transaction between two answers with the same epoch and stamp.
+    pub stamp: (u64, u64),
+    /// The partitions that lack the marker of a commit which others may have.
+    pub missing: Vec<(Arc<str>, i32)>,
+}
+
+/// A leader's log at one moment.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Extent {
+    /// The leader.
+    pub broker: BrokerId,
+    /// Its epoch.
+    pub epoch: LeaderEpoch,
+    /// The log start offset.
+    pub start: Offset,
+    /// The first offset of the open transactions, or else the end.
+    pub stable: Offset,
+    /// The log end offset.
+    pub end: Offset,
+    /// The epoch of the last record, if the log still knows it.
+    pub last_epoch: Option<LeaderEpoch>,
+    /// The tiered offset.
+    pub tiered: Offset,
+}
+
+/// The manifest that a restore point needs.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Want {
+    /// The log that it must have.
+    pub extent: Extent,
+    /// The lowest offset that a group of the point has yet to read, or `Offset::MAX`.
+    pub needed: Offset,
+    /// The manifests of the published points. Older ones are released.
+    pub published: Vec<Name>,
+}
+
+fields!(Stored, Paused { epoch, stamp, missing }, Want { extent, needed, published });
+fields!(Stored, Extent { broker, epoch, start, stable, end, last_epoch, tiered });
+millrace_types::layout!(Stored, Box<Want>, |want, out| out.put(&**want), |from, name| from.get(name).map(Self::new));
+kinds!(Stored, PointCall { 0 => Pause(millis), 1 => Measure, 2 => Anchor(want) });
+kinds!(Stored, PointAnswer {
+    0 => Paused(state), 1 => Measured(extent), 2 => Waiting(cause), 3 => Anchored(anchor), 4 => Overtaken,
+});
+
+fn encode(message: &impl Field<Stored>) -> Bytes {
+    let mut out = Vec::new();
+    Writer::<Stored>(&mut out).put(message);
+    out.into()
+}
+
+impl PointCall {
+    /// The body of the routed call.
+    #[must_use]
+    pub fn encode(&self) -> Bytes {
+        encode(self)
+    }
+
+    /// Reads a body.
+    #[must_use]
+    pub fn decode(bytes: &[u8]) -> Option<Self> {
+        Reader::<Stored>::new(bytes).get("call").ok()
+    }
+}
+
+impl PointAnswer {
+    /// The body of the routed answer.
+    #[must_use]
+    pub fn encode(&self) -> Bytes {
+        encode(self)
+    }
+
+    /// Reads a body.
+    #[must_use]
+    pub fn decode(bytes: &[u8]) -> Option<Self> {
+        Reader::<Stored>::new(bytes).get("answer").ok()
+    }
+}

@@ -1,0 +1,178 @@
+//! Finds the records with which a restored partition begins, verifies them, and pins their manifest (rules B18, B21).
+
+use std::collections::BTreeMap;
+
+use millrace_types::{CollectSmall, LeaderEpoch, Offset, Timestamp};
+
+use super::archive::{Archive, RestoreError, again_if_missing, names, pinned};
+use crate::edit;
+use crate::manifest::{Entry, Manifest, Page};
+use crate::name::{Name, Place};
+use crate::store::{Listed, Request};
+use crate::wire::FormatError;
+
+/// A last object up to this size is downloaded, to verify its checksums. Of a larger one only the footer is.
+const VERIFIED_BYTES: u32 = 8 << 20;
+
+/// The records that a restore takes of a partition.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Reach {
+    /// All that the lost cluster has uploaded. The epochs from this one on are those of clusters that came after it.
+    Uploaded(LeaderEpoch),
+    /// Those of a restore point.
+    Point {
+        /// The manifest that the point names.
+        manifest: Name,
+        /// The end of the records.
+        end: Offset,
+        /// The first offset of the transactions that are open at the end. `None` lets them end as they did.
+        undecided: Option<Offset>,
+        /// The lowest offset that a group of the point has yet to read.
+        needed: Offset,
+    },
+    /// None: the partition was empty at the point, or came after it.
+    Nothing,
+}
+
+/// The first log of a restored partition.
+#[derive(Debug, Default)]
+pub struct Origin {
+    /// The greatest epoch that has claimed the partition, or 0.
+    pub claimed: LeaderEpoch,
+    /// The offsets.
+    pub offsets: std::ops::Range<Offset>,
+    /// The size of the objects.
+    pub bytes: u64,
+    /// The greatest timestamp in the last of them.
+    pub ends_at: Option<Timestamp>,
+    /// The number of later offsets that the store has.
+    pub later: Offset,
+    /// Whether there are objects, but no manifest. The first upload is incomplete, or a copy of the store is.
+    pub lacks_manifest: bool,
+}
+
+/// The manifest of an [`Origin`], and the first name that it leaves behind.
+struct Cut {
+    manifest: Manifest,
+    entries: Vec<Entry>,
+    first_left: Name,
+}
+
+#[allow(clippy::missing_errors_doc, reason = "each method fails as RestoreError describes")]
+impl Archive<'_> {
+    /// Describes the records within `reach`. The second result is the first object of them that is missing or corrupt.
+    /// A flaw counts only after a listing with the probe `nonce`, since a later manifest may explain it.
+    pub fn origin(
+        self,
+        place: &Place,
+        reach: Reach,
+        nonce: u64,
+    ) -> Result<(Origin, Option<RestoreError>), RestoreError> {
+        let find = |list: &dyn Fn(&str) -> Result<Vec<Listed>, RestoreError>| {
+            let (origin, cut) = again_if_missing(|| self.cut(place, reach, &names(&list(&place.manifests())?)))?;
+            match self.verify_all(place, &cut.entries) {
+                Err(error @ RestoreError::Store(_)) => Err(error),
+                verified => Ok((origin, verified.err())),
+            }
+        };
+        match find(&|folder| self.list(folder)) {
+            Ok((origin, None)) if !origin.lacks_manifest => Ok((origin, None)),
+            Err(error @ RestoreError::Store(_)) => Err(error),
+            _ => find(&|folder| self.list_probed(folder, nonce)),
+        }
+    }
+
+    /// Describes the records with which the restore of `epoch` has begun the partition, as far as they are still there.
+    pub fn restored(self, place: &Place, epoch: LeaderEpoch, nonce: u64) -> Result<Origin, RestoreError> {
+        again_if_missing(|| self.restored_of(place, epoch, &names(&self.list_probed(&place.manifests(), nonce)?)))
+    }
+
+    fn restored_of(self, place: &Place, epoch: LeaderEpoch, names: &[Name]) -> Result<Origin, RestoreError> {
+        let survey = self.survey_of(place, names)?;
+        let end = survey.manifest.epochs.iter().find(|mark| mark.epoch >= epoch).map(|mark| mark.start);
+        let entries = survey.entries.iter().filter(|entry| end.is_none_or(|end| entry.base < end));
+        let end = end.unwrap_or_else(|| survey.manifest.end());
+        Ok(describe(survey.manifest.log_start.min(end)..end, &entries.copied().collect::<Vec<_>>()))
+    }
+
+    /// Claims the partition for `epoch` as a leader does (rule B5), and pins the manifest of `reach` by a copy under
+    /// that epoch. The objects that it leaves behind stay unexplained, whatever the listings have shown.
+    ///
+    /// A leader of the old cluster may still put one more manifest. The copy outranks it, so all replicas begin alike.
+    pub fn pin(self, place: &Place, epoch: LeaderEpoch, reach: Reach) -> Result<Origin, RestoreError> {
+        let claim = Name { epoch, counter: 0 };
+        self.call(&Request::Put(place.manifest(claim), Vec::new()))?;
+        again_if_missing(|| {
+            let names = names(&self.list_with(&place.manifests(), &place.manifest(claim))?);
+            if names.iter().any(|name| *name >= pinned(epoch)) {
+                return self.restored_of(place, epoch, &names);
+            }
+            let (origin, Cut { mut manifest, first_left, .. }) = self.cut(place, reach, &names)?;
+            manifest.leave_unexplained(first_left, claim);
+            self.call(&Request::Put(place.manifest(pinned(epoch)), vec![manifest.encode()]))?;
+            Ok(origin)
+        })
+    }
+
+    /// `names` are the partition's claims and manifests.
+    fn cut(self, place: &Place, reach: Reach, names: &[Name]) -> Result<(Origin, Cut), RestoreError> {
+        let greatest = |below| names.iter().copied().rfind(|name| !name.is_claim() && name.epoch < below);
+        let newest_name = greatest(LeaderEpoch::MAX);
+        let newest = newest_name.map(|name| self.manifest(place, name)).transpose()?.unwrap_or_default();
+        let (name, end, undecided, needed) = match reach {
+            Reach::Uploaded(below) => (greatest(below).or(newest_name), Offset::MAX, None, Offset::MAX),
+            Reach::Point { manifest, end, undecided, needed } => (Some(manifest), end, undecided, needed),
+            Reach::Nothing => (None, 0, None, 0),
+        };
+        let whole = match name {
+            Some(name) if Some(name) != newest_name => self.manifest(place, name)?,
+            Some(_) => newest.clone(),
+            None => Manifest::default(),
+        };
+        // Deleted records stay deleted, unless a group of the point has yet to read them.
+        let end = end.min(whole.end());
+        let start = newest.log_start.min(needed).max(whole.log_start).min(end);
+        let undecided = undecided.or(whole.undecided).map(|offset| offset.clamp(start, end));
+        let mut error = None;
+        let read = &mut |page: &Page| {
+            let entries = self.decode(place.data(page.name), None, |bytes| page.decode(bytes));
+            entries.map_err(|cause| error = Some(cause)).ok()
+        };
+        let kept = edit::keep(&whole, start..end, read);
+        let Some((kept, first_left)) = kept.zip(edit::first_above(&whole, undecided.unwrap_or(end), read)) else {
+            return Err(error.unwrap_or_else(|| RestoreError::Missing(place.objects())));
+        };
+        let (unexplained, anchors) = (newest.unexplained.clone(), newest.anchors.clone());
+        let manifest = Manifest { log_start: start, undecided, unexplained, anchors, ..kept };
+        let after = name.map_or_else(Name::default, |name| Name { counter: name.counter + 1, ..name });
+        let entries = self.entries(place, &manifest)?;
+        let origin = Origin {
+            claimed: names.last().map_or(0, |last| last.epoch),
+            later: (newest.end() - end.max(newest.log_start)).max(0),
+            lacks_manifest: newest_name.is_none() && self.has_objects(place)?,
+            ..describe(start..end, &entries)
+        };
+        Ok((origin, Cut { manifest, entries, first_left: first_left.unwrap_or(after) }))
+    }
+
+    /// Checks that all objects are there with their sizes, and the checksums of the last one.
+    fn verify_all(self, place: &Place, entries: &[Entry]) -> Result<(), RestoreError> {
+        let Some(last) = entries.last() else { return Ok(()) };
+        let listed = self.list(&place.objects())?.into_iter().map(|object| (object.path, object.size));
+        let sizes: BTreeMap<String, u64> = listed.collect_small();
+        for entry in entries {
+            let (path, size) = (place.data(entry.name), entry.snapshot().end);
+            // Only a get proves that an object is missing.
+            if sizes.get(&path).is_none_or(|listed| *listed < size) && self.get(&path, Some(size - 1..size))?.is_empty()
+            {
+                return Err(RestoreError::Corrupt(path, FormatError::Checksum));
+            }
+        }
+        self.verify(&place.data(last.name), last, last.bytes <= VERIFIED_BYTES)
+    }
+}
+
+fn describe(offsets: std::ops::Range<Offset>, entries: &[Entry]) -> Origin {
+    let ends_at = entries.iter().map(|entry| entry.max_timestamp).rfind(|time| *time >= 0);
+    Origin { offsets, ends_at, bytes: entries.iter().map(|entry| u64::from(entry.bytes)).sum(), ..Origin::default() }
+}

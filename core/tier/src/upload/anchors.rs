@@ -1,0 +1,75 @@
+//! Decides which manifests stay for restore points (rule B20).
+
+use millrace_mutation::mutation;
+use millrace_types::LeaderEpoch;
+
+use super::line::Line;
+use crate::edit;
+use crate::manifest::{Anchor, Manifest};
+use crate::name::Name;
+use crate::point::{Extent, Want};
+
+/// The most anchors that no published point names. Another broker may be about to publish them.
+const UNPUBLISHED: usize = 2;
+
+/// Whether compaction has removed records because of others that the point lacks.
+#[mutation(AnchorLaterCompaction => false)]
+pub(super) fn is_overtaken(want: &Want, manifest: &Manifest) -> bool {
+    manifest.compared > want.extent.stable.max(manifest.log_start)
+}
+
+/// Returns the anchor that serves `want`. One of an earlier leader may have records that this log has given up.
+pub(super) fn find(want: &Want, manifest: &Manifest, epoch: LeaderEpoch) -> Option<Anchor> {
+    let Extent { start, end, .. } = want.extent;
+    let is_current = |anchor: &Anchor| anchor.name.epoch == epoch && anchor.copied_at == manifest.copied_at;
+    let covers = |anchor: &Anchor| anchor.log_start >= start && anchor.end >= end && anchor.needed <= want.needed;
+    manifest.anchors.iter().copied().rfind(|anchor| is_current(anchor) && covers(anchor))
+}
+
+/// Returns the anchors that stay.
+pub(super) fn retained(want: &Want, manifest: &Manifest, epoch: LeaderEpoch) -> Vec<Anchor> {
+    let (newest, serving) = (want.published.iter().max(), find(want, manifest, epoch));
+    let mut recent = manifest.anchors.iter().rev().take(UNPUBLISHED);
+    let oldest_recent = recent.rfind(|anchor| Some(&anchor.name) > newest).map(|anchor| anchor.name);
+    let stays = |anchor: &Anchor| {
+        want.published.contains(&anchor.name)
+            || serving == Some(*anchor)
+            || oldest_recent.is_some_and(|oldest| anchor.name >= oldest)
+    };
+    manifest.anchors.iter().copied().filter(stays).collect()
+}
+
+/// Returns the anchor for `manifest`, which gets `name`. Returns `None` while it waits for a page.
+///
+/// The objects of a compacted copy are replaced although nobody has deleted their records, so all of them stay.
+pub(super) fn new(want: &Want, manifest: &Manifest, name: Name, is_compacted: bool, line: &mut Line) -> Option<Anchor> {
+    let (needed, log_start, copied_at) = (want.needed, manifest.log_start, manifest.copied_at);
+    let first = edit::first_above(manifest, if is_compacted { 0 } else { needed }, &mut |page| line.page(page));
+    // A page that cannot be read stops no upload.
+    let first = first.or_else(|| line.is_paused().then(|| Some(Name::default())))?;
+    Some(Anchor { name, first, needed, log_start, end: manifest.end(), copied_at })
+}
+
+#[cfg(test)]
+mod tests {
+    use millrace_types::BrokerId;
+
+    use super::*;
+    use crate::mutation::{Mutation, assert_noticed};
+
+    /// Such a copy lacks a key's value at the point if a later record has replaced it.
+    #[test]
+    fn a_copy_that_was_compacted_with_later_records_serves_no_point() {
+        let extent =
+            Extent { broker: BrokerId(1), epoch: 1, start: 0, stable: 10, end: 12, last_epoch: Some(1), tiered: 0 };
+        let want = Want { extent, needed: 0, published: Vec::new() };
+        let overtaken = [10, 11].map(|compared| is_overtaken(&want, &Manifest { compared, ..Manifest::default() }));
+        assert_eq!(overtaken, [false, true]);
+    }
+
+    #[test]
+    fn an_anchor_of_a_later_compaction_is_noticed() {
+        let scenario = a_copy_that_was_compacted_with_later_records_serves_no_point;
+        assert_noticed("upload/anchors.rs", &[(Mutation::AnchorLaterCompaction, scenario)]);
+    }
+}
