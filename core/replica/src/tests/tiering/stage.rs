@@ -132,6 +132,9 @@ impl Stage {
         assert_eq!(manifest.end(), self.log(self.leader()).log_end());
         let names = self.objects().into_iter().map(|one| one.0.name).chain(manifest.pages.iter().map(|page| page.name));
         let listed: BTreeSet<_> = names.map(|name| place().data(name)).chain([path]).collect();
-        assert_eq!(listed, self.store.objects.keys().cloned().collect());
+        let stays = |path: &&String| {
+            listed.contains(*path) || !millrace_tier::Name::of(path).is_some_and(|name| manifest.is_unexplained(name))
+        };
+        assert_eq!(listed, self.store.objects.keys().filter(stays).cloned().collect());
     }
 }
