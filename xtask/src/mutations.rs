@@ -18,6 +18,7 @@ const RULES: &[(&str, &str)] = &[
     ("storage", "storage/src/mutation.rs"),
     ("mirror", "core/mirror/src/mutation.rs"),
     ("tier", "core/tier/src/mutation.rs"),
+    ("backup", "core/backup/src/mutation.rs"),
 ];
 
 /// The test runs that have to catch the mutations. Each is the folder of a crate, the name of its test program, and the
@@ -34,6 +35,9 @@ const FINDERS: &[(&str, &str, &[&str])] = &[
     ("cluster", "millrace_cluster", &[]),
     ("node", "millrace_node", &[]),
     ("mirror", "millrace_mirror", &[]),
+    ("tier", "millrace_tier", &[]),
+    ("backup", "millrace_backup", &[]),
+    ("sim", "seeds", &["broken_rules_of_restores", "--include-ignored"]),
 ];
 
 /// Prefix that a test prints before the name of a mutation that it has caught.

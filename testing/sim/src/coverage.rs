@@ -1,10 +1,10 @@
-//! Counts the cases of tiered storage, of keys and locks, of adoption, or of corruption, that a sweep has reached.
+//! Counts the cases of tiered storage, of keys and locks, of adoption, of corruption, or of restores, that a sweep has reached.
 
 use std::fmt;
 use std::ops::AddAssign;
 
 /// A case of tiered storage, from [`Case::Grant`] on one of keys and locks, from [`Case::Copied`] on one of
-/// adoption, and from [`Case::CorruptSegment`] on one of corruption.
+/// adoption, from [`Case::CorruptSegment`] on one of corruption, and from [`Case::Point`] on one of restores.
 #[derive(Debug, Clone, Copy)]
 pub enum Case {
     /// An object with records or a page has reached the store.
@@ -83,10 +83,26 @@ pub enum Case {
     CorruptJournal,
     /// That was in a partition all of whose replicas had been corrupted.
     AllCorrupt,
+    /// A broker has put a restore point.
+    Point,
+    /// A restore has ended.
+    Restored,
+    /// A cluster was lost during its restore.
+    LostInRestore,
+    /// A partition of a point has ended with an open transaction.
+    OpenAtPoint,
+    /// A restore has left later records in the store.
+    LaterRecords,
+    /// A restore has brought input back that the job had deleted after the point.
+    DeletedInput,
+    /// A restored registry has lacked an id that was given.
+    LostId,
+    /// A listing has lacked objects.
+    WrongListing,
 }
 
 /// The names of the cases, in their order.
-const NAMES: [&str; 38] = [
+const NAMES: [&str; 46] = [
     "uploads",
     "pages",
     "remote reads",
@@ -125,6 +141,14 @@ const NAMES: [&str; 38] = [
     "corrupt batches in active segments",
     "corrupt batches in journals",
     "of both with all replicas hit",
+    "restore points",
+    "restores",
+    "losses during a restore",
+    "transactions open at a point",
+    "partitions with later records",
+    "inputs deleted after a point",
+    "lost schema ids",
+    "wrong listings",
 ];
 
 /// How often each [`Case`] has happened.
@@ -148,8 +172,9 @@ impl Coverage {
 
     /// The counts and names of the cases of the sweep's kind.
     fn cases(&self) -> impl Iterator<Item = (&u64, &'static str)> {
-        let [keys, adoption, corruption] = [Case::Grant, Case::Copied, Case::CorruptSegment].map(|case| case as usize);
-        let own = [keys..adoption, adoption..corruption, corruption..NAMES.len()]
+        let [keys, adoption, corruption, restore] =
+            [Case::Grant, Case::Copied, Case::CorruptSegment, Case::Point].map(|case| case as usize);
+        let own = [keys..adoption, adoption..corruption, corruption..restore, restore..NAMES.len()]
             .into_iter()
             .find(|own| self.0[own.start] > 0);
         own.unwrap_or(0..keys).map(|case| (&self.0[case], NAMES[case]))

@@ -59,6 +59,9 @@ struct Arguments {
     /// Simulate clusters in which all replicas have corrupt segments and journals.
     #[arg(long, group = "kind")]
     corruption: bool,
+    /// Simulate clusters that are lost, and restored from their store.
+    #[arg(long, group = "kind")]
+    restore: bool,
     /// Write the calls of each run to SEED.jsonl in this folder, for the checker in testing/checks/linearizable.
     #[arg(long, value_name = "FOLDER", requires = "keys")]
     histories: Option<PathBuf>,
@@ -127,6 +130,7 @@ impl Arguments {
             None if self.keys => Profile::Keys,
             None if self.adoption => Profile::Adoption,
             None if self.corruption => Profile::Corruption,
+            None if self.restore => Profile::Restore,
             None => Profile::Single,
             Some(0) if self.moves => Profile::Moving(5),
             Some(0) => Profile::Drawn,
@@ -242,7 +246,10 @@ fn run(arguments: &Arguments) -> Result<ExitCode, String> {
     unwritten.into_inner().map_or(Ok(()), Err)?;
     print(&totals, begin);
     let exceptions = totals.counts.reached.check_exceptions().inspect_err(|why| println!("{why}"));
-    let has_cases = matches!(sweep.profile, Profile::Tiered | Profile::Keys | Profile::Adoption | Profile::Corruption);
+    let has_cases = matches!(
+        sweep.profile,
+        Profile::Tiered | Profile::Keys | Profile::Adoption | Profile::Corruption | Profile::Restore
+    );
     let is_long = has_cases && sweep.kinds == Kinds::All && totals.seeds >= Coverage::COMPLETE_WITHIN;
     let missing =
         totals.counts.coverage.missing().filter(|_| is_long).inspect(|case| println!("the sweep has no {case}"));

@@ -11,6 +11,8 @@ mod keys;
 #[cfg(feature = "mutations")]
 mod membership;
 #[cfg(feature = "mutations")]
+mod restore;
+#[cfg(feature = "mutations")]
 mod security;
 #[cfg(feature = "mutations")]
 mod share;
@@ -112,11 +114,14 @@ pub fn with_broken<T>(name: Option<&str>, body: impl FnOnce() -> T) -> Result<T,
         let raft = named(name, table::raft().chain(exactly_once::RAFT.iter().copied()));
         let metadata =
             named(name, table::METADATA.iter().chain(membership::METADATA).chain(security::METADATA).copied());
-        let metadata = metadata.or_else(|| named(name, tiered::METADATA.iter().copied()));
+        let metadata = metadata.or_else(|| named(name, tiered::METADATA.iter().chain(restore::METADATA).copied()));
         let coordinator = named(name, exactly_once::COORDINATOR.iter().chain(share::COORDINATOR).copied());
         let coordinator = coordinator.or_else(|| named(name, adoption::COORDINATOR.iter().copied()));
         let run = || millrace_storage::mutation::with_broken(storage, body);
-        let run = || millrace_tier::mutation::with_broken(named(name, tiered::TIER.iter().copied()), run);
+        let run = || {
+            millrace_tier::mutation::with_broken(named(name, tiered::TIER.iter().chain(restore::TIER).copied()), run)
+        };
+        let run = || millrace_backup::mutation::with_broken(named(name, restore::BACKUP.iter().copied()), run);
         let run = || millrace_mirror::mutation::with_broken(named(name, adoption::MIRROR.iter().copied()), run);
         let run = || millrace_cluster::mutation::with_broken(peer, run);
         let run = || millrace_coordinator::mutation::with_broken(coordinator, run);
@@ -145,7 +150,9 @@ mod table {
     use millrace_storage::mutation::Mutation as Storage;
 
     use super::Catcher::{self, Simulator, Test};
-    use super::{Profile, Rule, adoption, corruption, exactly_once, keys, membership, security, share, tiered};
+    use super::{
+        Profile, Rule, adoption, corruption, exactly_once, keys, membership, restore, security, share, tiered,
+    };
 
     pub(super) fn all() -> Vec<Rule> {
         let storage = STORAGE.iter().map(|(mutation, catcher)| single(mutation, *catcher));
@@ -185,6 +192,11 @@ mod table {
             .chain(only_in(Profile::Adoption, adoption::COORDINATOR))
             .chain(only_in(Profile::Corruption, corruption::STORAGE))
             .chain(only_in(Profile::Corruption, corruption::REPLICA))
+            .chain(only_in(Profile::Restore, restore::BACKUP))
+            .chain(only_in(Profile::Restore, restore::TIER))
+            .chain(only_in(Profile::Restore, restore::REPLICA))
+            .chain(only_in(Profile::Restore, restore::NODE))
+            .chain(only_in(Profile::Restore, restore::METADATA))
             .collect()
     }
 
@@ -257,12 +269,18 @@ mod table {
     ];
 
     pub(super) fn replica() -> impl Iterator<Item = (Replica, Catcher)> {
-        REPLICA.iter().chain(MEMBERS).chain(adoption::REPLICA).chain(corruption::REPLICA).copied()
+        REPLICA
+            .iter()
+            .chain(MEMBERS)
+            .chain(adoption::REPLICA)
+            .chain(corruption::REPLICA)
+            .chain(restore::REPLICA)
+            .copied()
     }
 
     /// The mutations of the metadata core and the group coordinators.
     pub(super) fn node() -> impl Iterator<Item = (Node, Catcher)> {
-        GROUPS.iter().chain(TARGETS).chain(security::NODE).chain(adoption::NODE).copied()
+        GROUPS.iter().chain(TARGETS).chain(security::NODE).chain(adoption::NODE).chain(restore::NODE).copied()
     }
 
     /// Mutations that answer a request before its change is durable.
@@ -458,7 +476,8 @@ mod tests {
 
     /// The source files that define `Mutation` enums. Every variant must have a row in `table`. The crates `metadata` and
     /// `coordinator` are left out, because the simulator breaks only some of their rules.
-    const LISTS: [&str; 7] = [
+    const LISTS: [&str; 8] = [
+        include_str!("../../../core/backup/src/mutation.rs"),
         include_str!("../../../core/mirror/src/mutation.rs"),
         include_str!("../../../core/tier/src/mutation.rs"),
         include_str!("../../../storage/src/mutation.rs"),
@@ -484,8 +503,12 @@ mod tests {
     fn every_rule_has_one_row() {
         let mut listed: Vec<&str> = LISTS.iter().flat_map(|text| listed(text)).collect();
         let all = all();
-        let metadata =
-            table::METADATA.iter().chain(membership::METADATA).chain(security::METADATA).chain(tiered::METADATA);
+        let metadata = table::METADATA
+            .iter()
+            .chain(membership::METADATA)
+            .chain(security::METADATA)
+            .chain(tiered::METADATA)
+            .chain(restore::METADATA);
         let mut unlisted: Vec<String> = metadata.map(|(mutation, _)| format!("{mutation:?}")).collect();
         let coordinator = exactly_once::COORDINATOR.iter().chain(share::COORDINATOR).chain(adoption::COORDINATOR);
         unlisted.extend(coordinator.map(|(mutation, _)| format!("{mutation:?}")));

@@ -8,6 +8,7 @@ mod faults;
 mod focus;
 mod keys;
 mod membership;
+mod restore;
 mod security;
 mod share;
 mod tiered;
@@ -20,6 +21,7 @@ pub use faults::FaultOptions;
 pub use focus::Focus;
 pub use keys::{KeysOptions, MOST_DRIFT, STORE};
 pub use membership::{Action, Ending, MembershipOptions, Origin};
+pub use restore::RestoreOptions;
 pub use security::SecurityOptions;
 pub use share::{MAX_LOCKS, ShareOptions, WORKERS};
 pub use tiered::{SWEEP_INTERVAL_MS, TieredOptions};
@@ -57,6 +59,8 @@ pub enum Profile {
     Adoption,
     /// A cluster in which all replicas have corrupt segments and journals.
     Corruption,
+    /// A cluster that is lost, and restored from its store.
+    Restore,
 }
 
 impl Profile {
@@ -76,6 +80,7 @@ impl Profile {
             Self::Keys => " --keys".to_owned(),
             Self::Adoption => " --adoption".to_owned(),
             Self::Corruption => " --corruption".to_owned(),
+            Self::Restore => " --restore".to_owned(),
         }
     }
 }
@@ -200,6 +205,8 @@ pub struct Options {
     pub keys: Option<KeysOptions>,
     /// The source and the promotion; `None` if the run has only one cluster.
     pub adoption: Option<AdoptionOptions>,
+    /// The restore points and the applications; `None` if the run loses no cluster.
+    pub restore: Option<RestoreOptions>,
 }
 
 impl Options {
@@ -259,6 +266,9 @@ impl Options {
         }
         if profile == Profile::Corruption {
             options.corrupt_everywhere(dice, kinds);
+        }
+        if profile == Profile::Restore {
+            options.draw_restore(dice, kinds);
         }
         options
     }
@@ -328,6 +338,7 @@ impl Options {
             tiered: None,
             keys: None,
             adoption: None,
+            restore: None,
         }
     }
 

@@ -2,11 +2,14 @@
 
 #![expect(clippy::unwrap_used, reason = "a test may fail by a panic")]
 
+use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
 
+use millrace_sim::mutation::{self, Catcher};
 use millrace_sim::options::{Kinds, Profile};
+use millrace_sim::sweep::Sweep;
 use millrace_sim::{Changes, Coverage, Guarded, Reached, Report, Shared};
 
 /// The number of seeds that the tests sweep. For longer sweeps, use `cargo run --profile sim -p millrace-sim`.
@@ -21,7 +24,7 @@ const SHORT_SHARE: [u64; 2] = [0, 7];
 /// The most stored seeds that run at once. Each keeps the disks of its cluster in memory.
 const MAX_THREADS: usize = 4;
 /// The kinds of runs that a seed file names.
-const NAMED: [Profile; 8] = [
+const NAMED: [Profile; 9] = [
     Profile::Membership,
     Profile::ExactlyOnce,
     Profile::Security,
@@ -30,6 +33,7 @@ const NAMED: [Profile; 8] = [
     Profile::Keys,
     Profile::Adoption,
     Profile::Corruption,
+    Profile::Restore,
 ];
 
 fn run(seed: u64, profile: Profile) -> Report {
@@ -189,6 +193,26 @@ fn adoption_works_in_the_first_seeds() {
 #[test]
 fn corruption_of_all_replicas_loses_nothing_in_the_first_seeds() {
     reach_every_case(Profile::Corruption);
+}
+
+#[test]
+fn lost_clusters_are_restored_in_the_first_seeds() {
+    reach_every_case(Profile::Restore);
+}
+
+#[test]
+#[ignore = "takes minutes; `cargo xtask mutations` runs it"]
+#[expect(clippy::print_stdout, reason = "that command reads the lines")]
+fn broken_rules_of_restores_are_noticed() {
+    let (profile, mut unbroken) = (Profile::Restore, BTreeMap::new());
+    let rules = mutation::all().into_iter();
+    for rule in rules.filter(|rule| rule.belongs_to(profile) && rule.catcher(profile) == Catcher::Simulator) {
+        let mutation = Some(rule.name.clone());
+        let sweep =
+            Sweep { seeds: 0..400, profile, kinds: Kinds::All, trace: false, threads: 2, go_on: false, mutation };
+        let (seed, _) = sweep.first_notice(&mut unbroken).unwrap().unwrap_or_else(|| panic!("{} survives", rule.name));
+        println!("noticed {}: seed {seed} of --restore", rule.name);
+    }
 }
 
 fn reach_every_case(profile: Profile) {

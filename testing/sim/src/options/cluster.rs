@@ -131,7 +131,7 @@ impl ClusterOptions {
             Profile::ExactlyOnce | Profile::Security | Profile::Share | Profile::Keys => {
                 usize::try_from(dice.pick(&[1, 2, 3, 3, 3, 3, 3, 4, 5])).unwrap_or(3)
             }
-            Profile::Adoption => dice.pick(&[1, 1, 2, 3, 3, 3, 3, 3, 3, 3]),
+            Profile::Adoption | Profile::Restore => dice.pick(&[1, 1, 2, 3, 3, 3, 3, 3, 3, 3]),
             Profile::Corruption => dice.pick(&[3, 3, 3, 3, 3, 4, 5]),
             Profile::Tiered => dice.pick(&[1, 2, 3, 3, 3, 3, 3, 3, 3, 4]),
             Profile::Membership => {

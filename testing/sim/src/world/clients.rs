@@ -80,7 +80,7 @@ impl World {
             self.seat_made(CommittedOffsets::watching(GROUP, topic, &self.options, dice));
         }
         let dice = self.dice.split();
-        if self.options.keys.is_none() && self.options.adoption.is_none() {
+        if self.options.keys.is_none() && self.options.adoption.is_none() && self.options.restore.is_none() {
             self.seat_made(Probe::new(&self.options, dice));
         }
         let churned = if self.options.cluster.churned_clients { &CHURNED[..] } else { &[] };
@@ -94,7 +94,7 @@ impl World {
         self.seat_visitors();
         self.seat_share_workers();
         self.seat_key_users();
-        if self.options.adoption.is_some() && self.options.cluster.moves_ms == 0 {
+        if (self.options.adoption.is_some() || self.options.restore.is_some()) && self.options.cluster.moves_ms == 0 {
             // The administrator has the first seat, and nothing left to do.
             self.dismiss(0);
         }

@@ -149,6 +149,7 @@ impl World {
         self.brokers[at].process = Some(Box::new(process));
         self.with_process(at, Process::begin);
         self.start_follower(at);
+        self.start_backups(at);
     }
 
     /// Passes a notice from the process to the checkers.

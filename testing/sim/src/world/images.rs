@@ -30,7 +30,9 @@ impl World {
             self.history.check(check(&image));
         }
         self.history.check(removed::check(&image, &self.ghosts));
-        self.watch_folders(&image);
+        if self.options.restore.is_none() {
+            self.watch_folders(&image);
+        }
         if image.membership().is_open() {
             let before = self.newest.replace(Arc::clone(&image));
             self.watch_membership(before.as_deref(), &image);

@@ -7,8 +7,10 @@ mod corruption;
 mod crash;
 mod exactly_once;
 mod faults;
+mod host;
 mod images;
 mod keys;
+mod line;
 mod machine;
 mod members;
 mod membership;
@@ -16,17 +18,20 @@ mod network;
 mod recreated;
 mod replace;
 mod report;
+mod restore;
 mod security;
 mod setup;
 mod share;
 mod space;
 mod step;
+mod tasks;
 mod tiered;
 mod verdict;
 mod watch;
 mod wire;
 
 pub use report::{Changes, Counts, Report};
+pub use setup::run;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -43,7 +48,7 @@ use crate::history::History;
 use crate::invariant::chain::Chains;
 use crate::invariant::epochs::Epochs;
 use crate::observed::Part;
-use crate::options::{Kinds, Options, Profile};
+use crate::options::Options;
 use crate::queue::{Micros, Queue};
 use crate::trace::Trace;
 
@@ -118,6 +123,8 @@ struct World {
     exactly_once: ExactlyOnce,
     tiering: Tiering,
     adoption: adoption::Adoption,
+    restore: restore::Restore,
+    tasks: tasks::Tasks,
     /// The number of replicas that were deleted after a reassignment.
     retired: u64,
     /// The time since which each partition has had no leader. Tracked only after the faults end.
@@ -125,19 +132,4 @@ struct World {
     phase: Phase,
     deadline: Micros,
     events: u64,
-}
-
-/// Runs `seed` to the end. With `print`, the trace goes to standard output.
-#[must_use]
-pub fn run(seed: u64, profile: Profile, kinds: Kinds, print: bool) -> Report {
-    let mut dice = Dice::new(seed);
-    let options = Options::draw(&mut dice.split(), profile, kinds);
-    let mut world = World::new(seed, dice, options, Trace::new(print));
-    world.prepare();
-    world.prepare_adoption(kinds, print);
-    while world.phase != Phase::Done && world.history.violation().is_none() {
-        world.run_adoption();
-        world.step();
-    }
-    world.report(seed)
 }

@@ -131,7 +131,7 @@ impl Report {
 
 impl World {
     pub(super) fn report(&self, seed: u64) -> Report {
-        Report {
+        let mut report = Report {
             seed,
             counts: Counts {
                 events: self.events,
@@ -152,6 +152,10 @@ impl World {
             trace: self.trace.hash() ^ self.source_trace(),
             violation: self.history.violation().cloned(),
             calls: self.history.keys.lines.clone(),
-        }
+        };
+        let Report { counts, time, trace, .. } = &self.restore.earlier;
+        report.counts += *counts;
+        (report.time, report.trace) = (report.time + time, report.trace ^ trace);
+        report
     }
 }

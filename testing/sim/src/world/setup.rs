@@ -15,19 +15,38 @@ use super::membership::Operator;
 use super::replace::Replacement;
 use super::tiered::Tiering;
 use super::wire::Wires;
-use super::{BEGIN, HEAL, Phase, World};
+use super::{BEGIN, HEAL, Phase, Report, World};
 use crate::broker::{Clock, Cluster, Happening};
 use crate::history::History;
 use crate::invariant::chain::Chains;
 use crate::invariant::epochs::Epochs;
 use crate::invariant::reserve::RESERVE;
 use crate::observed::Part;
-use crate::options::{ClusterOptions, Options, rack_name};
+use crate::options::{ClusterOptions, Kinds, Options, Profile, rack_name};
 use crate::queue::Queue;
 use crate::trace::Trace;
 
 /// The default time that a preferred leader waits before it asks to lead (`leader.imbalance.check.interval.seconds`).
 const PATIENCE: Duration = Duration::from_secs(60);
+
+/// Runs `seed` to the end. With `print`, the trace goes to standard output.
+#[must_use]
+pub fn run(seed: u64, profile: Profile, kinds: Kinds, print: bool) -> Report {
+    let mut dice = Dice::new(seed);
+    let options = Options::draw(&mut dice.split(), profile, kinds);
+    let mut world = World::new(seed, dice, options, Trace::new(print));
+    world.prepare();
+    world.prepare_restore();
+    world.prepare_adoption(kinds, print);
+    while world.phase != Phase::Done && world.history.violation().is_none() {
+        world.run_beside();
+        world.step();
+        if world.restore.is_lost {
+            world = world.successor(print);
+        }
+    }
+    world.report(seed)
+}
 
 impl World {
     pub(super) fn new(seed: u64, mut dice: Dice, options: Options, mut trace: Trace) -> Self {
@@ -46,6 +65,7 @@ impl World {
                 || options.share.is_some()
                 || options.keys.is_some()
                 || options.adoption.is_some()
+                || options.restore.is_some()
                 || options.cluster.corrupts_all;
         }
         let members = brokers.iter().filter(|_| options.is_cluster()).map(|machine| machine.broker).collect();
@@ -83,6 +103,8 @@ impl World {
             exactly_once: ExactlyOnce::new(seed),
             tiering: Tiering::new(seed, &options),
             adoption: Adoption::default(),
+            restore: super::restore::Restore::default(),
+            tasks: super::tasks::Tasks::default(),
             retired: 0,
             leaderless: BTreeMap::new(),
             phase: Phase::Setup,
@@ -149,6 +171,7 @@ pub(super) fn config(options: &Options, broker: BrokerId) -> BrokerConfig {
     values.extend(options.share.iter().flat_map(|own| own.broker()));
     values.extend(options.tiered.iter().flat_map(|own| own.broker()));
     values.extend(options.keys.iter().flat_map(|own| own.broker()));
+    values.extend(options.restore.iter().flat_map(|own| own.broker(options)));
     values.extend(options.adopts().iter().flat_map(|_| options.adopting_broker()));
     let known = values.iter().map(|(key, value)| (*key, value.as_str()));
     BrokerConfig::new(known).unwrap_or_else(|error| panic!("the simulator's own configuration is wrong: {error:?}"))

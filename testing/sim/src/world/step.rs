@@ -211,6 +211,9 @@ impl World {
             && matches!(op, PartitionOp::WriteMarker { .. })
         {
             self.watch_marker(*partition);
+            if let Some(delay) = self.marker_delay() {
+                return self.after(delay, Happening::Broker(self.brokers[at].number(), event));
+            }
         }
         let changed = match &event {
             Event::Message(Message::Replica(partition, _)) | Event::Timer(Address::Replica(partition), _) => {

@@ -119,6 +119,9 @@ impl World {
     }
 
     fn missing(&mut self) -> Option<String> {
+        if let Some(name) = self.tasks.unfinished() {
+            return Some(format!("{name} has not finished"));
+        }
         if let Some(unsettled) = self.unsettled_membership().or_else(|| self.unfinished_adoption()) {
             return Some(unsettled);
         }

@@ -16,32 +16,22 @@ use millrace_protocol::{BatchBuilder, Codec};
 use millrace_types::{ErrorCode, LeaderEpoch, Offset, ProducerId};
 use uuid::Uuid;
 
-use super::line::{Line, Way};
-use super::tasks::{Handle, Owner};
 use crate::broker::Clock;
 use crate::coverage::Case;
 use crate::invariant::imported::Commit;
 use crate::observed::Part;
 use crate::options::{AdoptionOptions, PAYMENTS, TABLE};
 use crate::workload::text;
+use crate::world::line::{Line, Way, ask};
+use crate::world::tasks::{Handle, Owner};
 use crate::world::{Phase, World};
 
 /// The second group moves to our cluster, while a forgotten member still commits at the source.
 const GROUPS: [&str; 2] = ["staying", "moving"];
 
-/// Sends a request once. Returns from the function if it gets no response.
-macro_rules! ask {
-    ($line:expr, $to:expr, $api:ident, $request:expr) => {
-        match $line.ask($to, $request.into()).await {
-            Ok(ResponseKind::$api(response)) => response,
-            _ => return None,
-        }
-    };
-}
-
 impl World {
     pub(super) fn start_applications(&mut self, own: AdoptionOptions) {
-        let handle = self.adoption.tasks.handle.clone();
+        let handle = self.tasks.handle.clone();
         handle.spawn(Owner::Run("the source's group"), use_source(handle.clone()));
         handle.spawn(Owner::Run("the consumer"), consume(handle.clone(), own.promotion.is_some()));
         if own.promotion.is_some() {

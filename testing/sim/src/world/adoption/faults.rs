@@ -9,7 +9,7 @@ use crate::world::{Phase, World};
 
 impl World {
     /// Draws whether a response of the source is held back, or a copy is refused.
-    pub(super) fn has_trouble(&mut self) -> bool {
+    pub(in crate::world) fn has_trouble(&mut self) -> bool {
         let percent = self.options.adoption.map_or(0, |own| own.trouble_percent);
         self.phase == Phase::Safety && self.fault_dice.chance(percent)
     }

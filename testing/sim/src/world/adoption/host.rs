@@ -11,7 +11,7 @@ use millrace_ask::{Brokers, Clock as _};
 use millrace_cluster::Directory;
 use millrace_cluster::calls::{RoutedAnswer, RoutedCall};
 use millrace_metadata::adoption::{AdoptionCommand, Promotion};
-use millrace_metadata::{Command, CommandResult, Image, ItemError};
+use millrace_metadata::{Command, CommandResult, Image};
 use millrace_mirror::executor;
 use millrace_mirror::follower::{Effect, Event, Follower, TICK, outcome};
 use millrace_mirror::host::Here;
@@ -20,13 +20,12 @@ use millrace_mirror::timing::Timing;
 use millrace_node::host::is_executor;
 use millrace_node::{Answer, Call};
 use millrace_replica::Core;
-use millrace_types::{ErrorCode, Now};
+use millrace_types::ErrorCode;
 
-use super::line::{Line, Way};
-use super::tasks::{Boxed, Handle, Owner};
-use crate::broker::Clock;
-use crate::queue::Micros;
 use crate::world::World;
+use crate::world::host::Host;
+use crate::world::line::{Line, Way};
+use crate::world::tasks::Boxed;
 
 pub(super) const TIMING: Timing = Timing {
     round: Duration::from_millis(400),
@@ -36,43 +35,9 @@ pub(super) const TIMING: Timing = Timing {
     note: Duration::from_millis(1_000),
 };
 
-/// One process, as its tasks see it.
-#[derive(Clone)]
-pub(super) struct Host {
-    handle: Handle,
-    process: u64,
-    clock: Clock,
-    directory: Arc<Directory>,
-    /// The time at which the job began that has this host.
-    since: Micros,
-}
-
 impl Host {
-    pub(super) fn spawn(&self, future: impl Future<Output = ()> + 'static) {
-        self.handle.spawn(Owner::Process(self.process), future);
-    }
-
     pub(super) async fn connect(&self) -> Line {
         Line::open(&self.handle, Way::Link).await
-    }
-
-    pub(super) fn note(&self, text: String) {
-        let process = self.process;
-        self.handle.act(move |world| world.trace.line(world.micros(), format_args!("adopt {process} {text}")));
-    }
-
-    async fn send(&self, call: Call) -> Answer {
-        let process = self.process;
-        let answer = self.handle.wait(move |world, promise| {
-            let (Some(at), token) = (world.machine_of(process), world.history.tick()) else { return };
-            if matches!(call, Call::Partition(..)) && world.has_trouble() {
-                // The next copy may be under way before the follower learns of this one.
-                return world.later(150_000, |_| promise.keep(Answer::Gone(ErrorCode::RequestTimedOut)));
-            }
-            world.adoption.calls.insert(token, promise);
-            world.with_process(at, |process, port| process.call(port, token, call));
-        });
-        answer.await
     }
 
     async fn until(&self, holds: impl Fn(&Directory) -> bool) {
@@ -110,16 +75,6 @@ impl Host {
     }
 }
 
-impl millrace_ask::Clock for Host {
-    fn now(&self) -> Now {
-        self.clock.now(self.handle.micros())
-    }
-
-    fn sleep(&self, time: Duration) -> Boxed<'_, ()> {
-        Box::pin(self.handle.sleep(Micros::try_from(time.as_micros()).unwrap_or(0).max(1)))
-    }
-}
-
 impl Here for Host {
     fn image(&self) -> Arc<Image> {
         self.directory.image()
@@ -134,12 +89,7 @@ impl Here for Host {
                 world.aim_at_order(process);
             });
         }
-        Box::pin(async {
-            match self.send(Call::Metadata(command)).await {
-                Answer::Metadata(result) => result,
-                other => CommandResult::Failed(ItemError::new(ErrorCode::RequestTimedOut, format!("{other:?}"))),
-            }
-        })
+        Box::pin(self.submit(command))
     }
 
     fn call(&self, call: RoutedCall) -> Boxed<'_, RoutedAnswer> {
@@ -193,22 +143,10 @@ impl Copier {
 }
 
 impl World {
-    pub(super) fn host(&self, at: usize) -> Option<Host> {
-        let (process, clock) = (self.brokers[at].process.as_deref()?, self.brokers[at].clock);
-        let (handle, directory) = (self.adoption.tasks.handle.clone(), Arc::clone(process.directory()));
-        Some(Host { handle, process: process.number(), clock, directory, since: self.micros() })
-    }
-
     /// Starts the tasks of the new process on machine `at`.
     pub(in crate::world) fn start_follower(&self, at: usize) {
         if let Some(host) = self.options.adopts().and_then(|_| self.host(at)) {
             host.spawn(host.clone().follow());
-        }
-    }
-
-    pub(in crate::world) fn answer_task(&mut self, token: u64, answer: Answer) {
-        if let Some(promise) = self.adoption.calls.remove(&token) {
-            promise.keep(answer);
         }
     }
 

@@ -2,7 +2,6 @@
 //!
 //! | file | content |
 //! | --- | --- |
-//! | `tasks.rs`, `line.rs` | futures in virtual time, and their connections to either cluster |
 //! | `host.rs` | the follower and the executor of a broker |
 //! | `operator.rs`, `applications.rs` | the link and the promotion; clients that move |
 //! | `script.rs`, `script_front.rs` | the logs and the answers of the scripted source |
@@ -12,24 +11,20 @@
 mod applications;
 mod faults;
 mod host;
-mod line;
 mod operator;
 mod script;
 mod script_front;
-mod tasks;
 mod verdict;
 mod watch;
 
 use std::collections::BTreeMap;
 use std::rc::Weak;
 
-use millrace_node::Answer;
 use millrace_support::Dice;
 use millrace_types::{Offset, TopicPartition};
 
 pub(super) use self::script::SCRIPT_HOST;
 pub(super) use self::script_front::SCRIPT_HOME;
-use self::tasks::{Promise, Tasks};
 use super::{MAX_EVENTS, Phase, World};
 use crate::invariant::imported::Imports;
 use crate::invariant::mirrored::Mirrored;
@@ -42,10 +37,7 @@ use crate::trace::Trace;
 /// The state that only these runs have.
 #[derive(Default)]
 pub(super) struct Adoption {
-    source: Source,
-    tasks: Tasks,
-    /// The calls that tasks have made to the cores, by token.
-    calls: BTreeMap<u64, Promise<Answer>>,
+    pub(super) source: Source,
     followers: BTreeMap<u64, Weak<host::Copier>>,
     mirrors: BTreeMap<Part, Mirrored>,
     imports: Imports,
@@ -58,13 +50,13 @@ pub(super) struct Adoption {
     /// The machine that learns of the promotion late.
     unaware: Option<usize>,
     /// Whether our brokers have lost the source for good.
-    is_cut_off: bool,
+    pub(super) is_cut_off: bool,
 }
 
 /// The source. The script runs only if there is no cluster.
 #[derive(Default)]
-struct Source {
-    cluster: Option<Box<World>>,
+pub(super) struct Source {
+    pub(super) cluster: Option<Box<World>>,
     script: script::Script,
 }
 
@@ -97,11 +89,12 @@ impl World {
     }
 
     /// Runs the tasks and the source until the next event of this cluster is the earliest.
-    pub(super) fn run_adoption(&mut self) {
-        while self.options.adopts().is_some() && self.history.violation().is_none() && self.events <= MAX_EVENTS {
+    pub(super) fn run_beside(&mut self) {
+        let has_tasks = self.options.adopts().is_some() || self.options.restore.is_some();
+        while has_tasks && self.history.violation().is_none() && self.events <= MAX_EVENTS {
             self.run_tasks();
             let source = self.adoption.source.cluster.as_ref().map_or(Micros::MAX, |source| source.queue.next_at());
-            let at = source.min(self.adoption.tasks.next_at());
+            let at = source.min(self.tasks.next_at());
             if at >= self.queue.next_at() {
                 return;
             }

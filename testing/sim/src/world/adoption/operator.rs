@@ -1,23 +1,21 @@
 //! The operator links the clusters, and promotes during the faults. Each job runs on a broker, and dies with it.
 
-use std::cell::Cell;
-use std::rc::Rc;
-
 use millrace_metadata::adoption::Promotion;
 use millrace_mirror::error::Result;
 use millrace_mirror::{plan, promotion};
 
-use super::host::{Host, TIMING};
-use super::tasks::{Handle, Owner};
+use super::host::TIMING;
 use crate::coverage::Case;
 use crate::options::AdoptionOptions;
 use crate::workload::BOOTSTRAP;
+use crate::world::host::{Host, run};
 use crate::world::machine::Machine;
+use crate::world::tasks::{Handle, Owner};
 use crate::world::{Phase, World};
 
 impl World {
     pub(super) fn start_operator(&self, own: AdoptionOptions) {
-        let handle = &self.adoption.tasks.handle;
+        let handle = &self.tasks.handle;
         handle.spawn(Owner::Run("the operator"), operate(handle.clone(), own, 1_000 * self.options.safety_ms));
     }
 
@@ -62,18 +60,4 @@ async fn promote(host: &Host, kind: Promotion) -> Result<promotion::Promoted> {
         Promotion::Checked => promotion::promote(&host.connect().await, host, TIMING, None, false).await,
         Promotion::Forced => promotion::force(host, TIMING, None).await,
     }
-}
-
-/// Runs `job` on any broker. Returns `None` if it fails, or if the broker dies.
-async fn run<T: 'static>(handle: &Handle, job: impl AsyncFnOnce(&Host) -> Result<T> + 'static) -> Option<T> {
-    let any = |world: &mut World| Some(world.any_machine()).and_then(|at| world.host(at));
-    let (host, result) = (handle.with(any).await?, Rc::new(Cell::new(None)));
-    let slot = Rc::clone(&result);
-    host.clone().spawn(async move {
-        slot.set(job(&host).await.inspect_err(|error| host.note(format!("fails: {error}"))).ok());
-    });
-    while Rc::strong_count(&result) > 1 {
-        handle.sleep(40_000).await;
-    }
-    result.take()
 }

@@ -12,12 +12,12 @@ use millrace_support::Dice;
 use millrace_types::{LeaderEpoch, Marker, Now, Offset, Producer, TransactionFlow, TransactionOutcome};
 use uuid::Uuid;
 
-use super::tasks::Owner;
 use crate::ledger::{self, Entry, Kind, Ledger};
 use crate::observed::Part;
 use crate::options::{AdoptionOptions, Mishap, PAYMENTS, Source, TABLE};
 use crate::queue::Micros;
 use crate::world::World;
+use crate::world::tasks::Owner;
 
 /// The script's host name.
 pub(in crate::world) const SCRIPT_HOST: &str = "kafka";
@@ -224,7 +224,7 @@ impl World {
             ..Script::default()
         };
         self.adoption.source.script.publish();
-        let (handle, end) = (self.adoption.tasks.handle.clone(), self.micros() + 1_000 * (own.writes_ms + 300));
+        let (handle, end) = (self.tasks.handle.clone(), self.micros() + 1_000 * (own.writes_ms + 300));
         let striker = handle.clone();
         handle.spawn(Owner::Run("the mishap"), async move {
             striker.until(|world| world.adoption.mirrors.len() > 1).await;

@@ -53,9 +53,6 @@ impl World {
     /// Describes a task or a partition that has not come to rest.
     pub(in crate::world) fn unfinished_adoption(&self) -> Option<String> {
         let image = self.options.adopts().and(self.newest.as_deref())?;
-        if let Some(name) = self.adoption.tasks.unfinished() {
-            return Some(format!("{name} has not finished"));
-        }
         let reports = self.reports(0);
         let added = self.adoption.source.script.logs.keys().filter(|part| !self.is_promoted() && !self.may_stop(part));
         self.adoption.mirrors.keys().chain(added).find_map(|part| {

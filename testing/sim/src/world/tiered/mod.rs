@@ -38,7 +38,7 @@ struct Shelf {
 pub(super) struct Tiering {
     /// The random source of the store and the faults of these runs.
     dice: Dice,
-    store: MemoryStore,
+    pub(super) store: MemoryStore,
     /// The bytes of each name of a partition that was ever put, and the time of its last put.
     written: BTreeMap<String, (Bytes, Micros)>,
     /// The store is down until this time.
@@ -86,7 +86,7 @@ impl Tiering {
 
 impl World {
     pub(super) fn seat_seeker(&mut self) {
-        if self.options.tiered.is_some() {
+        if self.options.tiered.is_some() && self.options.restore.is_none() {
             let dice = self.tiering.dice.split();
             self.seat(Box::new(Seeker::new(&self.options, dice)));
         }

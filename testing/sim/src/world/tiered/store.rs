@@ -97,7 +97,9 @@ impl World {
     }
 
     fn land(&mut self, request: &Request) -> Outcome {
-        let outcome = self.tiering.store.call(request);
+        let percent = self.listing_faults();
+        let outcome = self.restore.listings.call(&mut self.tiering.store, request, percent);
+        self.history.coverage.count(Case::WrongListing, self.restore.listings.take_lie());
         if let Request::Put(path, _) | Request::Delete(path) = request {
             self.watch_store(path).unwrap_or_else(|text| self.history.violated("stored", format!("{request}: {text}")));
         }

@@ -43,7 +43,7 @@ impl World {
             // A cut spares its names for some time, which a jump of a wall clock can stretch to minutes.
             let spared =
                 shelf.stored.manifest.spared.filter(|_| self.options.faults.clock_ms > 0).map(|(name, _)| name);
-            let stays = |name: Name| fences(name) || Some(name) <= spared;
+            let stays = |name: Name| fences(name) || Some(name) <= spared || shelf.stored.manifest.is_unexplained(name);
             let is_orphan = |path: &&String| !shelf.stored.listed.contains(*path) && !Name::of(path).is_some_and(stays);
             behind.or_else(|| Some(format!("manifest {} does not name {}", shelf.stored.name, paths.find(is_orphan)?)))
         })

@@ -1,4 +1,4 @@
-//! The connections of a task to one of the two clusters, over the client's `RawCore`.
+//! The connections of a task to our cluster or to the source of an adoption, over the client's `RawCore`.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -12,8 +12,8 @@ use millrace_client::core::raw::{RawCore, Target};
 use millrace_client::core::{Machine, Random};
 use millrace_types::{Instant, Offset};
 
+use super::adoption::{Adoption, SCRIPT_HOST, Source};
 use super::tasks::{Boxed, Handle, Promise};
-use super::{Adoption, SCRIPT_HOST, Source};
 use crate::observed::Part;
 use crate::workload::{Client, Context, Wire, client_config};
 use crate::world::World;
@@ -31,6 +31,17 @@ pub(super) enum Way {
     /// From one of our brokers to the source.
     Link,
 }
+
+/// Sends a request once. Returns from the function if it gets no response.
+macro_rules! ask {
+    ($line:expr, $to:expr, $api:ident, $request:expr) => {
+        match $line.ask($to, $request.into()).await {
+            Ok(ResponseKind::$api(response)) => response,
+            _ => return None,
+        }
+    };
+}
+pub(super) use ask;
 
 /// A client. Its connections end when it is dropped.
 pub(super) struct Line {
@@ -85,7 +96,7 @@ impl World {
 
     fn open_line(&mut self, way: Way) -> Line {
         let link = self.newest.as_deref().and_then(|image| image.link()).filter(|_| way == Way::Link);
-        let (cluster_id, handle) = (link.map(|link| link.cluster_id.clone()), self.adoption.tasks.handle.clone());
+        let (cluster_id, handle) = (link.map(|link| link.cluster_id.clone()), self.tasks.handle.clone());
         let is_scripted = way != Way::Here && self.adoption.source.cluster.is_none();
         let world = self.network_of(way);
         let mut config = client_config(&mut world.dice, "adoption", &world.options);

@@ -9,6 +9,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll, Wake, Waker};
 
+use millrace_node::Answer;
+
 use crate::queue::Micros;
 use crate::world::World;
 
@@ -94,13 +96,15 @@ impl Handle {
 
     pub(super) fn spawn(&self, owner: Owner, future: impl Future<Output = ()> + 'static) {
         let task = Task { owner, woken: Arc::new(Woken(AtomicBool::new(true))), future: Box::pin(future) };
-        self.act(|world| world.adoption.tasks.running.push(task));
+        self.act(|world| world.tasks.running.push(task));
     }
 }
 
 #[derive(Default)]
 pub(super) struct Tasks {
     pub(super) handle: Handle,
+    /// The calls that tasks have made to the cores, by token.
+    pub(super) calls: BTreeMap<u64, Promise<Answer>>,
     running: Vec<Task>,
     timers: BTreeMap<Micros, Vec<Act>>,
 }
@@ -110,9 +114,14 @@ impl Tasks {
         self.timers.keys().next().copied().unwrap_or(Micros::MAX)
     }
 
+    /// The number of tasks for which the run waits.
+    pub(super) fn count_unfinished(&self) -> usize {
+        self.running.iter().filter(|task| matches!(task.owner, Owner::Run(_))).count()
+    }
+
     /// The name of a task for which the run waits.
     pub(super) fn unfinished(&self) -> Option<&'static str> {
-        self.running.iter().find_map(|task| if let Owner::Run(name) = task.owner { Some(name) } else { None })
+        self.running.iter().rev().find_map(|task| if let Owner::Run(name) = task.owner { Some(name) } else { None })
     }
 }
 
@@ -127,17 +136,23 @@ impl Drop for Tasks {
 impl World {
     pub(super) fn later(&mut self, delay: Micros, act: impl FnOnce(&mut Self) + 'static) {
         let at = self.micros() + delay;
-        self.adoption.tasks.timers.entry(at).or_default().push(Box::new(act));
+        self.tasks.timers.entry(at).or_default().push(Box::new(act));
+    }
+
+    pub(super) fn answer_task(&mut self, token: u64, answer: Answer) {
+        if let Some(promise) = self.tasks.calls.remove(&token) {
+            promise.keep(answer);
+        }
     }
 
     /// Runs the timers that are due, and all tasks until they wait.
     pub(super) fn run_tasks(&mut self) {
         let now = self.micros();
-        self.adoption.tasks.handle.moment.set(now);
-        let mut acts: VecDeque<Act> = self.adoption.tasks.timers.remove(&now).unwrap_or_default().into();
+        self.tasks.handle.moment.set(now);
+        let mut acts: VecDeque<Act> = self.tasks.timers.remove(&now).unwrap_or_default().into();
         loop {
             acts.into_iter().for_each(|act| act(self));
-            self.adoption.tasks.running.retain_mut(|task| {
+            self.tasks.running.retain_mut(|task| {
                 if let Owner::Process(number) = task.owner {
                     match self.brokers.iter().find(|machine| machine.number() == number) {
                         Some(machine) if machine.paused.is_none() => {}
@@ -147,7 +162,7 @@ impl World {
                 !task.woken.0.swap(false, Ordering::Relaxed)
                     || task.future.as_mut().poll(&mut Context::from_waker(&Arc::clone(&task.woken).into())).is_pending()
             });
-            acts = self.adoption.tasks.handle.acts.take();
+            acts = self.tasks.handle.acts.take();
             if acts.is_empty() {
                 return;
             }

@@ -1,0 +1,38 @@
+//! The mutations of restore points and restores. They take effect only in runs with `--restore`.
+
+use millrace_backup::mutation::Mutation as Backup;
+use millrace_metadata::mutation::Mutation as Metadata;
+use millrace_node::mutation::Mutation as Node;
+use millrace_replica::mutation::Mutation as Replica;
+use millrace_tier::mutation::Mutation as Tier;
+
+use super::Catcher::{self, Simulator, Test};
+
+pub(super) const BACKUP: &[(Backup, Catcher)] = &[
+    (Backup::MeasureWithoutPause, Simulator),
+    (Backup::MeasureAmongMarkers, Simulator),
+    (Backup::OffsetsAfterEnds, Simulator),
+    (Backup::SchemasBeforeRecords, Simulator),
+    (Backup::DeleteUnreadInput, Simulator),
+    (Backup::LeaveOutNumbers, Simulator),
+    (Backup::RepeatGeneration, Test("core/backup/src/restore/source.rs")),
+    (Backup::MeasureDuringRestore, Simulator),
+];
+
+pub(super) const TIER: &[(Tier, Catcher)] = &[
+    (Tier::TrustListing, Simulator),
+    (Tier::SweepUnexplained, Simulator),
+    (Tier::SweepAnchored, Simulator),
+    (Tier::AnchorLaterCompaction, Test("core/tier/src/upload/anchors.rs")),
+    (Tier::CommitUndecided, Simulator),
+    (Tier::KeepUndecidedFooters, Simulator),
+];
+
+pub(super) const REPLICA: &[(Replica, Catcher)] = &[
+    (Replica::RepeatSkippedOffsets, Test("core/replica/src/requests/conditional.rs")),
+    (Replica::KeepRestoredLease, Simulator),
+];
+
+pub(super) const NODE: &[(Node, Catcher)] = &[(Node::BeginEmptyAlone, Test("core/node/src/host/tests/seeding.rs"))];
+
+pub(super) const METADATA: &[(Metadata, Catcher)] = &[(Metadata::RepeatNumbersOfLostTopic, Simulator)];

@@ -1,0 +1,84 @@
+//! Options of the runs in which whole clusters are lost, and restored from their store.
+
+use millrace_storage::TierSizes;
+use millrace_support::Dice;
+
+use super::{FaultOptions, Kinds, Options, TieredOptions};
+use crate::queue::Micros;
+
+/// The options of a run whose applications create their own topics.
+#[derive(Debug, Clone, Copy)]
+pub struct RestoreOptions {
+    /// The number of clusters that are lost.
+    pub losses: usize,
+    /// `remote.backup.interval.ms`.
+    pub interval_ms: u64,
+    /// The longest pause of an application between two steps.
+    pub gap: Micros,
+    /// The percentage of listings that lag or end early.
+    pub listing_percent: u64,
+    /// The percentage of transaction markers that are held back.
+    pub slow_marker_percent: u64,
+}
+
+impl RestoreOptions {
+    /// Returns the broker settings, as keys and values.
+    #[must_use]
+    pub fn broker(&self, options: &Options) -> Vec<(&'static str, String)> {
+        let replicas = options.cluster.offsets_replicas as u64;
+        let numbers = [
+            ("remote.backup.interval.ms", self.interval_ms),
+            ("default.replication.factor", replicas),
+            ("transaction.state.log.num.partitions", options.offsets_partitions.min(2)),
+            ("transaction.state.log.replication.factor", replicas),
+            ("transaction.state.log.min.isr", 1),
+            ("log.cleaner.backoff.ms", 100),
+            ("log.cleaner.min.cleanable.ratio", 0),
+            ("log.cleaner.dedupe.buffer.size", 65_536),
+            ("log.cleaner.delete.retention.ms", 300),
+        ];
+        let numbers = numbers.map(|(key, value)| (key, value.to_string()));
+        numbers.into_iter().chain([("schema.registry.enable", "true".to_owned())]).collect()
+    }
+}
+
+impl Options {
+    /// Replaces the topics and clients of a cluster by a store, and ends the faults that lose committed records.
+    pub(super) fn draw_restore(&mut self, dice: &mut Dice, kinds: Kinds) {
+        (self.delay, self.flush_delay) = (self.delay.min((100, 2_000)), self.flush_delay.min((500, 3_000)));
+        self.topics.clear();
+        // Under all faults, few transactions end between two points.
+        if kinds == Kinds::All && dice.chance(60) {
+            self.make_fast();
+            self.faults =
+                FaultOptions { transfer_ms: dice.pick(&[300, 2_000]), kill_ms: dice.pick(&[0, 2_000]), ..self.faults };
+        }
+        let cluster = &mut self.cluster;
+        (cluster.wire_delay, cluster.bandwidth) = (cluster.wire_delay.min((50, 1_000)), 0);
+        (cluster.corrupt_machine, cluster.replaced, cluster.scrub) = (None, None, 0);
+        (cluster.moves_ms, cluster.churned_clients) = (0, false);
+        (self.faults.corruption_percent, self.faults.replace_ms) = (0, 0);
+        (self.clients, self.segment_divisor, self.check_interval_ms) = ([0; 4], 16, 200);
+        (self.safety_ms, self.offsets_partitions) = (dice.between(1_500, 3_000), dice.pick(&[1, 1, 2]));
+        let is_calm = self.faults.is_calm();
+        self.tiered = Some(TieredOptions {
+            local_retention: ("local.retention.ms", dice.pick(&[1, 300, 3_600_000])),
+            segment_ms: dice.pick(&[100, 400, 3_600_000]),
+            cache_bytes: 1 << 20,
+            sizes: TierSizes { block: dice.pick(&[300, 4_000]), object: 4_000, page: dice.pick(&[2, 5, 1_024]) },
+            delay: dice.pick(&[200, 3_000, 10_000]),
+            page_len: dice.pick(&[3, 1_000, 1_000]),
+            fault_percent: if is_calm { 0 } else { dice.pick(&[0, 1, 4]) },
+            depose_percent: 0,
+            toggles: false,
+            forces: false,
+        });
+        self.restore = Some(RestoreOptions {
+            losses: dice.pick(&[1, 1, 2]),
+            interval_ms: dice.pick(&[200, 500, 1_000]),
+            gap: dice.pick(&[20_000, 60_000]),
+            listing_percent: if is_calm { 0 } else { dice.pick(&[0, 5, 20]) },
+            slow_marker_percent: dice.pick(&[0, 30]),
+        });
+    }
+}

@@ -1,0 +1,103 @@
+//! A broker's process, as the tasks see it that run in it.
+
+use std::cell::Cell;
+use std::fmt::Display;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+use millrace_cluster::Directory;
+use millrace_metadata::{Command, CommandResult, ItemError};
+use millrace_node::{Answer, Call};
+use millrace_types::{ErrorCode, Now};
+
+use super::World;
+use super::tasks::{Boxed, Handle, Owner};
+use crate::broker::Clock;
+use crate::queue::Micros;
+
+#[derive(Clone)]
+pub(super) struct Host {
+    pub(super) handle: Handle,
+    pub(super) process: u64,
+    clock: Clock,
+    pub(super) directory: Arc<Directory>,
+    /// The time at which the job began that has this host.
+    pub(super) since: Micros,
+}
+
+impl Host {
+    pub(super) fn spawn(&self, future: impl Future<Output = ()> + 'static) {
+        self.handle.spawn(Owner::Process(self.process), future);
+    }
+
+    pub(super) fn note(&self, text: String) {
+        let process = self.process;
+        self.handle.act(move |world| world.trace.line(world.micros(), format_args!("task of {process} {text}")));
+    }
+
+    /// Runs `job` in this process, and looks for its end every `poll` microseconds.
+    pub(super) async fn run<T: 'static, E: Display>(
+        self,
+        poll: Micros,
+        job: impl AsyncFnOnce(&Self) -> Result<T, E> + 'static,
+    ) -> Option<T> {
+        let (host, result) = (self.clone(), Rc::new(Cell::new(None)));
+        let slot = Rc::clone(&result);
+        self.spawn(async move {
+            slot.set(job(&host).await.inspect_err(|error| host.note(format!("fails: {error}"))).ok());
+        });
+        while Rc::strong_count(&result) > 1 {
+            self.handle.sleep(poll).await;
+        }
+        result.take()
+    }
+
+    pub(super) async fn send(&self, call: Call) -> Answer {
+        let process = self.process;
+        let answer = self.handle.wait(move |world, promise| {
+            let (Some(at), token) = (world.machine_of(process), world.history.tick()) else { return };
+            if matches!(call, Call::Partition(..)) && world.has_trouble() {
+                // The next copy may be under way before the follower learns of this one.
+                return world.later(150_000, |_| promise.keep(Answer::Gone(ErrorCode::RequestTimedOut)));
+            }
+            world.tasks.calls.insert(token, promise);
+            world.with_process(at, |process, port| process.call(port, token, call));
+        });
+        answer.await
+    }
+
+    pub(super) async fn submit(&self, command: Command) -> CommandResult {
+        match self.send(Call::Metadata(command)).await {
+            Answer::Metadata(result) => result,
+            other => CommandResult::Failed(ItemError::new(ErrorCode::RequestTimedOut, format!("{other:?}"))),
+        }
+    }
+}
+
+impl millrace_ask::Clock for Host {
+    fn now(&self) -> Now {
+        self.clock.now(self.handle.micros())
+    }
+
+    fn sleep(&self, time: Duration) -> Boxed<'_, ()> {
+        Box::pin(self.handle.sleep(Micros::try_from(time.as_micros()).unwrap_or(0).max(1)))
+    }
+}
+
+impl World {
+    pub(super) fn host(&self, at: usize) -> Option<Host> {
+        let (process, clock) = (self.brokers[at].process.as_deref()?, self.brokers[at].clock);
+        let (handle, directory) = (self.tasks.handle.clone(), Arc::clone(process.directory()));
+        Some(Host { handle, process: process.number(), clock, directory, since: self.micros() })
+    }
+}
+
+/// Runs `job` on any broker. Returns `None` if it fails, or if the broker dies.
+pub(super) async fn run<T: 'static, E: Display>(
+    handle: &Handle,
+    job: impl AsyncFnOnce(&Host) -> Result<T, E> + 'static,
+) -> Option<T> {
+    let any = |world: &mut World| Some(world.any_machine()).and_then(|at| world.host(at));
+    handle.with(any).await?.run(40_000, job).await
+}

@@ -1,0 +1,136 @@
+//! Hosts the backups and the restore points on each broker, and notes the facts that each point must have.
+
+use std::any::Any;
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use kafka_protocol::messages::{RequestKind, ResponseKind};
+use millrace_ask::{Brokers, Clock};
+use millrace_backup::{Backup, Work};
+use millrace_client::ClientError;
+use millrace_client::core::raw::Target;
+use millrace_cluster::Directory;
+use millrace_cluster::calls::{RoutedAnswer, RoutedCall};
+use millrace_cluster::keys::KeyRing;
+use millrace_metadata::{Command, CommandResult};
+use millrace_mirror::source::cluster_without_topics;
+use millrace_node::Call;
+use millrace_tier::{Lane, Outcome, Request};
+use millrace_types::{Now, Timestamp};
+
+use crate::coverage::Case;
+use crate::queue::Micros;
+use crate::world::World;
+use crate::world::host::Host;
+use crate::world::line::{Line, Way};
+use crate::world::tasks::Boxed;
+
+pub(super) struct Broker {
+    host: Host,
+    /// The first true time at which the clock has shown each value.
+    moments: RefCell<BTreeMap<Timestamp, Micros>>,
+}
+
+impl Broker {
+    pub(super) fn new(host: &Host) -> Self {
+        Self { host: host.clone(), moments: RefCell::default() }
+    }
+
+    /// Notes that the point at `path` must have all that was acknowledged before its time.
+    fn promise(&self, path: &str, bytes: &[u8]) -> Option<()> {
+        let (path, began) = (path.to_owned(), *self.moments.borrow().get(&Backup::decode(bytes).ok()?.taken_at)?);
+        self.host.handle.act(move |world| {
+            let facts = world.restore.facts.iter().filter(|(at, _)| *at < began).map(|(_, fact)| *fact).collect();
+            world.restore.truth.promises.insert(path, facts);
+            world.history.coverage.count(Case::Point, true);
+        });
+        Some(())
+    }
+}
+
+impl Clock for Broker {
+    fn now(&self) -> Now {
+        let now = self.host.now();
+        self.moments.borrow_mut().entry(now.wall).or_insert_with(|| self.host.handle.micros());
+        now
+    }
+
+    fn sleep(&self, time: Duration) -> Boxed<'_, ()> {
+        self.host.sleep(time)
+    }
+}
+
+impl Brokers for Broker {
+    fn ask(&self, to: Target, request: RequestKind) -> Boxed<'_, Result<ResponseKind, ClientError>> {
+        Box::pin(async {
+            let line = Line::open(&self.host.handle, Way::Here).await;
+            // Without the addresses of the brokers, the request fails too.
+            let _unknown = cluster_without_topics(&line).await;
+            line.ask(to, request).await
+        })
+    }
+}
+
+impl millrace_backup::Host for Broker {
+    fn directory(&self) -> &Directory {
+        &self.host.directory
+    }
+
+    fn is_executor(&self) -> bool {
+        millrace_node::host::is_executor(&self.host.directory)
+    }
+
+    fn command(&self, command: Command) -> Boxed<'_, CommandResult> {
+        Box::pin(self.host.submit(command))
+    }
+
+    fn call(&self, call: RoutedCall) -> Boxed<'_, RoutedAnswer> {
+        Box::pin(async { self.host.send(Call::Routed(call)).await.routed() })
+    }
+
+    fn store(&self, request: Request) -> Boxed<'_, Outcome> {
+        if let Request::Put(path, parts) = &request
+            && path.contains("/points/")
+        {
+            self.promise(path, &parts.concat());
+        }
+        let (process, (sender, receiver)) = (self.host.process, std::sync::mpsc::channel());
+        let call = millrace_tier::Call::new(Lane::Control, request, move |outcome| drop(sender.send(outcome)));
+        self.host
+            .handle
+            .act(move |world| world.machine_of(process).map_or((), |at| world.call_store(at, process, call)));
+        Box::pin(async move {
+            let mut wait = 0;
+            loop {
+                wait += 500;
+                self.host.handle.sleep(wait).await;
+                if let Ok(outcome) = receiver.try_recv() {
+                    return outcome;
+                }
+            }
+        })
+    }
+
+    fn work(&self, work: Work) -> Boxed<'_, Option<Box<dyn Any + Send>>> {
+        Box::pin(async { Some(work()) })
+    }
+
+    fn keys(&self) -> Option<(Arc<KeyRing>, [u8; 24])> {
+        None
+    }
+}
+
+impl World {
+    /// Starts the jobs of the new process on machine `at`.
+    pub(in crate::world) fn start_backups(&self, at: usize) {
+        let Some(host) = self.host(at) else { return };
+        if self.options.restore.is_some() {
+            let broker = Broker::new(&host);
+            host.spawn(async move { millrace_backup::run(&broker).await });
+        } else {
+            host.directory.store().allow_purges(None);
+        }
+    }
+}

@@ -1,0 +1,133 @@
+//! The runs in which whole clusters are lost. Each successor is a new [`World`] with the same store.
+//!
+//! | file | content |
+//! | --- | --- |
+//! | `host.rs` | the backups and restore points of a broker |
+//! | `listings.rs` | listings that lag or end early |
+//! | `operator.rs` | the loss, and the restore |
+//! | `client.rs`, `jobs.rs`, `numbers.rs` | the applications: transactions, schemas and locks |
+//! | `verdict.rs` | the checks of the last cluster's records |
+
+mod client;
+mod host;
+mod jobs;
+mod listings;
+mod numbers;
+mod operator;
+mod verdict;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::mem::take;
+
+use millrace_schemas::registry::Id;
+use millrace_support::Dice;
+use millrace_types::Offset;
+
+use self::listings::Listings;
+use super::{Phase, Report, World};
+use crate::broker::Happening;
+use crate::observed::Value;
+use crate::queue::Micros;
+use crate::trace::Trace;
+
+/// The ids of the clusters, in their order.
+const CLUSTERS: [&str; 3] = ["simulated", "restored", "restored-again"];
+
+/// Something that a cluster has acknowledged.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Fact {
+    /// The transaction of an order is committed.
+    Order(Value),
+    /// The counter in the store of keys has this value, or a higher one.
+    Counter(Value),
+}
+
+/// The knowledge that outlives the clusters.
+#[derive(Debug, Default)]
+struct Truth {
+    /// The number of clusters that were lost.
+    losses: usize,
+    /// The cluster to restore: the last one that has a restore point.
+    source: usize,
+    /// The facts that each restore point must have, by its path.
+    promises: BTreeMap<String, Vec<Fact>>,
+    /// The objects with records after a restored point.
+    later: BTreeSet<String>,
+    /// The last value of a record.
+    value: Value,
+    /// The schema of each id that was given.
+    ids: BTreeMap<Id, Value>,
+    /// Each lock that was granted, with its token.
+    tokens: Vec<(String, Offset)>,
+}
+
+/// The state that only these runs have.
+#[derive(Debug, Default)]
+pub(super) struct Restore {
+    pub(super) is_lost: bool,
+    pub(super) listings: Listings,
+    /// The sum of the lost clusters.
+    pub(super) earlier: Report,
+    truth: Truth,
+    /// The facts of this cluster with their times. Those of its restore point have the time 0.
+    facts: Vec<(Micros, Fact)>,
+    /// Whether the applications are to end.
+    is_closing: bool,
+    /// Whether the source has ended, and its last transaction too.
+    has_all_orders: bool,
+}
+
+impl World {
+    pub(super) fn prepare_restore(&self) {
+        if let Some(own) = self.options.restore {
+            self.start_restorer(own);
+        }
+    }
+
+    /// Ends this cluster with all its disks, and returns an empty one. Calls that are on their way still reach the store.
+    pub(super) fn successor(mut self, print: bool) -> Self {
+        let (seed, earlier) = (self.dice.number(), self.report(0));
+        let mut next = Self::new(seed, Dice::new(seed), self.options.clone(), Trace::new(print));
+        let Restore { mut truth, listings, .. } = take(&mut self.restore);
+        truth.losses += 1;
+        // The new cluster begins an hour later.
+        next.ahead = self.ahead + 3_600_000;
+        next.brokers.iter_mut().for_each(|machine| machine.clock.ahead = next.ahead);
+        (next.cluster.id, next.tiering.store) = (CLUSTERS[truth.losses], take(&mut self.tiering.store));
+        next.restore = Restore { listings, earlier, truth, ..Restore::default() };
+        next.history.check(self.history.violation().cloned().map_or(Ok(()), Err));
+        while let Some((_, happening)) = self.queue.pop() {
+            let request = match happening {
+                Happening::StoreCall(_, call) => call.request,
+                Happening::LateCall(request) => request,
+                _ => continue,
+            };
+            let delay = next.dice.pick(&[1, 300_000, 2_000_000]);
+            let delay = next.dice.below(delay);
+            next.after(delay, Happening::LateCall(request));
+        }
+        next.prepare();
+        next.prepare_restore();
+        next
+    }
+
+    /// The percentage of listings that are wrong now.
+    pub(super) fn listing_faults(&self) -> u64 {
+        self.options.restore.filter(|_| self.phase == Phase::Safety).map_or(0, |own| own.listing_percent)
+    }
+
+    /// Holds some markers back, so that a point meets a transaction which has only some of them.
+    pub(super) fn marker_delay(&mut self) -> Option<Micros> {
+        let percent = self.options.restore?.slow_marker_percent;
+        self.fault_dice.chance(percent).then(|| self.fault_dice.between(1, 80_000))
+    }
+
+    fn has_ordered(&self) -> bool {
+        self.restore.facts.iter().any(|(at, fact)| *at > 0 && matches!(fact, Fact::Order(_)))
+    }
+
+    fn acknowledge(&mut self, fact: Fact) {
+        self.history.acks += 1;
+        self.restore.facts.push((self.micros(), fact));
+    }
+}

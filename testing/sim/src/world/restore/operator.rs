@@ -1,0 +1,225 @@
+//! The operator restores a lost cluster as `millrace restore --from` does, and starts the applications.
+
+use std::sync::Mutex;
+
+use millrace_ask::Clock;
+use millrace_backup::restore::{Each, Plan, Source, Step, Wishes, take_step};
+use millrace_backup::{Error, Shelf, point};
+use millrace_metadata::tiering::cluster_folder;
+use millrace_metadata::{Command, CommandResult, CreateTopics, NewTopic, SCHEMAS};
+use millrace_tier::restore::{Archive, RestoreError};
+use millrace_tier::{Failure, Place, Request, StoreError};
+
+use super::client::persist;
+use super::host::Broker;
+use super::{CLUSTERS, jobs, numbers, verdict};
+use crate::coverage::Case;
+use crate::options::RestoreOptions;
+use crate::world::host::{Host, run};
+use crate::world::tasks::{Handle, Owner};
+use crate::world::{Phase, World};
+
+const IN_TURN: Each<'static> = &|_, count, work| (0..count).try_for_each(work);
+
+impl World {
+    pub(super) fn start_restorer(&self, own: RestoreOptions) {
+        let (handle, losses) = (&self.tasks.handle, self.restore.truth.losses);
+        handle.spawn(Owner::Run("the operator"), operate(handle.clone(), losses, losses == own.losses));
+        if losses < own.losses {
+            handle.spawn(Owner::Run("the wait for a point"), lose(handle.clone(), losses));
+        }
+    }
+
+    /// Runs a part of the command. No time passes, and a call fails only after all its retries.
+    fn with_archive<T>(&mut self, part: impl FnOnce(Archive<'_>) -> Result<T, Error>) -> Option<T> {
+        let percent = self.listing_faults();
+        let state = Mutex::new((&mut self.tiering.store, &mut self.restore.listings));
+        let result = part(Archive(&|request: &Request| {
+            let failed = || StoreError { failure: Failure::Unavailable, cause: "the store fails".to_owned() };
+            let (store, listings) = &mut *state.lock().map_err(|_| failed())?;
+            let outcome = listings.call(store, request, percent);
+            if listings.dice.below(2_000) < percent { Err(failed()) } else { outcome }
+        }));
+        let error = match result {
+            Ok(result) => return Some(result),
+            Err(error) => error,
+        };
+        self.trace.line(self.micros(), format_args!("the restore fails: {error}"));
+        if !matches!(error, Error::Archive(RestoreError::Store(_))) {
+            self.history.violated("restored", format!("the store is intact, but the restore fails: {error}"));
+        }
+        None
+    }
+
+    fn read_source(&mut self) -> Option<Plan> {
+        let (from, into, nonce) =
+            (cluster_folder(CLUSTERS[self.restore.truth.source]), self.cluster.id, self.dice.number());
+        let plan = self
+            .with_archive(|archive| Plan::new(Source::read(archive, &from, into, None, nonce)?, Wishes::default()))?;
+        let folder = Shelf::Points.of(&from);
+        let newest =
+            self.tiering.store.objects.keys().rfind(|path| path.starts_with(&folder) && path.ends_with("json"));
+        if plan.source.points.first() != newest {
+            self.history.violated("restored", format!("the restore does not see the point {newest:?}"));
+        }
+        Some(plan)
+    }
+
+    fn choose(&mut self, mut plan: Plan) -> Option<Plan> {
+        self.with_archive(|archive| plan.choose(archive, IN_TURN))?;
+        if let Some((path, cause)) = plan.rejected.first_key_value() {
+            self.history.violated("restored", format!("the point {path} is not whole: {cause}"));
+        }
+        let (path, point) = plan.point.as_ref()?;
+        self.trace.line(self.micros(), format_args!("restore of {path} into {}: {:?}", plan.generation, point.ends));
+        self.restore.facts = self.restore.truth.promises[path].iter().map(|fact| (0, *fact)).collect();
+        let mut ends = point.ends.values().flat_map(|ends| ends.values());
+        self.history.coverage.count(Case::OpenAtPoint, ends.any(|end| end.undecided.is_some_and(|at| at < end.end)));
+        self.note_later(&plan);
+        Some(plan)
+    }
+
+    /// Notes the objects with records after the point, which must stay in the store.
+    fn note_later(&mut self, plan: &Plan) {
+        let store = Mutex::new(self.tiering.store.clone());
+        let archive = Archive(&|request| store.lock().unwrap_or_else(std::sync::PoisonError::into_inner).call(request));
+        for topic in plan.topics.iter().filter(|topic| !topic.checked.exists) {
+            for (folder, (number, origin)) in topic.saved.folder.iter().cycle().zip((0..).zip(&topic.origins)) {
+                let place = Place::new(folder, number);
+                let survey = archive.survey(&place).unwrap_or_default();
+                let later = survey.entries.iter().filter(|entry| entry.base >= origin.offsets.end);
+                let later: Vec<_> = later.map(|entry| place.data(entry.name)).collect();
+                self.history.coverage.count(Case::LaterRecords, !later.is_empty());
+                self.history.coverage.count(Case::DeletedInput, origin.offsets.start < survey.manifest.log_start);
+                self.restore.truth.later.extend(later);
+            }
+        }
+    }
+}
+
+/// Loses the cluster at a random moment after its first point, or during its restore.
+async fn lose(handle: Handle, losses: usize) {
+    handle.until(|world| world.phase != Phase::Setup).await;
+    let is_early = losses > 0 && handle.with(|world| world.dice.chance(50)).await;
+    if !is_early {
+        if handle.with(|world| world.dice.chance(85)).await {
+            handle.until(World::has_ordered).await;
+        }
+        handle.until(|world| world.points().next().is_some()).await;
+    }
+    handle.pause(handle.with(|world| world.dice.pick(&[400_000, 1_500_000, 3_000_000])).await).await;
+    handle.act(move |world| {
+        let has_point = world.points().next().is_some();
+        world.history.coverage.count(Case::LostInRestore, !has_point);
+        world.restore.truth.source = if has_point { losses } else { world.restore.truth.source };
+        world.restore.is_lost = true;
+    });
+}
+
+async fn operate(handle: Handle, losses: usize, is_last: bool) {
+    handle.until(|world| world.phase != Phase::Setup).await;
+    handle.act(|world| world.restore.listings.dice = world.dice.split());
+    while losses > 0 && restore(&handle).await.is_none() {
+        handle.pause(300_000).await;
+    }
+    for (name, partitions) in [("orders", 2), ("invoices", 2), (jobs::COPIES.0, 1), (numbers::EVENTS.0, 1)] {
+        create(&handle, name, partitions).await;
+    }
+    let own = handle.clone();
+    handle.spawn(Owner::Run("the source"), async move {
+        persist(&own, jobs::order).await;
+        own.act(|world| world.restore.has_all_orders = true);
+    });
+    let [job, copier, registrar, locker] = [(); 4].map(|()| handle.clone());
+    handle.spawn(Owner::Run("the job"), async move { persist(&job, jobs::invoice).await });
+    handle.spawn(Owner::Run("the copier"), async move { persist(&copier, jobs::copy).await });
+    handle.spawn(Owner::Run("the registrar"), async move {
+        create_late(&registrar, SCHEMAS).await;
+        persist(&registrar, numbers::register).await;
+    });
+    handle.spawn(Owner::Run("the locker"), async move {
+        create_late(&locker, numbers::LOCKS.0).await;
+        persist(&locker, numbers::check_store).await;
+        persist(&locker, numbers::lock).await;
+    });
+    if is_last {
+        handle.until(World::has_ordered).await;
+        handle.sleep(200_000).await;
+        handle.act(|world| world.restore.is_closing = true);
+        handle.until(|world| world.tasks.count_unfinished() == 1).await;
+        persist(&handle, verdict::judge).await;
+    }
+}
+
+/// In some runs the topic comes after the last backup, so the next cluster creates it anew.
+async fn create_late(handle: &Handle, name: &'static str) {
+    handle
+        .pause(
+            handle
+                .with(|world| if world.restore.truth.losses == 0 { world.dice.pick(&[1, 1, 1_500_000]) } else { 1 })
+                .await,
+        )
+        .await;
+    create(handle, name, 1).await;
+}
+
+/// Creates a topic unless the cluster has it.
+async fn create(handle: &Handle, name: &'static str, partitions: i32) {
+    let own = handle.with(|world| world.options.tiered).await;
+    let mut configs = vec![("flush.messages", "1".to_owned()), ("segment.bytes", "32000".to_owned())];
+    if name == numbers::LOCKS.0 {
+        let values = [("cleanup.policy", "compact"), ("conditional.append.enable", "true"), ("segment.ms", "100")];
+        configs.extend(values.map(|(key, value)| (key, value.to_owned())));
+        configs.extend(own.map(|own| ("remote.segment.ms", own.segment_ms.to_string())));
+    } else {
+        configs.extend(own.iter().flat_map(|own| own.topic(crate::options::TopicKind::Plain)));
+    }
+    let configs = configs.into_iter().map(|(key, value)| (key.to_owned(), Some(value))).collect();
+    let topics = vec![NewTopic { partitions, configs, ..NewTopic::with_defaults(name) }];
+    let command = match name {
+        SCHEMAS => Command::EnsureInternalTopic { name: name.to_owned() },
+        _ => Command::CreateTopics(CreateTopics { topics, validate_only: false }),
+    };
+    while handle.with(move |world| world.newest.iter().all(|image| image.topic(name).is_none())).await {
+        let command = command.clone();
+        let submit = async |host: &Host| match host.submit(command).await {
+            CommandResult::CreatedTopics(items) if items.iter().all(|(_, outcome)| outcome.is_ok()) => Ok(()),
+            CommandResult::InternalTopic { .. } => Ok(()),
+            other => Err(format!("{other:?}")),
+        };
+        run(handle, submit).await;
+        handle.sleep(1_000).await;
+    }
+}
+
+async fn step(handle: &Handle, step: Step) -> Option<millrace_backup::restore::StepResult> {
+    run(handle, async |host| take_step(&Broker::new(host), step, &drop).await).await
+}
+
+async fn check(handle: &Handle, mut plan: Plan) -> Option<Plan> {
+    for at in 0..plan.topics.len() {
+        plan.topics[at].checked = step(handle, plan.step(at, true)).await?;
+    }
+    Some(plan)
+}
+
+/// One run of the command.
+async fn restore(handle: &Handle) -> Option<()> {
+    let plan = check(handle, handle.with(World::read_source).await?).await?;
+    let mut plan = check(handle, handle.with(|world| world.choose(plan)).await?).await?;
+    step(handle, Step::Begin { generation: plan.generation }).await?;
+    let plan = handle.with(|world| world.with_archive(|archive| plan.claim(archive, IN_TURN)).map(|()| plan)).await?;
+    for at in 0..plan.topics.len() {
+        step(handle, plan.step(at, false)).await?;
+    }
+    for (group, saved) in plan.offsets().0 {
+        for (topic, number, offset, _) in saved.offsets {
+            persist(handle, async |client| client.commit(&group, (&topic, number), offset).await).await;
+        }
+    }
+    let end = async |host: &Host| point::request(&Broker::new(host), host.now().wall).await;
+    run(handle, end).await?;
+    handle.until(|world| world.points().next().is_some()).await;
+    handle.act(|world| world.history.coverage.count(Case::Restored, true));
+    Some(())
+}

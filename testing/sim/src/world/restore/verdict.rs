@@ -1,0 +1,62 @@
+//! Invariant I55: after all restores, each input has exactly one output, and each record has its schema.
+
+use millrace_schemas::registry::{Id, Registry};
+
+use super::Fact;
+use super::client::{Client, Place};
+use super::jobs::{COPIES, INVOICES, ORDERS, values};
+use super::numbers::{self, EVENTS};
+use crate::coverage::Case;
+use crate::observed::Value;
+use crate::world::World;
+
+async fn read_all(client: &Client, place: Place) -> Option<Vec<Value>> {
+    let (mut all, mut position) = (Vec::new(), 0);
+    loop {
+        let read = client.fetch(place, position).await?;
+        all.extend(values(&read));
+        position = read.next.0;
+        if position >= read.high_watermark {
+            return Some(all);
+        }
+    }
+}
+
+pub(super) async fn judge(client: &Client) -> Option<()> {
+    let (orders, copies) = (read_all(client, ORDERS[1]).await?, read_all(client, COPIES).await?);
+    for place in INVOICES {
+        let invoices = read_all(client, place).await?;
+        if invoices != orders {
+            client.violated("restored", format!("{place:?} has {invoices:?} for the orders {orders:?}"));
+        }
+    }
+    if let Some(order) = orders.iter().find(|order| !copies.contains(order)) {
+        client.violated("restored", format!("the order {order} has no copy"));
+    }
+    let (events, mut registry) = (read_all(client, EVENTS).await?, Registry::default());
+    numbers::catch_up(client, &mut registry).await?;
+    client.handle.act(move |world| {
+        let result = world.check_restored(&orders, &events, &mut registry);
+        result.unwrap_or_else(|text| world.history.violated("restored", text));
+    });
+    Some(())
+}
+
+impl World {
+    fn check_restored(&mut self, orders: &[Value], events: &[Value], registry: &mut Registry) -> Result<(), String> {
+        let truth = &self.restore.truth;
+        for (id, schema) in &truth.ids {
+            let is_lost = !numbers::has(registry, *id, *schema);
+            self.history.coverage.count(Case::LostId, is_lost);
+            if is_lost && events.iter().any(|used| Id::try_from(*used) == Ok(*id)) {
+                return Err(format!("a record has the id {id}, but the registry lacks its schema"));
+            }
+        }
+        let is_missing = |fact: &Fact| matches!(fact, Fact::Order(order) if !orders.contains(order));
+        if let Some((_, fact)) = self.restore.facts.iter().find(|(_, fact)| is_missing(fact)) {
+            return Err(format!("{fact:?} was acknowledged before the point, but is missing"));
+        }
+        let gone = truth.later.iter().find(|path| !self.tiering.store.objects.contains_key(*path));
+        gone.map_or(Ok(()), |path| Err(format!("{path} has records after a point, but was deleted")))
+    }
+}
