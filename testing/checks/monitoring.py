@@ -76,6 +76,10 @@ CASES: dict[str, tuple[list[Series], list[Series]]] = {
     "CertificateExpires": ([{EXPIRY: f"{13 * 86400}x60"}], [{EXPIRY: f"{15 * 86400}x60"}]),
     "CertificateUnusable": flag("tls_reload_failed", BLIP),
     "TieringStalled": flag("tiered_trouble", BLIP),
+    "RestorePointOld": (
+        [{"restore_point_age_seconds": "0+60x60", "restore_point_max_age_seconds": "960x60"}],
+        [{"restore_point_age_seconds": "300x60", "restore_point_max_age_seconds": "960x60"}],
+    ),
     "MirrorBehind": ([{"mirror_lag_seconds": "0+60x60"}], [{"mirror_lag_seconds": "2x59 90"}]),
     "MirrorStopped": flag("mirror_partitions_stopped", BLIP),
     "StrayWrite": flag("mirror_partitions_stray"),

@@ -23,6 +23,7 @@ from pathlib import Path
 from confluent_kafka import KafkaError, Producer
 
 import tiered_clients as clients
+import tiered_disaster
 from brokers import Broker, Cluster, clean_environment, until
 from tiered_clients import LAST_TIERED, LATEST, LOCAL_START, PARTITIONS, PATIENCE, Reader, Writer, offsets
 from tiered_stores import S3, Azure, Directory, Hdfs, Readable, Store
@@ -169,7 +170,7 @@ def restore(kind: Callable[[], Readable], options: argparse.Namespace) -> str:
                 old.step()
             await_remote(lost, "t")
             lost.run("group", "reset-offsets", "readers", "--topic", "t", "--to-offset", "77")
-            until("a backup", lambda: any(b"readers" in store.read(at) for at in store.paths() if "/backups/" in at))
+            lost.run("backup", "create")
         with brokers(options.binary, store, 3) as cluster:
             cluster.run("restore", "--from", *place(store))
             rows = cluster.http("GET", "/api/v1/groups/readers")[1]["offsets"]
@@ -182,6 +183,20 @@ def restore(kind: Callable[[], Readable], options: argparse.Namespace) -> str:
             clients.read_back(cluster, new)
             remote_check(options.binary, store, "--no-probes", "--checksums")
     return f"{len(old.records)} committed records, none of {old.aborted} aborted ones, and a group"
+
+
+def disaster(options: argparse.Namespace) -> str:
+    """Three brokers are lost under transactions, registrations and locks, and restored as backup.md says."""
+    settings = ["remote.backup.interval.ms=2000", "schema.registry.enable=true"]
+    with S3() as store:
+        with brokers(options.binary, store, 3, *settings) as lost:
+            given = tiered_disaster.lose(lost, random.Random(options.seed))
+        with brokers(options.binary, store, 3, *settings) as cluster:
+            cluster.run("restore", "--from", *place(store), "--dry-run")
+            cluster.run("restore", "--from", *place(store))
+            result = tiered_disaster.check(cluster, given)
+            remote_check(options.binary, store, "--no-probes", "--checksums")
+    return result
 
 
 def outage(options: argparse.Namespace) -> str:
@@ -332,6 +347,7 @@ PARTS: dict[str, Callable[[argparse.Namespace], str]] = {
     "kafka-tools": kafka_tools,
     **{f"faults-{kind.__name__.lower()}": partial(faults, kind) for kind in (Directory, S3, Hdfs)},
     **{f"restore-{kind.__name__.lower()}": partial(restore, kind) for kind in (S3, Hdfs)},
+    "disaster": disaster,
     "decommission": decommission,
 }
 

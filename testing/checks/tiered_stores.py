@@ -106,6 +106,7 @@ class Readable(Store):
             lists = [rest, *(self.read(f"{place}data/{page}")[6:] for page in pages)]
             objects = [name for entries in lists for name in names(entries, 52)[0]]
             needed |= {manifest, *(f"{place}data/{name}" for name in pages + objects)}
+            needed |= {f"{place}manifests/{name}" for name in anchors(names(rest, 52)[1])}
         return found, needed
 
 
@@ -113,6 +114,16 @@ def names(fields: bytes, size: int) -> tuple[list[str], bytes]:
     """Reads a list of a manifest, whose items have `size` bytes and begin with a name. Also returns the rest."""
     end = 4 + int.from_bytes(fields[:4]) * size
     return ["{:010}-{:010}".format(*struct.unpack_from(">iI", fields, at)) for at in range(4, end, size)], fields[end:]
+
+
+def anchors(fields: bytes) -> Iterator[str]:
+    """Yields the manifests of restore points, from the fields after a manifest's entries."""
+    if len(fields) > 20:
+        rest = names(fields[16:], 16)[1]
+        count, rest = int.from_bytes(rest[:4]), rest[4:]
+        for _ in range(count):
+            yield "{:010}-{:010}".format(*struct.unpack_from(">iI", rest))
+            rest = rest[41 + 8 * rest[8] :]
 
 
 class Directory(Readable):
