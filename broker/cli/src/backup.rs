@@ -86,5 +86,7 @@ fn lines(found: &RestorePoints) -> Vec<String> {
         if found.points.is_empty() { vec!["the cluster has no restore point".to_owned()] } else { table(&rows) };
     let untiered = (!found.untiered.is_empty()).then(|| found.untiered.join(", "));
     lines.extend(untiered.map(|names| format!("not tiered, so empty after a restore: {names}")));
+    let stopped = (!found.without_uploads.is_empty()).then(|| found.without_uploads.join(", "));
+    lines.extend(stopped.map(|names| format!("uploads are disabled, so a restore lacks their newer records: {names}")));
     lines
 }

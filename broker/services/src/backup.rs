@@ -14,7 +14,7 @@ use millrace_client::core::raw::Target;
 use millrace_cluster::Directory;
 use millrace_cluster::calls::{RoutedAnswer, RoutedCall};
 use millrace_cluster::keys::KeyRing;
-use millrace_metadata::{Command, CommandResult};
+use millrace_metadata::{Command, CommandResult, Topic};
 use millrace_tier::{Call, Failure, Lane, Outcome, Request, StoreError};
 use millrace_types::acl::{Operation, ResourceType};
 use millrace_types::{Now, Timestamp};
@@ -32,12 +32,14 @@ use crate::ours::Ours;
 pub struct RestorePoints {
     /// The broker's time, in milliseconds since 1970.
     pub now: i64,
-    /// The points, the newest first.
+    /// The points, the newest first. If the store is unavailable, the answer to an order has none, and `trouble` says so.
     pub points: Vec<RestorePoint>,
     /// Why this broker's last attempt has failed, or why its present one waits; `null` if neither.
     pub trouble: Option<String>,
     /// The topics that are not tiered. They are empty after a restore.
     pub untiered: Vec<String>,
+    /// The topics with `remote.log.copy.disable`. A restore has only their uploaded records.
+    pub without_uploads: Vec<String>,
 }
 
 /// A restore point.
@@ -140,8 +142,15 @@ pub fn restore_points(caller: Caller, order: Option<PointOrder>) -> Reply<'stati
         let (broker, directory, now) = (Broker(caller.as_broker()), &caller.node.directory, caller.host.now().wall);
         let image = directory.image();
         let paths = if image.tiering().is_used() { Shelf::Points.list(&broker, &image).await } else { Ok(Vec::new()) };
+        let (paths, trouble) = match paths {
+            // The order holds, and its sender asks again.
+            Err(error @ Error::Store(StoreError { failure: Failure::Unavailable, .. })) if order.is_some() => {
+                (Vec::new(), Some(error.to_string()))
+            }
+            paths => (paths.map_err(refusal)?, directory.store().points().trouble),
+        };
         let point = |path: String| Some(RestorePoint { taken_at: taken_at(&path)?, path });
-        let points: Vec<_> = paths.map_err(refusal)?.into_iter().rev().filter_map(point).collect();
+        let points: Vec<_> = paths.into_iter().rev().filter_map(point).collect();
         let is_missing = |since: &Timestamp| points.iter().all(|point| point.taken_at < *since);
         if let Some(order) = order.filter(|order| is_missing(&order.since.unwrap_or(now)) || order.since.is_none()) {
             point::request(&broker, order.since.unwrap_or(now).min(now)).await.map_err(refusal)?;
@@ -150,9 +159,13 @@ pub fn restore_points(caller: Caller, order: Option<PointOrder>) -> Reply<'stati
             }
         }
         let image = directory.image();
-        let untiered = image.topics().filter(|topic| topic.tiering.folder.is_none() && !topic.internal);
-        let untiered = untiered.filter(|topic| caller.may(Operation::Describe, ResourceType::Topic, &topic.name));
-        let untiered = untiered.map(|topic| topic.name.to_string()).collect();
-        Ok(RestorePoints { now, points, trouble: directory.store().points().trouble, untiered })
+        let names = |is_meant: fn(&Topic) -> bool| {
+            let topics = image.topics().filter(|topic| is_meant(topic));
+            let visible = topics.filter(|topic| caller.may(Operation::Describe, ResourceType::Topic, &topic.name));
+            visible.map(|topic| topic.name.to_string()).collect()
+        };
+        let untiered = names(|topic| topic.tiering.folder.is_none() && !topic.internal);
+        let without_uploads = names(|topic| topic.settings.tier.as_ref().is_some_and(|tier| !tier.copies));
+        Ok(RestorePoints { now, points, trouble, untiered, without_uploads })
     })
 }

@@ -12,6 +12,7 @@ use parking_lot::Mutex;
 use crate::options::StoreOptions;
 use crate::progress;
 use crate::store::{Store, refused};
+use crate::web::has_status;
 
 /// The most patience with a store that has never answered. Its address is probably wrong.
 const FIRST_PATIENCE: Duration = Duration::from_millis(1_500);
@@ -49,7 +50,7 @@ impl Patient {
                 self.has_answered.store(true, Ordering::Relaxed);
                 return outcome;
             }
-            let is_known = self.has_answered.load(Ordering::Relaxed);
+            let is_known = self.has_answered.load(Ordering::Relaxed) || outcome.as_ref().is_err_and(has_status);
             let (patience, pause) =
                 (if is_known { self.patience } else { self.patience.min(FIRST_PATIENCE) }, backoff.pause());
             paused += pause;

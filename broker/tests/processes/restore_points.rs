@@ -40,10 +40,11 @@ async fn a_point_has_whole_transactions_with_their_offsets_and_later_records_sta
 
     let (new, point) = (site.start("new", &["remote.sweep.interval.ms=50"]), point["path"].as_str());
     let line = format!("restore --from ./store --point {}", point.expect("a point"));
-    let preview = site.ends(&new, &format!("{line} --dry-run"), 0, "--latest would restore them: later");
+    let preview = site.ends(&new, &format!("{line} --dry-run"), 0, "with --latest: later");
     assert!(preview.contains("verified, chosen") && preview.contains("filled them: plain"), "{preview}");
     site.ends(&new, "restore --from ./store --latest --dry-run --json", 0, r#""end":2,"#);
     site.ok(&new, &line);
+    site.ends(&new, "restore --from ./store --latest", 5, "is already restored with --point");
     job.check(&new.address.to_string()).await;
     assert_eq!((site.records(&new, TOPIC).len(), site.records(&new, "later").len()), (1, 1));
 
@@ -130,5 +131,48 @@ fn the_only_replica_returns_from_the_store_after_the_loss_of_its_disk() {
     cluster.kill(lost);
     cluster.restart(lost);
     assert_eq!(site.ok(cluster.broker(lost), "consume t --from-beginning --exit-at-end"), "a\nb\nc\n");
+    let offset = site.records(cluster.broker(lost), "t")[2]["offset"].as_i64();
+    assert!(offset > Some(1 << 20), "a group with an offset in the lost end skips no new record: {offset:?}");
     site.ends(cluster.broker(lost), "remote check ./store --no-probes --checksums", 0, "errors: 0");
+}
+
+#[test]
+fn the_commands_name_what_a_restore_lacks_and_clean_finds_later_keys() {
+    let site = Site::new();
+    let old = site.start("old", &[RARELY, REGISTRY]);
+    register(&old, 1);
+    create(&old, "gone", 1, &[TIERED, ("remote.log.copy.disable", "true")]);
+    create(&old, "table", 1, &[TIERED, ("cleanup.policy", "compact")]);
+    let put = |broker: &Broker| assert_eq!(site.run(broker, "produce table --key-separator =", "k=v\n").0, 0);
+    put(&old);
+    site.ends(&old, "backup create", 0, "lacks their newer records: gone");
+    let point = old.json("GET", "/api/v1/restore-points", "").1["points"][0]["path"].clone();
+    put(&old);
+    site.ok(&old, "topic delete gone");
+    site.ok(&old, "backup create");
+    old.kill();
+
+    let (new, line) =
+        (site.start("new", &[RARELY]), format!("restore --from ./store --point {}", point.as_str().expect("a path")));
+    site.ends(&new, &format!("{line} --topic table --dry-run"), 0, "the schemas are left out");
+    site.ends(&new, &line, 0, "at the point are gone: gone");
+    for _ in 0..4 {
+        put(&new);
+        site.ok(&new, "backup create");
+    }
+    site.ends(&new, "remote clean ./store --yes", 0, "/data/");
+    site.ends(&new, "remote check ./store --no-probes --checksums", 0, "errors: 0");
+}
+
+#[test]
+fn a_point_of_unknown_age_is_an_alarm_after_a_restart() {
+    let site = Site::new();
+    let old = site.start("old", &[]);
+    create(&old, "t", 1, &[TIERED]);
+    site.ok(&old, "backup create");
+    old.kill();
+    std::fs::remove_dir_all(site.path("store/old/points")).expect("removed");
+    let (_obstacle, old) = (site.forbid_points(), site.start("old", &[]));
+    until("the alarm", || old.http("GET", "/api/v1/cluster/health", "").1.contains("point is unknown").then_some(()));
+    assert!(old.metric("millrace_restore_point_age_seconds") > old.metric("millrace_restore_point_max_age_seconds"));
 }

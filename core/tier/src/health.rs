@@ -27,6 +27,8 @@ pub struct PointStatus {
     since: Option<(Instant, Duration)>,
     /// Whether that age is of a point.
     pub exists: bool,
+    /// Whether the store has not told the age since this broker took the schedule over.
+    is_unknown: bool,
     /// A command waits for a point from this time or later.
     pub wanted: Option<Timestamp>,
     /// The reason why the last attempt has failed, or why the present one waits.
@@ -38,11 +40,21 @@ impl PointStatus {
     pub fn follow_schedule(&mut self, is_scheduled: bool, now: Instant) {
         self.since = self.since.or(Some((now, Duration::ZERO))).filter(|_| is_scheduled);
         self.exists &= is_scheduled;
+        self.is_unknown &= is_scheduled;
     }
 
     /// Notes a point that had `age` at the time `at`.
     pub fn found(&mut self, at: Instant, age: Duration) {
         (self.since, self.exists, self.trouble) = (self.since.and(Some((at, age))), true, None);
+        self.is_unknown = false;
+    }
+
+    /// Notes that the store does not list the points. After `patience` the age counts as above its limit, so that no
+    /// restart hides an old point.
+    pub fn miss(&mut self, now: Instant, patience: Duration, interval: Duration) {
+        if !self.exists && !self.is_unknown && self.age(now).is_some_and(|age| age >= patience) {
+            (self.since, self.is_unknown) = (Some((now, Self::limit(interval) + Duration::from_secs(1))), true);
+        }
     }
 
     /// The age of the newest point, if this broker takes the scheduled ones.
@@ -62,7 +74,11 @@ impl PointStatus {
     pub fn overdue(&self, now: Instant, interval: Duration) -> Option<String> {
         let minutes = self.age(now).filter(|age| *age > Self::limit(interval))?.as_secs() / 60;
         let cause = self.trouble.as_deref().unwrap_or("the store is slow");
-        Some(format!("no restore point has succeeded for {minutes} min: {cause}"))
+        Some(if self.is_unknown {
+            format!("the age of the newest restore point is unknown: {cause}")
+        } else {
+            format!("no restore point has succeeded for {minutes} min: {cause}")
+        })
     }
 }
 

@@ -2,7 +2,7 @@
 
 use indicatif::HumanBytes;
 use millrace_backup::restore::{Plan, Planned};
-use millrace_backup::taken_at;
+use millrace_backup::{SavedTopic, taken_at};
 use millrace_metadata::SCHEMAS;
 use millrace_types::{Offset, Timestamp};
 use serde::Serialize;
@@ -108,12 +108,24 @@ impl Report {
         if let Some((_, point)) = &plan.point {
             self.notes.push(format!("all that was written after {} is missing", time(point.taken_at)));
             let later = names(&|topic| topic.origins.iter().any(|origin| origin.later > 0));
-            self.note("the store has later records, which stay there; --latest would restore them", &later);
+            self.note(
+                "the store has later records, which stay there; only a new cluster can take them, with --latest",
+                &later,
+            );
             let is_known = |topic: &Planned| point.topics.iter().any(|own| own.folder == topic.saved.folder);
             self.note(
-                "tiered after the point, so empty",
+                "created or tiered after the point, so empty",
                 &names(&|topic| topic.saved.folder.is_some() && !is_known(topic)),
             );
+            let is_gone = |own: &&SavedTopic| {
+                plan.source
+                    .backup
+                    .topics
+                    .iter()
+                    .all(|topic| topic.name != own.name || (own.folder.is_some() && topic.folder != own.folder))
+            };
+            let gone: Vec<&str> = point.topics.iter().filter(is_gone).map(|own| &*own.name).collect();
+            self.note("deleted or no longer tiered after the point, so their records at the point are gone", &gone);
             let ends = |topic: &Planned| point.ends.get(topic.saved.folder.as_deref().unwrap_or_default());
             let is_uncut =
                 |topic: &Planned| ends(topic).is_some_and(|ends| ends.values().any(|end| end.undecided.is_none()));
@@ -132,6 +144,11 @@ impl Report {
         self.note("were mirrors, and take writes now", &names(&|topic| topic.saved.mirror));
         let existing: Vec<&str> =
             plan.topics.iter().filter(|one| one.checked.exists).map(|one| &*one.saved.name).collect();
+        let is_schemas = |topic: &SavedTopic| topic.name == SCHEMAS && topic.folder.is_some() && !topic.mirror;
+        if plan.source.backup.topics.iter().any(is_schemas) && !plan.topics.iter().any(|topic| is_schemas(&topic.saved))
+        {
+            self.notes.push(format!("the schemas are left out; add --topic {SCHEMAS} before any client registers one"));
+        }
         self.note("already there, and left as they are", &existing);
         if plan
             .source

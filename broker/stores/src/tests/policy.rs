@@ -24,6 +24,13 @@ fn a_call_is_repeated_while_the_store_is_unavailable_and_not_after_a_refusal() {
 }
 
 #[test]
+fn a_store_that_throttles_from_the_first_call_gets_the_whole_patience() {
+    let mock = Mock::new([vec![response(503, ""); 5], vec![response(200, "")]].concat());
+    let (_file, options) = options("s3://bucket", &mock, KEYS);
+    open(&StoreOptions { patience: Duration::from_mins(1), ..options }).unwrap().call(&put("a")).unwrap();
+}
+
+#[test]
 fn status_200_with_an_error_or_half_a_listing_is_a_failure() {
     let truncated = "<ListBucketResult><IsTruncated>true</IsTruncated></ListBucketResult>";
     for (request, body, words) in [

@@ -33,11 +33,14 @@ pub(super) struct Taker {
     /// The log start offsets at the last attempt.
     starts: BTreeMap<TopicPartition, Offset>,
     pause: Duration,
+    /// Whether the last listing of the points has succeeded.
+    pub(super) has_listed: bool,
 }
 
 impl Taker {
     /// Reads the points that others have published. Returns the time of the newest.
     pub(super) async fn refresh(&mut self, host: &dyn Host) -> Result<Option<Timestamp>> {
+        self.has_listed = false;
         let paths = Shelf::Points.list_surely(host, &host.directory().image()).await?;
         // A listing that lags may lack the newest.
         self.published.retain(|path, _| paths.contains(path) || Some(path) > paths.last());
@@ -47,6 +50,7 @@ impl Taker {
                 unknown.insert(ends);
             }
         }
+        self.has_listed = true;
         Ok(self.published.keys().next_back().and_then(|path| taken_at(path)))
     }
 

@@ -151,6 +151,9 @@ pub(crate) async fn run(host: &dyn Host) {
             Err(cause) => {
                 retry_at = host.now().instant.after(SOON.min(interval) / 4);
                 health.note_points(|status| status.trouble = Some(cause.to_string()));
+                if !taker.has_listed {
+                    health.note_points(|status| status.miss(now.instant, SOON, interval));
+                }
                 if health.points().overdue(now.instant, interval).is_some() && quiet_until <= now.instant {
                     quiet_until = now.instant.after(QUIET);
                     tracing::warn!(%cause, "the newest restore point is out of date; retrying");

@@ -133,9 +133,27 @@ impl Plan {
         if self.point.is_none() {
             self.take_uploaded(archive, each)?;
         }
+        self.check_existing(archive)?;
         let claimed = self.topics.iter().flat_map(|topic| &topic.origins).map(|origin| origin.claimed).max();
         let is_same = earlier.as_deref() == Some(self.choice());
         self.generation = self.source.generation(generation_above(claimed.unwrap_or(0)), is_same);
+        Ok(())
+    }
+
+    /// Refuses to mix two points. Offsets of the later one would be ahead of the output in the earlier.
+    fn check_existing(&self, archive: Archive<'_>) -> Result<()> {
+        let existing = self.topics.iter().filter(|topic| topic.checked.exists && topic.saved.folder.is_some());
+        let by_generation: BTreeMap<_, _> =
+            existing.map(|topic| (generation_above(topic.checked.epoch), &topic.saved.name)).collect();
+        for (generation, name) in by_generation {
+            if let Some(other) = self.source.choice_of(archive, generation)?.filter(|other| other != self.choice()) {
+                let flag = if other.is_empty() { "--latest".to_owned() } else { format!("--point {other}") };
+                return Err(Error::Refused(format!(
+                    "topic {name} is already restored with {flag}\n  Go on with that, or replace this cluster by a new \
+                     one for another choice. Do not delete the topic: that deletes its records in the store."
+                )));
+            }
+        }
         Ok(())
     }
 

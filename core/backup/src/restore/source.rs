@@ -101,8 +101,14 @@ impl Source {
 
     /// The choice of an earlier run into this cluster: the path of its point, or nothing for the uploaded records.
     pub(super) fn earlier_choice(&self, archive: Archive<'_>) -> Result<Option<String>> {
+        self.own().map_or(Ok(None), |own| self.choice_of(archive, own.generation))
+    }
+
+    /// The choice of the run that has restored topics into this cluster in `generation`, if it has left one.
+    pub(super) fn choice_of(&self, archive: Archive<'_>, generation: u32) -> Result<Option<String>> {
+        let mut own = self.restores.iter().filter(|one| (&one.into, &one.from) == (&self.into, &self.from));
         let read = |own: &Restore| archive.decode(own.path(), None, choice_in);
-        Ok(self.own().map(read).transpose()?)
+        Ok(own.find(|one| one.generation == generation).map(read).transpose()?)
     }
 
     /// The first epoch of the clusters that came after the lost one.

@@ -276,7 +276,9 @@ fn lost_offsets(state: &State) -> Option<Offset> {
     }
     let last = state.view.log.epoch_at(log.log_end() - 1).or_else(|| state.view.has_cut().then_some(epoch));
     let skipped = i64::from(epoch) - i64::from(last.unwrap_or(0));
-    let is_lost = skipped >= SKIPPED_EPOCHS || (skipped > 0 && state.raft.status().unanimous);
+    // A restore writes markers in the epoch before its first leader.
+    let is_restored = last.is_some_and(|last| last == restore_epoch(generation_above(last)));
+    let is_lost = skipped >= SKIPPED_EPOCHS || is_restored || (skipped > 0 && state.raft.status().unanimous);
     // Two restores of one copy skip different numbers of epochs, or have different generations.
     let count = if is_lost { skipped.max(SKIPPED_EPOCHS) << 20 } else { least_offset(epoch) - log.log_end() };
     (count > 0).then(|| count.min(i32::MAX.into()))

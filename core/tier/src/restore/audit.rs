@@ -85,12 +85,14 @@ impl Archive<'_> {
             audit.flaws.insert(place.manifests(), Flaw::Missing);
             return Ok(audit);
         }
+        let of_points = self.of_points(place, &latest)?;
         for path in sizes.into_keys().filter(|path| !was_used.contains(path) && !is_used.contains(path)) {
             let flaw = match Name::of(&path).filter(|name| [place.data(*name), place.manifest(*name)].contains(&path)) {
                 None => Flaw::Unknown,
                 name if name <= survey.manifest.spared.map(|(uncut, _)| uncut) => continue,
-                Some(name) if latest.manifest.is_anchored(name, path == place.manifest(name)) => continue,
+                _ if of_points.contains(&path) => continue,
                 Some(name) if Some(name) < survey.name && latest.manifest.is_unexplained(name) => Flaw::Unexplained,
+                Some(name) if latest.manifest.is_anchored(name, path == place.manifest(name)) => continue,
                 name if name < survey.name => Flaw::Orphan,
                 Some(name) if name.is_claim() => continue,
                 Some(_) => Flaw::Pending,
@@ -98,6 +100,25 @@ impl Archive<'_> {
             audit.flaws.insert(path, flaw);
         }
         Ok(audit)
+    }
+
+    /// The anchored manifests, and all that they list.
+    fn of_points(self, place: &Place, latest: &Survey) -> Result<BTreeSet<String>, RestoreError> {
+        let mut all = BTreeSet::new();
+        for anchor in &latest.manifest.anchors {
+            match self.survey_of(place, &[anchor.name]) {
+                // Retention deletes the pages below the first unread offset.
+                Err(RestoreError::Missing(_) | RestoreError::Corrupt(..)) => {
+                    let names = self.list(place.folder())?.into_iter().map(|object| object.path);
+                    let is_spared = |name| {
+                        name == anchor.name || anchor.first.is_some_and(|first| (first..anchor.name).contains(&name))
+                    };
+                    all.extend(names.filter(|path| Name::of(path).is_some_and(is_spared)));
+                }
+                survey => all.extend(paths(place, &survey?)),
+            }
+        }
+        Ok(all)
     }
 
     /// Checks the footer and the snapshot of an object, and if `has_blocks`, its records.

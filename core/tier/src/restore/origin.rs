@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use millrace_types::{CollectSmall, LeaderEpoch, Offset, Timestamp};
+use millrace_types::{CollectSmall, LeaderEpoch, Offset, Timestamp, generation_above, restore_epoch};
 
 use super::archive::{Archive, RestoreError, again_if_missing, names, pinned};
 use crate::edit;
@@ -146,9 +146,15 @@ impl Archive<'_> {
         let manifest = Manifest { log_start: start, undecided, unexplained, anchors, ..kept };
         let after = name.map_or_else(Name::default, |name| Name { counter: name.counter + 1, ..name });
         let entries = self.entries(place, &manifest)?;
+        // A later restore has added markers and fillers.
+        let restored = newest
+            .epochs
+            .iter()
+            .find(|mark| mark.start >= end && mark.epoch == restore_epoch(generation_above(mark.epoch)));
+        let uploaded = restored.map_or_else(|| newest.end(), |mark| mark.start);
         let origin = Origin {
             claimed: names.last().map_or(0, |last| last.epoch),
-            later: (newest.end() - end.max(newest.log_start)).max(0),
+            later: (uploaded - end.max(newest.log_start)).max(0),
             lacks_manifest: newest_name.is_none() && self.has_objects(place)?,
             ..describe(start..end, &entries)
         };

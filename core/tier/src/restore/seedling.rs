@@ -15,6 +15,9 @@ use super::archive::RestoreError;
 use crate::manifest::{Entry, Manifest};
 use crate::object::Footer;
 
+/// The offsets that the end of a lost log may have had.
+const LOST_OFFSETS: Offset = 1 << 30;
+
 /// A log of which the WAL knows nothing yet.
 #[derive(Debug)]
 pub(super) struct Seedling(Box<Log>);
@@ -69,10 +72,13 @@ impl Seedling {
     ///
     /// Only records below the last stable offset are uploaded. So each of these transactions was decided, and the
     /// `footer` of the `last` object lists it if it was aborted. Those of a restore point are all aborted.
+    ///
+    /// If the log `replaces` a lost one, a filler follows. Groups may have offsets in the lost end, and would skip as many
+    /// new records.
     pub(super) fn complete(
         mut self,
         manifest: &Manifest,
-        epoch: LeaderEpoch,
+        (epoch, replaces): (LeaderEpoch, bool),
         last: &Entry,
         footer: &Footer,
     ) -> Result<Vec<Record>, RestoreError> {
@@ -88,6 +94,9 @@ impl Seedling {
                 decided_at: None,
             };
             self.0.append_marker(marker, epoch, at(last.stored_at))?;
+        }
+        if replaces {
+            self.0.append_copied(&[], self.end() + LOST_OFFSETS, epoch, at(last.stored_at))?;
         }
         self.flush()?;
         let mut records = Vec::new();
