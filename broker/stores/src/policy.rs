@@ -12,7 +12,6 @@ use parking_lot::Mutex;
 use crate::options::StoreOptions;
 use crate::progress;
 use crate::store::{Store, refused};
-use crate::web::has_status;
 
 /// The most patience with a store that has never answered. Its address is probably wrong.
 const FIRST_PATIENCE: Duration = Duration::from_millis(1_500);
@@ -76,6 +75,11 @@ impl Store for Patient {
         };
         outcome.map_err(|error| StoreError { cause: format!("{} ({request})", error.cause), ..error })
     }
+}
+
+/// Whether `error` names the status of a response, so that a service has answered.
+fn has_status(error: &StoreError) -> bool {
+    error.cause.contains(": status ")
 }
 
 /// The wait for the confirmation of `bytes` whose sending has taken `sending`. Their way through buffers shows no progress.

@@ -119,11 +119,6 @@ pub(crate) fn summary(status: u16, code: &str) -> String {
     if is_word { format!("status {status}, {code}") } else { format!("status {status}") }
 }
 
-/// Whether `error` has a [`summary`], so that a service has answered.
-pub(crate) fn has_status(error: &StoreError) -> bool {
-    error.cause.contains(": status ")
-}
-
 fn secure_agent(tls: &Tls, proxies: &Arc<Proxies>, timeout: Duration) -> Result<Agent, OpenError> {
     let config = tls.rustls_config().map_err(|error| OpenError::Trust(Box::new(error)))?;
     Ok(agent(Protection::Tls(config), proxies, timeout))

@@ -105,12 +105,14 @@ impl BothTiers<'_> {
         let (image, partition, log) = (self.front.directory.image(), self.view.partition, &self.view.log);
         let (offsets, tiered) = (log.log_start()..log.local_start(), log.tiered());
         // If the folder is gone, the replica is about to raise its log start offset (rule B15).
-        let tier = image.topic_by_id(partition.topic).and_then(|topic| topic.settings.tier.as_ref());
-        let folder = &tier.filter(|tier| tier.folder == tiered.folder).ok_or(ReadError::Remote)?.path;
+        let topic = image.topic_by_id(partition.topic).ok_or(ReadError::Remote)?;
+        let tier = topic.settings.tier.as_ref().filter(|tier| tier.folder == tiered.folder).ok_or(ReadError::Remote)?;
+        let folder = &tier.path;
+        let restored_in = if tier.is_restored { millrace_types::restore_epoch(topic.first_generation) } else { 0 };
         let Downloads { awaited, retry } = self.downloads;
         let awaited = awaited.get_or_insert_default();
         let (consumer, epoch_at) = (self.consumer, &|offset| log.epoch_at(offset));
-        read(&RemoteLog { consumer, partition, folder, offsets, tiered, epoch_at }).map_err(|miss| {
+        read(&RemoteLog { consumer, partition, folder, restored_in, offsets, tiered, epoch_at }).map_err(|miss| {
             awaited.extend(miss.awaited);
             *retry = Some(miss.retry.min(retry.unwrap_or(Instant::NEVER)));
             Unread::Remote { has_failed: miss.has_failed }

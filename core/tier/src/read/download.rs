@@ -73,7 +73,7 @@ impl Download {
     /// Takes a page of the listing, and returns whether the listing has advanced.
     fn listed(&mut self, mut objects: Vec<Listed>) -> bool {
         let named = objects.iter().filter_map(|object| Some((Name::of(&object.path)?, object.size)));
-        self.greatest = self.greatest.max(named.filter(|(name, _)| !name.is_claim()).max());
+        self.greatest = self.greatest.max(named.filter(|(name, _)| !name.is_claim() && *name >= self.part.name).max());
         std::mem::replace(&mut self.after, objects.pop().map(|last| last.path)) < self.after
     }
 

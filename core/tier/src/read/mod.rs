@@ -38,6 +38,9 @@ pub struct RemoteLog<'a> {
     pub partition: TopicPartition,
     /// The topic's folder.
     pub folder: &'a str,
+    /// The epoch of the topic's restore, or 0. Earlier manifests are the lost cluster's, in which transactions have other
+    /// outcomes. Only a listing that lags or lies ends with one of them.
+    pub restored_in: LeaderEpoch,
     /// The offsets from the log start offset up to the local start.
     pub offsets: Range<Offset>,
     /// The end of the records in the store.

@@ -62,6 +62,7 @@ pub(super) struct Part {
     /// No record of the part has a greater timestamp.
     pub(super) max_timestamp: Timestamp,
     pub(super) place: Arc<Place>,
+    /// For a listing, the lowest name that counts.
     pub(super) name: Name,
     pub(super) kind: Kind,
 }
@@ -85,7 +86,7 @@ impl Part {
             base: 0,
             max_timestamp: Timestamp::MAX,
             place: Arc::new(Place::new(log.folder, log.partition.partition)),
-            name: Name::default(),
+            name: Name { epoch: log.restored_in, counter: 0 },
             kind: Kind::Listing,
         }
     }

@@ -140,6 +140,7 @@ impl Scene {
             consumer: self.consumer,
             partition: TopicPartition::new(TopicId(uuid::Uuid::from_u128(self.topic)), 0),
             folder: "f/",
+            restored_in: 0,
             offsets: self.offsets.clone(),
             tiered: Tiered { folder: 1, offset: self.manifest.end() },
             epoch_at: &|offset| Some(1 + i32::from(offset >= self.second_epoch)),
