@@ -50,6 +50,8 @@ pub(super) async fn measure(host: &dyn Host, pause: Duration) -> Result<Measured
     if let Some(part) = all.find(|part| host.directory().leader(&part.id()).is_none()) {
         return Err(part.interrupt("it has no leader"));
     }
+    // The pause of an earlier attempt may still hold back the markers of acknowledged commits.
+    ask_to_pause(host, &coordinators, Duration::ZERO).await?;
     let measured = async {
         let before = drain(host, &coordinators, pause).await?;
         Ok::<_, Error>((read(host, &image, &before).await?, before))

@@ -110,7 +110,8 @@ pub(crate) async fn run(host: &dyn Host) {
         let (now, is_scheduled_now) = (host.now(), is_scheduled());
         schedule = schedule.filter(|_| is_scheduled_now);
         health.note_points(|status| status.follow_schedule(is_scheduled_now, now.instant));
-        let is_wanted = health.points().wanted.is_some();
+        let wanted = health.points().wanted;
+        let is_wanted = wanted.is_some();
         let is_due =
             is_scheduled_now && schedule.as_mut().is_none_or(|own| own.is_due(now.instant, &directory.image()));
         if !is_wanted && (!is_due || now.instant < retry_at) {
@@ -137,7 +138,7 @@ pub(crate) async fn run(host: &dyn Host) {
             };
             let goes_on = || is_scheduled() || health.points().wanted.is_some();
             let image = taker.take(host, is_refused, &goes_on).await?;
-            health.note_points(|status| status.wanted = status.wanted.filter(|since| *since > now.wall));
+            health.note_points(|status| status.wanted = status.wanted.filter(|since| Some(*since) != wanted));
             Ok::<_, Error>((Duration::ZERO, Some((scope(&image), image.epoch()))))
         };
         match attempt.await {

@@ -1,7 +1,7 @@
 //! Decides which manifests stay for restore points (rule B20).
 
 use millrace_mutation::mutation;
-use millrace_types::LeaderEpoch;
+use millrace_types::{LeaderEpoch, generation_of};
 
 use super::line::Line;
 use crate::edit;
@@ -28,13 +28,16 @@ pub(super) fn find(want: &Want, manifest: &Manifest, epoch: LeaderEpoch) -> Opti
 
 /// Returns the anchors that stay.
 pub(super) fn retained(want: &Want, manifest: &Manifest, epoch: LeaderEpoch) -> Vec<Anchor> {
-    let (newest, serving) = (want.published.iter().max(), find(want, manifest, epoch));
-    let mut recent = manifest.anchors.iter().rev().take(UNPUBLISHED);
-    let oldest_recent = recent.rfind(|anchor| Some(&anchor.name) > newest).map(|anchor| anchor.name);
+    let (oldest, serving) = (want.published.iter().min(), find(want, manifest, epoch));
+    let is_unpublished = |anchor: &&Anchor| Some(&anchor.name) > oldest && !want.published.contains(&anchor.name);
+    let recent: Vec<_> = manifest.anchors.iter().rev().filter(is_unpublished).take(UNPUBLISHED).collect();
+    // Until a restored cluster has a point of its own, only those of the lost one can bring it back.
+    let is_inherited = |anchor: &Anchor| oldest.is_none() && generation_of(anchor.name.epoch) < generation_of(epoch);
     let stays = |anchor: &Anchor| {
         want.published.contains(&anchor.name)
             || serving == Some(*anchor)
-            || oldest_recent.is_some_and(|oldest| anchor.name >= oldest)
+            || recent.contains(&anchor)
+            || is_inherited(anchor)
     };
     manifest.anchors.iter().copied().filter(stays).collect()
 }
