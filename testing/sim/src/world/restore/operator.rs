@@ -91,6 +91,8 @@ impl World {
                 let later: Vec<_> = later.map(|entry| place.data(entry.name)).collect();
                 self.history.coverage.count(Case::LaterRecords, !later.is_empty());
                 self.history.coverage.count(Case::DeletedInput, origin.offsets.start < survey.manifest.log_start);
+                // An earlier run that changed nothing may have chosen an older point.
+                survey.entries.iter().for_each(|entry| _ = self.restore.truth.later.remove(&place.data(entry.name)));
                 self.restore.truth.later.extend(later);
             }
         }
