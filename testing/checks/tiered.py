@@ -216,7 +216,9 @@ def outage(options: argparse.Namespace) -> str:
                 await_cause(cluster, "t", "the store is unreachable")
             reader.finish(writer.records)
             assert not writer.errors + reader.errors, writer.errors + reader.errors
-        assert offsets(cluster, "t", LOCAL_START) == [offset + 1 for offset in tiered]
+        # A restore point uploads a part of a segment, and that segment stays.
+        starts = offsets(cluster, "t", LOCAL_START)
+        assert all(0 < start <= last + 1 for start, last in zip(starts, tiered, strict=True)), (starts, tiered)
         store.up()
         back = time.monotonic()
         await_remote(cluster, "t")
