@@ -61,6 +61,10 @@ pub struct Consumer {
     api_timeout: Duration,
 }
 
+// Earlier releases have these traits. The lock `exit` hides them, although it guards no data.
+impl std::panic::UnwindSafe for Consumer {}
+impl std::panic::RefUnwindSafe for Consumer {}
+
 impl std::fmt::Debug for Consumer {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Consumer").finish_non_exhaustive()
