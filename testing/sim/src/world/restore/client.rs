@@ -21,7 +21,7 @@ use millrace_ask::{Brokers, text};
 use millrace_client::core::raw::Target;
 use millrace_mirror::source::{self, Cluster};
 use millrace_protocol::{BatchBuilder, BatchHeader, Codec, Record, RecordIter};
-use millrace_types::{ErrorCode, LeaderEpoch, Offset, ProducerId, Timestamp};
+use millrace_types::{ErrorCode, LeaderEpoch, Offset, ProducerId, Timestamp, TopicId, TopicPartition};
 use uuid::Uuid;
 
 use crate::observed::Value;
@@ -39,6 +39,8 @@ pub(super) struct Read {
     /// The offset after the last batch, and its epoch.
     pub(super) next: (Offset, LeaderEpoch),
     pub(super) high_watermark: Offset,
+    /// Whether no replica has later records. The high watermark of a new leader can be behind.
+    pub(super) is_last: bool,
 }
 
 /// A transactional producer.
@@ -224,7 +226,8 @@ impl Client {
         }
         self.check(row.error_code)?;
         let (mut bytes, mut aborted) = (row.records.unwrap_or_default(), row.aborted_transactions.unwrap_or_default());
-        let mut read = Read { records: Vec::new(), next: (from, -1), high_watermark: row.high_watermark };
+        let mut read =
+            Read { records: Vec::new(), next: (from, -1), high_watermark: row.high_watermark, is_last: false };
         let mut skipped = BTreeSet::new();
         while let Some(header) = BatchHeader::parse(&bytes).ok().filter(|header| header.size() <= bytes.len()) {
             let begun = aborted.extract_if(.., |one| one.first_offset <= header.last_offset());
@@ -239,7 +242,13 @@ impl Client {
             bytes.advance(header.size());
         }
         let count = read.records.len() as u64;
-        self.handle.act(move |world| world.history.reads += count);
+        let (partition, next) = (TopicPartition::new(TopicId(id), place.1), read.next.0);
+        let is_last = self.handle.with(move |world| {
+            world.history.reads += count;
+            let mut views = world.brokers.iter().filter_map(|machine| machine.process.as_deref()?.view(partition));
+            views.all(|view| view.log.log_end() <= next)
+        });
+        read.is_last = is_last.await;
         Some(read)
     }
 }

@@ -47,7 +47,7 @@ async fn poll(client: &Client, place: Place, position: &mut Offset) -> Option<Ve
         let has_ended = client.handle.with(|world| world.restore.has_all_orders).await;
         let read = client.fetch(place, *position).await?;
         *position = read.next.0;
-        if !read.records.is_empty() || (has_ended && *position >= read.high_watermark) {
+        if !read.records.is_empty() || (has_ended && read.is_last && *position >= read.high_watermark) {
             return Some(values(&read));
         }
     }

@@ -16,7 +16,7 @@ async fn read_all(client: &Client, place: Place) -> Option<Vec<Value>> {
         let read = client.fetch(place, position).await?;
         all.extend(values(&read));
         position = read.next.0;
-        if position >= read.high_watermark {
+        if read.is_last && position >= read.high_watermark {
             return Some(all);
         }
     }
