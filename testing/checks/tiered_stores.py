@@ -96,7 +96,7 @@ class Readable(Store):
             yield from self.paths(f"{folder}{name}/") if is_folder else [folder + name]
 
     def audit(self) -> tuple[set[str], set[str]]:
-        """Returns the paths in the folders of partitions, and the paths that their greatest manifests need."""
+        """Returns the paths in the folders of partitions, and the paths that their greatest manifests spare."""
         found = {path for path in self.paths() if "/data/" in path or "/manifests/" in path}
         manifests = sorted(path for path in found if "/manifests/" in path and not path.endswith("-0000000000"))
         needed = set()
@@ -106,7 +106,10 @@ class Readable(Store):
             lists = [rest, *(self.read(f"{place}data/{page}")[6:] for page in pages)]
             objects = [name for entries in lists for name in names(entries, 52)[0]]
             needed |= {manifest, *(f"{place}data/{name}" for name in pages + objects)}
-            needed |= {f"{place}manifests/{name}" for name in anchors(names(rest, 52)[1])}
+            spared = names(rest, 52)[1]
+            needed |= {f"{place}manifests/{name}" for name in anchors(spared)}
+            for first, last in unexplained(spared):
+                needed |= {path for path in found if path.startswith(place) and first <= path[-21:] <= last}
         return found, needed
 
 
@@ -114,6 +117,13 @@ def names(fields: bytes, size: int) -> tuple[list[str], bytes]:
     """Reads a list of a manifest, whose items have `size` bytes and begin with a name. Also returns the rest."""
     end = 4 + int.from_bytes(fields[:4]) * size
     return ["{:010}-{:010}".format(*struct.unpack_from(">iI", fields, at)) for at in range(4, end, size)], fields[end:]
+
+
+def unexplained(fields: bytes) -> Iterator[tuple[str, str]]:
+    """Yields the ranges of names that only a command deletes, from the fields after a manifest's entries."""
+    for at in range(20, 20 + 16 * int.from_bytes(fields[16:20]), 16):
+        first, last = ("{:010}-{:010}".format(*struct.unpack_from(">iI", fields, one)) for one in (at, at + 8))
+        yield first, last
 
 
 def anchors(fields: bytes) -> Iterator[str]:
