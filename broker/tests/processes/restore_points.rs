@@ -33,7 +33,7 @@ async fn a_point_has_whole_transactions_with_their_offsets_and_later_records_sta
         |found: &Value| found["points"].as_array()?.iter().rfind(|one| one["taken_at"].as_i64() >= since).cloned();
     let (point, found) = until("the point", || Some(points()).and_then(|found| Some((first(&found)?, found))));
     assert_eq!(found["untiered"], json!(["plain"]));
-    assert!(old.json("GET", "/api/v1/cluster/health", "").1["restore_point_age_seconds"].is_u64());
+    until("the age", || old.json("GET", "/api/v1/cluster/health", "").1["restore_point_age_seconds"].as_u64());
     assert_eq!(old.connect().produce("later", 0, &["after"]), Ok(1));
     await_tiered(&old, "later", 2);
     old.kill();
