@@ -37,3 +37,9 @@ pub fn first_epoch(generation: u32) -> LeaderEpoch {
 pub fn restore_epoch(generation: u32) -> LeaderEpoch {
     (first_epoch(generation) - 1).max(0)
 }
+
+/// Whether a restore has written `epoch`, and no leader.
+#[must_use]
+pub fn is_restore_epoch(epoch: LeaderEpoch) -> bool {
+    epoch == restore_epoch(generation_above(epoch))
+}

@@ -26,7 +26,7 @@ mod transaction;
 #[doc(hidden)]
 pub use collect::CollectSmall;
 pub use error_code::ErrorCode;
-pub use generation::{SKIPPED_EPOCHS, first_epoch, generation_above, generation_of, restore_epoch};
+pub use generation::{SKIPPED_EPOCHS, first_epoch, generation_above, generation_of, is_restore_epoch, restore_epoch};
 pub use id::{BrokerId, DirectoryId, Incarnation, LeaderEpoch, Offset, ProducerId, TopicId, TopicPartition};
 pub use id::{NO_PRODUCER_ID, NO_SEQUENCE, START_BITS, restoration_of};
 pub use login::{Principal, SaslMechanism, ScramMechanism, SecurityProtocol};

@@ -8,7 +8,7 @@ use millrace_protocol::conditional::{ABSENT, Condition, EXPIRED, KeyedBatch, Que
 use millrace_protocol::{BatchBuilder, BatchLimits, Codec, RecordFields, ValidBatches};
 use millrace_storage::{AppendError, Appended, ConditionalConfig, Log};
 use millrace_types::{ErrorCode, Instant, LeaderEpoch, Now, Offset, SKIPPED_EPOCHS};
-use millrace_types::{generation_above, generation_of, restore_epoch};
+use millrace_types::{generation_of, is_restore_epoch};
 
 use super::contenders::{Contender, Contenders};
 use super::held::Held;
@@ -275,13 +275,17 @@ fn lost_offsets(state: &State) -> Option<Offset> {
         return None;
     }
     let last = state.view.log.epoch_at(log.log_end() - 1).or_else(|| state.view.has_cut().then_some(epoch));
+    let count = leap(last, epoch, state.raft.status().unanimous).unwrap_or_else(|| least_offset(epoch) - log.log_end());
+    (count > 0).then(|| count.min(i32::MAX.into()))
+}
+
+/// The number of offsets to skip in `epoch`, if the log may have lost its end since its `last` epoch.
+fn leap(last: Option<LeaderEpoch>, epoch: LeaderEpoch, is_unanimous: bool) -> Option<Offset> {
     let skipped = i64::from(epoch) - i64::from(last.unwrap_or(0));
     // A restore writes markers in the epoch before its first leader.
-    let is_restored = last.is_some_and(|last| last == restore_epoch(generation_above(last)));
-    let is_lost = skipped >= SKIPPED_EPOCHS || is_restored || (skipped > 0 && state.raft.status().unanimous);
+    let is_lost = skipped >= SKIPPED_EPOCHS || last.is_some_and(is_restore_epoch) || (skipped > 0 && is_unanimous);
     // Two restores of one copy skip different numbers of epochs, or have different generations.
-    let count = if is_lost { skipped.max(SKIPPED_EPOCHS) << 20 } else { least_offset(epoch) - log.log_end() };
-    (count > 0).then(|| count.min(i32::MAX.into()))
+    is_lost.then(|| skipped.max(SKIPPED_EPOCHS) << 20)
 }
 
 /// The lowest offset of a store's new records in `epoch`. The generation before may have skipped offsets from the same
@@ -295,7 +299,7 @@ fn least_offset(epoch: LeaderEpoch) -> Offset {
 fn restored_at(state: &State) -> Offset {
     let is_restored = state.log.stored().config().tier.as_ref().is_some_and(|tier| tier.is_restored);
     let mut marks = state.raft.epochs().rev().take_while(|_| is_restored);
-    marks.find(|mark| mark.epoch == restore_epoch(generation_above(mark.epoch))).map_or(0, |mark| mark.start)
+    marks.find(|mark| is_restore_epoch(mark.epoch)).map_or(0, |mark| mark.start)
 }
 
 /// Turns acks=1 into acks=all. Another writer could win the same condition under the next leader.
@@ -331,6 +335,8 @@ fn tombstone(key: &[u8], log: &Log, now: Now) -> Option<ValidBatches> {
 
 #[cfg(test)]
 mod tests {
+    use millrace_types::restore_epoch;
+
     use super::*;
     use crate::mutation::{Mutation, assert_noticed};
 
@@ -341,6 +347,13 @@ mod tests {
             let [before, own] = [generation, generation + 1].map(|one| least_offset(restore_epoch(one) + 1));
             assert!(own - before >= 4 * Offset::from(i32::MAX));
         }
+    }
+
+    #[test]
+    fn the_first_leader_leaps_after_the_markers_of_a_restore() {
+        let epoch = restore_epoch(1);
+        assert_eq!(leap(Some(epoch), epoch + 1, false), Some(1 << 30));
+        assert_eq!(leap(Some(epoch + 1), epoch + 2, false), None);
     }
 
     #[test]

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use millrace_types::{CollectSmall, LeaderEpoch, Offset, Timestamp, generation_above, restore_epoch};
+use millrace_types::{CollectSmall, LeaderEpoch, Offset, Timestamp, is_restore_epoch};
 
 use super::archive::{Archive, RestoreError, again_if_missing, names, pinned};
 use crate::edit;
@@ -147,10 +147,7 @@ impl Archive<'_> {
         let after = name.map_or_else(Name::default, |name| Name { counter: name.counter + 1, ..name });
         let entries = self.entries(place, &manifest)?;
         // A later restore has added markers and fillers.
-        let restored = newest
-            .epochs
-            .iter()
-            .find(|mark| mark.start >= end && mark.epoch == restore_epoch(generation_above(mark.epoch)));
+        let restored = newest.epochs.iter().find(|mark| mark.start >= end && is_restore_epoch(mark.epoch));
         let uploaded = restored.map_or_else(|| newest.end(), |mark| mark.start);
         let origin = Origin {
             claimed: names.last().map_or(0, |last| last.epoch),
