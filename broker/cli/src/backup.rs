@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
-use millrace_services::backup::{PointOrder, RestorePoints};
+use millrace_services::backup::{PointOrder, RestorePoints, Step, StepResult};
 use serde_json::{Value, json};
 
 use crate::CliResult;
@@ -34,6 +34,9 @@ enum BackupCommand {
         /// How long to wait for the point.
         #[arg(long, value_name = "SECONDS", default_value_t = 600, value_parser = crate::values::seconds)]
         wait: u64,
+        /// Give up a restore that has not ended. The point then has only what is restored so far.
+        #[arg(long)]
+        end_restore: bool,
     },
     /// List the restore points.
     List,
@@ -45,7 +48,10 @@ enum BackupCommand {
 /// The cluster cannot take a point, or has not done so in time.
 pub(super) fn run(args: &BackupArgs) -> CliResult {
     let found = match args.command {
-        BackupCommand::Create { wait } => {
+        BackupCommand::Create { wait, end_restore } => {
+            if end_restore {
+                args.admin.ask::<StepResult>("POST", "restore", Some(&json!(Step::End)))?;
+            }
             create(&|order| args.admin.ask("POST", PATH, Some(order)), Duration::from_secs(wait))
         }
         BackupCommand::List => args.admin.ask("GET", PATH, None),

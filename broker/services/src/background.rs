@@ -14,6 +14,7 @@ use crate::host::Host;
 fn questions() -> Vec<Question> {
     let modules = [
         crate::adoption::questions(),
+        crate::backup::questions(),
         crate::broker_details::questions(),
         crate::history::questions(),
         crate::lag::leaders::questions(),

@@ -4,6 +4,7 @@ use std::any::Any;
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use futures_util::future::LocalBoxFuture;
 use kafka_protocol::messages::{RequestKind, ResponseKind};
 use millrace_ask::{Brokers, Clock};
@@ -17,15 +18,18 @@ use millrace_cluster::keys::KeyRing;
 use millrace_metadata::{Command, CommandResult, Topic};
 use millrace_tier::{Call, Failure, Lane, Outcome, Request, StoreError};
 use millrace_types::acl::{Operation, ResourceType};
-use millrace_types::{Now, Timestamp};
+use millrace_types::{BrokerId, Now, Timestamp};
 use serde::{Deserialize, Serialize};
 use tokio::sync::oneshot;
 use utoipa::ToSchema;
 
-use crate::caller::Caller;
+use crate::caller::{Caller, Question};
 use crate::error::{Reply, ServiceError, StatusCode};
 use crate::host::Pool;
 use crate::ours::Ours;
+use crate::questions::{from_json, to_json};
+
+const TAKE_POINT: &str = "take-point";
 
 /// The restore points in the store.
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
@@ -136,8 +140,29 @@ pub fn restore_step(caller: Caller, step: Step) -> Reply<'static, StepResult> {
     })
 }
 
-/// Lists the restore points. With `order`, this broker takes one unless the store has it.
+pub(crate) fn questions() -> Vec<Question> {
+    let take = |caller: Caller, body: Bytes| async move {
+        caller.require_on_cluster(Operation::Alter)?;
+        Ok(to_json(&own_points(caller, Some(from_json(&body)?)).await?))
+    };
+    vec![Question::guarded(TAKE_POINT, take)]
+}
+
+/// Lists the restore points. With `order`, a broker takes one unless the store has it: this one, or for a witness the
+/// first that holds data.
 pub fn restore_points(caller: Caller, order: Option<PointOrder>) -> Reply<'static, RestorePoints> {
+    let (directory, image) = (&caller.node.directory, caller.node.directory.image());
+    let holds_data = |id: &BrokerId| image.broker(*id).is_some_and(millrace_metadata::Broker::holds_data);
+    let other = image.brokers().keys().copied().find(|id| holds_data(id) && directory.is_reachable(*id));
+    match (other.filter(|_| !holds_data(&caller.me())), order) {
+        (Some(to), Some(order)) => {
+            Box::pin(async move { from_json(&caller.question(to, TAKE_POINT, to_json(&order)).await?) })
+        }
+        (_, order) => own_points(caller, order),
+    }
+}
+
+fn own_points(caller: Caller, order: Option<PointOrder>) -> Reply<'static, RestorePoints> {
     Box::pin(async move {
         let (broker, directory, now) = (Broker(caller.as_broker()), &caller.node.directory, caller.host.now().wall);
         let image = directory.image();

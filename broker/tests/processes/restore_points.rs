@@ -75,6 +75,22 @@ fn a_restore_passes_over_a_point_that_is_not_whole() {
     assert_eq!(site.records(&new, "t").len(), 1);
 }
 
+#[test]
+fn a_restore_ends_only_with_a_point_or_by_a_flag() {
+    let site = Site::new();
+    let old = site.start("lost", &[RARELY]);
+    create(&old, "t", 1, &[TIERED]);
+    site.ok(&old, "backup create");
+    old.kill();
+    let (obstacle, new) = (site.forbid_points(), site.start("old", &[RARELY]));
+    let (code, output) = site.run(&new, "restore --from ./store --cluster lost --wait 1", "");
+    assert!(code != 0 && output.contains("Run the command again"), "{code}: {output}");
+    drop(obstacle);
+    assert_eq!(new.json("POST", "/api/v1/restore", r#"{"begin": {"generation": 1}}"#).0, 200);
+    site.ends(&new, "backup create", 5, "a restore has not ended");
+    site.ends(&new, "backup create --end-restore", 0, "old/points/");
+}
+
 fn register(broker: &Broker, size: u8) -> i64 {
     let schema = json!({"schema": json!({"type": "fixed", "name": "f", "size": size}).to_string()});
     let path = format!("/registry/subjects/s{size}/versions");

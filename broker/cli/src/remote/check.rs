@@ -133,7 +133,10 @@ pub(super) fn places(archive: Archive<'_>, report: &mut Report) -> Result<Vec<Pl
             continue;
         }
         folders.extend(names.iter().filter(|name| !is_own(name)).map(|name| format!("{cluster}{name}")));
-        match newest_backup(archive, &cluster)?.map(|path| archive.decode(path, None, Backup::decode)).transpose() {
+        match newest_backup(&cluster, |folder| archive.list(folder))?
+            .map(|path| archive.decode(path, None, Backup::decode))
+            .transpose()
+        {
             Err(RestoreError::Corrupt(path, error)) => report.flaw(path, Flaw::Corrupt(error)),
             backup => {
                 let backup = backup?.unwrap_or_default();

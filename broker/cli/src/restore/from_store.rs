@@ -80,14 +80,17 @@ pub(super) fn run(args: &FromStore) -> Result<(), CliError> {
     }
     if !args.dry_run {
         // A bucket of an earlier release needs nothing that a cluster lacks before its upgrade is finalized.
-        match target.take(&Step::Begin { generation: plan.generation }) {
+        let has_begun = match target.take(&Step::Begin { generation: plan.generation }) {
             Err(error) if error.code != EXIT_REFUSED || plan.point.is_some() => return Err(error),
-            Err(error) => crate::complain(&format!("new stores and schemas may repeat tokens and ids: {error}")),
-            Ok(_) => {}
-        }
+            Err(error) => {
+                crate::complain(&format!("new stores and schemas may repeat tokens and ids: {error}"));
+                false
+            }
+            Ok(_) => true,
+        };
         plan.claim(archive, &in_parallel)?;
         report = Report::of(&plan, scope);
-        report.groups = carry_out(args, &plan, &target, scope)?;
+        report.groups = carry_out(args, &plan, &target, scope, has_begun)?;
     }
     args.connect.print(&json!(report), || report.summary())
 }
@@ -131,7 +134,7 @@ fn plan(args: &FromStore, archive: Archive<'_>, target: &Target, scope: Scope) -
 }
 
 /// Creates the topics, the groups and the rest. Returns the number of groups.
-fn carry_out(args: &FromStore, plan: &Plan, target: &Target, scope: Scope) -> Result<usize, CliError> {
+fn carry_out(args: &FromStore, plan: &Plan, target: &Target, scope: Scope, has_begun: bool) -> Result<usize, CliError> {
     let (mut failures, backup) = (Failures::default(), || plan.source.path.clone());
     if scope.is_whole {
         failures.keep(target.take(&Step::Settings { backup: backup() }));
@@ -149,8 +152,9 @@ fn carry_out(args: &FromStore, plan: &Plan, target: &Target, scope: Scope) -> Re
     };
     let committed = each(&bar("groups", groups.len()), &groups, commit)?;
     let count = committed.into_iter().filter_map(|result| failures.keep(result)).count();
-    if count == groups.len() {
-        failures.keep(target.end(Duration::from_secs(args.wait)));
+    let has_ended = has_begun && count == groups.len() && failures.keep(target.take(&Step::End)).is_some();
+    if has_ended && plan.topics.iter().any(|topic| topic.saved.folder.is_some()) {
+        failures.keep(target.back_up(Duration::from_secs(args.wait)));
     }
     // This comes last, since the ACLs may lock the operator out.
     if scope.is_whole {
@@ -162,10 +166,13 @@ fn carry_out(args: &FromStore, plan: &Plan, target: &Target, scope: Scope) -> Re
 
 /// The folder of the cluster to restore.
 fn lost_cluster(args: &FromStore, archive: Archive<'_>, own: &str) -> Result<String, CliError> {
-    let clusters = args.cluster.as_ref().map_or_else(|| archive.children(""), |id| Ok(vec![cluster_folder(id)]))?;
+    // A listing that lags or lies must not leave an older cluster as the only choice.
+    let nonce = millrace_server::random::seed();
+    let clusters =
+        args.cluster.as_ref().map_or_else(|| archive.root_probed(nonce), |id| Ok(vec![cluster_folder(id)]))?;
     let mut found = Vec::new();
     for cluster in clusters.into_iter().filter(|name| is_cluster_folder(name) && name != RESTORES) {
-        found.extend(newest_backup(archive, &cluster)?.map(|path| (cluster, path)));
+        found.extend(newest_backup(&cluster, |folder| archive.list_probed(folder, nonce))?.map(|path| (cluster, path)));
     }
     // The new cluster has backups too, as soon as one topic is restored.
     if found.len() > 1 {

@@ -43,12 +43,9 @@ impl Target {
         admin::read("the cluster", status, body)
     }
 
-    /// Ends the restore with the cluster's first restore point, unless the cluster can take none.
-    pub(super) fn end(&self, patience: Duration) -> Result<(), CliError> {
-        match backup::create(&|order| self.post("restore-points", order), patience) {
-            Err(error) if error.code != EXIT_REFUSED => Err(error),
-            _ => Ok(()),
-        }
+    /// Takes the cluster's first restore point.
+    pub(super) fn back_up(&self, patience: Duration) -> Result<(), CliError> {
+        backup::create(&|order| self.post("restore-points", order), patience).map(drop)
     }
 
     pub(super) fn take(&self, step: &Step) -> Result<StepResult, CliError> {

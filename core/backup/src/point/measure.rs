@@ -69,12 +69,14 @@ pub(super) async fn measure(host: &dyn Host, pause: Duration) -> Result<Measured
     Ok(measured)
 }
 
+pub(super) const RESTORING: &str =
+    "a restore has not ended: run `millrace restore` again, or give it up with `millrace backup create --end-restore`";
+
 /// A cluster that is half restored is no state to return to, and its points would replace those of the lost cluster.
 #[mutation(MeasureDuringRestore => Ok(()))]
 fn check_restore(first: &Image, last: &Image) -> Result<()> {
     if last.tiering().is_restoring || first.tiering().generation != last.tiering().generation {
-        let text = "a restore has not ended: run `millrace restore` again, or give it up with `millrace backup create`";
-        return Err(Error::Interrupted(text.to_owned()));
+        return Err(Error::Interrupted(RESTORING.to_owned()));
     }
     Ok(())
 }

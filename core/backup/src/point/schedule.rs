@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use millrace_metadata::tiering::StoreReport;
 use millrace_metadata::{
     Broker, Command, ConfigOperation, ConfigOperationKind, ConfigResource, Image, ResourceChange, SCHEMAS, SetConfigs,
     Topic,
@@ -10,6 +9,7 @@ use millrace_metadata::{
 use millrace_mutation::mutation;
 use millrace_types::{ErrorCode, FolderId, Instant, Timestamp, TopicId};
 
+use super::measure::RESTORING;
 use super::publish::Taker;
 use crate::error::{Error, Result};
 use crate::host::Host;
@@ -53,7 +53,7 @@ async fn add_folders(host: &dyn Host) -> Result<()> {
     host.commit(Command::SetConfigs(SetConfigs { resources, validate_only: false })).await
 }
 
-/// Lets this broker take a point that begins at `since` or later. This ends a restore.
+/// Lets this broker take a point that begins at `since` or later.
 ///
 /// # Errors
 /// The cluster or this broker cannot take points.
@@ -64,10 +64,10 @@ pub async fn request(host: &dyn Host, since: Timestamp) -> Result<()> {
         return refuse("restore points need a finalized upgrade: run `millrace cluster finalize`");
     }
     if !image.local().broker.and_then(|id| image.broker(id)).is_some_and(Broker::holds_data) {
-        return refuse("this broker is a witness, and has no store: ask another");
+        return refuse("this broker is a witness, and reaches no broker that holds data");
     }
     if host.latest_image().await?.tiering().is_restoring {
-        host.commit(Command::ReportStore(StoreReport::RestoreEnded)).await?;
+        return refuse(RESTORING);
     }
     let added = add_folders(host).await;
     if host.directory().image().tiering().topics == 0 {

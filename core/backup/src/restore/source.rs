@@ -6,7 +6,7 @@
 use millrace_metadata::tiering::cluster_folder;
 use millrace_mutation::mutation;
 use millrace_tier::restore::{Archive, RestoreError};
-use millrace_tier::{FormatError, Request};
+use millrace_tier::{FormatError, Listed, Request};
 use millrace_types::{LeaderEpoch, restore_epoch};
 
 use crate::error::{Error, Result};
@@ -59,8 +59,11 @@ pub struct Source {
 ///
 /// # Errors
 /// The store fails.
-pub fn newest_backup(archive: Archive<'_>, cluster: &str) -> std::result::Result<Option<String>, RestoreError> {
-    let all = [archive.list(&Shelf::Backups.of(cluster))?, archive.list(&Shelf::Points.of(cluster))?];
+pub fn newest_backup(
+    cluster: &str,
+    list: impl Fn(&str) -> std::result::Result<Vec<Listed>, RestoreError>,
+) -> std::result::Result<Option<String>, RestoreError> {
+    let all = [list(&Shelf::Backups.of(cluster))?, list(&Shelf::Points.of(cluster))?];
     Ok(newest_first(all.into_iter().flatten().map(|object| object.path)).into_iter().next())
 }
 

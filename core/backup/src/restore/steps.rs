@@ -46,6 +46,8 @@ pub enum Step {
         /// Only checks the topic.
         dry_run: bool,
     },
+    /// Lets the cluster take restore points again.
+    End,
     /// Adds the ACLs, the quotas and the users.
     Security {
         /// The path of the backup.
@@ -81,6 +83,7 @@ pub async fn take_step(host: &dyn Host, step: Step, changed: &dyn Fn(String)) ->
         Step::Begin { generation } => {
             (vec![Command::ReportStore(StoreReport::Restored(generation))], format!("into generation {generation}"))
         }
+        Step::End => (vec![Command::ReportStore(StoreReport::RestoreEnded)], "all that is to be restored".to_owned()),
         Step::Settings { backup: path } => {
             (settings::configs(&read(host, &path, false).await?.0, &image()), format!("the settings of {path}"))
         }

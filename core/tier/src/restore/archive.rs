@@ -124,21 +124,28 @@ impl Archive<'_> {
     /// lies, and may lack others too.
     #[mutation(TrustListing => self.list(folder))]
     pub fn list_with(self, folder: &str, witness: &str) -> Result<Vec<Listed>, RestoreError> {
-        for _ in 0..ATTEMPTS {
-            let listed = self.list(folder)?;
-            if listed.iter().any(|object| object.path == witness) {
-                return Ok(listed);
-            }
-        }
-        let cause = format!("the listing of {folder} lacks an object that was just put");
-        Err(RestoreError::Store(StoreError { failure: Failure::Unavailable, cause }))
+        until_witnessed(witness, || self.list(folder), |object| object.path == witness)
     }
 
     /// Lists `folder` with a probe in it, which `nonce` names.
     pub fn list_probed(self, folder: &str, nonce: u64) -> Result<Vec<Listed>, RestoreError> {
+        self.probed(folder, nonce, |probe| self.list_with(folder, probe))
+    }
+
+    /// Lists the names in the store's root with a probe in it.
+    pub fn root_probed(self, nonce: u64) -> Result<Vec<String>, RestoreError> {
+        self.probed("", nonce, |probe| until_witnessed(probe, || self.children(""), |name| name == probe))
+    }
+
+    fn probed<T>(
+        self,
+        folder: &str,
+        nonce: u64,
+        list: impl Fn(&str) -> Result<T, RestoreError>,
+    ) -> Result<T, RestoreError> {
         let probe = format!("{folder}probe-{nonce:016x}");
         self.call(&Request::Put(probe.clone(), Vec::new()))?;
-        let listed = self.list_with(folder, &probe);
+        let listed = list(&probe);
         self.call(&Request::Delete(probe)).and(listed)
     }
 
@@ -184,6 +191,21 @@ impl Archive<'_> {
     pub(super) fn has_objects(self, place: &Place) -> Result<bool, RestoreError> {
         Ok(!self.page(&place.objects(), None)?.0.is_empty())
     }
+}
+
+fn until_witnessed<T>(
+    witness: &str,
+    list: impl Fn() -> Result<Vec<T>, RestoreError>,
+    is_witness: impl Fn(&T) -> bool,
+) -> Result<Vec<T>, RestoreError> {
+    for _ in 0..ATTEMPTS {
+        let listed = list()?;
+        if listed.iter().any(&is_witness) {
+            return Ok(listed);
+        }
+    }
+    let cause = format!("a listing lacks {witness}, which was just put");
+    Err(RestoreError::Store(StoreError { failure: Failure::Unavailable, cause }))
 }
 
 pub(super) fn names(listed: &[Listed]) -> Vec<Name> {

@@ -219,8 +219,8 @@ async fn restore(handle: &Handle) -> Option<()> {
             persist(handle, async |client| client.commit(&group, (&topic, number), offset).await).await;
         }
     }
-    let end = async |host: &Host| point::request(&Broker::new(host), host.now().wall).await;
-    run(handle, end).await?;
+    step(handle, Step::End).await?;
+    run(handle, async |host: &Host| point::request(&Broker::new(host), host.now().wall).await).await?;
     handle.until(|world| world.points().next().is_some()).await;
     handle.act(|world| world.history.coverage.count(Case::Restored, true));
     Some(())
