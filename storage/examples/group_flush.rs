@@ -15,7 +15,6 @@ use millrace_storage::wal::{NewStart, Wal};
 use millrace_storage::{Disk, FileRef, FlushJob, FlushWork, JournalOptions, RealDisk};
 use millrace_storage::{StorageHandle, StorageOptions, StorageThreads};
 use millrace_types::{DirectoryId, TopicId, TopicPartition};
-use smallvec::smallvec;
 use uuid::Uuid;
 
 const FILE_BYTES: u64 = 1 << 20;
@@ -44,13 +43,7 @@ fn round(handle: &StorageHandle, files: &[FileRef], number: u64) -> Result<Durat
     let begin = Instant::now();
     for (partition, file) in (0..).zip(files) {
         let tp = TopicPartition::new(TopicId(Uuid::nil()), partition);
-        let work = FlushWork {
-            files: smallvec![Arc::clone(file)],
-            entry: None,
-            upto: number as i64,
-            epoch: 1,
-            rewritten: false,
-        };
+        let work = FlushWork::of_file(Arc::clone(file), number as i64);
         let report = report.clone();
         let done = Box::new(move |result| drop(report.send(result)));
         handle.flush(FlushJob { tp, work, done })?;

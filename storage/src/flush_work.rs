@@ -1,8 +1,10 @@
 //! The work of one flush of a log: its files, and a copy of few bytes for the shared journal.
 
-use bytes::Bytes;
+use std::sync::Arc;
+
+use bytes::{Bytes, BytesMut};
 use millrace_types::{LeaderEpoch, Offset};
-use smallvec::SmallVec;
+use smallvec::{SmallVec, smallvec};
 
 use crate::disk::{DiskError, FileRef};
 use crate::poison::Poison;
@@ -26,9 +28,28 @@ pub struct FlushWork {
     /// records that an earlier process acknowledged. The mark is also unnecessary: the next recovery rewrites and
     /// flushes the same records again.
     pub rewritten: bool,
+    /// Whether the log's previous flush was not answered when this one was requested. The two may become one.
+    pub follows: bool,
 }
 
 impl FlushWork {
+    /// The work that flushes `file` up to the offset `upto` of epoch 1. It is for tools and tests that have no log.
+    #[must_use]
+    pub fn of_file(file: FileRef, upto: Offset) -> Self {
+        Self { files: smallvec![file], entry: None, upto, epoch: 1, rewritten: false, follows: false }
+    }
+
+    /// Takes over `later`, the next flush of the same log.
+    pub(crate) fn absorb(&mut self, later: Self) {
+        self.entry = self.entry.take().zip(later.entry).and_then(|(first, second)| first.join(&second));
+        for file in later.files {
+            if !self.files.iter().any(|own| Arc::ptr_eq(own, &file)) {
+                self.files.push(file);
+            }
+        }
+        (self.upto, self.epoch) = (later.upto, later.epoch);
+    }
+
     /// Flushes each file.
     ///
     /// # Errors The first failure. The remaining files are not flushed, since one failure already stops all writes to
@@ -46,19 +67,20 @@ pub(crate) struct Tail {
     base: Offset,
     position: u64,
     bytes: Vec<u8>,
+    most: usize,
 }
 
 impl Tail {
-    /// An empty copy that begins at `position` of the segment `base`.
-    pub(crate) const fn new(base: Offset, position: u64) -> Self {
-        Self { base, position, bytes: Vec::new() }
+    /// An empty copy that begins at `position` of the segment `base`, and takes at most `most` bytes.
+    pub(crate) const fn new(base: Offset, position: u64, most: usize) -> Self {
+        Self { base, position, bytes: Vec::new(), most }
     }
 
     /// Adds `parts`, which were written to the segment `base`. Returns `None` if that is another segment, or if the copy
-    /// would exceed `most` bytes.
-    pub(crate) fn extend(mut self, base: Offset, parts: &[&[u8]], most: usize) -> Option<Self> {
+    /// would be too large.
+    pub(crate) fn extend(mut self, base: Offset, parts: &[&[u8]]) -> Option<Self> {
         let added: usize = parts.iter().map(|part| part.len()).sum();
-        if base != self.base || self.bytes.len() + added > most {
+        if base != self.base || self.bytes.len() + added > self.most {
             return None;
         }
         self.bytes.reserve(added);
@@ -71,7 +93,8 @@ impl Tail {
     }
 
     pub(crate) fn into_entry(self, poison: &Poison) -> JournalEntry {
-        JournalEntry { base: self.base, position: self.position, bytes: self.bytes.into(), poison: poison.clone() }
+        let Self { base, position, bytes, most } = self;
+        JournalEntry { base, position, bytes: bytes.into(), most, poison: poison.clone() }
     }
 }
 
@@ -81,6 +104,20 @@ pub struct JournalEntry {
     pub(crate) base: Offset,
     pub(crate) position: u64,
     pub(crate) bytes: Bytes,
+    /// More bytes are cheaper to write once, to their own file.
+    most: usize,
     /// Stops the log if its file cannot be written back.
     pub(crate) poison: Poison,
+}
+
+impl JournalEntry {
+    /// One entry with the bytes of both, if `next` continues this one and they are few.
+    fn join(self, next: &Self) -> Option<Self> {
+        let is_next = (next.base, next.position) == (self.base, self.position + self.bytes.len() as u64);
+        (is_next && self.bytes.len() + next.bytes.len() <= self.most).then(|| {
+            let mut bytes = BytesMut::from(self.bytes);
+            bytes.extend_from_slice(&next.bytes);
+            Self { bytes: bytes.freeze(), ..self }
+        })
+    }
 }

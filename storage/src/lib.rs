@@ -46,7 +46,7 @@ pub use error::{AppendError, LogError};
 pub use exchange::Exchange;
 pub use flush_work::{FlushWork, JournalEntry};
 pub use flusher::{Done, FlushJob, QueueFull, StorageHandle, StorageJob, StorageOptions, StorageStats};
-pub use flusher::{StatsSnapshot, StorageThreads};
+pub use flusher::{StatsSnapshot, StorageThreads, WaitingFlushes};
 pub use journal::{Journal, JournalError, JournalFlush, JournalOptions, JournalReport};
 pub use layout::{DataDir, DataDirError, Identity, METADATA_DIR, NewIdentity, TOPICS_DIR, WAL_DIR, restored};
 pub use layout::{LockedDir, PartitionRemoval, joining, parse_partition_dir, partition_dir, remove_partition_dir};

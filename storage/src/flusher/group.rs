@@ -10,15 +10,17 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use crossbeam_channel::{Receiver, RecvTimeoutError, Sender, bounded};
+use millrace_types::TopicPartition;
+use parking_lot::Mutex;
 
-use super::job::FlushJob;
+use super::handle::Gate;
+use super::job::Done;
 use super::stats::StorageStats;
 use super::wal::SharedWal;
 use crate::disk::{DiskError, FileRef};
+use crate::flush_work::FlushWork;
 use crate::shared_journal::SharedJournal;
 
-/// Maximum number of jobs in one group; further ones wait for the next.
-const MAX_GROUP: usize = 16_384;
 /// How long the flushed offsets of a group wait in the WAL before a flush of the WAL is requested.
 ///
 /// A power loss may lose them until then, and recovery would take corruption in their records for a torn write.
@@ -28,17 +30,16 @@ const WAL_FLUSH_INTERVAL: Duration = Duration::from_millis(100);
 /// file itself.
 const MAX_TASKS: usize = 1024;
 
-/// A message in the flush queue.
+/// Wakes the group commit, which then takes all waiting jobs.
 pub(super) enum FlushMessage {
-    /// A job and its ticket (submission number). The job is boxed so that the preallocated slots of the queue stay
-    /// small.
-    Job(Box<FlushJob>, u64),
+    Waiting,
     Stop,
 }
 
 /// The state of the group commit's thread.
 pub(super) struct GroupCommit {
     pub(super) queue: Receiver<FlushMessage>,
+    pub(super) gate: Arc<Mutex<Gate>>,
     pub(super) wal: Arc<SharedWal>,
     pub(super) stats: Arc<StorageStats>,
     pub(super) helpers: Helpers,
@@ -56,27 +57,22 @@ impl GroupCommit {
                 self.wal.request_flush();
             }
             let message = wal_due.map_or_else(|| Ok(self.queue.recv()?), |due| self.queue.recv_deadline(due));
-            let (job, ticket) = match message {
-                Ok(FlushMessage::Job(job, ticket)) => (job, ticket),
+            stopping = match message {
+                Ok(FlushMessage::Waiting) => false,
                 Err(RecvTimeoutError::Timeout) => continue,
-                Ok(FlushMessage::Stop) | Err(RecvTimeoutError::Disconnected) => break,
+                Ok(FlushMessage::Stop) | Err(RecvTimeoutError::Disconnected) => true,
             };
-            let mut group = vec![(job, ticket)];
-            while group.len() < MAX_GROUP {
-                match self.queue.try_recv() {
-                    Ok(FlushMessage::Job(job, ticket)) => group.push((job, ticket)),
-                    Ok(FlushMessage::Stop) => stopping = true,
-                    Err(_) => break,
-                }
+            let group = self.gate.lock().flushes.take();
+            if !group.is_empty() {
+                self.commit(group);
+                wal_due.get_or_insert_with(|| Instant::now() + WAL_FLUSH_INTERVAL);
             }
-            self.commit(group);
-            wal_due.get_or_insert_with(|| Instant::now() + WAL_FLUSH_INTERVAL);
         }
     }
 
-    fn commit(&self, group: Vec<(Box<FlushJob>, u64)>) {
+    fn commit(&self, group: Vec<(TopicPartition, FlushWork, (Done, u64))>) {
         let start = Instant::now();
-        let works: Vec<_> = group.iter().map(|(job, _)| (job.tp, &job.work)).collect();
+        let works: Vec<_> = group.iter().map(|(tp, work, _)| (*tp, work)).collect();
         let result = self.journal.flush_group(&works, |files| {
             StorageStats::add(&self.stats.grouped_files, files.len());
             self.helpers.flush(files)
@@ -88,8 +84,7 @@ impl GroupCommit {
         StorageStats::add(&self.stats.failed_groups, usize::from(result.is_err()));
         let jobs = group.len();
         let mut recorded = Vec::with_capacity(jobs);
-        for (job, ticket) in group {
-            let FlushJob { tp, work, done } = *job;
+        for (tp, work, (done, ticket)) in group {
             if result.is_ok() || !work.rewritten {
                 recorded.push((tp, work.upto, ticket));
             }

@@ -10,6 +10,7 @@ use super::group::FlushMessage;
 use super::job::{Done, FlushJob, QueueFull, StorageJob};
 use super::stats::StorageStats;
 use super::threads::Running;
+use super::waiting::WaitingFlushes;
 use super::wal::WalMessage;
 use crate::disk::DiskError;
 use crate::shared_journal::SharedJournal;
@@ -22,16 +23,20 @@ pub(super) enum JobMessage {
 }
 
 /// Hands out tickets, which order jobs across all queues: a job that was sent earlier has a lower ticket.
-#[derive(Debug, Default)]
+#[derive(Default)]
 pub(super) struct Gate {
     closed: bool,
     tickets: u64,
+    /// The flushes for the next group, each with its ticket.
+    pub(super) flushes: WaitingFlushes<(Done, u64)>,
 }
 
 /// The queues of the storage threads.
 pub(super) struct Queues {
-    pub(super) gate: Mutex<Gate>,
+    pub(super) gate: Arc<Mutex<Gate>>,
+    /// Wakes the group commit when the first flush waits.
     pub(super) flushes: Sender<FlushMessage>,
+    pub(super) flush_capacity: usize,
     pub(super) wal_writes: Sender<WalMessage>,
     pub(super) jobs: Sender<JobMessage>,
     pub(super) background: Sender<JobMessage>,
@@ -53,14 +58,30 @@ impl std::fmt::Debug for StorageHandle {
 
 impl StorageHandle {
     /// Makes the records of a partition durable, together with those of other waiting jobs. `job.done` is called on a
-    /// storage thread.
+    /// storage thread, unless the job is still waiting when one that [follows](crate::FlushWork::follows) it arrives.
     ///
     /// # Errors
     /// [`QueueFull`]: the job is dropped, `done` is not called.
-    pub fn flush(&self, job: FlushJob) -> Result<(), QueueFull> {
-        let job = Box::new(job);
-        let message = |ticket| FlushMessage::Job(job, ticket);
-        self.send("flush", &self.0.flushes, &self.0.stats.flushes_waiting, message)
+    pub fn flush(&self, FlushJob { tp, work, done }: FlushJob) -> Result<(), QueueFull> {
+        let (mut gate, capacity) = (self.0.gate.lock(), self.0.flush_capacity);
+        let waiting = gate.flushes.flushes().len();
+        if gate.closed {
+            return Err(QueueFull::Stopped);
+        }
+        // A job that follows adds at most one for each log of the running group. Refused, such jobs would pile up.
+        if waiting >= capacity && !work.follows {
+            return Err(QueueFull::Full { queue: "flush", capacity });
+        }
+        gate.tickets += 1;
+        let answer = (done, gate.tickets);
+        if gate.flushes.push(tp, work, answer).is_none() {
+            self.0.stats.flushes_waiting.fetch_add(1, Ordering::Release);
+        }
+        drop(gate);
+        if waiting == 0 {
+            let _already_woken = self.0.flushes.try_send(FlushMessage::Waiting);
+        }
+        Ok(())
     }
 
     /// Queues a durable write of `records` to the write-ahead log.

@@ -19,9 +19,11 @@ mod stats;
 #[cfg(test)]
 mod tests;
 mod threads;
+mod waiting;
 mod wal;
 
 pub use handle::StorageHandle;
 pub use job::{Done, FlushJob, QueueFull, StorageJob};
 pub use stats::{StatsSnapshot, StorageStats};
 pub use threads::{StorageOptions, StorageThreads};
+pub use waiting::WaitingFlushes;

@@ -110,7 +110,7 @@ impl Stage {
     }
 
     fn flush(&self, partition: i32, upto: Offset, file: FileRef) {
-        let work = FlushWork { files: smallvec![file], entry: None, upto, epoch: 1, rewritten: false };
+        let work = FlushWork::of_file(file, upto);
         self.handle.flush(FlushJob { tp: tp(partition), work, done: self.done(partition) }).unwrap();
     }
 
@@ -122,6 +122,24 @@ impl Stage {
     fn flushed(&self, partition: i32) -> Option<Offset> {
         open(&self.disk.crash(CrashKind::Power)).partition(tp(partition)).and_then(|state| state.flushed)
     }
+}
+
+#[test]
+fn the_waiting_flushes_of_a_log_become_one_even_in_a_full_queue() {
+    let stage = Stage::new(StorageOptions { queue_capacity: 1, ..StorageOptions::default() });
+    stage.flush(0, 1, stage.gated_file("f"));
+    stage.began.recv().unwrap();
+    let files = [stage.dirty_file("a"), stage.dirty_file("b")];
+    for upto in 2..10 {
+        let work = FlushWork { follows: true, ..FlushWork::of_file(files[usize::from(upto > 5)].clone(), upto.into()) };
+        stage.handle.flush(FlushJob { tp: tp(0), work, done: stage.done(upto) }).unwrap();
+    }
+    assert_eq!(stage.handle.stats().snapshot().flushes_waiting, 2);
+    stage.go.send(()).unwrap();
+    assert!(matches!([stage.outcome(), stage.outcome()], [(0, Ok(())), (9, Ok(()))]));
+    stage.handle.clone().stop().unwrap();
+    let stats = stage.handle.stats().snapshot();
+    assert_eq!((stats.groups, stats.grouped_files, stage.flushed(0)), (2, 3, Some(9)));
 }
 
 #[test]
@@ -219,8 +237,7 @@ fn a_failed_flush_is_reported_to_its_whole_group_and_to_no_other() {
 fn a_failed_flush_of_rewritten_records_makes_no_log_suspect() {
     let stage = Stage::new(StorageOptions::default());
     stage.disk.inject(Fault::new(Operation::Flush, 1).on("found"));
-    let work =
-        FlushWork { files: smallvec![stage.dirty_file("found")], entry: None, upto: 1, epoch: 1, rewritten: true };
+    let work = FlushWork { rewritten: true, ..FlushWork::of_file(stage.dirty_file("found"), 1) };
     stage.handle.flush(FlushJob { tp: tp(0), work, done: stage.done(0) }).unwrap();
     assert!(stage.outcome().1.is_err());
     stage.handle.clone().stop().expect_err("such a stop is not clean");
@@ -404,7 +421,7 @@ fn a_stop_finishes_waiting_jobs_and_refuses_later_ones() {
     let outcomes: Vec<_> = stage.outcomes.try_iter().collect();
     assert_eq!(outcomes.len(), 61, "everything that was accepted was finished");
     assert!(outcomes.iter().all(|(_, result)| result.is_ok()));
-    let work = FlushWork { files: smallvec![], entry: None, upto: 0, epoch: 0, rewritten: false };
+    let work = FlushWork { files: smallvec![], entry: None, upto: 0, epoch: 0, rewritten: false, follows: false };
     let late = stage.handle.flush(FlushJob { tp: tp(0), work, done: stage.done(0) });
     assert_eq!(late, Err(QueueFull::Stopped));
     assert_eq!(stage.handle.write_wal(Vec::new(), stage.done(0)), Err(QueueFull::Stopped));
@@ -429,7 +446,7 @@ fn the_threads_work_over_a_real_disk() {
             file.write_at(upto as u64, &[b"x"]).unwrap();
             let report = report.clone();
             let done: Done = Box::new(move |result| report.send(result).unwrap());
-            let work = FlushWork { files: smallvec![Arc::clone(file)], entry: None, upto, epoch: 1, rewritten: false };
+            let work = FlushWork::of_file(Arc::clone(file), upto);
             threads.handle().flush(FlushJob { tp: tp(partition), work, done }).unwrap();
         }
         files.iter().for_each(|_| outcomes.recv().unwrap().unwrap());

@@ -25,7 +25,7 @@ pub(super) const BACKGROUND_THREADS: usize = 2;
 /// Settings of the storage threads.
 #[derive(Debug, Clone)]
 pub struct StorageOptions {
-    /// Capacity of each queue. Each partition has at most one flush and one WAL write in progress, so this also limits
+    /// Capacity of each queue. Each partition has at most one flush waiting, so this also limits
     /// how many partitions can flush at once.
     pub queue_capacity: usize,
     /// Number of threads that flush files, including the group commit thread; at least 1.
@@ -68,7 +68,7 @@ impl StorageThreads {
     /// A thread cannot be spawned by the operating system.
     pub fn start(options: StorageOptions, wal: Wal) -> io::Result<Self> {
         let capacity = options.queue_capacity.max(1);
-        let (flushes, flush_queue) = bounded(capacity);
+        let ((flushes, flush_queue), gate) = (bounded(1), Arc::new(Mutex::new(Gate::default())));
         let (wal_writes, wal_queue) = bounded(capacity);
         let (jobs, job_queue) = bounded(capacity);
         let (background, background_queue) = bounded(capacity);
@@ -85,6 +85,7 @@ impl StorageThreads {
         flush.push(spawn("checkpoint", move || run_checkpoints(&due, &journal))?);
         let group = GroupCommit {
             queue: flush_queue,
+            gate: Arc::clone(&gate),
             wal: Arc::clone(&shared_wal),
             stats: Arc::clone(&stats),
             helpers,
@@ -107,8 +108,9 @@ impl StorageThreads {
             background_threads.push(spawn(&format!("background-{number}"), move || run_background(&queue, &stats))?);
         }
         let running = Running { flush, wal, disk, background: background_threads, shared_wal };
-        let (gate, running) = (Mutex::new(Gate::default()), Mutex::new(Some(running)));
-        let queues = Queues { gate, flushes, wal_writes, jobs, background, stats, journal: options.journal, running };
+        let (journal, running) = (options.journal, Mutex::new(Some(running)));
+        let queues =
+            Queues { gate, flushes, flush_capacity: capacity, wal_writes, jobs, background, stats, journal, running };
         Ok(Self { handle: StorageHandle(Arc::new(queues)) })
     }
 

@@ -78,8 +78,8 @@ impl FlushState {
     /// Keeps a copy of `parts`, which were just written to `position` of the segment `base`, while the copy stays below
     /// `most` bytes. `end` is the log end offset before them.
     pub(super) fn wrote(&mut self, (base, position): (Offset, u64), end: Offset, parts: &[&[u8]], most: usize) {
-        let tail = self.tail.take().or_else(|| self.is_all_taken(end).then(|| Tail::new(base, position)));
-        self.tail = tail.and_then(|tail| tail.extend(base, parts, most));
+        let tail = self.tail.take().or_else(|| self.is_all_taken(end).then(|| Tail::new(base, position, most)));
+        self.tail = tail.and_then(|tail| tail.extend(base, parts));
     }
 
     #[mutation(JournalPartOfFlush => true)]
@@ -136,14 +136,15 @@ impl FlushState {
         for segment in self.dirty.iter().filter(|segment| segment.base() < end && segment.next() > self.taken) {
             let file = segment.file()?;
             files.push(match self.unnamed.get_mut(&segment.base()) {
-                None => file,
-                Some((_, covered)) => {
-                    covered.get_or_insert(end);
+                Some((_, covered @ None)) => {
+                    *covered = Some(end);
                     DurableName::wrap(file, home.disk.clone(), home.dir.clone())
                 }
+                // Flushes end in their order, so an earlier one makes the name durable in time.
+                Some(_) | None => file,
             });
         }
-        self.taken = end;
+        let follows = std::mem::replace(&mut self.taken, end) > self.flushed;
         let entry = self.tail.take().filter(|tail| self.is_named(tail.base())).map(|tail| tail.into_entry(poison));
         // `since_take` is the time of the first append that no flush covers. Clear it only if this flush covers
         // everything. Otherwise the append times of the remaining records are unknown, and the old value is a safe
@@ -151,7 +152,7 @@ impl FlushState {
         if self.dirty.last().is_none_or(|last| last.next() <= end) {
             self.since_take = None;
         }
-        Ok(Some(FlushWork { files, entry, upto: end, epoch, rewritten: false }))
+        Ok(Some(FlushWork { files, entry, upto: end, epoch, rewritten: false, follows }))
     }
 
     fn done(&mut self, upto: Offset) {

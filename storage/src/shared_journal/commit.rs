@@ -94,7 +94,8 @@ impl Inner {
             let (Some(entry), [file]) = (&work.entry, &work.files[..]) else { return false };
             let encoded = entry.of(*partition);
             let fits = (buffer.len() + HEAD + encoded.bytes.len()) as u64 <= room.min(u32::MAX.into());
-            if !fits || held.current.len() >= 2 * MANY_SEGMENTS || held.failed.contains_key(partition) {
+            let has_failed = held.failed.contains_key(partition) || held.unflushed.contains(partition);
+            if !fits || held.current.len() >= 2 * MANY_SEGMENTS || has_failed {
                 return false;
             }
             held.current.entry((*partition, entry.base)).or_insert_with(|| (Arc::clone(file), entry.poison.clone()));
@@ -110,6 +111,7 @@ impl Inner {
         let mut held = self.held.lock();
         if let Err(error) = &flushed {
             for (partition, _) in jobs {
+                held.unflushed.insert(*partition);
                 if held.has(*partition, Offset::MAX) {
                     held.failed.entry(*partition).or_insert_with(|| error.clone());
                 }

@@ -22,7 +22,7 @@ mod replay;
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -99,6 +99,9 @@ struct Held {
     closed: Segments,
     /// The logs whose files could not be written. Their entries stay until the next start.
     failed: BTreeMap<TopicPartition, DiskError>,
+    /// The logs whose own flush has failed. Their next flush may be waiting already, and an entry of it would tell a start
+    /// that the records before it were durable.
+    unflushed: BTreeSet<TopicPartition>,
 }
 
 impl Held {

@@ -104,6 +104,35 @@ impl Rig {
 }
 
 #[test]
+fn merged_flushes_use_the_journal_only_if_it_takes_all_their_bytes() {
+    for (sizes, is_journaled) in [([100, 200, 300], true), ([800, 800, 800], false), ([100, 3_000, 100], false)] {
+        let (mut rig, mut waiting) = (Rig::new(1), crate::WaitingFlushes::default());
+        for bytes in sizes {
+            rig.logs[0].append(valid(bytes, WALL), 1, now(0)).unwrap();
+            waiting.push(tp(0), rig.logs[0].take_flush().unwrap(), ());
+        }
+        let [(_, work, ())] = &waiting.take()[..] else { panic!("one flush") };
+        assert_eq!((work.upto, work.entry.is_some()), (4, is_journaled), "{sizes:?}");
+        rig.journal.flush_group(&[(tp(0), work)], |_| work.run()).unwrap();
+        rig.survives();
+    }
+}
+
+#[test]
+fn the_flush_after_a_failed_one_leaves_no_entry() {
+    let mut rig = Rig::new(1);
+    let works = [3_000, 100].map(|bytes| {
+        rig.logs[0].append(valid(bytes, WALL), 1, now(0)).unwrap();
+        rig.logs[0].take_flush().unwrap()
+    });
+    let failed = DiskError::io(&segment(0), "fdatasync", std::io::Error::other("failed"));
+    assert!(rig.journal.flush_group(&[(tp(0), &works[0])], |_| Err(failed)).is_err());
+    let before = rig.journal.counts();
+    rig.journal.flush_group(&[(tp(0), &works[1])], |_| Ok(())).unwrap();
+    assert!(works[1].entry.is_some() && rig.journal.counts() == before);
+}
+
+#[test]
 fn one_flush_makes_small_appends_to_many_logs_durable() {
     let mut rig = Rig::new(50);
     let flushes = rig.disk.calls(Operation::Flush);

@@ -142,13 +142,7 @@ fn flush_together(files: &[FileRef]) -> Vec<Result<(), DiskError>> {
     let threads = StorageThreads::start(StorageOptions::default(), wal).unwrap();
     let (report, results) = mpsc::sync_channel(files.len());
     for (partition, file) in (0..).zip(files) {
-        let work = FlushWork {
-            files: [Arc::clone(file)].into_iter().collect(),
-            entry: None,
-            upto: 1,
-            epoch: 1,
-            rewritten: false,
-        };
+        let work = FlushWork::of_file(Arc::clone(file), 1);
         let report = report.clone();
         let done = Box::new(move |result| report.send(result).unwrap());
         threads

@@ -9,7 +9,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use millrace_node::host::{Completer, JournalWrite, LogToOpen, Message, MetadataInput, WalWrite, write_journal};
 use millrace_storage::wal::{self, Wal};
-use millrace_storage::{Disk, DiskError, FlushWork, Journal, SharedJournal, StorageJob};
+use millrace_storage::{Disk, DiskError, FlushWork, Journal, SharedJournal, StorageJob, WaitingFlushes};
 use millrace_types::{Now, Offset, TopicPartition};
 
 use super::Notice;
@@ -47,7 +47,7 @@ pub(super) struct StorageThreads {
     /// The logs whose failed write-back the checkers know of.
     not_written_back: Vec<TopicPartition>,
     first_flushed: usize,
-    flushes: Vec<(TopicPartition, FlushWork)>,
+    flushes: WaitingFlushes<()>,
     flushing: Option<Running<Vec<(TopicPartition, FlushWork)>, Outcome>>,
     wal_writes: Vec<WalWrite>,
     committing: Option<Running<Vec<WalWrite>, Vec<Outcome>>>,
@@ -84,7 +84,7 @@ impl StorageThreads {
             shared,
             not_written_back: Vec::new(),
             first_flushed,
-            flushes: Vec::new(),
+            flushes: WaitingFlushes::default(),
             flushing: None,
             wal_writes: Vec::new(),
             committing: None,
@@ -105,7 +105,8 @@ impl StorageThreads {
     }
 
     pub(super) fn are_idle(&self) -> bool {
-        let waiting = self.flushes.len() + self.wal_writes.len() + self.jobs.len() + self.journal_writes.len();
+        let waiting =
+            self.flushes.flushes().len() + self.wal_writes.len() + self.jobs.len() + self.journal_writes.len();
         let running = self.flushing.is_some() || self.committing.is_some();
         waiting == 0 && !running && self.working.is_none() && self.journaling.is_none()
     }
@@ -118,7 +119,7 @@ impl StorageThreads {
     }
 
     pub(super) fn flush(&mut self, partition: TopicPartition, work: FlushWork) {
-        self.flushes.push((partition, work));
+        self.flushes.push(partition, work, ());
     }
 
     /// Queues a WAL write. If the write records the truncation or removal of a log, that log's unfinished flushes are
@@ -129,8 +130,9 @@ impl StorageThreads {
             let is_truncated = matches!(record, wal::Record::Truncated { .. } | wal::Record::Truncating { .. });
             let Some(partition) = record.partition().filter(|_| is_removed || is_truncated) else { continue };
             self.flushed_offsets.remove(&partition);
-            let running = self.flushing.iter().flat_map(|running| &running.work);
-            let unfinished = self.flushes.iter().chain(running).filter(|(other, _)| *other == partition).count();
+            let running = self.flushing.iter().flat_map(|running| &running.work).map(|(other, _)| *other);
+            let waiting = self.flushes.flushes().iter().map(|(other, ..)| *other);
+            let unfinished = waiting.chain(running).filter(|other| *other == partition).count();
             self.stale.insert(partition, StaleFlushes { unfinished, is_removed });
         }
         self.wal_writes.push(write);
@@ -151,8 +153,8 @@ impl StorageThreads {
 
     /// Starts the queued work of each idle storage thread.
     pub(super) fn begin_work(&mut self, port: &mut Port<'_>) {
-        if self.flushing.is_none() && !self.flushes.is_empty() {
-            let work = std::mem::take(&mut self.flushes);
+        if self.flushing.is_none() && !self.flushes.flushes().is_empty() {
+            let work: Vec<_> = self.flushes.take().into_iter().map(|(partition, work, ())| (partition, work)).collect();
             self.flushing = Some(Running { outcome: port.dice.chance(50).then(|| self.flush_group(&work)), work });
             port.after_disk_work(Event::Flushed);
         }
