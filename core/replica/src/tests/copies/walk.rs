@@ -182,7 +182,11 @@ fn walks() {
     let walks = std::env::var("MILLRACE_WALKS").map_or(4, |walks| walks.parse().expect("a number"));
     let (mut resets, mut repairs) = (0, 0);
     let first = std::env::var("MILLRACE_FIRST_WALK").map_or(0, |first| first.parse().expect("a number"));
-    for seed in first..first + walks {
+    // One walk in a few sees a copy, and any change of the replicas' timing decides anew which.
+    for seed in first..first + 10 * walks {
+        if seed >= first + walks && resets > 0 && repairs > 0 {
+            break;
+        }
         println!("seed {seed}");
         let mut walk =
             Walk { seed, copies: Copies::new(seed, SCRUB / 4), appended: BTreeMap::new(), steps: 0, hurt: None };
@@ -199,6 +203,6 @@ fn walks() {
         walk.settle();
         repairs += walk.copies.repairs();
     }
-    println!("{walks} walks, {resets} copies seen, {repairs} repairs");
+    println!("at least {walks} walks, {resets} copies seen, {repairs} repairs");
     assert!(resets > 0 && repairs > 0, "the walks reach what they test");
 }
