@@ -65,7 +65,8 @@ pub enum Effect {
         message: Message,
     },
     /// Send a fetch response with the records from its `position` to its `upto`. A host that sends fewer records must
-    /// call [`FetchResponse::limit`]. [`crate::FetchBody::Tail`] gets a producer snapshot instead.
+    /// call [`FetchResponse::limit`]. [`crate::FetchBody::Tail`] gets a producer snapshot instead. A stream goes on
+    /// after [`crate::Event::Served`].
     Serve {
         /// The receiver.
         to: ReplicaKey,

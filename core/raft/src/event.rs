@@ -1,5 +1,7 @@
 //! The input of the core.
 
+use std::ops::Range;
+
 use millrace_types::{BrokerId, Instant, LeaderEpoch, Offset};
 
 use crate::compacted::{Compacted, Prefix};
@@ -35,6 +37,15 @@ pub enum Event {
     },
     /// An [`crate::Effect::Append`] failed because the disk is full. The log is unchanged.
     AppendRefused,
+    /// The host has sent a response of a stream that [`crate::Effect::Serve`] asked for.
+    Served {
+        /// The follower.
+        to: ReplicaKey,
+        /// The offsets of the records in the response.
+        offsets: Range<Offset>,
+        /// Their size.
+        bytes: usize,
+    },
     /// All records below `upto` are flushed. If a flush began before a truncation, the host must not report that flush
     /// after the truncation is done.
     Flushed {
@@ -73,7 +84,7 @@ pub enum Event {
     /// With `true`, an election that is due waits until this event comes with `false`. The replica votes and follows
     /// meanwhile. A host uses it to limit the elections that run at once ([`crate::Raft::is_campaign_due`]).
     HoldCampaign(bool),
-    /// Resend the fetch request, because the session with the leader is new or the response is overdue.
+    /// Fetch again in a new stream, because responses are lost or were dropped.
     Refetch,
     /// The host waits for the probe [`Raft::next_probe`](crate::Raft::next_probe).
     Probe,

@@ -27,6 +27,7 @@ impl Raft {
         if !is_leader {
             return self.leave_refusing_leader(from.key, response.leader, out);
         }
+        follower.note_stream(&response, &self.state);
         if self.state.is_busy() || self.state.is_stale(&response) || self.state.is_for_earlier_copy(&response) {
             return;
         }
@@ -93,7 +94,7 @@ impl Raft {
     pub(crate) fn appended_little(&mut self, end: Offset, out: &mut Vec<Effect>) {
         self.appended(end, out);
         if let Role::Follower(follower) = &mut self.role {
-            follower.await_flush();
+            follower.await_flush(end);
         }
     }
 
@@ -124,7 +125,7 @@ impl Raft {
 }
 
 impl State {
-    /// Whether the response answers an earlier request, not the latest one (rule R5).
+    /// Whether the response does not continue the log, or was meant for an earlier process (rule R5).
     #[mutation(TakeStaleAnswer => false)]
     fn is_stale(&self, response: &FetchResponse) -> bool {
         response.position != self.log.position() || response.incarnation != self.me().incarnation

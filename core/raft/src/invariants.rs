@@ -57,6 +57,8 @@ impl Raft {
         let followers = leader.progress();
         let is_counted = followers.values().any(|progress| progress.is_recovering() && progress.matched().is_some());
         holds(!is_counted, "acknowledgements of a recovering replica are not counted")?;
+        let has_both = followers.values().any(|progress| progress.stream().is_some() && progress.waiting().is_some());
+        holds(!has_both, "no fetch waits behind a stream")?;
         for key in leader.in_sync().full().filter(|key| *key != state.key()) {
             let is_whole = followers.get(&key).is_some_and(|progress| !progress.is_recovering());
             holds(is_whole, "an in-sync replica has lost nothing")?;

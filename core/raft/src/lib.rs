@@ -1,9 +1,9 @@
 //! The consensus of one partition: which replica leads, which records are committed, and how far consumers may read. It
-//! is Raft, replicated by fetches.
+//! is Raft, replicated by fetches and by the streams that they open.
 //!
 //! [`Raft`] is a deterministic state machine with one input, [`Raft::step`]: an event comes in, effects go out. It has
 //! no clock, thread, file, socket or random source, and it never sees records. It only knows where the log begins and
-//! ends, how much of it is flushed, and where its epochs begin. The rules R1 to R21, with the failure that each
+//! ends, how much of it is flushed, and where its epochs begin. The rules R1 to R25, with the failure that each
 //! prevents, are in `docs/internals/replication.md`.
 //!
 //! # The host's duties
@@ -32,8 +32,9 @@
 //!    stale. Do not report it afterwards, and do not write its offset to the WAL after the truncation's record.
 //! 6. *Send.* [`Effect::Send`] is a complete message. [`Effect::Serve`] needs records: read them from the response's
 //!    position up to its `upto`, as many as fit, and if there are fewer call [`FetchResponse::limit`] with their end.
-//!    Frames carry the sender's key and incarnation and the receiver's key. The messages of one session arrive in order
-//!    or not at all.
+//!    If the response names a stream, deliver [`Event::Served`] once it is sent. A later response to the same follower
+//!    replaces one that still waits. Frames carry the sender's key and incarnation and the receiver's key. The messages
+//!    of one session arrive in order or not at all.
 //! 7. *Sessions.* Deliver [`Event::SessionUp`] when frames of a broker arrive, with its incarnation, for each broker
 //!    that has a replica. Deliver [`Event::SessionDown`] when none arrived for `session_timeout`, or at once when its
 //!    process is known to have ended. Sessions are between brokers, not between partitions. [`Event::Refetch`] sends a

@@ -55,7 +55,7 @@ impl Raft {
         }
         match &mut self.role {
             Role::Unattached(unattached) if unattached.waits_for(replica.key) => self.follow(replica.key, out),
-            Role::Follower(follower) if follower.leader() == replica.key => follower.session_renewed(),
+            Role::Follower(follower) if follower.leader() == replica.key => follower.begin_anew(),
             Role::Leader(_) if self.state.configuration().is_member(replica.key) => {
                 Leader::announce_to(replica.key, &self.state, out);
             }

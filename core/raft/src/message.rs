@@ -193,6 +193,9 @@ pub struct FetchRequest {
     pub keeps_tombstones: Option<bool>,
     /// The last [`FetchResponse::tiered`] that the follower has got in this epoch.
     pub tiered: Option<Tiered>,
+    /// The number of the stream that the follower accepts, or 0 for none. A new number voids the responses that are on
+    /// their way (rule R25).
+    pub stream: u32,
 }
 
 /// Reports the follower's durable position.
@@ -213,7 +216,8 @@ pub struct FetchResponse {
     pub epoch: LeaderEpoch,
     /// Leader of that epoch, where known.
     pub leader: Option<ReplicaKey>,
-    /// The log position from the request. The follower drops the response as stale if its position has changed since.
+    /// The log position from the request, or in a stream the end of the response before. The follower drops the
+    /// response unless that is its position.
     pub position: Position,
     /// The follower's incarnation when it sent the request. A follower that has restarted since drops the response.
     pub incarnation: Incarnation,
@@ -239,6 +243,8 @@ pub struct FetchResponse {
     pub keeps_tombstones: bool,
     /// The tiered offset, if the leader has confirmed one that the follower does not know (rule B6).
     pub tiered: Option<Tiered>,
+    /// The [`FetchRequest::stream`] if more responses may follow without a fetch, and otherwise 0.
+    pub stream: u32,
     /// The result of the fetch.
     pub body: FetchBody,
 }
@@ -325,6 +331,7 @@ impl FetchResponse {
             compacted: Compacted::default(),
             keeps_tombstones: false,
             tiered: None,
+            stream: 0,
             body: FetchBody::NotLeader,
         }
     }

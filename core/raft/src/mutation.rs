@@ -42,6 +42,16 @@ pub enum Mutation {
     AppendBeforeMarkers,
     /// R8: a truncation made by log recovery at startup is not written to the write-ahead log.
     ForgetRecoveryTruncation,
+    /// R25: a follower that lacks a response of its stream does not ask for a new one.
+    IgnoreGap,
+    /// R25: each response of a stream that was given up makes the follower ask for another one.
+    RestartForOldStream,
+    /// R25: a leader streams to a follower that confirms nothing.
+    StreamWithoutWindow,
+    /// R25: a leader does not tell a silent follower how far it has streamed.
+    KeepEndOfStream,
+    /// R25: a leader answers a fetch whose records are on their way.
+    AnswerBehindStream,
     /// R9: the high watermark does not wait for the majority.
     PassMajority,
     /// R9: the high watermark does not wait for `min.insync.replicas` copies.
@@ -232,6 +242,11 @@ impl Mutation {
         Self::TruncateToLeadersEnd,
         Self::AppendBeforeTruncation,
         Self::AppendBeforeMarkers,
+        Self::IgnoreGap,
+        Self::RestartForOldStream,
+        Self::StreamWithoutWindow,
+        Self::KeepEndOfStream,
+        Self::AnswerBehindStream,
         Self::ForgetRecoveryTruncation,
         Self::PassMajority,
         Self::PassCopies,

@@ -1,5 +1,7 @@
 //! The Raft state machine: dispatches each event to its handler and returns effects.
 
+use std::ops::Range;
+
 use millrace_mutation::mutation;
 use millrace_types::{Instant, LeaderEpoch, Offset};
 
@@ -51,6 +53,8 @@ impl Raft {
             Event::Appended { end } => self.appended(end, out),
             Event::AppendedLittle { end } => self.appended_little(end, out),
             Event::AppendRefused => self.append_refused(),
+            // Nothing but the stream depends on it, and it follows each append.
+            Event::Served { to, offsets, bytes } => return self.served(to, offsets, bytes, out),
             Event::Flushed { upto } => self.state.log.flushed(upto),
             Event::TruncationDone { end } => self.state.log.truncated(end),
             Event::LogStart { start } => self.state.log.start_durable(start),
@@ -104,6 +108,14 @@ impl Raft {
                 Continuation::Volatile(is_volatile) => self.state.log.volatile_written(is_volatile),
                 Continuation::WitnessEnd(end) => self.state.log.flushed(end),
             }
+        }
+    }
+
+    fn served(&mut self, to: ReplicaKey, offsets: Range<Offset>, bytes: usize, out: &mut Vec<Effect>) {
+        if let Role::Leader(leader) = &mut self.role
+            && self.state.takes_part()
+        {
+            leader.served(to, offsets, bytes, &self.state, out);
         }
     }
 

@@ -65,6 +65,8 @@ pub struct Settings {
     pub copy_patience: Duration,
     /// How long the high watermark of a busy partition may wait for records that carry it to the followers.
     pub watermark_delay: Duration,
+    /// The bytes of records that a leader sends to a follower ahead of its fetches. With 0 there are no streams.
+    pub stream_window: usize,
 }
 
 impl Default for Settings {
@@ -83,6 +85,7 @@ impl Default for Settings {
             transfer_timeout: Duration::from_secs(1),
             copy_patience: Duration::from_secs(30),
             watermark_delay: Duration::ZERO,
+            stream_window: 8 << 20,
         }
     }
 }

@@ -347,6 +347,12 @@ impl Raft {
         }
     }
 
+    /// For each follower with a stream, the bytes that it has not confirmed, without the last 128th of a window.
+    pub fn streamed(&self) -> impl Iterator<Item = (ReplicaKey, usize)> + '_ {
+        let followers = self.role.as_leader().into_iter().flat_map(|leader| leader.progress().iter());
+        followers.filter_map(|(key, progress)| Some((*key, progress.stream()?.marked_bytes())))
+    }
+
     /// Returns when the host must deliver the next [`crate::Event::Timer`]. A healthy, idle partition returns `NEVER`.
     #[must_use]
     pub const fn deadline(&self) -> Instant {

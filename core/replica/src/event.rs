@@ -148,8 +148,9 @@ pub enum ReplicaEffect {
         /// The records.
         records: Vec<wal::Record>,
     },
-    /// Make appended data durable; completes as [`ReplicaEvent::Flushed`]. A replica has at most one flush under way. A
-    /// host whose queue is full holds the flush until there is room, as it does for a `WriteWal`.
+    /// Make appended data durable; completes as [`ReplicaEvent::Flushed`]. Flushes end in their order. A host merges those
+    /// that have not begun ([`millrace_storage::WaitingFlushes`]), and answers only the last of them. A host whose queue
+    /// is full holds the flush until there is room, as it does for a `WriteWal`.
     Flush(FlushWork),
     /// Run a job on a storage thread; completes as [`ReplicaEvent::JobDone`]. A replica has only a few jobs in
     /// progress. If the host's queue is full, the host holds the job until there is room.

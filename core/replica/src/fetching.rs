@@ -14,7 +14,7 @@ use crate::log::{LogFailed, LogWriter};
 use crate::state::State;
 
 /// Up to so many bytes, a response is appended with one write, and the next fetch waits for its flush. After more, the
-/// transfer of the next records overlaps with the flush.
+/// follower fetches at once, which opens the window of its stream or asks for the next records.
 const LITTLE: usize = 32 << 10;
 
 /// The follower's fetch state: the response being processed, and when to fetch again.

@@ -1,35 +1,47 @@
-//! Decides when to flush the log. One flush runs at a time, and the next one covers everything appended meanwhile.
+//! Decides when to flush the log.
+//!
+//! If acknowledgements wait for flushes, each append asks for one at once. The host merges those that have not begun, so
+//! no record misses a group. Other logs have one flush at a time, and the next covers everything appended meanwhile.
 
 use std::time::Duration;
 
+use millrace_mutation::mutation;
 use millrace_storage::{FlushWork, Log};
-use millrace_types::{Instant, Now};
+use millrace_types::{Instant, Now, Offset};
 
-/// Tracks the flush in progress, if any.
+/// Tracks the flushes that are not answered yet.
 #[derive(Debug, Default)]
 pub(crate) struct Flushing {
-    is_running: bool,
-    /// Number of flushes that were begun.
-    begun: u64,
+    /// The end of the last of them. They are answered in order, and an answer stands for the earlier ones too.
+    awaited: Option<Offset>,
+    /// Whether that is the flush of a start. It must not share its fate with newer records (`FlushWork::rewritten`).
+    is_rewritten: bool,
+    /// The number of answers so far.
+    answers: u64,
     /// Whether the next flush is due regardless of the topic's policy.
     is_wanted: bool,
 }
 
 impl Flushing {
     pub(crate) const fn is_running(&self) -> bool {
-        self.is_running
+        self.awaited.is_some()
     }
 
-    /// The sequence number of the flush in progress, if any.
+    /// If a flush is in progress, a number that changes with each answer.
     pub(crate) fn running(&self) -> Option<u64> {
-        self.is_running.then_some(self.begun)
+        self.awaited.map(|_| self.answers)
     }
 
-    /// Returns the next flush if none is in progress, and either the topic's flush policy or a segment roll requires
-    /// one.
+    /// Whether a flush may be requested before the previous one is answered.
+    #[mutation(FlushOneAtATime => false)]
+    fn may_overlap(&self, log: &Log) -> bool {
+        log.config().flush_messages <= 1 && !self.is_rewritten
+    }
+
+    /// Returns the next flush if either the topic's flush policy or a segment roll requires one.
     pub(crate) fn take_due(&self, log: &mut Log, now: Now) -> Option<FlushWork> {
         let unflushed = log.unflushed_records();
-        if self.is_running || unflushed == 0 {
+        if unflushed == 0 || self.awaited.is_some_and(|end| end >= log.log_end() || !self.may_overlap(log)) {
             return None;
         }
         let is_due = self.is_wanted || unflushed >= log.config().flush_messages || self.deadline(log) <= now.instant;
@@ -39,7 +51,7 @@ impl Flushing {
     /// The moment at which the oldest unflushed append has waited for `flush.ms`.
     pub(crate) fn deadline(&self, log: &Log) -> Instant {
         match log.unflushed_since() {
-            Some(since) if !self.is_running => after_long_ms(since, log.config().flush_ms),
+            Some(since) if !self.is_running() => after_long_ms(since, log.config().flush_ms),
             _ => Instant::NEVER,
         }
     }
@@ -48,16 +60,15 @@ impl Flushing {
         self.is_wanted = true;
     }
 
-    /// A flush has begun.
-    pub(crate) fn begin(&mut self) {
-        debug_assert!(!self.is_running, "one flush at a time");
-        (self.is_running, self.is_wanted) = (true, false);
-        self.begun += 1;
+    /// `work` is requested.
+    pub(crate) const fn begin(&mut self, work: &FlushWork) {
+        (self.awaited, self.is_rewritten, self.is_wanted) = (Some(work.upto), work.rewritten, false);
     }
 
-    /// The flush has ended.
-    pub(crate) const fn end(&mut self) {
-        self.is_running = false;
+    /// The flushes up to `upto` have ended.
+    pub(crate) fn end(&mut self, upto: Offset) {
+        self.awaited.take_if(|end| *end <= upto);
+        self.answers += 1;
     }
 }
 

@@ -71,6 +71,7 @@ mod tiering;
 mod traffic;
 mod upkeep;
 mod view;
+mod windows;
 mod witness;
 
 pub use self::core::Core;

@@ -223,14 +223,14 @@ impl LogWriter {
 
     fn flush(&mut self, work: FlushWork, out: &mut Vec<ReplicaEffect>) {
         debug_assert!(!self.is_truncating(), "no flush during a truncation");
-        self.flushing.begin();
+        self.flushing.begin(&work);
         out.push(ReplicaEffect::Flush(work));
     }
 
     /// Handles a completed flush. Returns the new flushed offset, or `None` if the log was poisoned in the meantime.
     /// After reporting the flush to Raft, call [`LogWriter::release_writes`].
     pub(crate) fn flushed(&mut self, upto: Offset, result: Result<(), DiskError>) -> Result<Option<Offset>, LogFailed> {
-        self.flushing.end();
+        self.flushing.end(upto);
         if let Some(error) = failure(result) {
             return Err(self.fail(&error));
         }

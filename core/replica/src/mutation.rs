@@ -87,6 +87,10 @@ pub enum Mutation {
     LeaveWithoutHandingOver,
     /// A follower whose log ends inside a filler of the leader is sent the whole filler.
     ServeWholeFiller,
+    /// R25: the streams to a broker that stops reading take more than their part of the memory.
+    StreamBeyondBudget,
+    /// A record waits for the answer to the running flush before its own is requested, and so misses a group.
+    FlushOneAtATime,
     /// A delayed fetch response is sent although tombstones were removed while it waited.
     ServeAfterRemoval,
     /// A follower does not record how far the log was compacted from which it copies.

@@ -333,7 +333,11 @@ impl Replica {
                 }
                 self.requests.keys_loaded(now, &loaded);
             }
-            JobResult::Warmed { token } => self.serving.warmed(token, &self.state, &mut self.upkeep, out),
+            JobResult::Warmed { token } => {
+                if let Some(served) = self.serving.warmed(token, &self.state, &mut self.upkeep, out) {
+                    self.deliver(now, served, out);
+                }
+            }
         }
     }
 

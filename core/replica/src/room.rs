@@ -20,6 +20,8 @@ pub const ROOM_BOUND: usize = 64 << 20;
 pub struct Room {
     brokers: ArcSwap<BTreeMap<BrokerId, Arc<Queued>>>,
     bound: usize,
+    /// The bytes that the streams to all brokers may have on their way.
+    windows: usize,
 }
 
 #[derive(Debug, Default)]
@@ -28,13 +30,38 @@ struct Queued {
     leaving: AtomicUsize,
     /// Bytes in the send queues of the sessions.
     queued: AtomicUsize,
+    /// Bytes of streams that the broker has not confirmed. They may wait in its memory.
+    streamed: AtomicUsize,
 }
 
 impl Room {
     /// Sets a limit of `bound` queued bytes for each broker.
     #[must_use]
     pub fn new(bound: usize) -> Self {
-        Self { brokers: ArcSwap::default(), bound }
+        Self { brokers: ArcSwap::default(), bound, windows: bound }
+    }
+
+    /// Limits the windows of all streams to `windows` bytes. Each broker has an equal part, so that one that stops
+    /// reading slows no stream to another.
+    #[must_use]
+    pub fn with_windows(self, windows: usize) -> Self {
+        Self { windows, ..self }
+    }
+
+    /// Whether the streams to `broker` have used up their part.
+    pub(crate) fn is_streamed_full(&self, broker: BrokerId) -> bool {
+        let streamed = self.with(broker, |found| found.streamed.load(Ordering::Relaxed));
+        streamed >= self.windows / self.brokers.load().len().max(1)
+    }
+
+    /// Counts `bytes` that a stream has on their way to `broker`.
+    pub(crate) fn charge(&self, broker: BrokerId, bytes: usize) {
+        self.with(broker, |found| found.streamed.fetch_add(bytes, Ordering::Relaxed));
+    }
+
+    /// Subtracts bytes counted by [`Room::charge`].
+    pub(crate) fn refund(&self, broker: BrokerId, bytes: usize) {
+        self.with(broker, |found| found.streamed.fetch_sub(bytes, Ordering::Relaxed));
     }
 
     /// Passes the byte counters of `broker` to `act`. They are created on first use, since brokers may join at any

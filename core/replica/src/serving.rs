@@ -4,6 +4,7 @@
 //!
 //! - Its records are not in memory. A storage thread reads them in first, as for consumers.
 //! - Too much data is queued for the follower's broker, see [`Room`]. The limit is lower for out-of-sync followers.
+//!   The streams to that broker have a limit of their own, see [`Windows`].
 //!
 //! A delayed response is dropped if the epoch changes in the meantime, since the log may then hold different records.
 //! To the follower this looks like a lost message.
@@ -15,7 +16,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use millrace_mutation::mutation;
 use millrace_protocol::BatchHeader;
-use millrace_raft::{Compacted, Envelope, FetchBody, FetchResponse, Message, ReplicaKey};
+use millrace_raft::{Compacted, Envelope, Event, FetchBody, FetchResponse, Message, ReplicaKey};
 use millrace_storage::{LogError, ReadError};
 use millrace_types::{Instant, Now, Offset};
 
@@ -24,6 +25,7 @@ use crate::job::DiskJob;
 use crate::room::Room;
 use crate::state::State;
 use crate::upkeep::Upkeep;
+use crate::windows::Windows;
 
 /// How long to wait before checking a full send queue again.
 const ROOM_PAUSE: Duration = Duration::from_millis(50);
@@ -31,12 +33,12 @@ const ROOM_PAUSE: Duration = Duration::from_millis(50);
 /// pages can be evicted before they are sent.
 const MAX_WARM_ROUNDS: usize = 2;
 
-/// The delayed fetch responses: at most one per follower, since a follower sends one fetch at a time.
+/// The delayed fetch responses: at most one per follower, since a stream goes on only after [`Event::Served`].
 #[derive(Debug)]
 pub(crate) struct Serving {
     /// The maximum bytes of records per response (`replica.fetch.max.bytes`). A single batch may exceed this limit.
     max_bytes: usize,
-    room: Arc<Room>,
+    pub(crate) windows: Windows,
     /// Responses that wait for records that are being read into memory, by token.
     warming: BTreeMap<u64, Response>,
     last_token: u64,
@@ -66,7 +68,13 @@ impl Response {
 
 impl Serving {
     pub(crate) const fn new(max_bytes: usize, room: Arc<Room>) -> Self {
-        Self { max_bytes, room, warming: BTreeMap::new(), last_token: 0, crowded: BTreeMap::new() }
+        Self {
+            max_bytes,
+            windows: Windows::new(room),
+            warming: BTreeMap::new(),
+            last_token: 0,
+            crowded: BTreeMap::new(),
+        }
     }
 
     /// When to retry the responses that wait for room in a send queue.
@@ -75,6 +83,7 @@ impl Serving {
     }
 
     /// Sends a fetch response with up to `max_bytes` of records, or delays it if the follower's send queue is full.
+    /// Returns the event that continues its stream.
     pub(crate) fn serve(
         &mut self,
         now: Now,
@@ -82,37 +91,39 @@ impl Serving {
         state: &State,
         upkeep: &mut Upkeep,
         out: &mut Vec<ReplicaEffect>,
-    ) {
+    ) -> Option<Event> {
         let to = response.to;
         // A new response replaces any delayed response to the same follower.
         self.warming.retain(|_, waiting| waiting.to != to);
         self.crowded.remove(&to);
-        let in_sync = || state.raft.in_sync_full().contains(&to);
-        if self.room.is_full(to.broker, false) && (self.room.is_full(to.broker, true) || !in_sync()) {
+        self.windows.follow(&state.raft);
+        let (room, in_sync) = (&self.windows.room, || state.raft.in_sync_full().contains(&to));
+        let is_full = room.is_full(to.broker, false) && (room.is_full(to.broker, true) || !in_sync());
+        if is_full || self.windows.is_closed(to.broker) {
             self.crowded.insert(to, (now.instant.after(ROOM_PAUSE), response));
-        } else {
-            self.respond(response, state, upkeep, out);
+            return None;
         }
+        self.respond(response, state, upkeep, out)
     }
 
-    /// Retries the responses that were delayed by a full send queue.
-    pub(crate) fn serve_crowded(&mut self, now: Now, state: &State, upkeep: &mut Upkeep, out: &mut Vec<ReplicaEffect>) {
-        while let Some((to, _)) = self.crowded.iter().find(|(_, (until, _))| *until <= now.instant) {
-            let to = *to;
-            let Some((_, response)) = self.crowded.remove(&to) else { return };
-            if response.is_valid(state) {
-                self.serve(now, Response::new(to, response.response), state, upkeep, out);
-            }
-        }
+    /// Returns the next response whose wait for room is over, and that can still be served.
+    pub(crate) fn take_crowded(&mut self, now: Now, state: &State) -> Option<Response> {
+        let mut due = self.crowded.extract_if(.., |_, (until, _)| *until <= now.instant);
+        let (to, (_, Response { response, .. })) = due.find(|(_, (_, response))| response.is_valid(state))?;
+        Some(Response::new(to, response))
     }
 
     /// Resumes the fetch response `token`, whose records have been read into the page cache.
-    pub(crate) fn warmed(&mut self, token: u64, state: &State, upkeep: &mut Upkeep, out: &mut Vec<ReplicaEffect>) {
-        let Some(mut response) = self.warming.remove(&token) else { return };
-        if response.is_valid(state) {
-            response.rounds += 1;
-            self.respond(response, state, upkeep, out);
-        }
+    pub(crate) fn warmed(
+        &mut self,
+        token: u64,
+        state: &State,
+        upkeep: &mut Upkeep,
+        out: &mut Vec<ReplicaEffect>,
+    ) -> Option<Event> {
+        let mut response = self.warming.remove(&token).filter(|response| response.is_valid(state))?;
+        response.rounds += 1;
+        self.respond(response, state, upkeep, out)
     }
 
     /// Sends the response `token`, which lets a follower begin at the tail, with its producer snapshot. After a failure
@@ -144,14 +155,21 @@ impl Serving {
         self.last_token
     }
 
-    fn respond(&mut self, response: Response, state: &State, upkeep: &mut Upkeep, out: &mut Vec<ReplicaEffect>) {
+    fn respond(
+        &mut self,
+        response: Response,
+        state: &State,
+        upkeep: &mut Upkeep,
+        out: &mut Vec<ReplicaEffect>,
+    ) -> Option<Event> {
         if let FetchBody::Tail { tail, .. } = response.response.body {
             let job = state.log.stored().snapshot_at(tail.offset);
-            return out.push(ReplicaEffect::Job(DiskJob::snapshot(self.delay(response), job)));
+            out.push(ReplicaEffect::Job(DiskJob::snapshot(self.delay(response), job)));
+            return None;
         }
         let FetchBody::Records { upto, .. } = response.response.body else {
             debug_assert!(false, "only responses with records are served");
-            return;
+            return None;
         };
         let from = response.response.position.offset;
         let (records, end) = match state.view.log.read(from, upto, self.max_bytes, true) {
@@ -160,7 +178,8 @@ impl Serving {
             Ok(slice) => match slice.cold {
                 None => (slice.bytes, slice.next),
                 Some(job) if response.rounds < MAX_WARM_ROUNDS => {
-                    return out.push(ReplicaEffect::Job(DiskJob::warm(self.delay(response), job)));
+                    out.push(ReplicaEffect::Job(DiskJob::warm(self.delay(response), job)));
+                    return None;
                 }
                 // The records are still not in the page cache after `MAX_WARM_ROUNDS` reads. Send an empty response;
                 // the follower will fetch again.
@@ -175,13 +194,16 @@ impl Serving {
             // No intact record could be read, so leave the fetch unanswered. The follower fetches again each time this
             // leader repeats `BeginEpoch` (rule R17). That goes on until the records are repaired or another replica
             // leads.
-            return;
+            return None;
         }
         let (records, end) = rest_of_filler(&records, from).unwrap_or((records, end));
         let Response { to, mut response, .. } = response;
         response.limit(end);
-        let catch_up = end < upto && !state.raft.in_sync_full().contains(&to);
+        // A stream keeps its order only on one connection.
+        let catch_up = end < upto && response.stream == 0 && !state.raft.in_sync_full().contains(&to);
+        let served = (response.stream != 0).then_some(Event::Served { to, offsets: from..end, bytes: records.len() });
         out.push(ReplicaEffect::Send { to, message: Message::FetchResponse(response), records, catch_up });
+        served
     }
 }
 

@@ -443,6 +443,8 @@ mod table {
 
     const REPLICA: &[(Replica, Catcher)] = &[
         (Replica::CommitBeforeFlush, Simulator),
+        (Replica::FlushOneAtATime, Test("core/replica/src/tests/streams.rs")),
+        (Replica::StreamBeyondBudget, Test("core/replica/src/tests/streams.rs")),
         (Replica::LeadBeforeDurable, Simulator),
         (Replica::CommitBeforeVolatile, Simulator),
         (Replica::TrustFailedFlush, Simulator),

@@ -33,7 +33,7 @@ pub struct PeerState {
 }
 
 impl PeerState {
-    pub(super) fn new(members: Option<Members>, tls: Option<PeerTls>, arbiters: &ArbiterState) -> Self {
+    pub(super) fn new(members: Option<Members>, tls: Option<PeerTls>, arbiters: &ArbiterState, windows: usize) -> Self {
         let (placement, inbox) = (arbiters.placement, arbiters.inbox(arbiters.placement.sessions()));
         let queues = || (Arc::new(SocketQueue::new(placement.arbiters())), Arrivals::new(Arc::clone(inbox)));
         let queues = tls.is_some().then(queues);
@@ -43,7 +43,7 @@ impl PeerState {
             queues,
             tls,
             ends: Arc::default(),
-            room: Arc::new(Room::new(ROOM_BOUND)),
+            room: Arc::new(Room::new(ROOM_BOUND).with_windows(windows.min(4 * ROOM_BOUND))),
             report: ArcSwap::default(),
         }
     }

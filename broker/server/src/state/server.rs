@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use millrace_metadata::config::Share;
 use millrace_mirror::follower::Follower;
 use millrace_raft::{ReplicaInstance, ReplicaKey};
 use millrace_types::{BrokerId, DirectoryId};
@@ -113,7 +114,7 @@ impl ServerState {
                 data_dir: parts.data_dir,
             },
             clients: ClientState::new(&parts.node.settings, parts.strangers),
-            peers: PeerState::new(parts.members, parts.peer_tls, &arbiters),
+            peers: PeerState::new(parts.members, parts.peer_tls, &arbiters, parts.node.settings.memory(Share::Streams)),
             workers: WorkerState::default(),
             life: LifeState::default(),
             node: parts.node,

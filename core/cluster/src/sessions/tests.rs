@@ -269,6 +269,7 @@ fn a_fetch_from_a_missing_replica_gets_not_leader() {
         nonce: 0,
         keeps_tombstones: None,
         tiered: None,
+        stream: 0,
     };
     let ask = |pair: &mut Pair, to: ReplicaKey| {
         let (message, records) = (Message::Fetch(request), Bytes::new());

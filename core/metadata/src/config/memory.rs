@@ -33,6 +33,8 @@ pub enum Share {
     FetchSessions,
     /// The large responses that clients share.
     ResponseCache,
+    /// Records that leaders have streamed, and their followers have not appended yet.
+    Streams,
 }
 
 /// The shares that have a key of their own.
@@ -46,11 +48,11 @@ impl Share {
     /// The share in 32nds. One more is left for the rest of the process.
     const fn parts(self) -> i64 {
         match self {
-            Self::Connections => 8,
+            Self::Connections => 7,
             Self::Requests => 6,
             Self::Keys | Self::Searches => 4,
             Self::Responses | Self::RemoteCache | Self::Schemas => 2,
-            Self::Compaction | Self::FetchSessions | Self::ResponseCache => 1,
+            Self::Compaction | Self::FetchSessions | Self::ResponseCache | Self::Streams => 1,
         }
     }
 }

@@ -6,7 +6,7 @@ use millrace_types::{LeaderEpoch, Offset};
 use crate::configuration::ConfigurationId;
 use crate::effect::Effect;
 use crate::identity::ReplicaKey;
-use crate::message::{Ack, FetchRequest, FetchResponse, Message};
+use crate::message::{Ack, FetchBody, FetchRequest, FetchResponse, Message};
 use crate::position::Acknowledged;
 use crate::state::{Log, State};
 
@@ -17,8 +17,12 @@ pub(crate) struct Follower {
     leader: ReplicaKey,
     /// Whether a fetch is pending at the leader, or the follower waits for the host to trigger the next one.
     is_waiting: bool,
-    /// Whether the next fetch waits until the log is durable. It does not if the leader or the host asks for it.
-    awaits_flush: bool,
+    /// The next fetch waits until the log is durable up to here. It does not if the leader or the host asks for it.
+    awaited_flush: Option<Offset>,
+    /// The number of the stream, or 0 if the next fetch begins a new one (rule R25).
+    stream: u32,
+    /// The greatest end of a response of that stream.
+    streamed_to: Offset,
     /// Whether the last append was refused because the disk is full. The host then triggers the next fetch.
     is_full: bool,
     /// The last report to the leader: the durable prefix, and whether this replica is recovering.
@@ -36,7 +40,9 @@ impl Follower {
         Self {
             leader,
             is_waiting: false,
-            awaits_flush: false,
+            awaited_flush: None,
+            stream: 0,
+            streamed_to: 0,
             is_full: false,
             reported: None,
             recover_to: None,
@@ -51,21 +57,58 @@ impl Follower {
     /// Forgets the pending fetch, so that the follower sends a new one. If its disk is full, the follower instead waits
     /// for the host to trigger the fetch.
     pub(crate) const fn fetch_lost(&mut self) {
-        (self.is_waiting, self.awaits_flush) = (self.is_full, false);
+        (self.is_waiting, self.awaited_flush) = (self.is_full, None);
     }
 
-    /// Called when the session with the leader is re-established. The pending fetch was lost with the old session.
-    pub(crate) const fn session_renewed(&mut self) {
-        (self.is_waiting, self.awaits_flush) = (false, false);
+    /// Fetches in a new stream, because the pending fetch or a response is lost.
+    pub(crate) const fn begin_anew(&mut self) {
+        (self.is_waiting, self.awaited_flush, self.stream, self.streamed_to) = (false, None, 0, 0);
     }
 
     /// Makes the follower send a new fetch, at the host's request.
     pub(crate) const fn refetch(&mut self) {
-        (self.is_waiting, self.awaits_flush, self.is_full) = (false, false, false);
+        self.is_full = false;
+        self.begin_anew();
     }
 
-    pub(crate) const fn await_flush(&mut self) {
-        self.awaits_flush = true;
+    /// Lets the next fetch wait for the flush up to `end`, unless it waits for an earlier one. In a stream the log may
+    /// never be durable as a whole.
+    pub(crate) fn await_flush(&mut self, end: Offset) {
+        self.awaited_flush.get_or_insert(end);
+    }
+
+    /// Notes how far the leader has streamed, whether or not `response` is taken.
+    pub(crate) fn note_stream(&mut self, response: &FetchResponse, state: &State) {
+        if let FetchBody::Records { upto, .. } = response.body
+            && response.stream != 0
+            && self.is_own_stream(response, state)
+        {
+            self.streamed_to = self.streamed_to.max(upto);
+        }
+    }
+
+    /// All later responses of a stream that has a gap show that gap too. Each would begin another stream.
+    #[mutation(RestartForOldStream => true)]
+    fn is_own_stream(&self, response: &FetchResponse, state: &State) -> bool {
+        (response.stream, response.incarnation) == (self.stream, state.me().incarnation)
+    }
+
+    /// Whether a response of the stream was lost, dropped, or appended in part. The leader would not send it again.
+    #[mutation(IgnoreGap => false)]
+    fn has_gap(&self, state: &State) -> bool {
+        state.log.end() < self.streamed_to
+    }
+
+    /// Builds the next fetch. A copy of a compacted log is checked with each fetch, so it accepts no stream.
+    fn next_fetch(&mut self, state: &mut State) -> FetchRequest {
+        let request = fetch_request(state);
+        let is_copy = request.copying.is_some() || request.prefix.is_some() || request.compared > 0;
+        if is_copy || state.is_witness() || state.settings().stream_window == 0 {
+            (self.stream, self.streamed_to) = (0, 0);
+        } else if self.stream == 0 {
+            self.stream = state.next_stream();
+        }
+        FetchRequest { stream: self.stream, ..request }
     }
 
     pub(crate) const fn append_refused(&mut self) {
@@ -101,10 +144,14 @@ impl Follower {
         }
         let (epoch, acknowledged, recovering) = (state.epoch(), state.acknowledged(), state.is_recovering());
         let report = Some((acknowledged, recovering));
-        self.awaits_flush &= acknowledged.offset < state.log.end();
-        if !self.is_waiting && !self.awaits_flush && state.log.is_start_durable() {
+        if self.has_gap(state) && !self.is_full {
+            self.begin_anew();
+        }
+        self.awaited_flush.take_if(|end| acknowledged.offset >= state.log.end().min(*end));
+        if !self.is_waiting && self.awaited_flush.is_none() && state.log.is_start_durable() {
             (self.is_waiting, self.reported) = (true, report);
-            state.send(self.leader, Message::Fetch(fetch_request(state)), out);
+            let request = self.next_fetch(state);
+            state.send(self.leader, Message::Fetch(request), out);
         } else if self.reported != report && !state.is_being_replaced() {
             self.reported = report;
             state.send(self.leader, Message::Ack(Ack { epoch, acknowledged, recovering }), out);
@@ -167,5 +214,6 @@ pub(crate) fn fetch_request(state: &State) -> FetchRequest {
         prefix: state.copying.prefix(),
         keeps_tombstones: Some(state.copying.keeps_tombstones()),
         tiered: state.log.learned_tiered(state.epoch()),
+        stream: 0,
     }
 }

@@ -48,6 +48,8 @@ pub(crate) struct State {
     is_poisoned: bool,
     /// Whether the host has marked this replica as unfit to lead, for example because its disk hangs or is full.
     is_unfit: bool,
+    /// The number of the last stream that this process has asked for.
+    streams: u32,
     pub(crate) election: ElectionState,
     pub(crate) log: Log,
     pub(crate) copying: Copying,
@@ -71,6 +73,7 @@ impl State {
             is_started: false,
             is_poisoned: false,
             is_unfit: false,
+            streams: 0,
             election: ElectionState::new(epoch, found.voted_for.filter(|_| epoch == found.epoch)),
             log,
             copying: Copying::default(),
@@ -109,6 +112,12 @@ impl State {
 
     pub(crate) const fn configure(&mut self, settings: Settings) {
         self.settings = settings;
+    }
+
+    /// Numbers a new stream.
+    pub(crate) fn next_stream(&mut self) -> u32 {
+        self.streams = self.streams.wrapping_add(1).max(1);
+        self.streams
     }
 
     /// Moves to `epoch` and persists it, together with the vote, if any.

@@ -4,3 +4,4 @@ mod compaction;
 mod probes;
 mod restraint;
 mod small_appends;
+mod streams;

@@ -38,6 +38,8 @@ pub(crate) struct Host {
     pub(crate) held: (bool, bool),
     /// The newest incarnation of each replica that has contacted this process.
     pub(crate) incarnations: BTreeMap<ReplicaKey, u64>,
+    /// When the last fetch response to each replica arrives.
+    pub(crate) last_responses: BTreeMap<ReplicaKey, u64>,
 }
 
 pub(crate) fn key(broker: usize, directory: u128) -> ReplicaKey {
@@ -65,6 +67,7 @@ impl Host {
             timer: u64::MAX,
             held: (false, false),
             incarnations: BTreeMap::new(),
+            last_responses: BTreeMap::new(),
         }
     }
 
@@ -170,7 +173,11 @@ impl World {
                 let end = upto.min(from + most).min(self.hosts[at].log.end());
                 response.limit(end);
                 let records = self.hosts[at].log.range(from, end);
+                let is_streamed = response.stream != 0;
                 self.send(at, to, Message::FetchResponse(response), records);
+                if is_streamed {
+                    self.step(at, Event::Served { to, offsets: from..end, bytes: 100 * (end - from) as usize });
+                }
             }
             Effect::Append { from, upto } => {
                 let refused = !self.healed && self.dice.per_mille(self.plan.refusals);
@@ -187,7 +194,8 @@ impl World {
                 }
                 let end = host.log.end();
                 self.check_append(at, from, end);
-                self.step(at, Event::Appended { end });
+                let is_little = self.plan.is_ordered && end - from < 3;
+                self.step(at, if is_little { Event::AppendedLittle { end } } else { Event::Appended { end } });
             }
             Effect::Truncate { to, .. } => {
                 self.hosts[at].log.truncate(to);

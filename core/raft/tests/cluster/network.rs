@@ -28,7 +28,13 @@ impl World {
             let lost = !self.healed && self.dice.per_mille(self.plan.loss);
             if !lost {
                 let deliver = Planned::Deliver { envelope: Box::new(envelope.clone()), payload: payload.clone() };
-                self.at(self.now + delay, deliver);
+                let mut when = self.now + delay;
+                if self.plan.is_ordered && matches!(envelope.message, Message::FetchResponse(_)) {
+                    let last = self.hosts[from].last_responses.entry(to).or_default();
+                    when = when.max(*last + 1);
+                    *last = when;
+                }
+                self.at(when, deliver);
             }
         }
     }

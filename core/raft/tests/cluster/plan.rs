@@ -70,6 +70,8 @@ pub(crate) struct Plan {
     /// Length of the phase with faults, in microseconds.
     pub(crate) faults_until: u64,
     pub(crate) delay: (u64, u64),
+    /// Whether fetch responses keep their order, as on a connection. Only then do streams last.
+    pub(crate) is_ordered: bool,
     pub(crate) write: (u64, u64),
     pub(crate) flush: (u64, u64),
     pub(crate) loss: u64,
@@ -191,10 +193,12 @@ impl Plan {
             provisional: Duration::from_millis(dice.pick(&[30, 200])),
             lag_max: Duration::from_millis(dice.pick(&[100, 1000])),
             transfer_timeout: Duration::from_millis(dice.pick(&[50, 300])),
+            stream_window: dice.pick(&[0, 1, 3_000, 8 << 20, 8 << 20]),
             ..Settings::default()
         };
         Self {
             seed,
+            is_ordered: dice.chance(50),
             profile,
             voters: 3,
             spares: 0,
@@ -234,6 +238,7 @@ impl Plan {
     pub(crate) fn scripted(voters: usize) -> Self {
         let mut plan = Self::draw(0, Some(Profile::Calm));
         let settings = Settings { jitter: Duration::ZERO, ..Settings::default() };
+        plan.is_ordered = false;
         (plan.voters, plan.settings, plan.faults_until) = (voters, settings, u64::MAX);
         (plan.delay, plan.write, plan.flush) = ((1_000, 1_000), (1_000, 1_000), (1_000, 1_000));
         (plan.loss, plan.duplicates, plan.produce_every) = (0, 0, u64::MAX);

@@ -184,9 +184,9 @@ impl LogWriter {
         self.writes.pending.values().any(|purpose| matches!(purpose, Purpose::Exchange))
     }
 
-    /// Sends the WAL writes that were held back until the running flush ended, unless records are being set aside.
+    /// Sends the WAL writes that were held back until the last flush ended, unless records are being set aside.
     pub(crate) fn release_writes(&mut self, out: &mut Vec<ReplicaEffect>) {
-        if !self.is_setting_aside() {
+        if !self.is_setting_aside() && !self.flushing.is_running() {
             self.writes.release(out);
         }
     }

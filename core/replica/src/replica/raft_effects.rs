@@ -97,7 +97,7 @@ impl Replica {
                 out.push(ReplicaEffect::Send { to, message, records: Bytes::new(), catch_up: false });
             }
             Effect::Serve { to, response } => {
-                self.serving.serve(now, Response::new(to, response), &self.state, &mut self.upkeep, out);
+                return self.serving.serve(now, Response::new(to, response), &self.state, &mut self.upkeep, out);
             }
             Effect::Append { upto, .. } => {
                 if !self.reservation.admits(now, self.fetching.bytes(), &self.state) {

@@ -77,6 +77,7 @@ impl Replica {
             self.deliver_running(now, Event::Refetch, out);
         }
         self.state.log.watch_disk(now);
+        self.serving.windows.follow(&self.state.raft);
         self.schedule(now, out);
     }
 
@@ -86,7 +87,11 @@ impl Replica {
             self.deliver(now, Event::Refetch, out);
         }
         self.state.log.retry_set_aside(now, out);
-        self.serving.serve_crowded(now, &self.state, &mut self.upkeep, out);
+        while let Some(response) = self.serving.take_crowded(now, &self.state) {
+            if let Some(served) = self.serving.serve(now, response, &self.state, &mut self.upkeep, out) {
+                self.deliver(now, served, out);
+            }
+        }
         if self.state.lifecycle.is_running() && self.state.raft.deadline() <= now.instant {
             self.deliver(now, Event::Timer, out);
         }

@@ -9,7 +9,7 @@ use millrace_raft::{Configuration, ReplicaInstance, ReplicaKey, Voter, VoterRole
 use millrace_storage::wal::{self, NewStart, Wal};
 use millrace_storage::{
     CrashKind, Disk, DiskError, FaultPlan, FlushWork, JournalOptions, Known, Log, LogConfig, SimDisk, StorageJob,
-    WAL_DIR, partition_dir,
+    WAL_DIR, WaitingFlushes, partition_dir,
 };
 use millrace_types::{Now, TopicPartition};
 
@@ -189,14 +189,26 @@ impl Storage {
 
     /// Queues the storage work that `effect` requests. Any other effect is returned to the caller.
     pub fn take(&mut self, partition: TopicPartition, effect: ReplicaEffect) -> Option<ReplicaEffect> {
-        self.work.push_back(match effect {
+        let work = match effect {
             ReplicaEffect::WriteWal { token, records } => Work::Write(partition, token, records),
-            ReplicaEffect::Flush(work) => Work::Flush(partition, work),
+            ReplicaEffect::Flush(work) => Work::Flush(partition, self.merged(partition, work)),
             ReplicaEffect::Job(job) => Work::Job(partition, job),
             ReplicaEffect::DetachedJob(job) => Work::Run(job),
             effect => return Some(effect),
-        });
+        };
+        self.work.push_back(work);
         None
+    }
+
+    /// Merges `work` with the last queued work if that is a waiting flush of its log. A log's first counts as begun.
+    fn merged(&mut self, partition: TopicPartition, work: FlushWork) -> FlushWork {
+        let is_own = |work: &Work| matches!(work, Work::Flush(other, _) if *other == partition);
+        let may_merge = work.follows && self.work.iter().filter(|work| is_own(work)).count() > 1;
+        let Some(Work::Flush(_, last)) = self.work.pop_back_if(|last| may_merge && is_own(last)) else { return work };
+        let mut waiting = WaitingFlushes::default();
+        waiting.push(partition, last, ());
+        waiting.push(partition, work, ());
+        waiting.take().remove(0).1
     }
 
     /// Like `take`, for a partition with a single replica. Panics if `effect` is a truncation or a read for a follower,

@@ -36,7 +36,7 @@ fn one_flush_covers_all_that_came_during_the_one_before() {
     let mut scene = Scene::held(&[]);
     let tokens: Vec<u64> = (0..10).map(|n| scene.produce(&n.to_string())).collect();
     let is_flush = |work: &&crate::testing::Work| matches!(work, crate::testing::Work::Flush(..));
-    assert_eq!(scene.world.storage.work.iter().filter(is_flush).count(), 1);
+    assert_eq!(scene.world.storage.work.iter().filter(is_flush).count(), 2, "the second is ready for the next group");
     scene.work();
     for (offset, token) in tokens.into_iter().enumerate() {
         assert_eq!(scene.acked(token), i64::try_from(offset).ok());

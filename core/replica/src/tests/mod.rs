@@ -24,6 +24,7 @@ mod repair;
 mod reserve;
 mod restored;
 mod stall;
+mod streams;
 mod tiering;
 mod transactions;
 

@@ -198,6 +198,7 @@ fn timing(dice: &mut Dice) -> Settings {
         lag_max: millis(dice, &[100, 1_000, 10_000]),
         transfer_timeout: millis(dice, &[50, 1_000]),
         watermark_delay: millis(dice, &[0, 20, 200, 200]),
+        stream_window: dice.pick(&[0, 1, 4_096, 8 << 20, 8 << 20, 8 << 20]),
         ..Settings::default()
     }
 }

@@ -12,7 +12,7 @@ use super::message::read_messages;
 use super::{Hello, PeerMessage, Refusal};
 
 /// The newest protocol version that this build supports.
-pub const PROTOCOL: u16 = 4;
+pub const PROTOCOL: u16 = 5;
 /// The oldest protocol version that this build supports, which is that of the first release.
 pub const OLDEST_PROTOCOL: u16 = 2;
 /// The size of a frame's length prefix in bytes. The length excludes the prefix itself.

@@ -124,6 +124,7 @@ fn fetch(dice: &mut Dice) -> FetchRequest {
         prefix: some(dice, |dice| millrace_raft::Prefix { clean_to: offset(dice), epoch: epoch(dice) }),
         keeps_tombstones: some(dice, flip),
         tiered: some(dice, tiered),
+        stream: 0,
         nonce: nonce(dice),
     }
 }
@@ -151,6 +152,7 @@ fn fetch_response(dice: &mut Dice, body: FetchBody) -> FetchResponse {
         compacted: Compacted { cleaned: offset(dice), ..compacted(dice) },
         keeps_tombstones: flip(dice),
         tiered: some(dice, tiered),
+        stream: 0,
         body,
     }
 }

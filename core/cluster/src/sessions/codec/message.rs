@@ -32,8 +32,12 @@ pub struct PeerMessage {
 
 impl PeerMessage {
     /// Clears the fields that a broker of the given protocol version cannot read. The copy of a compacted log to or
-    /// from such a broker begins again instead of resuming, and its epochs have no nonces.
+    /// from such a broker begins again instead of resuming, and its epochs have no nonces. A leader streams
+    /// only to a follower that asks for it.
     pub(crate) fn limit_to(&mut self, protocol: u16) {
+        if let Some(stream) = stream_of(&mut self.message).filter(|_| protocol < 5) {
+            *stream = 0;
+        }
         match &mut self.message {
             _ if protocol >= 4 => {}
             Message::Fetch(request) => (request.prefix, request.keeps_tombstones, request.nonce) = (None, None, 0),
@@ -61,12 +65,13 @@ impl Encoded {
 }
 
 /// Encodes a message. The caller reuses `scratch`, so that many messages share an allocation.
-pub(crate) fn encode_message(scratch: &mut BytesMut, message: PeerMessage) -> Encoded {
+pub(crate) fn encode_message(scratch: &mut BytesMut, mut message: PeerMessage) -> Encoded {
     if scratch.capacity() < USUAL_HEAD {
         scratch.reserve(16 * USUAL_HEAD);
     }
     let out = &mut Writer::<PeerFormat>(scratch);
-    out.put(&message.partition).put(&message.to);
+    let stream = stream_of(&mut message.message).filter(|stream| **stream != 0).map(|stream| (Kind::STREAM, *stream));
+    out.put(&message.partition).put(&message.to).all(&stream);
     match &message.message {
         Message::Vote(body) => out.put(&Kind::VOTE).put(body),
         Message::VoteResponse(body) => out.put(&Kind::VOTE_RESPONSE).put(body),
@@ -106,7 +111,8 @@ pub(crate) fn read_messages(from: &mut Reader<'_, PeerFormat>) -> Result<Vec<Pee
 
 fn read_message(from: &mut Reader<'_, PeerFormat>) -> Result<PeerMessage, FieldError> {
     let (partition, to) = (from.get("partition")?, from.get("directory")?);
-    let message = match from.get("the kind of a message")? {
+    let stream = from.when::<(u8, u32)>(from.rest().first() == Some(&Kind::STREAM), "stream")?;
+    let mut message = match from.get("the kind of a message")? {
         Kind::VOTE => Message::Vote(from.get("vote")?),
         Kind::VOTE_RESPONSE => Message::VoteResponse(from.get("vote response")?),
         Kind::BEGIN_EPOCH => Message::BeginEpoch(from.get("begin epoch")?),
@@ -124,8 +130,19 @@ fn read_message(from: &mut Reader<'_, PeerFormat>) -> Result<PeerMessage, FieldE
         }),
         kind => return Err(FieldError::Kind("a message", kind)),
     };
+    if let Some((_, number)) = stream {
+        *stream_of(&mut message).filter(|_| number != 0).ok_or(FieldError::Invalid("stream"))? = number;
+    }
     let records = from.when::<Bytes>(ends_with_records(&message), "records")?.map_or_else(Frame::new, Frame::from);
     Ok(PeerMessage { partition, to, message, records })
+}
+
+const fn stream_of(message: &mut Message) -> Option<&mut u32> {
+    match message {
+        Message::Fetch(request) => Some(&mut request.stream),
+        Message::FetchResponse(response) => Some(&mut response.stream),
+        _ => None,
+    }
 }
 
 const fn ends_with_records(message: &Message) -> bool {
@@ -153,4 +170,6 @@ impl Kind {
     const REPAIR_RESPONSE: u8 = 10;
     const COMPACTED_REPAIR_RESPONSE: u8 = 11;
     const PROBE: u8 = 12;
+    /// Precedes a fetch or its response, whose flags are all taken.
+    const STREAM: u8 = 13;
 }

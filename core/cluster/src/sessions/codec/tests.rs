@@ -173,6 +173,7 @@ fn response(body: FetchBody) -> Message {
         compacted: Compacted::default(),
         keeps_tombstones: false,
         tiered: None,
+        stream: 0,
         body,
     })
 }
@@ -206,6 +207,7 @@ fn samples() -> Vec<(&'static str, Message)> {
         nonce: 0,
         keeps_tombstones: None,
         tiered: None,
+        stream: 0,
     };
     let compacted = Compacted { cleaned: 0, compared: 60, purged: 50, removals: 2 };
     let Message::FetchResponse(reset) = response(FetchBody::Reset { start: 7, below: None }) else { unreachable!() };
@@ -302,6 +304,27 @@ fn a_broker_of_protocol_3_gets_no_field_of_protocol_4() {
             frame_of(&[message]).to_bytes() == frame_of(&[wrap(earlier.clone())]).to_bytes()
         };
         assert!(is_as_earlier(3) && !is_as_earlier(4), "{name}");
+    }
+}
+
+#[test]
+fn only_a_broker_of_protocol_5_gets_the_number_of_a_stream() {
+    let partition = TopicPartition::new(TopicId(Uuid::from_u128(0x70)), 3);
+    let wrap = |message| PeerMessage { partition, to: DirectoryId::from_u128(0xd2), message, records: Frame::new() };
+    for (name, earlier) in samples() {
+        let later = match earlier.clone() {
+            Message::Fetch(fetch) => Message::Fetch(FetchRequest { stream: 7, ..fetch }),
+            Message::FetchResponse(response) => Message::FetchResponse(FetchResponse { stream: 7, ..response }),
+            _ => continue,
+        };
+        for (protocol, expected) in [(4, &earlier), (5, &later)] {
+            let mut message = wrap(later.clone());
+            message.limit_to(protocol);
+            let Ok(PeerFrame::Messages(read)) = decode(frame_of(&[message]).to_bytes().slice(4..)) else {
+                panic!("{name}")
+            };
+            assert_eq!(&read[0].message, expected, "{name}");
+        }
     }
 }
 

@@ -29,10 +29,10 @@ pub(crate) struct FetchKey {
 }
 
 /// For a fetch response with records, returns the receiving follower and the key of the fetch that is answered. Returns
-/// `None` for any other message.
+/// `None` for any other message. The leader never answers a repeated fetch of a stream (rule R25).
 pub(crate) fn fetch_key(message: &PeerMessage) -> Option<(Follower, FetchKey)> {
     match &message.message {
-        Message::FetchResponse(response) if !message.records.is_empty() => {
+        Message::FetchResponse(response) if !message.records.is_empty() && response.stream == 0 => {
             let (epoch, position, incarnation) = (response.epoch, response.position, response.incarnation);
             Some(((message.partition, message.to), FetchKey { epoch, position, incarnation }))
         }

@@ -21,7 +21,10 @@ impl Leader {
         let has_absent = absent().any(|key| state.sessions.is_up(key));
         if is_due {
             let has_fetched = |key| self.progress.get(&key).is_some_and(|progress| progress.has_fetched());
-            absent().filter(|key| !has_fetched(*key)).for_each(|key| Self::announce_to(key, state, out));
+            for key in absent().filter(|key| !has_fetched(*key)) {
+                Self::announce_to(key, state, out);
+                self.send_end_of_stream(key, state, out);
+            }
             self.progress.iter_mut().for_each(|(_, progress)| progress.expect_fetch());
             self.unanswered = self.unanswered.saturating_add(1);
         }

@@ -43,28 +43,42 @@ impl Leader {
         }
     }
 
-    /// Answers the waiting fetches for which the leader has an update.
+    /// Answers the waiting fetches for which the leader has an update, and continues the streams.
     pub(super) fn serve(&mut self, state: &State, out: &mut Vec<Effect>) {
         for at in 0..self.progress.len() {
-            let Some((&key, progress)) = self.progress.get_indexed(at) else { continue };
-            let follower = ReplicaInstance { key, incarnation: progress.incarnation() };
-            if let Some(response) = progress.waiting().and_then(|request| self.answer(follower, request, state)) {
-                self.send_answer(key, response, state, out);
+            if let Some((&key, _)) = self.progress.get_indexed(at) {
+                self.serve_one(key, state, out);
             }
         }
     }
 
+    pub(super) fn serve_one(&mut self, key: ReplicaKey, state: &State, out: &mut Vec<Effect>) {
+        let Some((progress, request)) = self.progress.get(&key).and_then(|one| Some((one, one.request()?))) else {
+            return;
+        };
+        let follower = ReplicaInstance { key, incarnation: progress.incarnation() };
+        let response = match progress.waiting() {
+            Some(request) => self.answer(follower, request, state),
+            None => self.next_of_stream(follower, progress, state),
+        };
+        let Some(response) = response else { return };
+        let is_streamed = state.settings().stream_window > 0 && self.is_streamed(key, request, &response);
+        let stream = if is_streamed { request.stream } else { 0 };
+        self.send_answer(key, FetchResponse { stream, ..response }, state, out);
+    }
+
     fn send_answer(&mut self, to: ReplicaKey, response: FetchResponse, state: &State, out: &mut Vec<Effect>) {
-        if let Some(progress) = self.progress.get_mut(&to) {
-            progress.answered();
-        }
         let upto = if let FetchBody::Records { upto, .. } = response.body { Some(upto) } else { None };
         let is_witness = state.configuration().is_witness(to);
         if is_witness {
             self.sent_to_witness = self.sent_to_witness.max(upto);
         }
         let is_tail = matches!(response.body, FetchBody::Tail { .. });
-        if is_tail || (!is_witness && upto > Some(response.position.offset)) {
+        let needs_host = is_tail || (!is_witness && upto > Some(response.position.offset));
+        if let Some(progress) = self.progress.get_mut(&to) {
+            progress.answered(&response, needs_host);
+        }
+        if needs_host {
             out.push(Effect::Serve { to, response });
         } else {
             state.send(to, Message::FetchResponse(response), out);
@@ -72,7 +86,12 @@ impl Leader {
     }
 
     /// The answer to a fetch; `None` while the leader has no update for the follower.
-    fn answer(&self, follower: ReplicaInstance, request: &FetchRequest, state: &State) -> Option<FetchResponse> {
+    pub(super) fn answer(
+        &self,
+        follower: ReplicaInstance,
+        request: &FetchRequest,
+        state: &State,
+    ) -> Option<FetchResponse> {
         if !state.configuration().is_member(follower.key) {
             return state.has_newer_members(request).then(|| self.answer_outsider(follower, request, state));
         }
@@ -220,6 +239,7 @@ impl State {
             compacted: if reads_compacted && has_log { own } else { Compacted::default() },
             keeps_tombstones: self.copying.keeps_tombstones(),
             tiered: self.newer_tiered(follower.key, request),
+            stream: 0,
             body,
         }
     }

@@ -14,6 +14,7 @@ mod probes;
 mod progress;
 mod quorum;
 mod settle;
+mod stream;
 mod transfer;
 mod watermark;
 

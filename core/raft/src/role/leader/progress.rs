@@ -5,8 +5,9 @@ use std::time::Duration;
 use millrace_mutation::mutation;
 use millrace_types::{Incarnation, Instant, LeaderEpoch, Offset};
 
+use super::stream::Stream;
 use crate::configuration::ConfigurationId;
-use crate::message::FetchRequest;
+use crate::message::{FetchRequest, FetchResponse};
 use crate::position::Acknowledged;
 
 /// Measures a follower's lag in time.
@@ -39,8 +40,12 @@ pub(crate) struct Progress {
     log_start: Offset,
     /// Whether the replica has fetched since the leader's last round of `BeginEpoch` announcements.
     has_fetched: bool,
-    /// The replica's pending fetch, which the leader holds until it has something new to send.
-    waiting: Option<FetchRequest>,
+    /// The replica's latest fetch.
+    request: Option<FetchRequest>,
+    /// Whether the leader holds that fetch until it has something new to send.
+    is_waiting: bool,
+    /// Set while responses may follow each other without a fetch; never while a fetch waits.
+    stream: Option<Stream>,
     /// The numbers of its first and its latest fetch, among all that the leader has got.
     fetches: (u64, u64),
     /// The last probe that it has answered.
@@ -59,7 +64,9 @@ impl Progress {
             configuration: ConfigurationId::default(),
             log_start: 0,
             has_fetched: false,
-            waiting: None,
+            request: None,
+            is_waiting: false,
+            stream: None,
             fetches: (first_fetch, first_fetch),
             probed: 0,
             lag: None,
@@ -91,8 +98,20 @@ impl Progress {
     }
 
     /// The replica's pending fetch, which the leader holds until it has something new to send.
-    pub(super) const fn waiting(&self) -> Option<&FetchRequest> {
-        self.waiting.as_ref()
+    pub(crate) fn waiting(&self) -> Option<&FetchRequest> {
+        self.request.as_ref().filter(|_| self.is_waiting)
+    }
+
+    pub(super) const fn request(&self) -> Option<&FetchRequest> {
+        self.request.as_ref()
+    }
+
+    pub(crate) const fn stream(&self) -> Option<&Stream> {
+        self.stream.as_ref()
+    }
+
+    pub(super) const fn stream_mut(&mut self) -> Option<&mut Stream> {
+        self.stream.as_mut()
     }
 
     pub(super) const fn probed(&self) -> u64 {
@@ -103,19 +122,36 @@ impl Progress {
         self.probed = number;
     }
 
-    pub(super) fn answered(&mut self) {
-        self.waiting = None;
+    /// Notes that `response` is sent. `needs_host` is set if the host has yet to read its records.
+    pub(super) fn answered(&mut self, response: &FetchResponse, needs_host: bool) {
+        self.is_waiting = false;
+        if response.stream != 0 {
+            let stream = self.stream.get_or_insert_with(|| Stream::new(response.position.offset));
+            if needs_host {
+                stream.await_host();
+            }
+        }
     }
 
-    /// Stores `request` as the pending fetch, and records the follower's state from it. The acknowledged position is
-    /// handled separately, by `acknowledge`.
+    /// Whether `request` only reports progress, because the stream has already sent the records that it asks for.
+    #[mutation(AnswerBehindStream => false)]
+    fn is_behind_stream(&mut self, request: &FetchRequest) -> bool {
+        let name = |one: &FetchRequest| (one.stream, one.position.epoch, one.nonce);
+        self.request.as_ref().map(name) == Some(name(request))
+            && self.stream.as_mut().is_some_and(|stream| stream.confirm(request.position.offset))
+    }
+
+    /// Stores `request`, and records the follower's state from it. The acknowledged position is handled separately, by
+    /// `acknowledge`.
     pub(super) fn fetched(&mut self, request: FetchRequest, number: u64) {
+        self.is_waiting = !self.is_behind_stream(&request);
+        self.stream.take_if(|_| self.is_waiting);
         self.fetches.1 = number;
         self.fetched_recovering(request.recovering);
         self.configuration = request.configuration;
         self.log_start = request.log_start;
         self.is_unfit = request.unfit;
-        self.waiting = Some(request);
+        self.request = Some(request);
         self.has_fetched = true;
     }
 
@@ -154,8 +190,8 @@ impl Progress {
         if acknowledged.counts_in(epoch) && counts_from(is_recovering) && !self.is_in_twin_epoch {
             self.matched = self.matched.max(Some(acknowledged.offset));
         }
-        if let Some(waiting) = &mut self.waiting {
-            (waiting.acknowledged, waiting.recovering) = (acknowledged, is_recovering);
+        if let Some(request) = &mut self.request {
+            (request.acknowledged, request.recovering) = (acknowledged, is_recovering);
         }
     }
 

@@ -41,6 +41,7 @@ impl Field<PeerFormat> for FetchRequest {
             keeps_tombstones: from.when(keeps, "keeps tombstones")?,
             nonce: from.when(nonce, "nonce")?.unwrap_or(0),
             tiered: from.when(tiered, "tiered")?,
+            stream: 0,
         })
     }
 }
@@ -86,6 +87,7 @@ impl Field<PeerFormat> for FetchResponse {
                 Compacted { cleaned: from.when(cleaned, "cleaned offset")?.unwrap_or(0), ..compacted }
             },
             tiered: from.when::<(u8, _)>(from.rest().first() == Some(&TIERED), "tiered")?.map(|(_, tiered)| tiered),
+            stream: 0,
             body: read_body(from, has_nonces)?,
         })
     }

@@ -201,6 +201,7 @@ pub(crate) fn message(slot: usize, from: usize, serial: i64, records: Frame) -> 
             nonce: 0,
             keeps_tombstones: None,
             tiered: None,
+            stream: 0,
         })
     } else {
         Message::FetchResponse(FetchResponse {
@@ -216,6 +217,7 @@ pub(crate) fn message(slot: usize, from: usize, serial: i64, records: Frame) -> 
             compacted: millrace_raft::Compacted::default(),
             keeps_tombstones: false,
             tiered: None,
+            stream: 0,
             body: FetchBody::Records { upto: 0, markers: Vec::new(), spans: Vec::new() },
         })
     };

@@ -1,0 +1,134 @@
+//! Sends records to an in-sync follower ahead of its fetches, within a window of bytes (rule R25).
+
+use std::ops::Range;
+
+use millrace_mutation::mutation;
+use millrace_types::Offset;
+
+use super::Leader;
+use super::progress::Progress;
+use crate::compacted::Compacted;
+use crate::effect::Effect;
+use crate::identity::{ReplicaInstance, ReplicaKey};
+use crate::message::{FetchBody, FetchRequest, FetchResponse, Message};
+use crate::state::State;
+
+/// The memory of a response besides its records, so that the window also bounds the number of small ones.
+const OVERHEAD: usize = 256;
+/// A window opens in at most so many steps.
+const MARKS: usize = 128;
+
+/// The responses that are on their way to one follower.
+#[derive(Debug, Clone)]
+pub(crate) struct Stream {
+    /// The offset at which the next response begins.
+    sent: Offset,
+    /// Whether the host has yet to send the response that begins at `sent`.
+    is_serving: bool,
+    /// The ends of runs of responses that the follower has not confirmed, each with the bytes of its run.
+    marks: Vec<(Offset, usize)>,
+    /// The bytes after the last mark.
+    unmarked: usize,
+}
+
+impl Stream {
+    pub(super) const fn new(sent: Offset) -> Self {
+        Self { sent, is_serving: false, marks: Vec::new(), unmarked: 0 }
+    }
+
+    /// Notes that the follower's log has reached `end`. Returns whether more is on its way.
+    pub(super) fn confirm(&mut self, end: Offset) -> bool {
+        self.marks.retain(|(mark, _)| *mark > end);
+        end < self.sent
+    }
+
+    pub(super) const fn await_host(&mut self) {
+        self.is_serving = true;
+    }
+
+    pub(crate) fn marked_bytes(&self) -> usize {
+        self.marks.iter().map(|(_, bytes)| bytes).sum()
+    }
+
+    #[mutation(StreamWithoutWindow => true)]
+    fn has_room(&self, window: usize) -> bool {
+        self.marked_bytes() + self.unmarked < window
+    }
+
+    /// After a response without records the stream waits for the next fetch, since the host cannot read them now.
+    fn served(&mut self, offsets: Range<Offset>, bytes: usize, window: usize) {
+        if !self.is_serving || offsets.start != self.sent || offsets.is_empty() {
+            return;
+        }
+        (self.sent, self.is_serving) = (offsets.end, false);
+        self.unmarked += bytes + OVERHEAD;
+        if self.unmarked >= window / MARKS {
+            self.marks.push((offsets.end, std::mem::take(&mut self.unmarked)));
+        }
+    }
+}
+
+impl Progress {
+    /// The fetch that the follower would send after all responses that are on their way.
+    fn fetch_ahead(&self) -> Option<FetchRequest> {
+        let mut request = *self.request()?;
+        request.position.offset = self.stream()?.sent;
+        Some(request)
+    }
+}
+
+impl Leader {
+    /// Whether more may follow `response` without a fetch. Only plain records of this epoch are streamed, and only to a
+    /// replica for which acknowledgements wait.
+    pub(super) fn is_streamed(&self, to: ReplicaKey, request: &FetchRequest, response: &FetchResponse) -> bool {
+        let is_plain = matches!(&response.body, FetchBody::Records { markers, .. } if markers.is_empty());
+        request.stream != 0
+            && is_plain
+            && response.position.epoch == response.epoch
+            && response.compacted == Compacted::default()
+            && self.in_sync.contains(to)
+    }
+
+    /// The next response of the stream, if there are new records and the window has room.
+    pub(super) fn next_of_stream(
+        &self,
+        follower: ReplicaInstance,
+        progress: &Progress,
+        state: &State,
+    ) -> Option<FetchResponse> {
+        let is_due = |stream: &&Stream| !stream.is_serving && stream.sent < state.log.end();
+        progress.stream().filter(is_due).filter(|stream| stream.has_room(state.settings().stream_window))?;
+        let request = progress.fetch_ahead()?;
+        let has_records =
+            |body: &FetchBody| matches!(body, FetchBody::Records { upto, .. } if *upto > request.position.offset);
+        let response = self.answer(follower, &request, state).filter(|response| has_records(&response.body))?;
+        self.is_streamed(follower.key, &request, &response).then_some(response)
+    }
+
+    /// The host has sent `offsets` to the follower `to`.
+    pub(crate) fn served(
+        &mut self,
+        to: ReplicaKey,
+        offsets: Range<Offset>,
+        bytes: usize,
+        state: &State,
+        out: &mut Vec<Effect>,
+    ) {
+        if let Some(stream) = self.progress.get_mut(&to).and_then(Progress::stream_mut) {
+            stream.served(offsets, bytes, state.settings().stream_window);
+            self.serve_one(to, state, out);
+        }
+    }
+
+    /// Sends a silent follower an empty response behind those that are on their way. If one of them is lost, the
+    /// follower sees the gap. If they are only slow, none is sent twice.
+    #[mutation(KeepEndOfStream)]
+    pub(super) fn send_end_of_stream(&self, to: ReplicaKey, state: &State, out: &mut Vec<Effect>) {
+        let Some((progress, request)) = self.progress.get(&to).and_then(|one| Some((one, one.fetch_ahead()?))) else {
+            return;
+        };
+        let follower = ReplicaInstance { key: to, incarnation: progress.incarnation() };
+        let empty = self.response(follower, &request, FetchBody::NotLeader, state).with_members_alone();
+        state.send(to, Message::FetchResponse(FetchResponse { stream: request.stream, ..empty }), out);
+    }
+}

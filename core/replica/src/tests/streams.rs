@@ -1,0 +1,73 @@
+//! Streams of records, and flushes that overlap.
+
+use millrace_storage::{CrashKind, LogConfig};
+use millrace_types::{BrokerId, Instant};
+
+use crate::call::Acks;
+use crate::mutation::{Mutation, assert_noticed};
+use crate::testing::{Cluster, Work, batch};
+
+/// A cluster whose replicas know all, with its leader and a follower. Messages keep their order.
+fn idle() -> (Cluster, usize, usize) {
+    let mut cluster =
+        Cluster::led(1, 3, LogConfig { segment_bytes: 16 << 20, retention_ms: -1, ..LogConfig::default() }, 2);
+    cluster.write("first");
+    cluster.run(1_000);
+    cluster.delay = 0;
+    let leader = cluster.leader().expect("a leader");
+    (cluster, leader, (leader + 1) % 3)
+}
+
+fn produce(cluster: &mut Cluster, leader: usize, count: usize, bytes: usize) {
+    for _ in 0..count {
+        cluster.produce(leader, batch(&[&"x".repeat(bytes)]), Acks::All, Instant::NEVER);
+        cluster.run(2);
+    }
+}
+
+#[test]
+fn a_follower_appends_and_asks_for_flushes_while_one_is_running() {
+    let (mut cluster, leader, follower) = idle();
+    cluster.nodes[follower].hold = true;
+    produce(&mut cluster, leader, 5, 10);
+    let work = cluster.nodes[follower].storage.work.iter();
+    let flushes: Vec<_> = work
+        .filter_map(|work| if let Work::Flush(_, work) = work { Some((work.upto, work.follows)) } else { None })
+        .collect();
+    assert_eq!(flushes, [(2, false), (6, true)]);
+    assert_eq!(cluster.view(leader).log.high_watermark(), 1, "nothing is acknowledged before its flush");
+    cluster.work(follower);
+    cluster.run(10);
+    assert_eq!(cluster.view(leader).log.high_watermark(), 6);
+}
+
+#[test]
+fn a_follower_that_confirms_nothing_takes_only_its_part_of_the_memory() {
+    let (mut cluster, leader, follower) = idle();
+    let (room, silent) = (cluster.room(leader), BrokerId(i32::try_from(follower).expect("small")));
+    cluster.lost.push((follower, leader, "Fetch"));
+    produce(&mut cluster, leader, 30, 100_000);
+    let ends = [follower, 3 - leader - follower].map(|at| cluster.view(at).log.log_end());
+    assert_eq!(ends, [1 + 6, 1 + 30], "half of 1 MiB is used up by the sixth batch");
+    assert!(room.is_streamed_full(silent));
+    cluster.lost.clear();
+    cluster.run_until("agreement", Cluster::agree);
+    assert!(!room.is_streamed_full(silent));
+
+    cluster.lost.push((follower, leader, "Fetch"));
+    produce(&mut cluster, leader, 10, 100_000);
+    assert!(room.is_streamed_full(silent));
+    cluster.crash(leader, CrashKind::Process);
+    assert!(!room.is_streamed_full(silent), "a replica that ends gives its part back");
+}
+
+#[test]
+fn broken_rules_are_noticed() {
+    assert_noticed(
+        "tests/streams.rs",
+        &[
+            (Mutation::FlushOneAtATime, a_follower_appends_and_asks_for_flushes_while_one_is_running),
+            (Mutation::StreamBeyondBudget, a_follower_that_confirms_nothing_takes_only_its_part_of_the_memory),
+        ],
+    );
+}

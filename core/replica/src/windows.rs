@@ -1,0 +1,49 @@
+//! Charges the streams of one leader to the memory that the streams of its broker share (rule R25).
+
+use std::sync::Arc;
+
+use millrace_mutation::mutation;
+use millrace_raft::Raft;
+use millrace_types::BrokerId;
+
+use crate::room::Room;
+
+/// The bytes that are charged for each follower.
+#[derive(Debug)]
+pub(crate) struct Windows {
+    pub(crate) room: Arc<Room>,
+    charged: Vec<(BrokerId, usize)>,
+}
+
+impl Windows {
+    pub(crate) const fn new(room: Arc<Room>) -> Self {
+        Self { room, charged: Vec::new() }
+    }
+
+    /// Lets the charges follow the streams of `raft`.
+    pub(crate) fn follow(&mut self, raft: &Raft) {
+        let streamed = || raft.streamed().filter(|(_, bytes)| *bytes > 0).map(|(key, bytes)| (key.broker, bytes));
+        if !streamed().eq(self.charged.iter().copied()) {
+            self.replace(streamed().collect());
+        }
+    }
+
+    /// Whether the next response to `broker` must wait. The first of a stream never does, so a partition is at worst as
+    /// slow as with one response for each fetch.
+    #[mutation(StreamBeyondBudget => false)]
+    pub(crate) fn is_closed(&self, broker: BrokerId) -> bool {
+        self.charged.iter().any(|(other, _)| *other == broker) && self.room.is_streamed_full(broker)
+    }
+
+    fn replace(&mut self, charged: Vec<(BrokerId, usize)>) {
+        charged.iter().for_each(|(broker, bytes)| self.room.charge(*broker, *bytes));
+        let before = std::mem::replace(&mut self.charged, charged);
+        before.into_iter().for_each(|(broker, bytes)| self.room.refund(broker, bytes));
+    }
+}
+
+impl Drop for Windows {
+    fn drop(&mut self) {
+        self.replace(Vec::new());
+    }
+}
