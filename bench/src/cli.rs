@@ -11,6 +11,7 @@ use crate::failover::Failover;
 use crate::growth::Growth;
 use crate::membership::Membership;
 use crate::neighbour::Neighbour;
+use crate::relay::Relay;
 use crate::run::{Invocation, Single};
 use crate::scenario::{Commits, Compaction, Rebalance, Scenario, Transactions};
 use crate::suite::Suite;
@@ -46,6 +47,8 @@ pub(crate) enum Command {
     Membership(Box<Membership>),
     /// Latency of a small producer beside a greedy one.
     Neighbour(Box<Neighbour>),
+    /// A distance between brokers.
+    Relay(Relay),
     /// The speed of AES-GCM.
     Cipher,
     /// A scenario during which brokers are killed.
@@ -74,6 +77,8 @@ enum Subcommands {
     ExactlyOnce(Invocation<ExactlyOnce>),
     /// Measure the latency of a small producer alone, and beside a greedy one with and without a quota.
     Neighbour(Box<Neighbour>),
+    /// Forward TCP and UDP with a delay, to put a distance between brokers on one machine.
+    Relay(Relay),
     /// Measure the seconds in which one thread encrypts a GB with AES-GCM.
     Cipher,
     /// Start brokers, and kill them during `rebalance`, `compaction` or `exactly-once`.
@@ -110,6 +115,7 @@ impl clap::FromArgMatches for Command {
             Subcommands::Compaction(invocation) => scenario(invocation, Scenario::Compaction),
             Subcommands::ExactlyOnce(invocation) => scenario(invocation, Scenario::ExactlyOnce),
             Subcommands::Neighbour(neighbour) => Self::Neighbour(neighbour),
+            Subcommands::Relay(relay) => Self::Relay(relay),
             Subcommands::Cipher => Self::Cipher,
             Subcommands::Crash(crash) => Self::Crash(crash),
             Subcommands::Copier(copier) => Self::Copier(copier),

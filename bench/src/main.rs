@@ -14,6 +14,7 @@ mod neighbour;
 mod output;
 mod progress;
 mod raw;
+mod relay;
 mod report;
 mod run;
 mod scenario;
@@ -56,6 +57,7 @@ fn run(cli: &Cli) -> Result<(), BenchError> {
         Command::Membership(options) => return membership::run(options),
         Command::Neighbour(options) => return neighbour::run(options),
         Command::Suite(options) => return suite::run(options),
+        Command::Relay(options) => return relay::run(options),
         Command::Cipher => return cipher::run(),
         Command::Copier(options) => return exactly_once::run_copier(options),
         Command::Crash(options) => (vec![crash::run(options)?], None, &options.output),

@@ -61,6 +61,7 @@ class Kafka:
         self._temporary = tempfile.TemporaryDirectory(prefix="millrace-check-")
         self.folder, self.java, self.millrace = Path(self._temporary.name), java, millrace
         self.bootstrap, self.secure, controller = (f"127.0.0.1:{free_port()}" for _ in range(3))
+        self.cluster_id = base64.urlsafe_b64encode(uuid.uuid4().bytes).decode().rstrip("=")
         self.librdkafka = {"bootstrap.servers": self.bootstrap}
         self.process: subprocess.Popen[bytes] | None = None
         run(millrace, "secure", self.folder / "secure", "--broker", "127.0.0.1")
@@ -89,7 +90,7 @@ class Kafka:
 
     def __enter__(self) -> Self:
         try:
-            name = base64.urlsafe_b64encode(uuid.uuid4().bytes).decode().rstrip("=")
+            name = self.cluster_id
             file = properties(self.folder / "server.properties", self.settings)
             run(*JAVA, "-cp", kafka_jars(), "kafka.tools.StorageTool", "format", f"--cluster-id={name}", "-c", file)
             self.start()

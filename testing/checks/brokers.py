@@ -75,16 +75,21 @@ class Broker:
         self.peer = f"127.0.0.1:{peer}"
         self.log = folder / "log"
         self.binary = binary
+        # A program that runs the broker under its own process id.
+        self.wrapper: list[str] = []
         self.flags = ["--listen", self.bootstrap, "--admin", f"127.0.0.1:{admin}", "--peer", self.peer]
         self.flags += ["--data-dir", str(folder / "data")]
         self.process: subprocess.Popen[bytes] | None = None
 
+    def command(self) -> list[str]:
+        """Returns the command line that runs the broker."""
+        return [*self.wrapper, str(self.binary), "serve", *self.flags]
+
     def start(self) -> None:
         """Starts the process, and does not wait for it."""
         with self.log.open("ab") as log:
-            command = [str(self.binary), "serve", *self.flags]
             self.process = subprocess.Popen(
-                command, stdin=subprocess.DEVNULL, stdout=log, stderr=log, env=clean_environment()
+                self.command(), stdin=subprocess.DEVNULL, stdout=log, stderr=log, env=clean_environment()
             )
 
     def kill(self) -> None:

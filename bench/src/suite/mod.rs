@@ -91,7 +91,8 @@ fn run_shape(
         result.skipped = Some(format!("Skipped: it needs {} brokers, and {label} has {brokers}.", shape.replicas()));
         return Ok(result);
     }
-    let times = format!("--duration {} --warm-up {}", suite.duration.as_secs_f64(), suite.warm_up.as_secs_f64());
+    let duration = suite.duration.max(shape.least);
+    let times = format!("--duration {} --warm-up {}", duration.as_secs_f64(), suite.warm_up.as_secs_f64());
     let mut loads = Vec::new();
     for (target, cluster) in targets.iter().zip(clusters) {
         let line = format!("{} {times}", shape.line(cluster.brokers));

@@ -1,5 +1,7 @@
 //! The shapes of traffic. Each is a command line of a workload, so that a reader can repeat it alone.
 
+use std::time::Duration;
+
 use clap::Parser;
 use millrace_driver::error::BenchError;
 
@@ -14,9 +16,11 @@ pub(super) struct Shape {
     /// The name for `--shape`.
     pub(super) name: &'static str,
     traffic: Traffic,
-    /// Whether the brokers flush before each answer.
-    is_flushed: bool,
+    /// Whether the brokers flush before each answer; `None` leaves that to their default.
+    is_flushed: Option<bool>,
     is_library: bool,
+    /// The least time of a run.
+    pub(super) least: Duration,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -44,6 +48,27 @@ const REPLICATED: Traffic = Traffic {
     replicas: 3,
     line: "end-to-end --rate 1000 --partitions 1",
 };
+const JAVA: Traffic = Traffic {
+    about: "Batches of 16 KiB into 100 partitions, 10 partitions a request, at full speed",
+    replicas: 1,
+    line: "produce --partitions 100 --batch-size 16384 --partitions-per-request 10 --connections 4",
+};
+/// Each record is alone on its way, even at a distance. The latencies of other shapes compare with it.
+const LONE: Traffic = Traffic {
+    about: "7 records/s into one partition with three replicas, end to end",
+    replicas: 3,
+    line: "end-to-end --rate 7 --partitions 1",
+};
+const STEADY: Traffic = Traffic {
+    about: "300 records/s into one partition with three replicas, end to end",
+    replicas: 3,
+    line: "end-to-end --rate 300 --partitions 1",
+};
+const BULK: Traffic = Traffic {
+    about: "Batches of 1 MB into one partition with three replicas, 16 at a time",
+    replicas: 3,
+    line: "produce --partitions 1 --batch-size 1000000 --in-flight 16",
+};
 const MEDIUM: Traffic = Traffic {
     about: "Batches of 64 KiB into one partition, at full speed",
     replicas: 1,
@@ -61,14 +86,23 @@ const FETCH: Traffic = Traffic {
 };
 
 /// All shapes, in the order in which they run.
-pub(super) const SHAPES: [Shape; 13] = [
+pub(super) const SHAPES: [Shape; 22] = [
     Shape::flushed("spread-flush", SPREAD),
     Shape::cached("spread-cache", SPREAD),
     Shape::flushed("spread-library-flush", SPREAD).through_library(),
     Shape::cached("spread-library-cache", SPREAD).through_library(),
     Shape::flushed("small-flush", SMALL),
     Shape::cached("small-cache", SMALL),
+    Shape::flushed("16k-flush", JAVA),
+    Shape::cached("16k-cache", JAVA),
+    Shape::by_default("16k-default", JAVA),
+    Shape { least: Duration::from_mins(1), ..Shape::by_default("16k-minute-default", JAVA) },
     Shape::flushed("replicated-flush", REPLICATED),
+    Shape::by_default("lone-default", LONE),
+    Shape::by_default("steady-default", STEADY),
+    Shape::by_default("steady-library-default", STEADY).through_library(),
+    Shape::by_default("spread-library-default", SPREAD).through_library(),
+    Shape::by_default("bulk-default", BULK),
     Shape::flushed("64k-flush", MEDIUM),
     Shape::cached("64k-cache", MEDIUM),
     Shape::flushed("1m-flush", LARGE),
@@ -78,12 +112,16 @@ pub(super) const SHAPES: [Shape; 13] = [
 ];
 
 impl Shape {
+    const fn by_default(name: &'static str, traffic: Traffic) -> Self {
+        Self { name, traffic, is_flushed: None, is_library: false, least: Duration::ZERO }
+    }
+
     const fn flushed(name: &'static str, traffic: Traffic) -> Self {
-        Self { name, traffic, is_flushed: true, is_library: false }
+        Self { is_flushed: Some(true), ..Self::by_default(name, traffic) }
     }
 
     const fn cached(name: &'static str, traffic: Traffic) -> Self {
-        Self { is_flushed: false, ..Self::flushed(name, traffic) }
+        Self { is_flushed: Some(false), ..Self::by_default(name, traffic) }
     }
 
     const fn through_library(self) -> Self {
@@ -97,21 +135,24 @@ impl Shape {
 
     /// Describes the shape in a sentence.
     pub(super) fn about(&self) -> String {
-        let durability = if self.is_flushed { "with a flush before each answer" } else { "from the page cache" };
+        let durability = match self.is_flushed {
+            Some(true) => "with a flush before each answer",
+            Some(false) => "from the page cache",
+            None => "with the durability that each cluster has by default",
+        };
         let client = if self.is_library { ", through the client library" } else { "" };
         format!("{}, {durability}{client}.", self.traffic.about)
     }
 
-    /// Returns the command line for a cluster of `brokers`. It always sets `flush.messages`, because the defaults of
-    /// Kafka and Millrace differ.
+    /// Returns the command line for a cluster of `brokers`.
     pub(super) fn line(&self, brokers: usize) -> String {
         let Traffic { replicas, line, .. } = self.traffic;
         let line = line.replace("CONNECTIONS", &(SMALL_BATCH_CONNECTIONS / brokers.max(1)).max(1).to_string());
-        let (in_sync, flush) = (replicas / 2 + 1, if self.is_flushed { 1 } else { i64::MAX });
+        let flush = |is_flushed| format!(" --topic-config flush.messages={}", if is_flushed { 1 } else { i64::MAX });
+        let (in_sync, flush) = (replicas / 2 + 1, self.is_flushed.map(flush).unwrap_or_default());
         let client = if self.is_library { "library" } else { "raw" };
         format!(
-            "{line} --client {client} --replication-factor {replicas} --topic-config min.insync.replicas={in_sync} \
-             --topic-config flush.messages={flush}"
+            "{line} --client {client} --replication-factor {replicas} --topic-config min.insync.replicas={in_sync}{flush}"
         )
     }
 }
