@@ -1,4 +1,5 @@
-"""Opens data directories that each release has written: after a clean stop, a kill and a power cut.
+"""Opens data directories that each release has written: after a clean stop, a kill and a power cut. Then upgrades
+a cluster of the last release under load.
 
 Usage: `releases.py BINARY`. It needs root. The first run builds the releases, without optimization.
 """
@@ -8,13 +9,15 @@ from __future__ import annotations
 import argparse
 import shutil
 import tomllib
+from contextlib import closing
 from pathlib import Path
 
 from confluent_kafka import Consumer, TopicPartition
 
-from brokers import Cluster
+from brokers import Cluster, until
 from disks import Ledger, disk
 from machine import ROOT, isolate, passed, run
+from tiered_clients import PARTITIONS, Reader, Writer, read_back, repeating
 
 BUILT = ROOT / "target/checks/releases"
 
@@ -81,6 +84,41 @@ def check(binary: Path, old: Path, ending: str) -> str:
     return f"{old.name:.7} after {ending}: {count} records, {journaled} in the shared journal"
 
 
+def roll(binary: Path, old: Path) -> str:
+    """Replaces three brokers of `old` one by one, while clients write and read."""
+    with Cluster(old) as cluster:
+        for topic in ("plain", "transactions"):
+            flags = [f"--partitions={len(PARTITIONS)}", "--replication-factor=3", "--config=min.insync.replicas=2"]
+            cluster.run("topic", "create", topic, *flags)
+        writers = [Writer(cluster, "plain"), Writer(cluster, "transactions", has_transactions=True)]
+
+        def await_progress() -> None:
+            """Waits until all replicas are in sync, and both writers have got further."""
+            until("all replicas", lambda: cluster.http("GET", "/api/v1/cluster/health")[1]["status"] == "healthy")
+            goal = min(len(writer.records) for writer in writers) + 500
+            until("more records", lambda: all(len(writer.records) >= goal for writer in writers))
+
+        with closing(Reader(cluster, "plain")) as reader:
+            with repeating(0.001, reader.step, *(writer.step for writer in writers)):
+                for broker in cluster.brokers:
+                    await_progress()
+                    assert broker.process
+                    broker.process.terminate()
+                    assert broker.process.wait(60) == 0
+                    broker.binary = binary
+                    cluster.start(broker)
+                await_progress()
+                cluster.binary = binary
+                cluster.run("cluster", "finalize")
+                await_progress()
+            reader.finish(writers[0].records)
+        for writer in writers:
+            read_back(cluster, writer)
+        errors = [line for one in cluster.brokers for line in one.log.read_text().splitlines() if " ERROR " in line]
+        assert not errors, errors
+    return f"{old.name:.7} is upgraded under load: {sum(len(writer.records) for writer in writers)} records"
+
+
 def main() -> None:
     """Runs the check."""
     parser = argparse.ArgumentParser(description=__doc__)
@@ -93,6 +131,7 @@ def main() -> None:
         for ending in ("a clean stop", "a kill", "a power cut"):
             passed(result := check(binary, old, ending))
     assert " 0 in the" not in result, "the last release has left no journal to replay"
+    passed(roll(binary, releases[-1]))
 
 
 if __name__ == "__main__":

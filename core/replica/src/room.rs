@@ -89,12 +89,16 @@ impl Room {
 
     /// Counts `bytes` that a replica has sent to `broker` and that have not reached a session's queue yet.
     pub fn leave(&self, broker: BrokerId, bytes: usize) {
-        self.with(broker, |found| found.leaving.fetch_add(bytes, Ordering::Relaxed));
+        if bytes > 0 {
+            self.with(broker, |found| found.leaving.fetch_add(bytes, Ordering::Relaxed));
+        }
     }
 
     /// Subtracts bytes counted by [`Room::leave`], once they have reached the session.
     pub fn arrive(&self, broker: BrokerId, bytes: usize) {
-        self.with(broker, |found| found.leaving.fetch_sub(bytes, Ordering::Relaxed));
+        if bytes > 0 {
+            self.with(broker, |found| found.leaving.fetch_sub(bytes, Ordering::Relaxed));
+        }
     }
 
     /// Records how many bytes are in the session's send queues for `broker`.

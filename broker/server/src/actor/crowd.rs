@@ -1,75 +1,103 @@
-//! Keeps thousands of partitions with events from delaying the other actors of their arbiter.
+//! Gives the partitions of one arbiter their turns, in rounds.
 //!
-//! The runtime runs its tasks in the order in which they were woken. The loss of a broker gives every partition an
-//! event, and their turns take a second. The sessions and the connections would wait that long for each of their own
-//! turns, and time out. So the partitions are woken in rounds, between which the other actors run.
+//! One request or frame has events for hundreds of partitions. A wake-up through actix costs each of them an allocation
+//! and a task switch, so they share one for a round. The loss of a broker gives every partition an event, and their turns
+//! take a second. So a round is short, and the sessions and connections run between two rounds.
 
-use std::cell::{Cell, RefCell};
-use std::collections::VecDeque;
+use std::cell::{Cell, OnceCell, RefCell};
+use std::collections::{HashMap, VecDeque};
+use std::rc::{Rc, Weak};
 
-use actix::Recipient;
-use tokio::sync::Notify;
+use actix::{Actor, Recipient, Running};
 use tokio::task::yield_now;
 
+use super::turn::{AnyActor, after_others};
 use super::wake::Wake;
 
-/// The number of wake-ups in a round.
+/// The number of turns in a round.
 const ROUND: usize = 256;
 
-/// The partitions of one arbiter that wait to be woken.
+/// Takes one turn of a partition's actor.
+type Turn = RefCell<dyn FnMut() -> Running>;
+
+/// The place of an actor in a crowd.
+pub(super) struct Member(Rc<Crowd>, Weak<Turn>);
+
+impl Member {
+    /// Queues a turn. Returns false if the actor has stopped.
+    pub(super) fn wake(&self) -> bool {
+        let Self(crowd, turn) = self;
+        if turn.strong_count() == 0 {
+            return false;
+        }
+        crowd.waiting.borrow_mut().push_back(Weak::clone(turn));
+        if !crowd.is_woken.replace(true) {
+            crowd.wake();
+        }
+        true
+    }
+}
+
+/// The partitions of one arbiter.
 #[derive(Default)]
 pub(crate) struct Crowd {
-    /// The actors of this round that have not had their turn.
-    woken: Cell<usize>,
+    /// The actors by their address.
+    members: RefCell<HashMap<usize, Rc<Turn>>>,
     /// Each actor waits at most once.
-    waiting: RefCell<VecDeque<Recipient<Wake>>>,
+    waiting: RefCell<VecDeque<Weak<Turn>>>,
     /// The number of actors that have left `waiting` so far.
     left: Cell<usize>,
-    has_waiting: Notify,
+    /// Whether a round is running or will begin.
+    is_woken: Cell<bool>,
+    rounds: OnceCell<Recipient<Wake>>,
+}
+
+/// Drops the members when the arbiter ends. They refer to the crowd, so nothing else would.
+struct Rounds(Rc<Crowd>);
+
+impl Drop for Rounds {
+    fn drop(&mut self) {
+        drop(self.0.members.take());
+    }
 }
 
 impl Crowd {
-    /// Whether `actor` may be woken now. If not, it is woken in a later round.
-    pub(super) fn admits(&self, actor: &Recipient<Wake>) -> bool {
-        let mut waiting = self.waiting.borrow_mut();
-        if self.woken.get() < ROUND && waiting.is_empty() {
-            self.woken.update(|woken| woken + 1);
-            return true;
-        }
-        waiting.push_back(actor.clone());
-        self.has_waiting.notify_one();
-        false
+    /// Starts an actor on the calling thread's arbiter.
+    pub(super) fn join(self: &Rc<Self>, turn: impl FnMut() -> Running + 'static) -> Member {
+        self.rounds.get_or_init(|| {
+            let rounds = Rounds(Rc::clone(self));
+            AnyActor(Box::new(move || Self::round(&rounds))).start().recipient()
+        });
+        let turn: Rc<Turn> = Rc::new(RefCell::new(turn));
+        let member = Member(Rc::clone(self), Rc::downgrade(&turn));
+        self.members.borrow_mut().insert(Rc::as_ptr(&turn).addr(), turn);
+        member
     }
 
-    /// Notes that an actor takes its turn. A stopped actor keeps its place until the next round.
-    pub(super) fn turn_begins(&self) {
-        self.woken.update(|woken| woken.saturating_sub(1));
+    fn wake(&self) {
+        // The mailbox holds at most this wake-up, so a send fails only if the arbiter has ended.
+        self.rounds.get().inspect(|rounds| drop(rounds.try_send(Wake)));
     }
 
-    /// Runs the rounds; never returns. Its task is queued behind the actors that it has woken.
-    pub(super) async fn run(&self) {
-        loop {
-            self.has_waiting.notified().await;
-            while !self.waiting.borrow().is_empty() {
-                self.wake_round();
-                yield_now().await;
+    fn round(Rounds(crowd): &Rounds) -> Running {
+        for _ in 0..ROUND {
+            let Some(turn) = crowd.waiting.borrow_mut().pop_front() else { break };
+            crowd.left.update(|left| left + 1);
+            if let Some(turn) = turn.upgrade().filter(|turn| turn.borrow_mut()() == Running::Stop) {
+                crowd.members.borrow_mut().remove(&Rc::as_ptr(&turn).addr());
             }
         }
-    }
-
-    fn wake_round(&self) {
-        let mut waiting = self.waiting.borrow_mut();
-        let count = waiting.len().min(ROUND);
-        // A send fails only if the actor has stopped.
-        waiting.drain(..count).for_each(|actor| drop(actor.try_send(Wake)));
-        if waiting.is_empty() {
-            waiting.shrink_to(ROUND);
+        if crowd.waiting.borrow().is_empty() {
+            crowd.waiting.borrow_mut().shrink_to(ROUND);
+            crowd.is_woken.set(false);
+        } else {
+            let crowd = Rc::clone(crowd);
+            after_others(Box::new(move || crowd.wake()));
         }
-        self.woken.set(count);
-        self.left.update(|left| left + count);
+        Running::Continue
     }
 
-    /// Waits until the actors that are waiting now have been woken, and returns their number.
+    /// Waits until the actors that are waiting now have had their turns. Returns how many needed more than one round.
     pub(super) async fn passed(&self) -> usize {
         let count = self.waiting.borrow().len();
         let last = self.left.get() + count;
@@ -77,47 +105,35 @@ impl Crowd {
         while self.left.get() < last {
             yield_now().await;
         }
-        count
+        count.saturating_sub(ROUND)
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use std::rc::Rc;
-
-    use actix::{Actor, Context, Handler};
-
     use super::*;
 
-    /// Notes its number when it is woken.
-    struct Probe(usize, Rc<RefCell<Vec<usize>>>);
-
-    impl Actor for Probe {
-        type Context = Context<Self>;
-    }
-
-    impl Handler<Wake> for Probe {
-        type Result = ();
-
-        fn handle(&mut self, _: Wake, _: &mut Self::Context) {
-            self.1.borrow_mut().push(self.0);
+    /// A turn that notes `number`.
+    fn probe(number: usize, turns: &Rc<RefCell<Vec<usize>>>, then: Running) -> impl FnMut() -> Running + use<> {
+        let turns = Rc::clone(turns);
+        move || {
+            turns.borrow_mut().push(number);
+            then
         }
     }
 
     #[test]
     fn another_actor_overtakes_a_crowd_which_keeps_its_order() {
         const SIZE: usize = 20 * ROUND;
-        let (crowd, turns) = (Rc::<Crowd>::default(), Rc::<RefCell<Vec<usize>>>::default());
+        let (crowd, turns) = (Rc::<Crowd>::default(), Rc::default());
         actix_rt::System::new().block_on(async {
-            let running = Rc::clone(&crowd);
-            actix_rt::spawn(async move { running.run().await });
-            let actors: Vec<_> = (0..=SIZE).map(|n| Probe(n, Rc::clone(&turns)).start().recipient()).collect();
+            let members: Vec<_> = (0..SIZE).map(|n| crowd.join(probe(n, &turns, Running::Continue))).collect();
+            let other = AnyActor(Box::new(probe(SIZE, &turns, Running::Continue))).start();
             // A new task runs after all that were started before it.
             actix_rt::spawn(async {}).await.unwrap();
-            actors[..SIZE].iter().filter(|actor| crowd.admits(actor)).for_each(|actor| actor.try_send(Wake).unwrap());
-            actors[SIZE].try_send(Wake).unwrap();
+            assert!(members.iter().all(Member::wake));
+            other.try_send(Wake).unwrap();
             assert_eq!(crowd.passed().await, SIZE - ROUND);
-            actix_rt::spawn(async {}).await.unwrap();
         });
         let mut turns = turns.take();
         assert_eq!(turns.remove(ROUND), SIZE);
@@ -125,14 +141,14 @@ mod tests {
     }
 
     #[test]
-    fn no_actor_waits_while_the_others_keep_up() {
-        let crowd = Crowd::default();
+    fn an_actor_is_dropped_when_it_stops_or_its_arbiter_ends() {
+        let (crowd, turns) = (Rc::<Crowd>::default(), Rc::default());
         actix_rt::System::new().block_on(async {
-            let actor = Probe(0, Rc::default()).start().recipient();
-            for _ in 0..2 * ROUND {
-                assert!(crowd.admits(&actor));
-                crowd.turn_begins();
-            }
+            let members = [Running::Stop, Running::Continue].map(|then| crowd.join(probe(0, &turns, then)));
+            assert!(members.iter().all(Member::wake));
+            crowd.passed().await;
+            assert_eq!((members.each_ref().map(Member::wake), Rc::strong_count(&turns)), ([false, true], 2));
         });
+        assert_eq!(Rc::strong_count(&turns), 1);
     }
 }

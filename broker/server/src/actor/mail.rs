@@ -14,17 +14,22 @@ use std::rc::Rc;
 use actix::Recipient;
 use millrace_types::Instant;
 
-use super::crowd::Crowd;
+use super::crowd::Member;
 use super::timers::{Fire, TimerSlot};
 use super::wake::Wake;
+
+/// The way to wake an actor.
+pub(super) enum Bell {
+    Own(Recipient<Wake>),
+    /// A partition shares its wake-ups.
+    Shared(Member),
+}
 
 /// The event queue of one actor. Only the thread of that actor's arbiter uses it.
 pub(crate) struct Mail<E> {
     queue: RefCell<VecDeque<E>>,
     scheduled: Cell<bool>,
-    actor: OnceCell<Recipient<Wake>>,
-    /// Set for a partition.
-    crowd: Option<Rc<Crowd>>,
+    actor: OnceCell<Bell>,
     timer: TimerSlot,
     timer_event: fn() -> E,
 }
@@ -33,16 +38,11 @@ impl<E> Mail<E> {
     /// Creates an empty queue. `timer_event` builds the event that is queued when the actor's timer fires.
     pub(crate) fn new(timer: TimerSlot, timer_event: fn() -> E) -> Self {
         let queue = RefCell::new(VecDeque::new());
-        Self { queue, scheduled: Cell::new(false), actor: OnceCell::new(), crowd: None, timer, timer_event }
-    }
-
-    /// Lets `crowd` decide when the actor is woken.
-    pub(super) fn in_crowd(self, crowd: &Rc<Crowd>) -> Self {
-        Self { crowd: Some(Rc::clone(crowd)), ..self }
+        Self { queue, scheduled: Cell::new(false), actor: OnceCell::new(), timer, timer_event }
     }
 
     /// Attaches the queue to its actor, and wakes the actor if events are already queued.
-    pub(crate) fn bind(&self, actor: Recipient<Wake>) {
+    pub(super) fn bind(&self, actor: Bell) {
         let bound_before = self.actor.set(actor).is_err();
         debug_assert!(!bound_before, "a queue has one actor");
         if !self.queue.borrow().is_empty() {
@@ -69,7 +69,6 @@ impl<E> Mail<E> {
     /// Records that the actor has received its `Wake` message, so that the next queued event sends a new `Wake`.
     pub(crate) fn woken(&self) {
         self.scheduled.set(false);
-        self.crowd.as_ref().inspect(|crowd| crowd.turn_begins());
     }
 
     /// Frees the memory of an empty queue. Most of thousands of partitions are idle.
@@ -89,8 +88,11 @@ impl<E> Mail<E> {
     /// Wakes the actor unless a wake-up is on its way.
     pub(crate) fn schedule(&self) {
         let Some(actor) = self.actor.get() else { return };
-        let is_admitted = || self.crowd.as_ref().is_none_or(|crowd| crowd.admits(actor));
-        if !self.scheduled.replace(true) && is_admitted() && actor.try_send(Wake).is_err() {
+        let wake = || match actor {
+            Bell::Own(actor) => actor.try_send(Wake).is_ok(),
+            Bell::Shared(member) => member.wake(),
+        };
+        if !self.scheduled.replace(true) && !wake() {
             // The mailbox holds at most one wake-up, so it cannot be full. A failed send therefore means that the actor
             // has stopped.
             self.scheduled.set(false);

@@ -14,7 +14,7 @@ use super::turn::{self, After, Behaviour};
 
 /// Starts the actor on the calling thread's arbiter.
 pub(super) fn start(local: &Rc<Local>, hosted: HostedPartition) {
-    let mail = Rc::new(Mail::new(local.replica_timers.slot(), || ReplicaEvent::Timer).in_crowd(&local.crowd));
+    let mail = Rc::new(Mail::new(local.replica_timers.slot(), || ReplicaEvent::Timer));
     local.replicas.borrow_mut().insert(hosted.partition(), Rc::clone(&mail));
     if hosted.view().is_none() {
         local.shared.meters.witnesses.increment(1);
@@ -92,6 +92,8 @@ impl PartitionActor {
 
 impl Behaviour for PartitionActor {
     type Event = ReplicaEvent;
+
+    const IS_IN_CROWD: bool = true;
 
     fn step(&mut self, now: Now, event: ReplicaEvent, local: &Rc<Local>) {
         if matches!(event, ReplicaEvent::HoldCampaign(false)) {

@@ -26,10 +26,9 @@ pub(super) struct Router {
 impl Router {
     /// Starts the router, the timers and the idle-connection sweep of the calling thread's arbiter.
     pub(super) fn start(local: Rc<Local>) {
-        let [one, other, crowd] = [(); 3].map(|()| Rc::clone(&local));
+        let [one, other] = [(); 2].map(|()| Rc::clone(&local));
         actix_rt::spawn(async move { one.timers.run(one.shared.clock, || yield_now().map(|()| 0)).await });
         actix_rt::spawn(async move { other.replica_timers.run(other.shared.clock, || other.crowd.passed()).await });
-        actix_rt::spawn(async move { crowd.crowd.run().await });
         actix_rt::spawn(Rc::clone(&local).keep_sending());
         actix_rt::spawn(sweep(Rc::clone(&local)));
         actix_rt::spawn(beat(Rc::clone(&local)));

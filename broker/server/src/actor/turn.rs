@@ -11,7 +11,7 @@ use actix::{Actor, ActorContext, Context, Handler, Running};
 use millrace_types::Now;
 
 use super::arbiter::Local;
-use super::mail::Mail;
+use super::mail::{Bell, Mail};
 use super::pace::{Pace, SHARE};
 use super::timers::Fire;
 use super::wake::Wake;
@@ -42,6 +42,9 @@ pub(super) trait Behaviour: 'static {
     /// feed would otherwise fall behind for good when thousands of them run between two of its turns.
     const TAKES_BACKLOG: bool = false;
 
+    /// Whether the actor takes its turns in the rounds of its arbiter's [`Crowd`](super::crowd::Crowd).
+    const IS_IN_CROWD: bool = false;
+
     /// Returns the next event from an additional source, such as a socket. Called when the actor's event queue is
     /// empty.
     fn pull(&mut self, _local: &Local) -> Option<Self::Event> {
@@ -63,7 +66,12 @@ pub(super) trait Behaviour: 'static {
 pub(super) fn start<B: Behaviour>(behaviour: B, mail: Rc<Mail<B::Event>>, local: &Rc<Local>) {
     let mut actor =
         CoreActor { behaviour, mail: Rc::clone(&mail), local: Rc::clone(local), long: false, granted: Rc::default() };
-    mail.bind(AnyActor(Box::new(move || actor.wake())).start().recipient());
+    let turn = move || actor.wake();
+    mail.bind(if B::IS_IN_CROWD {
+        Bell::Shared(local.crowd.join(turn))
+    } else {
+        Bell::Own(AnyActor(Box::new(turn)).start().recipient())
+    });
 }
 
 struct CoreActor<B: Behaviour> {
@@ -144,7 +152,7 @@ impl<B: Behaviour> CoreActor<B> {
 }
 
 /// Wakes an actor from a separate task. A direct wake-up would be handled before the arbiter's other tasks can run.
-fn after_others(wake: Box<dyn FnOnce()>) {
+pub(super) fn after_others(wake: Box<dyn FnOnce()>) {
     actix_rt::spawn(async move {
         tokio::task::yield_now().await;
         wake();
@@ -152,7 +160,7 @@ fn after_others(wake: Box<dyn FnOnce()>) {
 }
 
 /// A [`CoreActor`] without its type, so that the mailbox and the task of an actor are compiled once.
-struct AnyActor(Box<dyn FnMut() -> Running>);
+pub(super) struct AnyActor(pub(super) Box<dyn FnMut() -> Running>);
 
 impl Actor for AnyActor {
     type Context = Context<Self>;

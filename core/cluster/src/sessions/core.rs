@@ -315,10 +315,11 @@ impl Core for Sessions {
             SessionsEvent::Accepted { connection, frame } => self.accepted(now, connection, frame, out),
             SessionsEvent::Send { partition, to, message, records, catch_up } => {
                 let message = PeerMessage { partition, to: to.directory, message, records: records.into() };
-                // A queued message changes no deadline before the end of the turn.
                 if let Some(peer) = self.peers.get_mut(&to.broker) {
                     peer.send(now, message, catch_up, &mut Output::new(out, &mut self.replicas));
                 }
+                // A queued message changes no deadline before the end of the turn.
+                return;
             }
             SessionsEvent::SendPlane { to, message } => {
                 self.with_peer(now, to, out, |peer, out| peer.send_plane(now, &message, out));

@@ -4,8 +4,8 @@
 //! other connections send fetch and repair responses with their records.
 //!
 //! So two messages of a partition can be reordered only if at least one is a response. Replicas tolerate this, because
-//! each response identifies its request. A fetch response repeats the position and epoch of the fetch (rule R5), and a
-//! repair response repeats the token.
+//! a fetch response names the position and epoch that it continues (rule R5), and a repair response repeats the token
+//! of its request.
 
 use std::collections::VecDeque;
 
