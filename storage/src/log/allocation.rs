@@ -17,7 +17,7 @@ use crate::segment::{Home, SPARE, Segment};
 /// A log that fills its active segment within this time counts as fast-growing, and its next segment file is
 /// preallocated.
 pub(super) const SOON: Duration = Duration::from_secs(60);
-/// After this many appended bytes, the log asks the kernel to start writing them to disk (early write-back). Logs that
+/// After this many appended bytes, a fast-growing log asks the kernel to start writing them (early write-back). Logs that
 /// flush after every append skip this.
 pub(super) const WRITE_BACK: u64 = 4 << 20;
 /// The time over which a log's growth is measured.

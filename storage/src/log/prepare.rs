@@ -342,14 +342,17 @@ impl Log {
 
     /// Returns the range of the active segment for the next early write-back. `None` if too few bytes have accumulated,
     /// or if every append is flushed anyway.
+    ///
+    /// Slower logs leave it to the kernel. Many of them reach the same size at the same time, and their write-back would
+    /// then block appends. For the same reason the range stays clear of the pages that take the next appends.
     fn write_back(&mut self) -> Option<(FileRef, Range<u64>)> {
         if self.config.flush_messages <= 1 {
             return None;
         }
         let (segment, position) = self.ahead.written_back;
         let from = if segment == self.active.base() { position } else { 0 };
-        let used = self.active.used();
-        if used.saturating_sub(from) < WRITE_BACK {
+        let used = self.active.used() / WRITE_BACK * WRITE_BACK;
+        if used <= from || !self.ahead.pace.last().is_some_and(|now| self.grows_fast(now)) {
             return None;
         }
         let file = self.active.file().ok()?;

@@ -76,6 +76,10 @@ impl Inner {
         let mut file = file.as_mut().filter(|_| !*is_broken);
         let own = self.admit(group, file.as_mut().map_or(0, |file| file.room()), buffer);
         *refused = own.iter().filter(|(_, work)| work.entry.is_some()).count().max(*refused);
+        // Writes that are under way together share one commit of the filesystem's journal, and overlap with the entries'.
+        if own.len() + usize::from(!buffer.is_empty()) > 1 {
+            own.iter().flat_map(|(_, work)| &work.files).for_each(|file| file.write_back(0..file.len()));
+        }
         let committed = file.filter(|_| !buffer.is_empty()).map_or(Ok(()), |file| file.commit(buffer));
         self.bytes.fetch_add(buffer.len() as u64, Ordering::Relaxed);
         buffer.clear();

@@ -9,7 +9,6 @@
 
 use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::VecDeque;
-use std::rc::Rc;
 
 use actix::Recipient;
 use millrace_types::Instant;

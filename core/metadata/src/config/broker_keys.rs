@@ -448,7 +448,7 @@ pub const BROKER_KEYS: &[Key] = &[
         "The largest request. A connection with a larger one is closed.",
     )
     .unit(Unit::Bytes),
-    key("storage.flush.threads", int(1, 4), "Threads that flush logs to the disk."),
+    key("storage.flush.threads", int(1, 16), "Threads that flush logs to the disk."),
     key(
         "storage.journal.max.bytes",
         long(0, 256 << 20),
