@@ -1,7 +1,7 @@
 """Measures three brokers that are a round trip apart, and whose flushes take time.
 
-Run it with release builds of `millrace` and `millrace-bench` on an idle machine. It needs strace. Clients have no delay,
-and the data is in memory. With delays of 10 ms and more, a latency is a number of round trips and flushes.
+Run it with release builds of `millrace` and `millrace-bench` on an idle machine. It needs strace. Clients have no
+delay, and the data is in memory. With delays of 10 ms and more, a latency is a number of round trips and flushes.
 """
 
 from __future__ import annotations

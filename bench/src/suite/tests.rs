@@ -92,7 +92,7 @@ fn costs_are_per_record_and_per_replica() {
     assert_eq!(medians("written"), [Some(3.0), Some(2.0)], "from the disk, and else from the processes");
     assert_eq!(medians("writes"), [Some(0.5), None]);
     assert_eq!(medians("busiest-thread"), [Some(25.0); 2]);
-    assert!(results.json().lines().count() < 200);
+    assert!(results.json().lines().count() < 15 * SHAPES.len(), "one line for each figure");
     assert!(!page::render(&results).contains("<script"));
 }
 
@@ -100,7 +100,7 @@ fn costs_are_per_record_and_per_replica() {
 fn the_page_shows_losses_and_keeps_labels_as_text() {
     let results = results(&[LABEL, "b"], &[10.0, 5.0, 10.0, 5.0, 10.0, 5.0].map(sample));
     let page = page::render(&results);
-    assert!(page.contains("Where b is worse than &lt;script&gt;&quot;&amp; (13)"));
+    assert!(page.contains(&format!("Where b is worse than &lt;script&gt;&quot;&amp; ({})", SHAPES.len())));
     assert!(page.contains("0.5 x, worse") && page.contains("give the process id of every broker"));
     assert!(!page.contains("<script") && !page.contains("a <b>") && !page.contains("src=") && !page.contains("NaN"));
     assert!(page.contains(&plot::render(&results, "overview").unwrap()), "a saved plot is that of the page");
