@@ -14,7 +14,12 @@ impl Raft {
         let leader = self.role.as_leader().filter(|_| self.state.takes_part());
         match leader.and_then(|leader| leader.after_change(change, &self.state)) {
             Some(next) => self.adopt(next, out),
-            None => out.push(Effect::ChangeRefused(change)),
+            None => {
+                if let Role::Leader(leader) = &mut self.role {
+                    leader.want_pause();
+                }
+                out.push(Effect::ChangeRefused(change));
+            }
         }
     }
 

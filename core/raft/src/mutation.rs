@@ -52,6 +52,12 @@ pub enum Mutation {
     KeepEndOfStream,
     /// R25: a leader answers a fetch whose records are on their way.
     AnswerBehindStream,
+    /// R25: a replica that is not in sync gets one response for each round trip.
+    FetchBacklog,
+    /// R26: the commit never waits for a replica that keeps pace.
+    OutrunNewcomer,
+    /// R26: the commit waits again at once for a replica that has not arrived.
+    PauseWithoutRest,
     /// R9: the high watermark does not wait for the majority.
     PassMajority,
     /// R9: the high watermark does not wait for `min.insync.replicas` copies.
@@ -247,6 +253,9 @@ impl Mutation {
         Self::StreamWithoutWindow,
         Self::KeepEndOfStream,
         Self::AnswerBehindStream,
+        Self::FetchBacklog,
+        Self::OutrunNewcomer,
+        Self::PauseWithoutRest,
         Self::ForgetRecoveryTruncation,
         Self::PassMajority,
         Self::PassCopies,

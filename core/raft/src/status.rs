@@ -347,6 +347,19 @@ impl Raft {
         }
     }
 
+    /// Whether a backlog is streamed to `follower`. All responses of that stream must take the connection of the first.
+    #[must_use]
+    pub fn streams_backlog(&self, follower: ReplicaKey) -> bool {
+        let stream = self.role.as_leader().and_then(|leader| leader.progress().get(&follower)?.stream());
+        stream.is_some_and(|stream| stream.is_backlog())
+    }
+
+    /// Whether the commit waits at this moment, so that a refused change of the members may succeed (rule R26).
+    #[must_use]
+    pub fn is_pause_reached(&self) -> bool {
+        self.role.as_leader().is_some_and(|leader| leader.is_pause_reached())
+    }
+
     /// For each follower with a stream, the bytes that it has not confirmed, without the last 128th of a window.
     pub fn streamed(&self) -> impl Iterator<Item = (ReplicaKey, usize)> + '_ {
         let followers = self.role.as_leader().into_iter().flat_map(|leader| leader.progress().iter());

@@ -108,7 +108,7 @@ impl Members {
             }
             return None;
         }
-        if self.tried == Some(members.id) && self.retry_at > now.instant {
+        if self.tried == Some(members.id) && self.retry_at > now.instant && !state.raft.is_pause_reached() {
             return None;
         }
         (self.tried, self.retry_at) = (Some(members.id), now.instant.after(RETRY));

@@ -48,10 +48,10 @@ impl Room {
         Self { windows, ..self }
     }
 
-    /// Whether the streams to `broker` have used up their part.
-    pub(crate) fn is_streamed_full(&self, broker: BrokerId) -> bool {
+    /// Whether the streams to `broker` have used up their part. Backlogs leave half of it to in-sync replicas.
+    pub(crate) fn is_streamed_full(&self, broker: BrokerId, is_backlog: bool) -> bool {
         let streamed = self.with(broker, |found| found.streamed.load(Ordering::Relaxed));
-        streamed >= self.windows / self.brokers.load().len().max(1)
+        streamed >= self.windows / self.brokers.load().len().max(1) / (1 + usize::from(is_backlog))
     }
 
     /// Counts `bytes` that a stream has on their way to `broker`.

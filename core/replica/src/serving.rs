@@ -99,7 +99,7 @@ impl Serving {
         self.windows.follow(&state.raft);
         let (room, in_sync) = (&self.windows.room, || state.raft.in_sync_full().contains(&to));
         let is_full = room.is_full(to.broker, false) && (room.is_full(to.broker, true) || !in_sync());
-        if is_full || self.windows.is_closed(to.broker) {
+        if is_full || self.windows.is_closed(to.broker, state.raft.streams_backlog(to)) {
             self.crowded.insert(to, (now.instant.after(ROOM_PAUSE), response));
             return None;
         }
@@ -185,8 +185,9 @@ impl Serving {
                 // the follower will fetch again.
                 Some(_) => (Bytes::new(), from),
             },
-            // The records have left the disk since the response was built. The next fetch gets the tail.
+            // The records have left the disk since the response was built. The next fetch gets the tail, or a reset.
             Err(ReadError::Remote) => (Bytes::new(), from),
+            Err(ReadError::OutOfRange { start, .. }) if from < start => (Bytes::new(), from),
             Err(error) => not_read(from, &error, state, upkeep),
         };
         let (records, end) = upkeep.intact_part(from, (records, end), state.log.stored());
@@ -199,8 +200,7 @@ impl Serving {
         let (records, end) = rest_of_filler(&records, from).unwrap_or((records, end));
         let Response { to, mut response, .. } = response;
         response.limit(end);
-        // A stream keeps its order only on one connection.
-        let catch_up = end < upto && response.stream == 0 && !state.raft.in_sync_full().contains(&to);
+        let catch_up = state.raft.streams_backlog(to) || (end < upto && !state.raft.in_sync_full().contains(&to));
         let served = (response.stream != 0).then_some(Event::Served { to, offsets: from..end, bytes: records.len() });
         out.push(ReplicaEffect::Send { to, message: Message::FetchResponse(response), records, catch_up });
         served

@@ -31,8 +31,8 @@ impl Windows {
     /// Whether the next response to `broker` must wait. The first of a stream never does, so a partition is at worst as
     /// slow as with one response for each fetch.
     #[mutation(StreamBeyondBudget => false)]
-    pub(crate) fn is_closed(&self, broker: BrokerId) -> bool {
-        self.charged.iter().any(|(other, _)| *other == broker) && self.room.is_streamed_full(broker)
+    pub(crate) fn is_closed(&self, broker: BrokerId, is_backlog: bool) -> bool {
+        self.charged.iter().any(|(other, _)| *other == broker) && self.room.is_streamed_full(broker, is_backlog)
     }
 
     fn replace(&mut self, charged: Vec<(BrokerId, usize)>) {

@@ -52,6 +52,7 @@ fn a_follower_with_a_slow_disk_fetches_when_the_leader_asks() {
 fn the_high_watermark_of_a_busy_partition_waits_for_records_or_the_delay() {
     let mut pair = idle();
     append(&mut pair, 101);
+    step(&mut pair.follower, Event::Flushed { upto: 101 });
     assert_eq!(pair.fetch().map(|response| response.high_watermark), Some(101), "the first after a pause");
     append(&mut pair, 102);
     assert_eq!((pair.follower.high_watermark(), pair.fetch()), (101, None));

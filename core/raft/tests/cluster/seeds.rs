@@ -124,7 +124,11 @@ fn a_seed_runs_the_same_way_each_time() {
 #[test]
 fn seeds_reach_what_they_are_for() {
     let mut seen: std::collections::BTreeSet<&str> = std::collections::BTreeSet::new();
-    for seed in 0..60 {
+    // A leader is fenced in only one run of dozens.
+    for seed in 0..200 {
+        if seen.len() == 14 {
+            break;
+        }
         let mut world = World::new(Plan::draw(seed, None), None);
         (world.keeps_trace, world.traces_messages) = (true, true);
         world.run();

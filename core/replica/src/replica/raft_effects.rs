@@ -94,7 +94,9 @@ impl Replica {
                 return counts_at_once(&records).then_some(Event::WriteDone { token });
             }
             Effect::Send { to, message } => {
-                out.push(ReplicaEffect::Send { to, message, records: Bytes::new(), catch_up: false });
+                let is_streamed = matches!(&message, Message::FetchResponse(response) if response.stream != 0);
+                let catch_up = is_streamed && self.state.raft.streams_backlog(to);
+                out.push(ReplicaEffect::Send { to, message, records: Bytes::new(), catch_up });
             }
             Effect::Serve { to, response } => {
                 return self.serving.serve(now, Response::new(to, response), &self.state, &mut self.upkeep, out);

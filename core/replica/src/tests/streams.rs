@@ -49,16 +49,16 @@ fn a_follower_that_confirms_nothing_takes_only_its_part_of_the_memory() {
     produce(&mut cluster, leader, 30, 100_000);
     let ends = [follower, 3 - leader - follower].map(|at| cluster.view(at).log.log_end());
     assert_eq!(ends, [1 + 6, 1 + 30], "half of 1 MiB is used up by the sixth batch");
-    assert!(room.is_streamed_full(silent));
+    assert!(room.is_streamed_full(silent, false));
     cluster.lost.clear();
     cluster.run_until("agreement", Cluster::agree);
-    assert!(!room.is_streamed_full(silent));
+    assert!(!room.is_streamed_full(silent, false));
 
     cluster.lost.push((follower, leader, "Fetch"));
     produce(&mut cluster, leader, 10, 100_000);
-    assert!(room.is_streamed_full(silent));
+    assert!(room.is_streamed_full(silent, false));
     cluster.crash(leader, CrashKind::Process);
-    assert!(!room.is_streamed_full(silent), "a replica that ends gives its part back");
+    assert!(!room.is_streamed_full(silent, false), "a replica that ends gives its part back");
 }
 
 #[test]

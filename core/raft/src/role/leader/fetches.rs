@@ -62,8 +62,7 @@ impl Leader {
             None => self.next_of_stream(follower, progress, state),
         };
         let Some(response) = response else { return };
-        let is_streamed = state.settings().stream_window > 0 && self.is_streamed(key, request, &response);
-        let stream = if is_streamed { request.stream } else { 0 };
+        let stream = if self.is_streamed(key, request, &response, state) { request.stream } else { 0 };
         self.send_answer(key, FetchResponse { stream, ..response }, state, out);
     }
 
@@ -76,7 +75,10 @@ impl Leader {
         let is_tail = matches!(response.body, FetchBody::Tail { .. });
         let needs_host = is_tail || (!is_witness && upto > Some(response.position.offset));
         if let Some(progress) = self.progress.get_mut(&to) {
-            progress.answered(&response, needs_host);
+            progress.answered(self.commit);
+            if response.stream != 0 {
+                progress.streamed(response.position.offset, upto.filter(|_| needs_host), self.in_sync.is_full(to));
+            }
         }
         if needs_host {
             out.push(Effect::Serve { to, response });
@@ -164,7 +166,7 @@ impl Leader {
         }
         let held = configuration.data_voters().filter_map(|voter| self.match_of(voter, state));
         let committable = nth_largest(held, configuration.majority() - 1);
-        self.held_by_in_sync(state).min(committable)
+        self.pauses.limit(self.held_by_in_sync(state).min(committable))
     }
 
     /// Whether a response without records and epochs would still change the follower's state.

@@ -51,6 +51,15 @@ impl InSync {
         self.members.iter().filter(|(_, kind)| **kind == InSyncKind::Full).map(|(key, _)| *key)
     }
 
+    pub(super) fn len(&self) -> usize {
+        self.members.len()
+    }
+
+    /// Whether `key` is in sync, and has acknowledged the leader's epoch.
+    pub(super) fn is_full(&self, key: ReplicaKey) -> bool {
+        self.is(key, InSyncKind::Full)
+    }
+
     /// The number of in-sync replicas, plus the newly promoted voters that are expected to join them.
     pub(super) fn len_with_expected(&self) -> usize {
         self.members.len() + self.expected.keys().filter(|key| !self.contains(**key)).count()

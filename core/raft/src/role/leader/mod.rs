@@ -10,6 +10,7 @@ mod in_sync;
 mod members;
 mod newcomers;
 mod news;
+mod pause;
 mod probes;
 mod progress;
 mod quorum;
@@ -34,6 +35,7 @@ use in_sync::InSync;
 pub use members::ChangeBlocked;
 use newcomers::Newcomers;
 use news::WatermarkNews;
+use pause::Pauses;
 use probes::Probes;
 use progress::Progress;
 use transfer::Transfer;
@@ -55,6 +57,7 @@ pub(crate) struct Leader {
     awaited: Awaited,
     confirmation: Confirmation,
     probes: Probes,
+    pauses: Pauses,
     /// Whether this leader and a majority have applied the deletions of earlier epochs.
     has_settled_deletions: bool,
     /// The greatest offset that was sent to the witness (a voter without records) in this epoch.
@@ -96,6 +99,7 @@ impl Leader {
             awaited: Awaited::of_new_leader(state),
             confirmation: Confirmation::default(),
             probes: Probes::default(),
+            pauses: Pauses::default(),
             has_settled_deletions: false,
             sent_to_witness: None,
             electors,

@@ -7,7 +7,7 @@ use millrace_types::{Incarnation, Instant, LeaderEpoch, Offset};
 
 use super::stream::Stream;
 use crate::configuration::ConfigurationId;
-use crate::message::{FetchRequest, FetchResponse};
+use crate::message::FetchRequest;
 use crate::position::Acknowledged;
 
 /// Measures a follower's lag in time.
@@ -46,6 +46,10 @@ pub(crate) struct Progress {
     is_waiting: bool,
     /// Set while responses may follow each other without a fetch; never while a fetch waits.
     stream: Option<Stream>,
+    /// The leader's commit when it last responded.
+    commit_at_answer: Option<Offset>,
+    /// Whether the latest fetch came from there or later, so that the replica is at most a round trip behind.
+    keeps_pace: bool,
     /// The numbers of its first and its latest fetch, among all that the leader has got.
     fetches: (u64, u64),
     /// The last probe that it has answered.
@@ -67,6 +71,8 @@ impl Progress {
             request: None,
             is_waiting: false,
             stream: None,
+            commit_at_answer: None,
+            keeps_pace: false,
             fetches: (first_fetch, first_fetch),
             probed: 0,
             lag: None,
@@ -122,15 +128,18 @@ impl Progress {
         self.probed = number;
     }
 
-    /// Notes that `response` is sent. `needs_host` is set if the host has yet to read its records.
-    pub(super) fn answered(&mut self, response: &FetchResponse, needs_host: bool) {
-        self.is_waiting = false;
-        if response.stream != 0 {
-            let stream = self.stream.get_or_insert_with(|| Stream::new(response.position.offset));
-            if needs_host {
-                stream.await_host();
-            }
-        }
+    /// Notes that a response is sent while the leader has committed up to `commit`.
+    pub(super) const fn answered(&mut self, commit: Option<Offset>) {
+        (self.is_waiting, self.commit_at_answer) = (false, commit);
+    }
+
+    /// Notes a response of a stream that begins at `from`. With `upto`, the host has yet to read its records.
+    pub(super) fn streamed(&mut self, from: Offset, upto: Option<Offset>, is_in_sync: bool) {
+        self.stream.get_or_insert_with(|| Stream::new(from, is_in_sync)).await_host(upto);
+    }
+
+    pub(super) const fn keeps_pace(&self) -> bool {
+        self.keeps_pace
     }
 
     /// Whether `request` only reports progress, because the stream has already sent the records that it asks for.
@@ -146,6 +155,7 @@ impl Progress {
     pub(super) fn fetched(&mut self, request: FetchRequest, number: u64) {
         self.is_waiting = !self.is_behind_stream(&request);
         self.stream.take_if(|_| self.is_waiting);
+        self.keeps_pace = self.commit_at_answer.is_some_and(|commit| request.position.offset >= commit);
         self.fetches.1 = number;
         self.fetched_recovering(request.recovering);
         self.configuration = request.configuration;

@@ -14,6 +14,7 @@ impl Leader {
         if self.quorum_deadline(state) <= now {
             return Some(Resignation { why: End::NoMajority, successor: None });
         }
+        self.settle_pause(now, state);
         self.update_commit(state);
         if self.cannot_commit(state) {
             return Some(Resignation { why: End::TooManyRecover, successor: None });
@@ -40,6 +41,7 @@ impl Leader {
     pub(crate) fn deadline(&self, state: &State) -> Instant {
         let transfer = self.transfer.map_or(Instant::NEVER, |transfer| transfer.until);
         let members = self.in_sync_deadline(state).min(self.awaited.deadline(state)).min(self.probes.deadline());
-        self.quorum_deadline(state).min(transfer).min(members).min(self.announce_at).min(self.news.deadline())
+        let delays = self.news.deadline().min(self.pauses.deadline());
+        self.quorum_deadline(state).min(transfer).min(members).min(self.announce_at).min(delays)
     }
 }

@@ -1,4 +1,4 @@
-//! Sends records to an in-sync follower ahead of its fetches, within a window of bytes (rule R25).
+//! Sends records to a follower ahead of its fetches, within a window of bytes (rule R25).
 
 use std::ops::Range;
 
@@ -18,13 +18,25 @@ const OVERHEAD: usize = 256;
 /// A window opens in at most so many steps.
 const MARKS: usize = 128;
 
+/// A host sends a backlog on a connection of its own, and a stream must keep to one connection.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Kind {
+    /// To an in-sync replica. It ends when that replica leaves.
+    Live,
+    /// To another replica. It ends with its first response, unless that leaves records over.
+    Doubtful,
+    /// To such a replica, until a response leaves no records over.
+    Backlog,
+}
+
 /// The responses that are on their way to one follower.
 #[derive(Debug, Clone)]
 pub(crate) struct Stream {
     /// The offset at which the next response begins.
     sent: Offset,
-    /// Whether the host has yet to send the response that begins at `sent`.
-    is_serving: bool,
+    /// While the host has yet to send the response that begins at `sent`: the offset up to which it may read.
+    serving: Option<Offset>,
+    kind: Kind,
     /// The ends of runs of responses that the follower has not confirmed, each with the bytes of its run.
     marks: Vec<(Offset, usize)>,
     /// The bytes after the last mark.
@@ -32,8 +44,14 @@ pub(crate) struct Stream {
 }
 
 impl Stream {
-    pub(super) const fn new(sent: Offset) -> Self {
-        Self { sent, is_serving: false, marks: Vec::new(), unmarked: 0 }
+    pub(super) const fn new(sent: Offset, is_in_sync: bool) -> Self {
+        Self {
+            sent,
+            serving: None,
+            kind: if is_in_sync { Kind::Live } else { Kind::Doubtful },
+            marks: Vec::new(),
+            unmarked: 0,
+        }
     }
 
     /// Notes that the follower's log has reached `end`. Returns whether more is on its way.
@@ -42,8 +60,12 @@ impl Stream {
         end < self.sent
     }
 
-    pub(super) const fn await_host(&mut self) {
-        self.is_serving = true;
+    pub(super) const fn await_host(&mut self, upto: Option<Offset>) {
+        self.serving = upto;
+    }
+
+    pub(crate) fn is_backlog(&self) -> bool {
+        self.kind == Kind::Backlog
     }
 
     pub(crate) fn marked_bytes(&self) -> usize {
@@ -57,15 +79,24 @@ impl Stream {
 
     /// After a response without records the stream waits for the next fetch, since the host cannot read them now.
     fn served(&mut self, offsets: Range<Offset>, bytes: usize, window: usize) {
-        if !self.is_serving || offsets.start != self.sent || offsets.is_empty() {
-            return;
+        let Some(upto) = self.serving.filter(|_| offsets.start == self.sent && !offsets.is_empty()) else { return };
+        self.sent = offsets.end;
+        if self.kind == Kind::Live {
+            self.serving = None;
+        } else if is_backlog_left(offsets.end, upto) {
+            (self.serving, self.kind) = (None, Kind::Backlog);
         }
-        (self.sent, self.is_serving) = (offsets.end, false);
         self.unmarked += bytes + OVERHEAD;
         if self.unmarked >= window / MARKS {
             self.marks.push((offsets.end, std::mem::take(&mut self.unmarked)));
         }
     }
+}
+
+/// With one response for each round trip, a replica would never catch up with a leader that streams to the others.
+#[mutation(FetchBacklog => false)]
+fn is_backlog_left(end: Offset, upto: Offset) -> bool {
+    end < upto
 }
 
 impl Progress {
@@ -78,15 +109,21 @@ impl Progress {
 }
 
 impl Leader {
-    /// Whether more may follow `response` without a fetch. Only plain records of this epoch are streamed, and only to a
-    /// replica for which acknowledgements wait.
-    pub(super) fn is_streamed(&self, to: ReplicaKey, request: &FetchRequest, response: &FetchResponse) -> bool {
-        let is_plain = matches!(&response.body, FetchBody::Records { markers, .. } if markers.is_empty());
+    /// Whether more may follow `response` without a fetch. Only plain records of this epoch are streamed.
+    pub(super) fn is_streamed(
+        &self,
+        to: ReplicaKey,
+        request: &FetchRequest,
+        response: &FetchResponse,
+        state: &State,
+    ) -> bool {
+        let FetchBody::Records { upto, markers, .. } = &response.body else { return false };
         request.stream != 0
-            && is_plain
+            && state.settings().stream_window > 0
+            && markers.is_empty()
             && response.position.epoch == response.epoch
             && response.compacted == Compacted::default()
-            && self.in_sync.contains(to)
+            && (self.in_sync.is_full(to) || (*upto > response.position.offset && !state.configuration().is_witness(to)))
     }
 
     /// The next response of the stream, if there are new records and the window has room.
@@ -96,13 +133,17 @@ impl Leader {
         progress: &Progress,
         state: &State,
     ) -> Option<FetchResponse> {
-        let is_due = |stream: &&Stream| !stream.is_serving && stream.sent < state.log.end();
+        let is_due = |stream: &&Stream| {
+            stream.serving.is_none()
+                && stream.sent < state.log.end()
+                && (stream.kind == Kind::Live) == self.in_sync.is_full(follower.key)
+        };
         progress.stream().filter(is_due).filter(|stream| stream.has_room(state.settings().stream_window))?;
         let request = progress.fetch_ahead()?;
         let has_records =
             |body: &FetchBody| matches!(body, FetchBody::Records { upto, .. } if *upto > request.position.offset);
         let response = self.answer(follower, &request, state).filter(|response| has_records(&response.body))?;
-        self.is_streamed(follower.key, &request, &response).then_some(response)
+        self.is_streamed(follower.key, &request, &response, state).then_some(response)
     }
 
     /// The host has sent `offsets` to the follower `to`.

@@ -42,7 +42,7 @@ impl Leader {
 
     pub(super) fn update_commit(&mut self, state: &State) {
         if self.commit < Some(state.log.end()) {
-            self.commit = self.commit.max(self.held_by_majority(state.configuration(), state));
+            self.commit = self.commit.max(self.pauses.limit(self.held_by_majority(state.configuration(), state)));
         }
     }
 

@@ -1,0 +1,107 @@
+//! Lets the commit wait once for a replica that keeps pace, but is always a little behind it (rule R26).
+//!
+//! A replica joins the in-sync replicas, or the voters, only at a moment at which it holds all committed records. Under
+//! steady load, one that is farther away or flushes more slowly than the others would never see such a moment.
+
+use std::time::Duration;
+
+use millrace_mutation::mutation;
+use millrace_types::{Instant, Offset};
+
+use super::Leader;
+use crate::identity::ReplicaKey;
+use crate::state::State;
+
+/// The time between two pauses is this many times the first one, and at least [`LEAST_REST`].
+const REST: u32 = 10;
+const LEAST_REST: Duration = Duration::from_millis(100);
+/// A pause that has reached its target lasts for the host's present turn, in which it can change the members.
+const LAST_MOMENT: Duration = Duration::from_micros(1);
+
+/// The pauses of one leader.
+#[derive(Debug, Clone, Default)]
+pub(super) struct Pauses {
+    running: Option<Pause>,
+    /// No pause begins before this time.
+    rest_until: Instant,
+    /// Whether a change of the members was refused since the last pause.
+    is_wanted: bool,
+}
+
+#[derive(Debug, Clone, Copy)]
+struct Pause {
+    /// Neither the commit nor the witness passes this offset.
+    target: Offset,
+    since: Instant,
+    until: Instant,
+    /// Whether all replicas that keep pace hold the target.
+    is_reached: bool,
+}
+
+impl Pauses {
+    /// Lowers `offset` to the target of a pause.
+    pub(super) fn limit(&self, offset: Option<Offset>) -> Option<Offset> {
+        self.running.map_or(offset, |pause| offset.min(Some(pause.target)))
+    }
+
+    pub(super) fn deadline(&self) -> Instant {
+        self.running.map_or(Instant::NEVER, |pause| pause.until)
+    }
+}
+
+impl Leader {
+    pub(crate) const fn want_pause(&mut self) {
+        self.pauses.is_wanted = true;
+    }
+
+    /// Whether the commit waits, and all replicas that keep pace hold it.
+    pub(crate) fn is_pause_reached(&self) -> bool {
+        self.pauses.running.is_some_and(|pause| pause.is_reached)
+    }
+
+    /// Ends a pause that is over, and begins one if the commit is about to leave a waiting replica behind.
+    #[mutation(OutrunNewcomer)]
+    pub(super) fn settle_pause(&mut self, now: Instant, state: &State) {
+        if let Some(pause) = self.pauses.running.take_if(|pause| pause.until <= now) {
+            self.pauses.rest_until = now.after(rest_after(now.since(pause.since)));
+        }
+        if let Some(target) = self.target_of_due_pause(now, state) {
+            let until = now.after(state.settings().provisional);
+            self.pauses.running = Some(Pause { target, since: now, until, is_reached: false });
+            self.pauses.is_wanted = false;
+        }
+        if let Some(pause) = self.pauses.running.filter(|pause| !pause.is_reached)
+            && self.awaited_by_pause(pause.target, state).next().is_none()
+        {
+            self.pauses.running = Some(Pause { until: now.after(LAST_MOMENT), is_reached: true, ..pause });
+        }
+    }
+
+    fn target_of_due_pause(&self, now: Instant, state: &State) -> Option<Offset> {
+        let has_outsider = self.progress.len() >= self.in_sync.len();
+        if !(has_outsider || self.pauses.is_wanted) || self.pauses.running.is_some() || now < self.pauses.rest_until {
+            return None;
+        }
+        let target = self.commit?.max(self.sent_to_witness.unwrap_or(0));
+        let is_needed =
+            self.awaited_by_pause(target, state).any(|key| self.pauses.is_wanted || !self.in_sync.contains(key));
+        (is_needed && self.held_by_majority(state.configuration(), state) > self.commit).then_some(target)
+    }
+
+    /// The members with a log that keep pace, and lack records below `target`.
+    fn awaited_by_pause<'a>(&'a self, target: Offset, state: &'a State) -> impl Iterator<Item = ReplicaKey> + 'a {
+        let members = state.configuration();
+        let behind = self.progress.iter().filter(move |(key, progress)| {
+            progress.matched().is_some_and(|matched| matched < target)
+                && (progress.keeps_pace() || self.in_sync.contains(**key))
+        });
+        let keys = behind.map(|(key, _)| *key);
+        keys.filter(|key| members.is_member(*key) && !members.is_witness(*key) && state.sessions.is_up(*key))
+    }
+}
+
+/// A replica that fetches and never flushes thus costs a tenth of the time.
+#[mutation(PauseWithoutRest => Duration::ZERO)]
+fn rest_after(pause: Duration) -> Duration {
+    (pause * REST).max(LEAST_REST)
+}
