@@ -139,7 +139,9 @@ impl Archive<'_> {
             entries.map_err(|cause| error = Some(cause)).ok()
         };
         let kept = edit::keep(&whole, start..end, read);
-        let Some((kept, first_left)) = kept.zip(edit::first_above(&whole, undecided.unwrap_or(end), read)) else {
+        // If all records of the point are deleted, so may be the page with its end.
+        let left_from = if start == end { end.max(newest.log_start) } else { undecided.unwrap_or(end) };
+        let Some((kept, first_left)) = kept.zip(edit::first_above(&whole, left_from, read)) else {
             return Err(error.unwrap_or_else(|| RestoreError::Missing(place.objects())));
         };
         let (unexplained, anchors) = (newest.unexplained.clone(), newest.anchors.clone());
@@ -178,4 +180,27 @@ impl Archive<'_> {
 fn describe(offsets: std::ops::Range<Offset>, entries: &[Entry]) -> Origin {
     let ends_at = entries.iter().map(|entry| entry.max_timestamp).rfind(|time| *time >= 0);
     Origin { offsets, ends_at, bytes: entries.iter().map(|entry| u64::from(entry.bytes)).sum(), ..Origin::default() }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Mutex;
+
+    use super::*;
+    use crate::MemoryStore;
+
+    #[test]
+    fn a_point_whose_records_are_all_deleted_needs_no_page() {
+        let (place, name) = (Place::new("c/t/", 0), |counter| Name { epoch: 1, counter });
+        let page = Page { name: name(3), base: 0, end: 26, max_timestamp: 0, bytes: 100, objects: 2 };
+        let mut store = MemoryStore::default();
+        for (counter, log_start, pages) in [(4, 0, vec![page]), (9, 60, Vec::new())] {
+            let manifest = Manifest { log_start, pages, ..Manifest::default() };
+            store.objects.insert(place.manifest(name(counter)), manifest.encode());
+        }
+        let store = Mutex::new(store);
+        let reach = Reach::Point { manifest: name(4), end: 16, undecided: Some(16), needed: Offset::MAX };
+        let (origin, flaw) = Archive(&|request| store.lock().unwrap().call(request)).origin(&place, reach, 7).unwrap();
+        assert!(origin.offsets == (16..16) && flaw.is_none());
+    }
 }
