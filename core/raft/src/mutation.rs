@@ -56,7 +56,9 @@ pub enum Mutation {
     FetchBacklog,
     /// R26: the commit never waits for a replica that keeps pace.
     OutrunNewcomer,
-    /// R26: the commit waits again at once for a replica that has not arrived.
+    /// R26: the commit also waits for a replica that hangs.
+    PauseForAnyReplica,
+    /// R26: one pause of the commit follows the other.
     PauseWithoutRest,
     /// R9: the high watermark does not wait for the majority.
     PassMajority,
@@ -255,6 +257,7 @@ impl Mutation {
         Self::AnswerBehindStream,
         Self::FetchBacklog,
         Self::OutrunNewcomer,
+        Self::PauseForAnyReplica,
         Self::PauseWithoutRest,
         Self::ForgetRecoveryTruncation,
         Self::PassMajority,

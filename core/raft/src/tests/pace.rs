@@ -21,6 +21,7 @@ struct Load {
     most: Offset,
     /// Whether replica 3 flushes.
     flushes: bool,
+    promotes: bool,
     now: u64,
     /// By their time of arrival and their order.
     messages: BTreeMap<(u64, usize), Envelope>,
@@ -36,7 +37,8 @@ impl Load {
         let configuration = Configuration { learners, ..Configuration::first(voters) };
         let found = || Restored { configuration: configuration.clone(), ..Restored::default() };
         let rafts = (1..=3).map(|id| Raft::new(instance(id), found(), Settings::default(), 1)).collect();
-        let mut load = Self { rafts, far, most, flushes: true, now: 0, messages: BTreeMap::new(), count: 0 };
+        let mut load =
+            Self { rafts, far, most, flushes: true, promotes: true, now: 0, messages: BTreeMap::new(), count: 0 };
         (1..=3).for_each(|id| load.step(id, Event::Start));
         load.connect(2);
         load.run(1_000);
@@ -99,7 +101,10 @@ impl Load {
                 let envelope = due.remove();
                 self.step(envelope.to.broker.0, Event::Receive(envelope));
                 let key = instance(3).key;
-                if self.rafts[0].has_caught_up(key) && self.rafts[0].configuration().learners.contains(&key) {
+                if self.promotes
+                    && self.rafts[0].has_caught_up(key)
+                    && self.rafts[0].configuration().learners.contains(&key)
+                {
                     self.step(1, Event::Change(Change::AddVoter(Voter { key, role: VoterRole::Data })));
                 }
             }
@@ -131,11 +136,18 @@ fn a_replica_catches_up_with_more_than_a_response_for_each_round_trip() {
 }
 
 #[test]
-fn a_replica_that_fetches_and_never_flushes_costs_a_tenth_of_the_time() {
+fn a_replica_that_fetches_and_never_flushes_costs_nothing() {
     let mut load = Load::new(&[1, 2, 3], 40, 10_000);
     load.flushes = false;
-    let stood = load.run(11_000);
-    assert!((500..=1_100).contains(&stood), "{stood}");
+    assert_eq!(load.run(3_000), 0);
+}
+
+#[test]
+fn a_learner_that_is_not_promoted_costs_a_tenth_of_the_time() {
+    let mut load = Load::new(&[1, 2], 40, 10_000);
+    load.promotes = false;
+    let stood = load.run(5_000);
+    assert!((1..=600).contains(&stood), "{stood}");
 }
 
 #[test]
@@ -146,7 +158,8 @@ fn broken_rules_are_noticed() {
             (Mutation::OutrunNewcomer, a_far_replica_joins_under_load),
             (Mutation::OutrunNewcomer, a_far_learner_is_promoted_under_load),
             (Mutation::FetchBacklog, a_replica_catches_up_with_more_than_a_response_for_each_round_trip),
-            (Mutation::PauseWithoutRest, a_replica_that_fetches_and_never_flushes_costs_a_tenth_of_the_time),
+            (Mutation::PauseForAnyReplica, a_replica_that_fetches_and_never_flushes_costs_nothing),
+            (Mutation::PauseWithoutRest, a_learner_that_is_not_promoted_costs_a_tenth_of_the_time),
         ],
     );
 }

@@ -49,6 +49,7 @@ const TABLE: &[(Mutation, Finder)] = &[
     (M::AnswerBehindStream, Story),
     (M::FetchBacklog, Story),
     (M::OutrunNewcomer, Story),
+    (M::PauseForAnyReplica, Story),
     (M::PauseWithoutRest, Story),
     (M::PassMajority, Seeds(Profile::Storm)),
     (M::PassCopies, Seeds(Profile::Mixed)),

@@ -75,7 +75,7 @@ impl Leader {
         let is_tail = matches!(response.body, FetchBody::Tail { .. });
         let needs_host = is_tail || (!is_witness && upto > Some(response.position.offset));
         if let Some(progress) = self.progress.get_mut(&to) {
-            progress.answered(self.commit);
+            progress.answered();
             if response.stream != 0 {
                 progress.streamed(response.position.offset, upto.filter(|_| needs_host), self.in_sync.is_full(to));
             }

@@ -38,6 +38,29 @@ struct Pause {
     is_reached: bool,
 }
 
+/// Tries whether a pause would succeed, without making one. So a replica that hangs, or is far behind, causes none.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct Pace {
+    /// The commit that the replica has to reach, and by when.
+    trial: Option<(Offset, Instant)>,
+    /// Whether it has reached the last one in time.
+    is_kept: bool,
+}
+
+impl Pace {
+    fn settle(&mut self, now: Instant, matched: Option<Offset>, next: (Offset, Instant)) {
+        let (target, until) = *self.trial.get_or_insert(next);
+        if matched >= Some(target) || until < now {
+            *self = Self { trial: Some(next), is_kept: now <= until };
+        }
+    }
+
+    #[mutation(PauseForAnyReplica => true)]
+    fn is_kept(self) -> bool {
+        self.is_kept
+    }
+}
+
 impl Pauses {
     /// Lowers `offset` to the target of a pause.
     pub(super) fn limit(&self, offset: Option<Offset>) -> Option<Offset> {
@@ -65,8 +88,14 @@ impl Leader {
         if let Some(pause) = self.pauses.running.take_if(|pause| pause.until <= now) {
             self.pauses.rest_until = now.after(rest_after(now.since(pause.since)));
         }
-        if let Some(target) = self.target_of_due_pause(now, state) {
-            let until = now.after(state.settings().provisional);
+        let (until, has_outsider) =
+            (now.after(state.settings().provisional), self.progress.len() >= self.in_sync.len());
+        if let Some(commit) = self.commit.filter(|_| has_outsider) {
+            for (_, progress) in self.progress.iter_mut() {
+                progress.pace.settle(now, progress.matched(), (commit, until));
+            }
+        }
+        if let Some(target) = (has_outsider || self.pauses.is_wanted).then(|| self.due_target(now, state)).flatten() {
             self.pauses.running = Some(Pause { target, since: now, until, is_reached: false });
             self.pauses.is_wanted = false;
         }
@@ -77,9 +106,9 @@ impl Leader {
         }
     }
 
-    fn target_of_due_pause(&self, now: Instant, state: &State) -> Option<Offset> {
-        let has_outsider = self.progress.len() >= self.in_sync.len();
-        if !(has_outsider || self.pauses.is_wanted) || self.pauses.running.is_some() || now < self.pauses.rest_until {
+    /// The target of a pause that has to begin now.
+    fn due_target(&self, now: Instant, state: &State) -> Option<Offset> {
+        if self.pauses.running.is_some() || now < self.pauses.rest_until {
             return None;
         }
         let target = self.commit?.max(self.sent_to_witness.unwrap_or(0));
@@ -93,14 +122,14 @@ impl Leader {
         let members = state.configuration();
         let behind = self.progress.iter().filter(move |(key, progress)| {
             progress.matched().is_some_and(|matched| matched < target)
-                && (progress.keeps_pace() || self.in_sync.contains(**key))
+                && (progress.pace.is_kept() || self.in_sync.contains(**key))
         });
         let keys = behind.map(|(key, _)| *key);
         keys.filter(|key| members.is_member(*key) && !members.is_witness(*key) && state.sessions.is_up(*key))
     }
 }
 
-/// A replica that fetches and never flushes thus costs a tenth of the time.
+/// A learner whose promotion is blocked thus costs a tenth of the time.
 #[mutation(PauseWithoutRest => Duration::ZERO)]
 fn rest_after(pause: Duration) -> Duration {
     (pause * REST).max(LEAST_REST)

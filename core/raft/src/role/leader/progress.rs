@@ -5,6 +5,7 @@ use std::time::Duration;
 use millrace_mutation::mutation;
 use millrace_types::{Incarnation, Instant, LeaderEpoch, Offset};
 
+use super::pause::Pace;
 use super::stream::Stream;
 use crate::configuration::ConfigurationId;
 use crate::message::FetchRequest;
@@ -46,10 +47,7 @@ pub(crate) struct Progress {
     is_waiting: bool,
     /// Set while responses may follow each other without a fetch; never while a fetch waits.
     stream: Option<Stream>,
-    /// The leader's commit when it last responded.
-    commit_at_answer: Option<Offset>,
-    /// Whether the latest fetch came from there or later, so that the replica is at most a round trip behind.
-    keeps_pace: bool,
+    pub(super) pace: Pace,
     /// The numbers of its first and its latest fetch, among all that the leader has got.
     fetches: (u64, u64),
     /// The last probe that it has answered.
@@ -71,8 +69,7 @@ impl Progress {
             request: None,
             is_waiting: false,
             stream: None,
-            commit_at_answer: None,
-            keeps_pace: false,
+            pace: Pace::default(),
             fetches: (first_fetch, first_fetch),
             probed: 0,
             lag: None,
@@ -128,18 +125,13 @@ impl Progress {
         self.probed = number;
     }
 
-    /// Notes that a response is sent while the leader has committed up to `commit`.
-    pub(super) const fn answered(&mut self, commit: Option<Offset>) {
-        (self.is_waiting, self.commit_at_answer) = (false, commit);
+    pub(super) const fn answered(&mut self) {
+        self.is_waiting = false;
     }
 
     /// Notes a response of a stream that begins at `from`. With `upto`, the host has yet to read its records.
     pub(super) fn streamed(&mut self, from: Offset, upto: Option<Offset>, is_in_sync: bool) {
         self.stream.get_or_insert_with(|| Stream::new(from, is_in_sync)).await_host(upto);
-    }
-
-    pub(super) const fn keeps_pace(&self) -> bool {
-        self.keeps_pace
     }
 
     /// Whether `request` only reports progress, because the stream has already sent the records that it asks for.
@@ -155,7 +147,6 @@ impl Progress {
     pub(super) fn fetched(&mut self, request: FetchRequest, number: u64) {
         self.is_waiting = !self.is_behind_stream(&request);
         self.stream.take_if(|_| self.is_waiting);
-        self.keeps_pace = self.commit_at_answer.is_some_and(|commit| request.position.offset >= commit);
         self.fetches.1 = number;
         self.fetched_recovering(request.recovering);
         self.configuration = request.configuration;
