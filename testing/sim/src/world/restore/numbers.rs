@@ -42,7 +42,7 @@ pub(super) async fn catch_up(client: &Client, registry: &mut Registry) -> Option
         let next = if read.next.0 > from.offset { Position { offset: read.next.0, epoch: read.next.1 } } else { from };
         let records = read.records.into_iter().map(|one| Some(Record { key: one.key?, value: one.value })).collect();
         registry.replay(&Page { records, next, end: read.high_watermark }).ok()?;
-        if registry.position().offset >= read.high_watermark && !registry.is_loading() {
+        if read.is_last && registry.position().offset >= read.high_watermark && !registry.is_loading() {
             return Some(());
         }
     }
