@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 use bytes::Bytes;
-use millrace_types::{LeaderEpoch, Offset, Timestamp, fields};
+use millrace_types::{BrokerId, LeaderEpoch, Offset, Timestamp, fields};
 
 use crate::name::Name;
 use crate::wire::{FormatError, Stored, open, seal};
@@ -123,7 +123,7 @@ pub struct EpochMark {
 }
 
 /// A manifest that a restore point names. Sweeps spare it, and the objects that the point's groups have yet to read.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Anchor {
     /// The name of that manifest.
     pub name: Name,
@@ -137,6 +137,8 @@ pub struct Anchor {
     pub end: Offset,
     /// Its [`Manifest::copied_at`].
     pub copied_at: Timestamp,
+    /// The broker that has asked for it.
+    pub taker: BrokerId,
 }
 
 /// A partition's log in the store. Invariant: `pages` and then `entries` cover their offsets without a gap.
@@ -269,7 +271,7 @@ fn is_gapless(mut spans: impl Iterator<Item = Range<Offset>>) -> bool {
 
 fields!(Stored, Name { epoch, counter }, EpochMark { epoch, start, nonce });
 fields!(Stored, Entry { name, base, end, max_timestamp, stored_at, bytes, footer_len, snapshot_len });
-fields!(Stored, Anchor { name, first, needed, log_start, end, copied_at });
+fields!(Stored, Anchor { name, first, needed, log_start, end, copied_at, taker });
 fields!(Stored, Page { name, base, end, max_timestamp, bytes, objects });
 
 #[cfg(test)]

@@ -28,6 +28,8 @@ pub enum Mutation {
     SweepAnchored,
     /// A restore point takes a copy that was compacted with later records (rule B20).
     AnchorLaterCompaction,
+    /// A broker's attempts release the anchors that another broker is about to publish (rule B20).
+    ReleaseOthersAnchors,
     /// A restore commits the transactions that were open at its point (rule B21).
     CommitUndecided,
     /// The leader of a restored log keeps the footers with the old cluster's outcomes (rule B21).

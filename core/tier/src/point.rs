@@ -75,9 +75,11 @@ pub struct Want {
     pub needed: Offset,
     /// The manifests of the published points. Older ones are released.
     pub published: Vec<Name>,
+    /// The broker that takes the point.
+    pub taker: BrokerId,
 }
 
-fields!(Stored, Paused { epoch, stamp, missing }, Want { extent, needed, published });
+fields!(Stored, Paused { epoch, stamp, missing }, Want { extent, needed, published, taker });
 fields!(Stored, Extent { broker, epoch, start, stable, end, last_epoch, tiered });
 millrace_types::layout!(Stored, Box<Want>, |want, out| out.put(&**want), |from, name| from.get(name).map(Self::new));
 kinds!(Stored, PointCall { 0 => Pause(millis), 1 => Measure, 2 => Anchor(want) });

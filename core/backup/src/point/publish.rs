@@ -7,7 +7,7 @@ use millrace_metadata::Image;
 use millrace_mutation::mutation;
 use millrace_tier::Anchor;
 use millrace_tier::point::{Extent, PointAnswer, PointCall, Want};
-use millrace_types::{Offset, Timestamp, TopicPartition};
+use millrace_types::{BrokerId, Offset, Timestamp, TopicPartition};
 
 use super::leaders::{Part, call_all};
 use super::measure::{Measured, measure};
@@ -90,12 +90,12 @@ impl Taker {
         Ok(image)
     }
 
-    fn want(&self, part: &Part, mut extent: Extent, offsets: &[Offset]) -> Want {
+    fn want(&self, taker: BrokerId, part: &Part, mut extent: Extent, offsets: &[Offset]) -> Want {
         if !is_cut(part) {
             extent = Extent { end: extent.tiered, stable: Offset::MAX, last_epoch: None, ..extent };
         }
         let ends = self.published.values().filter_map(|ends| ends.get(part.folder())?.get(&part.number));
-        Want { extent, needed: first_unread(offsets, extent.end), published: ends.map(SavedEnd::name).collect() }
+        Want { extent, needed: first_unread(offsets, extent.end), published: ends.map(SavedEnd::name).collect(), taker }
     }
 
     /// Waits until each partition has a manifest with its records.
@@ -107,7 +107,10 @@ impl Taker {
         let offsets_in = |part: &Part| {
             offsets.get(&*part.topic.name).and_then(|all| all.get(&part.number)).map_or(&[][..], Vec::as_slice)
         };
-        let wants = measured.logs.iter().map(|(part, extent)| (part, self.want(part, *extent, offsets_in(part))));
+        let taker =
+            measured.image.local().broker.ok_or_else(|| Error::Interrupted("this broker has no id yet".into()))?;
+        let wants =
+            measured.logs.iter().map(|(part, extent)| (part, self.want(taker, part, *extent, offsets_in(part))));
         let mut open: Vec<_> = wants.filter(|(_, want)| want.extent.end > 0).collect();
         let (began, mut ends, mut deleted) = (host.now().instant, Ends::new(), None);
         let before = std::mem::take(&mut self.starts);

@@ -9,7 +9,7 @@ use crate::manifest::{Anchor, Manifest};
 use crate::name::Name;
 use crate::point::{Extent, Want};
 
-/// The most anchors that no published point names. Another broker may be about to publish them.
+/// The most anchors of one taker that no point names. A put that seemed to fail may still publish one.
 const UNPUBLISHED: usize = 2;
 
 /// Whether compaction has removed records because of others that the point lacks.
@@ -23,14 +23,23 @@ pub(super) fn find(want: &Want, manifest: &Manifest, epoch: LeaderEpoch) -> Opti
     let Extent { start, end, .. } = want.extent;
     let is_current = |anchor: &Anchor| anchor.name.epoch == epoch && anchor.copied_at == manifest.copied_at;
     let covers = |anchor: &Anchor| anchor.log_start >= start && anchor.end >= end && anchor.needed <= want.needed;
-    manifest.anchors.iter().copied().rfind(|anchor| is_current(anchor) && covers(anchor))
+    let lasts = |anchor: &Anchor| is_own(want, anchor) || want.published.contains(&anchor.name);
+    manifest.anchors.iter().copied().rfind(|anchor| is_current(anchor) && covers(anchor) && lasts(anchor))
+}
+
+/// Only the taker knows whether it is about to publish an anchor.
+#[mutation(ReleaseOthersAnchors => true)]
+fn is_own(want: &Want, anchor: &Anchor) -> bool {
+    anchor.taker == want.taker
 }
 
 /// Returns the anchors that stay.
 pub(super) fn retained(want: &Want, manifest: &Manifest, epoch: LeaderEpoch) -> Vec<Anchor> {
     let (oldest, serving) = (want.published.iter().min(), find(want, manifest, epoch));
     let is_unpublished = |anchor: &&Anchor| Some(&anchor.name) > oldest && !want.published.contains(&anchor.name);
-    let recent: Vec<_> = manifest.anchors.iter().rev().filter(is_unpublished).take(UNPUBLISHED).collect();
+    let (own, others): (Vec<_>, Vec<_>) =
+        manifest.anchors.iter().rev().filter(is_unpublished).partition(|anchor| is_own(want, anchor));
+    let recent: Vec<_> = own.into_iter().take(UNPUBLISHED).chain(others).collect();
     // Until a restored cluster has a point of its own, only those of the lost one can bring it back.
     let is_inherited = |anchor: &Anchor| oldest.is_none() && generation_of(anchor.name.epoch) < generation_of(epoch);
     let stays = |anchor: &Anchor| {
@@ -50,7 +59,7 @@ pub(super) fn new(want: &Want, manifest: &Manifest, name: Name, is_compacted: bo
     let first = edit::first_above(manifest, if is_compacted { 0 } else { needed }, &mut |page| line.page(page));
     // A page that cannot be read stops no upload.
     let first = first.or_else(|| line.is_paused().then(|| Some(Name::default())))?;
-    Some(Anchor { name, first, needed, log_start, end: manifest.end(), copied_at })
+    Some(Anchor { name, first, needed, log_start, end: manifest.end(), copied_at, taker: want.taker })
 }
 
 #[cfg(test)]
@@ -60,19 +69,48 @@ mod tests {
     use super::*;
     use crate::mutation::{Mutation, assert_noticed};
 
+    fn want(published: Vec<Name>) -> Want {
+        let extent =
+            Extent { broker: BrokerId(1), epoch: 1, start: 0, stable: 10, end: 12, last_epoch: Some(1), tiered: 0 };
+        Want { extent, needed: 0, published, taker: BrokerId(1) }
+    }
+
     /// Such a copy lacks a key's value at the point if a later record has replaced it.
     #[test]
     fn a_copy_that_was_compacted_with_later_records_serves_no_point() {
-        let extent =
-            Extent { broker: BrokerId(1), epoch: 1, start: 0, stable: 10, end: 12, last_epoch: Some(1), tiered: 0 };
-        let want = Want { extent, needed: 0, published: Vec::new() };
-        let overtaken = [10, 11].map(|compared| is_overtaken(&want, &Manifest { compared, ..Manifest::default() }));
-        assert_eq!(overtaken, [false, true]);
+        let overtaken = |compared| is_overtaken(&want(Vec::new()), &Manifest { compared, ..Manifest::default() });
+        assert_eq!([10, 11].map(overtaken), [false, true]);
     }
 
     #[test]
-    fn an_anchor_of_a_later_compaction_is_noticed() {
-        let scenario = a_copy_that_was_compacted_with_later_records_serves_no_point;
-        assert_noticed("upload/anchors.rs", &[(Mutation::AnchorLaterCompaction, scenario)]);
+    fn the_anchor_of_another_taker_stays_until_all_points_are_newer() {
+        let name = |counter| Name { epoch: 1, counter };
+        let anchor = |(counter, taker)| Anchor {
+            name: name(counter),
+            first: None,
+            needed: 0,
+            log_start: 0,
+            end: 0,
+            copied_at: 0,
+            taker: BrokerId(taker),
+        };
+        let anchors = [(1, 2), (2, 1), (3, 1), (4, 1)].map(anchor).to_vec();
+        let manifest = Manifest { anchors, ..Manifest::default() };
+        let counters = |published| -> Vec<_> {
+            retained(&want(published), &manifest, 1).iter().map(|anchor| anchor.name.counter).collect()
+        };
+        assert_eq!(counters(Vec::new()), [1, 3, 4]);
+        assert_eq!(counters(vec![name(2)]), [2, 3, 4]);
+    }
+
+    #[test]
+    fn the_mutations_are_noticed() {
+        assert_noticed(
+            "upload/anchors.rs",
+            &[
+                (Mutation::AnchorLaterCompaction, a_copy_that_was_compacted_with_later_records_serves_no_point),
+                (Mutation::ReleaseOthersAnchors, the_anchor_of_another_taker_stays_until_all_points_are_newer),
+            ],
+        );
     }
 }

@@ -24,6 +24,7 @@ pub(super) const TIER: &[(Tier, Catcher)] = &[
     (Tier::SweepUnexplained, Simulator),
     (Tier::SweepAnchored, Simulator),
     (Tier::AnchorLaterCompaction, Test("core/tier/src/upload/anchors.rs")),
+    (Tier::ReleaseOthersAnchors, Test("core/tier/src/upload/anchors.rs")),
     (Tier::CommitUndecided, Simulator),
     (Tier::KeepUndecidedFooters, Simulator),
 ];
