@@ -11,8 +11,7 @@ use std::rc::{Rc, Weak};
 use actix::{Actor, Recipient, Running};
 use tokio::task::yield_now;
 
-use super::turn::{AnyActor, after_others};
-use super::wake::Wake;
+use super::wake::{AnyActor, Wake, after_others};
 
 /// The number of turns in a round.
 const ROUND: usize = 256;

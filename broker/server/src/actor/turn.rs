@@ -7,14 +7,14 @@ use std::cell::Cell;
 use std::rc::Rc;
 use std::time::Duration;
 
-use actix::{Actor, ActorContext, Context, Handler, Running};
+use actix::{Actor, Running};
 use millrace_types::Now;
 
 use super::arbiter::Local;
 use super::mail::{Bell, Mail};
 use super::pace::{Pace, SHARE};
 use super::timers::Fire;
-use super::wake::Wake;
+use super::wake::{AnyActor, after_others};
 
 /// The maximum number of events in a turn. Then the actor yields to the timers and sockets of its arbiter.
 const EVENTS_PER_TURN: usize = 128;
@@ -148,30 +148,5 @@ impl<B: Behaviour> CoreActor<B> {
             }
         }
         Running::Continue
-    }
-}
-
-/// Wakes an actor from a separate task. A direct wake-up would be handled before the arbiter's other tasks can run.
-pub(super) fn after_others(wake: Box<dyn FnOnce()>) {
-    actix_rt::spawn(async move {
-        tokio::task::yield_now().await;
-        wake();
-    });
-}
-
-/// A [`CoreActor`] without its type, so that the mailbox and the task of an actor are compiled once.
-pub(super) struct AnyActor(pub(super) Box<dyn FnMut() -> Running>);
-
-impl Actor for AnyActor {
-    type Context = Context<Self>;
-}
-
-impl Handler<Wake> for AnyActor {
-    type Result = ();
-
-    fn handle(&mut self, _: Wake, context: &mut Self::Context) {
-        if (self.0)() == Running::Stop {
-            context.stop();
-        }
     }
 }
