@@ -25,7 +25,7 @@ pub(crate) struct Fetching {
     /// Whether to fetch again as soon as the WAL writes are durable that the records wait for.
     refetch_after_write: bool,
     /// A response with compacted records that waits for these writes, and its records.
-    held: Option<(Box<Envelope>, Bytes)>,
+    held: Option<Box<(Envelope, Bytes)>>,
     /// When the follower retries its fetch after a failed append.
     refetch_at: Instant,
 }
@@ -87,11 +87,11 @@ impl Fetching {
     /// leader's broker takes an early second response to the same fetch for a duplicate.
     pub(crate) fn hold(&mut self, envelope: Envelope, records: Bytes) {
         let is_compacted = matches!(&envelope.message, Message::FetchResponse(one) if one.compacted.compared > 0);
-        self.held = (is_compacted && self.refetch_after_write).then(|| (Box::new(envelope), records));
+        self.held = (is_compacted && self.refetch_after_write).then(|| Box::new((envelope, records)));
     }
 
     /// Returns the response that was kept until the WAL writes are durable.
-    pub(crate) const fn take_held(&mut self) -> Option<(Box<Envelope>, Bytes)> {
+    pub(crate) const fn take_held(&mut self) -> Option<Box<(Envelope, Bytes)>> {
         self.held.take()
     }
 

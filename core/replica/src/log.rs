@@ -80,7 +80,7 @@ pub(crate) struct LogWriter {
     writes: Writes,
     flushing: Flushing,
     truncating: Truncating,
-    setting_aside: Option<SettingAside>,
+    setting_aside: Option<Box<SettingAside>>,
     retention: Retention,
     compacting: Compacting,
     health: DiskHealth,

@@ -101,6 +101,9 @@ pub struct Replica {
     timer: Instant,
 }
 
+// The allocator's next size is 5 KiB, and a broker has up to 100,000 replicas. Box the state that is rarely there.
+const _: () = assert!(size_of::<Replica>() <= 4_096);
+
 impl Replica {
     /// The replica of a log that was just opened. It serves nothing before [`ReplicaEvent::Start`].
     #[must_use]
@@ -385,7 +388,7 @@ impl Replica {
     fn refetch_if_written(&mut self, now: Now, out: &mut Vec<ReplicaEffect>) {
         if self.fetching.write_done(&self.state.log) {
             match self.fetching.take_held() {
-                Some((envelope, records)) => self.receive(now, *envelope, records, out),
+                Some(held) => self.receive(now, held.0, held.1, out),
                 None => self.deliver_running(now, Event::Refetch, out),
             }
         }

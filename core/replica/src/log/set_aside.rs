@@ -44,7 +44,7 @@ impl LogWriter {
         if from < self.log.known_committed().max(self.high_watermark()) {
             let job = self.log.set_aside(from);
             out.push(ReplicaEffect::Job(DiskJob::set_aside(job.clone())));
-            self.setting_aside = Some(SettingAside { job, retry_at: Instant::NEVER });
+            self.setting_aside = Some(Box::new(SettingAside { job, retry_at: Instant::NEVER }));
         }
     }
 
@@ -55,7 +55,7 @@ impl LogWriter {
 
     /// Raises the alarm, and lets the truncation go on if the records are safe.
     pub(crate) fn set_aside_done(&mut self, now: Now, result: Result<(), DiskError>, out: &mut Vec<ReplicaEffect>) {
-        let Some(SettingAside { job, retry_at }) = &mut self.setting_aside else { return };
+        let Some(SettingAside { job, retry_at }) = self.setting_aside.as_deref_mut() else { return };
         let SetAside { partition, from, to, .. } = job.records;
         if let Err(error) = result {
             tracing::error!(%partition, from, to, %error, "the leader lacks committed records, and they cannot be set aside; the replica keeps them and does not follow");
