@@ -71,7 +71,7 @@ const TABLE: &[(Mutation, Finder)] = &[
     (M::UnanimousAsksWitness, Script("hole_07_witness")),
     (M::AskNoOperator, Script("hole_07_manual")),
     (M::GiveUpAtOnce, Script("hole_07_after")),
-    (M::UnanimousRecoversLater, Seeds(Profile::Blackout)),
+    (M::UnanimousRecoversLater, Script("hole_07_later_loss")),
     (M::StayUncommittable, Seeds(Profile::PageCache)),
     (M::WitnessAtOnce, Seeds(Profile::Witness)),
     (M::WitnessEarlierEpochs, Script("hole_09_epochs")),
