@@ -42,7 +42,7 @@ const TABLE: &[(Mutation, Finder)] = &[
     (M::AppendBeforeTruncation, Script("hole_03_truncation")),
     (M::AppendBeforeMarkers, Script("hole_03_markers")),
     (M::ForgetRecoveryTruncation, Script("hole_03_recovery_truncation")),
-    (M::IgnoreGap, Seeds(Profile::Storm)),
+    (M::IgnoreGap, Story),
     (M::RestartForOldStream, Story),
     (M::StreamWithoutWindow, Story),
     (M::KeepEndOfStream, Story),
