@@ -5,10 +5,11 @@ use millrace_mirror::mutation::Mutation as Mirror;
 use millrace_node::mutation::Mutation as Node;
 use millrace_replica::mutation::Mutation as Replica;
 
-use super::Catcher::{self, Simulator};
+use super::Catcher::{self, Simulator, Test};
 
 pub(super) const MIRROR: &[(Mirror, Catcher)] = &[
-    (Mirror::TrustLastBatch, Simulator),
+    // One seed in a hundred notices it, such as 420.
+    (Mirror::TrustLastBatch, Test("core/mirror/src/follower/tests.rs: the_tests_notice_their_mutations")),
     (Mirror::IgnoreStaleGap, Simulator),
     (Mirror::ImportBeforeRecords, Simulator),
 ];

@@ -15,7 +15,7 @@ pub(super) const STORAGE: &[(Storage, Catcher)] = &[
     (Storage::ForgetJournaledFlushes, JOURNAL),
     (Storage::SalvageUnflushed, JOURNAL),
     (Storage::FillGapWithAnyBatch, FILLS),
-    (Storage::GapNotFlushed, Simulator),
+    (Storage::GapNotFlushed, FILLS),
     (Storage::TrustReadBytes, Simulator),
     (Storage::TrustLastLength, UNCHECKED),
     (Storage::TrustFlushedProducer, UNCHECKED),
