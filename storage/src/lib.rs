@@ -24,6 +24,7 @@ mod journal;
 mod layout;
 mod log;
 pub mod mutation;
+pub mod platform;
 mod poison;
 mod producer_state;
 mod recovery;

@@ -74,7 +74,7 @@ fn process(shared: &ServerState, text: &mut Text<'_>) {
     let now = shared.clock.now();
     let started = now.wall as f64 / 1e3 - now.instant.as_micros() as f64 / 1e6;
     text.write_one(process::PROCESS_START_TIME, Some(started.round()));
-    let read = |file: &str| std::fs::read_to_string(format!("/proc/self/{file}")).unwrap_or_default();
+    let read = |file: &str| millrace_storage::platform::read_proc(&format!("self/{file}")).unwrap_or_default();
     let status = read("status");
     text.write_one(process::PROCESS_MEMORY, memory(&status, "RssAnon:"));
     text.write_one(process::PROCESS_RESIDENT_MEMORY, memory(&status, "VmRSS:"));

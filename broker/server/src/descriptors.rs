@@ -68,7 +68,9 @@ pub fn raise_limit() {
     if limit.current == limit.maximum {
         return;
     }
-    match setrlimit(Resource::Nofile, Rlimit { current: limit.maximum, ..limit }) {
+    // macOS reports no hard limit, but refuses a soft one above `OPEN_MAX`.
+    let current = limit.maximum.or_else(|| limit.current.max(Some(10_240)));
+    match setrlimit(Resource::Nofile, Rlimit { current, ..limit }) {
         Ok(()) => tracing::debug!(from = ?limit.current, to = ?limit.maximum, "raised the limit on open files"),
         Err(error) => tracing::warn!(%error, bound = ?limit.current, "the limit on open files cannot be raised"),
     }

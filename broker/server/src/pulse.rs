@@ -70,6 +70,7 @@ impl Pulse {
     pub(crate) fn begin(&self, arbiter: usize) {
         match ThreadState::of_this_thread() {
             Ok(state) => drop(self.threads.get(arbiter).map(|thread| thread.set(state))),
+            Err(error) if error.kind() == std::io::ErrorKind::Unsupported => {}
             Err(error) => {
                 tracing::warn!(%error, "cannot read /proc: an arbiter that is busy for a second will be taken for hung")
             }
@@ -79,7 +80,9 @@ impl Pulse {
     /// Estimates how much of the interval `passed` the arbiter's thread spent running or waiting for a CPU.
     fn worked(&self, arbiter: usize, passed: Duration) -> Duration {
         let thread = self.threads.get(arbiter).and_then(OnceLock::get);
-        thread.map_or(Duration::ZERO, |thread| thread.worked(passed))
+        // Other systems do not tell a busy thread from a blocked one, and a debugger stops threads for long.
+        let unknown = if millrace_storage::platform::is_linux() { Duration::ZERO } else { passed };
+        thread.map_or(unknown, |thread| thread.worked(passed))
     }
 
     /// Increments the arbiter's progress counter, to show that it is not hung.

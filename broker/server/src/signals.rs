@@ -108,7 +108,7 @@ impl Signals {
 
 /// Whether the process was started with `signal` ignored. Call this before installing a handler for the signal.
 fn is_ignored(signal: SignalKind) -> bool {
-    let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
+    let status = millrace_storage::platform::read_proc("self/status").unwrap_or_default();
     ignores(&status, signal.as_raw_value())
 }
 

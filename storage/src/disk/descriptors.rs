@@ -14,12 +14,10 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
 
 use parking_lot::Mutex;
-use rustix::fs::{fdatasync, fsync};
 use rustix::io::Errno;
 use rustix::process::{Resource, getrlimit};
 
 use super::mmap::OldDescription;
-use super::real::retry;
 
 /// An eviction pass examines at most `max(2 * files to close, CHECKS_MIN)` files. This limit keeps opening a file cheap
 /// even when many cached files are in use and cannot be closed.
@@ -92,7 +90,7 @@ impl Descriptors {
             opened => {
                 drop(spare);
                 let dir = opened?;
-                let synced = retry(|| fsync(&dir));
+                let synced = dir.sync_all();
                 // A connection or a segment may have taken the place of the spare descriptor at its last use.
                 self.spare.lock().get_or_insert(dir);
                 return synced;
@@ -101,7 +99,7 @@ impl Descriptors {
         // The lock is held to the end, so that the flush threads take turns at the one place.
         *spare = None;
         let dir = spare.insert(open()?);
-        retry(|| fsync(&*dir))
+        dir.sync_all()
     }
 
     /// Logs advice for the operator the first time that `error` shows that the process is out of descriptors.
@@ -261,7 +259,8 @@ impl Descriptor {
             self.changed.store(false, Ordering::Release);
             (slot.file.clone(), slot.old.take())
         };
-        let flushed = file.map_or(Ok(()), |file| retry(|| fdatasync(&file)));
+        // This is `fdatasync` on Linux, and `F_FULLFSYNC` on macOS, whose `fsync` leaves data in the disk's cache.
+        let flushed = file.map_or(Ok(()), |file| file.sync_data());
         let flushed = flushed.and_then(|()| old.map_or(Ok(()), |old| old.flush(len)));
         flushed.inspect_err(|error| *failure = Some(Errno::from_io_error(error).unwrap_or(Errno::IO)))
     }

@@ -14,14 +14,15 @@
 use std::fs;
 use std::io;
 use std::ops::Range;
-use std::os::fd::AsRawFd;
 use std::path::Path;
 use std::sync::atomic::{AtomicPtr, AtomicUsize, Ordering};
 use std::sync::{Arc, Once, OnceLock};
 
 use bytes::Bytes;
-use memmap2::{Advice, MmapOptions, MmapRaw, RemapOptions};
+use memmap2::{MmapOptions, MmapRaw};
 use parking_lot::Mutex;
+
+use crate::platform::is_linux;
 
 /// Number of mappings in the table: more than the default limit of Linux, 65,530 per process.
 const SLOTS: usize = 1 << 16;
@@ -126,7 +127,11 @@ impl Mapping {
 
     /// Loads the pages of `range` into memory. An unreadable page returns an error instead of raising SIGBUS.
     pub(crate) fn populate(&self, range: Range<usize>) -> io::Result<()> {
-        self.raw.advise_range(Advice::PopulateRead, range.start, range.len())
+        match range {
+            #[cfg(target_os = "linux")]
+            range if is_linux() => self.raw.advise_range(memmap2::Advice::PopulateRead, range.start, range.len()),
+            _ => Err(rustix::io::Errno::INVAL.into()),
+        }
     }
 
     /// Whether every page of `range` is in memory.
@@ -168,30 +173,44 @@ impl Drop for Mapping {
 pub(super) struct OldDescription(MmapRaw);
 
 impl OldDescription {
-    /// Keeps the open file description of `file` alive. `file` must be open for writing.
+    /// Keeps the open file description of `file` alive. `file` must be open for writing. Only on Linux does `msync`
+    /// make data durable, so elsewhere a dirty file stays open.
     pub(super) fn of(file: &fs::File) -> io::Result<Self> {
+        if !is_linux() {
+            return Err(io::ErrorKind::Unsupported.into());
+        }
         MmapOptions::new().len(1).map_raw_read_only(file).map(Self)
     }
 
     /// Flushes the first `len` bytes of the file through the old description. The kernel runs `msync` as an `fdatasync`
     /// of the mapped range. It reports any write-back error since the description was opened or last flushed.
+    #[cfg_attr(not(target_os = "linux"), allow(unused_mut))]
     pub(super) fn flush(mut self, len: u64) -> io::Result<()> {
         let len = usize::try_from(len.max(1)).map_err(io::Error::other)?;
+        #[cfg(target_os = "linux")]
         // SAFETY: no code reads this mapping or holds its address, so it may move and reach beyond the file.
-        unsafe { self.0.remap(len, RemapOptions::new().may_move(true)) }?;
+        unsafe { self.0.remap(len, memmap2::RemapOptions::new().may_move(true)) }?;
         self.0.flush_range(0, len)
     }
 }
 
 /// Asks the kernel to begin writing the dirty pages of `range`, without waiting for them. The next flush reports a
 /// failure.
+#[cfg(target_os = "linux")]
 pub(super) fn write_back(file: &fs::File, range: &Range<u64>) {
+    use std::os::fd::AsRawFd;
+    if !is_linux() {
+        return;
+    }
     let offset = |at: u64| libc::off64_t::try_from(at).unwrap_or(libc::off64_t::MAX);
     let (from, len) = (offset(range.start), offset(range.end.saturating_sub(range.start)));
     // SAFETY: the call takes no pointer, and the descriptor is open for as long as `file` is borrowed.
     let _reported_by_a_flush =
         unsafe { libc::sync_file_range(file.as_raw_fd(), from, len, libc::SYNC_FILE_RANGE_WRITE) };
 }
+
+#[cfg(not(target_os = "linux"))]
+pub(super) fn write_back(_: &fs::File, _: &Range<u64>) {}
 
 /// Owner of the bytes handed out by [`Mapping::bytes`].
 struct MappedSlice {

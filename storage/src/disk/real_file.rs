@@ -110,8 +110,8 @@ fn write_zeros(file: &fs::File, range: Range<u64>) -> io::Result<()> {
 }
 
 /// Allocates or zeroes `range` with `fallocate`. If that is unsupported, writes zeros, as posix_fallocate does.
-fn allocate_or_zero(file: &fs::File, flags: FallocateFlags, range: Range<u64>) -> io::Result<()> {
-    match retry(|| fallocate(file, flags, range.start, range.end - range.start)) {
+fn or_write_zeros(allocated: io::Result<()>, file: &fs::File, range: Range<u64>) -> io::Result<()> {
+    match allocated {
         Err(error) if error.raw_os_error() == Some(Errno::OPNOTSUPP.raw_os_error()) => write_zeros(file, range),
         result => result,
     }
@@ -133,7 +133,8 @@ impl File for RealFile {
             return Ok(());
         }
         let allocated = self.descriptor.change(|file| {
-            allocate_or_zero(file, FallocateFlags::empty(), old..len).inspect_err(|_| {
+            let allocated = retry(|| fallocate(file, FallocateFlags::empty(), old, len - old));
+            or_write_zeros(allocated, file, old..len).inspect_err(|_| {
                 // A failed allocation may have grown the file partway, so shrink it back to free that space. No records
                 // are lost: this is the file's only handle, and it never wrote beyond `old`.
                 let _ = file.set_len(old);
@@ -175,7 +176,7 @@ impl File for RealFile {
             if len <= ZEROS.len() as u64 {
                 return write_zeros(file, range);
             }
-            allocate_or_zero(file, FallocateFlags::ZERO_RANGE | FallocateFlags::KEEP_SIZE, range)
+            or_write_zeros(crate::platform::zero_range(file, &range), file, range)
         });
         zeroed.map_err(self.failed("fallocate"))
     }
@@ -215,7 +216,7 @@ impl File for RealFile {
         if error.raw_os_error() != Some(Errno::INVAL.raw_os_error()) {
             return Err(self.failed("madvise")(error));
         }
-        // `EINVAL`: Linux before 5.14 has no `MADV_POPULATE_READ`. Fill the page cache with `pread` instead.
+        // `EINVAL`: macOS and Linux before 5.14 have no `MADV_POPULATE_READ`. Fill the page cache with `pread` instead.
         let file = self.descriptor.file().map_err(self.failed("open"))?;
         let mut buffer = vec![0; 64 << 10];
         let mut pos = range.start;

@@ -13,8 +13,9 @@ use super::identity::{self, Identity, NewIdentity};
 use super::joining::JOINING;
 use super::names;
 use super::restored::{self, Evidence};
-use crate::disk::{Disk, DiskError, OverlayDisk, RealDisk, missing_durability, mount_instance};
+use crate::disk::{Disk, DiskError, OverlayDisk, RealDisk};
 use crate::journal::JournalOptions;
+use crate::platform::{self, missing_durability, mount_instance};
 use crate::wal::{NewStart, Wal, WalError};
 
 const LOCK: &str = "LOCK";
@@ -339,7 +340,7 @@ impl Drop for Lock {
 /// included because a copy of the directory on another filesystem does not share the page cache. The mount follows
 /// after a space, since a filesystem that is mounted again has lost its page cache too.
 fn boot_id(file: &fs::File, root: &Path) -> io::Result<String> {
-    let boot = fs::read_to_string("/proc/sys/kernel/random/boot_id")?;
+    let boot = platform::boot()?;
     Ok(format!("{}/{:x} {}", boot.trim(), fstatvfs(file)?.f_fsid, mount_instance(root)))
 }
 

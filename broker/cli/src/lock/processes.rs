@@ -6,10 +6,15 @@ use std::os::unix::process::ExitStatusExt;
 use std::process::ExitStatus;
 use std::time::Duration;
 
-use rustix::process::{Pid, Signal, WaitOptions, getpid, kill_process, set_child_subreaper, wait};
+use millrace_storage::platform;
+use rustix::process::{Pid, Signal, WaitOptions, getpid, kill_process, wait};
 
-/// The time since the machine's start, in steps of 10 ms. Unlike the monotonic clock, it includes suspensions.
+/// The time since the machine's start, in steps of 10 ms. Unlike the monotonic clock, it includes suspensions. Other
+/// systems have only the wall clock for that.
 pub(super) fn uptime() -> io::Result<Duration> {
+    if !platform::is_linux() {
+        return Ok(Duration::from_millis(crate::clock::now().unsigned_abs()));
+    }
     let failed = |cause: &dyn ToString| io::Error::other(format!("/proc/uptime: {}", cause.to_string()));
     let text = std::fs::read_to_string("/proc/uptime").map_err(|error| failed(&error))?;
     let seconds = text.split(' ').next().unwrap_or_default().parse().map_err(|error| failed(&error))?;
@@ -48,7 +53,7 @@ pub(super) struct Descendants {
 impl Descendants {
     /// Makes this process the parent of all orphans among its descendants.
     pub(super) fn adopt() -> io::Result<Self> {
-        set_child_subreaper(Some(getpid()))?;
+        platform::adopt_orphans()?;
         Ok(Self { inherited: Self { inherited: Vec::new() }.list() })
     }
 

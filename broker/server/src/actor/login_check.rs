@@ -5,7 +5,7 @@ use std::rc::Rc;
 
 use millrace_node::connection::ConnectionEvent;
 use millrace_node::login::Verdict;
-use rustix::event::{PollFd, PollFlags, Timespec, poll};
+use millrace_storage::platform;
 
 use super::mail::Mail;
 use crate::login_workers::LoginWorkers;
@@ -25,7 +25,7 @@ pub(super) fn start(
     let check = async move {
         let slot = queued.map_err(|_| GONE)?.await.map_err(|_| BUSY)?;
         // The socket is not read during a check, so nothing else notices a client that sends a password and leaves.
-        if has_hung_up(socket.tcp()) {
+        if platform::closed(&[socket.tcp().as_fd()]) == [true] {
             return Err(GONE);
         }
         drop(socket);
@@ -34,10 +34,4 @@ pub(super) fn start(
     Job::spawn(async move {
         mail.push(check.await.unwrap_or_else(|why| ConnectionEvent::Verified(Verdict::Undecided(why))));
     })
-}
-
-/// Whether the other end has closed the connection, even if bytes are left to read.
-fn has_hung_up(stream: &impl AsFd) -> bool {
-    let at_once = Timespec { tv_sec: 0, tv_nsec: 0 };
-    poll(&mut [PollFd::new(stream, PollFlags::RDHUP)], Some(&at_once)).is_ok_and(|ready| ready > 0)
 }

@@ -3,7 +3,7 @@
 
 use std::os::fd::AsFd;
 
-use rustix::event::{PollFd, PollFlags, Timespec, poll};
+use millrace_storage::platform;
 
 /// No Produce request with a record is shorter than this. The message that ends a TLS connection is.
 const SHORTEST_PRODUCE: u64 = 90;
@@ -22,9 +22,7 @@ pub(crate) enum Presence {
 impl Presence {
     /// Asks the kernel about `socket`. `buffered` is the number of bytes that were read but are not handled yet.
     pub(super) fn of(socket: &impl AsFd, buffered: usize) -> Self {
-        // The kernel also reports errors and resets, although they are not asked for.
-        let mut handles = [PollFd::new(socket, PollFlags::RDHUP)];
-        if !poll(&mut handles, Some(&Timespec { tv_sec: 0, tv_nsec: 0 })).is_ok_and(|count| count > 0) {
+        if platform::closed(&[socket.as_fd()]) == [false] {
             return Self::Connected;
         }
         let unread = rustix::io::ioctl_fionread(socket).unwrap_or(0) + buffered as u64;

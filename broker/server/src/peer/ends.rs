@@ -9,12 +9,9 @@ use std::io;
 use std::os::fd::{AsFd, OwnedFd};
 
 use millrace_cluster::sessions::LinkId;
+use millrace_storage::platform;
 use millrace_types::BrokerId;
 use parking_lot::Mutex;
-use rustix::event::{PollFd, PollFlags, Timespec, poll};
-
-/// Events that the kernel reports for a connection whose other end has closed, or is gone.
-const CLOSED: PollFlags = PollFlags::RDHUP.union(PollFlags::HUP).union(PollFlags::ERR);
 
 /// A duplicate file descriptor for each peer connection, so that any thread can poll it for a close.
 #[derive(Debug, Default)]
@@ -43,15 +40,8 @@ impl Ends {
     /// closes yet.
     pub(crate) fn take_closed(&self) -> Vec<BrokerId> {
         let mut links = self.links.lock();
-        let mut handles: Vec<PollFd<'_>> =
-            links.values().map(|(_, stream)| PollFd::new(stream, PollFlags::RDHUP)).collect();
-        let at_once = Timespec { tv_sec: 0, tv_nsec: 0 };
-        // Treat a failed or interrupted poll as no close. The sessions actor still learns of every close later.
-        if !poll(&mut handles, Some(&at_once)).is_ok_and(|count| count > 0) {
-            return Vec::new();
-        }
-        let is_closed: Vec<bool> = handles.iter().map(|handle| handle.revents().intersects(CLOSED)).collect();
-        drop(handles);
+        // A close that this misses is no harm: the sessions actor learns of every close later.
+        let is_closed = platform::closed(&links.values().map(|(_, stream)| stream.as_fd()).collect::<Vec<_>>());
         let closed: Vec<LinkId> =
             links.keys().copied().zip(is_closed).filter_map(|(id, is)| is.then_some(id)).collect();
         closed.iter().filter_map(|link| links.remove(link)).map(|(broker, _)| broker).collect()

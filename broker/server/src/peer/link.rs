@@ -38,6 +38,7 @@ const CLOSE_PATIENCE: Duration = Duration::from_secs(1);
 ///
 /// The sessions actor counts those bytes as already sent. With a larger buffer on a slow network, frames could wait
 /// there for seconds without the actor noticing.
+#[cfg(target_os = "linux")]
 const UNSENT_BYTES: u32 = 256 << 10;
 
 /// The writer checks for a due keepalive after this many bytes, or after one longer frame.
@@ -328,9 +329,9 @@ fn beats(clock: Clock, every: Duration) -> Interval {
 /// Sets the socket options of a connection to another broker.
 pub(super) fn prepare(stream: &TcpStream) -> io::Result<()> {
     stream.set_nodelay(true)?;
+    #[cfg(target_os = "linux")]
     socket2::SockRef::from(stream).set_tcp_notsent_lowat(UNSENT_BYTES)?;
-    let millis = u32::try_from(USER_TIMEOUT.as_millis()).unwrap_or(u32::MAX);
-    Ok(rustix::net::sockopt::set_tcp_user_timeout(stream, millis)?)
+    millrace_storage::platform::set_user_timeout(std::os::fd::AsFd::as_fd(stream), USER_TIMEOUT)
 }
 
 /// Returns the next frame, or `None` if it is incomplete. The length is validated before memory is allocated.

@@ -27,7 +27,7 @@ impl ThreadState {
     /// # Errors
     /// When /proc cannot be read.
     pub(super) fn of_this_thread() -> io::Result<Self> {
-        Ok(Self { stat: File::open("/proc/thread-self/stat")?, ticks: AtomicU64::new(0) })
+        Ok(Self { stat: millrace_storage::platform::open_proc("thread-self/stat")?, ticks: AtomicU64::new(0) })
     }
 
     /// Estimates for how much of the interval `passed` the thread was not blocked. That is the whole interval if the

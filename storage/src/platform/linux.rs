@@ -1,18 +1,58 @@
-//! Facts about the mount of a data directory: whether its flushes are durable, and which page cache it has.
+//! The calls of Linux.
 
+use std::ffi::OsStr;
+use std::fs::File;
+use std::io;
+use std::ops::Range;
+use std::os::fd::BorrowedFd;
+use std::os::linux::net::SocketAddrExt;
 use std::os::unix::fs::MetadataExt;
+use std::os::unix::net::SocketAddr;
 use std::path::Path;
+use std::time::Duration;
 
-use rustix::fs::{AtFlags, CWD, StatxFlags, statx};
+use rustix::event::PollFlags;
+use rustix::fs::{AtFlags, CWD, FallocateFlags, StatxFlags, fallocate, statx};
+
+use super::portable::polled;
+
+pub(super) fn zero_range(file: &File, range: &Range<u64>) -> io::Result<()> {
+    let flags = FallocateFlags::ZERO_RANGE | FallocateFlags::KEEP_SIZE;
+    Ok(rustix::io::retry_on_intr(|| fallocate(file, flags, range.start, range.end - range.start))?)
+}
+
+pub(super) fn boot() -> io::Result<String> {
+    std::fs::read_to_string("/proc/sys/kernel/random/boot_id")
+}
+
+pub(super) fn open_proc(path: &str) -> io::Result<File> {
+    File::open(Path::new("/proc").join(path))
+}
+
+pub(super) fn closed(sockets: &[BorrowedFd<'_>]) -> Vec<bool> {
+    // The kernel also reports errors and resets, although they are not asked for.
+    polled(sockets, PollFlags::RDHUP).into_iter().map(|events| !events.is_empty()).collect()
+}
+
+pub(super) fn set_user_timeout(socket: BorrowedFd<'_>, time: Duration) -> io::Result<()> {
+    Ok(rustix::net::sockopt::set_tcp_user_timeout(socket, u32::try_from(time.as_millis()).unwrap_or(u32::MAX))?)
+}
+
+pub(super) fn adopt_orphans() -> io::Result<()> {
+    Ok(rustix::process::set_child_subreaper(Some(rustix::process::getpid()))?)
+}
+
+pub(super) fn unix_address(text: &OsStr) -> io::Result<SocketAddr> {
+    let name = text.as_encoded_bytes().strip_prefix(b"@");
+    name.map_or_else(|| SocketAddr::from_pathname(text), SocketAddr::from_abstract_name)
+}
 
 /// `STATX_MNT_ID_UNIQUE`, from Linux 6.8 on. The ids of mounts are otherwise used again.
 const UNIQUE_MOUNT: StatxFlags = StatxFlags::from_bits_retain(0x4000);
 
-/// Returns a text that changes when the filesystem of `root` is mounted anew, and so loses its page cache.
-///
 /// These filesystems have a folder in `/sys/fs` while they are mounted anywhere, and its inode number is not used again.
 /// For others, the id of the mount has to do. It also changes with each container, which then only looks like a reboot.
-pub(crate) fn mount_instance(root: &Path) -> String {
+pub(super) fn mount_instance(root: &Path) -> String {
     let Ok(found) = statx(CWD, root, AtFlags::empty(), StatxFlags::MNT_ID | UNIQUE_MOUNT) else { return String::new() };
     let device = std::fs::read_link(format!("/sys/dev/block/{}:{}", found.stx_dev_major, found.stx_dev_minor));
     let folder =
@@ -21,8 +61,7 @@ pub(crate) fn mount_instance(root: &Path) -> String {
     folder.map_or_else(|| format!("mount-{}", found.stx_mnt_id), |folder| format!("filesystem-{}", folder.ino()))
 }
 
-/// Returns why flushes below `root` make nothing durable, if its mount shows a reason.
-pub(crate) fn missing_durability(root: &Path) -> Option<&'static str> {
+pub(super) fn missing_durability(root: &Path) -> Option<&'static str> {
     let mount = statx(CWD, root, AtFlags::empty(), StatxFlags::MNT_ID).ok()?.stx_mnt_id.to_string();
     let mounts = std::fs::read("/proc/self/mountinfo").ok()?;
     String::from_utf8_lossy(&mounts).lines().find(|line| line.split(' ').next() == Some(&mount)).and_then(cause)
