@@ -10,8 +10,9 @@ use millrace_server::descriptors;
 use millrace_server::error::StartError;
 use millrace_server::logging::{self, Filter};
 use millrace_server::metrics::Recorder;
-use millrace_server::signals::Signals;
+use millrace_server::signals::{Ending, Signals};
 use millrace_server::state::Expulsion;
+use millrace_server::supervisor::Supervisor;
 
 use crate::start::{Started, start};
 
@@ -30,7 +31,8 @@ pub fn run(config: Config) -> Result<(), StartError> {
     if ended? { Err(start_again()) } else { Ok(()) }
 }
 
-/// Returns whether the broker must start again, because its data directory has turned out to be restored.
+/// Returns whether the broker must start again, because its data directory has turned out to be restored, or healing
+/// has removed it.
 async fn serve(config: Config, recorder: &Recorder, filter: Filter) -> Result<bool, StartError> {
     let mut signals = Signals::listen().map_err(StartError::Signals)?;
     let path = config.absolute_data_dir();
@@ -45,14 +47,23 @@ async fn serve(config: Config, recorder: &Recorder, filter: Filter) -> Result<bo
     if running.shared.life.expulsion().is_none() {
         print(banner);
     }
-    let signal = tokio::select! {
-        signal = signals.wait() => Some(signal),
-        () = running.shared.life.until_expelled() => None,
+    let supervisor = Supervisor::of_process();
+    let signal = loop {
+        tokio::select! {
+            signal = signals.wait() => match signal {
+                // A service has no terminal that could hang up, and systemd would not start it again.
+                Ending::HangUp if supervisor.is_some() => tracing::warn!("SIGHUP is ignored; a new configuration needs a restart"),
+                signal => break Some(signal),
+            },
+            () = running.shared.life.until_expelled() => break None,
+            never = Supervisor::report_readiness(supervisor.as_ref(), &running.shared) => match never {},
+        }
     };
     if let Some(signal) = &signal {
         tracing::info!(%signal, "stopping; press Ctrl-C again after a second to end at once");
     }
     let expulsion = running.note_expulsion()?;
+    let returns = expulsion == Some(Expulsion::Removed) && running.may_return().await;
     let clean = tokio::select! {
         clean = running.stop(http.stop()) => clean,
         () = signals.insisted() => {
@@ -65,7 +76,7 @@ async fn serve(config: Config, recorder: &Recorder, filter: Filter) -> Result<bo
     match expulsion {
         Some(Expulsion::Superseded) => Err(StartError::Superseded { path }),
         Some(Expulsion::Outdated { .. }) => Ok(signal.is_none()),
-        Some(Expulsion::Removed) | None => Ok(false),
+        Some(Expulsion::Removed) | None => Ok(returns && signal.is_none()),
     }
 }
 

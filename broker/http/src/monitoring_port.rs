@@ -31,7 +31,7 @@ fn is_named(caller: &Caller) -> bool {
     node.settings.authorizer.is_enabled() && node.directory.image().security().acls().iter().any(names)
 }
 
-/// Removes the series with names, unless an anonymous client may describe the cluster.
+/// Removes the series with names, unless the operator wants them, or an anonymous client may describe the cluster.
 async fn hide_names(
     request: ServiceRequest,
     next: Next<impl MessageBody + 'static>,
@@ -39,8 +39,11 @@ async fn hide_names(
 ) -> Result<ServiceResponse, Error> {
     let (request, response) = next.call(request).await?.into_parts();
     let may_describe = |caller: &Caller| caller.may(Operation::Describe, ResourceType::Cluster, CLUSTER);
-    let shows_names =
-        request.extensions().get::<Caller>().is_some_and(|it| may_describe(it) && (!is_closed || is_named(it)));
+    let is_wanted = |caller: &Caller| caller.node.directory.image().local().config.flag("monitoring.show.names");
+    let shows_names = request
+        .extensions()
+        .get::<Caller>()
+        .is_some_and(|it| is_wanted(it) || may_describe(it) && (!is_closed || is_named(it)));
     if shows_names {
         return Ok(ServiceResponse::new(request, response.map_into_boxed_body()));
     }

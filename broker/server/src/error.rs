@@ -124,7 +124,8 @@ pub enum StartError {
     /// The data directory belongs to a broker that was removed from the cluster.
     #[error(
         "data directory {}: its broker was removed from the cluster, so its records are outdated. Nothing was deleted; \
-         start on an empty directory to join again", path.display()
+         start on an empty directory to join again. If healing has removed it, it joins again by itself once it reaches \
+         another broker", path.display()
     )]
     Removed {
         /// The directory.

@@ -32,6 +32,7 @@ pub mod remote;
 mod repeated_log;
 pub mod signals;
 pub mod state;
+pub mod supervisor;
 pub mod terminal;
 pub mod tls;
 mod workers;

@@ -122,7 +122,11 @@ pub(crate) fn apply_change(image: &mut Image, change: &Change) -> Result<(), App
             image.starts = Arc::new(starts.clone());
             Ok(())
         }
-        Change::Membership(change) => membership::apply(image, change).map_err(ApplyError::Membership),
+        Change::Membership(change) => {
+            membership::apply(image, change).map_err(ApplyError::Membership)?;
+            image.follow_policy();
+            Ok(())
+        }
         Change::Security(change) => {
             Arc::make_mut(&mut image.security).apply(change);
             Ok(())
@@ -179,6 +183,7 @@ fn register(image: &mut Image, broker: &Broker) {
         Arc::make_mut(&mut image.membership).admitted.remove(&broker.id);
     }
     Arc::make_mut(&mut image.brokers).insert(broker.id, broker.clone());
+    image.follow_policy();
 }
 
 fn create_topic(image: &mut Image, record: &TopicRecord) -> Result<(), ApplyError> {

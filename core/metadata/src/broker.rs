@@ -1,5 +1,6 @@
 //! A registered broker and its advertised addresses.
 
+use std::collections::BTreeMap;
 use std::fmt;
 
 use millrace_types::{BrokerId, DirectoryId, Incarnation};
@@ -41,6 +42,9 @@ pub struct Broker {
     /// The highest feature level that the process supports.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub feature_level: u16,
+    /// The values of [`crate::config::POLICY_KEYS`] in its configuration.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub policy: BTreeMap<String, String>,
 }
 
 fn is_zero(level: &u16) -> bool {

@@ -10,9 +10,9 @@ use millrace_types::{BrokerId, DirectoryId, TopicId};
 use crate::adoption::Adoption;
 use crate::broker::Broker;
 use crate::chain::ChainHash;
-use crate::config::{BrokerConfig, Defaults, DynamicConfigs, Layers, TopicSettings};
+use crate::config::{BrokerConfig, Defaults, DynamicConfigs, Layers, TopicSettings, policy};
 use crate::identity::{Acceptor, Proposal};
-use crate::membership::Membership;
+use crate::membership::{Membership, returned_directory};
 use crate::named::{Colliding, Identified, Named};
 use crate::security::Security;
 use crate::shards::Shards;
@@ -192,6 +192,18 @@ impl Image {
         !is_in_use && self.membership.has_removed_id(id)
     }
 
+    /// Whether healing has removed the broker of `directory`, and no other directory has had its id since. A return
+    /// would otherwise take the place of that successor during its next restart.
+    #[must_use]
+    pub fn may_return(&self, directory: DirectoryId) -> bool {
+        let (removed, admitted) = (&self.membership.removed, &self.membership.admitted);
+        removed.iter().find(|one| one.directory == directory && one.was_lost).is_some_and(|own| {
+            let is_last = removed.iter().rfind(|one| one.broker == own.broker) == Some(own);
+            let is_free = admitted.get(&own.broker).is_none_or(|one| one.directory == returned_directory(directory));
+            is_last && is_free && !self.brokers.contains_key(&own.broker)
+        })
+    }
+
     /// Whether the broker on this data directory decides the metadata without any other.
     #[must_use]
     pub fn is_only_acceptor(&self, directory: DirectoryId) -> bool {
@@ -315,6 +327,28 @@ impl Image {
         self.by_id.replace(Identified::hash(topic.id), Identified(topic));
     }
 
+    /// Recomputes the policy after a change of the brokers or the feature level. Older releases drop it from the
+    /// registrations, so each broker keeps its own values until the upgrade is finalized.
+    pub(crate) fn follow_policy(&mut self) {
+        let is_shared = self.membership.is_up_to_date();
+        let agreed = policy::agreed(self.brokers.values().filter(|_| is_shared));
+        let factor = self.membership.follows_size.then(|| self.data_brokers().count().clamp(1, 3));
+        if (&agreed, factor) != (&self.configs.agreed, self.configs.factor) {
+            let configs = Arc::make_mut(&mut self.configs);
+            (configs.agreed, configs.factor) = (agreed, factor);
+            self.resolve();
+        }
+    }
+
+    /// The value of `key`, a replication factor. In a new cluster, an unset one follows the size of the cluster.
+    #[must_use]
+    pub fn replication_factor(&self, key: &str) -> i16 {
+        let layers = self.layers();
+        let sized = layers.factor.filter(|_| !layers.is_set(key));
+        let factor = sized.map_or_else(|| layers.broker_number(key), |factor| factor as i64);
+        i16::try_from(factor).unwrap_or(i16::MAX)
+    }
+
     /// Recomputes all effective settings after the dynamic configuration of brokers has changed.
     pub(crate) fn resolve(&mut self) {
         let layers = layers(&self.configs, &self.local);
@@ -406,6 +440,7 @@ pub(crate) mod tests {
             role: crate::BrokerRole::Data,
             peer: None,
             feature_level: 0,
+            policy: [].into(),
         }
     }
 

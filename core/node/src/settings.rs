@@ -22,8 +22,6 @@ pub struct Settings {
     pub incarnation: Incarnation,
     /// The absolute path of the data directory, as DescribeLogDirs returns it.
     pub log_dir: String,
-    /// Whether a Metadata request may create topics (`auto.create.topics.enable`).
-    pub auto_create_topics: bool,
     /// The maximum size of a request in bytes (`socket.request.max.bytes`).
     pub socket_request_max_bytes: usize,
     /// The memory for the requests of all connections (`queued.max.request.bytes`).
@@ -200,7 +198,6 @@ impl Settings {
             leader_patience: config
                 .flag("auto.leader.rebalance.enable")
                 .then(|| millis("leader.imbalance.check.interval.seconds") * 1_000),
-            auto_create_topics: config.flag("auto.create.topics.enable"),
             socket_request_max_bytes: size("socket.request.max.bytes"),
             // A negative value means no bound, as in Kafka.
             queued_max_request_bytes: usize::try_from(config.number("queued.max.request.bytes")).unwrap_or(usize::MAX),

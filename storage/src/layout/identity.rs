@@ -12,6 +12,7 @@ use crate::disk::{Disk, DiskError};
 
 pub(super) const IDENTITY: &str = "directory.json";
 pub(super) const CLEAN: &str = "clean";
+pub(super) const RESTORED: &str = "restored.json";
 pub(super) const VERSION: u64 = 1;
 /// The format version of a `directory.json` that contains [`Joined`], which means that its broker uses `--join`.
 ///

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! empty -> blank (joining.json) -> bound (directory.json) -> removed (removed.json)
-//!            ^---- a false start ----'
+//!            ^---- a false start ----'  ^---- a return ----'
 //! ```
 //!
 //! A blank directory has an id but no cluster; a bound one belongs to a cluster. In a false start, a broker has founded
@@ -12,12 +12,12 @@
 //! Each step takes effect with the atomic write of one file. [`affiliation`] completes a step that a crash has
 //! interrupted.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use millrace_types::{BrokerId, DirectoryId};
 use serde::{Deserialize, Serialize};
 
-use super::identity::{self, CLEAN, IDENTITY, Identity, JOINED_VERSION, VERSION};
+use super::identity::{self, CLEAN, IDENTITY, Identity, JOINED_VERSION, RESTORED, VERSION};
 use super::{DataDirError, names};
 use crate::disk::{Disk, DiskError};
 use crate::shared_journal::JOURNAL_DIR;
@@ -155,6 +155,25 @@ pub fn give_up_cluster(disk: &dyn Disk, old: DirectoryId, new: DirectoryId) -> R
 /// [`DiskError`].
 pub fn mark_removed(disk: &dyn Disk, directory_id: DirectoryId) -> Result<(), DiskError> {
     identity::write(disk, REMOVED, &RemovedFile { format_version: VERSION, directory_id })
+}
+
+/// Moves the contents of a removed directory into a folder within it, and returns that folder. The identity stays until
+/// [`bind`] replaces it. After a crash, another call moves the rest.
+///
+/// # Errors
+/// [`DiskError`].
+pub fn move_aside(disk: &dyn Disk, old: DirectoryId) -> Result<PathBuf, DiskError> {
+    let (root, aside) = (Path::new(""), PathBuf::from(format!("removed-{old}")));
+    disk.create_dir(&aside)?;
+    let present = disk.list(root)?;
+    // The metadata go last, since they have the addresses of the other brokers.
+    for name in [JOURNAL_DIR, names::TOPICS_DIR, names::WAL_DIR, CLEAN, RESTORED, names::METADATA_DIR] {
+        if present.iter().any(|entry| entry.name == name) {
+            disk.rename(Path::new(name), &aside.join(name))?;
+        }
+    }
+    disk.sync_dir(&aside)?;
+    disk.sync_dir(root).map(|()| aside)
 }
 
 /// Removes all data of the cluster. The identity file is removed last. Otherwise a crash midway could leave journals

@@ -11,11 +11,10 @@ use std::time::{Duration, UNIX_EPOCH};
 use millrace_types::{DirectoryId, Incarnation};
 use serde::{Deserialize, Serialize};
 
-use super::identity::{self, IDENTITY, VERSION};
+use super::identity::{self, IDENTITY, RESTORED, VERSION};
 use super::{joining, names};
 use crate::disk::{Disk, DiskError};
 
-const MARK: &str = "restored.json";
 const ORIGIN: &str = "origin.json";
 
 /// The reason to take a data directory for a restored one.
@@ -64,7 +63,7 @@ struct Origin {
 /// # Errors
 /// [`DiskError`].
 pub fn mark(disk: &dyn Disk, evidence: Evidence) -> Result<(), DiskError> {
-    identity::write(disk, MARK, &Mark { format_version: VERSION, evidence })
+    identity::write(disk, RESTORED, &Mark { format_version: VERSION, evidence })
 }
 
 /// Durably removes the mark.
@@ -72,15 +71,15 @@ pub fn mark(disk: &dyn Disk, evidence: Evidence) -> Result<(), DiskError> {
 /// # Errors
 /// [`DiskError`].
 pub fn unmark(disk: &dyn Disk) -> Result<(), DiskError> {
-    joining::remove(disk, MARK)
+    joining::remove(disk, RESTORED)
 }
 
 /// Reads the mark. Any file with its name is one, so a script can declare a directory with `touch`.
 pub(super) fn marked(disk: &dyn Disk) -> Result<Option<Evidence>, DiskError> {
-    if disk.list(Path::new(""))?.iter().all(|entry| entry.name != MARK) {
+    if disk.list(Path::new(""))?.iter().all(|entry| entry.name != RESTORED) {
         return Ok(None);
     }
-    let mark: Option<Mark> = identity::load(disk, MARK, VERSION).unwrap_or_default();
+    let mark: Option<Mark> = identity::load(disk, RESTORED, VERSION).unwrap_or_default();
     Ok(Some(mark.map_or(Evidence::Declared, |mark| mark.evidence)))
 }
 

@@ -1,6 +1,6 @@
 //! The address and the protection of the HTTP interface, and the address for probes and metrics.
 
-use std::net::{SocketAddr, ToSocketAddrs};
+use std::net::{SocketAddr, TcpListener, ToSocketAddrs};
 
 use millrace_metadata::config::BrokerConfig;
 use millrace_types::SecurityProtocol;
@@ -69,7 +69,11 @@ pub(super) fn monitoring(broker: &BrokerConfig) -> Result<Option<SocketAddr>, St
     match split(broker.value("monitoring.listener").unwrap_or_default().trim()) {
         (Some(true), _) => Err(StartError::Contradiction("`monitoring.listener` has no TLS: write HOST:PORT".into())),
         (_, text) if text.is_empty() || text.eq_ignore_ascii_case("off") => Ok(None),
-        (_, text) => Ok(resolve(text, "0.0.0.0")?.first().copied()),
+        (_, text) => {
+            // A socket of IPv6 accepts IPv4 too, but not every machine has one.
+            let every = if TcpListener::bind("[::]:0").is_ok() { "[::]" } else { "0.0.0.0" };
+            Ok(resolve(text, every)?.first().copied())
+        }
     }
 }
 

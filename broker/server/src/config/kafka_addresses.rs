@@ -23,7 +23,8 @@ pub(super) fn find_peers(values: &mut Values) {
         values.foreign.remove("zookeeper.connect");
     }
     let keys = ["controller.quorum.voters", "controller.quorum.bootstrap.servers"];
-    let Some((key, Setting { value, place })) = keys.iter().find_map(|key| Some((*key, variable(values, key)?))) else {
+    let Some((key, Setting { value, place, .. })) = keys.iter().find_map(|key| Some((*key, variable(values, key)?)))
+    else {
         return;
     };
     let voters: Vec<(&str, &str)> = list(&value).iter().map(|one| one.split_once('@').unwrap_or(("", one))).collect();
@@ -58,7 +59,7 @@ pub(super) fn find_peers(values: &mut Values) {
 /// An advertised address without a host gets the machine's name. Without `listeners`, each advertised address gets a
 /// listener with its port, on the host of the default listener. Bitnami's image does not do that, and keeps port 9092.
 pub(super) fn complete_listeners(values: &mut Values) {
-    let Some(Setting { value, place }) = variable(values, ADVERTISED) else { return };
+    let Some(Setting { value, place, .. }) = variable(values, ADVERTISED) else { return };
     let value = value.replace("://:", &format!("://{}:", host_name()));
     values.set(ADVERTISED, &value, place.clone(), Origin::Flag);
     if values.place("listeners").is_some() || place.contains("KAFKA_CFG_") {

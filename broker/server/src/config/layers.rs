@@ -25,6 +25,7 @@ pub(super) enum Origin {
 pub(super) struct Setting {
     pub(super) value: String,
     pub(super) place: String,
+    pub(super) is_of_file: bool,
 }
 
 /// The values set so far; a later value overrides an earlier one.
@@ -97,7 +98,16 @@ impl Values {
                 // One spelling of a listener's key lets a later source override an earlier one.
                 let listener = listener_key(key)
                     .map(|(name, _)| format!("listener.name.{}.{}", name.to_ascii_lowercase(), mechanism_prefix(key)));
-                self.known.insert(listener.unwrap_or_default() + known.name, Setting { value, place });
+                let key = listener.unwrap_or_default() + known.name;
+                let is_of_file = matches!(origin, Origin::Toml | Origin::Properties);
+                if let Some(before) = self.known.get(&key).filter(|before| before.is_of_file && !is_of_file)
+                    && (place.starts_with("flag ") || place.starts_with("environment "))
+                    && BrokerConfig::check_value(known.name, &before.value).ok()
+                        != BrokerConfig::check_value(known.name, &value).ok()
+                {
+                    self.notice(before.place.clone(), &key, &format!("the {place} overrides it"));
+                }
+                self.known.insert(key, Setting { value, place, is_of_file });
             }
             Err(ConfigError::Unsupported { reason, .. }) if origin == Origin::Properties => {
                 self.notice(place, &format!("{key}={value}"), &reason);
@@ -127,7 +137,7 @@ impl Values {
 
     fn set_foreign(&mut self, key: &str, value: &str, place: String, origin: Origin) {
         if why_no_effect(key).is_some() {
-            self.foreign.insert(key.to_owned(), Setting { value: value.to_owned(), place });
+            self.foreign.insert(key.to_owned(), Setting { value: value.to_owned(), place, is_of_file: false });
         } else if self.may_be_pem(key) && matches!(origin, Origin::Properties | Origin::Toml) {
             if origin == Origin::Properties {
                 self.notice(place, "this line", "it has no key; continue each line of a PEM text with \\");

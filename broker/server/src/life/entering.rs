@@ -7,6 +7,7 @@
 //! | --- | --- | --- |
 //! | empty or blank | founds a cluster, alone or by the cluster file | joins or founds with the seeds, unless a file is given |
 //! | has founded alone | starts | asks the seeds first, and may give up its cluster |
+//! | was removed by healing | joins again | joins again |
 //! | any other | starts | starts |
 
 use std::path::Path;
@@ -24,7 +25,7 @@ use millrace_storage::{
 use millrace_types::DirectoryId;
 
 use super::peer_port::{self, PeerPort};
-use super::{banner, knocking, restored};
+use super::{banner, knocking, restored, returning};
 use crate::config::{Config, MemberRole, own_id};
 use crate::error::StartError;
 use crate::net::address::ListenerAddress;
@@ -57,25 +58,31 @@ pub(super) async fn enter(
     bound: &[ListenerAddress],
 ) -> Result<Entered, StartError> {
     let disk = locked.disk();
-    let (identity, blank) = match joining::affiliation(&**disk).map_err(|source| unusable(config, source))? {
-        Affiliation::Removed(_) => return Err(StartError::Removed { path: config.absolute_data_dir() }),
-        Affiliation::Bound(identity) => (Some(identity), None),
+    let affiliation = joining::affiliation(&**disk).map_err(|source| unusable(config, source))?;
+    let is_removed = matches!(affiliation, Affiliation::Removed(_));
+    let (identity, blank) = match affiliation {
+        Affiliation::Bound(identity) | Affiliation::Removed(identity) => (Some(identity), None),
         Affiliation::Blank(blank) => (None, Some(blank)),
         Affiliation::Empty => (None, None),
     };
     let image = identity.as_ref().filter(|_| config.members.is_none()).and_then(|_| preview(disk));
     let own = identity.as_ref().zip(image.as_ref());
+    let is_removed = is_removed || own.is_some_and(|(it, image)| image.membership().has_removed(it.directory_id));
     let mut registered = own.and_then(|(identity, image)| registration(image, identity.directory_id));
     let port = peer_port::bind(config, bound, registered.and_then(|own| Some(own.peer.as_ref()?.port)))?;
     let mut contacts = Vec::new();
-    if let Some(port) = port.as_ref().filter(|_| config.members.is_none() && !config.peering.seeds.is_empty()) {
+    let mut role = registered.map(|own| own.role);
+    if let Some(old) = identity.as_ref().filter(|_| is_removed) {
+        let port = port.as_ref().ok_or_else(|| StartError::Removed { path: config.absolute_data_dir() })?;
+        contacts = returning::rejoin(config, disk, (old, image.as_ref()), port).await?;
+    } else if let Some(port) = port.as_ref().filter(|_| config.members.is_none() && !config.peering.seeds.is_empty()) {
         let blank = match (&identity, blank) {
             (Some(identity), _) => give_up_false_start(config, &**disk, identity, image.as_ref(), port).await?,
             (None, Some(blank)) => Some(blank),
             (None, None) => Some(Blank { directory_id: DirectoryId(random::uuid()), names: None }),
         };
         if let Some(blank) = blank {
-            registered = None;
+            (registered, role) = (None, None);
             contacts = join(config, &**disk, blank, port).await?;
         }
     }
@@ -89,7 +96,7 @@ pub(super) async fn enter(
     if let Some(port) = &port {
         port.tls.become_member(own_id(&config.broker), &data_dir.identity().cluster_id)?;
     }
-    let role = config.peering.role.map(MemberRole::of_log).or_else(|| registered.map(|own| own.role));
+    let role = config.peering.role.map(MemberRole::of_log).or(role);
     Ok(Entered { data_dir, is_restored, is_alone, port, role: role.unwrap_or_default(), contacts })
 }
 

@@ -139,7 +139,7 @@ impl Door {
 
 fn log(from: &PeerAddress, answer: &BoundAnswer) {
     match &answer.verdict {
-        Verdict::Noted => {}
+        Verdict::Noted | Verdict::Healed => {}
         Verdict::Admitted(id) => tracing::info!(%id, peer = %from, "admitted a broker"),
         Verdict::Later(why) | Verdict::Duplicate(why) | Verdict::Refused(why) => {
             tracing::warn!(%from, why, "refused another broker's join or address request")

@@ -48,6 +48,7 @@ pub(super) fn open(
         role: entered.role,
         peer: entered.port.as_ref().map(|port| port.address.clone()),
         feature_level: FEATURE_LEVEL,
+        policy: config.broker.policy(),
     };
     let delay = u64::try_from(config.broker.number("cluster.finalize.delay.ms")).ok();
     let options = MetadataOptions {

@@ -16,6 +16,7 @@ pub mod preflight;
 mod redundancy;
 mod reminder;
 mod restored;
+mod returning;
 pub(crate) mod set_aside;
 pub mod shutdown;
 pub mod start;

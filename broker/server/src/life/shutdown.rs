@@ -62,6 +62,8 @@ pub struct Running {
     pub(crate) storage: StorageThreads,
     /// The threads of the peer sockets, unless `peer.listener` is off.
     pub(crate) peers: Option<PeerThreads>,
+    /// The address at which other brokers reach this one.
+    pub(crate) peer_address: Option<millrace_metadata::PeerAddress>,
     /// The data directory; its lock is held until the process ends.
     pub(crate) data_dir: DataDir,
 }
@@ -83,6 +85,12 @@ impl Running {
             mark(&**self.data_dir.disk(), Evidence::Refused(known))?;
         }
         Ok(expulsion)
+    }
+
+    /// Whether healing has removed this broker, so that it can join again after a restart.
+    pub async fn may_return(&self) -> bool {
+        let Some(own) = self.peer_address.as_ref() else { return false };
+        super::returning::may_return(&self.shared, own).await
     }
 
     /// Stops the broker; returns whether the stop was clean. `stop_http` runs once the leaderships are handed over.

@@ -162,7 +162,8 @@ impl Member {
         orphans::remove(&found, &shared.storage.disk, &shared.storage.threads);
         super::set_aside::start(&shared);
         janitor::start(&shared, recorder.handle());
-        let running = Running { shared, accepting: Vec::new(), arbiters, storage, peers, data_dir };
+        let running =
+            Running { shared, accepting: Vec::new(), arbiters, storage, peers, peer_address: peer.clone(), data_dir };
         Ok(Opened { running, listeners, peer, doubts })
     }
 }

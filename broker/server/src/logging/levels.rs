@@ -16,14 +16,19 @@ pub struct Filter {
 }
 
 /// The crates that write log lines.
-const WRITERS: [&str; 8] = [
+const WRITERS: [&str; 13] = [
     "actix_http",
     "actix_server",
     "millrace_broker",
     "millrace_client",
     "millrace_cluster",
+    "millrace_http",
+    "millrace_metadata",
+    "millrace_mirror",
     "millrace_node",
     "millrace_replica",
+    "millrace_server",
+    "millrace_services",
     "millrace_storage",
 ];
 

@@ -40,6 +40,7 @@ fn start(host: &Arc<Fake>) -> Caller {
             role: BrokerRole::Data,
             peer: None,
             feature_level: FEATURE_LEVEL,
+            policy: [].into(),
         })
     };
     let topics = vec![NewTopic { partitions: 1, replication_factor: 3, ..NewTopic::with_defaults("t") }];

@@ -81,6 +81,7 @@ impl Side {
             role: BrokerRole::Data,
             peer: None,
             feature_level: 0,
+            policy: [].into(),
         };
         let mut changes = vec![Change::Genesis { cluster_id: "test".to_owned(), acceptors: Vec::new() }];
         changes.extend([Change::RegisterBroker(broker), topic("t", DATA.topic), topic(TRANSACTION_STATE, STATE.topic)]);

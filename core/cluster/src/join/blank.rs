@@ -187,7 +187,9 @@ impl Blank {
                     return Decision::Bind(binding);
                 }
                 Verdict::Refused(why) => return Decision::GiveUp(format!("the member at {name} refuses: {why}")),
-                Verdict::Removed => return Decision::GiveUp(format!("the member at {name} has removed this broker")),
+                Verdict::Removed | Verdict::Healed => {
+                    return Decision::GiveUp(format!("the member at {name} has removed this broker"));
+                }
                 Verdict::Later(why) | Verdict::Duplicate(why) => {
                     wait = Some(Wait::Admission(name.clone(), why.clone()))
                 }

@@ -119,7 +119,7 @@ impl Greeter {
                     let (other, own) = (&member.cluster_id, &self.me.cluster_id);
                     greeted.refusal = Some(format!("it belongs to cluster {other}, and this broker to {own}"));
                 }
-                Verdict::Removed => greeted.is_removed = true,
+                Verdict::Removed | Verdict::Healed => greeted.is_removed = true,
                 Verdict::Duplicate(why) => (greeted.is_duplicate, greeted.refusal) = (true, Some(why.clone())),
                 Verdict::Later(why) | Verdict::Refused(why) => greeted.refusal = Some(why.clone()),
                 Verdict::Noted | Verdict::Admitted(_) => greeted.has_news |= self.note_contacts(directory, member),

@@ -47,6 +47,7 @@ impl Member {
     pub fn answer(&self, directory: &Directory, knock: &Knock) -> Reply {
         let plain = |verdict| Reply::Answer { answer: Answer::Bound(self.stated(verdict)), has_news: false };
         match &knock.purpose {
+            Purpose::Ask if directory.image().may_return(knock.directory) => plain(Verdict::Healed),
             Purpose::Ask => plain(Verdict::Noted),
             Purpose::Join { cluster_id, .. } | Purpose::Greet { cluster_id, .. } if *cluster_id != self.cluster_id => {
                 plain(Verdict::Later(format!("a broker of cluster {} was asked for {cluster_id}", self.cluster_id)))

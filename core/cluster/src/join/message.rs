@@ -121,6 +121,9 @@ pub enum Verdict {
     Refused(String),
     /// The sender was removed from the cluster.
     Removed,
+    /// Healing has removed the sender, which may join again with a new directory id. Only [`Purpose::Ask`] gets this
+    /// answer, since older releases cannot read it and never ask from a removed directory.
+    Healed,
 }
 
 impl Answer {

@@ -59,6 +59,7 @@ fn image(broker: i32) -> Image {
             role: BrokerRole::Data,
             peer: None,
             feature_level: 0,
+            policy: [].into(),
         };
         let planned = plan(&image, &mut TopicIds::new(1), Command::RegisterBroker(broker));
         apply(&mut image, &planned.entry.expect("an entry")).expect("applies");

@@ -17,7 +17,7 @@ use super::event::{OperationsEffect, OperationsEvent};
 use super::execution::Execution;
 use super::handovers::{Goal, Handovers};
 use super::lost::Lost;
-use super::rates::limits;
+use super::rates::{has_throttle, limits};
 use super::scene::Scene;
 use super::settings::OperationSettings;
 use super::survey::{Survey, measure};
@@ -86,7 +86,7 @@ impl Operations {
         }
         self.directory.observed().retain_progress(|number| membership.operations.contains_key(&number));
         self.reassigned.clear();
-        if !membership.operations.is_empty() {
+        if !membership.operations.is_empty() || has_throttle(&image) {
             self.reassigned.extend(moving(&image).map(|(partition, ..)| partition));
         }
         self.image = image;

@@ -1,10 +1,13 @@
-//! Divides the byte rate of each operation among the pairs of brokers that copy for it (membership P4).
+//! Divides the byte rate of each operation among the pairs of brokers that copy for it (membership P4), and so too the
+//! throttled rates that Kafka's tool for reassignments sets (KIP-73).
 //!
 //! The sessions enforce one rate limit per pair of sending and receiving broker. Every broker knows the moving
 //! partitions and their leaders, so each computes its own limits without exchanging messages.
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use millrace_metadata::Image;
+use millrace_metadata::config::{Layers, list};
 use millrace_types::BrokerId;
 
 use super::scene::Scene;
@@ -32,5 +35,45 @@ pub(super) fn limits(scene: Scene<'_>) -> BTreeMap<BrokerId, u64> {
             limits.entry(receiver).and_modify(|limit: &mut u64| *limit = limit.saturating_add(share)).or_insert(share);
         }
     }
+    for (receiver, share) in throttled(scene) {
+        limits.entry(receiver).and_modify(|limit| *limit = share.min(*limit)).or_insert(share);
+    }
     limits
+}
+
+/// The keys of the rate and of the replicas, for senders and for receivers.
+const THROTTLES: [(&str, &str); 2] = [
+    ("leader.replication.throttled.rate", "leader.replication.throttled.replicas"),
+    ("follower.replication.throttled.rate", "follower.replication.throttled.replicas"),
+];
+
+/// Whether any broker has a throttled rate.
+pub(super) fn has_throttle(image: &Image) -> bool {
+    let of_any = |key: &str| image.broker_configs().brokers.values().any(|own| own.contains_key(key));
+    THROTTLES.iter().any(|(key, _)| of_any(key) || image.layers().is_set(key))
+}
+
+/// Returns the receivers of this broker, each with its share of a throttled rate. A receiver can have two shares.
+fn throttled(scene: Scene<'_>) -> Vec<(BrokerId, u64)> {
+    // The pairs of sender and receiver that share the rate of one side of one broker.
+    let mut sharing: BTreeMap<(usize, BrokerId), BTreeSet<(BrokerId, BrokerId)>> = BTreeMap::new();
+    for (partition, topic, known) in scene.moving() {
+        let Some(leader) = scene.directory.leader(&partition) else { continue };
+        for receiver in known.adding().into_iter().filter(|id| scene.is_reachable(*id) && !leader.in_sync.contains(id))
+        {
+            for (side, owner) in [leader.broker, receiver].into_iter().enumerate() {
+                let own = format!("{}:{owner}", partition.partition);
+                let named = topic.overrides.get(THROTTLES[side].1).map(|named| list(named)).unwrap_or_default();
+                if named.iter().any(|one| *one == "*" || *one == own) {
+                    sharing.entry((side, owner)).or_default().insert((leader.broker, receiver));
+                }
+            }
+        }
+    }
+    let shares = sharing.iter().flat_map(|(&(side, owner), pairs)| {
+        let layers = Layers::of(scene.image.broker_configs(), owner, &scene.image.local().config);
+        let share = (layers.broker_number(THROTTLES[side].0).unsigned_abs() / pairs.len() as u64).max(MIN_RATE);
+        pairs.iter().filter(move |(sender, _)| *sender == scene.me).map(move |(_, receiver)| (*receiver, share))
+    });
+    shares.collect()
 }

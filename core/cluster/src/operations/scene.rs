@@ -19,7 +19,7 @@ pub(super) struct Scene<'a> {
     pub(super) image: &'a Arc<Image>,
     pub(super) directory: &'a Directory,
     pub(super) settings: &'a OperationSettings,
-    /// The partitions that are being reassigned in `image`. Empty while there is no operation.
+    /// The partitions that are being reassigned in `image`. Empty while there is no operation and no throttle.
     pub(super) reassigned: &'a [TopicPartition],
 }
 

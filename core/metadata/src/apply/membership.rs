@@ -21,7 +21,12 @@ const MAX_ENDED: usize = 32;
 pub(super) fn apply(image: &mut Image, change: &MembershipChange) -> Result<(), String> {
     let membership = Arc::make_mut(&mut image.membership);
     match change {
-        MembershipChange::SetFeature(level) => membership.feature_level = *level,
+        MembershipChange::SetFeature(level) => {
+            // An upgrade restarts every broker, so a cluster in which none has restarted is new.
+            let is_new = image.epoch == 0 || image.starts.values().all(|start| *start == 1);
+            membership.follows_size |= is_new && membership.feature_level == 0 && *level >= 3;
+            membership.feature_level = *level;
+        }
         MembershipChange::Found(founders) => membership.founders = Some(founders.clone()),
         MembershipChange::Open => membership.founders = None,
         MembershipChange::AdmitBroker(id, admission) => {
@@ -56,7 +61,12 @@ fn remove(image: &mut Image, id: BrokerId) -> Result<(), String> {
     }
     let membership = Arc::make_mut(&mut image.membership);
     membership.highest_id = membership.highest_id.max(Some(id));
-    push_bounded(&mut membership.removed, Removed { broker: id, directory: broker.directory }, MAX_REMOVED);
+    // The entry that removes a broker ends its operation first.
+    let was_lost = membership.ended.last().is_some_and(|EndedOperation { operation, ended }| {
+        *ended == Ended::Done
+            && image.starts.get(&id).is_some_and(|&start| operation.kind == OperationKind::Heal { broker: id, start })
+    });
+    push_bounded(&mut membership.removed, Removed { broker: id, directory: broker.directory, was_lost }, MAX_REMOVED);
     Ok(())
 }
 

@@ -137,6 +137,6 @@ impl BrokerConfig {
 
     fn layers(&self) -> Layers<'_> {
         static NOTHING: BTreeMap<String, String> = BTreeMap::new();
-        Layers { broker: None, default: &NOTHING, fixed: self }
+        Layers { broker: None, default: &NOTHING, agreed: &NOTHING, factor: None, fixed: self }
     }
 }

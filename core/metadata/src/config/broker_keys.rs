@@ -45,7 +45,7 @@ pub const BROKER_KEYS: &[Key] = &[
         "The address to which other brokers connect, as host or host:port. By default it is that of 'peer.listener', with the host of 'advertised.listeners' if it listens on every interface.",
     )
     .decided_at_start(),
-    key(
+    dynamic(
         "auto.create.topics.enable",
         Kind::Boolean(true),
         "Whether a Metadata request for an unknown topic may create the topic.",
@@ -117,12 +117,12 @@ pub const BROKER_KEYS: &[Key] = &[
         "How long a connection may be idle before it is closed; -1 for no limit.",
     )
     .unit(Unit::Millis),
-    key(
+    dynamic(
         "default.replication.factor",
         short(1, 1),
-        "Replicas of a topic that is created automatically or without a replication factor.",
+        "Replicas of a topic that is created automatically or without a replication factor. In a cluster that this release has founded, the default is the number of brokers, up to 3.",
     ),
-    key("delete.topic.enable", Kind::Boolean(true), "Whether topics can be deleted."),
+    dynamic("delete.topic.enable", Kind::Boolean(true), "Whether topics can be deleted."),
     key(
         "fetch.max.bytes",
         int(1024, 57_671_680),
@@ -374,14 +374,14 @@ pub const BROKER_KEYS: &[Key] = &[
     key(
         "monitoring.listener",
         Kind::Text(Some(""), Valid::Any),
-        "Address that serves only /health/live, /health/ready and /metrics, without TLS or a login; empty for none. It may be any address, and :PORT selects all IPv4 interfaces.",
+        "Address that serves only /health/live, /health/ready and /metrics, without TLS or a login; empty for none. It may be any address, and :PORT selects all interfaces.",
     )
     .decided_at_start(),
     key("node.id", Kind::Int(optional(0, INT)), "The broker's id in its cluster. Without it a broker keeps its id, and one that joins gets a new one.")
         .synonyms(&[Synonym { key: "broker.id", factor: 1 }])
         .decided_at_start(),
     key("num.network.threads", int(0, 0), "Threads that serve connections and partitions; 0 for about one for each CPU."),
-    key("num.partitions", int(1, 1), "Partitions of a topic that is created automatically or without a number of partitions."),
+    dynamic("num.partitions", int(1, 1), "Partitions of a topic that is created automatically or without a number of partitions."),
     key(
         "num.replica.fetchers",
         Kind::Int(Number { default: Some(2), min: 1, max: 64 }),
@@ -407,7 +407,7 @@ pub const BROKER_KEYS: &[Key] = &[
     key(
         "offsets.topic.replication.factor",
         short(1, 3),
-        "Replicas of __consumer_offsets. Its creation needs as many registered brokers. A single broker creates it with \
+        "Replicas of __consumer_offsets. If it is set, or the cluster was upgraded, its creation needs as many registered brokers. A single broker creates it with \
          one replica, and the cluster raises that as it grows.",
     ),
     key(
@@ -471,7 +471,7 @@ pub const BROKER_KEYS: &[Key] = &[
     key(
         "transaction.state.log.replication.factor",
         short(1, 3),
-        "Replicas of __transaction_state. Its creation needs as many registered brokers. A single broker creates it with \
+        "Replicas of __transaction_state. If it is set, or the cluster was upgraded, its creation needs as many registered brokers. A single broker creates it with \
          one replica, and the cluster raises that as it grows.",
     ),
     key(

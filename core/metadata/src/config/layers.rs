@@ -15,6 +15,10 @@ pub struct DynamicConfigs {
     pub default: BTreeMap<String, String>,
     /// Set for one broker.
     pub brokers: BTreeMap<BrokerId, BTreeMap<String, String>>,
+    /// The values of [`super::POLICY_KEYS`] that most brokers have. They follow from the registrations.
+    pub agreed: BTreeMap<String, String>,
+    /// The default of `default.replication.factor` in a new cluster, which follows its size.
+    pub factor: Option<usize>,
 }
 
 /// The layer from which a value comes. The discriminants are the wire protocol's values (KIP-133, KIP-226).
@@ -57,6 +61,10 @@ pub struct Layers<'a> {
     pub broker: Option<&'a BTreeMap<String, String>>,
     /// Set for all brokers at run time.
     pub default: &'a BTreeMap<String, String>,
+    /// From the files, environments and flags of most brokers.
+    pub agreed: &'a BTreeMap<String, String>,
+    /// See [`DynamicConfigs::factor`].
+    pub factor: Option<usize>,
     /// From the broker's file, environment and flags.
     pub fixed: &'a BrokerConfig,
 }
@@ -65,7 +73,13 @@ impl<'a> Layers<'a> {
     /// Returns the configuration layers that apply to `broker`.
     #[must_use]
     pub fn of(dynamic: &'a DynamicConfigs, broker: BrokerId, fixed: &'a BrokerConfig) -> Self {
-        Self { broker: dynamic.brokers.get(&broker), default: &dynamic.default, fixed }
+        Self {
+            broker: dynamic.brokers.get(&broker),
+            default: &dynamic.default,
+            agreed: &dynamic.agreed,
+            factor: dynamic.factor,
+            fixed,
+        }
     }
 
     /// Returns the values of the keys `names` from all layers, highest precedence first. Within a layer, earlier names
@@ -90,8 +104,13 @@ impl<'a> Layers<'a> {
             Source::Topic | Source::ClientMetrics | Source::Group => None,
             Source::DynamicBroker => self.broker?.get(key.name).cloned(),
             Source::DynamicDefault => self.default.get(key.name).cloned(),
-            Source::Static => self.fixed.get(key.name).map(str::to_owned),
-            Source::Default => key.default_text(),
+            Source::Static => {
+                self.agreed.get(key.name).cloned().or_else(|| self.fixed.get(key.name).map(str::to_owned))
+            }
+            Source::Default => match self.factor {
+                Some(factor) if key.name == "default.replication.factor" => Some(factor.to_string()),
+                _ => key.default_text(),
+            },
         }
     }
 
@@ -126,6 +145,12 @@ impl<'a> Layers<'a> {
     pub fn broker_value(&self, name: &str) -> Option<String> {
         let key = broker_key(name)?;
         self.broker_candidates(key).into_iter().next().map(|candidate| candidate.scaled())
+    }
+
+    /// Whether any layer above the default has the broker key `name`.
+    #[must_use]
+    pub fn is_set(&self, name: &str) -> bool {
+        broker_key(name).is_some_and(|key| self.broker_candidates(key).iter().any(|one| one.source != Source::Default))
     }
 
     /// Returns the effective value of a numeric topic key. It always parses, since values are validated when they are

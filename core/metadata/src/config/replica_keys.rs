@@ -9,6 +9,18 @@ pub const RACK_AWARE_SELECTOR: &str = "org.apache.kafka.common.replica.RackAware
 
 /// Every broker key of replication, sorted by name.
 pub const REPLICA_KEYS: &[Key] = &[
+    dynamic(
+        "follower.replication.throttled.rate",
+        long(0, i64::MAX),
+        "The rate at which a broker receives the new replicas that follower.replication.throttled.replicas names.",
+    )
+    .unit(Unit::Bytes),
+    dynamic(
+        "leader.replication.throttled.rate",
+        long(0, i64::MAX),
+        "The rate at which a broker sends the moving partitions that leader.replication.throttled.replicas names.",
+    )
+    .unit(Unit::Bytes),
     key(
         "replica.catch.up.bytes.per.second",
         long(65_536, 104_857_600),

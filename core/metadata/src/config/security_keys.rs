@@ -85,6 +85,11 @@ pub const SECURITY_KEYS: &[Key] = &[
         int(1, 512),
         "The most connections from one address that have not finished their TLS handshake and login.",
     ),
+    key(
+        "monitoring.show.names",
+        Kind::Boolean(false),
+        "Whether 'monitoring.listener' of a secured broker has the series with names of topics, groups and users, such as the lag of each group.",
+    ),
     text("peer.ssl.key.location", "A PEM file with the private key, if 'peer.ssl.keystore.location' does not contain it."),
     text(
         "peer.ssl.keystore.location",

@@ -245,8 +245,8 @@ impl TimestampType {
 pub struct Defaults {
     /// Default number of partitions of a new topic.
     pub num_partitions: i32,
-    /// Default number of replicas of a new topic.
-    pub replication_factor: i16,
+    /// Whether a Metadata request may create topics.
+    pub auto_create_topics: bool,
     /// Whether topics can be deleted.
     pub delete_topic_enable: bool,
     /// Partitions of `__consumer_offsets`.
@@ -309,7 +309,7 @@ impl Defaults {
         let short = |key: &str| i16::try_from(layers.broker_number(key)).unwrap_or(i16::MAX);
         Self {
             num_partitions: int("num.partitions"),
-            replication_factor: short("default.replication.factor"),
+            auto_create_topics: layers.broker_flag("auto.create.topics.enable"),
             delete_topic_enable: layers.broker_flag("delete.topic.enable"),
             offsets_topic_partitions: int("offsets.topic.num.partitions"),
             offsets_topic_replication_factor: short("offsets.topic.replication.factor"),

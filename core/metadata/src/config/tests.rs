@@ -73,6 +73,7 @@ fn a_topic_shows_every_layer_below_it() {
     let dynamic = DynamicConfigs {
         default: map(&[("log.retention.ms", "30")]),
         brokers: BTreeMap::from([(BrokerId(1), map(&[("log.retention.ms", "20")]))]),
+        ..DynamicConfigs::default()
     };
     let layers = Layers::of(&dynamic, BrokerId(1), &config);
     let rows = describe_topic(&map(&[("retention.ms", "10")]), &layers);
@@ -97,10 +98,10 @@ fn a_topic_shows_every_layer_below_it() {
 
 #[test]
 fn a_broker_shows_which_keys_are_read_only() {
-    let config = fixed(&[("num.partitions", "3")]);
+    let config = fixed(&[("offsets.topic.num.partitions", "3")]);
     let dynamic = DynamicConfigs { default: map(&[("max.connections", "9")]), ..DynamicConfigs::default() };
     let rows = describe_broker(&Layers::of(&dynamic, BrokerId(1), &config));
-    let partitions = find(&rows, "num.partitions");
+    let partitions = find(&rows, "offsets.topic.num.partitions");
     assert_eq!(
         (partitions.value.as_deref(), partitions.source, partitions.read_only),
         (Some("3"), Source::Static, true)

@@ -45,8 +45,7 @@ pub(super) const LZ4_LEVEL: Kind = Kind::Int(Number { default: Some(9), min: 1, 
 pub(super) const NO_UNCLEAN_ELECTION: &str = "a replica that may lack acknowledged records is never elected \
      automatically; unclean.recovery.strategy=after:60000 gives up the records of lost replicas after 60 s without a leader";
 
-const THROTTLED: &str = "Replicas that the throttled rate of a broker limits. Without effect, since there is no such rate: \
-     replica.catch.up.bytes.per.second limits the traffic to replicas that are far behind.";
+const THROTTLED: &str = "Replicas whose moves the throttled rate of their broker limits.";
 
 /// Every key of a topic, sorted by name.
 pub const TOPIC_KEYS: &[Key] = &[

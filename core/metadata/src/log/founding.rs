@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use crate::apply::apply;
 use crate::ballot::Value;
+use crate::broker::Broker;
 use crate::command::Command;
 use crate::entry::{Change, Entry};
 use crate::identity::Acceptor;
@@ -80,9 +81,13 @@ impl Log {
         self.encode(vec![genesis]).1
     }
 
-    /// Whether the durable image contains the registration of this process.
+    /// Whether the durable image contains the registration of this process. Its policy does not count, since a broker
+    /// of an older release drops that from the commands that it commits for others.
     pub(super) fn is_registered(&self) -> bool {
-        self.durable.broker(self.registration.id) == Some(&self.registration)
+        let own = &self.registration;
+        self.durable
+            .broker(own.id)
+            .is_some_and(|known| known == own || Broker { policy: own.policy.clone(), ..known.clone() } == *own)
     }
 
     /// Queues the registration of this process in front of all commands, unless the registration is already complete or

@@ -50,7 +50,7 @@ fn step(log: &mut Log, event: Event) -> Vec<Effect> {
 }
 
 fn create(name: &str) -> Command {
-    let topic = NewTopic { partitions: 1, ..NewTopic::with_defaults(name) };
+    let topic = NewTopic { partitions: 1, replication_factor: 1, ..NewTopic::with_defaults(name) };
     Command::CreateTopics(CreateTopics { topics: vec![topic], validate_only: false })
 }
 

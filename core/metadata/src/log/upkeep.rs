@@ -34,7 +34,7 @@ impl Log {
             return;
         }
         let duty = if self.durable.membership().is_finalized() { self.next_duty() } else { None };
-        let finalizing = if self.durable.membership().is_up_to_date() { None } else { self.finalizing() };
+        let finalizing = if self.durable.membership().is_up_to_date() { self.policy() } else { self.finalizing() };
         let Some((at, command)) = duty.into_iter().chain(finalizing).min_by_key(|(at, _)| *at) else { return };
         let at = self.upkeep.paused_until.map_or(at, |until| at.max(until));
         if at > self.now {
@@ -47,6 +47,12 @@ impl Log {
         }
         let deadline = self.now.after(self.settings.commit_timeout);
         self.queue.push_back(Request { origin: Origin::Upkeep, commands: vec![command], deadline });
+    }
+
+    /// Registers this broker again if an older release has dropped its policy during the upgrade.
+    fn policy(&self) -> Option<(Instant, Command)> {
+        let known = self.durable.broker(self.registration.id)?;
+        (*known != self.registration).then(|| (self.now, Command::RegisterBroker(self.registration.clone())))
     }
 
     /// Returns the command that finalizes the upgrade, and when to submit it.

@@ -16,7 +16,7 @@ pub use self::operation::{Ended, EndedOperation, Operation, OperationKind};
 use crate::broker::PeerAddress;
 
 /// The feature level of this release. Level 1 has joins, operations and gossip, level 2 the shared journal, tiered
-/// storage, conditions and adoption, and level 3 restore points. Release 0.1.0 reports no level, which reads as 0.
+/// storage, conditions and adoption, and level 3 restore points and one policy for new topics. Release 0.1.0 reports no level, which reads as 0.
 pub const FEATURE_LEVEL: u16 = 3;
 
 /// The highest broker id. Producer ids have no room for a greater one.
@@ -44,6 +44,9 @@ pub struct Membership {
     pub last_operation: u64,
     /// The number of additional ranges of producer ids that brokers have reserved.
     pub producer_id_ranges: u64,
+    /// Whether unset replication factors follow the size of the cluster. An upgraded cluster keeps the old defaults.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub follows_size: bool,
 }
 
 /// One of the new brokers that found a cluster together, as recorded by the broker that wrote the first entry.
@@ -71,6 +74,16 @@ pub struct Removed {
     pub broker: BrokerId,
     /// Its data directory.
     pub directory: DirectoryId,
+    /// Whether healing has removed it, and no operator. It may then return as an empty broker.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub was_lost: bool,
+}
+
+/// The id that a directory takes when its broker returns after healing. It follows from the `old` one, so a repeated
+/// attempt gets the same admission, and the cluster tells a return from a new disk.
+#[must_use]
+pub const fn returned_directory(old: DirectoryId) -> DirectoryId {
+    DirectoryId(uuid::Uuid::from_u128(old.0.as_u128().wrapping_add(1)))
 }
 
 impl Membership {

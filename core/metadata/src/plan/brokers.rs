@@ -10,6 +10,7 @@ use crate::entry::Change;
 use crate::image::Image;
 use crate::membership::{
     Admission, Applicant, FEATURE_LEVEL, MAX_BROKER_ID, MembershipChange, MembershipCommand, MembershipResult,
+    returned_directory,
 };
 use crate::outcome::CommandResult;
 
@@ -110,7 +111,10 @@ pub fn outdated_brokers(image: &Image) -> Vec<BrokerId> {
 
 fn admit(image: &Image, applicant: Applicant) -> Planned {
     let Applicant { directory, id, peer } = applicant;
-    if is_removed(image, directory) {
+    let former =
+        image.membership().removed.iter().find(|one| one.was_lost && returned_directory(one.directory) == directory);
+    let is_superseded = former.is_some_and(|one| !image.may_return(one.directory)) && id_of(image, directory).is_none();
+    if is_removed(image, directory) || is_superseded {
         return refused_as_removed();
     }
     let id = match (id_of(image, directory), id) {

@@ -127,7 +127,7 @@ impl<'a> Draft<'a> {
     fn placed(&self, topic: &NewTopic) -> Result<Vec<Assignment>, ItemError> {
         let defaults = self.image.defaults();
         let factor = match topic.replication_factor {
-            -1 => defaults.replication_factor,
+            -1 => self.image.replication_factor("default.replication.factor"),
             factor if factor < 1 => {
                 let text = "Replication factor must be larger than 0, or -1 to use the default value.";
                 return Err(ItemError::new(ErrorCode::InvalidReplicationFactor, text));

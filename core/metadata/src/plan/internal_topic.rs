@@ -46,7 +46,11 @@ pub(super) fn plan(image: &Image, ids: &mut TopicIds, name: &str) -> Planned {
         SCHEMAS => 1,
         _ => defaults.offsets_topic_partitions,
     };
-    let factor = match (image.data_brokers().count(), defaults.internal_replication_factor(name)) {
+    let key = match name {
+        TRANSACTION_STATE => "transaction.state.log.replication.factor",
+        _ => "offsets.topic.replication.factor",
+    };
+    let factor = match (image.data_brokers().count(), image.replication_factor(key)) {
         (0, _) => return Planned::refused(ErrorCode::InvalidReplicationFactor, "No broker is registered."),
         // With a single data broker, the topic gets one replica. With more, the configured replication factor
         // applies, and the command fails if there are too few brokers for it.

@@ -5,7 +5,7 @@ use millrace_types::{BrokerId, ErrorCode};
 use super::edit::{Configs, changed};
 use super::{Planned, adoption, client_metrics, duplicates, group_config, kinds, topic_config};
 use crate::command::{ConfigOperation, ConfigOperationKind, ConfigResource, ResourceChange, SetConfigs};
-use crate::config::{Layers, broker_key, list, startup_key, topic_key, why_no_effect};
+use crate::config::{Layers, POLICY_KEYS, broker_key, list, startup_key, topic_key, why_no_effect};
 use crate::entry::Change;
 use crate::image::Image;
 use crate::outcome::{CommandResult, ItemError};
@@ -84,6 +84,12 @@ fn broker(image: &Image, id: Option<BrokerId>, operation: &ConfigOperation) -> R
     };
     let mut overrides = Configs::new();
     for (key, value) in changed(current, operation, broker_key)? {
+        if id.is_some() && POLICY_KEYS.contains(&key.as_str()) {
+            let text = format!(
+                "Cannot update these configs dynamically: Set({key}). All brokers share this key: set it for the cluster."
+            );
+            return Err(ItemError::new(ErrorCode::InvalidRequest, text));
+        }
         overrides.insert(key.clone(), broker_value(&key, &value, image)?);
     }
     check_inherited_policy(image, id, current, &overrides)?;
@@ -142,6 +148,12 @@ fn broker_value(key: &str, value: &str, image: &Image) -> Result<String, ItemErr
     let value = row.normalize(value).map_err(|error| ItemError::new(ErrorCode::InvalidRequest, error.to_string()))?;
     if key == "log.cleanup.policy" && !matches!(value.as_str(), "delete" | "") && !image.membership().is_finalized() {
         let text = format!("{key}: {}", topic_config::NOT_FINALIZED);
+        return Err(ItemError::new(ErrorCode::InvalidRequest, text));
+    }
+    if (POLICY_KEYS.contains(&key) || key.ends_with(".throttled.rate")) && !image.membership().is_up_to_date() {
+        let text = format!(
+            "Cannot update these configs dynamically: Set({key}). Upgrade all brokers, then run `millrace cluster finalize`."
+        );
         return Err(ItemError::new(ErrorCode::InvalidRequest, text));
     }
     if key.starts_with("adopt.") && !image.membership().has_level_2() {

@@ -62,6 +62,7 @@ impl Host {
             role: BrokerRole::Data,
             peer: None,
             feature_level: 0,
+            policy: [].into(),
         }
     }
 

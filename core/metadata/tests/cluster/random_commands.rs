@@ -84,6 +84,7 @@ fn broker(id: i32, incarnation: u64) -> Broker {
         role: if id == 3 { BrokerRole::Witness } else { BrokerRole::Data },
         peer: None,
         feature_level: 1,
+        policy: [].into(),
     }
 }
 

@@ -108,7 +108,17 @@ fn decide(directory: &Directory, command: Command) {
 pub(crate) fn mirrored(policy: &str) -> Arc<Directory> {
     let (id, directory, role) = (BrokerId(1), DirectoryId::from_u128(1), BrokerRole::Data);
     let (endpoints, feature_level) = (Vec::new(), FEATURE_LEVEL);
-    let broker = Broker { id, rack: None, endpoints, directory, incarnation: 1, role, peer: None, feature_level };
+    let broker = Broker {
+        id,
+        rack: None,
+        endpoints,
+        directory,
+        incarnation: 1,
+        role,
+        peer: None,
+        feature_level,
+        policy: [].into(),
+    };
     let genesis = Change::Genesis { cluster_id: "ours".to_owned(), acceptors: Vec::new() };
     let finalize = Change::Membership(MembershipChange::SetFeature(FEATURE_LEVEL));
     let mut image = Image::new(Local { broker: Some(id), ..Local::default() });

@@ -22,7 +22,7 @@ use millrace_types::{Instant, Now};
 use super::gate::{Gate, Turn};
 use super::request::{Request, State};
 use super::{ConnectionEffect, ConnectionEvent, ConnectionLoad};
-use crate::api::{self, Context, Outbox, Resume, Step, Waiting};
+use crate::api::{self, Api, Context, Outbox, Resume, Step, Waiting};
 use crate::call::{Answer, Call};
 use crate::connection_state::{ConnectionState, Origin};
 use crate::front_state::FrontState;
@@ -146,14 +146,23 @@ impl Connection {
         let Some(mut frame) = self.gate.pass(frame) else { return Ok(()) };
         let size = frame.len();
         let header = RequestHeader::decode(&mut frame).map_err(|_| "the request header is malformed")?;
-        let api = api::api(header.api_key).ok_or("the API key is not served")?;
-        let unknown = header.api_version < api.min || header.api_version > api.max;
-        if unknown && api.key != ApiKey::ApiVersions {
-            return Err("the version of the API is not served");
-        }
+        let api = api::api(header.api_key);
+        let is_served =
+            |api: &&Api| (api.min..=api.max).contains(&header.api_version) || api.key == ApiKey::ApiVersions;
+        let Some(api) = api.filter(is_served) else { return Err(self.refuse(&header, api)) };
         self.bytes += size;
         self.requests.push_back(Request { api, header, size, state: State::Held(frame) });
         Ok(())
+    }
+
+    /// Logs a request that is not served. The protocol has no answer for it, so the client sees only a closed connection.
+    fn refuse(&self, header: &RequestHeader, known: Option<&Api>) -> Closing {
+        let Ok(api) = ApiKey::try_from(header.api_key) else { return "the API key is not served" };
+        let served = known.map_or_else(|| "none".to_owned(), |api| format!("{} to {}", api.min, api.max));
+        let reason = format!("{api:?} version {} is not served; the broker's versions: {served}", header.api_version);
+        let client_id: String = header.client_id.chars().take(200).collect();
+        tracing::warn!(client = %self.state.origin.client_host, client_id, reason, "closed a client connection");
+        if known.is_some() { "the version of the API is not served" } else { "the API key is not served" }
     }
 
     /// Sends finished responses and starts held requests until no more progress is possible.

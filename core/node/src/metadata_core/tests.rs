@@ -60,6 +60,7 @@ fn options(seed: u128, incarnation: u64) -> MetadataOptions {
             role: BrokerRole::Data,
             peer: None,
             feature_level: 0,
+            policy: [].into(),
         },
         members: Members::alone(BrokerId(1)),
         config: BrokerConfig::default(),

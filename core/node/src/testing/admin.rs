@@ -69,6 +69,7 @@ impl Admin {
             role: BrokerRole::Data,
             peer: None,
             feature_level: 0,
+            policy: [].into(),
         };
         self.world.change(Command::RegisterBroker(broker));
     }

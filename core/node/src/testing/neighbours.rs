@@ -23,6 +23,7 @@ impl World {
             role: BrokerRole::Data,
             peer: None,
             feature_level: 0,
+            policy: [].into(),
         };
         self.change(Command::RegisterBroker(broker));
         self.set_reachable(id, true);

@@ -129,6 +129,7 @@ impl World {
             role: BrokerRole::Data,
             peer: None,
             feature_level: 0,
+            policy: [].into(),
         };
         command(&mut image, &mut TopicIds::new(1), Command::RegisterBroker(broker));
         let directory = Arc::new(Directory::new(image));

@@ -144,6 +144,7 @@ fn registration(start: &Start<'_>, key: ReplicaKey, incarnation: Incarnation) ->
         role: if is_witness { BrokerRole::Witness } else { BrokerRole::Data },
         peer: start.is_upgraded.then(|| start.peer.clone()),
         feature_level: if start.is_upgraded { FEATURE_LEVEL } else { 0 },
+        policy: [].into(),
     }
 }
 

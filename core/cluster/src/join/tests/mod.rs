@@ -34,7 +34,17 @@ fn registration(member: &Member) -> Change {
     let Contact { broker: id, directory, incarnation, address } = member.contact.clone();
     let (role, peer, feature_level) = (BrokerRole::Data, Some(address), FEATURE_LEVEL);
     let endpoints = Vec::new();
-    Change::RegisterBroker(Broker { id, rack: None, endpoints, directory, incarnation, role, peer, feature_level })
+    Change::RegisterBroker(Broker {
+        id,
+        rack: None,
+        endpoints,
+        directory,
+        incarnation,
+        role,
+        peer,
+        feature_level,
+        policy: [].into(),
+    })
 }
 
 /// The metadata of a cluster that `founder` has founded alone, at the current feature level.

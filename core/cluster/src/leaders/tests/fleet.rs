@@ -40,6 +40,7 @@ fn image(at: usize) -> Image {
             role: BrokerRole::Data,
             peer: None,
             feature_level: 0,
+            policy: [].into(),
         };
         let planned = plan(&image, &mut TopicIds::new(1), Command::RegisterBroker(broker));
         apply(&mut image, &planned.entry.expect("an entry")).expect("applies");

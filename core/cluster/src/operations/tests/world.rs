@@ -76,6 +76,7 @@ impl World {
                 role: BrokerRole::Data,
                 peer: None,
                 feature_level: FEATURE_LEVEL,
+                policy: [].into(),
             })
         };
         let assigned = |number: i32| Assignment::new((0..3).map(|rank| BrokerId((number + rank) % 3 + 1)).collect());

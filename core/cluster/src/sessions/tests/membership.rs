@@ -21,6 +21,7 @@ fn registration(id: i32, incarnation: u64, host: &str) -> Change {
         role: BrokerRole::Data,
         peer: Some(address(host)),
         feature_level: 1,
+        policy: [].into(),
     })
 }
 

@@ -43,5 +43,5 @@ pub(in crate::plan) fn check_own_keys(image: &Image, topic: &Topic, new: &Config
 /// The replicas of a new mirror: our default, but no fewer than at the source, as far as brokers exist.
 pub(super) fn replication_factor(image: &Image, at_source: i16) -> i16 {
     let brokers = i16::try_from(image.data_brokers().count()).unwrap_or(i16::MAX);
-    image.defaults().replication_factor.max(at_source.min(brokers))
+    image.replication_factor("default.replication.factor").max(at_source.min(brokers))
 }

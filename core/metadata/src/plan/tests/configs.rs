@@ -274,7 +274,7 @@ fn groups_have_a_configuration() {
 #[test]
 fn broker_keys_without_effect_are_refused_with_their_reasons() {
     let mut cluster = with_topic();
-    let keys = ["num.io.threads", "log.cleaner.threads", "leader.replication.throttled.rate"];
+    let keys = ["num.io.threads", "log.cleaner.threads", "replication.quota.window.num"];
     let (code, text) =
         step(&mut cluster, ConfigResource::Broker(None), &keys.map(|key| (key, Set, Some("8")))).unwrap_err();
     assert_eq!(code, ErrorCode::InvalidConfig);

@@ -61,12 +61,12 @@ fn only_requested_keys_and_parts_are_returned() {
 
 #[test]
 fn a_broker_lists_its_keys() {
-    let mut admin = Admin::new(&[("num.partitions", "3")]);
+    let mut admin = Admin::new(&[("offsets.topic.num.partitions", "3")]);
     let response = admin.request(4, &request(vec![resource(BROKER, "1", None), resource(BROKER, "", None)]));
     let [own, all] = &response.results[..] else { panic!("{response:?}") };
     assert_eq!(own.configs.len(), broker_keys().count());
     let find = |name: &str| own.configs.iter().find(|config| config.name.as_str() == name).unwrap();
-    let partitions = find("num.partitions");
+    let partitions = find("offsets.topic.num.partitions");
     assert_eq!((partitions.value.as_deref(), partitions.config_source, partitions.read_only), (Some("3"), 4, true));
     assert!(!find("log.retention.ms").read_only);
     assert_eq!(all.error_code, 0);

@@ -1,0 +1,42 @@
+//! The keys that decide about new topics. They have one value in a cluster, whichever broker a client asks.
+//!
+//! Each broker registers the values of its own configuration. The value that most brokers have set applies to all.
+
+use std::collections::BTreeMap;
+
+use millrace_types::CollectSmall;
+
+use super::startup_values::BrokerConfig;
+use crate::broker::Broker;
+
+/// The keys. None deletes records, so a stray value on a new broker can do no lasting harm.
+pub const POLICY_KEYS: [&str; 8] = [
+    "auto.create.topics.enable",
+    "default.replication.factor",
+    "delete.topic.enable",
+    "num.partitions",
+    "offsets.topic.num.partitions",
+    "offsets.topic.replication.factor",
+    "transaction.state.log.num.partitions",
+    "transaction.state.log.replication.factor",
+];
+
+impl BrokerConfig {
+    /// The values that are set for [`POLICY_KEYS`].
+    #[must_use]
+    pub fn policy(&self) -> BTreeMap<String, String> {
+        POLICY_KEYS.iter().filter_map(|key| Some(((*key).to_owned(), self.get(key)?.to_owned()))).collect_small()
+    }
+}
+
+/// Returns the value that most brokers have set for each key. The highest id decides a tie: that broker is the newest.
+pub(crate) fn agreed<'a>(brokers: impl Iterator<Item = &'a Broker> + Clone) -> BTreeMap<String, String> {
+    let winner = |key: &str| {
+        let votes = brokers.clone().filter_map(|broker| Some((broker.policy.get(key)?, broker.id)));
+        let count = |value: &String| votes.clone().filter(|(other, _)| *other == value).count();
+        let (value, _) = votes.clone().max_by_key(|(value, id)| (count(value), *id))?;
+        // A later release may register a value that this one does not know.
+        Some((key.to_owned(), BrokerConfig::check_value(key, value).ok()?))
+    };
+    POLICY_KEYS.into_iter().filter_map(winner).collect_small()
+}
