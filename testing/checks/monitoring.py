@@ -48,6 +48,8 @@ REFUSED = 'peer_hellos_refused_total{reason="%s"}'
 # For each alert: sets of series with which it must fire after an hour, and sets with which it must not.
 CASES: dict[str, tuple[list[Series], list[Series]]] = {
     "BrokerDown": ([{"up": "1x50 0x9", "build_info": "1x50"}], [{"up": ZERO}, {"up": ONE, "build_info": ONE}]),
+    "ClusterUnavailable": flag('cluster_health{status="unavailable"}', BLIP),
+    "ClusterDegraded": flag('cluster_health{status="degraded"}', BLIP),
     "BrokerNotReady": ([{"broker_ready": ZERO}], [{"broker_ready": "1x55 0x4"}]),
     "FlushFailed": flag("storage_flush_groups_failed_total"),
     "WriteAheadLogClosed": flag("storage_store_closed"),

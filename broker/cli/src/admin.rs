@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use clap::Args;
+use millrace_client::Admin;
 use millrace_services::command::Command;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
@@ -14,6 +15,9 @@ use super::exit_code::{EXIT_MISSING, EXIT_REFUSED, EXIT_UNREACHABLE};
 use super::http::{self, Interface};
 use super::security::{SecurityFlags, Settings};
 use super::{kafka_route, security_advice};
+
+/// The end of the error for a route that the broker lacks.
+pub(super) const OLDER_RELEASE: &str = "the broker has an older release, which lacks this command";
 
 /// Flags for the cluster's address, the output format and the timeout.
 #[derive(Debug, Clone, Args)]
@@ -116,10 +120,18 @@ impl AdminFlags {
     }
 
     /// Like [`Self::ask`] with GET, for async functions.
-    pub(super) async fn get<T: DeserializeOwned + Send + 'static>(&self, path: &'static str) -> Result<T, CliError> {
-        let flags = self.clone();
-        tokio::task::spawn_blocking(move || flags.ask("GET", path, None)).await.map_err(std::io::Error::other)?
+    pub(super) async fn get<T: DeserializeOwned + Send + 'static>(&self, path: &str) -> Result<T, CliError> {
+        let (flags, path) = (self.clone(), path.to_owned());
+        tokio::task::spawn_blocking(move || flags.ask("GET", &path, None)).await.map_err(std::io::Error::other)?
     }
+}
+
+/// Sends a request without a body over the connections of `admin`. `path` is below `/api/v1/`.
+pub(super) async fn through<T: DeserializeOwned>(admin: &Admin, method: &str, path: &str) -> Result<T, CliError> {
+    let command = Command { method: method.to_owned(), path: format!("/api/v1/{path}"), body: None };
+    let answer = kafka_route::exchange(admin, &command).await?;
+    let (status, body) = answer.ok_or_else(|| CliError::with_code(EXIT_REFUSED, OLDER_RELEASE))?;
+    read("the cluster", status, body)
 }
 
 pub(super) fn read<T: DeserializeOwned>(address: &str, status: u16, body: Value) -> Result<T, CliError> {
@@ -129,7 +141,7 @@ pub(super) fn read<T: DeserializeOwned>(address: &str, status: u16, body: Value)
             Err(error) => (1, format!("{address}: this release cannot read the response: {error}")),
         },
         404 | 405 if body["error"] == "NOT_FOUND" || status == 405 => {
-            (EXIT_REFUSED, format!("{address}: the broker has an older release, which lacks this command"))
+            (EXIT_REFUSED, format!("{address}: {OLDER_RELEASE}"))
         }
         403 => (EXIT_REFUSED, format!("{}\n  {}", message(&body), security_advice::GRANT)),
         404 => (EXIT_MISSING, message(&body)),

@@ -1,6 +1,6 @@
 //! `millrace config`: checks whether a broker would start with a configuration, and prints the resulting values.
 
-use clap::{Args, Subcommand};
+use clap::{Args, Parser, Subcommand};
 use millrace_server::config::{self, Flags, InForce, Report};
 use millrace_server::error::chain;
 use millrace_server::life::preflight;
@@ -31,7 +31,17 @@ enum ConfigCommand {
         /// Print JSON.
         #[arg(long)]
         json: bool,
+        /// The flags of `millrace serve` with which the broker would start, after `--`.
+        #[arg(last = true, value_name = "FLAG")]
+        flags: Vec<String>,
     },
+}
+
+#[derive(Parser)]
+#[command(name = "millrace config check --", no_binary_name = true)]
+struct Serve {
+    #[command(flatten)]
+    args: super::serve::ServeArgs,
 }
 
 /// Runs the command.
@@ -39,9 +49,11 @@ enum ConfigCommand {
 /// # Errors
 /// A broker would not start.
 pub(super) fn run(args: &ConfigArgs) -> CliResult {
-    let ConfigCommand::Check { file, values, json } = &args.command;
+    let ConfigCommand::Check { file, values, json, flags } = &args.command;
     let file = file.as_deref().filter(|file| !file.is_empty()).map(config::expand).transpose()?;
-    let flags = Flags { config: file.clone().map(Into::into), values: Vec::new() };
+    let of_serve = Serve::parse_from(flags).args.flags()?;
+    let flags = Flags { config: file.clone().map(Into::into).or(of_serve.config), ..of_serve };
+    let file = flags.config.as_ref().map(|path| path.display().to_string());
     let mut report = Report::new(&flags, config::variables());
     check_start(&mut report);
     let faults: Vec<String> = report.faults.iter().map(|fault| chain(fault)).collect();

@@ -8,7 +8,8 @@ pub(super) const EXIT_UNREACHABLE: u8 = 3;
 pub(super) const EXIT_MISSING: u8 = 4;
 /// Exit code for a request that the cluster refused for any other reason.
 pub(super) const EXIT_REFUSED: u8 = 5;
-/// Exit code for an offset or a revision that is not the expected one, and for a lock that another holds.
+/// Exit code for an offset or a revision that is not the expected one, for a lock that another holds, and for a
+/// state of the cluster that has not come in time.
 pub(super) const EXIT_CONDITION: u8 = 6;
 /// Exit code for a token that no longer holds its lock.
 pub(super) const EXIT_FENCED: u8 = 7;

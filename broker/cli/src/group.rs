@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use clap::{Args, Subcommand};
 use millrace_client::{Admin, OffsetAndMetadata, OffsetSpec, TopicPartition};
-use millrace_services::groups::{Obstacle, Target};
+use millrace_services::groups::{DeletedOffsets, Obstacle, Target};
 use serde_json::{Value, json};
 
 use super::CliResult;
@@ -12,6 +12,7 @@ use super::connect::{Connect, block_on, partitions_of, settle, table};
 use super::error::CliError;
 use super::exit_code::EXIT_REFUSED;
 use super::group_describe::describe;
+use super::http::segment;
 use super::lag::{self, behind, records};
 use super::missing::{Kind, explain};
 
@@ -45,6 +46,15 @@ enum GroupCommand {
         /// Ids of the groups.
         #[arg(required = true)]
         groups: Vec<String>,
+    },
+    /// Delete the offsets of a group in a topic that it no longer reads.
+    #[command(after_help = "Example:\n  millrace group delete-offsets readers --topic orders")]
+    DeleteOffsets {
+        /// Id of the group.
+        group: String,
+        /// Name of the topic.
+        #[arg(long)]
+        topic: String,
     },
     /// Move the committed offsets of a group that has no members.
     #[command(after_help = "Examples:\n  millrace group reset-offsets readers --to-earliest --dry-run\n  \
@@ -128,6 +138,13 @@ async fn dispatch(connect: &Connect, admin: &Admin, command: &GroupCommand) -> R
             let names: Vec<&str> = groups.iter().map(String::as_str).collect();
             let outcomes = admin.delete_groups(&names).await?;
             settle(connect, "deleted", explain(admin, Kind::Group, outcomes).await)
+        }
+        GroupCommand::DeleteOffsets { group, topic } => {
+            let path = format!("groups/{}/offsets?topic={}", segment(group), segment(topic));
+            let deleted: DeletedOffsets = super::admin::through(admin, "DELETE", &path).await?;
+            connect.print(&json!(deleted), || {
+                format!("deleted {} offset(s) of {group} in {topic}", deleted.partitions.len())
+            })
         }
         GroupCommand::ResetOffsets(args) => reset(connect, admin, args).await,
     }

@@ -49,6 +49,7 @@ mod security_advice;
 mod serve;
 mod topic;
 mod topic_describe;
+mod topic_space;
 mod topic_tiers;
 mod transaction;
 mod user;

@@ -57,7 +57,7 @@ pub struct ServeArgs {
 }
 
 impl ServeArgs {
-    fn flags(&self) -> Result<Flags, String> {
+    pub(super) fn flags(&self) -> Result<Flags, String> {
         let mut values = Vec::new();
         let lists = [
             ("--listen", "listeners", &self.listen),

@@ -89,6 +89,22 @@ enum TopicCommand {
         #[arg(short, long, value_parser = clap::value_parser!(i32).range(1..))]
         partitions: Option<i32>,
     },
+    /// Show the bytes of each topic on the brokers' disks, the largest first.
+    #[command(after_help = "Example:\n  millrace topic sizes --json")]
+    Sizes,
+    /// Delete the oldest records of a topic. This cannot be undone.
+    #[command(after_help = "Examples:\n  millrace topic delete-records orders --before -2h\n  \
+                            millrace topic delete-records orders --partition 3 --before 1000")]
+    DeleteRecords {
+        /// Name of the topic.
+        topic: String,
+        /// `end`, an offset, or a time such as -2h or 2026-01-31.
+        #[arg(long, value_name = "POSITION", allow_hyphen_values = true)]
+        before: String,
+        /// The partition; all by default.
+        #[arg(long, value_parser = clap::value_parser!(i32).range(0..))]
+        partition: Option<i32>,
+    },
     /// Delete topics with all their records.
     #[command(after_help = "Example:\n  millrace topic delete orders payments")]
     Delete {
@@ -138,6 +154,10 @@ async fn dispatch(connect: &Connect, admin: &Admin, command: &TopicCommand) -> R
         TopicCommand::Describe { topics, all: _ } => describe(connect, admin, topics).await,
         TopicCommand::Alter { topic, set, delete, partitions } => {
             alter(connect, admin, topic, (set, delete, *partitions)).await
+        }
+        TopicCommand::Sizes => super::topic_space::sizes(connect, admin).await,
+        TopicCommand::DeleteRecords { topic, before, partition } => {
+            super::topic_space::delete_records(connect, admin, topic, before, *partition).await
         }
         TopicCommand::Delete { topics } => {
             let names: Vec<&str> = topics.iter().map(String::as_str).collect();

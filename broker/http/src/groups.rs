@@ -4,7 +4,8 @@ use actix_web::web::{Json, Path, Query};
 use actix_web::{HttpResponse, delete, get, patch};
 use millrace_services::error::ErrorBody;
 use millrace_services::groups::{
-    self, GroupDescription, GroupFilter, GroupList, Reset, ResetResult, TransactionFilter, TransactionList,
+    self, DeletedOffsets, GroupDescription, GroupFilter, GroupList, Reset, ResetResult, TransactionFilter,
+    TransactionList,
 };
 use millrace_services::paging::Paging;
 use serde_json::value::RawValue;
@@ -20,6 +21,7 @@ pub(crate) fn routes() -> Vec<Route> {
         Route::new(describe_group, Need::Login).for_commands(),
         Route::new(delete_group, Need::Login),
         Route::new(reset_offsets, Need::Login),
+        Route::new(delete_offsets, Need::Login).for_commands(),
         Route::new(list_transactions, Need::Login).for_commands(),
     ]
 }
@@ -63,6 +65,26 @@ async fn reset_offsets(
     body: Json<Box<RawValue>>,
 ) -> Result<Json<ResetResult>, ApiError> {
     Ok(Json(groups::reset_offsets(caller.user, id.into_inner(), body.into_inner()).await?))
+}
+
+#[derive(Debug, serde::Deserialize, utoipa::IntoParams)]
+#[serde(deny_unknown_fields)]
+struct OfTopic {
+    /// The topic's name.
+    #[param(required = true)]
+    topic: Option<String>,
+}
+
+/// Deletes the offsets of a group in a topic that none of its members subscribes to.
+#[utoipa::path(tag = "groups", params(("id", description = "The group's id"), OfTopic),
+    responses((status = 200, body = DeletedOffsets), (status = "default", body = ErrorBody)))]
+#[delete("/api/v1/groups/{id}/offsets")]
+async fn delete_offsets(
+    caller: Caller,
+    id: Path<String>,
+    of: Query<OfTopic>,
+) -> Result<Json<DeletedOffsets>, ApiError> {
+    Ok(Json(groups::delete_offsets(caller.user, id.into_inner(), of.into_inner().topic).await?))
 }
 
 /// The incomplete transactions that the user may describe, oldest first.

@@ -119,6 +119,10 @@ impl Host for RealHost {
         self.keys.current()
     }
 
+    fn why_not_ready(&self) -> Option<String> {
+        self.shared.why_not_ready()
+    }
+
     fn is_ready(&self) -> bool {
         self.shared.is_ready()
     }

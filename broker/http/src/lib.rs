@@ -12,6 +12,7 @@ mod brokers;
 mod caller;
 mod commands;
 mod console;
+mod emergency;
 mod error;
 mod explain;
 mod exposition;

@@ -4,7 +4,7 @@ use actix_web::http::StatusCode;
 use actix_web::http::header::ORIGIN;
 use actix_web::web::{Json, Path};
 use actix_web::{HttpMessage, HttpRequest, HttpResponse, ResponseError, delete, get, post};
-use millrace_metadata::membership::{MembershipCommand, MembershipResult};
+use millrace_metadata::membership::{MembershipCommand, MembershipResult, OperationKind};
 use millrace_metadata::{Command, CommandResult};
 use millrace_services::error::{ErrorBody, ServiceError};
 use millrace_services::operation::{Finalized, NewOperation, Operation};
@@ -27,13 +27,16 @@ pub(crate) fn routes() -> Vec<Route> {
     routes.map(Route::for_commands).into()
 }
 
-/// Begins an operation, or returns the one in progress with the same aim.
+/// Begins an operation, or returns the one in progress with the same aim. A drain is refused if its broker may not stop.
 #[utoipa::path(tag = "cluster", request_body = NewOperation,
     responses((status = 202, body = Operation), (status = 409, body = ErrorBody),
         (status = "default", body = ErrorBody)))]
 #[post("/api/v1/cluster/operations")]
 async fn begin(caller: Caller, wanted: Json<NewOperation>) -> Result<HttpResponse, ApiError> {
     let kind = wanted.aim().map_err(|fault| ApiError::bad(&fault))?;
+    if let (OperationKind::Drain { broker }, false) = (kind, wanted.force) {
+        millrace_services::verdict::admit_drain(&caller, broker).await?;
+    }
     match change(&caller, MembershipCommand::Begin { kind, bytes_per_second: wanted.bytes_per_second }).await? {
         MembershipResult::Begun(number) => Ok(HttpResponse::Accepted().json(find(&caller, number)?)),
         MembershipResult::Done | MembershipResult::Admitted(_) | MembershipResult::Reserved(_) => Err(unexpected()),

@@ -17,6 +17,7 @@ use millrace_server::peer::handoff::SOCKET_QUEUE_BOUND;
 use millrace_server::state::{Counted, PeerState, ServerState, StorageState};
 use millrace_services::adoption::{Alarm, Alarms};
 use millrace_services::history::Scrape;
+use millrace_services::verdict::{self, Status};
 use millrace_storage::{DetectedBy, mapped_count};
 use millrace_types::acl::Operation;
 
@@ -43,7 +44,14 @@ async fn render(caller: Caller) -> HttpResponse {
         caller.state.shared.arbiters.inbox(arbiter).send(Parcel::Sample(pending.clone()));
     }
     drop(pending);
-    let _late = tokio::time::timeout(SAMPLE_TIMEOUT, done.wait()).await;
+    let health = tokio::time::timeout(2 * SAMPLE_TIMEOUT, verdict::status(&caller));
+    let (_late, health) = tokio::join!(tokio::time::timeout(SAMPLE_TIMEOUT, done.wait()), health);
+    for (status, name) in
+        [(Status::Healthy, "healthy"), (Status::Degraded, "degraded"), (Status::Unavailable, "unavailable")]
+    {
+        let is_it = matches!(health, Ok(Ok(found)) if found == status);
+        gauge!(names::process::CLUSTER_HEALTH, "status" => name).set(u8::from(is_it));
+    }
     sample(&caller.state.shared);
     sample_storage(&caller.state.shared.storage);
     sample_upkeep(&caller.state.shared);

@@ -26,6 +26,7 @@ pub(crate) fn all() -> Vec<Route> {
         crate::backup::routes(),
         crate::brokers::routes(),
         crate::console::routes(),
+        crate::emergency::routes(),
         crate::explain::routes(),
         crate::force::routes(),
         crate::groups::routes(),

@@ -122,7 +122,7 @@ fn the_allowed_methods_are_those_of_the_routes() {
     assert_eq!(rules.methods("/health/live"), ["GET", "HEAD"]);
     assert_eq!(rules.methods("/api/v1/topics"), ["GET", "HEAD", "POST"]);
     assert_eq!(rules.methods("/api/v1/topics/any"), ["GET", "HEAD", "PATCH", "DELETE"]);
-    for path in ["", "*", "/api/v1", "/api/v1/topics/", "/api/v1/topics/any/", "/api/v1/topics/any/partitions/0"] {
+    for path in ["", "*", "/api/v1", "/api/v1/topics/", "/api/v1/topics/any/", "/api/v1/topics/any/partitions/0/"] {
         assert!(rules.methods(path).is_empty(), "{path}");
     }
 }

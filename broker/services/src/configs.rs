@@ -6,17 +6,19 @@ use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use kafka_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use kafka_protocol::messages::{DescribeConfigsRequest, IncrementalAlterConfigsRequest};
 use kafka_protocol::protocol::StrBytes;
-use millrace_metadata::config::topic_key;
+use millrace_metadata::config::{broker_key, topic_key};
 use millrace_types::acl::{CLUSTER, Operation, ResourceType};
+use millrace_types::{BrokerId, ErrorCode};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use crate::caller::Caller;
-use crate::error::ServiceError;
+use crate::error::{Reply, ServiceError};
 
-/// The resource types "topic" and "broker" in Kafka's protocol.
+/// The resource types "topic", "broker" and "broker logger" in Kafka's protocol.
 const TOPIC: i8 = 2;
 const BROKER: i8 = 4;
+const LOGGER: i8 = 8;
 /// The operation codes of Kafka's `IncrementalAlterConfigs`.
 const SET: i8 = 0;
 const DELETE: i8 = 1;
@@ -25,13 +27,13 @@ const DELETE: i8 = 1;
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
 pub struct ConfigValue {
     /// The key.
-    key: String,
+    pub key: String,
     /// The value in effect; `null` for a secret or a null.
-    value: Option<String>,
+    pub value: Option<String>,
     /// Where the value comes from: `topic`, `broker`, `cluster`, `static` or `default`.
-    source: String,
+    pub source: String,
     /// Whether it can only be changed by a restart.
-    read_only: bool,
+    pub read_only: bool,
 }
 
 /// Returns every setting of a topic, or none if the caller may not read them.
@@ -39,7 +41,7 @@ pub async fn of_topic(caller: &Caller, name: &str) -> Result<Vec<ConfigValue>, S
     if !caller.may(Operation::DescribeConfigs, ResourceType::Topic, name) {
         return Ok(Vec::new());
     }
-    describe(caller, TOPIC, name).await
+    describe(caller, caller.me(), TOPIC, name).await
 }
 
 /// Returns every setting of this broker, or none if the caller may not read them.
@@ -47,16 +49,68 @@ pub(super) async fn of_this_broker(caller: &Caller) -> Result<Vec<ConfigValue>, 
     if !caller.may(Operation::DescribeConfigs, ResourceType::Cluster, CLUSTER) {
         return Ok(Vec::new());
     }
-    describe(caller, BROKER, &caller.me().to_string()).await
+    describe(caller, caller.me(), BROKER, &caller.me().to_string()).await
 }
 
-async fn describe(caller: &Caller, kind: i8, name: &str) -> Result<Vec<ConfigValue>, ServiceError> {
+/// A change of the settings of the cluster, or of one broker.
+#[derive(Debug, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct ClusterChange {
+    /// The broker; by default all.
+    pub broker: Option<i32>,
+    /// The settings by key: a value sets the key, and `null` returns it to the value of the configuration.
+    #[serde(default)]
+    pub configs: BTreeMap<String, Option<String>>,
+    /// Log levels by logger, until `broker` stops. `root` stands for all loggers.
+    #[serde(default)]
+    pub log_levels: BTreeMap<String, String>,
+}
+
+fn registered(caller: &Caller, broker: Option<i32>) -> Result<BrokerId, ServiceError> {
+    let id = broker.map_or_else(|| caller.me(), BrokerId);
+    let missing = || ServiceError::missing(ErrorCode::BrokerIdNotRegistered, format!("there is no broker {id}"));
+    caller.node.directory.image().broker(id).map(|_| id).ok_or_else(missing)
+}
+
+/// Returns every setting of a broker, by default of this one.
+pub fn of_broker(caller: &Caller, broker: Option<i32>) -> Reply<'_, Vec<ConfigValue>> {
+    Box::pin(async move {
+        let id = registered(caller, broker)?;
+        describe(caller, id, BROKER, &id.to_string()).await
+    })
+}
+
+/// Changes settings while the brokers run.
+pub fn alter_cluster(caller: &Caller, ClusterChange { broker, configs, log_levels }: ClusterChange) -> Reply<'_, ()> {
+    Box::pin(async move {
+        let (id, name) = (registered(caller, broker)?, broker.map(|id| id.to_string()).unwrap_or_default());
+        let keys = configs.keys().chain(log_levels.keys()).map(String::as_str).collect::<Vec<_>>().join(", ");
+        // Kafka's request deletes an unknown key without a word, which would hide a typing error.
+        if let Some((key, _)) = configs.iter().find(|(key, value)| value.is_none() && broker_key(key).is_none()) {
+            return Err(ServiceError::bad(&format!("Unknown broker config name: {key}")));
+        }
+        match (configs.is_empty(), log_levels.is_empty()) {
+            (false, true) => alter(caller, caller.me(), (BROKER, &name), configs).await?,
+            (true, false) if broker.is_some() => {
+                let levels = log_levels.into_iter().map(|(logger, level)| (logger, Some(level.to_ascii_uppercase())));
+                alter(caller, id, (LOGGER, &name), levels.collect()).await?;
+            }
+            _ => return Err(ServiceError::bad(&"name either `configs`, or `log_levels` and their `broker`")),
+        }
+        let whose = broker.map_or_else(|| "the cluster".to_owned(), |id| format!("broker {id}"));
+        caller.changed(format!("changed settings of {whose}: {keys}"));
+        Ok(())
+    })
+}
+
+async fn describe(caller: &Caller, to: BrokerId, kind: i8, name: &str) -> Result<Vec<ConfigValue>, ServiceError> {
     let resource = DescribeConfigsResource::default()
         .with_resource_type(kind)
         .with_resource_name(StrBytes::from_string(name.to_owned()))
         .with_configuration_keys(None);
     let request = DescribeConfigsRequest::default().with_resources(vec![resource]);
-    let response = caller.call(&request, 4).await?;
+    let response =
+        if to == caller.me() { caller.call(&request, 4).await? } else { caller.ask(to, &request, 4).await? };
     let mut values = Vec::new();
     for result in response.results {
         ServiceError::check(result.error_code, result.error_message.as_deref())?;
@@ -77,6 +131,15 @@ pub async fn alter_topic(
     name: &str,
     changes: BTreeMap<String, Option<String>>,
 ) -> Result<(), ServiceError> {
+    alter(caller, caller.me(), (TOPIC, name), changes).await
+}
+
+async fn alter(
+    caller: &Caller,
+    to: BrokerId,
+    (kind, name): (i8, &str),
+    changes: BTreeMap<String, Option<String>>,
+) -> Result<(), ServiceError> {
     let change = |(key, value): (String, Option<String>)| {
         AlterableConfig::default()
             .with_config_operation(if value.is_some() { SET } else { DELETE })
@@ -84,11 +147,12 @@ pub async fn alter_topic(
             .with_name(StrBytes::from_string(key))
     };
     let resource = AlterConfigsResource::default()
-        .with_resource_type(TOPIC)
+        .with_resource_type(kind)
         .with_resource_name(StrBytes::from_string(name.to_owned()))
         .with_configs(changes.into_iter().map(change).collect());
     let request = IncrementalAlterConfigsRequest::default().with_resources(vec![resource]);
-    let response = caller.call(&request, 1).await?;
+    let response =
+        if to == caller.me() { caller.call(&request, 1).await? } else { caller.ask(to, &request, 1).await? };
     for result in &response.responses {
         ServiceError::check(result.error_code, result.error_message.as_deref())?;
     }
@@ -98,7 +162,7 @@ pub async fn alter_topic(
 /// Converts a value with a unit to the plain number that Kafka's protocol expects, such as `7d` to milliseconds.
 /// Returns `value` unchanged if it cannot be parsed or `key` is unknown, leaving the broker to report the error.
 pub fn plain(key: &str, value: String) -> StrBytes {
-    let read = topic_key(key).and_then(|key| key.plain(&value).ok());
+    let read = topic_key(key).or_else(|| broker_key(key)).and_then(|key| key.plain(&value).ok());
     StrBytes::from_string(read.unwrap_or(value))
 }
 

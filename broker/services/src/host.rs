@@ -98,6 +98,10 @@ pub trait Host: Send + Sync {
 
     /// Whether clients can be served.
     fn is_ready(&self) -> bool;
+    /// The reason why the readiness probe fails, if it does.
+    fn why_not_ready(&self) -> Option<String> {
+        None
+    }
     /// This broker and all that it dials, each with its data directory while it is reachable.
     fn sessions(&self) -> Vec<(BrokerId, Option<DirectoryId>)>;
     /// The number of client connections.

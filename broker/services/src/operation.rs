@@ -41,12 +41,15 @@ pub struct NewOperation {
     pub reduce_replicas: bool,
     /// The most bytes per second that the operation copies; by default `replica.catch.up.bytes.per.second`.
     pub bytes_per_second: Option<u64>,
+    /// For `drain`: begin it although the broker may not stop now.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub force: bool,
 }
 
 impl NewOperation {
     /// A request without options.
     pub const fn of(kind: Kind, broker: Option<i32>) -> Self {
-        Self { kind, broker, with: None, replicas: None, reduce_replicas: false, bytes_per_second: None }
+        Self { kind, broker, with: None, replicas: None, reduce_replicas: false, bytes_per_second: None, force: false }
     }
 
     /// Validates the request, and converts it to the form that the metadata log stores.
@@ -54,13 +57,14 @@ impl NewOperation {
     /// # Errors
     /// Names a field that is missing, out of range, or meaningless for the kind.
     pub fn aim(self) -> Result<OperationKind, &'static str> {
-        let Self { kind, broker, with, replicas, reduce_replicas, bytes_per_second } = self;
+        let Self { kind, broker, with, replicas, reduce_replicas, bytes_per_second, force } = self;
         let faults = [
             (with.is_some() && kind != Kind::Replace, "only `replace` takes `with`"),
             (replicas.is_some() && kind != Kind::Rebalance, "only `rebalance` takes `replicas`"),
             (reduce_replicas && kind != Kind::Decommission, "only `decommission` takes `reduce_replicas`"),
             (broker.is_some() && kind == Kind::Rebalance, "`rebalance` takes no `broker`"),
             (bytes_per_second.is_some() && kind == Kind::Drain, "`drain` copies nothing and takes no rate"),
+            (force && kind != Kind::Drain, "only `drain` takes `force`"),
             (replicas == Some(0), "`replicas` must be at least 1"),
             (bytes_per_second == Some(0), "`bytes_per_second` must be at least 1"),
         ];

@@ -28,6 +28,8 @@ pub struct Partition {
     replicas: Vec<i32>,
     /// The broker with its witness, which votes but stores no records; `null` for none.
     witness: Option<i32>,
+    /// Whether its replicas are moving.
+    moving: bool,
     /// The in-sync replicas.
     in_sync_replicas: Vec<i32>,
     /// The log start offset; `null` while there is no leader, or it does not answer.
@@ -81,6 +83,7 @@ pub fn list(caller: Caller, name: String) -> Reply<'static, Vec<Partition>> {
                 leader_epoch: partition.leader_epoch,
                 replicas: partition.replica_nodes.iter().map(|broker| broker.0).collect(),
                 witness: witness(&caller, &name, partition.partition_index),
+                moving: is_moving(&caller, &name, partition.partition_index),
                 in_sync_replicas: partition.isr_nodes.iter().map(|broker| broker.0).collect(),
                 log_start_offset: offset_of(&earliest, partition.partition_index),
                 high_watermark: offset_of(&latest, partition.partition_index),
@@ -92,6 +95,11 @@ pub fn list(caller: Caller, name: String) -> Reply<'static, Vec<Partition>> {
         partitions.sort_by_key(|partition| partition.partition);
         Ok(partitions)
     })
+}
+
+fn is_moving(caller: &Caller, topic: &str, partition: i32) -> bool {
+    let image = caller.node.directory.image();
+    image.topic(topic).and_then(|topic| topic.assignment(partition)).is_some_and(|known| known.reassignment.is_some())
 }
 
 /// Returns the broker with the witness of a partition.

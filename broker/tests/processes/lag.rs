@@ -131,8 +131,15 @@ fn lag_is_true_in_routes_commands_samples_and_metrics() {
     assert!(run(&cluster, "transaction list").contains("cashier"));
     assert_eq!(document(&cluster, "transaction describe cashier --json")["partitions"], held);
 
+    let states = || {
+        let found = get(&cluster, "topics/paid/records");
+        found["records"].as_array().expect("records").iter().map(|one| one["transaction"].clone()).collect::<Vec<_>>()
+    };
+    assert_eq!(states(), ["undecided"; 2]);
+
     runtime.block_on(producer.abort()).expect("aborted");
     until("the marker", || (get(&cluster, "transactions")["total"] == 0).then_some(()));
+    assert_eq!(states(), ["aborted"; 2]);
     let found = get(&cluster, "groups/billing");
     assert_eq!((&found["offsets"][0]["high_watermark"], &found["total_lag"]), (&json!(3), &json!(0)), "{found}");
     assert_eq!((&found["lag_seconds"], &found["catch_up_seconds"]), (&json!(0.0), &json!(0.0)));

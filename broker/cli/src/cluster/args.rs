@@ -3,6 +3,7 @@
 use clap::{Args, Subcommand, value_parser};
 
 use crate::admin::AdminFlags;
+use crate::connect::key_value;
 use crate::values::bytes_per_second;
 
 /// Flags of `millrace cluster`.
@@ -18,14 +19,41 @@ pub struct ClusterArgs {
 pub(super) enum ClusterCommand {
     /// Show the health, the brokers, the acceptors, the feature level and the operations.
     Status,
+    /// Wait until the cluster is healthy, for at most --timeout.
+    #[command(after_help = "Exit code 0: the condition holds. 6: it does not. 3: no broker answers.\n\n\
+                            Example:\n  millrace cluster wait --may-stop 2 --timeout 10min && systemctl restart millrace")]
+    Wait {
+        /// Wait only until all partitions take writes, and topics and settings can change.
+        #[arg(long, conflicts_with = "may_stop")]
+        available: bool,
+        /// Wait until this broker may stop, or with `any` each one.
+        #[arg(long, value_name = "BROKER", value_parser = super::wait::Stopping::parse)]
+        may_stop: Option<super::wait::Stopping>,
+    },
+    /// Show or change the settings of the cluster while it runs.
+    #[command(after_help = "Examples:\n  millrace cluster config log.retention.ms\n  \
+                            millrace cluster config --set log.retention.ms=3d\n  \
+                            millrace cluster config --broker 2 --log-level millrace_node=debug")]
+    Config(ConfigArgs),
+    /// Move the replicas of one partition, or its leader.
+    #[command(
+        after_help = "Examples:\n  millrace cluster move orders 0 --to 2,3,4\n  millrace cluster move orders 0 --leader 3"
+    )]
+    Move(MoveArgs),
+    /// Print the state and the settings of the cluster for a bug report, without secrets and records.
+    #[command(after_help = "Example:\n  millrace cluster bundle > bundle.json")]
+    Bundle,
     /// Print the peer addresses of the reachable brokers, as `millrace serve --join` takes them.
     #[command(after_help = "Example:\n  millrace serve --join \"$(millrace cluster seeds --bootstrap broker1:9092)\"")]
     Seeds,
     /// Move all leaderships off a broker, as before maintenance. It keeps its replicas, and leads again after its next
-    /// start or `undrain`.
+    /// start or `undrain`. Refused if the broker may not stop now.
     Drain {
         /// Id of the broker.
         broker: i32,
+        /// Drain it although its stop would cause an outage.
+        #[arg(long)]
+        force: bool,
         /// Begin the operation, and do not wait for it.
         #[arg(long)]
         no_wait: bool,
@@ -87,6 +115,46 @@ pub(super) struct Pace {
     #[arg(long, value_parser = bytes_per_second)]
     pub(super) rate: Option<u64>,
     /// Begin the operation, and do not wait for it.
+    #[arg(long)]
+    pub(super) no_wait: bool,
+}
+
+#[derive(Debug, Args)]
+pub(super) struct ConfigArgs {
+    /// The keys to show [default: all that are set].
+    #[arg(conflicts_with_all = ["set", "delete", "log_level"])]
+    pub(super) keys: Vec<String>,
+    /// Show the keys with their default too.
+    #[arg(long)]
+    pub(super) all: bool,
+    /// Show or change the settings of this broker.
+    #[arg(long)]
+    pub(super) broker: Option<i32>,
+    /// Set a key.
+    #[arg(long, value_name = "KEY=VALUE", value_parser = key_value)]
+    pub(super) set: Vec<(String, String)>,
+    /// Return a key to the value of the configuration.
+    #[arg(long, value_name = "KEY")]
+    pub(super) delete: Vec<String>,
+    /// Set the level of a logger until the broker stops. `root` stands for all.
+    #[arg(long, value_name = "LOGGER=LEVEL", value_parser = key_value, requires = "broker", conflicts_with_all = ["set", "delete"])]
+    pub(super) log_level: Vec<(String, String)>,
+}
+
+#[derive(Debug, Args)]
+pub(super) struct MoveArgs {
+    /// Name of the topic.
+    pub(super) topic: String,
+    /// Number of the partition.
+    #[arg(value_parser = value_parser!(i32).range(0..))]
+    pub(super) partition: i32,
+    /// The new replicas, the preferred leader first. The previous ones cancel a move.
+    #[arg(long, value_name = "BROKERS", value_delimiter = ',', required_unless_present = "leader")]
+    pub(super) to: Option<Vec<i32>>,
+    /// The in-sync replica that leads from now on.
+    #[arg(long, value_name = "BROKER", conflicts_with = "to")]
+    pub(super) leader: Option<i32>,
+    /// Begin the move, and do not wait for it.
     #[arg(long)]
     pub(super) no_wait: bool,
 }

@@ -31,7 +31,12 @@ pub(super) fn run(flags: &AdminFlags, mut wanted: Vec<NewOperation>, no_wait: bo
     }
     let (mut operations, mut refusal) = (Vec::new(), None);
     for one in wanted {
-        match flags.ask::<Operation>("POST", "cluster/operations", Some(&json!(one))) {
+        let begin = |one| flags.ask::<Operation>("POST", "cluster/operations", Some(&json!(one)));
+        // An older release refuses no drain, and does not know the field.
+        let is_older = |error: &CliError| one.force && error.to_string().contains("unknown field `force`");
+        match begin(one)
+            .or_else(|error| if is_older(&error) { begin(NewOperation { force: false, ..one }) } else { Err(error) })
+        {
             Ok(operation) => operations.push(operation),
             Err(error) => {
                 complain(&error.to_string());

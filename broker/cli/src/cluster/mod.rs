@@ -3,11 +3,14 @@
 mod args;
 mod begin;
 mod display;
+mod emergency;
 mod follow;
 mod status;
+mod wait;
 
 use millrace_services::operation::{Finalized, Kind, NewOperation, Operation};
 use millrace_services::status::ClusterStatus;
+use millrace_services::verdict::Status;
 use serde_json::{Value, json};
 
 pub(super) use self::args::ClusterArgs;
@@ -15,9 +18,12 @@ use self::args::ClusterCommand;
 use self::display::{title, verdict};
 use super::CliResult;
 use super::admin::AdminFlags;
-use super::connect::{print, quietly};
+use super::connect::{block_on, print, quietly};
 use super::error::CliError;
-use super::exit_code::EXIT_REFUSED;
+use super::exit_code::{EXIT_CONDITION, EXIT_REFUSED};
+
+/// How long a drain waits for the replicas of the last handovers to be in sync again.
+const CONFIRM_SECONDS: u64 = 10;
 
 /// Runs the command.
 ///
@@ -28,8 +34,15 @@ pub(super) fn run(ClusterArgs { flags, command }: &ClusterArgs) -> CliResult {
     quietly(match *command {
         ClusterCommand::Status => status::run(flags),
         ClusterCommand::Seeds => seeds(flags),
-        ClusterCommand::Drain { broker, no_wait } => {
-            return begin::run(flags, vec![request(Kind::Drain, Some(broker), None)], no_wait);
+        ClusterCommand::Wait { available, may_stop } => {
+            return block_on(wait::run(flags, if available { Status::Degraded } else { Status::Healthy }, may_stop));
+        }
+        ClusterCommand::Config(ref args) => emergency::config(flags, args),
+        ClusterCommand::Move(ref args) => return emergency::move_partition(flags, args),
+        ClusterCommand::Bundle => emergency::bundle(flags),
+        ClusterCommand::Drain { broker, force, no_wait } => {
+            begin::run(flags, vec![NewOperation { force, ..request(Kind::Drain, Some(broker), None) }], no_wait)?;
+            return if force || no_wait { Ok(()) } else { block_on(confirm_drain(flags, broker)) };
         }
         ClusterCommand::Decommission { ref brokers, reduce_replicas, pace } => {
             let one = |id: &i32| NewOperation { reduce_replicas, ..request(Kind::Decommission, Some(*id), pace.rate) };
@@ -49,6 +62,23 @@ pub(super) fn run(ClusterArgs { flags, command }: &ClusterArgs) -> CliResult {
         ClusterCommand::Forget { broker } => forget(flags, broker),
         ClusterCommand::Finalize => finalize(flags),
     })
+}
+
+/// Asks again, since another broker may have failed or begun its own drain meanwhile.
+async fn confirm_drain(flags: &AdminFlags, broker: i32) -> Result<(), CliError> {
+    wait::until(&flags.within(CONFIRM_SECONDS), Status::Healthy, Some(wait::Stopping(Some(broker))))
+        .await
+        .map(drop)
+        .map_err(|error| {
+            if error.code == EXIT_CONDITION {
+                CliError::with_code(
+                    EXIT_REFUSED,
+                    format!("{error}\n  Broker {broker} stays drained, until `millrace cluster undrain {broker}`."),
+                )
+            } else {
+                error
+            }
+        })
 }
 
 fn seeds(flags: &AdminFlags) -> Result<(), CliError> {

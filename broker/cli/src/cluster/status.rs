@@ -37,9 +37,12 @@ fn health_lines(Verdict { status, causes, .. }: &Verdict) -> Vec<String> {
     if causes.is_empty() {
         return vec![name(status)];
     }
-    let lines = causes
-        .iter()
-        .flat_map(|one| [format!("{}: {}", name(&one.status), one.summary), format!("  > {}", one.advice)]);
+    let lines = causes.iter().flat_map(|one| {
+        let topics = if one.kind == "single-copy" { format!(": {}", one.topics.join(", ")) } else { String::new() };
+        let label = if one.status == Status::Healthy { "note".to_owned() } else { name(&one.status) };
+        [format!("{label}: {}{topics}", one.summary), format!("  > {}", one.advice)]
+    });
+    let lines = (*status == Status::Healthy).then(|| name(status)).into_iter().chain(lines);
     lines.chain([String::new()]).collect()
 }
 

@@ -107,6 +107,8 @@ pub fn describe_group(caller: Caller, id: String) -> Reply<'static, GroupDescrip
             client_id: member.client_id.to_string(),
             client_host: member.client_host.to_string(),
         };
+        // Without members, only a reset or retention lowers the lag.
+        let has_members = !group.members.is_empty();
         Ok(GroupDescription {
             summary: GroupSummary {
                 id: group.group_id.to_string(),
@@ -129,7 +131,10 @@ pub fn describe_group(caller: Caller, id: String) -> Reply<'static, GroupDescrip
             lag_seconds_at_least: lag.seconds_at_least,
             lag_at_most: lag.at_most,
             lag_seconds: lag.seconds,
-            catch_up_seconds: lag.all_records().and_then(|records| catch_up_seconds(records, trend)),
+            catch_up_seconds: lag
+                .all_records()
+                .filter(|records| *records == 0 || has_members)
+                .and_then(|records| catch_up_seconds(records, trend)),
         })
     })
 }

@@ -40,7 +40,7 @@ impl Target {
     }
 
     /// Reads the forms of `to`. The error is a text for the user.
-    pub(super) fn parse(text: &str, now: Timestamp) -> Result<Self, String> {
+    pub(crate) fn parse(text: &str, now: Timestamp) -> Result<Self, String> {
         let text = text.trim();
         match (text.to_ascii_lowercase().as_str(), text.parse()) {
             ("earliest" | "beginning" | "start", _) => Ok(Self::Earliest),

@@ -45,7 +45,8 @@ pub struct HistoryPoints {
     step_ms: i64,
     /// The points of each figure, oldest first. An unknown point is `null`.
     series: BTreeMap<String, Vec<Option<f64>>>,
-    /// The brokers that have not answered. Their part of a topic or a group is missing.
+    /// The brokers that have not answered. Their part of a group is missing, and a topic has no points from
+    /// before their end.
     missing: Vec<Missing>,
 }
 
@@ -62,22 +63,32 @@ pub fn series(caller: Caller, options: HistoryOptions) -> Reply<'static, History
                 if image.broker(broker).is_some() { wanted.ask(caller, broker).await } else { Ok(Points::new()) };
             let missing =
                 answer.as_ref().err().map(|error| Missing { broker: Some(broker.0), reason: error.message().into() });
-            let copy = if subject == Subject::Broker {
-                wanted.read(&caller.state::<History>().tables.lock())
-            } else {
-                Points::new()
+            let totals = Wanted { subject: Subject::Broker, key: broker.to_string(), ..wanted };
+            let copy = totals.read(&caller.state::<History>().tables.lock());
+            let (copy, lost) = match subject {
+                Subject::Broker => (copy, Points::new()),
+                Subject::Topic if missing.is_some() => (Points::new(), copy),
+                _ => (Points::new(), Points::new()),
             };
-            ([answer.unwrap_or_default(), copy], missing)
+            ([answer.unwrap_or_default(), copy], missing, lost)
         };
-        let (parts, missing): (Vec<_>, Vec<_>) = join_all(sources.into_iter().map(read)).await.into_iter().unzip();
+        let (parts, missing, lost): (Vec<_>, Vec<_>, Vec<_>) =
+            join_all(sources.into_iter().map(read)).await.into_iter().collect();
         let series = subject.columns().iter().enumerate().map(|(at, column)| {
-            let points = (0..steps.clone().count()).map(|step| combine(&parts, step, at, column.is_peak));
+            let points = (0..steps.clone().count())
+                .map(|step| combine(&parts, step, at, column.is_peak).filter(|_| !is_lost(&lost, step)));
             (column.name.to_owned(), points.collect())
         });
         let step_ms = i64::from(span.slots()) * SLOT_MS;
         let (start_ms, missing) = (i64::from(*steps.start()) * step_ms, missing.into_iter().flatten().collect());
         Ok(HistoryPoints { start_ms, step_ms, series: series.collect(), missing })
     })
+}
+
+/// Whether a broker that does not answer was running at `step` or later, by the copies of its totals. A sum without its part would
+/// be too low, and the traffic that the others have taken over since would look like a surge.
+fn is_lost(totals: &[Points], step: usize) -> bool {
+    totals.iter().any(|points| points.iter().skip(step).flatten().any(Option::is_some))
 }
 
 /// Combines one point of all brokers. Each part has a broker's own points, and a copy that fills their gaps.
@@ -138,5 +149,6 @@ mod tests {
         let parts = [alive, [Points::new(), points(&[Some(10.0), None, None])]];
         assert_eq!([0, 1, 2].map(|step| combine(&parts, step, 0, false)), [Some(11.0), Some(2.0), None]);
         assert_eq!(combine(&parts, 0, 0, true), Some(10.0));
+        assert_eq!([0, 1, 2].map(|step| is_lost(&[points(&[None, Some(1.0), None])], step)), [true, true, false]);
     }
 }

@@ -15,15 +15,12 @@ use crate::caller::Caller;
 use crate::error::Reply;
 use crate::tiers::ADVICE;
 
-/// The most topics that a cause names.
-const TOPICS_MAX: usize = 10;
-
 /// The health of a cluster, from best to worst.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "lowercase")]
 #[schema(as = ClusterHealth)]
 pub enum Status {
-    /// Nothing needs attention.
+    /// Nothing has failed. A cause with this status names a risk that an operator may have chosen.
     Healthy,
     /// Clients are served, but the cluster tolerates fewer failures than it should.
     Degraded,
@@ -50,8 +47,8 @@ pub struct Cause {
     pub status: Status,
     /// `no-majority`, `metadata-halted`, `broker-down`, `no-session`, `disk-failed`, `disk-full`, `corrupt-records`,
     /// `disk-hung`, `no-leader`, `unwritable`, `records-set-aside`, `out-of-sync`, `uploads-stalled`, `purge-stalled`,
-    /// `remote-read-failed`, `backup-stalled`, `link-failing`, `stray-write`, `mirror-stopped`, `mirror-behind` or
-    /// `disk-nearly-full`.
+    /// `remote-read-failed`, `backup-stalled`, `link-failing`, `stray-write`, `mirror-stopped`, `mirror-behind`,
+    /// `disk-nearly-full`, `not-ready`, `single-copy` or `settings-differ`.
     pub kind: String,
     /// One line for people.
     pub summary: String,
@@ -71,17 +68,21 @@ pub fn judge(caller: &Caller) -> Reply<'_, Verdict> {
     })
 }
 
+/// Returns only the status, which names nothing that a user could be denied.
+pub fn status(caller: &Caller) -> Reply<'_, Status> {
+    Box::pin(async move { Ok(verdict(&*survey(caller).await?, &|_| false).status) })
+}
+
 /// Returns the verdict. It names only topics that `is_visible` accepts.
-fn verdict(survey: &Survey, is_visible: &dyn Fn(&str) -> bool) -> Verdict {
+pub(super) fn verdict(survey: &Survey, is_visible: &dyn Fn(&str) -> bool) -> Verdict {
     let cause = |(trouble, affected): (&Trouble, &Affected)| {
-        let visible = affected.topics.iter().filter(|name| is_visible(name));
-        // Users know their own topics better than the internal ones.
-        let (mut topics, internal): (Vec<_>, Vec<_>) = visible.partition(|name| !name.starts_with("__"));
-        topics.extend(internal);
-        let topics = topics.into_iter().take(TOPICS_MAX).map(ToString::to_string).collect();
+        let topics = affected.names(is_visible);
         let (kind, broker, summary, advice) = words(trouble, affected.partitions);
-        let is_outage = matches!(trouble, Trouble::NoMajority | Trouble::NoLeader | Trouble::Unwritable);
-        let status = if is_outage { Status::Unavailable } else { Status::Degraded };
+        let status = match trouble {
+            Trouble::NoMajority | Trouble::NoLeader | Trouble::Unwritable => Status::Unavailable,
+            Trouble::SingleCopy(_) | Trouble::Differs(_) => Status::Healthy,
+            _ => Status::Degraded,
+        };
         Cause { status, kind: kind.to_owned(), summary, advice, broker: broker.map(|id| id.0), topics }
     };
     let mut causes: Vec<Cause> = survey.troubles.iter().map(cause).collect();
@@ -109,12 +110,7 @@ fn words(trouble: &Trouble, count: u64) -> Words {
             format!("The metadata log of broker {id} has stopped: {why}"),
             format!("Read the errors in the log of broker {id}, remove their cause, and restart it."),
         ),
-        Trouble::Down(id) => {
-            let effect = if count == 0 { String::new() } else { format!(": {} a replica", they("lacks", "lack")) };
-            let advice =
-                format!("Start broker {id}. If it is lost for good, run `millrace cluster decommission {id}`.");
-            ("broker-down", Some(id), format!("Broker {id} is down{effect}"), advice)
-        }
+        Trouble::Down(id) => down(id, count),
         Trouble::Cut(one, other) => (
             "no-session",
             None,
@@ -148,20 +144,40 @@ fn words(trouble: &Trouble, count: u64) -> Words {
             store("remote-read-failed", Some(id), &format!("A remote read of broker {id} has just failed"), why)
         }
         Trouble::Backup(ref why) => store("backup-stalled", None, "The backup in the store is out of date", why),
-        Trouble::Link => (
-            "link-failing",
-            None,
-            "The link to the source keeps failing".to_owned(),
-            "`millrace adopt status` names the cause. If the source is retired, run `millrace adopt end`.".to_owned(),
-        ),
+        Trouble::Link => link(),
         Trouble::Mirror(alarm) => mirror(alarm, count),
-        Trouble::NearlyFull(id, free) => (
-            "disk-nearly-full",
-            Some(id),
-            format!("The disk of broker {id} is nearly full: {} are free", DecimalBytes(free)),
-            MAKE_ROOM.to_owned(),
-        ),
+        Trouble::NearlyFull(id, free) => {
+            let summary = format!("The disk of broker {id} is nearly full: {} are free", DecimalBytes(free));
+            ("disk-nearly-full", Some(id), summary, MAKE_ROOM.to_owned())
+        }
+        Trouble::NotReady(id, ref why) => {
+            let advice = format!("After a start this passes by itself. Otherwise read the log of broker {id}.");
+            ("not-ready", Some(id), format!("Broker {id} is not ready: {why}"), advice)
+        }
+        Trouble::SingleCopy(brokers) => {
+            let advice = format!("`millrace cluster rebalance --replicas {}` adds replicas.", brokers.min(3));
+            ("single-copy", None, format!("{} a single copy", they("has", "have")), advice)
+        }
+        Trouble::Differs(ref key) => {
+            let advice = format!("Give all the same configuration, or run: millrace cluster config --set {key}=VALUE.");
+            ("settings-differ", None, format!("The brokers have different values of {key}"), advice)
+        }
     }
+}
+
+fn down(id: BrokerId, count: u64) -> Words {
+    let effect = if count == 0 { String::new() } else { format!(": {} a replica", partitions(count, "lacks", "lack")) };
+    // A decommission would be refused if the other brokers are too few for the replicas.
+    let advice = format!(
+        "Start broker {id}, with an empty data directory, --broker-id {id} and --join if its disk is lost. Or let a new \
+         broker join, and give it the replicas: millrace cluster replace {id} NEW."
+    );
+    ("broker-down", Some(id), format!("Broker {id} is down{effect}"), advice)
+}
+
+fn link() -> Words {
+    let advice = "`millrace adopt status` names the cause. If the source is retired, run `millrace adopt end`.";
+    ("link-failing", None, "The link to the source keeps failing".to_owned(), advice.to_owned())
 }
 
 fn store(kind: &'static str, broker: Option<BrokerId>, summary: &str, why: &str) -> Words {
@@ -183,7 +199,8 @@ fn mirror(alarm: Alarm, count: u64) -> Words {
     (kind, None, summary, advice.to_owned())
 }
 
-const MAKE_ROOM: &str = "Enlarge the disk, or lower retention.bytes or retention.ms of the largest topics.";
+const MAKE_ROOM: &str = "Enlarge the disk. Or find the largest topics with `millrace topic sizes`, and lower their \
+    retention.bytes or retention.ms.";
 
 fn disk(id: BrokerId, fault: Fault, count: u64) -> Words {
     let repair = || format!("Read the errors in the log of broker {id}, and check its disk.");
@@ -198,7 +215,7 @@ fn disk(id: BrokerId, fault: Fault, count: u64) -> Words {
 }
 
 /// Returns "1 partition" or "1,200 partitions" with the fitting form of a verb.
-fn partitions(count: u64, one: &str, many: &str) -> String {
+pub(super) fn partitions(count: u64, one: &str, many: &str) -> String {
     if count == 1 { format!("1 partition {one}") } else { format!("{} partitions {many}", HumanCount(count)) }
 }
 

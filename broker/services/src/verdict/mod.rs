@@ -2,11 +2,14 @@
 //!
 //! Every broker knows the leaders and the in-sync replicas of all partitions, and asks the others about their disks and
 //! sessions (`report.rs`). `survey.rs` counts the affected partitions, and `causes.rs` words the result.
+//! `stopping.rs` tells from the same survey whether a broker may stop.
 
 mod causes;
 mod report;
+mod stopping;
 mod survey;
 
-pub use causes::{Cause, Status, Verdict, judge};
+pub use causes::{Cause, Status, Verdict, judge, status};
 pub(crate) use report::questions;
+pub use stopping::{StopVerdict, admit_drain, may_stop};
 pub(crate) use survey::survey;

@@ -57,7 +57,21 @@ pub(super) struct Report {
     /// The age in seconds of the newest restore point, if this broker takes them.
     pub(super) point_age: Option<u64>,
     pub(super) adoption: Alarms,
+    /// The reason why its readiness probe fails.
+    pub(super) not_ready: Option<String>,
+    /// Its values of [`COMPARED`]. An older release reports none.
+    pub(super) defaults: BTreeMap<String, String>,
 }
+
+/// The keys that topics inherit, and whose effect would otherwise depend on the broker that leads a partition.
+const COMPARED: [&str; 6] = [
+    "log.cleanup.policy",
+    "log.flush.interval.messages",
+    "log.retention.bytes",
+    "log.retention.ms",
+    "message.max.bytes",
+    "min.insync.replicas",
+];
 
 impl Report {
     pub(super) fn fault(&self, at: TopicPartition) -> Option<Fault> {
@@ -89,6 +103,11 @@ impl Report {
             backup_failure: tiers.backup_failure,
             point_age: tiers.points.0.age(now).filter(|_| tiers.points.0.exists).map(|age| age.as_secs()),
             adoption,
+            not_ready: None,
+            defaults: COMPARED
+                .iter()
+                .map(|key| ((*key).to_owned(), directory.image().layers().broker_value(key).unwrap_or_default()))
+                .collect(),
         }
     }
 }
@@ -111,7 +130,12 @@ pub(crate) fn questions() -> Vec<Question> {
 async fn answer(caller: Caller, _: Bytes) -> Result<Bytes, ServiceError> {
     caller.require_on_cluster(Operation::Describe)?;
     let (host, now) = (caller.host.clone(), caller.host.instant());
-    let own = move || to_json(&Report::of(&caller.node, now, Alarms::of(&caller)));
+    let own = move || {
+        to_json(&Report {
+            not_ready: caller.host.why_not_ready(),
+            ..Report::of(&caller.node, now, Alarms::of(&caller))
+        })
+    };
     host.work(Pool::Blocking, own).await
 }
 

@@ -26,6 +26,9 @@ const FULL: u64 = 1 << 20;
 /// A disk counts as nearly full if less than one part in so many is free.
 const NEARLY_FULL: u64 = 50;
 
+/// The most topics that a cause names.
+const TOPICS_MAX: usize = 10;
+
 /// A cause of ill health. Among equally bad ones, the first explains the later ones.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Trouble {
@@ -54,6 +57,12 @@ pub(super) enum Trouble {
     Mirror(Alarm),
     /// The disk of a broker has only so many free bytes.
     NearlyFull(BrokerId, u64),
+    /// The readiness probe of a broker fails, for a reason that no other trouble shows.
+    NotReady(BrokerId, String),
+    /// Partitions have one replica, although so many brokers could hold one.
+    SingleCopy(usize),
+    /// Brokers have different values of this key.
+    Differs(String),
 }
 
 /// The partitions that a trouble affects.
@@ -63,12 +72,30 @@ pub(super) struct Affected {
     pub(super) topics: Vec<Arc<str>>,
 }
 
+impl Affected {
+    /// Counts one partition of `topic`.
+    pub(super) fn add(&mut self, topic: &Topic) {
+        self.partitions += 1;
+        if self.topics.last() != Some(&topic.name) {
+            self.topics.push(Arc::clone(&topic.name));
+        }
+    }
+
+    /// Returns the first topics that `is_visible` accepts. Users know their own topics better than the internal ones.
+    pub(super) fn names(&self, is_visible: &dyn Fn(&str) -> bool) -> Vec<String> {
+        let visible = self.topics.iter().filter(|name| is_visible(name));
+        let (own, internal): (Vec<_>, Vec<_>) = visible.partition(|name| !name.starts_with("__"));
+        own.into_iter().chain(internal).take(TOPICS_MAX).map(ToString::to_string).collect()
+    }
+}
+
 /// The troubles of the cluster at one time.
 #[derive(Debug, Default)]
 pub(crate) struct Survey {
     pub(super) troubles: BTreeMap<Trouble, Affected>,
     /// The age in seconds of the newest restore point.
     pub(super) point_age: Option<u64>,
+    pub(super) brokers: Brokers,
     /// The health of the worst partition of each topic that is not healthy.
     ill: BTreeMap<Arc<str>, Health>,
 }
@@ -79,27 +106,33 @@ struct Surveys(Mutex<Option<(Instant, u64, Arc<Survey>)>>);
 
 /// Returns a current survey. It is not filtered by the caller's ACLs.
 pub(crate) async fn survey(caller: &Caller) -> Result<Arc<Survey>, ServiceError> {
+    survey_within(caller, LIFE).await
+}
+
+/// Returns a survey that has ended less than `life` before this call.
+pub(super) async fn survey_within(caller: &Caller, life: Duration) -> Result<Arc<Survey>, ServiceError> {
     let directory = Arc::clone(&caller.node.directory);
     let (asked_at, asked_about) = (caller.host.instant(), directory.generation());
     let mut last = caller.state::<Surveys>().0.lock().await;
     if let Some((_, _, survey)) =
-        last.as_ref().filter(|(at, known, _)| *known >= asked_about && asked_at < at.after(LIFE))
+        last.as_ref().filter(|(at, known, _)| *known >= asked_about && asked_at < at.after(life))
     {
         return Ok(Arc::clone(survey));
     }
     let generation = directory.generation();
     let reports = report::gather(&caller.as_broker()).await;
     let has_majority = has_majority(caller, &directory.image());
-    let make = move || Arc::new(Survey::of(&directory, &reports, has_majority));
+    let make = move || Arc::new(Survey::of(&directory, reports, has_majority));
     let survey = caller.host.work(Pool::Blocking, make).await?;
     *last = Some((caller.host.instant(), generation, Arc::clone(&survey)));
     Ok(survey)
 }
 
 /// The brokers, as far as partitions depend on them.
-struct Brokers<'a> {
-    reports: &'a BTreeMap<BrokerId, Report>,
-    down: Vec<BrokerId>,
+#[derive(Debug, Default)]
+pub(super) struct Brokers {
+    pub(super) reports: BTreeMap<BrokerId, Report>,
+    pub(super) down: Vec<BrokerId>,
 }
 
 impl Survey {
@@ -108,16 +141,22 @@ impl Survey {
         self.ill.get(topic).copied().unwrap_or(Health::Healthy)
     }
 
-    fn of(directory: &Directory, reports: &BTreeMap<BrokerId, Report>, has_majority: bool) -> Self {
+    fn of(directory: &Directory, reports: BTreeMap<BrokerId, Report>, has_majority: bool) -> Self {
         let (image, mut survey) = (directory.image(), Self::default());
         let is_reached = |id: &BrokerId| reports.values().any(|report| !report.unreachable.contains(id));
         let is_down = |id: &BrokerId| !directory.is_reachable(*id) && !is_reached(id);
-        let brokers = Brokers { reports, down: image.brokers().keys().copied().filter(is_down).collect() };
+        let down = image.brokers().keys().copied().filter(is_down).collect();
+        let (brokers, holders) = (Brokers { reports, down }, image.data_brokers().count());
+        let reports = &brokers.reports;
         survey.note_brokers(&brokers, has_majority);
         for topic in image.topics() {
             for (number, assignment) in (0..).zip(&topic.partitions) {
                 let at = TopicPartition::new(topic.id, number);
                 let health = survey.note_partition(&brokers, (topic, at, assignment), directory.leader(&at));
+                // The cluster raises its internal topics by itself.
+                if holders > 1 && !topic.internal && assignment.target_replicas().len() == 1 {
+                    survey.note(Trouble::SingleCopy(holders), topic);
+                }
                 if health > survey.health(&topic.name) {
                     survey.ill.insert(Arc::clone(&topic.name), health);
                 }
@@ -137,7 +176,27 @@ impl Survey {
             }
         }
         survey.note_mirrors(&image, reports);
-        survey
+        survey.note_the_rest(reports);
+        Self { brokers, ..survey }
+    }
+
+    /// Notes settings that differ, and the failing probes that no trouble explains yet.
+    fn note_the_rest(&mut self, reports: &BTreeMap<BrokerId, Report>) {
+        let mut values = BTreeMap::new();
+        for (id, report) in reports {
+            let explains = |trouble: &Trouble| match trouble {
+                Trouble::NoMajority => true,
+                Trouble::Halted(other, _) | Trouble::Disk(other, _) | Trouble::Behind(other) => other == id,
+                _ => false,
+            };
+            if let Some(why) = report.not_ready.clone().filter(|_| !self.troubles.keys().any(explains)) {
+                self.troubles.entry(Trouble::NotReady(*id, why)).or_default();
+            }
+            for (key, _) in report.defaults.iter().filter(|(key, value)| values.entry(*key).or_insert(*value) != value)
+            {
+                self.troubles.entry(Trouble::Differs(key.clone())).or_default();
+            }
+        }
     }
 
     fn note_mirrors(&mut self, image: &Image, reports: &BTreeMap<BrokerId, Report>) {
@@ -156,11 +215,11 @@ impl Survey {
         }
     }
 
-    fn note_brokers(&mut self, Brokers { reports, down }: &Brokers<'_>, has_majority: bool) {
+    fn note_brokers(&mut self, Brokers { reports, down }: &Brokers, has_majority: bool) {
         let mut troubles: Vec<Trouble> = down.iter().copied().map(Trouble::Down).collect();
         troubles.extend((!has_majority).then_some(Trouble::NoMajority));
         self.point_age = reports.values().filter_map(|report| report.point_age).min();
-        for (id, report) in *reports {
+        for (id, report) in reports {
             troubles.extend(report.halt.clone().map(|why| Trouble::Halted(*id, why)));
             troubles.extend(report.store_trouble.clone().map(|why| Trouble::Store(*id, why)));
             troubles.extend(report.purge_failure.clone().map(|why| Trouble::Purge(*id, why)));
@@ -183,7 +242,7 @@ impl Survey {
     /// Counts a partition for its troubles, and returns its health.
     fn note_partition(
         &mut self,
-        brokers: &Brokers<'_>,
+        brokers: &Brokers,
         (topic, at, assignment): (&Topic, TopicPartition, &Assignment),
         leader: Option<Leader>,
     ) -> Health {
@@ -221,10 +280,6 @@ impl Survey {
     }
 
     fn note(&mut self, trouble: Trouble, topic: &Topic) {
-        let affected = self.troubles.entry(trouble).or_default();
-        affected.partitions += 1;
-        if affected.topics.last() != Some(&topic.name) {
-            affected.topics.push(Arc::clone(&topic.name));
-        }
+        self.troubles.entry(trouble).or_default().add(topic);
     }
 }

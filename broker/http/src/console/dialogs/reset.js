@@ -32,6 +32,12 @@ function targetOf({ kind, [kind]: typed = "" }) {
   return kind === "shift" ? text.replace(/^(?=\d)/, "+") : withZone(text);
 }
 
+/** Keeps the offsets of the partitions whose numbers were typed, or all if none was. */
+function only(plan, typed = "") {
+  const numbers = typed.split(/[\s,;]+/).filter(Boolean).map(Number);
+  return { ...plan, offsets: plan.offsets.filter((one) => numbers.length === 0 || numbers.includes(one.partition)) };
+}
+
 const hasCommit = ({ old }) => isKnown(old) && old >= 0;
 
 function change(row) {
@@ -70,7 +76,8 @@ export class Reset extends Component {
     this.setState({ plan: null, problem: null, isAsking: to !== null });
     if (to === null) return;
     this.timer = setTimeout(async () => {
-      const outcome = await this.patch(body).then((plan) => ({ plan }), (error) => ({ problem: error.message }));
+      const outcome = await this.patch(body)
+        .then((plan) => ({ plan: only(plan, values.partitions) }), (error) => ({ problem: error.message }));
       if (this.asked === body) this.setState({ ...outcome, isAsking: false });
     }, delay);
   }
@@ -91,7 +98,8 @@ export class Reset extends Component {
       h("div", { class: "fields" },
         field("kind", "Move to", { options: TARGETS }),
         VALUES[kind] && field(kind, TARGETS[kind], { placeholder: VALUES[kind].placeholder }),
-        field("topic", "Topic", { options: [ALL_TOPICS, ...topics] })),
+        field("topic", "Topic", { options: [ALL_TOPICS, ...topics] }),
+        field("partitions", "Partitions", { placeholder: "all, or 0, 3" })),
       h("div", { class: "preview", tabindex: 0, role: "group", "aria-label": "Preview", "aria-busy": isAsking },
         this.outcome()),
     ];

@@ -27,6 +27,8 @@ function facts({ address, peer_address: peer, rack, role, acceptor, gossip, witn
   ].filter(Boolean).join(" · ");
 }
 
+const stopNote = (verdict) => verdict?.obstacles.length > 0 && h(Note, null, `${verdict.obstacles[0].summary}.`);
+
 function body(broker, operations, details) {
   const whole = { ...details.data, ...broker };
   const figure = ({ title, cell }) => [title, cell(whole)];
@@ -48,6 +50,7 @@ function body(broker, operations, details) {
   return [
     broker.set_aside.length > 0
       && h(Note, null, `It has set committed records aside, of ${broker.set_aside.join(", ")}.`),
+    broker.reachable && stopNote(read(`cluster/may-stop?broker=${broker.id}`).data),
     h(Figures,
       { items: [...[leads, replicas, stored, connections].map(figure), ["Free disk", bytes(whole.disk_free_bytes)]] }),
     operations.length > 0 && h(Operations, { operations }),

@@ -9,8 +9,11 @@ import { Head, Loaded, Note, rowAction } from "../shared/parts.js";
 import { mayOnCluster, read, session, userName } from "../shared/store.js";
 import { PagedList, listQuery } from "../shared/table.js";
 
-export const noGroups = () =>
-  (session().acls_enabled ? `There is no group that ${userName()} may see.` : "No consumer has joined a group yet.");
+export function noGroups({ unknown }) {
+  if (unknown.length > 0) return "The groups are unknown.";
+  if (session().acls_enabled) return `There is no group that ${userName()} may see.`;
+  return "No consumer has joined a group yet.";
+}
 
 export const unknownGroups = ({ unknown }) =>
   unknown.length > 0 && h(Note, null, `Some groups are missing: ${unknown[0].reason}`);
@@ -33,7 +36,8 @@ export function GroupList({ topic }) {
     unknownGroups(list),
     h(PagedList, {
       noun: "groups", columns: [...Object.values(GROUP), remove], rows: list.groups, total: list.total,
-      id: ({ id }) => id, sort: query.sort, empty: topic ? "No group reads this topic." : noGroups(),
+      id: ({ id }) => id, sort: query.sort,
+      empty: topic && list.unknown.length === 0 ? "No group reads this topic." : noGroups(list),
     }),
   ]);
 }

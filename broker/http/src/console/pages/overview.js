@@ -15,6 +15,11 @@ const ROWS = 5;
 
 const all = (section, text) => h("a", { href: `#/${section}` }, text);
 
+function groupCount({ total, unknown }) {
+  if (unknown.length === 0) return plural(total, "group");
+  return total > 0 ? `at least ${plural(total, "group")}` : "groups unknown";
+}
+
 function brokersCard(status) {
   const { id, state, leads, stored, rate, connections, disk } = BROKER;
   const details = read("brokers").data;
@@ -31,12 +36,12 @@ export function Overview() {
   const facts = [
     status.data && plural(status.data.brokers.length, "broker"),
     topics.data && plural(topics.data.total, "topic"),
-    groups.data && plural(groups.data.total, "group"),
+    groups.data && groupCount(groups.data),
     status.data && `cluster ${status.data.cluster_id}, as broker ${status.data.broker_id} sees it`,
   ];
   const groupTable = (list) => [unknownGroups(list), h(Table, {
     columns: [GROUP.id, GROUP.seconds, GROUP.lag, GROUP.trend], rows: list.groups,
-    id: ({ id }) => id, empty: noGroups(),
+    id: ({ id }) => id, empty: noGroups(list),
   })];
   const topicTable = (rows) => h(Table, {
     columns: [TOPIC.name, TOPIC.health, TOPIC.size, TOPIC.rate], rows, id: ({ name }) => name, empty: noTopics(),

@@ -44,7 +44,8 @@ export const Transactions = () => [
     missingNote(missing),
     total > rows.length && h(Note, null, `The oldest ${count(rows.length)} of ${count(total)} are listed.`),
     h(LocalList, {
-      noun: "transactions", columns: COLUMNS, rows, id: (row) => row.transactional_id, empty: "No transaction is open.",
+      noun: "transactions", columns: COLUMNS, rows, id: (row) => row.transactional_id,
+      empty: missing.length > 0 ? "The transactions are unknown." : "No transaction is open.",
     }),
   ]),
 ];

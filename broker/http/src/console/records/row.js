@@ -51,6 +51,8 @@ function Part({ record, name, title }) {
     h("pre", null, isText ? coloured(text.slice(0, SHOWN_CHARACTERS)) : hexDump(data.subarray(0, SHOWN_BYTES))));
 }
 
+const outcome = ({ transaction }) => transaction && [tag(transaction, "warn"), " "];
+
 function Body({ record }) {
   const { topic, partition, offset, headers, truncated } = record;
   const header = (one) =>
@@ -82,7 +84,7 @@ export class Row extends Component {
         h("span", { class: "number", "data-title": "partition" }, record.partition),
         h("span", { class: "number", "data-title": "offset" }, record.offset),
         h("span", { class: "mono key" }, preview(record, "key")),
-        h("span", { class: "mono value" }, preview(record, "value"))),
+        h("span", { class: "mono value" }, outcome(record), preview(record, "value"))),
       open && h(Body, { record }));
   }
 }

@@ -58,7 +58,8 @@ const rateOf = (rate) => (rate ? Math.round(rate * 1e6) : null);
 export const drain = (broker) => openForm({
   title: `Drain broker ${broker}?`,
   text: "It hands over its leaderships and keeps its replicas, until it restarts or you end the operation.",
-  action: "Drain", submit: () => begin({ kind: "drain", broker }),
+  fields: () => field("force", "Drain it even if its stop would cause an outage", { type: "checkbox" }),
+  action: "Drain", submit: ({ force }) => begin({ kind: "drain", broker, force: Boolean(force) }),
 });
 
 export const decommission = (broker) => openForm({

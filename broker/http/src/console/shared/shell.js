@@ -25,7 +25,7 @@ const icon = (name) =>
 export const brand = () => h("a", { class: "brand", href: "#/" }, icon("Millrace"), "Millrace");
 
 function cause({ status, kind, summary, advice, broker, topics }) {
-  return h("li", { key: `${kind} ${broker}`, class: toneOf(status) },
+  return h("li", { key: `${kind} ${broker}`, class: status === "healthy" ? "warn" : toneOf(status) },
     h("strong", null, sentence(summary)),
     advice && h("p", null, sentence(advice)),
     topics?.length > 0 && h("p", null, "Topics: ",
@@ -40,7 +40,8 @@ function verdict() {
   if (!health) return { line: "The cluster's health needs DESCRIBE on the cluster." };
   if (!health.data) return { line: h("span", { "aria-busy": true }, "Checking the cluster") };
   const { status, causes, restore_point_age_seconds: age } = health.data;
-  const line = causes.length > 0 ? plural(causes.length, "cause") : "Nothing needs attention";
+  const noun = status === "healthy" ? "note" : "cause";
+  const line = causes.length > 0 ? plural(causes.length, noun) : "Nothing needs attention";
   return { state: status, causes, line: isKnown(age) ? `${line}. Last restore point: ${duration(age)} ago` : line };
 }
 

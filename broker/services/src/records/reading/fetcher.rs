@@ -6,11 +6,11 @@ use std::time::Duration;
 
 use kafka_protocol::messages::fetch_response::PartitionData;
 use millrace_ask::{Ask, EARLIEST, Failure, FetchLimits, Fetched, Patience, Read, backoff};
-use millrace_types::{BrokerId, ErrorCode, Instant, Offset};
+use millrace_types::{BrokerId, ErrorCode, Instant, Offset, ProducerId};
 
 use super::cursor::Order;
 use super::lane::{FETCH_BYTES, Lane};
-use super::piece::Piece;
+use super::piece::{Piece, batches};
 use super::report::Reasons;
 use super::source::Source;
 use crate::error::ServiceError;
@@ -55,7 +55,7 @@ impl<'a> Fetcher<'a> {
         loop {
             let deleted = |(partition, lane): (&i32, &mut Lane)| {
                 let offsets = lane.skip_deleted()?;
-                Some(Piece { partition: *partition, offsets, batches: None, aborted: Vec::new() })
+                Some(Piece { partition: *partition, offsets, batches: None, aborted: Vec::new(), decided: None })
             };
             let mut pieces: Vec<Piece> = self.lanes.iter_mut().filter_map(deleted).collect();
             self.lanes.retain(|_, lane| !lane.unfetched.is_empty());
@@ -102,7 +102,12 @@ impl<'a> Fetcher<'a> {
     }
 
     async fn fetch(&mut self, leader: BrokerId, partitions: &[i32]) -> Result<Vec<Piece>, ServiceError> {
-        let Fetched { answers, throttle_time_ms } = self.request(leader, partitions).await;
+        let read = |&partition: &i32| {
+            let lane = self.lanes.get(&partition)?;
+            Some(Read { partition, offset: lane.offset(), last_epoch: -1, max_bytes: lane.bytes as i32 })
+        };
+        let mut reads = Vec::from_iter(partitions.iter().filter_map(read));
+        let Fetched { answers, throttle_time_ms } = self.request(leader, &reads, self.source.is_committed).await;
         if let (Some(Err(failure @ Failure::Unknown(_))), 0) = (answers.first(), throttle_time_ms) {
             let is_led = |partition: &i32| self.source.topic.leader(*partition) == Some(leader);
             let led: Vec<i32> = self.lanes.keys().copied().filter(is_led).collect();
@@ -115,6 +120,14 @@ impl<'a> Fetcher<'a> {
         let (now, throttle) = (self.source.topic.now(), u64::try_from(throttle_time_ms).unwrap_or(0));
         let paced = self.source.topic.caller.records.pace(now, bytes);
         self.pauses.insert(leader, paced.max(now.after(Duration::from_millis(throttle))));
+        let is_transactional = |answer: &PartitionData| {
+            batches(answer.records.as_deref().unwrap_or_default()).any(|(header, _)| header.is_transactional())
+        };
+        let mut needs_outcomes =
+            answers.iter().map(|it| !self.source.is_committed && it.as_ref().is_ok_and(is_transactional));
+        reads.retain(|_| needs_outcomes.next() == Some(true));
+        // Only a fetch of committed records names the aborted transactions.
+        let outcomes = if reads.is_empty() { Vec::new() } else { self.request(leader, &reads, true).await.answers };
         let (mut pieces, mut outside) = (Vec::new(), Vec::new());
         for (&partition, answer) in partitions.iter().zip(answers) {
             match answer {
@@ -126,32 +139,32 @@ impl<'a> Fetcher<'a> {
                 Err(failure) => self.fail(partition, self.source.reason(&failure)?, false),
             }
         }
+        for (read, answer) in reads.iter().zip(outcomes) {
+            let Some(piece) = pieces.iter_mut().find(|piece| piece.partition == read.partition) else { continue };
+            let answer = answer.unwrap_or_default();
+            let last = batches(answer.records.as_deref().unwrap_or_default()).last();
+            (piece.aborted, piece.decided) = (aborted(&answer), Some(last.map_or(0, |(it, _)| it.last_offset() + 1)));
+        }
         self.find_log_starts(outside).await?;
         Ok(pieces)
     }
 
     /// Makes one attempt, since other lanes go on while a partition waits for its next one.
-    async fn request(&self, leader: BrokerId, partitions: &[i32]) -> Fetched {
-        let read = |&partition: &i32| {
-            let lane = self.lanes.get(&partition)?;
-            Some(Read { partition, offset: lane.offset(), last_epoch: -1, max_bytes: lane.bytes as i32 })
-        };
-        let (Source { topic, is_committed, .. }, reads) =
-            (self.source, Vec::from_iter(partitions.iter().filter_map(read)));
-        let limits = FetchLimits { max_bytes: FETCH_BYTES as i32, wait: Duration::ZERO, is_committed: *is_committed };
+    async fn request(&self, leader: BrokerId, reads: &[Read], is_committed: bool) -> Fetched {
+        let topic = &self.source.topic;
+        let limits = FetchLimits { max_bytes: FETCH_BYTES as i32, wait: Duration::ZERO, is_committed };
         let (brokers, leaders) = (&self.source.brokers(), &|_: &str, _| Some(topic.at(leader)));
-        Ask { brokers, leaders, patience: Patience::NONE }.fetch(&topic.name, &reads, limits).await
+        Ask { brokers, leaders, patience: Patience::NONE }.fetch(&topic.name, reads, limits).await
     }
 
     fn accept(&mut self, partition: i32, answer: PartitionData) -> Option<Piece> {
-        let batches = answer.records.unwrap_or_default();
+        let (aborted, batches) = (aborted(&answer), answer.records.unwrap_or_default());
         let lane = self.lanes.get_mut(&partition)?;
         // The first batch may still hold records that are deleted.
         lane.log_start = lane.log_start.max(answer.log_start_offset.min(lane.offset()));
         let offsets = lane.accept(&batches)?;
         self.failing.remove(&partition);
-        let aborted = answer.aborted_transactions.iter().flatten().map(|it| (it.first_offset, it.producer_id.0));
-        Some(Piece { partition, offsets, batches: Some(batches), aborted: aborted.collect() })
+        Some(Piece { partition, offsets, batches: Some(batches), aborted, decided: None })
     }
 
     /// Handles partitions that do not have the fetched offset. Usually, retention has deleted it.
@@ -177,4 +190,8 @@ impl<'a> Fetcher<'a> {
             self.unreachable.insert(partition, reason);
         }
     }
+}
+
+fn aborted(answer: &PartitionData) -> Vec<(Offset, ProducerId)> {
+    answer.aborted_transactions.iter().flatten().map(|it| (it.first_offset, it.producer_id.0)).collect()
 }

@@ -103,6 +103,8 @@ pub(super) struct Finder {
     spent: u64,
     /// The value of `spent` when other threads were last let run.
     yielded: u64,
+    /// The state of the transaction of the batch that is being read, unless it is committed.
+    transaction: Option<&'static str>,
     /// Whether any offset is decided.
     has_moved: bool,
     pub(super) skipped: Vec<SkippedOffsets>,
@@ -131,6 +133,7 @@ impl Finder {
             bytes: 0,
             spent: 0,
             yielded: 0,
+            transaction: None,
             has_moved: false,
             skipped,
             decoding: Decoding::default(),
@@ -183,7 +186,8 @@ impl Finder {
         if self.goal.order == Order::Newest {
             batches.reverse();
         }
-        for (header, batch) in batches {
+        for (header, batch, transaction) in batches {
+            self.transaction = transaction;
             if self.is_spent() || !self.wants(partition) {
                 return;
             }
@@ -343,7 +347,8 @@ impl Finder {
         if self.bar.is_some_and(|bar| rank > bar) {
             return self.close_at(partition, offset);
         }
-        let hit = Hit::new((&self.topic, partition), header, record, WHOLE_FACTOR * self.goal.answer_bytes);
+        let mut hit = Hit::new((&self.topic, partition), header, record, WHOLE_FACTOR * self.goal.answer_bytes);
+        hit.transaction = self.transaction;
         self.hit_bytes += hit.bytes;
         self.hits.insert(rank, hit);
         while self.hits.len() > self.goal.records || self.hits.len() > 1 && self.hit_bytes > self.goal.answer_bytes {

@@ -32,6 +32,8 @@ pub(super) struct Hit {
     pub(super) record: ConsumerRecord,
     /// An upper bound of the record's bytes as JSON.
     pub(super) bytes: usize,
+    /// `aborted` or `undecided`; `None` for a record that is committed or in no transaction.
+    pub(super) transaction: Option<&'static str>,
     /// The real sizes, if `record` has only the beginning of its parts.
     truncated: Option<Value>,
 }
@@ -68,7 +70,7 @@ impl Hit {
             let (key, value) = (raw.key.map(<[u8]>::len), raw.value.map(<[u8]>::len));
             json!({"key_bytes": key, "value_bytes": value, "headers": headers(raw).count()})
         });
-        Self { record, bytes: weight(key, value, kept()), truncated }
+        Self { record, bytes: weight(key, value, kept()), transaction: None, truncated }
     }
 
     /// Returns the JSON for a watch.
@@ -85,6 +87,9 @@ impl Hit {
     /// Returns the JSON. It has the decoded key and value as far as they fit into `whole_max` bytes.
     pub(super) fn json(&self, decoder: &Decoder, whole_max: usize) -> String {
         let (mut document, mut room) = (document(&self.record), whole_max.saturating_sub(self.bytes));
+        if let Some(state) = self.transaction {
+            document["transaction"] = state.into();
+        }
         match &self.truncated {
             Some(sizes) => document["truncated"] = sizes.clone(),
             None => add_decoded(&mut document, &self.record, &mut |bytes| {

@@ -15,8 +15,10 @@ pub(super) struct Piece {
     pub(super) offsets: Range<Offset>,
     /// The batches; `None` if the offsets have been deleted from the log.
     pub(super) batches: Option<Bytes>,
-    /// The first offsets and the producers of the aborted transactions that must stay hidden.
+    /// The first offsets and the producers of the aborted transactions.
     pub(super) aborted: Vec<(Offset, ProducerId)>,
+    /// If set, aborted records are marked instead of hidden, and `aborted` is complete only below this offset.
+    pub(super) decided: Option<Offset>,
 }
 
 /// Returns the complete batches at the start of `bytes`.
@@ -30,12 +32,13 @@ pub(super) fn batches(mut bytes: &[u8]) -> impl Iterator<Item = (BatchHeader, &[
 }
 
 impl Piece {
-    /// Returns the batches whose records a consumer would see, oldest first.
-    pub(super) fn visible(&self) -> Vec<(BatchHeader, &[u8])> {
+    /// Returns the batches whose records a consumer would see, oldest first. Each has the state of its transaction,
+    /// unless that is committed.
+    pub(super) fn visible<'a>(&'a self) -> Vec<(BatchHeader, &'a [u8], Option<&'static str>)> {
         let mut aborted = self.aborted.clone();
         aborted.sort_unstable();
         let (mut aborted, mut hidden) = (aborted.into_iter().peekable(), BTreeSet::new());
-        let is_visible = |(header, batch): &(BatchHeader, &[u8])| {
+        let visible = |(header, batch): (BatchHeader, &'a [u8])| {
             while let Some((_, producer)) = aborted.next_if(|(first, _)| *first <= header.last_offset()) {
                 hidden.insert(producer);
             }
@@ -44,12 +47,18 @@ impl Piece {
                 if marker.is_some_and(|marker| marker.outcome == TransactionOutcome::Abort) {
                     hidden.remove(&header.producer_id);
                 }
-                return false;
+                return None;
             }
             let is_aborted = header.is_transactional() && hidden.contains(&header.producer_id);
-            !is_aborted && header.records > 0 && header.last_offset() >= self.offsets.start
+            let state = match self.decided {
+                None if is_aborted => return None,
+                Some(_) if is_aborted => Some("aborted"),
+                Some(end) if header.is_transactional() && header.base_offset >= end => Some("undecided"),
+                _ => None,
+            };
+            (header.records > 0 && header.last_offset() >= self.offsets.start).then_some((header, batch, state))
         };
         let all = batches(self.batches.as_deref().unwrap_or_default());
-        all.take_while(|(header, _)| header.base_offset < self.offsets.end).filter(is_visible).collect()
+        all.take_while(|(header, _)| header.base_offset < self.offsets.end).filter_map(visible).collect()
     }
 }

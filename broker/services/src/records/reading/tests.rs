@@ -96,7 +96,7 @@ fn page(logs: &[Log], unread: &mut BTreeMap<i32, Range<Offset>>, goal: &Goal) ->
         let batches = log.fetch(from, lane.bytes);
         let aborted = log.aborted.iter().filter(|it| it.end > from).map(|it| (it.start, 1)).collect();
         if let Some(offsets) = lane.accept(&batches) {
-            finder.read(&Piece { partition, offsets, batches: Some(batches), aborted });
+            finder.read(&Piece { partition, offsets, batches: Some(batches), aborted, decided: None });
         }
     }
     let hits = finder.answer(&Decoder::default());
@@ -182,7 +182,7 @@ fn decoded_text_counts_towards_the_size_of_an_answer() {
     let schema = format!(r#"{{"type": "enum", "name": "E", "symbols": ["{}"]}}"#, "A".repeat(1_000));
     let decoder = Decoder([(1, Arc::new(Schema::parse(Format::Avro, &schema, &[]).unwrap()))].into());
     let batch = (0..5).fold(BatchBuilder::new(0, Codec::None), |batch, _| batch.push(None, Some(&[0, 0, 0, 0, 1, 0])));
-    let piece = Piece { partition: 0, offsets: 0..5, batches: batch.build().ok(), aborted: Vec::new() };
+    let piece = Piece { partition: 0, offsets: 0..5, batches: batch.build().ok(), aborted: Vec::new(), decided: None };
     // A record that decodes to more than four answers is shown without its decoded form.
     for (answer_bytes, count, is_decoded) in [(3_000, 2, true), (300, 1, false)] {
         let goal = Goal { answer_bytes, ..goal(Order::Oldest) };
@@ -207,7 +207,13 @@ fn shipped(values: &[(i32, u8)], goal: Goal, is_certain: bool) -> (Vec<Offset>, 
     loop {
         let mut finder = Finder::new("t".into(), &unread, goal.clone(), Fake::new());
         finder.decoding = Decoding::of(&goal.filter);
-        let piece = Piece { partition: 0, offsets: unread[&0].clone(), batches: batches.clone(), aborted: Vec::new() };
+        let piece = Piece {
+            partition: 0,
+            offsets: unread[&0].clone(),
+            batches: batches.clone(),
+            aborted: Vec::new(),
+            decided: None,
+        };
         let mut pieces = VecDeque::from([piece]);
         finder.read_all(&mut pieces);
         while let Some(missing) = finder.missing.take() {
