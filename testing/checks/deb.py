@@ -8,6 +8,7 @@ from __future__ import annotations
 import os
 import re
 import shutil
+import socket
 import subprocess
 import sys
 import tempfile
@@ -38,7 +39,14 @@ def service(system: Path) -> Iterator[None]:
     """Runs the command of the unit as its user, and stops it as systemd does."""
     unit = dict(re.findall(r"^(\w+)=(.*)$", (system / UNIT).read_text(), re.MULTILINE))
     command = ["chroot", f"--userspec={unit['User']}:{unit['Group']}", str(system), *unit["ExecStart"].split()]
-    broker = subprocess.Popen(command, stdout=subprocess.DEVNULL, env=clean_environment() | quickstart.QUIET)
+    name, value = unit["Environment"].split("=")
+    variables = clean_environment() | quickstart.QUIET | {name: value, "NOTIFY_SOCKET": f"@{system}"}
+    with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as notifications:
+        notifications.bind(f"\0{system}")
+        notifications.settimeout(60)
+        broker = subprocess.Popen(command, stdout=subprocess.DEVNULL, env=variables)
+        while not notifications.recv(4096).startswith(b"READY=1"):
+            pass
     quickstart.wait_for_broker()
     yield
     broker.terminate()

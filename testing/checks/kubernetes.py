@@ -81,6 +81,8 @@ class Kubelet(threading.Thread):
         super().__init__(daemon=True)
         self.api, self.engine = api, engine
         self.pods: dict[str, Container] = {}
+        # The containers that are not started again when they have ended.
+        self.held: set[Container] = set()
         self.fewest_ready = 0
         self.stopping = threading.Event()
 
@@ -134,7 +136,7 @@ class Kubelet(threading.Thread):
             case {"fieldRef": {"fieldPath": label}}:
                 return str(pod["metadata"]["labels"][label.split("'")[1]])
             case _:
-                return str(variable["value"])
+                return str(variable.get("value", ""))
 
     def _volume(self, volume: Any) -> Path:
         if claim := volume.get("persistentVolumeClaim"):
@@ -155,7 +157,8 @@ class Kubelet(threading.Thread):
         if code is not None and pod["spec"]["restartPolicy"] == "Never":
             phase = "Failed" if code else "Succeeded"
         elif code is not None:
-            running.start()
+            if running not in self.held:
+                running.start()
         elif probe := container.get("readinessProbe", {}).get("httpGet"):
             [port] = (port["containerPort"] for port in container["ports"] if port["name"] == probe["port"])
             is_ready = running.status(port, probe["path"]) == 200

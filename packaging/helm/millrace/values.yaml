@@ -13,6 +13,43 @@ image:
 config: {}
 # Further environment variables of every broker, as in a container's specification.
 env: []
+# Secrets and ConfigMaps whose keys become such variables, such as the credentials of a remote store.
+envFrom: []
+# Further volumes of every broker, as in a pod's and a container's specification.
+extraVolumes: []
+extraVolumeMounts: []
+
+# The account of the brokers, for the identities of cloud providers. They never call the API of Kubernetes.
+serviceAccount:
+  create: false
+  # The release's name if it is created, and otherwise the namespace's default.
+  name: ""
+  annotations: {}
+
+# Access from outside of Kubernetes, through one Service for each broker.
+external:
+  # The address at which clients reach broker {id}, such as broker-{id}.example.org:9094 or nodes.example.org:3100{id}.
+  address: ""
+  # LoadBalancer, NodePort or ClusterIP.
+  type: LoadBalancer
+  # {id} is replaced here too.
+  annotations: {}
+
+# The pod's label with its rack. Kubernetes 1.35 copies topology.kubernetes.io/zone there from the node.
+rackLabel: ""
+
+# Serves the schema registry on port 8081 of the Service. It needs `security` or `dev`.
+schemaRegistry: false
+
+monitoring:
+  # Creates a ServiceMonitor of the Prometheus Operator, with these labels.
+  serviceMonitor: false
+  labels: {}
+  # Lets a secured cluster show the lag of groups, and so the names of groups and topics, to all pods.
+  showNames: false
+
+# Binds the console and the registry to IPv6 too. All other ports do so by themselves.
+ipv6: false
 
 storage:
   size: 20Gi
@@ -35,6 +72,11 @@ resources:
     cpu: 500m
     memory: 1Gi
 
+# The resources of the check before an upgrade.
+hookResources: {}
+
+fullnameOverride: ""
+priorityClassName: ""
 clusterDomain: cluster.local
 podAnnotations: {}
 podLabels: {}

@@ -1,6 +1,9 @@
+{{/* `helm upgrade --reuse-values` drops the defaults of a newer chart, so a value of a later release may be missing. */}}
+
 {{/* The name leaves room for the longest suffix, since a label has at most 63 characters. */}}
 {{- define "millrace.name" -}}
-{{- ternary .Release.Name (printf "%s-millrace" .Release.Name) (contains "millrace" .Release.Name) | trunc 50 | trimSuffix "-" -}}
+{{- $name := ternary .Release.Name (printf "%s-millrace" .Release.Name) (contains "millrace" .Release.Name) -}}
+{{- .Values.fullnameOverride | default $name | trunc 50 | trimSuffix "-" -}}
 {{- end }}
 
 {{- define "millrace.selector" -}}
@@ -29,6 +32,9 @@ securityContext: {{ toJson .Values.podSecurityContext }}
 imagePullSecrets: {{ toJson .Values.image.pullSecrets }}
 nodeSelector: {{ toJson .Values.nodeSelector }}
 tolerations: {{ toJson .Values.tolerations }}
+{{- with .Values.priorityClassName }}
+priorityClassName: {{ quote . }}
+{{- end }}
 {{- end }}
 
 {{/* The fields that all containers have in common. */}}
@@ -55,4 +61,50 @@ JSON is valid TOML for these values, and writes large numbers without an exponen
 {{ print $.prefix $key | toJson }} = {{ toJson $value }}
 {{- end }}
 {{- end }}
+{{- end }}
+
+{{/* The flags of `millrace serve` as a YAML list, without the file. The check before an upgrade uses them too. */}}
+{{- define "millrace.flags" -}}
+{{- $host := printf "$(POD_NAME).%s" (include "millrace.domain" .) }}
+{{- $secret := .Values.security.brokerSecret }}
+{{- $every := ternary "[::]" "0.0.0.0" (not (empty .Values.ipv6)) }}
+{{- /* The root of a volume may hold other files, such as lost+found. */ -}}
+- --data-dir=/var/lib/millrace/data
+- --broker-id=$(POD_INDEX)
+- --listen=:9092
+{{- if not (.Values.external).address }}
+- --advertise={{ $host }}:9092
+{{- else }}
+{{- $inside := ternary "SASL_SSL" "PLAINTEXT" (not (empty $secret)) }}
+- --advertise={{ $inside }}://{{ $host }}:9092
+- --listen=EXTERNAL://:9094
+- {{ printf "--advertise=EXTERNAL://%s" (replace "{id}" "$(POD_INDEX)" .Values.external.address) | quote }}
+- --set=listener.security.protocol.map=EXTERNAL:{{ $inside }}
+{{- end }}
+- --peer=:9792
+- --set=advertised.peer.listener={{ $host }}
+- --set=monitoring.listener=:9640
+{{- if (.Values.monitoring).showNames }}
+- --set=monitoring.show.names=true
+{{- end }}
+{{- if .Values.schemaRegistry }}
+- "--set=schema.registry.listener={{ $every }}:8081"
+{{- end }}
+{{- if $secret }}
+- --secure=/etc/millrace-secure
+{{- else if .Values.dev }}
+- --dev
+{{- end }}
+{{- if or $secret (and .Values.dev .Values.ipv6) }}
+- "--admin={{ $every }}:9644"
+{{- end }}
+{{- end }}
+
+{{/* The peer addresses of all pods. A broker with seeds never founds a cluster alone, so a single one has none. */}}
+{{- define "millrace.seeds" -}}
+{{- $seeds := list }}
+{{- range until (int .Values.replicas) }}
+{{- $seeds = append $seeds (printf "%s-%d.%s" (include "millrace.name" $) . (include "millrace.domain" $)) }}
+{{- end }}
+{{- ternary (join "," $seeds) "" (gt (len $seeds) 1) }}
 {{- end }}

@@ -2,7 +2,7 @@
 {{- $domain := include "millrace.domain" . }}
 {{- $running := dig "spec" "replicas" 0 (lookup "apps/v1" "StatefulSet" .Release.Namespace $name) }}
 {{- $security := .Values.security }}
-# Refuses an upgrade or a rollback that would take the pod of a member away.
+# Refuses an upgrade or a rollback with which a broker would not start, or which would take a needed broker away.
 apiVersion: batch/v1
 kind: Job
 metadata:
@@ -37,14 +37,34 @@ spec:
             - { name: REPLICAS, value: {{ quote .Values.replicas }} }
             - { name: FIRST_REMOVED, value: {{ printf "%s-%d.%s" $name (int .Values.replicas) $domain }} }
             - { name: SHRINKS, value: {{ gt (int $running) (int .Values.replicas) | quote }} }
-          resources:
-            requests: { cpu: 10m, memory: 32Mi }
-          {{- if $security.brokerSecret }}
+            # The ConfigMap still has the previous values.
+            - { name: CONFIG, value: {{ include "millrace.toml" (dict "prefix" "" "keys" .Values.config) | replace "$" "$$" | toJson }} }
+            - name: FLAGS
+              value: {{ include "millrace.flags" . | replace "$(POD_NAME)" (print $name "-0") | replace "$(POD_INDEX)" "0" | fromYamlArray | join "\n" | toJson }}
+            - { name: MILLRACE_JOIN, value: {{ include "millrace.seeds" . | quote }} }
+            - { name: POD_NAME, value: {{ $name }}-0 }
+            - { name: POD_INDEX, value: "0" }
+            {{- with .Values.env }}{{ toYaml . | nindent 12 }}{{ end }}
+          {{- with .Values.envFrom }}
+          envFrom: {{ toJson . }}
+          {{- end }}
+          resources: {{ .Values.hookResources | default (dict "requests" (dict "cpu" "10m" "memory" "32Mi")) | toJson }}
           volumeMounts:
+            {{- if $security.brokerSecret }}
             - { name: client, mountPath: /etc/millrace-client, readOnly: true }
+            - { name: secure, mountPath: /etc/millrace-secure, readOnly: true }
+            {{- end }}
+            {{- with .Values.extraVolumeMounts }}{{ toYaml . | nindent 12 }}{{ end }}
       volumes:
+        {{- if $security.brokerSecret }}
         - name: client
           secret:
             secretName: {{ required "security.brokerSecret also needs security.clientSecret" $security.clientSecret | quote }}
             defaultMode: 0440
-          {{- end }}
+        - name: secure
+          secret: { secretName: {{ $security.brokerSecret | quote }}, defaultMode: 0440 }
+        {{- end }}
+        {{- range .Values.extraVolumes }}
+        {{- /* A claim may be bound to the node of a broker. */}}
+        - {{ ternary (dict "name" .name "emptyDir" dict) . (hasKey . "persistentVolumeClaim") | toJson }}
+        {{- end }}

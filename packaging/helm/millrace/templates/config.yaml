@@ -1,8 +1,4 @@
 {{- $name := include "millrace.name" . }}
-{{- $seeds := list }}
-{{- range until (int .Values.replicas) }}
-{{- $seeds = append $seeds (printf "%s-%d.%s" $name . (include "millrace.domain" $)) }}
-{{- end }}
 {{- $service := printf "%s.%s" $name .Release.Namespace }}
 apiVersion: v1
 kind: ConfigMap
@@ -10,13 +6,12 @@ metadata:
   name: {{ $name }}
   labels: {{- include "millrace.labels" . | nindent 4 }}
 data:
-  # The seeds are not in the pods' template, so a change of their number restarts no broker. A broker with seeds never
-  # founds a cluster alone, so a single one has none.
-  seeds: {{ ternary (join "," $seeds) "" (gt (len $seeds) 1) | quote }}
+  # The seeds are not in the pods' template, so a change of their number restarts no broker.
+  seeds: {{ include "millrace.seeds" . | quote }}
   # The same keys in `config` override these.
   defaults: >-
-    default.replication.factor={{ min 3 (len $seeds) }}
-    {{- if eq (len $seeds) 2 }}
+    default.replication.factor={{ min 3 (int .Values.replicas) }}
+    {{- if eq (int .Values.replicas) 2 }}
     offsets.topic.replication.factor=2
     transaction.state.log.replication.factor=2
     {{- end }}

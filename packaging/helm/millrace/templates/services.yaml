@@ -31,3 +31,31 @@ spec:
     {{- if or .Values.dev .Values.security.brokerSecret }}
     - { name: admin, port: 9644 }
     {{- end }}
+    {{- if .Values.schemaRegistry }}
+    - { name: registry, port: 8081 }
+    {{- end }}
+{{- with (.Values.external).address }}
+{{- if not (contains "{id}" .) }}
+{{- fail "external.address needs {id} for the number of the broker, since clients connect to each one" }}
+{{- end }}
+{{- $type := $.Values.external.type | default "LoadBalancer" }}
+{{- range $id := until (int $.Values.replicas) }}
+{{- $port := $.Values.external.address | replace "{id}" (toString $id) | splitList ":" | last | int }}
+---
+# Leads clients outside of Kubernetes to one broker, also while that catches up.
+apiVersion: v1
+kind: Service
+metadata:
+  name: {{ $name }}-external-{{ $id }}
+  labels: {{- include "millrace.labels" $ | nindent 4 }}
+  annotations: {{ $.Values.external.annotations | default dict | toJson | replace "{id}" (toString $id) }}
+spec:
+  type: {{ $type }}
+  publishNotReadyAddresses: true
+  selector:
+    {{- include "millrace.selector" $ | nindent 4 }}
+    apps.kubernetes.io/pod-index: {{ quote $id }}
+  ports:
+    - { name: kafka, port: {{ $port }}, targetPort: 9094{{ if eq $type "NodePort" }}, nodePort: {{ $port }}{{ end }} }
+{{- end }}
+{{- end }}

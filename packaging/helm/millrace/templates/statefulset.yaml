@@ -1,8 +1,10 @@
 {{- $name := include "millrace.name" . }}
-{{- $host := printf "$(POD_NAME).%s" (include "millrace.domain" .) }}
 {{- $secret := .Values.security.brokerSecret }}
 {{- if and $secret .Values.dev }}
 {{- fail "dev opens the console without a login, so it contradicts security.brokerSecret" }}
+{{- end }}
+{{- if and .Values.schemaRegistry (not $secret) (not .Values.dev) }}
+{{- fail "schemaRegistry opens an HTTP port to other pods, so it needs security.brokerSecret or dev" }}
 {{- end }}
 apiVersion: apps/v1
 kind: StatefulSet
@@ -27,7 +29,19 @@ spec:
     spec:
       {{- include "millrace.pod" . | nindent 6 }}
       terminationGracePeriodSeconds: 120
+      {{- with (.Values.serviceAccount).name | default (ternary $name "" (not (empty (.Values.serviceAccount).create))) }}
+      serviceAccountName: {{ quote . }}
+      {{- end }}
+      {{- if and .Values.rackLabel (not .Values.topologySpreadConstraints) }}
+      topologySpreadConstraints:
+        - maxSkew: 1
+          topologyKey: {{ quote .Values.rackLabel }}
+          whenUnsatisfiable: ScheduleAnyway
+          labelSelector:
+            matchLabels: {{- include "millrace.selector" . | nindent 14 }}
+      {{- else }}
       topologySpreadConstraints: {{ toJson .Values.topologySpreadConstraints }}
+      {{- end }}
       {{- if .Values.affinity }}
       affinity: {{ toJson .Values.affinity }}
       {{- else }}
@@ -46,20 +60,7 @@ spec:
           args:
             - serve
             - --config=/etc/millrace/millrace.toml
-            # The root of a volume may hold other files, such as lost+found.
-            - --data-dir=/var/lib/millrace/data
-            - --broker-id=$(POD_INDEX)
-            - --listen=:9092
-            - --advertise={{ $host }}:9092
-            - --peer=:9792
-            - --set=advertised.peer.listener={{ $host }}
-            - --set=monitoring.listener=:9640
-            {{- if $secret }}
-            - --secure=/etc/millrace-secure
-            - --admin=0.0.0.0:9644
-            {{- else if .Values.dev }}
-            - --dev
-            {{- end }}
+            {{- include "millrace.flags" . | nindent 12 }}
           env:
             - name: POD_NAME
               valueFrom: { fieldRef: { fieldPath: metadata.name } }
@@ -69,12 +70,25 @@ spec:
               valueFrom: { configMapKeyRef: { name: {{ $name }}, key: seeds } }
             - name: MILLRACE_DEFAULTS
               valueFrom: { configMapKeyRef: { name: {{ $name }}, key: defaults } }
+            {{- with .Values.rackLabel }}
+            - name: MILLRACE_BROKER_RACK
+              valueFrom: { fieldRef: { fieldPath: "metadata.labels['{{ . }}']" } }
+            {{- end }}
             {{- with .Values.env }}{{ toYaml . | nindent 12 }}{{ end }}
+          {{- with .Values.envFrom }}
+          envFrom: {{ toJson . }}
+          {{- end }}
           ports:
             - { name: kafka, containerPort: 9092 }
             - { name: monitoring, containerPort: 9640 }
             - { name: admin, containerPort: 9644 }
             - { name: peer, containerPort: 9792 }
+            {{- if (.Values.external).address }}
+            - { name: external, containerPort: 9094 }
+            {{- end }}
+            {{- if .Values.schemaRegistry }}
+            - { name: registry, containerPort: 8081 }
+            {{- end }}
           # A broker that waits for its seeds is alive. One that recovers its logs does not answer, and gets an hour.
           startupProbe:
             httpGet: { path: /health/live, port: monitoring }
@@ -98,7 +112,9 @@ spec:
             {{- if $secret }}
             - { name: secure, mountPath: /etc/millrace-secure, readOnly: true }
             {{- end }}
+            {{- with .Values.extraVolumeMounts }}{{ toYaml . | nindent 12 }}{{ end }}
       volumes:
+        {{- with .Values.extraVolumes }}{{ toYaml . | nindent 8 }}{{ end }}
         - name: config
           configMap: { name: {{ $name }} }
         {{- if $secret }}
