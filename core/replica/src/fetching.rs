@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
+use millrace_mutation::mutation;
 use millrace_protocol::BatchHeader;
 use millrace_raft::{Envelope, Event, FetchBody, FetchResponse, Message, Span};
 use millrace_types::{CollectSmall, Instant, Now, Offset};
@@ -24,7 +25,7 @@ pub(crate) struct Fetching {
     records: Option<Bytes>,
     /// Whether to fetch again as soon as the WAL writes are durable that the records wait for.
     refetch_after_write: bool,
-    /// A response with compacted records that waits for these writes, and its records.
+    /// A response outside a stream that waits for these writes, and its records.
     held: Option<Box<(Envelope, Bytes)>>,
     /// When the follower retries its fetch after a failed append.
     refetch_at: Instant,
@@ -80,14 +81,15 @@ impl Fetching {
         true
     }
 
-    /// Keeps a response that [`Fetching::take_records`] has refused, if it has compacted records and only waits for WAL
-    /// writes.
+    /// Keeps a response that [`Fetching::take_records`] has refused, if it only waits for WAL writes.
     ///
-    /// Every copy of a compacted log has such writes. Fetching the records again would stall the copy, because the
-    /// leader's broker takes an early second response to the same fetch for a duplicate.
+    /// Every copy of a compacted log has such writes, and so has each epoch of a backlog. Fetching the records again
+    /// would stall the copy, because the leader's broker takes an early second response to the same fetch for a
+    /// duplicate. A stream is begun anew instead, since its later responses cannot all be kept.
+    #[mutation(DropWaitingResponse => drop((envelope, records)))]
     pub(crate) fn hold(&mut self, envelope: Envelope, records: Bytes) {
-        let is_compacted = matches!(&envelope.message, Message::FetchResponse(one) if one.compacted.compared > 0);
-        self.held = (is_compacted && self.refetch_after_write).then(|| Box::new((envelope, records)));
+        let is_single = matches!(&envelope.message, Message::FetchResponse(one) if one.stream == 0);
+        self.held = (is_single && self.refetch_after_write).then(|| Box::new((envelope, records)));
     }
 
     /// Returns the response that was kept until the WAL writes are durable.

@@ -89,6 +89,8 @@ pub enum Mutation {
     ServeWholeFiller,
     /// R25: the streams to a broker that stops reading take more than their part of the memory.
     StreamBeyondBudget,
+    /// R8: a response that waits for the start of an epoch to be durable is dropped, and fetched again.
+    DropWaitingResponse,
     /// A record waits for the answer to the running flush before its own is requested, and so misses a group.
     FlushOneAtATime,
     /// A delayed fetch response is sent although tombstones were removed while it waited.

@@ -445,6 +445,7 @@ mod table {
         (Replica::CommitBeforeFlush, Simulator),
         (Replica::FlushOneAtATime, Test("core/replica/src/tests/streams.rs")),
         (Replica::StreamBeyondBudget, Test("core/replica/src/tests/streams.rs")),
+        (Replica::DropWaitingResponse, Test("core/replica/src/tests/streams.rs")),
         (Replica::LeadBeforeDurable, Simulator),
         (Replica::CommitBeforeVolatile, Simulator),
         (Replica::TrustFailedFlush, Simulator),

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use millrace_protocol::{BatchHeader, BatchLimits, RecordIter, ValidBatches};
-use millrace_raft::{Configuration, Envelope, Message, ReplicaInstance, ReplicaKey, Voter, VoterRole};
+use millrace_raft::{Configuration, Envelope, Message, Position, ReplicaInstance, ReplicaKey, Voter, VoterRole};
 use millrace_storage::{CrashKind, LogConfig, SimDisk};
 use millrace_support::Dice;
 use millrace_types::{BrokerId, DirectoryId, Instant, Now, Offset, TopicId, TopicPartition};
@@ -104,6 +104,9 @@ pub struct Cluster {
     pub reached: Vec<u64>,
     /// The results of forced configurations, in order.
     pub forced: Vec<Result<Forced, ForceRefusal>>,
+    /// If set, a second response with the same records is dropped outside a stream, as a broker's sessions do. Holds
+    /// the receiver and the position of each such response so far.
+    pub answered: Option<BTreeSet<(usize, Position)>>,
     config: LogConfig,
     membership: Membership,
     /// Blocked links, each in one direction.
@@ -171,6 +174,7 @@ impl Cluster {
             gone: BTreeSet::new(),
             reached: Vec::new(),
             forced: Vec::new(),
+            answered: None,
             config,
             membership,
             blocked: BTreeSet::new(),
@@ -347,6 +351,13 @@ impl Cluster {
         let receiver = usize::try_from(to.broker.0).expect("an index");
         let kind = format!("{message:?}");
         let is_lost = self.lost.iter().any(|(a, b, name)| (*a, *b) == (at, receiver) && kind.starts_with(name));
+        if let Message::FetchResponse(response) = &message
+            && response.stream == 0
+            && !records.is_empty()
+            && self.answered.as_mut().is_some_and(|answered| !answered.insert((receiver, response.position)))
+        {
+            return;
+        }
         let envelope = Box::new(Envelope { from, to, message });
         let records = self.maybe_corrupt(receiver, records);
         let delay = self.some_delay();

@@ -1,5 +1,7 @@
 //! Streams of records, and flushes that overlap.
 
+use std::collections::BTreeSet;
+
 use millrace_storage::{CrashKind, LogConfig};
 use millrace_types::{BrokerId, Instant};
 
@@ -62,12 +64,37 @@ fn a_follower_that_confirms_nothing_takes_only_its_part_of_the_memory() {
 }
 
 #[test]
+fn a_backlog_of_several_epochs_needs_no_response_twice() {
+    let (mut cluster, _, behind) = idle();
+    cluster.crash(behind, CrashKind::Process);
+    for _ in 0..3 {
+        let leader = cluster.leader().expect("a leader");
+        cluster.crash(leader, CrashKind::Process);
+        cluster.start(leader);
+        cluster.run_until("a leader", |cluster| cluster.leader().is_some());
+        // After so much, a follower fetches again at once.
+        cluster.write(&"x".repeat(40_000));
+    }
+    cluster.answered = Some(BTreeSet::new());
+    cluster.start(behind);
+    // The write of an epoch's start takes longer than a round trip.
+    cluster.nodes[behind].hold = true;
+    for _ in 0..40 {
+        cluster.run(50);
+        cluster.work_once(behind);
+    }
+    assert_eq!(cluster.values(behind).len(), 4);
+    assert!(cluster.answered.is_some_and(|answered| answered.len() >= 2), "older epochs are not streamed");
+}
+
+#[test]
 fn broken_rules_are_noticed() {
     assert_noticed(
         "tests/streams.rs",
         &[
             (Mutation::FlushOneAtATime, a_follower_appends_and_asks_for_flushes_while_one_is_running),
             (Mutation::StreamBeyondBudget, a_follower_that_confirms_nothing_takes_only_its_part_of_the_memory),
+            (Mutation::DropWaitingResponse, a_backlog_of_several_epochs_needs_no_response_twice),
         ],
     );
 }
