@@ -11,11 +11,12 @@ use millrace_types::{LeaderEpoch, Now, Offset, TopicPartition};
 use super::epochs::{Epochs, merge};
 use super::files::{Files, remove_segment};
 use super::rewrite::Rewrite;
+use super::salvage::salvage;
 use super::scan::{Bad, Expected, scan};
 use super::{Known, Recovery, TruncatedTail};
 use crate::config::LogConfig;
 use crate::corruption::Corruption;
-use crate::disk::{DiskError, ReadAhead};
+use crate::disk::{DiskError, ReadAhead, read_around_errors};
 use crate::epoch_cache::EpochCache;
 use crate::error::LogError;
 use crate::producer_state::{ProducerState, find_aborted, rebuild};
@@ -308,15 +309,23 @@ impl Opening<'_> {
     /// Called when no valid batch follows offset `self.next`. Records corruption if flushed records are missing.
     /// Otherwise this is just the end of the log, or a torn tail.
     fn ends_at(&mut self, file: &str, position: u64, reason: String) {
-        if self.lacks_flushed(self.next) && self.corruption.is_none() {
-            self.corruption = Some(Corruption {
-                file: self.home.dir.join(file),
-                position,
-                offset: self.next,
-                flushed: self.flushed(),
-                reason,
-            });
+        if self.lacks_flushed(self.next) {
+            self.report(file, position, reason);
         }
+    }
+
+    fn report(&mut self, file: &str, position: u64, reason: String) {
+        let (file, offset, flushed) = (self.home.dir.join(file), self.next, self.flushed());
+        self.corruption.get_or_insert(Corruption { file, position, offset, flushed, reason });
+    }
+
+    /// Whether the scan has stopped at a corrupt deleted batch, with the intact record at `start` behind it. The WAL's
+    /// flushed offset can lag, so that record may have been acknowledged.
+    fn hides_start(&self, start: Offset) -> Result<bool, DiskError> {
+        let is_short = self.corruption.is_none() && self.next < start.min(self.flushed());
+        let Some(last) = self.segments.last().filter(|_| is_short) else { return Ok(false) };
+        let rest = read_around_errors(&last.file()?, last.used()..u64::MAX)?;
+        Ok(salvage(&rest, self.next, self.known).iter().any(|run| run.offsets.contains(&start)))
     }
 
     /// Records corruption if the loaded segments end below the flushed offset. Otherwise empties the log if they end
@@ -325,6 +334,9 @@ impl Opening<'_> {
         let position = self.segments.last().map_or(0, |segment| segment.used());
         let file = file_name(self.segments.last().map_or(start, |segment| segment.base()), FileKind::Log);
         self.ends_at(&file, position, "the file ends, or is missing".to_owned());
+        if self.hides_start(start)? {
+            self.report(&file, position, "a deleted batch is corrupt".to_owned());
+        }
         if self.corruption.is_none() && (self.next < start || self.truncating().is_some_and(|to| to <= start)) {
             // Either all records were deleted and a crash brought some files back, or an interrupted truncation was
             // meant to empty the log.

@@ -257,6 +257,18 @@ fn corrupt_records_that_are_deleted_need_no_repair() {
     assert_eq!((cluster.values(0).len(), set_aside(&cluster, 0)), (RECORDS + 1 - 12, vec![]));
 }
 
+#[test]
+fn a_corrupt_deleted_record_hides_no_record_whose_flush_is_not_noted_yet() {
+    let mut cluster = alone();
+    cluster.call(0, PartitionOp::DeleteRecords { before: RECORDS as Offset, deadline: Instant::NEVER });
+    cluster.run(200);
+    write(&mut cluster, RECORDS);
+    corrupt(&mut cluster, 0, &[(10, 100)]);
+    cluster.start(0);
+    cluster.run(1_000);
+    assert_eq!((cluster.values(0).len(), set_aside(&cluster, 0)), (1, vec![]));
+}
+
 /// No replica has the deleted batch at which the first one's gap begins, and only that one has the batch at 20.
 #[test]
 fn a_gap_that_cannot_be_repaired_hides_no_good_copy() {
