@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use bytes::Bytes;
 use millrace_protocol::BatchHeader;
 use millrace_storage::wal::Wal;
-use millrace_storage::{Disk, DiskError, SimDisk, TOPICS_DIR, WAL_DIR, parse_partition_dir};
+use millrace_storage::{Disk, DiskError, SimDisk, TOPICS_DIR, WAL_DIR, parse_partition_dir, partition_dir};
 use millrace_types::{Offset, TopicPartition};
 
 use super::World;
@@ -88,6 +88,16 @@ impl World {
             // Deleted batches are not taken from a bad last record, so their logs begin with a gap.
             let last = target.batches.iter().filter(|batch| batch.needs.end > target.torn_from);
             self.brokers[at].corrupted.extend(last.map(|batch| batch.partition));
+        }
+        if in_journal {
+            // The journal may have had the end of the segment before, so the start takes a torn end there for a gap.
+            let has_later_segment = |partition: &TopicPartition| {
+                let files = disk.list(&partition_dir(*partition)).unwrap_or_default();
+                let mut bases = files.iter().filter_map(|file| file.name.strip_suffix(".log")?.parse::<Offset>().ok());
+                bases.any(|base| base > flushed.get(partition).copied().unwrap_or(0))
+            };
+            let machine = &mut self.brokers[at];
+            machine.corrupted.extend(machine.mirrors.keys().copied().filter(has_later_segment));
         }
         for Batch { partition, header, .. } in hit {
             self.brokers[at].corrupted.insert(*partition);
