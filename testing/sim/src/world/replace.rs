@@ -124,8 +124,12 @@ impl World {
             |file: &SetAside| !may_lose && self.names.contains_key(&file.partition) && self.is_durable(file.partition);
         // A replica with a gap cannot know whether the leader lacks its records because they were never committed.
         let is_committed = |file: &SetAside| {
-            let first = self.ghosts.get(&file.partition).and_then(|ghost| ghost.committed.get(&file.from));
-            !self.options.cluster.corrupts_all || first.is_some_and(|(batch, _)| batch.epoch <= file.epoch)
+            let first = self.ghosts.get(&file.partition).and_then(|ghost| {
+                let epoch = ghost.committed.get(&file.from)?.0.epoch;
+                let has_one_epoch = ghost.starts.get(&file.epoch).is_some_and(|start| *start <= file.from);
+                Some(epoch == file.epoch || (epoch < file.epoch && !has_one_epoch))
+            });
+            !self.options.cluster.corrupts_all || first == Some(true)
         };
         // Nor can it know that the others have deleted them meanwhile.
         let is_deleted = |file: &SetAside| {
