@@ -4,10 +4,11 @@ use std::collections::BTreeMap;
 
 use clap::{Args, Subcommand};
 use millrace_client::{Admin, OffsetAndMetadata, OffsetSpec, TopicPartition};
-use millrace_services::groups::{DeletedOffsets, Obstacle, Target};
+use millrace_services::groups::{DeletedOffsets, Target, obstacle};
 use serde_json::{Value, json};
 
 use super::CliResult;
+use super::admin::{through, through_with};
 use super::connect::{Connect, block_on, partitions_of, settle, table};
 use super::error::CliError;
 use super::exit_code::EXIT_REFUSED;
@@ -79,6 +80,9 @@ struct ResetArgs {
     /// Show the new offsets without committing them. This also works while the group has members.
     #[arg(long)]
     dry_run: bool,
+    /// Create the group as a share group if it does not exist.
+    #[arg(long)]
+    share: bool,
 }
 
 #[derive(Debug, Args)]
@@ -141,7 +145,7 @@ async fn dispatch(connect: &Connect, admin: &Admin, command: &GroupCommand) -> R
         }
         GroupCommand::DeleteOffsets { group, topic } => {
             let path = format!("groups/{}/offsets?topic={}", segment(group), segment(topic));
-            let deleted: DeletedOffsets = super::admin::through(admin, "DELETE", &path).await?;
+            let deleted: DeletedOffsets = through(admin, "DELETE", &path).await?;
             connect.print(&json!(deleted), || {
                 format!("deleted {} offset(s) of {group} in {topic}", deleted.partitions.len())
             })
@@ -183,17 +187,18 @@ async fn list(connect: &Connect, admin: &Admin) -> Result<(), CliError> {
 }
 
 async fn reset(connect: &Connect, admin: &Admin, args: &ResetArgs) -> Result<(), CliError> {
-    let described = admin.describe_groups(&[&args.group]).await?.into_iter().next();
-    if let Some((_, Ok(group))) = &described
-        && let Some(obstacle) = Obstacle::of(&group.protocol_type, group.members.len())
+    let described = admin.describe_groups(&[&args.group]).await?.into_iter().next().and_then(|(_, group)| group.ok());
+    if let Some(text) =
+        described.as_ref().and_then(|group| obstacle(&format!("group {}", args.group), group.members.len()))
     {
-        let text = obstacle.reason(&format!("group {}", args.group));
-        if !args.dry_run || obstacle == Obstacle::ShareGroup {
+        if !args.dry_run {
             return Err(CliError::with_code(EXIT_REFUSED, text));
         }
         super::complain(&text);
     }
-    let committed = admin.group_offsets(&args.group).await?;
+    let (path, is_share) =
+        (format!("groups/{}", segment(&args.group)), described.is_some_and(|group| group.protocol_type == "share"));
+    let committed = if is_share { starts(admin, &path).await? } else { admin.group_offsets(&args.group).await? };
     let partitions = match &args.topic {
         Some(topic) => partitions_of(admin, topic, &args.partition).await?,
         None => committed.keys().cloned().collect(),
@@ -218,11 +223,26 @@ async fn reset(connect: &Connect, admin: &Admin, args: &ResetArgs) -> Result<(),
     if args.dry_run {
         return Ok(());
     }
+    if is_share || args.share {
+        let row = |(at, offset): (TopicPartition, i64)| json!({"topic": &*at.topic, "partition": at.partition, "offset": offset});
+        let body = json!({"offsets": Vec::from_iter(targets.into_iter().map(row)), "share": true});
+        return through_with::<Value>(admin, "PATCH", &format!("{path}/offsets"), Some(body)).await.map(drop);
+    }
     let offsets = targets.into_iter().map(|(partition, offset)| (partition, OffsetAndMetadata::from(offset))).collect();
     for (partition, outcome) in admin.alter_group_offsets(&args.group, &offsets).await? {
         outcome.map_err(|error| CliError::about(&partition.to_string(), &error))?;
     }
     Ok(())
+}
+
+/// Returns the start offsets of the share group at `path`, which the client crate cannot read.
+async fn starts(admin: &Admin, path: &str) -> Result<BTreeMap<TopicPartition, OffsetAndMetadata>, CliError> {
+    let group: Value = through(admin, "GET", path).await?;
+    let start = |row: &Value| {
+        let partition = TopicPartition::new(row["topic"].as_str()?, row["partition"].as_i64()?.try_into().ok()?);
+        Some((partition, row["offset"].as_i64().filter(|offset| *offset >= 0)?.into()))
+    };
+    Ok(group["offsets"].as_array().into_iter().flatten().filter_map(start).collect())
 }
 
 /// Returns the offsets to commit, each clamped between its partition's start and end offsets.

@@ -20,7 +20,7 @@ pub(crate) fn routes() -> Vec<Route> {
         Route::new(list_groups, Need::Login).for_commands(),
         Route::new(describe_group, Need::Login).for_commands(),
         Route::new(delete_group, Need::Login),
-        Route::new(reset_offsets, Need::Login),
+        Route::new(reset_offsets, Need::Login).for_commands(),
         Route::new(delete_offsets, Need::Login).for_commands(),
         Route::new(list_transactions, Need::Login).for_commands(),
     ]

@@ -12,6 +12,7 @@ use millrace_client::{
 use tempfile::tempdir;
 
 use crate::common::numbers::runtime;
+use crate::common::shell::Shell;
 use crate::common::{Broker, DEADLINE};
 
 /// Creates the topic `jobs`, and lets the group `g` read it from its start.
@@ -79,4 +80,24 @@ fn members_of_a_share_group_accept_release_and_reject_records() {
         poll(&mut third, &[("f", 1)]).await;
     };
     runtime().block_on(async { tokio::time::timeout(DEADLINE, run).await }).expect("the test ends");
+}
+
+#[test]
+fn a_command_creates_a_share_group_at_an_offset_and_moves_it() {
+    let directory = tempdir().expect("a directory");
+    let broker = Broker::start(directory.path(), &["offsets.topic.num.partitions=1"]);
+    let shell = Shell(broker.address.to_string());
+    runtime().block_on(async { produce(&prepare(&shell.0).await, &["a", "b", "c"]).await });
+    let reads = |expected: &[(&str, i16)]| {
+        runtime().block_on(async {
+            let mut consumer = member(&shell.0, AcknowledgementMode::Implicit).await;
+            poll(&mut consumer, expected).await;
+            consumer.commit().await.expect("open");
+            consumer.close().await.expect("closed");
+        });
+    };
+    shell.run("group reset-offsets g --topic jobs --to-offset 2 --share", 0);
+    reads(&[("c", 1)]);
+    assert_eq!(shell.run("group reset-offsets g --shift-by -2", 0), "jobs-0: 3 -> 1\n");
+    reads(&[("b", 1), ("c", 1)]);
 }

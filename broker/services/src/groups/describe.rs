@@ -131,10 +131,7 @@ pub fn describe_group(caller: Caller, id: String) -> Reply<'static, GroupDescrip
             lag_seconds_at_least: lag.seconds_at_least,
             lag_at_most: lag.at_most,
             lag_seconds: lag.seconds,
-            catch_up_seconds: lag
-                .all_records()
-                .filter(|records| *records == 0 || has_members)
-                .and_then(|records| catch_up_seconds(records, trend)),
+            catch_up_seconds: lag.all_records().and_then(|records| catch_up_seconds(records, trend, has_members)),
         })
     })
 }
@@ -155,8 +152,8 @@ fn row(position: Position, now: Timestamp) -> CommittedOffset {
     }
 }
 
-/// Divides the lag by the speed at which it has fallen in the last samples of `trend`.
-fn catch_up_seconds(lag: i64, trend: &[Option<f64>]) -> Option<f64> {
+/// Divides the lag by the speed at which it has fallen in the last samples of `trend`. Only members go on so.
+fn catch_up_seconds(lag: i64, trend: &[Option<f64>], has_members: bool) -> Option<f64> {
     if lag == 0 {
         return Some(0.0);
     }
@@ -164,7 +161,7 @@ fn catch_up_seconds(lag: i64, trend: &[Option<f64>]) -> Option<f64> {
     let mut known = recent.filter_map(|(lag, steps_ago)| Some(((*lag)?, f64::from(steps_ago))));
     let ((newest, end), (oldest, start)) = (known.next()?, known.last()?);
     let seconds = (start - end) * SLOT_MS as f64 / 1_000.0;
-    (oldest > newest).then(|| (lag as f64 * seconds / (oldest - newest)).ceil())
+    (oldest > newest && has_members).then(|| (lag as f64 * seconds / (oldest - newest)).ceil())
 }
 
 /// Whether a group uses the classic protocol. `ask` sends `DescribeGroups` in the given version to its coordinator.
@@ -212,12 +209,17 @@ mod tests {
     fn only_a_falling_lag_has_a_time_to_catch_up() {
         let falling = [Some(5.0), Some(1_600.0), None, None, None, None, Some(1_100.0), None];
         assert_eq!(
-            catch_up_seconds(1_000, &falling),
+            catch_up_seconds(1_000, &falling, true),
             Some(100.0),
             "500 records in 50 s, and the first point is too old"
         );
+        assert_eq!(catch_up_seconds(1_000, &falling, false), None);
         for trend in [&[][..], &[Some(9.0)], &[Some(9.0), Some(9.0)], &[Some(1.0), Some(9.0)]] {
-            assert_eq!((catch_up_seconds(9, trend), catch_up_seconds(0, trend)), (None, Some(0.0)), "{trend:?}");
+            assert_eq!(
+                (catch_up_seconds(9, trend, true), catch_up_seconds(0, trend, false)),
+                (None, Some(0.0)),
+                "{trend:?}"
+            );
         }
     }
 }

@@ -12,5 +12,5 @@ pub use describe::{GroupDescription, describe_group};
 pub use list::{GroupFilter, GroupList, list_groups};
 pub use remove::{DeletedOffsets, delete_group, delete_offsets};
 pub use reset::{Reset, ResetResult, reset_offsets};
-pub use target::{Obstacle, Target};
+pub use target::{Target, obstacle};
 pub use transactions::{HeldPartition, Transaction, TransactionFilter, TransactionList, list_transactions};

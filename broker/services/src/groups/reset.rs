@@ -5,8 +5,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::future::join3;
-use kafka_protocol::messages::OffsetCommitRequest;
+use kafka_protocol::messages::alter_share_group_offsets_request::{
+    AlterShareGroupOffsetsRequestPartition, AlterShareGroupOffsetsRequestTopic,
+};
 use kafka_protocol::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
+use kafka_protocol::messages::{AlterShareGroupOffsetsRequest, OffsetCommitRequest};
 use millrace_ask::{EARLIEST, LATEST};
 use millrace_types::ErrorCode;
 use millrace_types::acl::{Operation, ResourceType};
@@ -15,7 +18,7 @@ use serde_json::value::RawValue;
 use utoipa::ToSchema;
 
 use super::summary::{self, group_id, no_group};
-use super::target::{MEMBERS, Obstacle, Target};
+use super::target::{MEMBERS, Target, obstacle};
 use crate::caller::Caller;
 use crate::codec::topic_name;
 use crate::error::{Reply, ServiceError, StatusCode};
@@ -37,6 +40,9 @@ pub struct Reset {
     /// Only returns the offsets. This also works while the group has members.
     #[serde(default)]
     dry_run: bool,
+    /// Creates a group that does not exist as a share group.
+    #[serde(default)]
+    share: bool,
 }
 
 /// The offset of a partition before and after a reset.
@@ -93,11 +99,16 @@ pub fn reset_offsets(caller: Caller, id: String, body: Box<RawValue>) -> Reply<'
             return Err(ServiceError::missing(ErrorCode::UnknownTopicOrPartition, message));
         }
         let offsets = resolve(&caller, plan, group.as_ref(), reset.offsets.is_some()).await?;
-        match (group.as_ref().and_then(obstacle), reset.dry_run) {
-            (obstacle, true) => Ok(ResetResult { applied: false, blocked_by: obstacle.map(|(_, why)| why), offsets }),
-            (Some((error, why)), false) => Err(ServiceError::new(StatusCode::CONFLICT, error, why)),
+        let described = group.as_ref().map(|group| &group.described);
+        match (described.and_then(|group| obstacle("the group", group.members.len())), reset.dry_run) {
+            (blocked_by, true) => Ok(ResetResult { applied: false, blocked_by, offsets }),
+            (Some(why), false) => Err(ServiceError::new(StatusCode::CONFLICT, "NON_EMPTY_GROUP", why)),
             (None, false) => {
-                commit(&caller, &id, &offsets).await?;
+                if reset.share || described.is_some_and(|group| &*group.protocol_type == "share") {
+                    set_starts(&caller, &id, &offsets).await?;
+                } else {
+                    commit(&caller, &id, &offsets).await?;
+                }
                 caller.changed(format!("reset {} offsets of group {id}", offsets.len()));
                 Ok(ResetResult { applied: true, blocked_by: None, offsets })
             }
@@ -177,12 +188,22 @@ async fn resolve(
     plan.into_iter().map(moved).collect()
 }
 
-/// Returns the name of the error and the reason if the group's offsets cannot be changed now.
-fn obstacle(Group { described, .. }: &Group) -> Option<(&'static str, String)> {
-    Some(match Obstacle::of(&described.protocol_type, described.members.len())? {
-        share @ Obstacle::ShareGroup => ("INVALID_REQUEST", share.reason("this")),
-        members => ("NON_EMPTY_GROUP", members.reason("the group")),
-    })
+/// Sets the start offsets of a share group.
+async fn set_starts(caller: &Caller, id: &str, offsets: &[MovedOffset]) -> Result<(), ServiceError> {
+    let partition = |moved: &MovedOffset| {
+        AlterShareGroupOffsetsRequestPartition::default()
+            .with_partition_index(moved.partition)
+            .with_start_offset(moved.offset)
+    };
+    let topics = offsets.chunk_by(|one, other| one.topic == other.topic).filter_map(|moved| {
+        let topic = AlterShareGroupOffsetsRequestTopic::default().with_topic_name(topic_name(&moved.first()?.topic));
+        Some(topic.with_partitions(moved.iter().map(partition).collect()))
+    });
+    let request = AlterShareGroupOffsetsRequest::default().with_group_id(group_id(id)).with_topics(topics.collect());
+    let response = caller.ask(coordinators::find(caller, id).await?, &request, 0).await?;
+    ServiceError::check(response.error_code, response.error_message.as_deref())?;
+    let mut rows = response.responses.iter().flat_map(|topic| &topic.partitions);
+    rows.try_for_each(|row| ServiceError::check(row.error_code, row.error_message.as_deref()))
 }
 
 async fn commit(caller: &Caller, id: &str, offsets: &[MovedOffset]) -> Result<(), ServiceError> {

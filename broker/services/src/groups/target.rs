@@ -56,28 +56,13 @@ impl Target {
     }
 }
 
-/// The reason why the offsets of a group cannot be reset.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Obstacle {
-    /// A share group has no committed offsets.
-    ShareGroup,
-    /// The group has so many members.
-    Members(usize),
-}
-
-impl Obstacle {
-    /// Returns `None` if the offsets of such a group may change.
-    pub fn of(protocol_type: &str, members: usize) -> Option<Self> {
-        if protocol_type == "share" { Some(Self::ShareGroup) } else { (members > 0).then_some(Self::Members(members)) }
-    }
-
-    /// Returns a sentence whose subject is `group`.
-    pub fn reason(self, group: &str) -> String {
-        match self {
-            Self::ShareGroup => format!("{group} is a share group; use kafka-share-groups.sh --reset-offsets"),
-            Self::Members(1) => format!("{group} has a member; stop it first, since it would overwrite the offsets"),
-            Self::Members(count) => format!("{group} has {count} members; {MEMBERS}"),
-        }
+/// Returns the reason why the offsets of `group` cannot be reset while it has so many members.
+#[must_use]
+pub fn obstacle(group: &str, members: usize) -> Option<String> {
+    match members {
+        0 => None,
+        1 => Some(format!("{group} has a member; stop it first, since it would overwrite the offsets")),
+        count => Some(format!("{group} has {count} members; {MEMBERS}")),
     }
 }
 
