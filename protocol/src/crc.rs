@@ -1,11 +1,16 @@
 //! CRC-32C (Castagnoli), the checksum of record batches and of all files of a log.
 
-use crc_fast::CrcAlgorithm::Crc32Iscsi;
+use crc_fast::CrcAlgorithm::{Crc32Iscsi, Crc32IsoHdlc};
 
 /// The checksum of `bytes`.
 #[must_use]
 pub fn crc32c(bytes: &[u8]) -> u32 {
     narrow(crc_fast::checksum(Crc32Iscsi, bytes))
+}
+
+/// The CRC-32 of messages in the formats 0 and 1.
+pub(crate) fn crc32(bytes: &[u8]) -> u32 {
+    narrow(crc_fast::checksum(Crc32IsoHdlc, bytes))
 }
 
 /// Returns the checksum of two joined byte strings, computed from the checksum of each and the length of the second.

@@ -1,6 +1,7 @@
 //! The parts of the Kafka protocol that the broker and the client of Millrace share:
 //!
 //! - record batches of format v2 (KIP-98), with their header, records, compression and checks;
+//! - [`legacy`], which converts messages of the formats before;
 //! - [`lengths`], which checks the length fields of requests and responses before `kafka-protocol` decodes them;
 //! - [`conditional`], the headers and tagged fields of Millrace's conditional appends;
 //! - [`scram`], the arithmetic of logins with a password.
@@ -17,6 +18,7 @@ pub mod conditional;
 mod control;
 mod crc;
 mod header;
+pub mod legacy;
 pub mod lengths;
 mod raw_record;
 mod record;
