@@ -10,7 +10,7 @@ use tokio::time::Instant;
 
 use crate::core::Machine;
 use crate::core::cluster::{Finding, Goal};
-use crate::error::{ClientError, Result};
+use crate::error::{ClientError, OtherProtocol, Result};
 use crate::model::TopicPartition;
 use crate::net::{Front, Host};
 use crate::recognise;
@@ -109,7 +109,8 @@ impl<F: Front> Host<F> {
     async fn recognise_mutes(self: &Arc<Self>, hang_up: bool) {
         let mutes = self.with(|front, now| front.machine().cluster().mutes(now.instant, hang_up));
         let probes = mutes.iter().map(|address| recognise::probe(address, PROBE_TIMEOUT));
-        let found = join_all(probes).await;
+        let is_wrong = |protocol: &OtherProtocol| *protocol != OtherProtocol::Tls || !self.uses_tls();
+        let found: Vec<_> = join_all(probes).await.into_iter().map(|found| found.filter(is_wrong)).collect();
         self.with(|front, _| {
             for (address, protocol) in mutes.iter().zip(found).filter_map(|(address, found)| Some((address, found?))) {
                 front.machine().cluster().recognised(address, protocol);

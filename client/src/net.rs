@@ -299,6 +299,12 @@ impl<F: Front> Host<F> {
     }
 }
 
+impl<F: Front> Host<F> {
+    pub(crate) fn uses_tls(&self) -> bool {
+        self.lock().tls.is_some()
+    }
+}
+
 impl<F: Front> Driven for Host<F> {
     fn connected(self: Arc<Self>, connection: ConnectionId, writing: &JoinHandle<()>) -> Option<FrameReader> {
         let mut inner = self.lock();
@@ -311,6 +317,10 @@ impl<F: Front> Driven for Host<F> {
 
     fn received(self: Arc<Self>, connection: ConnectionId, frame: Bytes) {
         self.with(|front, now| front.machine().frame(now, connection, frame));
+    }
+
+    fn receiving(self: Arc<Self>, connection: ConnectionId) {
+        self.with(|front, now| front.machine().cluster().receiving(now.instant, connection));
     }
 
     fn written(self: Arc<Self>, connection: ConnectionId, frame: &Bytes) {

@@ -48,6 +48,8 @@ struct InFlight {
     /// How long a healthy broker may hold this request before responding, for example the `max_wait_ms` of a fetch.
     waits: Duration,
     deadline: Instant,
+    /// The time that the request had at first.
+    timeout: Duration,
 }
 
 /// How long a JoinGroup or SyncGroup response may take before it counts as overdue. The coordinator holds these
@@ -248,13 +250,31 @@ impl Connection {
         let waits = waits(&request);
         let bytes = encode_request(request, version, correlation_id, &self.client_id)?;
         self.next_correlation_id = correlation_id.wrapping_add(1) & i32::MAX;
-        let sent = now;
-        self.in_flight.push_back(InFlight { correlation_id, api, name, version, request: id, sent, waits, deadline });
+        let (request, sent, timeout) = (id, now, deadline.since(now));
+        self.in_flight.push_back(InFlight {
+            correlation_id,
+            api,
+            name,
+            version,
+            request,
+            sent,
+            waits,
+            deadline,
+            timeout,
+        });
         // Renewals of the session must not keep an idle connection open.
         if id.is_some() || !self.is_ready() {
             self.last_used = now;
         }
         Ok(bytes)
+    }
+
+    /// Notes that a part of a frame has arrived. A large response on a slow line fails only if it stands still.
+    pub(crate) fn receiving(&mut self, now: Instant) {
+        self.last_heard = now;
+        for sent in &mut self.in_flight {
+            sent.deadline = sent.deadline.max(now.after(sent.timeout));
+        }
     }
 
     /// Handles a received frame.
@@ -439,6 +459,15 @@ mod tests {
         connection.opened(at(0)).expect("open");
         assert!(matches!(connection.frame(at(0), answer(0, &versions(0, 3))), Ok(Arrival::Ready)));
         connection
+    }
+
+    #[test]
+    fn a_request_times_out_only_when_its_response_stands_still() {
+        let mut connection = ready();
+        connection.send(at(0), RequestId(1), HeartbeatRequest::default().into(), 5 * SECOND, true).expect("sent");
+        connection.receiving(at(4));
+        let has_expired = |seconds| connection.expired(at(seconds), 99 * SECOND).is_some();
+        assert_eq!((has_expired(8), has_expired(9), connection.silent_at(SECOND)), (false, true, at(5)));
     }
 
     #[test]

@@ -22,6 +22,9 @@ pub(super) trait Driven: Send + Sync {
 
     fn received(self: Arc<Self>, connection: ConnectionId, frame: Bytes);
 
+    /// A part of a frame has arrived.
+    fn receiving(self: Arc<Self>, connection: ConnectionId);
+
     fn written(self: Arc<Self>, connection: ConnectionId, frame: &Bytes);
 
     fn closed(self: Arc<Self>, connection: ConnectionId, reason: &ClientError);

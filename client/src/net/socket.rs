@@ -25,6 +25,9 @@ const EARLY: Duration = Duration::from_secs(2);
 /// be read.
 const ALERT_WAIT: Duration = Duration::from_millis(100);
 
+/// The interval at which the core learns that a long frame is still arriving.
+const PROGRESS: Duration = Duration::from_millis(100);
+
 /// A listener, and the way to connect to it.
 pub(super) struct Endpoint {
     pub(super) address: (Arc<str>, u16),
@@ -109,6 +112,10 @@ impl Socket {
         let refusal = match received {
             _ if start.elapsed() > EARLY => None,
             0 if self.endpoint.tls.is_none() => diagnose::needs_tls(&self.endpoint).await,
+            // Some versions of Kafka refuse a client of TLS 1.3 without an alert.
+            0 => Some(self.endpoint.broken(
+                &"it closes the connection after the TLS handshake, so it may need a client certificate, or refuse ours",
+            )),
             // Before a login, a listener with SASL responds to ApiVersions and to nothing else.
             1 if !self.endpoint.logs_in => diagnose::needs_login(&self.endpoint).await,
             _ => None,
@@ -125,7 +132,7 @@ impl Socket {
         received: &mut u64,
     ) -> Result<ClientError, ClientError> {
         let endpoint = &self.endpoint;
-        let mut is_first = true;
+        let (mut is_first, mut told_at) = (true, Instant::now());
         loop {
             let read = match reader.read_buf(frames.buffer()).await {
                 Ok(read) => read,
@@ -151,9 +158,14 @@ impl Socket {
             {
                 return Err(ClientError::NotKafka { address: Arc::clone(&endpoint.name), protocol });
             }
+            let before = *received;
             while let Some(frame) = frames.next_frame().map_err(|error| endpoint.broken(&error))? {
                 *received += 1;
                 self.host.upgrade().ok_or(ClientError::Closed)?.received(self.id, frame);
+            }
+            if *received == before && told_at.elapsed() >= PROGRESS {
+                told_at = Instant::now();
+                self.host.upgrade().ok_or(ClientError::Closed)?.receiving(self.id);
             }
         }
     }

@@ -87,6 +87,7 @@ apis!(
     DescribeShareGroupOffsets,
     AlterShareGroupOffsets,
     DescribeLogDirs,
+    ListTransactions,
     DescribeAcls,
     CreateAcls,
     DeleteAcls,

@@ -69,7 +69,8 @@ pub(crate) fn altered(response: ResponseKind) -> Result<()> {
 /// Builds the request for `users`, or for all users if the list is empty.
 pub fn describe(users: &[&str]) -> RequestKind {
     let row = |user: &&str| m::describe_user_scram_credentials_request::UserName::default().with_name(text(user));
-    let users = (!users.is_empty()).then(|| users.iter().map(row).collect());
+    // Null also means all, but Kafka 3.5 then closes the connection if it has to refuse the request.
+    let users = Some(users.iter().map(row).collect());
     RequestKind::DescribeUserScramCredentials(m::DescribeUserScramCredentialsRequest::default().with_users(users))
 }
 

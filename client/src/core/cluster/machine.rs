@@ -202,6 +202,11 @@ impl Cluster {
         self.arrived(now, id, arrival);
     }
 
+    /// Notes that a part of a frame has arrived.
+    pub(crate) fn receiving(&mut self, now: Instant, id: ConnectionId) {
+        self.connections.get_mut(&id).into_iter().for_each(|(_, connection)| connection.receiving(now));
+    }
+
     pub(super) fn arrived(&mut self, now: Instant, id: ConnectionId, arrival: Result<Arrival>) {
         match arrival {
             Ok(Arrival::Nothing) => {}
