@@ -1,4 +1,4 @@
-"""Checks adoption against a real Apache Kafka, and between two Millrace clusters."""
+"""Checks adoption against three versions of Apache Kafka, and between two Millrace clusters."""
 
 from __future__ import annotations
 
@@ -37,6 +37,8 @@ from adoption_clients import (
     transactional,
     write,
 )
+from adoption_move import move_2, move_3, move_4
+from adoption_old import certificates, formats, shared
 from adoption_page import disaster, page
 from apache_kafka import Kafka, properties, running
 from brokers import DEADLINE_SECONDS, Cluster, free_port, until
@@ -120,7 +122,8 @@ def equality(options: argparse.Namespace) -> str:
         level(kafka, here, *TOPICS)
         *whole, compacted = TOPICS
         until("equal starts", lambda: ends(here, *whole, at_start=True) == ends(kafka, *whole, at_start=True))
-        verified = json.loads(here.run("adopt", "verify", "--json"))["records"]
+        # Retention may have outrun the copy while a broker was down.
+        verified = json.loads(here.run("adopt", "verify", "--json", "--waive", "gaps"))["records"]
         rows = [line.split() for topic in whole for line in assert_equal(kafka, here, topic)]
         assert_equal_compacted(kafka, here, compacted)
     markers = sum(row[3] == "true" for row in rows)
@@ -290,7 +293,12 @@ def fence(options: argparse.Namespace) -> str:
 
 # The parts share one Kafka. `page` adopts all of its topics, so it is the first.
 PARTS: dict[str, Callable[[argparse.Namespace], str]] = {
-    one.__name__: one for one in (page, applications, accidents, equality, addresses, fence, disaster)
+    one.__name__: one
+    for some in (
+        (page, applications, accidents, equality, addresses, fence, disaster),
+        (formats, shared, certificates, move_2, move_3, move_4),
+    )
+    for one in some
 }
 
 

@@ -1,4 +1,4 @@
-"""Starts one real Apache Kafka for the checks, on free ports of the loopback address."""
+"""Starts a real Apache Kafka for the checks, on free ports of the loopback address."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import Self
 
 from brokers import free_port, until
-from machine import run
+from machine import ROOT, run
 from tiered_tools import JAVA, jars, kafka_jars
 
 # Measurements need the optimizing compiler, and the heap and the collector of Kafka's own scripts.
@@ -90,9 +90,7 @@ class Kafka:
 
     def __enter__(self) -> Self:
         try:
-            name = self.cluster_id
-            file = properties(self.folder / "server.properties", self.settings)
-            run(*JAVA, "-cp", kafka_jars(), "kafka.tools.StorageTool", "format", f"--cluster-id={name}", "-c", file)
+            self.format()
             self.start()
         except BaseException:
             self.__exit__()
@@ -102,6 +100,11 @@ class Kafka:
     def __exit__(self, *_: object) -> None:
         self.kill()
         self._temporary.cleanup()
+
+    def format(self) -> None:
+        """Prepares the data directory."""
+        file, name = properties(self.folder / "server.properties", self.settings), self.cluster_id
+        run(*JAVA, "-cp", kafka_jars(), "kafka.tools.StorageTool", "format", f"--cluster-id={name}", "-c", file)
 
     def start(self) -> None:
         """Starts the broker, and waits until it listens, which it does after its recovery."""
@@ -137,3 +140,39 @@ class Kafka:
     def run(self, *arguments: str) -> str:
         """Runs a command of `millrace` against Kafka, which saves the start of a JVM. Returns its output."""
         return run(self.millrace, *arguments, "--bootstrap", self.bootstrap)
+
+
+class OldKafka(Kafka):
+    """Brokers of a version with ZooKeeper, all in one process. They have no logins.
+
+    `settings` has the lines of each broker, which may replace its only listener.
+    """
+
+    def __init__(self, millrace: Path, version: str, settings: Sequence[Mapping[str, object]]) -> None:
+        super().__init__(millrace, {})
+        self.version, self.zookeeper, self.files = version, free_port(), []
+        addresses = [f"127.0.0.1:{free_port()}" for _ in settings]
+        self.bootstrap = self.librdkafka["bootstrap.servers"] = ",".join(addresses)
+        copies = len(settings)
+        for number, (address, own) in enumerate(zip(addresses, settings, strict=True)):
+            lines = {key: value for key, value in self.settings.items() if key.startswith(("log.", "group.", "auto."))}
+            lines |= {key: copies if key.endswith("factor") else value for key, value in SMALL.items()}
+            lines |= {"broker.id": 100 + number, "log.dirs": self.folder / f"data-{number}"}
+            lines |= {"zookeeper.connect": f"127.0.0.1:{self.zookeeper}", "zookeeper.session.timeout.ms": 60_000}
+            lines |= {"default.replication.factor": copies, "listeners": "PLAINTEXT://{}", **own}
+            lines = {key: str(value).replace("{}", address) for key, value in lines.items()}
+            self.files.append(properties(self.folder / f"server-{number}.properties", lines))
+
+    def format(self) -> None:
+        """Does nothing: ZooKeeper gives the cluster its id."""
+
+    def start(self) -> None:
+        """Starts ZooKeeper and the brokers, and waits for them."""
+        log, program = self.folder / "log", ROOT / "testing/checks/movers/OldKafka.java"
+        command = [*JAVA, "-Xmx1g", "-Dzookeeper.forceSync=no", "-cp", jars("kafka", self.version, "kafka_2.13")]
+        with log.open("wb") as file:
+            arguments = map(str, [program, self.folder / "zookeeper", self.zookeeper, *self.files])
+            process = subprocess.Popen([*command, *arguments], stdin=subprocess.DEVNULL, stdout=file, stderr=file)
+        self.process = process
+        until(f"Kafka {self.version}", lambda: "all brokers run" in log.read_text() or process.poll() is not None)
+        assert process.poll() is None, log.read_text()[-4000:]

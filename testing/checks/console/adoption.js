@@ -74,6 +74,11 @@ async function finish({ visit, cluster }) {
   await visit.click("End link");
   await visit.page.getByLabel("Keep 1 mirror").check();
   await visit.click("End it");
+  await visit.see("--waive stray", "dialog .note.bad");
+  await visit.page.getByLabel("Waived conditions").fill("stray");
+  await visit.click("End it");
+  await visit.see(/Waived.*twice-0/, "dialog");
+  await visit.click("Close");
   await closed(visit);
   await visit.see("follows no other");
   await until("a healthy cluster", async () => (await cluster.ask("GET", "cluster/health")).status === "healthy");
