@@ -121,14 +121,36 @@ impl AdminFlags {
 
     /// Like [`Self::ask`] with GET, for async functions.
     pub(super) async fn get<T: DeserializeOwned + Send + 'static>(&self, path: &str) -> Result<T, CliError> {
+        self.send("GET", path, None).await
+    }
+
+    /// Like [`Self::ask`], for async functions.
+    pub(super) async fn send<T: DeserializeOwned + Send + 'static>(
+        &self,
+        method: &'static str,
+        path: &str,
+        body: Option<Value>,
+    ) -> Result<T, CliError> {
         let (flags, path) = (self.clone(), path.to_owned());
-        tokio::task::spawn_blocking(move || flags.ask("GET", &path, None)).await.map_err(std::io::Error::other)?
+        tokio::task::spawn_blocking(move || flags.ask(method, &path, body.as_ref()))
+            .await
+            .map_err(std::io::Error::other)?
     }
 }
 
 /// Sends a request without a body over the connections of `admin`. `path` is below `/api/v1/`.
 pub(super) async fn through<T: DeserializeOwned>(admin: &Admin, method: &str, path: &str) -> Result<T, CliError> {
-    let command = Command { method: method.to_owned(), path: format!("/api/v1/{path}"), body: None };
+    through_with(admin, method, path, None).await
+}
+
+/// Like [`through`], with a body.
+pub(super) async fn through_with<T: DeserializeOwned>(
+    admin: &Admin,
+    method: &str,
+    path: &str,
+    body: Option<Value>,
+) -> Result<T, CliError> {
+    let command = Command { method: method.to_owned(), path: format!("/api/v1/{path}"), body };
     let answer = kafka_route::exchange(admin, &command).await?;
     let (status, body) = answer.ok_or_else(|| CliError::with_code(EXIT_REFUSED, OLDER_RELEASE))?;
     read("the cluster", status, body)

@@ -31,6 +31,12 @@ pub(super) fn ttl(text: &str) -> Result<Duration, &'static str> {
     duration(text, &LEASE_RANGE_MS).ok_or("write a time from 100ms to 1d with its unit, such as 30s or 5min")
 }
 
+/// Reads the time for which the source of an adoption must stand still.
+pub(super) fn still(text: &str) -> Result<Duration, &'static str> {
+    let time = text.parse().ok().map(Duration::from_secs).or_else(|| duration(text, &(1..=i64::MAX)));
+    time.ok_or("write a time from 1s to 15s")
+}
+
 /// Reads a timeout in seconds. A time with a unit is rounded up.
 pub(super) fn seconds(text: &str) -> Result<u64, &'static str> {
     let seconds =

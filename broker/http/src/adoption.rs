@@ -3,8 +3,8 @@
 use actix_web::web::{Json, Path, Query};
 use actix_web::{HttpResponse, delete, get, post, put};
 use millrace_services::adoption::{
-    self, AdoptedPartition, AdoptionJob, AdoptionPlan, AdoptionStatus, EndOptions, JobRequest, NewLink, Promoted,
-    PromotionRequest, Recopied, RecopyRequest,
+    self, AdoptedPartition, AdoptionJob, AdoptionPlan, AdoptionReadiness, AdoptionStatus, CheckRequest, EndOptions,
+    JobRequest, NewLink, Promoted, PromotionRequest, Recopied, RecopyRequest,
 };
 use millrace_services::error::ErrorBody;
 use millrace_services::paging::Paging;
@@ -20,6 +20,7 @@ pub(crate) fn routes() -> Vec<Route> {
     let routes = [
         Route::new(plan_link, alter),
         Route::new(start, alter),
+        Route::new(catch_up, describe),
         Route::new(end, alter),
         Route::new(promote, alter),
         Route::new(recopy, alter),
@@ -49,12 +50,22 @@ async fn start(caller: Caller, wanted: Json<NewLink>) -> Result<Json<AdoptionPla
     Ok(Json(adoption::start(caller.user, wanted.into_inner()).await?))
 }
 
-/// Ends the link. Writes at the source are then no longer noticed.
-#[utoipa::path(tag = "adoption", params(EndOptions), responses((status = 204), (status = "default", body = ErrorBody)))]
+/// Reads the source afresh, waits up to 16 s for its records, and copies the offsets of its groups. A group that has
+/// stopped at the source can go on here if the answer is `ready`.
+#[utoipa::path(tag = "adoption", request_body = CheckRequest,
+    responses((status = 200, body = AdoptionReadiness), (status = "default", body = ErrorBody)))]
+#[post("/api/v1/adoption/catch-up")]
+async fn catch_up(caller: Caller, wanted: Json<CheckRequest>) -> Result<Json<AdoptionReadiness>, ApiError> {
+    Ok(Json(adoption::catch_up(caller.user, wanted.into_inner()).await?))
+}
+
+/// Ends the link, after a last look for stray writes at the source. Later ones are not noticed.
+#[utoipa::path(tag = "adoption", params(EndOptions),
+    responses((status = 200, body = AdoptionReadiness), (status = 204), (status = "default", body = ErrorBody)))]
 #[delete("/api/v1/adoption")]
 async fn end(caller: Caller, options: Query<EndOptions>) -> Result<HttpResponse, ApiError> {
-    adoption::end(caller.user, options.into_inner()).await?;
-    Ok(HttpResponse::NoContent().finish())
+    let (report, outcome) = (options.report, adoption::end(caller.user, options.into_inner()).await?);
+    Ok(if report { HttpResponse::Ok().json(outcome) } else { HttpResponse::NoContent().finish() })
 }
 
 /// Makes mirrors writable, for good. The check takes 10 to 15 s, and goes on if the client leaves.

@@ -1,8 +1,12 @@
-//! Tests of `millrace adopt` between two clusters. A checked promotion waits 10 s, so `testing/checks/adoption.py` has
-//! that.
+//! Tests of `millrace adopt` between two clusters. `testing/checks/adoption.py` has those with Apache Kafka.
+
+use kafka_protocol::messages::{EndTxnRequest, FindCoordinatorRequest};
+use kafka_protocol::protocol::StrBytes;
+use millrace_types::ErrorCode;
+use tempfile::tempdir;
 
 use crate::common::shell::{Shell, start};
-use crate::common::until;
+use crate::common::{Broker, until};
 
 /// Lets `here` follow a topic of three records, of which a group has read two.
 fn follow(source: &Shell, here: &Shell) {
@@ -48,4 +52,66 @@ fn a_mirror_keeps_its_records_until_a_recopy_when_the_topic_is_created_anew() {
 
     here.run("adopt recopy orders --yes", 0);
     until("the new records", || (records(&here) == records(&source)).then_some(()));
+}
+
+#[test]
+fn a_gap_and_a_stray_write_outlast_the_broker_and_the_source() {
+    let ((_theirs, lost, source), (ours, broker, here)) = (start(), start());
+    follow(&source, &here);
+    broker.kill();
+    source.feed("d\ne\nf\n", "produce orders", 0);
+    source.run("topic delete-records orders --before 5", 0);
+    let broker = Broker::start(ours.path(), &[]);
+    let here = Shell(broker.address.to_string());
+    for (line, code) in [("status --wait", 0), ("verify", 5), ("promote --all", 5), ("verify --waive GAPS", 0)] {
+        assert!(here.run(&format!("adopt {line}"), code).contains("orders-0 lacks offsets 3 to 4"), "{line}");
+    }
+    assert!(here.run("adopt promote --all --waive gap", 5).contains("the names are"));
+    here.run("adopt promote --all --still 1s --waive gaps", 0);
+    source.feed("late\n", "produce orders", 0);
+    assert!(here.run("adopt end", 5).contains("[stray]"));
+    until("the stray write", || here.run("adopt status", 0).contains("offsets 6 to 6").then_some(()));
+
+    lost.kill();
+    broker.kill();
+    let broker = Broker::start(ours.path(), &[]);
+    let here = Shell(broker.address.to_string());
+    let status = here.run("adopt status --json", 0);
+    assert!(!status.contains(r#""offsets_age_seconds":null"#), "{status}");
+    assert!(status.contains(r#""stray_count":1"#) && status.contains(r#""gaps_count":1"#), "{status}");
+}
+
+#[test]
+fn a_wait_brings_the_last_offsets_and_a_commit_from_the_source_is_in_doubt() {
+    let ((_theirs, _source, source), (_ours, broker, here)) = (start(), start());
+    source.run("topic create __amazon_msk_canary", 0);
+    follow(&source, &here);
+    source.run("consume orders --group billing --max 1", 0);
+    assert!(!here.run("adopt status --wait", 0).contains("canary"));
+    assert_eq!(here.run("consume orders --group billing --exit-at-end", 0), "");
+
+    let (mut client, id) = (broker.connect(), StrBytes::from_static_str("moved"));
+    for (committed, expected) in [(true, ErrorCode::ProducerFenced), (false, ErrorCode::InvalidProducerIdMapping)] {
+        let end = EndTxnRequest::default().with_transactional_id(id.clone().into()).with_committed(committed);
+        until(&format!("{expected}"), || {
+            client.call(&FindCoordinatorRequest::default().with_key_type(1).with_key(id.clone()), 1);
+            (client.call(&end, 3).error_code == expected.code()).then_some(())
+        });
+    }
+}
+
+#[test]
+fn the_copy_pauses_at_the_reserve_while_other_topics_take_writes() {
+    let ((_theirs, _source, source), ours) = (start(), tempdir().expect("a directory"));
+    let broker = Broker::start(ours.path(), &[]);
+    let here = Shell(broker.address.to_string());
+    source.feed("a\n", "produce orders", 0);
+    here.run("cluster config --set replica.move.reserve.bytes=1000000000000000", 0);
+    assert!(here.run(&format!("adopt --from {}", source.0), 0).contains("[space]"));
+    assert!(here.run("adopt status --wait", 5).contains("has reached its reserve"));
+    here.run("topic create own", 0);
+    here.feed("b\n", "produce own", 0);
+    assert_eq!(records(&here), "");
+    here.run("cluster config --set replica.move.reserve.bytes=0", 0);
+    until("the copy", || (records(&here) == records(&source)).then_some(()));
 }

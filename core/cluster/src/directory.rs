@@ -21,6 +21,7 @@ pub use self::contacts::{Contact, Contacts};
 pub use self::hints::{Hint, Hints};
 pub use self::leaderless::{ELECTION_WAIT, LeaderQuery, Leaderless};
 pub use self::observed::{Gossiped, GossipedLoad, Liveness, Observed, Progress};
+pub use self::space::size;
 
 /// The leader of a partition, as far as this broker knows.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -17,5 +17,5 @@ pub mod operations;
 pub mod sessions;
 pub mod trust;
 
-pub use directory::{Contact, Contacts, Directory, Gossiped, GossipedLoad, Leader, Liveness, Observed, Progress};
+pub use directory::{Contact, Contacts, Directory, Gossiped, GossipedLoad, Leader, Liveness, Observed, Progress, size};
 pub use frame::Frame;

@@ -21,6 +21,8 @@ const MAX_NESTING: u32 = 250;
 #[derive(Debug, Clone)]
 pub struct Pattern {
     regex: Regex,
+    /// The names that a link leaves out.
+    except: Option<Regex>,
     /// The size limit that was sufficient.
     size: usize,
 }
@@ -39,16 +41,16 @@ impl Pattern {
         Self::compile(pattern, true)
     }
 
-    /// Compiles the pattern of a link for whole names. It has the syntax and the size limit of `regex-lite`, which the
-    /// links of earlier releases rely on.
+    /// Compiles the patterns of a link for whole names. They have the syntax and the size limit of `regex-lite`, which
+    /// the links of earlier releases rely on.
     ///
     /// # Errors
-    /// Describes why the pattern is invalid or too large.
-    pub fn of_link(pattern: &str) -> Result<Self, String> {
+    /// Describes why a pattern is invalid or too large.
+    pub fn of_link(pattern: &str, except: &str) -> Result<Self, String> {
         let build = |text: &str| RegexBuilder::new(text).size_limit(LINK_SIZE_LIMIT).build();
         // The parentheses would hide the fault of `a)(b`, so the bare pattern is checked first.
-        let regex = build(pattern).and_then(|_| build(&format!("^(?:{pattern})$")));
-        regex.map(|regex| Self { regex, size: LINK_SIZE_LIMIT }).map_err(|error| error.to_string())
+        let whole = |text| build(text).and_then(|_| build(&format!("^(?:{text})$"))).map_err(|error| error.to_string());
+        Ok(Self { regex: whole(pattern)?, except: Some(whole(except)?), size: LINK_SIZE_LIMIT })
     }
 
     fn compile(pattern: &str, only_ascii: bool) -> Result<Self, String> {
@@ -58,7 +60,7 @@ impl Pattern {
         let whole = format!("^(?:{})$", re2::translate(pattern, only_ascii)?);
         let build = |size| {
             let regex = RegexBuilder::new(&whole).size_limit(size).nest_limit(MAX_NESTING).build();
-            regex.map(|regex| Self { regex, size }).map_err(|error| error.to_string())
+            regex.map(|regex| Self { regex, except: None, size }).map_err(|error| error.to_string())
         };
         let [smaller @ .., largest] = SIZE_LIMITS;
         smaller.into_iter().find_map(|size| build(size).ok()).map_or_else(|| build(largest), Ok)
@@ -67,7 +69,7 @@ impl Pattern {
     /// Whether the pattern matches all of `name`.
     #[must_use]
     pub fn matches(&self, name: &str) -> bool {
-        self.regex.is_match(name)
+        self.regex.is_match(name) && self.except.as_ref().is_none_or(|except| !except.is_match(name))
     }
 
     /// Returns a measure for the time that matching `name` can take: its length times the size of the pattern.

@@ -60,7 +60,7 @@ pub use image::{ClientMetrics, GroupConfigs, Image, Local};
 pub use name::{CONSUMER_OFFSETS, SCHEMAS, TRANSACTION_STATE, check_topic_name, is_internal, is_reserved};
 pub use outcome::{CommandResult, CreatedTopic, DeletedTopic, ItemError, Outcome};
 pub use placement::{Placement, place};
-pub use plan::{Carried, Carrier, Omitted, Planned, check_link, kinds, outdated_brokers, plan};
+pub use plan::{Carried, Carrier, Omitted, Planned, check_end, check_link, kinds, outdated_brokers, plan};
 pub use reassignment::{PartitionTarget, Reassignment, TargetReached, TopicTargets};
 pub use record::{Replay, ReplayError, Restored, entry_record, snapshot_records};
 pub use redundancy::{ShortTopic, short_topics};

@@ -313,7 +313,9 @@ fn approximate_size(change: &Change) -> usize {
             256 + name.len() + overrides.values().map(|value| 32 + value.len()).sum::<usize>()
         }
         Change::Security(change) => 256 + change.approximate_size(),
-        Change::Adoption(AdoptionChange::Adopt(_, topic)) => 512 + 64 * (topic.stopped.len() + topic.returned.len()),
+        Change::Adoption(AdoptionChange::Adopt(_, topic)) => {
+            512 + 64 * (topic.stopped.len() + topic.returned.len() + topic.stray.len()) + 256 * topic.gaps.len()
+        }
         _ => 256,
     }
 }

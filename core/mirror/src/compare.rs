@@ -20,10 +20,12 @@ pub fn first_difference(ours: &Bytes, theirs: &Bytes) -> Option<Offset> {
         let kind = (header.is_transactional(), header.is_control(), header.timestamp_type());
         (header.base_offset, header.last_offset_delta, producer, kind)
     };
-    if kept(&one) != kept(&other) {
+    // Compaction changes the bounds of a batch that was converted from an old format, which has no leader epoch.
+    let is_converted = other.leader_epoch < 0 && !one.has_producer() && !other.has_producer();
+    if kept(&one) != kept(&other) && !is_converted {
         return Some(first);
     }
-    if ours.get(CRC_START..) == theirs.get(CRC_START..) {
+    if one.base_offset == other.base_offset && ours.get(CRC_START..) == theirs.get(CRC_START..) {
         return None;
     }
     let limit = RecordIter::MAX_DECOMPRESSED;
@@ -40,7 +42,7 @@ fn in_records(
     while !ours.is_empty() && !theirs.is_empty() {
         let (mut our_rest, mut their_rest) = (ours, theirs);
         let (our, their) = (RawRecord::take(&mut our_rest)?, RawRecord::take(&mut their_rest)?);
-        match our.offset_delta.cmp(&their.offset_delta) {
+        match one.offset_of(&our).cmp(&other.offset_of(&their)) {
             Ordering::Less => ours = our_rest,
             Ordering::Greater => theirs = their_rest,
             Ordering::Equal => {

@@ -39,6 +39,11 @@ impl Error {
         Self::Source(ClientError::Protocol { what: api, reason: reason.into() })
     }
 
+    pub(crate) fn too_slow(limit: std::time::Duration) -> Self {
+        let text = format!("the source or this cluster answers too slowly for a check within {limit:?}");
+        ItemError::new(ErrorCode::RequestTimedOut, text).into()
+    }
+
     pub(crate) fn refused(condition: String) -> Self {
         Self::Refused(vec![condition])
     }

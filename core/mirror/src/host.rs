@@ -1,11 +1,13 @@
 //! The services that the async jobs need. Every future ends within a time limit of its host.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use futures_util::future::LocalBoxFuture;
 use millrace_ask::Clock;
 use millrace_cluster::calls::{RoutedAnswer, RoutedCall};
 use millrace_metadata::{Command, CommandResult, Image};
+use millrace_types::BrokerId;
 
 use crate::report::Reports;
 
@@ -22,4 +24,7 @@ pub trait Here: Clock {
 
     /// Asks all brokers for the adopted partitions that they lead. A partition is missing if no leader answers.
     fn reports(&self) -> LocalBoxFuture<'_, Reports>;
+
+    /// Asks all brokers for the bytes that fit beside the reserve of their disks. One that does not answer is missing.
+    fn rooms(&self) -> LocalBoxFuture<'_, BTreeMap<BrokerId, u64>>;
 }

@@ -14,6 +14,7 @@ pub mod job;
 pub mod mutation;
 pub mod plan;
 pub mod promotion;
+pub mod readiness;
 pub mod report;
 pub mod source;
 pub mod timing;

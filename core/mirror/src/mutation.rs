@@ -10,6 +10,22 @@ pub enum Mutation {
     IgnoreStaleGap,
     /// The offsets of groups are imported before the records of their time have arrived (rule E10).
     ImportBeforeRecords,
+    /// A mirror passes records that the source has deleted, without a note (rule E3).
+    ForgetGap,
+    /// A mirror takes the settings of a topic that may only share its name (rule E9).
+    SettingsOfAnyTopic,
+    /// `status --wait` trusts the offsets that are here already (rule E13).
+    WaitWithoutImport,
+    /// `verify` passes although the source has records that were not compared (rule E13).
+    VerifyOnlyCopied,
+    /// A fence denies writes without asking whether that locks out the readers (rule E12).
+    FenceWithoutProof,
+    /// A command lifts a fence that another broker holds (rule E12).
+    LiftAnyFence,
+    /// `return` leaves the fence at the source (rule E15).
+    ReturnKeepsFence,
+    /// `end` does not look for stray writes (rule E13).
+    EndWithoutLook,
 }
 
 millrace_types::mutation_switch!(Mutation);

@@ -3,18 +3,19 @@
 use futures_util::future::LocalBoxFuture;
 use millrace_ask::Brokers;
 use millrace_client::ClientConfig;
-use millrace_client::core::raw::Target;
 use millrace_metadata::adoption::{AdoptionCommand, FenceAcl, Link, MirrorTopic};
-use millrace_metadata::security::{Authorizer, super_users};
+use millrace_metadata::security::Authorizer;
 use millrace_metadata::{Carrier, check_link};
-use millrace_types::acl::{Acl, Operation, ResourceType};
+use millrace_types::acl::{Acl, Operation};
 
-use crate::change::scope::{Scope, compile, returned};
+use crate::change::scope::{Scope, compile, mirrors, ordinary, returned};
 pub use crate::change::topics::LeftOut;
 use crate::change::{propose, security, topics};
 use crate::error::{Error, Result, lines, some_of};
 use crate::host::Here;
-use crate::source::{self, Cluster};
+use crate::readiness::access::{self, Access};
+use crate::readiness::{Condition, Step, Tally, Unmet, records, setup, space};
+use crate::source::{self, Cluster, End};
 
 /// With a lower `delete.retention.ms`, a first copy may well stop as stale (rule E8).
 const SHORT_DELETE_RETENTION_MS: i64 = 3_600_000;
@@ -22,7 +23,7 @@ const SHORT_DELETE_RETENTION_MS: i64 = 3_600_000;
 const NOT_CARRIED: [&str; 5] = [
     "SCRAM passwords, which the source does not reveal: set them here",
     "Kerberos, delegation tokens, super users and certificates: configure the logins here",
-    "transactional ids and their epochs: transactional producers restart, and only a fence stops one at the source",
+    "transactional ids and their epochs: a transactional producer starts anew, and only a fence stops it at the source",
     "the members and the settings of groups: members join again",
     "the locks of share groups: records may be delivered again",
 ];
@@ -46,6 +47,10 @@ pub struct Plan {
     pub quotas: usize,
     /// The topics that are not mirrored, because their names exist here.
     pub existing: Vec<String>,
+    /// The topics that match the pattern, and are left out as a vendor's or by the operator.
+    pub excluded: Vec<String>,
+    /// The conditions of a promotion that do not hold now, as far as a running source shows them.
+    pub unmet: Vec<Unmet>,
     /// The settings that do not apply here.
     pub left_out: Vec<LeftOut>,
     /// The SCRAM users that need a password here before a promotion.
@@ -67,8 +72,23 @@ pub struct PlannedTopic {
     pub name: String,
     /// The number of partitions.
     pub partitions: usize,
-    /// The bytes of one replica on the source's disks, if the source tells them.
+    /// The bytes of one replica at the source, if it tells them.
     pub bytes: Option<u64>,
+}
+
+/// The topics that a link is to mirror, as regular expressions for whole names.
+#[derive(Debug, Clone, Copy)]
+pub struct Selection<'a> {
+    /// The topics.
+    pub pattern: &'a str,
+    /// Those of them to leave out, besides a vendor's.
+    pub exclude: &'a str,
+}
+
+impl<'a> From<&'a str> for Selection<'a> {
+    fn from(pattern: &'a str) -> Self {
+        Self { pattern, exclude: "" }
+    }
 }
 
 /// Checks the addresses of a source, before anything connects to them.
@@ -85,28 +105,50 @@ pub fn check_addresses(addresses: &[String]) -> Result<()> {
 }
 
 /// Reads the source, and lists the effects of a link to it.
-pub fn plan<'a>(source: &'a dyn Brokers, here: &'a dyn Here, pattern: &'a str) -> LocalBoxFuture<'a, Result<Plan>> {
+pub fn plan<'a>(
+    source: &'a dyn Brokers,
+    here: &'a dyn Here,
+    topics: Selection<'a>,
+) -> LocalBoxFuture<'a, Result<Plan>> {
     Box::pin(async move {
-        compile(pattern)?;
+        let Selection { pattern, exclude } = topics;
+        let (matching, _) = (compile(pattern, "")?, compile(exclude, "")?);
         let cluster = source::cluster_with_operations(source).await?;
-        let scope = Scope::new(here, &cluster.id, pattern)?;
-        check_link(&scope.image, &link("plan", &["plan".to_owned()], pattern, &cluster.id))?;
+        let link = link("plan", &["plan".to_owned()], topics, &cluster.id);
+        check_link(&here.image(), &link)?;
+        let (scope, mut tally) = (Scope::new(here, &link)?, Tally::new(Step::Plan, &[]));
+        let (names, selects) = (scope.followed(&cluster), compile(pattern, &link.left_out())?);
+        let is_excluded = |name: &&str| matching.matches(name) && !selects.matches(name) && !scope.follows(name);
         let mut plan = Plan {
             cluster_id: cluster.id.clone(),
             brokers: cluster.brokers.len(),
             existing: scope.existing(&cluster),
+            excluded: ordinary(&cluster).filter(is_excluded).map(str::to_owned).collect(),
             not_carried: NOT_CARRIED.map(str::to_owned).into(),
             ..Plan::default()
         };
-        let names = scope.followed(&cluster);
-        let mut errors = plan.add_topics(source, &scope, &cluster, &names).await?;
+        let mut errors = plan.add_topics((source, here), (&scope, &cluster), &names, &mut tally).await?;
         let (groups, unread) = source::groups_in_use(source, &cluster, &names).await;
         plan.groups = groups.iter().filter(|group| !group.offsets.is_empty()).count();
         errors.extend(unread);
-        errors.extend(plan.add_acls(source, &scope).await.err());
-        errors.extend(source::quotas(source).await.map(|all| plan.quotas = all.map_or(0, |all| all.len())).err());
-        errors
-            .extend(security::missing_users(source, &scope.image).await.map(|users| plan.missing_users = users).err());
+        plan.add_access(
+            &scope,
+            access::look(source, (&scope, &cluster), (&names, &groups), &mut tally).await,
+            &mut tally,
+        );
+        let quotas = setup::of_cluster(&mut tally, Condition::Source, source::quotas(source).await);
+        plan.quotas = quotas.flatten().map_or(0, |all| all.len());
+        open_transactions(source, &cluster, &names, &mut tally).await;
+        let kept: Vec<_> = mirrors(&scope.image).into_iter().filter(|topic| scope.has_adopted(topic)).collect();
+        if !kept.is_empty() {
+            records::known(&kept, &here.reports().await, &mut tally);
+            let stays: Vec<&str> =
+                kept.iter().map(|topic| &*topic.name).filter(|name| !selects.matches(name)).collect();
+            let text = "a mirror outlasts its pattern: `millrace topic delete` removes";
+            plan.warnings.extend((!stays.is_empty()).then(|| format!("{text} {}", some_of(&stays))));
+        }
+        errors.extend(tally.errors(Condition::Permissions));
+        plan.unmet = tally.unmet();
         let (forbidden, others): (Vec<_>, Vec<_>) =
             errors.iter().partition(|error| matches!(error, Error::Forbidden(..)));
         plan.missing_permissions = lines(forbidden);
@@ -131,20 +173,34 @@ pub fn start<'a>(
     here: &'a dyn Here,
     name: &'a str,
     addresses: &'a [String],
-    pattern: &'a str,
+    topics: Selection<'a>,
 ) -> LocalBoxFuture<'a, Result<Plan>> {
     Box::pin(async move {
-        let plan = plan(source, here, pattern).await?;
+        let plan = plan(source, here, topics).await?;
         if !plan.obstacles.is_empty() {
             return Err(Error::Refused(plan.obstacles));
         }
-        propose(here, AdoptionCommand::Link(link(name, addresses, pattern, &plan.cluster_id))).await?;
+        propose(here, AdoptionCommand::Link(link(name, addresses, topics, &plan.cluster_id))).await?;
         Ok(plan)
     })
 }
 
-fn link(name: &str, addresses: &[String], pattern: &str, cluster_id: &str) -> Link {
-    Link { name: name.into(), addresses: addresses.into(), pattern: pattern.into(), cluster_id: cluster_id.into() }
+fn link(name: &str, addresses: &[String], topics: Selection<'_>, cluster_id: &str) -> Link {
+    let (pattern, exclude) = (topics.pattern.into(), topics.exclude.into());
+    Link { name: name.into(), addresses: addresses.into(), pattern, exclude, cluster_id: cluster_id.into() }
+}
+
+/// One look cannot tell a transaction that hangs from one that is about to end, so it names both.
+async fn open_transactions(source: &dyn Brokers, cluster: &Cluster, names: &[&str], tally: &mut Tally<'_>) {
+    let high = source::ends(source, cluster, names, End::High).await;
+    let stable = source::ends(source, cluster, names, End::Stable).await;
+    for name in names {
+        for number in (0..).take(cluster.topics.get(*name).map_or(0, |topic| topic.leaders.len())) {
+            let ends = high.of(name, number).and_then(|high| Ok((stable.of(name, number)?, high)));
+            let open = tally.ok(Condition::Source, ends).filter(|(stable, high)| stable < high);
+            tally.add(Condition::OpenTransactions, open.map(|(at, _)| format!("{name}-{number} from offset {at}")));
+        }
+    }
 }
 
 fn looks_like_glob(pattern: &str) -> Option<String> {
@@ -168,13 +224,14 @@ impl Plan {
     /// Returns the faults of single topics. They are obstacles if no topic can be copied.
     async fn add_topics(
         &mut self,
-        source: &dyn Brokers,
-        scope: &Scope,
-        cluster: &Cluster,
+        (source, here): (&dyn Brokers, &dyn Here),
+        (scope, cluster): (&Scope, &Cluster),
         names: &[&str],
+        tally: &mut Tally<'_>,
     ) -> Result<Vec<Error>> {
-        let wanted = topics::read(source, &scope.image, cluster, names).await?;
-        let (carrier, mut errors) = (Carrier::new(&scope.image), wanted.errors);
+        let mut wanted = topics::read(source, &scope.image, cluster, names).await?;
+        let (carrier, mut errors) = (Carrier::new(&scope.image), std::mem::take(&mut wanted.errors));
+        setup::of_topics(&wanted, tally);
         let is_unreadable = |name: &str| cluster.topics.get(name).is_some_and(|topic| topic.forbids(Operation::Read));
         let unreadable = names.iter().filter(|name| is_unreadable(name));
         errors.extend(unreadable.map(|name| Error::Forbidden(Operation::Read, format!("topic {name}"))));
@@ -189,11 +246,13 @@ impl Plan {
             self.obstacles = lines(&errors);
         }
         self.warnings.extend(may_become_stale(&wanted.topics));
-        let sizes = source::sizes(source, cluster).await.map_err(|error| errors.push(error)).ok();
+        let sizes = space::sizes(source, cluster, &wanted.tiered).await.map_err(|error| errors.push(error));
+        let sizes = sizes.unwrap_or_default();
+        space::look(here, &scope.image, &wanted, &sizes, tally).await;
         let row = |&name: &&str| PlannedTopic {
             name: name.to_owned(),
             partitions: cluster.topics.get(name).map_or(0, |topic| topic.leaders.len()),
-            bytes: sizes.as_ref().and_then(|sizes| sizes.get(name).copied()),
+            bytes: sizes.get(name).copied(),
         };
         self.topics = names.iter().map(row).collect();
         self.bytes = self.topics.iter().try_fold(0_u64, |sum, topic| sum.checked_add(topic.bytes?));
@@ -201,9 +260,13 @@ impl Plan {
         Ok(errors)
     }
 
-    async fn add_acls(&mut self, source: &dyn Brokers, scope: &Scope) -> Result<()> {
-        let (config, acls) = (&scope.image.local().config, source::acls(source, Target::Any).await?);
+    fn add_access(&mut self, scope: &Scope, access: Access, tally: &mut Tally<'_>) {
+        self.missing_users = access.missing_users;
+        let (config, Some(acls)) = (&scope.image.local().config, access.acls) else {
+            return tally.add(Condition::Fence, ["the link's user may not read the source's ACLs".to_owned()]);
+        };
         let has_authorizer = acls.is_some();
+        tally.add(Condition::Fence, access::against_fence(access.config.as_ref(), has_authorizer));
         let acls: Vec<Acl> = acls.into_iter().flatten().filter(security::followed_acls(scope)).collect();
         self.acls = acls.len();
         let fences = acls.iter().filter(|acl| **acl == security::fence_acl(&acl.resource_name, FenceAcl::DenyWrite));
@@ -216,16 +279,8 @@ impl Plan {
                 some_of(&fenced)
             ));
         }
-        let is_of_cluster = |acl: &Acl| acl.resource_type == ResourceType::Cluster;
-        if Authorizer::of(config).is_enabled()
-            && super_users(config).is_empty()
-            && acls.iter().any(is_of_cluster)
-            && !scope.image.security().acls().iter().any(is_of_cluster)
-        {
-            let text = "the source's ACLs of the cluster could lock you out here: first allow yourself ALL on this \
-                        cluster with `millrace acl add`, or set super.users";
-            self.obstacles.push(text.to_owned());
-        }
+        self.obstacles
+            .extend(security::would_lock_out(&scope.image, acls.iter()).then(|| security::LOCK_OUT.to_owned()));
         let warning = match (Authorizer::of(config).is_enabled(), config.flag("allow.everyone.if.no.acl.found")) {
             (false, _) if has_authorizer => {
                 "the source's ACLs are not enforced here, so anyone can read the mirrors: set authorizer.class.name"
@@ -234,9 +289,8 @@ impl Plan {
             (true, true) if self.acls > 0 => {
                 "allow.everyone.if.no.acl.found no longer applies here to the resources that get the source's ACLs"
             }
-            _ => return Ok(()),
+            _ => return,
         };
         self.warnings.push(warning.to_owned());
-        Ok(())
     }
 }

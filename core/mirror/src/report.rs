@@ -40,6 +40,23 @@ pub struct Report {
     pub stop: Option<Stop>,
     /// The error of the last attempt to copy, which will be repeated.
     pub error: Option<String>,
+    /// Whether that error is a lack of disk space (rule E16).
+    #[serde(default)]
+    pub is_paused: bool,
+    /// The time of the report. A broker of an earlier release does not tell it.
+    #[serde(default)]
+    pub at: Option<Timestamp>,
+    /// The time of the last fetch in which the source has confirmed our position.
+    #[serde(default)]
+    pub confirmed_at: Option<Timestamp>,
+}
+
+impl Report {
+    /// Whether the source has confirmed our position since the `earlier` report of this partition.
+    #[must_use]
+    pub fn is_confirmed_since(&self, earlier: &Self) -> bool {
+        self.equal_in.is_some() && (self.at.is_none() || self.confirmed_at > earlier.at)
+    }
 }
 
 /// Joins the reports of several brokers. A deposed leader's report gives way to that of its successor.

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-/// The intervals of the executor and of a promotion. Only tests and the simulator change them.
+/// The intervals of the executor and of a promotion. An operator can change only `still`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Timing {
     /// The time from the start of one round of the executor to the start of the next (rule E9).
@@ -15,6 +15,8 @@ pub struct Timing {
     pub poll: Duration,
     /// The longest time between two notes that a compacted mirror is level (rule E8).
     pub note: Duration,
+    /// The time in which the source is trusted to write the markers of a transaction that it has decided (rule E10).
+    pub markers: Duration,
 }
 
 impl Default for Timing {
@@ -25,6 +27,7 @@ impl Default for Timing {
             patience: Duration::from_secs(4),
             poll: Duration::from_millis(100),
             note: Duration::from_secs(3600),
+            markers: Duration::from_secs(8),
         }
     }
 }

@@ -98,8 +98,10 @@ impl FrontState {
         if known.0 != image.epoch() {
             let has_promoted =
                 image.unsorted_topics().any(|topic| image.link_of(topic).is_some() && !topic.is_mirror());
-            *known =
-                (image.epoch(), if has_promoted { None } else { Pattern::of_link(&link.pattern).ok().map(Arc::new) });
+            *known = (
+                image.epoch(),
+                if has_promoted { None } else { Pattern::of_link(&link.pattern, &link.left_out()).ok().map(Arc::new) },
+            );
         }
         known.1.clone()
     }

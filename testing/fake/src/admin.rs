@@ -3,6 +3,10 @@
 use kafka_protocol::messages::api_versions_response::ApiVersion;
 use kafka_protocol::messages::describe_acls_response::{AclDescription, DescribeAclsResource};
 use kafka_protocol::messages::describe_configs_response::{DescribeConfigsResourceResult, DescribeConfigsResult};
+use kafka_protocol::messages::describe_log_dirs_response::{
+    DescribeLogDirsPartition, DescribeLogDirsResult, DescribeLogDirsTopic,
+};
+use kafka_protocol::messages::list_transactions_response::TransactionState;
 use kafka_protocol::messages::metadata_response::{
     MetadataResponseBroker, MetadataResponsePartition, MetadataResponseTopic,
 };
@@ -28,7 +32,14 @@ impl Kafka {
                         self.set_ends(name, &vec![0; partitions]);
                     }
                 }
-                self.metadata().into()
+                let mut response = self.metadata();
+                let named = request.topics.iter().flatten().filter_map(|topic| topic.name.clone());
+                let refused =
+                    MetadataResponseTopic::default().with_error_code(ErrorCode::TopicAuthorizationFailed.code());
+                response.topics.extend(
+                    named.filter(|name| self.is_hidden(name)).map(|name| refused.clone().with_name(Some(name))),
+                );
+                response.into()
             }
             RequestKind::CreateTopics(m::CreateTopicsRequest { topics, .. }) => {
                 topics.iter().for_each(|topic| self.set_ends(&topic.name, &vec![0; topic.num_partitions as usize]));
@@ -59,16 +70,38 @@ impl Kafka {
                 }
                 m::DeleteAclsResponse::default().with_filter_results(vec![Default::default(); filters.len()]).into()
             }
+            RequestKind::ListTransactions(_) if !self.committing.is_empty() => {
+                let row = |id: &&str| TransactionState::default().with_transactional_id(text(id).into());
+                m::ListTransactionsResponse::default()
+                    .with_transaction_states(self.committing.iter().map(row).collect())
+                    .into()
+            }
+            RequestKind::DescribeLogDirs(_) => self.sizes().into(),
             _ => return None,
         })
     }
 
+    /// Whether an ACL has locked out the users that could read the topic because it had none.
+    pub fn is_hidden(&self, name: &str) -> bool {
+        let has = |kind| self.acls.contains(&(name.to_owned(), kind));
+        self.allows_everyone && has(TopicAcl::DenyWrite) && !has(TopicAcl::AllowAll)
+    }
+
+    fn sizes(&self) -> m::DescribeLogDirsResponse {
+        let topics = self.topics.iter().map(|topic| {
+            let rows = (0..).zip(&topic.logs).map(|(number, log)| {
+                let bytes = log.batches.range(log.local_start..).map(|(_, batch)| batch.len() as i64).sum();
+                DescribeLogDirsPartition::default().with_partition_index(number).with_partition_size(bytes)
+            });
+            DescribeLogDirsTopic::default().with_name(text(&topic.name).into()).with_partitions(rows.collect())
+        });
+        let directory = DescribeLogDirsResult::default().with_topics(topics.collect());
+        m::DescribeLogDirsResponse::default().with_results(vec![directory])
+    }
+
     fn metadata(&self) -> m::MetadataResponse {
         let (id, host, port) = self.broker;
-        let has = |name: &str, kind| self.acls.contains(&(name.to_owned(), kind));
-        let is_hidden =
-            |name: &str| self.allows_everyone && has(name, TopicAcl::DenyWrite) && !has(name, TopicAcl::AllowAll);
-        let topics = self.topics.iter().filter(|topic| !is_hidden(&topic.name)).map(|topic| {
+        let topics = self.topics.iter().filter(|topic| !self.is_hidden(&topic.name)).map(|topic| {
             let rows = (0..).zip(&topic.logs).map(|(partition, log)| {
                 let row = MetadataResponsePartition::default().with_partition_index(partition);
                 row.with_leader_id(id.into()).with_leader_epoch(log.epoch).with_replica_nodes(vec![id.into()])
@@ -86,14 +119,15 @@ impl Kafka {
         let rows = self.config.iter().map(|(key, value)| {
             let value = self.topic(name).and_then(|topic| topic.overrides.get(key).copied()).unwrap_or(value);
             let row = DescribeConfigsResourceResult::default().with_config_source(1);
-            row.with_name(text(key)).with_value(Some(text(value)))
+            row.with_name(text(key)).with_value((value != "hidden").then(|| text(value)))
         });
         let result = DescribeConfigsResult::default().with_resource_name(text(name)).with_configs(rows.collect());
-        result.with_error_code(self.refusal(ErrorCode::TopicAuthorizationFailed))
+        let is_forbidden = self.hides_configs_and_acls || (self.is_tenant && self.topic(name).is_none());
+        result.with_error_code(if is_forbidden { ErrorCode::TopicAuthorizationFailed.code() } else { 0 })
     }
 
     fn refusal(&self, code: ErrorCode) -> i16 {
-        if self.hides_configs_and_acls { code.code() } else { 0 }
+        if self.hides_configs_and_acls || self.is_tenant { code.code() } else { 0 }
     }
 }
 

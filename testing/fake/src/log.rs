@@ -13,6 +13,8 @@ use millrace_types::{ErrorCode, LeaderEpoch, Offset};
 pub struct Log {
     /// The log start offset.
     pub start: Offset,
+    /// The first offset that is not only in a remote store.
+    pub local_start: Offset,
     /// The high watermark.
     pub end: Offset,
     /// The last stable offset, if a transaction is open.
@@ -37,13 +39,21 @@ impl Log {
     }
 
     /// Appends a batch after Kafka's check of its sequence. A repetition of the producer's last batch gets its offset.
-    pub(crate) fn produce(&mut self, batch: &[u8], forgets_batches: bool) -> Result<Offset, ErrorCode> {
+    pub(crate) fn produce(
+        &mut self,
+        batch: &[u8],
+        (forgets_batches, takes_any): (bool, bool),
+    ) -> Result<Offset, ErrorCode> {
         let new = header(batch);
         if new.producer_id < 0 {
             return Ok(self.append(batch));
         }
-        let last = self.batches.values().map(|old| header(old)).rfind(|old| old.producer_id == new.producer_id);
-        let expected = last.map_or(0, |old| old.last_sequence() + 1);
+        let last = self
+            .batches
+            .values()
+            .filter_map(|old| BatchHeader::parse(old).ok())
+            .rfind(|old| old.producer_id == new.producer_id);
+        let expected = last.map_or(if takes_any { new.base_sequence } else { 0 }, |old| old.last_sequence() + 1);
         match last.filter(|old| (old.base_sequence, old.records) == (new.base_sequence, new.records)) {
             Some(old) if !forgets_batches => Ok(old.base_offset),
             _ if new.base_sequence < expected => Err(ErrorCode::DuplicateSequenceNumber),

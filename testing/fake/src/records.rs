@@ -11,6 +11,7 @@ use crate::log::Log;
 use crate::state::Kafka;
 
 const EARLIEST: i64 = -2;
+const EARLIEST_LOCAL: i64 = -4;
 const READ_COMMITTED: i8 = 1;
 
 impl Kafka {
@@ -29,8 +30,9 @@ impl Kafka {
                 if self.produce_error != 0 {
                     return row.with_error_code(self.produce_error);
                 }
-                let (batch, forgets) = (data.records.as_ref().expect("records"), self.forgets_batches);
-                match self.log(&topic.name, data.index).produce(batch, forgets) {
+                let (batch, manner) =
+                    (data.records.as_ref().expect("records"), (self.forgets_batches, self.takes_any_first_sequence));
+                match self.log(&topic.name, data.index).produce(batch, manner) {
                     Ok(offset) => row.with_base_offset(offset),
                     Err(code) if self.is_strict => panic!("{code}"),
                     Err(code) => row.with_error_code(code.code()),
@@ -81,6 +83,7 @@ impl Kafka {
                 let row = ListOffsetsPartitionResponse::default().with_partition_index(asked.partition_index);
                 match self.led(&topic.name, asked.partition_index, asked.current_leader_epoch) {
                     Ok(log) if asked.timestamp == EARLIEST => row.with_offset(log.start),
+                    Ok(log) if asked.timestamp == EARLIEST_LOCAL => row.with_offset(log.local_start),
                     Ok(log) if request.isolation_level == READ_COMMITTED => {
                         row.with_offset(log.open_at.unwrap_or(log.end))
                     }

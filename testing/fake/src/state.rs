@@ -36,7 +36,7 @@ pub struct Kafka {
 
     /// The topics. Metadata lists all of them in this order, whichever the request names.
     pub topics: Vec<Topic>,
-    /// The settings of the broker and of every topic.
+    /// The settings of the broker and of every topic. A key with the value `hidden` is listed without one.
     pub config: Vec<(&'static str, String)>,
     /// The ACLs, with their topics.
     pub acls: BTreeSet<(String, TopicAcl)>,
@@ -73,6 +73,12 @@ pub struct Kafka {
     pub allows_everyone: bool,
     /// Whether the user may describe neither settings nor ACLs.
     pub hides_configs_and_acls: bool,
+    /// Whether the user may describe the settings of topics, but neither those of the broker nor ACLs.
+    pub is_tenant: bool,
+    /// Whether the first batch of a producer may have any sequence, as since Kafka 2.5.
+    pub takes_any_first_sequence: bool,
+    /// The transactional ids whose commit lacks markers. Without any, the broker has no ListTransactions.
+    pub committing: Vec<&'static str>,
 }
 
 /// A topic of a [`Kafka`].

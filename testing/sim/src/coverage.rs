@@ -77,6 +77,18 @@ pub enum Case {
     MovedRetry,
     /// A consumer has come from beyond the cut.
     ForeignTruncation,
+    /// A mirror has passed records that the source had deleted.
+    NotedGap,
+    /// `status --wait` has succeeded.
+    Waited,
+    /// `verify` has succeeded.
+    Verified,
+    /// A promotion with a fence has succeeded.
+    FencedSource,
+    /// `return` has succeeded with records.
+    Returned,
+    /// `end` has named stray writes.
+    EndedWithStrays,
     /// A batch in an active segment was corrupted.
     CorruptSegment,
     /// A batch in a journal was corrupted.
@@ -102,7 +114,7 @@ pub enum Case {
 }
 
 /// The names of the cases, in their order.
-const NAMES: [&str; 46] = [
+const NAMES: [&str; 52] = [
     "uploads",
     "pages",
     "remote reads",
@@ -138,6 +150,12 @@ const NAMES: [&str; 46] = [
     "batches above a cut",
     "retries that moved",
     "consumers beyond a cut",
+    "noted gaps",
+    "waits",
+    "verified copies",
+    "fences",
+    "returns",
+    "ends with stray writes",
     "corrupt batches in active segments",
     "corrupt batches in journals",
     "of both with all replicas hit",

@@ -5,7 +5,7 @@ use millrace_server::clock::Clock;
 use millrace_services::adoption::{AdoptionJob, JobKind, JobState};
 use serde_json::json;
 
-use super::lists::{finding, section};
+use super::lists::{Waive, finding, passed_over, section};
 use super::status::{INTERVAL, LINE_INTERVAL, time};
 use crate::admin::AdminFlags;
 use crate::connect::{block_on, print, quietly};
@@ -27,10 +27,15 @@ pub(super) struct JobArgs {
     /// Only start the job. `millrace adopt jobs` shows its progress.
     #[arg(long)]
     no_wait: bool,
+    #[command(flatten)]
+    waive: Waive,
 }
 
 pub(super) fn run(flags: &AdminFlags, kind: JobKind, args: &JobArgs) -> CliResult {
-    let body = json!({"topics": args.topics, "all": args.all || args.topics.is_empty()});
+    let mut body = json!({"topics": args.topics, "all": args.all || args.topics.is_empty()});
+    if !args.waive.waive.is_empty() {
+        body["waive"] = json!(args.waive.waive);
+    }
     let job: AdoptionJob = flags.ask("POST", &format!("adoption/{}", kind.name()), Some(&body))?;
     let show = |job: &AdoptionJob| print(flags.json, &json!(job), || text(job));
     if args.no_wait {
@@ -41,7 +46,7 @@ pub(super) fn run(flags: &AdminFlags, kind: JobKind, args: &JobArgs) -> CliResul
         let shown = show(&job);
         let failure = match job.state {
             JobState::Running | JobState::Done => return shown,
-            JobState::Differs => "the clusters differ".to_owned(),
+            JobState::Differs => [&["the clusters differ".to_owned()], &job.errors[..]].concat().join("\n  "),
             JobState::Cancelled => format!("the {} was cancelled", kind.name()),
             JobState::Failed => format!("cannot {}:\n  {}", kind.name(), job.errors.join("\n  ")),
         };
@@ -90,7 +95,7 @@ fn summary(job: &AdoptionJob) -> String {
             let left = job.seconds_left.map(|left| format!(", {} left", time(Some(left))));
             format!("running on broker {}, {percent} % done{}", job.broker, left.unwrap_or_default())
         }
-        JobState::Done if job.kind == JobKind::Verify && !job.warnings.is_empty() => {
+        JobState::Done if job.kind == JobKind::Verify && job.warnings.len() + job.unmet.len() > 0 => {
             format!("equal as far as compared, after {took}")
         }
         JobState::Done if job.kind == JobKind::Verify => format!("equal, after {took}"),
@@ -112,5 +117,5 @@ fn summary(job: &AdoptionJob) -> String {
 fn text(job: &AdoptionJob) -> Vec<String> {
     let advice = "`millrace adopt recopy TOPIC` replaces a topic here by the source's.";
     let differences = finding("Differences:", job.differences.clone(), job.differing.try_into().unwrap_or(0), advice);
-    [vec![summary(job)], differences, section("Notes:", &job.warnings)].concat()
+    [vec![summary(job)], differences, section("Notes:", &job.warnings), passed_over(&job.unmet)].concat()
 }

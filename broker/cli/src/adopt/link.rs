@@ -2,15 +2,16 @@
 
 use clap::Args;
 use indicatif::DecimalBytes;
-use millrace_services::adoption::{AdoptionPlan, NewLink, PlannedTopic};
+use millrace_services::adoption::{AdoptionPlan, AdoptionReadiness, NewLink, PlannedTopic};
 use serde_json::json;
 
-use super::lists::{cell, existing, finding, left_out, rows, section};
+use super::lists::{cell, existing, finding, left_out, passed_over, rows, section};
 use crate::admin::AdminFlags;
 use crate::connect::print;
 use crate::counted::counted;
 use crate::error::CliError;
 use crate::exit_code::EXIT_REFUSED;
+use crate::http::segment;
 
 /// Flags of `millrace adopt` without a command.
 #[derive(Debug, Default, PartialEq, Eq, Args)]
@@ -22,6 +23,10 @@ pub(super) struct LinkArgs {
     /// Regular expression for the whole names of the topics [default: that of the running link, or all topics].
     #[arg(long, value_name = "PATTERN")]
     topics: Option<String>,
+    /// Regular expression for the whole names of topics to leave out [default: that of the running link, or none].
+    /// A vendor's own topics, such as __amazon_msk_canary, are left out unless --topics spells their prefix.
+    #[arg(long, value_name = "PATTERN")]
+    exclude: Vec<String>,
     /// Name of the link in messages [default: that of the running link, or source].
     #[arg(long)]
     name: Option<String>,
@@ -32,7 +37,8 @@ pub(super) struct LinkArgs {
 
 pub(super) fn start(flags: &AdminFlags, args: &LinkArgs) -> Result<(), CliError> {
     let addresses = args.from.iter().map(|one| one.trim().to_owned()).filter(|one| !one.is_empty()).collect();
-    let link = NewLink { addresses, pattern: args.topics.clone(), name: args.name.clone() };
+    let exclude = (!args.exclude.is_empty()).then(|| args.exclude.join("|"));
+    let link = NewLink { addresses, pattern: args.topics.clone(), exclude, name: args.name.clone() };
     let (method, path) = if args.plan { ("POST", "adoption/plan") } else { ("PUT", "adoption") };
     let plan: AdoptionPlan = flags.ask(method, path, Some(&json!(link)))?;
     print(flags.json, &json!(plan), || text(&plan, args.plan))?;
@@ -61,17 +67,25 @@ fn text(plan: &AdoptionPlan, is_plan: bool) -> Vec<String> {
         vec![format!("To copy: {}{size}.", counts.join(", "))],
         rows(["TOPIC", "PARTITIONS", "SIZE"], plan.topics.iter().filter(|_| is_plan).map(row)),
         existing(&plan.existing, plan.existing.len()),
+        section("Left out, as a vendor's own topics or by --exclude:", &plan.excluded),
         left_out(&plan.left_out),
         finding("Users that need a password here:", users.clone(), users.len(), "`millrace user add NAME` adds one."),
         section("Permissions that are missing at the source:", &plan.missing_permissions),
         section("Not carried:", &plan.not_carried),
         section("Warnings:", &plan.warnings),
+        section(
+            "These would stop a promotion now:",
+            plan.unmet.iter().filter(|one| one.blocks()).map(|one| &one.message),
+        ),
+        passed_over(&plan.unmet),
         vec![String::new(), next.to_owned()],
     ]
     .concat()
 }
 
-pub(super) fn end(flags: &AdminFlags, keep_mirrors: bool) -> Result<(), CliError> {
-    flags.ask::<()>("DELETE", &format!("adoption?keep_mirrors={keep_mirrors}"), None)?;
-    print(flags.json, &json!({"result": "ended"}), || "ended the link".to_owned())
+pub(super) fn end(flags: &AdminFlags, keep_mirrors: bool, waive: &[String]) -> Result<(), CliError> {
+    let path = format!("adoption?keep_mirrors={keep_mirrors}&report=true&waive={}", segment(&waive.join(",")));
+    let AdoptionReadiness { unmet, .. } = flags.ask("DELETE", &path, None)?;
+    let text = || [vec!["ended the link".to_owned()], passed_over(&unmet)].concat();
+    print(flags.json, &json!({"result": "ended", "unmet": unmet}), text)
 }

@@ -1,9 +1,24 @@
 //! The lists that several commands of an adoption print.
 
-use millrace_services::adoption::{LeftOut, OffsetRange};
+use clap::Args;
+use millrace_services::adoption::{ConditionEffect, LeftOut, OffsetRange, UnmetCondition};
 
 use crate::connect::table;
 use crate::counted::counted;
+
+/// The flag of all commands that have a readiness check.
+#[derive(Debug, Default, Args)]
+pub(super) struct Waive {
+    /// Go on although these conditions do not hold. A refusal names them, such as gaps or permissions.
+    #[arg(long, value_name = "CONDITION", value_delimiter = ',')]
+    pub(super) waive: Vec<String>,
+}
+
+/// The conditions that have not stopped a command.
+pub(super) fn passed_over(unmet: &[UnmetCondition]) -> Vec<String> {
+    let of = |effect| unmet.iter().filter(move |one| one.effect == effect).map(|one| &one.message);
+    [section("Waived:", of(ConditionEffect::Waived)), section("Take note:", of(ConditionEffect::Noted))].concat()
+}
 
 /// Returns a title with indented items, or nothing if there are no items.
 pub(super) fn section(title: &str, items: impl IntoIterator<Item = impl AsRef<str>>) -> Vec<String> {

@@ -41,12 +41,16 @@ pub struct AdoptArgs {
 #[derive(Debug, Subcommand)]
 enum AdoptCommand {
     /// Show the progress, the time left, and everything that needs attention.
+    #[command(mut_arg("waive", |waive| waive.requires("wait")))]
     Status {
         /// Show the partitions of this topic.
         topic: Option<String>,
-        /// Wait until all mirrors are level with the source. Fails if one has stopped.
+        /// Wait until the records and the offsets of groups that the source has now are here. Fails if waiting cannot
+        /// help.
         #[arg(long, conflicts_with = "topic")]
         wait: bool,
+        #[command(flatten)]
+        waive: lists::Waive,
     },
     /// Compare the records of both clusters, in all topics by default. The job goes on if the command is interrupted.
     Verify(jobs::JobArgs),
@@ -69,11 +73,13 @@ enum AdoptCommand {
         #[arg(long)]
         cancel: bool,
     },
-    /// End the link to the source. Refused while mirrors exist.
+    /// End the link to the source. Refused while mirrors exist, or the source has stray writes or cannot be read.
     End {
         /// End it anyway. The mirrors stay readable, and a new link to the same source feeds them again.
         #[arg(long)]
         keep_mirrors: bool,
+        #[command(flatten)]
+        waive: lists::Waive,
     },
 }
 
@@ -86,16 +92,20 @@ pub(super) fn run(AdoptArgs { link, flags, command }: &AdoptArgs) -> CliResult {
     let Some(command) = command else { return quietly(link::start(patient, link)) };
     // `adopt --plan promote` must not promote. clap's own check would also refuse `--bootstrap` before the command.
     if *link != link::LinkArgs::default() {
-        return Err(CliError::with_code(EXIT_USAGE, "--from, --topics, --name and --plan take no command").into());
+        return Err(
+            CliError::with_code(EXIT_USAGE, "--from, --topics, --exclude, --name and --plan take no command").into()
+        );
     }
     quietly(match command {
         AdoptCommand::Status { topic: Some(topic), .. } => status::partitions(flags, topic),
-        AdoptCommand::Status { topic: None, wait } => return block_on(status::run(flags, *wait)),
+        AdoptCommand::Status { topic: None, wait, waive } => {
+            return block_on(status::run(flags, patient, wait.then_some(&waive.waive)));
+        }
         AdoptCommand::Promote(args) => promote::run(patient, args),
         AdoptCommand::Recopy { topic, yes } => recopy::run(patient, topic, *yes),
         AdoptCommand::Verify(args) => return jobs::run(flags, JobKind::Verify, args),
         AdoptCommand::Return(args) => return jobs::run(flags, JobKind::Return, args),
         AdoptCommand::Jobs { cancel } => jobs::list(flags, *cancel),
-        AdoptCommand::End { keep_mirrors } => link::end(flags, *keep_mirrors),
+        AdoptCommand::End { keep_mirrors, waive } => link::end(patient, *keep_mirrors, &waive.waive),
     })
 }

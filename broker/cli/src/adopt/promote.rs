@@ -1,10 +1,12 @@
 //! `millrace adopt promote`: lets mirrors take writes (rules E11 to E14).
 
+use std::time::Duration;
+
 use clap::Args;
-use millrace_services::adoption::{AdoptionStatus, OffsetRange, Promoted, PromotedPartition, PromotionRequest};
+use millrace_services::adoption::{OffsetRange, Promoted, PromotedPartition, PromotionRequest};
 use serde_json::json;
 
-use super::lists::{cell, range, rows, section};
+use super::lists::{Waive, cell, passed_over, range, rows, section};
 use crate::admin::AdminFlags;
 use crate::complain;
 use crate::connect::print;
@@ -27,21 +29,25 @@ pub(super) struct PromoteArgs {
     /// Skip the check, and do not contact the source. Records that have not arrived are given up.
     #[arg(long, conflicts_with = "fence")]
     accept_loss: bool,
+    /// Time for which the source's ends must stand still, from 1s to 15s [default: 10s]. A short one is enough once the
+    /// clients are cut off from the source.
+    #[arg(long, value_name = "TIME", value_parser = crate::values::still, conflicts_with = "accept_loss")]
+    still: Option<Duration>,
+    #[command(flatten)]
+    waive: Waive,
 }
 
 pub(super) fn run(flags: &AdminFlags, args: &PromoteArgs) -> Result<(), CliError> {
-    let PromoteArgs { ref topics, all, fence, accept_loss } = *args;
+    let PromoteArgs { ref topics, all, fence, accept_loss, still, ref waive } = *args;
     if !accept_loss && !flags.json {
-        // The promotion reports its own errors, so a failed status only loses this warning.
-        let moved = flags.ask::<AdoptionStatus>("GET", "adoption", None).map(|status| status.moved_groups);
-        if let Some(moved) = moved.ok().filter(|moved| !moved.is_empty()) {
-            complain(&format!("the groups {moved:?} keep the offsets that they committed here, not the source's"));
-        }
-        complain("checking that the source has stood still for 10 s; Ctrl-C does not stop the promotion");
+        let time = still.unwrap_or(Duration::from_secs(10));
+        complain(&format!("checking that the source stands still for {time:?}; Ctrl-C does not stop the promotion"));
     }
-    let request = PromotionRequest { topics: topics.clone(), all, fence, accept_loss };
+    let still_ms = still.map(|time| time.as_millis().try_into().unwrap_or(u64::MAX));
+    let request =
+        PromotionRequest { topics: topics.clone(), all, fence, accept_loss, waive: waive.waive.clone(), still_ms };
     match flags.ask::<Promoted>("POST", "adoption/promote", Some(&json!(request))) {
-        Ok(promoted) => print(flags.json, &json!(promoted), || text(&promoted.partitions)),
+        Ok(promoted) => print(flags.json, &json!(promoted), || text(&promoted)),
         Err(error) if error.code == EXIT_UNREACHABLE => {
             let text = format!("{error}\n  `millrace adopt status` shows whether the promotion has taken effect.");
             Err(CliError::with_code(error.code, text))
@@ -50,7 +56,7 @@ pub(super) fn run(flags: &AdminFlags, args: &PromoteArgs) -> Result<(), CliError
     }
 }
 
-pub(super) fn text(partitions: &[PromotedPartition]) -> Vec<String> {
+pub(super) fn text(Promoted { partitions, unmet }: &Promoted) -> Vec<String> {
     let row = |one: &PromotedPartition| {
         [one.topic.clone(), one.partition.to_string(), one.cut.to_string(), cell(one.source_end)]
     };
@@ -69,7 +75,8 @@ pub(super) fn text(partitions: &[PromotedPartition]) -> Vec<String> {
         rows(["TOPIC", "PARTITION", "CUT", "SOURCE-END"], partitions.iter().map(row)),
         section("At least these records of the source have not arrived:", missing),
         section("Aborted transactions:", aborted),
-        vec![String::new(), format!("Promoted {count}. Start the clients with this cluster's address.")],
+        passed_over(unmet),
+        vec![String::new(), format!("Promoted {count}. Lead the clients to this cluster.")],
     ]
     .concat()
 }

@@ -8,12 +8,13 @@ use millrace_client::Admin;
 use millrace_client::admin::TopicDescription;
 use millrace_server::clock::Clock;
 use millrace_services::adoption::{
-    AdoptedPartition, AdoptedTopic, AdoptionStatus, MirrorProgress, MirrorState, StoppedMirror,
+    AdoptedPartition, AdoptedTopic, AdoptionReadiness, AdoptionStatus, ConditionEffect, MirrorProgress, MirrorState,
+    StoppedMirror,
 };
 use millrace_services::command::Command;
 use serde_json::json;
 
-use super::lists::{cell, existing, finding, left_out, range, rows, section};
+use super::lists::{cell, existing, finding, left_out, passed_over, range, rows, section};
 use crate::admin::{AdminFlags, read};
 use crate::complain;
 use crate::connect::print;
@@ -38,46 +39,62 @@ const AFTER_STOP: &str = "`millrace adopt recopy TOPIC` copies anew, if the sour
                           `millrace adopt promote TOPIC --accept-loss` keeps the records that are here.";
 const AFTER_COMMIT: &str = "This is right for a group that has moved here. After a mere trial, `millrace group delete \
                             GROUP` deletes all its offsets here, and those of mirrors are copied again.";
+const AFTER_GAP: &str = "A group that had not read them skips them. `verify` and `promote` need `--waive gaps`.";
 const AFTER_STRAY: &str = "Stop the source's producers. Then consume these records there, and produce them here.";
 
-pub(super) async fn run(flags: &AdminFlags, waits: bool) -> Result<(), CliError> {
-    let ask = || flags.get::<AdoptionStatus>("adoption");
-    let (mut status, clock) = (ask().await?, Clock::start());
-    let (mut answered, mut next_line) = (clock.instant(), clock.instant());
-    let outcome = loop {
-        match if waits { is_level(&status) } else { Ok(true) } {
-            Ok(false) => {}
-            outcome => break outcome,
+/// With `waive`, waits until the readiness check passes. That check asks the source, and so needs `patient`.
+pub(super) async fn run(flags: &AdminFlags, patient: &AdminFlags, waive: Option<&Vec<String>>) -> Result<(), CliError> {
+    let (mut status, clock) = (flags.get::<AdoptionStatus>("adoption").await?, Clock::start());
+    let Some(waive) = waive else { return print(flags.json, &json!(status), || text(&status)) };
+    let (mut answered, mut next_line, mut unmet) = (clock.instant(), clock.instant(), Vec::new());
+    loop {
+        if status.link.is_none() {
+            return Err(CliError::missing("there is no link to wait for"));
         }
-        if answered >= next_line {
-            next_line = answered.after(LINE_INTERVAL);
-            complain(&[summary(&status), status.errors.iter().take(1).cloned().collect()].concat().join("\n  "));
-        }
-        tokio::time::sleep(INTERVAL).await;
-        match ask().await {
-            Ok(newer) => (status, answered) = (newer, clock.instant()),
+        let look = async {
+            let is_due = is_worth_a_check(&status) || waive.iter().any(|name| name.eq_ignore_ascii_case("behind"));
+            let check = patient.send::<AdoptionReadiness>("POST", "adoption/catch-up", Some(json!({"waive": waive})));
+            Ok::<_, CliError>((if is_due { Some(check.await?) } else { None }, flags.get("adoption").await?))
+        };
+        match look.await {
+            Ok((check, newer)) => {
+                (status, answered) = (newer, clock.instant());
+                let is_ready = check.as_ref().is_some_and(|check| check.ready);
+                unmet = check.map(|check| check.unmet).unwrap_or_default();
+                if is_ready || unmet.iter().any(|one| one.effect == ConditionEffect::Stops) {
+                    break;
+                }
+            }
             // A copy can take days, in which a broker may restart.
             Err(error) if error.code == EXIT_UNREACHABLE && clock.instant().since(answered) < flags.timeout() => {}
             Err(error) => return Err(error),
         }
-    };
-    print(flags.json, &json!(status), || text(&status))?;
-    outcome.map(drop)
+        if answered >= next_line {
+            next_line = answered.after(LINE_INTERVAL);
+            let cause = unmet.iter().find(|one| one.blocks()).map(|one| &one.message).or_else(|| status.errors.first());
+            complain(&[summary(&status), cause.into_iter().cloned().collect()].concat().join("\n  "));
+        }
+        tokio::time::sleep(if unmet.is_empty() { INTERVAL } else { 4 * INTERVAL }).await;
+    }
+    let mut document = json!(status);
+    document["unmet"] = json!(unmet);
+    print(flags.json, &document, || [text(&status), passed_over(&unmet)].concat())?;
+    let refusals: Vec<&str> = unmet.iter().filter(|one| one.blocks()).map(|one| one.message.as_str()).collect();
+    if refusals.is_empty() {
+        return Ok(());
+    }
+    Err(CliError::with_code(EXIT_REFUSED, format!("waiting does not help:\n  {}", refusals.join("\n  "))))
 }
 
-/// Whether no backlog is left, and the groups have their offsets. A busy source always has some records on their way.
-///
-/// # Errors
-/// Waiting does not help.
-pub(super) fn is_level(status: &AdoptionStatus) -> Result<bool, CliError> {
+/// Whether the check can pass, or can name a fault. It reads the whole source, so it waits while a backlog shrinks.
+pub(super) fn is_worth_a_check(status: &AdoptionStatus) -> bool {
     let progress = status.progress.unwrap_or_default();
     match progress.state {
-        _ if status.link.is_none() => Err(CliError::missing("there is no link to wait for")),
-        MirrorState::Stopped => Err(CliError::with_code(EXIT_REFUSED, "a mirror has stopped")),
-        MirrorState::Unlinked => Err(CliError::with_code(EXIT_REFUSED, "a mirror has another source than the link")),
-        _ if status.read_seconds_ago.is_none() || !status.errors.is_empty() => Ok(false),
-        MirrorState::Following => Ok(progress.seconds_left == Some(0) && status.offsets_age_seconds.is_some()),
-        state => Ok(state == MirrorState::Promoted),
+        _ if !status.errors.is_empty() => true,
+        MirrorState::Copying | MirrorState::Behind | MirrorState::Following => {
+            progress.lag == 0 || progress.seconds_left == Some(0) || progress.copied_per_second == 0
+        }
+        _ => true,
     }
 }
 
@@ -126,7 +143,8 @@ fn summary(status: &AdoptionStatus) -> Vec<String> {
 pub(super) fn text(status: &AdoptionStatus) -> Vec<String> {
     let link = status.link.as_ref().map(|link| {
         let (name, addresses) = (&link.name, link.addresses.join(","));
-        format!("Link {name}: cluster {} at {addresses}, topics {}", link.cluster_id, link.pattern)
+        let except = if link.exclude.is_empty() { String::new() } else { format!(" except {}", link.exclude) };
+        format!("Link {name}: cluster {} at {addresses}, topics {}{except}", link.cluster_id, link.pattern)
     });
     let row = |AdoptedTopic { name, fenced, progress }: &AdoptedTopic| {
         let (lag, state) = (lag(progress), state(progress) + if *fenced { ", fenced" } else { "" });
@@ -145,6 +163,13 @@ pub(super) fn text(status: &AdoptionStatus) -> Vec<String> {
         existing(&status.existing, status.existing_count),
         finding("Groups that keep the offsets which they committed here:", moved.clone(), moved.len(), AFTER_COMMIT),
         section("Errors, after which the brokers try again:", &status.errors),
+        section("ACLs and quotas are not copied:", &status.missing_permissions),
+        finding(
+            "Deleted at the source, and never copied:",
+            status.gaps.iter().map(range).collect(),
+            status.gaps_count,
+            AFTER_GAP,
+        ),
         finding("Stopped:", status.stopped.iter().map(stop).collect(), status.stopped_count, AFTER_STOP),
         finding("Stray writes at the source after the promotion:", stray, status.stray_count, AFTER_STRAY),
     ]

@@ -27,25 +27,27 @@ fn a_promotion_needs_topics_or_all() {
     for line in ["--from a:1,b:2 --plan", "--json status --wait", "promote a b --fence", "promote --all --json"] {
         assert!(parses(line), "{line}");
     }
-    for line in ["--plan", "promote", "promote a --all", "promote a --fence --accept-loss", "promote a --plan"] {
+    for line in [
+        "--plan",
+        "promote",
+        "promote a --all",
+        "promote a --fence --accept-loss",
+        "promote a --plan",
+        "status --waive gaps",
+    ] {
         assert!(!parses(line), "{line}");
     }
 }
 
 #[test]
-fn waiting_ends_without_a_backlog_or_at_a_stop() {
-    let level = || following(MirrorState::Following, Some(0));
-    let cases = [
-        (level(), Ok(true)),
-        (following(MirrorState::Following, None), Ok(false)),
-        (following(MirrorState::Copying, Some(0)), Ok(false)),
-        (following(MirrorState::Stopped, Some(0)), Err(5)),
-        (AdoptionStatus { offsets_age_seconds: None, ..level() }, Ok(false)),
-        (AdoptionStatus { progress: None, read_seconds_ago: None, ..level() }, Ok(false)),
-        (AdoptionStatus::default(), Err(4)),
-    ];
-    for (status, expected) in cases {
-        assert_eq!(status::is_level(&status).map_err(|error| error.code), expected, "{status:?}");
+fn the_check_waits_only_while_a_backlog_shrinks() {
+    let copying = || following(MirrorState::Copying, Some(75));
+    assert!(
+        !status::is_worth_a_check(&copying()) && !status::is_worth_a_check(&following(MirrorState::Following, None))
+    );
+    let failing = AdoptionStatus { errors: vec![String::new()], ..copying() };
+    for status in [following(MirrorState::Following, Some(0)), following(MirrorState::Stopped, None), failing] {
+        assert!(status::is_worth_a_check(&status), "{status:?}");
     }
 }
 
@@ -64,7 +66,7 @@ fn a_forced_promotion_names_its_losses() {
         {"topic": "t", "partition": 0, "cut": 5, "source_end": 5, "aborted": [{"producer_id": 7, "first_offset": 3}]},
         {"topic": "t", "partition": 1, "cut": 5, "source_end": 9, "aborted": []},
     ]});
-    let text = promote::text(&from_value::<Promoted>(promoted).unwrap().partitions).join("\n");
+    let text = promote::text(&from_value::<Promoted>(promoted).unwrap()).join("\n");
     let losses = "arrived:\n  t-1: offsets 5 to 8\n\nAborted transactions:\n  t-0: producer 7, from offset 3\n";
     assert!(text.contains(losses), "{text}");
 }

@@ -87,7 +87,10 @@ impl Report {
         for (id, group) in groups.iter().filter(|(_, group)| group.is_share) {
             let places: Vec<_> =
                 group.offsets.iter().map(|(topic, at, offset, _)| format!("{topic}-{at} at {offset}")).collect();
-            report.notes.push(format!("share group {id} is not restored; reset it to {}", places.join(", ")));
+            report.notes.push(format!(
+                "share group {id} is not restored; `millrace group reset-offsets --share` sets it to {}",
+                places.join(", ")
+            ));
         }
         if scope.is_whole {
             report.note_cluster(plan, scope.has_users);

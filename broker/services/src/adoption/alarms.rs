@@ -62,11 +62,13 @@ impl Alarms {
             all.lag_seconds = all.lag_seconds.max(if adopted.is_copied { progress.lag_seconds } else { 0 });
         }
         if let Some(executor) = &*broker.state::<LastRound>().lock() {
-            for topic in executor.findings.stray.iter().filter_map(|stray| image.topic(&stray.topic)) {
+            let mut findings = executor.findings.clone();
+            findings.add_noted(&image);
+            for topic in findings.stray.iter().filter_map(|stray| image.topic(&stray.topic)) {
                 all.raise(Alarm::StrayWrite, topic.id);
             }
             all.is_link_failing |= executor.failing_since.is_some_and(|at| clock.instant().since(at) >= LASTING);
-            all.offsets_age_seconds = executor.findings.imported_at.map_or(0, |at| seconds_since(at, now));
+            all.offsets_age_seconds = findings.imported_at.map_or(0, |at| seconds_since(at, now));
         }
         all
     }

@@ -1,18 +1,24 @@
 //! Plans, starts and ends a link, and promotes or recopies its topics.
 
+use std::ops::RangeInclusive;
 use std::sync::Arc;
+use std::time::Duration;
 
 use millrace_mirror::host::Here;
-use millrace_mirror::plan;
-use millrace_mirror::promotion::{self, Dropped};
+use millrace_mirror::plan::{self, Selection};
+use millrace_mirror::promotion::{self, Dropped, Order};
+use millrace_mirror::readiness::{self, Condition};
 use millrace_mirror::timing::Timing;
-use millrace_types::acl::{Operation, ResourceType};
+use millrace_types::acl::{CLUSTER, Operation, ResourceType};
 use serde::Deserialize;
 use tokio::sync::{Mutex, oneshot};
 use utoipa::IntoParams;
 
-use super::connect::{connect, source};
-use super::documents::{AdoptionPlan, NewLink, OffsetRange, Promoted, PromotionRequest, Recopied, RecopyRequest};
+use super::connect::{connect, source, source_or_cause};
+use super::documents::{
+    AdoptionPlan, AdoptionReadiness, CheckRequest, NewLink, OffsetRange, Promoted, PromotionRequest, Recopied,
+    RecopyRequest, conditions,
+};
 use crate::caller::Caller;
 use crate::error::{Reply, ServiceError, StatusCode};
 use crate::ours::Ours;
@@ -20,12 +26,17 @@ use crate::ours::Ours;
 /// The most changes that run on a broker at a time.
 const CHANGES_MAX: usize = 16;
 
+/// The milliseconds for which a promotion can let the source stand still. Clients expect an answer within 70 s.
+const STILL_MS: RangeInclusive<u64> = 1_000..=15_000;
+
 #[derive(Default)]
 struct Changes {
     /// Each change in progress holds a clone.
     slots: Arc<()>,
     /// Held during a checked promotion. A second one could rely on a fence that the first then lifts.
     promotion: Mutex<()>,
+    /// Held during a catch-up, so that many of them do not burden the source.
+    catching_up: Mutex<()>,
 }
 
 /// The options of the end of a link.
@@ -35,6 +46,12 @@ pub struct EndOptions {
     /// Ends the link although mirrors exist. They stay readable.
     #[serde(default)]
     keep_mirrors: bool,
+    /// The names of the conditions that need not hold, separated by commas.
+    #[serde(default)]
+    waive: String,
+    /// Answers with the conditions that were waived or noted, and not with 204.
+    #[serde(default)]
+    pub report: bool,
 }
 
 /// Runs `change` to its end although the client may leave. So it reaches the audit log, and leaves no fence behind.
@@ -59,28 +76,40 @@ fn under_way(work: &str) -> ServiceError {
     ServiceError::new(StatusCode::CONFLICT, "UNDER_WAY", format!("this broker already runs {work}; try again shortly"))
 }
 
-/// Checks the addresses, and returns the link's name and pattern.
-fn complete(caller: &Caller, wanted: &NewLink) -> Result<(String, String), ServiceError> {
+/// Checks the addresses, and returns the link's name, its pattern, and that of the topics to leave out.
+fn complete(caller: &Caller, wanted: &NewLink) -> Result<[String; 3], ServiceError> {
     plan::check_addresses(&wanted.addresses)?;
     let image = caller.image();
-    let (name, pattern) = image.link().map_or(("source", ".*"), |link| (&link.name, &link.pattern));
-    Ok((wanted.name.as_deref().unwrap_or(name).to_owned(), wanted.pattern.as_deref().unwrap_or(pattern).to_owned()))
+    let known = image
+        .link()
+        .map_or(["source", ".*", ""], |link| [&link.name, &link.pattern, &link.exclude].map(String::as_str));
+    let wanted = [&wanted.name, &wanted.pattern, &wanted.exclude];
+    Ok(std::array::from_fn(|at| wanted[at].as_deref().unwrap_or(known[at]).to_owned()))
+}
+
+/// The part of a line of the audit log about `waived`.
+pub(super) fn waiving(waived: &[Condition]) -> String {
+    let names: Vec<&str> = waived.iter().map(|one| one.name()).collect();
+    if names.is_empty() { String::new() } else { format!(", waiving {}", names.join(", ")) }
 }
 
 /// Reads another cluster, and lists the things that a link would copy or leave out.
 pub fn plan_link(caller: Caller, wanted: NewLink) -> Reply<'static, AdoptionPlan> {
     Box::pin(async move {
-        let (_, pattern) = complete(&caller, &wanted)?;
-        Ok(plan::plan(&*connect(&caller, &wanted.addresses, None)?, &caller, &pattern).await?.into())
+        let [_, pattern, exclude] = &complete(&caller, &wanted)?;
+        Ok(plan::plan(&*connect(&caller, &wanted.addresses, None)?, &caller, Selection { pattern, exclude })
+            .await?
+            .into())
     })
 }
 
 /// Starts to follow another cluster, or changes the addresses or the pattern of the link to it.
 pub fn start(caller: Caller, wanted: NewLink) -> Reply<'static, AdoptionPlan> {
     Box::pin(async move {
-        let ((name, pattern), addresses) = (complete(&caller, &wanted)?, wanted.addresses);
+        let ([name, pattern, exclude], addresses) = (complete(&caller, &wanted)?, wanted.addresses);
         let change = async move |caller: &Caller| {
-            let plan = plan::start(&*connect(caller, &addresses, None)?, caller, &name, &addresses, &pattern).await?;
+            let topics = Selection { pattern: &pattern, exclude: &exclude };
+            let plan = plan::start(&*connect(caller, &addresses, None)?, caller, &name, &addresses, topics).await?;
             caller.changed(format!(
                 "linked the topics {pattern} of cluster {} at {}",
                 plan.cluster_id,
@@ -92,14 +121,32 @@ pub fn start(caller: Caller, wanted: NewLink) -> Reply<'static, AdoptionPlan> {
     })
 }
 
-/// Ends the link.
-pub fn end(caller: Caller, options: EndOptions) -> Reply<'static, ()> {
+/// Reads the source afresh, waits for its records, and imports the offsets of its groups.
+pub fn catch_up(caller: Caller, wanted: CheckRequest) -> Reply<'static, AdoptionReadiness> {
     Box::pin(async move {
-        let keep_mirrors = options.keep_mirrors;
+        let waived = conditions(wanted.waive.iter().map(String::as_str))?;
+        let _alone = caller.state::<Changes>().catching_up.lock().await;
+        let unmet = readiness::level(&*source_or_cause(&caller), &caller, Timing::default(), &waived).await?;
+        let mut outcome = AdoptionReadiness::from(unmet);
+        // The texts name topics and groups, which the user may not be allowed to see.
+        if !caller.may(Operation::Alter, ResourceType::Cluster, CLUSTER) {
+            for one in &mut outcome.unmet {
+                one.message = format!("[{}] does not hold; ALTER on the cluster shows the cases", one.name);
+            }
+        }
+        Ok(outcome)
+    })
+}
+
+/// Ends the link.
+pub fn end(caller: Caller, options: EndOptions) -> Reply<'static, AdoptionReadiness> {
+    Box::pin(async move {
+        let (keep_mirrors, waived) = (options.keep_mirrors, conditions(options.waive.split(','))?);
         let change = async move |caller: &Caller| {
-            promotion::end(caller, keep_mirrors).await?;
-            caller.changed("ended the link to the source".to_owned());
-            Ok(())
+            let unmet =
+                promotion::end(&*source_or_cause(caller), caller, Timing::default(), keep_mirrors, &waived).await?;
+            caller.changed(format!("ended the link to the source{}", waiving(&waived)));
+            Ok(unmet.into())
         };
         detached(caller, change).await
     })
@@ -108,7 +155,12 @@ pub fn end(caller: Caller, options: EndOptions) -> Reply<'static, ()> {
 /// Makes mirrors writable, for good.
 pub fn promote(caller: Caller, wanted: PromotionRequest) -> Reply<'static, Promoted> {
     Box::pin(async move {
-        let PromotionRequest { topics, all, fence, accept_loss } = wanted;
+        let PromotionRequest { topics, all, fence, accept_loss, waive, still_ms } = wanted;
+        let (waived, mut timing) = (conditions(waive.iter().map(String::as_str))?, Timing::default());
+        if still_ms.is_some_and(|ms| !STILL_MS.contains(&ms)) {
+            return Err(ServiceError::bad(&"the source must stand still for 1 s to 15 s"));
+        }
+        timing.still = still_ms.map_or(timing.still, Duration::from_millis);
         if all != topics.is_empty() {
             return Err(ServiceError::bad(&"name either `topics` or `all`"));
         }
@@ -121,11 +173,17 @@ pub fn promote(caller: Caller, wanted: PromotionRequest) -> Reply<'static, Promo
             let chosen = (!all).then_some(&topics[..]);
             let before = caller.image();
             let (done, manner) = if accept_loss {
-                (promotion::force(caller, Timing::default(), chosen).await, "accepting a loss")
+                (promotion::force(caller, timing, chosen).await, "accepting a loss")
             } else {
                 let turn = &caller.state::<Changes>().promotion;
                 let _alone = turn.try_lock().map_err(|_| under_way("the check of a promotion"))?;
-                let done = promotion::promote(&*source(caller)?, caller, Timing::default(), chosen, fence).await;
+                let done = promotion::promote(
+                    &*source(caller)?,
+                    caller,
+                    timing,
+                    Order { topics: chosen, fence, waived: &waived },
+                )
+                .await;
                 (done, if fence { "with a fence and a check" } else { "with a check" })
             };
             // An order holds although the wait for its cuts may have failed.
@@ -134,9 +192,13 @@ pub fn promote(caller: Caller, wanted: PromotionRequest) -> Reply<'static, Promo
             let ordered = mirrors.filter_map(|topic| after.topic_by_id(topic.id)).filter(|topic| !topic.is_mirror());
             let names: Vec<&str> = ordered.map(|topic| &*topic.name).collect();
             if !names.is_empty() {
-                caller.changed(format!("promoted, {manner}: {}", names.join(", ")));
+                caller.changed(format!("promoted, {manner}{}: {}", waiving(&waived), names.join(", ")));
             }
-            Ok(Promoted { partitions: done?.partitions.into_iter().map(Into::into).collect() })
+            let promotion::Promoted { partitions, unmet } = done?;
+            Ok(Promoted {
+                partitions: partitions.into_iter().map(Into::into).collect(),
+                unmet: unmet.into_iter().map(Into::into).collect(),
+            })
         };
         detached(caller, change).await
     })

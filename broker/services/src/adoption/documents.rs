@@ -1,8 +1,11 @@
 //! The bodies of the requests that change an adoption, and of their responses. The command line uses them too.
 
+use millrace_mirror::readiness::{self, Condition};
 use millrace_mirror::{plan, promotion};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
+
+use crate::error::ServiceError;
 
 /// The most topics that a setting which is left out names.
 const NAMED_MAX: usize = 10;
@@ -15,6 +18,10 @@ pub struct NewLink {
     pub addresses: Vec<String>,
     /// A regular expression for the whole names of the topics. The default is that of the link, or all topics.
     pub pattern: Option<String>,
+    /// A regular expression for the whole names of topics to leave out. The default is that of the link, or none. A
+    /// vendor's own topics are always left out, unless `pattern` spells their prefix.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub exclude: Option<String>,
     /// The link's name in messages. The default is that of the link, or `source`.
     pub name: Option<String>,
 }
@@ -38,6 +45,12 @@ pub struct AdoptionPlan {
     pub quotas: usize,
     /// The topics that are not mirrored, since their names exist here.
     pub existing: Vec<String>,
+    /// The topics that are left out, as a vendor's own or by `exclude`.
+    #[serde(default)]
+    pub excluded: Vec<String>,
+    /// The conditions that do not hold now. Their effect is that on a promotion.
+    #[serde(default)]
+    pub unmet: Vec<UnmetCondition>,
     /// The settings that are not copied.
     pub left_out: Vec<LeftOut>,
     /// The source's SCRAM users that do not exist here.
@@ -50,6 +63,62 @@ pub struct AdoptionPlan {
     pub warnings: Vec<String>,
     /// The things that no link carries.
     pub not_carried: Vec<String>,
+}
+
+/// A condition of the readiness check that does not hold, or could not be checked.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct UnmetCondition {
+    /// Its name, by which it can be waived.
+    pub name: String,
+    /// Its effect on the step.
+    pub effect: ConditionEffect,
+    /// The fault, the cases and the remedy, for people.
+    pub message: String,
+}
+
+/// The effect of an unmet condition on a step.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "lowercase")]
+pub enum ConditionEffect {
+    /// It stops the step, until the operator acts.
+    Stops,
+    /// It stops the step, and may come to hold by itself.
+    Delays,
+    /// The request has waived it.
+    Waived,
+    /// The step only names it.
+    Noted,
+}
+
+impl UnmetCondition {
+    /// Whether the step may not go on.
+    #[must_use]
+    pub const fn blocks(&self) -> bool {
+        matches!(self.effect, ConditionEffect::Stops | ConditionEffect::Delays)
+    }
+}
+
+/// The conditions that a check may leave unmet.
+#[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
+#[serde(default, deny_unknown_fields)]
+pub struct CheckRequest {
+    /// Their names.
+    pub waive: Vec<String>,
+}
+
+/// The result of a readiness check.
+#[derive(Debug, Serialize, Deserialize, ToSchema)]
+pub struct AdoptionReadiness {
+    /// Whether every condition has held, was waived, or is only noted.
+    pub ready: bool,
+    /// The conditions that do not hold.
+    pub unmet: Vec<UnmetCondition>,
+}
+
+/// Reads the names of waived conditions.
+pub(super) fn conditions<'a>(names: impl IntoIterator<Item = &'a str>) -> Result<Vec<Condition>, ServiceError> {
+    let names = names.into_iter().filter(|name| !name.trim().is_empty());
+    names.map(|name| name.parse().map_err(|error: String| ServiceError::bad(&error))).collect()
 }
 
 /// A topic of the source.
@@ -90,6 +159,12 @@ pub struct PromotionRequest {
     pub fence: bool,
     /// Skips the check, and does not contact the source. Records that have not arrived are given up.
     pub accept_loss: bool,
+    /// The names of the conditions that need not hold.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub waive: Vec<String>,
+    /// The time for which the source's ends must stand still, from 1 s to 15 s. The default is 10 s.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub still_ms: Option<u64>,
 }
 
 /// The result of a promotion.
@@ -97,6 +172,9 @@ pub struct PromotionRequest {
 pub struct Promoted {
     /// The partitions, which take writes now.
     pub partitions: Vec<PromotedPartition>,
+    /// The conditions that were waived, skipped, or only noted.
+    #[serde(default)]
+    pub unmet: Vec<UnmetCondition>,
 }
 
 /// A partition that takes writes now.
@@ -168,6 +246,8 @@ impl From<plan::Plan> for AdoptionPlan {
             acls: plan.acls,
             quotas: plan.quotas,
             existing: plan.existing,
+            excluded: plan.excluded,
+            unmet: plan.unmet.into_iter().map(Into::into).collect(),
             left_out: plan.left_out.into_iter().map(LeftOut::from).collect(),
             missing_users: plan.missing_users,
             missing_permissions: plan.missing_permissions,
@@ -188,5 +268,23 @@ impl From<promotion::Cut> for PromotedPartition {
     fn from(promotion::Cut { topic, partition, cut, source_end, aborted }: promotion::Cut) -> Self {
         let aborted = aborted.into_iter().map(|(producer_id, first_offset)| AbortedAtCut { producer_id, first_offset });
         Self { topic, partition, cut, source_end, aborted: aborted.collect() }
+    }
+}
+
+impl From<readiness::Unmet> for UnmetCondition {
+    fn from(unmet: readiness::Unmet) -> Self {
+        let effect = match unmet.effect {
+            readiness::Effect::Stops => ConditionEffect::Stops,
+            readiness::Effect::Delays => ConditionEffect::Delays,
+            readiness::Effect::Waived => ConditionEffect::Waived,
+            readiness::Effect::Noted => ConditionEffect::Noted,
+        };
+        Self { name: unmet.condition.name().to_owned(), effect, message: unmet.to_string() }
+    }
+}
+
+impl From<Vec<readiness::Unmet>> for AdoptionReadiness {
+    fn from(unmet: Vec<readiness::Unmet>) -> Self {
+        Self { ready: !unmet.iter().any(readiness::Unmet::blocks), unmet: unmet.into_iter().map(Into::into).collect() }
     }
 }

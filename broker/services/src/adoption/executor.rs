@@ -1,5 +1,6 @@
 //! Gives the jobs of `core/mirror/` this cluster, and runs the executor (rule E9).
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -12,9 +13,10 @@ use millrace_mirror::host::Here;
 use millrace_mirror::report::Reports;
 use millrace_mirror::timing::Timing;
 use millrace_node::host::is_executor;
+use millrace_types::BrokerId;
 
 use super::connect::source;
-use super::gather::{Executor, LastRound, Wanted, gather};
+use super::gather::{Executor, LastRound, Wanted, gather, rooms};
 use crate::caller::Caller;
 
 /// The time between two looks at the link.
@@ -36,6 +38,10 @@ impl Here for Caller {
 
     fn reports(&self) -> LocalBoxFuture<'_, Reports> {
         Box::pin(async { gather(self, Wanted::default()).await.reports })
+    }
+
+    fn rooms(&self) -> LocalBoxFuture<'_, BTreeMap<BrokerId, u64>> {
+        Box::pin(rooms(self))
     }
 }
 

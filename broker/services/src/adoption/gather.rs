@@ -1,5 +1,6 @@
 //! Asks all brokers for the adopted partitions that they lead, and for the executor's findings.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -9,7 +10,7 @@ use millrace_metadata::{Image, Topic};
 use millrace_mirror::executor::Findings;
 use millrace_mirror::report::{Report, Reports, newest};
 use millrace_types::acl::Operation;
-use millrace_types::{Instant, TopicId, TopicPartition};
+use millrace_types::{BrokerId, Instant, TopicId, TopicPartition};
 use serde::{Deserialize, Serialize};
 
 use super::progress::Mirror;
@@ -19,6 +20,7 @@ use crate::host::Pool;
 use crate::questions::{from_json, to_json};
 
 const KIND: &str = "adoption";
+const ROOM: &str = "adoption-room";
 
 /// The wait for a broker that hangs. A question to a broker without a session fails at once.
 pub(super) const TIMEOUT: Duration = Duration::from_secs(2);
@@ -49,7 +51,7 @@ type Answer = (Vec<Report>, Option<Findings>);
 #[derive(Debug, Default)]
 pub(crate) struct Gathered {
     pub(super) reports: Reports,
-    /// Empty if no executor has answered.
+    /// Without an executor's answer, only those that the metadata hold.
     pub(crate) findings: Findings,
 }
 
@@ -73,12 +75,32 @@ pub(crate) async fn gather(caller: &Caller, wanted: Wanted) -> Gathered {
     let (reports, findings): (Vec<_>, Vec<_>) = answers.into_iter().flatten().unzip();
     // An executor outlives its role and its link by a moment. The role belongs to the lowest id.
     let findings = findings.into_iter().flatten().next().filter(|_| image.link().is_some());
-    Gathered { reports: newest(reports.into_iter().flatten()), findings: findings.unwrap_or_default() }
+    let mut findings = findings.unwrap_or_default();
+    if wanted.findings {
+        findings.add_noted(&image);
+    }
+    Gathered { reports: newest(reports.into_iter().flatten()), findings }
+}
+
+/// Asks all brokers for the bytes that fit beside the reserve of their disks.
+pub(super) async fn rooms(caller: &Caller) -> BTreeMap<BrokerId, u64> {
+    let (broker, image) = (caller.as_broker(), caller.node.directory.image());
+    let ask = async |id| {
+        Some((
+            id,
+            from_json::<Option<u64>>(&broker.question_within(id, ROOM, Bytes::new(), TIMEOUT).await.ok()?).ok()??,
+        ))
+    };
+    join_all(image.brokers().keys().copied().map(&ask)).await.into_iter().flatten().collect()
 }
 
 /// Returns the questions that this module answers.
 pub(super) fn questions() -> Vec<Question> {
-    vec![Question::describing(KIND, answer)]
+    let room = async |caller: Caller, _| {
+        caller.require_on_cluster(Operation::Describe)?;
+        Ok(to_json(&caller.node.directory.space().report().map(|report| report.room)))
+    };
+    vec![Question::describing(KIND, answer), Question::describing(ROOM, room)]
 }
 
 async fn answer(caller: Caller, body: Bytes) -> Result<Bytes, ServiceError> {

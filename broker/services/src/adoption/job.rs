@@ -6,12 +6,14 @@ use std::sync::Arc;
 
 use millrace_mirror::error::Error;
 use millrace_mirror::job::{Job, Progress, give_back, verify};
+use millrace_mirror::timing::Timing;
 use millrace_types::Timestamp;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use super::connect::source;
+use super::documents::UnmetCondition;
 use super::progress::seconds_since;
 use crate::caller::Caller;
 use crate::error::ServiceError;
@@ -55,9 +57,9 @@ pub enum JobState {
     Running,
     /// All records are equal, or all are returned.
     Done,
-    /// It has compared all partitions, and some differ.
+    /// Some partitions differ.
     Differs,
-    /// It was refused, or could not go on.
+    /// A condition does not hold, or it could not go on.
     Failed,
     /// An operator has ended it.
     Cancelled,
@@ -102,6 +104,12 @@ pub struct AdoptionJob {
     pub warnings: Vec<String>,
     /// Up to 100 reasons why the job has failed.
     pub errors: Vec<String>,
+    /// Up to 100 conditions that do not hold.
+    #[serde(default)]
+    pub unmet: Vec<UnmetCondition>,
+    /// The names of the conditions that the request has waived.
+    #[serde(default)]
+    pub waived: Vec<String>,
 }
 
 impl AdoptionJob {
@@ -113,6 +121,7 @@ impl AdoptionJob {
             Progress::Records(records) => self.records += records,
             Progress::GroupOffsets(offsets) => self.group_offsets += offsets,
             Progress::Warning(text) => add(&mut self.warnings, text),
+            Progress::Unmet(unmet) => self.unmet.extend((self.unmet.len() < TEXTS_MAX).then(|| unmet.into())),
             Progress::Difference(text) => {
                 self.differing += 1;
                 add(&mut self.differences, text);
@@ -178,18 +187,18 @@ pub(crate) fn cancel_job(broker: &Caller) {
 }
 
 async fn run(broker: &Caller, state: &Mutex<AdoptionJob>) {
-    let AdoptionJob { kind, named, .. } = state.lock().clone();
+    let AdoptionJob { kind, named, waived, .. } = state.lock().clone();
+    let (timing, waived) = (Timing::default(), &Vec::from_iter(waived.iter().filter_map(|name| name.parse().ok())));
     let work = async {
         let source = source(broker).map_err(|error| Error::Invalid(error.message().to_owned()))?;
         let progress = &|step| state.lock().advance(step);
-        let job = Job { source: &*source, ours: &Ours::new(broker), here: broker, progress };
+        let job = Job { source: &*source, ours: &Ours::new(broker), here: broker, progress, timing, waived };
         let topics = (!named.is_empty()).then_some(&named[..]);
         if kind == JobKind::Verify { verify(job, topics).await } else { give_back(job, topics).await }
     };
     let outcome = work.await;
     let mut job = state.lock();
     let end = match outcome {
-        Ok(()) if job.differing > 0 => JobState::Differs,
         Ok(()) => JobState::Done,
         Err(error) => {
             job.errors = if let Error::Refused(conditions) = error { conditions } else { vec![error.to_string()] };
@@ -197,6 +206,7 @@ async fn run(broker: &Caller, state: &Mutex<AdoptionJob>) {
             JobState::Failed
         }
     };
+    let end = if job.differing > 0 { JobState::Differs } else { end };
     job.end(end, broker.host.now().wall);
 }
 

@@ -12,6 +12,8 @@ use parking_lot::Mutex;
 use serde::Deserialize;
 use utoipa::ToSchema;
 
+use super::changes::waiving;
+use super::documents::conditions;
 use super::gather::TIMEOUT;
 use super::job::{AdoptionJob, JobKind, JobState, Jobs, cancel_job};
 use crate::caller::{Caller, Question};
@@ -29,6 +31,8 @@ pub struct JobRequest {
     topics: Vec<String>,
     /// Verifies every adopted topic, or returns every promoted one.
     all: bool,
+    /// The names of the conditions that need not hold.
+    waive: Vec<String>,
 }
 
 /// Returns the questions that this module answers.
@@ -39,7 +43,7 @@ pub(super) fn questions() -> Vec<Question> {
         // The texts name topics and groups, which the user may not be allowed to see.
         if !caller.may(Operation::Alter, ResourceType::Cluster, CLUSTER) {
             for job in &mut jobs {
-                (job.named, job.differences, job.warnings, job.errors) = Default::default();
+                (job.named, job.differences, job.warnings, job.errors, job.unmet) = Default::default();
             }
         }
         Ok(to_json(&jobs))
@@ -93,17 +97,19 @@ async fn list(caller: &Caller) -> Vec<AdoptionJob> {
 async fn start(
     caller: &Caller,
     kind: JobKind,
-    JobRequest { topics, all }: JobRequest,
+    JobRequest { topics, all, waive }: JobRequest,
 ) -> Result<AdoptionJob, ServiceError> {
     if all != topics.is_empty() {
         return Err(ServiceError::bad(&"name either `topics` or `all`"));
     }
+    let conditions = conditions(waive.iter().map(String::as_str))?;
+    let waived: Vec<String> = conditions.iter().map(|one| one.name().to_owned()).collect();
     let (image, work) = (caller.image(), if kind == JobKind::Verify { Kind::Verify } else { Kind::Return });
     let chosen = work.topics(&image, (!all).then_some(&topics[..]))?;
     let others = list(caller).await;
     let (mut jobs, now, me) = (caller.state::<Mutex<Jobs>>().lock(), caller.host.now(), caller.me());
     if let Some(running) = jobs.list(now.wall).into_iter().chain(others).find(|job| job.state == JobState::Running) {
-        if (running.kind, &running.named) == (kind, &topics) {
+        if (running.kind, &running.named, &running.waived) == (kind, &topics, &waived) {
             return Ok(running);
         }
         let message = format!(
@@ -119,12 +125,13 @@ async fn start(
         broker: me.0,
         started_at: now.wall,
         named: topics,
+        waived,
         topics: chosen.len() as u64,
         partitions: chosen.iter().map(|topic| topic.partitions.len() as u64).sum(),
         ..AdoptionJob::default()
     };
     jobs.start(caller.as_broker(), job.clone())?;
     let names = if all { "all topics".to_owned() } else { job.named.join(", ") };
-    caller.changed(format!("started to {} {names}", kind.name()));
+    caller.changed(format!("started to {} {names}{}", kind.name(), waiving(&conditions)));
     Ok(job)
 }

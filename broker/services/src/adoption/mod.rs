@@ -12,7 +12,7 @@ mod progress;
 mod status;
 
 pub use alarms::{Alarm, Alarms};
-pub use changes::{EndOptions, end, plan_link, promote, recopy, start};
+pub use changes::{EndOptions, catch_up, end, plan_link, promote, recopy, start};
 pub use documents::*;
 pub(crate) use executor::run;
 pub(crate) use gather::{Gathered, Wanted, gather};

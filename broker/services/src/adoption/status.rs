@@ -2,12 +2,13 @@
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
+use std::ops::Range;
 
 use millrace_metadata::adoption::Link;
 use millrace_metadata::{Image, Topic};
 use millrace_mirror::executor::{Findings, Stray};
 use millrace_types::acl::{Operation, ResourceType};
-use millrace_types::{ErrorCode, Timestamp};
+use millrace_types::{ErrorCode, Offset, Timestamp};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -44,6 +45,15 @@ pub struct AdoptionStatus {
     pub stray: Vec<OffsetRange>,
     /// The number of partitions with such records.
     pub stray_count: usize,
+    /// The records that the source deleted before they were copied.
+    #[serde(default)]
+    pub gaps: Vec<OffsetRange>,
+    /// The number of such ranges.
+    #[serde(default)]
+    pub gaps_count: usize,
+    /// The permissions without which the source's ACLs and quotas are not copied.
+    #[serde(default)]
+    pub missing_permissions: Vec<String>,
     /// The source's topics that are not mirrored, since their names exist here.
     pub existing: Vec<String>,
     /// Their number.
@@ -73,6 +83,9 @@ pub struct AdoptionLink {
     pub addresses: Vec<String>,
     /// The regular expression for the topics.
     pub pattern: String,
+    /// The regular expression for the topics to leave out, or an empty text.
+    #[serde(default)]
+    pub exclude: String,
     /// The source's cluster id.
     pub cluster_id: String,
 }
@@ -172,8 +185,13 @@ pub fn partitions(caller: Caller, name: String) -> Reply<'static, Vec<AdoptedPar
 
 impl AdoptionStatus {
     fn of(image: &Image, gathered: Gathered, now: Timestamp, is_visible: &dyn Fn(&str) -> bool) -> Self {
-        let link =
-            |Link { name, addresses, pattern, cluster_id }| AdoptionLink { name, addresses, pattern, cluster_id };
+        let link = |Link { name, addresses, pattern, exclude, cluster_id }| AdoptionLink {
+            name,
+            addresses,
+            pattern,
+            exclude,
+            cluster_id,
+        };
         let mut all = Self { link: image.link().cloned().map(link), ..Self::default() };
         let adopted = image.topics().filter(|topic| topic.adopted.is_some());
         let (visible, hidden): (Vec<_>, Vec<_>) = adopted.partition(|topic| is_visible(&topic.name));
@@ -206,6 +224,16 @@ impl AdoptionStatus {
     fn add_topic(&mut self, topic: &Topic, progress: MirrorProgress) {
         *if topic.is_mirror() { &mut self.mirrors } else { &mut self.promoted } += 1;
         let fenced = topic.adopted.as_ref().is_some_and(|adopted| !adopted.fence.is_empty());
+        for (&partition, gaps) in topic.adopted.iter().flat_map(|adopted| &adopted.gaps) {
+            let row = |gap: &Range<Offset>| OffsetRange {
+                topic: topic.name.to_string(),
+                partition,
+                from: gap.start,
+                to: gap.end,
+            };
+            self.gaps.extend(gaps.iter().map(row).take(ROWS - self.gaps.len()));
+            self.gaps_count += gaps.len();
+        }
         self.topics.push(AdoptedTopic { name: topic.name.to_string(), fenced, progress });
     }
 
@@ -229,7 +257,7 @@ impl AdoptionStatus {
         self.stray = found.stray.into_iter().take(ROWS).map(range).collect();
         self.existing = found.existing.into_iter().take(ROWS).collect();
         self.left_out = found.left_out.into_iter().take(ROWS).map(LeftOut::from).collect();
-        self.moved_groups = found.moved_groups;
+        (self.moved_groups, self.missing_permissions) = (found.moved_groups, found.hidden);
         self.read_seconds_ago = found.read_at.map(|at| seconds_since(at, now));
         self.offsets_age_seconds = found.imported_at.map(|at| seconds_since(at, now));
         (self.groups, self.offsets_wait_for, self.errors) = (found.groups, found.offsets_wait_for, found.errors);

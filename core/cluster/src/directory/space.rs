@@ -36,7 +36,9 @@ impl Directory {
     }
 }
 
-fn size(bytes: u64) -> String {
+/// Writes `bytes` with a decimal unit.
+#[must_use]
+pub fn size(bytes: u64) -> String {
     let units = [(1e12, "TB"), (1e9, "GB"), (1e6, "MB"), (1e3, "kB")];
     let unit = units.into_iter().find(|(factor, _)| bytes as f64 >= *factor);
     unit.map_or_else(|| format!("{bytes} B"), |(factor, unit)| format!("{:.1} {unit}", bytes as f64 / factor))

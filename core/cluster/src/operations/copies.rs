@@ -1,5 +1,6 @@
 //! Serves the copies on this broker: asks their leaders how large they will be, and tells the other brokers which of
-//! them wait for disk space (membership P10). This covers moves that belong to no operation too.
+//! them wait for disk space (membership P10). This covers moves that belong to no operation too. While the cluster has
+//! a link, each broker tells its space, since the leaders of mirrors pause for the disks of all replicas (adoption E16).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -43,7 +44,7 @@ impl Copies {
 
     /// Stores the report of another broker. Returns when to call [`Self::advance`].
     pub(super) fn note_report(&mut self, scene: Scene<'_>, from: BrokerId, report: SpaceReport) -> Instant {
-        let until = (report.waiting > 0).then(|| scene.now.after(REPORT_LIFE));
+        let until = (report.waiting > 0 || scene.image.link().is_some()).then(|| scene.now.after(REPORT_LIFE));
         self.expiring.remove(&from);
         self.expiring.extend(until.map(|until| (from, until)));
         scene.directory.observed().set_space(from, Some(report));
@@ -56,7 +57,7 @@ impl Copies {
         expired.for_each(|(broker, _)| scene.directory.observed().set_space(broker, None));
         let expiry = self.expiring.values().copied().min().unwrap_or(Instant::NEVER);
         let mut asked = std::mem::take(&mut self.fresh);
-        if !scene.directory.space().has_copies() && self.next_warning.is_none() {
+        if !scene.directory.space().has_copies() && self.next_warning.is_none() && scene.image.link().is_none() {
             return expiry;
         }
         if self.next_round <= scene.now {
@@ -71,7 +72,8 @@ impl Copies {
     /// Reports the waiting copies to all brokers and to the log, and once more when none waits any longer.
     fn report(&mut self, scene: Scene<'_>, out: &mut Vec<OperationsEffect>) {
         match (scene.directory.waiting_copies(scene.me), self.next_warning) {
-            (None, None) => return,
+            (None, None) if scene.image.link().is_none() => return,
+            (None, None) => {}
             (None, Some(_)) => {
                 self.next_warning = None;
                 tracing::info!("no move waits for disk space any longer");

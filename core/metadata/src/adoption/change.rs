@@ -1,11 +1,12 @@
 //! The changes of adoption in an entry of the metadata log.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 
-use millrace_types::{Timestamp, TopicId};
+use millrace_types::{Offset, Timestamp, TopicId};
 use serde::{Deserialize, Serialize};
 
-use super::state::{Adopted, FenceAcl, Link, Promotion, Returned, Stop};
+use super::state::{Adopted, FenceAcl, FenceOwner, Link, Promotion, Returned, Stop};
 
 /// A change of the link or of adopted topics.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -22,6 +23,8 @@ pub enum AdoptionChange {
     Adopt(TopicId, Adopted),
     /// Updates adopted topics. Each takes few bytes, so that one entry can promote thousands.
     Update(Vec<(TopicId, TopicUpdate)>),
+    /// Sets the time of the groups' offsets.
+    SetOffsetsAt(Timestamp),
 }
 
 /// A change of one adopted topic.
@@ -39,6 +42,12 @@ pub enum TopicUpdate {
     Promote(Promotion),
     /// Sets the progress of some partitions on their way back.
     Returned(BTreeMap<i32, Returned>),
+    /// Sets or clears the owner of the fence.
+    Owner(Option<FenceOwner>),
+    /// Adds a gap to some partitions.
+    Gaps(BTreeMap<i32, Range<Offset>>),
+    /// Sets the stray writes of some partitions.
+    Stray(BTreeMap<i32, Range<Offset>>),
 }
 
 impl AdoptionChange {
@@ -58,6 +67,9 @@ impl Adopted {
             TopicUpdate::Fence(fence) => self.fence.clone_from(fence),
             TopicUpdate::Promote(promotion) => self.promotion = Some(*promotion),
             TopicUpdate::Returned(returned) => self.returned.extend(returned),
+            TopicUpdate::Owner(owner) => self.fence_owner = *owner,
+            TopicUpdate::Gaps(gaps) => gaps.iter().for_each(|(number, gap)| self.add_gap(*number, gap.clone())),
+            TopicUpdate::Stray(stray) => self.stray.extend(stray.clone()),
         }
     }
 }

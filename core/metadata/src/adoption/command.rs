@@ -1,12 +1,13 @@
 //! The commands of adoption.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 
 use millrace_types::acl::Acl;
-use millrace_types::{LeaderEpoch, Timestamp, TopicId, TopicPartition};
+use millrace_types::{LeaderEpoch, Offset, Timestamp, TopicId, TopicPartition};
 use serde::{Deserialize, Serialize};
 
-use super::state::{FenceAcl, Link, Promotion, Returned, Stop};
+use super::state::{FenceAcl, FenceOwner, Link, Promotion, Returned, Stop};
 use crate::security::Quota;
 
 /// A change of the link or of adopted topics. Topic ids are ours, not the public ones.
@@ -53,6 +54,29 @@ pub enum AdoptionCommand {
     Promote(Vec<TopicId>, Promotion),
     /// Raise the progress of promoted partitions on their way back.
     Returned(Vec<(TopicPartition, Returned)>),
+    /// Make a broker the owner of all these fences, or of none. A claim that has not ended at this time prevents that.
+    Claim(Vec<TopicId>, FenceOwner, Timestamp),
+    /// End this claim, where it still holds.
+    Release(Vec<TopicId>, FenceOwner),
+    /// Note offsets that the source deleted before they were copied.
+    Gaps(Vec<(TopicPartition, Range<Offset>)>),
+    /// Note or extend the source's records above the cuts.
+    Stray(Vec<(TopicPartition, Range<Offset>)>),
+    /// Raise the time of the groups' offsets, if the link leads to this cluster.
+    OffsetsAt(String, Timestamp),
+}
+
+impl AdoptionCommand {
+    /// Whether brokers below feature level 3 cannot read the command or its changes.
+    #[must_use]
+    pub fn needs_level_3(&self) -> bool {
+        match self {
+            Self::Claim(..) | Self::Release(..) | Self::Gaps(_) | Self::Stray(_) | Self::OffsetsAt(..) => true,
+            Self::Fence(topics) => topics.iter().any(|(_, fence)| fence.contains(&FenceAcl::Probe)),
+            Self::Link(link) => !link.exclude.is_empty(),
+            _ => false,
+        }
+    }
 }
 
 /// One read of the source. Its commands change nothing once a later read has changed something, so a deposed executor

@@ -8,5 +8,5 @@ mod state;
 pub use self::change::{AdoptionChange, TopicUpdate};
 pub use self::command::{AdoptionCommand, MirrorTopic, Reading};
 pub(crate) use self::state::Adoption;
-pub use self::state::{Adopted, FenceAcl, Link, Promotion, Returned, Stop};
+pub use self::state::{Adopted, FenceAcl, FenceOwner, Link, Promotion, Returned, Stop};
 pub use crate::config::Origin;

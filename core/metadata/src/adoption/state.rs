@@ -1,10 +1,36 @@
 //! The link to the source, and the state of each adopted topic.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 use std::sync::Arc;
 
-use millrace_types::{Offset, ProducerId, Timestamp, TopicId};
+use millrace_types::{BrokerId, Offset, ProducerId, Timestamp, TopicId};
 use serde::{Deserialize, Serialize};
+
+/// The prefixes of the topics in which a service or its operator keeps its own state. Its customer cannot stop their
+/// writers, and they mean nothing here. The topics of ksqlDB begin with `_confluent-ksql`, and belong to the customer.
+const VENDORS: [&str; 17] = [
+    "__amazon_msk",
+    "__confluent",
+    "_confluent_",
+    "_confluent-command",
+    "_confluent-controlcenter",
+    "_confluent-link",
+    "_confluent-metrics",
+    "_confluent-monitoring",
+    "_confluent-telemetry",
+    "_confluent-tier",
+    "__CruiseControl",
+    "__KafkaCruiseControl",
+    "__redpanda",
+    "_redpanda.",
+    "__remote_log_metadata",
+    "__strimzi",
+    "strimzi.cruisecontrol.",
+];
+
+/// The most gaps that a partition remembers. Further ones are joined.
+const MAX_GAPS: usize = 4;
 
 /// The state that lasts as long as the link.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -14,6 +40,8 @@ pub(crate) struct Adoption {
     pub(crate) read_epoch: u64,
     /// The names of the promoted topics that were deleted.
     pub(crate) retired: BTreeSet<Arc<str>>,
+    /// The groups have the offsets that they had at the source at this time, or newer ones (rule E10).
+    pub(crate) offsets_at: Option<Timestamp>,
 }
 
 /// The link to the source (rule E1). A cluster has at most one.
@@ -25,6 +53,9 @@ pub struct Link {
     pub addresses: Vec<String>,
     /// A regular expression for the whole names of the topics to mirror.
     pub pattern: String,
+    /// A regular expression for the whole names of the topics to leave out.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub exclude: String,
     /// The source's cluster id.
     pub cluster_id: String,
 }
@@ -32,6 +63,16 @@ pub struct Link {
 impl Link {
     /// The most addresses of a source.
     pub const MAX_ADDRESSES: usize = 100;
+
+    /// A regular expression for all names that the link leaves out. A pattern that spells out the prefix of a vendor's
+    /// topics selects them.
+    #[must_use]
+    pub fn left_out(&self) -> String {
+        let plain = self.pattern.replace('\\', "");
+        let vendors = VENDORS.iter().filter(|prefix| !plain.contains(**prefix));
+        let vendors = vendors.map(|prefix| format!("{}.*|", prefix.replace('.', r"\.")));
+        vendors.chain([self.exclude.clone()]).collect()
+    }
 }
 
 /// The state of a topic that was created as a mirror. It lasts as long as the topic.
@@ -53,6 +94,44 @@ pub struct Adopted {
     pub returned: BTreeMap<i32, Returned>,
     /// The ACLs that a fence has added at the source, or is about to add (rule E12).
     pub fence: BTreeSet<FenceAcl>,
+    /// The broker that alone may change the fence for now.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub fence_owner: Option<FenceOwner>,
+    /// The offsets of each partition that the source deleted before they were copied, in rising order (rule E3).
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub gaps: BTreeMap<i32, Vec<Range<Offset>>>,
+    /// The source's records above the cut of each partition (rule E13).
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub stray: BTreeMap<i32, Range<Offset>>,
+}
+
+impl Adopted {
+    /// Whether a noted gap of the partition covers `offsets`.
+    #[must_use]
+    pub fn has_gap(&self, partition: i32, offsets: &Range<Offset>) -> bool {
+        let mut gaps = self.gaps.get(&partition).into_iter().flatten();
+        gaps.any(|gap| gap.start <= offsets.start && offsets.end <= gap.end)
+    }
+
+    pub(super) fn add_gap(&mut self, partition: i32, offsets: Range<Offset>) {
+        let gaps = self.gaps.entry(partition).or_default();
+        gaps.push(offsets);
+        gaps.sort_by_key(|gap| gap.start);
+        gaps.dedup_by(|next, gap| (next.start <= gap.end).then(|| gap.end = gap.end.max(next.end)).is_some());
+        if gaps.len() > MAX_GAPS {
+            // The oldest gaps become one, which then covers some copied offsets too.
+            gaps[0].end = gaps.remove(1).end;
+        }
+    }
+}
+
+/// A broker's claim on a fence.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FenceOwner {
+    /// The broker.
+    pub broker: BrokerId,
+    /// The time from which another broker may take over.
+    pub until: Timestamp,
 }
 
 /// The kind of a promotion.
@@ -71,6 +150,8 @@ pub enum FenceAcl {
     AllowAll,
     /// Denies writes.
     DenyWrite,
+    /// Denies writes to a topic that does not exist. It shows whether the link's user is a super user.
+    Probe,
 }
 
 /// The records that one partition has returned to the source.
@@ -112,7 +193,7 @@ pub enum Stop {
     Gone,
     /// Compaction has removed records at this offset, and may have removed a tombstone or a marker.
     Stale(Offset),
-    /// The batch at this offset has format 0 or 1.
+    /// The batch at this offset has format 0 or 1. Only earlier releases stop for that.
     OldFormat(Offset),
     /// The batch at this offset has a wrong checksum or is malformed.
     Corrupt(Offset),

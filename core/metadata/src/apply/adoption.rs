@@ -18,6 +18,7 @@ pub(super) fn apply(image: &mut Image, change: &AdoptionChange) -> Result<(), Ap
             Arc::make_mut(&mut image.security).remove_marks();
         }
         AdoptionChange::SetReadEpoch(epoch) => Arc::make_mut(&mut image.adoption).read_epoch = *epoch,
+        AdoptionChange::SetOffsetsAt(at) => Arc::make_mut(&mut image.adoption).offsets_at = Some(*at),
         AdoptionChange::Retire(name) => {
             Arc::make_mut(&mut image.adoption).retired.insert(name.as_str().into());
         }
@@ -54,5 +55,10 @@ pub(crate) fn snapshot(image: &Image) -> impl Iterator<Item = AdoptionChange> {
     let link = adoption.link.iter().cloned();
     let link = link.flat_map(|link| [AdoptionChange::SetLink(link), AdoptionChange::SetReadEpoch(adoption.read_epoch)]);
     let retired = adoption.retired.iter().map(|name| AdoptionChange::Retire(name.to_string()));
-    image.unsorted_topics().filter_map(adopt).chain(link).chain(retired)
+    image
+        .unsorted_topics()
+        .filter_map(adopt)
+        .chain(link)
+        .chain(retired)
+        .chain(adoption.offsets_at.map(AdoptionChange::SetOffsetsAt))
 }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use millrace_types::{ErrorCode, TopicId};
+use millrace_types::{ErrorCode, Timestamp, TopicId};
 
 use super::Image;
 use crate::adoption::Link;
@@ -33,6 +33,12 @@ impl Image {
     #[must_use]
     pub fn is_retired(&self, name: &str) -> bool {
         self.adoption.retired.contains(name)
+    }
+
+    /// The groups have the offsets that they had at the source at this time, or newer ones (rule E10).
+    #[must_use]
+    pub fn imported_offsets_at(&self) -> Option<Timestamp> {
+        self.adoption.offsets_at
     }
 
     /// The topic that clients know by this id (rule E5).

@@ -47,7 +47,10 @@ impl Log {
     #[mutation(ForwardUnknownCommand => true)]
     fn all_can_read(&self, commands: &[Command]) -> bool {
         let is_new = |command: &Command| matches!(command, Command::Membership(_) | Command::Security(_));
-        let is_newest = |command: &Command| matches!(command, Command::ReportStore(StoreReport::Restored(_)));
+        let is_newest = |command: &Command| match command {
+            Command::Adoption(command) => command.needs_level_3(),
+            command => matches!(command, Command::ReportStore(StoreReport::Restored(_))),
+        };
         let is_newer = |command: &Command| {
             matches!(command, Command::RestoreTopic(_) | Command::ReportStore(_) | Command::Adoption(_))
         };

@@ -29,7 +29,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use millrace_types::{CollectSmall, ErrorCode};
 
-pub use self::adoption::{Carried, Carrier, Omitted, check_link};
+pub use self::adoption::{Carried, Carrier, Omitted, check_end, check_link};
 pub use self::brokers::outdated_brokers;
 use crate::command::Command;
 use crate::entry::{Change, Entry};

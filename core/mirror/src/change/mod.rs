@@ -1,10 +1,12 @@
-//! Brings the source's topics, ACLs, quotas and offsets here. The executor and a promotion share these steps.
+//! Brings the source's topics, ACLs, quotas and offsets here. The executor and the readiness check share these steps.
 
+pub(crate) mod goals;
 pub(crate) mod offsets;
+pub(crate) mod pending;
 mod propose;
 pub(crate) mod scope;
 pub(crate) mod security;
 pub(crate) mod sweep;
 pub(crate) mod topics;
 
-pub(crate) use self::propose::{propose, raise_epoch};
+pub(crate) use self::propose::{fresh_image, propose, raise_epoch};

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use millrace_metadata::adoption::AdoptionCommand;
-use millrace_metadata::{Command, CommandResult, ItemError, Topic};
+use millrace_metadata::{Command, CommandResult, Image, ItemError, Topic};
 use millrace_types::{ErrorCode, Timestamp};
 
 use crate::error::{Error, Result, some_of};
@@ -21,6 +21,11 @@ pub(crate) async fn propose(here: &dyn Here, command: AdoptionCommand) -> Result
         }
         _ => Ok(()),
     }
+}
+
+/// Returns metadata with all findings and promotions so far. A command without changes is a read barrier (rule M9).
+pub(crate) async fn fresh_image(here: &dyn Here) -> Result<Arc<Image>> {
+    propose(here, AdoptionCommand::Level(Vec::new())).await.map(|()| here.image())
 }
 
 /// Gives the next read of the source a later epoch than all reads so far.

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use millrace_coordinator::Pattern;
-use millrace_metadata::adoption::Reading;
+use millrace_metadata::adoption::{Link, Reading};
 use millrace_metadata::{Image, SCHEMAS, Topic, is_internal, is_reserved};
 
 use crate::error::{Error, Result, some_of};
@@ -18,20 +18,20 @@ pub(crate) struct Scope {
 }
 
 impl Scope {
-    pub(crate) fn new(here: &dyn Here, cluster_id: &str, pattern: &str) -> Result<Self> {
-        Self::at(here, here.image(), cluster_id, pattern)
+    pub(crate) fn new(here: &dyn Here, link: &Link) -> Result<Self> {
+        Self::at(here, here.image(), link)
     }
 
     /// The scope of the cluster's link.
     pub(crate) fn of_link(here: &dyn Here) -> Result<Self> {
         let image = here.image();
         let link = image.link().ok_or(Error::NoLink)?;
-        Self::at(here, Arc::clone(&image), &link.cluster_id, &link.pattern)
+        Self::at(here, Arc::clone(&image), link)
     }
 
-    fn at(here: &dyn Here, image: Arc<Image>, cluster_id: &str, pattern: &str) -> Result<Self> {
-        let reading = Reading { cluster_id: cluster_id.to_owned(), epoch: image.epoch(), at: here.now().wall };
-        Ok(Self { image, reading, pattern: compile(pattern)? })
+    fn at(here: &dyn Here, image: Arc<Image>, link: &Link) -> Result<Self> {
+        let reading = Reading { cluster_id: link.cluster_id.clone(), epoch: image.epoch(), at: here.now().wall };
+        Ok(Self { image, reading, pattern: compile(&link.pattern, &link.left_out())? })
     }
 
     /// Whether `topic` was copied from this source.
@@ -60,12 +60,12 @@ impl Scope {
 }
 
 /// Compiles a pattern for whole names, as the Kafka front does when it reserves them (rule E7).
-pub(crate) fn compile(pattern: &str) -> Result<Pattern> {
-    Pattern::of_link(pattern)
+pub(crate) fn compile(pattern: &str, except: &str) -> Result<Pattern> {
+    Pattern::of_link(pattern, except)
         .map_err(|error| Error::Invalid(format!("the pattern {pattern:?} is no regular expression: {error}")))
 }
 
-fn ordinary(cluster: &Cluster) -> impl Iterator<Item = &str> {
+pub(crate) fn ordinary(cluster: &Cluster) -> impl Iterator<Item = &str> {
     let visible = cluster.topics.iter().filter(|(name, topic)| !topic.is_internal || *name == SCHEMAS);
     visible.map(|(name, _)| name.as_str()).filter(|name| !is_internal(name) && !is_reserved(name))
 }

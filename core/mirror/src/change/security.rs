@@ -5,12 +5,12 @@ use std::collections::BTreeSet;
 use millrace_ask::Brokers;
 use millrace_client::core::raw::Target;
 use millrace_metadata::adoption::{AdoptionCommand, FenceAcl};
-use millrace_metadata::security::{Quota, canonical_host};
+use millrace_metadata::security::{Authorizer, Quota, canonical_host, super_users};
 use millrace_metadata::{Image, Topic, is_internal};
 use millrace_types::acl::{ANY_USER, Acl, Operation, PatternType, Permission, ResourceType, WILDCARD};
 use millrace_types::quota::EntityName;
 
-use super::propose::{BATCH, propose_all};
+use super::propose::{BATCH, fresh_image, propose_all};
 use super::scope::Scope;
 use crate::error::{Error, Result};
 use crate::host::Here;
@@ -18,13 +18,14 @@ use crate::source;
 
 /// An ACL of the fence around `topic` (rule E12).
 pub(crate) fn fence_acl(topic: &str, kind: FenceAcl) -> Acl {
-    let (operation, permission) = match kind {
-        FenceAcl::AllowAll => (Operation::All, Permission::Allow),
-        FenceAcl::DenyWrite => (Operation::Write, Permission::Deny),
+    let (resource_name, operation, permission) = match kind {
+        FenceAcl::AllowAll => (topic.to_owned(), Operation::All, Permission::Allow),
+        FenceAcl::DenyWrite => (topic.to_owned(), Operation::Write, Permission::Deny),
+        FenceAcl::Probe => (format!("{topic:.200}.millrace-probe"), Operation::Write, Permission::Deny),
     };
     Acl {
         resource_type: ResourceType::Topic,
-        resource_name: topic.to_owned(),
+        resource_name,
         pattern_type: PatternType::Literal,
         principal: ANY_USER.to_owned(),
         host: WILDCARD.to_owned(),
@@ -66,7 +67,8 @@ pub(crate) async fn follow_acls(source: &dyn Brokers, here: &dyn Here, before: &
     let Some(theirs) = source::acls(source, Target::Any).await? else { return Ok(()) };
     let spell = |acl: Acl| Acl { host: canonical_host(&acl.host).into_owned(), ..acl };
     let mut theirs: BTreeSet<Acl> = theirs.into_iter().map(spell).collect();
-    // During the read, a fence may have been raised or lifted, and a topic promoted.
+    // A fence may have been raised or lifted, and a topic promoted, during the read or unknown to this broker.
+    fresh_image(here).await?;
     let after = Scope::of_link(here)?;
     for acl in before.image.unsorted_topics().chain(after.image.unsorted_topics()).flat_map(|topic| fence_of(topic)) {
         theirs.remove(&acl);
@@ -75,6 +77,8 @@ pub(crate) async fn follow_acls(source: &dyn Brokers, here: &dyn Here, before: &
     let added = theirs.iter().filter(|acl| !ours.acls().contains(acl)).map(|acl| (acl, true));
     let removed = ours.copied_acls().filter(|acl| !theirs.contains(acl)).map(|acl| (acl, false));
     let mut changes: Vec<(&Acl, bool)> = added.chain(removed).filter(|(acl, _)| follows(acl)).collect();
+    let locks_out = would_lock_out(&after.image, changes.iter().filter(|change| change.1).map(|change| change.0));
+    changes.retain(|(acl, _)| !locks_out || acl.resource_type != ResourceType::Cluster);
     // The changes that grant access come last, so that no state between two commands allows too much.
     changes.sort_by_key(|(acl, is_added)| (acl.permission == Permission::Allow) == *is_added);
     let commands = changes.chunks(BATCH).map(|batch| {
@@ -86,7 +90,30 @@ pub(crate) async fn follow_acls(source: &dyn Brokers, here: &dyn Here, before: &
         let differing = changes.iter().filter(|(acl, is_added)| image.security().acls().contains(acl) != *is_added);
         differing.map(|(acl, _)| format!("an ACL of {} on {}", acl.principal, acl.resource_name)).collect()
     })
-    .await
+    .await?;
+    if locks_out { Err(Error::refused(LOCK_OUT.to_owned())) } else { Ok(()) }
+}
+
+pub(crate) const LOCK_OUT: &str = "the source's ACLs of the cluster could lock you out here: first allow yourself ALL on \
+                                   this cluster with `millrace acl add`, or set super.users";
+
+/// Whether one of the source's `acls` would be the first on this cluster, which is open to its operator until then.
+pub(crate) fn would_lock_out<'a>(image: &'a Image, mut acls: impl Iterator<Item = &'a Acl>) -> bool {
+    let (config, is_of_cluster) = (&image.local().config, |acl: &Acl| acl.resource_type == ResourceType::Cluster);
+    Authorizer::of(config).is_enabled()
+        && super_users(config).is_empty()
+        && acls.any(is_of_cluster)
+        && !image.security().acls().iter().any(is_of_cluster)
+}
+
+/// Returns the test whether any of `acls` is about the resource of a name.
+pub(crate) fn has_acl<'a>(acls: impl Iterator<Item = &'a Acl>, kind: ResourceType) -> impl Fn(&str) -> bool {
+    let acls = acls.filter(|acl| acl.resource_type == kind);
+    let patterns: BTreeSet<_> = acls.map(|acl| (acl.pattern_type, acl.resource_name.as_str())).collect();
+    move |name| {
+        let prefixes = (1..=name.len()).filter_map(|length| Some((PatternType::Prefixed, name.get(..length)?)));
+        prefixes.chain([name, WILDCARD].map(|name| (PatternType::Literal, name))).any(|one| patterns.contains(&one))
+    }
 }
 
 /// Sets the source's quotas, and removes the copies of those that it has deleted.

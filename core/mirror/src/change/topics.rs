@@ -4,7 +4,9 @@ use std::collections::BTreeMap;
 
 use millrace_ask::Brokers;
 use millrace_metadata::adoption::{AdoptionCommand, MirrorTopic};
-use millrace_metadata::{Carrier, Image};
+use millrace_metadata::{Carrier, Image, Topic};
+use millrace_mutation::mutation;
+use millrace_types::TopicPartition;
 use serde::{Deserialize, Serialize};
 
 use super::propose::{BATCH, propose_all};
@@ -12,9 +14,13 @@ use super::scope::Scope;
 use crate::error::{Error, Result};
 use crate::host::Here;
 use crate::source::{self, Cluster};
+use crate::timing::Timing;
 
 /// The most partitions in a command with several topics.
 const PARTITIONS_PER_COMMAND: i32 = 2_000;
+
+/// Parts of the keys whose values no client notices.
+const HARMLESS: [&str; 5] = ["segment.", "index.", ".level", "unclean.", "min.insync."];
 
 /// A setting of the source that does not apply here.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -35,6 +41,12 @@ pub(crate) struct Wanted {
     /// The topics whose settings could be read. Without them, a mirror could lack its compaction.
     pub(crate) topics: Vec<MirrorTopic>,
     pub(crate) left_out: Vec<LeftOut>,
+    /// The values that Millrace refuses, and without which a topic would keep or take other records.
+    pub(crate) refused: Vec<String>,
+    /// The topics that the source writes in format 0 or 1.
+    pub(crate) old_formats: Vec<String>,
+    /// The topics with records in a remote store.
+    pub(crate) tiered: Vec<String>,
     pub(crate) errors: Vec<Error>,
 }
 
@@ -48,7 +60,15 @@ pub(crate) async fn read(source: &dyn Brokers, image: &Image, cluster: &Cluster,
             let Some(topic) = cluster.topics.get(name) else { continue };
             let Ok(config) = config.map_err(|error| wanted.errors.push(error)) else { continue };
             let carried = carrier.carry(name, topic.replicas, &config.values);
+            let value = |key: &str| config.values.get(key).map_or("", String::as_str);
+            let is_old = ["0.8", "0.9", "0.10"].iter().any(|old| value("message.format.version").starts_with(old));
+            wanted.old_formats.extend(is_old.then(|| name.to_owned()));
+            let is_tiered = ["remote.storage.enable", "confluent.tier.enable"].iter().any(|key| value(key) == "true");
+            wanted.tiered.extend(is_tiered.then(|| name.to_owned()));
             for one in carried.left_out.into_iter().filter(|one| one.is_refused || config.set.contains(&one.key)) {
+                if one.is_refused && !HARMLESS.iter().any(|part| one.key.contains(part)) {
+                    wanted.refused.push(format!("{name} has {}={}", one.key, one.value));
+                }
                 left_out.entry((one.key, one.value, one.reason)).or_default().push(name.to_owned());
             }
             wanted.topics.push(MirrorTopic {
@@ -66,8 +86,18 @@ pub(crate) async fn read(source: &dyn Brokers, image: &Image, cluster: &Cluster,
 }
 
 /// Creates, grows and configures the mirrors that differ from `topics`.
-pub(crate) async fn follow(here: &dyn Here, scope: &Scope, topics: &[MirrorTopic]) -> Result<()> {
-    let before = due(&scope.image, topics);
+pub(crate) async fn follow(
+    source: &dyn Brokers,
+    here: &dyn Here,
+    timing: Timing,
+    scope: &Scope,
+    topics: &[MirrorTopic],
+) -> Result<()> {
+    let mut before = due(&scope.image, topics);
+    let mirrors: Vec<&Topic> = before.iter().filter_map(|topic| Some(&**scope.image.topic(&topic.name)?)).collect();
+    let doubted = doubted(source, here, timing, mirrors).await?;
+    let all = before.clone();
+    before.retain(|topic| !doubted.contains_key(&topic.name));
     let (mut batches, mut partitions) = (Vec::<Vec<MirrorTopic>>::new(), 0_i32);
     for &topic in &before {
         partitions = partitions.saturating_add(topic.partitions);
@@ -80,8 +110,56 @@ pub(crate) async fn follow(here: &dyn Here, scope: &Scope, topics: &[MirrorTopic
         }
     }
     let commands = batches.into_iter().map(|batch| AdoptionCommand::Mirror(scope.reading.clone(), batch));
-    let differing = || due(&here.image(), before).iter().map(|topic| format!("topic {}", topic.name)).collect();
+    let running = all.into_iter().filter(|topic| doubted.get(&topic.name) != Some(&Doubt::Stopped));
+    let differing = || due(&here.image(), running).iter().map(|topic| format!("topic {}", topic.name)).collect();
     propose_all(here, commands.collect(), differing).await
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Doubt {
+    Stopped,
+    Unconfirmed,
+}
+
+/// Returns those of `mirrors` for which the settings that were just read may be those of a later topic of their name.
+/// Its retention could delete the only copy. Without topic ids, only a later fetch shows that the topic is the same.
+#[mutation(SettingsOfAnyTopic => Ok(BTreeMap::new()))]
+async fn doubted(
+    source: &dyn Brokers,
+    here: &dyn Here,
+    timing: Timing,
+    mirrors: Vec<&Topic>,
+) -> Result<BTreeMap<String, Doubt>> {
+    if mirrors.is_empty() {
+        return Ok(BTreeMap::new());
+    }
+    let (cluster, first) = (source::cluster(source).await?, here.reports().await);
+    let (deadline, mut reports) = (here.now().instant.after(timing.patience / 2), first.clone());
+    loop {
+        let doubt = |topic: &&Topic| {
+            let mut all = (0..topic.partition_count()).map(|number| TopicPartition::new(topic.id, number));
+            let origin = cluster.origin_of(topic);
+            let is_confirmed =
+                |at| reports.get(&at).zip(first.get(&at)).is_some_and(|(new, old)| new.is_confirmed_since(old));
+            let doubt =
+                if origin.is_none() || all.clone().any(|at| reports.get(&at).is_some_and(|it| it.stop.is_some())) {
+                    Doubt::Stopped
+                } else if origin.is_some_and(|theirs| theirs.id.is_some()) && topic.public_id() != topic.id
+                    || all.all(is_confirmed)
+                {
+                    return None;
+                } else {
+                    Doubt::Unconfirmed
+                };
+            Some((topic.name.to_string(), doubt))
+        };
+        let doubts: BTreeMap<String, Doubt> = mirrors.iter().filter_map(doubt).collect();
+        if doubts.values().all(|doubt| *doubt == Doubt::Stopped) || here.now().instant >= deadline {
+            return Ok(doubts);
+        }
+        here.sleep(timing.poll).await;
+        reports = here.reports().await;
+    }
 }
 
 fn due<'a>(image: &Image, topics: impl IntoIterator<Item = &'a MirrorTopic>) -> Vec<&'a MirrorTopic> {

@@ -1,11 +1,14 @@
 //! The executor's part of the status.
 
+use std::collections::BTreeSet;
+
+use millrace_metadata::Image;
 use millrace_types::{Offset, Timestamp};
 use serde::{Deserialize, Serialize};
 
 use crate::change::topics::LeftOut;
 
-/// The results of the executor's latest rounds. They are only in its memory, so a successor finds them anew.
+/// The results of the executor's latest rounds. The metadata keep those that a successor may not find anew.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Findings {
     /// The time of the last read of the source's topics whose mirrors were then created.
@@ -24,8 +27,22 @@ pub struct Findings {
     pub left_out: Vec<LeftOut>,
     /// The records that the source has in promoted topics, and that are missing here.
     pub stray: Vec<Stray>,
+    /// The source's ACLs and quotas that the link's user may not read, and never could.
+    #[serde(default)]
+    pub hidden: Vec<String>,
     /// The steps that have failed, and will be repeated.
     pub errors: Vec<String>,
+}
+
+impl Findings {
+    /// Adds the findings that the metadata have kept from earlier executors.
+    pub fn add_noted(&mut self, image: &Image) {
+        self.imported_at = self.imported_at.max(image.imported_offsets_at());
+        let known: BTreeSet<(String, i32)> = self.stray.iter().map(|one| (one.topic.clone(), one.partition)).collect();
+        let noted = image.topics().filter(|topic| image.link_of(topic).is_some()).flat_map(|topic| Stray::noted(topic));
+        self.stray
+            .extend(noted.map(|(_, stray)| stray).filter(|one| !known.contains(&(one.topic.clone(), one.partition))));
+    }
 }
 
 /// The source's records above the cut of one partition (rule E13).

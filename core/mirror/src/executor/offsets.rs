@@ -9,21 +9,21 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use millrace_ask::Brokers;
+use millrace_metadata::Topic;
 use millrace_metadata::adoption::AdoptionCommand;
-use millrace_metadata::{Image, Topic};
 use millrace_mutation::mutation;
-use millrace_types::{Now, Offset, Timestamp, TopicId, TopicPartition};
+use millrace_types::{Timestamp, TopicId, TopicPartition};
 
 use super::findings::Findings;
-use super::goals::{Goals, has_stopped};
-use crate::change::offsets::import;
+use crate::change::goals::{Goals, has_stopped};
+use crate::change::pending::Pending;
 use crate::change::propose;
-use crate::change::scope::{mirrors, names};
+use crate::change::scope::mirrors;
 use crate::change::sweep::sweep;
 use crate::error::{Error, Result};
 use crate::host::Here;
-use crate::report::{Report, Reports};
-use crate::source::{self, End, Group};
+use crate::report::Reports;
+use crate::source::Group;
 use crate::timing::Timing;
 
 /// The most topics in one note, so that its entry stays below 1 MiB. The others follow in the next round.
@@ -37,17 +37,11 @@ pub(super) struct Importer<'a> {
     /// The ends of the topics that are in their first copy.
     first: Goals,
     /// No newer offsets are read while these wait.
-    waiting: Option<Waiting>,
-}
-
-/// One read of the offsets.
-struct Waiting {
-    /// Our metadata from before the read.
-    image: Arc<Image>,
-    read_at: Now,
-    groups: Arc<[Group]>,
-    /// The source's ends after the read.
-    goals: Goals,
+    waiting: Option<Pending>,
+    /// The groups of the last import that had no error, with the time of their read.
+    imported: Option<(Arc<[Group]>, Timestamp)>,
+    /// The groups at the last note of that time.
+    noted: Option<Arc<[Group]>>,
 }
 
 impl<'a> Importer<'a> {
@@ -57,28 +51,35 @@ impl<'a> Importer<'a> {
         timing: Timing,
         findings: &'a RefCell<Findings>,
     ) -> Self {
-        Self { source, here, timing, findings, first: Goals::default(), waiting: None }
+        Self { source, here, timing, findings, first: Goals::default(), waiting: None, imported: None, noted: None }
     }
 
     pub(super) async fn round(&mut self, errors: &mut Vec<Error>) -> Result<()> {
+        let result = self.follow(errors).await;
+        errors.extend(self.note_age(result.is_err()).await.err());
+        result
+    }
+
+    async fn follow(&mut self, errors: &mut Vec<Error>) -> Result<()> {
         // This step needs no source, so it also works after a disaster.
         self.settle(errors).await;
-        if self.waiting.is_some() {
-            return self.read_ends(errors).await;
+        let mirrors = mirrors(&self.here.image());
+        let mut complete = None;
+        if self.waiting.is_none() {
+            if mirrors.is_empty() {
+                self.findings.borrow_mut().moved_groups.clear();
+                return Ok(());
+            }
+            let read = self.waiting.insert(Pending::read(self.source, self.here, errors).await?);
+            complete = read.is_complete.then(|| (Arc::clone(&read.image), Arc::clone(&read.groups)));
         }
-        let (image, read_at) = (self.here.image(), self.here.now());
-        let mirrors = mirrors(&image);
-        if mirrors.is_empty() {
-            self.findings.borrow_mut().moved_groups.clear();
-            return Ok(());
+        if let Some(waiting) = &mut self.waiting {
+            for (topic, ends) in waiting.read_ends(self.source, self.here, self.timing, errors).await? {
+                self.first.lower(topic, &ends);
+            }
+            let image = self.here.image();
+            self.first.retain(|id| image.topic_by_id(id).is_some_and(|topic| !is_copied(topic)));
         }
-        let cluster = source::cluster_without_topics(self.source).await?;
-        let (groups, unread) = source::groups_in_use(self.source, &cluster, &names(&mirrors)).await;
-        let groups: Arc<[Group]> = groups.into();
-        let complete = unread.is_empty().then(|| (Arc::clone(&image), Arc::clone(&groups)));
-        errors.extend(unread);
-        self.waiting = Some(Waiting { image, read_at, groups, goals: Goals::default() });
-        self.read_ends(errors).await?;
         // A mirror that is level needs a moment for the newest records.
         self.here.sleep(self.timing.poll).await;
         self.settle(errors).await;
@@ -89,19 +90,21 @@ impl<'a> Importer<'a> {
         Ok(())
     }
 
-    /// Lists the partitions only now, since the source may have added one while the offsets were read.
-    async fn read_ends(&mut self, errors: &mut Vec<Error>) -> Result<()> {
-        let (cluster, image) = (source::cluster(self.source).await?, self.here.image());
-        let mirrors = mirrors(&image);
-        let ends = source::ends(self.source, &cluster, &names(&mirrors), End::High).await;
-        for topic in &mirrors {
-            let count = cluster.origin_of(topic).map_or(0, |theirs| theirs.leaders.len());
-            let end = |index| ends.of(&topic.name, index).map_err(|error| errors.push(error)).ok();
-            let ends: Vec<Option<Offset>> = (0..).take(count).map(end).collect();
-            self.waiting.iter_mut().for_each(|waiting| waiting.goals.lower(topic.id, &ends));
-            self.first.lower(topic.id, &ends);
+    /// Notes the time of the last import in the metadata. Each entry lets the next import write all offsets again, so
+    /// that happens once a minute while they change, and at once when the source is lost.
+    async fn note_age(&mut self, has_failed: bool) -> Result<()> {
+        let image = self.here.image();
+        let (Some((groups, at)), Some(link)) = (&self.imported, image.link()) else { return Ok(()) };
+        let interval = match self.noted.as_ref() == Some(groups) {
+            _ if has_failed => self.timing.round,
+            true => self.timing.note,
+            false => self.timing.note / 60,
+        };
+        let is_due = |noted: Timestamp| u128::try_from(at.saturating_sub(noted)).unwrap_or(0) >= interval.as_millis();
+        if image.membership().is_up_to_date() && image.imported_offsets_at().is_none_or(is_due) {
+            propose(self.here, AdoptionCommand::OffsetsAt(link.cluster_id.clone(), *at)).await?;
+            self.noted = Some(Arc::clone(groups));
         }
-        self.first.retain(|id| image.topic_by_id(id).is_some_and(|topic| !is_copied(topic)));
         Ok(())
     }
 
@@ -118,7 +121,7 @@ impl<'a> Importer<'a> {
         }
         let (mirrors, mut copied, mut holder) = (mirrors(&image), Vec::new(), None);
         for topic in &mirrors {
-            match waiting.goals.behind(topic, &reports, |report| report.stable) {
+            match waiting.behind(topic, &reports) {
                 None if !is_copied(topic) && copied.len() < TOPICS_PER_NOTE => copied.push(topic.id),
                 Some(index) if holder.is_none() && self.holds_back(topic, &reports) => {
                     holder = Some(format!("{}-{index}", topic.name));
@@ -133,12 +136,10 @@ impl<'a> Importer<'a> {
         let is_late = self.here.now().instant.since(waiting.read_at.instant) > self.timing.round / 2;
         self.findings.borrow_mut().offsets_wait_for = holder.clone().filter(|_| is_late);
         let Some(waiting) = self.waiting.take_if(|_| holder.is_none()) else { return };
-        let end = |partition: TopicPartition| {
-            let (topic, report) = (image.topic_by_id(partition.topic)?, reports.get(&partition)?);
-            let is_due = !has_stopped(topic, partition.partition, Some(report)) && waiting.has_arrived(report);
-            is_due.then_some(report.end)
-        };
-        let results = import(self.here, self.timing, &waiting.image, &waiting.groups, end).await;
+        let results = waiting.import(self.here, self.timing, &reports).await;
+        if waiting.is_complete && results.iter().all(Result::is_ok) {
+            self.imported = Some((Arc::clone(&waiting.groups), waiting.read_at.wall));
+        }
         let imported = results.iter().flatten().count();
         if imported > 0 || waiting.groups.iter().all(|group| group.offsets.is_empty()) {
             let mut findings = self.findings.borrow_mut();
@@ -151,14 +152,7 @@ impl<'a> Importer<'a> {
     /// Whether the offsets of all topics wait for `topic`. An application's output may be in it.
     #[mutation(ImportBeforeRecords => false)]
     fn holds_back(&self, topic: &Topic, reports: &Reports) -> bool {
-        is_copied(topic) || self.first.behind(topic, reports, |report| report.end).is_none()
-    }
-}
-
-impl Waiting {
-    #[mutation(ImportBeforeRecords => true)]
-    fn has_arrived(&self, report: &Report) -> bool {
-        self.goals.is_reached(report.partition, report.stable)
+        is_copied(topic) || self.first.behind(topic, reports, |at, _, end| self.first.is_reached(at, end)).is_none()
     }
 }
 

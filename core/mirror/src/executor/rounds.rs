@@ -27,10 +27,11 @@ pub fn run<'a>(
         let rounds = Rounds { here, timing, publish, findings: RefCell::default(), errors: RefCell::default() };
         let (mut importer, mut watch) = (Importer::new(source, here, timing, &rounds.findings), Watch::default());
         join3(
-            rounds.repeat(0, async |errors| follow(source, here, &rounds.findings, errors).await),
+            rounds.repeat(0, async |errors| follow(source, here, timing, &rounds.findings, errors).await),
             rounds.repeat(1, async |errors| importer.round(errors).await),
             rounds.repeat(2, async |errors| {
                 let result = watch.round(source, here, errors).await;
+                errors.extend(watch.note(here).await.err());
                 rounds.findings.borrow_mut().stray = watch.found();
                 result
             }),
@@ -75,13 +76,19 @@ impl Rounds<'_> {
 async fn follow(
     source: &dyn Brokers,
     here: &dyn Here,
+    timing: Timing,
     findings: &RefCell<Findings>,
     errors: &mut Vec<Error>,
 ) -> Result<()> {
     let scope = Scope::of_link(here)?;
     let cluster = source::cluster(source).await?;
-    errors.extend(security::follow_acls(source, here, &scope).await.err());
-    errors.extend(security::follow_quotas(source, here, &scope).await.err());
+    let failed =
+        [security::follow_acls(source, here, &scope).await, security::follow_quotas(source, here, &scope).await];
+    // A tenant of a shared cluster never may read them, which is no failure of its link.
+    let has_copies = scope.image.security().copied_acls().count() + scope.image.security().copied_quotas().count() > 0;
+    let is_hidden = |error: &Error| matches!(error, Error::Forbidden(..)) && !has_copies;
+    let (hidden, failed): (Vec<Error>, Vec<Error>) = failed.into_iter().filter_map(Result::err).partition(is_hidden);
+    errors.extend(failed);
     // Millrace names no epoch without a leader, and a new mirror's epochs must lie above the source's (rule E4).
     let has_leader = |topic: &source::SourceTopic| topic.leaders.iter().any(|leader| leader.broker.is_some());
     let is_ready = |name: &&str| scope.image.topic(name).is_some() || cluster.topics.get(*name).is_some_and(has_leader);
@@ -89,13 +96,13 @@ async fn follow(
     errors.extend(leaderless.iter().map(|name| Error::refused(format!("topic {name} has no leader at the source"))));
     let wanted = topics::read(source, &scope.image, &cluster, &ready).await?;
     errors.extend(wanted.errors);
-    match topics::follow(here, &scope, &wanted.topics).await {
+    match topics::follow(source, here, timing, &scope, &wanted.topics).await {
         Err(refused @ Error::Refused(_)) => errors.push(refused),
         result => result?,
     }
     let mut findings = findings.borrow_mut();
     findings.read_at = Some(scope.reading.at);
     findings.existing = scope.existing(&cluster);
-    findings.left_out = wanted.left_out;
+    (findings.left_out, findings.hidden) = (wanted.left_out, lines(&hidden));
     Ok(())
 }

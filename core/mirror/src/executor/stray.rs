@@ -5,70 +5,80 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use millrace_ask::{Ask, Brokers, FetchLimits, Leader, Patience, Read};
-use millrace_metadata::{Image, Topic};
-use millrace_protocol::conditional::is_expiry;
-use millrace_types::{Offset, TopicPartition};
+use millrace_metadata::adoption::AdoptionCommand;
+use millrace_metadata::{Image, ItemError, Topic};
+use millrace_protocol::legacy::upgrade;
+use millrace_types::{ErrorCode, Offset, TopicPartition};
 
 use super::findings::Stray;
+use crate::change::propose;
 use crate::change::scope::names;
 use crate::error::{Error, Result};
-use crate::follower::batches::first;
+use crate::follower::batches::{first, is_sources_own};
 use crate::host::Here;
 use crate::source::{self, End};
 
+/// The most partitions in one note, so that its entry stays below 1 MiB.
+const PARTITIONS_PER_NOTE: usize = 2_000;
+
 #[derive(Default)]
-pub(super) struct Watch {
-    /// A cut never changes, so the leaders are asked only until all are known. Expiries at the source move it on.
+pub(crate) struct Watch {
+    /// A cut never changes, so the leaders are asked only until all are known. The source's own batches move it on.
     cuts: BTreeMap<TopicPartition, Offset>,
-    /// A finding stays while the source cannot be read.
-    found: BTreeMap<TopicPartition, Stray>,
+    /// Each finding, and whether it has grown in the last round. It stays while the source cannot be read.
+    found: BTreeMap<TopicPartition, (Stray, bool)>,
 }
 
 impl Watch {
-    pub(super) fn found(&self) -> Vec<Stray> {
-        let mut found: Vec<Stray> = self.found.values().cloned().collect();
+    pub(crate) fn found(&self) -> Vec<Stray> {
+        let mut found: Vec<Stray> = self.found.values().map(|(stray, _)| stray.clone()).collect();
         found.sort_by(|one, other| one.topic.cmp(&other.topic));
         found
     }
 
-    pub(super) async fn round(&mut self, source: &dyn Brokers, here: &dyn Here, errors: &mut Vec<Error>) -> Result<()> {
+    pub(crate) async fn round(&mut self, source: &dyn Brokers, here: &dyn Here, errors: &mut Vec<Error>) -> Result<()> {
         let image = here.image();
         let stays = |at: &TopicPartition| image.topic_by_id(at.topic).is_some_and(|topic| is_watched(&image, topic));
         self.cuts.retain(|at, _| stays(at));
         self.found.retain(|at, _| stays(at));
         let topics = watched(&image);
+        for (at, stray) in topics.iter().flat_map(|topic| Stray::noted(topic)) {
+            self.found.entry(at).or_insert((stray, false));
+        }
         if topics.is_empty() {
             return Ok(());
         }
         if self.cuts.len() < topics.iter().map(|topic| topic.partitions.len()).sum() {
-            self.cuts.extend(here.reports().await.into_iter().filter_map(|(at, report)| Some((at, report.cut?))));
+            for (at, report) in here.reports().await {
+                report.cut.into_iter().for_each(|cut| _ = self.cuts.entry(at).or_insert(cut));
+            }
         }
         let cluster = source::cluster(source).await?;
         let ends = source::ends(source, &cluster, &names(&topics), End::High).await;
-        // A return may have begun during the read.
-        let image = here.image();
-        for topic in topics.iter().filter_map(|old| image.topic_by_id(old.id)).filter(|new| is_watched(&image, new)) {
+        for topic in &topics {
             for index in (0..).take(cluster.topics.get(&*topic.name).map_or(0, |theirs| theirs.leaders.len())) {
-                let at = TopicPartition::new(topic.id, index);
-                // All records are stray in a topic or partition that the source has created since the promotion.
-                let is_new = cluster.origin_of(topic).is_none() || index >= topic.partition_count();
-                let Some(from) = is_new.then_some(0).or_else(|| self.cuts.get(&at).copied()) else { continue };
-                let (end, mut from) = (ends.of(&topic.name, index), from);
-                if !is_new && topic.settings.conditional_bytes.is_some() && end.as_ref().is_ok_and(|to| *to > from) {
-                    let leader = cluster.origin_of(topic).and_then(|theirs| theirs.leader(index));
-                    let read = after_expiries(source, leader, (&topic.name, index), from).await;
-                    let Ok((next, is_stray)) = read.map_err(|error| errors.push(error)) else { continue };
-                    self.cuts.insert(at, next);
-                    if !is_stray {
-                        continue;
-                    }
-                    from = next;
-                }
-                match end {
-                    Ok(to) if to > from => {
-                        self.add(at, Stray { topic: topic.name.to_string(), partition: index, from, to })
-                    }
-                    result => errors.extend(result.err()),
+                let (at, origin) = (TopicPartition::new(topic.id, index), cluster.origin_of(topic));
+                let offsets = async {
+                    let to = ends.of(&topic.name, index)?;
+                    // All records are stray in a topic or partition that the source has created since the promotion.
+                    let Some(origin) = origin.filter(|_| index < topic.partition_count()) else { return Ok(0..to) };
+                    let text = || format!("{}-{index} has no leader here, so its cut is unknown", topic.name);
+                    let cut =
+                        self.cuts.get_mut(&at).ok_or_else(|| ItemError::new(ErrorCode::LeaderNotAvailable, text()))?;
+                    while *cut < to
+                        && !self.found.contains_key(&at)
+                        && pass(source, origin.leader(index), (topic, index), cut).await?
+                    {}
+                    Ok::<_, Error>(*cut..to)
+                };
+                let Ok(offsets) = offsets.await.map_err(|error| errors.push(error)) else { continue };
+                // A return may have begun during the reads.
+                let image = here.image();
+                if !offsets.is_empty() && image.topic_by_id(topic.id).is_some_and(|new| is_watched(&image, new)) {
+                    self.add(
+                        at,
+                        Stray { topic: topic.name.to_string(), partition: index, from: offsets.start, to: offsets.end },
+                    );
                 }
             }
         }
@@ -76,40 +86,75 @@ impl Watch {
     }
 
     fn add(&mut self, at: TopicPartition, stray: Stray) {
-        if !self.found.contains_key(&at) {
-            let Stray { topic, partition, from, to } = &stray;
-            tracing::error!(topic, partition, from, to, "the source has records that a promoted topic lacks");
+        if let Some((known, has_grown)) = self.found.get_mut(&at) {
+            (*has_grown, known.to) = (stray.to > known.to, known.to.max(stray.to));
+            return;
         }
-        self.found.insert(at, stray);
+        let Stray { topic, partition, from, to } = &stray;
+        tracing::error!(topic, partition, from, to, "the source has records that a promoted topic lacks");
+        self.found.insert(at, (stray, false));
+    }
+
+    /// Writes the findings to the metadata. One that keeps growing gets an entry each time that it has doubled.
+    pub(crate) async fn note(&self, here: &dyn Here) -> Result<()> {
+        let image = here.image();
+        let due = self.found.iter().filter_map(|(at, (Stray { from, to, .. }, has_grown))| {
+            let noted = image.topic_by_id(at.topic)?.adopted.as_ref()?.stray.get(&at.partition);
+            let is_due = noted.is_none_or(|old| old.end < *to && (!has_grown || to - from >= 2 * (old.end - from)));
+            is_due.then_some((*at, *from..*to))
+        });
+        let due: Vec<_> = due.take(PARTITIONS_PER_NOTE).collect();
+        if due.is_empty() || !image.membership().is_up_to_date() {
+            return Ok(());
+        }
+        propose(here, AdoptionCommand::Stray(due)).await
     }
 }
 
-/// Passes the tombstones from offset `from` on by which the source's leader has ended leases. Returns the next offset,
-/// and whether the records there are stray.
-async fn after_expiries(
+/// Moves `next` past some batches that the source has written by itself. Returns false at another one.
+async fn pass(
     source: &dyn Brokers,
     leader: Option<Leader>,
-    (topic, partition): (&str, i32),
-    from: Offset,
-) -> Result<(Offset, bool)> {
-    const MAX_BYTES: i32 = 1 << 20;
+    (topic, partition): (&Topic, i32),
+    next: &mut Offset,
+) -> Result<bool> {
+    const MAX_BYTES: i32 = 64 << 10;
     let ask = Ask { brokers: source, leaders: &|_, _| leader, patience: Patience::NONE };
-    let reads = [Read { partition, offset: from, last_epoch: -1, max_bytes: MAX_BYTES }];
+    let (from, reads) = (*next, [Read { partition, offset: *next, last_epoch: -1, max_bytes: MAX_BYTES }]);
     let limits = FetchLimits { max_bytes: MAX_BYTES, wait: Duration::ZERO, is_committed: false };
-    let data = ask.fetch(topic, &reads, limits).await.answers.remove(0).map_err(millrace_ask::Failure::into_cause)?;
-    let (mut rest, mut next) = (data.records.unwrap_or_default(), from);
-    while let Ok(Some(header)) = first(&rest, next) {
-        let batch = rest.split_to(header.size());
-        if header.records > 0 && header.last_offset() >= next && !is_expiry(&batch) {
-            return Ok((next, true));
+    let mut rest = match ask.fetch(&topic.name, &reads, limits).await.answers.remove(0) {
+        Ok(data) => upgrade(data.records.unwrap_or_default()),
+        // Records that cannot be read any longer count as stray.
+        Err(failure) if matches!(failure.code(), ErrorCode::OffsetOutOfRange | ErrorCode::TopicAuthorizationFailed) => {
+            return Ok(false);
         }
-        next = next.max(header.last_offset() + 1);
+        Err(failure) => return Err(failure.into_cause().into()),
+    };
+    while let Some(header) = first(&rest, *next).unwrap_or_default() {
+        let batch = rest.split_to(header.size());
+        if header.last_offset() >= *next && !is_sources_own(topic, &header, &batch) {
+            return Ok(false);
+        }
+        *next = (*next).max(header.last_offset() + 1);
     }
-    Ok((next, false))
+    let text = format!("the source serves no records at offset {from} of {}-{partition}", topic.name);
+    if *next > from { Ok(true) } else { Err(ItemError::new(ErrorCode::OffsetNotAvailable, text).into()) }
 }
 
 fn watched(image: &Image) -> Vec<Arc<Topic>> {
     image.topics().filter(|topic| is_watched(image, topic)).cloned().collect()
+}
+
+impl Stray {
+    /// The stray writes that the metadata hold for `topic`.
+    pub fn noted(topic: &Topic) -> impl Iterator<Item = (TopicPartition, Self)> {
+        let noted =
+            topic.adopted.iter().filter(|adopted| adopted.returned.is_empty()).flat_map(|adopted| &adopted.stray);
+        noted.map(|(&partition, offsets)| {
+            let stray = Self { topic: topic.name.to_string(), partition, from: offsets.start, to: offsets.end };
+            (TopicPartition::new(topic.id, partition), stray)
+        })
+    }
 }
 
 /// Once a topic is on its way back, writes at the source are intended (rule E15).

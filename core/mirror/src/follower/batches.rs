@@ -1,17 +1,18 @@
 //! Checks the bytes that the source has sent for one partition.
 
 use bytes::{Buf, Bytes};
+use millrace_metadata::Topic;
 use millrace_metadata::adoption::Stop;
-use millrace_protocol::{BatchHeader, HeaderError};
-use millrace_types::{LeaderEpoch, Offset};
-
-/// The position of the format's number, which is the same in all formats.
-const MAGIC_AT: usize = 16;
+use millrace_protocol::conditional::is_expiry;
+use millrace_protocol::legacy::is_legacy;
+use millrace_protocol::{BatchHeader, HEADER_LEN, HeaderError, MarkerRecord};
+use millrace_types::{LeaderEpoch, Offset, TransactionOutcome};
 
 /// Returns the header of the first batch, which was fetched at `at`. `None` if the source has cut the batch off.
+/// The bytes have passed [`millrace_protocol::legacy::upgrade`], so a message of an old format is a damaged one.
 pub(crate) fn first(bytes: &[u8], at: Offset) -> Result<Option<BatchHeader>, Stop> {
-    if matches!(bytes.get(MAGIC_AT), Some(0 | 1)) {
-        return Err(Stop::OldFormat(at));
+    if is_legacy(bytes) {
+        return Err(Stop::Corrupt(at));
     }
     let header = match BatchHeader::parse(bytes) {
         Ok(header) => header,
@@ -24,6 +25,14 @@ pub(crate) fn first(bytes: &[u8], at: Offset) -> Result<Option<BatchHeader>, Sto
         && (0..=i64::from(header.last_offset_delta) + 1).contains(&i64::from(header.records))
         && header.is_checksum_valid(batch);
     if is_sound { Ok(Some(header)) } else { Err(Stop::Corrupt(at)) }
+}
+
+/// Whether the source has written `batch` without a producer, and this cluster has done the same: it has aborted a
+/// transaction that was open at the cut, or has ended a lease.
+pub(crate) fn is_sources_own(topic: &Topic, header: &BatchHeader, batch: &Bytes) -> bool {
+    let marker = batch.get(HEADER_LEN..).filter(|_| header.is_control()).and_then(MarkerRecord::parse);
+    let is_abort = marker.is_some_and(|marker| marker.outcome == TransactionOutcome::Abort);
+    header.records == 0 || is_abort || (topic.settings.conditional_bytes.is_some() && is_expiry(batch))
 }
 
 /// The batches of a response that continue our log.
@@ -66,7 +75,7 @@ pub(super) fn run(mut bytes: Bytes, end: Offset, (start, high_watermark): (Offse
             if header.base_offset > due || header.records <= header.last_offset_delta {
                 run.compacted_at.get_or_insert(due);
             }
-            (run.upto, run.epoch) = (next, (header.records > 0).then_some(header.leader_epoch));
+            (run.upto, run.epoch) = (next, Some(header.leader_epoch).filter(|epoch| header.records > 0 && *epoch >= 0));
         }
     }
     // An empty log has no batch that would carry us to its start.

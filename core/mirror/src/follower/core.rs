@@ -17,7 +17,8 @@ use millrace_types::{ErrorCode, Instant, LeaderEpoch, Now, Timestamp, TopicParti
 
 use super::partition::{Partition, Uncommitted};
 use super::routes::Routes;
-use super::session::{FETCH_BYTES, Need, Session};
+use super::session::{Need, Session};
+use super::space::Disks;
 use super::{Effect, Event, Key, TICK};
 use crate::report::Report;
 
@@ -33,11 +34,13 @@ const REFRESH: Duration = Duration::from_secs(2);
 const SEARCH: Duration = Duration::from_millis(300);
 /// The most jobs that a tick starts to load last batches.
 const WARM_JOBS: usize = 64;
+/// The most gaps in one command, so that its entry stays below 1 MiB.
+const GAPS_PER_NOTE: usize = 2_000;
 
 #[derive(Debug)]
 enum Asked {
     Metadata,
-    Fetch(i32, Timestamp),
+    Fetch(i32, Now),
     Lookup(i32, BTreeMap<Key, Need>),
 }
 
@@ -48,6 +51,7 @@ pub struct Follower {
     /// The directory's generation for which `partitions` is complete.
     generation: Option<u64>,
     now: Instant,
+    wall: Timestamp,
     partitions: BTreeMap<Key, Partition>,
     sessions: Sessions,
     last_token: u64,
@@ -59,7 +63,9 @@ pub struct Follower {
     refreshed: Option<(u64, Instant)>,
     propose_at: Instant,
     bytes_per_second: Option<u64>,
-    /// The time until which the fetched bytes have used up `bytes_per_second`.
+    /// The rate that the disks allow.
+    disk_rate: Option<u64>,
+    /// The time until which the fetched bytes have used up the lower of both rates.
     paid_at: Instant,
 }
 
@@ -90,7 +96,7 @@ impl Core for Follower {
     type Effect = Effect;
 
     fn step(&mut self, now: Now, event: Event, out: &mut Vec<Effect>) {
-        self.now = now.instant;
+        (self.now, self.wall) = (now.instant, now.wall);
         match event {
             Event::Tick => {
                 self.find_mirrors();
@@ -112,6 +118,7 @@ impl Follower {
             directory,
             generation: None,
             now: Instant::ZERO,
+            wall: 0,
             partitions: BTreeMap::new(),
             sessions: Sessions::default(),
             last_token: 0,
@@ -121,6 +128,7 @@ impl Follower {
             refreshed: None,
             propose_at: Instant::ZERO,
             bytes_per_second: None,
+            disk_rate: None,
             paid_at: Instant::ZERO,
         }
     }
@@ -140,6 +148,8 @@ impl Follower {
             let known = self.partitions.get(&(Arc::clone(&topic.name), number)).filter(|one| one.topic.id == topic.id);
             let (progress, following) = (known.map(|one| &one.progress), known.filter(|_| topic.is_mirror()));
             let stop = adopted.stopped.get(&number).copied().or_else(|| following?.stop(self.now));
+            let is_behind = |one: &&Partition| one.progress.source_end > Some(view.log.log_end());
+            let pause = following.filter(is_behind).and_then(|one| one.lack_of_space.clone());
             Some(Report {
                 partition: view.partition,
                 epoch,
@@ -154,7 +164,10 @@ impl Follower {
                 copied_per_second: following.map_or(0, |one| one.progress.copied_per_second),
                 added_per_second: following.map_or(0, |one| one.progress.added_per_second),
                 stop: stop.filter(|_| topic.is_mirror()),
-                error: following.filter(|_| stop.is_none()).and_then(|one| one.error.clone()),
+                is_paused: pause.is_some() && stop.is_none(),
+                error: pause.or_else(|| following?.error.clone()).filter(|_| stop.is_none()),
+                at: Some(self.wall),
+                confirmed_at: following.and_then(|one| one.confirmed_at),
             })
         };
         led(&self.directory, &image).filter_map(report).collect()
@@ -182,6 +195,7 @@ impl Follower {
             let kept = is_same.then(|| former.remove(&key)).flatten();
             let mut partition = kept.unwrap_or_else(|| Partition::new(Arc::clone(topic), view, epoch));
             self.sessions.change(&key, &mut partition, |one| (one.topic, one.final_stop) = (Arc::clone(topic), stop));
+            partition.notes_gaps = image.membership().is_up_to_date();
             self.partitions.insert(key, partition);
         }
         for (key, mut partition) in former {
@@ -189,10 +203,14 @@ impl Follower {
         }
     }
 
-    /// Begins the attempts that are due, updates the progress, and proposes the stops that the metadata lack.
+    /// Begins the attempts that are due, updates the progress, and proposes the findings that the metadata lack.
     fn tend(&mut self, out: &mut Vec<Effect>) {
         let (now, mut stops, mut jobs) = (self.now, Vec::new(), Vec::new());
+        let (mut disks, mut gaps) = (Disks::new(&self.directory), Vec::new());
         for (key, partition) in &mut self.partitions {
+            let lack = partition.follows().then(|| disks.lack(&partition.topic, key.1)).flatten();
+            partition.set_lack_of_space(now, lack);
+            gaps.extend(partition.unnoted_gap().map(|gap| (partition.view.partition, gap)));
             if jobs.len() < WARM_JOBS && partition.may_begin(now) {
                 self.last_token += 1;
                 jobs.extend(self.sessions.change(key, partition, |partition| partition.begin(now, self.last_token)));
@@ -203,10 +221,18 @@ impl Follower {
             stops.extend(stop.map(|stop| (partition.view.partition, stop)));
         }
         out.extend(jobs.into_iter().map(Effect::Warm));
-        if !stops.is_empty() && self.propose_at <= now {
-            self.propose_at = now.after(REFRESH);
-            out.push(Effect::Propose(Command::Adoption(AdoptionCommand::Stop(stops))));
+        self.disk_rate = disks.bytes_per_second();
+        if !(stops.is_empty() && gaps.is_empty()) && self.propose_at <= now {
+            self.propose_at = now.after(if gaps.is_empty() { REFRESH } else { SEARCH });
+            gaps.truncate(GAPS_PER_NOTE);
+            let stops = (!stops.is_empty()).then_some(AdoptionCommand::Stop(stops));
+            let notes = stops.into_iter().chain((!gaps.is_empty()).then_some(AdoptionCommand::Gaps(gaps)));
+            out.extend(notes.map(|note| Effect::Propose(Command::Adoption(note))));
         }
+    }
+
+    fn rate(&self) -> Option<u64> {
+        self.bytes_per_second.into_iter().chain(self.disk_rate).min()
     }
 
     fn refresh(&mut self, out: &mut Vec<Effect>) {
@@ -235,11 +261,11 @@ impl Follower {
     }
 
     fn send(&mut self, now: Now, out: &mut Vec<Effect>) {
-        let is_paid = self.bytes_per_second.is_none() || self.paid_at <= now.instant.after(TICK);
+        let is_paid = self.rate().is_none() || self.paid_at <= now.instant.after(TICK);
         if !is_paid || !self.uncommitted.is_below(UNCOMMITTED) {
             return;
         }
-        let max_bytes = self.bytes_per_second.and_then(|rate| i32::try_from(rate / 4).ok()).unwrap_or(FETCH_BYTES);
+        let max_bytes = self.rate().and_then(|rate| i32::try_from(rate / 4).ok()).unwrap_or(i32::MAX);
         let wait = if self.copies.is_empty() { WAIT } else { BUSY_WAIT };
         for (&broker, session) in &mut self.sessions.0 {
             if session.is_busy || session.is_unused() || now.instant < session.not_before {
@@ -247,7 +273,7 @@ impl Follower {
             }
             let (request, asked) = match session.lookup() {
                 Some((request, needs)) => (RequestKind::from(request), Asked::Lookup(broker, needs)),
-                None => (session.fetch(max_bytes.clamp(1, FETCH_BYTES), wait).into(), Asked::Fetch(broker, now.wall)),
+                None => (session.fetch(max_bytes, wait).into(), Asked::Fetch(broker, now)),
             };
             session.is_busy = true;
             self.last_token += 1;
@@ -306,14 +332,8 @@ impl Follower {
         }
     }
 
-    fn fetched(
-        &mut self,
-        now: Now,
-        (broker, sent_at): (i32, Timestamp),
-        response: FetchResponse,
-        out: &mut Vec<Effect>,
-    ) {
-        let session = self.sessions.of(broker);
+    fn fetched(&mut self, now: Now, (broker, sent): (i32, Now), response: FetchResponse, out: &mut Vec<Effect>) {
+        let (session, sent_at) = (self.sessions.of(broker), sent.wall);
         session.continue_with(response.session_id);
         // A throttled response is empty whatever the partitions hold.
         if response.throttle_time_ms > 0 && response.responses.is_empty() {
@@ -342,7 +362,8 @@ impl Follower {
                 out.push(Effect::Copy(self.last_token, partition.view.partition, PartitionOp::Copy(Box::new(copy))));
             }
         }
-        if let Some(rate) = self.bytes_per_second {
+        self.sessions.of(broker).took(received, now.instant.since(sent.instant));
+        if let Some(rate) = self.rate() {
             self.paid_at =
                 self.paid_at.max(now.instant).after(Duration::from_micros(received * 1_000_000 / rate.max(1)));
         }

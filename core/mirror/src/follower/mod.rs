@@ -7,6 +7,7 @@
 //! | `routes.rs` | the leaders at the source |
 //! | `session.rs` | the requests to one broker of the source |
 //! | `batches.rs` | the checks of fetched bytes |
+//! | `space.rs` | the pause at the reserve of a disk |
 //! | `progress.rs` | the lag and the rates |
 
 pub(crate) mod batches;
@@ -16,6 +17,7 @@ mod partition;
 mod progress;
 mod routes;
 mod session;
+mod space;
 #[cfg(test)]
 pub(crate) mod tests;
 

@@ -1,5 +1,6 @@
 //! One mirror during one epoch of this leader: its position, and the reasons to stop (rule E8).
 
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -8,6 +9,7 @@ use kafka_protocol::messages::fetch_response::PartitionData;
 use millrace_metadata::Topic;
 use millrace_metadata::adoption::Stop;
 use millrace_mutation::mutation;
+use millrace_protocol::legacy::upgrade;
 use millrace_replica::{PartitionView, SourceBatches};
 use millrace_storage::{ReadError, WarmJob};
 use millrace_types::{ErrorCode, Instant, LeaderEpoch, Now, Offset, Timestamp};
@@ -24,6 +26,9 @@ const BACKOFF: Duration = Duration::from_millis(250);
 const DOUBT: Duration = Duration::from_secs(2);
 /// The time in which copied batches must be committed.
 const COMMIT_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The interval at which a paused mirror asks for the source's log start, whose rise makes room here.
+const PAUSED: Duration = Duration::from_secs(10);
 
 /// The copies that wait for their commit.
 #[derive(Debug, Default, Clone, Copy)]
@@ -61,6 +66,14 @@ pub(super) struct Partition {
     pub(super) error: Option<String>,
     /// A stop that the source could later hide, so the metadata must keep it.
     pub(super) final_stop: Option<Stop>,
+    /// Offsets that the source has deleted after our end. The copy goes on when the metadata have them (rule E3).
+    pub(super) gap: Option<Range<Offset>>,
+    /// Whether the metadata can hold a gap.
+    pub(super) notes_gaps: bool,
+    /// The reason why no records may be copied (rule E16).
+    pub(super) lack_of_space: Option<String>,
+    /// The time of the last fetch in which the source has confirmed our position.
+    pub(super) confirmed_at: Option<Timestamp>,
     /// A stop that lasts while the source shows its cause, and the time from which it counts.
     standing_stop: Option<(Stop, Instant)>,
     /// `None` between two attempts.
@@ -97,6 +110,10 @@ impl Partition {
             progress: Progress::default(),
             error: None,
             final_stop: None,
+            gap: None,
+            notes_gaps: false,
+            lack_of_space: None,
+            confirmed_at: None,
             standing_stop: None,
             ask: None,
             not_before: Instant::ZERO,
@@ -205,7 +222,7 @@ impl Partition {
             (ErrorCode::None, None) if data.high_watermark < self.end => self.look_up(Ask::End),
             (ErrorCode::None, None) => match self.take(now, sent_at, need.leader_epoch, data) {
                 Ok(batches) => return batches,
-                Err(stop @ (Stop::OldFormat(_) | Stop::Corrupt(_))) => self.stand(now.instant, stop),
+                Err(stop @ Stop::Corrupt(_)) => self.stand(now.instant, stop),
                 Err(stop) => self.stop_for_good(stop),
             },
             (ErrorCode::OffsetOutOfRange, _) => self.look_up(Ask::Start),
@@ -221,7 +238,8 @@ impl Partition {
         epoch: LeaderEpoch,
         data: PartitionData,
     ) -> Result<Option<SourceBatches>, Stop> {
-        let (records, start) = (data.records.unwrap_or_default(), data.log_start_offset.min(data.high_watermark));
+        let mut records = upgrade(data.records.unwrap_or_default());
+        let start = data.log_start_offset.min(data.high_watermark);
         self.progress.source_end = Some(data.high_watermark);
         if let Some((_, end)) = self.short_in.filter(|(short_in, _)| *short_in == epoch) {
             return Err(Stop::Truncated(end));
@@ -229,6 +247,12 @@ impl Partition {
         if self.unchecked.is_some() && !self.check_last_batch(&records)? {
             return Ok(None);
         }
+        if self.waits_for_note(start) {
+            self.pause(now.instant);
+            return Ok(None);
+        }
+        let is_paused = self.lack_of_space.is_some() && data.high_watermark > self.end.max(start);
+        records.truncate(if is_paused { 0 } else { records.len() });
         let run = batches::run(records, self.end, (start, data.high_watermark))?;
         if self.end <= start {
             // The response may have waited, so it shows the source as of the request.
@@ -242,6 +266,9 @@ impl Partition {
             self.last_epoch = run.epoch;
         }
         self.ask = Some(Ask::Batches(run.upto.max(start), self.last_epoch));
+        if is_paused {
+            (self.ask, self.not_before, self.confirmed_at) = (None, now.instant.after(PAUSED), Some(sent_at));
+        }
         if run.upto == at && start <= self.start {
             if at == data.high_watermark {
                 self.succeeded();
@@ -259,6 +286,46 @@ impl Partition {
             source_start: start,
             deadline,
         }))
+    }
+
+    /// Whether the source's log `start` lies beyond our end, and the metadata have yet to say so. The offsets below the
+    /// start of a first copy were gone before the link.
+    #[mutation(ForgetGap => false)]
+    fn waits_for_note(&mut self, start: Offset) -> bool {
+        let (gap, number) = (self.end..start, self.view.partition.partition);
+        let Some(adopted) = self.topic.adopted.as_deref().filter(|_| !gap.is_empty()) else { return false };
+        if adopted.has_gap(number, &gap) || !(self.end > 0 || self.held_in.is_some() || adopted.is_copied) {
+            self.gap = None;
+            return false;
+        }
+        if self.gap.as_ref() != Some(&gap) {
+            let (topic, from, to) = (&*self.topic.name, gap.start, gap.end - 1);
+            tracing::warn!(
+                topic,
+                partition = number,
+                from,
+                to,
+                "the source has deleted offsets that were never copied"
+            );
+        }
+        // Retention may move the start on faster than a note takes, so the noted part lets the copy go on.
+        let is_noted = self.gap.as_ref().is_some_and(|old| old.start == gap.start && adopted.has_gap(number, old));
+        self.gap = Some(gap).filter(|_| self.notes_gaps);
+        self.gap.is_some() && !is_noted
+    }
+
+    /// The gap that the metadata lack.
+    pub(super) fn unnoted_gap(&self) -> Option<Range<Offset>> {
+        let adopted = self.topic.adopted.as_deref()?;
+        self.gap.clone().filter(|gap| !adopted.has_gap(self.view.partition.partition, gap))
+    }
+
+    /// Pauses the copy for this reason, or lets it go on.
+    pub(super) fn set_lack_of_space(&mut self, now: Instant, reason: Option<String>) {
+        if self.lack_of_space.is_some() && reason.is_none() {
+            self.not_before = self.not_before.min(now);
+        }
+        self.lack_of_space = reason;
     }
 
     /// Compares our last batch with the first of `records`. Returns whether the others can be taken.
@@ -336,6 +403,7 @@ impl Partition {
     pub(super) fn measure(&mut self, now: Instant, heard_at: Option<Timestamp>) {
         let end = self.view.log.high_watermark();
         if let Some(heard_at) = heard_at.filter(|_| self.is_confirmed) {
+            self.confirmed_at = Some(heard_at);
             self.progress.compare(end, heard_at);
         }
         self.progress.measure(now, end.max(self.start));

@@ -16,7 +16,10 @@ use uuid::Uuid;
 use super::Key;
 
 /// The limit of a response. The source exceeds it for a first batch that is larger.
-pub(super) const FETCH_BYTES: i32 = 3 << 20;
+const FETCH_BYTES: i32 = 3 << 20;
+/// The limit of a session's first response. It grows while the line delivers a response within [`BRISK`].
+const FIRST_BYTES: i32 = 256 << 10;
+const BRISK: Duration = Duration::from_secs(2);
 /// The interval at which a session lists its idle partitions again. Until then, a source with an older release of
 /// Millrace may not tell that the log start offset of such a partition has risen.
 const RELIST_MS: u64 = 10_000;
@@ -50,6 +53,8 @@ pub(super) struct Session {
     /// The partitions that have joined since that fetch.
     unheard: BTreeSet<Key>,
     relisted_at: Option<Timestamp>,
+    /// The bytes that the line has lately delivered within [`BRISK`], so that a slow one shows its progress.
+    brisk_bytes: Option<i32>,
     id: i32,
     epoch: i32,
     lookups: BTreeMap<Key, Need>,
@@ -139,7 +144,7 @@ impl Session {
         FetchRequest::default()
             .with_max_wait_ms(i32::try_from(wait.as_millis()).unwrap_or(0))
             .with_min_bytes(1)
-            .with_max_bytes(max_bytes)
+            .with_max_bytes(max_bytes.min(self.brisk_bytes.unwrap_or(FIRST_BYTES)).clamp(1, FETCH_BYTES))
             .with_session_id(self.id)
             .with_session_epoch(self.epoch)
             .with_topics(by_topic(&listed, |name, id, needs| {
@@ -150,6 +155,13 @@ impl Session {
                 let partitions = needs.iter().map(|(key, _)| key.1);
                 ForgottenTopic::default().with_topic(name).with_topic_id(id).with_partitions(partitions.collect())
             }))
+    }
+
+    /// Notes that a response with `bytes` of records has taken this time.
+    pub(super) fn took(&mut self, bytes: u64, time: Duration) {
+        let fits = i32::try_from(u128::from(bytes) * BRISK.as_micros() / time.as_micros().max(1)).unwrap_or(i32::MAX);
+        let known = self.brisk_bytes.unwrap_or(FIRST_BYTES);
+        self.brisk_bytes = Some(if time > BRISK && bytes > 0 { fits } else { known.max(fits) });
     }
 
     /// Goes on with the session `id`. After 0, the next fetch lists all partitions, and asks for a new session.

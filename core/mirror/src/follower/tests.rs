@@ -13,8 +13,10 @@ use kafka_protocol::messages::{FetchResponse, ListOffsetsResponse, MetadataRespo
 use millrace_ask::text;
 use millrace_cluster::Directory;
 use millrace_metadata::adoption::{AdoptionCommand, Link, MirrorTopic, Reading, Stop};
+use millrace_metadata::config::BrokerConfig;
 use millrace_metadata::membership::{FEATURE_LEVEL, MembershipChange};
 use millrace_metadata::{Broker, BrokerRole, Change, Command, Entry, Image, Local, TopicIds, apply, plan};
+use millrace_protocol::legacy::{is_legacy, legacy_message};
 use millrace_protocol::{BatchBuilder, BatchHeader, Codec};
 use millrace_replica::{Core, Leadership, PartitionOp, PartitionView, SourceBatches};
 use millrace_storage::{Disk, FaultPlan, Known, Log, LogConfig, SimDisk};
@@ -48,7 +50,7 @@ struct Source {
 impl Source {
     /// Serves one batch for each fetch.
     fn answer(&self, request: &RequestKind) -> ResponseKind {
-        let end_of = |batch: &Vec<u8>| batch.as_slice().get_i64() + 2;
+        let end_of = |batch: &Vec<u8>| batch.as_slice().get_i64() + if is_legacy(batch) { 1 } else { 2 };
         let end = self.batches.last().map_or(self.start, end_of);
         match request {
             RequestKind::Fetch(fetch) => {
@@ -106,6 +108,10 @@ fn decide(directory: &Directory, command: Command) {
 
 /// A cluster with a link, and the mirror `t` of one partition.
 pub(crate) fn mirrored(policy: &str) -> Arc<Directory> {
+    mirrored_with(policy, BrokerConfig::default())
+}
+
+pub(crate) fn mirrored_with(policy: &str, config: BrokerConfig) -> Arc<Directory> {
     let (id, directory, role) = (BrokerId(1), DirectoryId::from_u128(1), BrokerRole::Data);
     let (endpoints, feature_level) = (Vec::new(), FEATURE_LEVEL);
     let broker = Broker {
@@ -121,10 +127,16 @@ pub(crate) fn mirrored(policy: &str) -> Arc<Directory> {
     };
     let genesis = Change::Genesis { cluster_id: "ours".to_owned(), acceptors: Vec::new() };
     let finalize = Change::Membership(MembershipChange::SetFeature(FEATURE_LEVEL));
-    let mut image = Image::new(Local { broker: Some(id), ..Local::default() });
+    let mut image = Image::new(Local { broker: Some(id), config });
     apply(&mut image, &Entry::new(vec![genesis, Change::RegisterBroker(broker), finalize])).unwrap();
     let directory = Arc::new(Directory::new(image));
-    let link = Link { name: "k".into(), addresses: vec!["k:1".into()], pattern: ".*".into(), cluster_id: "k".into() };
+    let link = Link {
+        name: "k".into(),
+        addresses: vec!["k:1".into()],
+        pattern: ".*".into(),
+        exclude: String::new(),
+        cluster_id: "k".into(),
+    };
     decide(&directory, Command::Adoption(AdoptionCommand::Link(link)));
     let configs = [("cleanup.policy", policy), ("delete.retention.ms", "60000")];
     let configs = configs.map(|(key, value)| (key.to_owned(), value.to_owned())).into();
@@ -138,6 +150,18 @@ pub(crate) fn mirrored(policy: &str) -> Arc<Directory> {
 impl World {
     /// A compacted mirror that has copied batches at these offsets.
     fn new(bases: &[Offset]) -> Self {
+        let mut world = Self::unstarted();
+        world.source.batches = bases.iter().map(|base| batch(*base, "old")).collect();
+        assert_eq!(world.run().end, bases.last().map_or(0, |base| base + 2));
+        world
+    }
+
+    fn gaps(&self) -> Vec<(Offset, Offset)> {
+        let adopted = self.directory.image().topic("t").unwrap().adopted.clone().unwrap();
+        adopted.gaps.values().flatten().map(|gap| (gap.start, gap.end)).collect()
+    }
+
+    fn unstarted() -> Self {
         let (id, directory) = (BrokerId(1), mirrored("compact"));
         let (partition, now) = (TopicPartition::new(directory.image().topic("t").unwrap().id, 0), Now::default());
         let disk: Arc<dyn Disk> = Arc::new(SimDisk::new(1, FaultPlan::default()));
@@ -146,12 +170,8 @@ impl World {
         let view = Arc::new(PartitionView::new(partition, log.view()));
         view.set_leadership(Leadership { epoch: 1, leader: Some(id), is_own: true });
         directory.publish(view);
-        let batches = bases.iter().map(|base| batch(*base, "old")).collect();
-        let source = Source { id: Some(ID), batches, ..Source::default() };
-        let follower = Follower::new(Arc::clone(&directory));
-        let mut world = Self { now, directory, follower, log, start: 0, source, events: VecDeque::new(), held: None };
-        assert_eq!(world.run().end, bases.last().map_or(0, |base| base + 2));
-        world
+        let (source, follower) = (Source { id: Some(ID), ..Source::default() }, Follower::new(Arc::clone(&directory)));
+        Self { now, directory, follower, log, start: 0, source, events: VecDeque::new(), held: None }
     }
 
     /// Runs for 8 s, in which a response takes one tick.
@@ -183,7 +203,7 @@ impl World {
         let gap = copy.at..BatchHeader::parse(&copy.batches).map_or(copy.upto, |header| header.base_offset);
         let filler = (!gap.is_empty()).then(|| BatchHeader::filler(&gap, 1).to_vec());
         for mut batch in filler.into_iter().chain([copy.batches.to_vec()]).filter(|batch| !batch.is_empty()) {
-            batch[15] = 1;
+            batch[12..16].copy_from_slice(&1_i32.to_be_bytes());
             self.log.append_replicated(&batch.into(), self.now).unwrap();
         }
         self.start = copy.source_start;
@@ -286,14 +306,53 @@ fn the_metadata_of_the_source_stop_a_mirror_while_they_say_so() {
 }
 
 #[test]
-fn an_old_or_corrupt_batch_is_not_copied() {
-    for (position, stop) in [(16, Stop::OldFormat(2)), (70, Stop::Corrupt(2))] {
+fn a_corrupt_batch_is_not_copied_and_an_old_one_is_converted() {
+    for (new, position, end) in [(batch(2, "new"), 70, 4), (legacy_message(2, (1, 0), 5, [Some(b"k"), None]), 20, 3)] {
         let mut world = World::new(&[0]);
-        world.source.batches.push(batch(2, "new"));
+        world.source.batches.push(new);
         world.source.batches[1][position] ^= 3;
-        assert_eq!(world.end_and_stop(), (2, Some(stop)));
+        assert_eq!(world.end_and_stop(), (2, Some(Stop::Corrupt(2))));
         world.source.batches[1][position] ^= 3;
-        assert_eq!(world.end_and_stop(), (4, None));
+        assert_eq!(world.end_and_stop(), (end, None));
+        world.restart();
+        assert_eq!(world.run().equal_in, Some(0));
+    }
+}
+
+#[test]
+fn records_that_went_before_their_copy_are_noted_unless_they_went_before_the_link() {
+    let mut world = World::new(&[0]);
+    (world.source.start, world.source.batches) = (20, vec![batch(20, "new")]);
+    assert_eq!((world.end_and_stop(), world.gaps()), ((22, None), vec![(2, 20)]));
+
+    let mut world = World::unstarted();
+    (world.source.start, world.source.batches) = (20, vec![batch(20, "new")]);
+    assert_eq!((world.end_and_stop(), world.gaps()), ((22, None), vec![]));
+}
+
+#[test]
+fn the_copy_pauses_at_the_reserve_and_still_follows_the_log_start() {
+    let mut world = World::new(&[0, 2]);
+    world.directory.space().refresh(1_000, 100);
+    world.source.batches.push(batch(4, "new"));
+    world.run();
+    world.source.start = 2;
+    let report = world.run();
+    assert_eq!((report.end, report.source_end, report.is_paused, world.start), (4, Some(6), true, 2));
+    assert!(report.error.unwrap().contains("broker 1 has reached its reserve"));
+    world.directory.space().refresh(1_000, 500);
+    let report = world.run();
+    assert_eq!((report.end, report.is_paused, report.error), (6, false, None));
+}
+
+#[test]
+fn a_fetch_asks_for_as_much_as_the_line_delivers_in_two_seconds() {
+    let mut session = Session::default();
+    for (bytes, ms, limit) in
+        [(0, 250, 256 << 10), (256 << 10, 20_000, 26_214), (26_000, 10, 3 << 20), (0, 5_000, 3 << 20)]
+    {
+        session.took(bytes, Duration::from_millis(ms));
+        assert_eq!(session.fetch(i32::MAX, Duration::ZERO).max_bytes, limit);
     }
 }
 

@@ -9,6 +9,8 @@ use millrace_types::{Offset, TopicPartition};
 
 use crate::error::{Error, Result};
 use crate::host::Here;
+use crate::readiness::{Condition, Tally, Unmet};
+use crate::timing::Timing;
 
 /// The services that a job needs.
 #[derive(Clone, Copy)]
@@ -21,6 +23,10 @@ pub struct Job<'a> {
     pub here: &'a dyn Here,
     /// Gets each step of the job.
     pub progress: &'a dyn Fn(Progress),
+    /// The intervals of the checks.
+    pub timing: Timing,
+    /// The conditions that need not hold.
+    pub waived: &'a [Condition],
 }
 
 /// A step of a job. No text has the content of a record.
@@ -38,6 +44,8 @@ pub enum Progress {
     Difference(String),
     /// A limit of the result.
     Warning(String),
+    /// A condition does not hold. If it stops the job, the job's error names it too.
+    Unmet(Unmet),
 }
 
 /// The kind of a job.
@@ -71,6 +79,12 @@ impl Kind {
 }
 
 impl Job<'_> {
+    /// Names the unmet conditions, and fails if one of them stops the job.
+    pub(super) fn conclude(&self, tally: &Tally<'_>) -> Result<()> {
+        tally.unmet().into_iter().for_each(|unmet| (self.progress)(Progress::Unmet(unmet)));
+        tally.conclude().map(drop)
+    }
+
     pub(super) fn warn(&self, subject: impl fmt::Display, text: &str) {
         (self.progress)(Progress::Warning(format!("{subject}: {text}")));
     }

@@ -8,6 +8,7 @@ use bytes::Bytes;
 use kafka_protocol::messages::fetch_response::PartitionData;
 use millrace_ask::{Ask, FetchLimits, Patience, Read};
 use millrace_client::ClientError;
+use millrace_protocol::legacy::upgrade;
 use millrace_protocol::{BatchHeader, RawRecord, RecordIter};
 use millrace_types::acl::Operation;
 use millrace_types::{ErrorCode, Offset};
@@ -127,7 +128,7 @@ impl<'a> Reader<'a> {
         if self.unread.end == OPEN_END {
             self.unread.end = data.high_watermark;
         }
-        let mut bytes = data.records.unwrap_or_default();
+        let mut bytes = upgrade(data.records.unwrap_or_default());
         let (mut aborted, mut aborting) = (data.aborted_transactions.unwrap_or_default(), BTreeSet::new());
         aborted.sort_by_key(|transaction| std::cmp::Reverse(transaction.first_offset));
         while let Ok(Some(header)) = first(&bytes, self.unread.start) {

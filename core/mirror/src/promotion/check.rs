@@ -1,81 +1,78 @@
-//! The check before a promotion (rule E13).
+//! Runs the readiness check until the source has stood still for long enough (rule E13).
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::pin::pin;
 use std::sync::Arc;
-use std::time::Duration;
 
-use futures_util::future::{Either, join, select};
 use millrace_ask::Brokers;
 use millrace_metadata::Topic;
-use millrace_types::{Instant, LeaderEpoch, Offset, TopicPartition};
+use millrace_types::{Instant, Offset, TopicPartition};
 
-use super::faults::{Fault, Faults};
 use super::fence;
+use super::order::Order;
 use crate::change::offsets::import;
+use crate::change::raise_epoch;
 use crate::change::scope::{Scope, mirrors, names};
 use crate::change::sweep::sweep;
-use crate::change::{raise_epoch, security, topics};
-use crate::error::{Result, lines};
+use crate::error::Result;
 use crate::host::Here;
-use crate::report::Report;
-use crate::source::{self, End};
+use crate::readiness::{Condition, Step, Tally, access, records, setup, within};
+use crate::source;
 use crate::timing::Timing;
 
-/// Checks `topics`, or all mirrors, and imports their offsets again. Returns the mirrors, or the failing conditions.
-pub(super) async fn check(
-    source: &dyn Brokers,
-    here: &dyn Here,
+/// Checks the topics of `order`, and imports their offsets again. Returns the mirrors, and the unmet conditions.
+pub(super) async fn check<'a>(
+    source: &'a dyn Brokers,
+    here: &'a dyn Here,
     timing: Timing,
-    topics: Option<&[String]>,
-    fence: bool,
-) -> std::result::Result<Vec<Arc<Topic>>, Vec<String>> {
-    let (start, limit) = (here.now().instant, timing.still + timing.patience);
+    order: Order<'a>,
+) -> (Vec<Arc<Topic>>, Tally<'a>) {
+    let (start, limit, tally) =
+        (here.now().instant, timing.still + timing.patience, Tally::new(Step::Promote, order.waived));
     let mut check = Check {
         source,
         here,
         timing,
-        names: topics.map(|names| names.iter().map(String::as_str).collect()),
+        order,
         mirrors: Vec::new(),
         ends: BTreeMap::new(),
         still_since: start,
-        records: Faults::default(),
-        others: Faults::default(),
+        records: tally.fresh(),
+        others: tally.fresh(),
+        fence: tally,
     };
     // Reads take seconds on a large source, which must not use up the time in which it has to stand still.
-    if within(here, limit, check.look_first()).await.is_some()
-        && within(here, limit * 2, check.run(fence)).await == Some(true)
-    {
-        return Ok(check.mirrors);
+    let reads = limit.max(3 * timing.patience);
+    let outcome = async {
+        within(here, reads, check.look_first()).await?;
+        within(here, limit + reads, check.run()).await
+    };
+    let outcome = outcome.await;
+    let mut all = check.records;
+    all.merge(check.others);
+    all.merge(check.fence);
+    // No waiver stands in for a check that has not come to its end.
+    match outcome {
+        Ok(true) => return (check.mirrors, all),
+        Ok(false) => {}
+        Err(error) => all.fail(Condition::Source, [error]),
     }
-    let mut conditions: Vec<String> = check.records.conditions().chain(check.others.conditions()).collect();
-    conditions.extend(lines(check.records.errors.iter().chain(&check.others.errors)));
-    if conditions.is_empty() {
-        conditions.push(format!("the source or this cluster answers too slowly for a check within {limit:?}"));
-    }
-    Err(conditions)
-}
-
-async fn within<T>(here: &dyn Here, limit: Duration, work: impl Future<Output = T>) -> Option<T> {
-    match select(pin!(work), here.sleep(limit)).await {
-        Either::Left((result, _)) => Some(result),
-        Either::Right(_) => None,
-    }
+    (Vec::new(), all)
 }
 
 struct Check<'a> {
     source: &'a dyn Brokers,
     here: &'a dyn Here,
     timing: Timing,
-    names: Option<BTreeSet<&'a str>>,
+    order: Order<'a>,
     /// The mirrors of the last look at the records.
     mirrors: Vec<Arc<Topic>>,
     /// The source's high watermarks, each with the time at which it was last seen to move.
     ends: BTreeMap<TopicPartition, (Offset, Option<Instant>)>,
     /// All ends are known since this time, none has moved, and no transaction was open.
     still_since: Instant,
-    records: Faults,
-    others: Faults,
+    records: Tally<'a>,
+    others: Tally<'a>,
+    fence: Tally<'a>,
 }
 
 impl Check<'_> {
@@ -84,97 +81,70 @@ impl Check<'_> {
         self.look_at_others(false).await;
     }
 
-    async fn run(&mut self, fence: bool) -> bool {
-        let deadline = self.here.now().instant.after(self.timing.still + self.timing.patience);
-        // The writers are not stopped for a check that is known to fail.
-        if fence && self.is_hopeless(deadline) {
-            return false;
+    async fn run(&mut self) -> bool {
+        let limit = self.timing.still + self.timing.patience;
+        let deadline = self.here.now().instant.after(limit);
+        if self.order.fence {
+            // The writers are not stopped for a check that is known to fail.
+            if self.is_hopeless(deadline) {
+                return false;
+            }
+            let raised = fence::raise(self.source, self.here, &self.selected()).await;
+            self.fence.ok(Condition::Fence, raised);
+            if !self.fence.holds() {
+                return false;
+            }
         }
-        if fence && let Err(error) = fence::raise(self.source, self.here, &self.selected()).await {
-            self.others.errors.push(error);
-            return false;
-        }
+        let deadline = self.here.now().instant.after(limit);
         // Even a hopeless check looks twice, so that it can name the partitions that are still written.
         loop {
             let left = self.still_since.after(self.timing.still).since(self.here.now().instant);
             self.here.sleep(left.min(self.timing.still / 10).max(self.timing.poll)).await;
             if self.look_at_records().await && self.look_at_others(true).await && self.look_at_records().await {
-                return true;
+                break;
             }
             if self.is_hopeless(deadline) {
                 return false;
             }
         }
+        if self.order.fence && !self.fence.has(Condition::Fence) {
+            self.fence.ok(Condition::Fence, fence::confirm(self.source, &self.mirrors).await);
+        }
+        self.fence.holds()
     }
 
     fn is_hopeless(&self, deadline: Instant) -> bool {
         let earliest = self.still_since.after(self.timing.still).max(self.here.now().instant);
-        self.records.is_lasting() || self.others.is_lasting() || earliest >= deadline
-    }
-
-    fn is_selected(&self, name: &str) -> bool {
-        self.names.as_ref().is_none_or(|names| names.contains(name))
+        self.records.needs_operator() || self.others.needs_operator() || earliest >= deadline
     }
 
     fn selected(&self) -> Vec<Arc<Topic>> {
-        mirrors(&self.here.image()).into_iter().filter(|topic| self.is_selected(&topic.name)).collect()
+        let names: Option<BTreeSet<&str>> = self.order.topics.map(|names| names.iter().map(String::as_str).collect());
+        let mut mirrors = mirrors(&self.here.image());
+        mirrors.retain(|topic| names.as_ref().is_none_or(|names| names.contains(&*topic.name)));
+        mirrors
     }
 
     /// Whether the source has stood still for long enough, and we have all its records.
     async fn look_at_records(&mut self) -> bool {
-        let (asked_at, mirrors, mut faults) = (self.here.now().instant, self.selected(), Faults::default());
-        let result = self.compare_records(&mirrors, asked_at, &mut faults).await;
-        faults.errors.extend(result.err());
-        if self.ends.len() < mirrors.iter().map(|topic| topic.partitions.len()).sum() {
-            self.still_since = self.here.now().instant;
+        let (asked_at, mirrors, mut tally) = (self.here.now().instant, self.selected(), self.records.fresh());
+        let positions = records::look(self.source, self.here, &mirrors, &mut tally).await;
+        let (now, still) = (self.here.now().instant, self.timing.still);
+        for (at, position) in tally.ok(Condition::Source, positions).into_iter().flatten() {
+            let moved_at = self.moved_at(at, position.high, now);
+            let is_written =
+                moved_at.is_some_and(|moved| asked_at.since(moved) < still) || position.stable > position.high;
+            tally.add(Condition::Written, is_written.then(|| format!("{} at the source", position.name)));
+            let most = if tally.is_waived(Condition::Written) { Offset::MAX } else { position.high };
+            tally.add(Condition::Behind, position.lack(position.high..=most));
         }
-        (self.mirrors, self.records) = (mirrors, faults);
-        self.records.is_empty() && asked_at.since(self.still_since) >= self.timing.still
-    }
-
-    async fn compare_records(&mut self, mirrors: &[Arc<Topic>], asked_at: Instant, faults: &mut Faults) -> Result<()> {
-        let (cluster, names) = (source::cluster(self.source).await?, names(mirrors));
-        // In this order, a write between the two reads does not look like an open transaction.
-        let high = source::ends(self.source, &cluster, &names, End::High).await;
-        let now = self.here.now().instant;
-        let (stable, reports) =
-            join(source::ends(self.source, &cluster, &names, End::Stable), self.here.reports()).await;
-        for topic in mirrors {
-            let (name, leaders) = (&topic.name, cluster.origin_of(topic).map_or(&[][..], |theirs| &theirs.leaders));
-            match (leaders.len(), topic.partitions.len()) {
-                (0, _) => faults.add(Fault::NotAtSource, name.to_string()),
-                (theirs, ours) if theirs == ours => {}
-                (theirs, ours) => faults.add(Fault::PartitionCount, format!("{name} has {ours} of {theirs}")),
-            }
-            for (index, place) in (0..).zip(0..topic.partitions.len()) {
-                let at = TopicPartition::new(topic.id, index);
-                let mut add = |fault, detail: &str| faults.add(fault, format!("{name}-{index}{detail}"));
-                let stop = reports.get(&at).and_then(|report| report.stop);
-                stop.inspect(|stop| add(Fault::Stopped, &format!(" ({stop})")));
-                let Some(leader) = leaders.get(place).filter(|_| stop.is_none()) else { continue };
-                let (high, stable) = match (high.of(name, index), stable.of(name, index)) {
-                    (Ok(high), Ok(stable)) => (high, stable),
-                    (Err(error), _) | (_, Err(error)) => {
-                        faults.errors.push(error);
-                        continue;
-                    }
-                };
-                if self.moved_at(at, high, now).is_some_and(|moved| asked_at.since(moved) < self.timing.still)
-                    || stable > high
-                {
-                    add(Fault::Written, "");
-                }
-                if stable < high {
-                    // Its marker will move the end.
-                    self.still_since = now;
-                    add(Fault::OpenTransaction, &format!(" from offset {stable}"));
-                }
-                if let Some((fault, detail)) = compare(reports.get(&at), high, leader.epoch) {
-                    add(fault, &detail);
-                }
-            }
+        // The marker of an open transaction will move the end.
+        let resets = |condition| tally.has(condition) && !tally.is_waived(condition);
+        if resets(Condition::OpenTransactions) || resets(Condition::Source) {
+            self.still_since = now;
         }
-        Ok(())
+        (self.mirrors, self.records) = (mirrors, tally);
+        self.records.holds() && asked_at.since(self.still_since) >= still
     }
 
     /// Takes in the source's end of a partition, and returns the time at which it has last moved.
@@ -184,65 +154,57 @@ impl Check<'_> {
             known => known.map(|_| now),
         };
         self.ends.insert(at, (end, moved_at));
-        self.still_since = now;
+        if moved_at.is_none() || !self.records.is_waived(Condition::Written) {
+            self.still_since = now;
+        }
         moved_at
     }
 
     /// Whether settings, ACLs, quotas, users and groups are ready. The last look also imports the offsets.
     async fn look_at_others(&mut self, is_last: bool) -> bool {
-        let mut faults = Faults::default();
-        let result = self.compare_others(is_last, &mut faults).await;
-        faults.errors.extend(result.err());
-        self.others = faults;
-        self.others.is_empty()
+        let mut tally = self.others.fresh();
+        let result = self.compare_others(is_last, &mut tally).await;
+        tally.ok(Condition::Source, result);
+        self.others = tally;
+        self.others.holds()
     }
 
-    async fn compare_others(&self, is_last: bool, faults: &mut Faults) -> Result<()> {
-        let (source, here) = (self.source, self.here);
+    async fn compare_others(&self, is_last: bool, tally: &mut Tally<'_>) -> Result<()> {
+        let (source, here, names) = (self.source, self.here, names(&self.mirrors));
         if is_last {
             // Older offsets may still wait in the executor, and would replace the last import if they had its epoch.
-            raise_epoch(here, &self.mirrors, Some(here.now().wall)).await?;
+            let level_at = (!self.records.has(Condition::Behind) && !self.records.has(Condition::Stopped))
+                .then(|| here.now().wall);
+            tally.ok(Condition::Offsets, raise_epoch(here, &self.mirrors, level_at).await);
         }
-        let scope = Scope::of_link(here)?;
-        let cluster = source::cluster(source).await?;
-        if self.names.is_none() {
-            scope.existing(&cluster).into_iter().for_each(|name| faults.add(Fault::NameTaken, name));
-        }
-        let followed: Vec<&str> = scope.followed(&cluster).into_iter().filter(|name| self.is_selected(name)).collect();
-        faults.errors.extend(security::follow_acls(source, here, &scope).await.err());
-        faults.errors.extend(security::follow_quotas(source, here, &scope).await.err());
-        match security::missing_users(source, &scope.image).await {
-            Ok(users) => users.into_iter().for_each(|user| faults.add(Fault::MissingUser, user)),
-            Err(error) => faults.errors.push(error),
-        }
-        let wanted = topics::read(source, &scope.image, &cluster, &followed).await?;
-        faults.errors.extend(wanted.errors);
-        faults.errors.extend(topics::follow(here, &scope, &wanted.topics).await.err());
-        let names = names(&self.mirrors);
-        let (groups, unread) = if is_last {
+        let (scope, cluster) = (Scope::of_link(here)?, source::cluster(source).await?);
+        setup::follow(source, here, self.timing, (&scope, &cluster), self.order.topics, tally).await?;
+        // The offsets in an open transaction end with it, and the promotion aborts it.
+        let (groups, unread) = if is_last && !tally.is_waived(Condition::OpenTransactions) {
             source::groups(source, &cluster, &names).await
         } else {
             source::groups_in_use(source, &cluster, &names).await
         };
-        faults.errors.extend(unread);
-        for (group, topic) in source::readers(source, &groups, &names).await? {
-            faults.add(Fault::Members, format!("{group} reads {topic}"));
-        }
-        if is_last && faults.is_empty() {
-            faults.errors.extend(sweep(source, here, self.timing, &scope.image, &self.mirrors, &groups).await);
-            let results = import(here, self.timing, &scope.image, &groups, |at| Some(self.ends.get(&at)?.0)).await;
-            faults.errors.extend(results.into_iter().filter_map(Result::err));
+        let is_complete = unread.is_empty();
+        tally.fail(Condition::Offsets, unread);
+        access::look(source, (&scope, &cluster), (&names, &groups), tally).await;
+        let readers =
+            tally.ok(Condition::Members, source::readers(source, &groups, &names).await).into_iter().flatten();
+        tally.add(Condition::Members, readers.map(|(group, topic)| format!("{group} reads {topic} at the source")));
+        if is_last && tally.holds() {
+            if is_complete {
+                tally.fail(
+                    Condition::Offsets,
+                    sweep(source, here, self.timing, &scope.image, &self.mirrors, &groups).await,
+                );
+            }
+            let reports = here.reports().await;
+            let end = |at| Some(self.ends.get(&at)?.0.min(reports.get(&at).map_or(Offset::MAX, |report| report.end)));
+            for result in import(here, self.timing, &scope.image, &groups, end).await {
+                let kept = tally.ok(Condition::Offsets, result).flatten();
+                tally.add(Condition::MovedGroups, kept);
+            }
         }
         Ok(())
     }
-}
-
-/// Compares a partition with the source's `end`, which its leader of `epoch` has shown.
-fn compare(report: Option<&Report>, end: Offset, epoch: LeaderEpoch) -> Option<(Fault, String)> {
-    let Some(report) = report else { return Some((Fault::NoReport, String::new())) };
-    let cause = report.error.as_ref().map(|error| format!(" ({error})")).unwrap_or_default();
-    if report.end != end {
-        return Some((Fault::NotLevel, format!(" is at offset {} of {end}{cause}", report.end)));
-    }
-    report.equal_in.is_none_or(|equal_in| equal_in < epoch).then_some((Fault::NotCompared, cause))
 }

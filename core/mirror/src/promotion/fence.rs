@@ -1,7 +1,8 @@
 //! Stops the writers at the source with ACLs (rule E12).
 //!
 //! The metadata name each ACL before it is created, and until it is gone. So the executor does not copy it, any broker
-//! can lift it, and an equal ACL of the operator is never deleted.
+//! can lift it, and an equal ACL of the operator is never deleted. They also name the one broker that may change the
+//! fence for now, so that the failed check of one command does not lift the fence of another.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -10,50 +11,114 @@ use std::time::Duration;
 use millrace_ask::{Brokers, together};
 use millrace_client::core::raw::Target;
 use millrace_metadata::Topic;
-use millrace_metadata::adoption::{AdoptionCommand, FenceAcl};
-use millrace_types::acl::{Acl, PatternType, ResourceType, WILDCARD};
+use millrace_metadata::adoption::{AdoptionCommand, FenceAcl, FenceOwner};
+use millrace_mutation::mutation;
+use millrace_types::TopicId;
+use millrace_types::acl::{Acl, ResourceType};
 
 use crate::change::propose;
-use crate::change::security::{fence_acl, fence_of};
-use crate::error::{Error, Result};
+use crate::change::security::{fence_acl, fence_of, has_acl};
+use crate::error::{Error, Result, some_of};
 use crate::host::Here;
-use crate::source;
-
-const ALLOW_EVERYONE: &str = "allow.everyone.if.no.acl.found";
+use crate::readiness::access::{against_fence, allows_everyone, hides_allow_everyone};
+use crate::source::{self, Config};
+use crate::timing::Timing;
 
 /// The first pause while a change of ACLs spreads. It doubles up to [`PAUSES`] times, to 2.5 s in all.
 const PAUSE: Duration = Duration::from_millis(20);
 const PAUSES: u32 = 7;
 
-/// Denies everyone to write to `topics`.
-///
-/// If the source allows everyone on a topic without ACLs, the denial would lock out the readers, so another ACL allows
-/// the rest. On any other source that ACL would open the topic, so it needs proof. The source shows its setting, or else
-/// the denial has locked out the link itself.
-pub(super) async fn raise(source: &dyn Brokers, here: &dyn Here, topics: &[Arc<Topic>]) -> Result<()> {
-    let no_authorizer =
-        || Error::refused("--fence needs an authorizer at the source: stop the producers yourself".into());
-    let acls = source::acls(source, Target::Any).await?.ok_or_else(no_authorizer)?;
-    let of_topics = acls.iter().filter(|acl| acl.resource_type == ResourceType::Topic);
-    let patterns: BTreeSet<_> = of_topics.map(|acl| (acl.pattern_type, acl.resource_name.as_str())).collect();
-    let has_acl = |name: &str| {
-        let prefixes = (1..=name.len()).filter_map(|length| Some((PatternType::Prefixed, name.get(..length)?)));
-        prefixes.chain([name, WILDCARD].map(|name| (PatternType::Literal, name))).any(|one| patterns.contains(&one))
-    };
-    let cluster = source::cluster(source).await?;
-    let names = || topics.iter().map(|topic| &*topic.name);
-    let mut bare: Vec<&str> = names().filter(|name| !has_acl(name) && cluster.topics.contains_key(*name)).collect();
-    if !bare.is_empty() {
-        let config = source::broker_config(source, &cluster).await?;
-        if config.values.get(ALLOW_EVERYONE).is_some_and(|value| value.eq_ignore_ascii_case("true")) {
-            add(source, here, &std::mem::take(&mut bare), FenceAcl::AllowAll).await?;
+/// This broker's right to change some fences.
+pub(super) struct Claim(Option<(Vec<TopicId>, FenceOwner)>);
+
+impl Claim {
+    /// Fails while another broker has one of the fences. The claim outlasts the longest check.
+    #[mutation(LiftAnyFence => Ok(Self(None)))]
+    pub(super) async fn take(here: &dyn Here, timing: Timing, topics: Vec<TopicId>) -> Result<Self> {
+        let (image, now) = (here.image(), here.now().wall);
+        let Some(broker) = image.local().broker.filter(|_| image.membership().is_up_to_date()) else {
+            return Ok(Self(None));
+        };
+        let time = 3 * timing.still + 10 * timing.patience;
+        let owner = FenceOwner { broker, until: now.saturating_add(time.as_millis().try_into().unwrap_or(i64::MAX)) };
+        propose(here, AdoptionCommand::Claim(topics.clone(), owner, now)).await?;
+        Ok(Self(Some((topics, owner))))
+    }
+
+    pub(super) async fn release(self, here: &dyn Here) {
+        if let Some((topics, owner)) = self.0
+            && let Err(error) = propose(here, AdoptionCommand::Release(topics, owner)).await
+        {
+            tracing::info!(%error, "the claim on a fence stays until its time is over");
         }
     }
+}
+
+/// Denies everyone to write to `topics`.
+///
+/// If the source allows everyone on a topic without ACLs, the denial would lock out the readers, so another ACL first
+/// allows the rest. On any other source that ACL would open the topic. So the fence needs proof of either.
+pub(super) async fn raise(source: &dyn Brokers, here: &dyn Here, topics: &[Arc<Topic>]) -> Result<()> {
+    let (acls, cluster) = (source::acls(source, Target::Any).await?, source::cluster(source).await?);
+    let config = match source::broker_config(source, &cluster).await {
+        Err(Error::Forbidden(..)) => None,
+        config => Some(config?),
+    };
+    if let Some(reason) = against_fence(config.as_ref(), acls.is_some()) {
+        return Err(Error::refused(reason));
+    }
+    let (acls, names) = (acls.unwrap_or_default(), || topics.iter().map(|topic| &*topic.name));
+    let has_acl = has_acl(acls.iter(), ResourceType::Topic);
+    let mut bare = Vec::new();
+    for name in names().filter(|name| !has_acl(name)) {
+        // A deleted topic may be created again, and then has readers too.
+        if cluster.topics.contains_key(name) || source::may_describe(source, name).await? {
+            bare.push(name);
+        }
+    }
+    if !bare.is_empty() && is_open(source, here, config.as_ref(), &bare).await? {
+        add(source, here, &bare, FenceAcl::AllowAll).await?;
+    }
     let open = names().filter(|name| acls.binary_search(&fence_acl(name, FenceAcl::DenyWrite)).is_err());
-    add(source, here, &open.collect::<Vec<_>>(), FenceAcl::DenyWrite).await?;
-    let cluster = source::cluster(source).await?;
-    bare.retain(|name| !cluster.topics.contains_key(*name));
-    add(source, here, &bare, FenceAcl::AllowAll).await
+    add(source, here, &open.collect::<Vec<_>>(), FenceAcl::DenyWrite).await
+}
+
+/// Whether everyone may use the topics `bare`, which have no ACL. The link's user sees them, so either that is so, or it
+/// is a super user. An ACL on a name without a topic tells the two apart, and harms no client.
+#[mutation(FenceWithoutProof => Ok(false))]
+async fn is_open(source: &dyn Brokers, here: &dyn Here, config: Option<&Config>, bare: &[&str]) -> Result<bool> {
+    if let Some(is_open) = config.and_then(allows_everyone) {
+        return Ok(is_open);
+    }
+    let probe = [fence_acl(bare[0], FenceAcl::Probe)];
+    add(source, here, &bare[..1], FenceAcl::Probe).await?;
+    let is_super_user = source::may_describe(source, &probe[0].resource_name).await?;
+    source::delete_acls(source, &probe).await?;
+    spread(source, here, &probe, false).await?;
+    let image = here.image();
+    let without = |topic: &Arc<Topic>| Some((topic.id, &topic.adopted.as_ref()?.fence - &[FenceAcl::Probe].into()));
+    propose(here, AdoptionCommand::Fence(image.topic(bare[0]).and_then(without).into_iter().collect())).await?;
+    if is_super_user && config.is_some_and(hides_allow_everyone) {
+        return Err(Error::refused(format!(
+            "the source hides allow.everyone.if.no.acl.found from its super user, the link, so a first ACL could lock \
+             out the readers of {}; give these topics an ACL there, or the link an ordinary user",
+            some_of(bare)
+        )));
+    }
+    Ok(!is_super_user)
+}
+
+/// Fails unless the source still denies writes to all of `topics`.
+pub(super) async fn confirm(source: &dyn Brokers, topics: &[Arc<Topic>]) -> Result<()> {
+    let acls = source::acls(source, Target::Any).await?.unwrap_or_default();
+    let names = topics.iter().map(|topic| &*topic.name);
+    let open: Vec<&str> =
+        names.filter(|name| acls.binary_search(&fence_acl(name, FenceAcl::DenyWrite)).is_err()).collect();
+    if open.is_empty() {
+        Ok(())
+    } else {
+        Err(Error::refused(format!("the source has no fence around {}", some_of(&open))))
+    }
 }
 
 async fn add(source: &dyn Brokers, here: &dyn Here, topics: &[&str], kind: FenceAcl) -> Result<()> {
@@ -72,20 +137,42 @@ async fn add(source: &dyn Brokers, here: &dyn Here, topics: &[&str], kind: Fence
 }
 
 /// Deletes the ACLs that a fence has added for `topics`, if there are any.
-pub(crate) async fn lift_fence(source: &dyn Brokers, here: &dyn Here, topics: &[String]) -> Result<()> {
-    let image = here.image();
-    let topics = || topics.iter().filter_map(|name| image.topic(name)).filter(|topic| image.link_of(topic).is_some());
-    let acls: Vec<Acl> = topics().flat_map(|topic| fence_of(topic)).collect();
-    if acls.is_empty() {
+pub(crate) async fn lift_fence(
+    source: &dyn Brokers,
+    here: &dyn Here,
+    timing: Timing,
+    topics: &[TopicId],
+) -> Result<()> {
+    let fenced = || {
+        let image = here.image();
+        let topics = topics.iter().filter_map(|id| image.topic_by_id(*id));
+        topics
+            .filter(|topic| image.link_of(topic).is_some() && fence_of(topic).next().is_some())
+            .cloned()
+            .collect::<Vec<_>>()
+    };
+    let before = fenced();
+    if before.is_empty() {
         return Ok(());
     }
-    match source::delete_acls(source, &acls).await {
-        Ok(()) => spread(source, here, &acls, false).await?,
-        // Without this permission, the fence may never have been raised.
-        Err(Error::Forbidden(..)) if shows(source, Target::Any, &acls, false).await? => {}
-        Err(error) => return Err(error),
-    }
-    propose(here, AdoptionCommand::Fence(topics().map(|topic| (topic.id, BTreeSet::new())).collect())).await
+    let claim = Claim::take(here, timing, before.iter().map(|topic| topic.id).collect()).await?;
+    // Only now does this broker know all earlier entries. One of them may have promoted a topic behind its fence.
+    let mut topics = fenced();
+    let was: BTreeSet<(TopicId, bool)> = before.iter().map(|topic| (topic.id, topic.is_mirror())).collect();
+    topics.retain(|topic| was.contains(&(topic.id, topic.is_mirror())));
+    let acls: Vec<Acl> = topics.iter().flat_map(|topic| fence_of(topic)).collect();
+    let lifted = async {
+        match source::delete_acls(source, &acls).await {
+            Ok(()) => spread(source, here, &acls, false).await?,
+            // Without this permission, the fence may never have been raised.
+            Err(Error::Forbidden(..)) if shows(source, Target::Any, &acls, false).await? => {}
+            Err(error) => return Err(error),
+        }
+        propose(here, AdoptionCommand::Fence(topics.iter().map(|topic| (topic.id, BTreeSet::new())).collect())).await
+    };
+    let lifted = lifted.await;
+    claim.release(here).await;
+    lifted
 }
 
 /// Waits until every broker that answers has all of `acls`, or none of them.

@@ -1,11 +1,13 @@
 //! The operator's steps that end a mirror: promotion (rules E12 to E14), a new copy, and the end of the link.
 
 mod check;
-mod faults;
+mod end;
 mod fence;
 mod order;
 mod recopy;
 
+pub use self::end::end;
+pub(crate) use self::end::look_for_strays;
 pub(crate) use self::fence::lift_fence;
-pub use self::order::{Cut, Promoted, end, force, promote};
+pub use self::order::{Cut, Order, Promoted, force, promote};
 pub use self::recopy::{Dropped, Recopy, recopy};

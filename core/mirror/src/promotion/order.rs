@@ -10,19 +10,36 @@ use millrace_metadata::{Image, ItemError, Topic};
 use millrace_types::{ErrorCode, Offset, ProducerId, TopicPartition};
 
 use super::check::check;
-use super::fence::lift_fence;
+use super::fence::{Claim, lift_fence};
 use crate::change::propose;
 use crate::change::scope::returned;
 use crate::error::{Error, Result, some_of};
 use crate::host::Here;
+use crate::readiness::{Condition, Step, Tally, Unmet, records};
 use crate::report::Reports;
 use crate::timing::Timing;
+
+const STILL_FENCED: &str = "the fence may still stand at the source, so run promote again";
+const NO_SOURCE: &str = "--accept-loss needs no source";
 
 /// The result of a promotion.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Promoted {
     /// All partitions of the topics, also of those that were promoted earlier.
     pub partitions: Vec<Cut>,
+    /// The conditions that were waived, skipped, or only noted.
+    pub unmet: Vec<Unmet>,
+}
+
+/// The operator's wish for a checked promotion.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct Order<'a> {
+    /// The topics; `None` for all mirrors.
+    pub topics: Option<&'a [String]>,
+    /// Whether ACLs first stop the writers at the source.
+    pub fence: bool,
+    /// The conditions that need not hold.
+    pub waived: &'a [Condition],
 }
 
 /// A partition that takes writes.
@@ -40,19 +57,18 @@ pub struct Cut {
     pub aborted: Vec<(ProducerId, Offset)>,
 }
 
-/// Promotes `topics`, or all mirrors, if they pass the check of rule E13. `fence` first stops their writers.
+/// Promotes the topics of `order` if they pass the check of rule E13.
 ///
 /// A failed check lifts the fence, also that of an earlier promotion whose broker has stopped midway.
 pub fn promote<'a>(
     source: &'a dyn Brokers,
     here: &'a dyn Here,
     timing: Timing,
-    topics: Option<&'a [String]>,
-    fence: bool,
+    order: Order<'a>,
 ) -> LocalBoxFuture<'a, Result<Promoted>> {
     Box::pin(async move {
         let image = here.image();
-        let mut mirrors = select(&image, topics)?;
+        let mut mirrors = select(&image, order.topics)?;
         if let Some(condition) = returned(mirrors.iter().filter(|topic| image.link_of(topic).is_some())) {
             return Err(Error::refused(condition));
         }
@@ -60,25 +76,48 @@ pub fn promote<'a>(
         if let Some(topic) = mirrors.iter().find(|topic| image.link_of(topic).is_none()) {
             return Err(Error::refused(format!("no link feeds topic {}, so it needs --accept-loss", topic.name)));
         }
+        let mut unmet = Vec::new();
         if !mirrors.is_empty() {
-            match check(source, here, timing, topics, fence).await {
-                // A command that fails may still take effect, so the fence stays.
-                Ok(checked) => order(here, &checked, Promotion::Checked).await?,
-                Err(mut conditions) => {
-                    let image = here.image();
-                    let all: Vec<String> = image.topics().map(|topic| topic.name.to_string()).collect();
-                    let mut names = topics.map_or(all, <[String]>::to_vec);
-                    names.retain(|name| image.topic(name).is_some_and(|topic| topic.is_mirror()));
-                    if let Err(error) = lift_fence(source, here, &names).await {
-                        conditions
-                            .push(format!("the fence may still stand at the source, so run promote again: {error}"));
-                    }
-                    return Err(Error::Refused(conditions));
-                }
+            let ids = mirrors.iter().map(|topic| topic.id).collect();
+            let claim = if order.fence { Some(Claim::take(here, timing, ids).await?) } else { None };
+            let outcome = check_and_order(source, here, timing, order).await;
+            if let Some(claim) = claim {
+                claim.release(here).await;
             }
+            unmet = outcome?;
         }
-        cuts(here, timing, topics).await
+        Ok(Promoted { partitions: cuts(here, timing, order.topics).await?, unmet })
     })
+}
+
+async fn check_and_order(
+    source: &dyn Brokers,
+    here: &dyn Here,
+    timing: Timing,
+    order: Order<'_>,
+) -> Result<Vec<Unmet>> {
+    let (checked, tally) = check(source, here, timing, order).await;
+    let mut conditions = match tally.conclude() {
+        Ok(unmet) if !checked.is_empty() => {
+            let loses =
+                [Condition::Source, Condition::Behind, Condition::Stopped].into_iter().any(|one| tally.has(one));
+            // A command that fails may still take effect, so the fence stays.
+            return match submit(here, &checked, if loses { Promotion::Forced } else { Promotion::Checked }).await {
+                Err(Error::Here(ItemError { code, message })) if order.fence => {
+                    Err(ItemError::new(code, format!("{message} ({STILL_FENCED})")).into())
+                }
+                result => result.map(|()| unmet),
+            };
+        }
+        Ok(_) => vec![format!("the check has not ended in time, or has no mirror left; {NO_SOURCE}")],
+        Err(Error::Refused(conditions)) => conditions,
+        Err(error) => vec![error.to_string()],
+    };
+    let mirrors = select(&here.image(), order.topics).unwrap_or_default();
+    let ids: Vec<_> = mirrors.iter().filter(|topic| topic.is_mirror()).map(|topic| topic.id).collect();
+    conditions
+        .extend(lift_fence(source, here, timing, &ids).await.err().map(|error| format!("{STILL_FENCED}: {error}")));
+    Err(Error::Refused(conditions))
 }
 
 /// Promotes `topics`, or all mirrors, without asking the source (rule E14).
@@ -88,16 +127,24 @@ pub fn force<'a>(
     topics: Option<&'a [String]>,
 ) -> LocalBoxFuture<'a, Result<Promoted>> {
     Box::pin(async move {
-        order(here, &select(&here.image(), topics)?, Promotion::Forced).await?;
-        cuts(here, timing, topics).await
-    })
-}
-
-/// Ends the link. That is refused while it has mirrors, unless they are to be kept.
-pub fn end(here: &dyn Here, keep_mirrors: bool) -> LocalBoxFuture<'_, Result<()>> {
-    Box::pin(async move {
-        here.image().link().ok_or(Error::NoLink)?;
-        propose(here, AdoptionCommand::End { keep_mirrors }).await
+        let (image, reports, mut tally) = (here.image(), here.reports().await, Tally::new(Step::Force, &[]));
+        let mut mirrors = select(&image, topics)?;
+        mirrors.retain(|topic| topic.is_mirror());
+        submit(here, &mirrors, Promotion::Forced).await?;
+        let partitions = cuts(here, timing, topics).await?;
+        records::known(&mirrors, &reports, &mut tally);
+        // The copy may have passed further gaps before its cut.
+        tally.forget(Condition::Gaps);
+        records::known(&select(&here.image(), topics)?, &Reports::new(), &mut tally);
+        let age = image.imported_offsets_at().map(|at| here.now().wall.saturating_sub(at).max(0) / 1_000 + 1);
+        let older = age.map_or_else(
+            || "all groups may lack them".to_owned(),
+            |age| format!("the commits of the last {age} s may be missing"),
+        );
+        tally.add(Condition::Offsets, (!mirrors.is_empty()).then_some(older));
+        let young = mirrors.iter().filter(|topic| topic.adopted.as_ref().is_some_and(|adopted| !adopted.is_copied));
+        tally.add(Condition::Offsets, young.map(|topic| format!("{} was in its first copy", topic.name)));
+        Ok(Promoted { partitions, unmet: tally.unmet() })
     })
 }
 
@@ -117,13 +164,14 @@ fn select(image: &Image, names: Option<&[String]>) -> Result<Vec<Arc<Topic>>> {
     if topics.is_empty() { Err(Error::Invalid("there is no mirror to promote".to_owned())) } else { Ok(topics) }
 }
 
-async fn order(here: &dyn Here, topics: &[Arc<Topic>], kind: Promotion) -> Result<()> {
+async fn submit(here: &dyn Here, topics: &[Arc<Topic>], kind: Promotion) -> Result<()> {
     propose(here, AdoptionCommand::Promote(topics.iter().map(|topic| topic.id).collect(), kind)).await
 }
 
-async fn cuts(here: &dyn Here, timing: Timing, names: Option<&[String]>) -> Result<Promoted> {
+async fn cuts(here: &dyn Here, timing: Timing, names: Option<&[String]>) -> Result<Vec<Cut>> {
     let topics = select(&here.image(), names)?;
-    let (deadline, mut reports) = (here.now().instant.after(timing.still + timing.patience), Reports::new());
+    let (deadline, mut reports) =
+        (here.now().instant.after(timing.still.max(2 * timing.patience) + timing.patience), Reports::new());
     loop {
         // Only the leader that has made a cut knows the aborted transactions, so the first report counts.
         for (at, report) in here.reports().await.into_iter().filter(|(_, report)| report.cut.is_some()) {
@@ -142,7 +190,7 @@ async fn cuts(here: &dyn Here, timing: Timing, names: Option<&[String]>) -> Resu
             }
         }
         if missing.is_empty() {
-            return Ok(Promoted { partitions });
+            return Ok(partitions);
         }
         if here.now().instant >= deadline {
             let text = format!(

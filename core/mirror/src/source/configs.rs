@@ -59,5 +59,40 @@ fn read(name: &str, row: Option<DescribeConfigsResult>) -> Result<Config> {
     check(API, row.error_code, Operation::DescribeConfigs, name)?;
     let set = row.configs.iter().filter(|key| key.config_source != DEFAULT_CONFIG).map(|key| key.name.to_string());
     let values = row.configs.iter().filter_map(|key| Some((key.name.to_string(), key.value.as_ref()?.to_string())));
-    Ok(Config { values: values.collect(), set: set.collect() })
+    let mut config = Config { values: values.collect(), set: set.collect() };
+    config.modernize();
+    Ok(config)
+}
+
+impl Config {
+    /// Whether the cluster lists `key` without its value.
+    #[must_use]
+    pub fn hides(&self, key: &str) -> bool {
+        self.set.contains(key) && !self.values.contains_key(key)
+    }
+
+    /// The value of a numeric key.
+    #[must_use]
+    pub fn number(&self, key: &str) -> Option<i64> {
+        self.values.get(key)?.trim().parse().ok()
+    }
+
+    /// Writes the values of older versions as today's, where that keeps their meaning.
+    fn modernize(&mut self) {
+        for prefix in ["", "log."] {
+            // Before Kafka 3.6 one key limited timestamps in both directions. Until 4.0 it is the default of the two.
+            let old = format!("{prefix}message.timestamp.difference.max.ms");
+            if let Some(limit) = self.values.remove(&old) {
+                for new in ["after", "before"].map(|side| format!("{prefix}message.timestamp.{side}.max.ms")) {
+                    if self.number(&new).is_none_or(|value| value == i64::MAX) {
+                        self.values.insert(new, limit.clone());
+                    }
+                }
+            }
+            let size = format!("{prefix}retention.bytes");
+            if self.number(&size).is_some_and(|bytes| bytes < 0) {
+                self.values.insert(size, "-1".to_owned());
+            }
+        }
+    }
 }

@@ -11,11 +11,16 @@ use super::request::failed_read;
 use super::topics::Cluster;
 use crate::error::Result;
 
+/// The timestamp that asks for the local log start (KIP-405).
+const EARLIEST_LOCAL: i64 = -4;
+
 /// An offset of a partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum End {
     /// The log start offset.
     Start,
+    /// The first offset that is not only in a remote store.
+    LocalStart,
     /// The last stable offset.
     Stable,
     /// The high watermark.
@@ -48,8 +53,12 @@ impl Ends {
 pub async fn ends(brokers: &dyn Brokers, cluster: &Cluster, topics: &[&str], end: End) -> Ends {
     let leaders = &|topic: &str, partition| cluster.topics.get(topic)?.leader(partition);
     let (ask, places) = (Ask { brokers, leaders, patience: Patience::NONE }, places(cluster, topics));
-    let answers =
-        ask.list_offsets(&places, if end == End::Start { EARLIEST } else { LATEST }, end == End::Stable).await;
+    let timestamp = match end {
+        End::Start => EARLIEST,
+        End::LocalStart => EARLIEST_LOCAL,
+        End::Stable | End::High => LATEST,
+    };
+    let answers = ask.list_offsets(&places, timestamp, end == End::Stable).await;
     Ends::new(&places, answers.into_iter().map(|answer| answer.map(|(offset, _)| offset)))
 }
 

@@ -7,6 +7,7 @@ mod members;
 mod request;
 mod security;
 mod topics;
+mod transactions;
 
 pub use self::configs::{Config, broker_config, configs};
 pub use self::ends::{End, Ends, ends, epoch_ends};
@@ -15,4 +16,7 @@ pub use self::groups::{Committed, Group, groups, groups_in_use};
 pub use self::members::readers;
 pub(crate) use self::request::{BATCH, ask, check, explain, failed_read};
 pub use self::security::{acls, create_acls, delete_acls, quotas, users};
-pub use self::topics::{Cluster, Leader, SourceTopic, cluster, cluster_with_operations, cluster_without_topics, sizes};
+pub use self::topics::{
+    Cluster, Leader, SourceTopic, cluster, cluster_with_operations, cluster_without_topics, may_describe, sizes,
+};
+pub use self::transactions::committing;

@@ -10,7 +10,7 @@ use millrace_client::ClientError;
 use millrace_client::core::raw::Target;
 use millrace_metadata::Topic;
 use millrace_types::acl::Operation;
-use millrace_types::{BrokerId, LeaderEpoch, TopicId};
+use millrace_types::{BrokerId, ErrorCode, LeaderEpoch, TopicId};
 
 use super::request::{ask, check};
 use crate::error::{Error, Result};
@@ -115,6 +115,14 @@ pub(super) async fn known_to(brokers: &dyn Brokers, broker: i32, topics: &[&Topi
     let rows = topics.iter().map(|topic| MetadataRequestTopic::default().with_name(Some(text(&topic.name).into())));
     let request = MetadataRequest::default().with_topics(Some(rows.collect())).with_allow_auto_topic_creation(false);
     read(brokers, Target::Broker(broker), request).await
+}
+
+/// Whether the user may describe the topic `name`, which need not exist.
+pub async fn may_describe(brokers: &dyn Brokers, name: &str) -> Result<bool> {
+    let rows = vec![MetadataRequestTopic::default().with_name(Some(text(name).into()))];
+    let request = MetadataRequest::default().with_topics(Some(rows)).with_allow_auto_topic_creation(false);
+    let response = ask!(brokers, Target::Any, Metadata, request)?;
+    Ok(response.topics.iter().all(|row| row.error_code != ErrorCode::TopicAuthorizationFailed.code()))
 }
 
 async fn read(brokers: &dyn Brokers, to: Target, request: MetadataRequest) -> Result<Cluster> {

@@ -2,6 +2,7 @@
 
 use millrace_cluster::calls::RoutedAnswer;
 use millrace_fake::TopicAcl;
+use millrace_protocol::{BatchBuilder, Codec};
 
 use super::world::World;
 use crate::executor::Stray;
@@ -15,13 +16,18 @@ use crate::timing::Timing;
 fn offsets_wait_for_the_records_of_every_topic() {
     let holds: [fn(&World); 4] = [
         |world| world.ends("out", 20, 19),
-        |world| world.copied.borrow_mut().extend([("out", (9, 10))]),
+        |world| {
+            world.copied.borrow_mut().extend([("out", (9, 10))]);
+            world.kafka.borrow_mut().committing.push("job");
+        },
         |world| world.copied.borrow_mut().retain(|name, _| *name != "out"),
         |world| world.kafka.borrow_mut().set_ends("out", &[10, 1]),
     ];
     for hold in holds {
         let world = World::new();
         world.run(async {
+            world.pass(5).await;
+            assert!(world.adopted("out").is_copied);
             world.kafka.borrow_mut().commit("g", "t", 8);
             hold(&world);
             world.pass(20).await;
@@ -101,6 +107,7 @@ fn an_idle_link_writes_only_the_notes_of_compacted_topics() {
         let world = World::new();
         world.kafka.borrow_mut().configure(&[("cleanup.policy", policy), ("delete.retention.ms", "80000")]);
         world.run(async {
+            world.pass(5).await;
             let epoch = world.image().epoch();
             world.pass(85).await;
             assert_eq!(world.image().epoch() - epoch, entries);
@@ -114,7 +121,7 @@ fn a_plan_warns_of_tombstones_that_may_not_outlast_the_copy() {
         let world = World::new();
         world.kafka.borrow_mut().configure(&[("cleanup.policy", "compact"), ("delete.retention.ms", retention)]);
         world.run(async {
-            let warnings = plan(&world.kafka, &world, ".*").await.unwrap().warnings;
+            let warnings = plan(&world.kafka, &world, ".*".into()).await.unwrap().warnings;
             assert_eq!(warnings.iter().any(|text| text.contains("delete.retention.ms")), warns);
         });
     }
@@ -125,7 +132,8 @@ fn a_write_after_the_promotion_is_named() {
     let world = World::new();
     world.run(async {
         force(&world, Timing::default(), None).await.unwrap();
-        world.ends("t", 13, 10);
+        let batch = BatchBuilder::new(0, Codec::None).push(None, None).push(None, None).push(None, None);
+        world.kafka.borrow_mut().log("t", 0).append(&batch.build().unwrap());
         world.pass(5).await;
         assert_eq!(world.findings.borrow().stray, [Stray { topic: "t".to_owned(), partition: 0, from: 10, to: 13 }]);
     });
@@ -134,14 +142,15 @@ fn a_write_after_the_promotion_is_named() {
 #[test]
 fn a_plan_changes_nothing_and_a_refused_link_names_the_cause() {
     let world = World::new();
-    let refusal =
-        async |pattern| start(&world.kafka, &world, "k", &["k:2".into()], pattern).await.unwrap_err().to_string();
+    let refusal = async |pattern: &str| {
+        start(&world.kafka, &world, "k", &["k:2".into()], pattern.into()).await.unwrap_err().to_string()
+    };
     world.run(async {
         let epoch = world.image().epoch();
         for name in ["_schemas", "__transaction_state", "a_b"] {
             world.kafka.borrow_mut().set_ends(name, &[0]);
         }
-        let plan = plan(&world.kafka, &world, "_.*").await.unwrap();
+        let plan = plan(&world.kafka, &world, "_.*".into()).await.unwrap();
         assert_eq!(plan.topics.iter().map(|topic| &topic.name).collect::<Vec<_>>(), ["_schemas", "out", "t"]);
         assert!(plan.groups == 1 && plan.warnings[0].contains("not enforced"), "{plan:?}");
         assert!(refusal("a)(b").await.contains("no regular expression"));
@@ -158,7 +167,7 @@ fn a_plan_warns_of_a_fence_that_was_left_behind() {
     let world = World::new();
     world.kafka.borrow_mut().acls.insert(("t".to_owned(), TopicAcl::DenyWrite));
     world.run(async {
-        let warnings = plan(&world.kafka, &world, ".*").await.unwrap().warnings;
+        let warnings = plan(&world.kafka, &world, ".*".into()).await.unwrap().warnings;
         assert!(warnings.iter().any(|text| text.contains("to write to t,")), "{warnings:?}");
     });
 }
@@ -168,7 +177,7 @@ fn a_plan_warns_of_a_pattern_in_the_form_of_a_shell() {
     let world = World::new();
     world.run(async {
         for (pattern, warns) in [("out*", true), ("t,out", true), ("out.*|t", false), ("[a-z]*", false)] {
-            let warnings = plan(&world.kafka, &world, pattern).await.unwrap().warnings;
+            let warnings = plan(&world.kafka, &world, pattern.into()).await.unwrap().warnings;
             assert_eq!(warnings.iter().any(|text| text.contains("regular expression")), warns, "{pattern}");
         }
     });
@@ -178,8 +187,8 @@ fn a_plan_warns_of_a_pattern_in_the_form_of_a_shell() {
 fn a_pattern_has_the_syntax_and_the_limit_of_earlier_releases() {
     let world = World::new();
     world.run(async {
-        assert!(plan(&world.kafka, &world, "(?x) out | (a{1000}){100}").await.is_ok());
-        assert!(plan(&world.kafka, &world, "out)(").await.is_err());
+        assert!(plan(&world.kafka, &world, "(?x) out | (a{1000}){100}".into()).await.is_ok());
+        assert!(plan(&world.kafka, &world, "out)(".into()).await.is_err());
     });
 }
 

@@ -3,5 +3,6 @@
 mod executor;
 pub(crate) mod kafka;
 mod promotion;
+mod readiness;
 mod sweep;
 mod world;

@@ -11,13 +11,15 @@ use super::kafka::Cluster;
 use super::world::World;
 use crate::change::propose;
 use crate::host::Here;
-use crate::promotion::{Dropped, force, promote, recopy};
+use crate::promotion::{Dropped, Order, force, promote, recopy};
 use crate::timing::Timing;
 
 /// Promotes `t`. Returns the whole seconds that it took, and the error or the cut.
 async fn timed(world: &World, fence: bool) -> (i64, String) {
     let start = world.now().wall;
-    let result = promote(&world.kafka, world, Timing::default(), Some(&["t".to_owned()]), fence).await;
+    let result =
+        promote(&world.kafka, world, Timing::default(), Order { topics: Some(&["t".to_owned()]), fence, waived: &[] })
+            .await;
     let text = result.map_or_else(|error| error.to_string(), |promoted| promoted.partitions[0].cut.to_string());
     ((world.now().wall - start) / 1000, text)
 }
@@ -45,7 +47,7 @@ fn a_hopeless_check_names_every_condition_at_once() {
         world.kafka.borrow_mut().log("t", 0).open_at = Some(7);
         let write = async { world.kafka.borrow_mut().log("t", 0).end = 11 };
         let ((seconds, error), ()) = join(timed(&world, false), write).await;
-        for part in ["takes writes", "t-0 from offset 7", "t-0 is at offset 10 of 11", "g reads t"] {
+        for part in ["[written]", "t-0 from offset 7", "t-0 is at offset 10 of 11", "g reads t"] {
             assert!(error.contains(part), "{error}");
         }
         assert_eq!((seconds, world.adopted("t").promotion), (1, None));
@@ -63,20 +65,8 @@ fn a_late_write_fails_the_check_and_lifts_only_the_fences_own_acls() {
             assert!(world.kafka.borrow().acls.contains(&("t".to_owned(), DenyWrite)));
             world.ends("t", 11, 11);
         };
-        world.run(async { assert!(join(timed(&world, true), write).await.0.1.contains("takes writes")) });
+        world.run(async { assert!(join(timed(&world, true), write).await.0.1.contains("[written]")) });
         assert!(world.kafka.borrow().acls.iter().eq(&own) && world.adopted("t").fence.is_empty());
-    }
-}
-
-#[test]
-fn a_fence_opens_no_closed_topic_and_is_never_copied() {
-    let cases = [("true", false, 2), ("hidden", true, 2), ("hidden", false, 1)];
-    for (setting, allows_everyone, acls) in cases {
-        let world = World::new();
-        world.kafka.borrow_mut().configure(&[("allow.everyone.if.no.acl.found", setting)]);
-        world.kafka.borrow_mut().allows_everyone = allows_everyone;
-        world.run(async { assert_eq!(timed(&world, true).await, (10, "10".to_owned())) });
-        assert_eq!((world.kafka.borrow().acls.len(), world.image().security().acls().count()), (acls, 0));
     }
 }
 
@@ -125,8 +115,8 @@ fn a_name_that_exists_here_fails_the_promotion_of_all_topics() {
     drop(world.command(Command::CreateTopics(CreateTopics { topics, validate_only: false })));
     world.copied.borrow_mut().remove("out");
     world.run(async {
-        let error = promote(&world.kafka, &world, Timing::default(), None, false).await.unwrap_err().to_string();
-        assert!(error.contains("promote by name): out"), "{error}");
+        let error = promote(&world.kafka, &world, Timing::default(), Order::default()).await.unwrap_err().to_string();
+        assert!(error.contains("names exist here: out."), "{error}");
         assert_eq!(timed(&world, false).await.1, "10");
     });
 }

@@ -12,12 +12,13 @@ use millrace_ask::Clock;
 use millrace_cluster::calls::{RoutedAnswer, RoutedCall};
 use millrace_coordinator::{HeldImports, Import, Imported};
 use millrace_metadata::adoption::Adopted;
+use millrace_metadata::config::BrokerConfig;
 use millrace_metadata::{Command, CommandResult, Image, TopicIds, apply, plan};
-use millrace_types::{Now, Offset, TopicPartition};
+use millrace_types::{BrokerId, Now, Offset, TopicPartition};
 
 use super::kafka::Cluster;
 use crate::executor::{Findings, run};
-use crate::follower::tests::mirrored;
+use crate::follower::tests::mirrored_with;
 use crate::host::Here;
 use crate::report::{Report, Reports, newest};
 use crate::timing::Timing;
@@ -30,6 +31,8 @@ pub(super) struct World {
     imported: Cell<Option<(u64, Offset)>>,
     pub(super) import_answer: RefCell<RoutedAnswer>,
     pub(super) findings: RefCell<Findings>,
+    /// Whether the source refuses the positions of the mirrors.
+    pub(super) is_unconfirmed: Cell<bool>,
     image: RefCell<Arc<Image>>,
     ids: RefCell<TopicIds>,
     now: Cell<Now>,
@@ -38,6 +41,11 @@ pub(super) struct World {
 impl World {
     /// The source has 10 records in `t` and in `out`, and the group is at 4. Only `t` has a mirror yet.
     pub(super) fn new() -> Self {
+        Self::with(&[])
+    }
+
+    /// Like [`Self::new`], with these settings of the broker.
+    pub(super) fn with(config: &[(&str, &str)]) -> Self {
         let kafka = Cluster::new(&["t", "out"], 10);
         kafka.borrow_mut().commit("g", "t", 4);
         Self {
@@ -46,7 +54,8 @@ impl World {
             imported: Cell::default(),
             import_answer: RefCell::new(RoutedAnswer::Data(Imported::default().encode())),
             findings: RefCell::default(),
-            image: RefCell::new(mirrored("delete").image()),
+            is_unconfirmed: Cell::default(),
+            image: RefCell::new(mirrored_with("delete", BrokerConfig::new(config.iter().copied()).unwrap()).image()),
             ids: RefCell::new(TopicIds::new(2)),
             now: Cell::default(),
         }
@@ -126,6 +135,10 @@ impl Here for World {
         Box::pin(std::future::ready(self.import_answer.borrow().clone()))
     }
 
+    fn rooms(&self) -> LocalBoxFuture<'_, BTreeMap<BrokerId, u64>> {
+        Box::pin(std::future::ready([(BrokerId(1), 1_000)].into()))
+    }
+
     fn reports(&self) -> LocalBoxFuture<'_, Reports> {
         let (image, copied) = (self.image(), self.copied.borrow());
         let reports = copied.iter().filter_map(|(name, &(stable, end))| {
@@ -139,12 +152,15 @@ impl Here for World {
                 cut: (!topic.is_mirror()).then_some(end),
                 aborted: Vec::new(),
                 source_end: None,
-                equal_in: Some(0),
+                equal_in: Some(0).filter(|_| !self.is_unconfirmed.get()),
                 level_at: self.now().wall,
                 copied_per_second: 0,
                 added_per_second: 0,
                 stop: self.adopted(name).stopped.get(&0).copied(),
                 error: None,
+                is_paused: false,
+                at: Some(self.now().wall),
+                confirmed_at: Some(self.now().wall),
             })
         });
         Box::pin(std::future::ready(newest(reports)))

@@ -5,7 +5,7 @@ use bytes::Bytes;
 use kafka_protocol::messages::{ApiKey, EndTxnRequest, EndTxnResponse};
 use millrace_coordinator::transaction::{EndTransaction, TransactionRequest, TransactionResponse};
 use millrace_types::acl::Operation;
-use millrace_types::{Producer, TransactionFlow, TransactionOutcome};
+use millrace_types::{ErrorCode, Producer, TransactionFlow, TransactionOutcome};
 
 use super::groups::text;
 use super::{Api, Context, Step, transaction_call};
@@ -30,7 +30,13 @@ fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
     };
     let end =
         transaction_call::address_for(cx, Operation::Write, &request.transactional_id, TransactionRequest::End(end));
-    transaction_call::ask(cx, end, |version, answer| {
+    // The source of an adoption may have committed this transaction before its producer came here (adoption E17).
+    // Clients abort after an unknown producer id, and would then write the same records again.
+    let is_in_doubt = request.committed && cx.image().link().is_some();
+    transaction_call::ask(cx, end, move |version, mut answer| {
+        if is_in_doubt && matches!(answer, Err(ErrorCode::InvalidProducerIdMapping)) {
+            answer = Err(ErrorCode::ProducerFenced);
+        }
         let mut response =
             EndTxnResponse::default().with_error_code(transaction_call::error_code(&answer, version >= FENCED_FROM));
         if let Ok(TransactionResponse::Producer(next)) = answer

@@ -13,7 +13,13 @@ impl World {
     pub(crate) fn adopt(&mut self, id: TopicId) -> TopicId {
         let (public, cluster_id) = (TopicId(Uuid::from_u128(0x50)), "source".to_owned());
         let adopted = Adopted { source_cluster: cluster_id.clone(), source_id: Some(public), ..Adopted::default() };
-        let link = Link { name: "old".to_owned(), addresses: Vec::new(), pattern: "t.*".to_owned(), cluster_id };
+        let link = Link {
+            name: "old".to_owned(),
+            addresses: Vec::new(),
+            pattern: "t.*".to_owned(),
+            exclude: String::new(),
+            cluster_id,
+        };
         let changes = vec![
             Change::Adoption(AdoptionChange::SetLink(link)),
             Change::Adoption(AdoptionChange::Adopt(id, adopted)),

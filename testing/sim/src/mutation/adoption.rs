@@ -12,6 +12,16 @@ pub(super) const MIRROR: &[(Mirror, Catcher)] = &[
     (Mirror::TrustLastBatch, Test("core/mirror/src/follower/tests.rs: the_tests_notice_their_mutations")),
     (Mirror::IgnoreStaleGap, Simulator),
     (Mirror::ImportBeforeRecords, Simulator),
+    (Mirror::ForgetGap, Simulator),
+    (Mirror::WaitWithoutImport, Simulator),
+    (Mirror::VerifyOnlyCopied, Simulator),
+    (Mirror::FenceWithoutProof, Simulator),
+    (Mirror::ReturnKeepsFence, Simulator),
+    (Mirror::EndWithoutLook, Simulator),
+    // The simulated sources keep their settings.
+    (Mirror::SettingsOfAnyTopic, Test("core/mirror/src/tests/readiness.rs: the_tests_notice_their_mutations")),
+    // The last look at the fence leaves this race only the time of one command.
+    (Mirror::LiftAnyFence, Test("core/mirror/src/tests/readiness.rs: the_tests_notice_their_mutations")),
 ];
 
 pub(super) const REPLICA: &[(Replica, Catcher)] = &[

@@ -23,7 +23,7 @@ pub enum Source {
     OldScript(Mishap),
 }
 
-/// An event at a scripted source that can stop a mirror.
+/// An event at a scripted source that can stop a mirror, or the offsets.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Mishap {
     /// Nothing of the kind happens.
@@ -36,6 +36,8 @@ pub enum Mishap {
     Recreation,
     /// A batch of format 0 or 1.
     OldFormat,
+    /// A transaction that never ends.
+    Hanging,
 }
 
 /// The options that the two sides of an adoption share.
@@ -51,6 +53,8 @@ pub struct AdoptionOptions {
     pub writes_ms: u64,
     /// The promotion that the operator asks for, if any.
     pub promotion: Option<Promotion>,
+    /// Whether the operator fences the source, which must be a script.
+    pub fences: bool,
     /// Whether faults aim at elections, at the order to promote, and at the cut.
     pub aims: bool,
     /// The percentage of the source's responses that are held back, and of copies that meet a full mailbox.
@@ -91,13 +95,13 @@ impl Options {
 
     /// Replaces the topics and clients of a cluster by two mirrors.
     pub(super) fn draw_adoption(&mut self, dice: &mut Dice, kinds: Kinds) {
-        use Mishap::{Deletion, OldFormat, Recreation, Truncation};
+        use Mishap::{Deletion, Hanging, OldFormat, Recreation, Truncation};
         let aims = kinds == Kinds::All && self.cluster.brokers == 3 && dice.chance(40);
         if aims {
             self.faults = FaultOptions { transfer_ms: 500, ..FaultOptions::none() };
         }
         self.make_small();
-        let mishaps = [Truncation, Truncation, Truncation, Deletion, Recreation, OldFormat];
+        let mishaps = [Truncation, Truncation, Truncation, Deletion, Recreation, OldFormat, Hanging];
         let mishap = if dice.chance(50) { dice.pick(&mishaps) } else { Mishap::None };
         let source = match dice.below(100) {
             0..35 => Source::Cluster(1),
@@ -117,6 +121,7 @@ impl Options {
             head_start_ms,
             writes_ms,
             promotion,
+            fences: matches!(source, Source::Script(_) | Source::OldScript(_)) && dice.chance(60),
             aims,
             trouble_percent: if self.faults.is_calm() { 0 } else { dice.pick(&[0, 3, 10]) },
             delete_retention_ms: dice.pick(&[100, LONG_RETENTION_MS, LONG_RETENTION_MS]),

@@ -30,6 +30,14 @@ export function setting({ key, value, reason, topics, topic_count: total }) {
   return `\`${key}=${value}\`${total > 0 ? ` of ${names.join(", ")}` : ""}: ${reason}`;
 }
 
+/** The conditions of the readiness check that do not hold. Refusals of a job stand among its errors. */
+const conditions = (unmet, effects, title) =>
+  lines(title, unmet.filter(({ effect }) => effects.includes(effect)).map(({ message }) => message), { open: true });
+export const passedOver = (unmet) =>
+  [conditions(unmet, ["waived"], "Waived"), conditions(unmet, ["noted"], "Take note")];
+
+const waiveField = () => field("waive", "Waived conditions", { placeholder: "none", hint: "A refusal names them." });
+
 /** Opens a further step in the place of the open dialog. */
 const next = (properties) => isLoggedOut() || openForm({ key: properties.title, wide: true, ...properties });
 
@@ -43,6 +51,9 @@ function showPlan(body, plan) {
       lines("Obstacles", plan.obstacles.map(capitalized), { open: true }),
       lines("Missing permissions", plan.missing_permissions, { open: true }),
       lines("Warnings", plan.warnings, { open: true }),
+      conditions(plan.unmet, ["stops", "delays"], "These would stop a promotion now"),
+      passedOver(plan.unmet),
+      lines("Topics left out", plan.excluded),
       lines("Not mirrored, since the name exists here", plan.existing, { open: true }),
       lines("Users to create here", plan.missing_users, { open: true }),
       lines("Topics", plan.topics.map((one) => `${one.name}: ${plural(one.partitions, "partition")}${size(one)}`)),
@@ -60,18 +71,20 @@ export const linkSource = (link) => openForm({
       hint: "For TLS or a login, put the file `adopt.properties` into each broker's data directory.",
     }),
     field("pattern", "Topics", { value: link?.pattern, placeholder: "all", hint: "A regular expression." }),
+    field("exclude", "Except", { value: link?.exclude, placeholder: "only a vendor's own topics" }),
   ],
   action: "Show the plan",
-  submit: async ({ addresses, pattern }) => {
-    const body = { addresses: words(addresses), pattern: pattern.trim() || ".*" };
+  submit: async ({ addresses, pattern, exclude }) => {
+    const body = { addresses: words(addresses), pattern: pattern.trim() || ".*", exclude: exclude.trim() };
     showPlan(body, await post("plan", body));
   },
 });
 
 const topicsField = (value, placeholder, hint) => field("topics", "Topics", { value, placeholder, hint });
-const chosen = (text) => (words(text).length > 0 ? { topics: words(text) } : { all: true });
+const chosen = ({ topics, waive }) =>
+  ({ ...(words(topics).length > 0 ? { topics: words(topics) } : { all: true }), waive: words(waive) });
 
-function showCuts(partitions) {
+function showCuts({ partitions, unmet }) {
   const lost = partitions.filter(({ cut, source_end: end }) => end > cut);
   const name = ({ topic, partition }) => `${topic}-${partition}`;
   const cut = (one) => `${name(one)}: ${one.cut}; the source's last known end is ${one.source_end ?? "unknown"}`;
@@ -82,6 +95,7 @@ function showCuts(partitions) {
     fields: () => h("div", null,
       lines("Not copied", lost.map((one) => offsets({ ...one, from: one.cut, to: one.source_end })), { open: true }),
       lines("Aborted transactions", aborted, { open: true }),
+      passedOver(unmet),
       lines("Cuts", partitions.map(cut))),
   });
 }
@@ -98,11 +112,12 @@ export const promote = (name) => openForm({
   fields: () => [
     topicsField(name, "all mirrors", "Promote together the topics that one transaction writes."),
     field("way", "Method", { options: WAYS }),
+    waiveField(),
   ],
   action: "Promote", danger: true, wide: true,
-  submit: async ({ topics, way }) => {
-    const body = { ...chosen(topics), fence: way === "fence", accept_loss: way === "accept_loss" };
-    showCuts((await post("promote", body)).partitions);
+  submit: async ({ way, ...rest }) => {
+    const body = { ...chosen(rest), fence: way === "fence", accept_loss: way === "accept_loss" };
+    showCuts(await post("promote", body));
   },
 });
 
@@ -121,20 +136,27 @@ export const recopy = (topic) => openForm({
 
 export const verify = () => openForm({
   title: "Verify the copy?", text: "A broker reads all records on both sides, and compares them.",
-  fields: () => topicsField("", "all adopted topics"),
-  action: "Verify", submit: ({ topics }) => post("verify", chosen(topics)),
+  fields: () => [topicsField("", "all adopted topics"), waiveField()],
+  action: "Verify", submit: (form) => post("verify", chosen(form)),
 });
 
 export const giveBack = (name) => openForm({
   title: "Return topics to the source?",
   text: "The source gets the records since the promotion, and the offsets of groups. Stop their clients here first.",
-  fields: () => topicsField(name, "all promoted topics"),
-  action: "Return", danger: true, submit: ({ topics }) => post("return", chosen(topics)),
+  fields: () => [topicsField(name, "all promoted topics"), waiveField()],
+  action: "Return", danger: true, submit: (form) => post("return", chosen(form)),
 });
 
 export const endLink = (mirrors) => openForm({
   title: "End the link?", text: "Nothing more is copied, and writes at the source are no longer noticed.",
-  fields: () => mirrors > 0 && field("keep", `Keep ${plural(mirrors, "mirror")}, read-only`, { type: "checkbox" }),
+  fields: () => [
+    mirrors > 0 && field("keep", `Keep ${plural(mirrors, "mirror")}, read-only`, { type: "checkbox" }),
+    waiveField(),
+  ],
   action: "End it", danger: true,
-  submit: ({ keep }) => ask(`adoption?keep_mirrors=${Boolean(keep)}`, { method: "DELETE" }),
+  submit: async ({ keep, waive }) => {
+    const query = new URLSearchParams({ keep_mirrors: Boolean(keep), report: true, waive: words(waive).join(",") });
+    const { unmet } = await ask(`adoption?${query}`, { method: "DELETE" });
+    if (unmet.length > 0) next({ title: "The link has ended", fields: () => h("div", null, passedOver(unmet)) });
+  },
 });

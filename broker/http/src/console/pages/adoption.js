@@ -2,7 +2,7 @@
 
 import { h } from "../vendor/preact.mjs";
 import {
-  endLink, giveBack, lines, linkSource, offsets, promote, recopy, setting, verify,
+  endLink, giveBack, lines, linkSource, offsets, passedOver, promote, recopy, setting, verify,
 } from "../dialogs/adoption.js";
 import { linkTo } from "../shared/address.js";
 import { ask, at, withQuery } from "../shared/api.js";
@@ -68,6 +68,9 @@ function findings(status) {
     lines("Stopped partitions", status.stopped.map(stop), { open: true, total: status.stopped_count }),
     lines("At the source above the cut, and missing here", status.stray.map(offsets),
       { open: true, total: status.stray_count }),
+    lines("Deleted at the source, and never copied", status.gaps.map(offsets),
+      { open: true, total: status.gaps_count }),
+    lines("ACLs and quotas are not copied", status.missing_permissions),
     lines("Errors", status.errors, { open: true }),
     lines("Offsets wait for the records of", [status.offsets_wait_for].filter(Boolean)),
     lines("Groups that have committed here, and keep their offsets", status.moved_groups),
@@ -96,6 +99,7 @@ function jobList(jobs) {
     lines("Differences", job.differences, { open: job === jobs[0] }),
     lines("Errors", job.errors, { open: job === jobs[0] }),
     lines("Warnings", job.warnings),
+    job === jobs[0] && passedOver(job.unmet),
   ];
   const stop = (job) => job.state === "running" && rowAction("Stop", job.kind, () => cancel(job));
   const columns = [

@@ -48,10 +48,12 @@ pub(super) fn follow(
     changes
 }
 
-/// Whether `topic` is the link's mirror of `source`, and not of an earlier topic of that name.
+/// Whether `topic` is the link's mirror of `source`, and not of an earlier topic of that name. Without topic ids, a
+/// stop is the only sign of that.
 pub(super) fn is_fed(image: &Image, topic: &Topic, source: &MirrorTopic) -> bool {
     let known = topic.adopted.as_ref().and_then(|adopted| adopted.source_id);
-    image.feeds(topic) && known.zip(source.source_id).is_none_or(|(a, b)| a == b)
+    let has_stopped = topic.adopted.as_ref().is_some_and(|adopted| !adopted.stopped.is_empty());
+    image.feeds(topic) && !has_stopped && known.zip(source.source_id).is_none_or(|(a, b)| a == b)
 }
 
 /// Adds partitions and changes settings. A refusal of one does not hold back the other.

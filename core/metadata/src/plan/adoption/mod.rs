@@ -30,6 +30,9 @@ pub(super) type Refused = Vec<(String, ItemError)>;
 pub(super) fn plan(image: &Image, ids: &mut TopicIds, command: AdoptionCommand) -> Planned {
     let mut refused = Refused::new();
     let changes = match command {
+        _ if command.needs_level_3() && !image.membership().is_up_to_date() => {
+            Err(ItemError::new(ErrorCode::UnsupportedVersion, NOT_FINALIZED))
+        }
         AdoptionCommand::Link(link) => set_link(image, link),
         AdoptionCommand::End { keep_mirrors } => end(image, keep_mirrors),
         AdoptionCommand::Mirror(reading, topics) => {
@@ -50,6 +53,11 @@ pub(super) fn plan(image: &Image, ids: &mut TopicIds, command: AdoptionCommand) 
         AdoptionCommand::Fence(topics) => Ok(progress::fence(image, topics)),
         AdoptionCommand::Promote(topics, promotion) => progress::promote(image, topics, promotion),
         AdoptionCommand::Returned(partitions) => Ok(progress::returned(image, partitions)),
+        AdoptionCommand::Claim(topics, owner, now) => progress::claim(image, topics, owner, now),
+        AdoptionCommand::Release(topics, owner) => Ok(progress::release(image, topics, owner)),
+        AdoptionCommand::Gaps(partitions) => Ok(progress::gaps(image, partitions)),
+        AdoptionCommand::Stray(partitions) => Ok(progress::stray(image, partitions)),
+        AdoptionCommand::OffsetsAt(cluster_id, at) => Ok(progress::offsets_at(image, &cluster_id, at)),
     };
     match changes {
         Ok(changes) => Planned::new(changes, CommandResult::Adoption(refused)),
@@ -62,15 +70,15 @@ pub(super) fn plan(image: &Image, ids: &mut TopicIds, command: AdoptionCommand) 
 /// # Errors
 /// Names the first obstacle.
 pub fn check_link(image: &Image, link: &Link) -> Outcome<()> {
-    let Link { name, addresses, pattern, cluster_id } = link;
+    let Link { name, addresses, pattern, exclude, cluster_id } = link;
     let is_text = |text: &String| (1..=MAX_TEXT_LEN).contains(&text.len()) && !text.contains(char::is_control);
-    if !image.membership().has_level_2() {
+    if !image.membership().has_level_2() || !(exclude.is_empty() || image.membership().is_up_to_date()) {
         Err(ItemError::new(ErrorCode::UnsupportedVersion, NOT_FINALIZED))
     } else if !addresses.iter().chain([name, cluster_id]).all(is_text) {
         invalid(format!("A link's name, addresses and cluster id must each have 1 to {MAX_TEXT_LEN} printable bytes."))
     } else if !(1..=Link::MAX_ADDRESSES).contains(&addresses.len()) {
         invalid(format!("A link needs 1 to {} addresses.", Link::MAX_ADDRESSES))
-    } else if pattern.len() > MAX_PATTERN_LEN {
+    } else if pattern.len().max(exclude.len()) > MAX_PATTERN_LEN {
         invalid(format!("The pattern of topics must not be longer than {MAX_PATTERN_LEN} bytes."))
     } else if cluster_id == image.cluster_id() {
         invalid(format!("The source has this cluster's own id, {cluster_id}. A cluster cannot adopt itself."))
@@ -90,6 +98,15 @@ fn set_link(image: &Image, link: Link) -> Outcome<Vec<Change>> {
 }
 
 fn end(image: &Image, keep_mirrors: bool) -> Outcome<Vec<Change>> {
+    check_end(image, keep_mirrors)?;
+    Ok(Vec::from_iter(image.link().map(|_| Change::Adoption(AdoptionChange::EndLink))))
+}
+
+/// Checks that the link may end.
+///
+/// # Errors
+/// It has mirrors that are not to be kept.
+pub fn check_end(image: &Image, keep_mirrors: bool) -> Outcome<()> {
     let mut mirrors = image.topics().filter(|topic| image.feeds(topic));
     match mirrors.next() {
         Some(first) if !keep_mirrors => conflict(format!(
@@ -97,7 +114,7 @@ fn end(image: &Image, keep_mirrors: bool) -> Outcome<Vec<Change>> {
             1 + mirrors.count(),
             first.name
         )),
-        _ => Ok(Vec::from_iter(image.link().map(|_| Change::Adoption(AdoptionChange::EndLink)))),
+        _ => Ok(()),
     }
 }
 

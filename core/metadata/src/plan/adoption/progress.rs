@@ -1,11 +1,12 @@
 //! The progress of adopted topics. A report that comes late, twice, or for a deleted topic changes nothing.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 
-use millrace_types::{ErrorCode, Timestamp, TopicId, TopicPartition};
+use millrace_types::{ErrorCode, Offset, Timestamp, TopicId, TopicPartition};
 
 use super::{conflict, invalid};
-use crate::adoption::{Adopted, AdoptionChange, FenceAcl, Promotion, Returned, Stop, TopicUpdate};
+use crate::adoption::{Adopted, AdoptionChange, FenceAcl, FenceOwner, Promotion, Returned, Stop, TopicUpdate};
 use crate::entry::Change;
 use crate::image::Image;
 use crate::outcome::{ItemError, Outcome};
@@ -21,6 +22,51 @@ pub(super) fn level(image: &Image, topics: Vec<(TopicId, Timestamp)>) -> Vec<Cha
 
 pub(super) fn fence(image: &Image, topics: Vec<(TopicId, BTreeSet<FenceAcl>)>) -> Vec<Change> {
     update(image, topics, |known, fence| (fence != known.fence).then_some(TopicUpdate::Fence(fence)))
+}
+
+pub(super) fn claim(image: &Image, topics: Vec<TopicId>, owner: FenceOwner, now: Timestamp) -> Outcome<Vec<Change>> {
+    for topic in topics.iter().filter_map(|id| image.topic_by_id(*id)) {
+        let held = topic.adopted.as_ref().and_then(|adopted| adopted.fence_owner);
+        if let Some(FenceOwner { broker, until }) = held.filter(|held| held.broker != owner.broker && held.until > now)
+        {
+            let seconds = until.saturating_sub(now) / 1_000 + 1;
+            return conflict(format!(
+                "Broker {broker} holds the fence of topic '{}' for its own command, for up to {seconds} s more.",
+                topic.name
+            ));
+        }
+    }
+    Ok(update(image, topics.into_iter().map(|id| (id, ())), |_, ()| Some(TopicUpdate::Owner(Some(owner)))))
+}
+
+pub(super) fn release(image: &Image, topics: Vec<TopicId>, owner: FenceOwner) -> Vec<Change> {
+    let topics = topics.into_iter().map(|id| (id, TopicUpdate::Owner(None)));
+    update(image, topics, |known, update| (known.fence_owner == Some(owner)).then_some(update))
+}
+
+pub(super) fn gaps(image: &Image, partitions: Vec<(TopicPartition, Range<Offset>)>) -> Vec<Change> {
+    update(image, by_topic(image, partitions), |known, mut gaps| {
+        gaps.retain(|number, gap| !gap.is_empty() && !known.has_gap(*number, gap));
+        (!gaps.is_empty()).then_some(TopicUpdate::Gaps(gaps))
+    })
+}
+
+/// A stray write can be in a partition that only the source has.
+pub(super) fn stray(image: &Image, partitions: Vec<(TopicPartition, Range<Offset>)>) -> Vec<Change> {
+    let mut topics = BTreeMap::<_, BTreeMap<_, _>>::new();
+    for (at, offsets) in partitions {
+        topics.entry(at.topic).or_default().insert(at.partition, offsets);
+    }
+    update(image, topics, |known, mut stray| {
+        stray.retain(|number, new| known.stray.get(number).is_none_or(|old| old.end < new.end));
+        (known.promotion.is_some() && !stray.is_empty()).then_some(TopicUpdate::Stray(stray))
+    })
+}
+
+pub(super) fn offsets_at(image: &Image, cluster_id: &str, at: Timestamp) -> Vec<Change> {
+    let is_news =
+        image.link().is_some_and(|link| link.cluster_id == cluster_id) && image.adoption.offsets_at < Some(at);
+    Vec::from_iter(is_news.then_some(Change::Adoption(AdoptionChange::SetOffsetsAt(at))))
 }
 
 pub(super) fn stop(image: &Image, partitions: Vec<(TopicPartition, Stop)>) -> Vec<Change> {

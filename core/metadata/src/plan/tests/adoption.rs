@@ -8,7 +8,7 @@ use millrace_types::{TopicId, TopicPartition};
 
 use super::tiering::{at_level, reloaded, set};
 use super::*;
-use crate::adoption::{AdoptionCommand as Adopt, Link, MirrorTopic, Origin, Promotion, Reading, Stop};
+use crate::adoption::{AdoptionCommand as Adopt, FenceOwner, Link, MirrorTopic, Origin, Promotion, Reading, Stop};
 use crate::membership::FEATURE_LEVEL;
 use crate::named::Named;
 use crate::security::tests::acl;
@@ -20,6 +20,7 @@ fn link(cluster_id: &str) -> Link {
         name: "old".into(),
         addresses: vec!["kafka:9092".into()],
         pattern: ".*".into(),
+        exclude: String::new(),
         cluster_id: cluster_id.into(),
     }
 }
@@ -153,6 +154,43 @@ fn settings_are_carried_left_out_or_refused() {
         assert!(keys(false).eq(["flush.messages", "odd"]));
         assert!(keys(true).eq(["unclean.leader.election.enable", "min.insync.replicas", "compression.lz4.level"]));
         assert_eq!(cluster.mirror(source("n", 1, wanted)), Ok(is_new));
+    }
+}
+
+#[test]
+fn findings_only_grow_and_stay_bounded() {
+    let mut cluster = linked(&[]);
+    let at = TopicPartition::new(cluster.named("m").id, 0);
+    for start in [10, 20, 30, 40, 50, 55] {
+        assert_eq!(cluster.adopt(Adopt::Gaps(vec![(at, start..start + 5)])), Ok(true));
+    }
+    assert_eq!(cluster.adopt(Adopt::Gaps(vec![(at, 31..33)])), Ok(false));
+    assert_eq!(cluster.adopt(Adopt::Stray(vec![(at, 60..70)])), Ok(false), "a mirror copies such records");
+    cluster.adopt(Adopt::Promote(vec![at.topic], Promotion::Forced)).unwrap();
+    assert_eq!([70, 65].map(|end| cluster.adopt(Adopt::Stray(vec![(at, 60..end)])).unwrap()), [true, false]);
+    let adopted = cluster.named("m").adopted.clone().unwrap();
+    assert_eq!((&adopted.gaps[&0][..], &adopted.stray[&0]), (&[10..25, 30..35, 40..45, 50..60][..], &(60..70)));
+    let times = [("source", 9), ("source", 8), ("third", 10)];
+    assert_eq!(times.map(|(id, at)| cluster.adopt(Adopt::OffsetsAt(id.into(), at)).unwrap()), [true, false, false]);
+}
+
+#[test]
+fn a_fence_has_one_owner_until_its_claim_ends() {
+    let mut cluster = linked(&[]);
+    let ids = vec![cluster.named("m").id];
+    let [one, two] = [1, 2].map(|id| FenceOwner { broker: BrokerId(id), until: 1_000 * i64::from(id) });
+    assert_eq!(cluster.adopt(Adopt::Claim(ids.clone(), one, 0)), Ok(true));
+    assert!(cluster.adopt(Adopt::Claim(ids.clone(), two, 999)).unwrap_err().contains("Broker 1 holds"));
+    assert_eq!(cluster.adopt(Adopt::Claim(ids.clone(), two, 1_000)), Ok(true));
+    assert_eq!([one, two].map(|owner| cluster.adopt(Adopt::Release(ids.clone(), owner)).unwrap()), [false, true]);
+}
+
+#[test]
+fn brokers_of_level_2_get_no_entry_that_they_cannot_read() {
+    let mut cluster = at_level(2, &[]);
+    assert_eq!(cluster.adopt(Adopt::Link(link("source"))), Ok(true));
+    for command in [Adopt::Link(Link { exclude: "x".into(), ..link("source") }), Adopt::OffsetsAt("source".into(), 1)] {
+        assert!(cluster.adopt(command).unwrap_err().contains("finalize"));
     }
 }
 

@@ -8,6 +8,8 @@ use kafka_protocol::messages::InitProducerIdRequest;
 use millrace_ask::together;
 use millrace_client::core::raw::Target;
 use millrace_metadata::adoption::{AdoptionCommand, Returned};
+use millrace_metadata::is_internal;
+use millrace_mutation::mutation;
 use millrace_types::acl::Operation;
 use millrace_types::{ErrorCode, ProducerId};
 
@@ -20,6 +22,8 @@ use crate::job::context::{Job, Kind, Partition, Progress, names};
 use crate::job::reader::Reader;
 use crate::job::side::Side;
 use crate::promotion::lift_fence;
+use crate::readiness::records::span;
+use crate::readiness::{Condition, Step, Tally};
 use crate::source::{self, End, Group, ask};
 
 /// The partitions that are returned at a time. Their batches share one entry of the metadata log.
@@ -31,66 +35,63 @@ const BATCH_BYTES: usize = 1 << 20;
 /// all promoted ones. It can be dropped at any time, and goes on from there when it is run again.
 pub fn give_back<'a>(job: Job<'a>, topics: Option<&'a [String]>) -> LocalBoxFuture<'a, Result<()>> {
     Box::pin(async move {
-        let image = job.here.image();
-        let partitions = Partition::all(&Kind::Return.topics(&image, topics)?);
-        let (topics, sides @ [ours, theirs]) = (names(&partitions), &Side::both(job).await?);
-        refuse(
-            partitions.iter().filter(|partition| !theirs.has(**partition)).map(|one| absent(theirs, *one)).collect(),
-        )?;
-
-        let (ends, mut conditions) = check::clients(ours, &partitions).await?;
-        let (cuts, their_ends) = (ours.cuts(&partitions).await?, theirs.ends(&partitions, End::High).await?);
-        let limits = batch_limits(theirs, &topics).await?;
-        let mut streams = Vec::new();
-        for (at, (&partition, cut)) in partitions.iter().zip(cuts.into_iter().flatten()).enumerate() {
-            match check::progress(theirs, partition, cut, their_ends[at]).await? {
-                Ok(note) => {
-                    let reader = Reader::new(ours, partition, note.upto..ends[at], End::Stable);
-                    let batch_bytes = limits.get(&*partition.topic.name).copied().unwrap_or(BATCH_BYTES);
-                    streams.push(Stream {
-                        sides,
-                        partition,
-                        cut,
-                        note,
-                        reader,
-                        batch_bytes,
-                        waiting: vec![],
-                        due: vec![],
-                    });
-                }
-                Err(condition) => conditions.push(condition),
-            }
-        }
-        refuse(conditions)?;
-        let groups = ours.groups(&topics).await?;
-        begin(theirs, &mut streams, &groups, &theirs.groups(&topics).await?).await?;
-
-        // The first note ends the watch for stray writes.
-        let fresh =
-            streams.iter().filter(|stream| noted(stream.partition).is_none_or(|old| old.upto < stream.note.upto));
-        note(theirs, fresh.map(|stream| (stream.partition, stream.note)).collect()).await?;
-        lift_fence(job.source, job.here, &topics.iter().map(|name| (*name).to_owned()).collect::<Vec<_>>()).await?;
-        streams.retain(|stream| stream.left() > 0);
-        if !streams.is_empty() {
-            send_all(theirs, streams, producer_id(theirs, &topics).await?).await?;
-        }
-
-        let offsets = |groups: Vec<Group>| -> BTreeMap<_, _> {
-            groups
-                .into_iter()
-                .filter(|group| !group.offsets.is_empty())
-                .map(|group| (group.id, group.offsets))
-                .collect()
-        };
-        if ours.ends(&partitions, End::High).await? != ends
-            || offsets(ours.groups(&topics).await?) != offsets(groups.clone())
-        {
-            return Err(Error::refused(
-                "clients wrote or committed here meanwhile: stop them, and return again".to_owned(),
-            ));
-        }
-        Ok(())
+        let mut tally = Tally::new(Step::Return, job.waived);
+        let result = run(job, topics, &mut tally).await;
+        job.conclude(&tally).and(result)
     })
+}
+
+async fn run(job: Job<'_>, topics: Option<&[String]>, tally: &mut Tally<'_>) -> Result<()> {
+    let image = job.here.image();
+    let partitions = Partition::all(&Kind::Return.topics(&image, topics)?);
+    let own = image.topics().filter(|topic| topics.is_none() && topic.adopted.is_none() && !is_internal(&topic.name));
+    tally.add(Condition::LeftBehind, own.map(|topic| format!("topic {}, which was created here", topic.name)));
+    let (topics, sides @ [ours, theirs]) = (names(&partitions), &Side::both(job).await?);
+    refuse(partitions.iter().filter(|partition| !theirs.has(**partition)).map(|one| absent(theirs, *one)).collect())?;
+
+    let ends = check::clients(ours, &partitions, tally).await?;
+    let starts = ours.ends(&partitions, End::Start).await?;
+    let (cuts, their_ends) = (ours.cuts(&partitions).await?, theirs.ends(&partitions, End::High).await?);
+    let limits = batch_limits(theirs, &topics).await?;
+    let mut streams = Vec::new();
+    for (at, (&partition, cut)) in partitions.iter().zip(cuts.into_iter().flatten()).enumerate() {
+        let note = check::progress(theirs, partition, cut, their_ends[at], tally).await?;
+        let deleted = Some(note.upto..starts[at]).filter(|deleted| !deleted.is_empty());
+        tally.add(Condition::Gaps, deleted.map(|deleted| format!("{partition} has lost {} here", span(&deleted))));
+        let reader = Reader::new(ours, partition, note.upto.max(starts[at])..ends[at], End::Stable);
+        let batch_bytes = limits.get(&*partition.topic.name).copied().unwrap_or(BATCH_BYTES);
+        streams.push(Stream { sides, partition, cut, note, reader, batch_bytes, waiting: vec![], due: vec![] });
+    }
+    tally.conclude()?;
+    let groups = ours.groups(&topics).await?;
+    begin(theirs, &mut streams, &groups, &theirs.groups(&topics).await?).await?;
+
+    // The first note ends the watch for stray writes.
+    let fresh = streams.iter().filter(|stream| {
+        noted(stream.partition)
+            .is_none_or(|old| (old.upto, old.source_end) < (stream.note.upto, stream.note.source_end))
+    });
+    note(theirs, fresh.map(|stream| (stream.partition, stream.note)).collect()).await?;
+    lift(job, &partitions).await?;
+    streams.retain(|stream| stream.left() > 0);
+    if !streams.is_empty() {
+        send_all(theirs, streams, producer_id(theirs, &topics).await?).await?;
+    }
+
+    let offsets = |groups: Vec<Group>| -> BTreeMap<_, _> {
+        groups.into_iter().filter(|group| !group.offsets.is_empty()).map(|group| (group.id, group.offsets)).collect()
+    };
+    let is_written = ours.ends(&partitions, End::Stable).await? != ends;
+    tally.add(Condition::Written, is_written.then(|| "clients wrote here meanwhile, so return again".to_owned()));
+    let has_committed = offsets(ours.groups(&topics).await?) != offsets(groups.clone());
+    tally.add(Condition::Members, has_committed.then(|| "they committed here meanwhile, so return again".to_owned()));
+    Ok(())
+}
+
+#[mutation(ReturnKeepsFence => Ok(()))]
+async fn lift(job: Job<'_>, partitions: &[Partition<'_>]) -> Result<()> {
+    let topics: BTreeSet<_> = partitions.iter().map(|partition| partition.topic.id).collect();
+    lift_fence(job.source, job.here, job.timing, &Vec::from_iter(topics)).await
 }
 
 fn absent(theirs: &Side<'_>, partition: Partition<'_>) -> String {

@@ -16,6 +16,7 @@ use crate::error::{Error, Result};
 use crate::job::context::{Partition, Progress, distance};
 use crate::job::reader::Reader;
 use crate::job::side::Side;
+use crate::readiness::{Condition, Step, Tally};
 use crate::source::{End, explain};
 
 /// How long the source's leader waits for its replicas.
@@ -131,8 +132,10 @@ impl<'a> Stream<'a> {
             }
         }
         if let Some(start) = self.reader.skipped_to.take() {
-            let text = format!("records below offset {start} were deleted here before they were returned");
-            self.sides[0].job.warn(self.partition, &text);
+            let job = self.sides[0].job;
+            let mut tally = Tally::new(Step::Return, job.waived);
+            tally.add(Condition::Gaps, [format!("{} has lost the offsets below {start} here", self.partition)]);
+            job.conclude(&tally)?;
         }
         let offset = source_end + i64::from(builder.records());
         if full_at.is_none() {

@@ -5,6 +5,7 @@ use millrace_fake::Fault;
 
 use super::world::{World, remove, script, write};
 use crate::job::give_back;
+use crate::readiness::Condition;
 
 const RETURNED: &str = "a1 b1 c1 d1 f1 c2 g- h1 i1 j1";
 
@@ -103,4 +104,19 @@ fn active_clients_are_refused() {
         Some(|kafka, request| write(kafka, if matches!(request, RequestKind::Fetch(_)) { "x1" } else { "" }));
     assert_refused(&late, "meanwhile");
     assert_refused(&World::new("delete", "a1", "a1", None), "no topic was adopted and promoted");
+}
+
+#[test]
+fn stray_and_deleted_records_stop_a_return_unless_they_are_waived() {
+    let mut world = world();
+    write(world.theirs.get_mut(), "x1");
+    (world.theirs.get_mut().takes_any_first_sequence, world.ours.get_mut().log("t", 0).start) = (true, 3);
+    for (condition, case) in
+        [(Condition::Gaps, "t-0 has lost offsets 2 to 2 here"), (Condition::Stray, "ends at offset 3")]
+    {
+        assert_refused(&world, case);
+        assert_eq!(script(&world.theirs.borrow()), "a1 b1 x1");
+        world.waived.push(condition);
+    }
+    assert_eq!(result(&world).0, "a1 b1 x1 d1 f1 c2 g- h1 i1 j1");
 }

@@ -1,15 +1,22 @@
 //! The differences that `verify` names, and those that it must not name.
 
 use kafka_protocol::messages::RequestKind;
+use millrace_protocol::legacy::{legacy_message, upgrade};
 
 use super::world::{World, remove};
 use crate::job::verify::KEYS_MAX;
 use crate::job::{Progress, verify};
+use crate::readiness::Condition;
 
 /// An empty text expects no difference.
 #[track_caller]
 fn expect(world: &World, expected: &str) {
-    assert_eq!(world.run(verify), Some(Ok(())));
+    let outcome = world.run(verify).unwrap();
+    let is_longer = world.theirs.borrow().ends("t") > world.ours.borrow().ends("t");
+    assert!(
+        outcome.is_ok() || is_longer || outcome.as_ref().is_err_and(|error| error.to_string().starts_with("[stray]")),
+        "{outcome:?}"
+    );
     let (mut found, mut left) = (String::new(), 0);
     for step in &*world.steps.borrow() {
         match step {
@@ -91,4 +98,29 @@ fn records_that_go_meanwhile_are_no_difference() {
         }
     });
     expect(&world, "");
+}
+
+#[test]
+fn records_that_were_not_compared_fail_the_job_unless_they_are_waived() {
+    for (cut, condition, case) in
+        [(None, Condition::Behind, "t-0 is at offset 1 of 3"), (Some(1), Condition::Stray, "offsets 2 to 2")]
+    {
+        let mut world = World::new("delete", "a1", "a1 | b1", cut);
+        assert!(world.run(verify).unwrap().unwrap_err().to_string().contains(case));
+        world.waived.push(condition);
+        assert_eq!(world.run(verify), Some(Ok(())));
+        assert!(matches!(world.steps.borrow().last(), Some(Progress::Unmet(one)) if one.details.contains(case)));
+    }
+    assert_eq!(World::new("delete", "?a1", "?a1 |", Some(1)).run(verify), Some(Ok(())), "an abort is no stray write");
+}
+
+#[test]
+fn a_converted_message_equals_its_original() {
+    for (value, expected) in [(b"1", ""), (b"2", "differ at offset 0")] {
+        let mut world = World::new("delete", ".", ".", None);
+        let message = |value| legacy_message(0, (0, 0), -1, [Some(b"a"), Some(value)]).into();
+        world.ours.get_mut().log("t", 0).batches.insert(0, upgrade(message(b"1")));
+        world.theirs.get_mut().log("t", 0).batches.insert(0, message(value));
+        expect(&world, expected);
+    }
 }

@@ -1,6 +1,7 @@
 //! Two clusters with one partition each, and real metadata.
 
 use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -12,14 +13,16 @@ use millrace_fake::Kafka;
 use millrace_metadata::adoption::{AdoptionCommand, Promotion};
 use millrace_metadata::{Command, CommandResult, Image, TopicIds, apply, plan};
 use millrace_protocol::{BatchBuilder, BatchHeader, Codec, RawRecord, RecordFields, marker_batch};
-use millrace_types::{Marker, Now, Offset, Producer, TopicPartition, TransactionFlow, TransactionOutcome};
+use millrace_types::{BrokerId, Marker, Now, Offset, Producer, TopicPartition, TransactionFlow, TransactionOutcome};
 
 use crate::error::Result;
 use crate::follower::tests::mirrored;
 use crate::host::Here;
 use crate::job::{Job, Progress};
+use crate::readiness::Condition;
 use crate::report::{Report, Reports};
 use crate::tests::kafka::Cluster;
+use crate::timing::Timing;
 
 /// The producer of all transactions.
 const WRITER: i64 = 1;
@@ -76,6 +79,7 @@ pub(super) struct World {
     pub(super) ours: Cluster,
     pub(super) theirs: Cluster,
     pub(super) steps: RefCell<Vec<Progress>>,
+    pub(super) waived: Vec<Condition>,
     image: RefCell<Arc<Image>>,
     now: Cell<Now>,
     cut: Option<Offset>,
@@ -93,7 +97,8 @@ impl World {
             cluster
         });
         let image = RefCell::new(mirrored(policy).image());
-        let world = Self { ours, theirs, steps: RefCell::default(), image, now: Cell::default(), cut };
+        let world =
+            Self { ours, theirs, steps: RefCell::default(), waived: Vec::new(), image, now: Cell::default(), cut };
         if cut.is_some() {
             let order = AdoptionCommand::Promote(vec![world.image().topic("t").unwrap().id], Promotion::Checked);
             world.command(Command::Adoption(order)).now_or_never();
@@ -107,7 +112,18 @@ impl World {
         job: impl for<'a> Fn(Job<'a>, Option<&'a [String]>) -> LocalBoxFuture<'a, Result<()>>,
     ) -> Option<Result<()>> {
         let progress = &|step| self.steps.borrow_mut().push(step);
-        job(Job { source: &self.theirs, ours: &self.ours, here: self, progress }, None).now_or_never()
+        job(
+            Job {
+                source: &self.theirs,
+                ours: &self.ours,
+                here: self,
+                progress,
+                timing: Timing::default(),
+                waived: &self.waived,
+            },
+            None,
+        )
+        .now_or_never()
     }
 
     pub(super) fn has_warned(&self, part: &str) -> bool {
@@ -125,7 +141,7 @@ impl Clock for World {
     }
 
     fn sleep(&self, time: Duration) -> LocalBoxFuture<'_, ()> {
-        self.now.update(|now| Now { instant: now.instant.after(time), ..now });
+        self.now.update(|now| Now { instant: now.instant.after(time), wall: now.wall + 1 });
         ready(()).boxed()
     }
 }
@@ -147,23 +163,31 @@ impl Here for World {
         pending().boxed()
     }
 
+    fn rooms(&self) -> LocalBoxFuture<'_, BTreeMap<BrokerId, u64>> {
+        Box::pin(std::future::ready([(BrokerId(1), 1_000)].into()))
+    }
+
     fn reports(&self) -> LocalBoxFuture<'_, Reports> {
         let partition = TopicPartition::new(self.image().topic("t").unwrap().id, 0);
+        let end = self.ours.borrow().ends("t")[0];
         let report = Report {
             partition,
             epoch: 0,
             start: 0,
-            stable: 0,
-            end: 0,
+            stable: end,
+            end,
             cut: self.cut,
             aborted: Vec::new(),
             source_end: None,
-            equal_in: None,
+            equal_in: Some(0),
             level_at: 0,
             copied_per_second: 0,
             added_per_second: 0,
             stop: None,
             error: None,
+            is_paused: false,
+            at: Some(self.now().wall),
+            confirmed_at: Some(self.now().wall),
         };
         ready([(partition, report)].into()).boxed()
     }

@@ -2,20 +2,57 @@
 
 use futures_util::future::LocalBoxFuture;
 use futures_util::{TryStreamExt, stream};
+use millrace_mutation::mutation;
 
 use super::batches::Pair;
 use super::keys::last_values;
+use crate::change::fresh_image;
+use crate::change::scope::Scope;
 use crate::error::Result;
 use crate::job::context::{Job, Kind, Partition, Progress, distance};
 use crate::job::side::Side;
-use crate::source::End;
+use crate::promotion::look_for_strays;
+use crate::readiness::{Condition, Step, Tally, records};
+use crate::report::Reports;
+use crate::source::{self, End};
 
 /// The partitions that are compared at a time.
 const PARALLEL: usize = 4;
 
 /// Compares the named topics, or all adopted ones, up to their present ends here or their cuts. Each partition that
-/// differs is one [`Progress::Difference`].
+/// differs is one [`Progress::Difference`]. It fails if the source had records at its start that it has not compared.
 pub fn verify<'a>(job: Job<'a>, topics: Option<&'a [String]>) -> LocalBoxFuture<'a, Result<()>> {
+    Box::pin(async move {
+        let mut tally = Tally::new(Step::Verify, job.waived);
+        let result = match look(job, topics, &mut tally).await {
+            Ok(()) => compare(job, topics).await,
+            Err(error) => Err(error),
+        };
+        job.conclude(&tally).and(result)
+    })
+}
+
+/// Waits for the records that are on their way, and adds the conditions under which a comparison is not the whole truth.
+#[mutation(VerifyOnlyCopied => Ok(()))]
+async fn look(job: Job<'_>, names: Option<&[String]>, tally: &mut Tally<'_>) -> Result<()> {
+    let Job { source, here, timing, .. } = job;
+    fresh_image(here).await?;
+    let (scope, cluster) = (Scope::of_link(here)?, source::cluster(source).await?);
+    if names.is_none() {
+        tally.add(Condition::Names, scope.existing(&cluster));
+        let missing = scope.followed(&cluster).into_iter().filter(|name| scope.image.topic(name).is_none());
+        tally.add(Condition::Behind, missing.map(|name| format!("{name} has no mirror yet")));
+    }
+    let topics =
+        Kind::Verify.topics(&scope.image, names)?.into_iter().filter_map(|topic| scope.image.topic_by_id(topic.id));
+    let (mirrors, promoted): (Vec<_>, Vec<_>) = topics.cloned().partition(|topic| topic.is_mirror());
+    records::catch_up(source, here, (timing, here.now().instant.after(2 * timing.patience)), &mirrors, tally).await;
+    records::known(&promoted, &Reports::new(), tally);
+    look_for_strays(source, here, timing, &promoted, tally).await;
+    Ok(())
+}
+
+fn compare<'a>(job: Job<'a>, topics: Option<&'a [String]>) -> LocalBoxFuture<'a, Result<()>> {
     Box::pin(async move {
         let image = job.here.image();
         let all = Partition::all(&Kind::Verify.topics(&image, topics)?);
@@ -50,9 +87,6 @@ pub fn verify<'a>(job: Job<'a>, topics: Option<&'a [String]>) -> LocalBoxFuture<
                 (cut.is_none() && their_start < start)
                     .then(|| format!("only the source has offsets {their_start} to {}", start - 1))
             };
-            if their_end > end {
-                job.warn(partition, &format!("the source's offsets {end} to {} were not compared", their_end - 1));
-            }
             (job.progress)(Progress::Planned(distance(range.start, range.end)));
             let stable = stable.min(their_stable).min(range.end).max(range.start);
             work.push(Ok((Pair { sides, partition }, range, stable, outside)));
@@ -63,12 +97,6 @@ pub fn verify<'a>(job: Job<'a>, topics: Option<&'a [String]>) -> LocalBoxFuture<
                 if pair.partition.topic.settings.compact {
                     found = last_values(pair, range.start..stable).await?;
                     range.start = stable;
-                    if !range.is_empty() {
-                        job.warn(
-                            pair.partition,
-                            &format!("last values count only below the open transaction at {stable}"),
-                        );
-                    }
                 }
                 let rest = pair.compare(range, None).await?;
                 if let Some(text) = found.or(rest).or(outside) {

@@ -1,6 +1,7 @@
 //! Hosts the follower and the executor on each broker. Their tasks end with the broker's process.
 
 use std::cell::RefCell;
+use std::collections::BTreeMap;
 use std::future::poll_fn;
 use std::pin::pin;
 use std::rc::Rc;
@@ -20,7 +21,7 @@ use millrace_mirror::timing::Timing;
 use millrace_node::host::is_executor;
 use millrace_node::{Answer, Call};
 use millrace_replica::Core;
-use millrace_types::ErrorCode;
+use millrace_types::{BrokerId, ErrorCode};
 
 use crate::world::World;
 use crate::world::host::Host;
@@ -33,6 +34,7 @@ pub(super) const TIMING: Timing = Timing {
     patience: Duration::from_millis(500),
     poll: Duration::from_millis(100),
     note: Duration::from_millis(1_000),
+    markers: Duration::from_millis(700),
 };
 
 impl Host {
@@ -47,7 +49,8 @@ impl Host {
     }
 
     async fn follow(self) {
-        self.until(|directory| directory.image().link().is_some()).await;
+        let has_adopted = |image: &Image| image.link().is_some() || image.topics().any(|topic| topic.adopted.is_some());
+        self.until(|directory| has_adopted(&directory.image())).await;
         self.spawn(self.clone().execute());
         let follower = RefCell::new(Follower::new(Arc::clone(&self.directory)));
         let copier = Rc::new(Copier { follower, line: self.connect().await, host: self.clone() });
@@ -102,6 +105,11 @@ impl Here for Host {
             let (reports, delay) = (world.reports(world.machine_of(process).unwrap_or(0)), world.wire_delay());
             world.later(1 + delay, |_| promise.keep(reports));
         }))
+    }
+
+    fn rooms(&self) -> Boxed<'_, BTreeMap<BrokerId, u64>> {
+        let room = |id: &BrokerId| Some((*id, self.directory.space_of(*id)?.room));
+        Box::pin(std::future::ready(self.image().brokers().keys().filter_map(room).collect()))
     }
 }
 

@@ -3,10 +3,10 @@
 //! | file | content |
 //! | --- | --- |
 //! | `host.rs` | the follower and the executor of a broker |
-//! | `operator.rs`, `applications.rs` | the link and the promotion; clients that move |
+//! | `operator.rs`, `applications.rs` | the commands; clients that move |
 //! | `script.rs`, `script_front.rs` | the logs and the answers of the scripted source |
 //! | `faults.rs` | the faults that aim at the races of rule E11 |
-//! | `watch.rs`, `verdict.rs` | the checks after each step, and at the end |
+//! | `watch.rs`, `told.rs`, `verdict.rs` | the checks after each step, after each command, and at the end |
 
 mod applications;
 mod faults;
@@ -14,6 +14,7 @@ mod host;
 mod operator;
 mod script;
 mod script_front;
+mod told;
 mod verdict;
 mod watch;
 
@@ -47,6 +48,8 @@ pub(super) struct Adoption {
     committed: BTreeMap<(&'static str, Part), (Offset, Micros)>,
     /// The time at which the first check began that has led to an order to promote.
     checked_at: Option<Micros>,
+    /// Whether a promotion has reported a fence, and no `return` has begun since.
+    is_fenced: bool,
     /// The machine that learns of the promotion late.
     unaware: Option<usize>,
     /// Whether our brokers have lost the source for good.

@@ -5,8 +5,9 @@ use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
 use kafka_protocol::messages::ApiKey;
-use millrace_fake::{Kafka, Request, Topic};
+use millrace_fake::{Kafka, Request, Topic, TopicAcl};
 use millrace_metadata::adoption::Stop;
+use millrace_protocol::legacy::legacy_message;
 use millrace_protocol::{BatchBuilder, Codec, marker_batch};
 use millrace_support::Dice;
 use millrace_types::{LeaderEpoch, Marker, Now, Offset, Producer, TransactionFlow, TransactionOutcome};
@@ -54,7 +55,17 @@ pub(super) struct Log {
 impl Script {
     /// The stop that the mirror of `part` must come to.
     pub(super) fn stop(&self, part: &Part) -> Option<Stop> {
-        self.fate.filter(|stop| part.topic == PAYMENTS && (part.partition == 0 || !matches!(stop, Stop::OldFormat(_))))
+        self.fate.filter(|_| part.topic == PAYMENTS)
+    }
+
+    /// Takes the batches that the broker has got from a producer into the logs.
+    pub(super) fn absorb(&mut self, now: Now) {
+        for topic in &self.kafka.topics {
+            for (number, served) in (0..).zip(&topic.logs) {
+                let log = self.logs.entry(Part::new(&topic.name, number)).or_default();
+                served.batches.range(log.ledger.end..).for_each(|(_, batch)| log.push(now, batch));
+            }
+        }
     }
 
     /// Copies the logs to the broker.
@@ -81,6 +92,11 @@ impl Script {
                 log.ledger.start = log.ledger.start.max(log.ledger.end - dice.pick(&[0, 1, 5, 10]));
             }
             12 if self.fate.is_none() => drop(self.logs.entry(Part::new(PAYMENTS, 1)).or_default()),
+            _ if self.kafka.acls.contains(&(part.topic.to_string(), TopicAcl::DenyWrite)) => {
+                if log.ledger.open_of(PRODUCER.id).is_some() {
+                    log.end_transaction(now, dice);
+                }
+            }
             _ => {
                 (0..dice.between(1, 2)).for_each(|_| log.append(now, dice));
                 if part.topic == TABLE {
@@ -106,23 +122,26 @@ impl Script {
                 (0..dice.pick(&[0, 3, 8])).for_each(|_| log.append(now, dice));
             }
             Mishap::OldFormat => {
-                let offset = log.ledger.end;
-                log.append(now, dice);
-                // A message has its offset, length, checksum, format, attributes, a timestamp from format 1 on, and the
-                // lengths of its key and value. It is shorter than the header of a batch.
-                let format = dice.pick(&[0, 1]);
-                let mut message = [offset.to_be_bytes(), [0, 0, 0, 14 + 8 * format, 0, 0, 0, 0]].concat();
-                message.push(format);
-                message.resize(usize::from(26 + 8 * format), 0);
-                log.batches.insert(log.ledger.end - 1, message.into());
-                self.fate = Some(Stop::OldFormat(offset));
+                let (offset, format, value) = (log.ledger.end, dice.pick(&[0, 1]), dice.number().to_be_bytes());
+                let at = if format == 0 { -1 } else { now.wall };
+                BatchBuilder::new(at, Codec::None)
+                    .push(None, Some(&value))
+                    .build()
+                    .into_iter()
+                    .for_each(|batch| log.push(now, &batch));
+                log.batches.insert(offset, legacy_message(offset, (format, 0), at, [None, Some(&value)]).into());
+            }
+            Mishap::Hanging => {
+                let batch = BatchBuilder::new(now.wall, Codec::None).producer(PRODUCER.id + 1, 0, 0).transactional();
+                let log = self.logs.entry(Part::new(TABLE, 0)).or_default();
+                batch.push(Some(b"late"), Some(b"write")).build().into_iter().for_each(|batch| log.push(now, &batch));
             }
         }
     }
 }
 
-fn broker(is_old: bool, delete_retention_ms: u64) -> Kafka {
-    let versions = vec![
+fn broker(is_old: bool, own: AdoptionOptions, dice: &mut Dice) -> Kafka {
+    let mut versions = vec![
         (ApiKey::ApiVersions, 3),
         (ApiKey::Metadata, if is_old { 9 } else { 12 }),
         (ApiKey::Fetch, if is_old { 11 } else { 16 }),
@@ -132,14 +151,22 @@ fn broker(is_old: bool, delete_retention_ms: u64) -> Kafka {
         (ApiKey::ListGroups, 4),
         (ApiKey::OffsetCommit, 8),
         (ApiKey::OffsetFetch, 7),
+        (ApiKey::InitProducerId, 4),
+        (ApiKey::Produce, 8),
     ];
+    let acls = [ApiKey::DescribeAcls, ApiKey::CreateAcls, ApiKey::DeleteAcls];
+    versions.extend(acls.into_iter().filter(|_| own.fences).map(|api| (api, 2)));
     let mut kafka = Kafka { id: SCRIPT_HOST.to_owned(), broker: (0, SCRIPT_HOST, 9092), versions, ..Kafka::default() };
     kafka.configure(&[
         ("cleanup.policy", "delete"),
-        ("delete.retention.ms", &delete_retention_ms.to_string()),
+        ("delete.retention.ms", &own.delete_retention_ms.to_string()),
         ("segment.bytes", "16384"),
         ("segment.ms", "500"),
     ]);
+    (kafka.allows_everyone, kafka.takes_any_first_sequence) = (own.fences && dice.chance(50), true);
+    if kafka.allows_everyone {
+        kafka.config.push(("allow.everyone.if.no.acl.found", dice.pick(&["true", "hidden"]).to_owned()));
+    }
     kafka
 }
 
@@ -148,7 +175,16 @@ impl Log {
         let (start, end, batches, epochs) =
             (self.ledger.start, self.ledger.end, self.batches.clone(), self.epochs.clone());
         let open_at = Some(self.ledger.stable().max(start));
-        millrace_fake::Log { start, end, open_at, batches, aborted: Vec::new(), epoch: self.epoch, epochs }
+        millrace_fake::Log {
+            start,
+            local_start: start,
+            end,
+            open_at,
+            batches,
+            aborted: Vec::new(),
+            epoch: self.epoch,
+            epochs,
+        }
     }
 
     fn elect(&mut self) {
@@ -218,7 +254,7 @@ impl World {
         let (Source::Script(mishap) | Source::OldScript(mishap)) = own.source else { return };
         self.adoption.source.script = Script {
             logs: [TABLE, PAYMENTS].map(|topic| (Part::new(topic, 0), Log::default())).into(),
-            kafka: broker(own.source == Source::OldScript(mishap), own.delete_retention_ms),
+            kafka: broker(own.source == Source::OldScript(mishap), own, &mut self.dice),
             is_writing: true,
             delete_retention_ms: own.delete_retention_ms,
             ..Script::default()

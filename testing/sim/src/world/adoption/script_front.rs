@@ -37,6 +37,10 @@ impl World {
                     Ok(response) => self.send_down(*link, Net::Down(*link, request.respond(&response))),
                     Err(why) => self.history.violated("simulator", format!("the script has no answer: {why:?}")),
                 }
+                if matches!(request.body, RequestKind::Produce(_)) {
+                    self.adoption.source.script.absorb(self.now);
+                }
+                self.watch_fence();
                 waiting.pop_front();
             }
             !waiting.is_empty()

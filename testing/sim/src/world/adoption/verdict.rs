@@ -89,7 +89,7 @@ impl World {
     }
 
     /// Whether a group lacks the last offset that the source has acknowledged, if that was `before` this time.
-    fn lacks_offset(&self, part: &Part, before: Micros) -> bool {
+    pub(super) fn lacks_offset(&self, part: &Part, before: Micros) -> bool {
         self.adoption.committed.iter().any(|((group, other), (offset, at))| {
             let stored = self.adoption.imports.stored(group, part);
             other == part && *at < before && stored.is_none_or(|one| one.after.is_some() && one.offset < *offset)
@@ -99,6 +99,9 @@ impl World {
     /// Runs the final checks of each adopted partition.
     pub(in crate::world) fn check_adoption(&mut self) {
         let Some(image) = self.options.adopts().and_then(|_| self.newest.clone()) else { return };
+        if let Some(acl) = image.security().acls().iter().next() {
+            self.history.violated("fence", format!("{acl:?} was copied"));
+        }
         for (partition, report) in self.reports(0) {
             let Some(topic) = image.topic_by_id(partition.topic) else { continue };
             let (Some(adopted), part) = (&topic.adopted, Part::new(&topic.name, partition.partition)) else { continue };

@@ -103,6 +103,20 @@ impl World {
                 (false, _) => Case::Copied,
             };
             self.history.coverage.count(case, true);
+            let has_records = |one: &ledger::Entry| !one.batch.records.is_empty();
+            if matches!(case, Case::Gap)
+                && part.topic != TABLE
+                && source.losses == 0
+                && !mirror.ledger.entries.is_empty()
+                && source.entries.range(offsets.clone()).any(|(_, entry)| has_records(entry))
+            {
+                self.history.coverage.count(Case::NotedGap, true);
+                let adopted = self.newest.as_deref().and_then(|image| image.topic(&part.topic)?.adopted.as_deref());
+                if !adopted.is_some_and(|adopted| adopted.has_gap(part.partition, &(offsets.start..offsets.start + 1)))
+                {
+                    return Err(format!("{offsets:?} were never copied, and the metadata do not say so"));
+                }
+            }
             mirror.commit(batch, source, part.topic == TABLE)?;
         }
         Ok(())

@@ -1,0 +1,27 @@
+//! The one check behind the plan, `status --wait`, `verify`, `promote`, `return` and `end` (rule E13).
+//!
+//! | file | content |
+//! | --- | --- |
+//! | `condition.rs` | the conditions, their remedies, and the steps that each one stops |
+//! | `tally.rs` | the conditions that one check has found unmet |
+//! | `records.rs` | the records of both clusters |
+//! | `setup.rs` | topics, settings, ACLs and quotas |
+//! | `access.rs`, `limits.rs` | the logins, permissions and broker settings on which clients rely |
+//! | `space.rs` | the bytes to copy, and the room for them |
+//! | `wait.rs` | the check before a group moves |
+
+pub(crate) mod access;
+mod condition;
+mod limits;
+pub(crate) mod records;
+pub(crate) mod setup;
+pub(crate) mod space;
+mod tally;
+mod wait;
+
+pub use self::condition::Condition;
+pub(crate) use self::condition::Step;
+pub(crate) use self::tally::Tally;
+pub use self::tally::{Effect, Unmet};
+pub use self::wait::level;
+pub(crate) use self::wait::within;
