@@ -87,6 +87,8 @@ def formats(options: argparse.Namespace) -> str:
         until("the stop", lambda: status(here)["stopped_count"])
         refused(r"\[stopped\]", here.run, "adopt", "status", "--wait")
         here.run("adopt", "promote", "--all", "--still", "1s", "--waive", "stopped")
+        write(here.librdkafka, "stamped", 1)
+        refused(r"\[formats\]", here.run, "adopt", "return", "stamped")
         assert setting(here, "zero", "retention.ms") == "-1" and records(here, "zero") == before
     return verified
 

@@ -112,7 +112,7 @@ pub fn plan<'a>(
 ) -> LocalBoxFuture<'a, Result<Plan>> {
     Box::pin(async move {
         let Selection { pattern, exclude } = topics;
-        let (matching, _) = (compile(pattern, "")?, compile(exclude, "")?);
+        let (matching, excluding) = (compile(pattern, "")?, compile(exclude, "")?);
         let cluster = source::cluster_with_operations(source).await?;
         let link = link("plan", &["plan".to_owned()], topics, &cluster.id);
         check_link(&here.image(), &link)?;
@@ -153,12 +153,16 @@ pub fn plan<'a>(
             errors.iter().partition(|error| matches!(error, Error::Forbidden(..)));
         plan.missing_permissions = lines(forbidden);
         plan.warnings.extend(lines(others));
-        plan.warnings.extend(looks_like_glob(pattern));
+        plan.warnings.extend(looks_like_glob(pattern).or_else(|| looks_like_glob(exclude)));
+        let is_idle = !exclude.is_empty() && !ordinary(&cluster).any(|name| excluding.matches(name));
+        plan.warnings.extend(is_idle.then(|| format!("the exclusion {exclude:?} matches no topic")));
         plan.warnings.extend(returned(scope.image.topics().filter(|topic| scope.has_adopted(topic))));
         if cluster.topics.is_empty() && !plan.missing_permissions.is_empty() {
             let text =
                 "the link's user sees no topic at the source: it needs the permissions READ and DESCRIBE_CONFIGS";
             plan.obstacles = std::iter::once(text.to_owned()).chain(plan.missing_permissions.clone()).collect();
+        } else if names.is_empty() && plan.existing.is_empty() && !plan.excluded.is_empty() {
+            plan.warnings.push(format!("all topics that match {pattern:?} are left out"));
         } else if names.is_empty() && plan.existing.is_empty() {
             plan.warnings
                 .push(format!("no topic to mirror matches {pattern:?}, or the link's user lacks DESCRIBE on it"));

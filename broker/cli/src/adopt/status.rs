@@ -129,7 +129,8 @@ fn summary(status: &AdoptionStatus) -> Vec<String> {
     let (mirrors, promoted) = (counted(status.mirrors as u64, "mirror"), counted(status.promoted as u64, "topic"));
     let mut lines = vec![format!("{mirrors}{}; {promoted} promoted.", pace.unwrap_or_default())];
     if status.mirrors > 0 && status.link.is_some() {
-        let groups = counted(status.groups as u64, "group");
+        // The count is that of the last round, and `--wait` may have imported further groups since.
+        let groups = if status.groups == 0 { "groups".to_owned() } else { counted(status.groups as u64, "group") };
         let waits = status.offsets_wait_for.as_ref().map(|at| format!(" The next ones wait for the records of {at}."));
         let waits = waits.unwrap_or_default();
         lines.push(match status.offsets_age_seconds {

@@ -240,7 +240,8 @@ impl Cluster {
             (Some(error), _) => plain(error),
             (None, Some(connection)) if !connection.is_ready() => plain(&self.no_answer(key, connection)),
             (None, _) => {
-                "it responds, but without metadata; it may be the controller port of a Kafka broker".to_owned()
+                "it responds, but sends no metadata in time; it may be slow, or the controller port of a Kafka broker"
+                    .to_owned()
             }
         }
     }

@@ -61,7 +61,10 @@ impl AdoptionChange {
 impl Adopted {
     pub(crate) fn update(&mut self, update: &TopicUpdate) {
         match update {
-            TopicUpdate::Copied => self.is_copied = true,
+            TopicUpdate::Copied => {
+                self.is_copied = true;
+                self.gaps.retain(|_, gaps| !gaps.is_empty());
+            }
             TopicUpdate::Level(at) => self.level_at = *at,
             TopicUpdate::Stop(stopped) => self.stopped.extend(stopped),
             TopicUpdate::Fence(fence) => self.fence.clone_from(fence),

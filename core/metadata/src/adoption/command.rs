@@ -58,7 +58,7 @@ pub enum AdoptionCommand {
     Claim(Vec<TopicId>, FenceOwner, Timestamp),
     /// End this claim, where it still holds.
     Release(Vec<TopicId>, FenceOwner),
-    /// Note offsets that the source deleted before they were copied.
+    /// Note offsets that the source deleted before they were copied, or with `0..0` that it has deleted none.
     Gaps(Vec<(TopicPartition, Range<Offset>)>),
     /// Note or extend the source's records above the cuts.
     Stray(Vec<(TopicPartition, Range<Offset>)>),

@@ -98,6 +98,7 @@ pub struct Adopted {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub fence_owner: Option<FenceOwner>,
     /// The offsets of each partition that the source deleted before they were copied, in rising order (rule E3).
+    /// An empty list says that the log was seen to begin at offset 0 during the first copy.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub gaps: BTreeMap<i32, Vec<Range<Offset>>>,
     /// The source's records above the cut of each partition (rule E13).
@@ -113,9 +114,16 @@ impl Adopted {
         gaps.any(|gap| gap.start <= offsets.start && offsets.end <= gap.end)
     }
 
+    /// Whether a later log start of the partition is a gap even if nothing was copied yet. Otherwise the records below
+    /// it may have gone before the link.
+    #[must_use]
+    pub fn counts_from_zero(&self, partition: i32) -> bool {
+        self.is_copied || self.gaps.contains_key(&partition)
+    }
+
     pub(super) fn add_gap(&mut self, partition: i32, offsets: Range<Offset>) {
         let gaps = self.gaps.entry(partition).or_default();
-        gaps.push(offsets);
+        gaps.extend(Some(offsets).filter(|offsets| !offsets.is_empty()));
         gaps.sort_by_key(|gap| gap.start);
         gaps.dedup_by(|next, gap| (next.start <= gap.end).then(|| gap.end = gap.end.max(next.end)).is_some());
         if gaps.len() > MAX_GAPS {

@@ -61,8 +61,7 @@ pub(crate) async fn read(source: &dyn Brokers, image: &Image, cluster: &Cluster,
             let Ok(config) = config.map_err(|error| wanted.errors.push(error)) else { continue };
             let carried = carrier.carry(name, topic.replicas, &config.values);
             let value = |key: &str| config.values.get(key).map_or("", String::as_str);
-            let is_old = ["0.8", "0.9", "0.10"].iter().any(|old| value("message.format.version").starts_with(old));
-            wanted.old_formats.extend(is_old.then(|| name.to_owned()));
+            wanted.old_formats.extend(config.has_old_format().then(|| name.to_owned()));
             let is_tiered = ["remote.storage.enable", "confluent.tier.enable"].iter().any(|key| value(key) == "true");
             wanted.tiered.extend(is_tiered.then(|| name.to_owned()));
             for one in carried.left_out.into_iter().filter(|one| one.is_refused || config.set.contains(&one.key)) {

@@ -294,7 +294,9 @@ impl Partition {
     fn waits_for_note(&mut self, start: Offset) -> bool {
         let (gap, number) = (self.end..start, self.view.partition.partition);
         let Some(adopted) = self.topic.adopted.as_deref().filter(|_| !gap.is_empty()) else { return false };
-        if adopted.has_gap(number, &gap) || !(self.end > 0 || self.held_in.is_some() || adopted.is_copied) {
+        if adopted.has_gap(number, &gap)
+            || !(self.end > 0 || self.held_in.is_some() || adopted.counts_from_zero(number))
+        {
             self.gap = None;
             return false;
         }
@@ -314,10 +316,12 @@ impl Partition {
         self.gap.is_some() && !is_noted
     }
 
-    /// The gap that the metadata lack.
+    /// The gap that the metadata lack. An empty log leaves no trace of its first fetch, so it has the gap `0..0`.
     pub(super) fn unnoted_gap(&self) -> Option<Range<Offset>> {
-        let adopted = self.topic.adopted.as_deref()?;
-        self.gap.clone().filter(|gap| !adopted.has_gap(self.view.partition.partition, gap))
+        let (adopted, number) = (self.topic.adopted.as_deref()?, self.view.partition.partition);
+        let is_at_zero = self.notes_gaps && self.end == 0 && self.held_in.is_some() && self.topic.is_mirror();
+        let gap = self.gap.clone().filter(|gap| !adopted.has_gap(number, gap));
+        gap.or_else(|| (is_at_zero && !adopted.counts_from_zero(number)).then_some(0..0))
     }
 
     /// Pauses the copy for this reason, or lets it go on.

@@ -328,6 +328,12 @@ fn records_that_went_before_their_copy_are_noted_unless_they_went_before_the_lin
     let mut world = World::unstarted();
     (world.source.start, world.source.batches) = (20, vec![batch(20, "new")]);
     assert_eq!((world.end_and_stop(), world.gaps()), ((22, None), vec![]));
+
+    let mut world = World::unstarted();
+    world.run();
+    world.restart();
+    (world.source.start, world.source.batches) = (20, vec![batch(20, "new")]);
+    assert_eq!((world.end_and_stop(), world.gaps()), ((22, None), vec![(0, 20)]), "an earlier leader saw offset 0");
 }
 
 #[test]

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use millrace_ask::Brokers;
 use millrace_metadata::Topic;
-use millrace_types::{Instant, Offset, TopicPartition};
+use millrace_types::{ErrorCode, Instant, Offset, TopicPartition};
 
 use super::fence;
 use super::order::Order;
@@ -13,7 +13,7 @@ use crate::change::offsets::import;
 use crate::change::raise_epoch;
 use crate::change::scope::{Scope, mirrors, names};
 use crate::change::sweep::sweep;
-use crate::error::Result;
+use crate::error::{Error, Result};
 use crate::host::Here;
 use crate::readiness::{Condition, Step, Tally, access, records, setup, within};
 use crate::source;
@@ -41,10 +41,10 @@ pub(super) async fn check<'a>(
         fence: tally,
     };
     // Reads take seconds on a large source, which must not use up the time in which it has to stand still.
-    let reads = limit.max(3 * timing.patience);
+    let reads = limit.max(timing.patience * 7 / 2);
     let outcome = async {
         within(here, reads, check.look_first()).await?;
-        within(here, limit + reads, check.run()).await
+        within(here, 2 * reads, check.run()).await
     };
     let outcome = outcome.await;
     let mut all = check.records;
@@ -186,6 +186,10 @@ impl Check<'_> {
             source::groups_in_use(source, &cluster, &names).await
         };
         let is_complete = unread.is_empty();
+        let is_open =
+            |error: &Error| matches!(error, Error::Source(it) if it.code() == Some(ErrorCode::UnstableOffsetCommit));
+        let (open, unread): (Vec<_>, Vec<_>) = unread.into_iter().partition(is_open);
+        tally.fail(Condition::OpenTransactions, open);
         tally.fail(Condition::Offsets, unread);
         access::look(source, (&scope, &cluster), (&names, &groups), tally).await;
         let readers =

@@ -4,17 +4,22 @@ use std::sync::Arc;
 
 use futures_util::future::LocalBoxFuture;
 use millrace_ask::Brokers;
-use millrace_metadata::adoption::{AdoptionCommand, Promotion};
-use millrace_metadata::{Topic, check_end};
+use millrace_client::core::raw::Target;
+use millrace_metadata::adoption::{AdoptionCommand, FenceAcl, Promotion};
+use millrace_metadata::{Image, Topic, check_end};
 use millrace_mutation::mutation;
+use millrace_types::TopicPartition;
+use millrace_types::acl::Acl;
 
-use crate::change::security::fence_of;
+use crate::change::scope::{Scope, names};
+use crate::change::security::{fence_acl, fence_of};
 use crate::change::{fresh_image, propose};
 use crate::error::{Error, Result};
 use crate::executor::{Stray, Watch};
 use crate::host::Here;
 use crate::readiness::records::span;
 use crate::readiness::{Condition, Step, Tally, Unmet, within};
+use crate::source::{self, End};
 use crate::timing::Timing;
 
 /// Ends the link, and returns the things that it leaves. Mirrors prevent that, unless they are to be kept.
@@ -35,12 +40,78 @@ pub fn end<'a>(
             |topic: &Arc<Topic>| topic.adopted.as_ref().is_some_and(|it| it.promotion == Some(Promotion::Checked));
         let mut tally = Tally::new(if topics.iter().any(is_checked) { Step::End } else { Step::Force }, waived);
         look_for_strays(source, here, timing, &topics, &mut tally).await;
+        if topics.iter().any(|topic| !topic.is_mirror()) && !tally.has(Condition::Source) {
+            let result =
+                within(here, 4 * timing.patience, look_at_topics(source, here, keep_mirrors, &mut tally)).await;
+            tally.ok(Condition::Source, result.and_then(|result| result));
+        }
         let fenced = topics.iter().filter(|topic| fence_of(topic).next().is_some());
         tally.add(Condition::LeftBehind, fenced.map(|topic| format!("the fence around {} at the source", topic.name)));
         let unmet = tally.conclude()?;
         propose(here, AdoptionCommand::End { keep_mirrors }).await?;
         Ok(unmet)
     })
+}
+
+/// Adds the source's topics that have no copy here.
+async fn look_at_topics(
+    source: &dyn Brokers,
+    here: &dyn Here,
+    keep_mirrors: bool,
+    tally: &mut Tally<'_>,
+) -> Result<()> {
+    let (scope, cluster) = (Scope::of_link(here)?, source::cluster(source).await?);
+    let young = scope.followed(&cluster).into_iter().filter(|name| !keep_mirrors || scope.image.topic(name).is_none());
+    tally.add(Condition::Behind, young.map(|name| format!("{name} is new at the source")));
+    tally.add(Condition::Names, scope.existing(&cluster));
+    fences_of_deleted(source, &scope.image, tally).await;
+    Ok(())
+}
+
+/// Adds the fences around promoted topics that were deleted here, and so have taken their notes along.
+pub(crate) async fn fences_of_deleted(source: &dyn Brokers, image: &Image, tally: &mut Tally<'_>) {
+    let acls = match source::acls(source, Target::Any).await {
+        // Such a user cannot have raised a fence.
+        Err(Error::Forbidden(..)) => None,
+        acls => tally.ok(Condition::LeftBehind, acls).flatten(),
+    };
+    let is_fence = |acl: &Acl| *acl == fence_acl(&acl.resource_name, FenceAcl::DenyWrite);
+    let fences = acls.into_iter().flatten().filter(|acl| image.is_retired(&acl.resource_name) && is_fence(acl));
+    tally.add(Condition::LeftBehind, fences.map(|acl| format!("the fence around {} at the source", acl.resource_name)));
+}
+
+/// Adds the records that only this cluster has although a return has begun. The applications then have not gone back,
+/// so new records at the source are stray.
+async fn look_at_returned(
+    source: &dyn Brokers,
+    here: &dyn Here,
+    topics: &[Arc<Topic>],
+    tally: &mut Tally<'_>,
+) -> Result<()> {
+    let notes = topics
+        .iter()
+        .flat_map(|topic| topic.adopted.iter().flat_map(move |it| it.returned.iter().map(move |row| (topic, row))));
+    let notes: Vec<_> = notes.collect();
+    if notes.is_empty() {
+        return Ok(());
+    }
+    let (reports, cluster) = (here.reports().await, source::cluster(source).await?);
+    let ends = source::ends(source, &cluster, &names(topics), End::High).await;
+    for (topic, (&number, note)) in notes {
+        let name = format!("{}-{number}", topic.name);
+        match reports.get(&TopicPartition::new(topic.id, number)).map(|report| note.upto..report.end) {
+            None => {
+                tally.add(Condition::LeftBehind, [format!("{name}, which has no leader to show that it has returned")])
+            }
+            Some(ours) if ours.is_empty() => {}
+            Some(ours) => {
+                tally.add(Condition::LeftBehind, [format!("{} of {name}, which have not returned", span(&ours))]);
+                let theirs = note.sending.map_or(note.source_end, |(_, end)| end)..ends.of(&topic.name, number)?;
+                tally.add(Condition::Stray, (!theirs.is_empty()).then(|| format!("{name} has {}", span(&theirs))));
+            }
+        }
+    }
+    Ok(())
 }
 
 /// Adds the records that the source has above the cuts of `topics`, now or by an earlier note.
@@ -56,7 +127,11 @@ pub(crate) async fn look_for_strays(
         return;
     }
     let (mut watch, mut errors) = (Watch::default(), Vec::new());
-    let result = within(here, 4 * timing.patience, watch.round(source, here, &mut errors)).await;
+    let look = async {
+        watch.round(source, here, &mut errors).await?;
+        look_at_returned(source, here, topics, tally).await
+    };
+    let result = within(here, 4 * timing.patience, look).await;
     tally.fail(Condition::Source, errors.into_iter().chain(result.and_then(|result| result).err()));
     let names: std::collections::BTreeSet<&str> = topics.iter().map(|topic| &*topic.name).collect();
     let found = watch.found().into_iter().filter(|stray| names.contains(stray.topic.as_str()));

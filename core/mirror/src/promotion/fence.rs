@@ -39,7 +39,7 @@ impl Claim {
         let Some(broker) = image.local().broker.filter(|_| image.membership().is_up_to_date()) else {
             return Ok(Self(None));
         };
-        let time = 3 * timing.still + 10 * timing.patience;
+        let time = timing.still + 15 * timing.patience;
         let owner = FenceOwner { broker, until: now.saturating_add(time.as_millis().try_into().unwrap_or(i64::MAX)) };
         propose(here, AdoptionCommand::Claim(topics.clone(), owner, now)).await?;
         Ok(Self(Some((topics, owner))))

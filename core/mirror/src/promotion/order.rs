@@ -10,12 +10,13 @@ use millrace_metadata::{Image, ItemError, Topic};
 use millrace_types::{ErrorCode, Offset, ProducerId, TopicPartition};
 
 use super::check::check;
-use super::fence::{Claim, lift_fence};
+use super::end::look_for_strays;
+use super::fence::{Claim, lift_fence, raise};
 use crate::change::propose;
 use crate::change::scope::returned;
 use crate::error::{Error, Result, some_of};
 use crate::host::Here;
-use crate::readiness::{Condition, Step, Tally, Unmet, records};
+use crate::readiness::{Condition, Step, Tally, Unmet, records, within};
 use crate::report::Reports;
 use crate::timing::Timing;
 
@@ -72,11 +73,12 @@ pub fn promote<'a>(
         if let Some(condition) = returned(mirrors.iter().filter(|topic| image.link_of(topic).is_some())) {
             return Err(Error::refused(condition));
         }
-        mirrors.retain(|topic| topic.is_mirror());
+        let mut earlier: Vec<_> = mirrors.extract_if(.., |topic| !topic.is_mirror()).collect();
+        earlier.retain(|topic| image.link_of(topic).is_some() && (order.topics.is_some() || mirrors.is_empty()));
         if let Some(topic) = mirrors.iter().find(|topic| image.link_of(topic).is_none()) {
             return Err(Error::refused(format!("no link feeds topic {}, so it needs --accept-loss", topic.name)));
         }
-        let mut unmet = Vec::new();
+        let mut unmet = revisit(source, here, timing, order, &earlier).await?;
         if !mirrors.is_empty() {
             let ids = mirrors.iter().map(|topic| topic.id).collect();
             let claim = if order.fence { Some(Claim::take(here, timing, ids).await?) } else { None };
@@ -84,10 +86,30 @@ pub fn promote<'a>(
             if let Some(claim) = claim {
                 claim.release(here).await;
             }
-            unmet = outcome?;
+            unmet.extend(outcome?);
         }
         Ok(Promoted { partitions: cuts(here, timing, order.topics).await?, unmet })
     })
+}
+
+/// Fences topics that are promoted already, if that is ordered, and names their stray writes.
+async fn revisit(
+    source: &dyn Brokers,
+    here: &dyn Here,
+    timing: Timing,
+    order: Order<'_>,
+    topics: &[Arc<Topic>],
+) -> Result<Vec<Unmet>> {
+    let (mut fence, mut strays) = (Tally::new(Step::Promote, order.waived), Tally::new(Step::Force, &[]));
+    if order.fence && !topics.is_empty() {
+        let claim = Claim::take(here, timing, topics.iter().map(|topic| topic.id).collect()).await?;
+        let raised = within(here, 4 * timing.patience, raise(source, here, topics)).await;
+        claim.release(here).await;
+        fence.ok(Condition::Fence, raised.and_then(|raised| raised));
+    }
+    let unmet = fence.conclude()?;
+    look_for_strays(source, here, timing, topics, &mut strays).await;
+    Ok([unmet, strays.unmet()].concat())
 }
 
 async fn check_and_order(
@@ -98,11 +120,23 @@ async fn check_and_order(
 ) -> Result<Vec<Unmet>> {
     let (checked, tally) = check(source, here, timing, order).await;
     let mut conditions = match tally.conclude() {
-        Ok(unmet) if !checked.is_empty() => {
-            let loses =
-                [Condition::Source, Condition::Behind, Condition::Stopped].into_iter().any(|one| tally.has(one));
+        Ok(mut unmet) if !checked.is_empty() => {
+            let is_blind = tally.has(Condition::Source);
+            unmet.extend(old_offsets(here, &here.image(), if is_blind { &checked } else { &[] }).unmet());
+            // The end of the link trusts the source less for a forced topic, so a stop forces only its own topic.
+            let image = here.image();
+            let has_stopped = |topic: &Arc<Topic>| {
+                let adopted = image.topic_by_id(topic.id).and_then(|topic| topic.adopted.as_ref());
+                tally.has(Condition::Stopped) && adopted.is_some_and(|adopted| !adopted.stopped.is_empty())
+            };
+            let (forced, whole): (Vec<_>, Vec<_>) =
+                checked.into_iter().partition(|topic| is_blind || has_stopped(topic));
+            let submitted = async {
+                submit(here, &whole, Promotion::Checked).await?;
+                submit(here, &forced, Promotion::Forced).await
+            };
             // A command that fails may still take effect, so the fence stays.
-            return match submit(here, &checked, if loses { Promotion::Forced } else { Promotion::Checked }).await {
+            return match submitted.await {
                 Err(Error::Here(ItemError { code, message })) if order.fence => {
                     Err(ItemError::new(code, format!("{message} ({STILL_FENCED})")).into())
                 }
@@ -136,16 +170,23 @@ pub fn force<'a>(
         // The copy may have passed further gaps before its cut.
         tally.forget(Condition::Gaps);
         records::known(&select(&here.image(), topics)?, &Reports::new(), &mut tally);
-        let age = image.imported_offsets_at().map(|at| here.now().wall.saturating_sub(at).max(0) / 1_000 + 1);
-        let older = age.map_or_else(
-            || "all groups may lack them".to_owned(),
-            |age| format!("the commits of the last {age} s may be missing"),
-        );
-        tally.add(Condition::Offsets, (!mirrors.is_empty()).then_some(older));
-        let young = mirrors.iter().filter(|topic| topic.adopted.as_ref().is_some_and(|adopted| !adopted.is_copied));
-        tally.add(Condition::Offsets, young.map(|topic| format!("{} was in its first copy", topic.name)));
+        tally.merge(old_offsets(here, &image, &mirrors));
         Ok(Promoted { partitions, unmet: tally.unmet() })
     })
+}
+
+/// Names the offsets that groups may lack if `mirrors` are promoted without a last import.
+fn old_offsets(here: &dyn Here, image: &Image, mirrors: &[Arc<Topic>]) -> Tally<'static> {
+    let mut tally = Tally::new(Step::Force, &[]);
+    let age = image.imported_offsets_at().map(|at| here.now().wall.saturating_sub(at).max(0) / 1_000 + 1);
+    let older = age.map_or_else(
+        || "all groups may lack them".to_owned(),
+        |age| format!("the commits of the last {age} s may be missing"),
+    );
+    tally.add(Condition::Offsets, (!mirrors.is_empty()).then_some(older));
+    let young = mirrors.iter().filter(|topic| topic.adopted.as_ref().is_some_and(|adopted| !adopted.is_copied));
+    tally.add(Condition::Offsets, young.map(|topic| format!("{} was in its first copy", topic.name)));
+    tally
 }
 
 /// The adopted topics `names`, or all of them.
@@ -165,6 +206,9 @@ fn select(image: &Image, names: Option<&[String]>) -> Result<Vec<Arc<Topic>>> {
 }
 
 async fn submit(here: &dyn Here, topics: &[Arc<Topic>], kind: Promotion) -> Result<()> {
+    if topics.is_empty() {
+        return Ok(());
+    }
     propose(here, AdoptionCommand::Promote(topics.iter().map(|topic| topic.id).collect(), kind)).await
 }
 

@@ -76,10 +76,10 @@ const TABLE: [(Condition, &str, &str, &str); 22] = [
         "Let it end. One that stays open hangs: abort it with kafka-transactions.sh"),
     (Condition::Behind, "behind", "records of the source have not arrived, or were not compared",
         "Wait for the copy, which `millrace adopt status` shows"),
-    (Condition::Space, "space", "the disks here lack room for the copy",
+    (Condition::Space, "space", "the disks here may lack room for the copy",
         "Enlarge them, switch on tiered storage, or leave topics out and delete their mirrors"),
     (Condition::Stopped, "stopped", "a mirror has stopped",
-        "`millrace adopt recopy TOPIC` copies it anew"),
+        "`millrace adopt recopy TOPIC` copies it anew, if the source still has the topic"),
     (Condition::Gaps, "gaps", "records were deleted before they were copied",
         "Nothing brings them back, and a group that had not read them skips them"),
     (Condition::Names, "names", "topics are not mirrored, since their names exist here",
@@ -104,10 +104,10 @@ const TABLE: [(Condition, &str, &str, &str); 22] = [
         "Stop their producer, and produce them here"),
     (Condition::Mechanisms, "mechanisms", "the source has ways to log in that no link carries",
         "Set up the same here, or change the clients"),
-    (Condition::Limits, "limits", "brokers here have other limits or defaults",
+    (Condition::Limits, "limits", "brokers here may have other limits or defaults",
         "Set the source's values here if clients rely on them"),
-    (Condition::Formats, "formats", "topics have message format 0 or 1, which the copy converts",
-        "Upgrade their clients if they are older than Kafka 0.11"),
+    (Condition::Formats, "formats", "topics have message format 0 or 1, which the copy converts, and a return cannot write",
+        "Upgrade clients that are older than Kafka 0.11, and raise message.format.version at the source before a return"),
     (Condition::MovedGroups, "moved-groups", "groups keep the offsets that they committed here, not the source's",
         "After a mere trial, delete the group here"),
     (Condition::LeftBehind, "left-behind", "these stay as they are",
@@ -141,12 +141,14 @@ impl Condition {
     /// Whether the condition stops `step`. Otherwise the step only names it.
     pub(crate) const fn stops(self, step: Step) -> bool {
         match (self, step) {
+            // An old format has no sequences, which a return needs to write each record once.
+            (Self::Formats, Step::Return) => true,
             // The source does not show whether any client relies on these.
             (Self::Mechanisms | Self::Limits | Self::Formats | Self::MovedGroups | Self::LeftBehind, _)
             | (_, Step::Force)
             // A group that moves finds the same records on both sides.
             | (Self::OpenTransactions | Self::Gaps | Self::Names | Self::Values | Self::Permissions, Step::Wait)
-            | (Self::Names, Step::Verify)
+            | (Self::Names, Step::Verify | Step::End)
             // A copy that does not fit pauses by itself, and a promotion needs no fence.
             | (Self::Space | Self::Fence, Step::Plan) => false,
             _ => true,

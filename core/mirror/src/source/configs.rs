@@ -71,6 +71,13 @@ impl Config {
         self.set.contains(key) && !self.values.contains_key(key)
     }
 
+    /// Whether the topic is written in format 0 or 1.
+    #[must_use]
+    pub fn has_old_format(&self) -> bool {
+        let version = self.values.get("message.format.version");
+        version.is_some_and(|version| ["0.8", "0.9", "0.10"].iter().any(|old| version.starts_with(old)))
+    }
+
     /// The value of a numeric key.
     #[must_use]
     pub fn number(&self, key: &str) -> Option<i64> {

@@ -4,7 +4,8 @@ use futures_util::future::join;
 use kafka_protocol::messages::RequestKind;
 use millrace_ask::Clock;
 use millrace_fake::TopicAcl::{AllowAll, DenyWrite};
-use millrace_metadata::adoption::{AdoptionCommand, FenceAcl, FenceOwner, Promotion, Stop};
+use millrace_metadata::adoption::{AdoptionCommand, FenceAcl, FenceOwner, Promotion, Returned, Stop};
+use millrace_metadata::{Command, DeleteTopics, TopicRef};
 use millrace_protocol::{BatchBuilder, Codec};
 use millrace_types::acl::{Acl, ResourceType};
 use millrace_types::{BrokerId, TopicPartition};
@@ -84,14 +85,13 @@ fn each_condition_stops_a_promotion_until_it_alone_is_waived() {
                 Effect::Waived,
                 case,
             );
-            let loses = matches!(condition, Condition::Behind | Condition::Stopped);
-            assert_eq!(world.adopted("t").promotion, Some(if loses { Promotion::Forced } else { Promotion::Checked }));
+            assert_eq!(world.adopted("t").promotion, Some(Promotion::Checked));
         });
     }
 }
 
-fn gap(world: &World) -> millrace_metadata::Command {
-    millrace_metadata::Command::Adoption(AdoptionCommand::Gaps(vec![(partition(world, "t"), 3..6)]))
+fn gap(world: &World) -> Command {
+    Command::Adoption(AdoptionCommand::Gaps(vec![(partition(world, "t"), 3..6)]))
 }
 
 #[test]
@@ -299,6 +299,50 @@ fn a_fence_that_is_gone_at_the_last_look_stops_the_promotion() {
     world.run(async {
         let refusal = join(promote_all(&world, true, &[]), lift).await.0.unwrap_err().to_string();
         assert!(refusal.contains("no fence around t."), "{refusal}");
+    });
+}
+
+#[test]
+fn a_second_promotion_raises_the_fence_and_names_stray_writes() {
+    let world = World::new();
+    world.run(async {
+        promote_all(&world, false, &[]).await.unwrap();
+        write(&world, "t");
+        let unmet = promote_all(&world, true, &[]).await.unwrap().unmet;
+        assert_names(&unmet, Condition::Stray, Effect::Noted, "t-0 has offsets 10 to 10");
+        assert!(world.kafka.borrow().acls.contains(&("t".to_owned(), DenyWrite)));
+    });
+}
+
+#[test]
+fn a_waived_stop_forces_only_its_own_topic() {
+    let world = World::new();
+    world.run(async {
+        let stop = AdoptionCommand::Stop(vec![(partition(&world, "out"), Stop::Differs(3))]);
+        propose(&world, stop).await.unwrap();
+        promote_all(&world, false, &[Condition::Stopped]).await.unwrap();
+        let kinds = ["t", "out"].map(|topic| world.adopted(topic).promotion);
+        assert_eq!(kinds, [Some(Promotion::Checked), Some(Promotion::Forced)]);
+    });
+}
+
+#[test]
+fn the_end_names_new_topics_an_unfinished_return_and_the_fence_of_a_deleted_topic() {
+    let world = World::new();
+    let end = async |waived| end(&world.kafka, &world, Timing::default(), false, waived).await;
+    world.run(async {
+        promote_all(&world, true, &[]).await.unwrap();
+        let topics = vec![TopicRef::Name("out".into())];
+        world.command(Command::DeleteTopics(DeleteTopics { topics })).await;
+        let note = Returned { upto: 4, source_end: 10, ..Returned::default() };
+        propose(&world, AdoptionCommand::Returned(vec![(partition(&world, "t"), note)])).await.unwrap();
+        write(&world, "t");
+        world.kafka.borrow_mut().set_ends("late", &[1]);
+        let refusal = end(&[]).await.unwrap_err().to_string();
+        assert!(refusal.contains("late is new") && refusal.contains("t-0 has offsets 10 to 10"), "{refusal}");
+        let unmet = end(&[Condition::Behind, Condition::Stray]).await.unwrap();
+        assert_names(&unmet, Condition::LeftBehind, Effect::Noted, "offsets 4 to 9 of t-0, which have not returned");
+        assert_names(&unmet, Condition::LeftBehind, Effect::Noted, "the fence around out");
     });
 }
 

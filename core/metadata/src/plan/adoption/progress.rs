@@ -46,7 +46,9 @@ pub(super) fn release(image: &Image, topics: Vec<TopicId>, owner: FenceOwner) ->
 
 pub(super) fn gaps(image: &Image, partitions: Vec<(TopicPartition, Range<Offset>)>) -> Vec<Change> {
     update(image, by_topic(image, partitions), |known, mut gaps| {
-        gaps.retain(|number, gap| !gap.is_empty() && !known.has_gap(*number, gap));
+        gaps.retain(|number, gap| {
+            !(if gap.is_empty() { known.counts_from_zero(*number) } else { known.has_gap(*number, gap) })
+        });
         (!gaps.is_empty()).then_some(TopicUpdate::Gaps(gaps))
     })
 }

@@ -175,6 +175,14 @@ fn findings_only_grow_and_stay_bounded() {
 }
 
 #[test]
+fn a_partition_that_is_younger_than_its_mirror_counts_from_zero() {
+    let mut cluster = linked(&[]);
+    cluster.mirror(source("m", 3, "retention.ms=5")).unwrap();
+    let adopted = cluster.named("m").adopted.clone().unwrap();
+    assert_eq!([0, 1, 2].map(|number| adopted.counts_from_zero(number)), [false, false, true]);
+}
+
+#[test]
 fn a_fence_has_one_owner_until_its_claim_ends() {
     let mut cluster = linked(&[]);
     let ids = vec![cluster.named("m").id];

@@ -108,5 +108,5 @@ async fn commit(theirs: &Side<'_>, positions: &[Position<'_>]) -> Result<()> {
 }
 
 pub(super) fn has_members(group: &str) -> String {
-    format!("group {group} has members at the source, so its offsets cannot be set: stop them")
+    format!("group {group} has members at the source, so its offsets cannot be set")
 }

@@ -21,7 +21,7 @@ use crate::error::{Error, Result, some_of};
 use crate::job::context::{Job, Kind, Partition, Progress, names};
 use crate::job::reader::Reader;
 use crate::job::side::Side;
-use crate::promotion::lift_fence;
+use crate::promotion::{fences_of_deleted, lift_fence};
 use crate::readiness::records::span;
 use crate::readiness::{Condition, Step, Tally};
 use crate::source::{self, End, Group, ask};
@@ -42,7 +42,7 @@ pub fn give_back<'a>(job: Job<'a>, topics: Option<&'a [String]>) -> LocalBoxFutu
 }
 
 async fn run(job: Job<'_>, topics: Option<&[String]>, tally: &mut Tally<'_>) -> Result<()> {
-    let image = job.here.image();
+    let (image, topics_are_all) = (job.here.image(), topics.is_none());
     let partitions = Partition::all(&Kind::Return.topics(&image, topics)?);
     let own = image.topics().filter(|topic| topics.is_none() && topic.adopted.is_none() && !is_internal(&topic.name));
     tally.add(Condition::LeftBehind, own.map(|topic| format!("topic {}, which was created here", topic.name)));
@@ -52,7 +52,7 @@ async fn run(job: Job<'_>, topics: Option<&[String]>, tally: &mut Tally<'_>) -> 
     let ends = check::clients(ours, &partitions, tally).await?;
     let starts = ours.ends(&partitions, End::Start).await?;
     let (cuts, their_ends) = (ours.cuts(&partitions).await?, theirs.ends(&partitions, End::High).await?);
-    let limits = batch_limits(theirs, &topics).await?;
+    let (limits, old) = batch_limits(theirs, &topics).await?;
     let mut streams = Vec::new();
     for (at, (&partition, cut)) in partitions.iter().zip(cuts.into_iter().flatten()).enumerate() {
         let note = check::progress(theirs, partition, cut, their_ends[at], tally).await?;
@@ -62,9 +62,14 @@ async fn run(job: Job<'_>, topics: Option<&[String]>, tally: &mut Tally<'_>) -> 
         let batch_bytes = limits.get(&*partition.topic.name).copied().unwrap_or(BATCH_BYTES);
         streams.push(Stream { sides, partition, cut, note, reader, batch_bytes, waiting: vec![], due: vec![] });
     }
+    let unwritable = streams.iter().filter(|stream| stream.left() > 0 && old.contains(&*stream.partition.topic.name));
+    tally.add(Condition::Formats, unwritable.map(|stream| stream.partition.to_string()));
+    if topics_are_all {
+        fences_of_deleted(job.source, &image, tally).await;
+    }
     tally.conclude()?;
     let groups = ours.groups(&topics).await?;
-    begin(theirs, &mut streams, &groups, &theirs.groups(&topics).await?).await?;
+    begin(theirs, &mut streams, &groups, &theirs.groups(&topics).await?, tally).await?;
 
     // The first note ends the watch for stray writes.
     let fresh = streams.iter().filter(|stream| {
@@ -102,12 +107,18 @@ fn absent(theirs: &Side<'_>, partition: Partition<'_>) -> String {
     }
 }
 
-async fn batch_limits<'a>(theirs: &Side<'_>, topics: &[&'a str]) -> Result<BTreeMap<&'a str, usize>> {
-    let mut limits = BTreeMap::new();
+/// Returns the size of a batch for each topic, and the topics that have an old format.
+async fn batch_limits<'a>(
+    theirs: &Side<'_>,
+    topics: &[&'a str],
+) -> Result<(BTreeMap<&'a str, usize>, BTreeSet<&'a str>)> {
+    let (mut limits, mut old) = (BTreeMap::new(), BTreeSet::new());
     for topics in topics.chunks(source::BATCH) {
         let configs = theirs.retry(async || source::configs(theirs.brokers, &theirs.cluster(), topics).await).await?;
         for (topic, config) in topics.iter().zip(configs) {
-            let config = config?.values;
+            let config = config?;
+            old.extend(config.has_old_format().then_some(*topic));
+            let config = config.values;
             if config.get("message.timestamp.type").is_some_and(|kind| kind == "LogAppendTime") {
                 theirs.job.warn(topic, "the source gives the records new timestamps, by LogAppendTime");
             }
@@ -116,11 +127,17 @@ async fn batch_limits<'a>(theirs: &Side<'_>, topics: &[&'a str]) -> Result<BTree
             limits.insert(*topic, BATCH_BYTES.min(limit - limit / 8));
         }
     }
-    Ok(limits)
+    Ok((limits, old))
 }
 
 /// Gives each stream its positions, and sets those that wait for no record.
-async fn begin<'a>(theirs: &Side<'_>, streams: &mut [Stream<'a>], here: &'a [Group], there: &[Group]) -> Result<()> {
+async fn begin<'a>(
+    theirs: &Side<'_>,
+    streams: &mut [Stream<'a>],
+    here: &'a [Group],
+    there: &[Group],
+    tally: &mut Tally<'_>,
+) -> Result<()> {
     let (mut positions, mut busy) = (offsets::positions(here, there), BTreeSet::new());
     for stream in &mut *streams {
         (theirs.job.progress)(Progress::Planned(stream.left()));
@@ -131,8 +148,11 @@ async fn begin<'a>(theirs: &Side<'_>, streams: &mut [Stream<'a>], here: &'a [Gro
         stream.resume().await?;
         let changed = stream.due.iter().filter(|position| position.theirs != Some(position.offset));
         busy.extend(changed.chain(&stream.waiting).filter(|one| one.has_members_there).map(|one| &*one.group.id));
+        stream.due.retain(|one| !one.has_members_there);
+        stream.waiting.retain(|one| !one.has_members_there);
     }
-    refuse(busy.into_iter().map(offsets::has_members).collect())?;
+    tally.add(Condition::Members, busy.into_iter().map(offsets::has_members));
+    tally.conclude()?;
     set_due(theirs, streams).await
 }
 

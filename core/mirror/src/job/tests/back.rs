@@ -107,6 +107,14 @@ fn active_clients_are_refused() {
 }
 
 #[test]
+fn an_old_format_stops_a_return_before_it_changes_anything() {
+    let mut world = world();
+    world.theirs.get_mut().configure(&[("message.format.version", "0.10.2-IV0")]);
+    assert_refused(&world, "[formats]");
+    assert_eq!((world.theirs.borrow().ends("t")[0], world.theirs.borrow().groups.len()), (2, 1));
+}
+
+#[test]
 fn stray_and_deleted_records_stop_a_return_unless_they_are_waived() {
     let mut world = world();
     write(world.theirs.get_mut(), "x1");

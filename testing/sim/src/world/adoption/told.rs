@@ -39,7 +39,7 @@ impl Told {
 impl World {
     pub(super) fn before_command(&self) -> Before {
         let has_gap = |image: &millrace_metadata::Image| {
-            image.topics().any(|topic| topic.adopted.iter().any(|it| !it.gaps.is_empty()))
+            image.topics().any(|topic| topic.adopted.iter().any(|it| it.gaps.values().any(|gaps| !gaps.is_empty())))
         };
         Before {
             at: self.micros(),
