@@ -54,7 +54,9 @@ impl World {
     pub(in crate::world) fn unfinished_adoption(&self) -> Option<String> {
         let image = self.options.adopts().and(self.newest.as_deref())?;
         let reports = self.reports(0);
-        let added = self.adoption.source.script.logs.keys().filter(|part| !self.is_promoted() && !self.may_stop(part));
+        // A stopped mirror keeps its partitions, since the source's may be those of another topic (rule E9).
+        let grows = |part: &&Part| !self.is_promoted() && !self.may_stop(&Part::new(&part.topic, 0));
+        let added = self.adoption.source.script.logs.keys().filter(grows).filter(|part| !self.may_stop(part));
         self.adoption.mirrors.keys().chain(added).find_map(|part| {
             let topic = image.topic(&part.topic)?;
             let report = reports.get(&TopicPartition::new(topic.id, part.partition));
