@@ -43,10 +43,17 @@ async fn look(job: Job<'_>, names: Option<&[String]>, tally: &mut Tally<'_>) -> 
         let missing = scope.followed(&cluster).into_iter().filter(|name| scope.image.topic(name).is_none());
         tally.add(Condition::Behind, missing.map(|name| format!("{name} has no mirror yet")));
     }
-    let topics =
-        Kind::Verify.topics(&scope.image, names)?.into_iter().filter_map(|topic| scope.image.topic_by_id(topic.id));
-    let (mirrors, promoted): (Vec<_>, Vec<_>) = topics.cloned().partition(|topic| topic.is_mirror());
-    records::catch_up(source, here, (timing, here.now().instant.after(2 * timing.patience)), &mirrors, tally).await;
+    let topics = Kind::Verify.topics(&scope.image, names)?;
+    let of_kind = |is_mirror: bool| {
+        let image = here.image();
+        let all = topics.iter().filter_map(|topic| image.topic_by_id(topic.id));
+        all.filter(|topic| topic.is_mirror() == is_mirror).cloned().collect::<Vec<_>>()
+    };
+    records::catch_up(source, here, (timing, here.now().instant.after(2 * timing.patience)), &of_kind(true), tally)
+        .await;
+    // A promotion ends that wait, and a forced one leaves records behind.
+    fresh_image(here).await?;
+    let promoted = of_kind(false);
     records::known(&promoted, &Reports::new(), tally);
     look_for_strays(source, here, timing, &promoted, tally).await;
     Ok(())
