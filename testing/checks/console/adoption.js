@@ -42,9 +42,10 @@ async function verifyAndRecopy({ visit }) {
   await row(visit, "twice", "following");
 }
 
-async function promote(visit, name, way) {
+async function promote(visit, name, way, waived) {
   await visit.click(`Promote ${name}`);
   await visit.page.getByLabel("Method").selectOption(way);
+  if (waived) await visit.page.getByLabel("Waived conditions").fill(waived);
   await visit.click("Promote");
 }
 
@@ -63,7 +64,8 @@ async function troubles({ visit, source, audit }) {
 }
 
 async function finish({ visit, cluster }) {
-  await promote(visit, "invoices", "check");
+  // The source has no ACLs, so a secured cluster would lock its clients out.
+  await promote(visit, "invoices", "check", cluster.login && "open-access");
   // The browser drops the request during the check.
   await visit.page.waitForResponse(/adoption\/jobs/);
   await visit.page.reload();
