@@ -6,8 +6,8 @@
 //! - Uncompressed records are always read. The checksum has just brought their bytes into the cache, so that costs
 //!   nearly nothing.
 //! - Compressed records are decompressed only if the topic has a different `compression.type`, requires keys, has
-//!   conditional appends, or limits the age of timestamps. Decompressing every batch would cost more than all other
-//!   work on it together.
+//!   conditional appends, validates schemas, or limits the age of timestamps. Decompressing every batch would cost more
+//!   than all other work on it together.
 //!
 //! So a batch with a valid checksum may be accepted although its records cannot be decompressed. Every reader limits
 //! and validates what it decompresses, so a reader of such a batch gets an error.
@@ -19,10 +19,12 @@ mod error;
 mod job;
 mod limits;
 mod rules;
+mod schemas;
 
 pub use error::BatchError;
 pub use job::CheckJob;
 pub use limits::BatchLimits;
+pub use schemas::NamedSchemas;
 
 use bytes::Bytes;
 use millrace_types::Timestamp;
@@ -42,7 +44,14 @@ pub struct ValidBatches {
     /// Checksum of `payload`, set only with LogAppendTime. The leader then writes the append time into the header, and
     /// uses this value to update the batch's checksum without reading the payload again.
     payload_crc: Option<u32>,
-    keyed: Option<Box<KeyedBatch>>,
+    contents: Option<Box<Contents>>,
+}
+
+/// The things that only some topics need from the records.
+#[derive(Debug, Clone)]
+struct Contents {
+    keyed: Option<KeyedBatch>,
+    schemas: Option<NamedSchemas>,
 }
 
 impl ValidBatches {
@@ -64,7 +73,7 @@ impl ValidBatches {
         let target = limits.compression.filter(|_| !header.is_control()).unwrap_or(codec);
         let stamped = limits.timestamp_type == TimestampType::LogAppendTime;
         let mut payload = records.slice(HEADER_LEN..);
-        let mut keyed = None;
+        let (mut keyed, mut schemas) = (None, None);
         let is_needed = codec == Codec::None || codec != target || limits.concern_records();
         if is_needed || limits.distrust_max_timestamp(&header, now) {
             let body = match decompressed(&header, &records, limits.max_decompressed()) {
@@ -85,14 +94,18 @@ impl ValidBatches {
             if target != codec || (!stamped && max_timestamp != header.max_timestamp) {
                 header = reseal(header, target, max_timestamp, &payload, limits)?;
             }
+            if limits.has_schemas != [false; 2] {
+                schemas = Some(NamedSchemas::of(&body, limits.has_schemas)?);
+            }
             if limits.is_conditional {
                 let plain = if codec == Codec::None { records.slice(HEADER_LEN..) } else { body.into_owned().into() };
                 let malformed = |(record, cause)| BatchError::Condition { record, cause };
-                keyed = Some(Box::new(KeyedBatch::produced(plain).map_err(malformed)?));
+                keyed = Some(KeyedBatch::produced(plain).map_err(malformed)?);
             }
         }
         let payload_crc = stamped.then(|| crc32c(&payload));
-        Ok(Self { header, payload, payload_crc, keyed })
+        let contents = (keyed.is_some() || schemas.is_some()).then(|| Box::new(Contents { keyed, schemas }));
+        Ok(Self { header, payload, payload_crc, contents })
     }
 
     /// Checks the timestamps of a batch by its header alone.
@@ -108,7 +121,7 @@ impl ValidBatches {
             let codec = header.codec().unwrap_or_default();
             header = reseal(header, codec, latest, &payload, limits)?;
         }
-        Ok(Self { header, payload, payload_crc: None, keyed: None })
+        Ok(Self { header, payload, payload_crc: None, contents: None })
     }
 
     /// The header. Its base offset and leader epoch are still those that the producer has written.
@@ -132,12 +145,17 @@ impl ValidBatches {
     /// The decompressed records, if the topic has conditional appends.
     #[must_use]
     pub fn keyed(&self) -> Option<&KeyedBatch> {
-        self.keyed.as_deref()
+        self.contents.as_ref()?.keyed.as_ref()
+    }
+
+    /// Takes out the schemas that the records name, if the topic validates them.
+    pub fn take_schemas(&mut self) -> Option<NamedSchemas> {
+        self.contents.as_mut()?.schemas.take()
     }
 
     /// Ends the wait that a header of the batch allows, so that its next check is final.
     pub fn end_wait(&mut self) {
-        self.keyed.iter_mut().for_each(|keyed| keyed.end_wait());
+        self.contents.iter_mut().flat_map(|contents| &mut contents.keyed).for_each(KeyedBatch::end_wait);
     }
 
     /// Number of records.

@@ -27,7 +27,7 @@ pub mod scram;
 mod varint;
 
 pub use builder::{BatchBuilder, SealedBatch};
-pub use check::{BatchError, BatchLimits, CheckJob, ValidBatches};
+pub use check::{BatchError, BatchLimits, CheckJob, NamedSchemas, ValidBatches};
 pub use compress::{Codec, CodecError, Levels};
 pub use control::{MarkerRecord, marker_batch};
 pub use crc::crc32c;

@@ -43,6 +43,8 @@ mod quota;
 mod remote;
 mod restore;
 mod schema;
+mod schema_fetch;
+mod schema_guess;
 mod secure;
 mod security;
 mod security_advice;

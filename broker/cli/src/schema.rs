@@ -15,6 +15,7 @@ use super::connect::{print, quietly};
 use super::error::CliError;
 use super::exit_code::{EXIT_MISSING, EXIT_REFUSED};
 use super::http::segment;
+use super::schema_guess::guess;
 
 /// Flags of `millrace schema`.
 #[derive(Debug, Args)]
@@ -74,7 +75,7 @@ struct FileArgs {
     subject: String,
     /// The file with the schema, or - for standard input.
     file: PathBuf,
-    /// avro, protobuf or json [default: by the content].
+    /// avro, protobuf or json [default: by the content, or else by the file's extension].
     #[arg(long = "type", value_name = "TYPE", value_parser = format)]
     format: Option<Format>,
     /// A version that the schema imports under NAME; the latest without :VERSION. May be repeated.
@@ -88,20 +89,17 @@ fn format(name: &str) -> Result<Format, &'static str> {
 
 fn reference(text: &str) -> Result<Reference, &'static str> {
     let (name, target) = text.rsplit_once('=').ok_or("write NAME=SUBJECT or NAME=SUBJECT:VERSION")?;
-    let numbered = target.rsplit_once(':').and_then(|(subject, version)| Some((subject, version.parse().ok()?)));
-    let (subject, version) = numbered.unwrap_or_else(|| (target.trim_end_matches(":latest"), -1));
-    Ok(Reference { name: name.to_owned(), subject: subject.to_owned(), version })
+    let (subject, version) = subject_and_version(target);
+    Ok(Reference { name: name.to_owned(), subject: subject.to_owned(), version: version.unwrap_or(-1) })
 }
 
-/// Tells the formats apart by their first character, and by the keywords that only JSON Schema has.
-fn guess(text: &str) -> Format {
-    if !text.trim_start().starts_with(['{', '[', '"']) {
-        return Format::Protobuf;
+/// Reads `SUBJECT`, `SUBJECT:latest` or `SUBJECT:VERSION`.
+pub(super) fn subject_and_version(text: &str) -> (&str, Option<i32>) {
+    match text.rsplit_once(':') {
+        Some((subject, version)) if version.eq_ignore_ascii_case("latest") => (subject, None),
+        Some((subject, version)) if version.parse::<i32>().is_ok() => (subject, version.parse().ok()),
+        _ => (text, None),
     }
-    let schema: Value = serde_json::from_str(text).unwrap_or_default();
-    let keywords = ["$schema", "$id", "$ref", "properties", "oneOf", "anyOf", "allOf"];
-    let is_json = schema["type"] == "object" || keywords.iter().any(|keyword| schema.get(keyword).is_some());
-    if is_json && schema.get("fields").is_none() { Format::Json } else { Format::Avro }
 }
 
 impl FileArgs {
@@ -116,7 +114,8 @@ impl FileArgs {
             return Err(failed(&format!("a schema has at most {MAX_SCHEMA_BYTES} bytes")));
         }
         let text = text.trim_start_matches('\u{feff}');
-        let schema_type = Some(self.format.unwrap_or_else(|| guess(text)).name().to_owned());
+        let format = self.format.map_or_else(|| guess(&self.file, text), Ok).map_err(|cause| failed(&cause))?;
+        let schema_type = Some(format.name().to_owned());
         let (schema, references) = (Some(text.to_owned()), Some(self.reference.clone()));
         Ok(json!(Draft { schema, schema_type, references, ..Draft::default() }))
     }
@@ -209,10 +208,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_format_and_the_references_are_read_as_people_write_them() {
-        let texts =
-            ["// x\nsyntax = \"proto3\";", "\"int\"", r#"{"type": "object"}"#, r#"{"type":"record","fields":[]}"#];
-        assert_eq!(texts.map(guess), [Format::Protobuf, Format::Avro, Format::Json, Format::Avro]);
+    fn references_are_read_as_people_write_them() {
         let parts = |text| reference(text).map(|one| format!("{} {} {}", one.name, one.subject, one.version));
         assert_eq!(parts("https://a/b?c=d=money:2").as_deref(), Ok("https://a/b?c=d money 2"));
         assert_eq!([parts("a.B=b"), parts("a.B=b:latest")].map(Result::unwrap), ["a.B b -1"; 2]);

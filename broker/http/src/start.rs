@@ -11,6 +11,7 @@ use millrace_server::own_client::remote::RemoteClient;
 use millrace_server::state::ServerState;
 use millrace_services::background;
 use millrace_services::caller::Options;
+use millrace_services::registry::serve_validations;
 
 use super::host::RealHost;
 use super::login::Logins;
@@ -40,7 +41,7 @@ pub fn start(
     let sharing = ports.admin.iter().chain(&ports.registry).count().max(1);
     let connections = CONNECTIONS_MAX.min(shared.clients.descriptors.http / sharing);
     let has_registry = shared.node.directory.image().defaults().schema_registry;
-    let pools = Pools::new(has_registry)?;
+    let pools = Pools::new();
     let options = Options {
         connections,
         record_threads: pools.threads,
@@ -75,6 +76,9 @@ pub fn start(
     servers.push(server::Server::without_socket("http-background", async move |stopped| {
         actix_rt::spawn(host.serve_calls(state.broker.clone()));
         actix_rt::spawn(commands::serve(state.clone(), routes::configure_commands));
+        if let Some(questions) = state.shared.clients.validations.take() {
+            actix_rt::spawn(serve_validations(state.broker.clone(), questions));
+        }
         background::run(state.broker.clone(), stopped).await;
     })?);
     Ok(Servers(servers))

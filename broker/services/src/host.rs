@@ -46,8 +46,10 @@ pub enum Pool {
     Blocking,
     /// A few threads of low priority.
     Records,
-    /// One thread with a large stack, and a bounded queue.
+    /// One thread with a bounded queue, which replays the registry's log and parses no schema.
     Registry,
+    /// One thread with a large stack and a bounded queue, which parses schemas.
+    Parser,
 }
 
 /// Work for a [`Pool`].

@@ -35,6 +35,7 @@ pub mod partitions;
 pub mod questions;
 pub mod records;
 pub mod registry;
+mod schema_pages;
 pub mod sizes;
 pub mod status;
 #[cfg(test)]

@@ -85,6 +85,11 @@ fn a_mirrored_topic_serves_reads_and_takes_changes_after_its_promotion() {
     assert_eq!(here.json("GET", "/registry/subjects", ""), (200, json!([])));
     assert_eq!(here.json("GET", "/api/v1/topics/_schemas", "").0, 404, "a read creates no topic");
     assert_eq!(register("\"string\"").1["id"], 1);
+    let setting = json!({"key": r#"{"keytype":"CONFIG","magic":0}"#, "value": r#"{"validateFields":true}"#});
+    send(&source, "POST", "topics/_schemas/records", json!({"records": [setting]}));
+    let (_, plan) =
+        here.json("POST", "/api/v1/adoption/plan", &json!({"addresses": [source.address.to_string()]}).to_string());
+    assert!(plan["not_carried"].to_string().contains("validateFields"), "{plan}");
     send(&here, "PUT", "adoption", json!({"addresses": [source.address.to_string()]}));
     send(&here, "POST", "adoption/recopy", json!({"topic": "_schemas", "confirm": true}));
     let first = || here.json("GET", "/registry/schemas/ids/1", "").1;
@@ -95,4 +100,64 @@ fn a_mirrored_topic_serves_reads_and_takes_changes_after_its_promotion() {
 
     send(&here, "POST", "adoption/promote", json!({"all": true, "accept_loss": true}));
     assert_eq!(register("\"long\""), (200, json!({"id": 2, "version": 2})));
+}
+
+#[test]
+fn a_topic_takes_only_records_with_its_schemas_through_any_broker() {
+    let topic = SharedTopic { name: "t", partitions: 1, configs: &[] };
+    let cluster = Cluster::start(3, &[topic], &["schema.registry.enable=true"]);
+    let settings =
+        "confluent.value.schema.validation=true --set confluent.value.subject.name.strategy=TopicNameStrategy";
+    assert_eq!(run(&cluster, &format!("topic alter t --set {settings}"), "").0, 0);
+    let leader = cluster.leader("t", 0, None);
+    let produce = |value: &str| cluster.broker(leader).connect().produce("t", 0, &[value]).map(drop);
+    let invalid = Err(ErrorCode::InvalidRecord.code());
+    until("the validation", || (produce("plain") == invalid).then_some(()));
+    for id in 1..=9_u8 {
+        let record = format!("\0\0\0\0{}*", char::from(id));
+        assert_eq!(produce(&record), invalid);
+        let schema = json!({"type": "int", "doc": id.to_string()}).to_string();
+        assert_eq!(register(&cluster, (leader + usize::from(id % 2)) % 3 + 1, "t-value", &schema).1["id"], id);
+        assert_eq!(produce(&record), Ok(()), "a schema that was registered a moment ago");
+    }
+    assert_eq!(register(&cluster, 1, "other-value", "\"string\"").1["id"], 10);
+    assert_eq!(run(&cluster, "produce t --value-schema other-value", "word\n").0, 5);
+    assert_eq!(run(&cluster, "produce t --value-schema latest", "7\n").0, 0);
+    assert_eq!(run(&cluster, "schema delete t-value 9", "").0, 0);
+    until("the deletion", || (produce("\0\0\0\0\x09*") == invalid).then_some(()));
+}
+
+#[test]
+fn json_is_produced_with_a_schema_and_each_failure_has_its_reason() {
+    let topic = SharedTopic { name: "t", partitions: 1, configs: &[] };
+    let cluster = Cluster::start(1, &[topic], &["schema.registry.enable=true"]);
+    let ask = |method, path: &str, body: &str| cluster.broker(1).json(method, path, body);
+    let schema =
+        r#"/* Owned by billing. */ {"type": "record", "name": "R", "fields": [{"name": "n", "type": "long"}]}"#;
+    assert_eq!(run(&cluster, "schema register t-value -", schema).0, 0);
+    assert_eq!(run(&cluster, "schema register t-key -", r#"{"type": "string"}"#).0, 1, "two formats have this text");
+    assert_eq!(run(&cluster, "schema register t-key -", r#"{"type": "string", "maxLength": 3}"#).0, 0);
+    assert_eq!(run(&cluster, "produce t -k : --key-schema 2 --value-schema t-value:1", "a:{\"n\": 1}\r\n").0, 0);
+    let records = |all: &str| {
+        ask("POST", "/api/v1/topics/t/records", &format!(r#"{{"value_schema": {{}}, "records": [{all}]}}"#))
+    };
+    let (status, refusal) = records(r#"{"value": {"n": 2}}, {"value": {"n": "x"}}"#);
+    assert_eq!((status, &refusal["message"]), (400, &json!("records[1]: value: field n: expected long, found \"x\"")));
+    assert_eq!(records(r#"{"value": {"n": 9007199254740993}}, {"value": "{\"n\": 3}"}"#).0, 200);
+    let expected = "{\"n\":1}\n{\"n\":9007199254740993}\n{\"n\":3}\n";
+    assert_eq!(run(&cluster, "consume t -e --decode", ""), (0, expected.to_owned()));
+
+    cluster.broker(1).connect().produce("t", 0, &["\0\0\0\0\x01", "\0\0\0\0\x09*", "plain"]).expect("written");
+    let found = &ask("GET", "/api/v1/topics/t/records", "").1["records"];
+    assert_eq!(found[0]["key_decoded"], json!({"schema_id": 2, "type": "JSON", "json": "\"a\""}));
+    let reasons = [3, 4, 5].map(|at| found[at]["value_decode_error"].as_str().unwrap_or("none"));
+    assert!(
+        reasons[0].contains("in the field n") && reasons[1].contains("no schema 9") && reasons[2] == "none",
+        "{reasons:?}"
+    );
+
+    assert_eq!(ask("PUT", "/registry/config", r#"{"normalize": true}"#), (200, json!({"normalize": true})));
+    assert_eq!(ask("POST", "/registry/contexts/.eu/subjects/u/versions", r#"{"schema": "\"int\""}"#).1["id"], 3);
+    assert_eq!(ask("GET", "/registry/contexts/.eu/schemas/ids/1", "").0, 404);
+    assert_eq!(ask("GET", "/registry/schemas?subjectPrefix=:*:&limit=1", "").1[0]["subject"], ":.eu:u");
 }

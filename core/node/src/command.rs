@@ -7,12 +7,22 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use millrace_types::Principal;
+use millrace_types::schema::SchemaUse;
 
 /// The tag of the field that holds the command in a request, and its result in the response.
 pub const COMMAND_TAG: i32 = 10_001;
 
 /// The largest command, in bytes.
 pub(crate) const MAX_COMMAND: usize = 4 << 20;
+
+/// Work of a connection for the broker's services.
+#[derive(Debug)]
+pub enum ServiceCall {
+    /// Runs a command.
+    Command(ClientCommand),
+    /// Asks the registry for its objections to these schemas, in the form of [`crate::registered::encode`].
+    Validate(Vec<SchemaUse>),
+}
 
 /// A command of a client.
 #[derive(Debug)]

@@ -18,6 +18,7 @@ use crate::loggers::Loggers;
 use crate::login::TokenVerifier;
 use crate::producer_ids::ProducerIds;
 use crate::quota::Quotas;
+use crate::registered::Registered;
 use crate::responses::Responses;
 use crate::settings::Settings;
 
@@ -37,6 +38,8 @@ pub struct FrontState {
     pub remote: Reader,
     /// The memory for the keys of conditional appends.
     pub key_memory: Arc<KeyMemory>,
+    /// The schemas that topics with validation take.
+    pub registered: Registered,
     /// The number of share sessions of all connections (KIP-932).
     pub share_sessions: Arc<AtomicUsize>,
     /// A random number by which the coordinators of share groups tell this process from earlier ones.
@@ -74,6 +77,7 @@ impl FrontState {
             directory,
             settings,
             fetch_sessions,
+            registered: Registered::default(),
             share_sessions: Arc::default(),
             process: seed >> 1,
             producer_ids,

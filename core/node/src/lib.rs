@@ -26,6 +26,7 @@ pub mod mutation;
 mod partition_counts;
 mod producer_ids;
 pub mod quota;
+pub mod registered;
 pub mod remote;
 mod responses;
 mod settings;

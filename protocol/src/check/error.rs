@@ -99,6 +99,9 @@ pub enum BatchError {
     /// The batch belongs to a transaction, and the topic has conditional appends.
     #[error("a topic with conditional.append.enable takes no records of transactions")]
     Transactional,
+    /// The records name more schemas than a topic validates at once.
+    #[error("the records of a batch name more than {} schemas", super::NamedSchemas::MAX)]
+    TooManySchemas,
 }
 
 impl BatchError {
@@ -136,6 +139,7 @@ impl BatchError {
             | Self::Control
             | Self::Condition { .. }
             | Self::Transactional
+            | Self::TooManySchemas
             | Self::Records(_)
             | Self::MissingKey { .. } => ErrorCode::InvalidRecord,
         }

@@ -34,14 +34,16 @@ pub struct BatchLimits {
     pub allow_zstd: bool,
     /// Whether the topic has `conditional.append.enable`.
     pub is_conditional: bool,
+    /// Whether the topic validates the schemas of keys, and those of values.
+    pub has_schemas: [bool; 2],
 }
 
 impl BatchLimits {
     /// Whether the check must read every record, even in a compressed batch. This is so if the topic requires keys, has
-    /// conditional appends, or limits the age of the producer's timestamps.
+    /// conditional appends, validates schemas, or limits the age of the producer's timestamps.
     pub(super) fn concern_records(&self) -> bool {
         let bounded_below = self.timestamp_type == TimestampType::CreateTime && self.before_max_ms != i64::MAX;
-        self.require_key || self.is_conditional || bounded_below
+        self.require_key || self.is_conditional || self.has_schemas != [false; 2] || bounded_below
     }
 
     /// Whether the batch's greatest timestamp must be computed from its records. This is so if the max timestamp in the
@@ -83,6 +85,7 @@ impl Default for BatchLimits {
             allow_control: false,
             allow_zstd: true,
             is_conditional: false,
+            has_schemas: [false; 2],
         }
     }
 }

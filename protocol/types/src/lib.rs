@@ -17,6 +17,7 @@ mod mutation;
 mod named;
 pub mod quota;
 mod random;
+pub mod schema;
 mod secret;
 mod sort;
 mod tiering;

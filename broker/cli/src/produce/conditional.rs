@@ -78,7 +78,8 @@ pub(super) async fn append(args: &ProduceArgs) -> Result<(), CliError> {
 }
 
 async fn read(args: &ProduceArgs) -> Result<Vec<ProducerRecord>, CliError> {
-    let (form, mut input) = (Form::new(args), Input::start()?);
+    let encoders = args.schemas.encoders(&args.connect, &args.topic).await?;
+    let (form, mut input) = (Form::new(args, encoders), Input::start()?);
     let (mut records, mut lines, mut bytes) = (Vec::new(), 0_u64, 0);
     while let Some(block) = input.next().await {
         let block = block.map_err(|error| CliError::new(format!("standard input: {error}")))?;

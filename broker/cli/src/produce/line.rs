@@ -4,7 +4,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use millrace_client::{Header, ProducerRecord};
-use millrace_services::records::form;
+use millrace_services::records::form::{self, Encoders};
+use millrace_types::schema::Part;
 
 use super::ProduceArgs;
 use crate::escape::unescape;
@@ -21,10 +22,11 @@ pub(super) struct Form {
     /// A key or value that equals this text is sent as null.
     null: Option<Vec<u8>>,
     empty_lines: bool,
+    encoders: Encoders,
 }
 
 impl Form {
-    pub(super) fn new(args: &ProduceArgs) -> Self {
+    pub(super) fn new(args: &ProduceArgs, encoders: Encoders) -> Self {
         let header = |(key, value): &(String, String)| Header {
             key: key.as_str().into(),
             value: Some(value.clone().into_bytes().into()),
@@ -38,13 +40,14 @@ impl Form {
             separator: args.key_separator.as_deref().map(unescape).filter(|separator| !separator.is_empty()),
             null: args.null.as_deref().map(|text| text.as_bytes().to_vec()),
             empty_lines: args.empty_lines || args.null.as_deref() == Some(""),
+            encoders,
         }
     }
 
     /// Converts a line, including its line ending, to a record. `None` for an empty line that is skipped.
     ///
     /// # Errors
-    /// The line has no key, or is not the JSON of a record.
+    /// The line has no key, is not the JSON of a record, or does not fit its schema.
     pub(super) fn record(&self, line: &Bytes) -> Result<Option<ProducerRecord>, String> {
         let text = line.strip_suffix(b"\n").unwrap_or(line);
         // Windows ends lines with CR LF.
@@ -57,24 +60,28 @@ impl Form {
         (record.partition, record.headers) = (self.partition, self.headers.clone());
         record.timestamp = self.timestamp;
         if self.is_json {
-            return form::read(text, record, crate::clock::now())
+            return form::read(text, record, crate::clock::now(), &self.encoders)
                 .map(Some)
                 .map_err(|reason| format!("{reason} in {}", shortened(text)));
         }
         let Some(separator) = &self.separator else {
-            record.value = self.value(line.slice_ref(text));
+            record.value = self.part(Part::Value, line.slice_ref(text))?;
             return Ok(Some(record));
         };
         let at = text.windows(separator.len()).position(|part| part == separator).ok_or_else(|| {
             format!("no key separator {:?} in {}", String::from_utf8_lossy(separator), shortened(text))
         })?;
         let (key, value) = (&text[..at], &text[at + separator.len()..]);
-        (record.key, record.value) = (self.value(line.slice_ref(key)), self.value(line.slice_ref(value)));
+        (record.key, record.value) =
+            (self.part(Part::Key, line.slice_ref(key))?, self.part(Part::Value, line.slice_ref(value))?);
         Ok(Some(record))
     }
 
-    fn value(&self, bytes: Bytes) -> Option<Bytes> {
-        Some(bytes).filter(|bytes| self.null.as_deref() != Some(bytes))
+    fn part(&self, part: Part, bytes: Bytes) -> Result<Option<Bytes>, String> {
+        Some(bytes)
+            .filter(|bytes| self.null.as_deref() != Some(bytes))
+            .map(|text| self.encoders.encode(part, text))
+            .transpose()
     }
 }
 
@@ -93,7 +100,7 @@ mod tests {
     type Parts = (Option<Bytes>, Option<Bytes>);
 
     fn parts(flags: &[&str], line: &'static [u8]) -> Option<Parts> {
-        let form = Form::new(&args(&[&["x", "t"][..], flags].concat()));
+        let form = Form::new(&args(&[&["x", "t"][..], flags].concat()), Encoders::default());
         let record = form.record(&Bytes::from_static(line)).expect("a record");
         record.map(|record| (record.key, record.value))
     }
@@ -108,7 +115,7 @@ mod tests {
 
     #[test]
     fn a_line_is_split_at_its_first_separator() {
-        let form = Form::new(&args(&["x", "t", "--key-separator", "::", "-H", "h=1", "-p", "3"]));
+        let form = Form::new(&args(&["x", "t", "--key-separator", "::", "-H", "h=1", "-p", "3"]), Encoders::default());
         let record = form.record(&"k::v::w\n".into()).expect("separated").expect("not empty");
         assert_eq!((record.key.as_deref(), record.value.as_deref()), (Some(&b"k"[..]), Some(&b"v::w"[..])));
         assert_eq!((record.partition, record.headers.len()), (Some(3), 1));

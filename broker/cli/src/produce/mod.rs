@@ -5,10 +5,12 @@ mod input;
 mod line;
 mod producer;
 mod run;
+mod schemas;
 
 use std::str::FromStr;
 
 use clap::{Args, ValueEnum};
+use line::Form;
 use millrace_client::Codec;
 use millrace_server::signals::{Ending, Signals};
 use producer::connect;
@@ -42,7 +44,7 @@ pub struct ProduceArgs {
     #[arg(short, long, value_parser = clap::value_parser!(i32).range(0..))]
     partition: Option<i32>,
     /// Separator of key and value in a line, such as : or \t; without it lines are values.
-    #[arg(short, long)]
+    #[arg(short, long, group = "keyed")]
     key_separator: Option<String>,
     /// A header for every record.
     #[arg(short = 'H', long = "header", value_name = "KEY=VALUE", value_parser = key_value)]
@@ -56,7 +58,7 @@ pub struct ProduceArgs {
     timestamp: Option<i64>,
     /// Read each line as a record in the form that `consume --json` prints: key, value, headers, timestamp and
     /// partition.
-    #[arg(long, conflicts_with_all = ["key_separator", "null", "empty_lines"])]
+    #[arg(long, group = "keyed", conflicts_with_all = ["key_separator", "null", "empty_lines"])]
     json_input: bool,
     /// Compression codec: none, gzip, snappy, lz4 or zstd.
     #[arg(short, long, default_value = "none", value_parser = Codec::from_str)]
@@ -69,6 +71,8 @@ pub struct ProduceArgs {
     empty_lines: bool,
     #[command(flatten)]
     conditions: conditional::Conditions,
+    #[command(flatten)]
+    schemas: schemas::Schemas,
 }
 
 /// Runs the command.
@@ -81,8 +85,9 @@ pub(super) fn run(args: &ProduceArgs) -> CliResult {
 
 /// Sends until the end of the input or a signal. Then waits until all lines read so far are acknowledged.
 async fn produce(args: &ProduceArgs) -> Result<(), CliError> {
+    let encoders = args.schemas.encoders(&args.connect, &args.topic).await?;
     let mut signals = Signals::listen()?;
-    let mut run = Run::start(args, connect(args).await?)?;
+    let mut run = Run::start(args, Form::new(args, encoders), connect(args).await?)?;
     let signal = tokio::select! {
         result = run.send_all() => return result,
         signal = signals.wait() => signal,

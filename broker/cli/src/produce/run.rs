@@ -66,7 +66,7 @@ pub(super) struct Run {
 
 impl Run {
     /// Starts to read standard input.
-    pub(super) fn start(args: &ProduceArgs, producer: Producer) -> Result<Self, CliError> {
+    pub(super) fn start(args: &ProduceArgs, form: Form, producer: Producer) -> Result<Self, CliError> {
         let (input, output) = (std::io::stdin(), std::io::stdout());
         let size = rustix::fs::fstat(&input).ok().and_then(|stat| u64::try_from(stat.st_size).ok());
         // Show progress only if standard error is a terminal, and that terminal is used neither for typed input nor for
@@ -75,7 +75,7 @@ impl Run {
             std::io::stderr().is_terminal() && !input.is_terminal() && !(args.connect.json && output.is_terminal());
         tokio::spawn(watch(producer.clone()));
         Ok(Self {
-            form: Form::new(args),
+            form,
             producer,
             input: Input::start()?,
             block: Bytes::new(),

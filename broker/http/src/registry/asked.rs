@@ -1,17 +1,20 @@
 //! The parts of a request to the registry: path, parameters and body.
 
-use std::collections::BTreeMap;
-
 use actix_web::web::{self, Payload};
 use actix_web::{HttpMessage, HttpRequest};
 use bytes::Bytes;
 use millrace_schemas::format::json_values;
-use millrace_schemas::registry::{self, Code, Deleted, Draft, Id, Level, Mode, Selector};
+use millrace_schemas::registry::{
+    self, Code, Deleted, Draft, Listing, Mode, Selector, Settings, Spelling, Wanted, Wishes,
+};
 use millrace_services::error::StatusCode;
 use millrace_services::registry::Refusal;
+use millrace_types::schema::{Part, SchemaId};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Map, Value};
+
+use super::dialect::InContext;
 
 /// The most bytes of a body. Quoting may double the size of the largest schema.
 const BODY_MAX: usize = 2 << 20;
@@ -25,11 +28,16 @@ struct Path {
     subject: Option<String>,
     version: Option<String>,
     id: Option<String>,
+    guid: Option<String>,
 }
 
 pub(super) struct Asked {
     path: Path,
-    parameters: BTreeMap<String, String>,
+    parameters: Vec<(String, String)>,
+    /// The context in the URL of the registry; empty for the default one.
+    context: String,
+    /// Whether the client says that it takes fields which it does not know.
+    takes_any_field: bool,
     body: Bytes,
 }
 
@@ -48,17 +56,32 @@ impl Asked {
             let message = "Send the body with Content-Type: application/vnd.schemaregistry.v1+json.";
             return Err(Refusal::of_status(StatusCode::UNSUPPORTED_MEDIA_TYPE, message));
         }
-        let parameters = web::Query::<BTreeMap<String, String>>::from_query(request.query_string()).map_err(bad)?;
-        Ok(Self { path: request.match_info().load().map_err(bad)?, parameters: parameters.into_inner(), body })
+        let parameters =
+            web::Query::<Vec<(String, String)>>::from_query(request.query_string()).map_err(bad)?.into_inner();
+        let context = request.extensions().get::<InContext>().map(|context| context.0.clone()).unwrap_or_default();
+        let takes_any_field = request.headers().contains_key("Confluent-Accept-Unknown-Properties");
+        Ok(Self { path: request.match_info().load().map_err(bad)?, parameters, context, takes_any_field, body })
+    }
+
+    fn all(&self, name: &str) -> impl Iterator<Item = &str> {
+        self.parameters.iter().filter(move |(given, _)| given == name).map(|(_, value)| value.as_str())
+    }
+
+    fn parameter(&self, name: &str) -> Option<&str> {
+        self.all(name).last()
+    }
+
+    fn qualified(&self, name: Option<&str>) -> String {
+        registry::qualify(name.unwrap_or_default(), &self.context)
     }
 
     pub(super) fn subject(&self) -> Result<String, Refusal> {
-        Ok(registry::subject(self.path.subject.as_deref().unwrap_or_default())?)
+        Ok(registry::subject(&self.qualified(self.path.subject.as_deref()))?)
     }
 
-    /// Returns the subject, if the path has one.
+    /// Returns the subject or the context whose settings are meant.
     pub(super) fn scope(&self) -> Result<Option<String>, Refusal> {
-        self.path.subject.as_ref().map(|_| self.subject()).transpose()
+        Ok(registry::scope(&self.qualified(self.path.subject.as_deref()))?)
     }
 
     pub(super) fn version(&self) -> Result<Selector, Refusal> {
@@ -70,21 +93,43 @@ impl Asked {
         self.path.version.as_ref().map(|_| self.version()).transpose()
     }
 
-    pub(super) fn id(&self) -> Result<Id, Refusal> {
-        let text = self.path.id.as_deref().unwrap_or_default();
-        text.parse().map_err(|_| Refusal::of(Code::SchemaNotFound, format!("Schema {text:.40} not found.")))
+    pub(super) fn id(&self) -> Result<SchemaId, Refusal> {
+        let guid = self.path.guid.as_deref();
+        let text = guid.or(self.path.id.as_deref()).unwrap_or_default();
+        let id = if guid.is_some() {
+            text.parse().ok().map(SchemaId::Guid)
+        } else {
+            text.parse().ok().map(SchemaId::Number)
+        };
+        id.ok_or_else(|| Refusal::of(Code::SchemaNotFound, format!("Schema {text:.40} not found.")))
+    }
+
+    /// `keyOf` and `valueOf` name a topic. They are Millrace's own, for `millrace consume --decode`.
+    pub(super) fn wanted(&self) -> Result<Wanted, Refusal> {
+        let topic =
+            Part::BOTH.into_iter().find_map(|part| Some((self.parameter(&format!("{}Of", part.name()))?, part)));
+        Ok(match topic {
+            Some((topic, part)) => Wanted::InRecord(self.id()?, topic.to_owned(), part),
+            None => Wanted::Id(self.id()?, self.qualified(self.parameter("subject"))),
+        })
     }
 
     fn is(&self, name: &str, value: &str) -> bool {
-        self.parameters.get(name).is_some_and(|given| given.eq_ignore_ascii_case(value))
+        self.parameter(name).is_some_and(|given| given.eq_ignore_ascii_case(value))
     }
 
     pub(super) fn flag(&self, name: &str) -> bool {
         self.is(name, "true")
     }
 
-    pub(super) fn wants_descriptor(&self) -> bool {
-        self.is("format", "serialized")
+    pub(super) fn wishes(&self) -> Wishes {
+        let spellings = [("serialized", Spelling::Descriptor), ("resolved", Spelling::Resolved)];
+        let spelling = spellings.into_iter().find(|(name, _)| self.is("format", name)).map(|(_, spelling)| spelling);
+        Wishes {
+            spelling: spelling.unwrap_or_default(),
+            with_guid: self.takes_any_field || self.path.guid.is_some(),
+            is_qualified: self.is("referenceFormat", "qualified"),
+        }
     }
 
     pub(super) fn deleted(&self) -> Deleted {
@@ -95,15 +140,31 @@ impl Asked {
         }
     }
 
-    /// Returns `subjectPrefix` without the names for all contexts and for the default one.
-    pub(super) fn prefix(&self) -> String {
-        let prefix = self.parameters.get("subjectPrefix").map_or("", String::as_str);
-        prefix.strip_prefix(":*:").or_else(|| prefix.strip_prefix(":.:")).unwrap_or(prefix).to_owned()
+    /// Returns `subjectPrefix`, or else `default`. A context in the URL replaces `:*:`, which stands for all.
+    pub(super) fn prefix(&self, default: &str) -> String {
+        let prefix = self.parameter("subjectPrefix").unwrap_or(default);
+        let own = prefix.strip_prefix(":*:").unwrap_or(prefix);
+        if self.context.is_empty() { prefix.to_owned() } else { self.qualified(Some(own)) }
+    }
+
+    pub(super) fn listing(&self) -> Result<Listing, Refusal> {
+        Ok(Listing {
+            prefix: self.prefix(""),
+            deleted: self.deleted(),
+            is_latest_only: self.flag("latestOnly"),
+            rule_type: self.parameter("ruleType").filter(|kind| !kind.is_empty()).map(str::to_owned),
+            window: self.window()?,
+        })
+    }
+
+    /// Returns the pairs of `key` and `value`.
+    pub(super) fn properties(&self) -> Vec<(String, String)> {
+        self.all("key").zip(self.all("value")).map(|(key, value)| (key.to_owned(), value.to_owned())).collect()
     }
 
     /// Returns `offset` and `limit`. A negative number counts as absent.
     pub(super) fn window(&self) -> Result<(usize, usize), Refusal> {
-        let number = |name: &str| match self.parameters.get(name).map(|text| text.parse::<i64>()) {
+        let number = |name: &str| match self.parameter(name).map(|text| text.parse::<i64>()) {
             Some(Err(_)) => Err(bad(format!("The parameter '{name}' must be a number."))),
             given => Ok(given.and_then(|number| usize::try_from(number.ok()?).ok())),
         };
@@ -121,19 +182,11 @@ impl Asked {
     }
 
     pub(super) fn draft(&self) -> Result<Draft, Refusal> {
-        self.json()
+        Ok(Draft { normalize: self.flag("normalize"), wants_guid: self.takes_any_field, ..self.json()? })
     }
 
-    pub(super) fn level(&self) -> Result<Level, Refusal> {
-        let mut fields: Map<String, Value> = self.json()?;
-        let level = [fields.remove("compatibility"), fields.remove("compatibilityLevel")].into_iter().flatten().next();
-        // Schemas are always compared in their normal form.
-        fields.remove("normalize");
-        if let Some((name, _)) = fields.iter().find(|(_, value)| !matches!(value, Value::Null | Value::Bool(false))) {
-            let message = format!("The setting '{name:.40}' is not supported, only 'compatibility' is.");
-            return Err(Refusal::of(Code::NotPermitted, message));
-        }
-        Ok(Level::parse(level.as_ref().and_then(Value::as_str).unwrap_or_default())?)
+    pub(super) fn settings(&self) -> Result<Settings, Refusal> {
+        Ok(registry::read_settings(self.json()?)?)
     }
 
     pub(super) fn mode(&self) -> Result<Mode, Refusal> {
@@ -149,12 +202,14 @@ mod tests {
     #[test]
     fn a_body_with_many_values_is_refused_but_a_long_schema_is_not() {
         let asked = |body: String| Asked {
-            path: Path { subject: None, version: None, id: None },
-            parameters: BTreeMap::new(),
+            path: Path { subject: None, version: None, id: None, guid: None },
+            parameters: Vec::new(),
+            context: String::new(),
+            takes_any_field: false,
             body: body.into(),
         };
         let dense = asked(format!(r#"{{"metadata":[{}0]}}"#, r#"{"":0},"#.repeat(VALUES_MAX)));
-        for refusal in [dense.draft().err(), dense.level().err(), dense.mode().err()] {
+        for refusal in [dense.draft().err(), dense.settings().err(), dense.mode().err()] {
             assert!(format!("{refusal:?}").contains("JSON values"), "{refusal:?}");
         }
         assert!(asked(format!(r#"{{"schema":"{}"}}"#, r#"{\"\":0},"#.repeat(VALUES_MAX))).draft().is_ok());

@@ -1,11 +1,11 @@
 //! Makes the parts that all routes share look like Confluent's registry: its paths, and its form of errors.
 
-use actix_web::Error;
 use actix_web::body::{MessageBody, to_bytes};
 use actix_web::dev::{ServiceRequest, ServiceResponse};
 use actix_web::http::header::{CONTENT_TYPE, HeaderValue};
 use actix_web::http::{StatusCode, Uri};
 use actix_web::middleware::Next;
+use actix_web::{Error, HttpMessage};
 use millrace_services::questions::to_json;
 use millrace_services::registry::Refusal;
 use serde_json::Value;
@@ -16,10 +16,14 @@ pub(super) const PREFIX: &str = "/registry";
 /// The type of all responses.
 pub(super) const MEDIA_TYPE: &str = "application/vnd.schemaregistry.v1+json";
 
-const NO_ROUTE: &str = "The schema registry does not have this route.";
+const NO_ROUTE: &str = "The schema registry does not have this route. It serves no exporters, associations, tags of \
+    versions, or keys for encryption.";
 
 /// Marks a port that serves the registry without [`PREFIX`].
 pub(crate) struct AtRoot;
+
+/// Marks a request whose path begins with `/contexts/.NAME`, and holds that name without its dot.
+pub(super) struct InContext(pub(super) String);
 
 /// Gives a request for the registry the path of its route, and converts a refusal of the gate or the router.
 pub(crate) async fn translate(
@@ -28,6 +32,14 @@ pub(crate) async fn translate(
 ) -> Result<ServiceResponse, Error> {
     let below = if request.app_data::<AtRoot>().is_some() { Some(request.path()) } else { below(request.path()) };
     let Some(path) = below else { return Ok(next.call(request).await?.map_into_boxed_body()) };
+    let path = match path.strip_prefix("/contexts/").and_then(|rest| rest.split_at_checked(rest.find('/')?)) {
+        Some((name, rest)) => {
+            let name = name.replace("%3A", ":").replace("%3a", ":");
+            request.extensions_mut().insert(InContext(name.trim_matches(':').trim_start_matches('.').to_owned()));
+            rest
+        }
+        None => path,
+    };
     // Confluent's registry ignores a slash at the end, and some clients send one.
     if let Ok(uri) = format!("{PREFIX}{}?{}", path.trim_end_matches('/'), request.query_string()).parse::<Uri>() {
         request.match_info_mut().get_mut().update(&uri);

@@ -3,7 +3,7 @@
 use actix_web::web::{self, Payload, ServiceConfig};
 use actix_web::{HttpRequest, HttpResponse};
 use millrace_schemas::format::Format;
-use millrace_schemas::registry::{Change, Query};
+use millrace_schemas::registry::{Change, Level, Query};
 use millrace_services::questions::to_json;
 use millrace_services::registry::{self, Form, Refusal};
 use serde_json::{Value, json};
@@ -30,21 +30,27 @@ type Read = fn(&Asked) -> Result<Wanted, Refusal>;
 /// The method, the path, the summary, and the request.
 const TABLE: &[(&str, &str, &str, Read)] = &[
     ("GET", "", "An empty object, if the registry is on", |_| Ok(Wanted::Constant(json!({})))),
-    ("GET", "/contexts", "The only context", |_| Ok(Wanted::Constant(json!(["."])))),
+    ("GET", "/contexts", "The contexts", |_| Ok(Wanted::Query(Query::Contexts))),
+    ("GET", "/schemas", "Versions with their schemas", |a| Ok(Wanted::Query(Query::Schemas(a.listing()?)))),
+    ("GET", "/schemas/guids/{guid}", "A schema", |a| Ok(Wanted::Query(Query::Schema(a.wanted()?)))),
+    ("GET", "/schemas/guids/{guid}/ids", "The ids of a schema", |a| Ok(Wanted::Query(Query::IdsOf(a.id()?)))),
     ("GET", "/schemas/types", "The formats", |_| Ok(Wanted::Constant(json!(Format::ALL.map(Format::name))))),
-    ("GET", "/schemas/ids/{id}", "A schema", |a| Ok(Wanted::Query(Query::Schema(a.id()?)))),
-    ("GET", "/schemas/ids/{id}/schema", "The text of a schema", |a| Ok(Wanted::Text(Query::Schema(a.id()?)))),
+    ("GET", "/schemas/ids/{id}", "A schema", |a| Ok(Wanted::Query(Query::Schema(a.wanted()?)))),
+    ("GET", "/schemas/ids/{id}/schema", "The text of a schema", |a| Ok(Wanted::Text(Query::Schema(a.wanted()?)))),
     ("GET", "/schemas/ids/{id}/subjects", "The subjects of a schema", |a| {
-        Ok(Wanted::Query(Query::SubjectsOf(a.id()?, a.deleted())))
+        Ok(Wanted::Query(Query::SubjectsOf(a.wanted()?, a.deleted())))
     }),
     ("GET", "/schemas/ids/{id}/versions", "The subjects and versions of a schema", |a| {
-        Ok(Wanted::Query(Query::VersionsOf(a.id()?, a.deleted())))
+        Ok(Wanted::Query(Query::VersionsOf(a.wanted()?, a.deleted())))
     }),
-    ("GET", "/subjects", "The subjects", |a| Ok(Wanted::Query(Query::Subjects(a.prefix(), a.deleted())))),
+    ("GET", "/subjects", "The subjects", |a| Ok(Wanted::Query(Query::Subjects(a.prefix(":*:"), a.deleted())))),
     ("POST", "/subjects/{subject}", "Finds the version that equals a schema", |a| {
         Ok(Wanted::Query(Query::Lookup(a.subject()?, a.draft()?, a.deleted())))
     }),
     ("DELETE", "/subjects/{subject}", "Deletes a subject", delete),
+    ("GET", "/subjects/{subject}/metadata", "The latest version with some metadata", |a| {
+        Ok(Wanted::Query(Query::WithMetadata(a.subject()?, a.properties(), a.deleted())))
+    }),
     ("GET", "/subjects/{subject}/versions", "The version numbers", |a| {
         Ok(Wanted::Query(Query::Versions(a.subject()?, a.deleted())))
     }),
@@ -59,12 +65,12 @@ const TABLE: &[(&str, &str, &str, Read)] = &[
     }),
     ("POST", "/compatibility/subjects/{subject}/versions", "Checks a schema as the next version", compatibility),
     ("POST", "/compatibility/subjects/{subject}/versions/{version}", "Checks a schema with a version", compatibility),
-    ("GET", "/config", "The default compatibility level", level),
-    ("PUT", "/config", "Sets the default compatibility level", set_level),
-    ("DELETE", "/config", "Resets the default compatibility level", reset_level),
-    ("GET", "/config/{subject}", "The compatibility level of a subject", level),
-    ("PUT", "/config/{subject}", "Sets the compatibility level of a subject", set_level),
-    ("DELETE", "/config/{subject}", "Resets the compatibility level of a subject", reset_level),
+    ("GET", "/config", "The default compatibility level and other settings", level),
+    ("PUT", "/config", "Changes default settings", set_level),
+    ("DELETE", "/config", "Resets the default settings", reset_level),
+    ("GET", "/config/{subject}", "The settings of a subject or context", level),
+    ("PUT", "/config/{subject}", "Changes settings of a subject or context", set_level),
+    ("DELETE", "/config/{subject}", "Resets the settings of a subject or context", reset_level),
     ("GET", "/mode", "The default mode", mode),
     ("PUT", "/mode", "Sets the default mode", set_mode),
     ("GET", "/mode/{subject}", "The mode of a subject", mode),
@@ -92,7 +98,13 @@ fn level(asked: &Asked) -> Result<Wanted, Refusal> {
 }
 
 fn set_level(asked: &Asked) -> Result<Wanted, Refusal> {
-    Ok(Wanted::Change(Change::Level(asked.scope()?, Some(asked.level()?))))
+    let (scope, settings) = (asked.scope()?, asked.settings()?);
+    Ok(Wanted::Change(
+        match settings.get("compatibilityLevel").and_then(Value::as_str).filter(|_| settings.len() == 1) {
+            Some(level) => Change::Level(scope, Some(Level::parse(level)?)),
+            None => Change::Settings(scope, settings),
+        },
+    ))
 }
 
 fn reset_level(asked: &Asked) -> Result<Wanted, Refusal> {
@@ -136,12 +148,14 @@ async fn serve(read: Read, caller: Caller, request: HttpRequest, payload: Payloa
 async fn respond(read: Read, caller: Caller, request: HttpRequest, payload: Payload) -> Result<HttpResponse, Refusal> {
     registry::admit(&caller)?;
     let asked = Asked::read(&request, payload).await?;
-    let json = Form::Json { window: asked.window()?, is_verbose: asked.flag("verbose") };
-    let as_descriptor = asked.wants_descriptor();
-    let body = match read(&asked)? {
+    let (wanted, wishes) = (read(&asked)?, asked.wishes());
+    // The core cuts a list of schemas itself, since the whole one could be large.
+    let window = if matches!(wanted, Wanted::Query(Query::Schemas(_))) { (0, usize::MAX) } else { asked.window()? };
+    let json = Form::Json { window, is_verbose: asked.flag("verbose") };
+    let body = match wanted {
         Wanted::Constant(answer) => json.render(answer),
-        Wanted::Query(wanted) => registry::answer(&caller, wanted, as_descriptor, json).await?,
-        Wanted::Text(wanted) => registry::answer(&caller, wanted, as_descriptor, Form::Text).await?,
+        Wanted::Query(wanted) => registry::answer(&caller, wanted, wishes, json).await?,
+        Wanted::Text(wanted) => registry::answer(&caller, wanted, wishes, Form::Text).await?,
         Wanted::Change(change) => to_json(&registry::change(&caller, &change).await?),
     };
     Ok(HttpResponse::Ok().content_type(MEDIA_TYPE).body(body))

@@ -4,19 +4,32 @@ use serde_json::Value;
 use serde_json::value::RawValue;
 
 use super::error::SchemaError;
-use super::limits::{DECODED_BYTES, JSON_DEPTH, JSON_VALUES, Limit};
-use super::source::Source;
-
-/// Refuses a schema whose trees, with those of its references, would take too much memory.
-pub(super) fn check_values(text: &str, references: &[Source]) -> Result<(), SchemaError> {
-    let texts = references.iter().map(|source| source.text.as_str()).chain([text]);
-    JSON_VALUES.check(texts.map(|text| json_values(text.as_bytes())).sum())
-}
+use super::limits::{DECODED_BYTES, JSON_DEPTH, Limit};
 
 /// Parses a schema. The objects of the result are sorted by key.
 pub(super) fn parse(text: &str) -> Result<Value, SchemaError> {
     check_depth(text.as_bytes(), b"[{", b"]}", JSON_DEPTH)?;
     serde_json::from_str(text).map_err(|error| SchemaError::invalid(format!("the schema is not JSON: {error}")))
+}
+
+/// Removes the comments that Avro for Java accepts in a schema. Most other libraries refuse them.
+#[must_use]
+pub fn without_comments(text: &str) -> String {
+    let (mut rest, mut clean, mut in_string) = (text, String::new(), false);
+    while let Some(first) = rest.chars().next() {
+        let comment = match rest.get(..2).filter(|_| !in_string) {
+            Some("//") => Some(rest.find(['\r', '\n']).unwrap_or(rest.len())),
+            Some("/*") => rest[2..].find("*/").map(|end| end + 4),
+            _ => None,
+        };
+        let letters = if in_string && first == '\\' { 2 } else { 1 };
+        let (part, after) =
+            rest.split_at(comment.unwrap_or_else(|| rest.chars().take(letters).map(char::len_utf8).sum()));
+        // Lines keep their numbers.
+        clean.extend(part.chars().filter(|letter| comment.is_none() || *letter == '\n'));
+        (rest, in_string) = (after, in_string ^ (first == '"'));
+    }
+    clean
 }
 
 /// Returns a record that is JSON as it is, so that its numbers keep all digits.

@@ -19,6 +19,8 @@ pub(super) const NAME_BYTES: Limit = Limit(1024, "bytes in a name");
 pub(super) const DEFINITIONS: Limit = Limit(50_000, "definitions in a schema with its references");
 pub(super) const STEPS: Limit = Limit(2_000_000, "steps");
 pub(super) const RECORD_DEPTH: Limit = Limit(100, "levels of nesting in a record");
+pub(super) const RECORD_VALUES: Limit = Limit(150_000, "JSON values in a record");
+pub(super) const ENCODED_BYTES: Limit = Limit(16 << 20, "bytes in a record with a schema");
 pub(super) const DECODED_BYTES: Limit = Limit(16 << 20, "bytes in a decoded record");
 
 /// The largest accepted amount, and its unit.

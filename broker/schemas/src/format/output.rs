@@ -1,4 +1,4 @@
-//! The JSON text of a decoded record, within a limit of size.
+//! The JSON text of a decoded record, within a limit of size, and the integers of an encoded one.
 
 use std::fmt::Display;
 
@@ -77,4 +77,17 @@ impl Output {
 
 pub(super) fn utf8(bytes: &[u8]) -> Result<&str, SchemaError> {
     str::from_utf8(bytes).map_err(|_| SchemaError::record("a string is not UTF-8"))
+}
+
+/// Appends an integer of variable length.
+pub(super) fn put_varint(bytes: &mut Vec<u8>, mut number: u64) {
+    while number >= 0x80 {
+        bytes.push(number as u8 | 0x80);
+        number >>= 7;
+    }
+    bytes.push(number as u8);
+}
+
+pub(super) const fn zigzag(number: i64) -> u64 {
+    ((number << 1) ^ (number >> 63)).cast_unsigned()
 }

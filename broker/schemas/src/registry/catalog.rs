@@ -1,27 +1,29 @@
 //! The state that the records of the log add up to.
 
-use std::cell::OnceCell;
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, OnceLock, Weak};
 
 use bytes::Bytes;
+use millrace_types::schema::SchemaId;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use serde_json::Value;
+use uuid::Uuid;
 
+use super::contract;
 use super::error::{Code, RegistryError};
-use super::model::{Definition, Id, Level, Mode, Selector, is_in_context};
-use super::record::{self, ConfigValue, DeleteSubjectValue, Key, ModeValue, Record, RetiredValue, SchemaValue};
+use super::model::{Definition, Id, Mode, Place, SchemaKey, Selector, tree_size};
+use super::names::{qualify, split};
+use super::record::{self, DeleteSubjectValue, Key, ModeValue, Record, RetiredValue, SchemaValue, StatedGuid};
 use super::request::Deleted;
-use crate::format::json_values;
+use super::settings::Settings;
+use crate::format::{Identity, Schema, json_values};
 
 /// The most JSON values in the key or the value of a record. Both are read as trees.
-const VALUES_MAX: usize = 10_000;
+pub(super) const VALUES_MAX: usize = 10_000;
 
 /// The estimated bytes of a retired id.
-const RETIRED_BYTES: usize = 48;
-
-/// A subject and one of its version numbers.
-pub(super) type Place = (String, i32);
+const RETIRED_BYTES: usize = 128;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Version {
@@ -29,28 +31,47 @@ pub(super) struct Version {
     pub(super) is_deleted: bool,
 }
 
+/// One schema. All copies of the catalog share it.
 #[derive(Debug)]
 pub(super) struct Stored {
-    pub(super) definition: Arc<Definition>,
-    /// The versions that have this id; never empty.
-    pub(super) places: BTreeSet<Place>,
-    /// The hash of the canonical form, once it is known. It is `None` if the schema cannot be parsed.
-    pub(super) fingerprint: OnceCell<Option<u64>>,
+    pub(super) key: SchemaKey,
+    pub(super) definition: Definition,
+    /// The number of schemas that have arrived before it.
+    pub(super) arrival: u64,
+    pub(super) guid: Uuid,
+    /// Whether its record has the GUID.
+    pub(super) states_guid: bool,
+    /// The fingerprints, once they are known. They are `None` if the schema cannot be parsed.
+    pub(super) identity: OnceLock<Option<Identity>>,
+    /// The parsed schema, while it is kept and has its descriptor.
+    pub(super) described: Mutex<Weak<Schema>>,
 }
 
-#[derive(Debug, Default)]
+impl Stored {
+    /// The value of a record that gives this schema to a version.
+    pub(super) fn value(&self, (subject, version): Place, deleted: bool) -> SchemaValue {
+        let stated = StatedGuid::of(self.states_guid.then_some(self.guid));
+        SchemaValue { subject, version, id: self.key.id, definition: self.definition.clone(), stated, deleted }
+    }
+}
+
+#[derive(Debug, Clone, Default)]
 pub(super) struct Catalog {
     /// No subject is without versions.
     pub(super) subjects: BTreeMap<String, BTreeMap<i32, Version>>,
-    pub(super) schemas: BTreeMap<Id, Stored>,
+    /// Each schema with the versions that have it, of which there is at least one.
+    schemas: BTreeMap<SchemaKey, (Arc<Stored>, BTreeSet<Place>)>,
+    pub(super) arrivals: BTreeMap<u64, Arc<Stored>>,
+    next_arrival: u64,
+    guids: BTreeSet<(Uuid, u64)>,
     /// The schemas that reference each version.
-    referrers: BTreeMap<Place, BTreeSet<Id>>,
-    pub(super) levels: BTreeMap<Option<String>, Level>,
+    referrers: BTreeMap<Place, BTreeSet<SchemaKey>>,
+    pub(super) settings: BTreeMap<Option<String>, Settings>,
     pub(super) modes: BTreeMap<Option<String>, Mode>,
     /// The digests of the ids whose last version was deleted permanently.
-    pub(super) retired: BTreeMap<Id, u64>,
+    pub(super) retired: BTreeMap<SchemaKey, u64>,
     /// The retired ids that have no record of their own yet, because another registry deleted them or the log lost them.
-    pub(super) unrecorded: BTreeSet<Id>,
+    pub(super) unrecorded: BTreeSet<SchemaKey>,
     /// The bytes under which the log has each key. Compaction compares bytes, and writers differ in field order.
     spellings: BTreeMap<Key, Vec<Bytes>>,
     /// An estimate of the memory in use.
@@ -64,9 +85,6 @@ impl Catalog {
             return None;
         }
         let key: Key = serde_json::from_slice(spelling).ok()?;
-        if key.subject().is_some_and(is_in_context) {
-            return None;
-        }
         match &key {
             Key::Schema { subject, version } => {
                 let (place, value) = ((subject.clone(), *version), decode::<SchemaValue>(value)?);
@@ -76,7 +94,11 @@ impl Catalog {
                 }
             }
             Key::Config { subject } => {
-                set(&mut self.levels, subject, decode::<ConfigValue>(value)?.and_then(|value| value.level));
+                let mut new = decode::<Settings>(value)?;
+                new.iter_mut().for_each(|all| all.retain(|name, value| name != "subject" && !value.is_null()));
+                let size = |all: Option<&Settings>| all.map_or(0, |all| tree_size(&Value::Object(all.clone())));
+                self.bytes = self.bytes + size(new.as_ref()) - size(self.settings.get(subject));
+                set(&mut self.settings, subject, new);
             }
             Key::Mode { subject } => set(&mut self.modes, subject, decode::<ModeValue>(value)?.map(|value| value.mode)),
             Key::DeleteSubject { subject } => {
@@ -85,12 +107,13 @@ impl Catalog {
                     all.range_mut(..=value.version).for_each(|(_, version)| version.is_deleted = true);
                 }
             }
-            Key::Noop { retired: Some(id) } => {
-                self.retire(*id, decode::<RetiredValue>(value)??.digest);
-                self.unrecorded.remove(id);
+            Key::Noop { retired: Some(id), context } => {
+                let retired = SchemaKey { id: *id, context: context.clone() };
+                self.retire(&retired, decode::<RetiredValue>(value)??.digest);
+                self.unrecorded.remove(&retired);
                 return Some(());
             }
-            Key::Noop { retired: None } => return Some(()),
+            Key::Noop { retired: None, .. } | Key::Context => return Some(()),
             Key::Unknown => return None,
         }
         self.note_spelling(key, spelling, value.is_some());
@@ -112,18 +135,25 @@ impl Catalog {
         }
     }
 
-    fn put_version(&mut self, place: Place, SchemaValue { id, definition, deleted, .. }: SchemaValue) {
+    fn put_version(&mut self, place: Place, SchemaValue { id, definition, stated, deleted, .. }: SchemaValue) {
         if self.version(&place).is_some_and(|before| before.id != id) {
             self.remove_version(&place);
         }
-        let stored = self.schemas.entry(id).or_insert_with(|| {
+        let key = SchemaKey::of(&place.0, id);
+        let (_, places) = self.schemas.entry(key.clone()).or_insert_with(|| {
             for reference in &definition.references {
-                self.referrers.entry((reference.subject.clone(), reference.version)).or_default().insert(id);
+                self.referrers.entry(reference.place(&key.context)).or_default().insert(key.clone());
             }
-            self.bytes += definition.size();
-            Stored { definition: Arc::new(definition), places: BTreeSet::new(), fingerprint: OnceCell::new() }
+            let (guid, states_guid) =
+                (stated.get().unwrap_or_else(|| contract::guid(&definition)), stated.get().is_some());
+            let (arrival, (identity, described)) = (self.next_arrival, Default::default());
+            (self.bytes, self.next_arrival) = (self.bytes + definition.size(), arrival + 1);
+            let stored = Arc::new(Stored { key, definition, arrival, guid, states_guid, identity, described });
+            self.guids.insert((guid, arrival));
+            self.arrivals.insert(arrival, Arc::clone(&stored));
+            (stored, BTreeSet::new())
         });
-        stored.places.insert(place.clone());
+        places.insert(place.clone());
         self.subjects.entry(place.0).or_default().insert(place.1, Version { id, is_deleted: deleted });
     }
 
@@ -133,48 +163,45 @@ impl Catalog {
         if versions.is_empty() {
             self.subjects.remove(&place.0);
         }
-        let Some(stored) = self.schemas.get_mut(&id) else { return };
-        stored.places.remove(place);
-        if !stored.places.is_empty() {
-            return;
-        }
-        let definition = Arc::clone(&stored.definition);
-        self.schemas.remove(&id);
-        self.bytes -= definition.size();
-        for reference in &definition.references {
-            let target = (reference.subject.clone(), reference.version);
-            if self.referrers.get_mut(&target).is_some_and(|ids| ids.remove(&id) && ids.is_empty()) {
+        let key = SchemaKey::of(&place.0, id);
+        let is_last = self.schemas.get_mut(&key).is_some_and(|(_, places)| places.remove(place) && places.is_empty());
+        let Some((stored, _)) = is_last.then(|| self.schemas.remove(&key)).flatten() else { return };
+        self.arrivals.remove(&stored.arrival);
+        self.guids.remove(&(stored.guid, stored.arrival));
+        self.bytes -= stored.definition.size();
+        for target in stored.definition.references.iter().map(|reference| reference.place(&key.context)) {
+            if self.referrers.get_mut(&target).is_some_and(|keys| keys.remove(&key) && keys.is_empty()) {
                 self.referrers.remove(&target);
             }
         }
-        if !self.retired.contains_key(&id) {
-            self.retire(id, definition.digest());
-            self.unrecorded.insert(id);
+        if !self.retired.contains_key(&key) {
+            self.retire(&key, stored.definition.digest());
+            self.unrecorded.insert(key);
         }
     }
 
-    fn retire(&mut self, id: Id, digest: u64) {
-        if self.retired.insert(id, digest).is_none() {
-            self.bytes += RETIRED_BYTES;
+    fn retire(&mut self, key: &SchemaKey, digest: u64) {
+        if self.retired.insert(key.clone(), digest).is_none() {
+            self.bytes += RETIRED_BYTES + key.context.len();
         }
     }
 
     /// Retires the ids of an earlier state that this one lacks: its log was replaced, or has lost records.
     pub(super) fn inherit_ids(&mut self, earlier: &Self) {
-        for id in earlier.schemas.keys().chain(earlier.retired.keys()) {
-            if self.schemas.contains_key(id) || self.retired.contains_key(id) {
+        for key in earlier.schemas.keys().chain(earlier.retired.keys()) {
+            if self.schemas.contains_key(key) || self.retired.contains_key(key) {
                 continue;
             }
-            let present = earlier.schemas.get(id).map(|stored| stored.definition.digest());
-            self.retire(*id, present.or_else(|| earlier.retired.get(id).copied()).unwrap_or_default());
-            self.unrecorded.insert(*id);
+            let present = earlier.get(key).map(|stored| stored.definition.digest());
+            self.retire(key, present.or_else(|| earlier.retired.get(key).copied()).unwrap_or_default());
+            self.unrecorded.insert(key.clone());
         }
     }
 
-    /// The highest id that has ever named a schema; 0 for none.
+    /// The highest id that has ever named a schema in any context; 0 for none.
     pub(super) fn highest_id(&self) -> Id {
         let (present, retired) = (self.schemas.keys().next_back(), self.retired.keys().next_back());
-        present.max(retired).map_or(0, |id| (*id).max(0))
+        present.max(retired).map_or(0, |key| key.id.max(0))
     }
 
     pub(super) fn version(&self, (subject, number): &Place) -> Option<Version> {
@@ -210,28 +237,48 @@ impl Catalog {
         found.map_or_else(|| Code::VersionNotFound.refuse(format!("Version {name} not found.")), Ok)
     }
 
-    pub(super) fn schema(&self, id: Id) -> Result<&Stored, RegistryError> {
-        self.schemas.get(&id).map_or_else(|| no_schema(id), Ok)
+    pub(super) fn get(&self, key: &SchemaKey) -> Option<&Stored> {
+        self.schemas.get(key).map(|(stored, _)| &**stored)
     }
 
-    pub(super) fn referrers(&self, place: &Place) -> impl Iterator<Item = Id> + use<'_> {
-        self.referrers.get(place).into_iter().flatten().copied()
+    /// The schema that a version of `subject` has.
+    pub(super) fn schema(&self, subject: &str, id: Id) -> Result<&Stored, RegistryError> {
+        self.get(&SchemaKey::of(subject, id)).map_or_else(|| no_schema(id), Ok)
     }
 
-    pub(super) fn places(&self, id: Id, deleted: Deleted) -> impl Iterator<Item = &Place> {
-        let all = self.schemas.get(&id).into_iter().flat_map(|stored| &stored.places);
+    /// The schemas of all contexts that have this id or GUID.
+    pub(super) fn named(&self, id: SchemaId) -> Vec<&Stored> {
+        match id {
+            SchemaId::Number(id) => {
+                let all = self.schemas.range(SchemaKey::of("", id)..).take_while(|(key, _)| key.id == id);
+                all.map(|(_, (stored, _))| &**stored).collect()
+            }
+            SchemaId::Guid(guid) => {
+                let all = self.guids.range((guid, 0)..=(guid, u64::MAX));
+                all.filter_map(|(_, arrival)| Some(&**self.arrivals.get(arrival)?)).collect()
+            }
+        }
+    }
+
+    /// The subjects outside of the default context.
+    pub(super) fn qualified_subjects(&self) -> impl Iterator<Item = &String> {
+        self.subjects.range(":.".to_owned()..":/".to_owned()).map(|(name, _)| name)
+    }
+
+    pub(super) fn referrers(&self, place: &Place) -> impl Iterator<Item = &SchemaKey> + use<'_> {
+        self.referrers.get(place).into_iter().flatten()
+    }
+
+    pub(super) fn places(&self, key: &SchemaKey, deleted: Deleted) -> impl Iterator<Item = &Place> + use<'_> {
+        let all = self.schemas.get(key).into_iter().flat_map(|(_, places)| places);
         all.filter(move |place| self.version(place).is_some_and(|version| deleted.admits(version.is_deleted)))
     }
 
-    pub(super) fn level(&self, subject: Option<&str>) -> Level {
-        self.levels.get(&subject.map(str::to_owned)).or_else(|| self.levels.get(&None)).copied().unwrap_or_default()
-    }
-
     pub(super) fn mode(&self, subject: Option<&str>) -> Mode {
-        match self.modes.get(&None).copied().unwrap_or_default() {
-            Mode::ReadOnlyOverride => Mode::ReadOnlyOverride,
-            global => self.modes.get(&subject.map(str::to_owned)).copied().unwrap_or(global),
-        }
+        let context = subject.map(|subject| qualify("", split(subject).0));
+        let modes = [subject.map(str::to_owned), context, None].map(|scope| self.modes.get(&scope).copied());
+        let overriding = modes[1..].iter().flatten().find(|mode| **mode == Mode::ReadOnlyOverride);
+        overriding.or_else(|| modes.iter().flatten().next()).copied().unwrap_or_default()
     }
 
     /// Returns the record that gives `key` a value.
@@ -246,7 +293,7 @@ impl Catalog {
     }
 }
 
-pub(super) fn no_schema<T>(id: Id) -> Result<T, RegistryError> {
+pub(super) fn no_schema<T>(id: impl std::fmt::Display) -> Result<T, RegistryError> {
     Code::SchemaNotFound.refuse(format!("Schema {id} not found."))
 }
 

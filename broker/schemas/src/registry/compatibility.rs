@@ -1,9 +1,13 @@
 //! Compares a schema with the versions of a subject, by the subject's compatibility level.
 
+use serde_json::Value;
+
+use super::asking::Asking;
 use super::catalog::Version;
-use super::context::Context;
+use super::error::RegistryError;
 use super::model::Level;
 use super::request::Deleted;
+use super::{contract, settings};
 use crate::format::Schema;
 
 /// The most violations that are reported.
@@ -11,12 +15,13 @@ const VIOLATIONS_MAX: usize = 20;
 
 /// Returns the reasons why `new` cannot follow the version `only`, or else cannot be the subject's next version.
 pub(super) fn violations(
-    cx: &mut Context<'_>,
+    cx: &Asking<'_>,
     subject: &str,
-    new: &Schema,
+    (new, metadata): (&Schema, Option<&Value>),
     only: Option<(i32, Version)>,
-) -> Vec<String> {
-    let (backward, forward, depth) = match cx.catalog.level(Some(subject)) {
+) -> Result<Vec<String>, RegistryError> {
+    let settings = settings::in_scope(cx.catalog, Some(subject));
+    let (backward, forward, depth) = match settings::level_in(&settings) {
         Level::None => (false, false, 0),
         Level::Backward => (true, false, 1),
         Level::BackwardTransitive => (true, false, usize::MAX),
@@ -27,9 +32,14 @@ pub(super) fn violations(
     };
     let versions = only.map_or_else(|| cx.catalog.versions(subject, Deleted::Without), |one| vec![one]);
     let mut found = Vec::new();
-    for (number, version) in versions.into_iter().rev().take(depth) {
-        let Ok(stored) = cx.catalog.schema(version.id) else { continue };
-        match cx.parsed.get(cx.catalog, stored) {
+    // Only the versions with the same value of this property must be compatible.
+    let group = |metadata| contract::property(metadata, settings.get("compatibilityGroup")?.as_str()?);
+    let versions =
+        versions.into_iter().rev().filter_map(|(number, it)| Some((number, cx.catalog.schema(subject, it.id).ok()?)));
+    for (number, stored) in
+        versions.filter(|(_, it)| group(it.definition.metadata.as_ref()) == group(metadata)).take(depth)
+    {
+        match cx.parser()?.get(cx.catalog, stored) {
             _ if stored.definition.format() != Ok(new.format()) => {
                 found.push(format!("version {number} is not of the type {}", new.format()));
             }
@@ -51,7 +61,7 @@ pub(super) fn violations(
     }
     found.truncate(VIOLATIONS_MAX);
     if !found.is_empty() && !cx.may_read(subject) {
-        return vec!["the reasons need the permission to read the subject".to_owned()];
+        return Ok(vec!["the reasons need the permission to read the subject".to_owned()]);
     }
-    found
+    Ok(found)
 }

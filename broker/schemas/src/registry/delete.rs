@@ -4,16 +4,16 @@ use std::collections::BTreeSet;
 
 use serde_json::{Value, json};
 
+use super::asking::Asking;
 use super::catalog::{Catalog, Version};
-use super::context::Context;
 use super::error::{Code, RegistryError};
-use super::model::{Definition, Id, Selector};
-use super::record::{DeleteSubjectValue, Key, Record, RetiredValue, SchemaValue};
+use super::model::{Id, Place, SchemaKey, Selector};
+use super::record::{DeleteSubjectValue, Key, Record, RetiredValue};
 use super::request::Deleted;
 
 type Planned = Result<(Vec<Record>, Value), RegistryError>;
 
-pub(super) fn plan(cx: &Context<'_>, subject: &str, version: Option<Selector>, is_permanent: bool) -> Planned {
+pub(super) fn plan(cx: &Asking<'_>, subject: &str, version: Option<Selector>, is_permanent: bool) -> Planned {
     cx.require_writable(Some(subject))?;
     match version {
         Some(at) => one_version(cx.catalog, subject, at, is_permanent),
@@ -35,8 +35,7 @@ fn one_version(catalog: &Catalog, subject: &str, at: Selector, is_permanent: boo
     if is_permanent {
         return Ok((remove(catalog, subject, &[(number, version)]), json!(number)));
     }
-    let (id, definition) = (version.id, Definition::clone(&catalog.schema(version.id)?.definition));
-    let value = SchemaValue { subject: subject.to_owned(), version: number, id, definition, deleted: true };
+    let value = catalog.schema(subject, version.id)?.value((subject.to_owned(), number), true);
     let mut records = vec![catalog.put(&Key::Schema { subject: subject.to_owned(), version: number }, &value)];
     if catalog.versions(subject, Deleted::Without).len() == 1 {
         records.extend(remove_settings(catalog, subject));
@@ -74,7 +73,7 @@ fn check_unreferenced(
     is_permanent: bool,
 ) -> Result<(), RegistryError> {
     let among = if is_permanent { Deleted::With } else { Deleted::Without };
-    let is_doomed = |(name, number): &(String, i32)| name == subject && doomed.iter().any(|one| one.0 == *number);
+    let is_doomed = |(name, number): &Place| name == subject && doomed.iter().any(|one| one.0 == *number);
     for (number, _) in doomed {
         if catalog.referrers(&(subject.to_owned(), *number)).any(|id| !catalog.places(id, among).all(is_doomed)) {
             let message = format!("One or more references exist to version {number} of subject '{subject}'.");
@@ -89,9 +88,10 @@ fn remove(catalog: &Catalog, subject: &str, doomed: &[(i32, Version)]) -> Vec<Re
     let numbers: BTreeSet<i32> = doomed.iter().map(|(number, _)| *number).collect();
     let ids: BTreeSet<Id> = doomed.iter().map(|(_, version)| version.id).collect();
     let mut records = Vec::new();
-    for (id, stored) in ids.into_iter().filter_map(|id| Some((id, catalog.schemas.get(&id)?))) {
-        if stored.places.iter().all(|(name, number)| name == subject && numbers.contains(number)) {
-            records.push(retirement(catalog, id, stored.definition.digest()));
+    for stored in ids.into_iter().filter_map(|id| catalog.schema(subject, id).ok()) {
+        if catalog.places(&stored.key, Deleted::With).all(|(name, number)| name == subject && numbers.contains(number))
+        {
+            records.push(retirement(catalog, &stored.key, stored.definition.digest()));
         }
     }
     for version in &numbers {
@@ -103,9 +103,9 @@ fn remove(catalog: &Catalog, subject: &str, doomed: &[(i32, Version)]) -> Vec<Re
     records
 }
 
-/// Returns the record that keeps `id` from naming another schema.
-pub(super) fn retirement(catalog: &Catalog, id: Id, digest: u64) -> Record {
-    catalog.put(&Key::Noop { retired: Some(id) }, &RetiredValue { digest })
+/// Returns the record that keeps an id from naming another schema.
+pub(super) fn retirement(catalog: &Catalog, key: &SchemaKey, digest: u64) -> Record {
+    catalog.put(&Key::Noop { retired: Some(key.id), context: key.context.clone() }, &RetiredValue { digest })
 }
 
 fn remove_settings(catalog: &Catalog, subject: &str) -> Vec<Record> {

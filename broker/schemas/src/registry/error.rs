@@ -3,6 +3,8 @@
 use millrace_types::acl::Operation;
 use thiserror::Error;
 
+use crate::format::SchemaError;
+
 /// Confluent's code of a refusal. Its first three digits are the HTTP status.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Code {
@@ -62,7 +64,19 @@ pub enum RegistryError {
     /// The user lacks this operation on this topic. `None` is the registry's own topic.
     #[error("the user has no permission for {0}")]
     Denied(Operation, Option<String>),
+    /// A view without a parser cannot answer. One with a parser can.
+    #[error("the request needs a parser")]
+    NeedsParser,
+    /// Other requests use all the memory for parsed schemas.
+    #[error("the memory for parsed schemas is in use; read fewer records, or raise schema.registry.max.bytes")]
+    NoMemory,
     /// Any other refusal, with a message for people.
     #[error("{1}")]
     Refused(Code, String),
+}
+
+impl From<SchemaError> for RegistryError {
+    fn from(error: SchemaError) -> Self {
+        Self::Refused(Code::InvalidSchema, format!("Invalid schema: {error}"))
+    }
 }

@@ -1,29 +1,40 @@
 //! The schema registry as a state machine, with Confluent's semantics and records (`docs/operating/schemas.md`).
 //!
-//! The state changes only by [`Registry::replay`] of committed records. [`Registry::plan`] turns a change into records,
+//! The state changes only by [`Registry::replay`] of committed records. [`View::plan`] turns a change into records,
 //! which are valid only at the offset that it names. The log refuses them anywhere else, so two writers can never both
 //! build on the same state.
 
 mod access;
+mod asking;
 mod catalog;
 mod compatibility;
-mod context;
+mod contract;
 mod delete;
 mod error;
 mod machine;
 mod model;
+mod names;
 mod parsed;
 mod read;
 mod record;
+mod records;
 mod register;
 mod request;
+mod sameness;
 mod settings;
+mod survey;
 #[cfg(test)]
 mod tests;
+mod view;
 
 pub use access::{Access, topic_of};
+pub use contract::require_no_write_rules;
 pub use error::{Code, RegistryError};
-pub use machine::{Page, Plan, Position, Registry};
-pub use model::{Id, Level, Mode, Reference, Selector, format_of, schema_id, subject};
-pub use record::Record;
-pub use request::{Change, Deleted, Draft, Query};
+pub use machine::{Page, Registry};
+pub use model::{Id, Level, Mode, Reference, Selector, format_of};
+pub use names::{qualify, scope, subject};
+pub use record::{Position, Record};
+pub use records::Choice;
+pub use request::{Change, Deleted, Draft, Listing, Query, Spelling, Wanted, Wishes};
+pub use settings::{Settings, read_settings};
+pub use view::{Plan, View};

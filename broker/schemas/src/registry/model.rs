@@ -1,24 +1,34 @@
 //! The values that the registry stores, and their spelling in requests.
 
+use std::collections::BTreeSet;
+
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::error::{Code, RegistryError};
+use super::names::{qualify, split};
 use crate::format::{Format, json_values};
 
 /// The number by which records name their schema.
 pub type Id = i32;
 
-/// The most bytes of a subject. The longest topic name fits, with `-value`.
-const SUBJECT_MAX: usize = 255;
-
-/// Returns the id in a key or value of Confluent's wire format, and the payload after it.
-#[must_use]
-pub fn schema_id(bytes: &[u8]) -> Option<(Id, &[u8])> {
-    let (id, payload) = bytes.strip_prefix(&[0])?.split_first_chunk()?;
-    Some((Id::from_be_bytes(*id), payload))
+/// An id within its context.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct SchemaKey {
+    pub(super) id: Id,
+    pub(super) context: String,
 }
+
+impl SchemaKey {
+    /// The key of the schema that a version of `subject` has.
+    pub(super) fn of(subject: &str, id: Id) -> Self {
+        Self { id, context: split(subject).0.to_owned() }
+    }
+}
+
+/// A subject and one of its version numbers.
+pub(super) type Place = (String, i32);
 
 /// Returns the format of a `schemaType`. Without one, a schema is Avro.
 ///
@@ -32,27 +42,6 @@ pub fn format_of(name: Option<&str>) -> Result<Format, RegistryError> {
     }
 }
 
-/// Validates a subject, and removes the prefix `:.:` of the default context.
-///
-/// # Errors
-/// The subject is empty or too long, has control characters, or names another context.
-pub fn subject(text: &str) -> Result<String, RegistryError> {
-    let name = text.strip_prefix(":.:").unwrap_or(text);
-    if is_in_context(name) {
-        return Code::InvalidSubject.refuse(format!("Contexts are not supported: '{name:.255}'."));
-    }
-    if name.is_empty() || name.len() > SUBJECT_MAX || name.contains(char::is_control) {
-        let rule = format!("A subject has 1 to {SUBJECT_MAX} bytes, and no control characters.");
-        return Code::InvalidSubject.refuse(rule);
-    }
-    Ok(name.to_owned())
-}
-
-/// Whether the subject belongs to one of Confluent's contexts, each of which has ids of its own.
-pub(super) fn is_in_context(subject: &str) -> bool {
-    subject.starts_with(":.")
-}
-
 /// A version of a subject, which a schema uses under `name`.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Reference {
@@ -64,6 +53,13 @@ pub struct Reference {
     pub version: i32,
 }
 
+impl Reference {
+    /// The version that it names in a schema of `context`.
+    pub(super) fn place(&self, context: &str) -> Place {
+        (qualify(&self.subject, context), self.version)
+    }
+}
+
 /// Everything that an id stands for, with the field names of records and responses.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -73,7 +69,7 @@ pub(super) struct Definition {
     pub(super) schema_type: Option<String>,
     #[serde(default, deserialize_with = "null_as_empty", skip_serializing_if = "Vec::is_empty")]
     pub(super) references: Vec<Reference>,
-    /// Only imported records have metadata or rules. Clients execute rules, so they are passed on unchanged.
+    /// Clients execute rules, which may depend on the metadata, so both are passed on unchanged.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) metadata: Option<Value>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -90,19 +86,18 @@ impl Definition {
         format_of(self.schema_type.as_deref())
     }
 
-    /// Whether the two differ at most in their text.
-    pub(super) fn has_frame_of(&self, other: &Self) -> bool {
-        let has_all = |a: &Self, b: &Self| a.references.iter().all(|one| b.references.contains(one));
-        let has_same_rules = self.metadata == other.metadata && self.rule_set == other.rule_set;
-        self.format() == other.format() && has_same_rules && has_all(self, other) && has_all(other, self)
+    /// Whether two schemas of `context` reference the same versions.
+    pub(super) fn has_references_of(&self, other: &Self, context: &str) -> bool {
+        let all =
+            |of: &Self| of.references.iter().map(|one| (one.name.clone(), one.place(context))).collect::<BTreeSet<_>>();
+        self.references == other.references || all(self) == all(other)
     }
 
     /// An estimate of the bytes in memory.
     pub(super) fn size(&self) -> usize {
         let references = self.references.iter().map(|one| 256 + one.name.len() + 2 * one.subject.len());
-        let rules = self.metadata.iter().chain(&self.rule_set).map(Value::to_string);
-        let rules = rules.map(|text| text.len() + 700 * json_values(text.as_bytes()));
-        256 + self.schema.len() + references.chain(rules).sum::<usize>()
+        let rules = self.metadata.iter().chain(&self.rule_set).map(tree_size);
+        512 + self.schema.len() + references.chain(rules).sum::<usize>()
     }
 
     /// A checksum that is the same in all releases, since records store it.
@@ -112,8 +107,14 @@ impl Definition {
     }
 }
 
+/// An estimate of the bytes of a tree in memory. The first member of an object takes most of them.
+pub(super) fn tree_size(tree: &Value) -> usize {
+    let text = tree.to_string();
+    text.len() + 100 * json_values(text.as_bytes()) + 600 * text.matches('{').count()
+}
+
 /// The hash FNV-1a.
-pub(super) fn fnv(text: &str) -> u64 {
+fn fnv(text: &str) -> u64 {
     text.bytes().fold(0xcbf2_9ce4_8422_2325, |hash, byte| (hash ^ u64::from(byte)).wrapping_mul(0x100_0000_01b3))
 }
 

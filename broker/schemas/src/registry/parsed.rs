@@ -1,109 +1,111 @@
-//! Parses schemas together with their references, and keeps the latest results.
+//! Parses the catalog's schemas, and finds them by their fingerprints.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::catalog::{Catalog, Stored};
 use super::error::{Code, RegistryError};
-use super::model::{Definition, Reference, fnv};
-use crate::format::{MAX_REFERENCES, MAX_TOTAL_BYTES, Schema, Source, json_values};
+use super::model::{Definition, Place};
+use crate::format::{Identity, Library, Schema, Strictness, Text};
 
-/// The most parsed schemas that are kept, and the most bytes of their text.
-const KEPT_MAX: usize = 256;
-const KEPT_BYTES_MAX: usize = 4 << 20;
-
-/// Dense JSON counts as this much text for each value, because a parsed schema keeps parts of it as trees.
-const VALUE_BYTES: usize = 16;
-
-/// Other registries have accepted schemas that are not quite valid. Those stay usable, but no new one is taken.
-#[derive(Clone, Copy)]
-pub(super) enum Strictness {
-    New,
-    Stored,
-}
-
-/// The schemas that were parsed last, each with the bytes of its text and references.
+/// The state of the parser. It outlasts the copies of one catalog.
 #[derive(Default)]
-pub(super) struct Parsed(VecDeque<(Arc<Definition>, Arc<Schema>, usize)>);
+pub(super) struct Parsed {
+    library: Library,
+    /// The bytes of the schemas that are kept.
+    pub(super) limit: usize,
+    /// The loosest fingerprint and the arrival of each schema below `indexed`.
+    index: BTreeSet<(u128, u64)>,
+    indexed: u64,
+}
 
-impl Parsed {
-    pub(super) fn get(&mut self, catalog: &Catalog, stored: &Stored) -> Result<Arc<Schema>, RegistryError> {
-        if let Some((_, schema, _)) = self.0.iter().find(|(known, ..)| Arc::ptr_eq(known, &stored.definition)) {
-            return Ok(Arc::clone(schema));
-        }
-        let (schema, bytes) = parse(catalog, &stored.definition, Strictness::Stored)?;
-        let schema = Arc::new(schema);
-        self.0.push_front((Arc::clone(&stored.definition), Arc::clone(&schema), bytes));
-        while self.0.len() > KEPT_MAX || self.0.iter().map(|(.., bytes)| bytes).sum::<usize>() > KEPT_BYTES_MAX {
-            self.0.pop_back();
-        }
-        Ok(schema)
+struct Entry<'a>(&'a Catalog, &'a Stored);
+
+impl Text for Entry<'_> {
+    type Error = RegistryError;
+
+    fn key(&self) -> u64 {
+        self.1.arrival
+    }
+
+    fn text(&self) -> &str {
+        &self.1.definition.schema
+    }
+
+    fn references(&self) -> Result<Vec<(String, Self)>, RegistryError> {
+        references(self.0, &self.1.definition, &self.1.key.context)
     }
 }
 
-/// Returns the hash of a stored schema's canonical form. Each schema is parsed for this only once.
-pub(super) fn fingerprint(catalog: &Catalog, stored: &Stored) -> Option<u64> {
-    let compute =
-        || parse(catalog, &stored.definition, Strictness::Stored).ok().map(|(schema, _)| fnv(schema.canonical()));
-    *stored.fingerprint.get_or_init(compute)
-}
-
-/// Returns the parsed schema, and the bytes of its text and references.
-pub(super) fn parse(
-    catalog: &Catalog,
-    definition: &Definition,
-    strictness: Strictness,
-) -> Result<(Schema, usize), RegistryError> {
-    let mut sources = Sources { catalog, seen: BTreeSet::new(), bytes: 0, found: Vec::new() };
-    sources.add(&definition.references)?;
-    let parse = match strictness {
-        Strictness::New => Schema::parse,
-        Strictness::Stored => Schema::parse_lenient,
-    };
-    let weight = |text: &str| text.len().max(VALUE_BYTES * json_values(text.as_bytes()));
-    let bytes = weight(&definition.schema) + sources.found.iter().map(|source| weight(&source.text)).sum::<usize>();
-    match parse(definition.format()?, &definition.schema, &sources.found) {
-        Ok(schema) => Ok((schema, bytes)),
-        Err(error) => Code::InvalidSchema.refuse(format!("Invalid schema: {error}")),
-    }
-}
-
-/// Collects references, each after those that it needs.
-struct Sources<'a> {
+fn references<'a>(
     catalog: &'a Catalog,
-    seen: BTreeSet<&'a str>,
-    bytes: usize,
-    found: Vec<Source>,
+    of: &Definition,
+    context: &str,
+) -> Result<Vec<(String, Entry<'a>)>, RegistryError> {
+    let entry = |place: Place| match catalog.version(&place) {
+        Some(version) => Ok(Entry(catalog, catalog.schema(&place.0, version.id)?)),
+        None => no_reference(&place),
+    };
+    of.references.iter().map(|one| Ok((one.name.clone(), entry(one.place(context))?))).collect()
 }
 
-impl<'a> Sources<'a> {
-    /// A name stands for one schema, so only the first reference with that name counts. `seen` also bounds the depth,
-    /// and ends the circles that an imported log may have.
-    fn add(&mut self, references: &'a [Reference]) -> Result<(), RegistryError> {
-        for Reference { name, subject, version } in references {
-            if !self.seen.insert(name) {
-                continue;
-            }
-            let Some(found) = self.catalog.version(&(subject.clone(), *version)) else {
-                return no_reference(subject, *version);
-            };
-            let definition = &self.catalog.schema(found.id)?.definition;
-            self.bytes += definition.schema.len();
-            if self.seen.len() > MAX_REFERENCES || self.bytes > MAX_TOTAL_BYTES {
-                return too_many_references();
-            }
-            self.add(&definition.references)?;
-            self.found.push(Source { name: name.clone(), text: definition.schema.clone() });
-        }
-        Ok(())
-    }
-}
-
-pub(super) fn no_reference<T>(subject: &str, version: i32) -> Result<T, RegistryError> {
+pub(super) fn no_reference<T>((subject, version): &Place) -> Result<T, RegistryError> {
     Code::InvalidSchema.refuse(format!("Invalid schema: the referenced subject '{subject}' has no version {version}."))
 }
 
-pub(super) fn too_many_references<T>() -> Result<T, RegistryError> {
-    let limits = format!("{MAX_REFERENCES} others with {} MiB", MAX_TOTAL_BYTES >> 20);
-    Code::InvalidSchema.refuse(format!("Invalid schema: it may reference at most {limits}, directly or indirectly."))
+impl Parsed {
+    pub(super) fn get(&mut self, catalog: &Catalog, stored: &Stored) -> Result<Arc<Schema>, RegistryError> {
+        let schema = self.library.get(stored.definition.format()?, &Entry(catalog, stored));
+        self.library.trim(self.limit);
+        schema
+    }
+
+    /// Returns a schema for a request that keeps it. Together, such requests exceed the limit by at most one schema.
+    pub(super) fn lend(&mut self, catalog: &Catalog, stored: &Stored) -> Result<Arc<Schema>, RegistryError> {
+        let schema = self.get(catalog, stored)?;
+        // The library has one of the counts. With a third one, the schema is lent already, and costs nothing more.
+        if Arc::strong_count(&schema) == 2 && self.library.bytes_besides(&schema) > self.limit {
+            drop(schema);
+            self.library.trim(self.limit);
+            return Err(RegistryError::NoMemory);
+        }
+        Ok(schema)
+    }
+
+    /// Parses a client's schema for a subject of `context`.
+    pub(super) fn draft(
+        &mut self,
+        catalog: &Catalog,
+        (definition, context): (&Definition, &str),
+        strictness: Strictness,
+    ) -> Result<Schema, RegistryError> {
+        let format = definition.format()?;
+        let sources = self.library.sources(format, references(catalog, definition, context)?);
+        self.library.trim(self.limit);
+        Ok(Schema::parse_as(strictness, format, &definition.schema, &sources?)?)
+    }
+
+    /// Returns the fingerprints of a stored schema. Each schema is parsed for this only once.
+    pub(super) fn identity(&mut self, catalog: &Catalog, stored: &Stored) -> Option<Identity> {
+        *stored.identity.get_or_init(|| self.get(catalog, stored).ok().map(|schema| schema.identity()))
+    }
+
+    /// Adds schemas to the index in the order of their arrival, until about `bytes` of text are parsed.
+    pub(super) fn extend_index(&mut self, catalog: &Catalog, mut bytes: usize) {
+        for stored in catalog.arrivals.range(self.indexed..).map(|(_, stored)| stored) {
+            if bytes == 0 {
+                return;
+            }
+            let cost = if stored.identity.get().is_some() { 1 } else { 1024 + stored.definition.schema.len() };
+            let print = self.identity(catalog, stored).map(|identity| (identity.normal, stored.arrival));
+            self.index.extend(print);
+            (self.indexed, bytes) = (stored.arrival + 1, bytes.saturating_sub(cost));
+        }
+    }
+
+    /// Returns the schemas that have the fingerprint `normal`, and those that the index does not have yet.
+    pub(super) fn candidates<'a>(&self, catalog: &'a Catalog, normal: u128) -> Vec<&'a Stored> {
+        let known = self.index.range((normal, 0)..=(normal, u64::MAX)).filter_map(|(_, at)| catalog.arrivals.get(at));
+        known.chain(catalog.arrivals.range(self.indexed..).map(|(_, stored)| stored)).map(|stored| &**stored).collect()
+    }
 }

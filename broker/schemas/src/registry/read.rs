@@ -1,111 +1,240 @@
 //! Answers queries, with the JSON of Confluent's responses.
 
 use std::collections::BTreeSet;
+use std::sync::{Arc, PoisonError};
 
 use serde_json::{Value, json};
 
-use super::catalog::{Place, no_schema};
+use super::asking::Asking;
+use super::catalog::{Stored, no_schema};
 use super::compatibility::violations;
-use super::context::{Context, Found};
 use super::error::{Code, RegistryError};
-use super::model::{Id, Selector};
-use super::parsed::Strictness;
-use super::request::{Deleted, Draft, Query};
-use super::settings;
-use crate::format::Format;
+use super::model::{Definition, Id, Place, Selector};
+use super::names::{has_prefix, split};
+use super::request::{Deleted, Draft, Listing, Query, Spelling, Wanted, Wishes};
+use super::sameness::Sought;
+use super::{contract, records, settings};
+use crate::format::{Format, Strictness};
 
 type Answer = Result<Value, RegistryError>;
 
-/// With `as_descriptor`, a Protobuf schema is a descriptor in Base64 instead of text.
-pub(super) fn answer(cx: &mut Context<'_>, query: &Query, as_descriptor: bool) -> Answer {
+/// The most versions in a list of schemas, as in Confluent's registry, and the most bytes of them.
+const LISTED_MAX: usize = 1_000;
+const LISTED_BYTES_MAX: usize = 32 << 20;
+
+pub(super) fn answer(cx: &Asking<'_>, query: &Query, wishes: Wishes) -> Answer {
+    // A client that has not named the context could not find the references.
+    let wishes_for =
+        |asked: &str, found: &str| Wishes { is_qualified: wishes.is_qualified || split(asked).0 != found, ..wishes };
     match query {
+        Query::Contexts => {
+            let others = cx.catalog.qualified_subjects().filter(|name| cx.may_read(name)).map(|name| split(name).0);
+            Ok(others.chain([""]).collect::<BTreeSet<_>>().iter().map(|context| format!(".{context}")).collect())
+        }
+        Query::Schemas(listing) => list(cx, listing, wishes),
         Query::Subjects(prefix, deleted) => {
-            let all = cx.catalog.subjects.range(prefix.clone()..).take_while(|(name, _)| name.starts_with(prefix));
+            let all = cx.catalog.subjects.iter().filter(|(name, _)| has_prefix(name, prefix));
             let chosen = all.filter(|(_, versions)| deleted.admits(versions.values().all(|one| one.is_deleted)));
             Ok(chosen.map(|(name, _)| name.as_str()).filter(|name| cx.may_read(name)).collect())
         }
         Query::Versions(subject, deleted) => {
+            let subject = &cx.unalias(subject);
             cx.require_read(subject)?;
             cx.catalog.subject(subject, if *deleted == Deleted::Only { Deleted::With } else { *deleted })?;
             Ok(cx.catalog.versions(subject, *deleted).into_iter().map(|(number, _)| number).collect())
         }
-        Query::Version(subject, at, deleted) => {
-            match at {
-                Selector::Latest => cx.require_read(subject)?,
-                Selector::Number(number) => cx.require_read_version(&(subject.clone(), *number))?,
-            }
-            let (number, version) = cx.catalog.select(subject, *at, *deleted)?;
-            Ok(placed(schema(cx, version.id, as_descriptor)?, subject, number, version.id))
+        Query::Version(asked, at, deleted) => {
+            let (place, stored) = version(cx, asked, *at, *deleted)?;
+            Ok(placed(schema(cx, stored, wishes_for(asked, &stored.key.context))?, place, stored))
+        }
+        Query::WithMetadata(subject, properties, deleted) => {
+            with_metadata(cx, &cx.unalias(subject), properties, *deleted, wishes)
         }
         Query::ReferencedBy(subject, at) => {
-            cx.require_read(subject)?;
+            let subject = cx.unalias(subject);
+            cx.require_read(&subject)?;
             let among = if *at == Selector::Latest { Deleted::Without } else { Deleted::With };
-            let place = (subject.clone(), cx.catalog.select(subject, *at, among)?.0);
-            let live =
-                cx.catalog.referrers(&place).filter(|id| cx.catalog.places(*id, Deleted::Without).next().is_some());
-            Ok(live.filter(|id| cx.may_read_any([*id])).collect())
+            let (number, _) = cx.catalog.select(&subject, *at, among)?;
+            let live = cx
+                .catalog
+                .referrers(&(subject, number))
+                .filter(|key| cx.catalog.places(key, Deleted::Without).next().is_some());
+            Ok(live.filter(|key| cx.may_read_any([*key])).map(|key| key.id).collect())
         }
-        Query::Schema(id) if cx.may_read_any([*id]) => schema(cx, *id, as_descriptor),
-        Query::Schema(id) => no_schema(*id),
-        Query::SubjectsOf(id, deleted) => {
-            let subjects: BTreeSet<String> = places(cx, *id, *deleted)?.into_iter().map(|place| place.0).collect();
-            Ok(json!(subjects))
+        Query::Schema(wanted) => {
+            let stored = records::find(cx, wanted)?;
+            let Wanted::Id(_, asked) = wanted else {
+                // The records of a schema with encrypted metadata can be decoded all the same.
+                let mut found = shown(stored, &stored.definition, Wishes { is_qualified: true, ..wishes });
+                found["id"] = stored.key.id.into();
+                return Ok(found);
+            };
+            schema(cx, stored, wishes_for(asked, &stored.key.context))
         }
-        Query::VersionsOf(id, deleted) => {
-            let places = places(cx, *id, *deleted)?.into_iter();
+        Query::IdsOf(guid) => {
+            let all = cx.catalog.named(*guid).into_iter().filter(|stored| cx.may_read_any([&stored.key]));
+            let all: Vec<Value> =
+                all.map(|it| json!({"context": format!(".{}", it.key.context), "id": it.key.id})).collect();
+            if all.is_empty() { no_schema(guid) } else { Ok(all.into()) }
+        }
+        Query::SubjectsOf(wanted, deleted) => {
+            Ok(json!(places(cx, wanted, *deleted)?.into_iter().map(|place| &place.0).collect::<BTreeSet<_>>()))
+        }
+        Query::VersionsOf(wanted, deleted) => {
+            let places = places(cx, wanted, *deleted)?.into_iter();
             Ok(places.map(|(subject, version)| json!({"subject": subject, "version": version})).collect())
         }
-        Query::Lookup(subject, draft, deleted) => lookup(cx, subject, draft, *deleted, as_descriptor),
-        Query::Compatibility(subject, at, draft) => compatibility(cx, subject, *at, draft),
-        Query::Level(subject, or_global) => settings::level(cx, subject.as_deref(), *or_global),
+        Query::Lookup(subject, draft, deleted) => lookup(cx, &cx.seek(subject), draft, *deleted, wishes),
+        Query::Compatibility(subject, at, draft) => compatibility(cx, &cx.unalias(subject), *at, draft),
+        Query::Level(subject, or_global) => settings::get(cx, subject.as_deref(), *or_global),
         Query::Mode(subject, or_global) => settings::mode(cx, subject.as_deref(), *or_global),
     }
 }
 
-fn schema(cx: &mut Context<'_>, id: Id, as_descriptor: bool) -> Answer {
-    let stored = cx.catalog.schema(id)?;
-    let mut answer = json!(*stored.definition);
-    if as_descriptor && stored.definition.format() == Ok(Format::Protobuf) {
-        answer["schema"] = json!(cx.parsed.get(cx.catalog, stored)?.serialized());
+pub(super) fn version<'a>(
+    cx: &Asking<'a>,
+    subject: &str,
+    at: Selector,
+    deleted: Deleted,
+) -> Result<(Place, &'a Stored), RegistryError> {
+    let subject = cx.seek(subject);
+    match at {
+        Selector::Latest => cx.require_read(&subject)?,
+        Selector::Number(number) => cx.require_read_version(&(subject.clone(), number))?,
+    }
+    let (number, version) = cx.catalog.select(&subject, at, deleted)?;
+    let stored = cx.catalog.schema(&subject, version.id)?;
+    Ok(((subject, number), stored))
+}
+
+/// Refuses a schema whose rules would run with wrong values.
+pub(super) fn require_readable(definition: &Definition, id: Id) -> Result<(), RegistryError> {
+    if !contract::is_encrypted(definition) {
+        return Ok(());
+    }
+    let remedy = "Register it again with its 'metadata' in plain text.";
+    Code::NotPermitted
+        .refuse(format!("Schema {id} has sensitive metadata that its former registry has encrypted. {remedy}"))
+}
+
+fn shown(stored: &Stored, definition: &Definition, wishes: Wishes) -> Value {
+    let mut answer = json!(definition);
+    if wishes.with_guid || stored.states_guid {
+        answer["guid"] = json!(stored.guid);
+    }
+    for (at, reference) in definition.references.iter().enumerate().filter(|_| wishes.is_qualified) {
+        answer["references"][at]["subject"] = reference.place(&stored.key.context).0.into();
+    }
+    answer
+}
+
+fn schema(cx: &Asking<'_>, stored: &Stored, wishes: Wishes) -> Answer {
+    require_readable(&stored.definition, stored.key.id)?;
+    let mut answer = shown(stored, &stored.definition, wishes);
+    match (wishes.spelling, stored.definition.format()) {
+        (Spelling::Descriptor, Ok(Format::Protobuf)) => {
+            let described = || stored.described.lock().unwrap_or_else(PoisonError::into_inner);
+            let kept = described().upgrade();
+            let schema = kept.map_or_else(|| cx.parser()?.get(cx.catalog, stored), Ok)?;
+            let Some(descriptor) = schema.serialized() else {
+                let cause = "has flaws, and its descriptor would lack its confluent.*_meta options";
+                return Code::InvalidSchema.refuse(format!("Schema {} {cause}. Its text is available.", stored.key.id));
+            };
+            (answer["schema"], *described()) = (descriptor.into(), Arc::downgrade(&schema));
+        }
+        (Spelling::Resolved, Ok(Format::Avro)) if !stored.definition.references.is_empty() => {
+            answer["schema"] = cx.parser()?.get(cx.catalog, stored)?.inlined()?.into();
+        }
+        _ => {}
     }
     Ok(answer)
 }
 
-fn placed(mut schema: Value, subject: &str, version: i32, id: Id) -> Value {
-    (schema["subject"], schema["version"], schema["id"]) = (subject.into(), version.into(), id.into());
+fn placed(mut schema: Value, (subject, version): Place, stored: &Stored) -> Value {
+    (schema["subject"], schema["version"], schema["id"]) = (subject.into(), version.into(), stored.key.id.into());
     schema
 }
 
-fn places(cx: &Context<'_>, id: Id, deleted: Deleted) -> Result<Vec<Place>, RegistryError> {
-    if !cx.may_read_any([id]) {
-        return no_schema(id);
-    }
-    Ok(cx.catalog.places(id, deleted).filter(|place| cx.may_read(&place.0)).cloned().collect())
+fn places<'a>(cx: &Asking<'a>, wanted: &Wanted, deleted: Deleted) -> Result<Vec<&'a Place>, RegistryError> {
+    Ok(cx.catalog.places(&records::find(cx, wanted)?.key, deleted).filter(|place| cx.may_read(&place.0)).collect())
 }
 
-fn lookup(cx: &mut Context<'_>, subject: &str, draft: &Draft, deleted: Deleted, as_descriptor: bool) -> Answer {
+fn list(cx: &Asking<'_>, listing: &Listing, wishes: Wishes) -> Answer {
+    let subjects = cx.catalog.subjects.keys().filter(|name| has_prefix(name, &listing.prefix) && cx.may_read(name));
+    let versions = subjects.flat_map(|subject| {
+        let all = cx.catalog.versions(subject, listing.deleted);
+        let first = if listing.is_latest_only { all.len().saturating_sub(1) } else { 0 };
+        all.into_iter()
+            .skip(first)
+            .filter_map(move |(number, it)| Some((subject, number, cx.catalog.schema(subject, it.id).ok()?)))
+    });
+    let has_rule = |stored: &Stored, kind: &String| {
+        contract::rules(stored.definition.rule_set.as_ref()).any(|rule| rule["type"] == **kind)
+    };
+    let chosen = versions.filter(|(.., stored)| listing.rule_type.as_ref().is_none_or(|kind| has_rule(stored, kind)));
+    let chosen: Vec<_> = chosen.skip(listing.window.0).take(listing.window.1.min(LISTED_MAX)).collect();
+    if chosen.iter().map(|(.., stored)| stored.definition.size()).sum::<usize>() > LISTED_BYTES_MAX {
+        return Code::TooLarge
+            .refuse(format!("The list has more than {} MiB: set a lower 'limit'.", LISTED_BYTES_MAX >> 20));
+    }
+    let row = |(subject, number, stored): (&String, i32, &Stored)| {
+        placed(shown(stored, &stored.definition, wishes), (subject.clone(), number), stored)
+    };
+    Ok(chosen.into_iter().map(row).collect())
+}
+
+fn with_metadata(
+    cx: &Asking<'_>,
+    subject: &str,
+    properties: &[(String, String)],
+    deleted: Deleted,
+    wishes: Wishes,
+) -> Answer {
+    cx.require_read(subject)?;
+    for (number, version) in cx.catalog.subject(subject, deleted)?.into_iter().rev() {
+        let stored = cx.catalog.schema(subject, version.id)?;
+        if properties
+            .iter()
+            .all(|(name, value)| contract::property(stored.definition.metadata.as_ref(), name) == Some(value))
+        {
+            return Ok(placed(schema(cx, stored, wishes)?, (subject.to_owned(), number), stored));
+        }
+    }
+    Code::SchemaNotFound.refuse(format!("No version of subject '{subject}' has this metadata."))
+}
+
+fn lookup(cx: &Asking<'_>, subject: &str, draft: &Draft, deleted: Deleted, wishes: Wishes) -> Answer {
     cx.require_read_or_write(subject)?;
     cx.catalog.subject(subject, deleted)?;
-    let definition = cx.define(draft)?;
-    let Found::Version(number, id) = cx.find(subject, &definition, deleted)? else {
-        cx.require_read_references(&definition)?;
+    let mut sought = Sought::new(cx, subject, draft)?;
+    let mut found = sought.find_version(deleted)?;
+    if found.is_none() {
+        sought.inherit();
+        found = sought.find_version(deleted)?;
+    }
+    let Some((number, stored)) = found else {
+        sought.parsed()?;
+        cx.require_read_references(subject, &sought.definition)?;
         return Code::SchemaNotFound.refuse(format!("Schema not found under subject '{subject}'."));
     };
+    require_readable(&stored.definition, stored.key.id)?;
     // The stored text may have comments that the user's text lacks.
-    let shown = if cx.may_read(subject) { schema(cx, id, as_descriptor)? } else { json!(definition) };
-    Ok(placed(shown, subject, number, id))
+    let shown =
+        if cx.may_read(subject) { schema(cx, stored, wishes)? } else { shown(stored, &sought.definition, wishes) };
+    Ok(placed(shown, (subject.to_owned(), number), stored))
 }
 
-fn compatibility(cx: &mut Context<'_>, subject: &str, at: Option<Selector>, draft: &Draft) -> Answer {
+fn compatibility(cx: &Asking<'_>, subject: &str, at: Option<Selector>, draft: &Draft) -> Answer {
     cx.require_read_or_write(subject)?;
     let only = match at {
         Some(Selector::Latest) => cx.catalog.versions(subject, Deleted::Without).pop(),
         Some(at) => Some(cx.catalog.select(subject, at, Deleted::Without)?),
         None => None,
     };
-    let definition = cx.define(draft)?;
-    cx.require_read_references(&definition)?;
-    let schema = cx.parse(&definition, Strictness::New)?;
-    let messages = violations(cx, subject, &schema, only);
+    let mut sought = Sought::new(cx, subject, draft)?;
+    sought.inherit();
+    cx.require_read_references(subject, &sought.definition)?;
+    let schema = cx.parse(subject, &sought.definition, Strictness::New)?;
+    let messages = violations(cx, subject, (&schema, sought.definition.metadata.as_ref()), only)?;
     Ok(json!({"is_compatible": messages.is_empty(), "messages": messages}))
 }

@@ -1,9 +1,28 @@
 //! The records of the log. They are Confluent's, so a copy of its topic is an import.
 
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
+use millrace_types::{LeaderEpoch, Offset};
 use serde::{Deserialize, Serialize};
+use uuid::Uuid;
 
-use super::model::{Definition, Id, Level, Mode};
+use super::model::{Definition, Id, Mode};
+
+/// A place in the log.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Position {
+    /// The offset of the next record.
+    pub offset: Offset,
+    /// The leader epoch of the record before it, by which the log's leader notices a reader of another history.
+    pub epoch: LeaderEpoch,
+}
+
+impl Default for Position {
+    fn default() -> Self {
+        Self { offset: 0, epoch: -1 }
+    }
+}
 
 /// A record of the log.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -34,20 +53,16 @@ pub(super) enum Key {
     Noop {
         #[serde(rename = "retiredId")]
         retired: Option<Id>,
+        #[serde(default, skip_serializing_if = "String::is_empty")]
+        context: String,
     },
+    /// The subjects tell which contexts exist.
+    Context,
     #[serde(other)]
     Unknown,
 }
 
 impl Key {
-    pub(super) fn subject(&self) -> Option<&str> {
-        match self {
-            Self::Schema { subject, .. } | Self::DeleteSubject { subject } => Some(subject),
-            Self::Config { subject } | Self::Mode { subject } => subject.as_deref(),
-            Self::Noop { .. } | Self::Unknown => None,
-        }
-    }
-
     pub(super) fn encode(&self) -> Bytes {
         #[derive(Serialize)]
         struct Versioned<'a> {
@@ -66,16 +81,31 @@ pub(super) struct SchemaValue {
     pub(super) id: Id,
     #[serde(flatten)]
     pub(super) definition: Definition,
+    #[serde(flatten)]
+    pub(super) stated: StatedGuid,
     #[serde(default)]
     pub(super) deleted: bool,
 }
 
-#[derive(Debug, Serialize, Deserialize)]
-pub(super) struct ConfigValue {
+/// The GUID in a record of another registry.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+pub(super) struct StatedGuid {
+    /// Its bytes in base64.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(super) subject: Option<String>,
-    #[serde(rename = "compatibilityLevel")]
-    pub(super) level: Option<Level>,
+    md5: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    guid: Option<String>,
+}
+
+impl StatedGuid {
+    pub(super) fn of(guid: Option<Uuid>) -> Self {
+        Self { md5: guid.map(|guid| STANDARD.encode(guid)), guid: None }
+    }
+
+    pub(super) fn get(&self) -> Option<Uuid> {
+        let hashed = || Uuid::from_slice(&STANDARD.decode(self.md5.as_ref()?).ok()?).ok();
+        self.guid.as_ref().and_then(|text| text.parse().ok()).or_else(hashed)
+    }
 }
 
 #[derive(Debug, Serialize, Deserialize)]

@@ -2,65 +2,102 @@
 
 use millrace_types::acl::Operation;
 use serde_json::{Value, json};
+use uuid::Uuid;
 
+use super::asking::Asking;
 use super::catalog::Stored;
 use super::compatibility::violations;
-use super::context::{Canonical, Context, Found};
 use super::error::{Code, RegistryError};
-use super::model::{Definition, Id, Mode};
-use super::parsed::{self, Strictness};
-use super::record::{Key, Record, SchemaValue};
+use super::model::{Definition, Id, Mode, SchemaKey};
+use super::names::split;
+use super::record::{Key, Record, SchemaValue, StatedGuid};
 use super::request::{Deleted, Draft};
-use crate::format::Schema;
+use super::sameness::Sought;
+use super::{contract, parsed, read};
 
 /// The most versions of a subject, soft-deleted ones included. It bounds the work of a transitive check.
 const VERSIONS_MAX: usize = 1_000;
 
-pub(super) fn plan(cx: &mut Context<'_>, subject: &str, draft: &Draft) -> Result<(Vec<Record>, Value), RegistryError> {
-    let (wanted_id, wanted_version) = (draft.id.filter(|id| *id > 0), draft.version.filter(|number| *number > 0));
-    let mut definition = cx.define(draft)?;
-    let is_wanted = |number, id| wanted_id.unwrap_or(id) == id && wanted_version.unwrap_or(number) == number;
-    let schema = match cx.find(subject, &definition, Deleted::Without)? {
-        Found::Version(number, id) if is_wanted(number, id) => return Ok((Vec::new(), answer(id, number))),
-        Found::Version(..) => cx.parse(&definition, Strictness::Stored)?,
-        Found::New(schema) => *schema,
-    };
-    cx.require_read_references(&definition)?;
+pub(super) fn plan(cx: &Asking<'_>, subject: &str, draft: &Draft) -> Result<(Vec<Record>, Value), RegistryError> {
+    let is_import = cx.catalog.mode(Some(subject)) == Mode::Import;
+    let stated = || contract::stated_version(draft.metadata.as_ref());
+    let (wanted_id, wanted_version) =
+        (draft.id.filter(|id| *id > 0), draft.version.filter(|it| *it > 0).or_else(stated));
+    let mut sought = Sought::new(cx, subject, draft)?;
+    if !is_import {
+        sought.inherit();
+    }
+    if let Some((number, stored)) = sought.find_version(Deleted::Without)?
+        && wanted_id.is_none_or(|id| id == stored.key.id)
+        && wanted_version.is_none_or(|wanted| wanted == number)
+    {
+        return Ok((Vec::new(), answer(draft, &sought.definition, Some(stored), (stored.key.id, number))?));
+    }
+    sought.definition.schema = sought.parsed()?.schema.text().to_owned();
+    cx.require_read_references(subject, &sought.definition)?;
     cx.require_writable(Some(subject))?;
-    schema.text().clone_into(&mut definition.schema);
     let next = next_version(cx, subject)?;
-    let (id, version) = match (cx.catalog.mode(Some(subject)), wanted_id) {
-        (Mode::Import, Some(id)) => {
+    let (id, version) = match (is_import, wanted_id) {
+        (true, Some(id)) => {
             let version = wanted_version.unwrap_or(next);
-            check_import(cx, (subject, version), id, &definition, &schema)?;
+            check_import(cx, (subject, version), id, &mut sought)?;
             (id, version)
         }
-        (Mode::Import, None) => {
+        (true, None) => {
             return Code::NotPermitted.refuse(format!("Subject '{subject}' is in import mode, which needs an 'id'."));
         }
-        (_, Some(_)) => {
+        (false, Some(_)) => {
             return Code::NotPermitted.refuse(format!("Subject '{subject}' is not in import mode: remove the 'id'."));
         }
-        (_, None) if wanted_version.is_some_and(|wanted| wanted != next) => {
+        (false, None) if wanted_version.is_some_and(|wanted| wanted != next) => {
             return Code::InvalidSchema.refuse(format!("The next version of subject '{subject}' is {next}."));
         }
-        (_, None) => {
-            check_new(cx, subject, &definition)?;
-            (choose_id(cx, &definition, &schema)?, next)
+        (false, None) => {
+            contract::number(&mut sought.definition, next);
+            check_new(cx, subject, &mut sought)?;
+            let id = sought.find_schema()?.map(|known| known.key.id).or_else(|| cx.catalog.highest_id().checked_add(1));
+            let last = || Code::NotPermitted.refuse(format!("The registry has used the last id, {}.", Id::MAX));
+            (id.map_or_else(last, Ok)?, next)
         }
     };
+    let (known, subject) = (cx.catalog.schema(subject, id).ok(), subject.to_owned());
+    let (key, answer) =
+        (Key::Schema { subject: subject.clone(), version }, answer(draft, &sought.definition, known, (id, version))?);
     // All records of an id have the same text, so compaction cannot change it.
-    let definition = cx.catalog.schemas.get(&id).map_or(definition, |stored| Definition::clone(&stored.definition));
-    let key = Key::Schema { subject: subject.to_owned(), version };
-    let value = SchemaValue { subject: subject.to_owned(), version, id, definition, deleted: false };
-    Ok((vec![cx.catalog.put(&key, &value)], answer(id, version)))
+    let value = match known {
+        Some(stored) => stored.value((subject, version), false),
+        None => SchemaValue {
+            subject,
+            version,
+            id,
+            definition: sought.definition,
+            stated: StatedGuid::default(),
+            deleted: false,
+        },
+    };
+    Ok((vec![cx.catalog.put(&key, &value)], answer))
 }
 
-fn answer(id: Id, version: i32) -> Value {
-    json!({"id": id, "version": version})
+/// A serializer takes the rules that it must run from this answer, so it then has the whole schema, with the user's text.
+fn answer(
+    draft: &Draft,
+    own: &Definition,
+    known: Option<&Stored>,
+    (id, version): (Id, i32),
+) -> Result<Value, RegistryError> {
+    let stored = known.map_or(own, |stored| &stored.definition);
+    read::require_readable(stored, id)?;
+    let whole = Definition { metadata: stored.metadata.clone(), rule_set: stored.rule_set.clone(), ..own.clone() };
+    let mut answer = if whole.metadata.is_some() || whole.rule_set.is_some() { json!(whole) } else { json!({}) };
+    (answer["id"], answer["version"]) = (id.into(), version.into());
+    if draft.wants_guid {
+        let guid: Uuid = known.map_or_else(|| contract::guid(own), |stored| stored.guid);
+        answer["guid"] = json!(guid);
+    }
+    Ok(answer)
 }
 
-fn next_version(cx: &Context<'_>, subject: &str) -> Result<i32, RegistryError> {
+fn next_version(cx: &Asking<'_>, subject: &str) -> Result<i32, RegistryError> {
     cx.require_room()?;
     let versions = cx.catalog.versions(subject, Deleted::With);
     match versions.last().map_or(0, |(number, _)| *number).checked_add(1) {
@@ -71,15 +108,16 @@ fn next_version(cx: &Context<'_>, subject: &str) -> Result<i32, RegistryError> {
     }
 }
 
-fn check_new(cx: &mut Context<'_>, subject: &str, definition: &Definition) -> Result<(), RegistryError> {
-    for reference in &definition.references {
-        if cx.catalog.version(&(reference.subject.clone(), reference.version)).is_none_or(|found| found.is_deleted) {
-            return parsed::no_reference(&reference.subject, reference.version);
+fn check_new(cx: &Asking<'_>, subject: &str, sought: &mut Sought<'_>) -> Result<(), RegistryError> {
+    for place in sought.definition.references.iter().map(|reference| reference.place(split(subject).0)) {
+        if cx.catalog.version(&place).is_none_or(|found| found.is_deleted) {
+            return parsed::no_reference(&place);
         }
     }
-    // This also proves that the text that is stored for a descriptor can be parsed.
-    let schema = cx.parse(definition, Strictness::New)?;
-    let reasons = violations(cx, subject, &schema, None).join("; ");
+    let metadata = sought.definition.metadata.clone();
+    let drafted = sought.parsed()?;
+    drafted.flaw.clone().map_or(Ok(()), Err)?;
+    let reasons = violations(cx, subject, (&drafted.schema, metadata.as_ref()), None)?.join("; ");
     if reasons.is_empty() {
         return Ok(());
     }
@@ -88,33 +126,17 @@ fn check_new(cx: &mut Context<'_>, subject: &str, definition: &Definition) -> Re
     ))
 }
 
-/// Whether a new version may take `id`. It would show the stored text, whose comments the canonical form lacks.
-fn may_share(cx: &mut Context<'_>, id: Id, definition: &Definition, canonical: &Canonical<'_>) -> bool {
-    let has_text = |stored: &Stored| stored.definition.schema == definition.schema;
-    cx.is_same(id, definition, canonical)
-        && (cx.catalog.schemas.get(&id).is_some_and(has_text) || cx.may_read_any([id]))
-}
-
-/// Returns an id that the schema may share with another subject, or else one that no schema has ever had.
-fn choose_id(cx: &mut Context<'_>, definition: &Definition, schema: &Schema) -> Result<Id, RegistryError> {
-    let (catalog, canonical) = (cx.catalog, Canonical::of(schema));
-    let known = catalog.schemas.keys().copied().find(|id| may_share(cx, *id, definition, &canonical));
-    let id = known.or_else(|| catalog.highest_id().checked_add(1));
-    id.map_or_else(|| Code::NotPermitted.refuse(format!("The registry has used the last id, {}.", Id::MAX)), Ok)
-}
-
-fn check_import(
-    cx: &mut Context<'_>,
+fn check_import<'a>(
+    cx: &Asking<'a>,
     (subject, version): (&str, i32),
     id: Id,
-    definition: &Definition,
-    schema: &Schema,
+    sought: &mut Sought<'a>,
 ) -> Result<(), RegistryError> {
     cx.require(Operation::Write, None)?;
-    let is_free = if cx.catalog.schemas.contains_key(&id) {
-        may_share(cx, id, definition, &Canonical::of(schema))
-    } else {
-        cx.catalog.retired.get(&id).is_none_or(|digest| *digest == definition.digest())
+    let key = SchemaKey::of(subject, id);
+    let is_free = match cx.catalog.get(&key) {
+        Some(stored) => sought.is(stored)?,
+        None => cx.catalog.retired.get(&key).is_none_or(|digest| *digest == sought.definition.digest()),
     };
     if !is_free {
         return Code::NotPermitted.refuse(format!("Overwrite new schema with id {id} is not permitted."));

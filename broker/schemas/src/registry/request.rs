@@ -3,11 +3,13 @@
 use std::fmt;
 
 use millrace_types::acl::Operation;
+use millrace_types::schema::{Part, SchemaId};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use super::access::topic_of;
 use super::model::{Id, Level, Mode, Reference, Selector};
+use super::settings::Settings;
 
 /// A schema as a client sends it.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
@@ -23,10 +25,69 @@ pub struct Draft {
     pub id: Option<Id>,
     /// The version, for an import. Clients send 0 or -1 for none.
     pub version: Option<i32>,
-    /// Refused unless it is empty.
+    /// Properties and tags. Without them, a new version inherits those of the latest one.
     pub metadata: Option<Value>,
-    /// Refused unless it is empty.
+    /// The rules that clients run. They are inherited too.
     pub rule_set: Option<Value>,
+    /// Whether the order of a Protobuf schema's fields, values and imports does not count.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub normalize: bool,
+    /// Whether the answer to a registration has the GUID.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub wants_guid: bool,
+}
+
+/// The form of a schema's text in an answer.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum Spelling {
+    /// As it is stored.
+    #[default]
+    Stored,
+    /// Protobuf as a descriptor in Base64.
+    Descriptor,
+    /// Avro with its references inside.
+    Resolved,
+}
+
+/// The form of the schemas in an answer.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct Wishes {
+    /// The form of the text.
+    pub spelling: Spelling,
+    /// Whether each schema has its GUID. One whose record states it always does.
+    pub with_guid: bool,
+    /// Whether the subjects of references have their context.
+    pub is_qualified: bool,
+}
+
+/// The way in which a query names a schema.
+#[derive(Debug, Clone)]
+pub enum Wanted {
+    /// By its id or GUID. The subject, which may be empty or only a context, tells the context of an id.
+    Id(SchemaId, String),
+    /// As this part of a record in this topic does. An id that several contexts could mean is refused.
+    InRecord(SchemaId, String, Part),
+}
+
+impl From<Id> for Wanted {
+    fn from(id: Id) -> Self {
+        Self::Id(SchemaId::Number(id), String::new())
+    }
+}
+
+/// Selects versions of all subjects.
+#[derive(Debug, Clone)]
+pub struct Listing {
+    /// The start of the subjects.
+    pub prefix: String,
+    /// The versions that count.
+    pub deleted: Deleted,
+    /// Whether only the last of those counts in each subject.
+    pub is_latest_only: bool,
+    /// The type of a rule that they must have.
+    pub rule_type: Option<String>,
+    /// The versions to skip, and the most to show.
+    pub window: (usize, usize),
 }
 
 /// Selects by soft deletion.
@@ -49,7 +110,15 @@ impl Deleted {
 /// A request that changes nothing.
 #[derive(Debug, Clone)]
 pub enum Query {
-    /// The subjects that begin with this text.
+    /// The contexts that have subjects.
+    Contexts,
+    /// Versions with their schemas.
+    Schemas(Listing),
+    /// The latest version of a subject that has these properties in its metadata.
+    WithMetadata(String, Vec<(String, String)>, Deleted),
+    /// The ids that have this GUID, each with its context.
+    IdsOf(SchemaId),
+    /// The subjects that begin with this text, in its context. `:*:` stands for all contexts.
     Subjects(String, Deleted),
     /// The version numbers of a subject.
     Versions(String, Deleted),
@@ -57,17 +126,17 @@ pub enum Query {
     Version(String, Selector, Deleted),
     /// The ids of the schemas that reference a version.
     ReferencedBy(String, Selector),
-    /// The schema with this id.
-    Schema(Id),
-    /// The subjects that have this id.
-    SubjectsOf(Id, Deleted),
-    /// The subjects and versions that have this id.
-    VersionsOf(Id, Deleted),
+    /// A schema.
+    Schema(Wanted),
+    /// The subjects that have a schema.
+    SubjectsOf(Wanted, Deleted),
+    /// The subjects and versions that have a schema.
+    VersionsOf(Wanted, Deleted),
     /// The version of a subject that equals a schema.
     Lookup(String, Draft, Deleted),
     /// Whether a schema is compatible with one version of a subject, or else could be its next version.
     Compatibility(String, Option<Selector>, Draft),
-    /// The compatibility level. With `true`, a subject without one has that of the registry.
+    /// The compatibility level and the other settings. With `true`, a subject also has those of its context.
     Level(Option<String>, bool),
     /// The mode. With `true`, a subject without one has that of the registry.
     Mode(Option<String>, bool),
@@ -95,8 +164,10 @@ pub enum Change {
         /// Whether versions that are already soft-deleted are removed for good.
         is_permanent: bool,
     },
-    /// Sets or removes a compatibility level.
+    /// Sets a compatibility level, or removes all settings.
     Level(Option<String>, Option<Level>),
+    /// Changes settings. A broker of an earlier release knows only [`Self::Level`].
+    Settings(Option<String>, Settings),
     /// Sets or removes a mode. With `true`, an import may begin although there are schemas.
     Mode(Option<String>, Option<Mode>, bool),
 }
@@ -110,7 +181,9 @@ impl Change {
         match self {
             Self::Register(subject, _) => (Operation::Write, topic_of(subject)),
             Self::Delete { subject, .. } => (Operation::Delete, topic_of(subject)),
-            Self::Level(subject, _) => (Operation::AlterConfigs, subject.as_deref().and_then(topic_of)),
+            Self::Level(subject, _) | Self::Settings(subject, _) => {
+                (Operation::AlterConfigs, subject.as_deref().and_then(topic_of))
+            }
             Self::Mode(..) => (Operation::AlterConfigs, None),
         }
     }
@@ -118,7 +191,7 @@ impl Change {
     /// Whether the change may be planned again although its records may have been written.
     #[must_use]
     pub const fn is_repeatable(&self) -> bool {
-        matches!(self, Self::Register(..) | Self::Level(_, Some(_)) | Self::Mode(_, Some(_), _))
+        matches!(self, Self::Register(..) | Self::Level(_, Some(_)) | Self::Settings(..) | Self::Mode(_, Some(_), _))
     }
 }
 
@@ -132,6 +205,7 @@ impl fmt::Display for Change {
             Self::Delete { subject, is_permanent: true, .. } => write!(f, "delete permanently from '{subject}'"),
             Self::Delete { subject, .. } => write!(f, "delete from '{subject}'"),
             Self::Level(subject, level) => write!(f, "set the compatibility of {} to {}", scope(subject), json!(level)),
+            Self::Settings(subject, all) => write!(f, "set {:?} of {}", all.keys().collect::<Vec<_>>(), scope(subject)),
             Self::Mode(subject, mode, _) => write!(f, "set the mode of {} to {}", scope(subject), json!(mode)),
         }
     }

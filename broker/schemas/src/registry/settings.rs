@@ -1,25 +1,95 @@
-//! Reads and changes the compatibility level and the mode, of a subject or of the whole registry.
+//! Reads and changes the settings and the mode of a subject, of a context, or of the whole registry.
 
 use millrace_types::acl::Operation;
-use serde_json::{Value, json};
+use serde_json::{Map, Value, json};
 
 use super::access::topic_of;
-use super::context::Context;
+use super::asking::Asking;
+use super::catalog::Catalog;
+use super::contract;
 use super::error::{Code, RegistryError};
 use super::model::{Level, Mode};
-use super::record::{ConfigValue, Key, ModeValue, Record};
+use super::names::{self, has_prefix, qualify, split};
+use super::record::{Key, ModeValue, Record};
+
+/// The fields of a `CONFIG` record. A copied one keeps those that have no effect here.
+pub type Settings = Map<String, Value>;
 
 type Planned = Result<(Vec<Record>, Value), RegistryError>;
 
-pub(super) fn level(cx: &Context<'_>, subject: Option<&str>, or_global: bool) -> Result<Value, RegistryError> {
-    subject.map_or(Ok(()), |subject| require_describe(cx, subject))?;
-    if !or_global {
-        require_own_level(cx, subject)?;
-    }
-    Ok(json!({"compatibilityLevel": cx.catalog.level(subject)}))
+/// The name of the compatibility level in records and answers. A change calls it `compatibility`.
+const LEVEL: &str = "compatibilityLevel";
+
+/// Whether a setting has its effect here, or asks for none.
+pub(super) fn is_honoured(name: &str, value: &Value) -> bool {
+    let known = [
+        LEVEL,
+        "normalize",
+        "alias",
+        "compatibilityGroup",
+        "defaultMetadata",
+        "overrideMetadata",
+        "defaultRuleSet",
+        "overrideRuleSet",
+    ];
+    known.contains(&name)
+        || matches!(value, Value::Null | Value::Bool(false))
+        || (name == "validateNewSchemas" && *value == true)
 }
 
-pub(super) fn mode(cx: &Context<'_>, subject: Option<&str>, or_global: bool) -> Result<Value, RegistryError> {
+/// Checks the body of a change of settings. A value of `null` removes its setting.
+///
+/// # Errors
+/// A setting is unknown, or has an invalid value.
+pub fn read_settings(mut fields: Settings) -> Result<Settings, RegistryError> {
+    let level = [fields.remove("compatibility"), fields.remove(LEVEL)].into_iter().flatten().find(|it| !it.is_null());
+    for (name, value) in fields.iter().filter(|(_, value)| !value.is_null()) {
+        match (name.as_str(), value) {
+            ("defaultMetadata" | "overrideMetadata", _) => contract::check_metadata(value)?,
+            ("defaultRuleSet" | "overrideRuleSet", _) => contract::check_rules(value)?,
+            ("alias", Value::String(alias)) => _ = names::scope(alias)?,
+            ("normalize", Value::Bool(_)) | ("compatibilityGroup", Value::String(_)) => {}
+            ("alias" | "normalize" | "compatibilityGroup", _) => {
+                return Code::NotPermitted.refuse(format!("The setting '{name}' has a value of the wrong type."));
+            }
+            _ if is_honoured(name, value) => {}
+            _ => return Code::NotPermitted.refuse(format!("The setting '{name:.40}' is not supported.")),
+        }
+    }
+    if level.is_some() || fields.is_empty() {
+        fields
+            .insert(LEVEL.to_owned(), json!(Level::parse(level.as_ref().and_then(Value::as_str).unwrap_or_default())?));
+    }
+    Ok(fields)
+}
+
+/// Returns the settings of `scope`, over those of its context. The registry's own are those of the default context.
+pub(super) fn in_scope(catalog: &Catalog, scope: Option<&str>) -> Settings {
+    let context = scope.map(|scope| qualify("", split(scope).0)).filter(|context| !context.is_empty());
+    [context, scope.map(str::to_owned)]
+        .iter()
+        .filter_map(|scope| catalog.settings.get(scope))
+        .flat_map(Map::clone)
+        .collect()
+}
+
+pub(super) fn level_in(settings: &Settings) -> Level {
+    settings.get(LEVEL).and_then(|level| Level::parse(level.as_str()?).ok()).unwrap_or_default()
+}
+
+pub(super) fn get(cx: &Asking<'_>, subject: Option<&str>, or_global: bool) -> Result<Value, RegistryError> {
+    subject.map_or(Ok(()), |subject| require_describe(cx, subject))?;
+    shown(cx, subject, or_global)
+}
+
+fn shown(cx: &Asking<'_>, subject: Option<&str>, or_global: bool) -> Result<Value, RegistryError> {
+    let all = in_scope(cx.catalog, subject);
+    let mut shown = if or_global { all.clone() } else { own(cx, subject)? };
+    shown.insert(LEVEL.to_owned(), json!(level_in(&all)));
+    Ok(shown.into())
+}
+
+pub(super) fn mode(cx: &Asking<'_>, subject: Option<&str>, or_global: bool) -> Result<Value, RegistryError> {
     subject.map_or(Ok(()), |subject| require_describe(cx, subject))?;
     if !or_global {
         require_own_mode(cx, subject)?;
@@ -27,19 +97,30 @@ pub(super) fn mode(cx: &Context<'_>, subject: Option<&str>, or_global: bool) -> 
     Ok(json!({"mode": cx.catalog.mode(subject)}))
 }
 
-pub(super) fn set_level(cx: &Context<'_>, subject: Option<&str>, level: Option<Level>) -> Planned {
-    cx.require_writable(subject)?;
-    let key = Key::Config { subject: subject.map(str::to_owned) };
-    if level.is_none() {
-        require_own_level(cx, subject)?;
-        return Ok((cx.catalog.tombstones(&key), json!({"compatibilityLevel": cx.catalog.level(subject)})));
-    }
-    subject.map_or(Ok(()), |_| cx.require_room())?;
-    let value = ConfigValue { subject: subject.map(str::to_owned), level };
-    Ok((vec![cx.catalog.put(&key, &value)], json!({"compatibility": level})))
+pub(super) fn set_level(cx: &Asking<'_>, subject: Option<&str>, level: Option<Level>) -> Planned {
+    let Some(level) = level else {
+        cx.require_writable(subject)?;
+        let key = Key::Config { subject: subject.map(str::to_owned) };
+        return Ok((cx.catalog.tombstones(&key), shown(cx, subject, false)?));
+    };
+    set(cx, subject, &Settings::from_iter([(LEVEL.to_owned(), json!(level))]))
 }
 
-pub(super) fn set_mode(cx: &Context<'_>, subject: Option<&str>, mode: Option<Mode>, is_forced: bool) -> Planned {
+/// Changes some settings, and leaves the others as they are.
+pub(super) fn set(cx: &Asking<'_>, subject: Option<&str>, changed: &Settings) -> Planned {
+    cx.require_writable(subject)?;
+    subject.map_or(Ok(()), |_| cx.require_room())?;
+    let mut value = own(cx, subject).unwrap_or_default();
+    value.extend(changed.clone().into_iter().chain(subject.map(|subject| ("subject".to_owned(), subject.into()))));
+    value.retain(|_, value| !value.is_null());
+    let mut answer = changed.clone();
+    if let Some(level) = answer.remove(LEVEL) {
+        answer.insert("compatibility".to_owned(), level);
+    }
+    Ok((vec![cx.catalog.put(&Key::Config { subject: subject.map(str::to_owned) }, &value)], answer.into()))
+}
+
+pub(super) fn set_mode(cx: &Asking<'_>, subject: Option<&str>, mode: Option<Mode>, is_forced: bool) -> Planned {
     let (key, before) = (Key::Mode { subject: subject.map(str::to_owned) }, cx.catalog.mode(subject));
     let Some(mode) = mode else {
         require_own_mode(cx, subject)?;
@@ -47,7 +128,10 @@ pub(super) fn set_mode(cx: &Context<'_>, subject: Option<&str>, mode: Option<Mod
     };
     subject.map_or(Ok(()), |_| cx.require_room())?;
     if mode == Mode::Import && before != Mode::Import && !is_forced {
-        let concerned = cx.catalog.subjects.iter().filter(|(name, _)| subject.is_none_or(|subject| subject == *name));
+        let concerned = cx.catalog.subjects.iter().filter(|(name, _)| match subject {
+            Some(subject) if !split(subject).1.is_empty() => subject == *name,
+            context => has_prefix(name, context.unwrap_or_default()),
+        });
         if concerned.flat_map(|(_, versions)| versions.values()).any(|version| !version.is_deleted) {
             return Code::NotPermitted.refuse("Cannot import since found existing subjects. Set force=true to go on.");
         }
@@ -56,19 +140,21 @@ pub(super) fn set_mode(cx: &Context<'_>, subject: Option<&str>, mode: Option<Mod
     Ok((vec![cx.catalog.put(&key, &value)], json!({"mode": mode})))
 }
 
-fn require_describe(cx: &Context<'_>, subject: &str) -> Result<(), RegistryError> {
+fn require_describe(cx: &Asking<'_>, subject: &str) -> Result<(), RegistryError> {
     let is_allowed = cx.may_read(subject) || (cx.access)(Operation::DescribeConfigs, topic_of(subject));
     if is_allowed { Ok(()) } else { cx.require(Operation::Describe, topic_of(subject)) }
 }
 
-fn require_own_level(cx: &Context<'_>, subject: Option<&str>) -> Result<(), RegistryError> {
-    match subject.filter(|name| !cx.catalog.levels.contains_key(&Some((*name).to_owned()))) {
-        Some(name) => Code::LevelNotSet.refuse(format!("Subject '{name}' has no compatibility level of its own.")),
-        None => Ok(()),
+fn own(cx: &Asking<'_>, subject: Option<&str>) -> Result<Settings, RegistryError> {
+    match (cx.catalog.settings.get(&subject.map(str::to_owned)), subject) {
+        (None, Some(name)) => {
+            Code::LevelNotSet.refuse(format!("Subject '{name}' has no compatibility level of its own."))
+        }
+        (own, _) => Ok(own.cloned().unwrap_or_default()),
     }
 }
 
-fn require_own_mode(cx: &Context<'_>, subject: Option<&str>) -> Result<(), RegistryError> {
+fn require_own_mode(cx: &Asking<'_>, subject: Option<&str>) -> Result<(), RegistryError> {
     match subject.filter(|name| !cx.catalog.modes.contains_key(&Some((*name).to_owned()))) {
         Some(name) => Code::ModeNotSet.refuse(format!("Subject '{name}' has no mode of its own.")),
         None => Ok(()),

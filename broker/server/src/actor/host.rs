@@ -10,7 +10,7 @@ use millrace_cluster::calls::RoutedAnswer;
 use millrace_cluster::sessions::{Refusal, SocketEffect};
 use millrace_node::Answer;
 use millrace_node::audit::AuditEvent;
-use millrace_node::command::ClientCommand;
+use millrace_node::command::ServiceCall;
 use millrace_node::connection::ConnectionEvent;
 use millrace_node::host::{
     Address, Completer, Context, DiskIo, Host, HostedCoordinator, HostedPartition, JournalWrite, LogToOpen, Message,
@@ -144,8 +144,12 @@ impl Threads for ArbiterHost<'_> {
         coordinator::start(self.0, hosted);
     }
 
-    fn run_command(&mut self, id: ConnectionId, token: u64, command: ClientCommand) {
-        let (local, result) = (Rc::clone(self.0), self.0.shared.clients.commands.submit(command));
+    fn run_command(&mut self, id: ConnectionId, token: u64, call: ServiceCall) {
+        let (local, clients) = (Rc::clone(self.0), &self.0.shared.clients);
+        let result = match call {
+            ServiceCall::Command(command) => clients.commands.submit(command),
+            ServiceCall::Validate(uses) => clients.validations.submit(uses),
+        };
         actix_rt::spawn(async move {
             // Clients retry after this error, so a command survives a full queue and a broker that stops.
             let answer = Answer::Routed(

@@ -1,38 +1,35 @@
-//! The queue of the commands that Kafka connections carry to the HTTP thread (`millrace_node::command`).
+//! The queues of the work that Kafka connections carry to the services' thread (`millrace_node::command`).
 
 use bytes::Bytes;
-use millrace_node::command::ClientCommand;
 use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot};
 
-/// The most commands that wait. Further ones are refused.
-const MAX_WAITING: usize = 32;
+/// A call, and the channel for its result.
+pub type Queued<T> = (T, oneshot::Sender<Bytes>);
 
-/// A command, and the channel for its result.
-pub type Queued = (ClientCommand, oneshot::Sender<Bytes>);
-
-/// The commands of all client connections.
+/// One kind of call of all client connections.
 #[derive(Debug)]
-pub struct Commands {
-    sender: mpsc::Sender<Queued>,
-    receiver: Mutex<Option<mpsc::Receiver<Queued>>>,
+pub struct ServiceQueue<T> {
+    sender: mpsc::Sender<Queued<T>>,
+    receiver: Mutex<Option<mpsc::Receiver<Queued<T>>>>,
 }
 
-impl Commands {
-    pub(crate) fn new() -> Self {
-        let (sender, receiver) = mpsc::channel(MAX_WAITING);
+impl<T> ServiceQueue<T> {
+    /// Lets `most` calls wait. Further ones are refused.
+    pub(crate) fn new(most: usize) -> Self {
+        let (sender, receiver) = mpsc::channel(most);
         Self { sender, receiver: Mutex::new(Some(receiver)) }
     }
 
-    /// Queues a command. The result is an error if the queue is full or the broker stops.
-    pub(crate) fn submit(&self, command: ClientCommand) -> oneshot::Receiver<Bytes> {
+    /// Queues a call. The result is an error if the queue is full or the broker stops.
+    pub(crate) fn submit(&self, call: T) -> oneshot::Receiver<Bytes> {
         let (reply, result) = oneshot::channel();
-        let _refused = self.sender.try_send((command, reply));
+        let _refused = self.sender.try_send((call, reply));
         result
     }
 
     /// Returns the receiving end; `None` the second time.
-    pub fn take(&self) -> Option<mpsc::Receiver<Queued>> {
+    pub fn take(&self) -> Option<mpsc::Receiver<Queued<T>>> {
         self.receiver.lock().take()
     }
 }

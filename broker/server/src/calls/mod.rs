@@ -7,7 +7,7 @@ mod commands;
 mod outbox;
 mod switchboard;
 
-pub use commands::{Commands, Queued};
+pub use commands::{Queued, ServiceQueue};
 pub(crate) use outbox::joined;
 pub(crate) use switchboard::Failure;
 pub use switchboard::{Incoming, Switchboard};

@@ -2,5 +2,5 @@
 
 super::rows! {
     REGISTRY_QUEUED = "millrace_registry_queued_jobs", Gauge, Count, "",
-        "Jobs that waited for the schema registry's thread when the latest one arrived; at most 256.";
+        "Jobs that waited for the busier of the schema registry's two threads when the latest one arrived; at most 256.";
 }

@@ -3,8 +3,10 @@
 use std::sync::Arc;
 
 use millrace_node::Settings;
+use millrace_node::command::ClientCommand;
+use millrace_types::schema::SchemaUse;
 
-use crate::calls::Commands;
+use crate::calls::ServiceQueue;
 use crate::descriptors::Shares;
 use crate::net::hang_up::HangUps;
 use crate::net::in_flight::InFlight;
@@ -12,6 +14,10 @@ use crate::net::limits::Limits;
 use crate::net::memory::ClientMemory;
 use crate::net::roster::Roster;
 use crate::net::strangers::Strangers;
+
+/// The most commands that wait, and the most validations.
+const COMMANDS_MAX: usize = 32;
+const VALIDATIONS_MAX: usize = 1_024;
 
 /// The limits that all client connections share.
 #[derive(Debug)]
@@ -31,7 +37,9 @@ pub struct ClientState {
     /// The connections by client.
     pub roster: Arc<Roster>,
     /// The commands that wait for the HTTP thread.
-    pub commands: Commands,
+    pub commands: ServiceQueue<ClientCommand>,
+    /// The schemas of batches that wait for the registry.
+    pub validations: ServiceQueue<Vec<SchemaUse>>,
 }
 
 impl ClientState {
@@ -40,7 +48,8 @@ impl ClientState {
             limits: Arc::default(),
             strangers,
             roster: Arc::default(),
-            commands: Commands::new(),
+            commands: ServiceQueue::new(COMMANDS_MAX),
+            validations: ServiceQueue::new(VALIDATIONS_MAX),
             descriptors: Shares::of_process(),
             memory: ClientMemory::new(settings),
             hang_ups: Arc::default(),

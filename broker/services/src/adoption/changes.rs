@@ -4,6 +4,7 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 
+use millrace_metadata::SCHEMAS;
 use millrace_mirror::host::Here;
 use millrace_mirror::plan::{self, Selection};
 use millrace_mirror::promotion::{self, Dropped, Order};
@@ -97,9 +98,12 @@ pub(super) fn waiving(waived: &[Condition]) -> String {
 pub fn plan_link(caller: Caller, wanted: NewLink) -> Reply<'static, AdoptionPlan> {
     Box::pin(async move {
         let [_, pattern, exclude] = &complete(&caller, &wanted)?;
-        Ok(plan::plan(&*connect(&caller, &wanted.addresses, None)?, &caller, Selection { pattern, exclude })
-            .await?
-            .into())
+        let source = connect(&caller, &wanted.addresses, None)?;
+        let mut plan = plan::plan(&*source, &caller, Selection { pattern, exclude }).await?;
+        if plan.topics.iter().map(|topic| &topic.name).chain(&plan.existing).any(|name| name == SCHEMAS) {
+            plan.not_carried.extend(super::schemas::survey(&caller, &*source).await);
+        }
+        Ok(plan.into())
     })
 }
 

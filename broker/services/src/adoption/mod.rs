@@ -9,6 +9,7 @@ mod gather;
 mod job;
 mod job_control;
 mod progress;
+mod schemas;
 mod status;
 
 pub use alarms::{Alarm, Alarms};

@@ -84,7 +84,7 @@ async fn write(
         record.partition = partition.or(document.partition);
         Ok(record)
     };
-    produce(&topic, documents, convert).await.map_err(refusal)
+    produce(&topic, documents, false, convert).await.map_err(refusal)
 }
 
 fn bytes(text: &RawValue, is_json: bool) -> Result<Bytes, String> {

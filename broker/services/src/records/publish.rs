@@ -1,17 +1,28 @@
 //! Produces records that have the form of `millrace produce --json`.
 
+use std::cell::Cell;
+use std::sync::Arc;
+use std::time::Duration;
+
 use bytes::Bytes;
+use millrace_schemas::registry::Choice;
+use millrace_types::schema::Part;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use utoipa::ToSchema;
 
 use super::documents::{checked, list, parse};
-use super::form;
+use super::form::{self, Encoders};
 use super::topic::Topic;
 use super::writing::{Outcome, produce};
 use crate::caller::Caller;
-use crate::error::Reply;
+use crate::error::{Reply, ServiceError};
 use crate::questions::to_json;
+use crate::registry::{self, Refusal};
+
+/// The limits of the records of one request with a schema. Its defaults can make a small record large.
+const ENCODED_BYTES_MAX: usize = 16 << 20;
+const ENCODING_TIME: Duration = Duration::from_secs(10);
 
 /// Records to produce.
 #[derive(Debug, Deserialize, ToSchema)]
@@ -21,6 +32,24 @@ pub struct NewRecords {
     #[schema(value_type = Vec<Object>)]
     #[serde(deserialize_with = "list")]
     records: Vec<Box<RawValue>>,
+    /// The schema with which each `key`, then any JSON, is encoded.
+    key_schema: Option<SchemaChoice>,
+    /// The same for each `value`.
+    value_schema: Option<SchemaChoice>,
+}
+
+/// A schema of the registry. `{}` is the latest version of the topic's subject.
+#[derive(Debug, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct SchemaChoice {
+    /// Another subject than `TOPIC-key` or `TOPIC-value`.
+    subject: Option<String>,
+    /// Another version than the latest.
+    version: Option<i32>,
+    /// An id, in place of a subject and a version.
+    id: Option<i32>,
+    /// The message of a Protobuf schema, if it is not the first one.
+    message: Option<String>,
 }
 
 /// The outcomes of produced records.
@@ -53,11 +82,28 @@ pub(crate) enum RecordResult {
 /// Produces [`NewRecords`], and returns the JSON of [`Produced`].
 pub fn publish(caller: Caller, name: String, body: Bytes) -> Reply<'static, Bytes> {
     Box::pin(async move {
-        let (documents, now) = (parse::<NewRecords>(&body)?.records, caller.host.now().wall);
-        let topic = Topic::open(caller, &name)?;
-        let convert =
-            move |document: Box<RawValue>, record| form::read(checked(document.get().as_bytes())?, record, now);
-        let outcomes = produce(&topic, documents, convert).await?;
+        let NewRecords { records, key_schema, value_schema } = parse(&body)?;
+        let (topic, mut encoders) = (Topic::open(caller, &name)?, Encoders::default());
+        for (part, chosen) in Part::BOTH.into_iter().zip([key_schema, value_schema]) {
+            let Some(SchemaChoice { subject, version, id, message }) = chosen else { continue };
+            let found = registry::encoder(&topic.caller, &name, part, Choice { subject, version, id, message }).await;
+            let unusable = |refusal: Refusal| {
+                ServiceError::new(refusal.status(), "UNUSABLE_SCHEMA", format!("{}_schema: {refusal}", part.name()))
+            };
+            encoders.0[part as usize] = Some(found.map_err(unusable)?);
+        }
+        let (host, is_slow) = (Arc::clone(&topic.caller.host), encoders.0.iter().any(Option::is_some));
+        let (began, bytes) = (host.now(), Cell::new(0));
+        let convert = move |document: Box<RawValue>, record| {
+            let record = form::read(checked(document.get().as_bytes())?, record, began.wall, &encoders)?;
+            bytes.set(bytes.get() + record.key.iter().chain(&record.value).map(Bytes::len).sum::<usize>());
+            if is_slow && (bytes.get() > ENCODED_BYTES_MAX || host.instant().since(began.instant) > ENCODING_TIME) {
+                let (mib, seconds) = (ENCODED_BYTES_MAX >> 20, ENCODING_TIME.as_secs());
+                return Err(format!("the encoding takes more than {mib} MiB or {seconds} s; send fewer records"));
+            }
+            Ok(record)
+        };
+        let outcomes = produce(&topic, records, is_slow, convert).await?;
         let result = |outcome: Outcome| match outcome {
             Ok((partition, offset)) => RecordResult::Written { partition, offset },
             Err((code, message)) => RecordResult::Failed { error: code.name(), message },

@@ -42,6 +42,7 @@ struct Writer<'a> {
 pub(super) async fn produce<T: Send + 'static>(
     topic: &Topic,
     documents: Vec<T>,
+    is_slow: bool,
     convert: impl Fn(T, ProducerRecord) -> Result<ProducerRecord, String> + Send + 'static,
 ) -> Result<Vec<Outcome>, ServiceError> {
     let (name, count) = (topic.name.clone(), documents.len());
@@ -49,7 +50,7 @@ pub(super) async fn produce<T: Send + 'static>(
         let one = |(at, document)| convert(document, ProducerRecord::to(name.clone())).map_err(|reason| (at, reason));
         documents.into_iter().enumerate().map(one).collect::<Result<Vec<_>, (usize, String)>>()
     };
-    let records = if count <= FEW { convert_all() } else { topic.caller.records.work(convert_all).await? };
+    let records = if count <= FEW && !is_slow { convert_all() } else { topic.caller.records.work(convert_all).await? };
     let records = records.map_err(|(at, reason)| ServiceError::bad(&format!("records[{at}]: {reason}")))?;
     write(topic, records).await
 }

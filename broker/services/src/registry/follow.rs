@@ -1,21 +1,23 @@
 //! Keeps the core up to date with the log: once a second, and before an answer that must be current.
 
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use millrace_ask::{EARLIEST, LATEST, Patience};
-use millrace_schemas::registry::{Code, Page, Position, Registry};
+use millrace_schemas::registry::{Code, Page, Position, Registry, View};
 
-use super::log::{self, Fetched, Log};
+use super::log::{Fetched, Log};
 use super::refusal::Refusal;
 use super::worker::{Round, Worker};
 use crate::caller::Caller;
+use crate::schema_pages;
 
 /// The time between two rounds that no request has asked for.
 const INTERVAL: Duration = Duration::from_secs(1);
 
-/// The most schemas that are parsed in advance after such a round.
-const PREPARED: usize = 200;
+/// The pause between two steps of the index of fingerprints.
+const INDEX_PAUSE: Duration = Duration::from_millis(250);
 
 /// How long a round waits for a leader. An election takes a fraction of this.
 const PATIENCE: Duration = Duration::from_secs(3);
@@ -23,15 +25,24 @@ const PATIENCE: Duration = Duration::from_secs(3);
 /// Follows the log for as long as the broker runs, if the registry is on. It does not create the topic.
 pub(crate) async fn run(broker: Caller) {
     let Some(worker) = Worker::of(&broker) else { return };
+    let index = async {
+        loop {
+            broker.host.sleep(INDEX_PAUSE).await;
+            let _busy = worker.parse(View::prepare).await;
+        }
+    };
+    futures_util::future::join(follow(&broker, worker), index).await;
+}
+
+async fn follow(broker: &Caller, worker: Worker<'_>) {
     let mut had_failed = false;
     loop {
-        if Log::exists(&broker) {
-            let outcome = catch_up(&broker, worker).await;
+        if Log::exists(broker) {
+            let outcome = catch_up(broker, worker).await;
             if let (Err(cause), false) = (&outcome, had_failed) {
                 tracing::warn!(%cause, "the schema registry cannot read its topic");
             }
             had_failed = outcome.is_err();
-            let _busy = worker.run(|registry| registry.prepare(PREPARED)).await;
         }
         broker.host.sleep(INTERVAL).await;
     }
@@ -68,7 +79,7 @@ async fn read_to_end(caller: &Caller, worker: Worker<'_>, round: &mut Round) -> 
     }
     let Some(log) = log else {
         let empty = Page { records: Vec::new(), next: Position::default(), end: 0 };
-        worker.run(move |registry| registry.replay(&empty)).await??;
+        replay(caller, worker, empty).await?;
         return Ok(());
     };
     let (source, end) = (Some((log.topic, log.leader.epoch)), log.offset(LATEST).await?);
@@ -80,7 +91,7 @@ async fn read_to_end(caller: &Caller, worker: Worker<'_>, round: &mut Round) -> 
         }
         let page = match log.fetch(from).await? {
             Fetched::Batches(batches) => {
-                let page = worker.run(move |_| log::page(batches, from, end)).await?;
+                let page = worker.run(move |_| schema_pages::page(batches, from, end)).await?;
                 page.map_err(|error| Refusal::of(Code::Log, format!("The topic _schemas is corrupt: {error}")))?
             }
             Fetched::Elsewhere if from.offset == 0 => {
@@ -96,9 +107,21 @@ async fn read_to_end(caller: &Caller, worker: Worker<'_>, round: &mut Round) -> 
             return Err(Refusal::unavailable("its leader has sent no records"));
         }
         round.source = source;
-        let skipped = worker.run(move |registry| registry.replay(&page)).await??;
+        let skipped = replay(caller, worker, page).await?;
         if skipped > 0 {
-            tracing::warn!(skipped, "the schema registry skips records of contexts, and those that it cannot read");
+            tracing::warn!(skipped, "the schema registry skips records that it cannot read");
         }
     }
+}
+
+/// Applies a page. It may delete a version that a topic's validation has confirmed, also if this future is dropped.
+async fn replay(caller: &Caller, worker: Worker<'_>, page: Page) -> Result<usize, Refusal> {
+    let node = Arc::clone(&caller.node);
+    let job = move |registry: &mut Registry| {
+        let may_change = registry.is_loading() || !page.records.is_empty();
+        let skipped = registry.replay(&page);
+        may_change.then(|| node.registered.forget());
+        skipped
+    };
+    Ok(worker.run(job).await??)
 }

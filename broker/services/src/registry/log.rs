@@ -2,23 +2,18 @@
 
 use std::time::Duration;
 
-use bytes::{Buf, Bytes};
+use bytes::Bytes;
 use millrace_ask::{Ask, Failure, FetchLimits, Leader, Patience, Read};
 use millrace_metadata::{Command, CommandResult, DeleteTopics, SCHEMAS};
-use millrace_protocol::{BatchBuilder, BatchHeader, Codec, RecordError, RecordIter};
-use millrace_schemas::registry::{Code, Page, Position, Record};
+use millrace_protocol::{BatchBuilder, Codec};
+use millrace_schemas::registry::{Code, Position, Record};
 use millrace_types::{ErrorCode, Offset, TopicId, TopicPartition, generation_of};
 
 use super::refusal::Refusal;
 use crate::adoption::{Wanted, gather};
 use crate::caller::Caller;
 use crate::ours::Ours;
-
-/// The most bytes of one fetch, unless a batch is larger.
-const PAGE_BYTES: i32 = 1 << 20;
-
-/// A page ends after the batch with which its records exceed this size, since compression could hide any size.
-const UNPACKED_BYTES: usize = 8 << 20;
+use crate::schema_pages::PAGE_BYTES;
 
 /// How long an append waits for its commit.
 const COMMIT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -156,24 +151,4 @@ fn unread(failure: Failure) -> Refusal {
         ErrorCode::PolicyViolation | ErrorCode::UnsupportedVersion => Refusal::of(Code::Log, failure.reason()),
         _ => Refusal::unavailable(failure.reason()),
     }
-}
-
-/// Unpacks the batches that were fetched at `from`. The last one may be incomplete.
-pub(super) fn page(mut batches: Bytes, from: Position, end: Offset) -> Result<Page, RecordError> {
-    let (mut page, mut bytes) = (Page { records: Vec::new(), next: from, end }, 0);
-    while let Some(header) = BatchHeader::parse(&batches).ok().filter(|header| header.size() <= batches.len()) {
-        for record in RecordIter::new(&batches)? {
-            let millrace_protocol::Record { offset, key, value, .. } = record?;
-            bytes += size_of::<Record>() + key.iter().chain(&value).map(Bytes::len).sum::<usize>();
-            if offset >= from.offset {
-                page.records.push(key.filter(|_| !header.is_control()).map(|key| Record { key, value }));
-            }
-        }
-        page.next = Position { offset: header.last_offset() + 1, epoch: header.leader_epoch };
-        batches.advance(header.size());
-        if bytes > UNPACKED_BYTES {
-            break;
-        }
-    }
-    Ok(page)
 }

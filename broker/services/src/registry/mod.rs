@@ -8,13 +8,16 @@ mod follow;
 mod log;
 mod query;
 mod refusal;
+mod validate;
 mod worker;
 mod write;
 
 pub(crate) use decoder::Lookup;
-pub use decoder::{Decoded, Decoder, add_decoded, schema_id};
+pub use decoder::{Decoded, Decoder, Name, add_decoded, name_of, parts_of};
 pub(crate) use follow::run;
+pub(crate) use query::encoder;
 pub use query::{Form, admit, answer};
 pub use refusal::Refusal;
+pub use validate::serve_validations;
 pub use write::change;
 pub(crate) use write::questions;

@@ -3,8 +3,10 @@
 use bytes::Bytes;
 use futures_util::future::LocalBoxFuture;
 use millrace_metadata::SCHEMAS;
-use millrace_schemas::registry::{Query, RegistryError};
+use millrace_schemas::format::Encoder;
+use millrace_schemas::registry::{Choice, Query, RegistryError, Wishes};
 use millrace_types::acl::{Operation, ResourceType};
+use millrace_types::schema::Part;
 use serde_json::Value;
 
 use super::follow::catch_up;
@@ -81,17 +83,12 @@ pub(super) fn refusal(caller: &Caller, error: RegistryError) -> Refusal {
 ///
 /// An answer that only a deletion can change is given at once, so clients go on while the log has no leader. All
 /// others, and every "not found", wait for the log.
-pub fn answer(
-    caller: &Caller,
-    query: Query,
-    as_descriptor: bool,
-    form: Form,
-) -> LocalBoxFuture<'_, Result<Bytes, Refusal>> {
+pub fn answer(caller: &Caller, query: Query, wishes: Wishes, form: Form) -> LocalBoxFuture<'_, Result<Bytes, Refusal>> {
     Box::pin(async move {
         let worker = worker(caller)?;
         let ask = |query: Query| {
             let access = access(caller);
-            worker.run(move |registry| registry.read(&query, as_descriptor, &access).map(|found| form.render(found)))
+            worker.ask(move |view| view.read(&query, wishes, &access).map(|found| form.render(found)))
         };
         if query.is_lasting()
             && let Ok(found) = ask(query.clone()).await?
@@ -101,4 +98,12 @@ pub fn answer(
         catch_up(caller, worker).await?;
         ask(query).await?.map_err(|error| refusal(caller, error))
     })
+}
+
+/// Returns the encoder for one part of new records in `topic`.
+pub(crate) async fn encoder(caller: &Caller, topic: &str, part: Part, choice: Choice) -> Result<Encoder, Refusal> {
+    let (worker, topic, access) = (worker(caller)?, topic.to_owned(), access(caller));
+    catch_up(caller, worker).await?;
+    let found = worker.parse(move |view| view.encoder((&topic, part), &choice, &access)).await?;
+    found.map_err(|error| refusal(caller, error))
 }

@@ -80,6 +80,8 @@ impl From<RegistryError> for Refusal {
         match error {
             RegistryError::Refused(code, message) => Self::of(code, message),
             RegistryError::Denied(..) => Self::of_status(StatusCode::FORBIDDEN, error.to_string()),
+            RegistryError::NoMemory => Self::of_status(StatusCode::TOO_MANY_REQUESTS, error.to_string()),
+            RegistryError::NeedsParser => Self::of(Code::Log, error.to_string()),
         }
     }
 }

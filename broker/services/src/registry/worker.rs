@@ -1,22 +1,23 @@
-//! Runs the registry's core on a worker. Parsing and comparing schemas is too slow for a thread that serves requests.
+//! Runs the registry's core on two workers. One replays the log and answers from it. The other one parses and compares
+//! schemas, which can take seconds, on a view of the core.
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
-use millrace_metadata::config::Share;
-use millrace_schemas::registry::Registry;
+use millrace_schemas::registry::{Registry, RegistryError, View};
 use millrace_types::{LeaderEpoch, TopicId};
 use tokio::sync::Mutex;
 
 use super::refusal::Refusal;
 use crate::caller::Caller;
-use crate::error::StatusCode;
+use crate::error::{ServiceError, StatusCode};
 use crate::host::{Host, Pool};
+use crate::schema_pages::max_bytes;
 
 /// The registry of this broker.
 #[derive(Default)]
 pub(super) struct State {
-    /// Only the worker takes this lock.
+    /// Only the workers take this lock, and neither parses while it has it.
     core: Arc<parking_lot::Mutex<Registry>>,
     /// The last round of reading the log. Its lock is held during a round.
     pub(super) round: Mutex<Round>,
@@ -40,8 +41,12 @@ pub(super) struct Round {
 pub(super) struct Worker<'a> {
     host: &'a Arc<dyn Host>,
     pub(super) state: &'a State,
-    /// The registry's share of the memory budget.
+    /// `schema.registry.max.bytes`.
     memory: usize,
+}
+
+fn busy(_: ServiceError) -> Refusal {
+    Refusal::of_status(StatusCode::TOO_MANY_REQUESTS, "The schema registry is busy; try again.")
 }
 
 impl<'a> Worker<'a> {
@@ -50,7 +55,7 @@ impl<'a> Worker<'a> {
         caller.options.has_registry.then(|| Self {
             host: &caller.host,
             state: caller.state(),
-            memory: caller.node.settings.memory(Share::Schemas),
+            memory: max_bytes(caller),
         })
     }
 
@@ -59,9 +64,31 @@ impl<'a> Worker<'a> {
         self,
         job: impl FnOnce(&mut Registry) -> T + Send + 'static,
     ) -> Result<T, Refusal> {
-        let core = Arc::clone(&self.state.core);
-        let busy = |_| Refusal::of_status(StatusCode::TOO_MANY_REQUESTS, "The schema registry is busy; try again.");
-        let memory = self.memory;
+        let (core, memory) = (Arc::clone(&self.state.core), self.memory);
         self.host.work(Pool::Registry, move || job(core.lock().within(memory))).await.map_err(busy)
+    }
+
+    /// Like [`Self::run`], on the parser's thread.
+    pub(super) async fn parse<T: Send + 'static>(
+        self,
+        job: impl FnOnce(&View) -> T + Send + 'static,
+    ) -> Result<T, Refusal> {
+        let (core, memory) = (Arc::clone(&self.state.core), self.memory);
+        let work = move || {
+            let view = core.lock().within(memory).view();
+            job(&view)
+        };
+        self.host.work(Pool::Parser, work).await.map_err(busy)
+    }
+
+    /// Runs `job` without a parser, and only if it needs one, again with it.
+    pub(super) async fn ask<T: Send + 'static>(
+        self,
+        job: impl Fn(&View) -> Result<T, RegistryError> + Send + 'static,
+    ) -> Result<Result<T, RegistryError>, Refusal> {
+        match self.run(move |registry| (job(&registry.view().without_parser()), job)).await? {
+            (Err(RegistryError::NeedsParser), job) => self.parse(job).await,
+            (outcome, _) => Ok(outcome),
+        }
     }
 }

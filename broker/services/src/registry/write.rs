@@ -83,13 +83,13 @@ async fn lead(caller: &Caller, change: Change) -> Result<Done, Refusal> {
     catch_up(caller, worker).await?;
     let epoch = log.leader.epoch;
     if !log.is_of_adoption
-        && let Some(leap) = worker.run(move |registry| registry.plan_leap(epoch)).await?
+        && let Some(leap) = worker.run(move |registry| registry.view().plan_leap(epoch)).await?
     {
         log.append(leap.at, &leap.records).await?;
         catch_up(caller, worker).await?;
     }
     let access = access(caller);
-    let plan = worker.run(move |registry| registry.plan(&change, &access)).await?;
+    let plan = worker.ask(move |view| view.plan(&change, &access)).await?;
     let plan = plan.map_err(|error| refusal(caller, error))?;
     let has_written = !plan.records.is_empty();
     if has_written {

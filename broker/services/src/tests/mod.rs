@@ -90,7 +90,8 @@ fn the_history_has_a_point_for_each_ten_seconds_after_a_restart() {
 #[test]
 fn the_registry_gives_up_on_a_log_without_a_leader_after_three_seconds() {
     let host = Fake::new();
-    let (answer, time) = host.run(registry::answer(&start(&host), Query::Schema(1), false, registry::Form::Text));
+    let (answer, time) =
+        host.run(registry::answer(&start(&host), Query::Schema(1.into()), Default::default(), registry::Form::Text));
     assert_eq!(answer.unwrap_err().to_string(), "The topic _schemas is not available: it has no leader");
     assert_eq!(time.as_secs(), 3);
 }

@@ -41,13 +41,15 @@ fn truth(text: &str) -> Option<bool> {
     }
 }
 
-/// Returns the valid value that matches `text` ignoring case, or `text` itself if none matches.
+/// Returns the valid value that matches `text`, ignoring case and the package of a class; or else `text` itself.
 fn spelled(text: &str, valid: Valid) -> String {
     let words = match valid {
         Valid::OneOf(words) | Valid::OneOfOrAfter(words) | Valid::OneOfOrDuration(words) => words,
         Valid::Any | Valid::NotEmpty | Valid::Replicas => &[],
     };
-    words.iter().find(|word| word.eq_ignore_ascii_case(text)).map_or(text, |word| *word).to_owned()
+    let is_meant =
+        |word: &str| [word, word.rsplit('.').next().unwrap_or(word)].iter().any(|it| it.eq_ignore_ascii_case(text));
+    words.iter().find(|word| is_meant(word)).map_or(text, |word| *word).to_owned()
 }
 
 /// Converts a number, with or without a unit, to `unit`.

@@ -38,10 +38,11 @@ pub enum Share {
 }
 
 /// The shares that have a key of their own.
-const KEYED: [(Share, &str); 3] = [
+const KEYED: [(Share, &str); 4] = [
     (Share::Requests, "queued.max.request.bytes"),
     (Share::RemoteCache, "remote.cache.bytes"),
     (Share::Compaction, "log.cleaner.dedupe.buffer.size"),
+    (Share::Schemas, "schema.registry.max.bytes"),
 ];
 
 impl Share {

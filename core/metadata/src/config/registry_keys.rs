@@ -1,7 +1,7 @@
 //! The keys of the schema registry.
 
-use super::broker_keys::key;
-use super::key::{Key, Kind, Valid};
+use super::broker_keys::{key, long};
+use super::key::{Key, Kind, Unit, Valid};
 
 /// The keys of the schema registry, sorted by name.
 pub const REGISTRY_KEYS: &[Key] = &[
@@ -16,4 +16,10 @@ pub const REGISTRY_KEYS: &[Key] = &[
         "Address that serves only the schema registry, with the protection of the HTTP interface; empty for none. An address also switches the registry on.",
     )
     .decided_at_start(),
+    key(
+        "schema.registry.max.bytes",
+        long(1 << 20, 256 << 20),
+        "Memory for the schemas of the registry, above which it takes no new one. A quarter as much holds parsed schemas. The default is at most a sixteenth of memory.budget.bytes. Give all brokers the same value.",
+    )
+    .unit(Unit::Bytes),
 ];

@@ -3,6 +3,7 @@
 use super::key::{after, list};
 use super::layers::Layers;
 use crate::name::{CONSUMER_OFFSETS, SCHEMAS, TRANSACTION_STATE};
+use millrace_types::schema::Strategy;
 use millrace_types::{FolderId, TierSettings};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -66,6 +67,8 @@ pub struct TopicSettings {
     pub segment_ms: i64,
     /// `conditional.append.max.bytes`, if the topic has `conditional.append.enable`.
     pub conditional_bytes: Option<u64>,
+    /// For keys and for values, the strategy of subjects if their schemas are validated.
+    pub validation: [Option<Strategy>; 2],
     /// The settings of tiered storage, if the topic has a folder in the store.
     pub tier: Option<Arc<TierSettings>>,
     /// The greatest folder that the topic has given up, or 0.
@@ -187,6 +190,13 @@ impl TopicSettings {
             segment_ms: long("segment.ms"),
             conditional_bytes: (text("conditional.append.enable") == "true")
                 .then(|| long("conditional.append.max.bytes").unsigned_abs()),
+            validation: [
+                ("confluent.key.schema.validation", "confluent.key.subject.name.strategy"),
+                ("confluent.value.schema.validation", "confluent.value.subject.name.strategy"),
+            ]
+            .map(|(switch, strategy)| {
+                overrides.get(switch).filter(|on| *on == "true").and_then(|_| Strategy::from_name(&text(strategy)))
+            }),
             tier: None,
             gone_folder: 0,
             origin: Origin::Own,

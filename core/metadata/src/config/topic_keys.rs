@@ -1,5 +1,7 @@
 //! The keys that can be set on a topic.
 
+use millrace_types::schema::Strategy;
+
 use super::key::{Key, Kind, Number, Scope, Synonym, Unit, Valid, range};
 
 const INT: i64 = i32::MAX as i64;
@@ -44,6 +46,8 @@ pub(super) const LZ4_LEVEL: Kind = Kind::Int(Number { default: Some(9), min: 1, 
 /// Why `unclean.leader.election.enable` cannot be true, and what to set instead.
 pub(super) const NO_UNCLEAN_ELECTION: &str = "a replica that may lack acknowledged records is never elected \
      automatically; unclean.recovery.strategy=after:60000 gives up the records of lost replicas after 60 s without a leader";
+
+const STRATEGY: Kind = Kind::Text(Some(Strategy::NAMES[0]), Valid::OneOf(&Strategy::NAMES));
 
 const THROTTLED: &str = "Replicas whose moves the throttled rate of their broker limits.";
 
@@ -102,6 +106,30 @@ pub const TOPIC_KEYS: &[Key] = &[
          times its length, in a compacted topic with its value. 0 keeps no keys, so that only offsets can be expected.",
     )
     .unit(Unit::Bytes),
+    key(
+        "confluent.key.schema.validation",
+        Kind::Boolean(false),
+        "Whether the leader refuses a batch unless each key is null, or names a schema that is registered under its \
+         subject. It needs the schema registry.",
+    ),
+    key(
+        "confluent.key.subject.name.strategy",
+        STRATEGY,
+        "How confluent.key.schema.validation derives the subject: TOPIC-key, the full name of the record, or TOPIC- \
+         and that name.",
+    ),
+    key(
+        "confluent.value.schema.validation",
+        Kind::Boolean(false),
+        "Whether the leader refuses a batch unless each value is null, or names a schema that is registered under its \
+         subject. It needs the schema registry.",
+    ),
+    key(
+        "confluent.value.subject.name.strategy",
+        STRATEGY,
+        "How confluent.value.schema.validation derives the subject: TOPIC-value, the full name of the record, or TOPIC- \
+         and that name.",
+    ),
     key(
         "delete.retention.ms",
         long(0, 86_400_000),

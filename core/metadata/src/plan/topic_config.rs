@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use super::edit::invalid;
 use crate::config::{Compression, ConfigError, list, topic_key};
 use crate::image::Image;
-use crate::name::holds_state;
+use crate::name::{SCHEMAS, holds_state};
 use crate::outcome::ItemError;
 
 /// The keys that control compaction.
@@ -32,6 +32,7 @@ pub(super) fn check(name: &str, overrides: Overrides, image: &Image) -> Result<O
     check_compaction(name, &checked, image)?;
     check_lz4(&checked, image)?;
     check_conditional(name, &checked, image)?;
+    check_validation(name, &checked, image)?;
     super::tiering::check(name, &checked, image)?;
     Ok(checked)
 }
@@ -45,6 +46,23 @@ fn check_conditional(name: &str, configs: &BTreeMap<String, String>, image: &Ima
         return Err(invalid(&format!("The internal topic '{name}' must keep conditional.append.enable=false.")));
     }
     Ok(())
+}
+
+/// A leader of an earlier release would take any record, and one without the registry would take none.
+fn check_validation(name: &str, configs: &Overrides, image: &Image) -> Result<(), ItemError> {
+    let mut set = configs.iter().filter(|(key, _)| key.starts_with("confluent.")).peekable();
+    if set.peek().is_some() && !image.membership().is_up_to_date() {
+        return Err(invalid("The validation of schemas needs a finalized upgrade: run `millrace cluster finalize`."));
+    }
+    match set.find(|(_, value)| *value == "true") {
+        Some((key, _)) if holds_state(name) || name == SCHEMAS => {
+            Err(invalid(&format!("The topic '{name}' must keep {key}=false.")))
+        }
+        Some((key, _)) if !image.defaults().schema_registry => Err(invalid(&format!(
+            "{key} needs the schema registry: start all brokers with schema.registry.enable=true."
+        ))),
+        _ => Ok(()),
+    }
 }
 
 /// The reason why compaction is refused during an upgrade. The previous release cannot open a compacted log.

@@ -60,7 +60,9 @@ impl Cluster {
 }
 
 impl SourceTopic {
-    pub(crate) fn leader(&self, partition: i32) -> Option<millrace_ask::Leader> {
+    /// The leader of a partition, if it has one.
+    #[must_use]
+    pub fn leader(&self, partition: i32) -> Option<millrace_ask::Leader> {
         let Leader { broker, epoch } = *self.leaders.get(usize::try_from(partition).ok()?)?;
         Some(millrace_ask::Leader {
             broker: BrokerId(broker?),

@@ -13,7 +13,7 @@ use super::access::Resource;
 use super::reports::{self, OperationReport};
 use super::{Api, Context, Resume, Step, Waiting, authorized, lookup};
 use crate::call::Answer;
-use crate::command::{COMMAND_TAG, ClientCommand, MAX_COMMAND};
+use crate::command::{COMMAND_TAG, ClientCommand, MAX_COMMAND, ServiceCall};
 use crate::wire::{self, WireError};
 
 /// The API `DescribeCluster`.
@@ -88,7 +88,9 @@ fn run(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
     let (principal, host) = (cx.connection.principal.clone(), cx.connection.origin.client_host.clone());
     let token = cx.out.token();
     // The copy lets go of the request's buffer, which may be much larger.
-    cx.out.commands.push((token, ClientCommand { principal, host, body: Bytes::copy_from_slice(&body) }));
+    cx.out
+        .commands
+        .push((token, ServiceCall::Command(ClientCommand { principal, host, body: Bytes::copy_from_slice(&body) })));
     Ok(Step::Wait(Box::new(Running)))
 }
 

@@ -7,7 +7,7 @@ use millrace_types::TopicPartition;
 use super::BuildJob;
 use crate::audit::AuditEvent;
 use crate::call::Call;
-use crate::command::ClientCommand;
+use crate::command::ServiceCall;
 use crate::remote::Downloads;
 
 /// The calls, cancellations and jobs that handlers queued during one step. Each list is in queueing order.
@@ -31,7 +31,7 @@ pub(crate) struct Outbox {
     /// Large responses to build on a worker thread.
     pub(crate) builds: Vec<(u64, BuildJob)>,
     /// Commands for the host to run.
-    pub(crate) commands: Vec<(u64, ClientCommand)>,
+    pub(crate) commands: Vec<(u64, ServiceCall)>,
     /// Events for the audit log.
     pub(crate) audits: Vec<AuditEvent>,
     last_token: u64,

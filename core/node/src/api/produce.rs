@@ -2,11 +2,13 @@
 //!
 //! Each partition's batch is validated on the connection's thread, or on a worker thread if records must be
 //! decompressed or compressed. The partition's replica then assigns offsets, appends the batch, and answers once the
-//! request's `acks` setting is satisfied. A batch that begins a transaction first waits for its coordinator.
+//! request's `acks` setting is satisfied. A batch with a schema that is new to its topic first waits for the registry,
+//! and one that begins a transaction for its coordinator.
 
 mod append;
 mod legacy;
 mod respond;
+mod schemas;
 mod verify;
 mod waiting;
 
@@ -167,5 +169,6 @@ fn limits(topic: &Topic, version: i16) -> BatchLimits {
         allow_control: false,
         allow_zstd: version >= ZSTD_FROM,
         is_conditional: settings.conditional_bytes.is_some(),
+        has_schemas: settings.validation.map(|strategy| strategy.is_some()),
     }
 }

@@ -11,7 +11,7 @@ use millrace_types::{Instant, SaslMechanism, TopicPartition};
 use crate::api::BuildJob;
 use crate::audit::AuditEvent;
 use crate::call::{Answer, Call};
-use crate::command::ClientCommand;
+use crate::command::ServiceCall;
 use crate::login::{LoginJob, LoginResult, Verdict};
 use crate::wire::{Frame, WireError};
 
@@ -112,7 +112,7 @@ pub enum ConnectionEffect {
         /// Identifies the answer.
         token: u64,
         /// The command.
-        command: Box<ClientCommand>,
+        command: Box<ServiceCall>,
     },
     /// Count the end of a login in the metrics. The mechanism is `None` if the client has named no enabled one.
     LoginEnded(Option<SaslMechanism>, LoginResult),

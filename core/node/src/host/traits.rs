@@ -14,7 +14,7 @@ use millrace_types::{BrokerId, ErrorCode, Instant, SaslMechanism, TopicPartition
 use super::{Address, HostedCoordinator, HostedPartition, JournalWrite, LogToOpen, Message, WalWrite};
 use crate::audit::AuditEvent;
 use crate::call::Answer;
-use crate::command::ClientCommand;
+use crate::command::ServiceCall;
 use crate::connection::ConnectionEvent;
 use crate::front_state::FrontState;
 use crate::login::LoginResult;
@@ -147,8 +147,8 @@ pub trait Threads {
     /// ends.
     fn compute(&mut self, pool: Pool, id: ConnectionId, job: impl FnOnce() -> ConnectionEvent + Send + 'static);
 
-    /// Runs a client's command, and answers the connection `id` under `token`. By default every command is refused.
-    fn run_command(&mut self, id: ConnectionId, token: u64, _command: ClientCommand) {
+    /// Calls a service, and answers the connection `id` under `token`. By default every call is refused.
+    fn run_command(&mut self, id: ConnectionId, token: u64, _command: ServiceCall) {
         let answer = Answer::Gone(ErrorCode::UnsupportedVersion);
         self.send(Message::Connection(id, ConnectionEvent::Answer { token, answer }));
     }

@@ -80,6 +80,8 @@ pub(crate) struct World {
     pub(crate) transaction_calls: VecDeque<(ReplyTo, TransactionRequest)>,
     /// The metadata commands that the test has yet to answer.
     pub(crate) commands: VecDeque<(ReplyTo, Command)>,
+    /// The calls to the services, which a test answers.
+    pub(crate) service_calls: VecDeque<(ReplyTo, crate::command::ServiceCall)>,
     /// While set, calls to replicas fail as if their queues were full.
     pub(crate) refuse_calls: bool,
     pub(crate) stopped: BTreeSet<TopicPartition>,
@@ -149,6 +151,7 @@ impl World {
             transaction_calls: VecDeque::new(),
             routed: VecDeque::new(),
             commands: VecDeque::new(),
+            service_calls: VecDeque::new(),
             answers: BTreeMap::new(),
             stopped: BTreeSet::new(),
             log: Vec::new(),
@@ -420,7 +423,10 @@ impl World {
                 ConnectionEffect::Verify(job) => {
                     self.messages.push_back(Message::Connection(id, ConnectionEvent::Verified(job.run())));
                 }
-                ConnectionEffect::LoginEnded(..) | ConnectionEffect::Command { .. } => {}
+                ConnectionEffect::Command { token, command } => {
+                    self.service_calls.push_back((ReplyTo { caller: Caller::Connection(id), token }, *command));
+                }
+                ConnectionEffect::LoginEnded(..) => {}
                 ConnectionEffect::Audit(event) => self.audits.push(*event),
                 ConnectionEffect::Close(why) => drop(self.closed.insert(id, why)),
             }

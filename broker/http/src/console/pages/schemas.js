@@ -12,7 +12,7 @@ export const FORMATS = { AVRO: "Avro", PROTOBUF: "Protobuf", JSON: "JSON Schema"
 const SUBJECT_NOT_FOUND = 40401;
 
 /** Returns the topic whose ACLs apply to a subject, or undefined. */
-export const topicOf = (subject) => subject.match(/^(.+)-(key|value)$/)?.[1];
+export const topicOf = (subject) => subject.match(/^(?::\.[^:]*:)?(.+)-(key|value)$/)?.[1];
 
 function referencesOf(text) {
   return text.split("\n").filter((line) => line.trim()).map((line) => {

@@ -35,6 +35,11 @@ function references({ references: all = [] }) {
   return all.length > 0 && h("p", { class: "bar foot" }, h("span", null, "References: ", joined(all.map(reference))));
 }
 
+function contract({ metadata, ruleSet }) {
+  return (metadata || ruleSet) && h("details", { class: "bar foot" }, h("summary", null, "Metadata and rules"),
+    h("pre", null, JSON.stringify({ metadata, ruleSet }, null, 2)));
+}
+
 function versionCard(subject, versions, readVersion) {
   const { version = versions.at(-1), against = versions.findLast((one) => one < version) ?? NOTHING } = parameters();
   const [shown, other] = [readVersion(version), against === NOTHING ? { data: null } : readVersion(against)];
@@ -46,11 +51,12 @@ function versionCard(subject, versions, readVersion) {
       button("Download", () => download(`${subject}-${version}.txt`, shown.data.schema))),
   ];
   return h(Card, { tools }, h(Loaded, { from: shown }, (schema) =>
-    [h(Loaded, { from: other }, (base) => text(schema, base)), references(schema)]));
+    [h(Loaded, { from: other }, (base) => text(schema, base)), references(schema), contract(schema)]));
 }
 
 export function Subject({ name }) {
-  const readVersion = (version) => read(at`/registry/subjects/${name}/versions/${version}`);
+  const readVersion = (version) =>
+    read(at`/registry/subjects/${name}/versions/${version}?referenceFormat=qualified`);
   const versions = read(at`/registry/subjects/${name}/versions`);
   const level = read(at`/registry/config/${name}?defaultToGlobal=true`).data?.compatibilityLevel;
   const latest = versions.data && readVersion(versions.data.at(-1)).data;

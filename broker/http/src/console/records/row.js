@@ -48,6 +48,7 @@ function Part({ record, name, title }) {
       decoded && tag(`${decoded.type.toLowerCase()}, schema ${decoded.schema_id}`, "info"),
       isCut && tag("only the beginning is shown", "warn"),
       whole <= data.length && button(`Download ${name}`, save, { class: "plain" })),
+    record[`${name}_decode_error`] && h("p", null, tag("not decoded", "warn"), record[`${name}_decode_error`]),
     h("pre", null, isText ? coloured(text.slice(0, SHOWN_CHARACTERS)) : hexDump(data.subarray(0, SHOWN_BYTES))));
 }
 

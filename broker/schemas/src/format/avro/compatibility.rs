@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use super::model::{Field, Model, Name, Primitive, Type, TypeId, split};
+use super::model::{Field, Model, Name, Primitive, Type, TypeId, Typed, split};
 use crate::format::error::{SchemaError, shorten};
 use crate::format::limits::{Budget, STEPS};
 use crate::format::violation::Violations;
@@ -14,9 +14,8 @@ use crate::format::violation::Violations;
 const STEPS_PER_PAIR: usize = 10;
 
 pub(in crate::format) fn compare(reader: &Model, writer: &Model, found: &mut Violations) -> Result<(), SchemaError> {
-    let mut walk =
-        Walk { reader, writer, found, seen: BTreeSet::new(), queue: VecDeque::new(), budget: Budget::new(STEPS) };
-    walk.visit(reader.root, writer.root, "/")?;
+    let mut walk = Walk { found, seen: BTreeSet::new(), queue: VecDeque::new(), budget: Budget::new(STEPS) };
+    walk.visit(reader.at(reader.root), writer.at(writer.root), "/")?;
     while let Some((reader, writer, path)) = walk.queue.pop_front() {
         walk.pair(reader, writer, &path)?;
     }
@@ -24,34 +23,33 @@ pub(in crate::format) fn compare(reader: &Model, writer: &Model, found: &mut Vio
 }
 
 struct Walk<'a> {
-    reader: &'a Model,
-    writer: &'a Model,
     found: &'a mut Violations,
-    seen: BTreeSet<(TypeId, TypeId)>,
-    queue: VecDeque<(TypeId, TypeId, String)>,
+    seen: BTreeSet<(*const Type, *const Type)>,
+    queue: VecDeque<(Typed<'a>, Typed<'a>, String)>,
     budget: Budget,
 }
 
-impl Walk<'_> {
-    fn visit(&mut self, reader: TypeId, writer: TypeId, path: &str) -> Result<(), SchemaError> {
-        if self.seen.insert((reader, writer)) {
+impl<'a> Walk<'a> {
+    fn visit(&mut self, reader: Typed<'a>, writer: Typed<'a>, path: &str) -> Result<(), SchemaError> {
+        // Two versions share the types of their references.
+        if !std::ptr::eq(reader.get(), writer.get()) && self.seen.insert((reader.get(), writer.get())) {
             self.queue.push_back((reader, writer, shorten(path)));
         }
         self.budget.spend(STEPS_PER_PAIR)
     }
 
-    fn pair(&mut self, reader_id: TypeId, writer_id: TypeId, path: &str) -> Result<(), SchemaError> {
-        let (readers, writers) = (&self.reader.types, &self.writer.types);
-        let (reader, writer) = (&readers[reader_id], &writers[writer_id]);
+    fn pair(&mut self, own: Typed<'a>, other: Typed<'a>, path: &str) -> Result<(), SchemaError> {
+        let (reader, writer) = (own.get(), other.get());
         match (reader, writer) {
             (_, Type::Union(branches)) => {
-                branches.iter().try_for_each(|&branch| self.visit(reader_id, branch, path))?;
+                branches.iter().try_for_each(|&branch| self.visit(own, other.part(branch), path))?;
             }
             (Type::Union(branches), _) => {
                 self.budget.spend(branches.len())?;
-                let exact = branches.iter().find(|&&branch| readers[branch].label() == writer.label());
-                match exact.or_else(|| branches.iter().find(|&&branch| resolves(&readers[branch], writer))) {
-                    Some(&branch) => self.visit(branch, writer_id, path)?,
+                let all = || branches.iter().map(|&branch| own.part(branch));
+                let exact = all().find(|branch| branch.get().label() == writer.label());
+                match exact.or_else(|| all().find(|branch| resolves(branch.get(), writer))) {
+                    Some(branch) => self.visit(branch, other, path)?,
                     None => {
                         let cause = format!("the reader's union has no branch for the writer's {}", writer.describe());
                         self.found.add(path, cause);
@@ -64,9 +62,9 @@ impl Walk<'_> {
                 self.found.add(path, format!("the reader's {reader} cannot read the writer's {writer}{hint}"));
             }
             (Type::Array(reader), Type::Array(writer)) | (Type::Map(reader), Type::Map(writer)) => {
-                self.visit(*reader, *writer, &below(path, "*"))?;
+                self.visit(own.part(*reader), other.part(*writer), &below(path, "*"))?;
             }
-            (Type::Record(_, reader), Type::Record(_, writer)) => self.fields(reader, writer, path)?,
+            (Type::Record(_, reader), Type::Record(_, writer)) => self.fields((own, reader), (other, writer), path)?,
             (Type::Enum(name, reader), Type::Enum(_, writer)) if !reader.has_default => {
                 self.budget.spend(reader.set.len() + writer.set.len())?;
                 let lacking: Vec<&str> = writer.set.difference(&reader.set).take(10).map(String::as_str).collect();
@@ -83,13 +81,18 @@ impl Walk<'_> {
         Ok(())
     }
 
-    fn fields(&mut self, reader: &[Field], writer: &[Field], path: &str) -> Result<(), SchemaError> {
+    fn fields(
+        &mut self,
+        (own, reader): (Typed<'a>, &[Field]),
+        (other, writer): (Typed<'a>, &[Field]),
+        path: &str,
+    ) -> Result<(), SchemaError> {
         self.budget.spend(writer.len())?;
         let written: BTreeMap<&String, TypeId> = writer.iter().map(|field| (&field.name, field.type_id)).collect();
         for field in reader {
             self.budget.spend(1 + field.aliases.len())?;
             match [&field.name].into_iter().chain(&field.aliases).find_map(|name| written.get(name)) {
-                Some(&writer) => self.visit(field.type_id, writer, &below(path, &field.name))?,
+                Some(&writer) => self.visit(own.part(field.type_id), other.part(writer), &below(path, &field.name))?,
                 None if field.default.is_some() => {}
                 None => {
                     let cause = "the reader's field has no default, and the writer lacks the field";

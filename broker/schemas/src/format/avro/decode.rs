@@ -3,21 +3,21 @@
 //! No length or count allocates memory. Each value writes at least one byte, so the limit of the output also ends
 //! a huge array of items that take no input.
 
-use super::model::{Logical, Model, Primitive, Type, TypeId};
+use super::model::{Logical, Model, Primitive, Type, Typed};
 use crate::format::error::SchemaError;
 use crate::format::input::Input;
 use crate::format::limits::RECORD_DEPTH;
-use crate::format::logical;
+use crate::format::logical::{self, NANOS_PER_DAY, NANOS_PER_SECOND};
 use crate::format::output::{Output, Written, utf8};
 
 pub(in crate::format) fn decode(model: &Model, payload: &[u8]) -> Result<String, SchemaError> {
-    let mut decoder = Decoder { types: &model.types, input: Input(payload), output: Output::for_record(payload) };
+    let mut decoder = Decoder { input: Input(payload), output: Output::for_record(payload) };
     if let Type::Primitive(Primitive::Bytes, logical) = model.types[model.root] {
         // Confluent's serializers write a record of this type without a length.
         decoder.bytes(payload, logical)?;
         return Ok(decoder.output.finish());
     }
-    decoder.value(model.root, 0)?;
+    decoder.value(model.at(model.root), 0)?;
     match decoder.input.0.len() {
         0 => Ok(decoder.output.finish()),
         left => Err(SchemaError::record(format!("{left} bytes follow the value"))),
@@ -25,16 +25,14 @@ pub(in crate::format) fn decode(model: &Model, payload: &[u8]) -> Result<String,
 }
 
 struct Decoder<'a> {
-    types: &'a [Type],
     input: Input<'a>,
     output: Output,
 }
 
 impl Decoder<'_> {
-    fn value(&mut self, id: TypeId, depth: usize) -> Written {
+    fn value(&mut self, typed: Typed<'_>, depth: usize) -> Written {
         RECORD_DEPTH.check(depth)?;
-        let types = self.types;
-        match &types[id] {
+        match typed.get() {
             Type::Primitive(primitive, logical) => self.primitive(*primitive, *logical),
             Type::Fixed(_, size, logical) => {
                 let bytes = self.input.take(*size)?;
@@ -45,23 +43,30 @@ impl Decoder<'_> {
                 self.output.string(symbol)
             }
             Type::Union(branches) => {
-                let branch = pick(branches, self.input.zigzag()?, "a union has no branch")?;
-                self.value(*branch, depth)
+                let branch = typed.part(*pick(branches, self.input.zigzag()?, "a union has no branch")?);
+                if branch.get().json_kind() == "null" || !typed.is_ambiguous(branches) {
+                    return self.value(branch, depth);
+                }
+                self.output.raw("{")?;
+                self.output.key(branch.get().branch_name())?;
+                self.value(branch, depth + 1)?;
+                self.output.raw("}")
             }
             Type::Record(_, fields) => {
                 self.output.raw("{")?;
                 for field in fields {
                     self.output.key(&field.name)?;
-                    self.value(field.type_id, depth + 1)?;
+                    self.value(typed.part(field.type_id), depth + 1).map_err(|error| error.in_member(&field.name))?;
                 }
                 self.output.raw("}")
             }
-            Type::Array(item) => self.blocks(*item, false, depth),
-            Type::Map(item) => self.blocks(*item, true, depth),
+            Type::Array(item) => self.blocks(typed.part(*item), false, depth),
+            Type::Map(item) => self.blocks(typed.part(*item), true, depth),
+            Type::Referenced(model, id) => self.value(model.at(*id), depth),
         }
     }
 
-    fn blocks(&mut self, item: TypeId, has_keys: bool, depth: usize) -> Written {
+    fn blocks(&mut self, item: Typed<'_>, has_keys: bool, depth: usize) -> Written {
         self.output.raw(if has_keys { "{" } else { "[" })?;
         loop {
             let count = self.input.zigzag()?;
@@ -116,8 +121,8 @@ impl Decoder<'_> {
             return self.output.raw(&format!(r#"{{"months":{months},"days":{days},"milliseconds":{millis}}}"#));
         }
         let readable = match logical {
-            Some(Logical::Decimal { scale }) => logical::decimal(bytes, scale),
-            Some(Logical::BigDecimal) => big_decimal(Input(bytes)),
+            Some(Logical::Decimal { scale, .. }) => Some(logical::decimal(bytes, scale)?),
+            Some(Logical::BigDecimal) => Some(big_decimal(Input(bytes))?),
             Some(Logical::Uuid) => uuid(bytes),
             _ => None,
         };
@@ -138,18 +143,20 @@ fn pick<'a, T>(choices: &'a [T], index: i64, lacks: &str) -> Result<&'a T, Schem
     choice.ok_or_else(|| SchemaError::record(format!("{lacks} {index}")))
 }
 
+/// Returns `None` for a time of day that is none.
 fn time(count: i64, logical: Logical) -> Option<String> {
+    let nanos = |per_second: i64| i128::from(count) * (NANOS_PER_SECOND / i128::from(per_second));
     match logical {
-        Logical::Date => logical::date(count),
-        Logical::Time(per_second) => logical::time_of_day(count, per_second),
-        Logical::Timestamp(per_second) => Some(logical::instant(count, per_second)?.to_string()),
-        Logical::LocalTimestamp(per_second) => Some(logical::local(count, per_second)?.to_string()),
+        Logical::Date => Some(logical::date(count.into())),
+        Logical::Time(unit) => (0..NANOS_PER_DAY).contains(&nanos(unit)).then(|| logical::time_of_day(nanos(unit))),
+        Logical::Timestamp(unit) => Some(logical::date_time(nanos(unit)) + "Z"),
+        Logical::LocalTimestamp(unit) => Some(logical::date_time(nanos(unit))),
         _ => None,
     }
 }
 
-fn big_decimal(mut input: Input<'_>) -> Option<String> {
-    logical::decimal(sized(&mut input).ok()?, input.zigzag().ok()?)
+fn big_decimal(mut input: Input<'_>) -> Result<String, SchemaError> {
+    logical::decimal(sized(&mut input)?, input.zigzag()?)
 }
 
 fn uuid(bytes: &[u8]) -> Option<String> {

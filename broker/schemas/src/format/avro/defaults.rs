@@ -2,20 +2,20 @@
 
 use serde_json::Value;
 
-use super::model::{Primitive, Type, TypeId};
+use super::model::{Model, Primitive, Type, TypeId, Typed};
 use crate::format::error::SchemaError;
+use crate::format::json_text;
 use crate::format::limits::{Budget, STEPS};
 
-/// Checks the records from `first` on.
-pub(super) fn check(types: &[Type], first: TypeId) -> Result<(), SchemaError> {
+pub(super) fn check(model: &Model) -> Result<(), SchemaError> {
     let mut budget = Budget::new(STEPS);
-    for record in &types[first..] {
+    for record in &model.types {
         let Type::Record(name, fields) = record else { continue };
         for field in fields {
             if let Some(default) = &field.default
-                && !fits(types, field.type_id, default, &mut budget)?
+                && !fits(model.at(field.type_id), &json_text::parse(default)?, &mut budget)?
             {
-                let (record, expected) = (&name.full, types[field.type_id].describe());
+                let (record, expected) = (&name.full, model.types[field.type_id].describe());
                 let cause = format!("the default of {record}.{} is {default}, which is no {expected}", field.name);
                 return Err(SchemaError::invalid(cause));
             }
@@ -25,16 +25,16 @@ pub(super) fn check(types: &[Type], first: TypeId) -> Result<(), SchemaError> {
 }
 
 /// The recursion follows the value, whose depth is limited. Unions can multiply the work, so it has a budget.
-fn fits(types: &[Type], id: TypeId, value: &Value, budget: &mut Budget) -> Result<bool, SchemaError> {
+fn fits(typed: Typed<'_>, value: &Value, budget: &mut Budget) -> Result<bool, SchemaError> {
     budget.spend(1)?;
     let mut parts: Vec<(TypeId, &Value)> = Vec::new();
-    match (&types[id], value) {
+    match (typed.get(), value) {
         (Type::Primitive(primitive, _), _) => return Ok(fits_primitive(*primitive, value)),
         (Type::Fixed(..), Value::String(_)) => {}
         (Type::Enum(_, symbols), Value::String(symbol)) => return Ok(symbols.set.contains(symbol)),
         (Type::Union(branches), _) => {
             for &branch in branches {
-                if fits(types, branch, value, budget)? {
+                if fits(typed.part(branch), value, budget)? {
                     return Ok(true);
                 }
             }
@@ -56,7 +56,7 @@ fn fits(types: &[Type], id: TypeId, value: &Value, budget: &mut Budget) -> Resul
     }
     budget.spend(parts.len())?;
     for (id, value) in parts {
-        if !fits(types, id, value, budget)? {
+        if !fits(typed.part(id), value, budget)? {
             return Ok(false);
         }
     }

@@ -6,10 +6,14 @@
 mod compatibility;
 mod decode;
 mod defaults;
+mod encode;
 mod model;
 mod parse;
+mod resolved;
 
 pub(super) use compatibility::compare;
 pub(super) use decode::decode;
+pub(super) use encode::encode;
 pub(super) use model::Model;
 pub(super) use parse::parse;
+pub(super) use resolved::{fingerprint, inlined};

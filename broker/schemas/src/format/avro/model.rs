@@ -1,16 +1,74 @@
 //! The types of an Avro schema in a flat table, so that a recursive type is only an index.
 
-use std::collections::BTreeSet;
-
-use serde_json::Value;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 /// An index into [`Model::types`].
 pub(super) type TypeId = usize;
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(in crate::format) struct Model {
     pub(super) types: Vec<Type>,
+    /// For each type, a fingerprint of its docs, defaults and other properties, and one without those that Java drops.
+    pub(super) marks: Vec<[u128; 2]>,
+    /// The named types that this text defines.
+    pub(super) names: BTreeMap<String, TypeId>,
     pub(super) root: TypeId,
+    pub(in crate::format) canonical: String,
+}
+
+/// A type together with the model that defines it. It is never [`Type::Referenced`].
+#[derive(Clone, Copy)]
+pub(super) struct Typed<'a> {
+    model: &'a Model,
+    id: TypeId,
+}
+
+impl Model {
+    pub(super) fn at(&self, id: TypeId) -> Typed<'_> {
+        match &self.types[id] {
+            Type::Referenced(model, id) => Typed { model, id: *id },
+            _ => Typed { model: self, id },
+        }
+    }
+
+    /// The name of the root's type and those of its fields, if this text defines them.
+    pub(in crate::format) fn own_names(&self) -> impl Iterator<Item = &str> {
+        let (root, fields) = match &self.types[self.root] {
+            Type::Record(name, fields) => (Some(split(&name.full).1), &fields[..]),
+            _ => (None, &[][..]),
+        };
+        root.into_iter().chain(fields.iter().map(|field| field.name.as_str()))
+    }
+
+    /// The name of the root, or those of its branches.
+    pub(in crate::format) fn record_names(&self) -> Vec<&str> {
+        match self.at(self.root).get() {
+            Type::Union(branches) => branches.iter().map(|id| self.at(*id).get().branch_name()).collect(),
+            other => vec![other.branch_name()],
+        }
+    }
+}
+
+impl<'a> Typed<'a> {
+    pub(super) fn get(self) -> &'a Type {
+        &self.model.types[self.id]
+    }
+
+    /// A type that this one contains.
+    pub(super) fn part(self, id: TypeId) -> Self {
+        self.model.at(id)
+    }
+
+    pub(super) fn marks(self) -> [u128; 2] {
+        self.model.marks[self.id]
+    }
+
+    /// Whether two of these branches have the same kind of JSON value, which then does not tell the branch.
+    pub(super) fn is_ambiguous(self, branches: &[TypeId]) -> bool {
+        let mut seen = BTreeSet::new();
+        !branches.iter().all(|id| seen.insert(self.part(*id).get().json_kind()))
+    }
 }
 
 #[derive(Debug)]
@@ -22,6 +80,8 @@ pub(super) enum Type {
     Record(Name, Vec<Field>),
     Enum(Name, Symbols),
     Fixed(Name, usize, Option<Logical>),
+    /// A named type of another schema.
+    Referenced(Arc<Model>, TypeId),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -39,7 +99,7 @@ pub(super) enum Primitive {
 /// The logical types that change how a value is shown. Times have their units per second.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Logical {
-    Decimal { scale: i64 },
+    Decimal { scale: i64, precision: i64 },
     BigDecimal,
     Uuid,
     Date,
@@ -61,7 +121,8 @@ pub(super) struct Field {
     pub(super) name: String,
     pub(super) aliases: BTreeSet<String>,
     pub(super) type_id: TypeId,
-    pub(super) default: Option<Value>,
+    /// As JSON text, which is far smaller than a tree.
+    pub(super) default: Option<String>,
 }
 
 #[derive(Debug)]
@@ -103,6 +164,28 @@ impl Type {
             Self::Record(name, _) => ("record", &name.full),
             Self::Enum(name, _) => ("enum", &name.full),
             Self::Fixed(name, ..) => ("fixed", &name.full),
+            Self::Referenced(model, id) => model.types[*id].label(),
+        }
+    }
+
+    /// The name of this type in Avro's JSON encoding of a union.
+    pub(super) fn branch_name(&self) -> &str {
+        match self.label() {
+            (kind, "") => kind,
+            (_, name) => name,
+        }
+    }
+
+    /// The kind of the JSON value to which this type is decoded.
+    pub(super) const fn json_kind(&self) -> &'static str {
+        match self {
+            Self::Primitive(Primitive::Null, _) => "null",
+            Self::Primitive(Primitive::Boolean, _) => "boolean",
+            Self::Primitive(Primitive::Int | Primitive::Long | Primitive::Float | Primitive::Double, None) => "number",
+            Self::Array(_) => "array",
+            Self::Fixed(_, _, Some(Logical::Duration)) => "object",
+            Self::Primitive(..) | Self::Enum(..) | Self::Fixed(..) => "string",
+            Self::Map(_) | Self::Record(..) | Self::Union(_) | Self::Referenced(..) => "object",
         }
     }
 
@@ -117,4 +200,13 @@ impl Type {
 /// Divides a full name into the namespace and the simple name.
 pub(super) fn split(full: &str) -> (&str, &str) {
     full.rsplit_once('.').unwrap_or(("", full))
+}
+
+/// Returns the full name of `name` within `namespace`.
+pub(super) fn qualify(name: &str, namespace: &str) -> String {
+    if name.contains('.') || namespace.is_empty() {
+        name.trim_start_matches('.').to_owned()
+    } else {
+        format!("{}.{name}", namespace.trim_start_matches('.')).trim_start_matches('.').to_owned()
+    }
 }

@@ -3,55 +3,49 @@
 //! The canonical form keeps docs, defaults and unknown properties. It spells each name and each primitive in one
 //! way, since a client's library sends its own spelling of the file that a user has registered.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use serde_json::{Map, Value};
 
-use super::defaults;
-use super::model::{Field, Logical, Model, Name, Primitive, Symbols, Type, TypeId, split};
+use super::model::{Field, Logical, Model, Name, Primitive, Symbols, Type, TypeId, qualify, split};
+use super::{defaults, resolved};
 use crate::format::error::SchemaError;
 use crate::format::json_text;
 use crate::format::limits::{DEFINITIONS, NAME_BYTES};
-use crate::format::source::Source;
 
 type Object = Map<String, Value>;
 type Parsed<T> = Result<T, SchemaError>;
 
-/// Returns the types and the canonical form.
-pub(in crate::format) fn parse(text: &str, references: &[Source], strict: bool) -> Parsed<(Model, String)> {
-    let mut parser = Parser::default();
-    for source in references {
-        parser.document(&source.text).map_err(|error| error.in_reference(&source.name))?;
-    }
-    parser.strict = strict;
-    let (root, json) = parser.document(text)?;
+pub(in crate::format) fn parse(text: &str, references: &[&Arc<Model>], strict: bool) -> Parsed<Model> {
+    let (mut parser, mut json) = (Parser { model: Model::default(), references, strict }, json_text::parse(text)?);
+    let root = parser.any(&mut json, "")?;
     if strict {
-        defaults::check(&parser.types, parser.first_own)?;
+        defaults::check(&parser.model)?;
     }
-    Ok((Model { types: parser.types, root }, json.to_string()))
+    Ok(Model { root, canonical: json.to_string(), ..parser.model })
 }
 
-#[derive(Default)]
-struct Parser {
-    types: Vec<Type>,
-    names: BTreeMap<String, TypeId>,
-    /// The first type of the current text. It may define a name of an earlier text again, since two references
-    /// often contain the same type.
-    first_own: TypeId,
+struct Parser<'a> {
+    model: Model,
+    /// The text may define one of their names again, and so may they, since two often contain the same type.
+    references: &'a [&'a Arc<Model>],
     strict: bool,
 }
 
-impl Parser {
-    fn document(&mut self, text: &str) -> Parsed<(TypeId, Value)> {
-        self.first_own = self.types.len();
-        let mut json = json_text::parse(text)?;
-        Ok((self.any(&mut json, "")?, json))
+impl<'a> Parser<'a> {
+    fn add(&mut self, new: Type) -> Parsed<TypeId> {
+        self.model.types.push(new);
+        self.model.marks.push([0; 2]);
+        DEFINITIONS.check(self.model.types.len())?;
+        Ok(self.model.types.len() - 1)
     }
 
-    fn add(&mut self, new: Type) -> Parsed<TypeId> {
-        self.types.push(new);
-        DEFINITIONS.check(self.types.len())?;
-        Ok(self.types.len() - 1)
+    /// Returns the latest type of this name, with its model unless that is the present one.
+    fn find(&self, full: &str) -> Option<(Option<&'a Arc<Model>>, TypeId)> {
+        let referenced =
+            || self.references.iter().rev().find_map(|model| Some((Some(*model), *model.names.get(full)?)));
+        self.model.names.get(full).map(|id| (None, *id)).or_else(referenced)
     }
 
     fn any(&mut self, json: &mut Value, namespace: &str) -> Parsed<TypeId> {
@@ -59,7 +53,11 @@ impl Parser {
             Value::String(name) => self.by_name(name, namespace, None),
             Value::Array(branches) => self.union(branches, namespace),
             Value::Object(object) => {
-                let id = self.object(object, namespace)?;
+                let (first, id) = (self.model.types.len(), self.object(object, namespace)?);
+                if id >= first {
+                    self.model.marks[id] =
+                        [false, true].map(|is_normal| resolved::mark(&self.model.types[id], object, is_normal));
+                }
                 if object.len() == 1 {
                     *json = object.remove("type").unwrap_or_default();
                 }
@@ -71,23 +69,24 @@ impl Parser {
 
     fn by_name(&mut self, name: &mut String, namespace: &str, logical: Option<Logical>) -> Parsed<TypeId> {
         if let Some(primitive) = Primitive::from_name(name) {
-            return self.add(Type::Primitive(primitive, logical));
+            return self.add(Type::Primitive(primitive, logical.filter(|logical| annotates(*logical, primitive))));
         }
-        let (full, &id) = (self.names.get_key_value(&qualify(name, namespace)))
-            .or_else(|| self.names.get_key_value(name.as_str()))
-            .ok_or_else(|| SchemaError::invalid(format!("the type {name} is neither defined nor referenced")))?;
-        *name = match split(full) {
+        let found =
+            [qualify(name, namespace), name.clone()].into_iter().find_map(|full| Some((self.find(&full)?, full)));
+        let ((model, id), full) =
+            found.ok_or_else(|| SchemaError::invalid(format!("the type {name} is neither defined nor referenced")))?;
+        *name = match split(&full) {
             (own, simple) if own == namespace && Primitive::from_name(simple).is_none() => simple.to_owned(),
-            ("", _) if self.names.contains_key(&qualify(full, namespace)) => format!(".{full}"),
+            ("", _) if self.find(&qualify(&full, namespace)).is_some() => format!(".{full}"),
             _ => full.clone(),
         };
-        Ok(id)
+        model.map_or(Ok(id), |model| self.add(Type::Referenced(Arc::clone(model), id)))
     }
 
     fn union(&mut self, branches: &mut [Value], namespace: &str) -> Parsed<TypeId> {
         let ids = branches.iter_mut().map(|branch| self.any(branch, namespace)).collect::<Parsed<Vec<_>>>()?;
         let mut seen = BTreeSet::new();
-        for branch in ids.iter().map(|&id| &self.types[id]) {
+        for branch in ids.iter().map(|&id| self.model.at(id).get()) {
             if matches!(branch, Type::Union(_)) {
                 return Err(SchemaError::invalid("a union cannot be a branch of a union"));
             }
@@ -109,7 +108,13 @@ impl Parser {
                     let size = object.get("size").and_then(Value::as_u64).and_then(|size| usize::try_from(size).ok());
                     let lacks = || SchemaError::invalid(format!("the fixed {} needs a size of 0 or more", name.full));
                     let size = size.ok_or_else(lacks)?;
-                    self.define(Type::Fixed(name, size, logical))
+                    let fits = |logical: &Logical| {
+                        matches!(
+                            (logical, size),
+                            (Logical::Decimal { .. }, _) | (Logical::Uuid, 16) | (Logical::Duration, 12)
+                        )
+                    };
+                    self.define(Type::Fixed(name, size, logical.filter(fits)))
                 }
                 "array" => {
                     let items = self.any(member(object, "items", "an array")?, namespace)?;
@@ -159,7 +164,7 @@ impl Parser {
 
     fn define(&mut self, new: Type) -> Parsed<TypeId> {
         let full = new.label().1;
-        if self.names.insert(full.to_owned(), self.types.len()).is_some_and(|earlier| earlier >= self.first_own) {
+        if self.model.names.insert(full.to_owned(), self.model.types.len()).is_some() {
             return Err(SchemaError::invalid(format!("the type {full} is defined twice")));
         }
         self.add(new)
@@ -177,7 +182,7 @@ impl Parser {
         if let Some(twice) = fields.iter().find(|field| !seen.insert(&field.name)) {
             return Err(SchemaError::invalid(format!("the record {} has the field {} twice", name.full, twice.name)));
         }
-        self.types[id] = Type::Record(name, fields);
+        self.model.types[id] = Type::Record(name, fields);
         Ok(id)
     }
 
@@ -196,7 +201,7 @@ impl Parser {
             }
         }
         let type_id = self.any(member(object, "type", &format!("the field {record}.{name}"))?, split(record).0)?;
-        Ok(Field { name, aliases: aliases(object, "")?, type_id, default: object.get("default").cloned() })
+        Ok(Field { name, aliases: aliases(object, "")?, type_id, default: object.get("default").map(Value::to_string) })
     }
 
     fn enumeration(&mut self, object: &mut Object, namespace: &str) -> Parsed<TypeId> {
@@ -232,14 +237,6 @@ fn strings(json: &Value) -> Option<Vec<String>> {
     json.as_array()?.iter().map(|item| item.as_str().map(str::to_owned)).collect()
 }
 
-fn qualify(name: &str, namespace: &str) -> String {
-    if name.contains('.') || namespace.is_empty() {
-        name.trim_start_matches('.').to_owned()
-    } else {
-        format!("{}.{name}", namespace.trim_start_matches('.')).trim_start_matches('.').to_owned()
-    }
-}
-
 fn aliases(object: &mut Object, namespace: &str) -> Parsed<BTreeSet<String>> {
     let Some(json) = object.remove("aliases").filter(|json| !json.is_null()) else { return Ok(BTreeSet::new()) };
     let written =
@@ -256,6 +253,15 @@ fn aliases(object: &mut Object, namespace: &str) -> Parsed<BTreeSet<String>> {
     Ok(aliases)
 }
 
+const fn annotates(logical: Logical, primitive: Primitive) -> bool {
+    matches!(
+        (logical, primitive),
+        (Logical::Decimal { .. } | Logical::BigDecimal, Primitive::Bytes)
+            | (Logical::Date | Logical::Time(_), Primitive::Int | Primitive::Long)
+            | (Logical::Timestamp(_) | Logical::LocalTimestamp(_), Primitive::Long)
+    )
+}
+
 /// The specification has readers ignore a logical type that is unknown or invalid.
 fn logical(object: &Object) -> Option<Logical> {
     const MILLIS: i64 = 1_000;
@@ -265,7 +271,7 @@ fn logical(object: &Object) -> Option<Logical> {
         "decimal" => {
             let precision = object.get("precision")?.as_i64()?;
             let scale = object.get("scale").map_or(Some(0), Value::as_i64)?;
-            (precision > 0 && (0..=precision).contains(&scale)).then_some(Logical::Decimal { scale })?
+            (precision > 0 && (0..=precision).contains(&scale)).then_some(Logical::Decimal { scale, precision })?
         }
         "big-decimal" => Logical::BigDecimal,
         "uuid" => Logical::Uuid,

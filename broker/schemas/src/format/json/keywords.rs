@@ -178,7 +178,7 @@ pub(super) fn names(array: Option<&Value>) -> BTreeSet<&str> {
 }
 
 /// The numbers 1 and 1.0 are the same value.
-fn text(value: &Value) -> String {
+pub(super) fn text(value: &Value) -> String {
     match value.as_f64() {
         Some(number) if value.is_f64() && number.fract() == 0.0 && number.abs() < 1e19 => format!("{number:.0}"),
         _ => value.to_string(),

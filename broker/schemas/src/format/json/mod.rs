@@ -1,14 +1,18 @@
-//! JSON Schema, drafts 4 to 2020-12. No data is validated, and nothing is fetched.
+//! JSON Schema, drafts 4 to 2020-12. Nothing is fetched.
 
 mod compatibility;
 mod containers;
+mod document;
 mod keywords;
 mod model;
 mod parse;
 mod sameness;
 mod scalars;
 mod uri;
+mod validate;
 
 pub(super) use compatibility::compare;
+pub(super) use document::Document;
 pub(super) use model::Model;
-pub(super) use parse::parse;
+pub(super) use parse::link;
+pub(super) use validate::Validator;

@@ -7,39 +7,39 @@ use std::rc::Rc;
 
 use serde_json::{Map, Value};
 
+use super::document::Document;
 use super::keywords::{self, Check, Draft, Form};
 use super::model::{ANY, Model, Node, NodeId};
 use super::uri;
 use crate::format::error::{SchemaError, shorten};
-use crate::format::json_text;
 use crate::format::limits::{Budget, DEFINITIONS, NAME_BYTES, TOTAL_BYTES};
-use crate::format::source::Source;
 
 type Parsed<T> = Result<T, SchemaError>;
 
-/// Returns the nodes and the canonical form.
-pub(in crate::format) fn parse(text: &str, references: &[Source]) -> Parsed<(Model, String)> {
-    let json = json_text::parse(text)?;
-    let read = |source: &Source| json_text::parse(&source.text).map_err(|error| error.in_reference(&source.name));
-    let documents = references.iter().map(read).collect::<Parsed<Vec<Value>>>()?;
+/// Returns the nodes of a schema, and those of its references that it reaches.
+pub(in crate::format) fn link<'a>(own: &'a Document, references: &[(&str, &'a Document)]) -> Parsed<Model> {
     let mut parser = Parser {
         nodes: Vec::new(),
         by_address: BTreeMap::new(),
         resources: BTreeMap::new(),
+        outer: BTreeMap::new(),
         links: Vec::new(),
         copied: Budget::new(TOTAL_BYTES),
     };
-    let root = parser.document("", &json)?;
+    let root = parser.document("", &own.json).and_then(|scope| parser.node(&own.json, &scope, "#"))?;
     // The first resource of a name counts, and the last reference is the closest one.
-    for (source, document) in references.iter().zip(&documents).rev() {
-        parser.document(&source.name, document).map_err(|error| error.in_reference(&source.name))?;
+    for (name, document) in references.iter().rev() {
+        let scope = parser.document(name, &document.json).map_err(|error| error.in_reference(name))?;
+        if document.has_inner_names {
+            parser.node(&document.json, &scope, &format!("{name}#")).map_err(|error| error.in_reference(name))?;
+        }
     }
     while let Some(link) = parser.links.pop() {
         let target = parser.resolve(&link)?;
         parser.nodes[link.from].children.insert(link.keyword, vec![(String::new(), target)]);
     }
     parser.nodes.iter_mut().for_each(Node::seal);
-    Ok((Model { nodes: parser.nodes, root }, json.to_string()))
+    Ok(Model { nodes: parser.nodes, root })
 }
 
 /// The resource that encloses a subschema: a document, or a subschema with an `$id`.
@@ -62,18 +62,22 @@ struct Parser<'a> {
     by_address: BTreeMap<*const Value, NodeId>,
     /// Resources by their URI, and anchors by the URI with the fragment.
     resources: BTreeMap<String, Scope<'a>>,
+    /// The scope around the root of each document.
+    outer: BTreeMap<*const Value, Scope<'a>>,
     links: Vec<Link<'a>>,
     /// A `$ref` can point into the value of an `enum`, so the copies of such values can exceed the text.
     copied: Budget,
 }
 
 impl<'a> Parser<'a> {
-    fn document(&mut self, name: &str, json: &'a Value) -> Parsed<NodeId> {
+    /// Registers the names of a document's root, and returns the scope around it.
+    fn document(&mut self, name: &str, json: &'a Value) -> Parsed<Scope<'a>> {
         NAME_BYTES.check(name.len())?;
         let scope = Scope { json, base: uri::join("", uri::split(name).0).into(), draft: Draft::Unstated };
         let entered = self.enter(json, &scope, name)?;
         self.resources.entry(scope.base.to_string()).or_insert(entered);
-        self.node(json, &scope, &format!("{name}#"))
+        self.outer.insert(json, scope.clone());
+        Ok(scope)
     }
 
     /// Applies `$schema` and `$id`, and registers the names of the subschema.
@@ -205,7 +209,14 @@ impl<'a> Parser<'a> {
             let (path, target) = (&self.nodes[link.from].path, link.target);
             return Err(SchemaError::invalid(format!("{path}: {target:?} is neither in the schema nor referenced")));
         };
-        self.node(json, &scope, link.target)
+        // The root's `$id` is applied already, and a relative one must not be applied twice.
+        let scope = if std::ptr::eq(json, scope.json) {
+            self.outer.get(&std::ptr::from_ref(json)).cloned().unwrap_or(scope)
+        } else {
+            scope
+        };
+        let path = if link.target.contains('#') { link.target.to_owned() } else { format!("{}#", link.target) };
+        self.node(json, &scope, &path)
     }
 }
 

@@ -73,7 +73,7 @@ impl Bound {
     }
 }
 
-fn integer(number: &Value) -> Option<i128> {
+pub(super) fn integer(number: &Value) -> Option<i128> {
     number.as_number()?.as_i128()
 }
 
@@ -101,7 +101,7 @@ fn numbers(reader: &Node, case: &Case<'_>, found: &mut Violations) {
     }
 }
 
-fn divides(divisor: &Value, number: &Value) -> bool {
+pub(super) fn divides(divisor: &Value, number: &Value) -> bool {
     if let (Some(divisor), Some(number)) = (integer(divisor), integer(number)) {
         return number.checked_rem(divisor) == Some(0);
     }

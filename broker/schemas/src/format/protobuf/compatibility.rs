@@ -4,127 +4,136 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use prost_reflect::{FieldDescriptor, FileDescriptor, Kind, MessageDescriptor, OneofDescriptor};
+use prost_reflect::prost_types::field_descriptor_proto::{Label, Type};
 
-use super::print::type_name;
+use super::model::{Definition, Field, File, Named};
 use crate::format::error::SchemaError;
 use crate::format::limits::{Budget, STEPS};
 use crate::format::violation::Violations;
 
-pub(in crate::format) fn compare(
-    reader: &FileDescriptor,
-    writer: &FileDescriptor,
-    found: &mut Violations,
-) -> Result<(), SchemaError> {
-    let (own, other) = (reader.package_name(), writer.package_name());
+pub(in crate::format) fn compare(reader: &File, writer: &File, found: &mut Violations) -> Result<(), SchemaError> {
+    let (own, other) = (&reader.package, &writer.package);
     if own != other {
         found.add("/", format!("the reader's package is {own:?} and the writer's {other:?}"));
         return Ok(());
     }
     let mut walk = Walk { found, seen: BTreeSet::new(), queue: VecDeque::new() };
-    let mut declared: VecDeque<MessageDescriptor> = writer.messages().collect();
-    while let Some(message) = declared.pop_front() {
-        match reader.parent_pool().get_message_by_name(message.full_name()) {
+    let files: Vec<&File> =
+        [reader].into_iter().chain(reader.all_imports().into_iter().map(|one| &*one.file)).collect();
+    let mut declared = VecDeque::from(writer.roots.clone());
+    while let Some(message) = declared.pop_front().map(|index| writer.at(index)) {
+        let counterpart = files.iter().find_map(|file| Some(file.at(*file.names.get(message.name())?)));
+        match counterpart.filter(|one| one.get().values.is_none()) {
             Some(counterpart) => {
-                declared.extend(message.child_messages().filter(|nested| !nested.is_map_entry()));
+                declared.extend(message.get().nested.iter().filter(|index| !writer.types[**index].is_map_entry));
                 walk.visit(counterpart, message);
             }
-            None => walk.found.add(message.full_name(), "the reader lacks this message of the writer"),
+            None => walk.found.add(message.name(), "the reader lacks this message of the writer"),
         }
     }
     let mut budget = Budget::new(STEPS);
     while let Some((reader, writer)) = walk.queue.pop_front() {
-        budget.spend(1 + reader.fields().len() + writer.fields().len())?;
-        walk.message(&reader, &writer);
+        budget.spend(1 + reader.get().fields.len() + writer.get().fields.len())?;
+        walk.removed(reader, writer);
+        walk.kept(reader, writer);
     }
     Ok(())
 }
 
 struct Walk<'a> {
     found: &'a mut Violations,
-    seen: BTreeSet<(String, String)>,
-    queue: VecDeque<(MessageDescriptor, MessageDescriptor)>,
+    seen: BTreeSet<(*const Definition, *const Definition)>,
+    queue: VecDeque<(Named<'a>, Named<'a>)>,
 }
 
-impl Walk<'_> {
-    fn visit(&mut self, reader: MessageDescriptor, writer: MessageDescriptor) {
-        if self.seen.insert((reader.full_name().to_owned(), writer.full_name().to_owned())) {
+impl<'a> Walk<'a> {
+    fn visit(&mut self, reader: Named<'a>, writer: Named<'a>) {
+        // Two versions share the messages of their imports.
+        if !std::ptr::eq(reader.get(), writer.get()) && self.seen.insert((reader.get(), writer.get())) {
             self.queue.push_back((reader, writer));
         }
     }
 
-    fn message(&mut self, reader: &MessageDescriptor, writer: &MessageDescriptor) {
-        let reader_oneofs: BTreeSet<String> = reader.oneofs().map(|oneof| oneof.name().to_owned()).collect();
-        for field in writer.fields().filter(|field| reader.get_field(field.number()).is_none()) {
-            if field.is_required() {
-                self.found.add(field.full_name(), "the reader lacks this required field of the writer");
-            } else if let Some(oneof) = oneof_of(&field).filter(|oneof| reader_oneofs.contains(oneof.name())) {
-                self.found.add(field.full_name(), format!("the reader's oneof {} lacks this field", oneof.name()));
+    /// Checks the writer's fields that the reader lacks.
+    fn removed(&mut self, reader: Named<'a>, writer: Named<'a>) {
+        let (own, other) = (reader.get(), writer.get());
+        let names: BTreeSet<&String> = own.oneofs.iter().collect();
+        // A oneof lives on under its name, or under that of the oneof to which one of its fields has moved.
+        let heir = |field: &Field| Some((field.oneof?, &own.oneofs[reader.field(field.number)?.oneof?]));
+        let heirs: BTreeMap<usize, &String> = other.fields.iter().filter_map(heir).collect();
+        for field in other.fields.iter().filter(|field| reader.field(field.number).is_none()) {
+            if field.label == Label::Required {
+                self.found.add(&writer.path(field), "the reader lacks this required field of the writer");
+            } else if let Some(oneof) =
+                field.oneof.and_then(|at| names.get(&other.oneofs[at]).or_else(|| heirs.get(&at)))
+            {
+                self.found.add(&writer.path(field), format!("the reader's oneof {oneof} lacks this field"));
             }
         }
+    }
+
+    /// Checks the reader's fields.
+    fn kept(&mut self, reader: Named<'a>, writer: Named<'a>) {
         // The first field of each of the reader's oneofs that the writer has too, as the writer declares it.
-        let mut firsts: BTreeMap<String, FieldDescriptor> = BTreeMap::new();
-        for field in reader.fields() {
-            let written = writer.get_field(field.number());
-            if field.is_required() && !written.as_ref().is_some_and(FieldDescriptor::is_required) {
-                self.found.add(field.full_name(), "the reader requires this field, and the writer does not");
+        let mut firsts: BTreeMap<usize, &Field> = BTreeMap::new();
+        for field in &reader.get().fields {
+            let written = writer.field(field.number);
+            if field.label == Label::Required && written.is_none_or(|written| written.label != Label::Required) {
+                self.found.add(&reader.path(field), "the reader requires this field, and the writer does not");
             }
             let Some(written) = written else { continue };
-            self.field(&field, &written);
-            let Some(oneof) = oneof_of(&field) else { continue };
-            let first = firsts.entry(oneof.name().to_owned()).or_insert_with(|| written.clone());
-            if *first != written && (oneof_of(first).is_none() || oneof_of(first) != oneof_of(&written)) {
-                let (oneof, first) = (oneof.name(), first.name());
+            self.field((reader, field), (writer, written));
+            let Some(oneof) = field.oneof else { continue };
+            let first = firsts.entry(oneof).or_insert(written);
+            if first.number != written.number && (first.oneof.is_none() || first.oneof != written.oneof) {
+                let (oneof, first) = (&reader.get().oneofs[oneof], &first.name);
                 let cause = format!("the reader has it in the oneof {oneof} with {first}, and the writer can set both");
-                self.found.add(field.full_name(), cause);
+                self.found.add(&reader.path(field), cause);
             }
         }
     }
 
-    fn field(&mut self, reader: &FieldDescriptor, writer: &FieldDescriptor) {
-        let same_type = match (reader.kind(), writer.kind()) {
-            (Kind::Message(own), Kind::Message(other)) => {
-                // The name of a map's entry follows the name of its field, which may change.
-                let same = own.full_name() == other.full_name() || reader.is_map() || writer.is_map();
+    fn field(&mut self, (own, reader): (Named<'a>, &'a Field), (other, writer): (Named<'a>, &'a Field)) {
+        let same_type = match (own.target(reader), other.target(writer)) {
+            (Some(first), Some(second)) if reader.is_message() && writer.is_message() => {
+                // The name of a map's entry follows the name of its field, which may change. So may the package.
+                let is_map = own.entry(reader).is_some() || other.entry(writer).is_some();
+                let same = is_map || first.local_name() == second.local_name() || first.name() == second.name();
                 if same {
-                    self.visit(own, other);
+                    self.visit(first, second);
                 }
-                same && reader.is_group() == writer.is_group()
+                same && reader.kind == writer.kind
             }
-            (own, other) => encoding(&own) == encoding(&other),
+            _ => encoding(reader.kind) == encoding(writer.kind),
         };
         if !same_type {
-            let (number, own, other) = (reader.number(), describe(reader), describe(writer));
-            let cause = format!("field {number} is {own} for the reader and {other} for the writer");
-            self.found.add(reader.full_name(), cause);
-        } else if reader.is_list() != writer.is_list() && !matches!(encoding(&reader.kind()), "bytes" | "message") {
+            let (number, first, second) = (reader.number, describe(own, reader), describe(other, writer));
+            let cause = format!("field {number} is {first} for the reader and {second} for the writer");
+            self.found.add(&own.path(reader), cause);
+        } else if reader.is_repeated() != writer.is_repeated() && !matches!(encoding(reader.kind), "bytes" | "message")
+        {
             // Repeated numbers can be packed, which a single number cannot read.
-            let side = if reader.is_list() { "reader" } else { "writer" };
-            self.found.add(reader.full_name(), format!("field {} is repeated only for the {side}", reader.number()));
+            let side = if reader.is_repeated() { "reader" } else { "writer" };
+            self.found.add(&own.path(reader), format!("field {} is repeated only for the {side}", reader.number));
         }
     }
 }
 
-/// An `optional` field of proto3 is in a oneof of its own, which does not count.
-fn oneof_of(field: &FieldDescriptor) -> Option<OneofDescriptor> {
-    field.containing_oneof().filter(|_| !field.field_descriptor_proto().proto3_optional())
-}
-
-fn describe(field: &FieldDescriptor) -> String {
-    let group = if field.is_group() { "group " } else { "" };
-    format!("{group}{}", type_name(&field.kind()).trim_start_matches('.'))
+fn describe(message: Named<'_>, field: &Field) -> String {
+    let group = if field.kind == Type::Group { "group " } else { "" };
+    message.target(field).map_or_else(|| field.keyword(), |target| format!("{group}{}", target.name()))
 }
 
 /// Types with the same encoding can replace each other.
-fn encoding(kind: &Kind) -> &'static str {
+fn encoding(kind: Type) -> &'static str {
     match kind {
-        Kind::Int32 | Kind::Int64 | Kind::Uint32 | Kind::Uint64 | Kind::Bool | Kind::Enum(_) => "varint",
-        Kind::Sint32 | Kind::Sint64 => "zigzag",
-        Kind::Fixed32 | Kind::Sfixed32 => "fixed32",
-        Kind::Fixed64 | Kind::Sfixed64 => "fixed64",
-        Kind::Float => "float",
-        Kind::Double => "double",
-        Kind::String | Kind::Bytes => "bytes",
-        Kind::Message(_) => "message",
+        Type::Int32 | Type::Int64 | Type::Uint32 | Type::Uint64 | Type::Bool | Type::Enum => "varint",
+        Type::Sint32 | Type::Sint64 => "zigzag",
+        Type::Fixed32 | Type::Sfixed32 => "fixed32",
+        Type::Fixed64 | Type::Sfixed64 => "fixed64",
+        Type::Float => "float",
+        Type::Double => "double",
+        Type::String | Type::Bytes => "bytes",
+        Type::Message | Type::Group => "message",
     }
 }

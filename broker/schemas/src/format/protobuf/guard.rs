@@ -201,7 +201,7 @@ fn ranges(mut inclusive: Vec<(i32, i32)>, owner: &str) -> Checked {
     Ok(())
 }
 
-fn is_map_entry(message: &DescriptorProto) -> bool {
+pub(super) fn is_map_entry(message: &DescriptorProto) -> bool {
     let in_text = options_of!(message).iter().any(|option| {
         option.name.iter().any(|part| part.name_part == "map_entry") && option.identifier_value() != "false"
     });

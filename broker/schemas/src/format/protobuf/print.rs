@@ -12,6 +12,7 @@ use prost_reflect::{
     OneofDescriptor, ServiceDescriptor, Value,
 };
 
+use super::model::camel_case;
 use super::options::{self, quote};
 use crate::format::error::SchemaError;
 use crate::format::limits::TOTAL_BYTES;
@@ -42,7 +43,7 @@ pub(super) fn file(file: &FileDescriptor, header: &FileDescriptorProto) -> Resul
 }
 
 /// The name of a field's type, as a schema states it.
-pub(super) fn type_name(kind: &Kind) -> String {
+fn type_name(kind: &Kind) -> String {
     match kind {
         Kind::Message(message) => format!(".{}", message.full_name()),
         Kind::Enum(enumeration) => format!(".{}", enumeration.full_name()),
@@ -243,15 +244,4 @@ impl Printer {
 
 fn in_brackets(options: &[String]) -> String {
     if options.is_empty() { String::new() } else { format!(" [{}]", options.join(", ")) }
-}
-
-fn camel_case(name: &str, mut upper: bool) -> String {
-    let mut camel = String::new();
-    for letter in name.chars() {
-        if letter != '_' {
-            camel.push(if upper { letter.to_ascii_uppercase() } else { letter });
-        }
-        upper = letter == '_';
-    }
-    camel
 }

@@ -15,6 +15,8 @@ pub(super) fn prepare(text: &str, tokens: &mut Budget) -> Result<String, SchemaE
     // The parser also copies the name after `extend` for each field, and a name can have spaces around its dots.
     let mut name_bytes = 0;
     let mut ranges: Option<usize> = None;
+    // The depth of brackets, and that at which a list is the value of an option. The parser takes it only in braces.
+    let (mut brackets, mut list) = (0_usize, None);
     while let Some(first) = rest.chars().next() {
         let length = if let Some(length) = blank(rest).map_err(|cause| refuse(&clean, cause))? {
             clean.extend(rest[..length].chars().map(|letter| if letter == '\n' { '\n' } else { ' ' }));
@@ -40,7 +42,13 @@ pub(super) fn prepare(text: &str, tokens: &mut Budget) -> Result<String, SchemaE
             }
             ranges = ranges.filter(|_| first == ',' || first == '-').map(|count| count + 1);
             name_bytes = 0;
+            if first == '[' && list.is_none() && clean.trim_end().ends_with('=') {
+                clean.push_str("{list:");
+                list = Some(brackets);
+            }
             clean.push(first);
+            brackets = (brackets + usize::from(first == '[')).saturating_sub(usize::from(first == ']'));
+            clean.extend(list.take_if(|depth| *depth == brackets).map(|_| '}'));
             1
         } else {
             return Err(refuse(&clean, &format!("the character {first:?} is outside of a string or comment")));

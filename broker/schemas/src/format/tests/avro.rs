@@ -2,7 +2,7 @@
 
 use super::helpers::{check_changes, check_refusals, decoded, parse, quoted, valid, violations, zigzag};
 use crate::format::Format::Avro;
-use crate::format::Schema;
+use crate::format::{Schema, Strictness};
 
 pub(super) const USER: &str = "{'type':'record','name':'User','namespace':'a.b','doc':'d','fields':[
     {'name':'id','type':'long','aliases':['key']},
@@ -63,7 +63,7 @@ fn invalid_schemas_are_refused_with_the_cause() {
     check_refusals(Avro, &texts.each_ref().map(|(text, error)| (text.as_str(), *error)));
     let rows = [(" ", "empty"), ("{", "not JSON"), ("3", "not 3"), ("['int','int']", "twice"), ("[[]]", "union")];
     check_refusals(Avro, &rows);
-    assert!(Schema::parse_lenient(Avro, &quoted(&USER.replace("[1.5]", "[true]")), &[]).is_ok());
+    assert!(Schema::parse_as(Strictness::Imported, Avro, &quoted(&USER.replace("[1.5]", "[true]")), &[]).is_ok());
 }
 
 #[test]
@@ -133,7 +133,11 @@ fn values_are_exact_and_readable() {
         ("'int','logicalType':'date'", zigzag(-1), "'1969-12-31'"),
         ("'int','logicalType':'time-millis'", zigzag(3_723_004), "'01:02:03.004'"),
         ("'long','logicalType':'timestamp-micros'", zigzag(-1), "'1969-12-31T23:59:59.999999Z'"),
-        ("'long','logicalType':'timestamp-millis'", zigzag(i64::MAX), "9223372036854775807"),
+        ("'long','logicalType':'timestamp-millis'", zigzag(i64::MAX), "'+292278994-08-17T07:12:55.807Z'"),
+        ("'long','logicalType':'timestamp-millis'", zigzag(253_402_300_799_999), "'9999-12-31T23:59:59.999Z'"),
+        ("'int','logicalType':'date'", zigzag(i32::MIN.into()), "'-5877641-06-23'"),
+        ("'int','logicalType':'date'", zigzag(11_016), "'2000-02-29'"),
+        ("'bytes','logicalType':'decimal','precision':9", vec![1; 1025], "1024 bytes in a decimal is exceeded"),
         ("'long','logicalType':'local-timestamp-nanos'", zigzag(1), "'1970-01-01T00:00:00.000000001'"),
         ("'fixed','name':'U','size':16,'logicalType':'uuid'", vec![1; 16], "'01010101-0101-0101-0101-010101010101'"),
         ("'fixed','name':'D','size':12,'logicalType':'duration'", [1, 0, 0, 0].repeat(3), "'milliseconds':1}"),
@@ -146,4 +150,50 @@ fn values_are_exact_and_readable() {
         let found = decoded(&valid(Avro, &format!("{{'type':{kind}}}")), &payload);
         assert!(found.ends_with(expected), "{kind}: {found}");
     }
+}
+
+#[test]
+fn a_branch_is_named_if_its_value_does_not_tell_it() {
+    let event = |name: &str| format!("{{'type':'record','name':'a.{name}','fields':[{{'name':'n','type':'int'}}]}}");
+    let events = format!("['null',{},{}]", event("Opened"), event("Closed"));
+    for (union, payload, expected) in [
+        (&*events, &b"\0"[..], "null"),
+        (&events, b"\x02\x02", "{'a.Opened':{'n':1}}"),
+        (&events, b"\x04\x02", "{'a.Closed':{'n':1}}"),
+        ("['string','bytes']", b"\x02\x02a", "{'bytes':'YQ=='}"),
+        ("['null','string','long']", b"\x04\x02", "1"),
+    ] {
+        assert_eq!(decoded(&valid(Avro, union), payload), expected);
+    }
+}
+
+#[test]
+fn the_resolved_form_is_the_same_wherever_its_types_are_defined() {
+    let unit = "{'type':'enum','name':'y.Unit','symbols':['EUR']}";
+    let money = |unit: &str| format!("{{'type':'record','name':'x.Money','fields':[{{'name':'u','type':{unit}}}]}}");
+    let bill = |money: &str| {
+        format!(
+            "{{'type':'record','name':'x.Bill','fields':[{{'name':'a','type':['null',{money}]}},{{'name':'b','type':'Money'}},{{'name':'c','type':'y.Unit'}}]}}"
+        )
+    };
+    let referring = parse(Avro, &bill("'Money'"), &[("y.Unit", unit), ("x.Money", &money("'y.Unit'"))]).unwrap();
+    let inlined = valid(Avro, &bill(&money(unit)));
+    assert_eq!(referring.identity().resolved, inlined.identity().resolved);
+    assert_eq!(valid(Avro, &referring.inlined().unwrap()).canonical(), inlined.canonical());
+    for (from, to) in [("['EUR']", "['USD']"), ("'name':'u'", "'name':'u','doc':'d'"), ("'name':'b'", "'name':'B'")] {
+        assert_ne!(
+            valid(Avro, &bill(&money(unit)).replace(from, to)).identity().resolved,
+            inlined.identity().resolved,
+            "{to}"
+        );
+    }
+    let array = |more: &str| valid(Avro, &format!("{{'type':'array','items':'int'{more}}}")).identity();
+    let [plain, named, typed] = ["", ",'name':'dropped by Java'", ",'java-class':'Set'"].map(array);
+    assert!(plain.resolved == named.normal && plain.resolved != named.resolved && plain.normal != typed.normal);
+}
+
+#[test]
+fn comments_are_accepted_and_not_stored() {
+    let schema = valid(Avro, "/* Owned by billing. */ {'type':'int', // why\n'doc':'http://a/*b\\\\'}");
+    assert_eq!(schema.text(), quoted(" {'type':'int', \n'doc':'http://a/*b\\\\'}"));
 }

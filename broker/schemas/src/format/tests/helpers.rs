@@ -1,15 +1,46 @@
 //! Builds schemas, and checks tables of cases.
 
-use crate::format::{Format, Schema, SchemaError, Source};
+use std::sync::Arc;
+
+use crate::format::{Encoder, Format, Library, Schema, SchemaError, Text};
 
 /// In the tests, JSON has single quotes.
 pub(super) fn quoted(text: &str) -> String {
     text.replace('\'', "\"")
 }
 
+/// One of some named texts. It references those whose names it mentions.
+struct Named<'a>(&'a [(&'a str, String)], usize);
+
+impl Text for Named<'_> {
+    type Error = SchemaError;
+
+    fn key(&self) -> u64 {
+        self.1 as u64
+    }
+
+    fn text(&self) -> &str {
+        &self.0[self.1].1
+    }
+
+    fn references(&self) -> Result<Vec<(String, Self)>, SchemaError> {
+        let is_mentioned = |name: &str| self.text().contains(&format!("\"{}\"", name.trim_start_matches("x.")));
+        let all = self.0.iter().enumerate().filter(|(_, (name, _))| is_mentioned(name));
+        Ok(all.map(|(at, (name, _))| ((*name).to_owned(), Self(self.0, at))).collect())
+    }
+}
+
 pub(super) fn parse(format: Format, text: &str, references: &[(&str, &str)]) -> Result<Schema, SchemaError> {
-    let source = |(name, text): &(&str, &str)| Source { name: (*name).to_owned(), text: quoted(text) };
-    Schema::parse(format, &quoted(text), &references.iter().map(source).collect::<Vec<_>>())
+    let all: Vec<_> = references.iter().map(|(name, text)| (*name, quoted(text))).collect();
+    let direct = all.iter().enumerate().map(|(at, (name, _))| ((*name).to_owned(), Named(&all, at)));
+    Schema::parse(format, &quoted(text), &Library::default().sources(format, direct.collect())?)
+}
+
+/// The payload of JSON in single quotes, or the error.
+pub(super) fn encoded(schema: &Arc<Schema>, message: Option<&str>, json: &str) -> Result<Vec<u8>, String> {
+    let bytes =
+        Encoder::new(Arc::clone(schema), 7, message).and_then(|encoder| encoder.encode(quoted(json).as_bytes()));
+    bytes.map(|bytes| bytes.strip_prefix(&[0, 0, 0, 0, 7]).expect("the id").to_vec()).map_err(|error| error.to_string())
 }
 
 #[track_caller]

@@ -19,9 +19,15 @@ fn sizes_are_checked_first() {
     let large = " ".repeat(MAX_SCHEMA_BYTES);
     for format in Format::ALL {
         check_refusals(format, &[(&format!("{large}x"), "1048576 bytes in a schema")]);
-        let error = |references: &[(&str, &str)]| parse(format, "x", references).unwrap_err().to_string();
-        assert!(error(&[("a", "x"); MAX_REFERENCES + 1]).contains("100 references"));
-        assert!(error(&[("a", large.as_str()); 4]).contains("with its references"));
+        let padded = |bytes: usize| " ".repeat(bytes) + if format == Protobuf { "syntax = 'proto3';" } else { "'int'" };
+        let error = |count: usize, text: &str| {
+            let names: Vec<String> = (0..count).map(|number| format!("r{number}")).collect();
+            parse(format, text, &names.iter().map(|name| (name.as_str(), text)).collect::<Vec<_>>())
+                .unwrap_err()
+                .to_string()
+        };
+        assert!(error(MAX_REFERENCES + 1, &padded(0)).contains("100 references"));
+        assert!(error(4, &padded(MAX_SCHEMA_BYTES - 20)).contains("with its references"));
     }
 }
 

@@ -9,7 +9,7 @@ use serde_json::value::RawValue;
 
 use super::helpers::{quoted, valid};
 use super::{avro, json, protobuf};
-use crate::format::{Format, Schema};
+use crate::format::{Encoder, Format, Schema, Strictness};
 
 const RECORDS_PER_SCHEMA: usize = 10;
 
@@ -48,6 +48,15 @@ fn mutate_text(text: &str, random: &mut Random) -> String {
 }
 
 fn check(original: &Schema, text: &str, record: &[u8], random: &mut Random) -> bool {
+    if let Ok(copied) = Schema::parse_as(Strictness::Stored, original.format(), text, &[]) {
+        drop((
+            copied.identity(),
+            copied.names(),
+            copied.decode(record),
+            copied.can_read(original),
+            original.can_read(&copied),
+        ));
+    }
     let Ok(schema) = Schema::parse(original.format(), text, &[]) else { return false };
     let again =
         Schema::parse(schema.format(), schema.canonical(), &[]).unwrap_or_else(|error| panic!("{text}: {error}"));
@@ -56,9 +65,13 @@ fn check(original: &Schema, text: &str, record: &[u8], random: &mut Random) -> b
     for violation in schema.can_read(original).iter().chain(&original.can_read(&schema)) {
         assert!(!violation.path.is_empty() && !violation.cause.is_empty());
     }
+    let schema = std::sync::Arc::new(schema);
+    let encoder = Encoder::new(schema.clone(), 1, None);
     for _ in 0..RECORDS_PER_SCHEMA {
         if let Ok(json) = schema.decode(&mutate_bytes(record, random)) {
             assert!(serde_json::from_str::<&RawValue>(&json).is_ok(), "{json}");
+            let written = encoder.as_ref().ok().and_then(|encoder| encoder.encode(json.as_bytes()).ok());
+            assert!(written.is_none_or(|bytes| schema.decode(&bytes[5..]).is_ok()), "{text}: {json}");
         }
     }
     true

@@ -3,9 +3,9 @@
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 
-use super::helpers::{check_changes, check_refusals, decoded, delimited, parse, valid, violations};
+use super::helpers::{check_changes, check_refusals, decoded, delimited, parse, quoted, valid, violations};
 use crate::format::Format::Protobuf;
-use crate::format::Schema;
+use crate::format::{Schema, Strictness};
 
 pub(super) const ORDER: &str = include_str!("order.proto");
 pub(super) const ORDER_DESCRIPTOR: &str = include_str!("order.base64");
@@ -119,8 +119,9 @@ fn imports_are_referenced_or_built_in() {
     assert_eq!(violations(&with("int64"), &with("int32")), "");
     assert!(violations(&with("string"), &with("int32")).starts_with("geo.Address.zip: field 1 is string"));
     assert_eq!(decoded(&with("int32"), b"\0\x0a\x02\x08\x2a"), "{'home':{'zip':42}}");
-    let circle = parse(Protobuf, "import 'a';", &[("a", "import public 'b';"), ("b", "import public 'a';")]);
-    assert_eq!(circle.unwrap_err().to_string(), "in the reference b: the file \"a\" imports itself");
+    let circle = [("a", "import 'b'; message A { }"), ("b", "import 'a'; message B { optional A a = 1; }")];
+    let error = parse(Protobuf, "import 'a';", &circle).unwrap_err().to_string();
+    assert_eq!(error, "in the reference b: the import \"a\" is neither built in nor referenced");
 
     let google = "calendar_period color date datetime dayofweek decimal expr fraction interval latlng localized_text \
         money month phone_number postal_address quaternion timeofday";
@@ -162,6 +163,7 @@ fn changes_follow_the_wire() {
         ("+oneof o { int32 a = 1; }", "+oneof o { int32 a = 1; int32 b = 2; }", "", "M.b: the reader`s oneof o lacks"),
         ("+oneof o { int32 a = 1; } int32 b = 2;", "+oneof o { int32 a = 1; int32 b = 2; }", "can set both", ""),
         ("+oneof o { int32 a = 1; int32 b = 2; }", "+oneof p { int32 a = 1; int32 b = 2; }", "", ""),
+        ("+oneof o { int32 a = 1; int32 b = 2; }", "+oneof p { int32 a = 1; }", "M.b: the reader`s oneof p lacks", ""),
         ("+optional int32 a = 1;", "+", "", ""),
         ("2+", "2+required int32 a = 1;", "the reader requires", "lacks this required field"),
         ("2+optional int32 a = 1;", "2+required int32 a = 1;", "the reader requires", ""),
@@ -180,7 +182,7 @@ fn records_are_decoded_with_the_message_that_they_name() {
         assert_eq!(decoded(order, &order_record()), expected);
         for (payload, expected) in [
             (&b"\x02\x02\x0a\x01x"[..], "{'text':'x','labels':{}}"),
-            (b"\x04\x00\x02\x10\x01\x10\x02\x78\x00", "{'sku':'','count':2}"),
+            (b"\x04\x00\x02\x10\x01\x10\x02\x78\x00", "{'sku':'','count':2,'15':[0]}"),
             (b"\x04\x00\x00", "{'sku':'','count':0}"),
             (b"\x00\x41\0\0\0\0\0\0\0\0\x4a\x01a\x20\x07", "'state':7,'deltas':[],'weights':[],'token':'YQ=='}"),
             (b"\x00\x72\x02\x10\x01\x72\x02\x18\x02", "'units':1,'nanos':2}}"),
@@ -195,4 +197,80 @@ fn records_are_decoded_with_the_message_that_they_name() {
     }
     let legacy = decoded(&valid(Protobuf, LEGACY), b"\0\x08\x01\x1b\x1c\x1b\x1c\x2a\x05\x0a\x01\xff\x18\x02");
     assert_eq!(legacy, "{'id':1,'item':[{},{}],'sum':'-0.01'}");
+}
+
+#[test]
+fn a_message_may_move_to_another_package() {
+    let with = |package: &str, zip: &str| {
+        let address = format!("package {package}; message Address {{ optional {zip} zip = 1; }}");
+        let text = format!("import 'a'; message P {{ optional {package}.Address home = 1; }}");
+        parse(Protobuf, &text, &[("a", &address)]).unwrap()
+    };
+    assert_eq!(violations(&with("new", "int64"), &with("old", "int32")), "");
+    assert!(violations(&with("new", "string"), &with("old", "int32")).starts_with("new.Address.zip"));
+}
+
+#[test]
+fn the_order_that_java_prints_never_counts_and_that_of_fields_only_without_normalizing() {
+    for (first, second, is_same, is_normal) in [
+        (
+            "+int32 a = 1; oneof o { int32 b = 2; } int32 c = 3;",
+            "+int32 a = 1; int32 c = 3; oneof o { int32 b = 2; }",
+            true,
+            true,
+        ),
+        ("+message L { } map<string, L> all = 1;", "+map<string, L> all = 1; message L { }", true, true),
+        (
+            "+map<string, bool> all = 1;",
+            "+repeated AllEntry all = 1; message AllEntry { option map_entry = true; string key = 1; bool value = 2; }",
+            true,
+            true,
+        ),
+        ("+bool b = 2; bool a = 1;", "+bool a = 1; bool b = 2;", false, true),
+        (
+            "import 'google/type/date.proto'; import 'google/type/money.proto';",
+            "import 'google/type/money.proto'; import 'google/type/date.proto';",
+            false,
+            true,
+        ),
+        ("+message A { } message B { }", "+message B { } message A { }", false, false),
+        ("+oneof o { int32 b = 2; } int32 c = 3;", "+oneof o { int32 b = 2; int32 c = 3; }", false, false),
+        ("+bool a = 1 [(x) = 1];", "+bool a = 1 [(x) = 2];", false, false),
+        ("+bool a = 1 [(x) = { a: 1, b: 2 }];", "+bool a = 1 [(x) = { a: 1 b: 2 }];", true, true),
+    ] {
+        let (own, other) = (schema(first).identity(), schema(second).identity());
+        assert_eq!((own.resolved == other.resolved, own.normal == other.normal), (is_same, is_normal), "{second}");
+    }
+}
+
+#[test]
+fn options_that_confluent_keeps_as_text_are_accepted() {
+    let defined =
+        "import 'google/protobuf/descriptor.proto'; extend google.protobuf.FieldOptions { int32 size = 5000; }";
+    for option in ["(corp.private) = true", "(size) = 'large'", "unknown = 1", "(tags) = ['a', 'b']", "deprecated = 7"]
+    {
+        let tagged = "(confluent.field_meta).tags = 'PII'";
+        let schema = schema(&format!("{defined} message M {{ string mail = 1 [{option}, {tagged}]; }}"));
+        assert_eq!(decoded(&schema, b"\0\x0a\x01a"), "{'mail':'a'}");
+        assert!(valid(Protobuf, schema.serialized().unwrap()).canonical().contains("PII"), "{option}");
+    }
+    let imported = parse(
+        Protobuf,
+        "import 'o'; import 'o'; message M { optional bool a = 1 [(size) = 3]; }",
+        &[("o", &format!("syntax = 'proto3'; {defined}"))],
+    );
+    assert!(imported.unwrap().canonical().contains("[(.size) = 3]"));
+}
+
+#[test]
+fn a_copied_file_with_flaws_stays_usable_and_can_be_imported() {
+    let text = "syntax = 'proto3'; enum A { UNKNOWN = 0; } enum B { UNKNOWN = 0; LAST = 1; } message M { B b = 1; }";
+    check_refusals(Protobuf, &[(text, "UNKNOWN")]);
+    let copied = |text: &str| Schema::parse_as(Strictness::Stored, Protobuf, &quoted(text), &[]).unwrap();
+    assert_eq!(decoded(&copied(text), b"\0\x08\x01"), "{'b':'LAST'}");
+    assert!(copied(text).serialized().is_some());
+    assert!(copied(&text.replace("b = 1", "b = 1 [(confluent.field_meta).tags = 'PII']")).lacks_descriptor());
+    parse(Protobuf, "syntax = 'proto3'; import 'f'; message N { A a = 1; B b = 2; }", &[("f", text)]).unwrap();
+    let twice = parse(Protobuf, "syntax = 'proto3'; import 'f'; message M { }", &[("f", text)]);
+    assert!(twice.unwrap_err().to_string().contains("'M'"));
 }

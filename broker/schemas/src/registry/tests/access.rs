@@ -25,11 +25,14 @@ fn scene() -> Scene {
 fn a_consumer_reads_the_schemas_of_its_topic_with_their_references() {
     let (mut scene, consumer) = (scene(), only(Operation::Read, Some("orders")));
     assert_eq!(scene.read_as(&consumer, &subjects(Deleted::With)), Ok(json!(["orders-value"])));
-    let readable = [1, 2, 3, 4].map(|id| scene.read_as(&consumer, &Query::Schema(id)).is_ok());
+    let readable = [1, 2, 3, 4].map(|id| scene.read_as(&consumer, &Query::Schema(id.into())).is_ok());
     assert_eq!(readable, [true, true, false, false]);
-    assert!(scene.registry.schema(2, &consumer).is_ok() && scene.registry.schema(3, &consumer).is_err());
-    assert_eq!(code(scene.read_as(&consumer, &Query::VersionsOf(3, Deleted::With))), Code::SchemaNotFound);
-    assert_eq!(scene.read_as(&consumer, &Query::SubjectsOf(1, Deleted::With)), Ok(json!([])));
+    assert!(
+        scene.registry.view().schema(&2.into(), &consumer).is_ok()
+            && scene.registry.view().schema(&3.into(), &consumer).is_err()
+    );
+    assert_eq!(code(scene.read_as(&consumer, &Query::VersionsOf(3.into(), Deleted::With))), Code::SchemaNotFound);
+    assert_eq!(scene.read_as(&consumer, &Query::SubjectsOf(1.into(), Deleted::With)), Ok(json!([])));
     assert!(scene.read_as(&consumer, &version("common", 1)).is_ok());
     let salaries = || "salaries-value".to_owned();
     let denied = [
@@ -85,7 +88,7 @@ fn a_schema_of_the_same_structure_does_not_reveal_a_hidden_text() {
     assert_eq!(scene.register("secret-value", proto("hidden")), placed(1, 1));
     assert_eq!(scene.change_as(&user, &register("mine-value", proto("own"))), placed(2, 1));
     assert_eq!(scene.read_as(&user, &version("mine-value", 1)).unwrap()["schema"], json!(proto("own").schema));
-    assert_eq!(code(scene.read_as(&user, &Query::Schema(1))), Code::SchemaNotFound);
+    assert_eq!(code(scene.read_as(&user, &Query::Schema(1.into()))), Code::SchemaNotFound);
     assert_eq!(scene.change_as(&user, &register("readable-value", proto("third"))), placed(2, 1));
     assert_eq!(scene.change_as(&user, &register("equal-value", proto("hidden"))), placed(1, 1));
     scene.change(&Change::Mode(Some("mine-key".to_owned()), Some(Mode::Import), false)).unwrap();

@@ -18,7 +18,7 @@ fn imported(lines: &[(&'static str, &'static str)]) -> Scene {
 
 #[test]
 fn the_records_are_those_of_confluent() {
-    let plan = Registry::default().plan(&Change::Register("s".to_owned(), record("")), &everything).unwrap();
+    let plan = Registry::default().view().plan(&Change::Register("s".to_owned(), record("")), &everything).unwrap();
     assert_eq!(plan.records[0].key, r#"{"keytype":"SCHEMA","subject":"s","version":1,"magic":1}"#);
     let value: Value = serde_json::from_slice(plan.records[0].value.as_ref().unwrap()).unwrap();
     assert_eq!(value, json!({"subject": "s", "version": 1, "id": 1, "schema": record("").schema, "deleted": false}));
@@ -46,8 +46,8 @@ fn a_copied_log_is_an_import() {
         (r#"{"keytype":"DELETE_SUBJECT","subject":"a","magic":0}"#, r#"{"subject":"a","version":1}"#),
     ]);
     assert_eq!(scene.read(&subjects(Deleted::Without)), Ok(json!(["b"])));
-    assert_eq!(scene.read(&Query::Schema(5)), Ok(json!({"schema": "\"int\"", "ruleSet": {"x": 1}})));
-    assert_eq!(scene.read(&Query::Level(None, false)), Ok(json!({"compatibilityLevel": "FULL"})));
+    assert_eq!(scene.read(&Query::Schema(5.into())), Ok(json!({"schema": "\"int\"", "ruleSet": {"x": 1}})));
+    assert_eq!(scene.read(&Query::Level(None, false)), Ok(json!({"compatibilityLevel": "FULL", "normalize": true})));
     let unparsed = Draft { schema: Some("no schema".to_owned()), ..Draft::default() };
     assert_eq!(scene.register("b", unparsed), placed(9, 1), "its producers go on");
     assert_eq!(scene.register("c", record("x")), placed(10, 1));
@@ -86,4 +86,24 @@ fn a_record_with_too_many_values_is_skipped() {
     scene.log.append(rows.into());
     scene.log.commit();
     assert_eq!(scene.read(&subjects(Deleted::With)), Ok(json!(["few"])));
+}
+
+#[test]
+fn a_survey_names_all_that_is_not_served() {
+    let mut scene =
+        imported(&[(r#"{"keytype":"CONFIG","subject":"a"}"#, r#"{"validateFields":true,"normalize":true}"#)]);
+    scene.copy([
+        json!({"subject": "a", "version": 1, "id": 1, "schema": "\"int\"", "metadata": {"properties": {"__enc__": "true"}}}),
+        json!({"subject": "b", "version": 1, "id": 2, "schema": "\"int\"", "ruleSet": {"domainRules": [{"type": "ENCRYPT"}]}}),
+        json!({"subject": "c", "version": 1, "id": 3, "schemaType": "PROTOBUF", "schema": "edition = '2023';"}),
+        json!({"subject": ":.eu:d", "version": 1, "id": 3, "schema": "\"int\""}),
+    ]);
+    let (lines, next) = scene.registry.view().survey(0).unwrap();
+    assert_eq!((lines.len(), next), (4, None), "{lines:?}");
+    for (line, word) in
+        lines.iter().zip(["validateFields", "encrypted", "dek-registry", "schema 3 of c: only its text"])
+    {
+        assert!(line.contains(word), "{line}");
+    }
+    assert_eq!(code(scene.read(&Query::Schema(1.into()))), Code::NotPermitted);
 }

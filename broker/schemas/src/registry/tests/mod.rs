@@ -1,10 +1,13 @@
 //! Tests of the registry on a modelled log.
 
 mod access;
+mod contexts;
+mod contracts;
 mod imported;
 mod log;
 mod races;
 mod requests;
+mod sharing;
 
 use millrace_types::acl::Operation;
 use serde_json::{Value, json};
@@ -28,7 +31,7 @@ struct Scene {
 impl Scene {
     fn change_as(&mut self, access: Access<'_>, change: &Change) -> Outcome {
         self.log.follow(&mut self.registry);
-        let plan = self.registry.plan(change, access)?;
+        let plan = self.registry.view().plan(change, access)?;
         assert_eq!(plan.at, self.log.end());
         self.log.append(plan.records);
         self.log.commit();
@@ -41,7 +44,7 @@ impl Scene {
 
     fn read_as(&mut self, access: Access<'_>, query: &Query) -> Outcome {
         self.log.follow(&mut self.registry);
-        self.registry.read(query, false, access)
+        self.registry.view().read(query, Default::default(), access)
     }
 
     fn read(&mut self, query: &Query) -> Outcome {
@@ -50,6 +53,23 @@ impl Scene {
 
     fn register(&mut self, subject: &str, draft: Draft) -> Outcome {
         self.change(&Change::Register(subject.to_owned(), draft))
+    }
+
+    /// Appends versions as another registry has written them.
+    fn copy(&mut self, versions: impl IntoIterator<Item = Value>) {
+        let record = |value: Value| {
+            let key =
+                json!({"keytype": "SCHEMA", "subject": value["subject"], "version": value["version"], "magic": 1});
+            super::Record { key: key.to_string().into(), value: Some(value.to_string().into()) }
+        };
+        self.log.append(versions.into_iter().map(record).collect());
+        self.log.commit();
+        self.log.follow(&mut self.registry);
+    }
+
+    fn set(&mut self, scope: &str, settings: Value) -> Outcome {
+        let settings = super::read_settings(serde_json::from_value(settings).unwrap())?;
+        self.change(&Change::Settings(super::scope(scope)?, settings))
     }
 
     /// Compacts the log as far as it goes, and replaces the registry.

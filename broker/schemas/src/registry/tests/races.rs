@@ -47,7 +47,7 @@ impl Walk {
             0 | 1 => Change::Register(subject.to_owned(), draft.clone()),
             kind => delete(subject, version, kind > 2),
         };
-        match self.registries[at].plan(&change, &everything) {
+        match self.registries[at].view().plan(&change, &everything) {
             Ok(plan) if plan.records.is_empty() => self.name(&plan.answer["id"], &json!(draft.schema))?,
             Ok(plan) => self.travelling.push(plan),
             Err(_) => {}
@@ -115,9 +115,10 @@ impl Walk {
 /// Everything that a registry tells.
 fn view(registry: &mut Registry, highest: i64) -> Vec<Outcome> {
     let versions = |deleted| ["a", "b"].map(|subject| Query::Versions(subject.to_owned(), deleted));
-    let ids = (1..=highest as i32).flat_map(|id| [Query::Schema(id), Query::VersionsOf(id, Deleted::With)]);
+    let ids =
+        (1..=highest as i32).flat_map(|id| [Query::Schema(id.into()), Query::VersionsOf(id.into(), Deleted::With)]);
     let queries = ids.chain(versions(Deleted::With)).chain(versions(Deleted::Without));
-    queries.map(|query| registry.read(&query, false, &everything)).collect()
+    queries.map(|query| registry.view().read(&query, Default::default(), &everything)).collect()
 }
 
 /// Returns the number of ids that the walk has used.
@@ -163,7 +164,7 @@ fn a_registry_that_has_missed_a_tombstone_starts_over() {
     scene.change(&delete("a", None, true)).unwrap();
     scene.restart();
     scene.log.follow(&mut absent);
-    assert_eq!(absent.read(&subjects(Deleted::With), false, &everything), Ok(json!([])));
+    assert_eq!(absent.view().read(&subjects(Deleted::With), Default::default(), &everything), Ok(json!([])));
 }
 
 #[test]
@@ -175,7 +176,7 @@ fn ids_go_on_after_the_log_is_replaced() {
     for _ in 0..2 {
         scene.log = Log::default();
         scene.registry.reload();
-        assert_eq!(code(scene.read(&Query::Schema(2))), Code::SchemaNotFound);
+        assert_eq!(code(scene.read(&Query::Schema(2.into()))), Code::SchemaNotFound);
     }
     // Any change records the lost ids, so a broker that has never seen them avoids them too.
     scene.change(&Change::Level(None, Some(Level::None))).unwrap();

@@ -15,10 +15,10 @@ fn a_schema_has_one_id_in_any_spelling_and_under_any_subject() {
     assert_eq!(scene.log.end(), 3);
     let found = scene.read(&Query::Lookup("b".to_owned(), respelled, Deleted::Without));
     assert_eq!(found, Ok(json!({"subject": "b", "version": 1, "id": 1, "schema": record("x").schema})));
-    assert_eq!(scene.read(&Query::SubjectsOf(1, Deleted::Without)), Ok(json!(["a", "b"])));
+    assert_eq!(scene.read(&Query::SubjectsOf(1.into(), Deleted::Without)), Ok(json!(["a", "b"])));
     let lookup = |subject: &str| Query::Lookup(subject.to_owned(), record("z"), Deleted::Without);
     let missing =
-        [lookup("c"), lookup("a"), version("a", 3), Query::Schema(3)].map(|one| code(scene.read(&one)) as u32);
+        [lookup("c"), lookup("a"), version("a", 3), Query::Schema(3.into())].map(|one| code(scene.read(&one)) as u32);
     assert_eq!(missing, [40401, 40403, 40402, 40403]);
 }
 
@@ -67,10 +67,10 @@ fn a_deletion_is_soft_before_it_is_permanent() {
     assert_eq!(code(scene.read(&Query::Level(Some("a".to_owned()), false))), Code::LevelNotSet);
     let lists = [Deleted::Without, Deleted::With, Deleted::Only].map(|deleted| scene.read(&subjects(deleted)).unwrap());
     assert_eq!(lists, [json!([]), json!(["a"]), json!(["a"])]);
-    assert!(scene.read(&Query::Schema(3)).is_ok(), "old records stay readable");
+    assert!(scene.read(&Query::Schema(3.into())).is_ok(), "old records stay readable");
     assert_eq!(scene.change(&delete("a", None, true)), Ok(json!([1, 2, 3])));
     scene.restart();
-    assert_eq!(code(scene.read(&Query::Schema(3))), Code::SchemaNotFound);
+    assert_eq!(code(scene.read(&Query::Schema(3.into()))), Code::SchemaNotFound);
     assert_eq!(scene.register("a", record("x")), placed(4, 1));
 }
 
@@ -80,7 +80,7 @@ fn a_referenced_version_stays_as_long_as_its_referrer() {
     assert_eq!(code(scene.register("outer", referring("inner", 1))), Code::InvalidSchema);
     scene.register("inner", record("x")).unwrap();
     assert_eq!(scene.register("outer", referring("inner", -1)), placed(2, 1));
-    assert_eq!(scene.read(&Query::Schema(2)).unwrap()["references"][0]["version"], 1);
+    assert_eq!(scene.read(&Query::Schema(2.into())).unwrap()["references"][0]["version"], 1);
     scene.register("inner", record("x y?")).unwrap();
     assert_eq!(scene.register("outer", referring("inner", 2)), placed(4, 2), "the same text with another reference");
     assert_eq!(scene.read(&Query::ReferencedBy("inner".to_owned(), Selector::Number(1))), Ok(json!([2])));
@@ -138,7 +138,6 @@ fn bad_input_is_refused_by_name() {
         assert_eq!(code(refusal) as u32, expected);
     }
     assert_eq!(subject(":.:a/b").as_deref(), Ok("a/b"));
-    assert!(subject(":.staging:a").unwrap_err().to_string().contains("Contexts"));
-    assert!(["", "a\n", &"x".repeat(256)].into_iter().all(|name| subject(name).is_err()));
+    assert!(["", ":.staging:", "a\n", &"x".repeat(256)].into_iter().all(|name| subject(name).is_err()));
     assert!(["0", "-2", "x", "2147483648"].into_iter().all(|text| Selector::parse(text).is_err()));
 }

@@ -7,7 +7,7 @@ mod start;
 mod write;
 
 pub use filter::{FieldCondition, Filter, HeaderCondition, Substring};
-pub use read::read;
+pub use read::{Encoders, read};
 pub use start::Start;
 pub(super) use write::key_document;
 pub use write::{document, put};

@@ -1,13 +1,51 @@
 //! Reads a record from the JSON that `millrace consume --json` prints.
 
+use std::collections::BTreeMap;
+
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use bytes::Bytes;
 use millrace_client::{Header, ProducerRecord};
+use millrace_schemas::format::Encoder;
+use millrace_types::schema::Part;
+use serde_json::value::RawValue;
 use serde_json::{Map, Value};
 
 use crate::time;
 
 type Fields = Map<String, Value>;
+
+/// The encoders of keys and of values. A part without one is sent as it is.
+#[derive(Default)]
+pub struct Encoders(pub [Option<Encoder>; 2]);
+
+impl Encoders {
+    /// Encodes a key or value that is given as text.
+    ///
+    /// # Errors
+    /// It does not fit its schema.
+    pub fn encode(&self, part: Part, text: Bytes) -> Result<Bytes, String> {
+        let Some(encoder) = &self.0[part as usize] else { return Ok(text) };
+        encoder.encode_text(&text).map(Bytes::from).map_err(|error| format!("{}: {error}", part.name()))
+    }
+
+    /// Takes a key or value out of the `fields` of a `line`. With a schema it is any JSON, or a string with its text.
+    fn take(&self, part: Part, fields: &mut Fields, line: &[u8]) -> Result<Option<Bytes>, String> {
+        let (name, Some(encoder)) = (part.name(), &self.0[part as usize]) else { return bytes(fields, part.name()) };
+        if take(fields, &format!("{name}_base64")).is_some() {
+            return Err(format!("`{name}_base64` cannot be encoded with a schema; give `{name}`"));
+        }
+        let Some(value) = take(fields, name) else { return Ok(None) };
+        // A tree would round numbers.
+        let exact: BTreeMap<String, &RawValue> = serde_json::from_slice(line).map_err(|error| error.to_string())?;
+        let encoded = encoder.encode(exact.get(name).map_or("", |json| json.get()).as_bytes());
+        let encoded =
+            match value.as_str().filter(|text| encoded.is_err() && serde_json::from_str::<&RawValue>(text).is_ok()) {
+                Some(text) => encoder.encode(text.as_bytes()),
+                None => encoded,
+            };
+        encoded.map(|bytes| Some(bytes.into())).map_err(|error| format!("{name}: {error}"))
+    }
+}
 
 /// Timestamps in this range are probably seconds since 1970. Read as milliseconds, they would fall between January 1970
 /// and March 1973.
@@ -17,10 +55,11 @@ const SECONDS: std::ops::Range<i64> = 100_000_000..100_000_000_000;
 ///
 /// # Errors
 /// The line is not a JSON object, or a field is unknown or invalid.
-pub fn read(line: &[u8], mut record: ProducerRecord, now: i64) -> Result<ProducerRecord, String> {
+pub fn read(line: &[u8], mut record: ProducerRecord, now: i64, encoders: &Encoders) -> Result<ProducerRecord, String> {
     let mut fields: Fields =
         serde_json::from_slice(line).map_err(|error| format!("no JSON object (column {})", error.column()))?;
-    (record.key, record.value) = (bytes(&mut fields, "key")?, bytes(&mut fields, "value")?);
+    (record.key, record.value) =
+        (encoders.take(Part::Key, &mut fields, line)?, encoders.take(Part::Value, &mut fields, line)?);
     let partition = take(&mut fields, "partition").map(|value| partition(&value)).transpose()?;
     // Refuse a timestamp that looks like seconds. A line with an `offset` field is exempt: it comes from `consume
     // --json`, which always prints milliseconds.
@@ -40,7 +79,8 @@ pub fn read(line: &[u8], mut record: ProducerRecord, now: i64) -> Result<Produce
     };
     record.headers.splice(..0, headers);
     // Ignore these fields: they only say where the record was consumed from, and what its bytes mean.
-    fields.retain(|name, _| !["topic", "offset", "key_decoded", "value_decoded"].contains(&name.as_str()));
+    let ignored = ["topic", "offset", "key_decoded", "value_decoded", "key_decode_error", "value_decode_error"];
+    fields.retain(|name, _| !ignored.contains(&name.as_str()));
     refuse_rest(&fields).map(|()| record)
 }
 
@@ -104,7 +144,7 @@ mod tests {
             (r#"{"partition":-1}"#, "`partition`"),
             (r#"{"headers":[{"value":"a"}]}"#, "no `key`"),
         ] {
-            let error = read(line.as_bytes(), ProducerRecord::to("t"), 0).expect_err(line);
+            let error = read(line.as_bytes(), ProducerRecord::to("t"), 0, &Default::default()).expect_err(line);
             assert!(error.contains(cause), "{line}: {error}");
         }
     }

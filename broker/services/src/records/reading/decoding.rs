@@ -5,9 +5,11 @@
 use std::collections::BTreeSet;
 
 use millrace_protocol::RawRecord;
+use millrace_types::schema::{Framed, Part};
 
+use super::hit::headers;
 use crate::records::form::Filter;
-use crate::registry::{Decoder, schema_id};
+use crate::registry::{Decoder, Name, name_of};
 
 /// The most ids that are remembered. Binary records can look as if each named another one.
 const ASKED_MAX: usize = 10_000;
@@ -20,7 +22,7 @@ pub(super) struct Decoding {
     /// Has only schemas that the user may read.
     decoder: Decoder,
     /// The ids that were looked up, with or without success.
-    asked: BTreeSet<i32>,
+    asked: BTreeSet<Name>,
 }
 
 /// The ids for which a search waits.
@@ -28,9 +30,9 @@ pub(super) struct Decoding {
 pub(super) struct Missing {
     pub(super) partition: i32,
     /// The id at which it has stopped.
-    pub(super) first: i32,
+    pub(super) first: Name,
     /// That id, and those of the next records.
-    pub(super) ids: BTreeSet<i32>,
+    pub(super) ids: BTreeSet<Name>,
 }
 
 impl Decoding {
@@ -38,24 +40,26 @@ impl Decoding {
         Self { parts: filter.reads(), ..Self::default() }
     }
 
-    /// Returns the key and the value, each only if the filter looks at it.
-    fn parts<'a>(&self, record: &RawRecord<'a>) -> [Option<&'a [u8]>; 2] {
-        [record.key.filter(|_| self.parts[0]), record.value.filter(|_| self.parts[1])]
+    /// Returns the key and the value, each only if the filter looks at it and it names a schema.
+    fn parts<'a>(&self, record: &RawRecord<'a>) -> [Option<(Part, Framed<'a>)>; 2] {
+        [(Part::Key, record.key), (Part::Value, record.value)].map(|(part, bytes)| {
+            Some((part, part.framed(bytes.filter(|_| self.parts[part as usize])?, headers(record))?))
+        })
     }
 
     /// Returns the ids of the schemas that could make the filter admit `record`.
-    pub(super) fn ids(&self, record: &RawRecord<'_>) -> [Option<i32>; 2] {
-        self.parts(record).map(|part| schema_id(part?))
+    pub(super) fn ids(&self, record: &RawRecord<'_>) -> [Option<Name>; 2] {
+        self.parts(record).map(|part| part.map(name_of))
     }
 
     /// Returns an id of `record` that must be looked up first.
-    pub(super) fn unasked(&self, record: &RawRecord<'_>) -> Option<i32> {
+    pub(super) fn unasked(&self, record: &RawRecord<'_>) -> Option<Name> {
         self.ids(record).into_iter().flatten().find(|id| !self.asked.contains(id))
     }
 
     /// Returns the first ids of `records`, as many as one decoder holds. Known ones are among them, since
     /// [`Self::learn`] may forget all others.
-    pub(super) fn first_ids<'a, 'b: 'a>(&self, records: impl Iterator<Item = &'a RawRecord<'b>>) -> BTreeSet<i32> {
+    pub(super) fn first_ids<'a, 'b: 'a>(&self, records: impl Iterator<Item = &'a RawRecord<'b>>) -> BTreeSet<Name> {
         let mut ids = BTreeSet::new();
         for id in records.flat_map(|record| self.ids(record)).flatten() {
             ids.insert(id);
@@ -67,17 +71,17 @@ impl Decoding {
     }
 
     /// Takes the schemas that were `found` for the ids `asked`.
-    pub(super) fn learn(&mut self, asked: BTreeSet<i32>, found: Decoder) {
-        let added = found.0.keys().filter(|id| !self.decoder.0.contains_key(id)).count();
-        if self.decoder.0.len() + added > Decoder::IDS_MAX || self.asked.len() >= ASKED_MAX {
+    pub(super) fn learn(&mut self, asked: BTreeSet<Name>, found: Decoder) {
+        let added = found.schemas.keys().filter(|id| !self.decoder.schemas.contains_key(id)).count();
+        if self.decoder.schemas.len() + added > Decoder::IDS_MAX || self.asked.len() >= ASKED_MAX {
             (self.decoder, self.asked) = Default::default();
         }
         self.asked.extend(asked);
-        self.decoder.0.extend(found.0);
+        self.decoder.schemas.extend(found.schemas);
     }
 
     /// Returns the JSON of the key and of the value.
     pub(super) fn decode(&self, record: &RawRecord<'_>) -> [Option<String>; 2] {
-        self.parts(record).map(|part| Some(self.decoder.decode(part?)?.json))
+        self.parts(record).map(|part| Some(self.decoder.decode(part?)?.ok()?.json))
     }
 }

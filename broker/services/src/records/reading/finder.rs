@@ -5,7 +5,7 @@
 //! count as read are exactly those whose hits are in the answer, and the next request loses and repeats nothing.
 
 use std::borrow::Cow;
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,7 +20,7 @@ use super::piece::Piece;
 use super::report::{Reasons, SkippedOffsets, Stopped};
 use crate::host::Host;
 use crate::records::form::Filter;
-use crate::registry::{Decoder, schema_id};
+use crate::registry::{Decoder, Name, name_of, parts_of};
 
 /// How long the hits of one answer are decoded with their schemas.
 const DECODING_TIME: Duration = Duration::from_secs(1);
@@ -170,10 +170,11 @@ impl Finder {
     /// Takes the schemas that were `found` for the missing ids. Unless it `is_certain` that there are no more, a record
     /// with another id could be a hit, so its partition is left to the next request.
     pub(super) fn learn(&mut self, missing: Missing, found: Decoder, is_certain: bool) {
-        let asked = if is_certain { missing.ids } else { found.0.keys().copied().collect() };
+        let asked = if is_certain { missing.ids } else { found.schemas.keys().copied().collect() };
         if !asked.contains(&missing.first) {
             self.partitions.entry(missing.partition).and_modify(|progress| progress.is_closed = true);
-            let reason = format!("the filter needs the schema {}, but the registry does not answer", missing.first);
+            let cause = found.failures.get(&missing.first).map_or("", String::as_str);
+            let reason = format!("the filter needs the schema {}. {cause}", missing.first.1);
             self.unreachable.insert(missing.partition, reason);
         }
         self.decoding.learn(asked, found);
@@ -393,16 +394,21 @@ impl Finder {
     }
 
     /// The ids of the schemas that the hits name.
-    pub(super) fn schema_ids(&self) -> BTreeSet<i32> {
-        let parts = self.hits.values().flat_map(|hit| [&hit.record.key, &hit.record.value]);
-        parts.filter_map(|part| schema_id(part.as_deref()?)).collect()
+    pub(super) fn schema_ids(&self) -> Vec<Name> {
+        self.hits
+            .values()
+            .filter(|_| !self.goal.as_changes)
+            .flat_map(|hit| parts_of(&hit.record))
+            .map(name_of)
+            .collect()
     }
 
     /// Takes the hits out, each with its partition and offset, as JSON. A few bytes can decode to many, so the answer
     /// may be full before the last hit. The others are then left to the next request.
     pub(super) fn answer(&mut self, decoder: &Decoder) -> Vec<(i32, Offset, String)> {
         let (mut answer, mut bytes) = (Vec::new(), 0);
-        let deadline = if decoder.0.is_empty() { Instant::NEVER } else { self.host.instant().after(DECODING_TIME) };
+        let deadline =
+            if decoder.schemas.is_empty() { Instant::NEVER } else { self.host.instant().after(DECODING_TIME) };
         while let Some(first) = self.hits.first_entry().filter(|_| !self.is_late) {
             let hit = first.get();
             let json = if self.goal.as_changes {

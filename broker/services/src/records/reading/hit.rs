@@ -9,7 +9,7 @@ use millrace_protocol::{BatchHeader, RawRecord};
 use serde_json::{Value, json};
 
 use crate::records::form::{document, key_document};
-use crate::registry::{Decoder, add_decoded};
+use crate::registry::{Decoded, Decoder, add_decoded, parts_of};
 
 /// The bytes that a record's own fields take in JSON and in memory, at most.
 const RECORD_BYTES: usize = 512;
@@ -90,13 +90,22 @@ impl Hit {
         if let Some(state) = self.transaction {
             document["transaction"] = state.into();
         }
-        match &self.truncated {
-            Some(sizes) => document["truncated"] = sizes.clone(),
-            None => add_decoded(&mut document, &self.record, &mut |bytes| {
-                let decoded = decoder.decode(bytes)?;
-                room = room.checked_sub(json_length(Some(decoded.json.as_bytes())))?;
-                Some(decoded)
-            }),
+        if let Some(sizes) = &self.truncated {
+            document["truncated"] = sizes.clone();
+        }
+        let too_large = || "The record is too large to be decoded here; use `millrace consume --decode`.".to_owned();
+        for part in parts_of(&self.record) {
+            let outcome = match &self.truncated {
+                Some(_) => decoder.otherwise.as_ref().map(|_| Err(too_large())),
+                None => decoder.decode(part),
+            };
+            let fitting = |decoded: Decoded| {
+                room = room.checked_sub(json_length(Some(decoded.json.as_bytes()))).ok_or_else(too_large)?;
+                Ok(decoded)
+            };
+            if let Some(outcome) = outcome {
+                add_decoded(&mut document, part.0, outcome.and_then(fitting));
+            }
         }
         document.to_string()
     }

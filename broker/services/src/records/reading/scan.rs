@@ -45,7 +45,7 @@ pub(crate) async fn scan(
     let (topic, deadline) = (&source.topic, goal.deadline);
     let workers = &topic.caller.records;
     let mut fetcher = Fetcher::new(source, ranges, goal.order, likely(goal.filter.key.as_deref(), topic.partitions()?));
-    let mut lookup = Lookup::new(&topic.caller);
+    let mut lookup = Lookup::new(&topic.caller, &topic.name);
     let decoding = if lookup.is_on() { Decoding::of(&goal.filter) } else { Decoding::default() };
     let mut finder = Finder::new(topic.name.clone(), ranges, goal, topic.caller.host.clone());
     finder.decoding = decoding;
@@ -88,7 +88,7 @@ async fn read(
         });
         (finder, pieces) = reading.await?;
         let Some(missing) = finder.missing.take() else { return Ok(finder) };
-        let (found, is_certain) = lookup.find(missing.ids.clone()).await;
+        let (found, is_certain) = lookup.find([missing.first].into_iter().chain(missing.ids.clone())).await;
         finder.learn(missing, found, is_certain);
     }
 }

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use millrace_protocol::{BatchBuilder, BatchHeader, Codec, RecordFields, marker_batch};
 use millrace_schemas::format::{Format, Schema};
+use millrace_types::schema::{Part, SchemaId};
 use millrace_types::{Instant, Marker, Offset, Producer, Random, TransactionFlow, TransactionOutcome};
 use serde_json::Value;
 
@@ -180,7 +181,9 @@ fn a_bomb_and_a_corrupt_batch_are_skipped_and_a_huge_record_is_cut() {
 #[test]
 fn decoded_text_counts_towards_the_size_of_an_answer() {
     let schema = format!(r#"{{"type": "enum", "name": "E", "symbols": ["{}"]}}"#, "A".repeat(1_000));
-    let decoder = Decoder([(1, Arc::new(Schema::parse(Format::Avro, &schema, &[]).unwrap()))].into());
+    let schemas =
+        [((Part::Value, SchemaId::Number(1)), (1, Arc::new(Schema::parse(Format::Avro, &schema, &[]).unwrap())))];
+    let decoder = Decoder { schemas: schemas.into(), ..Decoder::default() };
     let batch = (0..5).fold(BatchBuilder::new(0, Codec::None), |batch, _| batch.push(None, Some(&[0, 0, 0, 0, 1, 0])));
     let piece = Piece { partition: 0, offsets: 0..5, batches: batch.build().ok(), aborted: Vec::new(), decided: None };
     // A record that decodes to more than four answers is shown without its decoded form.
@@ -191,6 +194,7 @@ fn decoded_text_counts_towards_the_size_of_an_answer() {
         let hits = finder.answer(&decoder);
         assert_eq!((hits.len(), finder.unread()[&0].start), (count, count as i64));
         assert!(hits.iter().all(|hit| hit.2.contains("value_decoded") == is_decoded));
+        assert!(hits.iter().all(|hit| hit.2.contains("too large to be decoded") != is_decoded));
     }
 }
 
@@ -217,7 +221,9 @@ fn shipped(values: &[(i32, u8)], goal: Goal, is_certain: bool) -> (Vec<Offset>, 
         let mut pieces = VecDeque::from([piece]);
         finder.read_all(&mut pieces);
         while let Some(missing) = finder.missing.take() {
-            let readable = Decoder(missing.ids.range(..1_000).map(|id| (*id, Arc::clone(&schema))).collect());
+            let readable = missing.ids.range(..(Part::Value, SchemaId::Number(1_000)));
+            let schemas = readable.map(|name| (*name, (1, Arc::clone(&schema)))).collect();
+            let readable = Decoder { schemas, ..Decoder::default() };
             finder.learn(missing, readable, is_certain);
             finder.read_all(&mut pieces);
         }

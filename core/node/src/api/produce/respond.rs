@@ -30,8 +30,8 @@ pub(super) struct Verdict {
     log_append_time: Timestamp,
     log_start: Offset,
     message: Option<String>,
-    /// The indexes within the batch of the records that caused the error.
-    records: Vec<i32>,
+    /// The indexes within the batch of the records that caused the error, each with a reason of its own if it has one.
+    records: Vec<(i32, Option<StrBytes>)>,
     unmet: Option<Box<Unmet>>,
     /// The partition, if the client may have to be redirected to its leader.
     partition: Option<TopicPartition>,
@@ -61,16 +61,24 @@ impl Verdict {
     pub(super) fn bad_batch(error: &BatchError) -> Self {
         Self {
             message: Some(error.to_string()),
-            records: error.records().to_vec(),
+            records: error.records().iter().map(|record| (*record, None)).collect(),
             ..Self::refused(error.error_code())
         }
+    }
+
+    /// The result for a batch with these invalid records, if there are any.
+    pub(super) fn of_records(mut faults: Vec<(i32, StrBytes)>) -> Option<Self> {
+        faults.sort_by_key(|(record, _)| *record);
+        faults.dedup_by_key(|(record, _)| *record);
+        let refusal = Self::explained(ErrorCode::InvalidRecord, faults.first()?.1.as_str());
+        Some(Self { records: faults.into_iter().map(|(record, reason)| (record, Some(reason))).collect(), ..refusal })
     }
 
     /// The result for a batch that a topic with conditional appends has refused.
     pub(super) fn declined(refusal: Refusal) -> Self {
         let verdict = Self::explained(refusal.error_code(), refusal.to_string());
         let Refusal::Unmet(unmet) = refusal else { return verdict };
-        Self { records: vec![unmet.record], unmet: Some(Box::new(unmet)), ..verdict }
+        Self { records: vec![(unmet.record, None)], unmet: Some(Box::new(unmet)), ..verdict }
     }
 
     /// Sets the partition, so that its leader can be looked up if the error is `NOT_LEADER_OR_FOLLOWER`.
@@ -128,10 +136,11 @@ impl Verdict {
             .with_log_start_offset(self.log_start);
         if version >= MESSAGES_FROM {
             let message = self.message.map(StrBytes::from_string);
-            for record in self.records.into_iter().take(BatchError::RECORDS_MAX.saturating_sub(*named).max(1)) {
+            for (record, reason) in self.records.into_iter().take(BatchError::RECORDS_MAX.saturating_sub(*named).max(1))
+            {
                 *named += 1;
                 let blamed = BatchIndexAndErrorMessage::default().with_batch_index(record);
-                response.record_errors.push(blamed.with_batch_index_error_message(message.clone()));
+                response.record_errors.push(blamed.with_batch_index_error_message(reason.or_else(|| message.clone())));
             }
             response.error_message = message;
             if let Some(unmet) = self.unmet {

@@ -11,6 +11,7 @@ use uuid::Uuid;
 
 use super::append::{Append, Place};
 use super::respond::{self, Verdict};
+use super::schemas::{Decided, Validation};
 use super::verify::{Admission, Batch, Verifier};
 use crate::api::elections::Wait;
 use crate::api::leaders::Leaders;
@@ -55,6 +56,7 @@ pub(super) struct Producing {
     slow: VecDeque<(Append, Place, CheckJob)>,
     /// The append whose batch a worker thread is validating.
     checking: Option<(Append, Place)>,
+    validation: Validation,
     verifier: Verifier,
     /// The number of partitions without a result.
     left: usize,
@@ -75,6 +77,7 @@ impl Producing {
             slots: Vec::new(),
             slow: VecDeque::new(),
             checking: None,
+            validation: Validation::default(),
             verifier,
             left: 0,
             named: 0,
@@ -101,11 +104,32 @@ impl Producing {
             Ok(batches) => {
                 let place = self.push(PartitionProduceResponse::default().with_index(number));
                 self.left += 1;
-                let admission = self.verifier.admit(cx, Batch { append, place, batches });
-                self.proceed(cx, admission);
+                self.admit(cx, Batch { append, place, batches });
             }
             Err(error) => self.record_verdict(cx.version, number, Verdict::bad_batch(&error)),
         }
+    }
+
+    /// Passes a well-formed batch on, to the validation of its schemas if its topic has one.
+    fn admit(&mut self, cx: &mut Context<'_>, mut batch: Batch) {
+        let Some(named) = batch.batches.take_schemas() else { return self.decide(cx, (batch, None)) };
+        self.memory += named.memory();
+        self.validation.add(batch, named);
+        self.validate(cx);
+    }
+
+    fn validate(&mut self, cx: &mut Context<'_>) {
+        while let Some(decided) = self.validation.next(cx) {
+            self.decide(cx, decided);
+        }
+    }
+
+    fn decide(&mut self, cx: &mut Context<'_>, (batch, refusal): Decided) {
+        let admission = match refusal {
+            Some(verdict) => Admission::Refuse(batch, verdict),
+            None => self.verifier.admit(cx, batch),
+        };
+        self.proceed(cx, admission);
     }
 
     /// Sends a batch to its replica or stores its refusal, unless it waits for the transaction coordinator.
@@ -225,6 +249,11 @@ impl Waiting for Producing {
         if self.wait.as_ref().is_some_and(|wait| wait.is_for(token)) {
             return self.go_on(cx);
         }
+        if self.validation.has_asked(token) {
+            self.validation.answered(&answer.routed()).into_iter().for_each(|decided| self.decide(cx, decided));
+            self.validate(cx);
+            return self.finish_if_complete(cx);
+        }
         if self.verifier.has_asked(token) {
             let admission = self.verifier.answered(cx, token, answer.routed());
             self.proceed(cx, admission);
@@ -250,8 +279,7 @@ impl Waiting for Producing {
         match checked {
             Ok(batches) => {
                 self.memory += batches.memory();
-                let admission = self.verifier.admit(cx, Batch { append, place, batches });
-                self.proceed(cx, admission);
+                self.admit(cx, Batch { append, place, batches });
             }
             Err(error) => self.conclude(cx.version, append.partition, place, Verdict::bad_batch(&error)),
         }
@@ -269,7 +297,7 @@ impl Waiting for Producing {
     }
 
     fn holds_records(&self) -> bool {
-        self.checking.is_some() || self.verifier.is_waiting()
+        self.checking.is_some() || self.validation.is_waiting() || self.verifier.is_waiting()
     }
 
     fn lets_others_begin(&self) -> bool {

@@ -14,5 +14,6 @@ mod leaders;
 mod list_offsets;
 mod produce;
 mod remote;
+mod schemas;
 mod share;
 mod transactions;

@@ -50,7 +50,7 @@ pub(super) async fn catch_up(client: &Client, registry: &mut Registry) -> Option
 
 /// Whether the registry has `schema` under `id`.
 pub(super) fn has(registry: &mut Registry, id: Id, schema: Value) -> bool {
-    let found = registry.read(&registry::Query::Schema(id), false, &|_, _| true);
+    let found = registry.view().read(&registry::Query::Schema(id.into()), Default::default(), &|_, _| true);
     found.is_ok_and(|found| found["schema"].as_str().is_some_and(|text| text.contains(&format!(":{schema}}}"))))
 }
 
@@ -80,12 +80,12 @@ async fn append(client: &Client, registry: &mut Registry, plan: &Plan) -> Option
 pub(super) async fn register(client: &Client) -> Option<()> {
     let (mut registry, epoch) = (Registry::default(), client.cluster.topics.get(SCHEMAS)?.leaders.first()?.epoch);
     catch_up(client, &mut registry).await?;
-    if let Some(leap) = registry.plan_leap(epoch) {
+    if let Some(leap) = registry.view().plan_leap(epoch) {
         append(client, &mut registry, &leap).await?;
     }
     while let Some(schema) = client.next_value().await {
         let draft = Draft { schema: Some(text_of(schema)), ..Draft::default() };
-        let plan = registry.plan(&Change::Register(format!("s{schema}"), draft), &|_, _| true).ok()?;
+        let plan = registry.view().plan(&Change::Register(format!("s{schema}"), draft), &|_, _| true).ok()?;
         let id = Id::try_from(plan.answer["id"].as_i64()?).ok()?;
         append(client, &mut registry, &plan).await?;
         client.handle.act(move |world| {

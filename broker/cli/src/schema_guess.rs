@@ -1,0 +1,97 @@
+//! Tells the format of a schema's file. Avro and JSON Schema have texts in common, and a doubt is an error.
+
+use std::path::Path;
+
+use millrace_schemas::format::{Format, without_comments};
+use serde_json::Value;
+
+/// The types that both formats have.
+const COMMON_TYPES: [&str; 4] = ["string", "boolean", "null", "array"];
+const JSON_TYPES: [&str; 3] = ["object", "number", "integer"];
+const AVRO_KEYS: [&str; 3] = ["logicalType", "avro.java.string", "connect.version"];
+const JSON_KEYS: [&str; 23] = [
+    "$schema",
+    "$id",
+    "$ref",
+    "$defs",
+    "definitions",
+    "properties",
+    "oneOf",
+    "anyOf",
+    "allOf",
+    "not",
+    "enum",
+    "const",
+    "required",
+    "pattern",
+    "format",
+    "minLength",
+    "maxLength",
+    "minItems",
+    "maxItems",
+    "uniqueItems",
+    "prefixItems",
+    "title",
+    "description",
+];
+
+pub(super) fn guess(file: &Path, text: &str) -> Result<Format, &'static str> {
+    let name = file.to_string_lossy().to_lowercase();
+    let endings = [
+        (".avsc", Format::Avro),
+        (".avro", Format::Avro),
+        (".proto", Format::Protobuf),
+        (".schema.json", Format::Json),
+        (".jsonschema", Format::Json),
+    ];
+    let by_name = endings.into_iter().find(|(ending, _)| name.ends_with(ending)).map(|(_, format)| format);
+    let plain = without_comments(text);
+    let by_content = match serde_json::from_str(&plain) {
+        Ok(json) => of_json(&json),
+        // Either parser of JSON then names the fault.
+        Err(_) if plain.trim_start().starts_with(['{', '[', '"']) => {
+            by_name.filter(|it| *it != Format::Protobuf).or(Some(Format::Avro))
+        }
+        Err(_) => Some(Format::Protobuf),
+    };
+    by_content.or(by_name).ok_or("the schema could be Avro or JSON Schema; say which with --type")
+}
+
+fn of_json(json: &Value) -> Option<Format> {
+    let has = |keys: &[&str]| keys.iter().any(|key| json.get(key).is_some());
+    match json["type"].as_str() {
+        _ if json.is_string() || json.is_array() => Some(Format::Avro),
+        None if json["type"].is_object() => Some(Format::Avro),
+        None => Some(Format::Json),
+        Some(kind) if JSON_TYPES.contains(&kind) => Some(Format::Json),
+        Some(kind) if !COMMON_TYPES.contains(&kind) || has(&AVRO_KEYS) => Some(Format::Avro),
+        Some(_) if has(&JSON_KEYS) => Some(Format::Json),
+        Some("array") => json.get("items").filter(|items| !items.is_array()).and_then(of_json),
+        Some(_) => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_content_decides_and_then_the_name_and_a_doubt_is_an_error() {
+        use Format::{Avro, Json, Protobuf};
+        for (name, text, expected) in [
+            ("-", "// x\nsyntax = \"proto3\";", Some(Protobuf)),
+            ("-", "/* Owned by billing. */ {\"type\": \"record\", \"title\": \"t\"}", Some(Avro)),
+            ("a.schema.json", "\"int\"", Some(Avro)),
+            ("a.json", r#"{"type": "string", "maxLength": 12}"#, Some(Json)),
+            ("a.json", r#"{"type": ["string", "null"]}"#, Some(Json)),
+            ("a.json", r#"{"type": "array", "items": {"type": "integer"}}"#, Some(Json)),
+            ("a.json", r#"{"type": "array", "items": "string"}"#, Some(Avro)),
+            ("a.json", r#"{"type": "string"}"#, None),
+            ("A.AVSC", r#"{"type": "string"}"#, Some(Avro)),
+            ("a.schema.json", r#"{"type": "string"}"#, Some(Json)),
+            ("-", "true", Some(Json)),
+        ] {
+            assert_eq!(guess(Path::new(name), text).ok(), expected, "{name}: {text}");
+        }
+    }
+}

@@ -1,0 +1,89 @@
+//! Tests of contexts, each of which has ids of its own, and of the schemas that records name.
+
+use millrace_types::schema::{Part, SchemaId, SchemaUse, Strategy};
+
+use super::*;
+use crate::registry::{Listing, Wanted};
+
+fn scene() -> Scene {
+    let mut scene = Scene::default();
+    let one = |subject: &str, id: i32, fields: &str| json!({"subject": subject, "version": 1, "id": id, "schema": record(fields).schema});
+    let references = json!([{"name": "R", "subject": "refunds-value", "version": 1}]);
+    let outer = json!({"subject": ":.eu:outer", "version": 1, "id": 2, "references": references, "schema": referring("", 1).schema});
+    scene.copy([one("stock-value", 1, "pieces"), one(":.eu:refunds-value", 1, "cents"), outer]);
+    scene
+}
+
+#[test]
+fn an_id_names_the_schema_of_the_context_that_the_subject_or_the_topic_tells() {
+    let mut scene = scene();
+    let by_subject = |subject: &str| Wanted::Id(SchemaId::Number(1), subject.to_owned());
+    let by_topic = |topic: &str| Wanted::InRecord(SchemaId::Number(1), topic.to_owned(), Part::Value);
+    for (wanted, expected) in [
+        (by_subject(""), "pieces"),
+        (by_subject("other"), "pieces"),
+        (by_subject("refunds-value"), "cents"),
+        (by_subject(":.eu:"), "cents"),
+        (by_subject(":.eu:stock-value"), "cents"),
+        (by_subject(":.us:stock-value"), "not found"),
+        (by_topic("stock"), "pieces"),
+        (by_topic("refunds"), "cents"),
+        (by_topic("other"), "Several contexts"),
+    ] {
+        let found = format!("{:?}", scene.read(&Query::Schema(wanted.clone())));
+        assert!(found.contains(expected), "{wanted:?}: {found}");
+    }
+    assert_eq!(code(scene.read(&Query::Schema(2.into()))), Code::SchemaNotFound);
+    let outer = Wanted::InRecord(SchemaId::Number(2), "any".to_owned(), Part::Key);
+    let (_, schema) = scene.registry.view().schema(&outer, &everything).unwrap();
+    assert_eq!(schema.decode(b"\x54").unwrap(), r#"{"inner":{"cents":42}}"#);
+    assert_eq!(scene.read(&version("outer", 1)).unwrap()["references"][0]["subject"], ":.eu:refunds-value");
+}
+
+#[test]
+fn a_context_takes_changes_and_shares_no_id_and_no_setting() {
+    let mut scene = scene();
+    scene.set("", json!({"compatibility": "none"})).unwrap();
+    assert_eq!(code(scene.register(":.eu:refunds-value", record("other"))), Code::Incompatible);
+    assert_eq!(scene.register(":.eu:stock-value", record("pieces")), placed(3, 1));
+    assert_eq!(scene.register(":.eu:more", record("cents")), placed(1, 1));
+    assert_eq!(code(scene.change(&delete(":.eu:refunds-value", None, false))), Code::ReferenceExists);
+    scene.change(&delete("stock-value", None, false)).unwrap();
+    scene.change(&delete("stock-value", None, true)).unwrap();
+    scene.restart();
+    assert_eq!(scene.read(&Query::Contexts), Ok(json!([".", ".eu"])));
+    assert_eq!(scene.read(&Query::Subjects(":*:re".to_owned(), Deleted::With)), Ok(json!([":.eu:refunds-value"])));
+    let listing = Listing {
+        prefix: ":.eu:".to_owned(),
+        deleted: Deleted::Without,
+        is_latest_only: true,
+        rule_type: None,
+        window: (1, 1),
+    };
+    let listed = scene.read(&Query::Schemas(listing)).unwrap();
+    assert_eq!((listed.as_array().map(Vec::len), &listed[0]["subject"]), (Some(1), &json!(":.eu:outer")));
+}
+
+#[test]
+fn validation_takes_a_live_version_under_the_subject_of_its_strategy() {
+    let mut scene = scene();
+    for subject in ["R", "orders-R", "gone-value"] {
+        assert_eq!(scene.register(subject, record("x")), placed(3, 1));
+    }
+    scene.change(&delete("gone-value", None, false)).unwrap();
+    scene.log.follow(&mut scene.registry);
+    for (id, topic, part, strategy, is_taken) in [
+        (1, "stock", Part::Value, Strategy::Topic, true),
+        (1, "refunds", Part::Value, Strategy::Topic, true),
+        (1, "stock", Part::Key, Strategy::Topic, false),
+        (1, "stock", Part::Value, Strategy::Record, false),
+        (3, "gone", Part::Value, Strategy::Topic, false),
+        (3, "any", Part::Key, Strategy::Record, true),
+        (3, "orders", Part::Value, Strategy::TopicRecord, true),
+        (3, "any", Part::Value, Strategy::TopicRecord, false),
+        (4, "stock", Part::Value, Strategy::Topic, false),
+    ] {
+        let used = SchemaUse { id: SchemaId::Number(id), part, strategy, topic: topic.into() };
+        assert_eq!(scene.registry.view().objection(&used).unwrap().is_none(), is_taken, "{used:?}");
+    }
+}

@@ -1,0 +1,117 @@
+//! Tests of the parser's work and memory, and of the search by fingerprints.
+
+use std::sync::Arc;
+
+use super::*;
+use crate::format::Schema;
+use crate::registry::{Spelling, Wishes};
+
+fn protobuf(text: &str) -> Draft {
+    Draft {
+        schema: Some(format!("syntax = 'proto3'; {text}")),
+        schema_type: Some("PROTOBUF".to_owned()),
+        ..Draft::default()
+    }
+}
+
+fn lend(scene: &Scene, id: i32) -> Result<Arc<Schema>, RegistryError> {
+    scene.registry.view().schema(&id.into(), &everything).map(|(_, schema)| schema)
+}
+
+#[test]
+fn a_hundred_schemas_hold_one_copy_of_their_import_in_each_format() {
+    let many = |one: &dyn Fn(usize) -> String, separator| (0..2_000).map(one).collect::<Vec<_>>().join(separator);
+    let avro = many(&|n| format!(r#"{{"type":"record","name":"T{n}","fields":[{{"name":"a","type":"int"}}]}}"#), ",");
+    let json = many(&|n| format!(r#""T{n}":{{"type":"object","properties":{{"a":{{}}}}}}"#), ",");
+    for (kind, shared, own, payload) in [
+        ("AVRO", format!("[{avro}]"), r#"["null","T7"]"#, &b"\x02\x02"[..]),
+        ("JSON", format!(r#"{{"$defs":{{{json}}}}}"#), r#"{"$ref":"common#/$defs/T7"}"#, br#"{"a":1}"#),
+        (
+            "PROTOBUF",
+            many(&|n| format!("message T{n} {{ optional int32 a = 1; }}"), ""),
+            "import 'common'; message M { optional T7 t = 1; }",
+            b"\0\x0a\x02\x08\x01",
+        ),
+    ] {
+        let (mut scene, references) = (Scene::default(), json!([{"name": "common", "subject": "s1", "version": 1}]));
+        let one = |id: i32, text: &str| json!({"subject": format!("s{id}"), "version": 1, "id": id, "schemaType": kind, "schema": text});
+        scene.copy([one(1, &shared)]);
+        scene.copy((2..102).map(|id| one(id, own)).map(|mut version| {
+            version["references"] = references.clone();
+            version
+        }));
+        // The import alone exceeds this budget.
+        scene.registry.within(1);
+        let lent: Vec<_> = (2..102).map(|id| lend(&scene, id).unwrap()).collect();
+        assert!(
+            lent.iter().all(|schema| schema.memory() < 4_000 && schema.decode(payload).unwrap().contains(r#""a":1"#)),
+            "{kind}"
+        );
+        assert_eq!(
+            Arc::strong_count(&lend(&scene, 1).unwrap()),
+            102,
+            "{kind}: the referrers, the library and this test"
+        );
+    }
+}
+
+#[test]
+fn schemas_in_use_count_against_the_budget() {
+    let (mut scene, text) = (Scene::default(), format!(r#"{{"type":"int","doc":"{}"}}"#, "d".repeat(500_000)));
+    scene.copy((1..=4).map(|id| json!({"subject": "s", "version": id, "id": id, "schema": text})));
+    scene.registry.within(1);
+    let lent = [1, 2].map(|id| lend(&scene, id).unwrap());
+    assert_eq!((lend(&scene, 3).err(), lend(&scene, 2).err()), (Some(RegistryError::NoMemory), None));
+    drop(lent);
+    assert!(lend(&scene, 3).is_ok());
+}
+
+#[test]
+fn reads_and_lookups_of_the_stored_text_need_no_parser() {
+    let (mut scene, draft) = (Scene::default(), protobuf("message M { }"));
+    scene.register("a", draft.clone()).unwrap();
+    scene.log.follow(&mut scene.registry);
+    let (quick, by_id) = (scene.registry.view().without_parser(), Query::Schema(1.into()));
+    for query in [by_id.clone(), version("a", 1), Query::Lookup("a".to_owned(), draft, Deleted::Without)] {
+        assert!(quick.read(&query, Wishes::default(), &everything).is_ok(), "{query:?}");
+    }
+    let wishes = Wishes { spelling: Spelling::Descriptor, ..Wishes::default() };
+    assert_eq!(quick.read(&by_id, wishes, &everything), Err(RegistryError::NeedsParser));
+    assert_eq!(scene.registry.view().read(&by_id, wishes, &everything), quick.read(&by_id, wishes, &everything));
+    scene.register("b", record("x")).unwrap();
+    assert!(scene.read(&Query::Schema(2.into())).is_ok(), "replay goes on beside an older view");
+}
+
+#[test]
+fn a_registration_after_a_start_finds_its_id_without_parsing_all_others() {
+    let mut scene = Scene::default();
+    scene.copy((1..=300).map(
+        |id| json!({"subject": format!("s{id}"), "version": 1, "id": id, "schema": record(&format!("f{id}x")).schema}),
+    ));
+    let respelled = |id: i32| Draft {
+        schema: record(&format!("f{id}x")).schema.map(|text| text.replace(':', " : ")),
+        ..Draft::default()
+    };
+    assert_eq!(scene.register("late", respelled(299)), placed(299, 1));
+    let view = scene.registry.view();
+    assert!(view.catalog.arrivals.values().filter(|stored| stored.identity.get().is_some()).count() < 50);
+    (0..3).for_each(|_| view.prepare());
+    assert_eq!(scene.register("indexed", respelled(200)), placed(200, 1));
+}
+
+#[test]
+fn a_lookup_finds_the_forms_that_java_sends() {
+    let mut scene = Scene::default();
+    scene.register("inner", record("x")).unwrap();
+    scene.register("outer", referring("inner", 1)).unwrap();
+    let inlined = referring("", 1).schema.unwrap().replace(r#""R""#, &record("x").schema.unwrap());
+    assert_eq!(scene.register("outer", Draft { schema: Some(inlined), ..Draft::default() }), placed(2, 1));
+    let [written, sorted] =
+        ["bool b = 2; bool a = 1;", "bool a = 1; bool b = 2;"].map(|all| protobuf(&format!("message M {{ {all} }}")));
+    scene.register("p", written.clone()).unwrap();
+    assert_eq!(scene.register("p", Draft { normalize: true, ..sorted.clone() }), placed(3, 1));
+    assert_eq!(scene.register("p", sorted), placed(4, 2));
+    scene.set("p", json!({"normalize": true})).unwrap();
+    let respelled = Draft { schema: written.schema.clone().map(|text| text + " "), ..written };
+    assert_eq!(scene.register("p", respelled), placed(3, 1), "the closest version counts");
+}

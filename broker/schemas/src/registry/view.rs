@@ -1,0 +1,169 @@
+//! The registry at one place in its log. It answers queries and plans changes, while replay goes on beside it.
+
+use std::sync::{Arc, Mutex};
+
+use millrace_types::schema::{Part, SchemaUse};
+use millrace_types::{LeaderEpoch, Offset, SKIPPED_EPOCHS, generation_of};
+use serde_json::Value;
+
+use super::access::{Access, topic_of};
+use super::asking::{Asking, CHANGE_BYTES_MAX};
+use super::catalog::{Catalog, VALUES_MAX};
+use super::error::{Code, RegistryError};
+use super::model::{Id, SchemaKey};
+use super::parsed::Parsed;
+use super::record::{Position, Record};
+use super::records::{self, Choice};
+use super::request::{Change, Query, Wanted, Wishes};
+use super::{delete, read, register, settings, survey};
+use crate::format::{Encoder, Schema, json_values};
+
+/// The most ids that another registry has retired, and that one change records in passing.
+const RETIREMENTS_MAX: usize = 100;
+
+/// The ids that each generation skips.
+const LEAP: Id = 1_000_000;
+
+/// The text that one call of [`View::prepare`] parses.
+const PREPARED_BYTES: usize = 256 << 10;
+
+/// The outcome of a change that is allowed.
+#[derive(Debug, Clone)]
+pub struct Plan {
+    /// The records, which must be appended as one batch. There are none if nothing changes.
+    pub records: Vec<Record>,
+    /// The offset that the first record must get.
+    pub at: Offset,
+    /// The response, for the time when the records are committed.
+    pub answer: Value,
+}
+
+/// A state of the registry. While it exists, the next replay copies the catalog's maps, but no schema.
+pub struct View {
+    pub(super) catalog: Arc<Catalog>,
+    pub(super) position: Position,
+    pub(super) parsed: Option<Arc<Mutex<Parsed>>>,
+    pub(super) max_bytes: usize,
+}
+
+impl View {
+    /// Returns a view that never parses, and never waits for one that does. It fails with
+    /// [`RegistryError::NeedsParser`] instead.
+    #[must_use]
+    pub fn without_parser(self) -> Self {
+        Self { parsed: None, ..self }
+    }
+
+    fn asking<'a>(&'a self, access: Access<'a>) -> Asking<'a> {
+        Asking { catalog: &self.catalog, parsed: self.parsed.as_deref(), access, max_bytes: self.max_bytes }
+    }
+
+    /// Adds some schemas to the index of fingerprints. A registration has to search the text of all others.
+    pub fn prepare(&self) {
+        self.asking(&|_, _| true)
+            .parser()
+            .iter_mut()
+            .for_each(|parsed| parsed.extend_index(&self.catalog, PREPARED_BYTES));
+    }
+
+    /// Answers a query.
+    ///
+    /// # Errors
+    /// The refusal for the client.
+    pub fn read(&self, query: &Query, wishes: Wishes, access: Access<'_>) -> Result<Value, RegistryError> {
+        read::answer(&self.asking(access), query, wishes)
+    }
+
+    /// Returns the id and the parsed form of a schema, to decode records.
+    ///
+    /// # Errors
+    /// There is no such schema for this user, it cannot be parsed, or there is no memory for it now.
+    pub fn schema(&self, wanted: &Wanted, access: Access<'_>) -> Result<(Id, Arc<Schema>), RegistryError> {
+        records::lend(&self.asking(access), wanted)
+    }
+
+    /// Returns the encoder for one part of the records of a topic.
+    ///
+    /// # Errors
+    /// As [`Self::schema`], or the schema has rules that a writer must run.
+    pub fn encoder(&self, to: (&str, Part), choice: &Choice, access: Access<'_>) -> Result<Encoder, RegistryError> {
+        records::encoder(&self.asking(access), to, choice)
+    }
+
+    /// Returns the reason why a topic with validation refuses a schema, if it does.
+    ///
+    /// # Errors
+    /// The view has no parser.
+    pub fn objection(&self, used: &SchemaUse) -> Result<Option<String>, RegistryError> {
+        records::objection(&self.asking(&|_, _| true), used)
+    }
+
+    /// Names some of the things that are not served, beginning at `from`, which is 0 at first. Also returns the next
+    /// value of `from`, unless all is checked.
+    ///
+    /// # Errors
+    /// The view has no parser.
+    pub fn survey(&self, from: u64) -> Result<(Vec<String>, Option<u64>), RegistryError> {
+        let cx = self.asking(&|_, _| true);
+        let (found, next) = survey::of_schemas(&cx, from)?;
+        Ok(([if from == 0 { survey::of_settings(&cx) } else { Vec::new() }, found].concat(), next))
+    }
+
+    /// Plans the leap of the ids that must precede any change by the leader of `epoch`, if one is due.
+    ///
+    /// A restore or a forced recovery skips many epochs, and may have lost the newest schemas while records with their
+    /// ids survive. Each generation leaps further, so two restores of one copy give different ids.
+    #[must_use]
+    pub fn plan_leap(&self, epoch: LeaderEpoch) -> Option<Plan> {
+        let Self { catalog, position, .. } = self;
+        if i64::from(epoch) - i64::from(position.epoch) < SKIPPED_EPOCHS {
+            return None;
+        }
+        let generations = generation_of(epoch).saturating_sub(generation_of(position.epoch));
+        let leap = Id::try_from(generations).ok()?.saturating_mul(LEAP).max(LEAP / 10);
+        let id = [leap, LEAP / 10].into_iter().find_map(|leap| catalog.highest_id().checked_add(leap))?;
+        Some(Plan {
+            records: vec![delete::retirement(catalog, &SchemaKey::of("", id), 0)],
+            at: position.offset,
+            answer: Value::Null,
+        })
+    }
+
+    /// Plans a change. The state stays as it is until the records are replayed.
+    ///
+    /// # Errors
+    /// The refusal for the client.
+    pub fn plan(&self, change: &Change, access: Access<'_>) -> Result<Plan, RegistryError> {
+        let (cx, (operation, topic)) = (self.asking(access), change.permission());
+        cx.require(operation, topic)?;
+        let target = |subject: &str| {
+            let target = cx.unalias(subject);
+            cx.require(operation, topic_of(&target)).map(|()| target)
+        };
+        let (mut records, answer) = match change {
+            Change::Register(subject, draft) => register::plan(&cx, &target(subject)?, draft),
+            Change::Delete { subject, version, is_permanent } => {
+                delete::plan(&cx, &target(subject)?, *version, *is_permanent)
+            }
+            Change::Level(subject, level) => settings::set_level(&cx, subject.as_deref(), *level),
+            Change::Settings(subject, changed) => settings::set(&cx, subject.as_deref(), changed),
+            Change::Mode(subject, mode, is_forced) => settings::set_mode(&cx, subject.as_deref(), *mode, *is_forced),
+        }?;
+        // A record takes up to 16 bytes besides its key and value.
+        let size = |record: &Record| 16 + record.key.len() + record.value.as_ref().map_or(0, |value| value.len());
+        if records.iter().map(size).sum::<usize>() > CHANGE_BYTES_MAX {
+            return Code::TooLarge.refuse(format!("The change needs records of more than {CHANGE_BYTES_MAX} bytes."));
+        }
+        // Inherited metadata and rules add up, and replay would skip such a record.
+        if records.iter().filter_map(|record| record.value.as_ref()).any(|value| json_values(value) > VALUES_MAX) {
+            return Code::TooLarge.refuse(format!("The change needs a record of more than {VALUES_MAX} JSON values."));
+        }
+        if !records.is_empty() {
+            let keys = cx.catalog.unrecorded.iter().rev().take(RETIREMENTS_MAX);
+            records.extend(
+                keys.filter_map(|key| Some(delete::retirement(cx.catalog, key, *cx.catalog.retired.get(key)?))),
+            );
+        }
+        Ok(Plan { records, at: self.position.offset, answer })
+    }
+}

@@ -1,0 +1,91 @@
+//! Reads the `_schemas` of an adoption's source, and names the things in it that the registry would not serve.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use millrace_ask::{Ask, Brokers, EARLIEST, FetchLimits, LATEST, Patience, Read};
+use millrace_metadata::SCHEMAS;
+use millrace_mirror::source;
+use millrace_protocol::legacy::upgrade;
+use millrace_schemas::registry::{Position, Registry};
+use tokio::sync::Mutex;
+
+use crate::caller::Caller;
+use crate::host::Pool;
+use crate::schema_pages::{self, PAGE_BYTES, max_bytes};
+
+/// The time after which the plan says that it has not checked all.
+const TIME: Duration = Duration::from_secs(20);
+
+/// The most lines about single schemas and settings.
+const LINES_MAX: usize = 30;
+
+/// Held during a survey, which keeps all schemas in memory.
+#[derive(Default)]
+struct Alone(Mutex<()>);
+
+/// Returns lines for the list of things that a link does not carry.
+pub(super) async fn survey(caller: &Caller, source: &dyn Brokers) -> Vec<String> {
+    let (mut lines, mut count) = (Vec::new(), 0);
+    let mut add = |line: String| {
+        count += 1;
+        lines.extend((count <= LINES_MAX).then_some(line));
+    };
+    let outcome = caller.host.within(TIME, look(caller, source, &mut add)).await;
+    lines.extend((count > LINES_MAX).then(|| format!("{} more things in {SCHEMAS}", count - LINES_MAX)));
+    let failure = outcome.unwrap_or_else(|| Err(format!("that takes more than {} s", TIME.as_secs()))).err();
+    lines.extend(failure.map(|cause| format!("possibly more in {SCHEMAS}, which was not checked to its end: {cause}")));
+    if !caller.options.has_registry {
+        lines.push("the registry's HTTP API, until all brokers have schema.registry.enable=true".to_owned());
+    }
+    lines
+}
+
+async fn look(caller: &Caller, source: &dyn Brokers, add: &mut dyn FnMut(String)) -> Result<(), String> {
+    let _alone = caller.state::<Alone>().0.lock().await;
+    let (view, mut from) = (Arc::new(load(caller, source, add).await?.view()), Some(0));
+    while let Some(first) = from {
+        let view = Arc::clone(&view);
+        let step =
+            caller.host.work(Pool::Parser, move || view.survey(first)).await.map_err(|error| error.to_string())?;
+        let (lines, next) = step.map_err(|error| error.to_string())?;
+        lines.into_iter().for_each(&mut *add);
+        from = next;
+    }
+    Ok(())
+}
+
+async fn load(caller: &Caller, brokers: &dyn Brokers, add: &mut dyn FnMut(String)) -> Result<Registry, String> {
+    let cluster = source::cluster(brokers).await.map_err(|error| error.to_string())?;
+    let topic = cluster.topics.get(SCHEMAS).filter(|topic| topic.leaders.len() == 1);
+    let leader = topic.ok_or("the registry needs it with exactly one partition")?.leader(0);
+    let ask = Ask { brokers, leaders: &|_: &str, _| leader, patience: Patience::NONE };
+    let offset =
+        async |at| ask.list_offsets(&[(SCHEMAS, 0)], at, false).await.remove(0).map_err(|failure| failure.reason());
+    let (mut from, end) = (Position { offset: offset(EARLIEST).await?.0, epoch: -1 }, offset(LATEST).await?.0);
+    let (mut registry, mut skipped, limit) = (Registry::default(), 0, max_bytes(caller));
+    registry.within(limit);
+    while from.offset < end {
+        let reads = [Read { partition: 0, offset: from.offset, last_epoch: -1, max_bytes: PAGE_BYTES }];
+        let limits = FetchLimits { max_bytes: PAGE_BYTES, wait: Duration::from_secs(1), is_committed: false };
+        let fetched = ask.fetch(SCHEMAS, &reads, limits).await.answers.remove(0).map_err(|failure| failure.reason())?;
+        let replay = move || {
+            let page = schema_pages::page(upgrade(fetched.records.unwrap_or_default()), from, end)
+                .map_err(|error| error.to_string())?;
+            let skipped = registry.replay(&page).map_err(|error| error.to_string())?;
+            Ok::<_, String>((registry, page.next, skipped))
+        };
+        let more;
+        (registry, from, more) = caller.host.work(Pool::Parser, replay).await.map_err(|error| error.to_string())??;
+        skipped += more;
+        if registry.bytes() > limit {
+            return Err(format!("it needs more than the {} MiB of schema.registry.max.bytes", limit >> 20));
+        }
+    }
+    if skipped > 0 {
+        add(format!(
+            "{skipped} records of {SCHEMAS} that have no meaning here, such as those of exporters and associations"
+        ));
+    }
+    Ok(registry)
+}

@@ -1,0 +1,112 @@
+//! Lets a batch into a topic with validation only if the registry has each of its schemas under the right subject.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+use kafka_protocol::protocol::StrBytes;
+use millrace_cluster::calls::RoutedAnswer;
+use millrace_protocol::NamedSchemas;
+use millrace_types::ErrorCode;
+use millrace_types::schema::{Part, SchemaUse};
+
+use super::respond::Verdict;
+use super::verify::Batch;
+use crate::api::Context;
+use crate::command::ServiceCall;
+use crate::registered;
+
+/// A batch, and its refusal if there is one.
+pub(super) type Decided = (Batch, Option<Verdict>);
+
+/// The records that are refused, each with the reason.
+type Faults = Vec<(i32, StrBytes)>;
+
+/// A batch that waits for the registry.
+struct Asked {
+    token: u64,
+    batch: Batch,
+    faults: Faults,
+    /// The records of each schema in the question.
+    records: Vec<Vec<i32>>,
+}
+
+/// The batches of one Produce request whose schemas are not yet decided. One of them asks at a time, since its answer
+/// most often settles the others.
+#[derive(Default)]
+pub(super) struct Validation {
+    asked: Option<Box<Asked>>,
+    waiting: VecDeque<(Batch, NamedSchemas)>,
+}
+
+impl Validation {
+    pub(super) const fn is_waiting(&self) -> bool {
+        self.asked.is_some()
+    }
+
+    pub(super) fn add(&mut self, batch: Batch, named: NamedSchemas) {
+        self.waiting.push_back((batch, named));
+    }
+
+    /// Returns the next batch that is decided without the registry. For any other one, it asks the registry.
+    pub(super) fn next(&mut self, cx: &mut Context<'_>) -> Option<Decided> {
+        let (batch, named) = if self.is_waiting() { None } else { self.waiting.pop_front() }?;
+        let image = cx.image();
+        let Some(topic) = image.topic_by_id(batch.append.partition.topic) else {
+            return Some((batch, Some(Verdict::refused(ErrorCode::UnknownTopicOrPartition))));
+        };
+        let (mut faults, mut uses, mut records) = (Faults::new(), Vec::new(), Vec::new());
+        for ((part, id), indexes) in named.0 {
+            let Some(strategy) = topic.settings.validation[part as usize] else { continue };
+            match id.map(|id| SchemaUse { id, part, strategy, topic: Arc::clone(&topic.name) }) {
+                None => blame(&mut faults, &indexes, &without_schema(part)),
+                Some(used) if cx.shared.registered.has(&used) => {}
+                Some(used) => {
+                    uses.push(used);
+                    records.push(indexes);
+                }
+            }
+        }
+        if uses.is_empty() {
+            return Some((batch, Verdict::of_records(faults)));
+        }
+        if !image.defaults().schema_registry {
+            let why = "the topic validates schemas, but its leader lacks schema.registry.enable=true";
+            return Some((batch, Some(Verdict::explained(ErrorCode::PolicyViolation, why))));
+        }
+        let token = cx.out.token();
+        cx.out.commands.push((token, ServiceCall::Validate(uses)));
+        self.asked = Some(Box::new(Asked { token, batch, faults, records }));
+        None
+    }
+
+    pub(super) fn has_asked(&self, token: u64) -> bool {
+        self.asked.as_ref().is_some_and(|asked| asked.token == token)
+    }
+
+    /// Takes the registry's answer. Without one, the other batches fail too, and do not wait for it one by one.
+    pub(super) fn answered(&mut self, answer: &RoutedAnswer) -> Vec<Decided> {
+        let Some(Asked { batch, mut faults, records, .. }) = self.asked.take().map(|asked| *asked) else {
+            return Vec::new();
+        };
+        let objections = if let RoutedAnswer::Data(bytes) = answer { registered::decode(bytes) } else { None };
+        let Some(objections) = objections.filter(|all| all.len() == records.len()) else {
+            // All clients retry after this error, and know that nothing was written.
+            let unknown = || Verdict::explained(ErrorCode::NotEnoughReplicas, "the schema registry does not answer");
+            let all = [batch].into_iter().chain(self.waiting.drain(..).map(|(batch, _)| batch));
+            return all.map(|batch| (batch, Some(unknown()))).collect();
+        };
+        for (indexes, objection) in records.iter().zip(objections) {
+            objection.into_iter().for_each(|reason| blame(&mut faults, indexes, reason));
+        }
+        vec![(batch, Verdict::of_records(faults))]
+    }
+}
+
+fn without_schema(part: Part) -> String {
+    format!("the {0} names no schema, and the topic has confluent.{0}.schema.validation", part.name())
+}
+
+fn blame(faults: &mut Faults, indexes: &[i32], reason: &str) {
+    let reason = StrBytes::from_string(reason.to_owned());
+    faults.extend(indexes.iter().map(|index| (*index, reason.clone())));
+}
