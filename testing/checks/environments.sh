@@ -1,7 +1,7 @@
 # shellcheck shell=bash
 # Installs the pinned packages of the checks under target/checks, and again only when their list has changed.
 # The caller's working directory is the project's folder.
-environments=$PWD/target/checks
+environments=$(realpath -m target/checks)
 export PYTHONDONTWRITEBYTECODE=1
 
 need() {
@@ -21,16 +21,18 @@ python_environment() {
   export PATH=$folder/bin:$PATH
 }
 
+# Usage: node_environment FOLDER, a folder of testing/checks with a package.json.
 node_environment() {
-  local folder=$environments/node
-  if ! cmp -s testing/checks/console/package-lock.json "$folder/installed"; then
+  local name=$1
+  local folder=$environments/node-$name own=testing/checks/$name
+  if ! cmp -s "$own/package-lock.json" "$folder/installed"; then
     need npm "install Node.js 20 or later, with npm"
     mkdir -p "$folder"
-    cp testing/checks/console/package{,-lock}.json "$folder"
+    cp "$own"/package{,-lock}.json "$folder"
     npm ci --prefix "$folder" --loglevel error --no-audit --no-fund --ignore-scripts >/dev/null
-    cp testing/checks/console/package-lock.json "$folder/installed"
+    cp "$own/package-lock.json" "$folder/installed"
   fi
   # Node.js looks for packages beside the file that imports them.
-  rm -rf testing/checks/console/node_modules
-  ln -s ../../../target/checks/node/node_modules testing/checks/console/node_modules
+  rm -rf "$own/node_modules"
+  ln -s "../../../target/checks/node-$name/node_modules" "$own/node_modules"
 }

@@ -16,7 +16,7 @@ python_files() {
 }
 
 javascript_files() {
-  node_environment
+  node_environment console
   npm --prefix testing/checks/console --silent run lint
 }
 

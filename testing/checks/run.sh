@@ -10,10 +10,13 @@ source testing/checks/environments.sh
 if [[ $check == console ]]; then
   need chromium "apt-get install chromium"
   need kcat "apt-get install kcat"
-  node_environment
+  node_environment console
   exec node testing/checks/console/main.js "$binary" "${@:3}"
 fi
 python_environment
+if [[ $check == schemas ]]; then
+  node_environment serializers
+fi
 folder=testing/checks
 if [[ $check == *_speed ]]; then
   folder=bench

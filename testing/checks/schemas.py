@@ -1,33 +1,43 @@
-"""Checks the schema registry with confluent-kafka for Python: `schemas.py BINARY [CHECK]...`."""
+"""Checks the schema registry with Confluent's serializers: `schemas.py BINARY [CHECK]...`."""
 
 from __future__ import annotations
 
+import base64
 import http.client
 import itertools
 import json
 import random
+import subprocess
 import sys
 import threading
 import time
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
+from pathlib import Path
 from typing import Any
 
-from confluent_kafka import Consumer, Producer, TopicPartition
-from confluent_kafka.schema_registry import Schema, SchemaReference, SchemaRegistryClient, SchemaRegistryError
+from confluent_kafka import Consumer, KafkaError, Producer, TopicPartition
+from confluent_kafka.schema_registry import (
+    Schema,
+    SchemaReference,
+    SchemaRegistryClient,
+    SchemaRegistryError,
+    header_schema_id_serializer,
+)
 from confluent_kafka.schema_registry.avro import AvroDeserializer, AvroSerializer
 from confluent_kafka.schema_registry.json_schema import JSONDeserializer, JSONSerializer
 from confluent_kafka.schema_registry.protobuf import ProtobufDeserializer, ProtobufSerializer
 from confluent_kafka.serialization import MessageField, SerializationContext
 from google.protobuf import descriptor_pb2, descriptor_pool, message_factory, text_format, timestamp_pb2
 
-from brokers import Cluster, free_port, until
+from brokers import Cluster, anonymous_mib, free_port, until
 
 ON = ["schema.registry.enable=true"]
 PARTITIONS = "/api/v1/topics/_schemas/partitions"
 WRITERS = 16
 KILLS = 6
+MANY = 50_000
 
 
 def expect(found: object, wanted: object) -> None:
@@ -186,7 +196,8 @@ def check_administration(one: SchemaRegistryClient, other: SchemaRegistryClient)
     expect(refusal(lambda: one.get_schema(schema_id)), 40403)
     expect(len(other.get_referenced_by("shop.Money", 1)), 2)
     expect(refusal(lambda: one.delete_subject("shop.Money")), 42206)
-    expect(refusal(lambda: one.register_schema(":.staging:a", avro('"int"'))), 42208)
+    staged = one.register_schema(":.staging:a", avro('"int"'))
+    expect((other.get_schema(staged, ":.staging:a").schema_str, other.get_contexts()), ('"int"', [".", ".staging"]))
 
 
 def check_limits(cluster: Cluster) -> None:
@@ -218,6 +229,123 @@ def clients(binary: str) -> None:
             check(cluster, writer, reader)
         check_administration(writer, reader)
         check_limits(cluster)
+
+
+def shop_schemas(registry: SchemaRegistryClient) -> dict[str, tuple[Any, Any]]:
+    """Registers an order with a reference in each format. Returns a serializer and a deserializer for each."""
+    registry.register_schema("shop.Money", avro(record("Money", cents="long")))
+    in_avro = avro(
+        record("Order", price="shop.Money", note=["null", "string"]), SchemaReference("shop.Money", "shop.Money", 1)
+    )
+    registry.register_schema("money.json", Schema('{"properties": {"cents": {"type": "integer"}}}', "JSON"))
+    text = '{"type": "object", "properties": {"price": {"$ref": "money.json"}, "note": {"type": "string"}}}'
+    in_json = Schema(text, "JSON", [SchemaReference("money.json", "money.json", 1)])
+    order = order_class('field { name: "note" number: 3 type: TYPE_STRING label: LABEL_OPTIONAL }')
+    to_protobuf, from_protobuf = ProtobufSerializer(order, registry), ProtobufDeserializer(order, None, registry)
+
+    def read_protobuf(value: bytes, context: SerializationContext) -> object:
+        found: Any = from_protobuf(value, context)
+        return {"price": {"cents": found.price.cents}, "note": found.note}
+
+    return {
+        "AVRO": (AvroSerializer(registry, in_avro), AvroDeserializer(registry)),
+        "JSON": (JSONSerializer(in_json, registry), JSONDeserializer(None, None, registry)),
+        "PROTOBUF": (lambda value, context: to_protobuf(order(**value), context), read_protobuf),
+    }
+
+
+def check_header(cluster: Cluster, registry: SchemaRegistryClient) -> None:
+    """A GUID in a header passes the validation, and its record is decoded."""
+    headers: list[Any] = []
+    serializer = AvroSerializer(
+        registry, record("G", n="int"), conf={"schema.id.serializer": header_schema_id_serializer}
+    )
+    cluster.run("topic", "create", "guids", "--partitions", "1", "-c", "confluent.value.schema.validation=true")
+    producer = Producer(dict(cluster.librdkafka))
+    producer.produce(
+        "guids", serializer({"n": 7}, SerializationContext("guids", MessageField.VALUE, headers)), headers=headers
+    )
+    expect(producer.flush(60), 0)
+    expect(json.loads(cluster.run("consume", "guids", "-b", "-e", "--decode")), {"n": 7})
+    expect(cluster.http("GET", "/api/v1/topics/guids/records")[1]["records"][0]["value_decoded"]["json"], '{"n":7}')
+
+
+def validated(binary: str) -> None:
+    """Python and JavaScript read what the command line and HTTP produce, and their records pass the validation."""
+    orders = [{"price": {"cents": cents}, "note": f"größe {cents}"} for cents in (1, -2, 2**40)]
+    with Cluster(binary, settings=ON) as cluster:
+        registry = SchemaRegistryClient({"url": f"{cluster.brokers[0].url}/registry"})
+        for kind, (serializer, deserializer) in shop_schemas(registry).items():
+            topic, message = kind.lower(), "Order" if kind == "PROTOBUF" else None
+            context = SerializationContext(topic, MessageField.VALUE)
+            cluster.run("topic", "create", topic, "--partitions", "1", "-c", "confluent.value.schema.validation=true")
+            expect(send(cluster, topic, [(None, serializer(orders[0], context))]), [])
+            flags = ["--value-message", message] if message else []
+            cluster.run("produce", topic, "--value-schema", "latest", *flags, text=json.dumps(orders[1]))
+            body = {"value_schema": {"message": message}, "records": [{"value": orders[2]}]}
+            expect(cluster.http("POST", f"/api/v1/topics/{topic}/records", body, cluster.brokers[1])[0], 200)
+            encoded = [base64.b64encode(value).decode() for value in values(cluster, topic)]
+            script = Path(__file__).parent / "serializers" / "main.js"
+            printed = subprocess.check_output(
+                ["node", script, f"{cluster.brokers[2].url}/registry", topic, kind, *encoded]
+            )
+            lines = [json.loads(line) for line in printed.splitlines()]
+            expect([line["read"] for line in lines], orders)
+            expect(send(cluster, topic, [(None, base64.b64decode(line["written"])) for line in lines]), [])
+            expect([deserializer(value, context) for value in values(cluster, topic)], orders * 2)
+            for wrong in [b"plain", b"\0\0\0\0\1\0"]:
+                errors: list[Any] = send(cluster, topic, [(None, wrong)])
+                expect([error.code() for error in errors], [KafkaError.INVALID_RECORD])
+        check_header(cluster, registry)
+
+
+def many(binary: str) -> None:
+    """A copied topic has 50,000 Protobuf schemas of 3 kB that import one file of 330 kB."""
+
+    def fields(count: int, tag: int) -> str:
+        return "".join(f" string field_{tag}_{number} = {number};" for number in range(2, count))
+
+    def text(number: int) -> str:
+        return (
+            f'syntax = "proto3"; import "common"; message E{number} {{ T{number % 1000} t = 1;{fields(105, number)} }}'
+        )
+
+    def version(number: int, schema: str, **more: object) -> tuple[str, str]:
+        place = {"subject": f"s{number}", "version": 1}
+        value = {**place, "id": number, "schemaType": "PROTOBUF", "schema": schema, **more}
+        return json.dumps({"keytype": "SCHEMA", **place, "magic": 1}), json.dumps(value)
+
+    shared = [{"name": "common", "subject": "s1", "version": 1}]
+    common = 'syntax = "proto3";' + "".join(f"message T{number} {{{fields(16, 0)} }}" for number in range(1000))
+    with Cluster(binary, size=1, settings=["memory.budget.bytes=4GiB"]) as cluster:
+        cluster.run("topic", "create", "_schemas", "--partitions", "1", "-c", "cleanup.policy=compact")
+        all_versions = [version(1, common), *(version(n, text(n), references=shared) for n in range(2, MANY + 1))]
+        expect(send(cluster, "_schemas", all_versions), [])
+        cluster.brokers[0].kill()
+        cluster.brokers[0].flags += ["--set", *ON]
+        cluster.start(cluster.brokers[0])
+        expect(len(cluster.http("GET", "/registry/subjects")[1]), MANY)
+        for number, wanted in [(MANY - 1, MANY - 1), (MANY + 1, MANY + 1)]:
+            began, body = (
+                time.monotonic(),
+                {"schemaType": "PROTOBUF", "schema": f" {text(number)}", "references": shared},
+            )
+            expect(cluster.http("POST", f"/registry/subjects/new{number}/versions", body)[1].get("id"), wanted)
+            print(f"  a registration: {(time.monotonic() - began) * 1000:.0f} ms")
+        cluster.run("topic", "create", "events", "--partitions", "1")
+        expect(
+            send(cluster, "events", [(None, b"\0" + n.to_bytes(4, "big") + b"\0\n\0") for n in range(2, MANY, 10)]), []
+        )
+        most = 0.0
+        for first in range(0, MANY // 10, 100):
+            page = cluster.http("GET", f"/api/v1/topics/events/records?partition=0&from={first}&limit=100")[1][
+                "records"
+            ]
+            expect(["value_decoded" in one for one in page], [True] * 100)
+            most = max(most, anonymous_mib(cluster))
+        print(f"  {MANY:,} schemas of {len(text(MANY)):,} bytes, a tenth of them in use: {most:.0f} MiB")
+        # The schemas, the parsed ones, and a broker without them.
+        expect(most < 256 + 64 + 64, True)
 
 
 def race(binary: str) -> None:
@@ -325,7 +453,7 @@ def secured(binary: str) -> None:
 
 def main() -> None:
     """Runs the checks that the arguments name, or all."""
-    for check in [clients, race, mirror, secured]:
+    for check in [clients, validated, many, race, mirror, secured]:
         if check.__name__ in sys.argv[2:] or not sys.argv[2:]:
             print(check.__name__, flush=True)
             check(sys.argv[1])

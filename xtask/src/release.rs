@@ -34,7 +34,7 @@ enum Part {
     Ignored,
     /// Validate the OpenAPI document.
     Openapi,
-    /// Use the schema registry with the serializers of confluent-kafka.
+    /// Use the schema registry with Confluent's serializers for Python and JavaScript.
     Schemas,
     /// Do the daily jobs in the console, with Chromium.
     Console,

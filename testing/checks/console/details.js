@@ -151,6 +151,26 @@ async function changeSchemas(visit) {
   await visit.see("currency", "del");
 }
 
+async function produceWithSchema(visit, cluster) {
+  const schema = JSON.stringify({ type: "record", name: "Tick", fields: [{ name: "n", type: "long" }] });
+  await cluster.ask("POST", "topics", { name: "ticks", partitions: 1 });
+  await cluster.ask("POST", "/registry/subjects/ticks-value/versions", { schema });
+  await visit.open("topics/ticks");
+  await visit.click("Produce");
+  await visit.page.getByLabel("Encode the value").check();
+  const value = visit.page.locator('textarea[name="value"]');
+  await value.fill('{"n": "x"}');
+  await visit.click("Produce");
+  await visit.see("field n: expected long", "dialog .note.bad");
+  await value.fill('{"n": 9007199254740993}');
+  await visit.click("Produce");
+  await visit.see("9007199254740993", "pre");
+  await cluster.produce("ticks", [{ value_base64: "AAAAAP8A" }]);
+  await visit.open("topics/ticks?partition=0&from=1&to=2");
+  await visit.see("no schema 255", ".part");
+  await cluster.ask("DELETE", "topics/ticks");
+}
+
 async function changeBrokers(visit) {
   await visit.open("brokers");
   await visit.click("Drain broker 2");
@@ -190,6 +210,7 @@ export const DETAILS = {
   "create, produce to, grow, configure and delete a topic": changeTopic,
   "preview with members, next unread record, delete a group": changeGroups,
   "compare, check and register schemas": changeSchemas,
+  "produce with a schema, and see why a record is not decoded": produceWithSchema,
   "drain, end it, and rebalance": changeBrokers,
   "set and delete a quota, delete a user": changeQuotas,
 };

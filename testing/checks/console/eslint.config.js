@@ -1,4 +1,4 @@
-// The rules for this check and for the console's modules. Paths begin at the repository's root.
+// The rules for the checks and for the console's modules. Paths begin at the repository's root.
 
 import js from "@eslint/js";
 import globals from "globals";
@@ -21,6 +21,6 @@ export default [
     },
   },
   { files: ["broker/http/src/console/**"], languageOptions: { globals: globals.browser } },
-  // Some functions of the check run in the page.
-  { files: ["testing/checks/console/**"], languageOptions: { globals: { ...globals.node, ...globals.browser } } },
+  // Some functions of the console's check run in the page.
+  { files: ["testing/checks/**"], languageOptions: { globals: { ...globals.node, ...globals.browser } } },
 ];
