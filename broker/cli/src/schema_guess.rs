@@ -54,15 +54,21 @@ pub(super) fn guess(file: &Path, text: &str) -> Result<Format, &'static str> {
         }
         Err(_) => Some(Format::Protobuf),
     };
-    by_content.or(by_name).ok_or("the schema could be Avro or JSON Schema; say which with --type")
+    // Nearly any object is a JSON Schema, so a broken Avro file would pass for one.
+    let is_doubtful = (by_content, by_name) == (Some(Format::Json), Some(Format::Avro));
+    by_content
+        .or(by_name)
+        .filter(|_| !is_doubtful)
+        .ok_or("the schema could be Avro or JSON Schema; say which with --type")
 }
 
 fn of_json(json: &Value) -> Option<Format> {
     let has = |keys: &[&str]| keys.iter().any(|key| json.get(key).is_some());
     match json["type"].as_str() {
         _ if json.is_string() || json.is_array() => Some(Format::Avro),
-        None if json["type"].is_object() => Some(Format::Avro),
-        None => Some(Format::Json),
+        None if json["type"].is_object() || has(&["fields", "symbols", "protocol"]) => Some(Format::Avro),
+        None => (has(&JSON_KEYS) || has(&["type"]) || json.as_object().is_none_or(|all| all.is_empty()))
+            .then_some(Format::Json),
         Some(kind) if JSON_TYPES.contains(&kind) => Some(Format::Json),
         Some(kind) if !COMMON_TYPES.contains(&kind) || has(&AVRO_KEYS) => Some(Format::Avro),
         Some(_) if has(&JSON_KEYS) => Some(Format::Json),
@@ -90,6 +96,9 @@ mod tests {
             ("A.AVSC", r#"{"type": "string"}"#, Some(Avro)),
             ("a.schema.json", r#"{"type": "string"}"#, Some(Json)),
             ("-", "true", Some(Json)),
+            ("a.json", r#"{"name": "A", "fields": []}"#, Some(Avro)),
+            ("a.json", r#"{"schema": "\"string\""}"#, None),
+            ("a.avsc", r#"{"type": "integer"}"#, None),
         ] {
             assert_eq!(guess(Path::new(name), text).ok(), expected, "{name}: {text}");
         }

@@ -79,6 +79,26 @@ impl<'a> Datum<'a> {
         SchemaError::field(format!("expected {expected}, found {found}"))
     }
 
+    /// The name of its kind of JSON value.
+    pub(super) const fn kind(&self) -> &'static str {
+        match self {
+            Self::Null => "null",
+            Self::Boolean(_) => "boolean",
+            Self::Number(_) => "number",
+            Self::Text(_) => "string",
+            Self::List(_) => "array",
+            Self::Object(_) => "object",
+        }
+    }
+
+    /// Whether a double would change a digit of this number.
+    pub(super) fn exceeds_double(&self) -> bool {
+        let significant = |text: &str| {
+            text.split(['e', 'E']).next().unwrap_or(text).replace(['-', '.'], "").trim_matches('0').to_owned()
+        };
+        matches!((self, self.float::<f64>()), (Self::Number(digits), Some(near)) if significant(digits) != significant(&format!("{near:e}")))
+    }
+
     pub(super) fn text(&self) -> Option<&str> {
         if let Self::Text(text) = self { Some(text) } else { None }
     }
@@ -92,7 +112,7 @@ impl<'a> Datum<'a> {
     pub(super) fn integer<T: TryFrom<i128>>(&self) -> Option<T> {
         let digits = self.digits()?;
         let exact = || {
-            let Decimal { unscaled, precision: ..=30, .. } = read_decimal(digits, Some(0)).ok()? else { return None };
+            let unscaled = read_decimal(digits, Some(0), 30).ok()?.unscaled;
             let sign = -i128::from(unscaled.first()? >> 7);
             Some(unscaled.iter().fold(sign, |number, byte| number << 8 | i128::from(*byte)))
         };
@@ -112,8 +132,8 @@ impl<'a> Datum<'a> {
         plain.and_then(|text| STANDARD_NO_PAD.decode(text).ok()).ok_or_else(|| self.is_no("bytes in base64"))
     }
 
-    pub(super) fn decimal(&self, scale: Option<i64>) -> Fitted<Decimal> {
-        read_decimal(self.digits().ok_or_else(|| self.is_no("a decimal number"))?, scale)
+    pub(super) fn decimal(&self, scale: Option<i64>, most: i64) -> Fitted<Decimal> {
+        read_decimal(self.digits().ok_or_else(|| self.is_no("a decimal number"))?, scale, most)
     }
 }
 

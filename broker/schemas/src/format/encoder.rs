@@ -60,8 +60,14 @@ impl Encoder {
     /// Encodes text as a person types it: JSON, or else a string without its quotes.
     pub fn encode_text(&self, text: &[u8]) -> Result<Vec<u8>, SchemaError> {
         self.encode(text).or_else(|error| {
-            let is_bare = |text: &&str| !text.trim().starts_with(['{', '[', '"']) && text.trim() != "null";
-            let quoted = str::from_utf8(text).ok().filter(is_bare).and_then(|text| serde_json::to_vec(text).ok());
+            // A number that the schema refuses is a word only where no number fits, as in the key of a string.
+            let has_other_type = matches!(&error, SchemaError::Field { cause, .. } if cause.starts_with("expected"));
+            let is_word = |text: &&str| match Datum::parse(text.as_bytes()) {
+                Ok(Datum::Number(_) | Datum::Boolean(_)) => has_other_type && self.encode(b"1").is_err(),
+                Ok(_) => false,
+                Err(_) => !text.contains(['{', '}', '[', ']', '"']),
+            };
+            let quoted = str::from_utf8(text).ok().filter(is_word).and_then(|text| serde_json::to_vec(text).ok());
             quoted.and_then(|json| self.encode(&json).ok()).ok_or(error)
         })
     }

@@ -86,7 +86,10 @@ fn multiply_add(number: &mut Vec<u64>, base: u64, factor: u64, mut carry: u64) {
         carry += *digit * factor;
         (*digit, carry) = (carry % base, carry / base);
     }
-    number.extend((carry > 0).then_some(carry));
+    while carry > 0 {
+        number.push(carry % base);
+        carry /= base;
+    }
 }
 
 /// Converts a big-endian integer in two's complement, divided by `10^scale`.
@@ -120,8 +123,8 @@ pub(super) struct Decimal {
     pub(super) precision: usize,
 }
 
-/// Reads a decimal without rounding, at the given scale or else at that of the text.
-pub(super) fn read_decimal(text: &str, scale: Option<i64>) -> Result<Decimal, SchemaError> {
+/// Reads a decimal without rounding, at the given scale or else at that of the text, and with at `most` so many digits.
+pub(super) fn read_decimal(text: &str, scale: Option<i64>, most: i64) -> Result<Decimal, SchemaError> {
     let malformed = || SchemaError::field(format!("expected a decimal number, found {text:?}"));
     let (number, exponent) = text.split_once(['e', 'E']).unwrap_or((text, "0"));
     let magnitude = number.strip_prefix(['+', '-']).unwrap_or(number);
@@ -137,10 +140,17 @@ pub(super) fn read_decimal(text: &str, scale: Option<i64>) -> Result<Decimal, Sc
     if precision < all.trim_end_matches('0').len() {
         return Err(SchemaError::field(format!("{text} has more than {scale} digits after the point")));
     }
+    if length > most {
+        return Err(SchemaError::field(format!(
+            "{text} has more than {} digits before the point",
+            most.saturating_sub(scale)
+        )));
+    }
     DECIMAL_DIGITS.check(precision)?;
-    let mut bytes = vec![0];
-    for digit in all.bytes().chain(std::iter::repeat(b'0')).take(precision) {
-        multiply_add(&mut bytes, 256, 10, u64::from(digit - b'0'));
+    let (digits, mut bytes) = (all.bytes().chain(std::iter::repeat(b'0')).take(precision).collect::<Vec<_>>(), vec![0]);
+    for chunk in digits.chunks(16) {
+        let number = chunk.iter().fold(0, |number, digit| 10 * number + u64::from(digit - b'0'));
+        multiply_add(&mut bytes, 256, 10_u64.pow(chunk.len() as u32), number);
     }
     bytes.push(0);
     if number.starts_with('-') && precision > 0 {

@@ -26,6 +26,30 @@ impl Output {
         self.text
     }
 
+    pub(super) const fn position(&self) -> usize {
+        self.text.len()
+    }
+
+    /// The kind of the JSON value that begins at `start`.
+    pub(super) fn kind_at(&self, start: usize) -> &'static str {
+        match self.text.as_bytes().get(start) {
+            Some(b'n') => "null",
+            Some(b't' | b'f') => "boolean",
+            Some(b'"') => "string",
+            Some(b'[') => "array",
+            Some(b'{') => "object",
+            _ => "number",
+        }
+    }
+
+    /// Makes the value that begins at `start` the only member of an object.
+    pub(super) fn wrap(&mut self, start: usize, key: &str) -> Written {
+        let opening = format!("{{{}:", serde_json::Value::from(key));
+        self.budget.spend(opening.len())?;
+        self.text.insert_str(start, &opening);
+        self.raw("}")
+    }
+
     /// Counts work that writes nothing against the same limit.
     pub(super) fn charge(&mut self, bytes: usize) -> Written {
         self.budget.spend(bytes)

@@ -119,6 +119,11 @@ impl<'a> Asking<'a> {
 
     /// Checks the form of a client's schema for `subject`, without parsing its text.
     pub(super) fn define(&self, subject: &str, draft: &Draft) -> Result<Definition, RegistryError> {
+        let mut edits = draft.schema_tags_to_add.iter().chain(&draft.schema_tags_to_remove).flatten();
+        if edits.next().is_some() || draft.propagate_schema_tags == Some(true) {
+            let fields = "'schemaTagsToAdd', 'schemaTagsToRemove' and 'propagateSchemaTags'";
+            return Code::NotPermitted.refuse(format!("{fields} are not supported: write the tags into the schema."));
+        }
         draft.metadata.iter().try_for_each(contract::check_metadata)?;
         draft.rule_set.iter().try_for_each(contract::check_rules)?;
         let (metadata, rule_set) = (draft.metadata.clone(), draft.rule_set.clone());

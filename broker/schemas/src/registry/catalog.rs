@@ -13,7 +13,7 @@ use uuid::Uuid;
 use super::contract;
 use super::error::{Code, RegistryError};
 use super::model::{Definition, Id, Mode, Place, SchemaKey, Selector, tree_size};
-use super::names::{qualify, split};
+use super::names::{GLOBAL, is_within, qualify, split};
 use super::record::{self, DeleteSubjectValue, Key, ModeValue, Record, RetiredValue, SchemaValue, StatedGuid};
 use super::request::Deleted;
 use super::settings::Settings;
@@ -106,6 +106,14 @@ impl Catalog {
                 {
                     all.range_mut(..=value.version).for_each(|(_, version)| version.is_deleted = true);
                 }
+            }
+            Key::ClearSubject { subject } => {
+                let names =
+                    self.subjects.iter().filter(|(name, _)| value.is_some() && is_within(name, subject.as_deref()));
+                let all = names.flat_map(|(name, all)| {
+                    all.iter().filter(|(_, it)| it.is_deleted).map(|(at, _)| (name.clone(), *at))
+                });
+                all.collect::<Vec<Place>>().iter().for_each(|place| self.remove_version(place));
             }
             Key::Noop { retired: Some(id), context } => {
                 let retired = SchemaKey { id: *id, context: context.clone() };
@@ -276,7 +284,8 @@ impl Catalog {
 
     pub(super) fn mode(&self, subject: Option<&str>) -> Mode {
         let context = subject.map(|subject| qualify("", split(subject).0));
-        let modes = [subject.map(str::to_owned), context, None].map(|scope| self.modes.get(&scope).copied());
+        let modes = [subject.map(str::to_owned), context, None, Some(GLOBAL.to_owned())]
+            .map(|scope| self.modes.get(&scope).copied());
         let overriding = modes[1..].iter().flatten().find(|mode| **mode == Mode::ReadOnlyOverride);
         overriding.or_else(|| modes.iter().flatten().next()).copied().unwrap_or_default()
     }

@@ -143,6 +143,19 @@ pub(super) fn inherit(new: &mut Definition, latest: Option<&Definition>, setting
     }
 }
 
+/// Whether the settings add metadata or rules to each new version.
+pub(super) fn is_imposed(settings: &Settings) -> bool {
+    settings.keys().any(|name| name.ends_with("Metadata") || name.ends_with("RuleSet"))
+}
+
+/// Whether a client's schema states an empty part that the `latest` version has.
+pub(super) fn removes(new: &Definition, latest: &Definition) -> bool {
+    let is_empty = |part: &Value| tidy(part, "\0").is_none();
+    [(&new.metadata, &latest.metadata), (&new.rule_set, &latest.rule_set)]
+        .iter()
+        .any(|(new, old)| new.as_ref().is_some_and(is_empty) && !old.as_ref().is_none_or(is_empty))
+}
+
 /// Updates the number of the version in metadata that has one.
 pub(super) fn number(definition: &mut Definition, version: i32) {
     let properties = definition.metadata.as_mut().and_then(|metadata| metadata.get_mut("properties"));

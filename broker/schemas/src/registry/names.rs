@@ -5,6 +5,9 @@ use super::error::{Code, RegistryError};
 /// The most bytes of a subject, and of a context. The longest topic name fits, with `-value`.
 const SUBJECT_MAX: usize = 255;
 
+/// The context whose settings and mode lie below those of all others.
+pub(super) const GLOBAL: &str = ":.__GLOBAL:";
+
 /// Divides a subject into its context, which is empty for the default one, and its name there.
 pub(super) fn split(subject: &str) -> (&str, &str) {
     subject.strip_prefix(":.").map_or(("", subject), |rest| rest.split_once(':').unwrap_or((rest, "")))
@@ -48,4 +51,10 @@ pub(super) fn has_prefix(subject: &str, prefix: &str) -> bool {
     let (context, name) = split(subject);
     let (wanted, start) = prefix.strip_prefix(":*:").map_or_else(|| split(prefix), |start| (context, start));
     context == wanted && name.starts_with(start)
+}
+
+/// Whether `scope` is `subject`, or its context.
+pub(super) fn is_within(subject: &str, scope: Option<&str>) -> bool {
+    let (context, name) = split(scope.unwrap_or_default());
+    split(subject).0 == context && (name.is_empty() || split(subject).1 == name)
 }

@@ -177,6 +177,7 @@ fn list(cx: &Asking<'_>, listing: &Listing, wishes: Wishes) -> Answer {
         return Code::TooLarge
             .refuse(format!("The list has more than {} MiB: set a lower 'limit'.", LISTED_BYTES_MAX >> 20));
     }
+    chosen.iter().try_for_each(|(.., stored)| require_readable(&stored.definition, stored.key.id))?;
     let row = |(subject, number, stored): (&String, i32, &Stored)| {
         placed(shown(stored, &stored.definition, wishes), (subject.clone(), number), stored)
     };

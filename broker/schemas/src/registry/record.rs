@@ -49,6 +49,10 @@ pub(super) enum Key {
     DeleteSubject {
         subject: String,
     },
+    /// Removes the soft-deleted versions of a subject or a context. Confluent's registry writes it before an import.
+    ClearSubject {
+        subject: Option<String>,
+    },
     /// Other registries skip this type. With an id, it outlives the compaction of that id's last version.
     Noop {
         #[serde(rename = "retiredId")]

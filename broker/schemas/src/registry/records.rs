@@ -27,8 +27,8 @@ pub struct Choice {
 }
 
 /// Whether a version of `stored` is in a subject that meets `is_meant`, in whichever context.
-fn is_in(cx: &Asking<'_>, stored: &Stored, deleted: Deleted, is_meant: impl Fn(&str) -> bool) -> bool {
-    cx.catalog.places(&stored.key, deleted).any(|(subject, _)| is_meant(subject) || is_meant(split(subject).1))
+fn is_in(cx: &Asking<'_>, stored: &Stored, is_meant: impl Fn(&str) -> bool) -> bool {
+    cx.catalog.places(&stored.key, Deleted::With).any(|(subject, _)| is_meant(subject) || is_meant(split(subject).1))
 }
 
 /// Returns the schema that a query names, if the user may read it.
@@ -44,14 +44,16 @@ pub(super) fn find<'a>(cx: &Asking<'a>, wanted: &Wanted) -> Result<&'a Stored, R
         _ if matches!(id, SchemaId::Guid(_)) => prefer(&|stored| cx.may_read_any([&stored.key])),
         Wanted::Id(_, subject) => {
             let subject = cx.unalias(subject);
-            let has_subject = |stored: &Stored| is_in(cx, stored, Deleted::With, |name| name == subject);
+            let has_subject = |stored: &Stored| is_in(cx, stored, |name| name == subject);
             prefer(&has_subject);
             all.retain(|stored| has_subject(stored) || stored.key.context == split(&subject).0);
         }
         Wanted::InRecord(_, topic, part) => {
             let (own, prefix) = (cx.unalias(&part.subject(topic)), format!("{topic}-"));
-            prefer(&|stored| is_in(cx, stored, Deleted::With, |name| name == own));
-            prefer(&|stored| is_in(cx, stored, Deleted::With, |name| name.starts_with(&prefix)));
+            prefer(&|stored| is_in(cx, stored, |name| name == own));
+            prefer(&|stored| {
+                is_in(cx, stored, |name| name.strip_prefix(&prefix).is_some_and(|record| !record.contains('-')))
+            });
             if all.iter().any(|stored| stored.guid != all[0].guid) && all.iter().any(|it| cx.may_read_any([&it.key])) {
                 return Code::SubjectNotFound.refuse(format!(
                     "Several contexts have a schema {id}, and no subject tells which one the topic uses."
@@ -98,7 +100,10 @@ pub(super) fn objection(
             schema.iter().flat_map(|schema| schema.record_names()).map(|name| format!("{prefix}{name}")).collect()
         };
         let subjects: std::collections::BTreeSet<String> = subjects.iter().map(|subject| cx.unalias(subject)).collect();
-        if is_in(cx, stored, Deleted::Without, |name| subjects.contains(name)) {
+        // Another context must not be a way around the compatibility and the mode of the default one's subject.
+        let stands_in = |name: &str| subjects.contains(name) && !cx.catalog.subjects.contains_key(name);
+        let mut places = cx.catalog.places(&stored.key, Deleted::Without);
+        if places.any(|(subject, _)| subjects.contains(subject) || stands_in(split(subject).1)) {
             return Ok(None);
         }
     }

@@ -13,7 +13,7 @@ use super::names::split;
 use super::record::{Key, Record, SchemaValue, StatedGuid};
 use super::request::{Deleted, Draft};
 use super::sameness::Sought;
-use super::{contract, parsed, read};
+use super::{contract, parsed, read, settings};
 
 /// The most versions of a subject, soft-deleted ones included. It bounds the work of a transitive check.
 const VERSIONS_MAX: usize = 1_000;
@@ -24,10 +24,7 @@ pub(super) fn plan(cx: &Asking<'_>, subject: &str, draft: &Draft) -> Result<(Vec
     let (wanted_id, wanted_version) =
         (draft.id.filter(|id| *id > 0), draft.version.filter(|it| *it > 0).or_else(stated));
     let mut sought = Sought::new(cx, subject, draft)?;
-    if !is_import {
-        sought.inherit();
-    }
-    if let Some((number, stored)) = sought.find_version(Deleted::Without)?
+    if let Some((number, stored)) = find_registered(cx, subject, &mut sought, is_import)?
         && wanted_id.is_none_or(|id| id == stored.key.id)
         && wanted_version.is_none_or(|wanted| wanted == number)
     {
@@ -76,6 +73,30 @@ pub(super) fn plan(cx: &Asking<'_>, subject: &str, draft: &Draft) -> Result<(Vec
         },
     };
     Ok((vec![cx.catalog.put(&key, &value)], answer))
+}
+
+/// Returns the version that makes a new one needless. Completes the schema as a new version, unless it is imported.
+fn find_registered<'a>(
+    cx: &Asking<'a>,
+    subject: &str,
+    sought: &mut Sought<'a>,
+    is_import: bool,
+) -> Result<Option<(i32, &'a Stored)>, RegistryError> {
+    if is_import {
+        return sought.find_version(Deleted::Without);
+    }
+    // An older version without rules must not pass for their removal.
+    let is_removal = cx.latest(subject).is_some_and(|latest| contract::removes(&sought.definition, &latest.definition));
+    // The producer of a version from before the rules goes on, unless the settings put rules on all.
+    if !is_removal
+        && !contract::is_imposed(&settings::in_scope(cx.catalog, Some(subject)))
+        && let Some(found) = sought.find_version(Deleted::Without)?
+    {
+        return Ok(Some(found));
+    }
+    sought.inherit();
+    let is_latest = |stored: &Stored| cx.latest(subject).is_some_and(|latest| latest.key == stored.key);
+    Ok(sought.find_version(Deleted::Without)?.filter(|(_, stored)| !is_removal || is_latest(stored)))
 }
 
 /// A serializer takes the rules that it must run from this answer, so it then has the whole schema, with the user's text.

@@ -29,6 +29,15 @@ pub struct Draft {
     pub metadata: Option<Value>,
     /// The rules that clients run. They are inherited too.
     pub rule_set: Option<Value>,
+    /// Tags that Confluent's registry would write into the text. Refused unless it is empty.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub schema_tags_to_add: Option<Vec<Value>>,
+    /// Refused unless it is empty.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub schema_tags_to_remove: Option<Vec<Value>>,
+    /// Refused if it is true.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub propagate_schema_tags: Option<bool>,
     /// Whether the order of a Protobuf schema's fields, values and imports does not count.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub normalize: bool,

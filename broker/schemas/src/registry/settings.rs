@@ -9,7 +9,7 @@ use super::catalog::Catalog;
 use super::contract;
 use super::error::{Code, RegistryError};
 use super::model::{Level, Mode};
-use super::names::{self, has_prefix, qualify, split};
+use super::names::{self, is_within, qualify, split};
 use super::record::{Key, ModeValue, Record};
 
 /// The fields of a `CONFIG` record. A copied one keeps those that have no effect here.
@@ -66,7 +66,7 @@ pub fn read_settings(mut fields: Settings) -> Result<Settings, RegistryError> {
 /// Returns the settings of `scope`, over those of its context. The registry's own are those of the default context.
 pub(super) fn in_scope(catalog: &Catalog, scope: Option<&str>) -> Settings {
     let context = scope.map(|scope| qualify("", split(scope).0)).filter(|context| !context.is_empty());
-    [context, scope.map(str::to_owned)]
+    [Some(names::GLOBAL.to_owned()), context, scope.map(str::to_owned)]
         .iter()
         .filter_map(|scope| catalog.settings.get(scope))
         .flat_map(Map::clone)
@@ -128,10 +128,7 @@ pub(super) fn set_mode(cx: &Asking<'_>, subject: Option<&str>, mode: Option<Mode
     };
     subject.map_or(Ok(()), |_| cx.require_room())?;
     if mode == Mode::Import && before != Mode::Import && !is_forced {
-        let concerned = cx.catalog.subjects.iter().filter(|(name, _)| match subject {
-            Some(subject) if !split(subject).1.is_empty() => subject == *name,
-            context => has_prefix(name, context.unwrap_or_default()),
-        });
+        let concerned = cx.catalog.subjects.iter().filter(|(name, _)| is_within(name, subject));
         if concerned.flat_map(|(_, versions)| versions.values()).any(|version| !version.is_deleted) {
             return Code::NotPermitted.refuse("Cannot import since found existing subjects. Set force=true to go on.");
         }

@@ -44,13 +44,13 @@ impl Decoder<'_> {
             }
             Type::Union(branches) => {
                 let branch = typed.part(*pick(branches, self.input.zigzag()?, "a union has no branch")?);
-                if branch.get().json_kind() == "null" || !typed.is_ambiguous(branches) {
-                    return self.value(branch, depth);
-                }
-                self.output.raw("{")?;
-                self.output.key(branch.get().branch_name())?;
-                self.value(branch, depth + 1)?;
-                self.output.raw("}")
+                let (start, own) = (self.output.position(), branch.get().json_kind());
+                self.value(branch, depth)?;
+                // NaN and a time outside of a day have the form of another type.
+                let shown = self.output.kind_at(start);
+                let is_disguised = shown != own && branches.iter().any(|id| typed.part(*id).get().json_kind() == shown);
+                let is_named = own != "null" && (is_disguised || typed.is_ambiguous(branches));
+                if is_named { self.output.wrap(start, branch.get().branch_name()) } else { Ok(()) }
             }
             Type::Record(_, fields) => {
                 self.output.raw("{")?;

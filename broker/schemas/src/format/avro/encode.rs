@@ -89,7 +89,7 @@ impl Encoder<'_> {
         depth: usize,
     ) -> Fitted {
         self.budget.spend(fields.len())?;
-        if fields.iter().filter(|field| members.contains_key(&field.name)).count() < members.len() {
+        if !self.is_default && fields.iter().filter(|field| members.contains_key(&field.name)).count() < members.len() {
             let unknown = members.keys().find(|name| fields.iter().all(|field| field.name != **name));
             let error = SchemaError::field(format!("the {} has no such field", own.get().describe()));
             return Err(error.in_member(unknown.map_or("", String::as_str)));
@@ -149,11 +149,7 @@ impl Encoder<'_> {
             let (first, second) = (first.branch_name(), second.branch_name());
             return Err(SchemaError::field(format!("it fits {first} and {second}: write {{\"{first}\": ...}}")));
         }
-        // Any word can pass for base64, and any number for a float.
-        let is_loose = |kind: &Type| {
-            matches!(kind, Type::Fixed(_, _, None) | Type::Primitive(Primitive::Bytes | Primitive::Float, None))
-        };
-        let best = fitting.into_iter().min_by_key(|(kind, _)| !self.is_default && is_loose(kind));
+        let best = fitting.into_iter().min_by_key(|(kind, _)| if self.is_default { 0 } else { distance(kind, datum) });
         let bytes = match (best, named) {
             (Some((_, bytes)), _) => bytes,
             (None, Some(outcome)) => outcome?,
@@ -190,7 +186,13 @@ impl Encoder<'_> {
             (Primitive::Double, _) if is_float => {
                 self.bytes.extend(datum.float::<f64>().ok_or_else(wrong)?.to_le_bytes())
             }
-            (Primitive::String, Datum::Text(text)) => self.sized(text.as_bytes()),
+            (Primitive::String, Datum::Text(text)) => {
+                // Readers parse the string of a UUID.
+                if logical.is_some() && !self.is_default {
+                    self.binary(datum, logical, None)?;
+                }
+                self.sized(text.as_bytes());
+            }
             (Primitive::Bytes, _) => {
                 let bytes = self.binary(datum, logical, None)?;
                 self.sized(&bytes);
@@ -201,24 +203,22 @@ impl Encoder<'_> {
     }
 
     /// Returns the contents of `bytes`, or of a `fixed` of `size` bytes.
-    fn binary(&self, datum: &Datum<'_>, logical: Option<Logical>, size: Option<usize>) -> Fitted<Vec<u8>> {
+    fn binary(&mut self, datum: &Datum<'_>, logical: Option<Logical>, size: Option<usize>) -> Fitted<Vec<u8>> {
         match logical {
             _ if self.is_default => {
                 let letters = datum.text().and_then(|text| text.chars().map(|one| u8::try_from(one).ok()).collect());
                 letters.ok_or_else(|| datum.is_no("bytes"))
             }
             Some(Logical::Decimal { scale, precision }) => {
-                let decimal = datum.decimal(Some(scale))?;
-                if decimal.precision as i64 > precision {
-                    return Err(datum.is_no(format!("at most {} digits before the point", precision - scale)));
-                }
+                let decimal = datum.decimal(Some(scale), precision)?;
+                self.budget.spend(decimal.precision.pow(2) / (4 * BYTES_PER_STEP))?;
                 let padding = size.unwrap_or(0).saturating_sub(decimal.unscaled.len());
                 ENCODED_BYTES.check(padding)?;
                 let sign = if decimal.unscaled.first() >= Some(&0x80) { 0xff } else { 0 };
                 Ok([vec![sign; padding], decimal.unscaled].concat())
             }
             Some(Logical::BigDecimal) => {
-                let (decimal, mut bytes) = (datum.decimal(None)?, Vec::new());
+                let (decimal, mut bytes) = (datum.decimal(None, i64::MAX)?, Vec::new());
                 put_varint(&mut bytes, zigzag(decimal.unscaled.len() as i64));
                 bytes.extend(decimal.unscaled);
                 put_varint(&mut bytes, zigzag(decimal.scale));
@@ -232,6 +232,18 @@ impl Encoder<'_> {
             Some(Logical::Duration) => duration(datum).ok_or_else(|| datum.is_no("months, days and milliseconds")),
             _ => datum.bytes(),
         }
+    }
+}
+
+/// Ranks the branches that take a value. The first is one that is decoded to this very value.
+fn distance(branch: &Type, datum: &Datum<'_>) -> u8 {
+    match branch {
+        Type::Primitive(Primitive::Float, _) => 4,
+        Type::Primitive(Primitive::Double, _) if datum.exceeds_double() => 3,
+        _ if branch.json_kind() != datum.kind() => 2,
+        // Any word can pass for base64.
+        Type::Fixed(_, _, None) | Type::Primitive(Primitive::Bytes, None) => 1,
+        _ => 0,
     }
 }
 

@@ -257,6 +257,7 @@ const fn annotates(logical: Logical, primitive: Primitive) -> bool {
     matches!(
         (logical, primitive),
         (Logical::Decimal { .. } | Logical::BigDecimal, Primitive::Bytes)
+            | (Logical::Uuid, Primitive::String)
             | (Logical::Date | Logical::Time(_), Primitive::Int | Primitive::Long)
             | (Logical::Timestamp(_) | Logical::LocalTimestamp(_), Primitive::Long)
     )

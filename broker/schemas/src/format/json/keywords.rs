@@ -179,8 +179,14 @@ pub(super) fn names(array: Option<&Value>) -> BTreeSet<&str> {
 
 /// The numbers 1 and 1.0 are the same value.
 pub(super) fn text(value: &Value) -> String {
-    match value.as_f64() {
-        Some(number) if value.is_f64() && number.fract() == 0.0 && number.abs() < 1e19 => format!("{number:.0}"),
+    match (value.as_f64(), value) {
+        (_, Value::Array(items)) => format!("[{}]", items.iter().map(text).collect::<Vec<_>>().join(",")),
+        (_, Value::Object(members)) => {
+            let members =
+                members.iter().map(|(name, member)| format!("{}:{}", Value::from(name.as_str()), text(member)));
+            format!("{{{}}}", members.collect::<Vec<_>>().join(","))
+        }
+        (Some(number), _) if value.is_f64() && number.fract() == 0.0 && number.abs() < 1e19 => format!("{number:.0}"),
         _ => value.to_string(),
     }
 }

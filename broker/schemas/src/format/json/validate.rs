@@ -15,8 +15,8 @@ use crate::format::error::SchemaError;
 use crate::format::limits::{Budget, Limit, STEPS};
 
 const DEPTH: Limit = Limit(250, "levels of subschemas");
-const PATTERNS_KEPT: usize = 64;
-const AUTOMATON_BYTES: usize = 256 << 10;
+const PATTERNS_KEPT: usize = 32;
+const AUTOMATON_BYTES: usize = 1 << 20;
 const BYTES_PER_STEP: usize = 16;
 const STEPS_PER_PATTERN: usize = 500;
 
@@ -104,6 +104,21 @@ fn kind(node: &Node, value: &Value) -> Fitted {
     })
 }
 
+/// Escapes the letters in a class that are plain in JavaScript, and operators for the library.
+fn from_ecma(pattern: &str) -> String {
+    let (mut escaped, mut letters, mut in_class) = (String::new(), pattern.chars().peekable(), false);
+    while let Some(letter) = letters.next() {
+        escaped.extend((in_class && "[&~".contains(letter)).then_some('\\'));
+        escaped.push(letter);
+        in_class = (in_class || letter == '[') && letter != ']';
+        if let Some(next) = letters.next_if(|_| letter == '\\') {
+            escaped.push(next);
+            escaped.extend(letters.next_if(|dash| in_class && *dash == '-' && "wWdDsS".contains(next)).map(|_| "\\-"));
+        }
+    }
+    escaped
+}
+
 impl Walk<'_> {
     fn value(&mut self, id: NodeId, value: &Value, depth: usize) -> Fitted<Evaluated> {
         DEPTH.check(depth)?;
@@ -178,7 +193,7 @@ impl Walk<'_> {
             return Ok(regex.is_match(text));
         }
         self.budget.spend(STEPS_PER_PATTERN + pattern.len())?;
-        let regex = RegexBuilder::new(pattern).size_limit(AUTOMATON_BYTES).build();
+        let regex = RegexBuilder::new(&from_ecma(pattern)).size_limit(AUTOMATON_BYTES).build();
         let regex =
             regex.map_err(|error| SchemaError::invalid(format!("the pattern {pattern} cannot be checked: {error}")))?;
         if self.patterns.len() == PATTERNS_KEPT {

@@ -23,7 +23,7 @@ const HEADER: [u32; 6] = [1, 3, 9, 10, 11, 12];
 const ROOT: &str = "";
 /// Confluent's registry gives this name to a schema that came as text.
 const DEFAULT_NAME: &str = "default";
-/// The order in which Confluent's client for Java prints statements. Fields and the values of enums have no keyword.
+/// The order in which Confluent's client for Java prints statements. Fields, groups and values have no keyword.
 const ORDER: [&str; 12] = [
     "syntax ",
     "package ",
@@ -185,7 +185,7 @@ fn block(lines: &mut Lines<'_>, is_normal: bool) -> u128 {
         }
         let (kind, print) = (ORDER.iter().position(|keyword| line.starts_with(keyword)), hash.finish());
         let rank = (is_normal && !line.starts_with("message ")).then_some(print);
-        statements.extend((!line.is_empty()).then_some(((kind, rank), print)));
+        statements.extend((!line.is_empty()).then_some(((kind, line.ends_with('{'), rank), print)));
     }
     statements.sort_by_key(|(order, _)| *order);
     Fingerprint::of(statements.iter().flat_map(|(_, print)| print.to_le_bytes()).collect::<Vec<_>>())

@@ -74,7 +74,7 @@ fn readable(message: &str, datum: &Datum<'_>, bytes: &mut Vec<u8>) -> Fitted<boo
             (total / NANOS_PER_SECOND, total % NANOS_PER_SECOND)
         }
         "confluent.type.Decimal" => {
-            let decimal = datum.decimal(None)?;
+            let decimal = datum.decimal(None, i64::MAX)?;
             let scale = i32::try_from(decimal.scale).map_err(|_| datum.is_no("a smaller exponent"))?;
             delimited(bytes, 1, &decimal.unscaled);
             varints(bytes, [(2, decimal.precision as i64), (3, scale.into())]);
@@ -165,6 +165,12 @@ impl Encoder {
         let mut bytes = Vec::new();
         let key = match (entry.field(1).map(|field| field.kind), name.parse()) {
             (Some(Type::Bool), Ok(truth)) => Datum::Boolean(truth),
+            // Two spellings of one number would be one entry.
+            (Some(kind), _)
+                if kind != Type::String && !name.parse::<i128>().is_ok_and(|number| number.to_string() == name) =>
+            {
+                return Err(SchemaError::field("it is no key of this map"));
+            }
             _ => Datum::Text(name.to_owned()),
         };
         for (field, datum) in entry.get().fields.iter().zip([&key, value]) {

@@ -46,8 +46,15 @@ fn avro_takes_each_usual_form_and_rounds_nothing() {
             (decimal, "-1.28", "'-1.28'"),
             (decimal, "-0.0", "'0.00'"),
             (decimal, "0.001", "more than 2 digits after the point"),
-            (decimal, "1e28", "at most 28 digits before the point"),
-            (decimal, "1e999999999", "2400 digits in a decimal"),
+            (decimal, "1e28", "more than 28 digits before the point"),
+            (decimal, "1e999999999", "more than 28 digits before the point"),
+            (&format!("['double',{decimal}]"), "12345678901234567890.12", "'12345678901234567890.12'"),
+            (&format!("[{decimal},'long']"), "7", "7"),
+            (&format!("['null',{date},'long']"), "5", "5"),
+            ("['double','long']", "9007199254740993", "{'long':9007199254740993}"),
+            ("['double','string']", "{'double':'NaN'}", "{'double':'NaN'}"),
+            ("['double','string']", "'NaN'", "'NaN'"),
+            ("{'type':'string','logicalType':'uuid'}", "'23'", "expected a UUID"),
             (millis, "'2026-01-31 15:30:00.5+01:00'", "'2026-01-31T14:30:00.5Z'"),
             (millis, "'-292275055-05-16T16:47:04.192Z'", "'-292275055-05-16T16:47:04.192Z'"),
             (millis, "'2026-01-31T14:30:00'", "expected a time such as"),
@@ -127,6 +134,8 @@ fn json_is_validated_and_stays_as_it_is() {
             (late, "{'c':1}", "field c: the schema allows no value"),
             ("{'contains':{'const':1},'maxContains':1}", "[1,1]", "maxContains is 1"),
             ("{'not':{'pattern':'(?=a)'}}", "'b'", "cannot be checked"),
+            ("{'pattern':'^[\\\\w-.]+[^[].{1,4096}$'}", "'a-.bc'", "'a-.bc'"),
+            ("{'enum':[{'a':1.0}]}", "{'a':1}", "{'a':1}"),
             ("{'$ref':'#'}", "1", "levels of subschemas"),
         ],
     );
@@ -147,6 +156,16 @@ fn a_word_needs_no_quotes_but_broken_json_is_no_word() {
         assert_eq!(
             encoder.encode_text(text.as_bytes()).ok().as_ref().map(|bytes| &bytes[6..]),
             expected.map(str::as_bytes)
+        );
+    }
+    for (format, text, input) in [
+        (Json, "{'type':['integer','string'],'maximum':5}", "7"),
+        (Json, "{}", "a: 1}"),
+        (Avro, "['int','string']", "2147483648"),
+    ] {
+        assert!(
+            Encoder::new(Arc::new(valid(format, text)), 1, None).unwrap().encode_text(input.as_bytes()).is_err(),
+            "{input}"
         );
     }
 }

@@ -87,3 +87,17 @@ fn validation_takes_a_live_version_under_the_subject_of_its_strategy() {
         assert_eq!(scene.registry.view().objection(&used).unwrap().is_none(), is_taken, "{used:?}");
     }
 }
+
+#[test]
+fn a_context_is_no_way_around_a_subject_and_no_hint_for_a_topic_with_a_similar_name() {
+    let mut scene = scene();
+    assert_eq!(scene.register(":.x:stock-value", record("other")), placed(3, 1));
+    scene.register(":.eu:orders-refunds-value", record("cents")).unwrap();
+    let by_topic = Wanted::InRecord(SchemaId::Number(1), "orders".to_owned(), Part::Value);
+    assert_eq!(code(scene.read(&Query::Schema(by_topic))), Code::SubjectNotFound);
+    let used =
+        SchemaUse { id: SchemaId::Number(3), part: Part::Value, strategy: Strategy::Topic, topic: "stock".into() };
+    assert!(scene.registry.view().objection(&used).unwrap().is_some());
+    scene.set(":.__GLOBAL:", json!({"compatibility": "none"})).unwrap();
+    assert_eq!(scene.register(":.x:stock-value", record("any")), placed(4, 2));
+}

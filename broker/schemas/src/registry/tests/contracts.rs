@@ -85,3 +85,16 @@ fn a_guid_is_the_stated_one_or_else_the_md5_of_the_schema() {
         );
     }
 }
+
+#[test]
+fn the_producer_of_a_version_from_before_the_rules_goes_on_but_that_version_is_not_their_removal() {
+    let mut scene = Scene::default();
+    scene.register("t-value", record("x")).unwrap();
+    scene.register("t-value", Draft { rule_set: Some(rules(&["a"])), ..record("x") }).unwrap();
+    assert_eq!(scene.register("t-value", record("x")), placed(1, 1));
+    for _ in 0..2 {
+        assert_eq!(scene.register("t-value", Draft { rule_set: Some(json!({})), ..record("x") }), placed(1, 3));
+    }
+    let tagged = Draft { schema_tags_to_add: Some(vec![json!({})]), ..record("x") };
+    assert!(scene.register("t-value", tagged).unwrap_err().to_string().contains("schemaTagsToAdd"));
+}

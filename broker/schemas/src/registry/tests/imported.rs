@@ -107,3 +107,14 @@ fn a_survey_names_all_that_is_not_served() {
     }
     assert_eq!(code(scene.read(&Query::Schema(1.into()))), Code::NotPermitted);
 }
+
+#[test]
+fn an_import_may_reuse_an_id_that_the_other_registry_has_cleared() {
+    let version = |subject| format!(r#"{{"keytype":"SCHEMA","subject":"{subject}","version":1}}"#).leak() as &str;
+    let mut scene = imported(&[
+        (version("a"), r#"{"subject":"a","version":1,"id":9,"schema":"\"int\"","deleted":true}"#),
+        (r#"{"keytype":"CLEAR_SUBJECT","subject":null,"magic":0}"#, "{}"),
+        (version("b"), r#"{"subject":"b","version":1,"id":9,"schema":"\"double\""}"#),
+    ]);
+    assert_eq!(scene.read(&Query::Schema(9.into())), Ok(json!({"schema": "\"double\""})));
+}
