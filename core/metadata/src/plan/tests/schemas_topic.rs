@@ -58,7 +58,7 @@ fn the_registry_alone_creates_and_changes_it() {
 fn validation_needs_the_registry_and_a_finalized_upgrade() {
     let refusal = |level: u16, registry: &str| {
         let mut cluster = super::tiering::at_level(level, &[("schema.registry.enable", registry)]);
-        let mut wanted = topic("t", 1, 3);
+        let mut wanted = topic("checked", 1, 1);
         wanted.configs.push(("confluent.key.schema.validation".to_owned(), Some("true".to_owned())));
         cluster.create_one(wanted).err().map(|error| error.message).unwrap_or_default()
     };
