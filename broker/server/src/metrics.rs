@@ -12,6 +12,7 @@ pub mod logins;
 pub mod memory;
 pub mod peer_tls;
 pub mod process;
+pub mod queues;
 pub mod quotas;
 mod recorder;
 pub mod registry;
@@ -33,7 +34,6 @@ pub(crate) use latencies::Latencies;
 pub use recorder::{Recorder, spawn};
 use row::rows;
 pub use row::{Kind, Metric};
-use transactions::TransactionMeters;
 
 /// The rows of this file and of its submodules.
 const TABLES: &[&[Metric]] = &[
@@ -47,6 +47,7 @@ const TABLES: &[&[Metric]] = &[
     peer_tls::METRICS,
     tiers::METRICS,
     tls::METRICS,
+    queues::METRICS,
     quotas::METRICS,
     registry::METRICS,
     store::METRICS,
@@ -356,7 +357,8 @@ pub(crate) struct Meters {
     /// Witnesses (voters without records) on this broker ([`WITNESSES`]).
     pub(crate) witnesses: Gauge,
     /// The figures of the transaction coordinators.
-    pub(crate) transactions: TransactionMeters,
+    pub(crate) transactions: transactions::TransactionMeters,
+    pub(crate) queues: queues::QueueMeters,
     /// Groups that this broker coordinates ([`GROUPS`]).
     pub(crate) groups: Gauge,
     /// Groups with the consumer protocol that this broker coordinates ([`GROUPS_CONSUMER_PROTOCOL`]).
@@ -452,7 +454,8 @@ impl Meters {
             calls_refused: metrics::counter!(ARBITER_CALLS_REFUSED),
             storage_parked: metrics::gauge!(STORAGE_PARKED),
             witnesses: metrics::gauge!(WITNESSES),
-            transactions: TransactionMeters::new(),
+            transactions: transactions::TransactionMeters::new(),
+            queues: queues::QueueMeters::new(),
             groups: metrics::gauge!(GROUPS),
             consumer_groups: metrics::gauge!(GROUPS_CONSUMER_PROTOCOL),
             share_groups: metrics::gauge!(GROUPS_SHARE),

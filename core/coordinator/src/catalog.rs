@@ -43,6 +43,11 @@ pub trait Catalog: Debug + Send + Sync {
         None
     }
 
+    /// Whether the timestamps of the topic `id` are due times.
+    fn is_scheduled(&self, _id: TopicId) -> bool {
+        false
+    }
+
     /// The names of all topics, sorted.
     fn topic_names(&self) -> Arc<[Arc<str>]>;
 

@@ -58,6 +58,14 @@ pub struct ShareSettings {
     pub max_size: usize,
     /// Whether members may renew their locks (KIP-1222).
     pub may_renew: bool,
+    /// The pause after a record's first failed delivery. It doubles with each further one.
+    pub backoff: Duration,
+    /// The longest such pause.
+    pub max_backoff: Duration,
+    /// Whether a record waits until all earlier ones of its key are finished.
+    pub is_ordered: bool,
+    /// Whether a record that is given up gets a dead letter (KIP-1191).
+    pub has_letters: bool,
 }
 
 /// Kafka's `group.consumer.*` settings, for groups that use the consumer protocol (KIP-848).
@@ -165,6 +173,10 @@ impl Default for GroupConfig {
                 max_locks: 2_000,
                 max_size: 200,
                 may_renew: true,
+                backoff: Duration::ZERO,
+                max_backoff: Duration::from_secs(300),
+                is_ordered: false,
+                has_letters: false,
             },
         }
     }

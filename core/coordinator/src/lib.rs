@@ -45,15 +45,16 @@ pub use import::{HeldImports, Import, Imported};
 pub use outcome::{Outcome, Record, TransactionalWrite, Written};
 pub use pattern::Pattern;
 pub use request::share::{
-    Acknowledgement, MAX_SHARE_MEMBER_ID, Offer, PartitionExchange, ShareCall, ShareHeartbeat, ShareOrigin,
-    ShareRequest, StartOffsets, Verdict,
+    Acknowledgement, Job, MAX_SHARE_MEMBER_ID, Offer, PartitionExchange, Planned, ShareCall, ShareHeartbeat,
+    ShareOrigin, ShareRequest, StartOffsets, Verdict,
 };
 pub use request::{
     CommitInTransaction, CommitOffset, CommitOffsets, CommitTopic, ConsumerHeartbeat, DeleteOffsets, FetchOffsets,
     GroupRequest, Heartbeat, JoinGroup, JoinProtocol, LeaveGroup, LeavingMember, SyncGroup, TopicPartitions,
 };
 pub use response::share::{
-    DescribedShareGroup, DescribedShareMember, PartitionExchanged, ShareAnswer, ShareOffset, ShareResponse, ShareTopic,
+    DescribedShareGroup, DescribedShareMember, JobCounts, PartitionExchanged, ReadPlan, ShareAnswer, ShareOffset,
+    ShareResponse, ShareTopic,
 };
 pub use response::{
     AssignedTopic, CommittedTopic, ConsumerBeat, DescribedConsumer, DescribedConsumerGroup, DescribedGroup,
@@ -61,4 +62,5 @@ pub use response::{
     LeftMember, ListedGroup, Refusal, SyncedGroup,
 };
 pub use shard::{CheckpointCursor, GroupShard, ReplayError};
-pub use state::{ConsumerState, GroupState, GroupType, SharePosition};
+pub use share::{Cause, DeadJob, LetterCall, Letters, QueueStats};
+pub use state::{ConsumerState, DelayRoom, GroupState, GroupType, SharePosition};

@@ -62,6 +62,24 @@ pub enum Mutation {
     CountLostDelivery,
     /// Share groups D12: the end of a connection also releases the locks that its member has taken over another one.
     CloseReleasesAllLocks,
+    /// Queues Q1: a job that is given up is finished without its letter.
+    DropDeadJob,
+    /// Queues Q1: a job is finished although the append of its letter has failed.
+    TrustFailedLetter,
+    /// Queues Q3: a released job is delivered again at once.
+    RetryAtOnce,
+    /// Queues Q4: a delayed job is delivered together with the first due one of its page.
+    DeliverWholePage,
+    /// Queues Q4: delayed jobs are not written to the log.
+    KeepDelayedInMemory,
+    /// Queues Q5: a job is free although an earlier one of its key is in flight.
+    OvertakeKey,
+    /// Queues Q5: a job is free although an earlier one of its key is delayed.
+    OvertakeDelayed,
+    /// Queues Q5: a new coordinator delivers before it has learned the keys of the jobs in flight.
+    ForgetKeys,
+    /// Queues Q6: a coordinator whose metadata is behind drops the order and the letters of a group.
+    TrustOldSettings,
     /// Security S12: a member that subscribes by pattern receives a topic that it may not describe.
     AssignHiddenTopic,
     /// Security S12: the assignor runs before the hidden matches of a new pattern are known.

@@ -128,3 +128,15 @@ pub enum SharePosition {
     /// The member gets the next record only after it has acknowledged others.
     Withheld,
 }
+
+/// How much memory for delayed jobs a broker has left, or has left for one partition.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
+pub enum DelayRoom {
+    /// Enough.
+    #[default]
+    Ample,
+    /// Little: leaders refuse new delayed jobs, so that those on their way still fit.
+    Scarce,
+    /// Nothing: a group stops in front of the next delayed job. Leaders refuse all jobs, which would wait behind it.
+    Full,
+}

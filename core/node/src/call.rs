@@ -2,7 +2,7 @@
 
 use millrace_cluster::calls::{RoutedAnswer, RoutedCall};
 use millrace_coordinator::transaction::{TransactionRequest, TransactionResponse};
-use millrace_coordinator::{GroupRequest, GroupResponse, HeldImports, ShareResponse};
+use millrace_coordinator::{GroupRequest, GroupResponse, HeldImports, JobCounts, ShareResponse};
 use millrace_metadata::{Command, CommandResult};
 use millrace_replica::{PartitionAnswer, PartitionOp};
 use millrace_tier::point::{Paused, PointAnswer};
@@ -60,13 +60,14 @@ impl Answer {
         match self {
             Self::Routed(answer) => answer,
             Self::Group(GroupResponse::Share(ShareResponse::Call(answer))) => RoutedAnswer::Data(answer.encode()),
+            Self::Group(GroupResponse::Share(ShareResponse::Jobs(all))) => RoutedAnswer::Data(JobCounts::encode(&all)),
             Self::Group(GroupResponse::Import(imported)) => RoutedAnswer::Data(imported.encode()),
             Self::Group(GroupResponse::ListImports(held)) => RoutedAnswer::Data(HeldImports::encode(&held)),
             Self::Partition(PartitionAnswer::Point(answer)) => RoutedAnswer::Data(answer.encode()),
             Self::Transaction(TransactionResponse::Paused { epoch, stamp, missing }) => {
                 RoutedAnswer::Data(PointAnswer::Paused(Paused { epoch, stamp, missing }).encode())
             }
-            Self::Partition(PartitionAnswer::MarkerCommitted { .. })
+            Self::Partition(PartitionAnswer::MarkerCommitted { .. } | PartitionAnswer::Produced { .. })
             | Self::Metadata(CommandResult::DeletedTopics(_)) => RoutedAnswer::Done,
             Self::Transaction(TransactionResponse::Done) | Self::Group(GroupResponse::MarkerWritten) => {
                 RoutedAnswer::Done

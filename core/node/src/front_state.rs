@@ -13,6 +13,7 @@ use millrace_tier::Reader;
 use millrace_types::Now;
 use parking_lot::Mutex;
 
+use crate::delays::Delays;
 use crate::fetch_session::FetchSessions;
 use crate::loggers::Loggers;
 use crate::login::TokenVerifier;
@@ -42,6 +43,8 @@ pub struct FrontState {
     pub registered: Registered,
     /// The number of share sessions of all connections (KIP-932).
     pub share_sessions: Arc<AtomicUsize>,
+    /// The limit of delayed jobs.
+    pub(crate) delays: Delays,
     /// A random number by which the coordinators of share groups tell this process from earlier ones.
     pub(crate) process: u64,
     /// The generator of producer ids (KIP-98).
@@ -74,6 +77,7 @@ impl FrontState {
             quotas: Quotas::new(Arc::clone(&directory), &settings),
             remote: Reader::new(settings.remote_cache_bytes),
             key_memory: Arc::new(KeyMemory::new(settings.memory(Share::Keys) as u64)),
+            delays: Delays::new(settings.memory(Share::Delayed)),
             directory,
             settings,
             fetch_sessions,

@@ -95,6 +95,10 @@ pub enum Mutation {
     SameProducerIds,
     /// Adoption E7: the search for hanging transactions examines mirrors.
     AbortMirroredTransaction,
+    /// Queues Q2: dead letters are written although the ACLs deny that to the user who has configured them.
+    WriteLettersForAnybody,
+    /// Queues Q4: a fetch returns batches of a scheduled topic that are not due.
+    FetchBeforeDue,
 }
 
 millrace_types::mutation_switch!(Mutation);

@@ -3,7 +3,7 @@
 use std::sync::atomic::{AtomicI32, Ordering};
 use std::time::Duration;
 
-use millrace_coordinator::{Assignor, ConsumerConfig, ConsumerTiming, Migration, ShareSettings};
+use millrace_coordinator::{Assignor, ConsumerConfig, ConsumerTiming, GroupConfig, Migration, ShareSettings};
 use millrace_metadata::Image;
 use millrace_metadata::config::{BrokerConfig, RACK_AWARE_SELECTOR, Share};
 use millrace_metadata::security::Authorizer;
@@ -170,6 +170,7 @@ fn share_settings(config: &BrokerConfig) -> ShareSettings {
         max_locks: config.number("group.share.partition.max.record.locks"),
         max_size: usize::try_from(config.number("group.share.max.size")).unwrap_or(0),
         may_renew: true,
+        ..GroupConfig::default().share
     }
 }
 

@@ -50,6 +50,7 @@ impl CoordinatorActor {
         ] {
             gauge.increment(figure(after) - figure(before));
         }
+        meters.queues.report(&self.reported, &stats);
         self.reported = stats;
     }
 }

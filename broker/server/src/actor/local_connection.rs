@@ -22,7 +22,8 @@ pub(super) fn serve(local: &Rc<Local>, request: LocalRequest) {
     let mail = Rc::new(Mail::new(local.timers.slot(), || ConnectionEvent::Timer));
     local.connections.insert(id, Rc::clone(&mail), None);
     let Requester { principal, host } = request.requester;
-    let origin = Origin { principal, ..Origin::plaintext(Arc::clone(&local.shared.internal_listener), host) };
+    let origin =
+        Origin { principal, is_local: true, ..Origin::plaintext(Arc::clone(&local.shared.internal_listener), host) };
     let hosted = HostedConnection::new(id, origin, Arc::clone(&local.shared.node));
     let (reply, response) = oneshot::channel();
     actix_rt::spawn(forward(response, request.reply, Rc::clone(&mail)));

@@ -77,6 +77,9 @@ pub enum RoutedCall {
     /// Takes a step of a restore point (tiered storage B19). The body and the [`RoutedAnswer::Data`] have the format of
     /// `millrace_tier::point`.
     Point(TopicPartition, Bytes),
+    /// Has the leader of a partition compose dead letters, or append them (queues Q1). The body and the
+    /// [`RoutedAnswer::Data`] have the group coordinator's own format.
+    Letters(TopicPartition, Bytes),
 }
 
 /// The answer to a [`RoutedCall`].
@@ -101,7 +104,9 @@ impl RoutedCall {
     #[must_use]
     pub const fn without_receiver(&self) -> RoutedAnswer {
         RoutedAnswer::Failed(match self {
-            Self::WriteMarker { .. } | Self::HighWatermark(_) | Self::Point(..) => ErrorCode::NotLeaderOrFollower,
+            Self::WriteMarker { .. } | Self::HighWatermark(_) | Self::Point(..) | Self::Letters(..) => {
+                ErrorCode::NotLeaderOrFollower
+            }
             Self::Verify { .. }
             | Self::FindTransaction { .. }
             | Self::Share { .. }

@@ -19,6 +19,7 @@ const HIGH_WATERMARK: u8 = 7;
 const IMPORT: u8 = 8;
 const LIST_IMPORTS: u8 = 9;
 const POINT: u8 = 10;
+const LETTERS: u8 = 11;
 
 /// A message between two brokers. An answer repeats the token of its call.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -57,6 +58,7 @@ impl Message {
                     RoutedCall::ListImports { epoch, .. } => out.put(&LIST_IMPORTS).put(head).put(epoch),
                     RoutedCall::HighWatermark(_) => out.put(&HIGH_WATERMARK).put(head),
                     RoutedCall::Point(_, body) => out.put(&POINT).put(head).put(body),
+                    RoutedCall::Letters(_, body) => out.put(&LETTERS).put(head).put(body),
                 }
             }
         };
@@ -111,6 +113,7 @@ fn read_call(
         LIST_IMPORTS => RoutedCall::ListImports { coordinator: destination.partition, epoch: from.get("epoch")? },
         HIGH_WATERMARK => RoutedCall::HighWatermark(destination),
         POINT => RoutedCall::Point(destination, from.get("step")?),
+        LETTERS => RoutedCall::Letters(destination, from.get("step")?),
         kind => return Err(FieldError::Kind("a routed call", kind)),
     })
 }

@@ -100,9 +100,21 @@ impl Writer {
 
     /// Ends a struct with one tagged field, which has tag 0 and is written by `write`.
     pub(crate) fn first_tag(&mut self, write: impl FnOnce(&mut Self)) {
+        self.tagged(&[(0, &Self::field(write))]);
+    }
+
+    /// Ends a struct with the tagged fields 0 and, if there is a `second`, 1.
+    pub(crate) fn two_tags(&mut self, first: impl FnOnce(&mut Self), second: Option<impl FnOnce(&mut Self)>) {
+        match second {
+            Some(second) => self.tagged(&[(0, &Self::field(first)), (1, &Self::field(second))]),
+            None => self.first_tag(first),
+        }
+    }
+
+    fn field(write: impl FnOnce(&mut Self)) -> Vec<u8> {
         let mut field = Self { buffer: Vec::new(), flexible: true };
         write(&mut field);
-        self.tagged(&[(0, &field.buffer)]);
+        field.buffer
     }
 
     pub(crate) fn uuid(&mut self, value: uuid::Uuid) {

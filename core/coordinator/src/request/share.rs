@@ -5,7 +5,7 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 
-use millrace_types::{BrokerId, LeaderEpoch, Offset, TopicPartition};
+use millrace_types::{BrokerId, LeaderEpoch, Offset, Timestamp, TopicPartition};
 
 use super::TopicPartitions;
 use crate::state::SharePosition;
@@ -84,6 +84,8 @@ pub enum ShareCall {
         /// The position that the caller last heard for each partition.
         seen: BTreeMap<TopicPartition, SharePosition>,
     },
+    /// Counts the jobs of each partition. The answer is [`ShareResponse::Jobs`](crate::ShareResponse::Jobs).
+    CountJobs,
 }
 
 /// The source of a [`ShareCall::Exchange`].
@@ -132,8 +134,10 @@ pub struct Acknowledgement {
 /// The effect of an [`Acknowledgement`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Verdict {
-    /// The records are accepted, rejected, or missing in the log.
+    /// The records are accepted, or missing in the log.
     Finish,
+    /// The member gives the records up. Without an origin, the coordinator sees [`Verdict::Finish`].
+    Reject,
     /// The records should be delivered again.
     Release,
     /// The member keeps the records, and their locks get the full time again (KIP-1222).
@@ -148,7 +152,7 @@ impl PartitionExchange {
 }
 
 /// A stretch of a partition's log that its leader has read.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Offer {
     /// The first offset of the stretch.
     pub from: Offset,
@@ -157,4 +161,44 @@ pub struct Offer {
     /// The batches with records for the group, in ascending order. A batch that compaction has thinned out is listed in
     /// pieces. The other offsets are never delivered: they hold markers, aborted records, or no records any more.
     pub batches: Vec<RangeInclusive<Offset>>,
+    /// Set if the leader has followed a [`ReadPlan`](crate::ReadPlan). It needs an origin.
+    pub planned: Option<Planned>,
+}
+
+/// The additions of an [`Offer`] for a queue.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct Planned {
+    /// The offsets within the stretch that the leader has not read, in ascending order.
+    pub unread: Vec<RangeInclusive<Offset>>,
+    /// The leader has looked at the single records from this offset on.
+    pub inspected_from: Offset,
+    /// Whether `jobs` has all of those records that have a key.
+    pub has_keys: bool,
+    /// The inspected records that are not due by the leader's clock, in ascending order. See also `has_keys`.
+    pub jobs: Vec<Job>,
+}
+
+/// The properties of a record that decide when it may be delivered.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Job {
+    /// The record's offset.
+    pub offset: Offset,
+    /// The earliest time of its delivery; 0 for any time.
+    pub due: Timestamp,
+    /// The result of [`Job::hash`].
+    pub key: u64,
+}
+
+impl Job {
+    /// The hash of a null key.
+    pub const NO_KEY: u64 = 0;
+    /// The hash of a key that cannot be read. Its record keeps its order with all keys in flight.
+    pub const ANY_KEY: u64 = u64::MAX;
+
+    /// Hashes a key with FNV-1a. The hash is stored, so it must never change. Two keys with one hash share their order.
+    #[must_use]
+    pub fn hash(key: Option<&[u8]>) -> u64 {
+        let step = |hash: u64, byte: &u8| (hash ^ u64::from(*byte)).wrapping_mul(0x0100_0000_01b3);
+        key.map_or(Self::NO_KEY, |key| key.iter().fold(0xcbf2_9ce4_8422_2325, step).clamp(1, Self::ANY_KEY - 1))
+    }
 }

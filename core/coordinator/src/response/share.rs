@@ -3,10 +3,10 @@
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
-use millrace_types::{ErrorCode, LeaderEpoch, Offset, TopicId};
+use millrace_types::{ErrorCode, LeaderEpoch, Offset, Timestamp, TopicId, TopicPartition};
 
 use super::{AssignedTopic, ConsumerBeat, Refusal};
-use crate::state::{GroupState, SharePosition};
+use crate::state::{DelayRoom, GroupState, SharePosition};
 
 /// The response to a [`ShareRequest`](crate::ShareRequest).
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -19,6 +19,8 @@ pub enum ShareResponse {
     Offsets(Result<Vec<ShareTopic>, Refusal>),
     /// The answer to a leader's call.
     Call(ShareAnswer),
+    /// The answer to [`ShareCall::CountJobs`](crate::ShareCall::CountJobs).
+    Jobs(Vec<JobCounts>),
 }
 
 /// A share group, as `ShareGroupDescribe` shows it.
@@ -100,4 +102,48 @@ pub struct PartitionExchanged {
     pub acquired: Vec<(RangeInclusive<Offset>, i16)>,
     /// Where the next delivery begins.
     pub position: SharePosition,
+    /// For a queue, the records that the next offer should have. It replaces the offset of [`SharePosition::At`].
+    pub plan: Option<ReadPlan>,
+}
+
+/// The records that a coordinator wants to be offered. The free jobs of a queue can lie far apart.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct ReadPlan {
+    /// The offsets, in ascending order. Those below the position are wanted only together with acknowledgements.
+    pub ranges: Vec<RangeInclusive<Offset>>,
+    /// The coordinator needs the due times of the records from this offset on.
+    pub inspect_from: Offset,
+    /// Whether it needs their keys too.
+    pub needs_keys: bool,
+    /// Its room for the partition's delayed jobs, by which the leader refuses new ones.
+    pub room: DelayRoom,
+}
+
+/// The unfinished jobs of a group in one partition.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct JobCounts {
+    /// The partition.
+    pub partition: TopicPartition,
+    /// The group has not looked at the offsets from this one on.
+    pub next: Offset,
+    /// Jobs below `next` that any member can get.
+    pub free: i64,
+    /// Jobs that wait for an earlier one of their key.
+    pub blocked: i64,
+    /// Jobs that wait for their due time.
+    pub delayed: i64,
+    /// Jobs that a member holds.
+    pub running: i64,
+    /// Jobs in their back-off.
+    pub retrying: i64,
+    /// Jobs that were given up, and wait for their letter.
+    pub dead: i64,
+    /// The earliest end of a delay or a back-off.
+    pub next_due: Option<Timestamp>,
+    /// Whether the records in flight are at their limit.
+    pub is_full: bool,
+    /// The room for delayed jobs.
+    pub room: DelayRoom,
+    /// The reason why the last letters could not be written.
+    pub problem: Option<Arc<str>>,
 }

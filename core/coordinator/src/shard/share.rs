@@ -1,20 +1,44 @@
 //! Dispatches the requests about share groups (KIP-932), and keeps their ids apart from those of other groups.
 
+use bytes::Bytes;
 use millrace_mutation::mutation;
-use millrace_types::{ErrorCode, Now};
+use millrace_types::{ErrorCode, Now, TopicPartition};
 
 use super::GroupShard;
 use crate::outcome::Outcome;
 use crate::request::share::ShareRequest;
 use crate::response::share::ShareResponse;
 use crate::response::{GroupResponse, Refusal};
-use crate::share::{Env, ShareGroups};
+use crate::share::{Env, LetterCall, QueueStats, ShareGroups};
+use crate::state::DelayRoom;
 
 impl GroupShard {
     /// The number of share groups.
     #[must_use]
     pub fn share_groups(&self) -> usize {
         self.shares.len()
+    }
+
+    /// Statistics about the queues.
+    #[must_use]
+    pub const fn queue_stats(&self) -> QueueStats {
+        self.shares.queue_stats()
+    }
+
+    /// Tells the shard how much memory the broker has left for delayed jobs.
+    pub const fn set_delay_room(&mut self, room: DelayRoom) {
+        self.shares.delay_room = room;
+    }
+
+    /// Returns the next call about dead letters, with its token and the partition whose leader gets it. The host makes
+    /// the call once all records so far are committed, and reports its end to [`GroupShard::on_letter_answer`].
+    pub fn next_letter_call(&mut self) -> Option<(u64, TopicPartition, LetterCall)> {
+        self.shares.next_letter_call()
+    }
+
+    /// Handles the answer to a call about dead letters. A success without data is empty.
+    pub fn on_letter_answer(&mut self, now: Now, token: u64, answer: Result<Bytes, ErrorCode>, out: &mut Outcome) {
+        self.with_shares(now, out, |shares, env| shares.on_letter_answer(token, answer, env));
     }
 
     pub(super) fn with_shares<R>(

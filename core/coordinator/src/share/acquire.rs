@@ -8,7 +8,8 @@ use millrace_mutation::mutation;
 use millrace_types::Offset;
 
 use super::delivery::{Delivery, Lock, Offsets, Run};
-use crate::request::share::Offer;
+use super::queue::Rules;
+use crate::request::share::{Offer, Planned};
 
 /// The records that a member still wants in one call, from all of its partitions.
 #[derive(Debug)]
@@ -39,7 +40,7 @@ fn is_suspect(count: i16, limit: i16) -> bool {
 
 /// Whether the next delivery of `run` is its last one.
 fn is_last(run: &Run, limit: i16) -> bool {
-    run.lock.is_none() && run.count >= limit - 1 && is_suspect(run.count, limit)
+    run.is_free() && run.count >= limit - 1 && is_suspect(run.count, limit)
 }
 
 /// An offer is used only if it begins at or before the first record that waits for delivery (share groups D3). Taking a
@@ -82,23 +83,37 @@ impl Delivery {
 
     /// Whether the member must acknowledge other records before it gets the next one.
     pub(super) fn withholds(&self, demand: &Demand) -> bool {
-        let next = || self.runs.iter().find(|run| run.lock.is_none());
+        let next = || self.runs.iter().find(|run| run.is_free());
         demand.holds_suspects && next().is_some_and(|run| is_last(run, demand.delivery_limit))
     }
 
-    /// Locks records of `offer`, the lowest offsets first, and returns them with their delivery counts. At most
-    /// `max_locks` records are in flight afterwards.
-    pub(super) fn acquire(&mut self, offer: &Offer, demand: &mut Demand, max_locks: i64) -> Vec<(Offsets, i16)> {
-        if !leaves_nothing_out(offer, self.first_available().unwrap_or(self.next)) {
+    /// Locks records of `offer`, the lowest offsets first, and returns them with their delivery counts.
+    pub(super) fn acquire(
+        &mut self,
+        (offer, log_start): (&Offer, Offset),
+        demand: &mut Demand,
+        rules: &Rules,
+    ) -> Vec<(Offsets, i16)> {
+        // An offer without a plan has no keys, so a group with order by key admits nothing of it.
+        let unplanned = Planned::default();
+        let planned = offer.planned.as_ref().or_else(|| rules.settings.is_ordered.then_some(&unplanned));
+        if planned.is_none() && !leaves_nothing_out(offer, self.first_available().unwrap_or(self.next)) {
             return Vec::new();
         }
-        self.edit(&holes(offer), |run, _| run.lock.is_some().then_some(run));
-        let suspect = self.runs.iter().find(|run| run.lock.is_none() && is_suspect(run.count, demand.delivery_limit));
+        self.edit(&holes(offer), |run, _| (run.lock.is_some() || run.awaits_letter()).then_some(run));
+        if let Some(planned) = planned {
+            self.learn_keys(Some((offer, planned)), log_start);
+            self.admit((offer, planned), demand.wanted, rules);
+        }
+        let suspect = self.runs.iter().find(|run| run.is_free() && is_suspect(run.count, demand.delivery_limit));
         let taken = match suspect.cloned() {
             Some(run) if Some(run.first) == self.first_available() => {
-                demand.take_suspects(&run, offer.to).into_iter().collect()
+                demand.take_suspects(&run, offer.read_end(run.first)).into_iter().collect()
             }
-            other => self.take_batches(offer, other.map_or(Offset::MAX, |run| run.first), demand, max_locks),
+            other => {
+                let room = planned.is_none().then(|| self.room(rules));
+                self.take_batches(offer, other.map_or(Offset::MAX, |run| run.first), demand, room)
+            }
         };
         demand.has_records |= !taken.is_empty();
         let spans: Vec<Offsets> = taken.iter().map(|run| run.first..=run.last).collect();
@@ -107,17 +122,18 @@ impl Delivery {
         taken.into_iter().map(|run| (run.first..=run.last, run.count.saturating_add(1))).collect()
     }
 
-    /// Selects available and new records below `end`. The new ones become available runs.
-    fn take_batches(&mut self, offer: &Offer, end: Offset, demand: &mut Demand, max_locks: i64) -> Vec<Run> {
-        let mut taken = Self::default();
-        let (mut room, mut reached) = (max_locks - self.in_flight(), offer.to);
+    /// Selects free records below `end`, and as many new ones as there is `room`. These become free runs. Without a
+    /// `room`, the new records have been admitted already.
+    fn take_batches(&mut self, offer: &Offer, end: Offset, demand: &mut Demand, room: Option<i64>) -> Vec<Run> {
+        let (mut taken, admits) = (Self::default(), room.is_some());
+        let (mut room, mut reached) = (room.unwrap_or(0), offer.to);
         for batch in &offer.batches {
             let (first, last) = (*batch.start(), *batch.end());
             if demand.wanted <= 0 {
                 reached = first;
                 break;
             }
-            for run in self.overlapping(batch).filter(|run| run.lock.is_none() && run.first < end) {
+            for run in self.overlapping(batch).filter(|run| run.is_free() && run.first < end) {
                 let run = run.part(first, last);
                 let size = demand.of_batch(run.len());
                 demand.wanted -= size;
@@ -131,7 +147,7 @@ impl Delivery {
             // A batch is cut at the limit of locks only if the member would otherwise get nothing.
             let fresh = if asked <= room || taken.runs.is_empty() { asked.min(room.max(0)) } else { 0 };
             if fresh > 0 {
-                let run = Run { first, last: first + fresh - 1, count: 0, lock: None };
+                let run = Run::fresh(first, first + fresh - 1, None);
                 taken.push(run.clone());
                 self.pass(run.last + 1);
                 self.runs.push(run);
@@ -142,14 +158,18 @@ impl Delivery {
                 break;
             }
         }
-        self.pass(reached);
+        if admits {
+            self.pass(reached);
+        }
         taken.runs
     }
 }
 
-/// Returns the offsets of `offer` that are in none of its batches.
+/// Returns the offsets that the leader has read, but that are in none of its batches.
 fn holes(offer: &Offer) -> Vec<Offsets> {
-    let starts = std::iter::once(offer.from).chain(offer.batches.iter().map(|batch| batch.end() + 1));
-    let ends = offer.batches.iter().map(|batch| *batch.start()).chain([offer.to]);
+    let mut others: Vec<&Offsets> = offer.batches.iter().chain(offer.unread()).collect();
+    others.sort_by_key(|span| span.start());
+    let starts = std::iter::once(offer.from).chain(others.iter().map(|span| span.end() + 1));
+    let ends = others.iter().map(|span| *span.start()).chain([offer.to]);
     starts.zip(ends).filter(|(start, end)| start < end).map(|(start, end)| start..=end - 1).collect()
 }

@@ -189,7 +189,7 @@ impl ShareGroup {
         ShareOffset {
             partition,
             start: delivery.start(),
-            finished: delivery.next - delivery.in_flight(),
+            finished: delivery.next - delivery.in_flight() - delivery.queue.delayed.len() as i64,
             leader_epoch: delivery.leader.epoch,
             error: ErrorCode::None,
         }

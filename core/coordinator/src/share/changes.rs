@@ -1,20 +1,25 @@
 //! Writes and replays the records of share groups, and keeps the deadlines and the usage in step with them.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use millrace_mutation::mutation;
 use millrace_types::{ErrorCode, Offset, TopicId, TopicPartition};
 
-use super::delivery::Delivery;
+use super::delivery::{Delivery, Hold};
 use super::leader::Leader;
-use super::record::{MemberValue, ShareKey};
+use super::record::{MemberValue, ShareKey, decode_page, encode_page};
 use super::{Due, Env, Member, ShareGroup, ShareGroups, Usage, Work};
 use crate::catalog::Catalog;
 use crate::outcome::Record;
 use crate::record::FormatError;
 use crate::record::flexible::{decode, encode};
+use crate::request::share::Job;
 use crate::response::Refusal;
+
+/// The most pages that share a batch with their partition's state. Only the removal of jobs changes more.
+const MAX_ATOMIC_PAGES: usize = 512;
 
 impl ShareGroups {
     /// Applies a record of the log. Each kind of record changes only its own part of the group, so compaction may leave
@@ -23,7 +28,8 @@ impl ShareGroups {
         let Some(value) = value else {
             match (key, self.groups.get_mut(id)) {
                 (ShareKey::Member(member), Some(group)) => drop(group.members.remove(&member)),
-                (ShareKey::Delivery(partition), Some(group)) => drop(group.partitions.remove(&partition)),
+                (ShareKey::Delivery(partition), Some(group)) => group.replay_state(partition, Delivery::default()),
+                (ShareKey::Page(partition, number), Some(group)) => group.replay_page(partition, number, Vec::new()),
                 (ShareKey::Group, _) | (_, None) => drop(self.groups.remove(id)),
             }
             return Ok(());
@@ -42,7 +48,10 @@ impl ShareGroups {
             }
             ShareKey::Delivery(partition) => {
                 let delivery = Delivery { stored_bytes: id.len() + value.len(), ..Delivery::decode(value)? };
-                self.entry(id).partitions.insert(partition, delivery);
+                self.entry(id).replay_state(partition, delivery);
+            }
+            ShareKey::Page(partition, number) => {
+                self.entry(id).replay_page(partition, number, decode_page(number, value)?)
             }
         }
         Ok(())
@@ -102,14 +111,33 @@ fn needs_record(delivery: &Delivery) -> bool {
     delivery.has_changed
 }
 
+/// The pages that need a new record (queues Q4).
+#[mutation(KeepDelayedInMemory => BTreeSet::new())]
+fn take_changed_pages(delivery: &mut Delivery) -> BTreeSet<i64> {
+    std::mem::take(&mut delivery.queue.delayed.changed)
+}
+
 /// The current number of partitions of `topic`; 0 if it is unknown.
 fn partition_count(catalog: &dyn Catalog, topic: TopicId) -> i32 {
     catalog.topic_name(topic).and_then(|name| catalog.topic(&name)).map_or(0, |(_, count)| count)
 }
 
 impl ShareGroup {
+    /// Replaces a partition's state, but not its delayed jobs. A state without stored bytes stands for none.
+    fn replay_state(&mut self, partition: TopicPartition, mut delivery: Delivery) {
+        delivery.queue.delayed = self.partitions.remove(&partition).unwrap_or_default().queue.delayed;
+        self.partitions.insert(partition, delivery);
+    }
+
+    fn replay_page(&mut self, partition: TopicPartition, number: i64, jobs: Vec<Job>) {
+        let delayed = &mut self.partitions.entry(partition).or_default().queue.delayed;
+        delayed.change(number, |old| *old = jobs);
+        delayed.changed.clear();
+    }
+
     fn loaded(&mut self, work: &mut Work<'_, '_>) {
         let (now, settings) = (work.env.now.instant, work.settings);
+        self.partitions.retain(|_, delivery| delivery.stored_bytes > 0 || delivery.queue.delayed.len() > 0);
         work.usage.members += self.members.len();
         work.usage.partitions += self.partitions.len();
         work.usage.bytes += self.id.len();
@@ -118,14 +146,25 @@ impl ShareGroup {
             work.usage.bytes += member_bytes(&self.id, id, &member.value);
             work.timers.set((self.id.clone(), Due::Session(id.clone())), now.after(settings.session_timeout));
         }
-        let until = now.after(settings.lock_duration);
+        let (until, rules) = (now.after(settings.lock_duration), work.rules());
         for (partition, delivery) in &mut self.partitions {
             work.usage.bytes += delivery.stored_bytes;
             if delivery.first_partitions == 0 {
                 delivery.first_partitions = partition_count(work.env.catalog, partition.topic);
             }
-            delivery.runs.iter_mut().filter_map(|run| run.lock.as_mut()).for_each(|lock| lock.until = until);
-            work.timers.set((self.id.clone(), Due::Locks(*partition)), until);
+            for run in &mut delivery.runs {
+                run.lock.iter_mut().for_each(|lock| lock.until = until);
+                if let Some(Hold::Backoff(end, due)) = &mut run.hold {
+                    *end = rules.instant_of(*due, settings.max_backoff.max(settings.backoff));
+                }
+            }
+            // A crash can cut a removal of many pages short.
+            delivery.queue.delayed.truncate(delivery.next);
+        }
+        self.remove_partitions(work, |_, delivery| delivery.stored_bytes == 0);
+        for partition in self.partitions.keys().copied().collect::<Vec<_>>() {
+            self.store(partition, work);
+            self.set_timer(partition, work);
         }
     }
 
@@ -195,29 +234,39 @@ impl ShareGroup {
         }
         let delivery = self.partitions.entry(partition).or_default();
         (delivery.next, delivery.runs, delivery.has_changed) = (next, Vec::new(), true);
-        (delivery.leader, delivery.known_at) = (leader, work.env.catalog.version());
+        delivery.queue.delayed.truncate(0);
+        (delivery.queue.keys, delivery.queue.lacks_memory) = (None, None);
+        (delivery.leader, delivery.known_at) = (leader, work.env.catalog.version().max(delivery.known_at));
         delivery.first_partitions =
             first_partitions.unwrap_or_else(|| partition_count(work.env.catalog, partition.topic));
         true
     }
 
-    /// Writes the state of a partition if it has changed, and answers the calls that wait for that change.
+    /// Lets the time pass in a partition. Writes its state if that has changed, and answers the calls that wait for it.
     pub(super) fn store(&mut self, partition: TopicPartition, work: &mut Work<'_, '_>) {
-        let Some(delivery) = self.partitions.get_mut(&partition).filter(|delivery| needs_record(delivery)) else {
+        let Some(delivery) = self.partitions.get_mut(&partition) else { return };
+        let rules = delivery.configure(work.rules());
+        delivery.advance(&rules);
+        delivery.report(&mut work.usage.queues);
+        if delivery.queue.counted.awaiting_letters > 0 {
+            work.mail.post((self.id.clone(), partition));
+        }
+        delivery.has_changed |= !delivery.queue.delayed.changed.is_empty();
+        if !needs_record(delivery) {
             return;
-        };
+        }
         let value = delivery.encode();
         let bytes = self.id.len() + value.len();
         work.usage.bytes = work.usage.bytes - delivery.stored_bytes + bytes;
         (delivery.stored_bytes, delivery.has_changed) = (bytes, false);
-        self.write(&ShareKey::Delivery(partition), Some(value), work);
-        self.set_lock_timer(partition, work);
+        write_state(&self.id, (partition, delivery), Some(value), work);
+        self.set_timer(partition, work);
         self.wake(partition, work);
     }
 
-    pub(super) fn set_lock_timer(&self, partition: TopicPartition, work: &mut Work<'_, '_>) {
-        let timer = (self.id.clone(), Due::Locks(partition));
-        match self.partitions.get(&partition).and_then(Delivery::deadline) {
+    pub(super) fn set_timer(&self, partition: TopicPartition, work: &mut Work<'_, '_>) {
+        let timer = (self.id.clone(), Due::Records(partition));
+        match self.partitions.get(&partition).and_then(|delivery| delivery.deadline(&work.rules())) {
             Some(deadline) => work.timers.set(timer, deadline),
             None => work.timers.cancel(&timer),
         }
@@ -235,11 +284,32 @@ impl ShareGroup {
     }
 
     pub(super) fn remove_partition(&mut self, partition: TopicPartition, work: &mut Work<'_, '_>) {
-        let Some(delivery) = self.partitions.remove(&partition) else { return };
+        let Some(mut delivery) = self.partitions.remove(&partition) else { return };
         work.usage.partitions -= 1;
         work.usage.bytes -= delivery.stored_bytes;
-        self.write(&ShareKey::Delivery(partition), None, work);
-        self.set_lock_timer(partition, work);
+        delivery.runs.clear();
+        delivery.queue.delayed.truncate(0);
+        delivery.report(&mut work.usage.queues);
+        write_state(&self.id, (partition, &mut delivery), None, work);
+        self.set_timer(partition, work);
+    }
+}
+
+/// Writes the `value` of a partition's state and its changed pages. A job that moves between the two is in one batch.
+fn write_state(
+    group: &str,
+    (partition, delivery): (TopicPartition, &mut Delivery),
+    value: Option<Bytes>,
+    work: &mut Work<'_, '_>,
+) {
+    let (out, pages) = (&mut *work.env.out, take_changed_pages(delivery));
+    if (1..=MAX_ATOMIC_PAGES).contains(&pages.len()) {
+        out.atomic.push(out.records.len()..out.records.len() + 1 + pages.len());
+    }
+    out.records.push(Record { key: ShareKey::Delivery(partition).encode(group), value });
+    for number in pages {
+        let value = delivery.queue.delayed.page(number).map(encode_page);
+        out.records.push(Record { key: ShareKey::Page(partition, number).encode(group), value });
     }
 }
 

@@ -9,14 +9,14 @@ use millrace_types::{BrokerId, ErrorCode, Offset};
 
 use super::record::{read_epochs, write_epochs};
 use crate::record::flexible::{
-    decode, decode_tagged, encode, encode_tagged, read_all, read_partition, write_partition,
+    decode, decode_tagged, decode_tags, encode, encode_tagged, read_all, read_partition, write_partition,
 };
 use crate::record::{FormatError, Reader, Writer};
 use crate::request::share::{
-    Acknowledgement, MAX_SHARE_MEMBER_ID, Offer, PartitionExchange, ShareCall, ShareOrigin, Verdict,
+    Acknowledgement, Job, MAX_SHARE_MEMBER_ID, Offer, PartitionExchange, Planned, ShareCall, ShareOrigin, Verdict,
 };
-use crate::response::share::{PartitionExchanged, ShareAnswer};
-use crate::state::SharePosition;
+use crate::response::share::{JobCounts, PartitionExchanged, ReadPlan, ShareAnswer};
+use crate::state::{DelayRoom, SharePosition};
 
 const EXCHANGE: i8 = 0;
 const CLOSING_EXCHANGE: i8 = 1;
@@ -25,6 +25,7 @@ const WAIT: i8 = 2;
 /// take the renewal for a release.
 const RENEWING_EXCHANGE: i8 = 3;
 const CLOSING_RENEWING_EXCHANGE: i8 = 4;
+const COUNT_JOBS: i8 = 5;
 
 /// The flags of an exchange with an origin.
 const REPEAT: i8 = 1;
@@ -54,13 +55,21 @@ impl ShareCall {
                 writer.count(partitions.len());
                 partitions.iter().for_each(|partition| write_exchange(writer, partition));
                 let Some(origin) = origin else { return writer.no_tags() };
-                writer.first_tag(|writer| {
+                let first = |writer: &mut Writer| {
                     for number in [origin.process, origin.connection, origin.response] {
                         writer.int64(number.cast_signed());
                     }
                     writer.int8((i8::from(origin.is_repeat) * REPEAT) | (i8::from(*is_exact) * EXACT));
                     partitions.iter().for_each(|partition| write_epochs(writer, &partition.epochs));
-                });
+                };
+                let queues =
+                    |writer: &mut Writer| partitions.iter().for_each(|partition| write_queue(writer, partition));
+                writer.two_tags(first, partitions.iter().any(has_queue_fields).then_some(queues));
+            }
+            Self::CountJobs => {
+                writer.int8(COUNT_JOBS);
+                writer.string("");
+                writer.no_tags();
             }
             Self::Wait { member, broker, timeout, seen } => {
                 writer.int8(WAIT);
@@ -82,7 +91,7 @@ impl ShareCall {
     /// # Errors
     /// When the bytes are not a call, or its offsets are out of order.
     pub fn decode(bytes: &[u8]) -> Result<Self, FormatError> {
-        let (mut call, mut tag) = decode_tagged(bytes, "ShareCall", |reader| {
+        let (mut call, [mut tag, mut queues]) = decode_tags(bytes, "ShareCall", |reader| {
             let (kind, member) = (reader.int8("kind")?, reader.string("member")?);
             match kind {
                 _ if member.len() > MAX_SHARE_MEMBER_ID => Err(FormatError::Truncated { field: "member" }),
@@ -94,6 +103,7 @@ impl ShareCall {
                     closes: matches!(kind, CLOSING_EXCHANGE | CLOSING_RENEWING_EXCHANGE),
                     partitions: read_all(reader, (49, "partitions"), read_exchange)?,
                 }),
+                COUNT_JOBS => Ok(Self::CountJobs),
                 WAIT => Ok(Self::Wait {
                     member: member.into(),
                     broker: BrokerId(reader.int32("broker")?),
@@ -113,6 +123,7 @@ impl ShareCall {
             *is_exact = flags & EXACT != 0;
             for partition in partitions {
                 partition.epochs = read_epochs(reader)?;
+                queues.iter_mut().try_for_each(|reader| read_queue(reader, partition))?;
             }
         }
         Ok(call)
@@ -127,7 +138,7 @@ fn write_exchange(writer: &mut Writer, exchange: &PartitionExchange) {
     for acknowledgement in &exchange.acknowledgements {
         write_offsets(writer, &acknowledgement.offsets);
         writer.int8(match acknowledgement.verdict {
-            Verdict::Finish => 0,
+            Verdict::Finish | Verdict::Reject => 0,
             Verdict::Release => 1,
             Verdict::Renew => 2,
         });
@@ -158,16 +169,57 @@ fn read_exchange(reader: &mut Reader<'_>) -> Result<PartitionExchange, FormatErr
     let (from, mut end, mut offer) = (reader.int64("from")?, 0, None);
     if from >= 0 {
         let batches = read_all(reader, (16, "batches"), |reader| read_offsets(reader, &mut end))?;
-        offer = Some(Offer { from, batches, to: reader.int64("to")?.max(end) });
+        offer = Some(Offer { from, batches, to: reader.int64("to")?.max(end), planned: None });
     }
     Ok(PartitionExchange { partition, leader_epoch, log_start, acknowledgements, initial, offer, epochs: Vec::new() })
+}
+
+fn has_queue_fields(exchange: &PartitionExchange) -> bool {
+    exchange.offer.as_ref().is_some_and(|offer| offer.planned.is_some())
+        || exchange.acknowledgements.iter().any(|one| one.verdict == Verdict::Reject)
+}
+
+fn write_queue(writer: &mut Writer, exchange: &PartitionExchange) {
+    exchange.acknowledgements.iter().for_each(|one| writer.int8((one.verdict == Verdict::Reject).into()));
+    let Some(planned) = exchange.offer.as_ref().and_then(|offer| offer.planned.as_ref()) else {
+        return writer.int8(-1);
+    };
+    writer.int8(planned.has_keys.into());
+    writer.int64(planned.inspected_from);
+    write_ranges(writer, &planned.unread);
+    writer.count(planned.jobs.len());
+    for job in &planned.jobs {
+        [job.offset, job.due, job.key.cast_signed()].into_iter().for_each(|number| writer.int64(number));
+    }
+}
+
+fn read_queue(reader: &mut Reader<'_>, exchange: &mut PartitionExchange) -> Result<(), FormatError> {
+    for one in &mut exchange.acknowledgements {
+        if reader.int8("isRejected")? != 0 {
+            one.verdict = Verdict::Reject;
+        }
+    }
+    let has_keys = reader.int8("hasKeys")?;
+    if has_keys >= 0 {
+        let (inspected_from, unread) = (reader.int64("inspectedFrom")?, read_ranges(reader)?);
+        let jobs = read_all(reader, (24, "jobs"), |reader| {
+            Ok(Job {
+                offset: reader.int64("offset")?,
+                due: reader.int64("due")?,
+                key: reader.int64("key")?.cast_unsigned(),
+            })
+        })?;
+        let offer = exchange.offer.as_mut().ok_or(FormatError::Truncated { field: "offer" })?;
+        offer.planned = Some(Planned { unread, inspected_from, has_keys: has_keys > 0, jobs });
+    }
+    Ok(())
 }
 
 impl ShareAnswer {
     /// Encodes the answer for another broker.
     #[must_use]
     pub fn encode(&self) -> Bytes {
-        encode(|writer| {
+        encode_tagged(|writer| {
             writer.count(self.0.len());
             for partition in &self.0 {
                 writer.int16(partition.acknowledged.code());
@@ -178,6 +230,10 @@ impl ShareAnswer {
                 }
                 write_position(writer, partition.position);
             }
+            if self.0.iter().all(|partition| partition.plan.is_none()) {
+                return writer.no_tags();
+            }
+            writer.first_tag(|writer| self.0.iter().for_each(|partition| write_plan(writer, partition.plan.as_ref())));
         })
     }
 
@@ -193,10 +249,103 @@ impl ShareAnswer {
                 acknowledged: ErrorCode::from_code(reader.int16("error")?),
                 acquired: read_all(reader, (18, "acquired"), acquired)?,
                 position: read_position(reader)?,
+                plan: None,
             })
         };
-        decode(bytes, "ShareAnswer", |reader| read_all(reader, (11, "partitions"), partition).map(Self))
+        let (mut answer, mut tag) =
+            decode_tagged(bytes, "ShareAnswer", |reader| read_all(reader, (11, "partitions"), partition).map(Self))?;
+        if let Some(reader) = &mut tag {
+            for partition in &mut answer.0 {
+                partition.plan = read_plan(reader)?;
+            }
+        }
+        Ok(answer)
     }
+}
+
+fn write_plan(writer: &mut Writer, plan: Option<&ReadPlan>) {
+    let Some(plan) = plan else { return writer.int8(-1) };
+    writer.int8(i8::from(plan.needs_keys) | ((plan.room as i8) << 1));
+    writer.int64(plan.inspect_from);
+    write_ranges(writer, &plan.ranges);
+}
+
+fn read_plan(reader: &mut Reader<'_>) -> Result<Option<ReadPlan>, FormatError> {
+    let flags = reader.int8("flags")?;
+    if flags < 0 {
+        return Ok(None);
+    }
+    let (inspect_from, ranges) = (reader.int64("inspectFrom")?, read_ranges(reader)?);
+    Ok(Some(ReadPlan { ranges, inspect_from, needs_keys: flags & 1 != 0, room: room_of(flags) }))
+}
+
+impl JobCounts {
+    /// Encodes the counts of a group's partitions for another broker.
+    #[must_use]
+    pub fn encode(all: &[Self]) -> Bytes {
+        encode(|writer| {
+            writer.count(all.len());
+            for it in all {
+                write_partition(writer, it.partition);
+                let due = it.next_due.unwrap_or(-1);
+                for number in [it.next, it.free, it.blocked, it.delayed, it.running, it.retrying, it.dead, due] {
+                    writer.int64(number);
+                }
+                writer.int8(i8::from(it.is_full) | ((it.room as i8) << 1));
+                writer.nullable_string(it.problem.as_deref());
+            }
+        })
+    }
+
+    /// Decodes the counts.
+    ///
+    /// # Errors
+    /// When the bytes are something else.
+    pub fn decode(bytes: &[u8]) -> Result<Vec<Self>, FormatError> {
+        let one = |reader: &mut Reader<'_>| {
+            let (partition, mut numbers) = (read_partition(reader)?, [0; 8]);
+            for number in &mut numbers {
+                *number = reader.int64("count")?;
+            }
+            let ([next, free, blocked, delayed, running, retrying, dead, due], flags) =
+                (numbers, reader.int8("flags")?);
+            let (next_due, is_full, room) = ((due >= 0).then_some(due), flags & 1 != 0, room_of(flags));
+            let problem = reader.nullable_string("problem")?.map(Into::into);
+            Ok(Self {
+                partition,
+                next,
+                free,
+                blocked,
+                delayed,
+                running,
+                retrying,
+                dead,
+                next_due,
+                is_full,
+                room,
+                problem,
+            })
+        };
+        decode(bytes, "JobCounts", |reader| read_all(reader, (86, "partitions"), one))
+    }
+}
+
+const fn room_of(flags: i8) -> DelayRoom {
+    match (flags >> 1) & 3 {
+        0 => DelayRoom::Ample,
+        1 => DelayRoom::Scarce,
+        _ => DelayRoom::Full,
+    }
+}
+
+fn write_ranges(writer: &mut Writer, ranges: &[RangeInclusive<Offset>]) {
+    writer.count(ranges.len());
+    ranges.iter().for_each(|range| write_offsets(writer, range));
+}
+
+fn read_ranges(reader: &mut Reader<'_>) -> Result<Vec<RangeInclusive<Offset>>, FormatError> {
+    let mut end = 0;
+    read_all(reader, (16, "ranges"), |reader| read_offsets(reader, &mut end))
 }
 
 fn write_offsets(writer: &mut Writer, offsets: &RangeInclusive<Offset>) {

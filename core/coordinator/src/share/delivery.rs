@@ -1,23 +1,25 @@
 //! The delivery state of one share group in one partition.
 //!
 //! ```text
-//! never delivered --acquire--> locked --accept, reject, gap; or released at the delivery limit--> finished
-//!                               |  ^
-//!       release, lock expiry    v  | acquire
-//!                             available
+//! never delivered --> (delayed) --> (behind its key) --> free --acquire--> locked --accept, gap--> finished
+//!                                                         ^                 |  |                      ^
+//!                                                         +-- (back-off) <--+  +--> (awaits letter) --+
+//!                                                          release, lock expiry     reject, delivery limit
 //! ```
 //!
-//! Only locked and available records take memory. An offset below `next` that is in no run is finished.
+//! The states in parentheses need the settings of a queue. An offset below `next` that is neither in a run nor delayed
+//! is finished.
 
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use millrace_mutation::mutation;
-use millrace_types::{ErrorCode, Instant, Offset};
+use millrace_types::{ErrorCode, Instant, Offset, Timestamp};
 
+use super::keys::Keys;
 use super::leader::Leader;
+use super::queue::{Queue, Rules};
 use crate::request::share::{Acknowledgement, Verdict};
-use crate::state::SharePosition;
 
 pub(super) type Offsets = RangeInclusive<Offset>;
 
@@ -38,6 +40,7 @@ pub(super) struct Delivery {
     pub(super) stored_bytes: usize,
     /// Whether the state differs from its latest record.
     pub(super) has_changed: bool,
+    pub(super) queue: Queue,
 }
 
 /// Consecutive records in flight that have the same state.
@@ -47,8 +50,29 @@ pub(super) struct Run {
     pub(super) last: Offset,
     /// How often the records have been acquired.
     pub(super) count: i16,
-    /// `None` if the records are available for another delivery.
+    /// `None` if no member holds the records.
     pub(super) lock: Option<Lock>,
+    /// The reason why records without a lock are not free.
+    pub(super) hold: Option<Hold>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Hold {
+    /// The end of the back-off. The wall clock's time is stored, for the next coordinator.
+    Backoff(Instant, Timestamp),
+    /// An earlier record with the same key is in flight, or may be. This state is not stored.
+    Key,
+    /// The records were given up, and await their letters.
+    Letter(Cause),
+}
+
+/// The reason why a record was given up.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Cause {
+    /// Its holder has rejected it.
+    Rejected,
+    /// It has reached the delivery limit.
+    Exhausted,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -76,10 +100,37 @@ impl Run {
         self.last - self.first + 1
     }
 
-    /// Makes the records available again, or finishes them if they have reached the delivery limit.
-    fn released(self, limit: i16) -> Option<Self> {
-        may_be_delivered_again(self.count, limit).then_some(Self { lock: None, ..self })
+    /// Records that have never been delivered.
+    pub(super) const fn fresh(first: Offset, last: Offset, hold: Option<Hold>) -> Self {
+        Self { first, last, count: 0, lock: None, hold }
     }
+
+    pub(super) const fn is_free(&self) -> bool {
+        self.lock.is_none() && self.hold.is_none()
+    }
+
+    pub(super) const fn awaits_letter(&self) -> bool {
+        matches!(self.hold, Some(Hold::Letter(_)))
+    }
+
+    /// Ends the lock for another delivery, or gives the records up if they have reached the delivery limit.
+    fn released(self, rules: &Rules, given_up: &mut u64) -> Option<Self> {
+        if may_be_delivered_again(self.count, rules.settings.delivery_limit) {
+            return Some(Self { lock: None, hold: rules.backoff(self.count), ..self });
+        }
+        self.given_up(Cause::Exhausted, rules, given_up)
+    }
+
+    fn given_up(self, cause: Cause, rules: &Rules, given_up: &mut u64) -> Option<Self> {
+        *given_up += self.len().unsigned_abs();
+        needs_letter(rules).then_some(Self { lock: None, hold: Some(Hold::Letter(cause)), ..self })
+    }
+}
+
+/// A job that is given up stays in flight until its letter is committed (queues Q1).
+#[mutation(DropDeadJob => false)]
+fn needs_letter(rules: &Rules) -> bool {
+    rules.settings.has_letters
 }
 
 /// Without a limit, a record that crashes its consumers would be delivered for ever (share groups D4).
@@ -105,26 +156,21 @@ fn may_release_again(run: &Run, is_repeat: bool) -> bool {
 impl Delivery {
     /// The lowest offset that is not finished: Kafka's share-partition start offset.
     pub(super) fn start(&self) -> Offset {
-        self.runs.first().map_or(self.next, |run| run.first)
+        let in_flight = self.runs.first().map_or(self.next, |run| run.first);
+        self.queue.delayed.first().map_or(in_flight, |delayed| delayed.min(in_flight))
     }
 
     pub(super) fn in_flight(&self) -> i64 {
         self.runs.iter().map(Run::len).sum()
     }
 
+    /// The number of records in the runs that `is_counted` selects.
+    pub(super) fn count(&self, is_counted: impl Fn(&Run) -> bool) -> i64 {
+        self.runs.iter().filter(|run| is_counted(run)).map(Run::len).sum()
+    }
+
     pub(super) fn first_available(&self) -> Option<Offset> {
-        self.runs.iter().find(|run| run.lock.is_none()).map(|run| run.first)
-    }
-
-    /// Where the next delivery begins, if at most `max_locks` records may be in flight.
-    pub(super) fn position(&self, max_locks: i64) -> SharePosition {
-        let fresh = || (self.in_flight() < max_locks).then_some(self.next);
-        self.first_available().or_else(fresh).map_or(SharePosition::Blocked, SharePosition::At)
-    }
-
-    /// When the oldest lock expires.
-    pub(super) fn deadline(&self) -> Option<Instant> {
-        self.runs.iter().filter_map(|run| Some(run.lock.as_ref()?.until)).min()
+        self.runs.iter().find(|run| run.is_free()).map(|run| run.first)
     }
 
     pub(super) fn overlapping(&self, offsets: &Offsets) -> impl Iterator<Item = &Run> {
@@ -135,7 +181,10 @@ impl Delivery {
     /// Appends a run, and merges it into the last one if both have the same state.
     pub(super) fn push(&mut self, run: Run) {
         match self.runs.last_mut() {
-            Some(last) if last.last + 1 == run.first && (last.count, &last.lock) == (run.count, &run.lock) => {
+            Some(last)
+                if last.last + 1 == run.first
+                    && (last.count, &last.lock, last.hold) == (run.count, &run.lock, run.hold) =>
+            {
                 last.last = run.last;
             }
             _ => self.runs.push(run),
@@ -145,7 +194,10 @@ impl Delivery {
     /// Replaces the records in flight that lie in one of the ascending `spans`. `change` gets each such part of a run
     /// and the index of its span, and returns `None` to finish the part.
     pub(super) fn edit(&mut self, spans: &[Offsets], mut change: impl FnMut(Run, usize) -> Option<Run>) {
-        let old = std::mem::take(&mut self.runs);
+        if spans.is_empty() {
+            return;
+        }
+        let (old, mut finished) = (std::mem::take(&mut self.runs), Vec::new());
         for run in &old {
             let (mut rest, from) = (run.first, spans.partition_point(|span| *span.end() < run.first));
             for (at, span) in spans.iter().enumerate().skip(from).take_while(|(_, span)| *span.start() <= run.last) {
@@ -154,13 +206,25 @@ impl Delivery {
                     self.push(run.part(rest, part.first - 1));
                 }
                 rest = part.last + 1;
-                change(part, at).into_iter().for_each(|changed| self.push(changed));
+                let offsets = part.first..=part.last;
+                match change(part, at) {
+                    Some(changed) => self.push(changed),
+                    None if self.queue.keys.is_some() => finished.push(offsets),
+                    None => {}
+                }
             }
             if rest <= run.last {
                 self.push(run.part(rest, run.last));
             }
         }
         self.has_changed |= old != self.runs;
+        let heads = self.queue.keys.as_mut().map(|keys| Keys::finish(keys, &finished));
+        self.unblock(&heads.unwrap_or_default());
+    }
+
+    /// Frees the records in `spans` that waited for their keys.
+    pub(super) fn unblock(&mut self, spans: &[Offsets]) {
+        self.edit(spans, |run, _| Some(Run { hold: run.hold.filter(|hold| *hold != Hold::Key), ..run }));
     }
 
     /// Finishes all offsets below `offset` that have never been delivered.
@@ -176,34 +240,44 @@ impl Delivery {
         &mut self,
         (lock, is_repeat): (Option<&Lock>, bool),
         all: &[Acknowledgement],
-        limit: i16,
+        rules: &Rules,
     ) -> ErrorCode {
         let own = |run: &Run| lock.filter(|lock| is_locked_by(run, &lock.owner));
         let is_valid = |one: &Acknowledgement| {
-            let is_done = |run: &Run| one.verdict == Verdict::Release && may_release_again(run, is_repeat);
+            let is_done = |run: &Run| match one.verdict {
+                Verdict::Release => may_release_again(run, is_repeat),
+                Verdict::Reject => run.awaits_letter(),
+                Verdict::Finish | Verdict::Renew => false,
+            };
             *one.offsets.end() < self.next
+                && !self.queue.delayed.overlaps(&one.offsets)
                 && self.overlapping(&one.offsets).all(|run| own(run).is_some() || is_done(run))
         };
         if !all.iter().all(is_valid) {
             return ErrorCode::InvalidRecordState;
         }
         let spans: Vec<Offsets> = all.iter().map(|one| one.offsets.clone()).collect();
+        let mut given_up = 0;
         self.edit(&spans, |run, at| match own(&run).zip(all.get(at).map(|one| one.verdict)) {
             None => Some(run),
             Some((_, Verdict::Finish)) => None,
-            Some((_, Verdict::Release)) => run.released(limit),
+            Some((_, Verdict::Reject)) => run.given_up(Cause::Rejected, rules, &mut given_up),
+            Some((_, Verdict::Release)) => run.released(rules, &mut given_up),
             Some((new, Verdict::Renew)) => {
                 Some(Run { lock: run.lock.map(|old| Lock { until: new.until, ..old }), ..run })
             }
         });
+        self.queue.given_up += given_up;
         ErrorCode::None
     }
 
     /// Releases the records whose lock `is_over`.
-    pub(super) fn release(&mut self, limit: i16, is_over: impl Fn(&Lock) -> bool) {
-        let change =
-            |run: Run, _| if run.lock.as_ref().is_some_and(&is_over) { run.released(limit) } else { Some(run) };
-        self.edit(&[0..=Offset::MAX], change);
+    pub(super) fn release(&mut self, rules: &Rules, is_over: impl Fn(&Lock) -> bool) {
+        let mut given_up = 0;
+        self.edit(&[0..=Offset::MAX], |run, _| {
+            if run.lock.as_ref().is_some_and(&is_over) { run.released(rules, &mut given_up) } else { Some(run) }
+        });
+        self.queue.given_up += given_up;
     }
 
     /// Releases the records whose lock `is_void`, and does not count their delivery.

@@ -21,9 +21,6 @@ const MAX_WAIT: Duration = Duration::from_secs(5);
 /// The most calls that wait in one group.
 const MAX_WAITS: usize = 10_000;
 
-/// The limit of a partition's records in flight while the shard's records are at their size limit.
-const LOCKS_WITHOUT_ROOM: i64 = 100;
-
 impl ShareGroups {
     /// Handles a leader's call. The reply to a wait may be part of a later outcome.
     pub(crate) fn call(&mut self, token: u64, id: &str, call: ShareCall, env: &mut Env<'_>) {
@@ -45,6 +42,11 @@ impl ShareGroups {
             ShareCall::Wait { member, broker, timeout, seen } => {
                 group.wait((member, broker), Wait { token, seen }, timeout, work);
             }
+            ShareCall::CountJobs => {
+                let counts =
+                    group.partitions.iter().map(|(at, delivery)| delivery.job_counts(*at, &work.rules())).collect();
+                work.env.out.reply(token, GroupResponse::Share(ShareResponse::Jobs(counts)));
+            }
         });
         if handled.is_none() {
             env.out.reply(token, GroupResponse::Failed(ErrorCode::GroupIdNotFound));
@@ -55,23 +57,20 @@ impl ShareGroups {
     pub(crate) fn on_timer(&mut self, env: &mut Env<'_>) {
         let now = env.now.instant;
         while let Some((id, due)) = self.timers.pop(now) {
+            if let Due::Letters(partition) = due {
+                self.mail.resume((id, partition));
+                continue;
+            }
             self.with_group(&id, env, |group, work| match due {
                 Due::Session(member) => group.expire_member(&member, work),
-                Due::Locks(partition) => {
+                Due::Letters(_) => {}
+                Due::Records(partition) => {
                     group.release(partition, work, |lock| lock.until <= now);
-                    group.set_lock_timer(partition, work);
+                    group.set_timer(partition, work);
                 }
                 Due::Wait(member, broker) => group.end_wait((member, broker), work),
             });
         }
-    }
-}
-
-impl Work<'_, '_> {
-    /// The most records of one partition that may be in flight.
-    fn max_locks(&self) -> i64 {
-        let has_room = self.usage.bytes < self.env.config.max_live_bytes;
-        if has_room { self.settings.max_locks } else { self.settings.max_locks.min(LOCKS_WITHOUT_ROOM) }
     }
 }
 
@@ -111,18 +110,26 @@ impl ShareGroup {
             && self.partitions.values().any(|delivery| delivery.has_given_suspects(&lock.owner, limit));
         let mut results = Vec::with_capacity(requests.len());
         for (request, (acknowledged, stop)) in requests.iter().zip(settled) {
-            let (position, max_locks) = (stop.unwrap_or(SharePosition::Blocked), work.max_locks());
-            let mut result = PartitionExchanged { acknowledged, acquired: Vec::new(), position };
+            let position = stop.unwrap_or(SharePosition::Blocked);
+            let mut result = PartitionExchanged { acknowledged, acquired: Vec::new(), position, plan: None };
             match self.partitions.get_mut(&request.partition) {
                 Some(delivery) if closes && stop != Some(SharePosition::Fenced) => {
-                    delivery.release(limit, |held| ends_with_session(held, &lock));
+                    let rules = delivery.configure(work.rules());
+                    delivery.release(&rules, |held| ends_with_session(held, &lock));
                 }
                 Some(delivery) if is_member && stop.is_none() => {
+                    let rules = delivery.configure(work.rules());
+                    delivery.advance(&rules);
                     if let Some(offer) = &request.offer {
-                        result.acquired = delivery.acquire(offer, &mut demand, max_locks);
+                        result.acquired = delivery.acquire((offer, request.log_start), &mut demand, &rules);
                     }
                     let withholds = delivery.withholds(&demand);
-                    result.position = if withholds { SharePosition::Withheld } else { delivery.position(max_locks) };
+                    result.position = if withholds { SharePosition::Withheld } else { delivery.position(&rules) };
+                    let is_queue = rules.settings.is_ordered
+                        || !rules.settings.backoff.is_zero()
+                        || delivery.queue.delayed.len() > 0
+                        || work.env.catalog.is_scheduled(request.partition.topic);
+                    result.plan = is_queue.then(|| delivery.plan(&lock.owner, &rules));
                 }
                 _ => {}
             }
@@ -155,13 +162,14 @@ impl ShareGroup {
         let Some(delivery) = self.partitions.get_mut(&partition) else {
             return (if has_verdicts { ErrorCode::InvalidRecordState } else { error }, Some(position));
         };
+        let rules = delivery.configure(work.rules());
         let holder = Some(lock).filter(|_| origin.is_none() || !delivery.leader.has_replaced(request.leader_epoch));
         delivery.take_back(|held| holder.is_some_and(|caller| was_never_sent(held, caller)));
         if request.renews() && !work.settings.may_renew {
             error = ErrorCode::InvalidRecordState;
         } else if has_verdicts {
             let is_repeat = origin.is_some_and(|origin| origin.is_repeat);
-            error = delivery.acknowledge((holder, is_repeat), &request.acknowledgements, work.settings.delivery_limit);
+            error = delivery.acknowledge((holder, is_repeat), &request.acknowledgements, &rules);
         }
         if holder.is_none() && error != ErrorCode::None {
             error = ErrorCode::NotLeaderOrFollower;
@@ -177,13 +185,14 @@ impl ShareGroup {
         is_over: impl Fn(&Lock) -> bool,
     ) {
         if let Some(delivery) = self.partitions.get_mut(&partition) {
-            delivery.release(work.settings.delivery_limit, is_over);
+            let rules = delivery.configure(work.rules());
+            delivery.release(&rules, is_over);
             self.store(partition, work);
         }
     }
 
     fn position(&self, partition: &TopicPartition, work: &Work<'_, '_>) -> SharePosition {
-        self.partitions.get(partition).map_or(SharePosition::Unset, |delivery| delivery.position(work.max_locks()))
+        self.partitions.get(partition).map_or(SharePosition::Unset, |delivery| delivery.position(&work.rules()))
     }
 
     fn wait(&mut self, key: (Arc<str>, BrokerId), wait: Wait, timeout: Duration, work: &mut Work<'_, '_>) {

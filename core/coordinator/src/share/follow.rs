@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use millrace_types::{Instant, Offset};
 
-use super::delivery::Delivery;
+use super::delivery::{Delivery, Run};
 use super::leader::Leader;
 use crate::request::share::PartitionExchange;
 use crate::state::SharePosition;
@@ -45,15 +45,18 @@ impl Delivery {
                 let (partition, from) = (request.partition, self.next);
                 tracing::warn!(?partition, from, to = end, "a share group goes back, because the log has lost records");
                 self.edit(&[end..=Offset::MAX], |_, _| None);
+                self.queue.delayed.truncate(end);
                 self.next = end;
             }
             let epochs = request.epochs.iter().skip(request.epochs.len().saturating_sub(MAX_EPOCHS)).copied().collect();
             self.replace_leader(Leader { epoch, process, epochs, ..Leader::default() });
         }
         if request.log_start > self.start() {
-            self.edit(&[0..=request.log_start - 1], |_, _| None);
+            self.edit(&[0..=request.log_start - 1], |run, _| Some(run).filter(Run::awaits_letter));
+            self.queue.delayed.remove_below(request.log_start);
             self.pass(request.log_start);
         }
+        self.learn_keys(None, request.log_start);
         Ok(())
     }
 

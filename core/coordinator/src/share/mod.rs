@@ -6,37 +6,47 @@
 //! - `members` answers heartbeats and assigns partitions.
 //! - `delivery` tracks the records of one partition that are in flight. `acquire` selects the records for a member,
 //!   and `follow` follows the partition from the log of one `leader` to the next.
+//! - `queue` adds the rules of job queues: `delayed` holds the jobs that are not due, and `keys` the order by key.
+//!   `letters` has the dead letters written.
 //! - `exchange` answers the calls of partition leaders, whose wire format is in `codec`.
 //! - `admin` describes, resets and deletes groups. `imported` takes over start offsets from another cluster.
-//! - `record` is the format in the log, and `store` writes and replays it.
+//! - `record` is the format in the log, and `changes` writes and replays it.
 
 mod acquire;
 mod admin;
 mod changes;
 mod codec;
+mod delayed;
 mod delivery;
 mod exchange;
 mod follow;
 mod imported;
+mod keys;
 mod leader;
+mod letters;
 mod members;
+mod queue;
 mod record;
 #[cfg(test)]
 mod tests;
+mod work;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use millrace_types::{BrokerId, Instant, Now, TopicPartition};
+use millrace_types::{BrokerId, Instant, TopicPartition};
 
+pub use delivery::Cause;
+pub use letters::{DeadJob, LetterCall, Letters};
+pub use queue::QueueStats;
 pub(crate) use record::ShareKey;
+pub(crate) use work::Env;
 
 use self::delivery::Delivery;
+use self::letters::Mail;
 use self::record::MemberValue;
-use crate::catalog::Catalog;
-use crate::config::{GroupConfig, ShareSettings};
-use crate::outcome::Outcome;
-use crate::state::SharePosition;
+use self::work::{Usage, Work};
+use crate::state::{DelayRoom, SharePosition};
 use crate::timers::Timers;
 
 /// The share groups of one shard.
@@ -45,6 +55,8 @@ pub(crate) struct ShareGroups {
     groups: BTreeMap<Arc<str>, ShareGroup>,
     timers: Timers<(Arc<str>, Due)>,
     usage: Usage,
+    mail: Mail,
+    pub(crate) delay_room: DelayRoom,
 }
 
 /// A deadline of one group.
@@ -52,20 +64,12 @@ pub(crate) struct ShareGroups {
 enum Due {
     /// The session of this member ends.
     Session(Arc<str>),
-    /// The oldest lock in this partition expires.
-    Locks(TopicPartition),
+    /// A lock, a back-off or a delay in this partition ends.
+    Records(TopicPartition),
+    /// The pause after a failed attempt to write this partition's letters ends.
+    Letters(TopicPartition),
     /// This broker's wait for this member ends.
     Wait(Arc<str>, BrokerId),
-}
-
-/// The resources that all share groups of a shard use. They have the same limits as the shard's other groups, but are
-/// counted apart from them.
-#[derive(Debug, Default, PartialEq, Eq)]
-struct Usage {
-    members: usize,
-    partitions: usize,
-    /// The size of the live records of members and partitions.
-    bytes: usize,
 }
 
 #[derive(Debug, Default)]
@@ -96,26 +100,14 @@ struct Wait {
     seen: BTreeMap<TopicPartition, SharePosition>,
 }
 
-/// The surroundings of one call to [`ShareGroups`].
-pub(crate) struct Env<'a> {
-    pub(crate) now: Now,
-    pub(crate) config: &'a GroupConfig,
-    pub(crate) catalog: &'a dyn Catalog,
-    pub(crate) out: &'a mut Outcome,
-}
-
-/// The context in which one group handles one request or deadline.
-struct Work<'a, 'b> {
-    env: &'a mut Env<'b>,
-    /// The broker's settings, changed by the group's own configuration.
-    settings: ShareSettings,
-    timers: &'a mut Timers<(Arc<str>, Due)>,
-    usage: &'a mut Usage,
-}
-
 impl ShareGroups {
     pub(crate) fn new() -> Self {
-        Self { groups: BTreeMap::new(), timers: Timers::new(), usage: Usage::default() }
+        let (usage, mail, delay_room) = (Usage::default(), Mail::default(), DelayRoom::Ample);
+        Self { groups: BTreeMap::new(), timers: Timers::new(), usage, mail, delay_room }
+    }
+
+    pub(crate) const fn queue_stats(&self) -> QueueStats {
+        self.usage.queues
     }
 
     pub(crate) fn contains(&self, id: &str) -> bool {
@@ -145,6 +137,7 @@ impl ShareGroups {
     ) -> Option<R> {
         let group = self.groups.get_mut(id)?;
         let settings = env.catalog.share_settings(id, env.config.share);
-        Some(act(group, &mut Work { env, settings, timers: &mut self.timers, usage: &mut self.usage }))
+        let Self { timers, usage, mail, delay_room, .. } = self;
+        Some(act(group, &mut Work { env, settings, timers, usage, mail, delay_room: *delay_room }))
     }
 }

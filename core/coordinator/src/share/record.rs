@@ -10,6 +10,10 @@
 //!                                               [leader epoch int32, first offset int64],
 //!                                               [connection int64, response int64] for the runs with a lock,
 //!                                               metadata epoch int64 only if the start offset is imported
+//!                                        tag 1: flags int8 (1 order by key, 2 letters),
+//!                                               [run's index int32, end of its back-off int64; or -1 if it is
+//!                                               rejected, -2 if it is exhausted, and awaits its letter]
+//! key 1001  as key 1000, page int64      value: [offset - 64 * page int8, due time int64, hash of the key int64]
 //! ```
 //!
 //! All values have version 0 and the flexible encoding. The owner's index is -1 for records without a lock. An
@@ -21,16 +25,21 @@ use std::sync::Arc;
 use bytes::Bytes;
 use millrace_types::{CollectSmall, Instant, LeaderEpoch, Offset, TopicPartition};
 
-use super::delivery::{Delivery, Lock, Response, Run};
+use super::delayed::PAGE;
+use super::delivery::{Cause, Delivery, Hold, Lock, Response, Run};
 use super::leader::Leader;
-use crate::record::flexible::{
-    decode, decode_tagged, encode, encode_tagged, read_all, read_partition, write_partition,
-};
+use crate::record::flexible::{decode, decode_tags, encode, encode_tagged, read_all, read_partition, write_partition};
 use crate::record::{FormatError, Reader, Writer};
+use crate::request::share::Job;
 
 const MEMBER: i16 = 10;
 const GROUP: i16 = 11;
 const DELIVERY: i16 = 1_000;
+const DELAYED_PAGE: i16 = 1_001;
+
+/// The holds that have no time.
+const REJECTED: i64 = -1;
+const EXHAUSTED: i64 = -2;
 
 /// The size of one run in a value.
 const RUN_BYTES: usize = 16;
@@ -41,6 +50,8 @@ pub(crate) enum ShareKey {
     Group,
     Member(Arc<str>),
     Delivery(TopicPartition),
+    /// The delayed jobs of a partition that lie in the page with this number.
+    Page(TopicPartition, i64),
 }
 
 impl ShareKey {
@@ -48,14 +59,15 @@ impl ShareKey {
     pub(crate) fn decode(bytes: &[u8]) -> Result<Option<(Arc<str>, Self)>, FormatError> {
         let mut reader = Reader::new(bytes);
         let kind = reader.int16("version")?;
-        if !matches!(kind, MEMBER | GROUP | DELIVERY) {
+        if !matches!(kind, MEMBER | GROUP | DELIVERY | DELAYED_PAGE) {
             return Ok(None);
         }
         let group = reader.string("groupId")?.into();
         let key = match kind {
             GROUP => Self::Group,
             MEMBER => Self::Member(reader.string("memberId")?.into()),
-            _ => Self::Delivery(read_partition(&mut reader)?),
+            DELIVERY => Self::Delivery(read_partition(&mut reader)?),
+            _ => Self::Page(read_partition(&mut reader)?, reader.int64("page")?),
         };
         reader.finish("key")?;
         Ok(Some((group, key)))
@@ -66,6 +78,7 @@ impl ShareKey {
             Self::Group => GROUP,
             Self::Member(_) => MEMBER,
             Self::Delivery(_) => DELIVERY,
+            Self::Page(..) => DELAYED_PAGE,
         };
         let mut writer = Writer::new(kind, group.len() + 32);
         writer.string(group);
@@ -73,6 +86,10 @@ impl ShareKey {
             Self::Group => {}
             Self::Member(member) => writer.string(member),
             Self::Delivery(partition) => write_partition(&mut writer, *partition),
+            Self::Page(partition, number) => {
+                write_partition(&mut writer, *partition);
+                writer.int64(*number);
+            }
         }
         writer.finish()
     }
@@ -88,6 +105,29 @@ pub(super) fn write_epochs(writer: &mut Writer, epochs: &[(LeaderEpoch, Offset)]
         writer.int32(*epoch);
         writer.int64(*start);
     }
+}
+
+pub(super) fn decode_page(number: i64, bytes: &[u8]) -> Result<Vec<Job>, FormatError> {
+    let mut from = 0;
+    let job = |reader: &mut Reader<'_>| {
+        let index = Some(i64::from(reader.int8("index")?)).filter(|index| (from..PAGE).contains(index));
+        let offset = index.zip(number.checked_mul(PAGE).filter(|_| number >= 0)).map(|(index, first)| first + index);
+        let offset = offset.ok_or(FormatError::Truncated { field: "jobs" })?;
+        from = offset % PAGE + 1;
+        Ok(Job { offset, due: reader.int64("due")?, key: reader.int64("key")?.cast_unsigned() })
+    };
+    decode(bytes, "ShareDelayedValue", |reader| read_all(reader, (17, "jobs"), job))
+}
+
+pub(super) fn encode_page(jobs: &[Job]) -> Bytes {
+    encode(|writer| {
+        writer.count(jobs.len());
+        for job in jobs {
+            writer.int8(i8::try_from(job.offset % PAGE).unwrap_or(0));
+            writer.int64(job.due);
+            writer.int64(job.key.cast_signed());
+        }
+    })
 }
 
 /// A member's client and subscription.
@@ -125,7 +165,7 @@ impl MemberValue {
 impl Delivery {
     /// Decodes a state. Deadlines are not stored, so its locks never expire until they are given new ones.
     pub(super) fn decode(bytes: &[u8]) -> Result<Self, FormatError> {
-        let (mut delivery, mut tag) = decode_tagged(bytes, "ShareDeliveryValue", |reader| {
+        let (mut delivery, [mut tag, mut queue]) = decode_tags(bytes, "ShareDeliveryValue", |reader| {
             let (next, leader_epoch) = (reader.int64("next")?, reader.int32("leaderEpoch")?);
             let known_at = reader.int64("metadataVersion")?;
             let owners: Vec<Arc<str>> =
@@ -140,7 +180,7 @@ impl Delivery {
                 end = first + length;
                 let owner = usize::try_from(owner).ok().and_then(|at| owners.get(at).cloned());
                 let lock = owner.map(|owner| Lock { owner, until: Instant::NEVER, response: None });
-                Ok(Run { first, last: end - 1, count, lock })
+                Ok(Run { first, last: end - 1, count, lock, hold: None })
             })?;
             Ok(Self { next, runs, leader: Leader::of_epoch(leader_epoch), known_at, ..Self::default() })
         })?;
@@ -155,7 +195,43 @@ impl Delivery {
             }
             delivery.leader.imported_in = reader.int64("importedIn").ok().map(i64::cast_unsigned);
         }
+        queue.iter_mut().try_for_each(|reader| delivery.read_queue(reader))?;
         Ok(delivery)
+    }
+
+    fn read_queue(&mut self, reader: &mut Reader<'_>) -> Result<(), FormatError> {
+        let flags = reader.int8("flags")?;
+        (self.queue.is_ordered, self.queue.has_letters) = (flags & 1 != 0, flags & 2 != 0);
+        for _ in 0..reader.count(12, "holds")? {
+            let run = usize::try_from(reader.int32("run")?).ok().and_then(|at| self.runs.get_mut(at));
+            let run = run.filter(|run| run.lock.is_none()).ok_or(FormatError::Truncated { field: "holds" })?;
+            run.hold = Some(match reader.int64("hold")? {
+                REJECTED => Hold::Letter(Cause::Rejected),
+                EXHAUSTED => Hold::Letter(Cause::Exhausted),
+                due => Hold::Backoff(Instant::NEVER, due),
+            });
+        }
+        Ok(())
+    }
+
+    /// Returns `None` unless the group is a queue.
+    fn queue_writer(&self) -> Option<impl FnOnce(&mut Writer)> {
+        let stored = |(at, run): (i32, &Run)| match run.hold? {
+            Hold::Letter(Cause::Rejected) => Some((at, REJECTED)),
+            Hold::Letter(Cause::Exhausted) => Some((at, EXHAUSTED)),
+            Hold::Backoff(_, due) => Some((at, due.max(0))),
+            Hold::Key => None,
+        };
+        let holds: Vec<(i32, i64)> = (0..).zip(&self.runs).filter_map(stored).collect();
+        let flags = i8::from(self.queue.is_ordered) | (i8::from(self.queue.has_letters) << 1);
+        (flags != 0 || !holds.is_empty()).then_some(move |writer: &mut Writer| {
+            writer.int8(flags);
+            writer.count(holds.len());
+            for (at, hold) in holds {
+                writer.int32(at);
+                writer.int64(hold);
+            }
+        })
     }
 
     pub(super) fn encode(&self) -> Bytes {
@@ -175,7 +251,7 @@ impl Delivery {
                 writer.int16(run.count);
                 writer.int16(run.lock.as_ref().and_then(|lock| owners.get(&*lock.owner).copied()).unwrap_or(-1));
             }
-            writer.first_tag(|writer| {
+            let first = |writer: &mut Writer| {
                 writer.int32(self.first_partitions);
                 writer.int64(self.leader.process.map_or(-1, u64::cast_signed));
                 write_epochs(writer, &self.leader.epochs);
@@ -186,7 +262,8 @@ impl Delivery {
                     writer.int64(response.map_or(-1, |response| response.number.cast_signed()));
                 }
                 self.leader.imported_in.into_iter().for_each(|epoch| writer.int64(epoch.cast_signed()));
-            });
+            };
+            writer.two_tags(first, self.queue_writer());
         })
     }
 }

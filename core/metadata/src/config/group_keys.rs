@@ -7,6 +7,7 @@
 use std::collections::BTreeMap;
 
 use super::key::{ConfigError, Key, Kind, Scope, Synonym, Unit, Valid, range};
+use super::queue_keys::{LETTER_COPY, LETTER_TOPIC, LETTER_USER};
 
 const fn key(name: &'static str, kind: Kind, doc: &'static str) -> Key {
     Key::new(name, kind, Scope::Group, doc)
@@ -51,6 +52,22 @@ pub const GROUP_KEYS: &[Key] = &[
         &[of("group.consumer.session.timeout.ms")],
         "Time without a heartbeat after which a member is removed from a consumer group.",
     ),
+    key(
+        LETTER_USER,
+        Kind::Text(Some(""), Valid::Any),
+        "The user and the address whose ACLs apply to the group's dead letters. The broker sets it with each change of \
+         their keys, and only a super user can name somebody else.",
+    ),
+    key(
+        LETTER_COPY,
+        Kind::Boolean(false),
+        "Whether a dead letter has the key, the value and the headers of its record.",
+    ),
+    key(
+        LETTER_TOPIC,
+        Kind::Text(Some(""), Valid::Any),
+        "The topic that gets a letter for each record that a share group rejects or gives up; empty for none.",
+    ),
     millis(
         "share.assignment.interval.ms",
         ASSIGNMENT,
@@ -79,6 +96,11 @@ pub const GROUP_KEYS: &[Key] = &[
         Kind::Text(Some("read_uncommitted"), Valid::OneOf(&["read_committed", "read_uncommitted"])),
         "Which records a share group reads.",
     ),
+    key(
+        "share.ordering",
+        Kind::Text(Some("none"), Valid::OneOf(&["none", "key"])),
+        "With key, a share group gets a record only when all earlier ones of its key in the partition are finished.",
+    ),
     count(
         "share.partition.max.record.locks",
         [2_000, 100, 10_000],
@@ -95,6 +117,18 @@ pub const GROUP_KEYS: &[Key] = &[
         "share.renew.acknowledge.enable",
         Kind::Boolean(true),
         "Whether a member of a share group may renew the lock of a record.",
+    ),
+    millis(
+        "share.retry.backoff.max.ms",
+        [300_000, 0, INT],
+        &[],
+        "The pause between two deliveries of a record stops doubling here.",
+    ),
+    millis(
+        "share.retry.backoff.ms",
+        [0, 0, INT],
+        &[],
+        "The pause after a record's first failed delivery to a share group. It doubles with each further one.",
     ),
     millis(
         "share.session.timeout.ms",

@@ -4,8 +4,8 @@ use std::fmt::Write as _;
 
 use super::key::{Key, Kind, Number, Scope, Unit, Update, Valid};
 use super::{
-    ADOPTION_KEYS, BROKER_KEYS, CLIENT_METRICS_KEYS, GROUP_KEYS, LOG_KEYS, REGISTRY_KEYS, REPLICA_KEYS, SECURITY_KEYS,
-    STORE_KEYS, TIERING_KEYS, TOPIC_KEYS,
+    ADOPTION_KEYS, BROKER_KEYS, CLIENT_METRICS_KEYS, GROUP_KEYS, LOG_KEYS, QUEUE_KEYS, REGISTRY_KEYS, REPLICA_KEYS,
+    SECURITY_KEYS, STORE_KEYS, TIERING_KEYS, TOPIC_KEYS,
 };
 
 /// All keys as Markdown, in one table for each kind of resource.
@@ -19,6 +19,7 @@ pub fn markdown() -> String {
         ("Replication", REPLICA_KEYS),
         ("Security", SECURITY_KEYS),
         ("Schema registry", REGISTRY_KEYS),
+        ("Dead letters", QUEUE_KEYS),
         ("Tiered storage", TIERING_KEYS),
         ("The store of tiered storage", STORE_KEYS),
         ("Adoption of another cluster", ADOPTION_KEYS),

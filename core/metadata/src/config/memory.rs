@@ -27,6 +27,8 @@ pub enum Share {
     RemoteCache,
     /// The schemas of the registry.
     Schemas,
+    /// The delayed jobs of share groups.
+    Delayed,
     /// The keys of a pass of compaction.
     Compaction,
     /// Fetch sessions.
@@ -51,9 +53,10 @@ impl Share {
         match self {
             Self::Connections => 7,
             Self::Requests => 6,
-            Self::Keys | Self::Searches => 4,
+            Self::Keys => 4,
+            Self::Searches => 3,
             Self::Responses | Self::RemoteCache | Self::Schemas => 2,
-            Self::Compaction | Self::FetchSessions | Self::ResponseCache | Self::Streams => 1,
+            Self::Compaction | Self::Delayed | Self::FetchSessions | Self::ResponseCache | Self::Streams => 1,
         }
     }
 }

@@ -18,6 +18,7 @@ mod log_keys;
 mod markdown;
 mod memory;
 pub(crate) mod policy;
+mod queue_keys;
 mod registry_keys;
 mod replica_keys;
 mod security_keys;
@@ -44,6 +45,10 @@ pub use log_keys::LOG_KEYS;
 pub use markdown::markdown;
 pub use memory::{DEFAULT_KEY_BYTES, Share};
 pub use policy::POLICY_KEYS;
+pub use queue_keys::{
+    LETTER_AUTO_CREATE, LETTER_COPY, LETTER_KEYS, LETTER_PREFIX, LETTER_TOPIC, LETTER_USER, QUEUE_KEYS, TAKES_LETTERS,
+    is_queue_key,
+};
 pub use registry_keys::REGISTRY_KEYS;
 pub use replica_keys::{RACK_AWARE_SELECTOR, REPLICA_KEYS};
 pub use security_keys::{SECURITY_KEYS, listener_key, mechanism_prefix};
@@ -81,6 +86,7 @@ pub fn broker_keys() -> impl Iterator<Item = &'static Key> {
         .chain(REPLICA_KEYS)
         .chain(SECURITY_KEYS)
         .chain(REGISTRY_KEYS)
+        .chain(QUEUE_KEYS)
         .chain(TIERING_KEYS)
         .chain(STORE_KEYS)
         .chain(ADOPTION_KEYS)

@@ -69,6 +69,10 @@ pub struct TopicSettings {
     pub conditional_bytes: Option<u64>,
     /// For keys and for values, the strategy of subjects if their schemas are validated.
     pub validation: [Option<Strategy>; 2],
+    /// Whether `delivery.mode` is `scheduled`.
+    pub is_scheduled: bool,
+    /// `errors.deadletterqueue.group.enable`.
+    pub takes_letters: bool,
     /// The settings of tiered storage, if the topic has a folder in the store.
     pub tier: Option<Arc<TierSettings>>,
     /// The greatest folder that the topic has given up, or 0.
@@ -160,6 +164,8 @@ impl TopicSettings {
         let int = |key: &str| i32::try_from(layers.topic_number(overrides, key)).unwrap_or(i32::MAX);
         let text = |key: &str| layers.topic_value(overrides, key).unwrap_or_default();
         let policy = text("cleanup.policy");
+        let is_scheduled = overrides.get("delivery.mode").is_some_and(|mode| mode == "scheduled");
+        let ahead = long(if is_scheduled { "delivery.max.delay.ms" } else { "message.timestamp.after.max.ms" });
         Self {
             compact: list(&policy).contains(&"compact"),
             delete: list(&policy).contains(&"delete"),
@@ -175,7 +181,7 @@ impl TopicSettings {
             flush_ms: long("flush.ms"),
             index_interval_bytes: int("index.interval.bytes"),
             max_message_bytes: int("max.message.bytes"),
-            timestamp_after_max_ms: long("message.timestamp.after.max.ms"),
+            timestamp_after_max_ms: if ahead < 0 { i64::MAX } else { ahead },
             timestamp_before_max_ms: long("message.timestamp.before.max.ms"),
             timestamp_type: TimestampType::parse(&text("message.timestamp.type")),
             min_insync_replicas: int("min.insync.replicas"),
@@ -197,6 +203,8 @@ impl TopicSettings {
             .map(|(switch, strategy)| {
                 overrides.get(switch).filter(|on| *on == "true").and_then(|_| Strategy::from_name(&text(strategy)))
             }),
+            is_scheduled,
+            takes_letters: overrides.get(super::TAKES_LETTERS).is_some_and(|on| on == "true"),
             tier: None,
             gone_folder: 0,
             origin: Origin::Own,

@@ -3,6 +3,7 @@
 use millrace_types::schema::Strategy;
 
 use super::key::{Key, Kind, Number, Scope, Synonym, Unit, Valid, range};
+use super::queue_keys::TAKES_LETTERS;
 
 const INT: i64 = i32::MAX as i64;
 
@@ -137,6 +138,19 @@ pub const TOPIC_KEYS: &[Key] = &[
     )
     .unit(Unit::Millis)
     .synonyms(&[Synonym { key: "log.cleaner.delete.retention.ms", factor: 1 }]),
+    key(
+        "delivery.max.delay.ms",
+        long(-1, 604_800_000),
+        "How far ahead a timestamp may be in a scheduled topic, in place of message.timestamp.after.max.ms; -1 for no \
+         limit.",
+    )
+    .unit(Unit::Millis),
+    key(
+        "delivery.mode",
+        Kind::Text(Some("immediate"), Valid::OneOf(&["immediate", "scheduled"])),
+        "With scheduled, no consumer gets a record before the time of its timestamp.",
+    ),
+    key(TAKES_LETTERS, Kind::Boolean(false), "Whether share groups may write dead letters to the topic."),
     key(
         "file.delete.delay.ms",
         long(0, 60_000),

@@ -16,7 +16,8 @@ pub use self::operation::{Ended, EndedOperation, Operation, OperationKind};
 use crate::broker::PeerAddress;
 
 /// The feature level of this release. Level 1 has joins, operations and gossip, level 2 the shared journal, tiered
-/// storage, conditions and adoption, and level 3 restore points and one policy for new topics. Release 0.1.0 reports no level, which reads as 0.
+/// storage, conditions and adoption, and level 3 restore points, one policy for new topics, the validation of schemas
+/// and queues. Release 0.1.0 reports no level, which reads as 0.
 pub const FEATURE_LEVEL: u16 = 3;
 
 /// The highest broker id. Producer ids have no room for a greater one.

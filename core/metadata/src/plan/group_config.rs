@@ -40,6 +40,7 @@ pub(super) fn plan(
             row.normalize(&value).map_err(|error| ItemError::new(ErrorCode::InvalidConfig, error.to_string()))?;
         overrides.insert(key, value);
     }
+    super::queues::check_group(&mut overrides, image)?;
     if overrides == *current {
         return Ok(None);
     }

@@ -18,6 +18,7 @@ pub mod kinds;
 mod manual;
 mod membership;
 mod operations;
+mod queues;
 mod reassignments;
 mod restore_topic;
 mod security;

@@ -29,6 +29,7 @@ pub(super) fn check(name: &str, overrides: Overrides, image: &Image) -> Result<O
         let inherited = image.layers().topic_value(&checked, "cleanup.policy");
         checked.extend(inherited.map(|policy| ("cleanup.policy".to_owned(), policy)));
     }
+    super::queues::check_topic(name, &mut checked, image)?;
     check_compaction(name, &checked, image)?;
     check_lz4(&checked, image)?;
     check_conditional(name, &checked, image)?;

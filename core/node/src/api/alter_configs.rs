@@ -6,7 +6,7 @@ use kafka_protocol::messages::{AlterConfigsRequest, AlterConfigsResponse, ApiKey
 use kafka_protocol::protocol::StrBytes;
 use millrace_metadata::{Command, CommandResult, ConfigOperation, ItemError, Outcome, ResourceChange, SetConfigs};
 
-use super::config_resource::{Named, check_alter, merge, parse};
+use super::config_resource::{Named, check_alter, merge, parse, sign_letters};
 use super::{Api, Context, Step, metadata_call};
 use crate::wire::{self, WireError};
 
@@ -32,7 +32,10 @@ fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
                     .iter()
                     .map(|config| (config.name.to_string(), config.value.as_ref().map(ToString::to_string)))
                     .collect();
-                resources.push(ResourceChange { resource: parsed, operation: ConfigOperation::Replace(values) });
+                resources.push(sign_letters(
+                    cx,
+                    ResourceChange { resource: parsed, operation: ConfigOperation::Replace(values) },
+                ));
                 None
             }
         };

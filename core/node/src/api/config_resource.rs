@@ -1,7 +1,10 @@
 //! Config resource types and names, shared by the APIs that describe and alter configurations.
 
 use kafka_protocol::protocol::StrBytes;
-use millrace_metadata::{CommandResult, ConfigResource, ItemError, Outcome};
+use millrace_metadata::config::{LETTER_KEYS, LETTER_USER};
+use millrace_metadata::{
+    CommandResult, ConfigOperation, ConfigOperationKind, ConfigResource, ItemError, Outcome, ResourceChange,
+};
 use millrace_types::acl::Operation;
 use millrace_types::{BrokerId, ErrorCode};
 
@@ -52,6 +55,32 @@ pub(super) const fn protector(kind: i8, name: &str) -> Option<Resource<'_>> {
 pub(super) fn check_alter(cx: &mut Context<'_>, kind: i8, name: &str) -> Outcome<()> {
     let allowed = protector(kind, name).map_or(Ok(()), |resource| cx.require(Operation::AlterConfigs, resource));
     allowed.map_err(|code| ItemError::new(code, code.message()))
+}
+
+/// Makes the client the user of a group's dead letters if it changes one of their keys (queues Q2). A client that may
+/// do everything can name another user, so that a restore keeps the old one.
+pub(super) fn sign_letters(cx: &Context<'_>, mut change: ResourceChange) -> ResourceChange {
+    let keys: Vec<&String> = match &change.operation {
+        ConfigOperation::Replace(values) => values.iter().map(|(key, _)| key).collect(),
+        ConfigOperation::Incremental(operations) => operations.iter().map(|(key, ..)| key).collect(),
+    };
+    let names_user = cx.viewer().is_none() && keys.iter().any(|key| *key == LETTER_USER);
+    let is_of_letters =
+        matches!(change.resource, ConfigResource::Group(_)) && keys.iter().any(|key| key.starts_with(LETTER_KEYS));
+    if is_of_letters && !names_user {
+        let user = Some(format!("{}@{}", cx.connection.principal, cx.connection.origin.client_host));
+        match &mut change.operation {
+            ConfigOperation::Replace(values) => {
+                values.retain(|(key, _)| key != LETTER_USER);
+                values.push((LETTER_USER.to_owned(), user));
+            }
+            ConfigOperation::Incremental(operations) => {
+                operations.retain(|(key, ..)| key != LETTER_USER);
+                operations.push((LETTER_USER.to_owned(), ConfigOperationKind::Set, user));
+            }
+        }
+    }
+    change
 }
 
 /// Returns the error `INVALID_REQUEST`.

@@ -21,12 +21,13 @@ const LEVEL_ZERO_FROM: i16 = 4;
 /// The name and the level of the feature that is always on. The level is Kafka's `3.7-IV4`.
 const METADATA_VERSION: (&str, i16) = ("metadata.version", 19);
 
+const SHARE_VERSION: &str = "share.version";
+
 /// The names and levels of the features that a finalized upgrade turns on.
 ///
-/// `group.version` 1 stands for groups with the consumer protocol (KIP-848), and `share.version` 1 for share groups
-/// (KIP-932).
-/// With `transaction.version` 2, clients use the new flow of transactions (KIP-890).
-const AFTER_UPGRADE: &[(&str, i16)] = &[("group.version", 1), ("share.version", 1), ("transaction.version", 2)];
+/// `group.version` 1 stands for groups with the consumer protocol (KIP-848), and `share.version` 2 for share groups
+/// (KIP-932) with dead letters (KIP-1191). With `transaction.version` 2, clients use the new flow of transactions (KIP-890).
+const AFTER_UPGRADE: &[(&str, i16)] = &[("group.version", 1), (SHARE_VERSION, 2), ("transaction.version", 2)];
 
 /// Adds the features to a response of `version`.
 pub(super) fn tell(response: ApiVersionsResponse, version: i16, image: &Image) -> ApiVersionsResponse {
@@ -45,12 +46,13 @@ pub(super) fn tell(response: ApiVersionsResponse, version: i16, image: &Image) -
     };
     let lowest = i16::from(version < LEVEL_ZERO_FROM);
     let optional = AFTER_UPGRADE.iter().map(|feature| supported(*feature, lowest));
-    let is_finalized = image.membership().is_finalized();
-    let enabled = AFTER_UPGRADE.iter().copied().filter(|_| is_finalized);
+    let (is_finalized, has_letters) = (image.membership().is_finalized(), image.membership().is_up_to_date());
+    let reached = |(name, level): (&'static str, i16)| (name, level - i16::from(name == SHARE_VERSION && !has_letters));
+    let enabled = AFTER_UPGRADE.iter().copied().filter(|_| is_finalized).map(reached);
     response
         .with_supported_features(once(supported(METADATA_VERSION, METADATA_VERSION.1)).chain(optional).collect())
         // A running client takes finalized features only if their epoch is higher than the one that it knows.
-        .with_finalized_features_epoch(i64::from(is_finalized))
+        .with_finalized_features_epoch(i64::from(is_finalized) + i64::from(has_letters))
         .with_finalized_features(once(METADATA_VERSION).chain(enabled).map(finalized).collect())
 }
 

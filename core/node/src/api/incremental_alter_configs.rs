@@ -10,7 +10,7 @@ use millrace_metadata::{
 };
 
 use super::alter_configs::TIMEOUT_MS;
-use super::config_resource::{BROKER_LOGGER, Named, check_alter, invalid, merge, parse};
+use super::config_resource::{BROKER_LOGGER, Named, check_alter, invalid, merge, parse, sign_letters};
 use super::{Api, Context, Step, broker_loggers, metadata_call};
 use crate::wire::{self, WireError};
 
@@ -31,7 +31,7 @@ fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
             match change(&resource) {
                 Err(error) => Some(Err(error)),
                 Ok(change) => {
-                    resources.push(change);
+                    resources.push(sign_letters(cx, change));
                     None
                 }
             }

@@ -15,9 +15,10 @@ mod waiting;
 use bytes::Bytes;
 use kafka_protocol::messages::produce_request::PartitionProduceData;
 use kafka_protocol::messages::{ApiKey, ProduceRequest};
+use millrace_coordinator::DelayRoom;
 use millrace_metadata::config::{Compression, TimestampType as TopicTimestampType};
 use millrace_metadata::{Image, Topic, kinds};
-use millrace_protocol::{BatchLimits, CheckJob, Codec, Levels, TimestampType, conditional};
+use millrace_protocol::{BatchHeader, BatchLimits, CheckJob, Codec, Levels, TimestampType, conditional};
 use millrace_replica::{Acks, MAX_BATCH};
 use millrace_types::acl::Operation;
 use millrace_types::{ErrorCode, Instant, Offset, TopicPartition};
@@ -43,6 +44,9 @@ const ZSTD_FROM: i16 = 7;
 /// First version that names topics by id, so that records for a deleted topic cannot reach a new one of the same name
 /// (KIP-516).
 const TOPIC_IDS_FROM: i16 = 13;
+
+/// A timestamp up to this far ahead is taken for a fast clock, and not for a delay.
+const SOON_MS: i64 = 1_000;
 
 fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
     if cx.version < SERVED_FROM {
@@ -133,9 +137,28 @@ fn accept(cx: &Context<'_>, target: Target<'_>, data: PartitionProduceData) -> R
         return Err(Verdict::refused(ErrorCode::NotEnoughReplicas));
     }
     let records = records.unwrap_or_default();
+    if target.topic.settings.is_scheduled {
+        check_delay_room(cx, partition, &records)?;
+    }
     let (at, records) = if target.is_of_registry { take_base_offset(&records) } else { (None, records) };
     let check = CheckJob::new(records, limits(target.topic, cx.version), cx.now.wall);
     Ok((Append { partition, acks: target.acks, deadline: target.deadline, at }, check))
+}
+
+/// Refuses the jobs for which a share group has no memory.
+fn check_delay_room(cx: &Context<'_>, partition: TopicPartition, batch: &[u8]) -> Result<(), Verdict> {
+    let is_delayed =
+        || BatchHeader::parse(batch).is_ok_and(|it| it.max_timestamp > cx.now.wall.saturating_add(SOON_MS));
+    let refused = match cx.shared.delays.room_in(partition, cx.now.instant) {
+        DelayRoom::Full => "records",
+        DelayRoom::Scarce if is_delayed() => "delayed records",
+        DelayRoom::Scarce | DelayRoom::Ample => return Ok(()),
+    };
+    let text = format!(
+        "The partition takes no more {refused}: the coordinator of a share group has no memory for its delayed jobs. \
+         Wait until some are due, or raise memory.budget.bytes."
+    );
+    Err(Verdict::explained(ErrorCode::PolicyViolation, text))
 }
 
 /// Returns the base offset that a batch names, and the batch with the base offset 0 that its validation demands.

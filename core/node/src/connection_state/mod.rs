@@ -34,6 +34,8 @@ pub struct Origin {
     pub principal: Principal,
     /// Random bytes from which the nonces of SCRAM logins are made. Only a SASL listener needs them.
     pub nonce: [u8; 24],
+    /// Whether the client is a service of a broker, such as the HTTP interface.
+    pub is_local: bool,
 }
 
 impl Origin {
@@ -41,7 +43,7 @@ impl Origin {
     #[must_use]
     pub fn plaintext(listener: Arc<str>, client_host: Arc<str>) -> Self {
         let (protocol, principal) = (SecurityProtocol::Plaintext, Principal::anonymous());
-        Self { listener, client_host, protocol, principal, nonce: [0; 24] }
+        Self { listener, client_host, protocol, principal, nonce: [0; 24], is_local: false }
     }
 }
 

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering::Relaxed;
 
-use millrace_coordinator::SharePosition;
+use millrace_coordinator::{ReadPlan, SharePosition};
 use millrace_types::{ErrorCode, TopicPartition};
 
 /// The group id and the member id of a session.
@@ -29,17 +29,19 @@ pub(crate) struct ShareSession {
 }
 
 /// The results of a session's previous fetch for one partition.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone)]
 pub(crate) struct SharedPartition {
     /// Where the group's coordinator said that delivery continues. Other members may have moved it since.
     pub(crate) position: Option<SharePosition>,
+    /// The records that it has asked for, if the group is a queue.
+    pub(crate) plan: Option<Arc<ReadPlan>>,
     /// The error that the client has already been told.
     pub(crate) error: ErrorCode,
 }
 
 impl Default for SharedPartition {
     fn default() -> Self {
-        Self { position: None, error: ErrorCode::None }
+        Self { position: None, plan: None, error: ErrorCode::None }
     }
 }
 

@@ -79,6 +79,8 @@ pub(super) struct Serve<S: Shard> {
     pub(super) checkpoint: Checkpoint,
     /// The calls of the shard that have no answer yet: the token of the shard by the token of the coordinator.
     calls: BTreeMap<u64, u64>,
+    /// The calls that are not made yet, each with the value that `committed` must reach and the token of the shard.
+    held_calls: VecDeque<(u64, u64, Call)>,
 }
 
 impl<S: Shard> Serve<S> {
@@ -102,6 +104,7 @@ impl<S: Shard> Serve<S> {
             appending: None,
             checkpoint: Checkpoint::new(log_bytes, log_end),
             calls: BTreeMap::new(),
+            held_calls: VecDeque::new(),
         }
     }
 
@@ -138,7 +141,11 @@ impl<S: Shard> Serve<S> {
 
     /// Returns the next call of the shard, whose answer will carry `token`.
     pub(super) fn next_call(&mut self, token: u64) -> Option<Call> {
-        let (own, call) = self.shard.next_call()?;
+        while let Some((own, call)) = self.shard.next_call() {
+            self.held_calls.push_back((if S::CALLS_AFTER_COMMIT { self.yielded } else { 0 }, own, call));
+        }
+        let committed = self.committed;
+        let (_, own, call) = self.held_calls.pop_front_if(|(needed, ..)| *needed <= committed)?;
         self.calls.insert(token, own);
         Some(call)
     }

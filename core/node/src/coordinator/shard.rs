@@ -25,6 +25,8 @@ pub trait Shard: Debug + Sized {
 
     /// The name of the internal topic.
     const TOPIC: &'static str;
+    /// Whether a call waits until all earlier records are committed, as a reply does.
+    const CALLS_AFTER_COMMIT: bool = false;
 
     /// Creates an empty shard for a load in the leader epoch `epoch`. Each load gets another `seed`.
     fn create(config: &Self::Config, epoch: LeaderEpoch, seed: u64) -> Self;

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use millrace_coordinator::{AdoptedTopic, Catalog, ConsumerTiming, ShareSettings};
 use millrace_metadata::Image;
+use millrace_metadata::config::LETTER_TOPIC;
 use millrace_metadata::security::Authorizer;
 use millrace_types::acl::{Operation, ResourceType};
 use millrace_types::{Principal, TopicId};
@@ -51,6 +52,10 @@ impl Catalog for ImageCatalog {
         Some(AdoptedTopic { id: topic.id, is_mirror: topic.is_mirror() })
     }
 
+    fn is_scheduled(&self, id: TopicId) -> bool {
+        self.image.topic_by_id(id).is_some_and(|topic| topic.settings.is_scheduled)
+    }
+
     fn topic_names(&self) -> Arc<[Arc<str>]> {
         Arc::clone(self.names.get_or_init(|| self.image.topics().map(|topic| Arc::clone(&topic.name)).collect()))
     }
@@ -84,6 +89,10 @@ impl Catalog for ImageCatalog {
             may_renew: overrides
                 .get("share.renew.acknowledge.enable")
                 .is_none_or(|value| !value.eq_ignore_ascii_case("false")),
+            backoff: millis("share.retry.backoff.ms").unwrap_or(defaults.backoff),
+            max_backoff: millis("share.retry.backoff.max.ms").unwrap_or(defaults.max_backoff),
+            is_ordered: overrides.get("share.ordering").is_some_and(|value| value == "key"),
+            has_letters: overrides.get(LETTER_TOPIC).is_some_and(|name| !name.is_empty()),
         }
     }
 }

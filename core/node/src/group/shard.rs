@@ -4,8 +4,10 @@ use std::collections::BTreeSet;
 use std::fmt::Display;
 use std::sync::Arc;
 
+use bytes::Bytes;
+use millrace_cluster::calls::{RoutedAnswer, RoutedCall};
 use millrace_coordinator::{
-    Catalog, CheckpointCursor, GroupConfig, GroupRequest, GroupResponse, GroupShard, Outcome, Written,
+    Catalog, CheckpointCursor, DelayRoom, GroupConfig, GroupRequest, GroupResponse, GroupShard, Outcome, Written,
 };
 use millrace_metadata::{CONSUMER_OFFSETS, Image};
 use millrace_protocol::Record;
@@ -14,6 +16,7 @@ use millrace_types::{ErrorCode, Instant, LeaderEpoch, Now, ProducerId, Transacti
 
 use super::GroupCoordinator;
 use super::catalog::ImageCatalog;
+use crate::call::{Answer, Call};
 use crate::coordinator::Shard;
 use crate::settings::Settings;
 
@@ -48,6 +51,11 @@ impl GroupCoordinator {
             shard.set_catalog(Arc::clone(catalog));
         }
     }
+
+    /// Tells the groups how much memory the broker has left for delayed jobs.
+    pub(crate) fn set_delay_room(&mut self, room: DelayRoom) {
+        self.config_and_shard().1.into_iter().for_each(|shard| shard.set_delay_room(room));
+    }
 }
 
 impl Shard for GroupShard {
@@ -56,6 +64,7 @@ impl Shard for GroupShard {
     type Response = GroupResponse;
 
     const TOPIC: &'static str = CONSUMER_OFFSETS;
+    const CALLS_AFTER_COMMIT: bool = true;
 
     fn create((config, catalog): &Self::Config, _epoch: LeaderEpoch, seed: u64) -> Self {
         let mut shard = Self::new(config.clone(), seed);
@@ -111,6 +120,21 @@ impl Shard for GroupShard {
 
     fn forget_topics(&mut self, now: Now, topics: &BTreeSet<Arc<str>>, out: &mut Outcome) {
         Self::forget_topics(self, now, topics, out);
+    }
+
+    fn next_call(&mut self) -> Option<(u64, Call)> {
+        let (token, partition, call) = self.next_letter_call()?;
+        Some((token, Call::Routed(RoutedCall::Letters(partition, call.encode()))))
+    }
+
+    fn on_answer(&mut self, now: Now, token: u64, answer: Answer, out: &mut Outcome) {
+        let answer = match answer.routed() {
+            RoutedAnswer::Done => Ok(Bytes::new()),
+            RoutedAnswer::Data(body) => Ok(body),
+            RoutedAnswer::TopicDeleted => Err(ErrorCode::UnknownTopicOrPartition),
+            RoutedAnswer::Failed(error) => Err(error),
+        };
+        self.on_letter_answer(now, token, answer, out);
     }
 
     fn checkpoint_bytes(&self) -> Option<usize> {

@@ -1,5 +1,7 @@
 //! Statistics about a group coordinator.
 
+use millrace_coordinator::QueueStats;
+
 use super::GroupCoordinator;
 use crate::coordinator::Backlog;
 
@@ -12,6 +14,8 @@ pub struct GroupCoordinatorStats {
     pub consumer_groups: usize,
     /// The number of share groups (KIP-932).
     pub share_groups: usize,
+    /// The jobs of the share groups.
+    pub queues: QueueStats,
     /// Members of all groups.
     pub members: usize,
     /// Committed offsets of all groups.
@@ -37,6 +41,7 @@ impl GroupCoordinator {
             groups,
             consumer_groups,
             share_groups,
+            queues: self.shard().map(|shard| shard.queue_stats()).unwrap_or_default(),
             members,
             offsets,
             waiting_requests,

@@ -27,6 +27,8 @@ pub struct HostedCoordinator {
     partition: TopicPartition,
     kind: Kind,
     stopped: bool,
+    /// This coordinator's part of the memory for delayed jobs.
+    delayed_bytes: usize,
 }
 
 impl HostedCoordinator {
@@ -42,7 +44,7 @@ impl HostedCoordinator {
                 Kind::Transaction(Box::new(TransactionCoordinator::for_transactions(view, front)), Vec::new())
             }
         };
-        Self { id, partition, kind, stopped: false }
+        Self { id, partition, kind, stopped: false, delayed_bytes: 0 }
     }
 
     /// Returns the coordinator's id.
@@ -80,6 +82,7 @@ impl HostedCoordinator {
     pub fn step(&mut self, now: Now, event: CoordinatorEvent, host: &mut impl Host) {
         if let Kind::Group(core, _) = &mut self.kind {
             core.set_image(host.context().front.directory.image());
+            core.set_delay_room(host.context().front.delays.room());
         }
         let stopped = match &mut self.kind {
             Kind::Group(core, effects) => event
@@ -93,6 +96,8 @@ impl HostedCoordinator {
                 .map(|event| core.step(now, event, effects))
                 .map(|()| carry_out(now, self.id, effects, Answer::Transaction, host)),
         };
+        let bytes = self.group_stats().queues.delayed_bytes;
+        host.context().front.delays.resize(std::mem::replace(&mut self.delayed_bytes, bytes), bytes);
         match stopped {
             Ok(stopped) => self.stopped |= stopped,
             Err(caller) => reply(caller, Answer::Gone(ErrorCode::NotCoordinator), host),

@@ -155,21 +155,22 @@ impl Message {
 
 /// Sends the answer to a call.
 pub(super) fn reply(to: ReplyTo, answer: Answer, host: &mut impl Host) {
+    answer_message(to, answer).into_iter().for_each(|message| host.send(message));
+}
+
+/// Returns the message with the answer to a call.
+pub(super) fn answer_message(to: ReplyTo, answer: Answer) -> Option<Message> {
     let ReplyTo { caller, token } = to;
-    match caller {
-        Caller::Connection(id) => host.send(Message::Connection(id, ConnectionEvent::Answer { token, answer })),
-        Caller::GroupCoordinator(number) => {
-            host.send(Message::Coordinator(CoordinatorId::Group(number), CoordinatorEvent::Answer { token, answer }));
-        }
-        Caller::TransactionCoordinator(number) => {
-            let id = CoordinatorId::Transaction(number);
-            host.send(Message::Coordinator(id, CoordinatorEvent::Answer { token, answer }));
-        }
-        Caller::Calls => host.send(Message::Calls(CallsEvent::Answer { token, answer: answer.routed() })),
-        Caller::Hanging => host.send(Message::Metadata(MetadataInput::Hanging(answer.routed()))),
+    let to_coordinator = |id, answer| Message::Coordinator(id, CoordinatorEvent::Answer { token, answer });
+    Some(match caller {
+        Caller::Connection(id) => Message::Connection(id, ConnectionEvent::Answer { token, answer }),
+        Caller::GroupCoordinator(number) => to_coordinator(CoordinatorId::Group(number), answer),
+        Caller::TransactionCoordinator(number) => to_coordinator(CoordinatorId::Transaction(number), answer),
+        Caller::Calls => Message::Calls(CallsEvent::Answer { token, answer: answer.routed() }),
+        Caller::Hanging => Message::Metadata(MetadataInput::Hanging(answer.routed())),
         // The metadata core makes no calls.
-        Caller::Metadata => {}
-    }
+        Caller::Metadata => return None,
+    })
 }
 
 /// Loads a file range into the page cache on a storage thread, then sends `done`.

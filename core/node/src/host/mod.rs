@@ -8,6 +8,7 @@
 //! | `calls.rs` | sends each call to its receiver, which may run on another broker |
 //! | `hanging.rs` | the search for transactions that no coordinator will end |
 //! | `keeper.rs` | the check of the remote store, and the purges in it |
+//! | `letters.rs` | composes and appends dead letters |
 //! | `message.rs` | an event with its receiver; the answer to a call that cannot be delivered |
 //! | `supervisor.rs` | starts and stops the partitions and coordinators of one thread |
 //! | `wal_write.rs`, `journal.rs` | writes to the write-ahead log and to the metadata journal, and their completion |
@@ -26,6 +27,7 @@ mod gossip;
 mod hanging;
 mod journal;
 mod keeper;
+mod letters;
 mod load_meter;
 mod membership;
 mod message;

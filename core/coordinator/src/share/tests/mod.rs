@@ -4,6 +4,7 @@ mod calls;
 mod groups;
 mod imports;
 mod leaders;
+mod queues;
 mod records;
 mod stage;
 mod suspects;

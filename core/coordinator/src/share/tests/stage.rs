@@ -45,7 +45,7 @@ impl Catalog for Metadata {
 /// A shard with the share group `g`.
 pub(super) struct Stage {
     pub(super) shard: GroupShard,
-    config: GroupConfig,
+    pub(super) config: GroupConfig,
     metadata: Metadata,
     pub(super) now: Now,
     pub(super) log: Vec<Record>,
@@ -66,7 +66,7 @@ pub(super) fn plain() -> PartitionExchange {
 
 /// Offers the offsets `from..to`, of which `batches` have records.
 pub(super) fn offer(from: Offset, to: Offset, batches: &[RangeInclusive<Offset>]) -> PartitionExchange {
-    PartitionExchange { offer: Some(Offer { from, to, batches: batches.to_vec() }), ..plain() }
+    PartitionExchange { offer: Some(Offer { from, to, batches: batches.to_vec(), planned: None }), ..plain() }
 }
 
 /// The offsets 0 to 29 in three batches.

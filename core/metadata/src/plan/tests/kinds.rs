@@ -25,6 +25,8 @@ fn with(kind: &str) -> (Cluster, &'static str) {
         "conditional" => ("t", KEYS.to_owned()),
         "store" => ("t", STORE.to_owned()),
         "tiered store" => ("t", format!("{STORE} {TIER}")),
+        "scheduled" => ("t", "delivery.mode=scheduled".to_owned()),
+        "letters" => ("t", "errors.deadletterqueue.group.enable=true".to_owned()),
         "mirror" => return (cluster, "m"),
         "groups" => (CONSUMER_OFFSETS, String::new()),
         "transactions" => (TRANSACTION_STATE, String::new()),
@@ -91,8 +93,10 @@ fn every_cell_works_or_is_refused_with_its_reason() {
         let guarantees = |cluster: &Cluster| {
             let settings = &cluster.image.topic(name)?.settings;
             let is_remote = settings.tier.as_ref().is_some_and(|tier| !tier.keeps_all_local);
+            let is_scheduled = settings.is_scheduled && !settings.compact && settings.retention_bytes < 0;
+            let takes_letters = settings.takes_letters && !settings.compact;
             let has_keys = settings.conditional_bytes > Some(0) && !is_remote;
-            Some([has_keys, has_keys && settings.compact, is_remote && !settings.compact])
+            Some([has_keys, has_keys && settings.compact, is_remote && !settings.compact, is_scheduled, takes_letters])
         };
         let (before, outcome) = (guarantees(&cluster).unwrap(), ask(&mut cluster, name, row[0]));
         let is_kept = guarantees(&cluster).is_none_or(|after| before.iter().zip(after).all(|(had, has)| has || !had));
@@ -128,4 +132,18 @@ fn a_store_keeps_the_compaction_that_it_has_inherited() {
         (restarted.topic("t").unwrap().id, [("conditional.append.enable".into(), "true".into())].into());
     apply(&mut cluster.image, &crate::Entry::new(vec![crate::Change::SetTopicConfig { id, overrides }])).unwrap();
     assert!(set(&mut cluster, "", "log.cleanup.policy=delete").unwrap_err().contains("is a store"));
+}
+
+#[test]
+fn queues_need_a_finalized_upgrade_and_a_legal_name_for_their_letters() {
+    let refusal = |level, key: &str, value: &str| {
+        let operation = crate::ConfigOperation::Replace(vec![(key.to_owned(), Some(value.to_owned()))]);
+        crate::plan::group_config::plan(&at_level(level, &[]).image, "g", &operation, &mut 0).err().map(|it| it.message)
+    };
+    let has = |text: Option<String>, cause| text.is_some_and(|text| text.contains(cause));
+    assert!(has(refusal(2, "share.ordering", "key"), "finalized"));
+    assert!(has(set(&mut at_level(2, &[]), "t", "delivery.mode=scheduled").err(), "finalized"));
+    assert!(has(refusal(FEATURE_LEVEL, crate::config::LETTER_TOPIC, "__consumer_offsets"), "'__'"));
+    assert!(has(refusal(FEATURE_LEVEL, crate::config::LETTER_TOPIC, "dlq. x"), "topic.name"));
+    assert_eq!(refusal(FEATURE_LEVEL, crate::config::LETTER_TOPIC, ""), None);
 }

@@ -3,12 +3,15 @@
 use bytes::Bytes;
 use kafka_protocol::protocol::StrBytes;
 use millrace_metadata::{Image, Topic};
+use millrace_mutation::mutation;
+use millrace_protocol::BatchHeader;
 use millrace_replica::PartitionView;
-use millrace_storage::{AbortedTransaction, ReadError, WarmJob};
+use millrace_storage::{AbortedTransaction, ReadError, Slice, WarmJob};
 use millrace_types::acl::Operation;
-use millrace_types::{BrokerId, ErrorCode, LeaderEpoch, Offset, TopicPartition};
+use millrace_types::{BrokerId, ErrorCode, LeaderEpoch, Offset, Timestamp, TopicPartition};
 
 use super::Target;
+use crate::api::share::abortions;
 use crate::api::{Context, adopted, lookup};
 use crate::fetch_session::TopicKey;
 use crate::remote::{BothTiers, Unread};
@@ -47,6 +50,8 @@ pub(super) struct Outcome {
     pub(super) awaits_store: bool,
     /// Whether the fetch offset is beyond the end of a mirror, which has yet to copy the records below it.
     awaits_source: bool,
+    /// In a scheduled topic, the time at which the batch after `records` is due.
+    pub(super) due: Option<Timestamp>,
     /// The replica that the consumer should read from instead (KIP-392).
     pub(super) preferred: Option<BrokerId>,
     /// Set if the consumer's position diverges from this replica's log: the last leader epoch that both share, and that
@@ -102,6 +107,7 @@ impl Outcome {
             cold: None,
             awaits_store: false,
             awaits_source: false,
+            due: None,
             preferred: None,
             diverging: None,
             known_epoch: -1,
@@ -169,7 +175,11 @@ pub(super) fn read(
             Some(broker) if !topic.is_foreign(target.wanted.last_epoch) => {
                 Ok(Outcome { preferred: Some(broker), ..Outcome::of(&view) })
             }
-            _ => slice(cx.tiers(&view), topic, target, consumer.committed_only, budget),
+            _ => {
+                // The broker's own services show and copy all records.
+                let now = (topic.settings.is_scheduled && !cx.connection.origin.is_local).then_some(cx.now.wall);
+                slice(cx.tiers(&view), topic, target, (consumer.committed_only, now), budget)
+            }
         },
     };
     let failed = |error| Outcome { seen, ..Outcome::failed(Some(partition), error) };
@@ -238,11 +248,27 @@ fn diverging(topic: &Topic, view: &PartitionView, target: &Target) -> Result<Opt
     if parts && view.hides(end) { Err(ErrorCode::KafkaStorageError) } else { Ok(parts.then_some((epoch, end))) }
 }
 
+/// Cuts `slice` in front of its first batch that is not due at `now`, and returns that batch's time (queues Q4).
+#[mutation(FetchBeforeDue => None)]
+fn cut_at_due(slice: &mut Slice, aborted: &[AbortedTransaction], now: Timestamp) -> Option<Timestamp> {
+    let (mut length, is_aborted) = (0, abortions(aborted));
+    loop {
+        let header = BatchHeader::parse(slice.bytes.get(length..)?).ok()?;
+        if !header.is_control() && header.latest_timestamp() > now && !is_aborted(&header) {
+            slice.bytes.truncate(length);
+            slice.next = header.base_offset;
+            return Some(header.latest_timestamp());
+        }
+        length += header.size();
+    }
+}
+
+/// Reads the records of `target`. With a time `now`, they end in front of the first batch that is not due.
 fn slice(
     mut tiers: BothTiers<'_>,
     topic: &Topic,
     target: &Target,
-    committed_only: bool,
+    (committed_only, now): (bool, Option<Timestamp>),
     budget: &mut Budget,
 ) -> Result<Outcome, ErrorCode> {
     let view = tiers.view;
@@ -294,8 +320,9 @@ fn slice(
                 return Ok(Outcome { error, awaits_store: true, ..outcome });
             }
         };
-        let slice = log.without_empty_runs(slice, end.min(readable));
-        outcome.has_more = slice.is_older || slice.next < end.min(readable);
+        let mut slice = log.without_empty_runs(slice, end.min(readable));
+        outcome.due = now.and_then(|now| cut_at_due(&mut slice, &aborted, now));
+        outcome.has_more = outcome.due.is_none() && (slice.is_older || slice.next < end.min(readable));
         outcome.offsets = slice.next.saturating_sub(slice.first.max(from));
         outcome.records = slice.bytes;
         outcome.aborted = aborted;

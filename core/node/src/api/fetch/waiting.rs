@@ -14,7 +14,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
 
 use kafka_protocol::messages::FetchRequest;
-use millrace_types::{ErrorCode, Instant, TopicPartition};
+use millrace_types::{ErrorCode, Instant, Timestamp, TopicPartition};
 
 use super::read::{self, Budget, Consumer, Outcome};
 use super::{FOLLOWERS_FROM, Opened, READ_COMMITTED, Target, respond};
@@ -155,7 +155,8 @@ impl Fetching {
     }
 
     /// Watches the high watermark of every target. A sessionless fetch also cancels the connection's other watches.
-    fn watch(&self, cx: &mut Context<'_>) {
+    fn watch(&mut self, cx: &mut Context<'_>) {
+        self.end_at_due(cx, self.outcomes.iter().filter_map(|outcome| outcome.due).min());
         if self.opened.session.is_none() {
             let foreign = |partition: &&TopicPartition| !self.positions.contains_key(partition);
             let foreign: Vec<TopicPartition> = cx.connection.watches.armed().filter(foreign).copied().collect();
@@ -167,6 +168,13 @@ impl Fetching {
             if let Some(partition) = outcome.partition {
                 cx.watch(partition, outcome.seen, outcome.seen_start());
             }
+        }
+    }
+
+    /// Ends the wait when a batch of a scheduled topic is `due`.
+    fn end_at_due(&mut self, cx: &Context<'_>, due: Option<Timestamp>) {
+        if let Some(wait) = due.and_then(|due| i32::try_from(due.saturating_sub(cx.now.wall)).ok()) {
+            self.deadline = self.deadline.min(deadline::after_ms(cx.now, wait));
         }
     }
 
@@ -183,6 +191,9 @@ impl Fetching {
             outcome.error = previous.error;
         }
         self.bytes += outcome.records.len();
+        // The last reads, after the wait, must not begin it again.
+        let due = outcome.due.filter(|_| self.warm_rounds == 0);
+        self.end_at_due(cx, due);
     }
 
     /// Returns a partition's index in `opened.targets`. An incremental fetch starts without the idle partitions of its
@@ -316,10 +327,11 @@ impl Waiting for Fetching {
         }
         self.election = None;
         let unwatched = |partition| cx.connection.watches.is_refused(&partition);
-        // Re-read the partitions that may have changed without a notification: those whose watch was refused, and those
-        // whose read failed, since their records may have been repaired during the wait.
-        let may_differ =
-            |outcome: &Outcome| outcome.error != ErrorCode::None || outcome.partition.is_some_and(unwatched);
+        // Re-read the partitions that may have changed without a notification: those whose watch was refused, those
+        // whose records may be due now, and those whose read failed, since they may have been repaired meanwhile.
+        let may_differ = |outcome: &Outcome| {
+            outcome.error != ErrorCode::None || outcome.due.is_some() || outcome.partition.is_some_and(unwatched)
+        };
         let outcomes = self.outcomes.iter().enumerate();
         let again: Vec<usize> = outcomes.filter(|(_, outcome)| may_differ(outcome)).map(|(at, _)| at).collect();
         for at in again {

@@ -4,13 +4,15 @@
 //! member gets which record. The leader offers it the batches that it has read, and delivers those that were acquired.
 //!
 //! - `session` checks the share session, and collects the partitions of a request.
-//! - `part` is one such partition, and `offer` reads its log. `records` finds the batches in what was read.
+//! - `part` is one such partition, and `offer` reads its log. `planned` does so for a queue. `records` finds the
+//!   batches in what was read.
 //! - `waiting` calls the coordinator until the request can be answered.
 //! - `offsets` is shared by the three APIs about start offsets.
 
 mod offer;
 pub(super) mod offsets;
 mod part;
+mod planned;
 mod records;
 mod session;
 mod waiting;
@@ -18,7 +20,7 @@ mod waiting;
 use millrace_coordinator::{Catalog, Refusal};
 use millrace_types::ErrorCode;
 
-pub(super) use offer::Wanted;
+pub(super) use offer::{Wanted, abortions};
 pub(super) use part::Part;
 pub(crate) use session::close_share_sessions;
 pub(super) use session::{Named, Request};

@@ -13,17 +13,18 @@ use millrace_tier::Search;
 use millrace_types::{ErrorCode, Instant, LeaderEpoch, Now, Offset, Timestamp};
 
 use super::part::Part;
+use super::planned::first_plan;
 use super::records::batches;
 use crate::remote::{BothTiers, Unread};
 
 /// The most bytes that are read from one partition, unless a single batch is larger.
-const MAX_PARTITION_BYTES: usize = 1 << 20;
+pub(super) const MAX_PARTITION_BYTES: usize = 1 << 20;
 /// The most batches in the offers of one call.
 const MAX_BATCHES: usize = 4_096;
 /// No further batch is offered once this many bytes were decompressed for a call. Other requests wait meanwhile.
-const MAX_DECOMPRESSED: usize = 8 << 20;
+pub(super) const MAX_DECOMPRESSED: usize = 8 << 20;
 /// The most file ranges that are loaded into the page cache at a time.
-const MAX_COLD: usize = 8;
+pub(super) const MAX_COLD: usize = 8;
 /// How many times `max_records` a call offers. Other members may have taken the first records since the last call, and
 /// the surplus then saves a second call.
 const SURPLUS: i64 = 4;
@@ -46,7 +47,7 @@ pub(in crate::api) struct Wanted {
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Reading {
     /// `share.isolation.level` is `read_committed`.
-    committed_only: bool,
+    pub(super) committed_only: bool,
     reset: Reset,
 }
 
@@ -73,13 +74,13 @@ impl Reading {
 
 /// Collects the offers of one call, within the limits of the request.
 pub(super) struct Offers {
-    reading: Reading,
-    max_bytes: usize,
+    pub(super) reading: Reading,
+    pub(super) max_bytes: usize,
     /// The number of records and of batches that may still be offered.
-    records: i64,
-    batches: usize,
+    pub(super) records: i64,
+    pub(super) batches: usize,
     /// The size of the records that were searched for their offsets.
-    decompressed: usize,
+    pub(super) decompressed: usize,
     /// The size of the offered batches.
     pub(super) bytes: usize,
     /// Whether a log has more records than were offered.
@@ -103,10 +104,16 @@ impl Offers {
         }
     }
 
-    /// Adds the partition's offer to `exchange`, if it has records at the group's position.
-    pub(super) fn add(&mut self, mut tiers: BothTiers<'_>, part: &mut Part, exchange: &mut PartitionExchange) {
+    /// Adds the partition's offer to `exchange`, if it has records at the group's position. In a scheduled topic,
+    /// `now` is the time of the wall clock.
+    pub(super) fn add(
+        &mut self,
+        (mut tiers, now): (BothTiers<'_>, Option<Timestamp>),
+        part: &mut Part,
+        exchange: &mut PartitionExchange,
+    ) {
         let has_failed_before = std::mem::take(&mut part.store_fails);
-        match self.read(&mut tiers, part, exchange) {
+        match self.read((&mut tiers, now), part, exchange) {
             // The log start has just moved. The next read begins there.
             Ok(()) | Err(Unread::Failed(ReadError::OutOfRange { .. })) => {}
             Err(Unread::Failed(error)) => part.error = error.error_code(),
@@ -116,13 +123,15 @@ impl Offers {
 
     fn read(
         &mut self,
-        tiers: &mut BothTiers<'_>,
+        (tiers, now): (&mut BothTiers<'_>, Option<Timestamp>),
         part: &mut Part,
         exchange: &mut PartitionExchange,
     ) -> Result<(), Unread> {
         let view = tiers.view;
         let (log, committed_only) = (&view.log, self.reading.committed_only);
+        let freed = part.plan.as_ref().filter(|_| !part.pending.is_empty()).and_then(|plan| plan.ranges.first());
         let from = match part.position {
+            Some(SharePosition::At(_) | SharePosition::Blocked) if freed.is_some() => freed.map(|it| *it.start()),
             Some(SharePosition::At(offset)) => Some(offset),
             Some(SharePosition::Unset) => {
                 exchange.initial = self.initial(tiers, part)?;
@@ -152,6 +161,10 @@ impl Offers {
             return Ok(());
         }
         let (upto, is_first) = (end.min(view.readable_end()), self.bytes == 0);
+        if let Some(plan) = part.plan.clone().or_else(|| now.map(|_| first_plan(from))) {
+            exchange.offer = self.follow((tiers, now), (&plan, from..upto), part)?;
+            return Ok(());
+        }
         let max_bytes = self.max_bytes.saturating_sub(self.bytes).min(MAX_PARTITION_BYTES);
         let (slice, aborted) = tiers.read((from, upto), (max_bytes, is_first), committed_only)?;
         let offer = self.list(from, &slice, &aborted);
@@ -162,7 +175,7 @@ impl Offers {
         }
         self.cold.extend(slice.cold);
         self.has_more |= offer.to < upto;
-        (exchange.offer, part.records) = (Some(offer).filter(|offer| offer.to > from), slice.bytes);
+        (exchange.offer, part.offered) = (Some(offer).filter(|offer| offer.to > from), vec![slice.bytes]);
         Ok(())
     }
 
@@ -189,14 +202,8 @@ impl Offers {
 
     /// Lists the batches of `slice` that have records for the group, up to the first corrupt one.
     fn list(&mut self, from: Offset, slice: &Slice, aborted: &[AbortedTransaction]) -> Offer {
-        let by_marker = |one: &AbortedTransaction| ((one.producer_id, one.marker_offset), one.first_offset);
-        let aborted: BTreeMap<_, _> = aborted.iter().map(by_marker).collect();
-        let is_aborted = |header: &BatchHeader| {
-            let mut later = aborted.range((header.producer_id, header.base_offset)..=(header.producer_id, Offset::MAX));
-            header.is_transactional() && later.next().is_some_and(|(_, first)| *first <= header.base_offset)
-        };
-        let (bytes, mut due) = (&*slice.bytes, slice.first);
-        let mut offer = Offer { from, to: from, batches: Vec::new() };
+        let (bytes, mut due, is_aborted) = (&*slice.bytes, slice.first, abortions(aborted));
+        let mut offer = Offer { from, to: from, ..Offer::default() };
         for (header, place) in batches(bytes) {
             let Some(batch) = bytes.get(place).filter(|_| !self.is_full() && header.last_offset() >= offer.to) else {
                 break;
@@ -205,12 +212,7 @@ impl Offers {
                 break;
             }
             (self.bytes, due) = (self.bytes + batch.len(), header.last_offset().saturating_add(1));
-            let spans = if header.is_control() || header.records == 0 || is_aborted(&header) {
-                Vec::new()
-            } else {
-                self.remaining(&header, batch).unwrap_or_else(|| vec![header.base_offset..=header.last_offset()])
-            };
-            for span in spans.into_iter().filter(|span| *span.end() >= from) {
+            for span in self.spans(&header, batch, is_aborted(&header)).into_iter().filter(|span| *span.end() >= from) {
                 if self.batches == 0 {
                     return offer;
                 }
@@ -222,6 +224,19 @@ impl Offers {
             offer.to = due;
         }
         offer
+    }
+
+    /// Returns the offsets of a batch that have records for the group.
+    pub(super) fn spans(
+        &mut self,
+        header: &BatchHeader,
+        batch: &[u8],
+        is_aborted: bool,
+    ) -> Vec<RangeInclusive<Offset>> {
+        if header.is_control() || header.records == 0 || is_aborted {
+            return Vec::new();
+        }
+        self.remaining(header, batch).unwrap_or_else(|| vec![header.base_offset..=header.last_offset()])
     }
 
     /// Returns the offsets that still have records in a batch that compaction has thinned out. Returns `None` if the
@@ -253,12 +268,22 @@ impl Offers {
     }
 }
 
+/// Returns a function that tells whether a batch belongs to one of the `aborted` transactions.
+pub(in crate::api) fn abortions(aborted: &[AbortedTransaction]) -> impl Fn(&BatchHeader) -> bool + use<> {
+    let by_marker = |one: &AbortedTransaction| ((one.producer_id, one.marker_offset), one.first_offset);
+    let aborted: BTreeMap<_, _> = aborted.iter().map(by_marker).collect();
+    move |header| {
+        let mut later = aborted.range((header.producer_id, header.base_offset)..=(header.producer_id, Offset::MAX));
+        header.is_transactional() && later.next().is_some_and(|(_, first)| *first <= header.base_offset)
+    }
+}
+
 /// Whether a batch is as it was written. A client rejects a corrupt batch or fails until its delivery limit, and the
 /// coordinator finishes the offsets that a corrupt header hides. Both would lose records even after the log is
 /// repaired.
 ///
 /// No checksum covers the base offset. A log has no gaps, so it must be `due`, the end of the previous batch.
-fn is_intact(header: &BatchHeader, batch: &[u8], due: Offset) -> bool {
+pub(super) fn is_intact(header: &BatchHeader, batch: &[u8], due: Offset) -> bool {
     header.base_offset == due && header.is_checksum_valid(batch)
 }
 

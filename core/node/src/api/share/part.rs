@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use millrace_cluster::Directory;
-use millrace_coordinator::{Acknowledgement, PartitionExchange, PartitionExchanged, SharePosition, Verdict};
+use millrace_coordinator::{Acknowledgement, PartitionExchange, PartitionExchanged, ReadPlan, SharePosition, Verdict};
 use millrace_metadata::Image;
 use millrace_replica::PartitionView;
 use millrace_tier::Search;
@@ -29,8 +29,10 @@ pub(in crate::api) struct Part {
     pub(in crate::api) error: ErrorCode,
     /// The offsets that are locked for the member, each with its delivery count.
     pub(in crate::api) acquired: Vec<(RangeInclusive<Offset>, i16)>,
-    /// The batches of the current offer, and then those with the acquired records.
+    /// The batches with the acquired records.
     pub(in crate::api) records: Bytes,
+    /// The batches of the current offer, in the pieces in which they were read.
+    pub(super) offered: Vec<Bytes>,
     /// Whether the request names the partition. Its response then has the partition in any case.
     pub(super) is_named: bool,
     /// Whether the client may not read the topic.
@@ -44,6 +46,8 @@ pub(in crate::api) struct Part {
     pub(super) unanswered: Option<PartitionExchange>,
     /// Where the coordinator last said that delivery continues.
     pub(super) position: Option<SharePosition>,
+    /// The records that the coordinator of a queue last asked for.
+    pub(super) plan: Option<Arc<ReadPlan>>,
     /// The error of the session's previous response.
     pub(super) told: ErrorCode,
     /// The high watermark before the last read.
@@ -63,12 +67,14 @@ impl Part {
             error: ErrorCode::None,
             acquired: Vec::new(),
             records: Bytes::new(),
+            offered: Vec::new(),
             is_named: false,
             is_refused: false,
             fetches: false,
             pending: Vec::new(),
             unanswered: None,
             position: None,
+            plan: None,
             told: ErrorCode::None,
             seen: -1,
             search: None,
@@ -143,9 +149,8 @@ impl Part {
     /// Takes the coordinator's answer.
     pub(super) fn exchanged(&mut self, answer: PartitionExchanged) {
         self.fail_pending(answer.acknowledged);
-        let span = answer.acquired.first().zip(answer.acquired.last());
-        self.records =
-            span.map_or_else(Bytes::new, |(first, last)| records::cut(&self.records, *first.0.start(), *last.0.end()));
+        self.records = records::cut(&std::mem::take(&mut self.offered), &answer.acquired);
+        self.plan = answer.plan.map(Arc::new);
         (self.acquired, self.position) = (answer.acquired, Some(answer.position));
         if answer.position == SharePosition::Fenced && self.fetches {
             self.error = ErrorCode::NotLeaderOrFollower;
@@ -184,9 +189,10 @@ fn acknowledgements(batches: &[(Offset, Offset, Vec<i8>)], may_renew: bool) -> O
         };
         for (at, kind) in (0..).zip(types) {
             let verdict = match kind {
-                // These are a gap in the log, an accepted record and a rejected one.
-                0 | 1 | 3 => Verdict::Finish,
+                // These are a gap in the log and an accepted record.
+                0 | 1 => Verdict::Finish,
                 2 => Verdict::Release,
+                3 => Verdict::Reject,
                 4 if may_renew => Verdict::Renew,
                 _ => return None,
             };

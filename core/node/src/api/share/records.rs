@@ -1,6 +1,6 @@
 //! Finds the batches in the bytes that were read from a log.
 
-use std::ops::Range;
+use std::ops::{Range, RangeInclusive};
 
 use bytes::Bytes;
 use millrace_protocol::BatchHeader;
@@ -17,9 +17,20 @@ pub(super) fn batches(bytes: &[u8]) -> impl Iterator<Item = (BatchHeader, Range<
     })
 }
 
-/// Returns the batches of `bytes` from the one with offset `first` to the one with offset `last`, without a copy.
-pub(super) fn cut(bytes: &Bytes, first: Offset, last: Offset) -> Bytes {
-    let reached = batches(bytes).take_while(|(header, _)| header.base_offset <= last);
-    let places = reached.filter(|(header, _)| header.last_offset() >= first).map(|(_, place)| place);
-    places.reduce(|all, next| all.start..next.end).map_or_else(Bytes::new, |place| bytes.slice(place))
+/// Returns the batches of `pieces` that have `acquired` records. They are copied only if they are not adjacent.
+pub(super) fn cut(pieces: &[Bytes], acquired: &[(RangeInclusive<Offset>, i16)]) -> Bytes {
+    let has_acquired = |header: &BatchHeader| {
+        let next = acquired.get(acquired.partition_point(|(offsets, _)| *offsets.end() < header.base_offset));
+        next.is_some_and(|(offsets, _)| *offsets.start() <= header.last_offset())
+    };
+    let mut kept: Vec<Bytes> = Vec::new();
+    for piece in pieces.iter().filter(|_| !acquired.is_empty()) {
+        let mut places: Vec<Range<usize>> = Vec::new();
+        for (_, place) in batches(piece).filter(|(header, _)| has_acquired(header)) {
+            let joined = places.pop_if(|last| last.end == place.start);
+            places.push(joined.map_or(place.start, |last| last.start)..place.end);
+        }
+        kept.extend(places.into_iter().map(|place| piece.slice(place)));
+    }
+    if kept.len() > 1 { kept.concat().into() } else { kept.pop().unwrap_or_default() }
 }

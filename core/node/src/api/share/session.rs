@@ -92,6 +92,7 @@ pub(super) fn open(cx: &mut Context<'_>, request: Request, is_fetch: bool) -> Re
     for (partition, last) in session.partitions.iter().filter(|_| is_fetch || closes) {
         let part = parts.entry(*partition).or_insert_with(|| Part::new(*partition));
         (part.fetches, part.position, part.told) = (!closes, last.position, last.error);
+        part.plan.clone_from(&last.plan);
     }
     // Each fetch begins with another partition, so that a busy one cannot starve the others.
     let mut parts: Vec<Part> = parts.into_values().collect();

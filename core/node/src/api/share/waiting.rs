@@ -206,7 +206,9 @@ impl Sharing {
                 continue;
             };
             if let Some(offers) = offers.as_mut().filter(|_| part.fetches) {
-                offers.add(cx.tiers(&view), part, &mut exchange);
+                let is_scheduled = image.topic_by_id(part.own.topic).is_some_and(|topic| topic.settings.is_scheduled);
+                let now = is_scheduled.then_some(cx.now.wall);
+                offers.add((cx.tiers(&view), now), part, &mut exchange);
             }
             exchanges.push((at, exchange));
         }
@@ -238,6 +240,9 @@ impl Sharing {
         self.asks_all = false;
         for (at, result) in indexes.into_iter().zip(answer.0) {
             if let Some(part) = self.parts.get_mut(at) {
+                if let Some(plan) = &result.plan {
+                    cx.shared.delays.report((part.own, self.key.0.clone()), plan.room, cx.now.instant);
+                }
                 part.exchanged(result);
             }
         }
@@ -277,15 +282,15 @@ impl Sharing {
                 session.response = cx.out.token();
             }
             for part in self.parts.iter().filter(|part| part.fetches) {
-                session
-                    .partitions
-                    .insert(part.partition, SharedPartition { position: part.position, error: part.error });
+                session.partitions.insert(
+                    part.partition,
+                    SharedPartition { position: part.position, plan: part.plan.clone(), error: part.error },
+                );
             }
         }
         self.parts.retain(|part| {
             part.is_named || !part.acquired.is_empty() || (part.fetches && part.error != ErrorCode::None)
         });
-        self.parts.iter_mut().filter(|part| part.acquired.is_empty()).for_each(|part| part.records.clear());
         self.parts.sort_by_key(|part| part.partition);
         (self.respond)(cx, Ok((&self.key.0, &self.parts))).map(Resume::Reply)
     }

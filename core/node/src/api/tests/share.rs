@@ -1,6 +1,7 @@
 //! Tests of `ShareFetch` and `ShareAcknowledge` over the wire, with real replicas and the real logic of a coordinator.
 
 mod faults;
+mod queues;
 mod remote;
 mod version_2;
 

@@ -1,0 +1,56 @@
+//! The metrics of job queues.
+
+use metrics::{Counter, Gauge};
+use millrace_node::group::GroupCoordinatorStats;
+
+use super::figure;
+
+super::rows! {
+    LETTERS = "millrace_dead_letters_total", Counter, Count, "",
+        "Dead letters that the share groups of this broker's coordinators have written.";
+    AWAITING_LETTER = "millrace_share_records_awaiting_letter", Gauge, Count, "",
+        "Records that were given up, and whose dead letters are not written yet.";
+    DELAYED = "millrace_share_records_delayed", Gauge, Count, "",
+        "Records that share groups have seen, and that are not due.";
+    DELAYED_BYTES = "millrace_share_records_delayed_bytes", Gauge, Bytes, "",
+        "Memory for these records. Near a 32nd of memory.budget.bytes, new ones are refused.";
+    GIVEN_UP = "millrace_share_records_given_up_total", Counter, Count, "",
+        "Records that members of share groups have rejected, or that have reached the delivery limit.";
+}
+
+/// Handles of metrics that are sums over all group coordinators of the broker.
+#[derive(Debug)]
+pub(crate) struct QueueMeters {
+    delayed: Gauge,
+    delayed_bytes: Gauge,
+    awaiting_letters: Gauge,
+    given_up: Counter,
+    letters: Counter,
+}
+
+impl QueueMeters {
+    pub(super) fn new() -> Self {
+        Self {
+            delayed: metrics::gauge!(DELAYED),
+            delayed_bytes: metrics::gauge!(DELAYED_BYTES),
+            awaiting_letters: metrics::gauge!(AWAITING_LETTER),
+            given_up: metrics::counter!(GIVEN_UP),
+            letters: metrics::counter!(LETTERS),
+        }
+    }
+
+    /// Adds the change in the statistics of one coordinator to the sums.
+    pub(crate) fn report(&self, before: &GroupCoordinatorStats, after: &GroupCoordinatorStats) {
+        let (before, after) = (before.queues, after.queues);
+        for (gauge, before, after) in [
+            (&self.delayed, before.delayed, after.delayed),
+            (&self.delayed_bytes, before.delayed_bytes, after.delayed_bytes),
+            (&self.awaiting_letters, before.awaiting_letters, after.awaiting_letters),
+        ] {
+            gauge.increment(figure(after) - figure(before));
+        }
+        // A coordinator counts from 0 again after each load.
+        self.given_up.increment(after.given_up.saturating_sub(before.given_up));
+        self.letters.increment(after.letters.saturating_sub(before.letters));
+    }
+}

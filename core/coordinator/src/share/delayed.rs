@@ -1,0 +1,167 @@
+//! The jobs of one partition that a group has seen, but that are not due.
+//!
+//! They do not count as records in flight. They are kept and stored in *pages* of 64 offsets, so that a change costs
+//! the same however many jobs wait.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use millrace_mutation::mutation;
+use millrace_types::{Offset, Timestamp};
+
+use super::delivery::Offsets;
+use crate::request::share::Job;
+
+/// The number of offsets of a page.
+pub(super) const PAGE: Offset = 64;
+/// The most pages from which one step takes jobs. They are rewritten in one batch.
+const MAX_PAGES: usize = 256;
+/// The memory of a page without its jobs, and of an entry of `last_of_key`.
+const PAGE_BYTES: usize = 144;
+const KEY_BYTES: usize = 32;
+
+/// Invariant: a page is not empty, ascends, and is either in `by_due` with its earliest time or in `ripe`.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub(super) struct Delayed {
+    pages: BTreeMap<i64, Vec<Job>>,
+    by_due: BTreeSet<(Timestamp, i64)>,
+    /// The pages with a due job. The lowest comes first, so that a backlog is read in the order of the log.
+    ripe: BTreeSet<i64>,
+    /// With order by key, the last job of each key. The due times of a key then ascend.
+    last_of_key: Option<BTreeMap<u64, Offset>>,
+    len: usize,
+    /// The pages that differ from their latest records.
+    pub(super) changed: BTreeSet<i64>,
+}
+
+fn earliest(jobs: &[Job]) -> Option<Timestamp> {
+    jobs.iter().map(|job| job.due).min()
+}
+
+/// No job is delivered before its time (queues Q4).
+#[mutation(DeliverWholePage => true)]
+fn is_due(job: &Job, now: Timestamp) -> bool {
+    job.due <= now
+}
+
+impl Delayed {
+    pub(super) const fn len(&self) -> usize {
+        self.len
+    }
+
+    /// The approximate memory.
+    pub(super) fn bytes(&self) -> usize {
+        let keys = self.last_of_key.as_ref().map_or(0, BTreeMap::len);
+        self.len * size_of::<Job>() + self.pages.len() * PAGE_BYTES + keys * KEY_BYTES
+    }
+
+    pub(super) fn page(&self, number: i64) -> Option<&[Job]> {
+        self.pages.get(&number).map(Vec::as_slice)
+    }
+
+    pub(super) fn first(&self) -> Option<Offset> {
+        Some(self.pages.values().next()?.first()?.offset)
+    }
+
+    pub(super) fn next_due(&self) -> Option<Timestamp> {
+        let ripe = self.ripe.first().and_then(|number| earliest(self.page(*number)?));
+        ripe.or_else(|| self.by_due.first().map(|(due, _)| *due))
+    }
+
+    pub(super) fn overlaps(&self, offsets: &Offsets) -> bool {
+        let pages = self.pages.range(offsets.start() / PAGE..=offsets.end() / PAGE);
+        pages.flat_map(|(_, jobs)| jobs).any(|job| offsets.contains(&job.offset))
+    }
+
+    /// The time of the last delayed job of `key`. A later job of that key must not come before it (queues Q5).
+    #[mutation(OvertakeDelayed => None)]
+    pub(super) fn due_of_key(&self, key: u64) -> Option<Timestamp> {
+        let offset = *self.last_of_key.as_ref()?.get(&key)?;
+        self.page(offset / PAGE)?.iter().find(|job| job.offset == offset).map(|job| job.due)
+    }
+
+    /// Changes the jobs of a page.
+    pub(super) fn change<R>(&mut self, number: i64, change: impl FnOnce(&mut Vec<Job>) -> R) -> R {
+        let mut jobs = self.pages.remove(&number).unwrap_or_default();
+        if let Some(due) = earliest(&jobs).filter(|_| !self.ripe.remove(&number)) {
+            self.by_due.remove(&(due, number));
+        }
+        self.len -= jobs.len();
+        let result = change(&mut jobs);
+        self.len += jobs.len();
+        if let Some(due) = earliest(&jobs) {
+            jobs.shrink_to_fit();
+            self.by_due.insert((due, number));
+            self.pages.insert(number, jobs);
+        }
+        self.changed.insert(number);
+        result
+    }
+
+    /// Adds a job behind all others.
+    pub(super) fn push(&mut self, job: Job) {
+        let due = self.due_of_key(job.key).map_or(job.due, |due| due.max(job.due));
+        if let Some(keys) = self.last_of_key.as_mut().filter(|_| job.key != Job::NO_KEY) {
+            keys.insert(job.key, job.offset);
+        }
+        self.change(job.offset / PAGE, |jobs| jobs.push(Job { due, ..job }));
+    }
+
+    /// Removes and returns at most `max` due jobs, the lowest offsets first.
+    pub(super) fn take_due(&mut self, now: Timestamp, max: usize) -> Vec<Job> {
+        while let Some((_, number)) = self.by_due.first().copied().filter(|(due, _)| *due <= now) {
+            self.by_due.pop_first();
+            self.ripe.insert(number);
+        }
+        let mut taken = Vec::new();
+        for _ in 0..MAX_PAGES {
+            let Some(number) = self.ripe.first().copied().filter(|_| taken.len() < max) else { break };
+            let room = max - taken.len();
+            self.change(number, |jobs| taken.extend(jobs.extract_if(.., |job| is_due(job, now)).take(room)));
+        }
+        self.forget_keys(&taken);
+        taken
+    }
+
+    fn forget_keys(&mut self, gone: &[Job]) {
+        let Some(keys) = &mut self.last_of_key else { return };
+        for job in gone {
+            if keys.get(&job.key) == Some(&job.offset) {
+                keys.remove(&job.key);
+            }
+        }
+    }
+
+    /// Removes the jobs below `start`.
+    pub(super) fn remove_below(&mut self, start: Offset) {
+        while let Some(first) = self.first().filter(|first| *first < start) {
+            let gone: Vec<Job> =
+                self.change(first / PAGE, |jobs| jobs.extract_if(.., |job| job.offset < start).collect());
+            self.forget_keys(&gone);
+        }
+    }
+
+    /// Removes the jobs from `end` on.
+    pub(super) fn truncate(&mut self, end: Offset) {
+        if self.overlaps(&(end..=Offset::MAX)) {
+            let numbers: Vec<i64> = self.pages.range(end / PAGE..).map(|(number, _)| *number).collect();
+            numbers.into_iter().for_each(|number| self.change(number, |jobs| jobs.retain(|job| job.offset < end)));
+            self.set_ordered(self.last_of_key.is_some());
+        }
+    }
+
+    /// Builds or drops the index of keys. Jobs that were delayed without order by key then get ascending times.
+    pub(super) fn set_ordered(&mut self, is_ordered: bool) {
+        self.last_of_key = is_ordered.then(BTreeMap::new);
+        let numbers: Vec<i64> = self.pages.keys().copied().filter(|_| is_ordered).collect();
+        for number in numbers {
+            for (at, job) in self.page(number).unwrap_or_default().to_vec().into_iter().enumerate() {
+                if let Some(due) = self.due_of_key(job.key).filter(|due| *due > job.due) {
+                    self.change(number, |jobs| jobs.get_mut(at).into_iter().for_each(|job| job.due = due));
+                }
+                if let Some(keys) = self.last_of_key.as_mut().filter(|_| job.key != Job::NO_KEY) {
+                    keys.insert(job.key, job.offset);
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,351 @@
+//! The rules of job queues (`docs/internals/queues.md`): back-off, delays, and order by key.
+//!
+//! A queue *admits* the new records of an offer before it hands any out. Each becomes a delayed job, a record that
+//! waits for its key, or a free one. The coordinator then tells the leader which offsets it wants next.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use millrace_mutation::mutation;
+use millrace_types::{Instant, Now, Offset, Timestamp, TopicPartition};
+
+use super::delayed::Delayed;
+use super::delivery::{Delivery, Hold, Offsets, Run};
+use super::keys::Keys;
+use crate::config::ShareSettings;
+use crate::request::share::{Job, Offer, Planned};
+use crate::response::share::{JobCounts, ReadPlan};
+use crate::state::{DelayRoom, SharePosition};
+
+/// The most ranges of a plan. Competing members take the first ones, so it has more than one member wants.
+const MAX_RANGES: usize = 128;
+/// The fewest new offsets that a plan asks for. Delayed jobs and holes take no place among the records in flight.
+const MIN_FRESH: i64 = 64;
+/// The delayed jobs that a partition may have even without memory, so that one large queue does not stop all others.
+/// Its leader takes new ones up to half this number.
+const OWN_DELAYED: usize = 512;
+/// The longest wait for a due time. The wall clock may jump meanwhile.
+const MAX_SLEEP: Duration = Duration::from_secs(1);
+
+/// Statistics about the queues of a shard.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub struct QueueStats {
+    /// The number of delayed jobs.
+    pub delayed: usize,
+    /// Their memory.
+    pub delayed_bytes: usize,
+    /// The number of jobs that await their letters.
+    pub awaiting_letters: usize,
+    /// The number of records that were rejected or have reached the delivery limit, since the shard was loaded.
+    pub given_up: u64,
+    /// The number of letters that were written since then.
+    pub letters: u64,
+}
+
+/// The settings and the limits of one step.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Rules {
+    pub(super) now: Now,
+    pub(super) settings: ShareSettings,
+    /// The version of the metadata with these settings.
+    pub(super) version: i64,
+    pub(super) delay_room: DelayRoom,
+}
+
+/// The part of a delivery state that only queues use.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub(super) struct Queue {
+    /// The group's settings of the same names, as of the version `Delivery::known_at` or a later one.
+    pub(super) is_ordered: bool,
+    pub(super) has_letters: bool,
+    pub(super) delayed: Delayed,
+    /// `None` without order by key.
+    pub(super) keys: Option<Keys>,
+    /// If there was no memory for the delayed job at `next`, the time at which it is due.
+    pub(super) lacks_memory: Option<Timestamp>,
+    /// The reason why the last letters could not be written.
+    pub(super) problem: Option<Arc<str>>,
+    /// The offset at which the next letters begin.
+    pub(super) letters_from: Offset,
+    /// The records that were given up since the shard's statistics were last updated.
+    pub(super) given_up: u64,
+    /// This partition's part of those statistics.
+    pub(super) counted: QueueStats,
+}
+
+impl Rules {
+    /// The pause after the delivery number `count` has failed (queues Q3).
+    #[mutation(RetryAtOnce => None)]
+    pub(super) fn backoff(&self, count: i16) -> Option<Hold> {
+        let ShareSettings { backoff, max_backoff, .. } = self.settings;
+        let pause = backoff.saturating_mul(1 << (count - 1).clamp(0, 31)).min(max_backoff.max(backoff));
+        let millis = Timestamp::try_from(pause.as_millis()).ok().filter(|millis| *millis > 0)?;
+        Some(Hold::Backoff(self.now.instant.after(pause), self.now.wall.saturating_add(millis)))
+    }
+
+    /// The time of the monotonic clock at which the wall clock shows `due`, but at most `longest` from now.
+    pub(super) fn instant_of(&self, due: Timestamp, longest: Duration) -> Instant {
+        let wait = Duration::from_millis(u64::try_from(due.saturating_sub(self.now.wall)).unwrap_or(0));
+        self.now.instant.after(wait.min(longest))
+    }
+}
+
+/// Whether settings from metadata of this `version` may replace the stored ones (queues Q6). A new coordinator's
+/// metadata may be behind. It would then drop the jobs that await their letters, and deliver keys out of order.
+#[mutation(TrustOldSettings => true)]
+fn is_current(version: i64, delivery: &Delivery) -> bool {
+    version >= delivery.known_at
+}
+
+/// The offset from which a new coordinator must learn the keys of the records in flight (queues Q5).
+#[mutation(ForgetKeys => Offset::MAX)]
+fn unknown_from(delivery: &Delivery) -> Offset {
+    delivery.runs.first().map_or(Offset::MAX, |run| run.first)
+}
+
+impl Delivery {
+    /// Adapts the state to the group's settings, and returns the rules that apply to it.
+    pub(super) fn configure(&mut self, mut rules: Rules) -> Rules {
+        let wanted = (rules.settings.is_ordered, rules.settings.has_letters);
+        if wanted != (self.queue.is_ordered, self.queue.has_letters) && is_current(rules.version, self) {
+            (self.queue.is_ordered, self.queue.has_letters) = wanted;
+            (self.known_at, self.has_changed) = (rules.version, true);
+            if !self.queue.has_letters {
+                self.edit(&[0..=Offset::MAX], |run, _| Some(run).filter(|run| !run.awaits_letter()));
+            }
+        }
+        (rules.settings.is_ordered, rules.settings.has_letters) = (self.queue.is_ordered, self.queue.has_letters);
+        if self.queue.is_ordered != self.queue.keys.is_some() {
+            self.queue.delayed.set_ordered(self.queue.is_ordered);
+            self.queue.keys = None;
+            self.unblock(&[0..=Offset::MAX]);
+            if self.queue.is_ordered {
+                let mut keys = Keys::default();
+                keys.known_to = unknown_from(self);
+                // A record that was delivered before is the first of its key.
+                let hold = |run: &Run| if run.is_free() && run.count == 0 { Some(Hold::Key) } else { run.hold };
+                self.edit(&[keys.known_to..=Offset::MAX], |run, _| Some(Run { hold: hold(&run), ..run }));
+                self.queue.keys = Some(keys);
+            }
+        }
+        let has_memory = self.has_memory(&rules);
+        self.queue.lacks_memory.take_if(|due| has_memory || *due <= rules.now.wall);
+        rules
+    }
+
+    /// Ends the back-offs that are over, and puts due jobs in flight as far as there is room.
+    pub(super) fn advance(&mut self, rules: &Rules) {
+        let is_over = |run: &Run| matches!(run.hold, Some(Hold::Backoff(until, _)) if until <= rules.now.instant);
+        if self.runs.iter().any(is_over) {
+            self.edit(&[0..=Offset::MAX], |run, _| Some(if is_over(&run) { Run { hold: None, ..run } } else { run }));
+        }
+        if self.queue.delayed.next_due().is_none_or(|due| due > rules.now.wall) {
+            return;
+        }
+        let due = self.queue.delayed.take_due(rules.now.wall, usize::try_from(self.room(rules)).unwrap_or(0));
+        if !due.is_empty() {
+            let mut runs: Vec<Run> = due.into_iter().map(|job| self.enter(job)).collect();
+            runs.append(&mut self.runs);
+            runs.sort_by_key(|run| run.first);
+            runs.into_iter().for_each(|run| self.push(run));
+            self.has_changed = true;
+        }
+    }
+
+    /// Returns the run of a job that comes into flight.
+    fn enter(&mut self, job: Job) -> Run {
+        let is_free =
+            self.queue.keys.as_mut().is_none_or(|keys| job.offset < keys.known_to && keys.add(job.offset, job.key));
+        Run::fresh(job.offset, job.offset, (!is_free).then_some(Hold::Key))
+    }
+
+    /// How many more records may be in flight.
+    pub(super) fn room(&self, rules: &Rules) -> i64 {
+        rules.settings.max_locks - self.in_flight()
+    }
+
+    /// The next time at which the state changes by itself.
+    pub(super) fn deadline(&self, rules: &Rules) -> Option<Instant> {
+        let end = |run: &Run| match run.hold {
+            Some(Hold::Backoff(until, _)) => Some(until),
+            _ => Some(run.lock.as_ref()?.until),
+        };
+        let due = self.queue.delayed.next_due().filter(|_| self.room(rules) > 0);
+        self.runs.iter().filter_map(end).chain(due.map(|due| rules.instant_of(due, MAX_SLEEP))).min()
+    }
+
+    /// Returns the offsets whose keys are to be learned next, or `Err` while the lock of a lost record is in the way.
+    fn unknown_keys(&self) -> Result<Option<Offset>, ()> {
+        let Some(keys) = &self.queue.keys else { return Ok(None) };
+        let Some(run) = self.overlapping(&(keys.known_to..=Offset::MAX)).next() else { return Ok(None) };
+        let first = run.first.max(keys.known_to);
+        if keys.lost == Some(first) && run.lock.is_some() { Err(()) } else { Ok(Some(first)) }
+    }
+
+    /// Whether new records must wait. The backlog of a key is admitted in portions, and not after each of its jobs.
+    fn is_full(&self, rules: &Rules) -> bool {
+        let (room, limit) = (self.room(rules), rules.settings.max_locks);
+        room <= 0 || (room < limit / 32 && self.count(|run| run.hold == Some(Hold::Key)) > limit / 2)
+    }
+
+    fn may_admit(&self, rules: &Rules) -> bool {
+        !self.is_full(rules) && self.queue.lacks_memory.is_none() && self.unknown_keys() == Ok(None)
+    }
+
+    /// The lowest offset that the next offer should have.
+    pub(super) fn position(&self, rules: &Rules) -> SharePosition {
+        let in_flight = self.first_available().into_iter().chain(self.unknown_keys().ok().flatten()).min();
+        in_flight
+            .or_else(|| self.may_admit(rules).then_some(self.next))
+            .map_or(SharePosition::Blocked, SharePosition::At)
+    }
+
+    /// Lists the free records, those with unknown keys, and new ones. It also lists the successors of the jobs that
+    /// `member` holds, so that one call can finish a job and acquire the next one of its key.
+    pub(super) fn plan(&self, member: &str, rules: &Rules) -> ReadPlan {
+        let inspect_from = self.unknown_keys().ok().flatten().unwrap_or(self.next);
+        let from = |run: &Run| if run.is_free() { run.first } else { run.first.max(inspect_from) };
+        let wanted = self.runs.iter().map(|run| from(run)..=run.last).filter(|offsets| !offsets.is_empty());
+        let fresh =
+            self.may_admit(rules).then(|| self.next..=self.next.saturating_add(self.room(rules).max(MIN_FRESH) - 1));
+        let held = self.runs.iter().filter(|run| run.lock.as_ref().is_some_and(|lock| &*lock.owner == member));
+        let held = held.flat_map(|run| run.first..=run.last).take(MAX_RANGES / 4);
+        let successors = held.filter_map(|offset| self.queue.keys.as_ref()?.successor(offset));
+        let mut ranges: Vec<Offsets> = wanted.chain(fresh).take(MAX_RANGES).collect();
+        let successors: Vec<Offsets> = successors.filter(|at| !covers(&ranges, *at)).map(|at| at..=at).collect();
+        ranges.extend(successors);
+        ranges.sort_by_key(|range| *range.start());
+        ReadPlan { ranges, inspect_from, needs_keys: self.queue.is_ordered, room: self.delay_room(rules) }
+    }
+
+    fn has_memory(&self, rules: &Rules) -> bool {
+        rules.delay_room != DelayRoom::Full || self.queue.delayed.len() < OWN_DELAYED
+    }
+
+    /// The room for the delayed jobs of this partition.
+    fn delay_room(&self, rules: &Rules) -> DelayRoom {
+        match rules.delay_room {
+            _ if self.queue.lacks_memory.is_some() => DelayRoom::Full,
+            DelayRoom::Scarce | DelayRoom::Full if self.queue.delayed.len() >= OWN_DELAYED / 2 => DelayRoom::Scarce,
+            _ => DelayRoom::Ample,
+        }
+    }
+
+    /// Learns the keys of the records in flight in the order of their offsets, as far as `offer` has them. The records
+    /// below `log_start` count as having none.
+    pub(super) fn learn_keys(&mut self, offer: Option<(&Offer, &Planned)>, log_start: Offset) {
+        let Some(mut keys) = self.queue.keys.take_if(|keys| keys.known_to < Offset::MAX) else { return };
+        let unknown = keys.known_to.max(log_start)..=Offset::MAX;
+        let mut records = self.overlapping(&unknown).flat_map(|run| (run.first..=run.last).map(move |at| (at, run)));
+        let (mut heads, mut known_to) = (Vec::new(), Offset::MAX);
+        for (offset, run) in records.by_ref().filter(|(offset, _)| unknown.contains(offset)) {
+            let Some((offer, planned)) = offer.filter(|(offer, planned)| {
+                planned.has_keys && offset >= planned.inspected_from && offer.read_end(offset) > offset
+            }) else {
+                known_to = offset;
+                break;
+            };
+            if run.lock.is_some() && !covers(&offer.batches, offset) {
+                (known_to, keys.lost) = (offset, Some(offset));
+                break;
+            }
+            if keys.add(offset, planned.job(offset).key) {
+                heads.push(offset..=offset);
+            }
+        }
+        drop(records);
+        keys.known_to = known_to;
+        self.queue.keys = Some(keys);
+        self.unblock(&heads);
+    }
+
+    /// Admits the new records of `offer`, batch by batch, until `wanted` records are free.
+    pub(super) fn admit(&mut self, (offer, planned): (&Offer, &Planned), wanted: i64, rules: &Rules) {
+        let is_inspected = planned.inspected_from <= self.next && (planned.has_keys || !self.queue.is_ordered);
+        if !is_inspected || !self.may_admit(rules) {
+            return;
+        }
+        let (end, mut room, mut free) = (offer.read_end(self.next), self.room(rules), self.count(Run::is_free));
+        for batch in offer.batches.iter().take_while(|batch| *batch.start() < end) {
+            if free >= wanted {
+                return;
+            }
+            for offset in self.next.max(*batch.start())..=*batch.end() {
+                self.pass(offset);
+                let job = planned.job(offset);
+                if let Some(due) =
+                    self.queue.delayed.due_of_key(job.key).max(Some(job.due).filter(|due| *due > rules.now.wall))
+                {
+                    if !self.has_memory(rules) {
+                        self.queue.lacks_memory = Some(due);
+                        return;
+                    }
+                    self.queue.delayed.push(job);
+                } else if room > 0 {
+                    let run = self.enter(job);
+                    (room, free) = (room - 1, free + i64::from(run.is_free()));
+                    self.push(run);
+                } else {
+                    return;
+                }
+                self.pass(offset + 1);
+            }
+        }
+        self.pass(end);
+    }
+
+    pub(super) fn job_counts(&self, partition: TopicPartition, rules: &Rules) -> JobCounts {
+        let backoff = |run: &Run| if let Some(Hold::Backoff(_, due)) = run.hold { Some(due) } else { None };
+        JobCounts {
+            partition,
+            next: self.next,
+            free: self.count(Run::is_free),
+            blocked: self.count(|run| run.hold == Some(Hold::Key)),
+            delayed: i64::try_from(self.queue.delayed.len()).unwrap_or(i64::MAX),
+            running: self.count(|run| run.lock.is_some()),
+            retrying: self.count(|run| backoff(run).is_some()),
+            dead: self.count(Run::awaits_letter),
+            next_due: self.runs.iter().filter_map(backoff).chain(self.queue.delayed.next_due()).min(),
+            is_full: self.is_full(rules),
+            room: self.delay_room(rules),
+            problem: self.queue.problem.clone().filter(|_| self.runs.iter().any(Run::awaits_letter)),
+        }
+    }
+
+    /// Brings this partition's part of the shard's statistics up to date.
+    pub(super) fn report(&mut self, all: &mut QueueStats) {
+        let awaiting_letters = usize::try_from(self.count(Run::awaits_letter)).unwrap_or(0);
+        let Queue { delayed, given_up, counted, .. } = &mut self.queue;
+        let new = QueueStats { delayed: delayed.len(), delayed_bytes: delayed.bytes(), awaiting_letters, ..*counted };
+        all.delayed = all.delayed - counted.delayed + new.delayed;
+        all.delayed_bytes = all.delayed_bytes - counted.delayed_bytes + new.delayed_bytes;
+        all.awaiting_letters = all.awaiting_letters - counted.awaiting_letters + new.awaiting_letters;
+        all.given_up += std::mem::take(given_up);
+        *counted = new;
+    }
+}
+
+/// Whether one of the ascending `spans` has `offset`.
+fn covers(spans: &[Offsets], offset: Offset) -> bool {
+    spans.get(spans.partition_point(|span| *span.end() < offset)).is_some_and(|span| span.contains(&offset))
+}
+
+impl Offer {
+    pub(super) fn unread(&self) -> &[Offsets] {
+        self.planned.as_ref().map_or(&[], |planned| &planned.unread)
+    }
+
+    /// The first offset from `offset` on that the leader has not read.
+    pub(super) fn read_end(&self, offset: Offset) -> Offset {
+        let unread = self.unread();
+        let end = unread.get(unread.partition_point(|span| *span.end() < offset)).map_or(self.to, |span| *span.start());
+        if offset < self.from { offset } else { end.max(offset) }
+    }
+}
+
+impl Planned {
+    fn job(&self, offset: Offset) -> Job {
+        let listed = self.jobs.binary_search_by_key(&offset, |job| job.offset).ok().and_then(|at| self.jobs.get(at));
+        listed.copied().unwrap_or(Job { offset, due: 0, key: Job::NO_KEY })
+    }
+}

@@ -1,0 +1,78 @@
+//! Checks the settings of job queues, for topics and for groups.
+
+use std::collections::BTreeMap;
+
+use super::edit::invalid;
+use crate::config::{LETTER_KEYS, LETTER_TOPIC, LETTER_USER, TAKES_LETTERS, is_queue_key};
+use crate::image::Image;
+use crate::name::{SCHEMAS, check_topic_name, holds_state};
+use crate::outcome::Outcome;
+
+type Configs = BTreeMap<String, String>;
+
+/// A key, the only value that a kind of topic allows for it, and the harm of another one.
+type Needs = &'static [(&'static str, &'static str, &'static str)];
+
+const SCHEDULED_NEEDS: Needs = &[
+    ("cleanup.policy", "delete", "compaction would remove jobs that are not due"),
+    ("message.timestamp.type", "CreateTime", "the timestamp is the due time"),
+    ("retention.bytes", "-1", "retention by size would delete jobs that are not due"),
+];
+
+const LETTERS_NEED: Needs = &[
+    ("cleanup.policy", "delete", "compaction would remove letters"),
+    ("conditional.append.enable", "false", "letters keep the headers of their records"),
+    ("confluent.key.schema.validation", "false", "letters are not validated"),
+    ("confluent.value.schema.validation", "false", "letters are not validated"),
+];
+
+/// A broker of an earlier release would deliver jobs early or out of order, and would drop dead ones.
+fn check_finalized(image: &Image) -> Outcome<()> {
+    if image.membership().is_up_to_date() {
+        return Ok(());
+    }
+    Err(invalid("The settings of queues need a finalized upgrade: run `millrace cluster finalize`."))
+}
+
+/// Checks the normalized `configs` of a topic. Each value that its kind needs and that it could inherit becomes its
+/// own, so that no change of the brokers' defaults ends a guarantee.
+pub(super) fn check_topic(name: &str, configs: &mut Configs, image: &Image) -> Outcome<()> {
+    if configs.keys().any(|key| key.starts_with("delivery.") || key == TAKES_LETTERS) {
+        check_finalized(image)?;
+    }
+    for (switch, on, needs) in [("delivery.mode", "scheduled", SCHEDULED_NEEDS), (TAKES_LETTERS, "true", LETTERS_NEED)]
+    {
+        if configs.get(switch).is_none_or(|value| value != on) {
+            continue;
+        }
+        if holds_state(name) || name == SCHEMAS {
+            return Err(invalid(&format!("The internal topic '{name}' cannot have {switch}={on}.")));
+        }
+        let was_compacted = image.topic(name).is_some_and(|topic| topic.settings.compact);
+        for (key, needed, harm) in needs {
+            let inherited = (*key == "cleanup.policy" && was_compacted).then_some("compact");
+            if configs.get(*key).map(String::as_str).or(inherited).is_some_and(|value| value != *needed) {
+                return Err(invalid(&format!("A topic with {switch}={on} needs {key}={needed}: {harm}.")));
+            }
+            if *needed != "false" {
+                configs.insert((*key).to_owned(), (*needed).to_owned());
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Checks the normalized `configs` of a group, and drops the user of its letters if it has no other key for them.
+pub(super) fn check_group(configs: &mut Configs, image: &Image) -> Outcome<()> {
+    if !configs.keys().any(|key| key.starts_with(LETTER_KEYS) && key != LETTER_USER) {
+        configs.remove(LETTER_USER);
+    }
+    if configs.keys().any(|key| is_queue_key(key)) {
+        check_finalized(image)?;
+    }
+    match configs.get(LETTER_TOPIC).filter(|name| !name.is_empty()) {
+        Some(name) if name.starts_with("__") => Err(invalid(&format!("{LETTER_TOPIC} must not begin with '__'."))),
+        Some(name) => check_topic_name(name).map_err(|why| invalid(&format!("{LETTER_TOPIC}: {why}"))),
+        None => Ok(()),
+    }
+}

@@ -1,0 +1,153 @@
+//! Reads the records that the coordinator of a queue has asked for, and tells it their due times and keys.
+
+use std::ops::{Range, RangeInclusive};
+use std::sync::Arc;
+
+use millrace_coordinator::{Job, Offer, Planned, ReadPlan};
+use millrace_protocol::{BatchHeader, RawRecord, RecordIter};
+use millrace_types::{ErrorCode, Offset, Timestamp};
+
+use super::offer::{MAX_COLD, MAX_DECOMPRESSED, MAX_PARTITION_BYTES, Offers, abortions, is_intact};
+use super::part::Part;
+use super::records::batches;
+use crate::remote::{BothTiers, Unread};
+
+/// The number of offsets that are offered from a scheduled topic before the coordinator has sent a plan.
+const FIRST_OFFSETS: Offset = 2_000;
+/// The records of an offer beyond those of other groups. Members that wait for one key or one time wake together.
+const SURPLUS: i64 = 64;
+/// The bytes that are read for each wanted offset, unless its batch is larger.
+const BYTES_PER_OFFSET: usize = 1_024;
+
+pub(super) fn first_plan(from: Offset) -> Arc<ReadPlan> {
+    let ranges = vec![from..=from.saturating_add(FIRST_OFFSETS - 1)];
+    Arc::new(ReadPlan { ranges, inspect_from: from, ..ReadPlan::default() })
+}
+
+/// An offer while it grows.
+struct Listing<'a> {
+    plan: &'a ReadPlan,
+    /// The time of the wall clock, if the topic is scheduled.
+    now: Option<Timestamp>,
+    offer: Offer,
+    planned: Planned,
+}
+
+impl Listing<'_> {
+    /// The wanted offsets from `offer.to` on, up to `end`.
+    fn wanted(&self, end: Offset) -> impl Iterator<Item = RangeInclusive<Offset>> + use<'_> {
+        let (ranges, from) = (&self.plan.ranges, self.offer.to);
+        let rest = ranges.iter().skip(ranges.partition_point(|range| *range.end() < from));
+        let cut = move |range: &RangeInclusive<Offset>| from.max(*range.start())..=(end - 1).min(*range.end());
+        rest.map(cut).take_while(|range| !range.is_empty())
+    }
+
+    /// Adds the wanted offsets up to `end`, of which `spans` have records.
+    fn add(&mut self, end: Offset, spans: &[RangeInclusive<Offset>]) {
+        for range in self.wanted(end).collect::<Vec<_>>() {
+            self.planned.unread.extend(Some(self.offer.to..=range.start() - 1).filter(|gap| !gap.is_empty()));
+            let pieces = spans.iter().map(|span| *span.start().max(range.start())..=*span.end().min(range.end()));
+            self.offer.batches.extend(pieces.filter(|piece| !piece.is_empty()));
+            self.offer.to = range.end() + 1;
+        }
+    }
+}
+
+impl Offers {
+    /// Reads the offsets of `plan` that are `readable`. The offer ends in front of the first one that is not at hand.
+    pub(super) fn follow(
+        &mut self,
+        (tiers, now): (&mut BothTiers<'_>, Option<Timestamp>),
+        (plan, readable): (&ReadPlan, Range<Offset>),
+        part: &mut Part,
+    ) -> Result<Option<Offer>, Unread> {
+        let from = readable.start;
+        let planned = Planned { inspected_from: plan.inspect_from, has_keys: plan.needs_keys, ..Planned::default() };
+        let mut listing = Listing { plan, now, offer: Offer { from, to: from, ..Offer::default() }, planned };
+        let before = self.bytes;
+        part.offered.clear();
+        loop {
+            let Some(range) = listing.wanted(readable.end).next() else { break };
+            let left =
+                self.max_bytes.saturating_sub(self.bytes).min(MAX_PARTITION_BYTES.saturating_sub(self.bytes - before));
+            if self.is_spent() || self.cold.len() >= MAX_COLD || (left == 0 && self.bytes > 0) {
+                self.has_more = true;
+                break;
+            }
+            let offsets = usize::try_from(range.end() - range.start() + 1).unwrap_or(usize::MAX);
+            let limit = (left.min(offsets.saturating_mul(BYTES_PER_OFFSET)), true);
+            let (slice, aborted) = match tiers.read((*range.start(), readable.end), limit, self.reading.committed_only)
+            {
+                Ok(read) => read,
+                Err(unread) if listing.offer.to == from => return Err(unread),
+                Err(_) => break,
+            };
+            if slice.cold.is_some() || (slice.bytes.len() > left && self.bytes > 0) {
+                self.cold.extend(slice.cold);
+                self.has_more = true;
+                break;
+            }
+            let (reached, is_aborted) = (listing.offer.to, abortions(&aborted));
+            let (mut due, mut length) = (slice.first, 0);
+            for (header, place) in batches(&slice.bytes) {
+                let is_needed = listing.wanted(header.last_offset().saturating_add(1)).next().is_some();
+                let Some(batch) = slice.bytes.get(place.clone()).filter(|_| is_needed && !self.is_spent()) else {
+                    break;
+                };
+                if !is_intact(&header, batch, due) {
+                    break;
+                }
+                self.list_batch(&mut listing, (&header, batch), is_aborted(&header));
+                (due, length) = (header.last_offset().saturating_add(1), place.end);
+            }
+            if listing.offer.to == reached {
+                // The batch is corrupt. The group waits in front of it until it is repaired.
+                part.error =
+                    if reached == from && !slice.bytes.is_empty() { ErrorCode::KafkaStorageError } else { part.error };
+                break;
+            }
+            self.bytes += length;
+            part.offered.push(slice.bytes.slice(..length));
+        }
+        let Listing { offer, planned, .. } = listing;
+        self.has_more |=
+            offer.to > from && plan.ranges.last().is_some_and(|last| offer.to > *last.end() && offer.to < readable.end);
+        Ok((offer.to > from).then_some(Offer { planned: Some(planned), ..offer }))
+    }
+
+    fn is_spent(&self) -> bool {
+        self.records <= -SURPLUS || self.batches == 0 || self.decompressed >= MAX_DECOMPRESSED
+    }
+
+    /// Adds the wanted offsets up to the end of a batch.
+    fn list_batch(&mut self, listing: &mut Listing<'_>, (header, batch): (&BatchHeader, &[u8]), is_aborted: bool) {
+        let (spans, end) = (self.spans(header, batch, is_aborted), header.last_offset().saturating_add(1));
+        let listed = listing.offer.batches.len();
+        listing.add(end, &spans);
+        let Listing { plan, now, offer, planned } = listing;
+        let pieces = offer.batches.get(listed..).unwrap_or_default();
+        self.records -= pieces.iter().map(|piece| piece.end() - piece.start() + 1).sum::<i64>();
+        self.batches = self.batches.saturating_sub(pieces.len());
+        let now = now.filter(|now| header.latest_timestamp() > *now);
+        let mut wanted =
+            pieces.iter().flat_map(|piece| plan.inspect_from.max(*piece.start())..=*piece.end()).peekable();
+        if wanted.peek().is_none() || !(plan.needs_keys || now.is_some()) {
+            return;
+        }
+        let Ok(plain) = header.plain_records(batch, RecordIter::MAX_DECOMPRESSED) else {
+            // The batch is malformed or huge. Its jobs must still be delivered, or they could never be given up.
+            let due = now.map_or(0, |_| header.latest_timestamp());
+            self.decompressed += MAX_DECOMPRESSED;
+            return planned.jobs.extend(wanted.map(|offset| Job { offset, due, key: Job::ANY_KEY }));
+        };
+        self.decompressed += plain.len();
+        let mut rest = &*plain;
+        while let Some(record) = wanted.peek().and_then(|_| RawRecord::take(&mut rest).ok()) {
+            let Some(offset) = wanted.next_if_eq(&header.offset_of(&record)) else { continue };
+            let due = Some(header.timestamp_of(&record)).filter(|due| now.is_some_and(|now| *due > now));
+            if due.is_some() || (plan.needs_keys && record.key.is_some()) {
+                planned.jobs.push(Job { offset, due: due.unwrap_or(0), key: Job::hash(record.key) });
+            }
+        }
+    }
+}

@@ -1,0 +1,224 @@
+//! Tests of scheduled topics, order by key and the contents of dead letters.
+
+use bytes::Bytes;
+use kafka_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
+use kafka_protocol::messages::share_fetch_request::{AcknowledgementBatch, FetchPartition, FetchTopic};
+use kafka_protocol::messages::{FetchRequest, IncrementalAlterConfigsRequest};
+use millrace_coordinator::{Cause, DeadJob, DelayRoom};
+use millrace_metadata::config::{LETTER_COPY, LETTER_TOPIC, LETTER_USER, TAKES_LETTERS};
+use millrace_protocol::{BatchBuilder, CRC_START, Codec, HEADER_LEN, RecordFields, RecordIter, crc32c};
+use millrace_types::acl::{Operation, Permission, ResourceType};
+use millrace_types::{ErrorCode, Principal};
+
+use super::{EARLIEST, Scene, acquired};
+use crate::letters::{Envelope, Obstacle};
+use crate::mutation::{Mutation, assert_noticed};
+use crate::testing::admin::text;
+use crate::testing::{fetch, produce};
+
+const SCHEDULED: &[(&str, &str)] = &[("delivery.mode", "scheduled"), ("delivery.max.delay.ms", "86400000")];
+
+impl Scene {
+    /// Writes one batch of keys with their delays to partition 0, and returns the error.
+    fn schedule(&mut self, codec: Codec, jobs: &[(&str, i64)]) -> ErrorCode {
+        let now = self.world.now.wall;
+        let add =
+            |batch: BatchBuilder, (key, delay): &(&str, i64)| batch.push_at(now + delay, Some(key.as_bytes()), None);
+        let batch = jobs.iter().fold(BatchBuilder::new(now, codec), add).build().unwrap();
+        let response = self.world.request(self.sessions["c"].0, 9, &produce(-1, "t", &[(0, batch)]));
+        self.coordinate();
+        ErrorCode::from_code(response.responses[0].partition_responses[0].error_code)
+    }
+
+    /// Sets keys of the group as `user`.
+    fn configure(&mut self, user: &str, pairs: &[(&str, &str)]) {
+        let config =
+            |(key, value): &(&str, &str)| AlterableConfig::default().with_name(text(key)).with_value(Some(text(value)));
+        let resource = AlterConfigsResource::default().with_resource_type(32).with_resource_name(text("g"));
+        let request = IncrementalAlterConfigsRequest::default()
+            .with_resources(vec![resource.with_configs(pairs.iter().map(config).collect())]);
+        let connection = self.world.connect_as(Principal::user(user));
+        self.world.send(connection, 1, 0, &request);
+        let (_, command) = self.world.commands.pop_front().expect("a change of the metadata");
+        self.world.change(command);
+    }
+
+    fn envelope(&self) -> Result<Envelope, String> {
+        let image = self.world.shared.directory.image();
+        let result =
+            Envelope::new(&image, &self.world.shared.settings.authorizer, "g".into(), (image.topic("t").unwrap(), 1));
+        result.map_err(|(Obstacle::Refused(text) | Obstacle::Missing(text))| text)
+    }
+}
+
+#[test]
+fn a_share_group_judges_each_record_of_a_batch_and_gets_only_the_batches_it_needs() {
+    let mut scene = Scene::with_topic(&[EARLIEST], SCHEDULED);
+    assert_eq!(scene.schedule(Codec::None, &[("a", 86_400_001)]), ErrorCode::InvalidTimestamp);
+    scene.schedule(Codec::Lz4, &[("a", 86_400_000), ("b", 0), ("c", 300)]);
+    scene.schedule(Codec::None, &[("between", 0)]);
+    scene.schedule(Codec::None, &[("d", 300)]);
+    assert_eq!(acquired(&scene.fetch("a", 9)), [(1, 1, 1), (3, 3, 1)]);
+    scene.send("a", |_| {});
+    scene.pass(200);
+    assert_eq!(scene.received("a"), None);
+    scene.pass(100);
+    let response = scene.received("a").expect("the jobs are due");
+    assert_eq!(acquired(&response), [(2, 2, 1), (4, 4, 1)]);
+    let records = response.responses[0].partitions[0].records.clone().unwrap();
+    assert!(!records.windows(7).any(|bytes| bytes == b"between"));
+}
+
+#[test]
+fn a_fetch_ends_in_front_of_a_batch_that_is_not_due() {
+    let mut scene = Scene::with_topic(&[], SCHEDULED);
+    for delay in [0, 300, 0] {
+        scene.schedule(Codec::None, &[("a", delay)]);
+    }
+    let connection = scene.sessions["a"].0;
+    let size = |scene: &mut Scene| {
+        let (_, response) = scene.world.receive::<FetchRequest>(connection, 12)?;
+        response.responses[0].partitions[0].records.as_ref().map(Bytes::len)
+    };
+    scene.world.send(connection, 12, 0, &fetch("t", &[(0, 0)]));
+    let first = size(&mut scene).expect("the first batch");
+    scene.world.send(connection, 12, 0, &fetch("t", &[(0, 1)]));
+    scene.pass(200);
+    assert_eq!(size(&mut scene), None);
+    scene.pass(100);
+    assert_eq!(size(&mut scene), Some(2 * first));
+}
+
+#[test]
+fn a_partition_refuses_jobs_while_its_coordinator_lacks_memory() {
+    let mut scene = Scene::with_topic(&[EARLIEST], SCHEDULED);
+    scene.schedule(Codec::None, &[("a", 60_000); 600]);
+    let (taken, refused) = (ErrorCode::None, ErrorCode::PolicyViolation);
+    for (room, codes) in
+        [(DelayRoom::Full, [refused; 2]), (DelayRoom::Scarce, [refused, taken]), (DelayRoom::Ample, [taken; 2])]
+    {
+        scene.shard.set_delay_room(room);
+        scene.fetch("a", 9);
+        assert_eq!([60_000, 0].map(|delay| scene.schedule(Codec::None, &[("b", delay)])), codes);
+    }
+}
+
+#[test]
+fn the_keys_of_compressed_batches_keep_their_order() {
+    let mut scene = Scene::new(&[EARLIEST, ("share.ordering", "key")]);
+    scene.schedule(Codec::Zstd, &[("a", 0), ("a", 0), ("", 0), ("", 0)]);
+    scene.produce(0, &["no key", "no key"]);
+    assert_eq!(acquired(&scene.fetch("a", 9)), [(0, 0, 1), (2, 2, 1), (4, 5, 1)]);
+    scene.send("b", |_| {});
+    assert_eq!(scene.acknowledge("a", (0, 0), &[1]), ErrorCode::None);
+    assert_eq!(acquired(&scene.received("b").expect("the key is free")), [(1, 1, 1)]);
+}
+
+#[test]
+fn one_call_finishes_a_job_and_acquires_the_next_one_of_its_key() {
+    let mut scene = Scene::new(&[EARLIEST, ("share.ordering", "key")]);
+    scene.schedule(Codec::None, &[("a", 0); 3]);
+    assert_eq!(acquired(&scene.fetch("a", 9)), [(0, 0, 1)]);
+    let (calls, topic) = (scene.callers.len(), FetchTopic::default().with_topic_id(scene.topic.0));
+    let accepted = AcknowledgementBatch::default().with_acknowledge_types(vec![1]);
+    let partitions = vec![FetchPartition::default().with_acknowledgement_batches(vec![accepted])];
+    scene.send("a", |request| request.topics = vec![topic.with_partitions(partitions)]);
+    assert_eq!((acquired(&scene.received("a").unwrap()), scene.callers.len()), (vec![(1, 1, 1)], calls + 1));
+}
+
+#[test]
+fn a_batch_that_cannot_be_decompressed_runs_alone() {
+    let mut scene = Scene::new(&[EARLIEST, ("share.ordering", "key")]);
+    scene.schedule(Codec::None, &[("a", 0)]);
+    let mut batch =
+        BatchBuilder::new(scene.world.now.wall, Codec::Zstd).push(Some(b"a"), None).build().unwrap().to_vec();
+    batch[HEADER_LEN..].fill(0xff);
+    let checksum = crc32c(&batch[CRC_START..]);
+    batch[CRC_START - 4..CRC_START].copy_from_slice(&checksum.to_be_bytes());
+    scene.world.request(scene.sessions["c"].0, 9, &produce(-1, "t", &[(0, batch.into())]));
+    scene.schedule(Codec::None, &[("b", 0), ("c", 0)]);
+    for (first, last) in [(0, 0), (1, 1), (2, 3)] {
+        assert_eq!(acquired(&scene.fetch("a", 9)), [(first, last, 1)]);
+        assert_eq!(scene.acknowledge("a", (first, last), &[3]), ErrorCode::None);
+    }
+}
+
+#[test]
+fn letters_need_their_topic_and_the_rights_of_the_user_who_has_configured_them() {
+    let mut scene = Scene::new(&[]);
+    let refused =
+        |scene: &Scene, cause: &str| assert!(scene.envelope().is_err_and(|text| text.contains(cause)), "{cause}");
+    scene.configure("bob", &[(LETTER_TOPIC, "other")]);
+    refused(&scene, "does not begin with 'dlq.'");
+    scene.configure("bob", &[(LETTER_TOPIC, "dlq.g")]);
+    refused(&scene, "does not exist");
+    scene.world.topic("dlq.g", 1, &[]);
+    refused(&scene, "takes no letters");
+    scene.world.topic("dlq.h", 1, &[(TAKES_LETTERS, "true")]);
+    scene.configure("bob", &[(LETTER_TOPIC, "dlq.h")]);
+    assert!(scene.envelope().is_ok());
+    scene.world.acl(Permission::Allow, "alice", Operation::Write, (ResourceType::Topic, "dlq.h"));
+    refused(&scene, "lacks the permission Write");
+    scene.configure("bob", &[(LETTER_USER, "User:alice@127.0.0.1"), (LETTER_COPY, "false")]);
+    refused(&scene, "'User:bob@");
+    scene.world.acl(Permission::Allow, "alice", Operation::Describe, (ResourceType::Topic, "t"));
+    scene.configure("alice", &[(LETTER_TOPIC, "dlq.h")]);
+    scene.configure("bob", &[("share.ordering", "key")]);
+    assert!(scene.envelope().is_ok());
+    scene.configure("alice", &[(LETTER_COPY, "true")]);
+    refused(&scene, "lacks the permission Read");
+}
+
+#[test]
+fn a_letter_has_its_record_and_kafkas_headers() {
+    let mut scene = Scene::new(&[]);
+    let target = scene.world.topic("dlq.g", 3, &[(TAKES_LETTERS, "true"), ("max.message.bytes", "1000")]);
+    scene.configure("bob", &[(LETTER_TOPIC, "dlq.g"), (LETTER_COPY, "true")]);
+    let mut source = BatchBuilder::new(1, Codec::Gzip);
+    let headers = [(&b"trace"[..], None), (b"__dlq.errors.offset", Some(&b"forged"[..]))].into_iter();
+    source.append(1, &RecordFields { key: Some(b"k"), value: Some(&[0; 1_000]), headers: headers.clone() });
+    source.append(1, &RecordFields { key: Some(b"k"), value: Some(b"v"), headers });
+    let job = |offset, cause| DeadJob { offset, count: 3, cause };
+    let jobs = [job(0, Cause::Rejected), job(1, Cause::Rejected), job(2, Cause::Exhausted)];
+    let letters = scene.envelope().unwrap().compose(&jobs, &[source.build().unwrap()], 77);
+    assert!(letters.problem.is_some_and(|text| text.contains("offset 0 needs")));
+    let (partition, batch, offsets) = letters.batch.unwrap();
+    assert_eq!((partition.topic, partition.partition, offsets), (target, 1, vec![1, 2]));
+    let (mut records, show) =
+        (RecordIter::new(&batch).unwrap(), |bytes: Option<&[u8]>| bytes.unwrap_or(b"null").escape_ascii().to_string());
+    let shown: Vec<String> = std::iter::from_fn(|| {
+        records.read_next(|header, record, _| {
+            let headers = record.headers()?.flatten().map(|(name, value)| format!(" {}={}", show(name), show(value)));
+            Ok(format!(
+                "{} {} {}{}",
+                header.timestamp_of(record),
+                show(record.key),
+                show(record.value),
+                headers.collect::<String>()
+            ))
+        })
+    })
+    .map(|text| text.unwrap().replace("__dlq.errors.", ""))
+    .collect();
+    assert_eq!(
+        shown,
+        [
+            "77 k v trace=null topic=t partition=1 offset=1 group=g delivery.count=3 message=Offset rejected by client.",
+            "77 null null topic=t partition=1 offset=2 group=g delivery.count=3 message=Offset delivery count exceeded the threshold."
+        ]
+    );
+}
+
+#[test]
+fn broken_rules_of_queues_are_noticed() {
+    assert_noticed(
+        "broken_rules_of_queues_are_noticed",
+        &[
+            (Mutation::FetchBeforeDue, a_fetch_ends_in_front_of_a_batch_that_is_not_due),
+            (
+                Mutation::WriteLettersForAnybody,
+                letters_need_their_topic_and_the_rights_of_the_user_who_has_configured_them,
+            ),
+        ],
+    );
+}

@@ -1,0 +1,186 @@
+//! Dead letters (KIP-1191): whether a group may write them, and their records.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use millrace_coordinator::{Cause, DeadJob, Letters};
+use millrace_metadata::config::{
+    LETTER_AUTO_CREATE, LETTER_COPY, LETTER_PREFIX, LETTER_TOPIC, LETTER_USER, TAKES_LETTERS,
+};
+use millrace_metadata::security::Authorizer;
+use millrace_metadata::{Image, Topic};
+use millrace_mutation::mutation;
+use millrace_protocol::{BatchBuilder, BatchHeader, Codec, HEADER_LEN, RawRecord, RecordFields, RecordIter};
+use millrace_replica::MAX_BATCH;
+use millrace_types::acl::{CLUSTER, Operation, ResourceType};
+use millrace_types::{Offset, Principal, Timestamp, TopicPartition};
+
+/// The beginning of the names of a letter's own headers.
+pub const HEADERS: &str = "__dlq.errors.";
+
+/// A batch takes no further letter above this size.
+const BATCH_BYTES: usize = 256 << 10;
+
+/// The reason why a group cannot write letters.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Obstacle {
+    /// The dead-letter topic is missing, and may be created.
+    Missing(String),
+    /// A sentence for the operator, with the remedy.
+    Refused(String),
+}
+
+/// Everything that the letters of one group in one partition have in common.
+#[derive(Debug)]
+pub struct Envelope {
+    group: Arc<str>,
+    source: (Arc<str>, i32),
+    target: (Arc<str>, TopicPartition),
+    max_bytes: usize,
+    /// Whether the letters have the keys, values and headers of their records.
+    pub(crate) copies: bool,
+}
+
+/// A letter gives nobody more than the ACLs give the user who has configured it (queues Q2).
+#[mutation(WriteLettersForAnybody => true)]
+fn may(
+    authorizer: &Authorizer,
+    image: &Image,
+    user: &str,
+    (operation, kind, name): (Operation, ResourceType, &str),
+) -> bool {
+    let (principal, host) = user.rsplit_once('@').unwrap_or((user, ""));
+    let principal = principal.strip_prefix("User:").map_or_else(Principal::anonymous, Principal::user);
+    authorizer.allows(image.security(), &principal, host, operation, kind, name)
+}
+
+impl Envelope {
+    /// Checks that `group` may write letters about a partition of `source`.
+    ///
+    /// # Errors
+    /// The first obstacle.
+    pub fn new(
+        image: &Image,
+        authorizer: &Authorizer,
+        group: Arc<str>,
+        (source, partition): (&Topic, i32),
+    ) -> Result<Self, Obstacle> {
+        let value =
+            |key: &str| image.group_configs().get(&*group).and_then(|own| own.get(key)).map_or("", String::as_str);
+        let (name, user, copies) = (value(LETTER_TOPIC), value(LETTER_USER), value(LETTER_COPY) == "true");
+        let (refused, layers) = (|text: String| Err(Obstacle::Refused(text)), image.layers());
+        let prefix = layers.broker_value(LETTER_PREFIX).unwrap_or_default();
+        if name.is_empty() {
+            return refused(format!(
+                "The leader of {}-{partition} does not know the group's {LETTER_TOPIC} yet.",
+                source.name
+            ));
+        }
+        if !name.starts_with(&prefix) {
+            return refused(format!(
+                "The name '{name}' does not begin with '{prefix}'. Change {LETTER_TOPIC} or {LETTER_PREFIX}."
+            ));
+        }
+        let reading = if copies { Operation::Read } else { Operation::Describe };
+        for (operation, topic) in [(reading, &*source.name), (Operation::Write, name)] {
+            if !may(authorizer, image, user, (operation, ResourceType::Topic, topic)) {
+                return refused(format!(
+                    "'{user}' has configured the letters, and lacks the permission {operation:?} on topic '{topic}'. Add \
+                     that ACL, or set {LETTER_TOPIC} again as a user who has it."
+                ));
+            }
+        }
+        let Some(target) = image.topic(name) else {
+            let may_create = [(ResourceType::Cluster, CLUSTER), (ResourceType::Topic, name)]
+                .into_iter()
+                .any(|(kind, name)| may(authorizer, image, user, (Operation::Create, kind, name)));
+            if may_create && layers.broker_flag(LETTER_AUTO_CREATE) {
+                return Err(Obstacle::Missing(name.to_owned()));
+            }
+            return refused(format!("Topic '{name}' does not exist. Create it with {TAKES_LETTERS}=true."));
+        };
+        if target.id == source.id {
+            return refused(format!(
+                "The group reads its own dead-letter topic '{name}'. Name another one in {LETTER_TOPIC}."
+            ));
+        }
+        if target.is_mirror() {
+            return refused(image.mirror_refusal(target).message);
+        }
+        if !target.settings.takes_letters {
+            return refused(format!("Topic '{name}' takes no letters. Set its {TAKES_LETTERS}=true."));
+        }
+        let (settings, at) =
+            (&target.settings, TopicPartition::new(target.id, partition % target.partition_count().max(1)));
+        let max_bytes =
+            usize::try_from(settings.max_message_bytes.min(settings.segment_bytes)).unwrap_or(0).min(MAX_BATCH);
+        let (source, target) = ((Arc::clone(&source.name), partition), (Arc::clone(&target.name), at));
+        Ok(Self { group, source, target, max_bytes, copies })
+    }
+
+    /// Writes the letters of `jobs` into one batch, as far as they fit. `batches` has their records. A job whose record
+    /// is gone or cannot be decompressed gets a letter with only the headers.
+    pub(crate) fn compose(&self, jobs: &[DeadJob], batches: &[Bytes], now: Timestamp) -> Letters {
+        let mut sheet = Sheet { batch: BatchBuilder::new(now, Codec::None), offsets: Vec::new(), problem: None, now };
+        let mut jobs = jobs.iter().peekable();
+        for mut records in batches.iter().filter_map(|batch| RecordIter::new(batch).ok()) {
+            let mut add = |header: &BatchHeader, record: &RawRecord<'_>, _: &Bytes| {
+                let offset = header.offset_of(record);
+                while let Some(job) = jobs.next_if(|job| job.offset <= offset) {
+                    self.add(&mut sheet, job, Some(record).filter(|_| job.offset == offset));
+                }
+                Ok(())
+            };
+            while records.read_next(&mut add).is_some() {}
+        }
+        jobs.for_each(|job| self.add(&mut sheet, job, None));
+        let Sheet { batch, offsets, problem, .. } = sheet;
+        let batch = batch.build().ok().filter(|_| !offsets.is_empty());
+        Letters { batch: batch.map(|batch| (self.target.1, batch, offsets)), problem }
+    }
+
+    fn add(&self, sheet: &mut Sheet, job: &DeadJob, record: Option<&RawRecord<'_>>) {
+        if sheet.batch.size() >= BATCH_BYTES {
+            return;
+        }
+        let message = match job.cause {
+            Cause::Rejected => "Offset rejected by client.",
+            Cause::Exhausted => "Offset delivery count exceeded the threshold.",
+        };
+        let own = [
+            ("topic", self.source.0.to_string()),
+            ("partition", self.source.1.to_string()),
+            ("offset", job.offset.to_string()),
+            ("group", self.group.to_string()),
+            ("delivery.count", job.count.to_string()),
+            ("message", message.to_owned()),
+        ]
+        .map(|(name, value)| (format!("{HEADERS}{name}"), value));
+        let kept = record.and_then(|record| record.headers().ok()).into_iter().flatten();
+        let kept = kept.filter_map(|header| header.ok().and_then(|(name, value)| Some((name?, value))));
+        let headers = kept
+            .filter(|(name, _)| own.iter().all(|(other, _)| other.as_bytes() != *name))
+            .chain(own.iter().map(|(name, value)| (name.as_bytes(), Some(value.as_bytes()))));
+        let letter = RecordFields { key: record.and_then(|it| it.key), value: record.and_then(|it| it.value), headers };
+        let size = letter.max_size();
+        if HEADER_LEN + size > self.max_bytes {
+            let (needed, target) = (HEADER_LEN + size, &self.target.0);
+            let text = format!(
+                "The letter of offset {} needs {needed} bytes. Raise max.message.bytes of topic '{target}'.",
+                job.offset
+            );
+            sheet.problem.get_or_insert_with(|| text.into());
+        } else if sheet.batch.size() + size <= self.max_bytes {
+            sheet.batch.append(sheet.now, &letter);
+            sheet.offsets.push(job.offset);
+        }
+    }
+}
+
+/// The batch that is being composed.
+struct Sheet {
+    batch: BatchBuilder,
+    offsets: Vec<Offset>,
+    problem: Option<Arc<str>>,
+    now: Timestamp,
+}
