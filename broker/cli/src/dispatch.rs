@@ -6,8 +6,8 @@ use clap::CommandFactory;
 
 use super::{
     Cli, Command, acl, adopt, broker, check, cluster, complain, completion, config, consume, docs, explain, group, kv,
-    lock, manual, monitoring, partition, produce, quota, remote, restore, schema, secure, serve, topic, transaction,
-    user,
+    lock, manual, monitoring, partition, produce, queue, quota, remote, restore, schema, secure, serve, topic,
+    transaction, user,
 };
 
 /// Runs the command and returns the exit code. `broker` runs a broker until it ends.
@@ -23,6 +23,7 @@ pub fn run(cli: Cli, broker: serve::RunBroker) -> ExitCode {
         Some(Command::Explain(args)) => explain::run(&args),
         Some(Command::Partition(args)) => partition::run(&args),
         Some(Command::Group(args)) => group::run(&args),
+        Some(Command::Queue(args)) => queue::run(&args),
         Some(Command::Transaction(args)) => transaction::run(&args),
         Some(Command::Produce(args)) => produce::run(&args),
         Some(Command::Consume(args)) => consume::run(&args),

@@ -39,6 +39,7 @@ mod password;
 mod printer;
 mod produce;
 mod progress;
+mod queue;
 mod quota;
 mod remote;
 mod restore;
@@ -57,11 +58,10 @@ mod transaction;
 mod user;
 mod values;
 
-use std::io::Write;
-
 use clap::{Parser, Subcommand};
 
 pub use dispatch::run;
+use printer::complain;
 pub use serve::ServeArgs;
 
 /// The result of a command. An error is printed on one line, followed by its causes.
@@ -98,6 +98,8 @@ pub enum Command {
     Partition(partition::PartitionArgs),
     /// List, describe and delete consumer groups, and reset their offsets.
     Group(group::GroupArgs),
+    /// Set up job queues, show their jobs, and send dead ones again.
+    Queue(queue::QueueArgs),
     /// List and describe the incomplete transactions.
     Transaction(transaction::TransactionArgs),
     /// Send the lines of standard input as records.
@@ -141,9 +143,4 @@ pub enum Command {
     /// Write the man pages.
     #[command(hide = true)]
     Manual(manual::ManualArgs),
-}
-
-/// Prints a message on standard error. A failure is ignored, since there is no other place to report it.
-fn complain(text: &str) {
-    let _ignored = writeln!(std::io::stderr(), "millrace: {}", millrace_server::terminal::Text::message(text));
 }

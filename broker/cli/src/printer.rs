@@ -1,6 +1,6 @@
 //! Writes standard output on a separate thread, so that a slow reader delays neither heartbeats nor signal handling.
 
-use std::io;
+use std::io::{self, Write};
 use std::os::fd::AsFd;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -100,4 +100,9 @@ pub(super) async fn while_open<T>(event: impl Future<Output = T>) -> Option<T> {
 /// Whether the reader of standard output has closed it.
 pub(super) fn is_closed() -> bool {
     output::is_closed(io::stdout())
+}
+
+/// Prints a message on standard error. A failure is ignored, since there is no other place to report it.
+pub(super) fn complain(text: &str) {
+    let _ignored = writeln!(io::stderr(), "millrace: {}", Text::message(text));
 }

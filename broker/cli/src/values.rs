@@ -31,6 +31,11 @@ pub(super) fn ttl(text: &str) -> Result<Duration, &'static str> {
     duration(text, &LEASE_RANGE_MS).ok_or("write a time from 100ms to 1d with its unit, such as 30s or 5min")
 }
 
+/// Reads the delay of a job.
+pub(super) fn delay(text: &str) -> Result<Duration, &'static str> {
+    duration(text, &(0..=i64::MAX)).ok_or("write a time with its unit, such as 90s or 2h")
+}
+
 /// Reads the time for which the source of an adoption must stand still.
 pub(super) fn still(text: &str) -> Result<Duration, &'static str> {
     let time = text.parse().ok().map(Duration::from_secs).or_else(|| duration(text, &(1..=i64::MAX)));

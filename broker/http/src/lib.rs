@@ -33,6 +33,7 @@ mod openapi;
 mod partitions;
 mod pools;
 mod port;
+mod queues;
 mod records;
 mod refusals;
 mod registry;

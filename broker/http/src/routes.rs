@@ -30,6 +30,7 @@ pub(crate) fn all() -> Vec<Route> {
         crate::explain::routes(),
         crate::force::routes(),
         crate::groups::routes(),
+        crate::queues::routes(),
         crate::health::routes(),
         crate::history::routes(),
         crate::log_dirs::routes(),

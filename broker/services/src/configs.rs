@@ -6,7 +6,7 @@ use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use kafka_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use kafka_protocol::messages::{DescribeConfigsRequest, IncrementalAlterConfigsRequest};
 use kafka_protocol::protocol::StrBytes;
-use millrace_metadata::config::{broker_key, topic_key};
+use millrace_metadata::config::{broker_key, group_key, topic_key};
 use millrace_types::acl::{CLUSTER, Operation, ResourceType};
 use millrace_types::{BrokerId, ErrorCode};
 use serde::{Deserialize, Serialize};
@@ -15,10 +15,11 @@ use utoipa::ToSchema;
 use crate::caller::Caller;
 use crate::error::{Reply, ServiceError};
 
-/// The resource types "topic", "broker" and "broker logger" in Kafka's protocol.
+/// The resource types "topic", "broker", "broker logger" and "group" in Kafka's protocol.
 const TOPIC: i8 = 2;
 const BROKER: i8 = 4;
 const LOGGER: i8 = 8;
+const GROUP: i8 = 32;
 /// The operation codes of Kafka's `IncrementalAlterConfigs`.
 const SET: i8 = 0;
 const DELETE: i8 = 1;
@@ -90,10 +91,10 @@ pub fn alter_cluster(caller: &Caller, ClusterChange { broker, configs, log_level
             return Err(ServiceError::bad(&format!("Unknown broker config name: {key}")));
         }
         match (configs.is_empty(), log_levels.is_empty()) {
-            (false, true) => alter(caller, caller.me(), (BROKER, &name), configs).await?,
+            (false, true) => alter(caller, caller.me(), (BROKER, &name), configs, false).await?,
             (true, false) if broker.is_some() => {
                 let levels = log_levels.into_iter().map(|(logger, level)| (logger, Some(level.to_ascii_uppercase())));
-                alter(caller, id, (LOGGER, &name), levels.collect()).await?;
+                alter(caller, id, (LOGGER, &name), levels.collect(), false).await?;
             }
             _ => return Err(ServiceError::bad(&"name either `configs`, or `log_levels` and their `broker`")),
         }
@@ -131,7 +132,20 @@ pub async fn alter_topic(
     name: &str,
     changes: BTreeMap<String, Option<String>>,
 ) -> Result<(), ServiceError> {
-    alter(caller, caller.me(), (TOPIC, name), changes).await
+    alter(caller, caller.me(), (TOPIC, name), changes, false).await
+}
+
+/// Sets and removes settings of a group, or only checks them.
+pub(crate) async fn alter_group(
+    caller: &Caller,
+    id: &str,
+    changes: BTreeMap<String, Option<String>>,
+    validate_only: bool,
+) -> Result<(), ServiceError> {
+    if let Some(key) = changes.keys().find(|key| group_key(key).is_none()) {
+        return Err(ServiceError::bad(&format!("Unknown group config name: {key}")));
+    }
+    alter(caller, caller.me(), (GROUP, id), changes, validate_only).await
 }
 
 async fn alter(
@@ -139,6 +153,7 @@ async fn alter(
     to: BrokerId,
     (kind, name): (i8, &str),
     changes: BTreeMap<String, Option<String>>,
+    validate_only: bool,
 ) -> Result<(), ServiceError> {
     let change = |(key, value): (String, Option<String>)| {
         AlterableConfig::default()
@@ -150,7 +165,8 @@ async fn alter(
         .with_resource_type(kind)
         .with_resource_name(StrBytes::from_string(name.to_owned()))
         .with_configs(changes.into_iter().map(change).collect());
-    let request = IncrementalAlterConfigsRequest::default().with_resources(vec![resource]);
+    let request =
+        IncrementalAlterConfigsRequest::default().with_resources(vec![resource]).with_validate_only(validate_only);
     let response =
         if to == caller.me() { caller.call(&request, 1).await? } else { caller.ask(to, &request, 1).await? };
     for result in &response.responses {
@@ -162,7 +178,8 @@ async fn alter(
 /// Converts a value with a unit to the plain number that Kafka's protocol expects, such as `7d` to milliseconds.
 /// Returns `value` unchanged if it cannot be parsed or `key` is unknown, leaving the broker to report the error.
 pub fn plain(key: &str, value: String) -> StrBytes {
-    let read = topic_key(key).or_else(|| broker_key(key)).and_then(|key| key.plain(&value).ok());
+    let read =
+        topic_key(key).or_else(|| broker_key(key)).or_else(|| group_key(key)).and_then(|key| key.plain(&value).ok());
     StrBytes::from_string(read.unwrap_or(value))
 }
 

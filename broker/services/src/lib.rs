@@ -33,6 +33,7 @@ mod ours;
 pub mod paging;
 pub mod partitions;
 pub mod questions;
+pub mod queues;
 pub mod records;
 pub mod registry;
 mod schema_pages;

@@ -44,6 +44,7 @@ mod peer_tls;
 mod peers;
 mod policy;
 mod portable;
+mod queues;
 mod quotas;
 mod reassign;
 mod records;

@@ -120,6 +120,22 @@ async function changeTopic(visit, cluster) {
   assert.deepEqual(await cluster.ask("GET", "topics?q=fresh"), []);
 }
 
+async function redrive(visit, cluster) {
+  await cluster.ask("PUT", "queues/mail", {});
+  const about = { topic: "mail", partition: "0", offset: "0", group: "mail" };
+  const headers = Object.entries(about).map(([name, value]) => ({ key: `__dlq.errors.${name}`, value }));
+  await cluster.produce("dlq.mail", [{ key: "k", value: "a dead job", headers }]);
+  await visit.open("groups/mail");
+  await visit.click("Send dead jobs again");
+  await visit.see("Send 1 dead job again?", "dialog");
+  await visit.click("Send");
+  await closed(visit);
+  await visit.see(/Waiting\s*1\D.*Dead\s*0/s, ".figures");
+  for (const path of ["queues/mail", "groups/mail.redrive", "topics/mail", "topics/dlq.mail"]) {
+    await cluster.ask("DELETE", path);
+  }
+}
+
 async function changeGroups(visit, cluster) {
   await visit.open("groups/shipping");
   await visit.click("Reset offsets");
@@ -209,6 +225,7 @@ export const DETAILS = {
   "a tail keeps 1,000 rows, and resumes": tailIsBounded,
   "create, produce to, grow, configure and delete a topic": changeTopic,
   "preview with members, next unread record, delete a group": changeGroups,
+  "count the jobs of a queue, and send a dead one again": redrive,
   "compare, check and register schemas": changeSchemas,
   "produce with a schema, and see why a record is not decoded": produceWithSchema,
   "drain, end it, and rebalance": changeBrokers,

@@ -361,7 +361,7 @@ impl<'a> Run<'a> {
             .map(|(number, end)| format!("{}-{number} at {} of {end}", self.args.topic, at(*number)))
             .collect();
         let text = format!(
-            "timed out waiting for records: {}\n  The broker's log says whether the partition has no leader, or its records are corrupt.",
+            "timed out waiting for records: {}\n  The broker's log says whether the partition has no leader, or its records are corrupt. In a scheduled topic, the next one may not be due.",
             some(&missing)
         );
         Err(CliError::with_code(EXIT_REFUSED, text))

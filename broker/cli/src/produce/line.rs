@@ -15,6 +15,7 @@ pub(super) struct Form {
     topic: Arc<str>,
     partition: Option<i32>,
     timestamp: Option<i64>,
+    delay_ms: Option<i64>,
     headers: Vec<Header>,
     is_json: bool,
     /// The separator between key and value, if lines have keys.
@@ -35,6 +36,7 @@ impl Form {
             topic: args.topic.as_str().into(),
             partition: args.partition,
             timestamp: args.timestamp,
+            delay_ms: args.delay.map(|delay| delay.as_millis().try_into().unwrap_or(i64::MAX)),
             is_json: args.json_input,
             headers: args.headers.iter().map(header).collect(),
             separator: args.key_separator.as_deref().map(unescape).filter(|separator| !separator.is_empty()),
@@ -58,7 +60,7 @@ impl Form {
         }
         let mut record = ProducerRecord::to(Arc::clone(&self.topic));
         (record.partition, record.headers) = (self.partition, self.headers.clone());
-        record.timestamp = self.timestamp;
+        record.timestamp = self.delay_ms.map(|delay| crate::clock::now().saturating_add(delay)).or(self.timestamp);
         if self.is_json {
             return form::read(text, record, crate::clock::now(), &self.encoders)
                 .map(Some)

@@ -12,13 +12,16 @@ use std::str::FromStr;
 use clap::{Args, ValueEnum};
 use line::Form;
 use millrace_client::Codec;
+use millrace_client::admin::{ConfigEntry, Resource};
 use millrace_server::signals::{Ending, Signals};
+use millrace_types::ErrorCode;
 use producer::connect;
 use run::Run;
 
 use super::CliResult;
 use super::connect::{Connect, block_on, key_value, run_to_end};
 use super::error::CliError;
+use super::exit_code::EXIT_REFUSED;
 
 /// How many replicas must have a record.
 #[derive(Debug, Clone, Copy, ValueEnum)]
@@ -56,6 +59,9 @@ pub struct ProduceArgs {
     /// milliseconds since 1970 [default: the time of sending].
     #[arg(long, value_name = "TIME", allow_hyphen_values = true, value_parser = crate::clock::time)]
     timestamp: Option<i64>,
+    /// Give each record a timestamp this far ahead, such as 90s or 2h. The topic must have delivery.mode=scheduled.
+    #[arg(long, value_name = "TIME", conflicts_with_all = ["timestamp", "json_input"], value_parser = crate::values::delay)]
+    delay: Option<std::time::Duration>,
     /// Read each line as a record in the form that `consume --json` prints: key, value, headers, timestamp and
     /// partition.
     #[arg(long, group = "keyed", conflicts_with_all = ["key_separator", "null", "empty_lines"])]
@@ -80,7 +86,31 @@ pub struct ProduceArgs {
 /// # Errors
 /// A line could not be sent, or standard input cannot be read.
 pub(super) fn run(args: &ProduceArgs) -> CliResult {
+    if args.delay.is_some() {
+        block_on(check_scheduled(args))?;
+    }
     if args.conditions.any() { block_on(conditional::append(args)) } else { run_to_end(produce(args)) }
+}
+
+/// Refuses a delay that the topic would ignore. A user who may not read the topic's settings is only warned.
+async fn check_scheduled(args: &ProduceArgs) -> Result<(), CliError> {
+    let (admin, topic) = (args.connect.admin().await?, &args.topic);
+    let described = admin.describe_configs(&[Resource::Topic(topic.as_str().into())]).await;
+    admin.close().await;
+    let is_scheduled =
+        |entry: &ConfigEntry| entry.name == "delivery.mode" && entry.value.as_deref() == Some("scheduled");
+    match described?.into_iter().next().map(|(_, configs)| configs) {
+        Some(Ok(configs)) if configs.iter().any(is_scheduled) => Ok(()),
+        Some(Err(error)) if error.code() == Some(ErrorCode::TopicAuthorizationFailed) => {
+            super::complain(&format!("cannot check that {topic} has delivery.mode=scheduled, which --delay needs"));
+            Ok(())
+        }
+        Some(Err(error)) => Err(CliError::about(topic, &error)),
+        _ => Err(CliError::with_code(
+            EXIT_REFUSED,
+            format!("{topic} would deliver at once: set its delivery.mode=scheduled"),
+        )),
+    }
 }
 
 /// Sends until the end of the input or a signal. Then waits until all lines read so far are acknowledged.

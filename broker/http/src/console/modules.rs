@@ -16,6 +16,7 @@ const FILES: &[(&str, &str)] = embedded![
     "pages/brokers.js",
     "pages/group.js",
     "pages/groups.js",
+    "pages/jobs.js",
     "pages/keys.js",
     "pages/login.js",
     "pages/overview.js",

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
-use futures_util::future::{join_all, join3};
+use futures_util::future::{join_all, join4};
 use kafka_protocol::messages::DescribeLogDirsRequest;
 use kafka_protocol::messages::describe_log_dirs_request::DescribableLogDirTopic;
 use millrace_cluster::Directory;
@@ -44,8 +44,9 @@ pub(super) async fn gather(caller: &Caller, image: &Image, topic: &Topic, number
         let numbers = assignments().filter(|(_, one)| one.has_replica(id)).map(|(number, _)| number).collect();
         async move { (id, ask(caller, id, &topic.name, numbers).await) }
     });
-    let (answers, mut tiers, adoption) =
-        join3(join_all(answers), crate::tiers::gather(caller, &topic.name), mirrors(caller, topic)).await;
+    let (tiers, queues) =
+        (crate::tiers::gather(caller, &topic.name), crate::queues::notes_of_topic(caller, &topic.name));
+    let (answers, mut tiers, adoption, queues) = join4(join_all(answers), tiers, mirrors(caller, topic), queues).await;
     let (now, bytes_per_second) = (caller.host.now().wall, image.adopt_bytes_per_second());
     let mut answers: BTreeMap<BrokerId, Result<Reported, String>> = answers.into_iter().collect();
     let broker = |id: &BrokerId| BrokerFacts {
@@ -67,7 +68,7 @@ pub(super) async fn gather(caller: &Caller, image: &Image, topic: &Topic, number
     let note = |(id, cause)| format!("Broker {id} runs, but the state of its logs and its disk is unknown: {cause}.");
     let alarms = image.brokers().keys().flat_map(|id| set_aside(directory, *id, topic, &numbers));
     let notes = failed.filter(|(id, _)| facts.is_running(*id)).map(note).chain(alarms).chain(tiers.notes);
-    let notes = notes.chain(stray_write(&adoption, topic, &numbers)).collect();
+    let notes = notes.chain(stray_write(&adoption, topic, &numbers)).chain(queues).collect();
     let partitions = assignments().map(|(number, assignment)| {
         let at = TopicPartition::new(topic.id, number);
         let report = |id| Some((id, answers.get_mut(&id)?.as_mut().ok()?.replicas.remove(&number)?));

@@ -11,6 +11,8 @@ mod transactions;
 pub use describe::{GroupDescription, describe_group};
 pub use list::{GroupFilter, GroupList, list_groups};
 pub use remove::{DeletedOffsets, delete_group, delete_offsets};
+pub(crate) use reset::set_starts;
 pub use reset::{Reset, ResetResult, reset_offsets};
+pub(crate) use summary::is_of_other_type;
 pub use target::{Target, obstacle};
 pub use transactions::{HeldPartition, Transaction, TransactionFilter, TransactionList, list_transactions};

@@ -105,7 +105,8 @@ pub fn reset_offsets(caller: Caller, id: String, body: Box<RawValue>) -> Reply<'
             (Some(why), false) => Err(ServiceError::new(StatusCode::CONFLICT, "NON_EMPTY_GROUP", why)),
             (None, false) => {
                 if reset.share || described.is_some_and(|group| &*group.protocol_type == "share") {
-                    set_starts(&caller, &id, &offsets).await?;
+                    let starts = offsets.iter().map(|moved| (&*moved.topic, moved.partition, moved.offset));
+                    set_starts(&caller, &id, &starts.collect::<Vec<_>>()).await?;
                 } else {
                     commit(&caller, &id, &offsets).await?;
                 }
@@ -188,15 +189,13 @@ async fn resolve(
     plan.into_iter().map(moved).collect()
 }
 
-/// Sets the start offsets of a share group.
-async fn set_starts(caller: &Caller, id: &str, offsets: &[MovedOffset]) -> Result<(), ServiceError> {
-    let partition = |moved: &MovedOffset| {
-        AlterShareGroupOffsetsRequestPartition::default()
-            .with_partition_index(moved.partition)
-            .with_start_offset(moved.offset)
+/// Sets the start offsets of a share group, each given with its topic and its partition.
+pub(crate) async fn set_starts(caller: &Caller, id: &str, offsets: &[(&str, i32, i64)]) -> Result<(), ServiceError> {
+    let partition = |(_, number, offset): &(&str, i32, i64)| {
+        AlterShareGroupOffsetsRequestPartition::default().with_partition_index(*number).with_start_offset(*offset)
     };
-    let topics = offsets.chunk_by(|one, other| one.topic == other.topic).filter_map(|moved| {
-        let topic = AlterShareGroupOffsetsRequestTopic::default().with_topic_name(topic_name(&moved.first()?.topic));
+    let topics = offsets.chunk_by(|one, other| one.0 == other.0).filter_map(|moved| {
+        let topic = AlterShareGroupOffsetsRequestTopic::default().with_topic_name(topic_name(moved.first()?.0));
         Some(topic.with_partitions(moved.iter().map(partition).collect()))
     });
     let request = AlterShareGroupOffsetsRequest::default().with_group_id(group_id(id)).with_topics(topics.collect());

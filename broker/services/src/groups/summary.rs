@@ -39,3 +39,8 @@ pub(super) async fn load(caller: &Caller, id: &str) -> Result<Option<(BrokerId, 
     let exists = |group: &Group| group.described.group_state.as_str() != "Dead" || !group.positions.is_empty();
     Ok(group.filter(exists).map(|group| (coordinator, group)))
 }
+
+/// Whether a group that is no share group has this id.
+pub(crate) async fn is_of_other_type(caller: &Caller, id: &str) -> Result<bool, ServiceError> {
+    Ok(load(caller, id).await?.is_some_and(|(_, group)| &*group.described.protocol_type != "share"))
+}

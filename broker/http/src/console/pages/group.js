@@ -11,6 +11,7 @@ import { Card, Figures, Head, Loaded, badge, button, link, mono, primary, quiet 
 import { read } from "../shared/store.js";
 import { LocalList, Table } from "../shared/table.js";
 import { deleteGroup } from "./groups.js";
+import { Jobs } from "./jobs.js";
 import { Reset } from "../dialogs/reset.js";
 
 /** The protocol has Java's form of an address, which begins with a slash. */
@@ -79,6 +80,7 @@ export function Group({ name: id }) {
       may("DELETE") && button("Delete", () => deleteGroup(id), { class: "danger" }),
       may("READ") && primary("Reset offsets", reset)),
     h(Loaded, { from: entry }, () => [
+      group.group_type === "share" && h(Jobs, { id, mayRedrive: may("READ") }),
       figures(group), h(History, { of: { group: id }, charts: ["lagSeconds", "lag"] }), partitionList(group),
       memberList(group),
     ]),

@@ -1,0 +1,61 @@
+//! The routes of job queues.
+
+use actix_web::web::{Json, Path};
+use actix_web::{HttpResponse, delete, get, post, put};
+use millrace_services::error::ErrorBody;
+use millrace_services::queues::{self, NewQueue, Queue, Redrive, Redriven};
+
+use crate::caller::Caller;
+use crate::error::ApiError;
+use crate::route::{Need, Route};
+
+/// Returns the routes of this module.
+pub(crate) fn routes() -> Vec<Route> {
+    vec![
+        Route::new(list_queues, Need::Login).for_commands(),
+        Route::new(describe_queue, Need::Login).for_commands(),
+        Route::new(set_up_queue, Need::Login).for_commands(),
+        Route::new(delete_queue, Need::Login).for_commands(),
+        Route::new(redrive_queue, Need::Login).for_commands(),
+    ]
+}
+
+/// The groups that have a setting of queues, with the numbers of their jobs.
+#[utoipa::path(tag = "groups", responses((status = 200, body = Vec<Queue>), (status = "default", body = ErrorBody)))]
+#[get("/api/v1/queues")]
+async fn list_queues(caller: Caller) -> Result<Json<Vec<Queue>>, ApiError> {
+    Ok(Json(queues::list_queues(caller.user).await?))
+}
+
+/// The waiting, delayed, running, retrying and dead jobs of a share group, and the reasons why some do not move.
+#[utoipa::path(tag = "groups", params(("id", description = "The group's id")),
+    responses((status = 200, body = Queue), (status = "default", body = ErrorBody)))]
+#[get("/api/v1/queues/{id}")]
+async fn describe_queue(caller: Caller, id: Path<String>) -> Result<Json<Queue>, ApiError> {
+    Ok(Json(queues::describe_queue(caller.user, id.into_inner()).await?))
+}
+
+/// Creates a queue with its topics, or changes its settings.
+#[utoipa::path(tag = "groups", params(("id", description = "The group's id")), request_body = NewQueue,
+    responses((status = 200, body = Queue), (status = "default", body = ErrorBody)))]
+#[put("/api/v1/queues/{id}")]
+async fn set_up_queue(caller: Caller, id: Path<String>, body: Json<NewQueue>) -> Result<Json<Queue>, ApiError> {
+    Ok(Json(queues::set_up(caller.user, id.into_inner(), body.into_inner()).await?))
+}
+
+/// Deletes the group of a queue without workers, and its settings. The topics stay.
+#[utoipa::path(tag = "groups", params(("id", description = "The group's id")),
+    responses((status = 204), (status = "default", body = ErrorBody)))]
+#[delete("/api/v1/queues/{id}")]
+async fn delete_queue(caller: Caller, id: Path<String>) -> Result<HttpResponse, ApiError> {
+    queues::delete_queue(caller.user, id.into_inner()).await?;
+    Ok(HttpResponse::NoContent().finish())
+}
+
+/// Sends dead jobs again, or discards them. Repeat it with the `ends` of the response while letters remain.
+#[utoipa::path(tag = "groups", params(("id", description = "The group's id")), request_body = Redrive,
+    responses((status = 200, body = Redriven), (status = "default", body = ErrorBody)))]
+#[post("/api/v1/queues/{id}/redrive")]
+async fn redrive_queue(caller: Caller, id: Path<String>, body: Json<Redrive>) -> Result<Json<Redriven>, ApiError> {
+    Ok(Json(queues::redrive(caller.user, id.into_inner(), body.into_inner()).await?))
+}

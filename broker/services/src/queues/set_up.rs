@@ -1,0 +1,194 @@
+//! Sets up a queue with its topics and the settings of its group, or deletes it.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use kafka_protocol::messages::CreateTopicsRequest;
+use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
+use millrace_ask::{Patience, text};
+use millrace_metadata::Image;
+use millrace_metadata::config::{LETTER_COPY, LETTER_PREFIX, LETTER_TOPIC, TAKES_LETTERS};
+use millrace_node::group::JobCounts;
+use millrace_protocol::crc32c;
+use millrace_types::ErrorCode;
+use millrace_types::acl::{Operation, ResourceType};
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use super::describe::{Queue, counts, describe_queue, letter_topic};
+use crate::caller::Caller;
+use crate::codec::topic_name;
+use crate::configs::{alter_group, alter_topic};
+use crate::error::{Reply, ServiceError, StatusCode};
+use crate::groups::{delete_group, is_of_other_type, set_starts};
+
+/// How long a new topic or a new coordinator may take.
+const PATIENCE: Duration = Duration::from_secs(10);
+
+/// A letter is not compressed, so it can be much larger than its record's batch.
+const LETTER_TOPIC_CONFIGS: [(&str, &str); 3] =
+    [(TAKES_LETTERS, "true"), ("max.message.bytes", "16777216"), ("retention.ms", "2592000000")];
+
+/// A queue to create or to change. A setting that the group has already stays, unless it is named here.
+#[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields, default)]
+pub struct NewQueue {
+    /// The topic of the jobs; by default it has the name of the group. It is created if it is missing.
+    pub topic: Option<String>,
+    /// The number of partitions of a new topic; by default `num.partitions`.
+    pub partitions: Option<i32>,
+    /// Whether the jobs of one key run one after the other.
+    pub ordered: bool,
+    /// Whether the timestamp of a job is its due time.
+    pub delayed: bool,
+    /// Further settings of the group; `null` removes one.
+    pub configs: BTreeMap<String, Option<String>>,
+}
+
+/// Creates the topic `name` unless it exists. An existing one gets only the first of `configs`.
+async fn ensure_topic(
+    caller: &Caller,
+    name: &str,
+    partitions: i32,
+    configs: &[(&str, &str)],
+) -> Result<(), ServiceError> {
+    if caller.node.directory.image().topic(name).is_none() {
+        let config = |(key, value): &(&str, &str)| {
+            CreatableTopicConfig::default().with_name(text(key)).with_value(Some(text(value)))
+        };
+        let topic = CreatableTopic::default().with_name(topic_name(name)).with_num_partitions(partitions);
+        let topics = vec![topic.with_replication_factor(-1).with_configs(configs.iter().map(config).collect())];
+        let response =
+            caller.call(&CreateTopicsRequest::default().with_topics(topics).with_timeout_ms(10_000), 7).await?;
+        let created =
+            response.topics.first().ok_or_else(|| ServiceError::internal("the response has no topic".to_owned()))?;
+        if created.error_code != ErrorCode::TopicAlreadyExists.code() {
+            ServiceError::check(created.error_code, created.error_message.as_deref())?;
+            caller.changed(format!("created topic {name}"));
+            return Ok(());
+        }
+    }
+    let image = caller.node.directory.image();
+    let has = |key: &str, value: &str| {
+        image.topic(name).is_some_and(|it| it.overrides.get(key).is_some_and(|own| own == value))
+    };
+    match configs.first().filter(|(key, value)| !has(key, value)) {
+        Some((key, value)) => {
+            alter_topic(caller, name, BTreeMap::from([((*key).to_owned(), Some((*value).to_owned()))])).await
+        }
+        None => Ok(()),
+    }
+}
+
+/// The changes of the group's settings.
+fn settings(caller: &Caller, id: &str, wanted: &NewQueue) -> BTreeMap<String, Option<String>> {
+    let image = caller.node.directory.image();
+    let (layers, own) = (image.layers(), image.group_configs().get(id));
+    let legal = |letter: char| if letter.is_ascii_alphanumeric() || "._-".contains(letter) { letter } else { '_' };
+    let prefix = layers.broker_value(LETTER_PREFIX).filter(|prefix| !prefix.is_empty());
+    let mut name: String = id.chars().map(legal).collect();
+    if name != id {
+        // Other ids could have the same legal form.
+        name += &format!("-{:08x}", crc32c(id.as_bytes()));
+    }
+    let defaults = [
+        (LETTER_COPY, "true".to_owned()),
+        (LETTER_TOPIC, format!("{}{name}", prefix.as_deref().unwrap_or("dlq."))),
+        ("share.auto.offset.reset", "earliest".to_owned()),
+        (
+            "share.delivery.count.limit",
+            layers.broker_number("group.share.max.delivery.count.limit").min(10).to_string(),
+        ),
+        ("share.isolation.level", "read_committed".to_owned()),
+        ("share.retry.backoff.ms", "1000".to_owned()),
+    ];
+    let defaults = defaults.into_iter().filter(|(key, _)| own.is_none_or(|own| !own.contains_key(*key)));
+    let ordered = wanted.ordered.then(|| ("share.ordering", "key".to_owned()));
+    defaults.chain(ordered).map(|(key, value)| (key.to_owned(), Some(value))).chain(wanted.configs.clone()).collect()
+}
+
+/// Creates the missing parts of a queue. A repetition completes an attempt that has failed.
+pub fn set_up(caller: Caller, id: String, wanted: NewQueue) -> Reply<'static, Queue> {
+    Box::pin(async move {
+        caller.require(Operation::AlterConfigs, ResourceType::Group, &id)?;
+        let read = counts(&caller, &id).await?;
+        if read.is_none() && is_of_other_type(&caller, &id).await? {
+            let text = format!("{id} is a consumer group; choose another id for the queue");
+            return Err(ServiceError::new(StatusCode::CONFLICT, "GROUP_ID_NOT_FOUND", text));
+        }
+        let (read, image) = (read.unwrap_or_default(), caller.node.directory.image());
+        let (name, changes) = (topic_of(&image, &id, &wanted, &read)?, settings(&caller, &id, &wanted));
+        caller.require(Operation::Describe, ResourceType::Topic, &name)?;
+        alter_group(&caller, &id, changes.clone(), true).await?;
+        let target =
+            changes.get(LETTER_TOPIC).cloned().unwrap_or_else(|| letter_topic(&image, &id)).filter(|it| !it.is_empty());
+        let prefix = image.layers().broker_value(LETTER_PREFIX).unwrap_or_default();
+        if let Some(target) = target.as_ref().filter(|target| !target.starts_with(&prefix) || **target == name) {
+            let text =
+                format!("the dead-letter topic {target} must begin with '{prefix}', and must not be that of the jobs");
+            return Err(ServiceError::bad(&text));
+        }
+        let scheduled = [("delivery.mode", "scheduled")];
+        ensure_topic(&caller, &name, wanted.partitions.unwrap_or(-1), if wanted.delayed { &scheduled } else { &[] })
+            .await?;
+        if let Some(target) = target {
+            ensure_topic(&caller, &target, 1, &LETTER_TOPIC_CONFIGS).await?;
+        }
+        alter_group(&caller, &id, changes, false).await?;
+        caller.changed(format!("set up queue {id} on topic {name}"));
+        begin(&caller, (&id, &name), &read).await?;
+        describe_queue(caller, id).await
+    })
+}
+
+/// Returns the topic of the jobs. The group has `read` these partitions so far.
+fn topic_of(image: &Image, id: &str, wanted: &NewQueue, read: &[JobCounts]) -> Result<String, ServiceError> {
+    let known: BTreeSet<&str> =
+        read.iter().filter_map(|it| Some(&*image.topic_by_id(it.partition.topic)?.name)).collect();
+    let name = match (&wanted.topic, known.first()) {
+        (Some(name), _) => name,
+        (None, Some(only)) if known.len() == 1 => *only,
+        (None, Some(_)) if !known.contains(id) => {
+            return Err(ServiceError::bad(&format!("{id} reads several topics; name one")));
+        }
+        (None, _) => id,
+    };
+    match image.topic(name).map(|topic| topic.partition_count()).zip(wanted.partitions) {
+        Some((has, asked)) if has != asked => {
+            Err(ServiceError::bad(&format!("topic {name} exists with {has} partition(s), not {asked}")))
+        }
+        _ => Ok(name.to_owned()),
+    }
+}
+
+/// Gives the group start offsets in a topic that is new to it, so that its jobs are counted before a worker comes.
+async fn begin(caller: &Caller, (id, name): (&str, &str), read: &[JobCounts]) -> Result<(), ServiceError> {
+    let image = caller.node.directory.image();
+    let reset = image.group_configs().get(id).and_then(|own| own.get("share.auto.offset.reset"));
+    let may_read =
+        caller.may(Operation::Read, ResourceType::Group, id) && caller.may(Operation::Read, ResourceType::Topic, name);
+    let new = image.topic(name).filter(|topic| read.iter().all(|it| it.partition.topic != topic.id));
+    let Some(topic) = new.filter(|_| may_read && reset.is_some_and(|it| it == "earliest")) else { return Ok(()) };
+    let starts: Vec<_> = (0..topic.partition_count()).map(|at| (name, at, 0)).collect();
+    let set = async || match set_starts(caller, id, &starts).await {
+        // The group has workers, which will set the offsets.
+        Err(error) if error.status() == StatusCode::CONFLICT => Ok(()),
+        other => other,
+    };
+    Patience::new(caller, PATIENCE).read(set).await
+}
+
+/// Deletes the group of a queue without workers, and its settings. The topics stay.
+pub fn delete_queue(caller: Caller, id: String) -> Reply<'static, ()> {
+    Box::pin(async move {
+        caller.require(Operation::AlterConfigs, ResourceType::Group, &id)?;
+        describe_queue(caller.clone(), id.clone()).await?;
+        // The group goes first. Without its settings, it would drop the jobs that it gives up.
+        if counts(&caller, &id).await?.is_some() {
+            delete_group(caller.clone(), id.clone()).await?;
+        }
+        let image = caller.node.directory.image();
+        let keys = image.group_configs().get(&id).into_iter().flat_map(|own| own.keys());
+        alter_group(&caller, &id, keys.map(|key| (key.clone(), None)).collect(), false).await
+    })
+}
