@@ -23,6 +23,7 @@ pub(crate) const KINDS: &[Kind] = &[
     Kind { option: "--exactly-once", in_gate: 15, help: Some("Add compacted topics, transactions and KIP-848 groups") },
     Kind { option: "--security", in_gate: 15, help: Some("Add logins, ACLs and quotas") },
     Kind { option: "--share", in_gate: 15, help: Some("Add a share group") },
+    Kind { option: "--queue", in_gate: 15, help: Some("Add a job queue") },
     Kind { option: "--tiered", in_gate: 30, help: Some("Add a store and tiered topics") },
     Kind { option: "--keys", in_gate: 30, help: Some("Use a key-value store and locks") },
     Kind { option: "--adoption", in_gate: 30, help: Some("Adopt a second cluster") },

@@ -47,6 +47,9 @@ struct Arguments {
     /// Simulate clusters with a share group.
     #[arg(long, group = "kind")]
     share: bool,
+    /// Simulate clusters with a job queue.
+    #[arg(long, group = "kind")]
+    queue: bool,
     /// Simulate clusters with tiered storage.
     #[arg(long, group = "kind")]
     tiered: bool,
@@ -126,6 +129,7 @@ impl Arguments {
             None if self.exactly_once => Profile::ExactlyOnce,
             None if self.security => Profile::Security,
             None if self.share => Profile::Share,
+            None if self.queue => Profile::Queue,
             None if self.tiered => Profile::Tiered,
             None if self.keys => Profile::Keys,
             None if self.adoption => Profile::Adoption,

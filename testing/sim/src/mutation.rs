@@ -107,7 +107,7 @@ pub fn with_broken<T>(name: Option<&str>, body: impl FnOnce() -> T) -> Result<T,
         }
         let storage = named(name, table::STORAGE.iter().chain(exactly_once::STORAGE).chain(tiered::STORAGE).copied());
         let storage = storage.or_else(|| named(name, corruption::STORAGE.iter().copied()));
-        let node = named(name, table::node().chain(exactly_once::NODE.iter().copied()));
+        let node = named(name, table::node().chain(exactly_once::NODE.iter().chain(share::QUEUE_NODE).copied()));
         let replica = named(name, table::replica().chain(exactly_once::REPLICA.iter().copied()));
         let replica = replica.or_else(|| named(name, membership::REPLICA.iter().chain(keys::REPLICA).copied()));
         let peer = named(name, table::PEER.iter().chain(membership::CLUSTER).chain(exactly_once::CLUSTER).copied());
@@ -116,7 +116,8 @@ pub fn with_broken<T>(name: Option<&str>, body: impl FnOnce() -> T) -> Result<T,
             named(name, table::METADATA.iter().chain(membership::METADATA).chain(security::METADATA).copied());
         let metadata = metadata.or_else(|| named(name, tiered::METADATA.iter().chain(restore::METADATA).copied()));
         let coordinator = named(name, exactly_once::COORDINATOR.iter().chain(share::COORDINATOR).copied());
-        let coordinator = coordinator.or_else(|| named(name, adoption::COORDINATOR.iter().copied()));
+        let coordinator =
+            coordinator.or_else(|| named(name, adoption::COORDINATOR.iter().chain(share::QUEUE_COORDINATOR).copied()));
         let run = || millrace_storage::mutation::with_broken(storage, body);
         let run = || {
             millrace_tier::mutation::with_broken(named(name, tiered::TIER.iter().chain(restore::TIER).copied()), run)
@@ -182,6 +183,8 @@ mod table {
             .chain(only_in(Profile::Security, security::NODE))
             .chain(only_in(Profile::Security, security::METADATA))
             .chain(only_in(Profile::Share, share::COORDINATOR))
+            .chain(only_in(Profile::Queue, share::QUEUE_COORDINATOR))
+            .chain(only_in(Profile::Queue, share::QUEUE_NODE))
             .chain(only_in(Profile::Tiered, tiered::TIER))
             .chain(only_in(Profile::Tiered, tiered::STORAGE))
             .chain(only_in(Profile::Tiered, tiered::METADATA))
@@ -514,7 +517,7 @@ mod tests {
             .chain(restore::METADATA);
         let mut unlisted: Vec<String> = metadata.map(|(mutation, _)| format!("{mutation:?}")).collect();
         let coordinator = exactly_once::COORDINATOR.iter().chain(share::COORDINATOR).chain(adoption::COORDINATOR);
-        unlisted.extend(coordinator.map(|(mutation, _)| format!("{mutation:?}")));
+        unlisted.extend(coordinator.chain(share::QUEUE_COORDINATOR).map(|(mutation, _)| format!("{mutation:?}")));
         let mut rows: Vec<&str> =
             all.iter().filter(|rule| !unlisted.contains(&rule.name)).map(|rule| rule.name.as_str()).collect();
         listed.sort_unstable();

@@ -23,7 +23,7 @@ pub use keys::{KeysOptions, MOST_DRIFT, STORE};
 pub use membership::{Action, Ending, MembershipOptions, Origin};
 pub use restore::RestoreOptions;
 pub use security::SecurityOptions;
-pub use share::{MAX_LOCKS, ShareOptions, WORKERS};
+pub use share::{LETTERS, MAX_LOCKS, QueueOptions, ShareOptions, WORKERS};
 pub use tiered::{SWEEP_INTERVAL_MS, TieredOptions};
 
 use std::fmt;
@@ -51,6 +51,8 @@ pub enum Profile {
     Security,
     /// A cluster with a share group.
     Share,
+    /// A cluster with a job queue on compacted, transactional and tiered topics.
+    Queue,
     /// A cluster with tiered storage.
     Tiered,
     /// A cluster with a key-value store and locks.
@@ -76,6 +78,7 @@ impl Profile {
             Self::ExactlyOnce => " --exactly-once".to_owned(),
             Self::Security => " --security".to_owned(),
             Self::Share => " --share".to_owned(),
+            Self::Queue => " --queue".to_owned(),
             Self::Tiered => " --tiered".to_owned(),
             Self::Keys => " --keys".to_owned(),
             Self::Adoption => " --adoption".to_owned(),
@@ -254,6 +257,9 @@ impl Options {
         }
         if profile == Profile::Share {
             options.draw_share(dice);
+        }
+        if profile == Profile::Queue {
+            options.draw_queue(dice);
         }
         if profile == Profile::Tiered {
             options.draw_tiered(dice, kinds);

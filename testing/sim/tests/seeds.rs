@@ -24,11 +24,12 @@ const SHORT_SHARE: [u64; 2] = [0, 7];
 /// The most stored seeds that run at once. Each keeps the disks of its cluster in memory.
 const MAX_THREADS: usize = 4;
 /// The kinds of runs that a seed file names.
-const NAMED: [Profile; 9] = [
+const NAMED: [Profile; 10] = [
     Profile::Membership,
     Profile::ExactlyOnce,
     Profile::Security,
     Profile::Share,
+    Profile::Queue,
     Profile::Tiered,
     Profile::Keys,
     Profile::Adoption,
@@ -173,6 +174,16 @@ fn a_share_group_works_in_short_runs() {
     let Shared { decided, exhausted, redelivered, timely, poisoned, added, .. } = shared;
     assert!(![decided, exhausted, redelivered, timely, poisoned, added].contains(&0), "a case is missing: {shared}");
     assert_eq!(run(SHORT_SHARE[0], Profile::Share), reports[0], "the runs of one seed differ");
+}
+
+#[test]
+fn a_queue_works_in_the_first_seeds() {
+    let mut shared = Shared::default();
+    let is_complete = (0..20).any(|seed| {
+        shared += checked(seed, Profile::Queue).counts.shared;
+        ![shared.decided, shared.delayed, shared.backed_off, shared.lettered].contains(&0)
+    });
+    assert!(is_complete, "a case is missing: {shared}");
 }
 
 #[test]

@@ -11,15 +11,16 @@
 //!
 //! After a log has lost records, its offsets have new ones. The checker then judges that partition by its final log.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::ops::AddAssign;
 
 use millrace_client::Acknowledgement;
-use millrace_types::{LeaderEpoch, Offset};
+use millrace_types::{LeaderEpoch, Offset, Timestamp, TopicPartition};
 
+use super::queued::{Facts, Letters};
 use super::{FinalLog, violation};
-use crate::ledger::{DeliveryState, InFlight};
+use crate::ledger::{DeliveryState, Hold, InFlight};
 use crate::observed::{Part, Partition, Value, Violation};
 use crate::options::{MAX_LOCKS, ShareOptions};
 use crate::queue::Micros;
@@ -43,6 +44,12 @@ pub struct Shared {
     pub added: u64,
     /// The times that the group went back, because a log had lost records.
     pub rewound: u64,
+    /// Jobs of a queue that were delivered after a delay.
+    pub delayed: u64,
+    /// Deliveries after a back-off.
+    pub backed_off: u64,
+    /// Jobs that were finished by their letter.
+    pub lettered: u64,
 }
 
 impl AddAssign for Shared {
@@ -55,17 +62,32 @@ impl AddAssign for Shared {
         self.poisoned += other.poisoned;
         self.added += other.added;
         self.rewound += other.rewound;
+        self.delayed += other.delayed;
+        self.backed_off += other.backed_off;
+        self.lettered += other.lettered;
     }
 }
 
 impl fmt::Display for Shared {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { decided, exhausted, redelivered, late, timely, poisoned, added, rewound } = self;
+        let Self {
+            decided,
+            exhausted,
+            redelivered,
+            late,
+            timely,
+            poisoned,
+            added,
+            rewound,
+            delayed,
+            backed_off,
+            lettered,
+        } = self;
         write!(
             f,
             "{decided} shared records accepted or rejected, {exhausted} exhausted, {redelivered} delivered again, \
              {timely} acknowledged within their lock, {late} after it, {poisoned} workers poisoned, \
-             {added} partitions added, {rewound} rewound"
+             {added} partitions added, {rewound} rewound, {delayed} delayed, {backed_off} backed off, {lettered} lettered"
         )
     }
 }
@@ -86,7 +108,7 @@ struct Grant {
 struct Story {
     grants: Vec<Grant>,
     /// The members that have decided to accept or reject the record.
-    finishers: Vec<String>,
+    finishers: Vec<(String, Acknowledgement)>,
     /// The values that they have seen. They differ only if the log has lost a record at this offset.
     finished_values: Vec<Value>,
     has_reached_limit: bool,
@@ -117,8 +139,14 @@ pub struct Decided {
 pub struct Deliveries {
     /// The latest committed state of each partition.
     pub states: BTreeMap<Part, DeliveryState>,
-    /// The end of the part of `__consumer_offsets` that the checker has read, by partition number.
-    pub read_to: BTreeMap<i32, Offset>,
+    /// The end of the part of `__consumer_offsets` and of the dead-letter topic that the checker has read.
+    pub read_to: BTreeMap<TopicPartition, Offset>,
+    /// The committed delayed jobs of each partition.
+    pub delayed: BTreeMap<TopicPartition, BTreeSet<Offset>>,
+    /// The dead letters.
+    pub letters: Letters,
+    /// The latest time that any broker's wall clock has shown.
+    pub wall: Timestamp,
     /// When the last removal of each member was committed.
     pub removed: BTreeMap<String, Micros>,
     /// The added partitions have this number or a higher one. `None` unless the group read their topic before.
@@ -139,12 +167,12 @@ impl Deliveries {
         &mut self,
         (part, log): (&Part, &Partition),
         state: DeliveryState,
-        own: &ShareOptions,
+        (own, facts): (&ShareOptions, Option<Facts<'_>>),
         now: Micros,
     ) -> Result<(), Violation> {
         let before = self.states.insert(part.clone(), state.clone());
         let before = before.unwrap_or_else(|| self.beginning(part, &state, own));
-        if state.in_flight.len() > MAX_LOCKS {
+        if state.in_flight.values().filter(|record| record.hold != Some(Hold::Delayed)).count() > MAX_LOCKS {
             return violation("counted", format!("{part} has {} records in flight", state.in_flight.len()));
         }
         let last = state.in_flight.iter().filter(|(_, record)| record.count >= own.delivery_limit);
@@ -159,7 +187,8 @@ impl Deliveries {
         if let Some(offset) = state.in_flight.keys().find(|at| is_finished(&before, **at)) {
             return violation("finished", format!("{part} {offset} was finished, and is in flight again"));
         }
-        let (fresh, has_new_leader) = (InFlight { count: 0, holder: None }, state.leader_epoch > before.leader_epoch);
+        let (fresh, has_new_leader) =
+            (InFlight { count: 0, holder: None, hold: None }, state.leader_epoch > before.leader_epoch);
         let known = before.in_flight.iter().map(|(offset, old)| (*offset, old));
         for (offset, old) in known.chain((before.next..state.next).map(|offset| (offset, &fresh))) {
             let new = state.in_flight.get(&offset);
@@ -169,13 +198,7 @@ impl Deliveries {
             let story = self.stories.entry((part.clone(), offset)).or_default();
             story.grants.last_mut().into_iter().for_each(|grant| _ = grant.ended.get_or_insert(now));
             let Some(new) = new else {
-                if story.finishers.iter().any(|member| old.holder.as_ref() == Some(member)) {
-                    self.counts.decided += 1;
-                } else if old.holder.is_some() && old.count >= own.delivery_limit {
-                    self.counts.exhausted += 1;
-                } else if offset >= log.trim_asked {
-                    return violation("finished", format!("{part} {offset} is finished after {old:?}: {story:?}"));
-                }
+                self.check_end((part, log), (offset, old), (own, facts))?;
                 continue;
             };
             let count = old.count + i16::from(new.holder.is_some());
@@ -188,8 +211,68 @@ impl Deliveries {
                 let leader_epoch = state.leader_epoch;
                 story.grants.push(Grant { member, count: new.count, leader_epoch, is_received: false, ended: None });
             }
+            if let Some(facts) = facts {
+                self.check_job(facts, (offset, old, new), (&state, own), is_undone)?;
+            }
         }
         Ok(())
+    }
+
+    /// Checks that the record at `offset`, which had the state `old`, may be finished.
+    fn check_end(
+        &mut self,
+        (part, log): (&Part, &Partition),
+        (offset, old): (Offset, &InFlight),
+        (own, facts): (&ShareOptions, Option<Facts<'_>>),
+    ) -> Result<(), Violation> {
+        let story = self.stories.entry((part.clone(), offset)).or_default();
+        let has_letters = own.queue.is_some_and(|queue| queue.letters_after_ms.is_some());
+        let is_decided = |(member, decision): &(String, Acknowledgement)| {
+            old.holder.as_ref() == Some(member) && (*decision == Acknowledgement::Accept || !has_letters)
+        };
+        if matches!(old.hold, Some(Hold::Dead { .. })) {
+            self.counts.lettered += 1;
+            if !self.letters.has(part, offset) {
+                return violation("lettered", format!("{part} {offset} is finished without its letter"));
+            }
+        } else if story.finishers.iter().any(is_decided) {
+            self.counts.decided += 1;
+        } else if old.holder.is_some() && old.count >= own.delivery_limit && !has_letters {
+            self.counts.exhausted += 1;
+        } else if offset >= log.trim_asked && !facts.is_some_and(|facts| facts.may_skip(offset)) {
+            return violation("finished", format!("{part} {offset} is finished after {old:?}: {story:?}"));
+        }
+        Ok(())
+    }
+
+    /// Checks the rules of queues for a job that goes from `old` to `new`.
+    fn check_job(
+        &mut self,
+        facts: Facts<'_>,
+        (offset, old, new): (Offset, &InFlight, &InFlight),
+        (state, own): (&DeliveryState, &ShareOptions),
+        is_undone: bool,
+    ) -> Result<(), Violation> {
+        let (part, was_dead) = (facts.part, matches!(old.hold, Some(Hold::Dead { .. })));
+        if let Some(Hold::Dead { is_rejected }) = new.hold.filter(|_| !was_dead) {
+            let finishers = self.stories.get(&(part.clone(), offset)).map_or(&[][..], |story| &story.finishers);
+            let rejects = |(member, decision): &(String, _)| {
+                old.holder.as_ref() == Some(member) && *decision == Acknowledgement::Reject
+            };
+            if if is_rejected { !finishers.iter().any(rejects) } else { new.count < own.delivery_limit } {
+                return violation("lettered", format!("{part} {offset} is given up after {old:?}"));
+            }
+            self.letters.given_up(part, offset, new.count, is_rejected);
+        }
+        if was_dead && new != old {
+            return violation("lettered", format!("{part} {offset} goes from {old:?} to {new:?}"));
+        }
+        self.counts.delayed += u64::from(old.hold == Some(Hold::Delayed) && new.hold != old.hold);
+        self.counts.backed_off += u64::from(matches!(old.hold, Some(Hold::Backoff(_))) && new.hold != old.hold);
+        if old.holder.is_some() && !is_undone {
+            facts.check_failure(offset, new)?;
+        }
+        facts.check_step(offset, (old, new), state)
     }
 
     /// Checks that each record in the final `log` of `part` is accepted, rejected or exhausted.
@@ -237,9 +320,14 @@ impl Deliveries {
     }
 
     /// Records a member's decision to accept or reject `value`, before the member sends it.
-    pub fn finish(&mut self, record: &(Part, Offset), member: &str, value: Option<Value>) {
+    pub fn finish(
+        &mut self,
+        record: &(Part, Offset),
+        (member, decision): (&str, Acknowledgement),
+        value: Option<Value>,
+    ) {
         let story = self.stories.entry(record.clone()).or_default();
-        story.finishers.push(member.to_owned());
+        story.finishers.push((member.to_owned(), decision));
         story.finished_values.extend(value);
     }
 
@@ -249,7 +337,11 @@ impl Deliveries {
     /// The record is accepted or rejected, but the committed state still has it.
     pub fn confirmed(&self, (part, offset): &(Part, Offset), decision: Acknowledgement) -> Result<(), Violation> {
         let state = self.states.get(part);
-        if decision == Acknowledgement::Release || state.is_some_and(|state| is_finished(state, *offset)) {
+        let is_dead = |state: &DeliveryState| {
+            state.in_flight.get(offset).is_some_and(|job| matches!(job.hold, Some(Hold::Dead { .. })))
+        };
+        let is_stored = |state| is_finished(state, *offset) || (decision == Acknowledgement::Reject && is_dead(state));
+        if decision == Acknowledgement::Release || state.is_some_and(is_stored) {
             return Ok(());
         }
         violation("stored", format!("{decision:?} of {part} {offset} is confirmed, but the state is {state:?}"))

@@ -48,6 +48,7 @@ pub mod periods;
 pub mod permitted;
 pub mod prepared;
 pub mod progress;
+pub mod queued;
 pub mod reads;
 pub mod reassigned;
 pub mod recovering;

@@ -1,10 +1,12 @@
-//! The mutations of share groups. They take effect only in runs with `--share`.
+//! The mutations of share groups and of queues. They take effect only in runs with `--share` or `--queue`.
 
 use millrace_coordinator::mutation::Mutation as Coordinator;
+use millrace_node::mutation::Mutation as Node;
 
 use super::Catcher::{self, Simulator, Test};
 
 const COORDINATOR_TESTS: Catcher = Test("the tests of core/coordinator/");
+const NODE_TESTS: Catcher = Test("the tests of core/node/");
 
 pub(super) const COORDINATOR: &[(Coordinator, Catcher)] = &[
     (Coordinator::KeepDeliveryInMemory, Simulator),
@@ -20,3 +22,18 @@ pub(super) const COORDINATOR: &[(Coordinator, Catcher)] = &[
     (Coordinator::CountLostDelivery, COORDINATOR_TESTS),
     (Coordinator::CloseReleasesAllLocks, COORDINATOR_TESTS),
 ];
+
+pub(super) const QUEUE_COORDINATOR: &[(Coordinator, Catcher)] = &[
+    (Coordinator::DropDeadJob, Simulator),
+    (Coordinator::TrustFailedLetter, Simulator),
+    (Coordinator::RetryAtOnce, Simulator),
+    (Coordinator::DeliverWholePage, Simulator),
+    (Coordinator::KeepDelayedInMemory, Simulator),
+    (Coordinator::OvertakeKey, Simulator),
+    (Coordinator::OvertakeDelayed, Simulator),
+    (Coordinator::ForgetKeys, Simulator),
+    (Coordinator::TrustOldSettings, COORDINATOR_TESTS),
+];
+
+pub(super) const QUEUE_NODE: &[(Node, Catcher)] =
+    &[(Node::WriteLettersForAnybody, NODE_TESTS), (Node::FetchBeforeDue, NODE_TESTS)];

@@ -133,7 +133,7 @@ impl ClusterOptions {
             }
             Profile::Adoption | Profile::Restore => dice.pick(&[1, 1, 2, 3, 3, 3, 3, 3, 3, 3]),
             Profile::Corruption => dice.pick(&[3, 3, 3, 3, 3, 4, 5]),
-            Profile::Tiered => dice.pick(&[1, 2, 3, 3, 3, 3, 3, 3, 3, 4]),
+            Profile::Tiered | Profile::Queue => dice.pick(&[1, 2, 3, 3, 3, 3, 3, 3, 3, 4]),
             Profile::Membership => {
                 usize::try_from(dice.pick(&[1, 1, 1, 2, 2, 3, 3, 3, 3, 3, 3, 3, 4, 4, 5, 6])).unwrap_or(3)
             }

@@ -2,10 +2,12 @@
 
 use millrace_support::Dice;
 
-use super::Options;
+use super::{Kinds, Options, PAYMENTS};
 
 /// The id of the share group.
 pub const WORKERS: &str = "workers";
+/// The dead-letter topic of a queue.
+pub const LETTERS: &str = "dlq.workers";
 /// `group.share.partition.max.record.locks`, at the lowest value that a broker allows.
 pub const MAX_LOCKS: usize = 100;
 
@@ -32,6 +34,40 @@ pub struct ShareOptions {
     pub mishap_percent: u64,
     /// The percentage of requests during which their connection is reset, or the coordinator moves.
     pub disturb_percent: u64,
+    /// The settings that make the group a queue.
+    pub queue: Option<QueueOptions>,
+}
+
+/// The options of a run whose share group is a queue.
+#[derive(Debug, Clone, Copy)]
+pub struct QueueOptions {
+    /// `share.retry.backoff.ms`.
+    pub backoff_ms: u64,
+    /// Whether `share.ordering` is `key`.
+    pub is_ordered: bool,
+    /// Whether `share.isolation.level` is `read_committed`.
+    pub is_committed: bool,
+    /// The longest delay of a record of the transactional topic. With 0, that topic is not scheduled.
+    pub delay_ms: u64,
+    /// How long after the start the dead-letter topic is created; `None` if the group has none.
+    pub letters_after_ms: Option<u64>,
+    /// Whether the letters have the keys and values of their records.
+    pub copies: bool,
+}
+
+impl QueueOptions {
+    /// Returns the settings of the group, as keys and values.
+    #[must_use]
+    pub fn group(&self) -> [(&'static str, String); 6] {
+        [
+            ("share.retry.backoff.ms", self.backoff_ms.to_string()),
+            ("share.retry.backoff.max.ms", (4 * self.backoff_ms).to_string()),
+            ("share.ordering", if self.is_ordered { "key" } else { "none" }.to_owned()),
+            ("share.isolation.level", if self.is_committed { "read_committed" } else { "read_uncommitted" }.to_owned()),
+            ("errors.deadletterqueue.topic.name", self.letters_after_ms.map_or("", |_| LETTERS).to_owned()),
+            ("errors.deadletterqueue.copy.record.enable", self.copies.to_string()),
+        ]
+    }
 }
 
 impl ShareOptions {
@@ -67,6 +103,7 @@ impl Options {
             release_percent: dice.pick(&[0, 10, 60]),
             mishap_percent: dice.pick(&[0, 5, 20]),
             disturb_percent: if self.faults.is_calm() { 0 } else { dice.pick(&[0, 2, 10]) },
+            queue: None,
         });
         self.safety_ms = self.safety_ms.max(dice.between(2_000, 6_000));
         self.padding = self.padding.min(400);
@@ -75,5 +112,41 @@ impl Options {
         self.clients = [1, dice.pick(&[0, 1]), 0, 0];
         self.send_gap = dice.pick(&[100, 1_000, 2_000, 2_000]) * self.safety_ms / self.records;
         self.cluster.churned_clients = false;
+    }
+
+    /// Adds a queue on a compacted and a transactional topic. In half of the runs both are tiered.
+    pub(super) fn draw_queue(&mut self, dice: &mut Dice) {
+        self.draw_tiered(dice, Kinds::None);
+        self.tiered.take_if(|_| dice.chance(50));
+        let partitions = self.topics[0].partitions;
+        self.draw_share(dice);
+        (self.topics[0].partitions, self.clients, self.safety_ms) = (partitions, [0; 4], dice.between(1_500, 3_500));
+        let queue = QueueOptions {
+            backoff_ms: dice.pick(&[0, 20, 200]),
+            is_ordered: dice.chance(60),
+            is_committed: dice.chance(70),
+            delay_ms: dice.pick(&[0, 300, 3_000, 3_000]),
+            letters_after_ms: dice.chance(75).then(|| dice.pick(&[0, 0, 3_000])),
+            copies: dice.chance(70),
+        };
+        for topic in &mut self.topics {
+            topic.flush_messages = 1;
+            topic.retention.take_if(|(key, _)| *key == "retention.bytes" && queue.delay_ms > 0);
+        }
+        self.share.iter_mut().for_each(|own| (own.from_earliest, own.queue) = (true, Some(queue)));
+        // The state of a queue with many runs is larger than the records of other groups.
+        self.exactly_once.iter_mut().for_each(|own| own.set("offsets.topic.segment.bytes", 16 * 32_768));
+    }
+
+    /// The options of the queue, if the run has one.
+    #[must_use]
+    pub fn queue(&self) -> Option<QueueOptions> {
+        self.share?.queue
+    }
+
+    /// The longest delay of a record of `topic`, if that is scheduled.
+    #[must_use]
+    pub fn delay_ms(&self, topic: &str) -> Option<u64> {
+        self.queue().map(|own| own.delay_ms).filter(|delay| *delay > 0 && topic == PAYMENTS)
     }
 }

@@ -102,7 +102,8 @@ impl Admin {
     fn begin(&mut self, cx: &mut Context<'_>) -> bool {
         let tiered = |kind| cx.options.tiered.map(|own| own.topic(kind)).unwrap_or_default();
         if let Some(topic) = self.to_create.last() {
-            let configs = [configs(topic), tiered(topic.kind)].concat();
+            let mut configs = [configs(topic), tiered(topic.kind)].concat();
+            configs.extend(cx.options.delay_ms(topic.name).map(|_| ("delivery.mode", "scheduled".to_owned())));
             let request = create(topic.name, (topic.partitions, topic.replicas as u64), &configs);
             self.doing = Some(Doing::CreatePermanent(topic.name.to_owned()));
             self.raw.ask(cx.now, CREATE, &request);

@@ -190,6 +190,9 @@ impl World {
     /// Makes a machine's wall clock jump. With a single broker, the clients share that clock.
     fn jump_a_clock(&mut self, at: usize) {
         let jump = i64::try_from(self.fault_dice.below(2 * JUMP)).unwrap_or(0) - i64::try_from(JUMP).unwrap_or(0);
+        // After a long jump, delayed jobs would not be due within the run.
+        let jump = if self.options.queue().is_some() { jump / 500 } else { jump };
+        self.read_wall_clocks();
         self.brokers[at].clock.ahead += jump;
         if self.brokers.len() == 1 {
             self.ahead += jump;

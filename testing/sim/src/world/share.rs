@@ -5,14 +5,16 @@ use std::collections::BTreeMap;
 use bytes::{Buf, Bytes};
 use kafka_protocol::messages::ApiKey;
 use millrace_metadata::{CONSUMER_OFFSETS, Image};
-use millrace_types::{Offset, TopicPartition};
+use millrace_types::{Offset, Timestamp, TopicPartition};
 
 use super::{Phase, World};
 use crate::broker::Happening;
+use crate::history::History;
 use crate::invariant::FinalLog;
-use crate::ledger::{self, Record, ShareChange};
+use crate::invariant::queued::{Facts, Letters};
+use crate::ledger::{self, Batch, DeliveryState, Hold, InFlight, Ledger, ShareChange};
 use crate::observed::Part;
-use crate::options::{ShareOptions, WORKERS};
+use crate::options::{LETTERS, Options, ShareOptions, WORKERS};
 use crate::workload::{ShareAdmin, Worker};
 
 impl World {
@@ -51,38 +53,83 @@ impl World {
         self.after(moment, Happening::Unseat(at));
     }
 
-    /// Passes the records of `__consumer_offsets` to the checker as soon as a high watermark has passed them.
+    /// Passes the records of `__consumer_offsets` and the dead letters to the checker as soon as a high watermark has
+    /// passed them.
     pub(super) fn watch_deliveries(&mut self, at: usize, partition: TopicPartition) {
         let (Some(own), Some(process)) = (self.options.share, self.brokers[at].process.as_deref()) else { return };
-        let is_of_groups = process.image().topic(CONSUMER_OFFSETS).is_some_and(|topic| topic.id == partition.topic);
-        let Some(view) = process.view(partition).filter(|_| is_of_groups) else { return };
-        let read_to = self.history.deliveries.read_to.entry(partition.partition).or_default();
+        let is_of = |name| process.image().topic(name).is_some_and(|topic| topic.id == partition.topic);
+        let is_of_letters = is_of(LETTERS);
+        let Some(view) = process.view(partition).filter(|_| is_of_letters || is_of(CONSUMER_OFFSETS)) else { return };
+        let read_to = self.history.deliveries.read_to.entry(partition).or_default();
         // If this replica's disk has failed, the checker gets the records from another one, or after a restart.
         let batches = ledger::read(&view.log, *read_to..view.log.high_watermark()).unwrap_or_default();
         *read_to = batches.last().map_or(*read_to, |batch| batch.offsets.end);
-        batches.iter().flat_map(|batch| &batch.records).for_each(|record| self.enter_share_record(record, &own));
+        self.read_wall_clocks();
+        for batch in &batches {
+            if is_of_letters { self.enter_letters(batch) } else { self.enter_share_batch(batch, &own) }
+        }
     }
 
-    fn enter_share_record(&mut self, record: &Record, own: &ShareOptions) {
-        let now = self.micros();
-        let (partition, state) = match ShareChange::decode(record) {
-            None => return self.history.violated("stored", format!("a group's record is malformed: {record:?}")),
-            Some(ShareChange::Other) => return,
-            Some(ShareChange::Removed(member)) => {
-                self.trace.line(now, format_args!("share member {member} is removed"));
-                self.history.deliveries.removed.insert(member, now);
-                return;
+    pub(super) fn read_wall_clocks(&mut self) {
+        let walls = self.brokers.iter().map(|machine| machine.clock.now(self.micros()).wall);
+        self.history.deliveries.wall = walls.fold(self.history.deliveries.wall, i64::max);
+    }
+
+    fn enter_letters(&mut self, batch: &Batch) {
+        for (letter, headers) in batch.records.iter().zip(&batch.headers) {
+            let Some((part, offset)) = Letters::origin(headers) else {
+                return self.history.violated("lettered", format!("a letter has the headers {headers:?}"));
+            };
+            self.trace.line(self.micros(), format_args!("letter of {part} {offset}"));
+            let History { deliveries, ledgers, parts, .. } = &mut self.history;
+            let facts = facts(&self.options, &part, ledgers, deliveries.wall);
+            let facts = facts.filter(|_| parts.get(&part).is_some_and(|known| !known.may_have_lost));
+            let result = deliveries.letters.write((part.clone(), offset), (letter, headers), facts);
+            self.history.check(result);
+        }
+    }
+
+    /// Enters each state together with the pages of delayed jobs that follow it.
+    fn enter_share_batch(&mut self, batch: &Batch, own: &ShareOptions) {
+        let (now, mut pending) = (self.micros(), None);
+        for record in &batch.records {
+            match ShareChange::decode(record) {
+                None => return self.history.violated("stored", format!("a group's record is malformed: {record:?}")),
+                Some(ShareChange::Other) => {}
+                Some(ShareChange::Removed(member)) => {
+                    pending.take().into_iter().for_each(|state| self.enter_state(state, own));
+                    self.trace.line(now, format_args!("share member {member} is removed"));
+                    self.history.deliveries.removed.insert(member, now);
+                }
+                Some(ShareChange::Delivery(partition, state)) => {
+                    pending.replace((partition, state)).into_iter().for_each(|state| self.enter_state(state, own));
+                }
+                Some(ShareChange::Delayed(partition, page, offsets)) => {
+                    let delayed = self.history.deliveries.delayed.entry(partition).or_default();
+                    delayed.retain(|offset| !page.contains(offset));
+                    delayed.extend(offsets);
+                }
             }
-            Some(ShareChange::Delivery(partition, state)) => (partition, state),
-        };
+        }
+        pending.into_iter().for_each(|state| self.enter_state(state, own));
+    }
+
+    fn enter_state(&mut self, (partition, state): (TopicPartition, Option<DeliveryState>), own: &ShareOptions) {
+        let now = self.micros();
         let topic = self.newest.as_deref().and_then(|image| image.topic_by_id(partition.topic));
-        let (Some(topic), Some(state)) = (topic, state) else {
+        let (Some(topic), Some(mut state)) = (topic, state) else {
             return self.history.violated("finished", format!("the share group has forgotten {partition}"));
         };
         let part = Part::new(&topic.name, partition.partition);
+        let History { deliveries, ledgers, parts, .. } = &mut self.history;
+        let delayed = deliveries.delayed.get(&partition).into_iter().flatten();
+        state
+            .in_flight
+            .extend(delayed.map(|offset| (*offset, InFlight { count: 0, holder: None, hold: Some(Hold::Delayed) })));
         self.trace.line(now, format_args!("share {part} {state}"));
-        let log = self.history.parts.entry(part.clone()).or_default();
-        let result = self.history.deliveries.commit((&part, &*log), state, own, now);
+        let (log, facts) =
+            (parts.entry(part.clone()).or_default(), facts(&self.options, &part, ledgers, deliveries.wall));
+        let result = deliveries.commit((&part, &*log), state, (own, facts), now);
         self.history.check(result);
     }
 
@@ -103,4 +150,15 @@ impl World {
             }
         })
     }
+}
+
+/// Returns `None` unless the run has a queue.
+fn facts<'a>(
+    options: &Options,
+    part: &'a Part,
+    ledgers: &'a BTreeMap<Part, Ledger>,
+    wall: Timestamp,
+) -> Option<Facts<'a>> {
+    let (is_scheduled, has_jumps) = (options.delay_ms(&part.topic).is_some(), options.faults.clock_ms > 0);
+    Some(Facts { part, ledger: ledgers.get(part)?, own: options.queue()?, is_scheduled, wall, has_jumps })
 }

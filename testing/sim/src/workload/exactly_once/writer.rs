@@ -83,7 +83,7 @@ impl Writer {
     }
 
     fn send(&mut self, cx: &mut Context<'_>) {
-        let is_mixed = cx.options.tiered.is_some() || cx.options.adoption.is_some();
+        let is_mixed = cx.options.tiered.is_some() || cx.options.adoption.is_some() || cx.options.share.is_some();
         let name =
             if (self.id.is_some() || is_mixed) && !self.dice.chance(self.own.table_percent) { PAYMENTS } else { TABLE };
         let partitions = cx.options.topics.iter().find(|topic| topic.name == name).map_or(1, |topic| topic.partitions);
@@ -94,6 +94,9 @@ impl Writer {
         if is_mixed && name == PAYMENTS {
             // Searches and retention must not rely on ascending timestamps.
             record = record.timestamp(cx.now.wall + self.dice.pick(&[0, 0, 0, 0, 0, -300, -50, 200]));
+        }
+        if let Some(longest) = cx.options.delay_ms(name).filter(|_| self.dice.chance(50)) {
+            record = record.timestamp(cx.now.wall + self.dice.below(longest).cast_signed());
         }
         let is_tombstone = name == TABLE && self.dice.chance(self.own.tombstone_percent);
         let padding = self.dice.below(cx.options.padding + 1);

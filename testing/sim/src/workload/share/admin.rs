@@ -1,4 +1,5 @@
-//! The administrator who configures the share group before the faults, and adds partitions to its topic during them.
+//! The administrator who configures the share group before the faults, and adds partitions or the
+//! dead-letter topic during them.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -6,14 +7,15 @@ use std::time::Duration;
 use kafka_protocol::messages::create_partitions_request::CreatePartitionsTopic;
 use kafka_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use kafka_protocol::messages::{
-    CreatePartitionsRequest, CreatePartitionsResponse, IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse,
-    TopicName,
+    CreatePartitionsRequest, CreatePartitionsResponse, CreateTopicsResponse, IncrementalAlterConfigsRequest,
+    IncrementalAlterConfigsResponse, TopicName,
 };
 use kafka_protocol::protocol::{Decodable, StrBytes};
 use millrace_types::{ErrorCode, Instant, Offset};
 
 use crate::observed::Part;
-use crate::options::{Options, ShareOptions, WORKERS};
+use crate::options::{LETTERS, Options, ShareOptions, WORKERS};
+use crate::workload::admin::{CREATE, create};
 use crate::workload::raw::{Raw, Reply};
 use crate::workload::{Client, Context, Wire};
 
@@ -32,6 +34,8 @@ pub struct ShareAdmin {
     /// The first partition to add, and the topic's final number of partitions.
     to_add: Option<(Part, i32)>,
     has_asked_to_add: bool,
+    /// The time in milliseconds from which the dead-letter topic is created, until it exists.
+    letters_after_ms: Option<u64>,
     next: Instant,
 }
 
@@ -45,19 +49,30 @@ impl ShareAdmin {
             must_configure: own.from_earliest,
             to_add: topic.map(|topic| (Part::new(topic.name, own.first_partitions), topic.partitions)),
             has_asked_to_add: false,
+            letters_after_ms: own.queue.and_then(|queue| queue.letters_after_ms),
             next: Instant::ZERO,
         }
     }
 
     fn begin(&mut self, cx: &mut Context<'_>) -> bool {
         if self.must_configure {
-            let config = AlterableConfig::default().with_name(StrBytes::from_static_str("share.auto.offset.reset"));
+            let config = |(key, value): (&'static str, String)| {
+                AlterableConfig::default().with_name(StrBytes::from_static_str(key)).with_value(Some(value.into()))
+            };
+            let reset = ("share.auto.offset.reset", "earliest".to_owned());
+            let configs = cx.options.queue().into_iter().flat_map(|own| own.group()).chain([reset]);
             let resource = AlterConfigsResource::default()
                 .with_resource_type(GROUP)
                 .with_resource_name(StrBytes::from_static_str(WORKERS))
-                .with_configs(vec![config.with_value(Some(StrBytes::from_static_str("earliest")))]);
+                .with_configs(configs.map(config).collect());
             let request = IncrementalAlterConfigsRequest::default().with_resources(vec![resource]);
             self.raw.ask(cx.now, ALTER_CONFIGS, &request);
+            return true;
+        }
+        if self.letters_after_ms.is_some_and(|time| cx.now.instant.as_micros() >= 1_000 * time) {
+            let configs =
+                [("errors.deadletterqueue.group.enable", "true".to_owned()), ("retention.ms", "-1".to_owned())];
+            self.raw.ask(cx.now, CREATE, &create(LETTERS, (2, cx.options.cluster.offsets_replicas as u64), &configs));
             return true;
         }
         let Some((first, count)) = &self.to_add else { return false };
@@ -81,6 +96,10 @@ impl ShareAdmin {
         if self.must_configure {
             let response = IncrementalAlterConfigsResponse::decode(&mut body, ALTER_CONFIGS).ok()?;
             self.must_configure = response.responses.first()?.error_code != 0;
+        } else if self.letters_after_ms.is_some() {
+            let code = CreateTopicsResponse::decode(&mut body, CREATE).ok()?.topics.first()?.error_code;
+            self.letters_after_ms
+                .take_if(|_| matches!(ErrorCode::from_code(code), ErrorCode::None | ErrorCode::TopicAlreadyExists));
         } else {
             let code = CreatePartitionsResponse::decode(&mut body, CREATE_PARTITIONS).ok()?.results.first()?.error_code;
             // INVALID_PARTITIONS says that an earlier attempt has succeeded.
@@ -91,7 +110,7 @@ impl ShareAdmin {
     }
 
     const fn has_work(&self) -> bool {
-        self.must_configure || self.to_add.is_some()
+        self.must_configure || self.to_add.is_some() || self.letters_after_ms.is_some()
     }
 }
 

@@ -10,6 +10,7 @@ use millrace_support::Dice;
 use millrace_types::{ErrorCode, Instant, Now, Offset};
 
 use crate::invariant::delivered::Decided;
+use crate::invariant::queued;
 use crate::observed::{Part, Partition, Value};
 use crate::options::{Options, ShareOptions, WORKERS};
 use crate::queue::Micros;
@@ -134,7 +135,7 @@ impl Worker {
         }
         let (place, member) = (place(record), self.core.member_id().to_owned());
         if decision != Acknowledgement::Release {
-            cx.history.deliveries.finish(&place, &member, record.value.as_deref().and_then(decode));
+            cx.history.deliveries.finish(&place, (&member, decision), record.value.as_deref().and_then(decode));
         }
         // The response came after the last empty poll, and at most one timeout after its request.
         let timeout = u64::try_from(self.config.client.request_timeout.as_micros()).unwrap_or(u64::MAX);
@@ -165,7 +166,8 @@ impl Worker {
             cx.history.check(cx.history.deliveries.confirmed(place, decision));
         }
         let is_refused = result.as_ref().is_err_and(|error| error.code() == Some(ErrorCode::InvalidRecordState));
-        let is_deleted = cx.history.parts.get(&place.0).is_some_and(|part| place.1 < part.trim_asked);
+        let is_deleted = cx.history.parts.get(&place.0).is_some_and(|part| place.1 < part.trim_asked)
+            || cx.history.ledgers.get(&place.0).is_some_and(|ledger| place.1 < ledger.start);
         if let Some(decided) = decided.filter(|_| (result.is_ok() || is_refused) && !is_deleted) {
             let now = cx.now.instant.as_micros();
             let result = cx.history.deliveries.answered(place, (&decided, is_refused), &self.own, now);
@@ -196,6 +198,14 @@ fn has_lost_records(cx: &Context<'_>, part: &Part) -> bool {
 fn check(cx: &mut Context<'_>, member: &str, record: &ShareRecord) {
     let place = place(record);
     cx.history.reads += 1;
+    if let Some(own) = cx.options.queue() {
+        if !has_lost_records(cx, &place.0) {
+            let result = queued::check_received(cx.history.ledgers.get(&place.0), record, &own);
+            let result = result.and_then(|()| cx.history.deliveries.received(&place, member, record.delivery_count));
+            cx.history.check(result);
+        }
+        return;
+    }
     let was_sent = |value: &Value| cx.history.parts.get(&place.0).is_some_and(|known| known.sent.contains_key(value));
     let Some(value) = record.value.as_deref().and_then(decode).filter(was_sent) else {
         return cx.history.violated("reads", format!("a worker has received corrupt bytes at {place:?}"));
