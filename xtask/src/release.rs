@@ -36,6 +36,8 @@ enum Part {
     Openapi,
     /// Use the schema registry with Confluent's serializers for Python and JavaScript.
     Schemas,
+    /// Run a job queue with three clients through kills and an outage of their database.
+    Queues,
     /// Do the daily jobs in the console, with Chromium.
     Console,
     /// Check metrics, alerts and dashboards with Prometheus.

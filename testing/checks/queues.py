@@ -1,0 +1,216 @@
+"""Checks a job queue with the share consumers of Java, franz-go and Millrace: `queues.py BINARY [PART]...`.
+
+A worker sends its name and each job's value to a stand-in for its database. The answer 0 accepts the job, and 65
+rejects it. Any other answer releases it, and so does a failed connection.
+"""
+
+from __future__ import annotations
+
+import argparse
+import random
+import socketserver
+import subprocess
+import sys
+import threading
+import time
+from collections import Counter, defaultdict
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack, contextmanager
+from dataclasses import dataclass, field
+from pathlib import Path
+
+from confluent_kafka import KafkaError, Message, Producer
+
+from adoption_clients import read
+from brokers import Cluster, free_port, until
+from conditional_clients import go_program
+from machine import ROOT
+from tiered import run
+from tiered_tools import JAVA, kafka_jars
+
+QUEUE = "jobs"
+KEYS, KILLS, OUTAGE_SECONDS = 60, 9, 30
+
+
+@dataclass
+class Job:
+    """A job, and its fate in the database."""
+
+    key: str
+    due: float
+    # The answers of the database. It repeats the last one.
+    answers: list[int]
+    place: tuple[int, int] | None = None
+    attempts: list[tuple[float, str, int]] = field(default_factory=list)
+
+    def done(self) -> float | None:
+        """Returns the time of the first success."""
+        return next((at for at, _, answer in self.attempts if answer == 0), None)
+
+
+@contextmanager
+def database(port: int, jobs: list[Job]) -> Iterator[None]:
+    """Serves the workers. Outside this context their connections are refused."""
+
+    class Handler(socketserver.StreamRequestHandler):
+        def handle(self) -> None:
+            worker, number = self.rfile.readline().decode().split()
+            job = jobs[int(number)]
+            answer = job.answers[min(len(job.attempts), len(job.answers) - 1)]
+            job.attempts.append((time.time(), worker, answer))
+            self.wfile.write(b"%d\n" % answer)
+
+    class Server(socketserver.TCPServer):
+        allow_reuse_address = True
+
+    with Server(("127.0.0.1", port), Handler) as server:
+        threading.Thread(target=server.serve_forever).start()
+        try:
+            yield
+        finally:
+            server.shutdown()
+
+
+@contextmanager
+def workers(options: argparse.Namespace, cluster: Cluster, port: int) -> Iterator[None]:
+    """Runs one worker of each client, none of which may end."""
+    script = f'exec 3<>/dev/tcp/127.0.0.1/{port} && echo "millrace $0" >&3 && read -r code <&3 && exit "$code"'
+    commands = [
+        [
+            *JAVA,
+            "-cp",
+            kafka_jars(),
+            str(ROOT / "testing/checks/workers/Worker.java"),
+            cluster.bootstrap,
+            QUEUE,
+            str(port),
+        ],
+        [go_program("bench/clients/franz-go", "testing/checks/workers/worker.go"), cluster.bootstrap, QUEUE, str(port)],
+        [str(options.worker), cluster.bootstrap, QUEUE, "bash", "-c", script],
+    ]
+    log = cluster.folder / "workers.log"
+    with ExitStack() as stack:
+        file = stack.enter_context(log.open("wb"))
+        processes = [stack.enter_context(subprocess.Popen(command, stdout=file, stderr=file)) for command in commands]
+        for process in processes:
+            stack.callback(process.kill)
+        until("the workers", lambda: len(cluster.http("GET", f"/api/v1/groups/{QUEUE}")[1]["members"]) == len(commands))
+        yield
+        assert all(process.poll() is None for process in processes), log.read_text()[-3000:]
+
+
+@contextmanager
+def producing(cluster: Cluster, jobs: list[Job], answers: Callable[[], list[int]]) -> Iterator[None]:
+    """Sends 40 jobs a second, of which a twentieth is delayed."""
+    producer, stop = Producer({**cluster.librdkafka, "enable.idempotence": True, "log_level": 0}), threading.Event()
+
+    def send() -> None:
+        while not stop.wait(0.025):
+            delay = random.uniform(0.2, 3) if random.random() < 0.05 else 0
+            job = Job(f"key-{random.randrange(KEYS)}", int((time.time() + delay) * 1000) / 1000, answers())
+            jobs.append(job)
+
+            def written(error: KafkaError | None, record: Message, job: Job = job) -> None:
+                job.place = None if error else (record.partition() or 0, record.offset() or 0)
+
+            producer.produce(QUEUE, str(len(jobs) - 1), job.key, timestamp=round(job.due * 1000), on_delivery=written)
+            producer.poll(0)
+
+    thread = threading.Thread(target=send)
+    thread.start()
+    try:
+        yield
+    finally:
+        stop.set()
+        thread.join()
+    assert producer.flush(60) == 0
+
+
+def judge(cluster: Cluster, jobs: list[Job]) -> tuple[int, str]:
+    """Waits until the queue is empty, and checks each job. Returns the number of dead jobs, and a summary."""
+
+    def is_empty() -> bool:
+        status, queue = cluster.http("GET", f"/api/v1/queues/{QUEUE}")
+        return status == 200 and all(
+            queue[it] == 0 for it in ("waiting", "delayed", "running", "retrying", "awaiting_letter")
+        )
+
+    until("an empty queue", is_empty, 240)
+    letters: dict[int, float] = {}
+    for letter in read(cluster, f"dlq.{QUEUE}"):
+        letters.setdefault(int(letter.value() or b""), letter.timestamp()[1] / 1000)
+    ended: dict[str, float] = defaultdict(float)
+    for number, job in enumerate(jobs):
+        assert job.place, f"job {number} was not acknowledged"
+        end = job.done() or letters.get(number)
+        assert end, f"job {number} is lost: {job}"
+        first = job.attempts[0][0] if job.attempts else end
+        assert first >= job.due, f"job {number} has come early: {job}"
+        assert first >= ended[job.key], f"job {number} has overtaken its predecessor: {job}"
+        ended[job.key] = end
+    served = Counter(worker for job in jobs for _, worker, _ in job.attempts)
+    assert len(served) == 3, served
+    return len(letters), f"{len(jobs)} jobs, {len(letters)} dead, deliveries {dict(sorted(served.items()))}"
+
+
+def kills(options: argparse.Namespace) -> str:
+    """Kills each broker three times, while jobs succeed, fail for a while, fail for good, and are rejected."""
+    fates, weights, port = [[0], [1, 1, 0], [1], [65]], [85, 9, 3, 3], free_port()
+    jobs: list[Job] = []
+    with Cluster(options.binary, settings=["offsets.topic.num.partitions=3"]) as cluster, database(port, jobs):
+        settings = ["share.retry.backoff.ms=50", "share.delivery.count.limit=5", "share.record.lock.duration.ms=15s"]
+        cluster.run(
+            "queue", "create", QUEUE, "--partitions=3", "--ordered", "--delayed", *(f"--set={it}" for it in settings)
+        )
+        with workers(options, cluster, port):
+            with producing(cluster, jobs, lambda: random.choices(fates, weights)[0]):
+                for turn in range(KILLS):
+                    time.sleep(random.uniform(2, 4))
+                    cluster.brokers[turn % 3].kill()
+                    time.sleep(random.uniform(0.5, 3))
+                    cluster.start(cluster.brokers[turn % 3])
+            dead, summary = judge(cluster, jobs)
+            assert dead > 0
+            for job in jobs:
+                job.answers = [0]
+            cluster.run("queue", "redrive", QUEUE)
+            until("the dead jobs", lambda: all(job.done() for job in jobs))
+    return f"{KILLS} kills, {summary}; all dead ones were done after a redrive"
+
+
+def outage(options: argparse.Namespace) -> str:
+    """The database is away for 30 s. With the settings of `queue create`, no job is even given up."""
+    port = free_port()
+    jobs: list[Job] = []
+    with Cluster(options.binary, settings=["offsets.topic.num.partitions=3"]) as cluster:
+        cluster.run("queue", "create", QUEUE, "--partitions=3", "--ordered", "--delayed")
+        with workers(options, cluster, port):
+            with producing(cluster, jobs, lambda: [0]):
+                with database(port, jobs):
+                    time.sleep(5)
+                time.sleep(OUTAGE_SECONDS)
+            with database(port, jobs):
+                dead, summary = judge(cluster, jobs)
+    assert dead == 0, summary
+    return summary
+
+
+PARTS: dict[str, Callable[[argparse.Namespace], str]] = {"kills": kills, "outage": outage}
+
+
+def main() -> None:
+    """Runs the check."""
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("binary", type=Path)
+    parser.add_argument("parts", nargs="*", default=list(PARTS), help=", ".join(PARTS))
+    parser.add_argument("--worker", type=Path, help="the client's example `worker`; by default it is built")
+    options = parser.parse_args()
+    if not options.worker:
+        subprocess.run(["cargo", "build", "--quiet", "-p", "millrace-client", "--example", "worker"], check=True)
+        options.worker = ROOT / "target/debug/examples/worker"
+    results = [run(name, options, PARTS) for name in options.parts]
+    sys.exit(not all(results))
+
+
+if __name__ == "__main__":
+    main()
