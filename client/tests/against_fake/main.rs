@@ -233,4 +233,6 @@ fn the_readme_has_the_example_of_the_documentation() {
     let lines = example.lines().map(|line| line.strip_prefix("//! ").unwrap_or_default());
     let shown: Vec<&str> = lines.filter(|line| !line.trim_start().starts_with("# ")).collect();
     assert!(shown.len() > 10 && readme.contains(&shown.join("\n")), "{shown:#?}");
+    let excerpt = include_str!("../../../README.md").split("```rust\n").nth(1).unwrap().split("```").next().unwrap();
+    assert!(excerpt.lines().all(|line| shown.iter().any(|whole| whole.trim() == line)), "{excerpt}");
 }
