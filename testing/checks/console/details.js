@@ -101,7 +101,7 @@ async function changeTopic(visit, cluster) {
   await visit.type("\t1\t3\t12h\n");
   await visit.see("1 partition · 3 replicas of each · 0 records");
   await visit.click("Produce");
-  await visit.type("k\tsome value\t\ttrace=7");
+  await visit.type("k\t\tsome value\t\t\ttrace=7");
   await visit.click("Produce");
   await visit.see("some value", "pre");
   await visit.see("trace", ".headers");
