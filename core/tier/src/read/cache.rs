@@ -209,6 +209,18 @@ impl Cache {
         order.insert((slot.kept_until, id), slot.part.size());
     }
 
+    /// Makes the unread blocks of `consumer` in one log evictable, unless `awaited` is under way. A consumer that seeks
+    /// or a queue that retries a job has left them behind, and they would fill its share until they expire.
+    pub(super) fn release_skipped(&mut self, now: Instant, consumer: u64, awaited: PartId) {
+        if self.loading.contains(&awaited) {
+            return;
+        }
+        let unread = self.blocks.keys().rev().take_while(|(until, _)| *until > now).map(|(_, id)| *id);
+        let is_own = |id: &PartId| self.slots.get(id).is_some_and(|slot| slot.consumer == consumer);
+        let skipped: Vec<PartId> = unread.filter(|id| id.log == awaited.log).filter(is_own).collect();
+        skipped.into_iter().for_each(|id| self.keep(now, id, Duration::ZERO));
+    }
+
     /// The bytes that the read-ahead of `consumer` may still take of its share.
     pub(super) fn spare_bytes(&self, now: Instant, consumer: u64) -> usize {
         let is_own = |slot: &&Slot| slot.consumer == consumer;

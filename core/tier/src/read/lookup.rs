@@ -43,6 +43,7 @@ impl Cache {
             }
             let Some(loaded) = slot.loaded.clone() else {
                 self.slots.entry(part.id).and_modify(|slot| (slot.since, slot.consumer) = (now, consumer));
+                self.release_skipped(now, consumer, part.id);
                 return Err(miss(now, Some(part.id), self.next_attempt(&part).is_some()));
             };
             if part.id.level == Level::Blocks {
@@ -53,7 +54,10 @@ impl Cache {
             while let Some(child) = loaded.child(*from, 0, 0).filter(|_| *from < log.offsets.end) {
                 match (skips(&child), *from == first) {
                     (true, _) => *from = child.id.end,
-                    (false, true) => return Err(self.request(now, consumer, child)),
+                    (false, true) => {
+                        self.release_skipped(now, consumer, child.id);
+                        return Err(self.request(now, consumer, child));
+                    }
                     // The cache may have a lower part at the new offset.
                     (false, false) => continue 'parts,
                 }

@@ -55,7 +55,9 @@ fn a_consumer_that_holds_its_responses_starves_no_other() {
 fn a_download_takes_its_room_first_and_keeps_it_for_ten_seconds() {
     let mut scene = Scene::new(8_000, 8);
     scene.read(0, usize::MAX).unwrap();
-    assert!(scene.read_cached(2).is_err() && scene.read_cached(4).is_err());
+    assert!(scene.read_cached(2).is_err());
+    scene.consumer = 1;
+    assert!(scene.read_cached(4).is_err());
     let [call] = scene.reader.calls(scene.now).try_into().expect("room for one");
     assert!((call.done)(scene.now, scene.store.call(&call.request)).is_empty());
     scene.pass(9_999);
@@ -121,6 +123,17 @@ fn read_ahead_goes_on_in_the_middle_of_a_part() {
     assert_eq!(scene.read(6, 1).unwrap().0.next, 7);
     scene.download();
     assert!(scene.read_cached(8).is_ok());
+}
+
+#[test]
+fn a_consumer_that_jumps_never_waits_for_its_own_read_ahead() {
+    let mut scene = Scene::new(100_000, 2_000);
+    for start in (0..2_000).step_by(100) {
+        for offset in (start..start + 16).step_by(2) {
+            assert!(scene.read(offset, usize::MAX).is_ok(), "offset {offset}");
+            scene.download();
+        }
+    }
 }
 
 #[test]
