@@ -29,11 +29,17 @@ pub(crate) const KINDS: &[Kind] = &[
     Kind { option: "--adoption", in_gate: 30, help: Some("Adopt a second cluster") },
     Kind { option: "--corruption", in_gate: 30, help: Some("Corrupt the segments and journals of all replicas") },
     Kind { option: "--restore", in_gate: 20, help: Some("Lose the whole cluster, and restore it from its store") },
+    Kind { option: "--everything", in_gate: 4, help: Some("Draw all features of one cluster together") },
 ];
 
 impl Kind {
     pub(crate) fn name(&self) -> &'static str {
         self.option.strip_prefix("--").unwrap_or("single")
+    }
+
+    /// Whether the kind has rules of its own. `--everything` only combines the others.
+    pub(crate) fn has_mutations(&self) -> bool {
+        self.option != "--everything"
     }
 
     /// Runs `seeds` fresh seeds.

@@ -1,7 +1,7 @@
 //! Counts the cases of tiered storage, of keys and locks, of adoption, of corruption, or of restores, that a sweep has reached.
 
 use std::fmt;
-use std::ops::AddAssign;
+use std::ops::{AddAssign, Range};
 
 /// A case of tiered storage, from [`Case::Grant`] on one of keys and locks, from [`Case::Copied`] on one of
 /// adoption, from [`Case::CorruptSegment`] on one of corruption, and from [`Case::Point`] on one of restores.
@@ -188,20 +188,26 @@ impl Coverage {
         self.0[case as usize] += u64::from(has_happened);
     }
 
-    /// The counts and names of the cases of the sweep's kind.
-    fn cases(&self) -> impl Iterator<Item = (&u64, &'static str)> {
+    /// How often `case` has happened.
+    #[must_use]
+    pub fn of(&self, case: Case) -> u64 {
+        self.0[case as usize]
+    }
+
+    /// The indexes of the cases of the sweep's kind.
+    fn own(&self) -> Range<usize> {
         let [keys, adoption, corruption, restore] =
             [Case::Grant, Case::Copied, Case::CorruptSegment, Case::Point].map(|case| case as usize);
         let own = [keys..adoption, adoption..corruption, corruption..restore, restore..NAMES.len()]
             .into_iter()
             .find(|own| self.0[own.start] > 0);
-        own.unwrap_or(0..keys).map(|case| (&self.0[case], NAMES[case]))
+        own.unwrap_or(0..keys)
     }
 
     /// The name of a case that has never happened.
     #[must_use]
     pub fn missing(&self) -> Option<&'static str> {
-        self.cases().find_map(|(count, name)| (*count == 0).then_some(name))
+        self.own().find(|case| self.0[*case] == 0).map(|case| NAMES[case])
     }
 }
 
@@ -213,7 +219,8 @@ impl AddAssign for Coverage {
 
 impl fmt::Display for Coverage {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let counts: Vec<String> = self.cases().map(|(count, name)| format!("{count} {name}")).collect();
+        let shown = (0..NAMES.len()).filter(|case| self.own().contains(case) || self.0[*case] > 0);
+        let counts: Vec<String> = shown.map(|case| format!("{} {}", self.0[case], NAMES[case])).collect();
         f.write_str(&counts.join(", "))
     }
 }

@@ -30,6 +30,8 @@ pub struct Guest {
     pub fetch_session: (i32, i32),
     /// The index of the broker that has led the guest's first topic most recently.
     pub leader: u64,
+    /// The indexes of the machines that are no members of the cluster.
+    pub absent: Vec<u64>,
 }
 
 /// The history of a key-value store.

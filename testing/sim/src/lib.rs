@@ -21,7 +21,7 @@ pub mod trace;
 pub mod workload;
 pub mod world;
 
-pub use coverage::Coverage;
+pub use coverage::{Case, Coverage};
 pub use invariant::delivered::Shared;
 pub use observed::{Guarded, Reached};
 pub use world::{Changes, Counts, Report, run};

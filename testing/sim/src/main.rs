@@ -65,6 +65,9 @@ struct Arguments {
     /// Simulate clusters that are lost, and restored from their store.
     #[arg(long, group = "kind")]
     restore: bool,
+    /// Simulate clusters with all features that need no second cluster.
+    #[arg(long, group = "kind")]
+    everything: bool,
     /// Write the calls of each run to SEED.jsonl in this folder, for the checker in testing/checks/linearizable.
     #[arg(long, value_name = "FOLDER", requires = "keys")]
     histories: Option<PathBuf>,
@@ -135,6 +138,7 @@ impl Arguments {
             None if self.adoption => Profile::Adoption,
             None if self.corruption => Profile::Corruption,
             None if self.restore => Profile::Restore,
+            None if self.everything => Profile::Everything,
             None => Profile::Single,
             Some(0) if self.moves => Profile::Moving(5),
             Some(0) => Profile::Drawn,

@@ -3,6 +3,7 @@
 mod adoption;
 mod cluster;
 mod corruption;
+mod everything;
 mod exactly_once;
 mod faults;
 mod focus;
@@ -63,6 +64,8 @@ pub enum Profile {
     Corruption,
     /// A cluster that is lost, and restored from its store.
     Restore,
+    /// A cluster with all features that need no second cluster.
+    Everything,
 }
 
 impl Profile {
@@ -84,6 +87,7 @@ impl Profile {
             Self::Adoption => " --adoption".to_owned(),
             Self::Corruption => " --corruption".to_owned(),
             Self::Restore => " --restore".to_owned(),
+            Self::Everything => " --everything".to_owned(),
         }
     }
 }
@@ -240,41 +244,27 @@ impl Options {
             options.queue_elections(dice);
             options.lower_bounds(dice);
         }
-        if profile == Profile::Membership {
-            options.draw_membership(dice, kinds);
-        }
-        if profile == Profile::ExactlyOnce {
-            options.draw_exactly_once(dice);
-            if kinds == Kinds::All {
-                options.draw_focus(dice);
+        match profile {
+            Profile::Single | Profile::Drawn | Profile::Brokers(_) | Profile::Moving(_) => {}
+            Profile::Membership => options.draw_membership(dice, kinds),
+            Profile::ExactlyOnce => {
+                options.draw_exactly_once(dice);
+                if kinds == Kinds::All {
+                    options.draw_focus(dice);
+                }
+                if dice.chance(15) {
+                    options.secure(dice);
+                }
             }
-            if dice.chance(15) {
-                options.secure(dice);
-            }
-        }
-        if profile == Profile::Security {
-            options.draw_security(dice);
-        }
-        if profile == Profile::Share {
-            options.draw_share(dice);
-        }
-        if profile == Profile::Queue {
-            options.draw_queue(dice);
-        }
-        if profile == Profile::Tiered {
-            options.draw_tiered(dice, kinds);
-        }
-        if profile == Profile::Keys {
-            options.draw_keys(dice, kinds);
-        }
-        if profile == Profile::Adoption {
-            options.draw_adoption(dice, kinds);
-        }
-        if profile == Profile::Corruption {
-            options.corrupt_everywhere(dice, kinds);
-        }
-        if profile == Profile::Restore {
-            options.draw_restore(dice, kinds);
+            Profile::Security => options.draw_security(dice),
+            Profile::Share => options.draw_share(dice),
+            Profile::Queue => options.draw_queue(dice),
+            Profile::Tiered => options.draw_tiered(dice, kinds),
+            Profile::Keys => options.draw_keys(dice, kinds),
+            Profile::Adoption => options.draw_adoption(dice, kinds),
+            Profile::Corruption => options.corrupt_everywhere(dice, kinds),
+            Profile::Restore => options.draw_restore(dice, kinds),
+            Profile::Everything => options.draw_everything(dice, kinds),
         }
         options
     }

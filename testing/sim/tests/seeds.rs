@@ -10,7 +10,7 @@ use std::thread;
 use millrace_sim::mutation::{self, Catcher};
 use millrace_sim::options::{Kinds, Profile};
 use millrace_sim::sweep::Sweep;
-use millrace_sim::{Changes, Coverage, Guarded, Reached, Report, Shared};
+use millrace_sim::{Case, Changes, Coverage, Guarded, Reached, Report, Shared};
 
 /// The number of seeds that the tests sweep. For longer sweeps, use `cargo run --profile sim -p millrace-sim`.
 const SWEPT_MOVES: u64 = 8;
@@ -24,7 +24,7 @@ const SHORT_SHARE: [u64; 2] = [0, 7];
 /// The most stored seeds that run at once. Each keeps the disks of its cluster in memory.
 const MAX_THREADS: usize = 4;
 /// The kinds of runs that a seed file names.
-const NAMED: [Profile; 10] = [
+const NAMED: [Profile; 11] = [
     Profile::Membership,
     Profile::ExactlyOnce,
     Profile::Security,
@@ -35,6 +35,7 @@ const NAMED: [Profile; 10] = [
     Profile::Adoption,
     Profile::Corruption,
     Profile::Restore,
+    Profile::Everything,
 ];
 
 fn run(seed: u64, profile: Profile) -> Report {
@@ -184,6 +185,14 @@ fn a_queue_works_in_the_first_seeds() {
         ![shared.decided, shared.delayed, shared.backed_off, shared.lettered].contains(&0)
     });
     assert!(is_complete, "a case is missing: {shared}");
+}
+
+#[test]
+fn one_run_has_all_features() {
+    let counts = checked(0, Profile::Everything).counts;
+    let cases = [counts.reached.committed, counts.reached.removed, counts.guarded.logins, counts.shared.decided];
+    let more = [Case::Upload, Case::RemoteRead, Case::Grant].map(|case| counts.coverage.of(case));
+    assert!(!cases.contains(&0) && !more.contains(&0), "a feature is missing: {counts:?}");
 }
 
 #[test]

@@ -132,6 +132,7 @@ impl ClusterOptions {
                 usize::try_from(dice.pick(&[1, 2, 3, 3, 3, 3, 3, 4, 5])).unwrap_or(3)
             }
             Profile::Adoption | Profile::Restore => dice.pick(&[1, 1, 2, 3, 3, 3, 3, 3, 3, 3]),
+            Profile::Everything => dice.pick(&[3, 3, 3, 3, 4]),
             Profile::Corruption => dice.pick(&[3, 3, 3, 3, 3, 4, 5]),
             Profile::Tiered | Profile::Queue => dice.pick(&[1, 2, 3, 3, 3, 3, 3, 3, 3, 4]),
             Profile::Membership => {

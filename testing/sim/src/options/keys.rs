@@ -4,14 +4,14 @@ use std::time::Duration;
 
 use millrace_support::Dice;
 
-use super::{Drift, FaultOptions, Kinds, Options, TopicKind};
+use super::{Drift, FaultOptions, Kinds, Options, TopicKind, TopicOptions};
 
 /// The topic of the store.
 pub const STORE: &str = "store";
 /// A broker's clock that is so fast and a holder's that is so slow use nearly all of the client's margin of 5 %.
 pub const MOST_DRIFT: u64 = 24_000;
 
-/// The options of a run whose only topic is a store.
+/// The options of a run with a store.
 #[derive(Debug, Clone, Copy)]
 pub struct KeysOptions {
     /// The number of clients that write.
@@ -52,10 +52,9 @@ impl Options {
         (self.clients, self.cluster.churned_clients, self.segment_divisor) = ([0; 4], false, 16);
         // The checker must read each record at its commit.
         (self.cluster.corrupt_machine, self.faults.corruption_percent, self.cluster.scrub) = (None, 0, 0);
-        self.topics.truncate(1);
-        let store = &mut self.topics[0];
-        (store.name, store.kind, store.partitions) = (STORE, TopicKind::Compacted, 1);
-        (store.segment_bytes, store.segment_ms) = (self.segment_divisor * dice.pick(&[600, 2_000]), Some(300));
+        let mut store = self.topics.swap_remove(0);
+        self.make_store(&mut store, dice);
+        self.topics = vec![store];
         let deposes = kinds == Kinds::All && self.data_brokers() >= 3 && dice.chance(40);
         if deposes {
             let FaultOptions { clock_ms, replace_ms, .. } = self.faults;
@@ -65,7 +64,16 @@ impl Options {
             (self.cluster.moves_ms, self.cluster.sessions.handshake_timeout) = (moves_ms, Duration::from_millis(200));
         }
         (self.safety_ms, self.cluster.drift) = (dice.between(1_200, 2_400), Drift(MOST_DRIFT));
-        self.keys = Some(KeysOptions {
+        self.keys = Some(self.draw_key_users(dice, deposes));
+    }
+
+    pub(super) fn make_store(&self, store: &mut TopicOptions, dice: &mut Dice) {
+        (store.name, store.kind, store.partitions) = (STORE, TopicKind::Compacted, 1);
+        (store.segment_bytes, store.segment_ms) = (self.segment_divisor * dice.pick(&[600, 2_000]), Some(300));
+    }
+
+    pub(super) fn draw_key_users(&self, dice: &mut Dice, deposes: bool) -> KeysOptions {
+        KeysOptions {
             writers: dice.between(2, 4),
             groups: dice.pick(&[1, 1, 2, 6]),
             gap: dice.pick(&[20_000, 60_000]),
@@ -74,6 +82,6 @@ impl Options {
             depose_percent: if deposes { 3 } else { 0 },
             delete_retention_ms: dice.pick(&[0, 0, 300]),
             diverts_writes: deposes && dice.chance(60),
-        });
+        }
     }
 }

@@ -2,7 +2,7 @@
 
 use millrace_support::Dice;
 
-use super::{Kinds, Options, PAYMENTS};
+use super::{COPIES, Kinds, Options, PAYMENTS, STORE};
 
 /// The id of the share group.
 pub const WORKERS: &str = "workers";
@@ -11,7 +11,7 @@ pub const LETTERS: &str = "dlq.workers";
 /// `group.share.partition.max.record.locks`, at the lowest value that a broker allows.
 pub const MAX_LOCKS: usize = 100;
 
-/// The options of a run in which a share group works on all permanent topics.
+/// The options of a run in which a share group works on the permanent topics.
 #[derive(Debug, Clone, Copy)]
 pub struct ShareOptions {
     /// The number of members.
@@ -118,6 +118,10 @@ impl Options {
     pub(super) fn draw_queue(&mut self, dice: &mut Dice) {
         self.draw_tiered(dice, Kinds::None);
         self.tiered.take_if(|_| dice.chance(50));
+        self.add_queue(dice);
+    }
+
+    pub(super) fn add_queue(&mut self, dice: &mut Dice) {
         let partitions = self.topics[0].partitions;
         self.draw_share(dice);
         (self.topics[0].partitions, self.clients, self.safety_ms) = (partitions, [0; 4], dice.between(1_500, 3_500));
@@ -136,6 +140,12 @@ impl Options {
         self.share.iter_mut().for_each(|own| (own.from_earliest, own.queue) = (true, Some(queue)));
         // The state of a queue with many runs is larger than the records of other groups.
         self.exactly_once.iter_mut().for_each(|own| own.set("offsets.topic.segment.bytes", 16 * 32_768));
+    }
+
+    /// Whether the share group works on `topic`.
+    #[must_use]
+    pub fn shares(&self, topic: &str) -> bool {
+        self.share.is_some() && ![COPIES, STORE].contains(&topic)
     }
 
     /// The options of the queue, if the run has one.

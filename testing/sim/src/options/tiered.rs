@@ -60,13 +60,33 @@ impl TieredOptions {
 impl Options {
     /// Adds a store, tiered topics and their clients to the options of a cluster.
     pub(super) fn draw_tiered(&mut self, dice: &mut Dice, kinds: Kinds) {
-        // A slow cluster would seal few segments in so short a run.
-        (self.delay, self.flush_delay) = (self.delay.min((100, 2_000)), self.flush_delay.min((500, 3_000)));
-        self.cluster.wire_delay = self.cluster.wire_delay.min((50, 1_000));
+        self.speed_up();
         self.draw_exactly_once(dice);
         self.keep_writers(dice);
+        let mut own = self.draw_tiers(dice);
+        let is_intact = self.cluster.replaced.is_none() && self.cluster.corrupt_machine.is_none();
+        if kinds == Kinds::All && self.data_brokers() >= 3 && is_intact && dice.chance(40) {
+            self.make_fast();
+            self.cluster.sessions.handshake_timeout = Duration::from_millis(200);
+            own.forces = self.cluster.brokers == 3 && dice.chance(40);
+            own.depose_percent = if own.forces { 0 } else { 10 };
+            // The runs have no other faults of machines. The reset keeps them from counting as calm.
+            self.faults = FaultOptions { reset_ms: 1_000, ..FaultOptions::none() };
+            self.exactly_once.iter_mut().for_each(|own| (own.isolate_percent, own.interrupt_percent) = (0, 0));
+        }
+        self.safety_ms = dice.between(800, 2_000);
+        self.tiered = Some(own);
+    }
+
+    /// Bounds the delays. A slow cluster would seal few segments in a short run.
+    pub(super) fn speed_up(&mut self) {
+        (self.delay, self.flush_delay) = (self.delay.min((100, 2_000)), self.flush_delay.min((500, 3_000)));
+        self.cluster.wire_delay = self.cluster.wire_delay.min((50, 1_000));
+    }
+
+    pub(super) fn draw_tiers(&self, dice: &mut Dice) -> TieredOptions {
         let [ms, bytes] = ["local.retention.ms", "local.retention.bytes"];
-        let mut own = TieredOptions {
+        TieredOptions {
             local_retention: dice.pick(&[(ms, 1), (ms, 200), (bytes, 1), (bytes, 1_000)]),
             segment_ms: dice.pick(&[100, 400]),
             cache_bytes: dice.pick(&[12 << 10, 64 << 10, 1 << 20, 1 << 20]),
@@ -81,19 +101,7 @@ impl Options {
             depose_percent: 0,
             toggles: dice.chance(20),
             forces: false,
-        };
-        let is_intact = self.cluster.replaced.is_none() && self.cluster.corrupt_machine.is_none();
-        if kinds == Kinds::All && self.data_brokers() >= 3 && is_intact && dice.chance(40) {
-            self.make_fast();
-            self.cluster.sessions.handshake_timeout = Duration::from_millis(200);
-            own.forces = self.cluster.brokers == 3 && dice.chance(40);
-            own.depose_percent = if own.forces { 0 } else { 10 };
-            // The runs have no other faults of machines. The reset keeps them from counting as calm.
-            self.faults = FaultOptions { reset_ms: 1_000, ..FaultOptions::none() };
-            self.exactly_once.iter_mut().for_each(|own| (own.isolate_percent, own.interrupt_percent) = (0, 0));
         }
-        self.safety_ms = dice.between(800, 2_000);
-        self.tiered = Some(own);
     }
 
     /// Drops the topics, clients and faults that only concern groups and coordinators, so that a run has few events.

@@ -69,16 +69,12 @@ impl Admin {
         let is_quiet = options.tiered.is_some() || options.keys.is_some() || options.adoption.is_some();
         let every = if is_quiet { 600_000 } else { dice.pick(&[20_000, 200_000, 1_000_000]) };
         let unused_names = if is_quiet { 0 } else { 30 };
-        let mut raw = Raw::new(options.cluster.brokers);
-        if let Some(own) = options.security {
-            raw.log_in(ADMIN, own.mechanism);
-        }
         let mut to_create = if options.adopts().is_some() { Vec::new() } else { options.topics.clone() };
         if let Some(own) = options.share {
             to_create[0].partitions = own.first_partitions;
         }
         Self {
-            raw,
+            raw: Raw::of(ADMIN, options),
             to_create,
             brokers: options.data_brokers() as u64,
             replicas_min: options.replicas_min(),
@@ -102,7 +98,8 @@ impl Admin {
     fn begin(&mut self, cx: &mut Context<'_>) -> bool {
         let tiered = |kind| cx.options.tiered.map(|own| own.topic(kind)).unwrap_or_default();
         if let Some(topic) = self.to_create.last() {
-            let mut configs = [configs(topic), tiered(topic.kind)].concat();
+            let mut configs = configs(topic);
+            configs.extend(tiered(topic.kind).into_iter().filter(|_| topic.name != STORE));
             configs.extend(cx.options.delay_ms(topic.name).map(|_| ("delivery.mode", "scheduled".to_owned())));
             let request = create(topic.name, (topic.partitions, topic.replicas as u64), &configs);
             self.doing = Some(Doing::CreatePermanent(topic.name.to_owned()));

@@ -12,6 +12,7 @@ use millrace_types::{Instant, Now, ScramMechanism};
 use super::sasl::{Next, Sasl};
 use super::wire::{Wire, request_frame};
 use crate::accounts::Account;
+use crate::options::Options;
 
 /// How long a request may take, connecting included.
 const TIMEOUT: Duration = Duration::from_secs(2);
@@ -76,6 +77,12 @@ impl Raw {
             reply: None,
             outputs: VecDeque::new(),
         }
+    }
+
+    /// Creates a client that logs in as `account` if the run is secured.
+    pub(super) fn of(account: Account, options: &Options) -> Self {
+        let sasl = options.security.map(|own| Sasl::new(account, own.mechanism));
+        Self { sasl, ..Self::new(options.cluster.brokers) }
     }
 
     /// Whether another request can be made.

@@ -14,6 +14,7 @@ use millrace_types::{ErrorCode, Instant, LeaderEpoch, Offset, Timestamp};
 use super::raw::{Raw, Reply};
 use super::security::requests::text;
 use super::{Client, Context, Wire};
+use crate::accounts::ADMIN;
 use crate::coverage::Case;
 use crate::invariant::remote::{self, GREATEST};
 use crate::ledger::{self, Ledger};
@@ -51,7 +52,7 @@ impl Seeker {
     /// Creates the client.
     #[must_use]
     pub fn new(options: &Options, dice: Dice) -> Self {
-        let (raw, part) = (Raw::new(options.cluster.brokers), Part::new(PAYMENTS, 0));
+        let (raw, part) = (Raw::of(ADMIN, options), Part::new(PAYMENTS, 0));
         Self { raw, part, asked: Asked::Offset(LATEST), leader: None, losses: 0, next: Instant::ZERO, dice }
     }
 

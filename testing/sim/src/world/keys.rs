@@ -11,6 +11,7 @@ use crate::broker::{Happening, Net};
 use crate::coverage::Case;
 use crate::invariant::answered;
 use crate::ledger::{self, Change};
+use crate::options::STORE;
 use crate::workload::{User, Watcher};
 
 impl World {
@@ -61,6 +62,9 @@ impl World {
     /// Passes the records of the store to the checkers as soon as a high watermark has passed them.
     pub(super) fn watch_keys(&mut self, at: usize, partition: TopicPartition) {
         let (Some(_), Some(process)) = (self.options.keys, self.brokers[at].process.as_deref()) else { return };
+        if process.image().topic(STORE).is_none_or(|topic| topic.id != partition.topic) {
+            return;
+        }
         let (Some(view), Some(raft)) = (process.view(partition), process.consensus(partition)) else { return };
         let (now, history) = (self.now.instant.as_micros(), &mut self.history);
         if raft.status().role == RoleKind::Leader {

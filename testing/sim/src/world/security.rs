@@ -3,6 +3,7 @@
 use millrace_metadata::Image;
 
 use super::World;
+use super::machine::Duty;
 use crate::accounts::WORKER;
 use crate::observed::Guarded;
 use crate::workload::{Client, Role, SecurityAdmin, Visitor, is_set_up};
@@ -31,6 +32,12 @@ impl World {
             let visitor = Visitor::new(role, &self.options, own, self.dice.split());
             self.seat(Box::new(visitor));
         }
+    }
+
+    /// Tells the guests which machines they cannot visit.
+    pub(super) fn note_absent(&mut self) {
+        let absent = (0..).zip(&self.brokers).filter(|(_, machine)| machine.duty != Duty::Member);
+        self.history.guest.absent = absent.map(|(at, _)| at).collect();
     }
 
     /// Whether a broker with `image` lets the ordinary workloads in.

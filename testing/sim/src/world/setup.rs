@@ -170,7 +170,7 @@ pub(super) fn config(options: &Options, broker: BrokerId) -> BrokerConfig {
     values.extend(options.security.iter().flat_map(|own| own.broker()));
     values.extend(options.share.iter().flat_map(|own| own.broker()));
     values.extend(options.tiered.iter().flat_map(|own| own.broker()));
-    values.extend(options.keys.iter().flat_map(|own| own.broker()));
+    values.extend(options.keys.iter().filter(|_| options.exactly_once.is_none()).flat_map(|own| own.broker()));
     values.extend(options.restore.iter().flat_map(|own| own.broker(options)));
     values.extend(options.adopts().iter().flat_map(|_| options.adopting_broker()));
     let known = values.iter().map(|(key, value)| (*key, value.as_str()));

@@ -135,14 +135,14 @@ impl World {
 
     /// Checks that the share group has skipped no record of the final logs.
     pub(super) fn check_deliveries(&mut self, logs: &BTreeMap<Part, FinalLog>) {
-        for (part, log) in logs.iter().filter(|_| self.options.share.is_some()) {
+        for (part, log) in logs.iter().filter(|(part, _)| self.options.shares(&part.topic)) {
             self.history.check(self.history.deliveries.check_final(part, log));
         }
     }
 
     /// Describes a partition in which the share group has not finished all records below the high watermark.
     pub(super) fn unfinished_deliveries(&self, ends: &BTreeMap<Part, Offset>) -> Option<String> {
-        ends.iter().filter(|_| self.options.share.is_some()).find_map(|(part, end)| {
+        ends.iter().filter(|(part, _)| self.options.shares(&part.topic)).find_map(|(part, end)| {
             match self.history.deliveries.states.get(part) {
                 Some(state) if state.next == *end && state.in_flight.is_empty() => None,
                 Some(state) => Some(format!("{part} ends at {end}, and the share group has {state}")),

@@ -49,6 +49,7 @@ impl World {
         self.check_transactions();
         self.read_disk_space();
         self.care();
+        self.note_absent();
         self.check_membership();
         if late && self.phase != Phase::Done {
             let missing = self.missing().unwrap_or_else(|| "the broker is not ready".to_owned());

@@ -78,11 +78,7 @@ pub(super) struct Desk {
 
 impl Desk {
     pub(super) fn new(name: &'static str, pause_ms: u64, options: &Options, dice: Dice) -> Self {
-        let lines = [WORKER, ADMIN].map(|account| {
-            let mut raw = Raw::new(options.cluster.brokers);
-            options.security.into_iter().for_each(|own| raw.log_in(account, own.mechanism));
-            raw
-        });
+        let lines = [WORKER, ADMIN].map(|account| Raw::of(account, options));
         let (now, wake) = (Clock::default().now(0), Instant::NEVER);
         let state = State { name, round: 0, pause_ms, lines, pinned: [None; 2], now, wake, has_asked: false, dice };
         Self { options: Rc::new(options.clone()), state: Rc::new(RefCell::new(state)) }

@@ -1,10 +1,12 @@
 //! The process of a store's user: it has clocks of its own, and can be paused.
 
 use bytes::Bytes;
+use millrace_client::ClientError;
 use millrace_client::core::kv::StoreCore;
 use millrace_client::core::{ConnectionId, NetOutput};
-use millrace_types::{Instant, Now};
+use millrace_types::{Instant, Now, ScramMechanism};
 
+use crate::accounts::Account;
 use crate::broker::Clock;
 use crate::workload::Wire;
 
@@ -52,5 +54,14 @@ impl Wire for Host {
 
     fn output(&mut self) -> Option<NetOutput> {
         if self.paused_until.is_some() { None } else { self.core.output() }
+    }
+
+    fn log_in_core(
+        &mut self,
+        account: Account,
+        mechanism: ScramMechanism,
+        entropy: [u8; 32],
+    ) -> Result<(), ClientError> {
+        self.core.log_in_core(account, mechanism, entropy)
     }
 }

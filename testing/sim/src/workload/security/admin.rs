@@ -64,8 +64,7 @@ impl SecurityAdmin {
     #[must_use]
     pub fn new(options: &Options, own: SecurityOptions, dice: Dice) -> Self {
         let tasks = rules::SECURED_TOPICS.map(Task::CreateTopic).into_iter().chain([Task::CreateFixedAcls]).collect();
-        let mut raw = Raw::new(options.cluster.brokers);
-        raw.log_in(ADMIN, own.mechanism);
+        let raw = Raw::of(ADMIN, options);
         Self { raw, own, tasks, asked: None, acls: Vec::new(), has_set_final_values: false, next: Instant::ZERO, dice }
     }
 

@@ -195,7 +195,11 @@ impl Visitor {
             .guest
             .topic_ids
             .extend(SECURED_TOPICS.into_iter().filter_map(|name| Some((name, listed(name)?.topic_id))));
-        let leader = listed(OPEN).and_then(|topic| u64::try_from(topic.partitions.first()?.leader_id.0 - 1).ok());
+        let leader = listed(OPEN).and_then(|topic| {
+            let id = topic.partitions.first()?.leader_id;
+            let host = &response.brokers.iter().find(|broker| broker.node_id == id)?.host;
+            host.strip_prefix('b')?.parse::<u64>().ok()?.checked_sub(1)
+        });
         if let Some(leader) = leader {
             (self.leader, cx.history.guest.leader) = (leader, leader);
         }
@@ -245,6 +249,11 @@ impl Client for Visitor {
             return false;
         }
         self.is_calm = cx.calm;
+        let absent = &cx.history.guest.absent;
+        self.goals.retain(|goal| !cx.calm || !matches!(goal, Goal::Rights(at) if absent.contains(at)));
+        if absent.contains(&self.leader) {
+            self.leader = (0..).find(|at| !absent.contains(at)).unwrap_or(0);
+        }
         match self.goals.front() {
             _ if !cx.calm => self.try_anything(cx),
             Some(goal) => self.pursue(cx, *goal),

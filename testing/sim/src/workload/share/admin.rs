@@ -13,6 +13,7 @@ use kafka_protocol::messages::{
 use kafka_protocol::protocol::{Decodable, StrBytes};
 use millrace_types::{ErrorCode, Instant, Offset};
 
+use crate::accounts::ADMIN;
 use crate::observed::Part;
 use crate::options::{LETTERS, Options, ShareOptions, WORKERS};
 use crate::workload::admin::{CREATE, create};
@@ -45,7 +46,7 @@ impl ShareAdmin {
     pub fn new(options: &Options, own: &ShareOptions) -> Self {
         let topic = options.topics.first().filter(|topic| topic.partitions > own.first_partitions);
         Self {
-            raw: Raw::new(options.cluster.brokers),
+            raw: Raw::of(ADMIN, options),
             must_configure: own.from_earliest,
             to_add: topic.map(|topic| (Part::new(topic.name, own.first_partitions), topic.partitions)),
             has_asked_to_add: false,
@@ -72,7 +73,10 @@ impl ShareAdmin {
         if self.letters_after_ms.is_some_and(|time| cx.now.instant.as_micros() >= 1_000 * time) {
             let configs =
                 [("errors.deadletterqueue.group.enable", "true".to_owned()), ("retention.ms", "-1".to_owned())];
-            self.raw.ask(cx.now, CREATE, &create(LETTERS, (2, cx.options.cluster.offsets_replicas as u64), &configs));
+            // A cluster whose brokers have left may be too small for the usual number.
+            let may_have_shrunk = cx.calm && cx.options.membership.is_some();
+            let replicas = if may_have_shrunk { 1 } else { cx.options.cluster.offsets_replicas as u64 };
+            self.raw.ask(cx.now, CREATE, &create(LETTERS, (2, replicas), &configs));
             return true;
         }
         let Some((first, count)) = &self.to_add else { return false };
@@ -135,6 +139,7 @@ impl Client for ShareAdmin {
     }
 
     fn missing(&mut self, _ends: &BTreeMap<Part, Offset>) -> Option<String> {
-        self.has_work().then(|| format!("the administrator of the share group has not added {:?}", self.to_add))
+        let open = (self.must_configure, &self.to_add, self.letters_after_ms);
+        self.has_work().then(|| format!("the share group lacks its settings, partitions or letters: {open:?}"))
     }
 }

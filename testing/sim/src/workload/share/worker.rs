@@ -36,7 +36,7 @@ pub struct Worker {
 }
 
 impl Worker {
-    /// A member that reads all permanent topics.
+    /// A member that reads the permanent topics.
     ///
     /// # Errors
     /// The randomly drawn client configuration is invalid.
@@ -178,7 +178,8 @@ impl Worker {
 
 fn subscribed(now: Now, config: &ShareConfig, options: &Options, dice: &mut Dice) -> Result<ShareCore, ClientError> {
     let mut core = ShareCore::new(config.clone(), Random::new(dice.number()))?;
-    core.subscribe(now, &options.topics.iter().map(|topic| topic.name).collect::<Vec<_>>())?;
+    let topics = options.topics.iter().map(|topic| topic.name).filter(|name| options.shares(name));
+    core.subscribe(now, &topics.collect::<Vec<_>>())?;
     Ok(core)
 }
 
