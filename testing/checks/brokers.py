@@ -20,7 +20,8 @@ import tempfile
 import time
 import urllib.error
 import urllib.request
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
+from email.message import Message
 from pathlib import Path
 from typing import Any, Self, TypeVar
 
@@ -159,8 +160,14 @@ class Cluster:
 
     def http(self, method: str, path: str, body: object = None, broker: Broker | None = None) -> tuple[int, Any]:
         """Sends a request as the administrator. Returns the status, and the body as JSON or else as text."""
+        return self.exchange(method, path, body, broker, {})[:2]
+
+    def exchange(
+        self, method: str, path: str, body: object, broker: Broker | None, own: Mapping[str, str]
+    ) -> tuple[int, Any, Message]:
+        """Like `http`, with `own` headers. Also returns the headers of the response."""
         data = None if body is None else json.dumps(body).encode()
-        headers = {"content-type": "application/json"} if data else {}
+        headers = {"content-type": "application/json", **own} if data else dict(own)
         if self.login:
             headers["authorization"] = "Basic " + base64.b64encode(":".join(self.login).encode()).decode()
         request = urllib.request.Request((broker or self.brokers[0]).url + path, data, headers, method=method)
@@ -172,7 +179,7 @@ class Cluster:
         with response:
             text = response.read().decode()
             is_json = text and "json" in response.headers.get("content-type", "")
-            return response.status, json.loads(text) if is_json else text
+            return response.status, json.loads(text) if is_json else text, response.headers
 
     def run(self, *arguments: str, text: str = "") -> str:
         """Runs a command of `millrace` against the cluster, with `text` as its input. Returns its output."""

@@ -126,8 +126,8 @@ def producing(cluster: Cluster, jobs: list[Job], answers: Callable[[], list[int]
     assert producer.flush(60) == 0
 
 
-def judge(cluster: Cluster, jobs: list[Job]) -> tuple[int, str]:
-    """Waits until the queue is empty, and checks each job. Returns the number of dead jobs, and a summary."""
+def drain(cluster: Cluster) -> dict[int, float]:
+    """Waits until the queue is empty. Returns the time of each dead job's first letter."""
 
     def is_empty() -> bool:
         status, queue = cluster.http("GET", f"/api/v1/queues/{QUEUE}")
@@ -139,6 +139,11 @@ def judge(cluster: Cluster, jobs: list[Job]) -> tuple[int, str]:
     letters: dict[int, float] = {}
     for letter in read(cluster, f"dlq.{QUEUE}"):
         letters.setdefault(int(letter.value() or b""), letter.timestamp()[1] / 1000)
+    return letters
+
+
+def check_jobs(jobs: list[Job], letters: dict[int, float], ordered_from: int = 0) -> None:
+    """Fails if a job is lost or early, or if one from the number `ordered_from` on is out of order."""
     ended: dict[str, float] = defaultdict(float)
     for number, job in enumerate(jobs):
         assert job.place, f"job {number} was not acknowledged"
@@ -147,7 +152,14 @@ def judge(cluster: Cluster, jobs: list[Job]) -> tuple[int, str]:
         first = job.attempts[0][0] if job.attempts else end
         assert first >= job.due, f"job {number} has come early: {job}"
         assert first >= ended[job.key], f"job {number} has overtaken its predecessor: {job}"
-        ended[job.key] = end
+        if number >= ordered_from:
+            ended[job.key] = end
+
+
+def judge(cluster: Cluster, jobs: list[Job]) -> tuple[int, str]:
+    """Waits until the queue is empty, and checks each job. Returns the number of dead jobs, and a summary."""
+    letters = drain(cluster)
+    check_jobs(jobs, letters)
     served = Counter(worker for job in jobs for _, worker, _ in job.attempts)
     assert len(served) == 3, served
     return len(letters), f"{len(jobs)} jobs, {len(letters)} dead, deliveries {dict(sorted(served.items()))}"

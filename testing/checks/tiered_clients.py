@@ -8,7 +8,7 @@ import struct
 import threading
 import time
 from collections.abc import Callable, Iterator
-from concurrent.futures import ThreadPoolExecutor
+from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import closing, contextmanager, suppress
 
 from confluent_kafka import Consumer, KafkaError, KafkaException, Message, Producer, TopicPartition
@@ -172,8 +172,8 @@ def read_back_by_java(cluster: Cluster, writer: Writer) -> None:
 
 
 @contextmanager
-def repeating(pause: float, *steps: Callable[[], object]) -> Iterator[None]:
-    """Repeats each step on a thread of its own. A failure of a step is raised at the end."""
+def repeating(pause: float, *steps: Callable[[], object]) -> Iterator[list[Future[None]]]:
+    """Repeats each step on a thread of its own, and yields their futures. A failure of a step is raised at the end."""
     stop = threading.Event()
 
     def repeat(step: Callable[[], object]) -> None:
@@ -183,7 +183,7 @@ def repeating(pause: float, *steps: Callable[[], object]) -> Iterator[None]:
     with ThreadPoolExecutor(len(steps)) as pool:
         running = [pool.submit(repeat, step) for step in steps]
         try:
-            yield
+            yield running
         finally:
             stop.set()
             for one in running:

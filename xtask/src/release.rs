@@ -56,6 +56,8 @@ enum Part {
     Releases,
     /// Keep the memory budget with 5,000 connections.
     Memory,
+    /// Run all features on three brokers for 45 minutes, through an upgrade and kills.
+    Soak,
     /// Check the Debian package, and install, upgrade and purge it.
     Deb,
     /// Build the image, and run it as Testcontainers and Compose do.
@@ -151,7 +153,10 @@ impl Part {
 
     fn steps(self) -> Vec<Step> {
         match self {
-            Self::Mutations => [Step::Whole(self)].into_iter().chain(KINDS.iter().map(Step::Mutate)).collect(),
+            Self::Mutations => {
+                let kinds = KINDS.iter().filter(|kind| kind.has_mutations());
+                [Step::Whole(self)].into_iter().chain(kinds.map(Step::Mutate)).collect()
+            }
             Self::Seeds => KINDS.iter().map(Step::Sweep).collect(),
             _ => vec![Step::Whole(self)],
         }
@@ -186,6 +191,11 @@ impl Step {
             Self::Whole(Part::Fuzz) => fuzz::run(root, options.fuzz_seconds),
             Self::Whole(Part::Ignored) => ignored(root),
             Self::Whole(Part::Install) => script::run(root, "testing/checks/run.sh", &["install".as_ref()]),
+            Self::Whole(Part::Soak) => {
+                let (binary, bench) = (binary()?, Programs::build(root)?.binary("millrace-bench")?);
+                let arguments = ["soak".as_ref(), binary.as_ref(), "--bench".as_ref(), bench.as_ref()];
+                script::run(root, "testing/checks/run.sh", &arguments)
+            }
             Self::Whole(part) => {
                 script::run(root, "testing/checks/run.sh", &[part.name().as_ref(), binary()?.as_ref()])
             }

@@ -1,0 +1,331 @@
+"""Soaks three secured brokers at a distance, through a rolling upgrade and kills, under all kinds of clients.
+
+Checks the history of each workload, and that memory, descriptors, threads and disk use level off. The logs and
+histories of a failed run stay in `target/checks/soak-logs`. It needs Go, and `millrace-bench` for the distance.
+"""
+
+from __future__ import annotations
+
+import argparse
+import copy
+import os
+import random
+import shutil
+import signal
+import statistics
+import sys
+import time
+from collections.abc import Callable, Iterator
+from concurrent.futures import Future
+from contextlib import ExitStack, contextmanager, suppress
+from functools import partial
+from pathlib import Path
+
+import releases
+from brokers import Broker, Cluster, anonymous_mib, free_port, until
+from machine import ROOT, need
+from soak_http import Keys, Schemas
+from soak_kafka import Log, Queue, Transactions, Workload, await_metadata
+from tiered import metric, run
+from tiered_clients import repeating
+from tiered_stores import S3
+from tiered_tools import TOOLS
+
+sys.path.append(str(ROOT / "bench"))
+from distance_speed import relay
+
+OLD_RELEASE = "9a92dec"
+ROUND_TRIP_MS = 4
+WORKLOADS: list[type[Workload]] = [Log, Transactions, Queue, Keys, Schemas]
+# The minutes of each phase in a run of 45. A kill hides a leak, so the last two phases have brokers that keep running.
+# The spared broker shows what failovers leave behind, and the calm shows what the clients do.
+PHASES = {"old release": 4, "upgrade": 4, "finalized": 2, "kills": 6, "kills with one broker spared": 14, "calm": 15}
+# In a shorter run, logs and caches are still filling while they are measured.
+LEAST_JUDGED_MINUTES = 30
+SAMPLE_SECONDS = 2
+# The most that a median may rise from the second to the last quarter of a phase. The first quarter is the warm-up.
+TOLERANCES = {"memory MiB": 4.0, "descriptors": 8.0, "threads": 2.0, "disk MiB": 1.0}
+# Everything that grows up to a limit gets one that these workloads reach within minutes.
+SETTINGS = [
+    "log.retention.check.interval.ms=1000",
+    "log.segment.delete.delay.ms=1000",
+    "log.segment.bytes=65536",
+    "log.cleaner.backoff.ms=2000",
+    "log.cleaner.delete.retention.ms=60000",
+    "offsets.topic.num.partitions=3",
+    "offsets.topic.segment.bytes=65536",
+    "transaction.state.log.num.partitions=3",
+    "transaction.state.log.segment.bytes=65536",
+    "storage.journal.max.bytes=8388608",
+    "audit.log.max.bytes=16384",
+    "remote.cache.bytes=4194304",
+    "remote.backup.interval.ms=60000",
+    "default.replication.factor=3",
+    "min.insync.replicas=2",
+    "schema.registry.enable=true",
+]
+
+
+def disk_mib(folder: Path) -> float:
+    """Returns the space that the files below `folder` take, while a broker creates and deletes them."""
+    blocks = 0
+    for parent, _, files in os.walk(folder):
+        for name in files:
+            with suppress(FileNotFoundError):
+                blocks += Path(parent, name).stat().st_blocks
+    return blocks * 512 / 2**20
+
+
+def ordinary_user(admin: Cluster) -> Cluster:
+    """Creates a user with the ACLs of the workloads. Returns the same brokers with that user's login."""
+    name, password = "app", "the password of the soak"
+    admin.run("user", "add", name, "--password-stdin", text=password)
+    # A consumer of librdkafka looks for its group's coordinator even if it never joins.
+    for acl in ["--group=unused --operation=describe", *(acl for kind in WORKLOADS for acl in kind.ACLS)]:
+        admin.run("acl", "add", "--principal", name, *acl.split())
+    await_metadata(admin)
+    user = copy.copy(admin)
+    user.login, user.client_config = (name, password), None
+    user.librdkafka = admin.librdkafka | {"sasl.username": name, "sasl.password": password}
+    return user
+
+
+class Soak:
+    """Leads running brokers through the phases, and watches them and the workloads."""
+
+    def __init__(self, options: argparse.Namespace, cluster: Cluster, stack: ExitStack, relays: list[str]) -> None:
+        self.options, self.cluster, self.relays = options, cluster, relays
+        self.user, self.dice = ordinary_user(cluster), random.Random(options.seed)
+        self.workloads = [kind(cluster, self.user, stack, options.seed) for kind in WORKLOADS]
+        self.spared = self.dice.choice(cluster.brokers)
+        self.threads: list[Future[None]] = []
+        self.phase, self.kills, self.sampled = "", 0, 0.0
+        # The figures of `TOLERANCES` by phase and broker, each behind its time.
+        self.samples: dict[tuple[str, Broker], list[tuple[float, ...]]] = {}
+
+    def note(self, event: str) -> None:
+        """Adds a line to the timeline, with a time that matches the logs of the brokers."""
+        with (self.cluster.folder / "timeline.txt").open("a") as file:
+            print(time.strftime("%FT%T", time.gmtime()), f"{time.time():.3f}", event, file=file)
+
+    def watch(self) -> None:
+        """Fails if a broker or a thread has ended. Takes samples when they are due."""
+        for thread in self.threads:
+            if thread.done():
+                raise AssertionError("a thread of a workload has ended") from thread.exception()
+        is_due = time.monotonic() >= self.sampled + SAMPLE_SECONDS
+        if is_due:
+            self.sampled = time.monotonic()
+        for index, broker in enumerate(self.cluster.brokers):
+            if not broker.process:
+                continue
+            assert broker.process.poll() is None, f"broker {index + 1} has ended with {broker.process.returncode}"
+            if is_due:
+                counts = [len(os.listdir(f"/proc/{broker.process.pid}/{name}")) for name in ("fd", "task")]
+                figures = anonymous_mib(self.cluster, index), *counts, disk_mib(broker.log.with_name("data"))
+                self.samples.setdefault((self.phase, broker), []).append((self.sampled, *figures))
+                self.note(f"broker {index + 1} has {dict(zip(TOLERANCES, figures, strict=True))}")
+
+    def wait(self, what: str, condition: Callable[[], bool]) -> None:
+        """Like `until`, but keeps watching."""
+
+        def holds() -> bool:
+            self.watch()
+            return condition()
+
+        until(what, holds)
+
+    def pause(self, seconds: float) -> None:
+        """Lets the workloads run."""
+        end = time.monotonic() + seconds
+        while time.monotonic() < end:
+            self.watch()
+            time.sleep(0.2)
+
+    def progress(self) -> dict[str, int]:
+        """Returns the counts of all workloads."""
+        return {name: count for workload in self.workloads for name, count in workload.progress().items()}
+
+    def await_progress(self) -> None:
+        """Waits until each count has risen by two, since one success may be from before the call."""
+        for name, count in self.progress().items():
+            self.wait(
+                f"more {name} ({self.phase})", partial(lambda it, least: self.progress()[it] >= least, name, count + 2)
+            )
+
+    def await_health(self) -> None:
+        """Waits until all brokers see all replicas in sync, so that the next one may go."""
+        ask = partial(self.cluster.http, "GET", "/api/v1/cluster/health")
+        self.wait("health", lambda: all(ask(broker=one)[1].get("status") == "healthy" for one in self.cluster.brokers))
+
+    @contextmanager
+    def during(self, phase: str) -> Iterator[float]:
+        """Yields the seconds of a phase. At its end the cluster must be healthy, and all workloads must be moving."""
+        self.phase, before, begun = phase, self.progress(), time.monotonic()
+        self.note(phase)
+        seconds = PHASES[phase] / sum(PHASES.values()) * self.options.minutes * 60
+        yield seconds
+        self.pause(begun + seconds - time.monotonic())
+        self.await_health()
+        self.await_progress()
+        gains = ", ".join(f"{count - before[name]} {name}" for name, count in self.progress().items())
+        print(f"{phase}: {gains} ({time.monotonic() - begun:.0f} s)", flush=True)
+
+    def restart(self, broker: Broker, how: signal.Signals, is_long: bool) -> None:
+        """Ends a broker, and starts the new release. In a long absence the other two must serve all workloads."""
+        self.await_health()
+        process, broker.process, number = broker.process, None, self.cluster.brokers.index(broker) + 1
+        assert process
+        self.note(f"{how.name} for broker {number}")
+        try:
+            process.send_signal(how)
+            code = process.wait(120)
+        finally:
+            process.kill()
+        assert code == (0 if how == signal.SIGTERM else -how), f"broker {number} has ended with {code} at {how.name}"
+        if is_long:
+            self.await_progress()
+        broker.binary = self.options.binary
+        self.note(f"start of broker {number}")
+        self.cluster.start(broker)
+        self.await_progress()
+
+    def kill(self, victims: list[Broker], seconds: float) -> None:
+        """Kills one broker at a time. Each round has all victims in a random order."""
+        end = time.monotonic() + seconds
+        while time.monotonic() < end:
+            for broker in self.dice.sample(victims, len(victims)):
+                self.restart(broker, signal.SIGKILL, self.dice.random() < 0.5)
+                self.kills += 1
+                self.pause(min(self.dice.uniform(0, 15), end - time.monotonic()))
+
+    def finalize(self) -> None:
+        """Finalizes the upgrade, which must raise the feature level."""
+        status = partial(self.cluster.http, "GET", "/api/v1/cluster/status")
+        level = status()[1]["feature_level"]
+        self.cluster.binary = self.options.binary
+        self.cluster.run("cluster", "finalize")
+        await_metadata(self.cluster)
+        assert status()[1]["feature_level"] > level, f"the feature level has stayed at {level}"
+        for workload in self.workloads:
+            workload.finalized()
+
+    def run(self) -> None:
+        """Runs the workloads through all phases."""
+        brokers = self.cluster.brokers
+        with ExitStack() as running:
+            for pause, step in [one for workload in self.workloads for one in workload.start()]:
+                self.threads += running.enter_context(repeating(pause, step))
+            with self.during("old release"):
+                pass
+            with self.during("upgrade") as seconds:
+                for broker in self.dice.sample(brokers, len(brokers)):
+                    end = time.monotonic() + seconds / len(brokers)
+                    self.restart(broker, signal.SIGTERM, is_long=False)
+                    self.pause(end - time.monotonic())
+            with self.during("finalized"):
+                self.finalize()
+            with self.during("kills") as seconds:
+                self.kill(brokers, seconds)
+            with self.during("kills with one broker spared") as seconds:
+                self.kill([broker for broker in brokers if broker is not self.spared], seconds)
+            with self.during("calm"):
+                pass
+        self.threads, self.phase = [], "verdicts"
+
+    def judge_levels(self, phase: str, brokers: list[Broker]) -> str:
+        """Compares the last quarter of a phase with its second one."""
+        texts, risen = [], []
+        for column, (name, tolerance) in enumerate(TOLERANCES.items(), 1):
+            pairs = []
+            for broker in brokers:
+                rows = self.samples[phase, broker]
+                begun, quarter = rows[0][0], (rows[-1][0] - rows[0][0]) / 4
+                early, late = (
+                    statistics.median(row[column] for row in rows if at <= (row[0] - begun) / quarter <= at + 1)
+                    for at in (1, 3)
+                )
+                pairs.append(f"{early:.4g} to {late:.4g}")
+                if late > early + tolerance:
+                    risen.append(f"{name} of broker {self.cluster.brokers.index(broker) + 1}")
+            texts.append(f"{name} {', '.join(pairs)} (may rise by {tolerance:g})")
+        if self.options.minutes < LEAST_JUDGED_MINUTES:
+            return f"NOT JUDGED in less than {LEAST_JUDGED_MINUTES} minutes; {'; '.join(texts)}"
+        assert not risen, f"still rising: {', '.join(risen)}; {'; '.join(texts)}"
+        return "; ".join(texts)
+
+    def judge_brokers(self) -> str:
+        """The brokers are still running, secured and apart, and have logged no error."""
+        self.watch()
+        stranger = copy.copy(self.cluster)
+        stranger.login = None
+        for broker in self.cluster.brokers:
+            lines = [line for line in broker.log.read_text().splitlines() if " ERROR " in line or "panicked" in line]
+            assert not lines, f"{len(lines)} errors in {broker.log.parent.name}: {lines[:5]}"
+            answers = [
+                one.http("GET", "/api/v1/cluster/status", broker=broker) for one in (stranger, self.user, self.cluster)
+            ]
+            assert [status for status, _ in answers] == [401, 403, 200], answers
+            assert [one["peer_address"] for one in answers[2][1]["brokers"]] == self.relays, answers[2]
+            plain, total = (metric(self.cluster, broker, f"millrace_peer_{it}connections") for it in ("plain_", ""))
+            assert total and not plain, f"{plain} of {total} connections between brokers have no TLS"
+        return (
+            f"3 upgrades and {self.kills} kills at a round trip of {ROUND_TRIP_MS} ms; no other exit, no error logged"
+        )
+
+    def judge(self) -> bool:
+        """Prints each verdict. Returns whether none has failed."""
+        verdicts: dict[str, Callable[[], str]] = {type(one).__name__.lower(): one.judge for one in self.workloads}
+        verdicts["levels of the spared broker"] = partial(
+            self.judge_levels, "kills with one broker spared", [self.spared]
+        )
+        verdicts["levels in the calm"] = partial(self.judge_levels, "calm", self.cluster.brokers)
+        verdicts["brokers"] = self.judge_brokers
+        return all([run(name, self.options, {name: lambda _: verdicts[name]()}) for name in verdicts])  # noqa: B023
+
+
+def soak(options: argparse.Namespace) -> str:
+    """Sets everything up, runs it, and judges it."""
+    with ExitStack() as stack:
+        store = stack.enter_context(S3())
+        cluster = Cluster(options.old, secure=True, settings=[*SETTINGS, *store.settings])
+        routes = {f"127.0.0.1:{free_port()}": broker.peer for broker in cluster.brokers}
+        for broker, advertised in zip(cluster.brokers, routes, strict=True):
+            broker.flags += ["--set", f"advertised.peer.listener={advertised}"]
+        stack.enter_context(relay(options.bench, ROUND_TRIP_MS, routes))
+        stack.enter_context(cluster)
+        try:
+            story = Soak(options, cluster, stack, list(routes))
+            story.run()
+            assert story.judge(), "a verdict has failed"
+        except BaseException as error:
+            kept = TOOLS / "soak-logs" / cluster.folder.name
+            shutil.copytree(cluster.folder, kept, ignore=shutil.ignore_patterns("data", "secure", "linearizable"))
+            shutil.copy(store.folder / "log", kept / "store.log")
+            error.add_note(f"the logs are in {kept}")
+            raise
+    return "passed" if options.minutes >= LEAST_JUDGED_MINUTES else "the histories have passed; levels are NOT JUDGED"
+
+
+def main() -> None:
+    """Runs the check."""
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("binary", type=Path)
+    parser.add_argument("--minutes", type=float, default=sum(PHASES.values()))
+    parser.add_argument("--old", type=Path, help=f"the release to begin with; by default {OLD_RELEASE} is built")
+    parser.add_argument("--bench", type=Path, help="millrace-bench; by default beside the binary")
+    parser.add_argument("--seed", type=int, default=random.randrange(1 << 32))
+    options = parser.parse_args()
+    options.binary = options.binary.resolve()
+    options.bench = options.bench or options.binary.with_name("millrace-bench")
+    need("build millrace-bench, or name it with --bench", str(options.bench))
+    need("see https://go.dev/doc/install", "go")
+    options.old = options.old or releases.built(OLD_RELEASE)
+    # Without a handler, this signal would leave the brokers and the store running.
+    signal.signal(signal.SIGTERM, signal.default_int_handler)
+    print(f"{options.minutes:g} minutes with --seed {options.seed}", flush=True)
+    sys.exit(not run("soak", options, {"soak": soak}))
+
+
+if __name__ == "__main__":
+    main()
