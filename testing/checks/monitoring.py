@@ -91,6 +91,8 @@ CASES: dict[str, tuple[list[Series], list[Series]]] = {
         [{AGE: "1000+60x60", LAG: "0+100x60"}],
         [{AGE: "1000+60x60", LAG: "5x60"}, {AGE: "1000x60", LAG: "9000-100x60"}, {AGE: "5x60", LAG: "0+100x60"}],
     ),
+    "JobsGivenUp": event("share_records_given_up_total"),
+    "DeadLettersWait": flag("share_records_awaiting_letter", BLIP),
     "TransactionStaysOpen": (
         [{"transaction_oldest_age_seconds": "0+60x60"}],
         [{"transaction_oldest_age_seconds": "60x60"}],
