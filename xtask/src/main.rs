@@ -68,7 +68,7 @@ enum Command {
     Sim(sim::Sweep),
     /// Break every rule on purpose, and print the test that notices it. Fails if no test notices a broken rule.
     Mutations,
-    /// Build the binary, the Debian package, the image and the Helm chart into target/package.
+    /// Build the binary, its archive, the Debian package, the image and the Helm chart into target/package.
     Package(package::Options),
     /// Format the sources and write the generated documents.
     Fix,

@@ -1,8 +1,10 @@
-//! Builds the packages: the binary with its symbols in a separate file, the Debian package, the image and the chart.
+//! Builds the packages and their checksums: the binary with its symbols in a separate file, an archive of it, the
+//! Debian package, the image and the chart.
 
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::{fs, io};
 
 use clap::{Args, ValueEnum};
 
@@ -11,12 +13,15 @@ use crate::{cargo, script};
 
 /// The target folder, relative to the project's folder.
 const FOLDER: &str = "target/package";
+const SUMS: &str = "SHA256SUMS";
 
 /// A package.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 enum Kind {
     /// Only the binary, and its symbols.
     Binary,
+    /// An archive of the binary.
+    Archive,
     /// The Debian package; needs dpkg-dev.
     Deb,
     /// The image, as an OCI archive; needs buildah.
@@ -46,11 +51,29 @@ pub(crate) fn run(root: &Path, options: &Options) -> Result<(), String> {
     let (binary, folder, base) = (binary.as_os_str(), FOLDER.as_ref(), options.base.as_deref().unwrap_or_default());
     let build = |kind: &Kind| match kind {
         Kind::Binary => Ok(()),
+        Kind::Archive => script::run(root, "packaging/archive.sh", &[binary, folder]),
         Kind::Deb => script::run(root, "packaging/debian/build.sh", &[binary, folder]),
         Kind::Image => script::run(root, "packaging/image/build.sh", &[binary, folder, base]),
         Kind::Chart => script::run(root, "packaging/helm/build.sh", &[folder]),
     };
-    all_passed(kinds.iter().map(build)).map(drop)
+    all_passed(kinds.iter().map(build))?;
+    write_sums(&root.join(FOLDER)).map_err(|error| format!("cannot write {FOLDER}/{SUMS}: {error}"))
+}
+
+/// Writes the checksums of all files in `folder`, as `sha256sum -c` reads them.
+fn write_sums(folder: &Path) -> io::Result<()> {
+    fs::create_dir_all(folder)?;
+    let mut names = fs::read_dir(folder)?.map(|entry| Ok(entry?.file_name())).collect::<io::Result<Vec<_>>>()?;
+    names.retain(|name| name != SUMS && folder.join(name).is_file());
+    names.sort();
+    if names.is_empty() {
+        return Ok(());
+    }
+    let output = Command::new("sha256sum").current_dir(folder).arg("--").args(names).output()?;
+    if !output.status.success() {
+        return Err(io::Error::other(String::from_utf8_lossy(&output.stderr)));
+    }
+    fs::write(folder.join(SUMS), output.stdout)
 }
 
 /// Returns the full path of `ready`. Without one, builds `millrace` and splits it into the program and
@@ -63,7 +86,7 @@ pub(crate) fn program(root: &Path, ready: Option<&Path>) -> Result<PathBuf, Stri
     let build = ["build", "--profile", "dist", "--locked", "-p", "millrace-broker", "--bin", "millrace"];
     cargo::run(root, &build, &[("CARGO_PROFILE_DIST_STRIP", "none"), ("CARGO_TARGET_DIR", "target")])?;
     let folder = root.join(FOLDER);
-    std::fs::create_dir_all(&folder).map_err(|error| format!("cannot create {}: {error}", folder.display()))?;
+    fs::create_dir_all(&folder).map_err(|error| format!("cannot create {}: {error}", folder.display()))?;
     let built = root.join("target/dist/millrace");
     let built = built.to_str().ok_or("the project's path is not UTF-8")?;
     objcopy(&folder, &["--only-keep-debug", "--compress-debug-sections=zlib", built, "millrace.debug"])?;
@@ -80,4 +103,20 @@ fn objcopy(folder: &Path, arguments: &[&str]) -> Result<(), String> {
     let status = Command::new("objcopy").current_dir(folder).args(arguments).status();
     let status = status.map_err(|error| format!("cannot start objcopy (part of binutils): {error}"))?;
     if status.success() { Ok(()) } else { Err(format!("`objcopy {}` failed", arguments.join(" "))) }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const VERSION: &str = env!("CARGO_PKG_VERSION");
+
+    #[test]
+    fn the_chart_and_the_change_log_have_the_version_of_the_crates() {
+        let read = |path: &str| fs::read_to_string(crate::root().join(path)).unwrap();
+        let chart = read("packaging/helm/millrace/Chart.yaml");
+        assert!(chart.contains(&format!("\nversion: {VERSION}\nappVersion: {VERSION}\n")), "{chart}");
+        let log = read("CHANGELOG.md");
+        assert_eq!(log.lines().filter_map(|line| line.strip_prefix("## ")).nth(1), Some(VERSION));
+    }
 }
