@@ -11,5 +11,5 @@ use millrace_cli::Cli;
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> ExitCode {
-    millrace_cli::run(Cli::parse(), millrace_broker::process::run)
+    millrace_cli::run(Cli::parse(), millrace_broker::process::run, millrace_http::routes_table)
 }

@@ -19,6 +19,7 @@ use crate::programs::Programs;
 const DOCUMENTS: &[(&str, &str)] = &[
     ("docs/operating/config.md", "config"),
     ("docs/operating/metrics.md", "metrics"),
+    ("docs/operating/routes.md", "routes"),
     ("docs/protocol.md", "apis"),
     ("docs/operating/monitoring.md", "alerts"),
 ];

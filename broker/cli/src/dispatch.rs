@@ -10,9 +10,10 @@ use super::{
     transaction, user,
 };
 
-/// Runs the command and returns the exit code. `broker` runs a broker until it ends.
+/// Runs the command and returns the exit code. `broker` runs a broker until it ends, and `routes` returns the table of
+/// its HTTP routes.
 #[must_use]
-pub fn run(cli: Cli, broker: serve::RunBroker) -> ExitCode {
+pub fn run(cli: Cli, broker: serve::RunBroker, routes: fn() -> String) -> ExitCode {
     let result = match cli.command {
         None => serve::run(&cli.serve, broker),
         Some(Command::Serve(args)) => serve::run(&args, broker),
@@ -42,7 +43,7 @@ pub fn run(cli: Cli, broker: serve::RunBroker) -> ExitCode {
         Some(Command::Config(args)) => config::run(&args),
         Some(Command::Monitoring(args)) => monitoring::run(&args),
         Some(Command::Completion(args)) => completion::run(&args),
-        Some(Command::Docs(args)) => docs::run(&args),
+        Some(Command::Docs(args)) => docs::run(&args, routes),
         Some(Command::Manual(args)) => manual::run(&args, Cli::command()).map_err(Into::into),
     };
     match result {

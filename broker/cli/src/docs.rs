@@ -1,4 +1,4 @@
-//! `millrace docs`: prints the reference table of configuration keys, metrics, supported APIs or alerts as Markdown.
+//! `millrace docs`: prints a reference table as Markdown.
 
 use std::io::Write;
 
@@ -24,18 +24,21 @@ enum Table {
     Apis,
     /// Every alert.
     Alerts,
+    /// Every HTTP route.
+    Routes,
 }
 
 /// Prints the table as markdown.
 ///
 /// # Errors
 /// The output is closed.
-pub(super) fn run(args: &DocsArgs) -> CliResult {
+pub(super) fn run(args: &DocsArgs, routes: fn() -> String) -> CliResult {
     let text = match args.table {
         Table::Config => millrace_metadata::config::markdown(),
         Table::Metrics => metrics(),
         Table::Apis => apis(),
         Table::Alerts => crate::monitoring::alerts::markdown()?,
+        Table::Routes => routes(),
     };
     Ok(writeln!(std::io::stdout(), "{text}")?)
 }

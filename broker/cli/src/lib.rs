@@ -130,7 +130,7 @@ pub enum Command {
     Restore(restore::RestoreArgs),
     /// Check a configuration file and print the resulting values.
     Config(config::ConfigArgs),
-    /// Print alert rules for Prometheus, and boards for Grafana.
+    /// Print alert rules for Prometheus, and dashboards for Grafana.
     Monitoring(monitoring::MonitoringArgs),
     /// Print a completion script for a shell.
     Completion(completion::CompletionArgs),

@@ -59,6 +59,7 @@ use millrace_server::state::ServerState;
 
 use login::Logins;
 pub use port::Ports;
+pub use routes::table as routes_table;
 pub use server::Servers;
 pub use start::start;
 

@@ -5,7 +5,7 @@ use actix_web::web::{self, Data, JsonConfig, PathConfig, PayloadConfig, QueryCon
 
 use super::error::ApiError;
 use super::openapi::{self, Describe};
-use super::route::{BODY_MAX, Route, Rules};
+use super::route::{BODY_MAX, Need, Route, Rules};
 use super::{fallback, gate, head, session};
 
 /// The headers of every response that does not set them itself. They keep a browser from storing a response, from
@@ -50,6 +50,28 @@ pub(crate) fn all() -> Vec<Route> {
         crate::verdict::routes(),
     ];
     modules.into_iter().flatten().collect()
+}
+
+/// Returns all routes as a Markdown table, ordered by path.
+#[must_use]
+pub fn table() -> String {
+    let mut routes = all();
+    routes.sort_by(|a, b| a.rule.path.cmp(&b.rule.path));
+    let mut text = String::from("| method and path | result | success | needs |\n| --- | --- | --- | --- |\n");
+    for Route { rule, describe, .. } in routes {
+        let operation = describe().operation;
+        let summary = operation.summary.unwrap_or_default().replace('\n', " ");
+        let codes = operation.responses.responses.into_keys().filter(|code| code.starts_with('2'));
+        let needs = match rule.need {
+            Need::Nothing => "nothing".to_owned(),
+            Need::Login => "login".to_owned(),
+            Need::Cluster(operation) => format!("{operation} on the cluster"),
+            Need::Topic(operation) => format!("{operation} on the topic"),
+        };
+        let codes = codes.collect::<Vec<_>>().join(", ");
+        text += &format!("| `{} {}` | {summary} | {codes} | {needs} |\n", rule.method, rule.path);
+    }
+    text
 }
 
 /// Configures all routes.

@@ -37,13 +37,12 @@ fn request(method: &str, path: &str) -> TestRequest {
 }
 
 #[actix_web::test]
-async fn routes_document_and_manual_agree() {
+async fn routes_document_and_table_agree() {
     let row = |line: &str| {
         let (method, path) = line.strip_prefix("| `")?.split('`').next()?.split_once(' ')?;
         Some((method.to_owned(), path.to_owned()))
     };
-    let manual = include_str!("../../../docs/operating/http.md");
-    assert_eq!(documented(), manual.lines().filter_map(row).collect());
+    assert_eq!(documented(), routes::table().lines().filter_map(row).collect());
     let app = init_service(App::new().app_data(site()).configure(configure)).await;
     for (method, path) in documented() {
         let response = call_service(&app, request(&method, &path).to_request()).await;

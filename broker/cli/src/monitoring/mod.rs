@@ -22,10 +22,10 @@ enum MonitoringCommand {
     /// Print the alerts as a rule file of Prometheus.
     #[command(after_help = "Example:\n  millrace monitoring rules > /etc/prometheus/millrace.yml")]
     Rules,
-    /// Print the Grafana boards for the cluster, its topics and its groups, one JSON document per line.
+    /// Print the Grafana dashboards for the cluster, its topics and its groups, one JSON document per line.
     #[command(after_help = "Example:\n  millrace monitoring dashboards /var/lib/grafana/dashboards")]
     Dashboards {
-        /// Write a file for each board into this directory instead.
+        /// Write a file for each dashboard into this directory instead.
         directory: Option<PathBuf>,
     },
 }

@@ -9,6 +9,8 @@ use std::collections::BTreeMap;
 use super::key::{ConfigError, Key, Kind, Scope, Synonym, Unit, Valid, range};
 use super::queue_keys::{LETTER_COPY, LETTER_TOPIC, LETTER_USER};
 
+const STREAMS: &str = "Only stored, since Millrace has no streams groups.";
+
 const fn key(name: &'static str, kind: Kind, doc: &'static str) -> Key {
     Key::new(name, kind, Scope::Group, doc)
 }
@@ -136,36 +138,16 @@ pub const GROUP_KEYS: &[Key] = &[
         &[of("group.share.session.timeout.ms")],
         "Time without a heartbeat after which a member is removed from a share group.",
     ),
-    millis(
-        "streams.assignment.interval.ms",
-        ASSIGNMENT,
-        &[of("group.streams.assignment.interval.ms")],
-        "Shortest time between two assignments of a streams group.",
-    ),
-    millis(
-        "streams.heartbeat.interval.ms",
-        HEARTBEAT,
-        &[of("group.streams.heartbeat.interval.ms")],
-        "Interval at which members of a streams group send heartbeats.",
-    ),
+    millis("streams.assignment.interval.ms", ASSIGNMENT, &[of("group.streams.assignment.interval.ms")], STREAMS),
+    millis("streams.heartbeat.interval.ms", HEARTBEAT, &[of("group.streams.heartbeat.interval.ms")], STREAMS),
     millis(
         "streams.initial.rebalance.delay.ms",
         [3_000, 0, INT],
         &[of("group.streams.initial.rebalance.delay.ms")],
-        "How long the first assignment of a streams group waits for more members.",
+        STREAMS,
     ),
-    count(
-        "streams.num.standby.replicas",
-        [0, 0, 2],
-        &[of("group.streams.num.standby.replicas")],
-        "Number of standby copies of each task of a streams group.",
-    ),
-    millis(
-        "streams.session.timeout.ms",
-        SESSION,
-        &[of("group.streams.session.timeout.ms")],
-        "Time without a heartbeat after which a member is removed from a streams group.",
-    ),
+    count("streams.num.standby.replicas", [0, 0, 2], &[of("group.streams.num.standby.replicas")], STREAMS),
+    millis("streams.session.timeout.ms", SESSION, &[of("group.streams.session.timeout.ms")], STREAMS),
 ];
 
 /// Looks up a group configuration key by name.
