@@ -174,10 +174,18 @@ fn malformed(codec: Codec, error: &dyn std::fmt::Display) -> CodecError {
 
 /// Reads all of `reader`, but fails as soon as the output exceeds `limit` bytes. This bounds the cost of a
 /// decompression bomb.
-fn read_bounded(codec: Codec, reader: impl Read, limit: usize) -> Result<Vec<u8>, CodecError> {
+fn read_bounded(codec: Codec, mut reader: impl Read, limit: usize) -> Result<Vec<u8>, CodecError> {
+    let mut read = |most: usize, into: &mut Vec<u8>| {
+        reader.by_ref().take(most as u64).read_to_end(into).map_err(|error| malformed(codec, &error))
+    };
     let mut decompressed = Vec::new();
-    let bound = u64::try_from(limit).unwrap_or(u64::MAX).saturating_add(1);
-    reader.take(bound).read_to_end(&mut decompressed).map_err(|error| malformed(codec, &error))?;
+    // A buffer that doubles up to the limit leaves four times as much with the allocator.
+    let doubled = limit / 4;
+    if read(doubled, &mut decompressed)? == doubled {
+        let rest = limit - doubled + 1;
+        decompressed.reserve_exact(rest);
+        read(rest, &mut decompressed)?;
+    }
     if decompressed.len() > limit {
         return Err(CodecError::TooLarge { codec, limit });
     }

@@ -189,7 +189,7 @@ fn invalid_batches_are_rejected_with_kafkas_codes() {
         let zeros = vec![0; 200 << 20];
         let bomb = batch(Codec::Zstd, &[&zeros]).to_vec();
         assert_eq!(produce(&mut client, "gzip", bomb), MESSAGE_TOO_LARGE);
-        // The allocator may still hold the smaller buffers, up to 250 MiB in all. A debug binary's code adds 55 MiB.
-        broker.is_sound(320 << 20);
+        // The allocator may still hold the smaller buffers, up to 180 MiB in all. A debug binary's code adds 75 MiB.
+        broker.is_sound(288 << 20);
     }
 }
