@@ -161,13 +161,14 @@ fn every_route_refuses_strangers_and_users_without_rights() {
             let path = template.replace("{name}", name).replace("{id}", name).replace("{partition}", "0");
             let path =
                 path.replace("{folder}/{file}", "shared/api.js").replace("{subject}", name).replace("{version}", "1");
-            client.send(&method, &path.replace("{number}", "1").replace("{key}", "a/b"), &json!({"name": name}))
+            let body = if template.contains("/queues") { json!({}) } else { json!({"name": name}) };
+            client.send(&method, &path.replace("{number}", "1").replace("{key}", "a/b"), &body)
         };
         let expected = match (&*method, template.trim_start_matches("/api/v1")) {
             (_, path) if open.contains(&path) => (200, 200),
             ("POST", "/session") => (400, 400),
             ("DELETE", "/session") => (401, 204),
-            ("GET", "/session" | "/openapi.json" | "/topics" | "/groups" | "/transactions") => (401, 200),
+            ("GET", "/session" | "/openapi.json" | "/topics" | "/groups" | "/queues" | "/transactions") => (401, 200),
             (_, path) if path.starts_with("/registry") => (401, 404),
             _ => (401, 403),
         };

@@ -331,7 +331,9 @@ fn the_format_is_that_of_earlier_releases() {
     let messages = calls.map(|call| Message::Call { token: 1, destination, call }).chain(answers);
     let samples = messages.map(|message| message.encode().body);
     // A changed byte can give the kind of a call that those releases do not have.
-    let is_known = |message: &Message| !matches!(message, Message::Call { call: RoutedCall::Point(..), .. });
+    let is_known = |message: &Message| {
+        !matches!(message, Message::Call { call: RoutedCall::Point(..) | RoutedCall::Letters(..), .. })
+    };
     let recode = |bytes: &[u8]| Some(Message::decode(bytes.to_vec().into()).ok().filter(is_known)?.encode().body);
     assert_eq!(millrace_types::field::fingerprint(samples, recode), 0x9c59_a652_6543_5635);
 }
