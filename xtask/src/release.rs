@@ -17,6 +17,9 @@ use crate::{api, cargo, fuzz, git, mutations, package, script, seeds};
 /// the searches that the part `mutations` runs.
 const NOT_RUN: &[&str] = &["print_trace", "child_", "a_thread_panics", "seeds_notice_their_mutations"];
 
+/// All files but documents and figures, as Git's paths. So a release can write down its results without voiding them.
+const CODE: &[&str] = &["--", ".", ":!*.md", ":!docs", ":!bench/results"];
+
 /// A part of the checks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, ValueEnum)]
 enum Part {
@@ -132,7 +135,7 @@ pub(crate) fn run(root: &Path, options: &Options) -> Result<(), String> {
 /// The code under test.
 #[derive(Debug, PartialEq, Eq)]
 struct Subject {
-    /// None if the checkout has uncommitted changes.
+    /// The last commit that has changed [`CODE`]. None if that has uncommitted changes.
     commit: Option<String>,
     /// The hash of the file in `--binary`.
     binary: Option<String>,
@@ -140,7 +143,8 @@ struct Subject {
 
 impl Subject {
     fn read(root: &Path, options: &Options) -> Result<Self, String> {
-        let commit = git::changed(root, "HEAD")?.is_empty().then(|| git::output(root, &["rev-parse", "HEAD"]));
+        let ask = |command: &[&str]| git::output(root, &[command, CODE].concat());
+        let commit = ask(&["status", "--porcelain"])?.is_empty().then(|| ask(&["log", "-1", "--format=%H"]));
         let hash = |file| git::output(root, &["hash-object", &package::program(root, Some(file))?.to_string_lossy()]);
         Ok(Self { commit: commit.transpose()?, binary: options.binary.as_deref().map(hash).transpose()? })
     }
