@@ -17,9 +17,9 @@ pub(crate) struct Kind {
 }
 
 pub(crate) const KINDS: &[Kind] = &[
-    Kind { option: "", in_gate: 100, help: None },
-    Kind { option: "--cluster", in_gate: 30, help: None },
-    Kind { option: "--membership", in_gate: 75, help: Some("Let brokers join and leave") },
+    Kind { option: "", in_gate: 50, help: None },
+    Kind { option: "--cluster", in_gate: 20, help: None },
+    Kind { option: "--membership", in_gate: 40, help: Some("Let brokers join and leave") },
     Kind { option: "--exactly-once", in_gate: 15, help: Some("Add compacted topics, transactions and KIP-848 groups") },
     Kind { option: "--security", in_gate: 15, help: Some("Add logins, ACLs and quotas") },
     Kind { option: "--share", in_gate: 15, help: Some("Add a share group") },
