@@ -117,6 +117,8 @@ pub struct ReadPlan {
     pub needs_keys: bool,
     /// Its room for the partition's delayed jobs, by which the leader refuses new ones.
     pub room: DelayRoom,
+    /// Whether a job waits for an acknowledgement of this member.
+    pub awaits_member: bool,
 }
 
 /// The unfinished jobs of a group in one partition.

@@ -265,7 +265,7 @@ impl ShareAnswer {
 
 fn write_plan(writer: &mut Writer, plan: Option<&ReadPlan>) {
     let Some(plan) = plan else { return writer.int8(-1) };
-    writer.int8(i8::from(plan.needs_keys) | ((plan.room as i8) << 1));
+    writer.int8(i8::from(plan.needs_keys) | ((plan.room as i8) << 1) | (i8::from(plan.awaits_member) << 3));
     writer.int64(plan.inspect_from);
     write_ranges(writer, &plan.ranges);
 }
@@ -276,7 +276,8 @@ fn read_plan(reader: &mut Reader<'_>) -> Result<Option<ReadPlan>, FormatError> {
         return Ok(None);
     }
     let (inspect_from, ranges) = (reader.int64("inspectFrom")?, read_ranges(reader)?);
-    Ok(Some(ReadPlan { ranges, inspect_from, needs_keys: flags & 1 != 0, room: room_of(flags) }))
+    let (needs_keys, awaits_member) = (flags & 1 != 0, flags & 8 != 0);
+    Ok(Some(ReadPlan { ranges, inspect_from, needs_keys, room: room_of(flags), awaits_member }))
 }
 
 impl JobCounts {

@@ -210,12 +210,19 @@ impl Delivery {
             self.may_admit(rules).then(|| self.next..=self.next.saturating_add(self.room(rules).max(MIN_FRESH) - 1));
         let held = self.runs.iter().filter(|run| run.lock.as_ref().is_some_and(|lock| &*lock.owner == member));
         let held = held.flat_map(|run| run.first..=run.last).take(MAX_RANGES / 4);
-        let successors = held.filter_map(|offset| self.queue.keys.as_ref()?.successor(offset));
+        let mut successors = held.filter_map(|offset| self.queue.keys.as_ref()?.successor(offset)).peekable();
+        let awaits_member = successors.peek().is_some();
         let mut ranges: Vec<Offsets> = wanted.chain(fresh).take(MAX_RANGES).collect();
         let successors: Vec<Offsets> = successors.filter(|at| !covers(&ranges, *at)).map(|at| at..=at).collect();
         ranges.extend(successors);
         ranges.sort_by_key(|range| *range.start());
-        ReadPlan { ranges, inspect_from, needs_keys: self.queue.is_ordered, room: self.delay_room(rules) }
+        ReadPlan {
+            ranges,
+            inspect_from,
+            needs_keys: self.queue.is_ordered,
+            room: self.delay_room(rules),
+            awaits_member,
+        }
     }
 
     fn has_memory(&self, rules: &Rules) -> bool {

@@ -246,7 +246,9 @@ impl Sharing {
                 part.exchanged(result);
             }
         }
-        let is_withheld = self.parts.iter().any(|part| part.position == Some(SharePosition::Withheld));
+        let is_withheld = self.parts.iter().any(|part| {
+            part.position == Some(SharePosition::Withheld) || part.plan.as_ref().is_some_and(|plan| plan.awaits_member)
+        });
         if let Some(wanted) = self.wanted.as_mut().filter(|_| is_withheld) {
             wanted.deadline = wanted.deadline.min(cx.now.instant.after(WITHHELD_WAIT));
         }

@@ -104,6 +104,17 @@ fn a_partition_refuses_jobs_while_its_coordinator_lacks_memory() {
 }
 
 #[test]
+fn a_fetch_does_not_wait_for_a_job_that_waits_for_its_own_member() {
+    let mut scene = Scene::new(&[EARLIEST, ("share.ordering", "key")]);
+    scene.schedule(Codec::None, &[("a", 0), ("a", 0)]);
+    assert_eq!(acquired(&scene.fetch("a", 9)), [(0, 0, 1)]);
+    ["a", "b"].into_iter().for_each(|member| scene.send(member, |_| {}));
+    scene.pass(20);
+    assert_eq!(acquired(&scene.received("a").expect("the acknowledgement needs the connection")), []);
+    assert_eq!(scene.received("b"), None);
+}
+
+#[test]
 fn the_keys_of_compressed_batches_keep_their_order() {
     let mut scene = Scene::new(&[EARLIEST, ("share.ordering", "key")]);
     scene.schedule(Codec::Zstd, &[("a", 0), ("a", 0), ("", 0), ("", 0)]);
