@@ -44,7 +44,8 @@ PHASES = {"old release": 4, "upgrade": 4, "finalized": 2, "kills": 6, "kills wit
 LEAST_JUDGED_MINUTES = 30
 SAMPLE_SECONDS = 2
 # The most that a median may rise from the second to the last quarter of a phase. The first quarter is the warm-up.
-TOLERANCES = {"memory MiB": 4.0, "descriptors": 8.0, "threads": 2.0, "disk MiB": 1.0}
+# The threads of the store come and go with its latency.
+TOLERANCES = {"memory MiB": 4.0, "descriptors": 8.0, "threads": 8.0, "disk MiB": 1.0}
 # Everything that grows up to a limit gets one that these workloads reach within minutes.
 SETTINGS = [
     "log.retention.check.interval.ms=1000",
@@ -321,6 +322,8 @@ def main() -> None:
     need("build millrace-bench, or name it with --bench", str(options.bench))
     need("see https://go.dev/doc/install", "go")
     options.old = options.old or releases.built(OLD_RELEASE)
+    # Huge pages and the allocator's spare pages make 10 MiB of live data look like 110 to 170, and would hide a leak.
+    os.environ |= {"MIMALLOC_ALLOW_THP": "0", "MIMALLOC_PURGE_DELAY": "0"}
     # Without a handler, this signal would leave the brokers and the store running.
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     print(f"{options.minutes:g} minutes with --seed {options.seed}", flush=True)
