@@ -122,9 +122,9 @@ impl<'a> Findings<'a> {
     pub(super) fn name_absent(&mut self, id: BrokerId) {
         let gossip = match self.topic.brokers.get(&id).and_then(|broker| broker.gossip) {
             Some(Liveness::Alive) => {
-                ", but gossip finds it alive: it has just stopped, or the network to it is cut in one direction"
+                ", but it was seen a moment ago: it has just stopped, or the network to it works in only one direction"
             }
-            Some(Liveness::Down) => ", and gossip finds it down",
+            Some(Liveness::Down) => ", and the other brokers consider it down",
             Some(Liveness::Suspect) | None => "",
         };
         self.say(format!("Broker {id} is unreachable{gossip}."));

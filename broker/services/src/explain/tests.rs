@@ -191,7 +191,7 @@ fn a_missing_follower_is_named_with_its_cause() {
             |s| s.stop(3).with(|s| s.broker(3).gossip = Some(Liveness::Alive)),
             UNDER,
             "broker 3 to return",
-            &["gossip finds it alive", "cut in one direction"],
+            &["seen a moment ago", "only one direction"],
         ),
         (|s| s.stop(3).with(|s| s.broker(3).is_leaving = true), UNDER, "the place of broker 3", &["!Start"]),
         (|s| s.witness().stop(3), UNDER, "broker 3 to return", &["Broker 3 is a witness"]),

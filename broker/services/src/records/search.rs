@@ -35,7 +35,8 @@ const TIME: Duration = Duration::from_secs(5);
 /// The records that were found, and how far the search has come.
 #[derive(Debug, Serialize, ToSchema)]
 pub struct SearchResult {
-    /// The records, as `millrace consume --json` prints them.
+    /// The records, as `millrace consume --json` prints them. One that names a schema also has `value_decoded` or
+    /// `value_decode_error`, and the same for its key.
     #[schema(value_type = Vec<Object>)]
     records: [(); 0],
     /// Why the search has stopped.

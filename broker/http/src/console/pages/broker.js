@@ -23,7 +23,7 @@ function facts({ address, peer_address: peer, rack, role, acceptor, gossip, witn
   return [
     address, peer && `peers on ${peer}`, rack && `rack ${rack}`, version && `version ${version}`,
     role === "witness" && "stores no records", witnesses > 0 && `witness of ${plural(witnesses, "partition")}`,
-    acceptor && "acceptor", gossip && `${gossip} by gossip`,
+    acceptor && "acceptor", gossip && `seen as ${gossip}`,
   ].filter(Boolean).join(" · ");
 }
 
