@@ -109,7 +109,7 @@ fn a_fetch_does_not_wait_for_a_job_that_waits_for_its_own_member() {
     scene.schedule(Codec::None, &[("a", 0), ("a", 0)]);
     assert_eq!(acquired(&scene.fetch("a", 9)), [(0, 0, 1)]);
     ["a", "b"].into_iter().for_each(|member| scene.send(member, |_| {}));
-    scene.pass(20);
+    scene.pass(100);
     assert_eq!(acquired(&scene.received("a").expect("the acknowledgement needs the connection")), []);
     assert_eq!(scene.received("b"), None);
 }
