@@ -31,7 +31,8 @@ use crate::world::tasks::Boxed;
 pub(super) const TIMING: Timing = Timing {
     round: Duration::from_millis(400),
     still: Duration::from_millis(300),
-    patience: Duration::from_millis(500),
+    // Half of it must cover two waits of a fetch and a tick, or a source without topic ids is never confirmed.
+    patience: Duration::from_millis(1_400),
     poll: Duration::from_millis(100),
     note: Duration::from_millis(1_000),
     markers: Duration::from_millis(700),
