@@ -42,10 +42,10 @@ impl Keys {
         self.by_key.range((key, 0)..=(key, Offset::MAX)).next().map(|(_, offset)| *offset)
     }
 
-    /// The next record with the key of the one at `offset`.
-    pub(super) fn successor(&self, offset: Offset) -> Option<Offset> {
-        let key = *self.by_offset.get(&offset)?;
-        self.by_key.range((key, offset + 1)..=(key, Offset::MAX)).next().map(|(_, next)| *next)
+    /// For each record at `offsets`, the next one with its key.
+    pub(super) fn successors(&self, offsets: Offsets) -> impl Iterator<Item = Offset> {
+        let next = |(at, key): (&Offset, &u64)| self.by_key.range((*key, at + 1)..=(*key, Offset::MAX)).next();
+        self.by_offset.range(offsets).filter_map(next).map(|(_, offset)| *offset)
     }
 
     /// Removes the `finished` records, and returns the records that are now the first of those keys.

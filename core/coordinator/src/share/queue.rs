@@ -208,9 +208,10 @@ impl Delivery {
         let wanted = self.runs.iter().map(|run| from(run)..=run.last).filter(|offsets| !offsets.is_empty());
         let fresh =
             self.may_admit(rules).then(|| self.next..=self.next.saturating_add(self.room(rules).max(MIN_FRESH) - 1));
-        let held = self.runs.iter().filter(|run| run.lock.as_ref().is_some_and(|lock| &*lock.owner == member));
-        let held = held.flat_map(|run| run.first..=run.last).take(MAX_RANGES / 4);
-        let mut successors = held.filter_map(|offset| self.queue.keys.as_ref()?.successor(offset)).peekable();
+        let held = || self.runs.iter().filter(|run| run.lock.as_ref().is_some_and(|lock| &*lock.owner == member));
+        let successors =
+            self.queue.keys.iter().flat_map(|keys| held().flat_map(|run| keys.successors(run.first..=run.last)));
+        let mut successors = successors.take(MAX_RANGES / 4).peekable();
         let awaits_member = successors.peek().is_some();
         let mut ranges: Vec<Offsets> = wanted.chain(fresh).take(MAX_RANGES).collect();
         let successors: Vec<Offsets> = successors.filter(|at| !covers(&ranges, *at)).map(|at| at..=at).collect();

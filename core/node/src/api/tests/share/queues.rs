@@ -115,6 +115,17 @@ fn a_fetch_does_not_wait_for_a_job_that_waits_for_its_own_member() {
 }
 
 #[test]
+fn a_fetch_does_not_wait_if_only_the_last_of_many_jobs_of_its_member_has_a_successor() {
+    let mut scene = Scene::new(&[EARLIEST, ("share.ordering", "key")]);
+    let keys: Vec<String> = (0..100).chain([99]).map(|key| key.to_string()).collect();
+    scene.schedule(Codec::None, &keys.iter().map(|key| (key.as_str(), 0)).collect::<Vec<_>>());
+    assert_eq!(acquired(&scene.fetch("a", 200)), [(0, 99, 1)]);
+    scene.send("a", |_| {});
+    scene.pass(100);
+    assert_eq!(acquired(&scene.received("a").expect("the acknowledgement needs the connection")), []);
+}
+
+#[test]
 fn the_keys_of_compressed_batches_keep_their_order() {
     let mut scene = Scene::new(&[EARLIEST, ("share.ordering", "key")]);
     scene.schedule(Codec::Zstd, &[("a", 0), ("a", 0), ("", 0), ("", 0)]);
