@@ -106,8 +106,7 @@ fn text(
     let set: Vec<String> =
         set.map(|config| format!("  {}={}", config.name, config.value.as_deref().unwrap_or(""))).collect();
     let id = topic.id.as_deref().unwrap_or("-");
-    let title = set.first().map(|_| "configuration set for this topic or the cluster:".to_owned());
-    let title = Vec::from_iter(title);
+    let title = if set.is_empty() { vec![] } else { vec!["configuration set for this topic or the cluster:".into()] };
     [vec![format!("topic {}  id {id}", topic.name)], table(&rows), title, set].concat()
 }
 
