@@ -1,9 +1,11 @@
 //! Builds the packages and their checksums: the binary with its symbols in a separate file, an archive of it, the
 //! Debian package, the image and the chart.
 
+use std::collections::BTreeSet;
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::time::SystemTime;
 use std::{fs, io};
 
 use clap::{Args, ValueEnum};
@@ -46,6 +48,7 @@ pub(crate) struct Options {
 /// Builds the selected packages, also after one has failed.
 pub(crate) fn run(root: &Path, options: &Options) -> Result<(), String> {
     let kinds = if options.kinds.is_empty() { Kind::value_variants() } else { &options.kinds[..] };
+    let earlier = files(&root.join(FOLDER)).map_err(|error| format!("cannot list {FOLDER}: {error}"))?;
     let needs_binary = kinds.iter().any(|kind| *kind != Kind::Chart);
     let binary = if needs_binary { program(root, options.binary.as_deref())? } else { PathBuf::new() };
     let (binary, folder, base) = (binary.as_os_str(), FOLDER.as_ref(), options.base.as_deref().unwrap_or_default());
@@ -57,15 +60,23 @@ pub(crate) fn run(root: &Path, options: &Options) -> Result<(), String> {
         Kind::Chart => script::run(root, "packaging/helm/build.sh", &[folder]),
     };
     all_passed(kinds.iter().map(build))?;
-    write_sums(&root.join(FOLDER)).map_err(|error| format!("cannot write {FOLDER}/{SUMS}: {error}"))
+    write_sums(&root.join(FOLDER), &earlier).map_err(|error| format!("cannot write {FOLDER}/{SUMS}: {error}"))
 }
 
-/// Writes the checksums of all files in `folder`, as `sha256sum -c` reads them.
-fn write_sums(folder: &Path) -> io::Result<()> {
+/// The names of files, each with the time of its last change.
+type Files = BTreeSet<(OsString, SystemTime)>;
+
+fn files(folder: &Path) -> io::Result<Files> {
     fs::create_dir_all(folder)?;
-    let mut names = fs::read_dir(folder)?.map(|entry| Ok(entry?.file_name())).collect::<io::Result<Vec<_>>>()?;
-    names.retain(|name| name != SUMS && folder.join(name).is_file());
-    names.sort();
+    let entries = fs::read_dir(folder)?.collect::<io::Result<Vec<_>>>()?;
+    let files = entries.iter().filter(|entry| entry.path().is_file());
+    files.map(|entry| Ok((entry.file_name(), entry.metadata()?.modified()?))).collect()
+}
+
+/// Writes the checksums of the new files in `folder`, as `sha256sum -c` reads them. The `earlier` ones may be from
+/// another commit.
+fn write_sums(folder: &Path, earlier: &Files) -> io::Result<()> {
+    let names: Vec<_> = files(folder)?.difference(earlier).map(|(name, _)| name.clone()).collect();
     if names.is_empty() {
         return Ok(());
     }
@@ -110,6 +121,20 @@ mod tests {
     use super::*;
 
     const VERSION: &str = env!("CARGO_PKG_VERSION");
+
+    #[test]
+    fn the_checksums_leave_out_the_files_of_an_earlier_build() {
+        let folder = tempfile::tempdir().unwrap();
+        let folder = folder.path();
+        for name in ["stale", "rebuilt", SUMS] {
+            fs::File::create(folder.join(name)).unwrap().set_modified(SystemTime::UNIX_EPOCH).unwrap();
+        }
+        let earlier = files(folder).unwrap();
+        ["rebuilt", "new"].into_iter().for_each(|name| fs::write(folder.join(name), name).unwrap());
+        write_sums(folder, &earlier).unwrap();
+        let sums = fs::read_to_string(folder.join(SUMS)).unwrap();
+        assert_eq!(sums.lines().map(|line| &line[66..]).collect::<Vec<_>>(), ["new", "rebuilt"]);
+    }
 
     #[test]
     fn the_chart_and_the_change_log_have_the_version_of_the_crates() {
