@@ -19,6 +19,8 @@ const NOT_RUN: &[&str] = &["print_trace", "child_", "a_thread_panics", "seeds_no
 
 /// All files but documents and figures, as Git's paths. So a release can write down its results without voiding them.
 const CODE: &[&str] = &["--", ".", ":!*.md", ":!docs", ":!bench/results"];
+/// The folders of [`CODE`] that no package contains. A mended check does not void the results of the others.
+const CHECKS: &[&str] = &[":!.ci", ":!bench", ":!testing/checks", ":!testing/sim", ":!xtask"];
 
 /// A part of the checks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, ValueEnum)]
@@ -135,7 +137,7 @@ pub(crate) fn run(root: &Path, options: &Options) -> Result<(), String> {
 /// The code under test.
 #[derive(Debug, PartialEq, Eq)]
 struct Subject {
-    /// The last commit that has changed [`CODE`]. None if that has uncommitted changes.
+    /// The last commit that has changed [`CODE`] outside [`CHECKS`]. None if any code has uncommitted changes.
     commit: Option<String>,
     /// The hash of the file in `--binary`.
     binary: Option<String>,
@@ -143,8 +145,8 @@ struct Subject {
 
 impl Subject {
     fn read(root: &Path, options: &Options) -> Result<Self, String> {
-        let ask = |command: &[&str]| git::output(root, &[command, CODE].concat());
-        let commit = ask(&["status", "--porcelain"])?.is_empty().then(|| ask(&["log", "-1", "--format=%H"]));
+        let is_clean = git::output(root, &[&["status", "--porcelain"], CODE].concat())?.is_empty();
+        let commit = is_clean.then(|| git::output(root, &[&["log", "-1", "--format=%H"], CODE, CHECKS].concat()));
         let hash = |file| git::output(root, &["hash-object", &package::program(root, Some(file))?.to_string_lossy()]);
         Ok(Self { commit: commit.transpose()?, binary: options.binary.as_deref().map(hash).transpose()? })
     }
