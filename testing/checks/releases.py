@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import argparse
 import shutil
+import subprocess
 import tomllib
 from contextlib import closing
 from pathlib import Path
@@ -116,6 +117,11 @@ def roll(binary: Path, old: Path) -> str:
             read_back(cluster, writer)
         errors = [line for one in cluster.brokers for line in one.log.read_text().splitlines() if " ERROR " in line]
         assert not errors, errors
+        broker.kill()
+        refusal = subprocess.run([old, *broker.command()[1:]], capture_output=True, text=True, timeout=60, check=False)
+        assert refusal.returncode and "upgrade" in refusal.stderr, f"the old release must refuse the start: {refusal}"
+        cluster.start(broker)
+        until("all replicas", lambda: cluster.http("GET", "/api/v1/cluster/health")[1]["status"] == "healthy")
     return f"{old.name:.7} is upgraded under load: {sum(len(writer.records) for writer in writers)} records"
 
 

@@ -17,6 +17,7 @@ use serde_json::value::{RawValue, to_raw_value};
 
 use super::{Change, Entry, EntryError, NewAssignments, TopicRecord};
 use crate::identity::Acceptor;
+use crate::membership::{FEATURE_LEVEL, MembershipChange};
 use crate::reassignment::TopicTargets;
 use crate::topic::Assignment;
 
@@ -97,7 +98,13 @@ const WITH_REASSIGNMENT: u16 = 4;
 const WITH_MEMBERSHIP: u16 = 5;
 
 /// The latest version that this release can read.
-const READER_VERSION: u16 = 5;
+const READER_VERSION: u16 = with_level(FEATURE_LEVEL);
+
+/// The version of a change that sets the feature `level`. From level 3 on, each has a version of its own. The previous
+/// release would otherwise start after the finalization, and ignore the settings that it does not know.
+const fn with_level(level: u16) -> u16 {
+    WITH_MEMBERSHIP.saturating_add(level.saturating_sub(2))
+}
 
 impl Entry {
     /// Encodes the entry. Equal entries have equal bytes, since every map in them is ordered.
@@ -163,6 +170,8 @@ impl Change {
             Self::Adoption(change) => ("Adoption", to_raw_value(change)?),
         };
         let version = match self {
+            Self::Membership(MembershipChange::SetFeature(level)) => with_level(*level),
+            Self::Membership(MembershipChange::Restore(state)) => with_level(state.feature_level),
             Self::Membership(_) => WITH_MEMBERSHIP,
             Self::Genesis { acceptors, .. } if !acceptors.is_empty() => GENESIS_WITH_ACCEPTORS,
             _ if self.assignments().iter().any(|one| one.reassignment.is_some()) => WITH_REASSIGNMENT,
@@ -349,13 +358,25 @@ mod tests {
     }
 
     #[test]
+    fn a_release_refuses_a_higher_feature_level_in_an_entry_and_in_a_snapshot() {
+        for (level, version) in [(1, 5), (2, 5), (3, 6), (FEATURE_LEVEL + 1, READER_VERSION + 1)] {
+            let state = crate::membership::Membership { feature_level: level, ..Default::default() };
+            for change in [MembershipChange::SetFeature(level), MembershipChange::Restore(state.into())] {
+                let envelope = Change::Membership(change).to_envelope().unwrap();
+                assert_eq!(envelope.min_reader, version);
+                assert_eq!(Change::from_envelope(envelope).is_ok(), level <= FEATURE_LEVEL);
+            }
+        }
+    }
+
+    #[test]
     fn an_unknown_required_change_is_refused() {
         let unknown = br#"[{"kind":"Decommission","version":3,"minReader":1,"body":{}}]"#;
         let error = Entry::decode(unknown).unwrap_err();
         assert!(matches!(error, EntryError::UnknownKind { ref kind, version: 3 } if kind == "Decommission"), "{error}");
-        let newer = br#"[{"kind":"DeleteTopic","version":9,"minReader":6,"body":{}}]"#;
+        let newer = br#"[{"kind":"DeleteTopic","version":9,"minReader":7,"body":{}}]"#;
         let error = Entry::decode(newer).unwrap_err();
-        assert!(matches!(error, EntryError::TooNew { min_reader: 6, supported: 5, .. }), "{error}");
+        assert!(matches!(error, EntryError::TooNew { min_reader: 7, supported: 6, .. }), "{error}");
     }
 
     #[test]
