@@ -20,16 +20,19 @@ pub struct ShortTopic {
 }
 
 /// Lists the internal topics that have too few replicas. A broker that is alone has none, since it cannot do better.
+/// Nor has a cluster in which they are on all data brokers, and have a witness.
 #[must_use]
 pub fn short_topics(image: &Image) -> Vec<ShortTopic> {
     let brokers = image.staying_brokers().count();
     let short = |name: &'static str| {
-        let replicas = image.topic(name)?.partitions.iter().map(|known| known.replicas.len()).min()?;
+        let partitions = &image.topic(name)?.partitions;
+        let replicas = partitions.iter().map(|known| known.replicas.len()).min()?;
         let factor = usize::try_from(image.defaults().internal_replication_factor(name)).unwrap_or(0);
         // Two replicas without a third voter stop when either broker stops, so they are given only on request.
         let possible = if brokers < 3 && factor > 2 { 0 } else { image.data_brokers().count() };
         let aim = if image.membership().is_finalized() { factor.min(possible) } else { 0 };
-        (replicas < factor).then_some(ShortTopic { name, replicas, factor, aim })
+        let has_witness = replicas >= image.data_brokers().count() && partitions.iter().all(|it| it.witness.is_some());
+        (replicas < factor && !has_witness).then_some(ShortTopic { name, replicas, factor, aim })
     };
     [CONSUMER_OFFSETS, TRANSACTION_STATE, SCHEMAS].into_iter().filter(|_| brokers > 1).filter_map(short).collect()
 }
@@ -61,7 +64,30 @@ impl fmt::Display for ShortTopic {
         if self.is_raised() {
             write!(f, "The cluster raises it to {aim} while that many brokers are reachable and have disk space.")
         } else {
-            write!(f, "The cluster raises it once it has {factor} brokers and its upgrade is finalized.")
+            write!(f, "The cluster raises it once it has {factor} data brokers and its upgrade is finalized.")
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use millrace_types::{BrokerId, TopicId};
+
+    use super::*;
+    use crate::image::tests::{broker, image};
+    use crate::{Broker, BrokerRole, Change, Entry, TopicRecord, apply};
+
+    #[test]
+    fn two_replicas_and_a_witness_are_enough_for_two_data_brokers() {
+        let witness = Some(BrokerId(9));
+        for (data_brokers, witness, short) in [(2, witness, 0), (2, None, 1), (3, witness, 1)] {
+            let mut image = image(data_brokers, &[]);
+            let partitions = vec![Assignment { witness, ..Assignment::new(vec![BrokerId(1), BrokerId(2)]) }];
+            let (id, name) = (TopicId(uuid::Uuid::from_u128(1)), CONSUMER_OFFSETS.to_owned());
+            let topic = Change::CreateTopic(TopicRecord { id, name, partitions, overrides: [].into() });
+            let third = Change::RegisterBroker(Broker { role: BrokerRole::Witness, ..broker(9) });
+            apply(&mut image, &Entry::new(vec![third, topic])).unwrap();
+            assert_eq!(short_topics(&image).len(), short, "{data_brokers} {witness:?}");
         }
     }
 }
