@@ -40,6 +40,8 @@ class Job:
     due: float
     # The answers of the database. It repeats the last one.
     answers: list[int]
+    # The time of its first attempts.
+    seconds: float = 0
     place: tuple[int, int] | None = None
     attempts: list[tuple[float, str, int]] = field(default_factory=list)
 
@@ -56,11 +58,13 @@ def database(port: int, jobs: list[Job]) -> Iterator[None]:
         def handle(self) -> None:
             worker, number = self.rfile.readline().decode().split()
             job = jobs[int(number)]
+            # A slow job is still running when its broker is killed.
+            time.sleep(job.seconds if not job.attempts else 0)
             answer = job.answers[min(len(job.attempts), len(job.answers) - 1)]
             job.attempts.append((time.time(), worker, answer))
             self.wfile.write(b"%d\n" % answer)
 
-    class Server(socketserver.TCPServer):
+    class Server(socketserver.ThreadingTCPServer):
         allow_reuse_address = True
 
     with Server(("127.0.0.1", port), Handler) as server:
@@ -108,6 +112,7 @@ def producing(cluster: Cluster, jobs: list[Job], answers: Callable[[], list[int]
         while not stop.wait(0.025):
             delay = random.uniform(0.2, 3) if random.random() < 0.05 else 0
             job = Job(f"key-{random.randrange(KEYS)}", int((time.time() + delay) * 1000) / 1000, answers())
+            job.seconds = 0.5 if random.random() < 0.03 else 0
             jobs.append(job)
 
             def written(error: KafkaError | None, record: Message, job: Job = job) -> None:
@@ -153,7 +158,8 @@ def check_jobs(jobs: list[Job], letters: dict[int, float], ordered_from: int = 0
         assert first >= job.due, f"job {number} has come early: {job}"
         assert first >= ended[job.key], f"job {number} has overtaken its predecessor: {job}"
         if number >= ordered_from:
-            ended[job.key] = end
+            # A late repetition would overwrite the work of the next job.
+            ended[job.key] = max([end, *(at for at, _, answer in job.attempts if answer == 0)])
 
 
 def judge(cluster: Cluster, jobs: list[Job]) -> tuple[int, str]:

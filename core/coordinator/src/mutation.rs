@@ -80,6 +80,8 @@ pub enum Mutation {
     ForgetKeys,
     /// Queues Q6: a coordinator whose metadata is behind drops the order and the letters of a group.
     TrustOldSettings,
+    /// Queues Q7: a job of an ordered group is delivered again while a worker that is out of reach may still run it.
+    OvertakeLostWorker,
     /// Security S12: a member that subscribes by pattern receives a topic that it may not describe.
     AssignHiddenTopic,
     /// Security S12: the assignor runs before the hidden matches of a new pattern are known.

@@ -100,6 +100,8 @@ pub struct ShareOrigin {
     pub response: u64,
     /// Whether an earlier call with the same acknowledgements has failed. That call may have taken effect.
     pub is_repeat: bool,
+    /// Whether the session ends because its connection has, and not at the member's request.
+    pub is_cut: bool,
 }
 
 /// The part of a [`ShareCall::Exchange`] that concerns one partition.

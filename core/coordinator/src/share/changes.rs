@@ -155,7 +155,8 @@ impl ShareGroup {
             for run in &mut delivery.runs {
                 run.lock.iter_mut().for_each(|lock| lock.until = until);
                 if let Some(Hold::Backoff(end, due)) = &mut run.hold {
-                    *end = rules.instant_of(*due, settings.max_backoff.max(settings.backoff));
+                    *end =
+                        rules.instant_of(*due, settings.max_backoff.max(settings.backoff).max(settings.lock_duration));
                 }
             }
             // A crash can cut a removal of many pages short.

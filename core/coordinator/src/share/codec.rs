@@ -30,6 +30,7 @@ const COUNT_JOBS: i8 = 5;
 /// The flags of an exchange with an origin.
 const REPEAT: i8 = 1;
 const EXACT: i8 = 2;
+const CUT: i8 = 4;
 
 /// The positions that are not offsets.
 const UNSET: i64 = -1;
@@ -59,7 +60,8 @@ impl ShareCall {
                     for number in [origin.process, origin.connection, origin.response] {
                         writer.int64(number.cast_signed());
                     }
-                    writer.int8((i8::from(origin.is_repeat) * REPEAT) | (i8::from(*is_exact) * EXACT));
+                    let flags = [(origin.is_repeat, REPEAT), (*is_exact, EXACT), (origin.is_cut, CUT)];
+                    writer.int8(flags.into_iter().map(|(is_set, flag)| i8::from(is_set) * flag).sum());
                     partitions.iter().for_each(|partition| write_epochs(writer, &partition.epochs));
                 };
                 let queues =
@@ -119,7 +121,8 @@ impl ShareCall {
             let mut number = |field| reader.int64(field).map(i64::cast_unsigned);
             let (process, connection, response) = (number("process")?, number("connection")?, number("response")?);
             let flags = reader.int8("flags")?;
-            *origin = Some(ShareOrigin { process, connection, response, is_repeat: flags & REPEAT != 0 });
+            let (is_repeat, is_cut) = (flags & REPEAT != 0, flags & CUT != 0);
+            *origin = Some(ShareOrigin { process, connection, response, is_repeat, is_cut });
             *is_exact = flags & EXACT != 0;
             for partition in partitions {
                 partition.epochs = read_epochs(reader)?;

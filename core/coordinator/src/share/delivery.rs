@@ -280,11 +280,16 @@ impl Delivery {
         self.queue.given_up += given_up;
     }
 
-    /// Releases the records whose lock `is_void`, and does not count their delivery.
-    pub(super) fn take_back(&mut self, is_void: impl Fn(&Lock) -> bool) {
+    /// Releases the records whose lock `is_void`, and does not count their delivery. They then wait for their `hold`.
+    pub(super) fn take_back(&mut self, is_void: impl Fn(&Lock) -> bool, hold: impl Fn(&Lock) -> Option<Hold>) {
         let is_affected = |run: &Run| run.lock.as_ref().is_some_and(&is_void);
         if self.runs.iter().any(is_affected) {
-            let undo = |run: Run| Run { count: (run.count - 1).max(0), lock: None, ..run };
+            let undo = |run: Run| Run {
+                count: (run.count - 1).max(0),
+                hold: run.lock.as_ref().and_then(&hold),
+                lock: None,
+                ..run
+            };
             self.edit(&[0..=Offset::MAX], |run, _| Some(if is_affected(&run) { undo(run) } else { run }));
         }
     }

@@ -9,6 +9,7 @@ use millrace_types::{BrokerId, ErrorCode, TopicPartition};
 use super::acquire::Demand;
 use super::delivery::{Lock, Response};
 use super::leader::Leader;
+use super::queue::Rules;
 use super::{Due, Env, ShareGroup, ShareGroups, Wait, Work};
 use crate::request::share::{PartitionExchange, ShareCall, ShareOrigin};
 use crate::response::GroupResponse;
@@ -65,7 +66,7 @@ impl ShareGroups {
                 Due::Session(member) => group.expire_member(&member, work),
                 Due::Letters(_) => {}
                 Due::Records(partition) => {
-                    group.release(partition, work, |lock| lock.until <= now);
+                    group.release(partition, work, |lock, _| lock.until <= now);
                     group.set_timer(partition, work);
                 }
                 Due::Wait(member, broker) => group.end_wait((member, broker), work),
@@ -115,7 +116,9 @@ impl ShareGroup {
             match self.partitions.get_mut(&request.partition) {
                 Some(delivery) if closes && stop != Some(SharePosition::Fenced) => {
                     let rules = delivery.configure(work.rules());
-                    delivery.release(&rules, |held| ends_with_session(held, &lock));
+                    if !(origin.is_some_and(|origin| origin.is_cut) && rules.awaits_lost_workers()) {
+                        delivery.release(&rules, |held| ends_with_session(held, &lock));
+                    }
                 }
                 Some(delivery) if is_member && stop.is_none() => {
                     let rules = delivery.configure(work.rules());
@@ -164,7 +167,7 @@ impl ShareGroup {
         };
         let rules = delivery.configure(work.rules());
         let holder = Some(lock).filter(|_| origin.is_none() || !delivery.leader.has_replaced(request.leader_epoch));
-        delivery.take_back(|held| holder.is_some_and(|caller| was_never_sent(held, caller)));
+        delivery.take_back(|held| holder.is_some_and(|caller| was_never_sent(held, caller)), |_| None);
         if request.renews() && !work.settings.may_renew {
             error = ErrorCode::InvalidRecordState;
         } else if has_verdicts {
@@ -174,7 +177,7 @@ impl ShareGroup {
         if holder.is_none() && error != ErrorCode::None {
             error = ErrorCode::NotLeaderOrFollower;
         }
-        (error, delivery.follow(request, origin.map(|origin| origin.process), work.env.now.instant).err())
+        (error, delivery.follow(request, origin.map(|origin| origin.process), &rules).err())
     }
 
     /// Releases the records of `partition` whose lock `is_over`.
@@ -182,11 +185,11 @@ impl ShareGroup {
         &mut self,
         partition: TopicPartition,
         work: &mut Work<'_, '_>,
-        is_over: impl Fn(&Lock) -> bool,
+        is_over: impl Fn(&Lock, &Rules) -> bool,
     ) {
         if let Some(delivery) = self.partitions.get_mut(&partition) {
             let rules = delivery.configure(work.rules());
-            delivery.release(&rules, is_over);
+            delivery.release(&rules, |lock| is_over(lock, &rules));
             self.store(partition, work);
         }
     }

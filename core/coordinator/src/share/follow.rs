@@ -2,10 +2,11 @@
 
 use std::time::Duration;
 
-use millrace_types::{Instant, Offset};
+use millrace_types::Offset;
 
 use super::delivery::{Delivery, Run};
 use super::leader::Leader;
+use super::queue::Rules;
 use crate::request::share::PartitionExchange;
 use crate::state::SharePosition;
 
@@ -23,9 +24,9 @@ impl Delivery {
         &mut self,
         request: &PartitionExchange,
         process: Option<u64>,
-        now: Instant,
+        rules: &Rules,
     ) -> Result<(), SharePosition> {
-        let (epoch, known) = (request.leader_epoch, &mut self.leader);
+        let (epoch, known, now) = (request.leader_epoch, &mut self.leader, rules.now.instant);
         if !known.has_replaced(epoch) {
             known.fences_since = None;
         } else if process.is_some() && now < known.fences_since.get_or_insert(now).after(FENCE) {
@@ -34,7 +35,7 @@ impl Delivery {
         if process.is_none() {
             // Such a caller cannot send its epochs.
             if epoch > known.epoch {
-                self.replace_leader(Leader::of_epoch(epoch));
+                self.replace_leader(Leader::of_epoch(epoch), rules);
             }
         } else if (epoch, process) != (known.epoch, known.process) {
             if request.epochs.is_empty() {
@@ -49,7 +50,7 @@ impl Delivery {
                 self.next = end;
             }
             let epochs = request.epochs.iter().skip(request.epochs.len().saturating_sub(MAX_EPOCHS)).copied().collect();
-            self.replace_leader(Leader { epoch, process, epochs, ..Leader::default() });
+            self.replace_leader(Leader { epoch, process, epochs, ..Leader::default() }, rules);
         }
         if request.log_start > self.start() {
             self.edit(&[0..=request.log_start - 1], |run, _| Some(run).filter(Run::awaits_letter));
@@ -62,9 +63,9 @@ impl Delivery {
 
     /// Clients do not acknowledge records of a previous leader, and that leader may have died before it sent them. So
     /// its locks end, and their deliveries do not count.
-    fn replace_leader(&mut self, leader: Leader) {
+    fn replace_leader(&mut self, leader: Leader, rules: &Rules) {
         if leader.epoch != self.leader.epoch || self.leader.process.is_some() {
-            self.take_back(|_| true);
+            self.take_back(|_| true, |lock| rules.awaits_lost_workers().then(|| rules.hold_until(lock.until)));
         }
         (self.leader, self.has_changed) = (leader, true);
     }

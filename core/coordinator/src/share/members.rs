@@ -120,7 +120,7 @@ impl ShareGroup {
     pub(super) fn expire_member(&mut self, id: &Arc<str>, work: &mut Work<'_, '_>) {
         self.set_member(id, None, work);
         for partition in self.partitions.keys().copied().collect::<Vec<_>>() {
-            self.release(partition, work, |lock| lock.owner == *id);
+            self.release(partition, work, |lock, rules| lock.owner == *id && !rules.awaits_lost_workers());
         }
     }
 

@@ -83,6 +83,18 @@ impl Rules {
         Some(Hold::Backoff(self.now.instant.after(pause), self.now.wall.saturating_add(millis)))
     }
 
+    /// Whether a job waits for the end of its lock's time, although its worker can no longer acknowledge it (queues Q7).
+    /// That worker may still run it, and would finish after the next job of the key.
+    #[mutation(OvertakeLostWorker => false)]
+    pub(super) fn awaits_lost_workers(&self) -> bool {
+        self.settings.is_ordered
+    }
+
+    pub(super) fn hold_until(&self, end: Instant) -> Hold {
+        let millis = Timestamp::try_from(end.since(self.now.instant).as_millis()).unwrap_or(Timestamp::MAX);
+        Hold::Backoff(end, self.now.wall.saturating_add(millis))
+    }
+
     /// The time of the monotonic clock at which the wall clock shows `due`, but at most `longest` from now.
     pub(super) fn instant_of(&self, due: Timestamp, longest: Duration) -> Instant {
         let wait = Duration::from_millis(u64::try_from(due.saturating_sub(self.now.wall)).unwrap_or(0));

@@ -33,6 +33,7 @@ pub(super) const QUEUE_COORDINATOR: &[(Coordinator, Catcher)] = &[
     (Coordinator::OvertakeDelayed, Simulator),
     (Coordinator::ForgetKeys, Simulator),
     (Coordinator::TrustOldSettings, COORDINATOR_TESTS),
+    (Coordinator::OvertakeLostWorker, COORDINATOR_TESTS),
 ];
 
 pub(super) const QUEUE_NODE: &[(Node, Catcher)] =

@@ -92,7 +92,7 @@ fn a_leader_without_an_origin_is_served_and_its_successor_is_asked_for_its_epoch
     };
     assert_eq!(call(None, 1).acquired, [(0..=9, 1)]);
     assert_eq!(call(None, 1).acquired, [(10..=19, 1)]);
-    let origin = ShareOrigin { process: 1, connection: 1, response: 1, is_repeat: false };
+    let origin = ShareOrigin { process: 1, connection: 1, response: 1, is_repeat: false, is_cut: false };
     assert_eq!(call(Some(origin), 2).position, SharePosition::Unverified);
     stage.epochs.push((2, 0));
     assert_eq!(stage.fetch("a", 1, thirty()), [(0, 9, 1)]);

@@ -152,6 +152,41 @@ fn a_key_runs_one_job_at_a_time_also_with_a_new_coordinator() {
 }
 
 #[test]
+fn a_key_waits_for_a_worker_that_is_out_of_reach() {
+    let losses: [fn(&mut Stage); 3] = [
+        |stage| stage.epochs.push((2, 2)),
+        |stage| {
+            stage.origin.is_cut = true;
+            stage.call("a", (0, true), plain());
+            stage.origin.is_cut = false;
+        },
+        // Its session ends in the last second of the lock.
+        |stage| stage.config.share.session_timeout = Duration::from_secs(29),
+    ];
+    for (kind, lose) in losses.into_iter().enumerate() {
+        let mut queue =
+            Queue::new([(1, 0); 2], |it| (it.is_ordered, it.lock_duration) = (true, Duration::from_secs(30)));
+        assert_eq!(queue.fetch("a", 9), [0]);
+        lose(&mut queue.stage);
+        assert_eq!(queue.fetch("b", 9), [], "{kind}");
+        queue.stage.restart();
+        queue.pass(29_999);
+        assert!(queue.stage.beat("b", 0).is_ok());
+        assert_eq!(queue.fetch("b", 9), [], "{kind}");
+        queue.pass(1);
+        assert_eq!(queue.fetch("b", 9), [0], "{kind}");
+    }
+}
+
+#[test]
+fn a_worker_that_closes_its_session_frees_its_keys_at_once() {
+    let mut queue = Queue::new([(1, 0); 2], |it| it.is_ordered = true);
+    assert_eq!(queue.fetch("a", 9), [0]);
+    queue.stage.call("a", (0, true), plain());
+    assert_eq!(queue.fetch("b", 9), [0]);
+}
+
+#[test]
 fn a_running_job_that_compaction_has_removed_keeps_its_key() {
     let mut queue = Queue::new([(1, 0)], |it| it.is_ordered = true);
     assert_eq!(queue.fetch("a", 9), [0]);
@@ -290,6 +325,7 @@ fn broken_rules_of_queues_are_noticed() {
             (Mutation::OvertakeDelayed, later_jobs_of_a_key_wait_with_its_delayed_one),
             (Mutation::ForgetKeys, a_key_runs_one_job_at_a_time_also_with_a_new_coordinator),
             (Mutation::TrustOldSettings, only_newer_metadata_switch_the_letters_off),
+            (Mutation::OvertakeLostWorker, a_key_waits_for_a_worker_that_is_out_of_reach),
         ],
     );
 }

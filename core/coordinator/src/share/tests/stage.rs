@@ -82,7 +82,8 @@ impl Stage {
         let (shard, now) =
             (GroupShard::new(config.clone(), 0), Now { instant: Instant::from_micros(1), wall: 1 << 40 });
         let (metadata, log, replies) = (Metadata(5, 3), Vec::new(), BTreeMap::new());
-        let (epochs, origin) = (vec![(1, 0)], ShareOrigin { process: 1, connection: 1, response: 1, is_repeat: false });
+        let (epochs, origin) =
+            (vec![(1, 0)], ShareOrigin { process: 1, connection: 1, response: 1, is_repeat: false, is_cut: false });
         let mut stage = Self { shard, config, metadata, now, log, replies, epochs, origin, is_exact: false, tokens: 0 };
         stage.restart();
         ["a", "b"].into_iter().for_each(|member| assert!(stage.beat(member, 0).is_ok()));

@@ -107,7 +107,8 @@ pub(super) fn open(cx: &mut Context<'_>, request: Request, is_fetch: bool) -> Re
 }
 
 fn origin(shared: &FrontState, connection: ConnectionId, session: &ShareSession) -> ShareOrigin {
-    ShareOrigin { process: shared.process, connection: connection.0, response: session.response, is_repeat: false }
+    let (process, response) = (shared.process, session.response);
+    ShareOrigin { process, connection: connection.0, response, is_repeat: false, is_cut: false }
 }
 
 /// Wraps a call to the coordinator of `group`.
@@ -119,8 +120,8 @@ pub(super) fn to_coordinator(group: &Arc<str>, call: &ShareCall) -> Call {
 /// lost, the records are released when their locks expire.
 pub(crate) fn close_share_sessions(shared: &FrontState, connection: &mut ConnectionState, out: &mut Outbox) {
     for ((group, member), session) in std::mem::take(&mut connection.share_sessions) {
-        let (directory, origin) = (&shared.directory, Some(origin(shared, connection.id, &session)));
-        let image = directory.image();
+        let origin = Some(ShareOrigin { is_cut: true, ..origin(shared, connection.id, &session) });
+        let (directory, image) = (&shared.directory, shared.directory.image());
         let led = |at: &TopicPartition| Part::new(*at).survey(directory, &image).map(|(_, exchange)| exchange);
         let partitions = session.partitions.keys().filter_map(led).collect();
         let call = ShareCall::Exchange { member, origin, max_records: 0, is_exact: false, closes: true, partitions };
