@@ -146,7 +146,14 @@ fn describe(queue: &Queue) -> Vec<String> {
 fn redrive(flags: &AdminFlags, path: &str, discard: bool) -> Result<(), CliError> {
     let (mut all, mut ends) = (Redriven::default(), None);
     loop {
-        let step: Redriven = flags.ask("POST", &format!("{path}/redrive"), Some(&json!(Redrive { ends, discard })))?;
+        let step = flags.ask::<Redriven>("POST", &format!("{path}/redrive"), Some(&json!(Redrive { ends, discard })));
+        let Redriven { sent, lost, .. } = all;
+        if step.is_err() && sent + lost > 0 {
+            crate::complain(&format!(
+                "earlier steps have sent {sent} job(s), and skipped {lost} whose records are gone"
+            ));
+        }
+        let step = step?;
         all = Redriven {
             sent: all.sent + step.sent,
             discarded: all.discarded + step.discarded,

@@ -100,6 +100,12 @@ impl ServiceError {
         &self.body.message
     }
 
+    /// Adds a line to the description.
+    pub(crate) fn with_line(mut self, line: &str) -> Self {
+        self.body.message = format!("{}\n  {line}", self.body.message);
+        self
+    }
+
     /// The error for an invalid request.
     pub fn bad(error: &dyn fmt::Display) -> Self {
         Self::new(StatusCode::BAD_REQUEST, "INVALID_REQUEST", error.to_string())

@@ -101,3 +101,30 @@ fn a_redrive_stops_at_a_refused_job_and_takes_no_record_of_a_new_topic() {
     assert!(shell.run("queue redrive jobs", 1).starts_with("sent 1 dead job(s) again\nmillrace: 1 job(s) could not"));
     assert_eq!(shell.run("consume jobs --exit-at-end", 0), "a\nc\n");
 }
+
+#[test]
+fn a_redrive_trusts_no_clock_of_a_producer_and_reports_what_it_has_skipped_before_a_stop() {
+    let directory = tempdir().expect("a directory");
+    let broker = Broker::start(directory.path(), &["offsets.topic.num.partitions=1"]);
+    let shell = Shell(broker.address.to_string());
+    shell.run("queue create jobs --ordered --set errors.deadletterqueue.copy.record.enable=false", 0);
+    let noise: String = (0..300_u32).map(|at| format!("{:x}", at.wrapping_mul(2_654_435_761))).collect();
+    let ahead = std::time::UNIX_EPOCH.elapsed().expect("after 1970").as_millis() as i64 + 1_800_000;
+    let die = |values: &[&str]| {
+        runtime().block_on(async {
+            let producer = Producer::connect(ProducerConfig::new(&shell.0)).await.expect("connected");
+            for value in values {
+                let job = ProducerRecord::to("jobs").key("k").value(value.to_string()).header("trace", "1");
+                producer.send(job.timestamp(ahead)).await.expect("accepted").await.expect("written");
+            }
+        });
+    };
+    die(&["a", &noise]);
+    work(&shell.0, &[("a", 1, Reject), (&noise, 1, Reject)]);
+    until("both letters", || shell.run("queue describe jobs", 0).contains("Dead jobs: 2").then_some(()));
+    shell.run("topic delete-records jobs --before 1", 0);
+    shell.run("topic alter jobs --config max.message.bytes=200", 0);
+    assert!(shell.run("queue redrive jobs", 5).contains("sent 0 job(s), and skipped 1"));
+    shell.run("topic alter jobs --config max.message.bytes=100000", 0);
+    assert_eq!(shell.run("queue redrive jobs", 0), "sent 1 dead job(s) again\n");
+}

@@ -34,7 +34,7 @@ pub enum Obstacle {
 #[derive(Debug)]
 pub struct Envelope {
     group: Arc<str>,
-    source: (Arc<str>, i32),
+    source: (Arc<str>, TopicPartition),
     target: (Arc<str>, TopicPartition),
     max_bytes: usize,
     /// Whether the letters have the keys, values and headers of their records.
@@ -114,7 +114,8 @@ impl Envelope {
             (&target.settings, TopicPartition::new(target.id, partition % target.partition_count().max(1)));
         let max_bytes =
             usize::try_from(settings.max_message_bytes.min(settings.segment_bytes)).unwrap_or(0).min(MAX_BATCH);
-        let (source, target) = ((Arc::clone(&source.name), partition), (Arc::clone(&target.name), at));
+        let source = (Arc::clone(&source.name), TopicPartition::new(source.id, partition));
+        let target = (Arc::clone(&target.name), at);
         Ok(Self { group, source, target, max_bytes, copies })
     }
 
@@ -149,13 +150,15 @@ impl Envelope {
         };
         let own = [
             ("topic", self.source.0.to_string()),
-            ("partition", self.source.1.to_string()),
+            ("partition", self.source.1.partition.to_string()),
             ("offset", job.offset.to_string()),
             ("group", self.group.to_string()),
             ("delivery.count", job.count.to_string()),
             ("message", message.to_owned()),
-        ]
-        .map(|(name, value)| (format!("{HEADERS}{name}"), value));
+        ];
+        // A redrive reads such a job from its topic, which may be a new one of the same name by then.
+        let id = record.is_none().then(|| ("topic.id", self.source.1.topic.to_string()));
+        let own: Vec<_> = own.into_iter().chain(id).map(|(name, value)| (format!("{HEADERS}{name}"), value)).collect();
         let kept = record.and_then(|record| record.headers().ok()).into_iter().flatten();
         let kept = kept.filter_map(|header| header.ok().and_then(|(name, value)| Some((name?, value))));
         let headers = kept

@@ -176,8 +176,10 @@ impl Run<'_> {
             return Ok(Some((place, letter)));
         }
         let (records, _) = fetch(self.ask, (&place.0, place.1), offset, 1).await?;
-        // A newer record belongs to a new topic of the same name.
-        let is_job = |record: &Whole| record.offset == offset && record.timestamp <= letter.timestamp;
+        // Kafka's letters have no id. There, a newer record belongs to a new topic of the same name.
+        let is_same_topic = letter.about("topic.id").map(|id| id == topic.id.to_string());
+        let is_job =
+            |record: &Whole| record.offset == offset && is_same_topic.unwrap_or(record.timestamp <= letter.timestamp);
         Ok(records.into_iter().find(is_job).map(|record| (place, record)))
     }
 
@@ -279,6 +281,18 @@ impl Run<'_> {
         }
         Ok(from)
     }
+
+    /// Handles the letters that are `left` in each partition of the topic `name`.
+    async fn pass_all(&mut self, name: &str, left: Vec<(Offset, Offset)>, asked: &Redrive) -> Result<(), ServiceError> {
+        for (partition, (from, end)) in (0..).zip(left) {
+            let bound = |ends: &Vec<i64>| ends.get(self.done.ends.len()).map_or(0, |asked| end.min(*asked));
+            let end = asked.ends.as_ref().map_or(end, bound);
+            let from = self.pass((name, partition), (from, end), asked.discard).await?;
+            self.done.remaining += (end - from).max(0);
+            self.done.ends.push(end);
+        }
+        Ok(())
+    }
 }
 
 /// The record of a job, without the headers of its letter.
@@ -316,19 +330,12 @@ pub fn redrive(caller: Caller, id: String, asked: Redrive) -> Reply<'static, Red
         let ask = Ask { brokers: &Ours::new(&caller), leaders, patience: Patience::new(&caller, STEP + PATIENCE) };
         let mut run =
             Run { caller: &caller, ask, id: &id, read, step: Patience::new(&caller, STEP), done: Redriven::default() };
-        for (partition, (from, end)) in (0..).zip(left) {
-            let end = asked
-                .ends
-                .as_ref()
-                .map_or(end, |ends| ends.get(run.done.ends.len()).map_or(0, |asked| end.min(*asked)));
-            let from = run.pass((&name, partition), (from, end), asked.discard).await?;
-            run.done.remaining += (end - from).max(0);
-            run.done.ends.push(end);
-        }
-        caller.changed(format!(
-            "sent {} dead jobs of queue {id} again, and discarded {}",
-            run.done.sent, run.done.discarded
-        ));
+        let result = run.pass_all(&name, left, &asked).await;
+        let Redriven { sent, discarded, lost, .. } = run.done;
+        caller.changed(format!("sent {sent} dead jobs of queue {id} again, and discarded {discarded}"));
+        // The next redrive begins behind these letters, so it will not report them.
+        let before = format!("Before that, it has sent {sent} job(s), and skipped {lost} whose records are gone.");
+        result.map_err(|error| if sent + lost > 0 { error.with_line(&before) } else { error })?;
         Ok(run.done)
     })
 }

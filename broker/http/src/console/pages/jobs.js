@@ -11,7 +11,10 @@ import { read } from "../shared/store.js";
 async function redrive(id, discard) {
   let [step, lost] = [{ ends: null }, 0];
   do {
-    step = await ask(at`queues/${id}/redrive`, { method: "POST", body: { ends: step.ends, discard } });
+    step = await ask(at`queues/${id}/redrive`, { method: "POST", body: { ends: step.ends, discard } }).catch((error) => {
+      if (lost > 0) error.message += ` Earlier steps have skipped ${plural(lost, "job")} whose records are gone.`;
+      throw error;
+    });
     lost += step.lost;
   } while (step.remaining > 0);
   if (lost > 0) throw new Error(`${plural(lost, "job")} could not be sent: their records are gone. The others were.`);

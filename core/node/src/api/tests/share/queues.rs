@@ -126,6 +126,16 @@ fn a_fetch_does_not_wait_if_only_the_last_of_many_jobs_of_its_member_has_a_succe
 }
 
 #[test]
+fn a_broken_connection_frees_no_key() {
+    let mut scene = Scene::new(&[EARLIEST, ("share.ordering", "key")]);
+    scene.schedule(Codec::None, &[("a", 0)]);
+    assert_eq!(acquired(&scene.fetch("a", 9)), [(0, 0, 1)]);
+    scene.world.disconnect(scene.sessions["a"].0);
+    scene.coordinate();
+    assert_eq!(acquired(&scene.fetch("b", 9)), []);
+}
+
+#[test]
 fn the_keys_of_compressed_batches_keep_their_order() {
     let mut scene = Scene::new(&[EARLIEST, ("share.ordering", "key")]);
     scene.schedule(Codec::Zstd, &[("a", 0), ("a", 0), ("", 0), ("", 0)]);
@@ -220,13 +230,13 @@ fn a_letter_has_its_record_and_kafkas_headers() {
             ))
         })
     })
-    .map(|text| text.unwrap().replace("__dlq.errors.", ""))
+    .map(|text| text.unwrap().replace("__dlq.errors.", "").replace(&scene.topic.to_string(), "ID"))
     .collect();
     assert_eq!(
         shown,
         [
             "77 k v trace=null topic=t partition=1 offset=1 group=g delivery.count=3 message=Offset rejected by client.",
-            "77 null null topic=t partition=1 offset=2 group=g delivery.count=3 message=Offset delivery count exceeded the threshold."
+            "77 null null topic=t partition=1 offset=2 group=g delivery.count=3 message=Offset delivery count exceeded the threshold. topic.id=ID"
         ]
     );
 }
