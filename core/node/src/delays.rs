@@ -11,8 +11,8 @@ use millrace_types::{Instant, TopicPartition};
 use parking_lot::Mutex;
 
 /// How long a coordinator's report of its room holds. Each fetch renews or ends it, so this matters once a group has no
-/// workers, or is deleted.
-const REPORT: Duration = Duration::from_secs(300);
+/// workers, or is reset or deleted.
+const REPORT: Duration = Duration::from_secs(30);
 
 /// The state that the coordinators and the connections of a broker share.
 #[derive(Debug)]

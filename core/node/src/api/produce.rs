@@ -156,7 +156,7 @@ fn check_delay_room(cx: &Context<'_>, partition: TopicPartition, batch: &[u8]) -
     };
     let text = format!(
         "The partition takes no more {refused}: the coordinator of a share group has no memory for its delayed jobs. \
-         Wait until some are due, or raise memory.budget.bytes."
+         Wait until some are due, or raise memory.budget.bytes. The refusal also ends 30 s after the group's last fetch."
     );
     Err(Verdict::explained(ErrorCode::PolicyViolation, text))
 }
