@@ -94,5 +94,7 @@ fn lines(found: &RestorePoints) -> Vec<String> {
     lines.extend(untiered.map(|names| format!("not tiered, so empty after a restore: {names}")));
     let stopped = (!found.without_uploads.is_empty()).then(|| found.without_uploads.join(", "));
     lines.extend(stopped.map(|names| format!("uploads are disabled, so a restore lacks their newer records: {names}")));
+    let local = "the store is in the broker's data directory, and is lost with it: set remote.store.url";
+    lines.extend(found.is_store_local.then(|| local.to_owned()));
     lines
 }

@@ -44,6 +44,8 @@ pub struct RestorePoints {
     pub untiered: Vec<String>,
     /// The topics with `remote.log.copy.disable`. A restore has only their uploaded records.
     pub without_uploads: Vec<String>,
+    /// Whether the store is in the broker's data directory, so that the points are lost with it.
+    pub is_store_local: bool,
 }
 
 /// A restore point.
@@ -191,6 +193,8 @@ fn own_points(caller: Caller, order: Option<PointOrder>) -> Reply<'static, Resto
         };
         let untiered = names(|topic| topic.tiering.folder.is_none() && !topic.internal);
         let without_uploads = names(|topic| topic.settings.tier.as_ref().is_some_and(|tier| !tier.copies));
-        Ok(RestorePoints { now, points, trouble, untiered, without_uploads })
+        let path = |key| std::path::Path::new(".").join(image.local().config.value(key).unwrap_or_default());
+        let is_store_local = path("remote.store.url").starts_with(path("log.dir"));
+        Ok(RestorePoints { now, points, trouble, untiered, without_uploads, is_store_local })
     })
 }

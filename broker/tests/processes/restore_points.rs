@@ -76,6 +76,14 @@ fn a_restore_passes_over_a_point_that_is_not_whole() {
 }
 
 #[test]
+fn a_point_in_the_data_directory_is_called_no_backup() {
+    let site = Site::new();
+    let (own, other) = (Broker::start(&site.path("own"), &[RARELY]), site.start("other", &[RARELY]));
+    let is_local = |broker| site.ok(broker, "backup list").contains("is lost with it");
+    assert_eq!([&own, &other].map(is_local), [true, false]);
+}
+
+#[test]
 fn a_restore_ends_only_with_a_point_or_by_a_flag() {
     let site = Site::new();
     let old = site.start("lost", &[RARELY]);
