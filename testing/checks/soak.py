@@ -44,8 +44,9 @@ PHASES = {"old release": 4, "upgrade": 4, "finalized": 2, "kills": 6, "kills wit
 LEAST_JUDGED_MINUTES = 30
 SAMPLE_SECONDS = 2
 # The most that a median may rise from the second to the last quarter of a phase. The first quarter is the warm-up.
-# The threads of the store come and go with its latency.
-TOLERANCES = {"memory MiB": 4.0, "descriptors": 8.0, "threads": 8.0, "disk MiB": 1.0}
+# The threads of the store come and go with its latency. Each burst after a failover touches further pages of their
+# stacks and heaps, so resident memory levels off more slowly than the live data.
+TOLERANCES = {"memory MiB": 6.0, "descriptors": 8.0, "threads": 8.0, "disk MiB": 1.0}
 # Everything that grows up to a limit gets one that these workloads reach within minutes.
 SETTINGS = [
     "log.retention.check.interval.ms=1000",
