@@ -67,9 +67,18 @@ enum PartitionCommand {
 /// The broker refused the request or cannot be reached.
 pub(super) fn run(args: &PartitionArgs) -> CliResult {
     let (timeout, settings) = (Duration::from_secs(args.timeout), args.security.settings()?);
+    let addresses = |flag: &[String]| {
+        let addresses = addresses(flag, settings);
+        let has_bootstrap = std::env::var_os("MILLRACE_BOOTSTRAP").is_some_and(|it| !it.is_empty());
+        if flag.is_empty() && settings.admin.is_none() && (has_bootstrap || settings.bootstrap.is_some()) {
+            let asked = addresses.join(",");
+            super::complain(&format!("`partition` uses no bootstrap address, and asks {asked}. --admin names others."));
+        }
+        addresses
+    };
     match &args.command {
         PartitionCommand::Describe { topic, partition, admin } => {
-            describe(args.json, (topic, *partition), &addresses(admin, settings), settings, timeout)?;
+            describe(args.json, (topic, *partition), &addresses(admin), settings, timeout)?;
         }
         PartitionCommand::Force { topic, partition, voters, accept_loss, admin } => {
             if !accept_loss {
@@ -79,7 +88,7 @@ pub(super) fn run(args: &PartitionArgs) -> CliResult {
             }
             let path = format!("/api/v1/topics/{}/partitions/{partition}/force-configuration", segment(topic));
             let body = json!({"voters": voters, "accept_loss": true});
-            let url = addresses(admin.as_slice(), settings).into_iter().next().unwrap_or_default();
+            let url = addresses(admin.as_slice()).into_iter().next().unwrap_or_default();
             let forced = Interface::new(&url, settings, timeout)?.ask("POST", &path, Some(&body))?;
             print(args.json, &forced, || text_of(&forced))?;
         }
@@ -98,15 +107,13 @@ fn describe(
 ) -> Result<(), CliError> {
     let heads = ["BROKER", "LEADER", "REPLICAS", "START", "HIGH-WATERMARK", "END", "END-EPOCH"];
     let mut rows: Vec<Vec<String>> = vec![heads.iter().map(ToString::to_string).collect()];
-    let mut failed = None;
+    let mut failed: Option<CliError> = None;
     for address in admin {
         match one(&Interface::new(address, settings, timeout)?, topic, number) {
             Ok(document) if json => print(true, &document, String::new)?,
             Ok(document) => rows.push(row(&document)),
-            Err(error) => {
-                super::complain(&error.to_string());
-                failed = Some(error);
-            }
+            // The caller prints the last one.
+            Err(error) => failed.replace(error).into_iter().for_each(|earlier| super::complain(&earlier.to_string())),
         }
     }
     if rows.len() > 1 {

@@ -104,8 +104,8 @@ fn check_contact(findings: &mut Findings<'_>, leader: BrokerId, id: BrokerId) ->
         return Some(format!("another broker to take the place of broker {id}"));
     }
     findings.advise(format!(
-        "Start broker {id}. If it is lost for good, `millrace cluster replace {id} NEW` or `millrace cluster \
-         decommission {id}` gives its partitions to other brokers."
+        "Start broker {id}. If it is lost for good, `millrace cluster replace {id} NEW` gives its partitions to a new \
+         broker. With enough other brokers, `millrace cluster decommission {id}` gives them to those."
     ));
     Some(format!("broker {id} to return"))
 }

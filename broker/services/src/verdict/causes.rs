@@ -102,7 +102,7 @@ fn words(trouble: &Trouble, count: u64) -> Words {
             "no-majority",
             None,
             "No majority of the acceptors is reachable: topics, settings and brokers cannot change".to_owned(),
-            "Start the brokers that are down, or mend the network to them.".to_owned(),
+            "Start the brokers that are down, or repair the network to them.".to_owned(),
         ),
         Trouble::Halted(id, ref why) => (
             "metadata-halted",

@@ -492,7 +492,7 @@ pub const BROKER_KEYS: &[Key] = &[
         "witness.placement",
         Kind::Text(Some("dedicated"), Valid::OneOf(&["dedicated", "any"])),
         "Which brokers hold the witnesses of partitions with an even number of replicas. 'dedicated': those with the role \
-         'witness'. 'any': also other brokers without a replica of the partition; the simulator covers it less. Applies when \
+         'witness'. 'any': also other brokers without a replica of the partition. Applies when \
          partitions are created.",
     ),
 ];
