@@ -10,11 +10,12 @@ import { read } from "../shared/store.js";
 /** Repeats the request until no letter of the first answer is left. */
 async function redrive(id, discard) {
   let [step, lost] = [{ ends: null }, 0];
+  const fail = (error) => {
+    if (lost > 0) error.message += ` Earlier steps have skipped ${plural(lost, "job")} whose records are gone.`;
+    throw error;
+  };
   do {
-    step = await ask(at`queues/${id}/redrive`, { method: "POST", body: { ends: step.ends, discard } }).catch((error) => {
-      if (lost > 0) error.message += ` Earlier steps have skipped ${plural(lost, "job")} whose records are gone.`;
-      throw error;
-    });
+    step = await ask(at`queues/${id}/redrive`, { method: "POST", body: { ends: step.ends, discard } }).catch(fail);
     lost += step.lost;
   } while (step.remaining > 0);
   if (lost > 0) throw new Error(`${plural(lost, "job")} could not be sent: their records are gone. The others were.`);
