@@ -59,6 +59,10 @@ def until(what: str, condition: Callable[[], T | None], seconds: float = DEADLIN
     raise TimeoutError(f"waited {seconds:.0f} s for {what}")
 
 
+# Huge pages and the allocator's spare pages add 60 to 160 MiB to a broker's live data, and vary from run to run.
+EXACT_MEMORY = {"MIMALLOC_ALLOW_THP": "0", "MIMALLOC_PURGE_DELAY": "0"}
+
+
 def clean_environment() -> dict[str, str]:
     """Returns the environment without the variables that would configure a broker."""
     own = ("MILLRACE_", "KAFKA_", "CLUSTER_ID")

@@ -31,7 +31,7 @@ from confluent_kafka.schema_registry.protobuf import ProtobufDeserializer, Proto
 from confluent_kafka.serialization import MessageField, SerializationContext
 from google.protobuf import descriptor_pb2, descriptor_pool, message_factory, text_format, timestamp_pb2
 
-from brokers import Cluster, anonymous_mib, free_port, until
+from brokers import EXACT_MEMORY, Cluster, anonymous_mib, free_port, until
 
 ON = ["schema.registry.enable=true"]
 PARTITIONS = "/api/v1/topics/_schemas/partitions"
@@ -323,6 +323,7 @@ def many(binary: str) -> None:
         expect(send(cluster, "_schemas", all_versions), [])
         cluster.brokers[0].kill()
         cluster.brokers[0].flags += ["--set", *ON]
+        cluster.brokers[0].wrapper = ["env", *(f"{name}={value}" for name, value in EXACT_MEMORY.items())]
         cluster.start(cluster.brokers[0])
         expect(len(cluster.http("GET", "/registry/subjects")[1]), MANY)
         for number, wanted in [(MANY - 1, MANY - 1), (MANY + 1, MANY + 1)]:
@@ -345,7 +346,7 @@ def many(binary: str) -> None:
             most = max(most, anonymous_mib(cluster))
         print(f"  {MANY:,} schemas of {len(text(MANY)):,} bytes, a tenth of them in use: {most:.0f} MiB")
         # The schemas, the parsed ones, and a broker without them.
-        expect(most < 256 + 64 + 64, True)
+        expect(most < 256 + 64 + 16, True)
 
 
 def race(binary: str) -> None:

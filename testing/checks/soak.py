@@ -22,7 +22,7 @@ from functools import partial
 from pathlib import Path
 
 import releases
-from brokers import Broker, Cluster, anonymous_mib, free_port, until
+from brokers import EXACT_MEMORY, Broker, Cluster, anonymous_mib, free_port, until
 from machine import ROOT, need
 from soak_http import Keys, Schemas
 from soak_kafka import Log, Queue, Transactions, Workload, await_metadata
@@ -323,8 +323,7 @@ def main() -> None:
     need("build millrace-bench, or name it with --bench", str(options.bench))
     need("see https://go.dev/doc/install", "go")
     options.old = options.old or releases.built(OLD_RELEASE)
-    # Huge pages and the allocator's spare pages make 10 MiB of live data look like 110 to 170, and would hide a leak.
-    os.environ |= {"MIMALLOC_ALLOW_THP": "0", "MIMALLOC_PURGE_DELAY": "0"}
+    os.environ |= EXACT_MEMORY
     # Without a handler, this signal would leave the brokers and the store running.
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     print(f"{options.minutes:g} minutes with --seed {options.seed}", flush=True)
