@@ -40,7 +40,7 @@ class Job:
     due: float
     # The answers of the database. It repeats the last one.
     answers: list[int]
-    # The time of its first attempts.
+    # The time of its first attempt.
     seconds: float = 0
     place: tuple[int, int] | None = None
     attempts: list[tuple[float, str, int]] = field(default_factory=list)
@@ -59,7 +59,8 @@ def database(port: int, jobs: list[Job]) -> Iterator[None]:
             worker, number = self.rfile.readline().decode().split()
             job = jobs[int(number)]
             # A slow job is still running when its broker is killed.
-            time.sleep(job.seconds if not job.attempts else 0)
+            seconds, job.seconds = job.seconds, 0
+            time.sleep(seconds)
             answer = job.answers[min(len(job.attempts), len(job.answers) - 1)]
             job.attempts.append((time.time(), worker, answer))
             self.wfile.write(b"%d\n" % answer)
@@ -112,7 +113,7 @@ def producing(cluster: Cluster, jobs: list[Job], answers: Callable[[], list[int]
         while not stop.wait(0.025):
             delay = random.uniform(0.2, 3) if random.random() < 0.05 else 0
             job = Job(f"key-{random.randrange(KEYS)}", int((time.time() + delay) * 1000) / 1000, answers())
-            job.seconds = 0.5 if random.random() < 0.03 else 0
+            job.seconds = 1 if random.random() < 0.03 else 0
             jobs.append(job)
 
             def written(error: KafkaError | None, record: Message, job: Job = job) -> None:
@@ -177,8 +178,9 @@ def kills(options: argparse.Namespace) -> str:
     jobs: list[Job] = []
     with Cluster(options.binary, settings=["offsets.topic.num.partitions=3"]) as cluster, database(port, jobs):
         settings = ["share.retry.backoff.ms=50", "share.delivery.count.limit=5", "share.record.lock.duration.ms=15s"]
+        # With a partition for each worker, none could overtake another.
         cluster.run(
-            "queue", "create", QUEUE, "--partitions=3", "--ordered", "--delayed", *(f"--set={it}" for it in settings)
+            "queue", "create", QUEUE, "--partitions=1", "--ordered", "--delayed", *(f"--set={it}" for it in settings)
         )
         with workers(options, cluster, port):
             with producing(cluster, jobs, lambda: random.choices(fates, weights)[0]):
