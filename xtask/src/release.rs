@@ -4,6 +4,7 @@ use std::cell::OnceCell;
 use std::path::{Path, PathBuf};
 use std::time::Instant;
 
+use clap::builder::PossibleValuesParser;
 use clap::{Args, ValueEnum, value_parser};
 
 use crate::ci::step;
@@ -78,6 +79,9 @@ enum Part {
 pub(crate) struct Options {
     /// The parts to run; by default all.
     parts: Vec<Part>,
+    /// Limit `seeds` and `mutations` to these kinds of simulation, separated by commas.
+    #[arg(long, value_delimiter = ',', value_parser = PossibleValuesParser::new(KINDS.iter().map(Kind::name)))]
+    kinds: Vec<String>,
     /// Also run the parts that have passed on this commit.
     #[arg(long)]
     again: bool,
@@ -109,7 +113,13 @@ enum Step {
 pub(crate) fn run(root: &Path, options: &Options) -> Result<(), String> {
     let all = Part::value_variants();
     let steps = |parts: &[Part]| parts.iter().flat_map(|part| part.steps()).collect::<Vec<_>>();
-    let selected = steps(if options.parts.is_empty() { all } else { &options.parts });
+    let mut selected = steps(if options.parts.is_empty() { all } else { &options.parts });
+    selected.retain(|one| match one {
+        Step::Mutate(kind) | Step::Sweep(kind) if !options.kinds.is_empty() => {
+            options.kinds.iter().any(|name| name == kind.name())
+        }
+        _ => true,
+    });
     let subject = Subject::read(root, options)?;
     let check = |one: &Step| one.check(&subject, options);
     let mut results = Results::read(root)?;
