@@ -223,15 +223,17 @@ fn lost_clusters_are_restored_in_the_first_seeds() {
 #[test]
 #[ignore = "takes minutes; `cargo xtask mutations` runs it"]
 #[expect(clippy::print_stdout, reason = "that command reads the lines")]
-fn broken_rules_of_restores_are_noticed() {
-    let (profile, mut unbroken) = (Profile::Restore, BTreeMap::new());
-    let rules = mutation::all().into_iter();
-    for rule in rules.filter(|rule| rule.belongs_to(profile) && rule.catcher(profile) == Catcher::Simulator) {
-        let mutation = Some(rule.name.clone());
-        let sweep =
-            Sweep { seeds: 0..400, profile, kinds: Kinds::All, trace: false, threads: 2, go_on: false, mutation };
-        let (seed, _) = sweep.first_notice(&mut unbroken).unwrap().unwrap_or_else(|| panic!("{} survives", rule.name));
-        println!("noticed {}: seed {seed} of --restore", rule.name);
+fn broken_rules_of_restores_and_adoptions_are_noticed() {
+    for (profile, option) in [(Profile::Restore, "--restore"), (Profile::Adoption, "--adoption")] {
+        let (rules, mut unbroken) = (mutation::all().into_iter(), BTreeMap::new());
+        for rule in rules.filter(|rule| rule.belongs_to(profile) && rule.catcher(profile) == Catcher::Simulator) {
+            let mutation = Some(rule.name.clone());
+            let sweep =
+                Sweep { seeds: 0..400, profile, kinds: Kinds::All, trace: false, threads: 2, go_on: false, mutation };
+            let found = sweep.first_notice(&mut unbroken).unwrap();
+            let (seed, _) = found.unwrap_or_else(|| panic!("{} survives", rule.name));
+            println!("noticed {}: seed {seed} of {option}", rule.name);
+        }
     }
 }
 
