@@ -109,6 +109,11 @@ impl Run {
         self.lock.is_none() && self.hold.is_none()
     }
 
+    /// Whether a worker may be running the records. A new leader turns their lock into a back-off (queues Q7).
+    pub(super) const fn may_run(&self) -> bool {
+        self.lock.is_some() || matches!(self.hold, Some(Hold::Backoff(..)))
+    }
+
     pub(super) const fn awaits_letter(&self) -> bool {
         matches!(self.hold, Some(Hold::Letter(_)))
     }

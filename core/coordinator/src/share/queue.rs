@@ -186,12 +186,12 @@ impl Delivery {
         self.runs.iter().filter_map(end).chain(due.map(|due| rules.instant_of(due, MAX_SLEEP))).min()
     }
 
-    /// Returns the offsets whose keys are to be learned next, or `Err` while the lock of a lost record is in the way.
+    /// Returns the offsets whose keys are to be learned next, or `Err` while a lost record may be running.
     fn unknown_keys(&self) -> Result<Option<Offset>, ()> {
         let Some(keys) = &self.queue.keys else { return Ok(None) };
         let Some(run) = self.overlapping(&(keys.known_to..=Offset::MAX)).next() else { return Ok(None) };
         let first = run.first.max(keys.known_to);
-        if keys.lost == Some(first) && run.lock.is_some() { Err(()) } else { Ok(Some(first)) }
+        if keys.lost == Some(first) && run.may_run() { Err(()) } else { Ok(Some(first)) }
     }
 
     /// Whether new records must wait. The backlog of a key is admitted in portions, and not after each of its jobs.
@@ -265,7 +265,7 @@ impl Delivery {
                 known_to = offset;
                 break;
             };
-            if run.lock.is_some() && !covers(&offer.batches, offset) {
+            if run.may_run() && !covers(&offer.batches, offset) {
                 (known_to, keys.lost) = (offset, Some(offset));
                 break;
             }

@@ -199,6 +199,19 @@ fn a_running_job_that_compaction_has_removed_keeps_its_key() {
 }
 
 #[test]
+fn a_removed_job_keeps_its_key_also_behind_a_new_leader() {
+    let mut queue = Queue::new([(1, 0); 2], |it| it.is_ordered = true);
+    assert_eq!(queue.fetch("a", 9), [0]);
+    queue.removed.push(0);
+    queue.stage.epochs.push((2, 2));
+    queue.stage.restart();
+    queue.jobs.push(Job { offset: 2, ..queue.jobs[0] });
+    assert_eq!(queue.fetch("b", 9), []);
+    queue.pass(3_600_000);
+    assert_eq!(queue.fetch("b", 9), [1]);
+}
+
+#[test]
 fn later_jobs_of_a_key_wait_with_its_delayed_one() {
     let jobs = [(1, 500)].into_iter().chain([(1, 0); 150]).chain([(2, 0)]);
     let mut queue = Queue::new(jobs, |it| (it.is_ordered, it.max_locks) = (true, 100));
