@@ -135,6 +135,7 @@ pub(super) fn advice(error: &ClientError) -> (u8, &'static str) {
                 "The partition of __consumer_offsets that keeps the group has no leader; `millrace topic describe \
                  __consumer_offsets` shows where its replicas are.",
             ),
+            ErrorCode::RequestTimedOut => (EXIT_UNREACHABLE, ""),
             ErrorCode::MessageTooLarge => (EXIT_REFUSED, "The topic's max.message.bytes is the limit."),
             other => (EXIT_REFUSED, security_advice::of_code(*other)),
         },
@@ -152,6 +153,8 @@ mod tests {
         assert_eq!(CliError::from(missing.clone()).code, EXIT_MISSING);
         let late = ClientError::Timeout { what: "x", cause: Some(Box::new(missing)) };
         assert_eq!(CliError::from(late).code, EXIT_MISSING, "the cause decides");
+        let undecided = ClientError::Broker { api: "CreateTopics", code: ErrorCode::RequestTimedOut, message: None };
+        assert_eq!(CliError::from(undecided).code, EXIT_UNREACHABLE, "a cluster without a majority refuses nothing");
         let gone = ClientError::Disconnected { address: "b:1".into() };
         let error = CliError::from(gone);
         assert_eq!(error.code, EXIT_UNREACHABLE);
