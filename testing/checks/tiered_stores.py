@@ -133,7 +133,7 @@ def anchors(fields: bytes) -> Iterator[str]:
         count, rest = int.from_bytes(rest[:4]), rest[4:]
         for _ in range(count):
             yield "{:010}-{:010}".format(*struct.unpack_from(">iI", rest))
-            rest = rest[41 + 8 * rest[8] :]
+            rest = rest[45 + 8 * rest[8] :]
 
 
 class Directory(Readable):
