@@ -100,7 +100,9 @@ impl Delivery {
         if planned.is_none() && !leaves_nothing_out(offer, self.first_available().unwrap_or(self.next)) {
             return Vec::new();
         }
-        self.edit(&holes(offer), |run, _| (run.lock.is_some() || run.awaits_letter()).then_some(run));
+        let stays =
+            |run: &Run| run.lock.is_some() || run.awaits_letter() || (rules.settings.is_ordered && run.may_run());
+        self.edit(&holes(offer), |run, _| Some(run).filter(stays));
         if let Some(planned) = planned {
             self.learn_keys(Some((offer, planned)), log_start);
             self.admit((offer, planned), demand.wanted, rules);
