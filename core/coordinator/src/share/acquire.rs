@@ -101,7 +101,7 @@ impl Delivery {
             return Vec::new();
         }
         let stays =
-            |run: &Run| run.lock.is_some() || run.awaits_letter() || (rules.settings.is_ordered && run.may_run());
+            |run: &Run| run.lock.is_some() || run.awaits_letter() || (rules.awaits_lost_workers() && run.may_run());
         self.edit(&holes(offer), |run, _| Some(run).filter(stays));
         if let Some(planned) = planned {
             self.learn_keys(Some((offer, planned)), log_start);

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use millrace_types::Offset;
 
-use super::delivery::{Delivery, Run};
+use super::delivery::{Delivery, Hold, Run};
 use super::leader::Leader;
 use super::queue::Rules;
 use crate::request::share::PartitionExchange;
@@ -16,6 +16,19 @@ const MAX_EPOCHS: usize = 8;
 /// How long a leader with an older epoch is refused while the newer one is silent. A deposed leader resigns much
 /// sooner. So a caller that persists has a log that began again, and the group must not wait for the old one for ever.
 const FENCE: Duration = Duration::from_secs(30);
+
+impl Run {
+    /// Finishes records below the log's start, unless they await their letters or may still run (queues Q7).
+    fn deleted(self, rules: &Rules) -> Option<Self> {
+        // No worker runs longer than its lock, and an operator deletes a failing job to end its back-off.
+        let latest = rules.now.instant.after(rules.settings.lock_duration);
+        let hold = match self.hold {
+            Some(Hold::Backoff(until, _)) if until > latest => Some(rules.hold_until(latest)),
+            other => other,
+        };
+        (self.awaits_letter() || (rules.awaits_lost_workers() && self.may_run())).then_some(Self { hold, ..self })
+    }
+}
 
 impl Delivery {
     /// Adapts the state to the log of the calling leader, which runs in `process`. Returns the position that the caller
@@ -53,7 +66,7 @@ impl Delivery {
             self.replace_leader(Leader { epoch, process, epochs, ..Leader::default() }, rules);
         }
         if request.log_start > self.start() {
-            self.edit(&[0..=request.log_start - 1], |run, _| Some(run).filter(Run::awaits_letter));
+            self.edit(&[0..=request.log_start - 1], |run, _| run.deleted(rules));
             self.queue.delayed.remove_below(request.log_start);
             self.pass(request.log_start);
         }

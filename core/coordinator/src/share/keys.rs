@@ -16,7 +16,7 @@ pub(super) struct Keys {
     by_key: BTreeSet<(u64, Offset)>,
     /// The keys from this offset on are still to be learned.
     pub(super) known_to: Offset,
-    /// A running record that compaction has removed. Its key is unknown for good, so all later ones wait for its end.
+    /// A running record that the log no longer has. Its key is unknown for good, so all later ones wait for its end.
     pub(super) lost: Option<Offset>,
 }
 

@@ -252,13 +252,19 @@ impl Delivery {
     }
 
     /// Learns the keys of the records in flight in the order of their offsets, as far as `offer` has them. The records
-    /// below `log_start` count as having none.
+    /// below `log_start` count as having none, unless they may still run.
     pub(super) fn learn_keys(&mut self, offer: Option<(&Offer, &Planned)>, log_start: Offset) {
         let Some(mut keys) = self.queue.keys.take_if(|keys| keys.known_to < Offset::MAX) else { return };
-        let unknown = keys.known_to.max(log_start)..=Offset::MAX;
+        let unknown = keys.known_to..=Offset::MAX;
         let mut records = self.overlapping(&unknown).flat_map(|run| (run.first..=run.last).map(move |at| (at, run)));
         let (mut heads, mut known_to) = (Vec::new(), Offset::MAX);
         for (offset, run) in records.by_ref().filter(|(offset, _)| unknown.contains(offset)) {
+            if offset < log_start && run.may_run() {
+                (known_to, keys.lost) = (offset, Some(offset));
+                break;
+            } else if offset < log_start {
+                continue;
+            }
             let Some((offer, planned)) = offer.filter(|(offer, planned)| {
                 planned.has_keys && offset >= planned.inspected_from && offer.read_end(offset) > offset
             }) else {

@@ -17,6 +17,7 @@ struct Queue {
     jobs: Vec<Job>,
     /// The offsets that compaction has removed.
     removed: Vec<Offset>,
+    log_start: Offset,
 }
 
 impl Queue {
@@ -28,7 +29,7 @@ impl Queue {
         });
         stage.is_exact = true;
         let job = |(offset, (key, delay))| Job { offset, key, due: stage.now.wall + delay };
-        Self { jobs: (0..).zip(jobs).map(job).collect(), stage, removed: Vec::new() }
+        Self { jobs: (0..).zip(jobs).map(job).collect(), stage, removed: Vec::new(), log_start: 0 }
     }
 
     fn offer(&self, from: Offset, plan: &ReadPlan) -> Option<Offer> {
@@ -48,10 +49,11 @@ impl Queue {
     fn fetch(&mut self, member: &str, max_records: i32) -> Vec<Offset> {
         let mut offer = None;
         for call in 0..self.jobs.len() + 9 {
-            let answer = self.stage.call(member, (max_records, false), PartitionExchange { offer, ..plain() });
+            let exchange = PartitionExchange { offer, log_start: self.log_start, ..plain() };
+            let answer = self.stage.call(member, (max_records, false), exchange);
             let SharePosition::At(from) = answer.position else { return offsets(&answer) };
             offer = self.offer(
-                from,
+                from.max(self.log_start),
                 &answer.plan.clone().unwrap_or_else(|| ReadPlan {
                     ranges: vec![from..=from + 1_999],
                     inspect_from: from,
@@ -208,6 +210,36 @@ fn a_removed_job_keeps_its_key_also_behind_a_new_leader() {
     queue.jobs.push(Job { offset: 2, ..queue.jobs[0] });
     assert_eq!(queue.fetch("b", 9), []);
     queue.pass(3_600_000);
+    assert_eq!(queue.fetch("b", 9), [1]);
+}
+
+#[test]
+fn a_deleted_job_keeps_its_key_while_it_runs() {
+    for (restarts, verdict) in [(false, ACCEPT), (true, ACCEPT), (false, RELEASE), (true, RELEASE)] {
+        let mut queue = Queue::new([(1, 0); 2], |it| it.is_ordered = true);
+        assert_eq!(queue.fetch("a", 9), [0]);
+        queue.log_start = 1;
+        if restarts {
+            queue.stage.restart();
+        }
+        assert_eq!(queue.fetch("b", 9), []);
+        queue.decide("a", 0, verdict);
+        assert_eq!(queue.fetch("b", 9), [1]);
+    }
+}
+
+#[test]
+fn the_back_off_of_a_deleted_job_lasts_no_longer_than_a_lock() {
+    let mut queue = Queue::new([(1, 0); 2], |it| {
+        (it.is_ordered, it.lock_duration, it.backoff) = (true, Duration::from_secs(30), Duration::from_secs(600));
+    });
+    assert_eq!(queue.fetch("a", 9), [0]);
+    queue.decide("a", 0, RELEASE);
+    queue.log_start = 1;
+    for pause in [29_999, 1] {
+        assert_eq!(queue.fetch("b", 9), []);
+        queue.pass(pause);
+    }
     assert_eq!(queue.fetch("b", 9), [1]);
 }
 
