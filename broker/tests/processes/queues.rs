@@ -110,16 +110,13 @@ fn a_redrive_trusts_no_clock_of_a_producer_and_reports_what_it_has_skipped_befor
     shell.run("queue create jobs --ordered --set errors.deadletterqueue.copy.record.enable=false", 0);
     let noise: String = (0..300_u32).map(|at| format!("{:x}", at.wrapping_mul(2_654_435_761))).collect();
     let ahead = std::time::UNIX_EPOCH.elapsed().expect("after 1970").as_millis() as i64 + 1_800_000;
-    let die = |values: &[&str]| {
-        runtime().block_on(async {
-            let producer = Producer::connect(ProducerConfig::new(&shell.0)).await.expect("connected");
-            for value in values {
-                let job = ProducerRecord::to("jobs").key("k").value(value.to_string()).header("trace", "1");
-                producer.send(job.timestamp(ahead)).await.expect("accepted").await.expect("written");
-            }
-        });
-    };
-    die(&["a", &noise]);
+    runtime().block_on(async {
+        let producer = Producer::connect(ProducerConfig::new(&shell.0)).await.expect("connected");
+        for value in ["a", &noise] {
+            let job = ProducerRecord::to("jobs").key("k").value(value.to_owned()).header("trace", "1");
+            producer.send(job.timestamp(ahead)).await.expect("accepted").await.expect("written");
+        }
+    });
     work(&shell.0, &[("a", 1, Reject), (&noise, 1, Reject)]);
     until("both letters", || shell.run("queue describe jobs", 0).contains("Dead jobs: 2").then_some(()));
     shell.run("topic delete-records jobs --before 1", 0);

@@ -332,7 +332,9 @@ pub fn redrive(caller: Caller, id: String, asked: Redrive) -> Reply<'static, Red
             Run { caller: &caller, ask, id: &id, read, step: Patience::new(&caller, STEP), done: Redriven::default() };
         let result = run.pass_all(&name, left, &asked).await;
         let Redriven { sent, discarded, lost, .. } = run.done;
-        caller.changed(format!("sent {sent} dead jobs of queue {id} again, and discarded {discarded}"));
+        if result.is_ok() || sent + discarded + lost > 0 {
+            caller.changed(format!("sent {sent} dead jobs of queue {id} again, and discarded {discarded}"));
+        }
         // The next redrive begins behind these letters, so it will not report them.
         let before = format!("Before that, it has sent {sent} job(s), and skipped {lost} whose records are gone.");
         result.map_err(|error| if sent + lost > 0 { error.with_line(&before) } else { error })?;
