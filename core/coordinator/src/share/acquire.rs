@@ -100,9 +100,7 @@ impl Delivery {
         if planned.is_none() && !leaves_nothing_out(offer, self.first_available().unwrap_or(self.next)) {
             return Vec::new();
         }
-        let stays =
-            |run: &Run| run.lock.is_some() || run.awaits_letter() || (rules.awaits_lost_workers() && run.may_run());
-        self.edit(&holes(offer), |run, _| Some(run).filter(stays));
+        self.edit(&holes(offer), |run, _| if run.lock.is_some() { Some(run) } else { run.removed(rules) });
         if let Some(planned) = planned {
             self.learn_keys(Some((offer, planned)), log_start);
             self.admit((offer, planned), demand.wanted, rules);

@@ -167,7 +167,9 @@ impl ShareGroup {
         };
         let rules = delivery.configure(work.rules());
         let holder = Some(lock).filter(|_| origin.is_none() || !delivery.leader.has_replaced(request.leader_epoch));
-        delivery.take_back(|held| holder.is_some_and(|caller| was_never_sent(held, caller)), |_| None);
+        // Each process numbers its connections anew.
+        let sender = holder.filter(|_| origin.map(|origin| origin.process) == delivery.leader.process);
+        delivery.take_back(|held| sender.is_some_and(|caller| was_never_sent(held, caller)), |_| None);
         if request.renews() && !work.settings.may_renew {
             error = ErrorCode::InvalidRecordState;
         } else if has_verdicts {

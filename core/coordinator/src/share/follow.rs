@@ -18,9 +18,9 @@ const MAX_EPOCHS: usize = 8;
 const FENCE: Duration = Duration::from_secs(30);
 
 impl Run {
-    /// Finishes records below the log's start, unless they await their letters or may still run (queues Q7).
-    fn deleted(self, rules: &Rules) -> Option<Self> {
-        // No worker runs longer than its lock, and an operator deletes a failing job to end its back-off.
+    /// Finishes records that the log no longer has, unless they await their letters or may still run (queues Q7).
+    pub(super) fn removed(self, rules: &Rules) -> Option<Self> {
+        // No worker runs longer than its lock, and no retry follows this back-off.
         let latest = rules.now.instant.after(rules.settings.lock_duration);
         let hold = match self.hold {
             Some(Hold::Backoff(until, _)) if until > latest => Some(rules.hold_until(latest)),
@@ -66,9 +66,12 @@ impl Delivery {
             self.replace_leader(Leader { epoch, process, epochs, ..Leader::default() }, rules);
         }
         if request.log_start > self.start() {
-            self.edit(&[0..=request.log_start - 1], |run, _| run.deleted(rules));
+            self.edit(&[0..=request.log_start - 1], |run, _| run.removed(rules));
             self.queue.delayed.remove_below(request.log_start);
             self.pass(request.log_start);
+        }
+        if let Some(lost) = self.queue.keys.as_ref().and_then(|keys| keys.lost.filter(|at| *at == keys.known_to)) {
+            self.edit(&[lost..=lost], |run, _| run.removed(rules));
         }
         self.learn_keys(None, request.log_start);
         Ok(())

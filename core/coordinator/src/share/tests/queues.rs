@@ -155,8 +155,14 @@ fn a_key_runs_one_job_at_a_time_also_with_a_new_coordinator() {
 
 #[test]
 fn a_key_waits_for_a_worker_that_is_out_of_reach() {
-    let losses: [fn(&mut Stage); 3] = [
+    let losses: [fn(&mut Stage); 4] = [
         |stage| stage.epochs.push((2, 2)),
+        // It calls the next leader with the same numbers of connection and response.
+        |stage| {
+            stage.epochs.push((2, 2));
+            (stage.origin.process, stage.origin.response) = (2, stage.origin.response - 1);
+            stage.call("a", (0, false), plain());
+        },
         |stage| {
             stage.origin.is_cut = true;
             stage.call("a", (0, true), plain());
@@ -229,18 +235,36 @@ fn a_deleted_job_keeps_its_key_while_it_runs() {
 }
 
 #[test]
-fn the_back_off_of_a_deleted_job_lasts_no_longer_than_a_lock() {
-    let mut queue = Queue::new([(1, 0); 2], |it| {
-        (it.is_ordered, it.lock_duration, it.backoff) = (true, Duration::from_secs(30), Duration::from_secs(600));
-    });
-    assert_eq!(queue.fetch("a", 9), [0]);
-    queue.decide("a", 0, RELEASE);
-    queue.log_start = 1;
-    for pause in [29_999, 1] {
-        assert_eq!(queue.fetch("b", 9), []);
-        queue.pass(pause);
+fn the_back_off_of_a_removed_job_lasts_no_longer_than_a_lock() {
+    let removals: [fn(&mut Queue); 3] = [
+        |queue| {
+            queue.decide("a", 0, RELEASE);
+            queue.log_start = 1;
+        },
+        |queue| {
+            queue.decide("a", 0, RELEASE);
+            queue.removed.push(0);
+            queue.stage.restart();
+        },
+        |queue| {
+            queue.removed.push(0);
+            queue.stage.restart();
+            assert_eq!(queue.fetch("b", 9), []);
+            queue.decide("a", 0, RELEASE);
+        },
+    ];
+    for (kind, remove) in removals.into_iter().enumerate() {
+        let mut queue = Queue::new([(1, 0); 2], |it| {
+            (it.is_ordered, it.lock_duration, it.backoff) = (true, Duration::from_secs(30), Duration::from_secs(600));
+        });
+        assert_eq!(queue.fetch("a", 9), [0]);
+        remove(&mut queue);
+        for pause in [29_999, 1] {
+            assert_eq!(queue.fetch("b", 9), [], "{kind}");
+            queue.pass(pause);
+        }
+        assert_eq!(queue.fetch("b", 9), [1], "{kind}");
     }
-    assert_eq!(queue.fetch("b", 9), [1]);
 }
 
 #[test]
