@@ -193,8 +193,10 @@ fn own_points(caller: Caller, order: Option<PointOrder>) -> Reply<'static, Resto
         };
         let untiered = names(|topic| topic.tiering.folder.is_none() && !topic.internal);
         let without_uploads = names(|topic| topic.settings.tier.as_ref().is_some_and(|tier| !tier.copies));
-        let path = |key| std::path::Path::new(".").join(image.local().config.value(key).unwrap_or_default());
-        let is_store_local = path("remote.store.url").starts_with(path("log.dir"));
+        let [store, data] =
+            ["remote.store.url", "log.dir"].map(|key| image.local().config.value(key).unwrap_or_default());
+        let here = std::path::Path::new(".");
+        let is_store_local = !store.contains("://") && here.join(store).starts_with(here.join(data));
         Ok(RestorePoints { now, points, trouble, untiered, without_uploads, is_store_local })
     })
 }
