@@ -8,7 +8,7 @@ use serde_json::Value;
 use tempfile::tempdir;
 
 use crate::common::numbers::runtime;
-use crate::common::shell::Shell;
+use crate::common::shell::{Shell, start};
 use crate::common::{Broker, DEADLINE, until};
 
 /// Works on the queue `jobs` until it has had the `expected` deliveries, given as value, delivery count and decision.
@@ -124,4 +124,24 @@ fn a_redrive_trusts_no_clock_of_a_producer_and_reports_what_it_has_skipped_befor
     assert!(shell.run("queue redrive jobs", 5).contains("sent 0 job(s), and skipped 1"));
     shell.run("topic alter jobs --config max.message.bytes=100000", 0);
     assert_eq!(shell.run("queue redrive jobs", 0), "sent 1 dead job(s) again\n");
+}
+
+#[test]
+fn a_standby_finds_the_jobs_of_letters_without_copies() {
+    let ((_theirs, broker, source), (_ours, _standby, here)) = (start(), start());
+    let create = "queue create jobs --partitions 1 --set errors.deadletterqueue.copy.record.enable=false";
+    source.run(create, 0);
+    runtime().block_on(async {
+        let producer = Producer::connect(ProducerConfig::new(&source.0)).await.expect("connected");
+        let job = ProducerRecord::to("jobs").key("k").value("a").header("trace", "1");
+        producer.send(job).await.expect("accepted").await.expect("written");
+    });
+    work(&source.0, &[("a", 1, Reject)]);
+    until("the letter", || source.run("queue describe jobs", 0).contains("Dead jobs: 1").then_some(()));
+    here.run(&format!("adopt --from {}", source.0), 0);
+    here.run("adopt status --wait", 0);
+    drop(broker);
+    here.run("adopt promote --all --accept-loss", 0);
+    here.run(create, 0);
+    assert_eq!(here.run("queue redrive jobs", 0), "sent 1 dead job(s) again\n");
 }

@@ -35,6 +35,8 @@ pub enum Obstacle {
 pub struct Envelope {
     group: Arc<str>,
     source: (Arc<str>, TopicPartition),
+    /// The id of the source. An adopted topic has two: a standby keeps the first, and a restore the second.
+    source_ids: String,
     target: (Arc<str>, TopicPartition),
     max_bytes: usize,
     /// Whether the letters have the keys, values and headers of their records.
@@ -114,9 +116,11 @@ impl Envelope {
             (&target.settings, TopicPartition::new(target.id, partition % target.partition_count().max(1)));
         let max_bytes =
             usize::try_from(settings.max_message_bytes.min(settings.segment_bytes)).unwrap_or(0).min(MAX_BATCH);
+        let (public, own) = (source.public_id(), source.id);
+        let source_ids = if public == own { own.to_string() } else { format!("{public},{own}") };
         let source = (Arc::clone(&source.name), TopicPartition::new(source.id, partition));
         let target = (Arc::clone(&target.name), at);
-        Ok(Self { group, source, target, max_bytes, copies })
+        Ok(Self { group, source, source_ids, target, max_bytes, copies })
     }
 
     /// Writes the letters of `jobs` into one batch, as far as they fit. `batches` has their records. A job whose record
@@ -157,7 +161,8 @@ impl Envelope {
             ("message", message.to_owned()),
         ];
         // A redrive reads such a job from its topic, which may be a new one of the same name by then.
-        let id = record.is_none().then(|| ("topic.id", self.source.1.topic.to_string()));
+        let is_bare = record.is_none_or(|it| it.key.is_none() && it.value.is_none());
+        let id = is_bare.then(|| ("topic.id", self.source_ids.clone()));
         let own: Vec<_> = own.into_iter().chain(id).map(|(name, value)| (format!("{HEADERS}{name}"), value)).collect();
         let kept = record.and_then(|record| record.headers().ok()).into_iter().flatten();
         let kept = kept.filter_map(|header| header.ok().and_then(|(name, value)| Some((name?, value))));

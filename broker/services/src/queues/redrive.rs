@@ -177,7 +177,8 @@ impl Run<'_> {
         }
         let (records, _) = fetch(self.ask, (&place.0, place.1), offset, 1).await?;
         // Kafka's letters have no id. There, a newer record belongs to a new topic of the same name.
-        let is_same_topic = letter.about("topic.id").map(|id| id == topic.id.to_string());
+        let own = [topic.id, topic.public_id()].map(|id| id.to_string());
+        let is_same_topic = letter.about("topic.id").map(|ids| ids.split(',').any(|id| own.iter().any(|it| it == id)));
         let is_job =
             |record: &Whole| record.offset == offset && is_same_topic.unwrap_or(record.timestamp <= letter.timestamp);
         Ok(records.into_iter().find(is_job).map(|record| (place, record)))
