@@ -140,6 +140,8 @@ impl Options {
         self.share.iter_mut().for_each(|own| (own.from_earliest, own.queue) = (true, Some(queue)));
         // The state of a queue with many runs is larger than the records of other groups.
         self.exactly_once.iter_mut().for_each(|own| own.set("offsets.topic.segment.bytes", 16 * 32_768));
+        // These runs are longer than the tiered ones, and a manifest must fit into the cache.
+        self.tiered.iter_mut().for_each(|own| own.sizes.page = own.sizes.page.min((own.cache_bytes >> 10) as u32));
     }
 
     /// Whether the share group works on `topic`.
