@@ -70,9 +70,10 @@ impl Journal {
             None if options.create => recover::create(&**disk, &names, &options)?,
             None => return Err(JournalError::Missing { path: names.file(1) }),
         };
-        names.keep_a_spare(&**disk, opened.writer.generation, &options)?;
-        // The previous process may have been killed between renaming the newest file and syncing the directory.
+        // The previous process may have been killed between renaming the newest file and syncing the directory. Until
+        // that name is durable, the older file must keep its own.
         disk.sync_dir(dir)?;
+        names.keep_a_spare(&**disk, opened.writer.generation, &options)?;
         let mut journal = Self {
             disk: Arc::clone(disk),
             names,

@@ -407,6 +407,24 @@ fn the_name_of_the_newest_file_is_durable_before_it_is_relied_upon() {
     }
 }
 
+/// The start after such a death must not recycle the older file first. A power loss could keep only that rename.
+#[test]
+fn the_older_file_keeps_its_name_until_the_newest_is_durable() {
+    for seed in 0..100 {
+        let disk = new_disk(seed, FaultPlan::default());
+        let (mut journal, _, _) = open(&disk).unwrap();
+        journal.snapshot(&[b"old"]).unwrap();
+        disk.inject(Fault::new(Operation::SyncDir, 1).on("j"));
+        journal.snapshot(&[b"old"]).unwrap_err();
+        drop(journal);
+        let disk = disk.crash(CrashKind::Process);
+        disk.inject(Fault::new(Operation::SyncDir, 1).on("j"));
+        open(&disk).unwrap_err();
+        let (_, found, _) = open(&disk.crash(CrashKind::Power)).unwrap_or_else(|error| panic!("seed {seed}: {error}"));
+        assert_eq!(found, [b"old"], "seed {seed}");
+    }
+}
+
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(300))]
 
