@@ -28,6 +28,11 @@ impl Watermarks {
         Ok(())
     }
 
+    /// Lowers the known high watermark to the `end` of a follower's log.
+    pub fn truncated(&mut self, partition: TopicPartition, end: Offset) {
+        self.0.entry(partition).and_modify(|known| *known = end.min(*known));
+    }
+
     /// Forgets a partition whose replica was removed.
     pub fn forget(&mut self, partition: TopicPartition) {
         self.0.remove(&partition);

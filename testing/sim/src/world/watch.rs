@@ -64,8 +64,10 @@ impl World {
         let Some(view) = process.view(partition).cloned() else { return };
         let votes_alone = process.consensus(partition).is_some_and(|raft| raft.configuration().voters.len() == 1);
         let follows = self.options.copies() > 1 && view.leader_epoch().is_none();
-        // Do not check followers: a follower's high watermark can fall when it truncates its log.
-        if !follows {
+        // A follower's high watermark falls when it drops its log to copy it again, and it may be elected before it rises.
+        if follows {
+            self.brokers[at].watermarks.truncated(partition, view.log.log_end());
+        } else {
             let result = self.brokers[at].watermarks.check(partition, view.log.high_watermark());
             self.history.check(result);
         }
