@@ -17,7 +17,6 @@ impl Options {
             // The features need a finalized upgrade, and the transaction log needs its replicas.
             own.origin = if own.origin == Origin::OldRelease { Origin::File } else { own.origin };
             own.ending = if own.ending == Ending::Shrink { Ending::Stay } else { own.ending };
-            own.fewest = own.first.min(3);
         }
         self.speed_up();
         self.draw_exactly_once(dice);

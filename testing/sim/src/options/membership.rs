@@ -68,8 +68,6 @@ pub struct MembershipOptions {
     pub origin: Origin,
     /// The number of brokers that start at the beginning. The other machines are spare.
     pub first: usize,
-    /// The operator keeps at least this many brokers. With 3, every topic keeps three replicas.
-    pub fewest: usize,
     /// Whether disks of brokers are destroyed, one at a time.
     pub destroys: bool,
     /// The last change that the operator makes, after the faults.
@@ -100,7 +98,6 @@ impl Options {
         let mut membership = MembershipOptions {
             origin,
             first,
-            fewest,
             destroys,
             ending: match dice.below(100) {
                 0..25 if fewest == 1 => Ending::Shrink,
