@@ -10,6 +10,8 @@ pub enum Mutation {
     SilenceReleasesPartitions,
     /// Groups A4: a member that has missed the response with its new epoch is fenced.
     FenceAfterLostResponse,
+    /// Groups A4: a heartbeat with the previous epoch counts, although the member has used the current one since.
+    AcceptLateHeartbeat,
     /// Groups A5: a member may commit with an old epoch for a partition that it has lost since.
     CommitByFormerOwner,
     /// Groups A7: a second process takes over the instance id of a static member that has not left.

@@ -111,6 +111,7 @@ impl ConsumerGroup {
         if let Some(old_id) = predecessor.filter(|old_id| old_id != id) {
             self.replace_static(&old_id, id, work);
         }
+        self.heard.insert(id.clone(), request.epoch);
         self.note_viewer(request, &member.subscription);
         if has_changed {
             self.put_member(id, member, work);
@@ -158,7 +159,9 @@ impl ConsumerGroup {
     /// Checks the member id and the epoch of a member that has already joined, and returns the id.
     fn sender(&self, request: &ConsumerHeartbeat) -> Result<Arc<str>, Refusal> {
         let (_, current) = self.find(&request.member_id, request.instance_id.as_ref())?;
-        if request.epoch == current.epoch || has_missed_response(current, request.epoch, request.owned.as_ref()) {
+        let is_late = is_overtaken(request.epoch, self.heard.get(&request.member_id));
+        let has_missed = !is_late && has_missed_response(current, request.epoch, request.owned.as_ref());
+        if request.epoch == current.epoch || has_missed {
             return Ok(request.member_id.clone());
         }
         let text = format!("The member epoch is {}, not {}. The member must join again.", current.epoch, request.epoch);
@@ -198,4 +201,11 @@ impl ConsumerGroup {
 fn has_missed_response(current: &CurrentValue, epoch: i32, owned: Option<&Partitions>) -> bool {
     let is_its_own = |owned: &Partitions| owned.iter().all(|partition| current.owned_since(partition).is_some());
     epoch == current.previous_epoch && owned.is_some_and(is_its_own)
+}
+
+/// Whether the member has used a later epoch since it sent this request (groups A4). Such a request comes over a
+/// connection that the member has given up, and would release the partitions that it has got meanwhile.
+#[mutation(AcceptLateHeartbeat => false)]
+fn is_overtaken(epoch: i32, heard: Option<&i32>) -> bool {
+    heard.is_some_and(|heard| epoch < *heard)
 }

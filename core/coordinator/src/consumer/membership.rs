@@ -88,6 +88,7 @@ impl ConsumerGroup {
         self.write(Change::Target(id.clone(), None), work);
         self.write(Change::Member(id.clone(), None), work);
         self.hidden.remove(id);
+        self.heard.remove(id);
         self.sessions.cancel(id);
         self.rebalances.cancel(id);
     }

@@ -85,6 +85,8 @@ pub(crate) struct ConsumerGroup {
     searches: patterns::Searches,
     /// For each member with a pattern: the matches that it may not describe. It is empty while ACLs are off.
     hidden: BTreeMap<Arc<str>, hidden::Hidden>,
+    /// The epoch in the last accepted heartbeat of each member.
+    heard: BTreeMap<Arc<str>, i32>,
     /// When the session of each member ends.
     sessions: Timers<Arc<str>>,
     /// When a member is removed because it has not done its part of a rebalance.
@@ -112,6 +114,7 @@ impl ConsumerGroup {
             refused_epoch: None,
             searches: patterns::Searches::default(),
             hidden: BTreeMap::new(),
+            heard: BTreeMap::new(),
             sessions: Timers::new(),
             rebalances: Timers::new(),
         }

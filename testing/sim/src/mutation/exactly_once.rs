@@ -25,6 +25,7 @@ pub(super) const COORDINATOR: &[(Coordinator, Catcher)] = &[
     (Coordinator::GiveUnreleasedPartition, Simulator),
     (Coordinator::SilenceReleasesPartitions, Simulator),
     (Coordinator::FenceAfterLostResponse, Simulator),
+    (Coordinator::AcceptLateHeartbeat, COORDINATOR_TESTS),
     (Coordinator::CommitByFormerOwner, Simulator),
     (Coordinator::ReplaceLiveStaticMember, Simulator),
     (Coordinator::AssignHiddenTopic, Simulator),

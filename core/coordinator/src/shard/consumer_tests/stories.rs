@@ -51,6 +51,19 @@ fn lost_responses_cost_no_rebalance() {
 }
 
 #[test]
+fn a_late_heartbeat_releases_no_partition() {
+    let mut stage = revoking();
+    let late = full("one", 3, &[0, 1]);
+    stage.beat(full("one", 2, &[0, 1])).unwrap();
+    stage.beat(plain("two", -1)).unwrap();
+    assert_eq!(told(stage.beat(late.clone())), (4, Some(vec![0, 1, 2, 3])));
+    stage.beat(full("one", 4, &[0, 1, 2, 3])).unwrap();
+    stage.beat(full("two", 0, &[])).unwrap();
+    assert_eq!(stage.beat(late), Err(ErrorCode::FencedMemberEpoch));
+    assert_eq!(told(stage.beat(full("two", 5, &[]))), (5, Some(vec![])));
+}
+
+#[test]
 fn an_old_epoch_may_commit_only_partitions_that_the_member_has_kept() {
     let mut stage = revoking();
     assert_eq!(stage.commit("one", 2, 3), ErrorCode::None);
@@ -88,6 +101,7 @@ fn the_stories_notice_broken_rules() {
             (Mutation::GiveUnreleasedPartition, a_partition_moves_only_after_its_owner_has_given_it_up),
             (Mutation::SilenceReleasesPartitions, a_partition_moves_only_after_its_owner_has_given_it_up),
             (Mutation::FenceAfterLostResponse, lost_responses_cost_no_rebalance),
+            (Mutation::AcceptLateHeartbeat, a_late_heartbeat_releases_no_partition),
             (Mutation::CommitByFormerOwner, an_old_epoch_may_commit_only_partitions_that_the_member_has_kept),
             (Mutation::ReplaceLiveStaticMember, a_static_member_keeps_its_partitions_for_its_next_process),
         ],
