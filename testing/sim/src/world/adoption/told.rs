@@ -9,7 +9,7 @@ use millrace_mirror::readiness::{Condition, Unmet};
 use millrace_types::{Offset, TransactionOutcome};
 
 use crate::coverage::Case;
-use crate::ledger::Kind;
+use crate::ledger::{Entry, Kind};
 use crate::observed::Part;
 use crate::options::{PAYMENTS, TABLE};
 use crate::queue::Micros;
@@ -71,7 +71,10 @@ impl World {
             let later = source.entries.range(mirror.cut.unwrap_or(mirror.ledger.end).max(source.start)..);
             let mut later =
                 later.filter(|(_, entry)| is_watched && entry.since < told.began.at && !entry.batch.records.is_empty());
-            let (offset, _) = later.find(|(_, entry)| entry.batch.kind != Kind::Marker(TransactionOutcome::Abort))?;
+            // Compaction removes aborted records.
+            let is_gone = |entry: &Entry| part.topic == TABLE && entry.outcome == Some(TransactionOutcome::Abort);
+            let (offset, _) = later
+                .find(|(_, entry)| entry.batch.kind != Kind::Marker(TransactionOutcome::Abort) && !is_gone(entry))?;
             Some(format!("{part} lacks offset {offset}"))
         })
     }
