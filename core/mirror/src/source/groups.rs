@@ -18,7 +18,7 @@ use millrace_types::acl::Operation;
 use millrace_types::{ErrorCode, Offset};
 
 use super::request::{BATCH, ask, check};
-use super::topics::{Cluster, known_to};
+use super::topics::{Cluster, Leader, known_to};
 use crate::error::{Error, Result};
 
 /// A consumer group of either protocol, or a share group.
@@ -79,7 +79,7 @@ pub(crate) async fn confirmed_offsets(
         if is_share { reader.starts(coordinator, &group).await } else { reader.committed(coordinator, &group).await };
     let offsets = read?.pop().ok_or_else(|| Error::malformed("OffsetFetch", "a group is missing"))?.1?;
     // A deleted topic takes its offsets along, and this broker may be the first to know.
-    let cluster = known_to(brokers, coordinator, mirrors).await?;
+    let cluster = known_to(brokers, Target::Broker(coordinator), &Vec::from_iter(reader.topics)).await?;
     if let Some(gone) = mirrors.iter().find(|topic| cluster.origin_of(topic).is_none()) {
         check("Metadata", ErrorCode::UnknownTopicOrPartition.code(), Operation::Describe, &gone.name)?;
     }
@@ -112,17 +112,13 @@ macro_rules! rows {
 impl Reader<'_> {
     async fn all(&self, cluster: &Cluster) -> (Vec<Group>, Vec<Error>) {
         let (mut groups, mut errors) = (Vec::new(), Vec::new());
-        // No broker lists the groups of a coordinator that is offline.
-        let leaders = cluster.topics.get(CONSUMER_OFFSETS).into_iter().flat_map(|topic| &topic.leaders);
-        if let Some((partition, _)) = (0..).zip(leaders).find(|(_, leader)| leader.broker.is_none()) {
-            errors
-                .push(ClientError::NoLeader { topic: CONSUMER_OFFSETS.into(), partition, replicas: [].into() }.into());
-        }
+        let before = self.coordinators(Target::Any).await;
         for read in together(cluster.brokers.iter().map(|broker| self.of_broker(*broker))).await {
             let (listed, failed) = read.unwrap_or_else(|error| (Vec::new(), vec![error]));
             groups.extend(listed);
             errors.extend(failed);
         }
+        errors.extend(async { self.confirm(&before?).await }.await.err());
         // A deposed coordinator may still answer, with old offsets.
         let mut ids = BTreeSet::new();
         let twice: BTreeSet<String> =
@@ -131,6 +127,29 @@ impl Reader<'_> {
         let moving = |id: &String| check("ListGroups", ErrorCode::NotCoordinator.code(), Operation::Describe, id).err();
         errors.extend(twice.iter().filter_map(moving));
         (groups, errors)
+    }
+
+    /// The leaders of the offsets topic, as `broker` knows them. There are none if the user may not describe it.
+    async fn coordinators(&self, broker: Target) -> Result<Vec<Leader>> {
+        let mut known = known_to(self.brokers, broker, &[CONSUMER_OFFSETS]).await?;
+        Ok(known.topics.remove(CONSUMER_OFFSETS).map(|topic| topic.leaders).unwrap_or_default())
+    }
+
+    /// Checks that the coordinators from `before` the lists still lead. No broker lists the groups of one that is
+    /// offline or has resigned, and none reports an error.
+    async fn confirm(&self, before: &[Leader]) -> Result<()> {
+        let asked: BTreeSet<i32> = before.iter().filter_map(|leader| leader.broker).collect();
+        let views = together(asked.iter().map(|broker| self.coordinators(Target::Broker(*broker)))).await;
+        let own = asked.into_iter().zip(views).map(|(broker, view)| Ok((broker, view?)));
+        let own: BTreeMap<_, _> = own.collect::<Result<_>>()?;
+        for ((at, leader), partition) in before.iter().enumerate().zip(0..) {
+            if leader.broker.and_then(|broker| own.get(&broker)?.get(at)) != Some(leader) {
+                return Err(
+                    ClientError::NoLeader { topic: CONSUMER_OFFSETS.into(), partition, replicas: [].into() }.into()
+                );
+            }
+        }
+        Ok(())
     }
 
     async fn of_broker(&self, coordinator: i32) -> Result<(Vec<Group>, Vec<Error>)> {
@@ -239,5 +258,43 @@ impl Reader<'_> {
             Ok(offsets)
         };
         (group.to_owned(), read())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures_util::FutureExt;
+    use futures_util::future::LocalBoxFuture;
+    use kafka_protocol::messages::{RequestKind, ResponseKind};
+
+    use super::*;
+    use crate::source::cluster_without_topics;
+    use crate::tests::kafka;
+
+    type Answer = std::result::Result<ResponseKind, ClientError>;
+
+    /// A cluster whose coordinator has resigned, as only its own broker knows.
+    struct Resigned(kafka::Cluster);
+
+    impl Brokers for Resigned {
+        fn ask(&self, to: Target, request: RequestKind) -> LocalBoxFuture<'_, Answer> {
+            let is_own = matches!(to, Target::Broker(_));
+            Box::pin(self.0.ask(to, request).map(move |mut answer| {
+                if let (true, Ok(ResponseKind::Metadata(metadata))) = (is_own, &mut answer) {
+                    metadata.topics[0].partitions[0].leader_id.0 = -1;
+                }
+                answer
+            }))
+        }
+    }
+
+    #[test]
+    fn the_groups_are_incomplete_if_a_coordinator_has_resigned() {
+        let errors = |source: &dyn Brokers| {
+            let read = async { groups(source, &cluster_without_topics(source).await.unwrap(), &[]).await };
+            read.now_or_never().expect("the fake answers at once").1.len()
+        };
+        let source = kafka::Cluster::new(&[CONSUMER_OFFSETS], 0);
+        assert_eq!((errors(&source), errors(&Resigned(source))), (0, 1));
     }
 }

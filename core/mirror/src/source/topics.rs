@@ -113,10 +113,10 @@ pub async fn cluster_with_operations(brokers: &dyn Brokers) -> Result<Cluster> {
 }
 
 /// Reads what one broker knows of `topics`.
-pub(super) async fn known_to(brokers: &dyn Brokers, broker: i32, topics: &[&Topic]) -> Result<Cluster> {
-    let rows = topics.iter().map(|topic| MetadataRequestTopic::default().with_name(Some(text(&topic.name).into())));
+pub(super) async fn known_to(brokers: &dyn Brokers, broker: Target, topics: &[&str]) -> Result<Cluster> {
+    let rows = topics.iter().map(|name| MetadataRequestTopic::default().with_name(Some(text(name).into())));
     let request = MetadataRequest::default().with_topics(Some(rows.collect())).with_allow_auto_topic_creation(false);
-    read(brokers, Target::Broker(broker), request).await
+    read(brokers, broker, request).await
 }
 
 /// Whether the user may describe the topic `name`, which need not exist.
