@@ -196,7 +196,10 @@ impl Seed {
         let place = |partition| Place::new(&source.path, partition);
         let objects = if let Response::Page { objects, .. } = response { &objects[..] } else { &[] };
         match (step, names(objects).into_iter().rfind(|name| *name != Name::default())) {
-            (Step::Later | Step::Folder, Some(_)) => Ok(Next::Done(Vec::new())),
+            // The leader's majority may have a witness, which knows nothing of the restored records. It would elect an
+            // empty log, unless that one is recovering (R11).
+            (Step::Later, Some(_)) => Ok(Next::Done(vec![Record::Recovering { tp: self.partition, recovering: true }])),
+            (Step::Folder, Some(_)) => Ok(Next::Done(Vec::new())),
             (Step::Later, None) => {
                 let folder = place(self.partition.partition).manifests();
                 Ok(self.ask(Request::List { folder, after: None }, Step::Claims))

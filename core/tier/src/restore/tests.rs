@@ -186,7 +186,7 @@ fn a_log_begins_empty_only_after_a_leader_or_in_an_added_partition() {
     store.lock().objects.remove(&place().manifest(pinned(EPOCH)));
     assert!(matches!(grow(&blank(0), 0, true, &store), Err(RestoreError::Missing(_))));
     store.lock().objects.insert(place().manifest(pinned(EPOCH + 1)), Bytes::new());
-    assert_eq!(grow(&disk, 0, true, &store).unwrap(), []);
+    assert_eq!(grow(&disk, 0, true, &store).unwrap(), [Record::Recovering { tp: partition(0), recovering: true }]);
     assert!(disk.list(&partition_dir(partition(0))).is_err(), "the files of the first attempt are gone");
 }
 
