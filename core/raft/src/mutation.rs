@@ -54,6 +54,8 @@ pub enum Mutation {
     AnswerBehindStream,
     /// R25: a replica that is not in sync gets one response for each round trip.
     FetchBacklog,
+    /// R25: the stream to a removed replica, or to one on a replaced disk, keeps its memory.
+    StreamToLostReplica,
     /// R26: the commit never waits for a replica that keeps pace.
     OutrunNewcomer,
     /// R26: the commit also waits for a replica that hangs.
@@ -256,6 +258,7 @@ impl Mutation {
         Self::KeepEndOfStream,
         Self::AnswerBehindStream,
         Self::FetchBacklog,
+        Self::StreamToLostReplica,
         Self::OutrunNewcomer,
         Self::PauseForAnyReplica,
         Self::PauseWithoutRest,

@@ -360,10 +360,11 @@ impl Raft {
         self.role.as_leader().is_some_and(|leader| leader.is_pause_reached())
     }
 
-    /// For each follower with a stream, the bytes that it has not confirmed, without the last 128th of a window.
+    /// For each follower with a stream, the bytes that it has yet to confirm, without the last 128th of a window.
     pub fn streamed(&self) -> impl Iterator<Item = (ReplicaKey, usize)> + '_ {
         let followers = self.role.as_leader().into_iter().flat_map(|leader| leader.progress().iter());
-        followers.filter_map(|(key, progress)| Some((*key, progress.stream()?.marked_bytes())))
+        let streams = followers.filter_map(|(key, progress)| Some((*key, progress.stream()?.marked_bytes())));
+        streams.filter(|(key, _)| self.state.may_confirm(*key))
     }
 
     /// Returns when the host must deliver the next [`crate::Event::Timer`]. A healthy, idle partition returns `NEVER`.

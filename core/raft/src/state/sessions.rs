@@ -65,6 +65,11 @@ impl Sessions {
             .is_some_and(|session| session.replica.key == key && session.silent_since.is_none())
     }
 
+    /// Whether the replica's broker has last been seen with another data directory.
+    pub(crate) fn is_replaced(&self, key: ReplicaKey) -> bool {
+        self.by_broker.get(&key.broker).is_some_and(|session| session.replica.key != key)
+    }
+
     /// Returns when the last frame from replica `key` arrived before its session went down. Returns `None` if the
     /// session is up, or if there has never been a session.
     pub(crate) fn silent_since(&self, key: ReplicaKey) -> Option<Instant> {

@@ -3,12 +3,13 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use millrace_types::{Instant, Offset};
+use millrace_types::{DirectoryId, Instant, Offset};
 
 use super::compaction::{NOW, instance};
 use crate::mutation::{Mutation, assert_noticed};
 use crate::{
-    Configuration, Effect, Envelope, Event, FetchBody, Message, Raft, Restored, Settings, Span, Voter, VoterRole,
+    Change, Configuration, Effect, Envelope, Event, FetchBody, Message, Raft, ReplicaInstance, ReplicaKey, Restored,
+    Settings, Span, Voter, VoterRole,
 };
 
 const LEADER: usize = 0;
@@ -173,6 +174,36 @@ fn a_new_session_begins_a_new_stream_at_once() {
 }
 
 #[test]
+fn the_stream_to_a_replaced_disk_ends() {
+    let mut link = Link::new();
+    link.produce(3);
+    assert_eq!(link.rafts[LEADER].streamed().count(), 1);
+    let key = ReplicaKey { directory: DirectoryId::from_u128(99), ..instance(2).key };
+    link.step(LEADER, Event::SessionUp(ReplicaInstance { key, incarnation: 1 }));
+    link.produce(3);
+    assert_eq!((link.sent, link.rafts[LEADER].streamed().count()), (3, 0));
+}
+
+#[test]
+fn the_stream_to_a_removed_replica_ends() {
+    let mut link = Link::new();
+    link.step(LEADER, Event::SessionUp(instance(3)));
+    link.step(LEADER, Event::Change(Change::AddLearner(instance(3).key)));
+    link.wires[FOLLOWER].retain(|message| matches!(message, Message::FetchResponse(_)));
+    link.drain();
+    link.produce(3);
+    link.deliver(FOLLOWER);
+    let Some(Message::Fetch(request)) = link.wires[LEADER].front().cloned() else { panic!("a fetch") };
+    link.finish();
+    let message = Message::Fetch(request);
+    link.step(LEADER, Event::Receive(Envelope { from: instance(3), to: instance(1).key, message }));
+    let is_streamed = |link: &Link| link.rafts[LEADER].streamed().any(|(key, _)| key == instance(3).key);
+    assert!(is_streamed(&link));
+    link.step(LEADER, Event::Change(Change::RemoveLearner(instance(3).key)));
+    assert!(!is_streamed(&link));
+}
+
+#[test]
 fn broken_rules_are_noticed() {
     assert_noticed(
         "tests/streams.rs",
@@ -182,6 +213,8 @@ fn broken_rules_are_noticed() {
             (Mutation::IgnoreGap, a_gap_costs_one_new_stream),
             (Mutation::RestartForOldStream, a_gap_costs_one_new_stream),
             (Mutation::KeepEndOfStream, a_lost_end_is_found),
+            (Mutation::StreamToLostReplica, the_stream_to_a_replaced_disk_ends),
+            (Mutation::StreamToLostReplica, the_stream_to_a_removed_replica_ends),
         ],
     );
 }

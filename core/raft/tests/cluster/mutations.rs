@@ -48,6 +48,7 @@ const TABLE: &[(Mutation, Finder)] = &[
     (M::KeepEndOfStream, Story),
     (M::AnswerBehindStream, Story),
     (M::FetchBacklog, Story),
+    (M::StreamToLostReplica, Story),
     (M::OutrunNewcomer, Story),
     (M::PauseForAnyReplica, Story),
     (M::PauseWithoutRest, Story),

@@ -108,6 +108,15 @@ impl Progress {
     }
 }
 
+impl State {
+    /// A removed replica and one on a replaced disk never confirm their streams. Their bytes would hold back the other
+    /// streams to that broker for as long as this leader leads.
+    #[mutation(StreamToLostReplica => true)]
+    pub(crate) fn may_confirm(&self, key: ReplicaKey) -> bool {
+        self.configuration().is_member(key) && !self.sessions.is_replaced(key)
+    }
+}
+
 impl Leader {
     /// Whether more may follow `response` without a fetch. Only plain records of this epoch are streamed.
     pub(super) fn is_streamed(
@@ -120,6 +129,7 @@ impl Leader {
         let FetchBody::Records { upto, markers, .. } = &response.body else { return false };
         request.stream != 0
             && state.settings().stream_window > 0
+            && state.may_confirm(to)
             && markers.is_empty()
             && response.position.epoch == response.epoch
             && response.compacted == Compacted::default()
