@@ -58,3 +58,16 @@ fn a_container_takes_kafkas_variables_and_answers_probes() {
     assert_eq!(broker.http("POST", "/api/v1/acls", acl).0, 204);
     assert!(probe(&broker, "/metrics").contains("secret"));
 }
+
+#[test]
+fn the_commands_to_try_name_the_listener_for_the_host() {
+    let directory = tempdir().expect("a directory");
+    let settings = [
+        "listeners=INSIDE://127.0.0.1:0,HOST://127.0.0.2:0",
+        "advertised.listeners=INSIDE://kafka.example:29092,HOST://localhost:19092",
+        "listener.security.protocol.map=INSIDE:PLAINTEXT,HOST:PLAINTEXT",
+    ];
+    let broker = Broker::start(directory.path(), &settings);
+    let line = until("the commands", || broker.later_output().into_iter().find(|line| line.contains("kcat")));
+    assert!(line.contains("-b localhost:19092 "), "{line}");
+}

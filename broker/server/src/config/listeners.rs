@@ -7,7 +7,7 @@ use millrace_metadata::config::{BrokerConfig, list};
 use millrace_types::{CollectSmall, SecurityProtocol};
 
 use crate::error::StartError;
-use crate::net::address::ListenerAddress;
+use crate::net::address::{ListenerAddress, is_loopback};
 use crate::tls::{ListenerSecurity, ServerTls};
 
 /// Returns the addresses to bind, from `listeners`. Addresses that share a name appear to clients as one listener.
@@ -98,6 +98,17 @@ impl Advertised {
             }
         }
         Ok(Self(advertised))
+    }
+
+    /// Returns the first of `bound` that is advertised at a loopback address, and that address. A Compose file has such
+    /// a listener for the clients on its host.
+    #[must_use]
+    pub fn local<'a>(&self, bound: &'a [ListenerAddress]) -> Option<(&'a ListenerAddress, String)> {
+        bound.iter().find_map(|address| {
+            let set = self.0.iter().find(|set| set.name == address.name && is_loopback(&set.host))?;
+            let port = if set.port == 0 { address.port } else { set.port };
+            Some((address, ListenerAddress { port, ..set.clone() }.dialed()))
+        })
     }
 
     /// Returns the endpoint to advertise for each listener in `bound`, the addresses actually bound. `host_name` is

@@ -39,8 +39,10 @@ pub(crate) fn text(
         let _ = writeln!(text, "settings from {}", Vec::from_iter(config.kafka_variables.clone()).join(", "));
     }
     let _ = writeln!(text, "data in {}", config.absolute_data_dir().display());
-    if let Some(first) = bound.first() {
-        text.push_str(&client_commands(config, first, &first.dialed()));
+    if let Some((listener, at)) =
+        config.advertised.local(bound).or_else(|| bound.first().map(|one| (one, one.dialed())))
+    {
+        text.push_str(&client_commands(config, listener, &at));
     }
     if let Some((_, admin)) = http.iter().find(|(name, _)| *name == "admin") {
         let url = admin.replace("//0.0.0.0:", "//localhost:").replace("//[::]:", "//localhost:");
