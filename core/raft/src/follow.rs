@@ -28,7 +28,11 @@ impl Raft {
             return self.leave_refusing_leader(from.key, response.leader, out);
         }
         follower.note_stream(&response, &self.state);
-        if self.state.is_busy() || self.state.is_stale(&response) || self.state.is_for_earlier_copy(&response) {
+        if self.state.is_busy() {
+            // A late message of the election can bring a configuration while a fetch is pending.
+            return follower.fetch_lost();
+        }
+        if self.state.is_stale(&response) || self.state.is_for_earlier_copy(&response) {
             return;
         }
         follower.answered(&self.state);

@@ -8,8 +8,8 @@ use millrace_types::{DirectoryId, Instant, Offset};
 use super::compaction::{NOW, instance};
 use crate::mutation::{Mutation, assert_noticed};
 use crate::{
-    Change, Configuration, Effect, Envelope, Event, FetchBody, Message, Raft, ReplicaInstance, ReplicaKey, Restored,
-    Settings, Span, Voter, VoterRole,
+    Change, Configuration, Denial, Effect, Envelope, Event, FetchBody, Message, Raft, ReplicaInstance, ReplicaKey,
+    Restored, Settings, Span, VoteResponse, Voter, VoterRole,
 };
 
 const LEADER: usize = 0;
@@ -171,6 +171,28 @@ fn a_new_session_begins_a_new_stream_at_once() {
     link.step(FOLLOWER, Event::SessionDown { broker: instance(1).key.broker, last_frame: link.now });
     link.step(FOLLOWER, Event::SessionUp(instance(1)));
     assert_eq!(link.finish(), 3);
+}
+
+#[test]
+fn a_fetch_is_repeated_if_its_response_meets_the_write_of_a_configuration() {
+    let mut link = Link::new();
+    link.produce(1);
+    link.deliver(FOLLOWER);
+    while link.deliver(LEADER) {}
+    link.wait(100);
+    let mut configuration = link.rafts[LEADER].configuration().clone();
+    configuration.id.version += 1;
+    let (epoch, configuration) = (configuration.id.epoch, Some(configuration));
+    let vote = Err(Denial::Epoch);
+    let late = VoteResponse { epoch, asked: epoch, pre: true, vote, recovering: false, leader: None, configuration };
+    let late = Envelope { from: instance(1), to: instance(2).key, message: Message::VoteResponse(late) };
+    let mut effects = Vec::new();
+    link.rafts[FOLLOWER].step(link.now, Event::Receive(late), &mut effects);
+    let [Effect::Write { token, .. }] = effects[..] else { panic!("{effects:?}") };
+    link.drain();
+    assert_eq!(link.rafts[FOLLOWER].high_watermark(), 0, "the response with the high watermark is dropped");
+    link.step(FOLLOWER, Event::WriteDone { token });
+    assert_eq!(link.finish(), 0);
 }
 
 #[test]

@@ -19,8 +19,8 @@ pub(super) enum Purpose {
     Consensus {
         /// The token that Raft gave to the write.
         token: u64,
-        /// Whether the start of an epoch is among the records.
-        has_epochs: bool,
+        /// Whether the start of an epoch or a configuration is among the records.
+        precedes_appends: bool,
     },
     /// The record that completes a truncation. The log ends at `end`.
     Truncated { end: Offset },
@@ -165,18 +165,19 @@ impl LogWriter {
             stored.extend(hard_state::nonce(tp, record));
         }
         let hold = self.is_setting_aside() || (self.is_truncating() && self.flushing.is_running());
-        let has_epochs = records.iter().any(|record| matches!(record, Record::Epoch(_)));
-        self.writes.write(stored, Purpose::Consensus { token, has_epochs }, hold, out);
+        let precedes_appends =
+            records.iter().any(|record| matches!(record, Record::Epoch(_) | Record::Configuration(_)));
+        self.writes.write(stored, Purpose::Consensus { token, precedes_appends }, hold, out);
         Ok(())
     }
 
     /// Whether a WAL write is pending that must be durable before records of another replica enter the log. Such a
-    /// write has the start of an epoch, or says how far that replica's log is compacted.
+    /// write has the start of an epoch or a configuration, or says how far that replica's log is compacted.
     pub(crate) fn is_writing_before_append(&self) -> bool {
         self.writes
             .pending
             .values()
-            .any(|purpose| matches!(purpose, Purpose::Consensus { has_epochs: true, .. } | Purpose::Copied))
+            .any(|purpose| matches!(purpose, Purpose::Consensus { precedes_appends: true, .. } | Purpose::Copied))
     }
 
     /// Whether a pending WAL write precedes an exchange of segments.

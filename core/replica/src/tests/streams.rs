@@ -2,10 +2,13 @@
 
 use std::collections::BTreeSet;
 
+use bytes::Bytes;
+use millrace_raft::{Denial, Envelope, Message, VoteResponse};
 use millrace_storage::{CrashKind, LogConfig};
 use millrace_types::{BrokerId, Instant};
 
 use crate::call::Acks;
+use crate::event::ReplicaEvent;
 use crate::mutation::{Mutation, assert_noticed};
 use crate::testing::{Cluster, Work, batch};
 
@@ -85,6 +88,35 @@ fn a_backlog_of_several_epochs_needs_no_response_twice() {
     }
     assert_eq!(cluster.values(behind).len(), 4);
     assert!(cluster.answered.is_some_and(|answered| answered.len() >= 2), "older epochs are not streamed");
+}
+
+#[test]
+fn a_response_waits_for_the_write_of_a_configuration() {
+    let (mut cluster, leader, behind) = idle();
+    cluster.crash(behind, CrashKind::Process);
+    cluster.write("second");
+    // The start of an epoch is not streamed.
+    cluster.crash(leader, CrashKind::Process);
+    cluster.start(leader);
+    cluster.run_until("a leader", |cluster| cluster.leader().is_some());
+    cluster.run(1_000);
+    let leader = cluster.leader().expect("a leader");
+    cluster.answered = Some(BTreeSet::new());
+    cluster.start(behind);
+    cluster
+        .run_until("a fetch", |cluster| cluster.runs(behind) && cluster.replica(behind).consensus().fetch().is_some());
+    let configuration = cluster.replica(leader).consensus().configuration().clone();
+    let (epoch, configuration) = (configuration.id.epoch, Some(configuration));
+    let vote = Err(Denial::Epoch);
+    let late = VoteResponse { epoch, asked: epoch, pre: true, vote, recovering: false, leader: None, configuration };
+    let [from, to] = [leader, behind].map(|at| cluster.nodes[at].storage.me());
+    let envelope = Box::new(Envelope { from, to: to.key, message: Message::VoteResponse(late) });
+    cluster.nodes[behind].hold = true;
+    cluster.step(behind, ReplicaEvent::Peer { envelope, records: Bytes::new() });
+    cluster.run(20);
+    assert_eq!(cluster.view(behind).log.log_end(), 1);
+    cluster.work(behind);
+    assert_eq!(cluster.view(behind).log.log_end(), 2, "without another round trip");
 }
 
 #[test]
