@@ -5,6 +5,7 @@
 //! ends.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use millrace_mutation::mutation;
 use millrace_types::BrokerId;
@@ -26,6 +27,7 @@ impl Log {
         let slot = self.head.epoch() + 1;
         let last = self.last_ballot.filter(|(used, _)| *used == slot).map(|(_, n)| n);
         let by = self.me;
+        self.round.began = Some(self.now);
         match value {
             Some(value) if last.is_none() && self.owns_slot() => {
                 self.last_ballot = Some((slot, 0));
@@ -179,9 +181,13 @@ impl Log {
         }
     }
 
+    /// Pauses, so that a competitor can finish. Its round takes about as long as the lost one. With a fixed limit,
+    /// proposers on slow disks would preempt each other for ever.
     pub(super) fn back_off(&mut self) {
-        let limit = self.settings.backoff_min.saturating_mul(1 << self.round.backoffs.min(16));
-        let limit = limit.min(self.settings.backoff_max);
+        let factor = 1 << self.round.backoffs.min(16);
+        let usual = self.settings.backoff_min.saturating_mul(factor).min(self.settings.backoff_max);
+        let lost = self.round.began.take().map_or(Duration::ZERO, |began| self.now.since(began));
+        let limit = usual.max(lost.saturating_mul(factor).min(self.settings.commit_timeout / 2));
         self.round.backoffs += 1;
         let delay = self.random.delay_below(limit).max(self.settings.backoff_min);
         self.round.nacks.clear();

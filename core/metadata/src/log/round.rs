@@ -37,6 +37,8 @@ pub(super) struct Round {
     pub(super) nacks: BTreeMap<BrokerId, Ballot>,
     /// The highest ballot number seen.
     pub(super) highest: u64,
+    /// When the current round began.
+    pub(super) began: Option<Instant>,
     /// How often the proposer has backed off.
     pub(super) backoffs: u32,
     /// When to resend the current request to the acceptors, and the number of resends so far.

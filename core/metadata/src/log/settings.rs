@@ -8,7 +8,7 @@ pub struct Settings {
     /// The minimum backoff after another proposer's ballot has blocked a round. The backoff is random, and its upper
     /// bound doubles with each retry.
     pub backoff_min: Duration,
-    /// The maximum backoff after another proposer's ballot has blocked a round.
+    /// The maximum backoff after another proposer's ballot has blocked a round, unless rounds are slow.
     pub backoff_max: Duration,
     /// How long the proposer waits for an answer before it asks again. Doubles each time, up to `backoff_max`.
     pub resend: Duration,

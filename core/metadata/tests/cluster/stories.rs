@@ -124,3 +124,15 @@ pub(crate) fn old_directory_lives() -> Result<(), String> {
     }
     world.end()
 }
+
+/// Brokers that start together all propose their registration, which cannot be forwarded.
+#[test]
+fn competing_proposers_finish_on_slow_disks() {
+    for (seed, flush) in (0..8).flat_map(|seed| [(seed, 250_000), (seed, 500_000)]) {
+        let mut world = World::new(Plan { seed, disk: (flush, flush * 3 / 2), ..Plan::scripted(5) });
+        world.pass(100 * flush);
+        let known = world.hosts.iter().map(|host| host.log.as_ref().map(|log| log.image().brokers().len()));
+        assert_eq!(known.collect::<Vec<_>>(), [Some(5); 5], "seed {seed}, flushes of {flush} µs");
+        assert!(world.violation.is_none(), "seed {seed}: {:?}", world.violation);
+    }
+}
