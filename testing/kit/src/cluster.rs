@@ -75,12 +75,18 @@ impl Cluster {
     pub fn create(&self, by: usize, topic: &SharedTopic<'_>, replicas: usize) {
         let (partitions, replicas) = (i32::try_from(topic.partitions), i16::try_from(replicas));
         let (partitions, replicas) = (partitions.expect("small"), replicas.expect("small"));
+        let mut may_exist = false;
         until("the topic is created", || {
             let mut client = self.broker(by).connect();
             match client.create_replicated(topic.name, partitions, replicas, topic.configs) {
                 0 => Some(()),
+                // TOPIC_ALREADY_EXISTS: the request that timed out has taken effect.
+                36 if may_exist => Some(()),
                 // INVALID_REPLICATION_FACTOR, REQUEST_TIMED_OUT: not all brokers are registered yet.
-                38 | 7 => None,
+                code @ (38 | 7) => {
+                    may_exist |= code == 7;
+                    None
+                }
                 code => panic!("error {code}"),
             }
         });
