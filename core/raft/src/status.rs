@@ -362,9 +362,7 @@ impl Raft {
 
     /// For each follower with a stream, the bytes that it has yet to confirm, without the last 128th of a window.
     pub fn streamed(&self) -> impl Iterator<Item = (ReplicaKey, usize)> + '_ {
-        let followers = self.role.as_leader().into_iter().flat_map(|leader| leader.progress().iter());
-        let streams = followers.filter_map(|(key, progress)| Some((*key, progress.stream()?.marked_bytes())));
-        streams.filter(|(key, _)| self.state.may_confirm(*key))
+        self.role.as_leader().into_iter().flat_map(|leader| leader.unconfirmed(&self.state))
     }
 
     /// Returns when the host must deliver the next [`crate::Event::Timer`]. A healthy, idle partition returns `NEVER`.

@@ -195,19 +195,8 @@ fn a_fetch_is_repeated_if_its_response_meets_the_write_of_a_configuration() {
     assert_eq!(link.finish(), 0);
 }
 
-#[test]
-fn the_stream_to_a_replaced_disk_ends() {
-    let mut link = Link::new();
-    link.produce(3);
-    assert_eq!(link.rafts[LEADER].streamed().count(), 1);
-    let key = ReplicaKey { directory: DirectoryId::from_u128(99), ..instance(2).key };
-    link.step(LEADER, Event::SessionUp(ReplicaInstance { key, incarnation: 1 }));
-    link.produce(3);
-    assert_eq!((link.sent, link.rafts[LEADER].streamed().count()), (3, 0));
-}
-
-#[test]
-fn the_stream_to_a_removed_replica_ends() {
+/// Checks that `event` ends the stream of a backlog to the learner on broker 3.
+fn ends_the_stream_to_a_learner(event: Event) {
     let mut link = Link::new();
     link.step(LEADER, Event::SessionUp(instance(3)));
     link.step(LEADER, Event::Change(Change::AddLearner(instance(3).key)));
@@ -221,8 +210,19 @@ fn the_stream_to_a_removed_replica_ends() {
     link.step(LEADER, Event::Receive(Envelope { from: instance(3), to: instance(1).key, message }));
     let is_streamed = |link: &Link| link.rafts[LEADER].streamed().any(|(key, _)| key == instance(3).key);
     assert!(is_streamed(&link));
-    link.step(LEADER, Event::Change(Change::RemoveLearner(instance(3).key)));
+    link.step(LEADER, event);
     assert!(!is_streamed(&link));
+}
+
+#[test]
+fn the_stream_to_a_removed_replica_ends() {
+    ends_the_stream_to_a_learner(Event::Change(Change::RemoveLearner(instance(3).key)));
+}
+
+#[test]
+fn the_stream_to_a_replaced_disk_ends() {
+    let key = ReplicaKey { directory: DirectoryId::from_u128(99), ..instance(3).key };
+    ends_the_stream_to_a_learner(Event::SessionUp(ReplicaInstance { key, incarnation: 1 }));
 }
 
 #[test]

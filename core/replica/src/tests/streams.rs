@@ -67,6 +67,18 @@ fn a_follower_that_confirms_nothing_takes_only_its_part_of_the_memory() {
 }
 
 #[test]
+fn a_silent_follower_gives_its_part_back_when_it_leaves_the_in_sync_replicas() {
+    let (mut cluster, leader, follower) = idle();
+    let (room, silent) = (cluster.room(leader), BrokerId(i32::try_from(follower).expect("small")));
+    cluster.lost.push((follower, leader, "Fetch"));
+    produce(&mut cluster, leader, 10, 100_000);
+    assert!(room.is_streamed_full(silent, false));
+    cluster.run(40_000);
+    assert_eq!((cluster.leader(), cluster.view(leader).in_sync()), (Some(leader), 2));
+    assert!(!room.is_streamed_full(silent, false));
+}
+
+#[test]
 fn a_backlog_of_several_epochs_needs_no_response_twice() {
     let (mut cluster, _, behind) = idle();
     cluster.crash(behind, CrashKind::Process);

@@ -68,7 +68,7 @@ impl Stream {
         self.kind == Kind::Backlog
     }
 
-    pub(crate) fn marked_bytes(&self) -> usize {
+    fn marked_bytes(&self) -> usize {
         self.marks.iter().map(|(_, bytes)| bytes).sum()
     }
 
@@ -112,7 +112,7 @@ impl State {
     /// A removed replica and one on a replaced disk never confirm their streams. Their bytes would hold back the other
     /// streams to that broker for as long as this leader leads.
     #[mutation(StreamToLostReplica => true)]
-    pub(crate) fn may_confirm(&self, key: ReplicaKey) -> bool {
+    fn may_confirm(&self, key: ReplicaKey) -> bool {
         self.configuration().is_member(key) && !self.sessions.is_replaced(key)
     }
 }
@@ -154,6 +154,16 @@ impl Leader {
             |body: &FetchBody| matches!(body, FetchBody::Records { upto, .. } if *upto > request.position.offset);
         let response = self.answer(follower, &request, state).filter(|response| has_records(&response.body))?;
         self.is_streamed(follower.key, &request, &response, state).then_some(response)
+    }
+
+    /// For each stream that goes on, the bytes that its follower has yet to confirm. A replica whose disk has failed
+    /// never confirms its stream, but it leaves the in-sync replicas.
+    pub(crate) fn unconfirmed(&self, state: &State) -> impl Iterator<Item = (ReplicaKey, usize)> {
+        let streams = self.progress.iter().filter_map(|(key, progress)| Some((*key, progress.stream()?)));
+        let goes_on = move |(key, stream): &(ReplicaKey, &Stream)| {
+            state.may_confirm(*key) && (stream.kind != Kind::Live || self.in_sync.is_full(*key))
+        };
+        streams.filter(goes_on).map(|(key, stream)| (key, stream.marked_bytes()))
     }
 
     /// The host has sent `offsets` to the follower `to`.
