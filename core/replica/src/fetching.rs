@@ -55,7 +55,9 @@ impl Fetching {
         out: &mut Vec<ReplicaEffect>,
     ) -> bool {
         if matches!(response.body, FetchBody::Tail { .. }) {
-            self.records = (state.lifecycle.phase() == Phase::Running).then_some(records);
+            let waits = state.log.is_writing_before_append();
+            self.refetch_after_write |= waits;
+            self.records = (state.lifecycle.phase() == Phase::Running && !waits).then_some(records);
             return self.records.is_some();
         }
         let FetchBody::Records { markers, spans, .. } = &mut response.body else { return true };
