@@ -304,6 +304,8 @@ impl Log {
         let (applied, hash) = (self.durable.epoch(), self.durable.hash());
         self.send(peer.broker, Message::Status { applied, hash });
         if self.voters().contains(&peer.broker) {
+            // The time of an outage says nothing about the duration of a round.
+            self.round.began = self.round.began.map(|_| self.now);
             self.ask(peer.broker);
         }
     }

@@ -136,3 +136,25 @@ fn competing_proposers_finish_on_slow_disks() {
         assert!(world.violation.is_none(), "seed {seed}: {:?}", world.violation);
     }
 }
+
+/// Broker 1 has sent its entry when the network fails. The others prepare higher ballots, and then give up.
+#[test]
+fn an_outage_does_not_lengthen_the_backoff() {
+    for seed in 0..8 {
+        let mut world = World::new(Plan { seed, session_timeout: 1_000_000, ..Plan::scripted(3) });
+        world.pass(2_000_000);
+        world.create(0, "t1");
+        world.pass(100_000);
+        world.lose(&[(1, 2), (1, 3), (2, 1), (2, 3), (3, 1), (3, 2)]);
+        (0..3).for_each(|host| world.create(host, &format!("cut{host}")));
+        world.pass(12_000_000);
+        world.blocked.clear();
+        world.keeps_trace = true;
+        // The entry is sent again within `backoff_max`.
+        world.pass(500_000);
+        world.create(0, "after");
+        world.pass(100_000);
+        let is_created = world.hosts[0].log.as_ref().is_some_and(|log| log.image().topic("after").is_some());
+        assert!(is_created, "seed {seed}:\n{}", world.trace.join("\n"));
+    }
+}
