@@ -113,7 +113,10 @@ impl Reader<'_> {
     async fn all(&self, cluster: &Cluster) -> (Vec<Group>, Vec<Error>) {
         let (mut groups, mut errors) = (Vec::new(), Vec::new());
         let before = self.coordinators(Target::Any).await;
-        for read in together(cluster.brokers.iter().map(|broker| self.of_broker(*broker))).await {
+        // A coordinator may have been down when `cluster` was read.
+        let coordinators = before.iter().flatten().filter_map(|leader| leader.broker);
+        let asked: BTreeSet<i32> = cluster.brokers.iter().copied().chain(coordinators).collect();
+        for read in together(asked.iter().map(|broker| self.of_broker(*broker))).await {
             let (listed, failed) = read.unwrap_or_else(|error| (Vec::new(), vec![error]));
             groups.extend(listed);
             errors.extend(failed);
@@ -296,5 +299,29 @@ mod tests {
         };
         let source = kafka::Cluster::new(&[CONSUMER_OFFSETS], 0);
         assert_eq!((errors(&source), errors(&Resigned(source))), (0, 1));
+    }
+
+    /// A cluster whose ListGroups fails.
+    struct Loading(kafka::Cluster);
+
+    impl Brokers for Loading {
+        fn ask(&self, to: Target, request: RequestKind) -> LocalBoxFuture<'_, Answer> {
+            Box::pin(self.0.ask(to, request).map(|mut answer| {
+                if let Ok(ResponseKind::ListGroups(list)) = &mut answer {
+                    list.error_code = ErrorCode::CoordinatorLoadInProgress.code();
+                }
+                answer
+            }))
+        }
+    }
+
+    #[test]
+    fn a_coordinator_is_asked_although_it_was_down_before() {
+        let source = Loading(kafka::Cluster::new(&[CONSUMER_OFFSETS], 0));
+        let read = async {
+            let earlier = Cluster { brokers: Vec::new(), ..cluster_without_topics(&source).await.unwrap() };
+            groups(&source, &earlier, &[]).await
+        };
+        assert_eq!(read.now_or_never().expect("the fake answers at once").1.len(), 1);
     }
 }
