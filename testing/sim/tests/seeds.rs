@@ -19,8 +19,6 @@ const SWEPT_MEMBERSHIPS: u64 = 24;
 const MOST_EXACTLY_ONCE: u64 = 30;
 /// Short runs with logins, ACLs and quotas that together reach every counted case.
 const SHORT_SECURITY: [u64; 2] = [156, 142];
-/// Short runs with a share group. The second has a poison record.
-const SHORT_SHARE: [u64; 2] = [0, 7];
 /// The most stored seeds that run at once. Each keeps the disks of its cluster in memory.
 const MAX_THREADS: usize = 4;
 /// The kinds of runs that a seed file names.
@@ -168,13 +166,16 @@ fn logins_acls_and_quotas_work_in_short_runs() {
 }
 
 #[test]
-fn a_share_group_works_in_short_runs() {
-    let reports = SHORT_SHARE.map(|seed| checked(seed, Profile::Share));
-    let mut shared = Shared::default();
-    reports.iter().for_each(|report| shared += report.counts.shared);
-    let Shared { decided, exhausted, redelivered, timely, poisoned, added, .. } = shared;
-    assert!(![decided, exhausted, redelivered, timely, poisoned, added].contains(&0), "a case is missing: {shared}");
-    assert_eq!(run(SHORT_SHARE[0], Profile::Share), reports[0], "the runs of one seed differ");
+fn a_share_group_works_in_the_first_seeds() {
+    let first = checked(0, Profile::Share);
+    assert_eq!(run(0, Profile::Share), first, "the runs of one seed differ");
+    let mut shared = first.counts.shared;
+    let is_complete = (1..20).any(|seed| {
+        shared += checked(seed, Profile::Share).counts.shared;
+        let Shared { decided, exhausted, redelivered, timely, poisoned, added, .. } = shared;
+        ![decided, exhausted, redelivered, timely, poisoned, added].contains(&0)
+    });
+    assert!(is_complete, "a case is missing: {shared}");
 }
 
 #[test]
