@@ -135,7 +135,14 @@ impl World {
         let staying = self.members_where(|machine| !image.membership().is_leaving(machine.broker));
         let assignments = image.topics().flat_map(|topic| &topic.partitions);
         if staying.len() < assignments.map(|assignment| assignment.target_hosts().count()).fold(3, usize::max) {
-            return self.spare().into_iter().for_each(|at| self.enlist(at, Duty::Member, None));
+            // Without a spare machine, a leaving broker must stay: its moves may wait for the lost one.
+            let stays = |one: &&Operation| one.kind.leaving().is_some_and(|id| self.place_of(id).is_some());
+            let leaving = image.membership().operations.values().find(stays).map(|one| one.number);
+            return match (self.spare(), leaving) {
+                (Some(at), _) => self.enlist(at, Duty::Member, None),
+                (None, Some(number)) => self.submit(MembershipCommand::Cancel(number)),
+                (None, None) => {}
+            };
         }
         let is_registered = |machine: &Machine| image.broker(machine.broker).is_some();
         if image.membership().is_leaving(lost) || !self.members().all(is_registered) || self.heals_itself(image) {
