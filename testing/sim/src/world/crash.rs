@@ -199,6 +199,7 @@ impl World {
             }
             Notice::Stopped { partition, status, view } => {
                 self.watch_recreated(at, view);
+                self.watch_last_commit(at, view);
                 let machine = &mut self.brokers[at];
                 if let (Some(key), Some(mirror)) = (machine.key, machine.mirrors.get_mut(partition)) {
                     self.ghosts.entry(*partition).or_default().record_acknowledged(key, mirror, status);

@@ -1,6 +1,7 @@
 //! Fills the ledgers after each step of a replica, and compares the replica with them.
 
-use millrace_metadata::{CONSUMER_OFFSETS, TRANSACTION_STATE};
+use millrace_metadata::{CONSUMER_OFFSETS, TRANSACTION_STATE, Topic};
+use millrace_replica::PartitionView;
 use millrace_storage::LogView;
 use millrace_types::{Offset, TopicPartition};
 
@@ -34,7 +35,7 @@ impl World {
         let (Some(view), Some(topic)) = (process.view(partition).cloned(), image.topic_by_id(partition.topic)) else {
             return;
         };
-        if !topic.internal && ![TABLE, PAYMENTS, COPIES].contains(&&*topic.name) {
+        if !has_ledger(topic) {
             return;
         }
         let (part, is_compacted) = (Part::new(&topic.name, partition.partition), topic.settings.compact);
@@ -92,6 +93,25 @@ impl World {
         }
         for (invariant, text) in found.into_iter().filter_map(|(invariant, result)| Some((invariant, result.err()?))) {
             self.history.violated(invariant, format!("{part} ({partition}) on {who}: {text}"));
+        }
+    }
+
+    /// Enters the batches that the only voter of a partition has committed in the step in which it stopped.
+    pub(in crate::world) fn watch_last_commit(&mut self, at: usize, view: &PartitionView) {
+        let machine = &self.brokers[at];
+        let Some(process) = machine.process.as_deref().filter(|_| self.options.exactly_once.is_some()) else { return };
+        let image = process.image();
+        let topic = image.topic_by_id(view.partition.topic).filter(|topic| has_ledger(topic));
+        let is_alone =
+            |topic: &Topic| topic.assignment(view.partition.partition).is_some_and(|one| one.involved().count() == 1);
+        let Some(topic) = topic.filter(|topic| is_alone(topic) && !machine.corrupted.contains(&view.partition)) else {
+            return;
+        };
+        let part = Part::new(&topic.name, view.partition.partition);
+        if let Err(text) =
+            self.extend_ledger(&part, &view.log).or_else(excuse(view.readable_end() == Offset::MAX, false))
+        {
+            self.history.violated("ledger", format!("{part} at its stop: {text}"));
         }
     }
 
@@ -189,6 +209,10 @@ impl World {
             check_open(history);
         }
     }
+}
+
+fn has_ledger(topic: &Topic) -> bool {
+    topic.internal || [TABLE, PAYMENTS, COPIES].contains(&&*topic.name)
 }
 
 /// Appends `batch` to the ledger of `part`, and checks the outcomes that it decides.
