@@ -48,7 +48,10 @@ impl World {
             self.after(0, Happening::Net(Net::Lost(link)));
             return true;
         }
-        let is_late = self.fault_dice.chance(own.late_percent);
+        // Only `disturb_request` knows when the old protocol cannot recognize a late request (transactions T9).
+        let unfenced = [ApiKey::EndTxn, ApiKey::TxnOffsetCommit, ApiKey::AddPartitionsToTxn, ApiKey::AddOffsetsToTxn];
+        let is_unfenced = unfenced.iter().any(|key| frame.starts_with(&(*key as i16).to_be_bytes()));
+        let is_late = self.fault_dice.chance(own.late_percent) && !is_unfenced;
         if is_late {
             let longest = self.fault_dice.pick(&[1, 50_000, 500_000]);
             let delay = self.fault_dice.below(longest);
