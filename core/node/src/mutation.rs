@@ -25,6 +25,8 @@ pub enum Mutation {
     AnswerGroupBeforeCommit,
     /// Compaction K18: a coordinator goes on loading although tombstones were removed from its log.
     LoadAcrossRemovals,
+    /// C4: a coordinator gives a consumer its offsets without asking whether it still leads.
+    FetchFromDeposedCoordinator,
     /// Transactions T15: a transaction is aborted as hanging although a coordinator has not answered.
     AbortWithoutAllCoordinators,
     /// A producer's later batch is appended although its earlier one was refused.

@@ -1,5 +1,6 @@
 //! The core of a coordinator: its phases, and how it handles each event.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -48,6 +49,10 @@ pub struct Coordinator<S: Shard> {
     has_led: bool,
     phase: Phase<S>,
     early: Early<S::Request>,
+    /// Whether all brokers answer probes (rule C4).
+    pub(crate) may_probe: bool,
+    /// The reads that wait until a majority has confirmed the leader, by token. The replica limits their number.
+    unconfirmed: BTreeMap<u64, (ReplyTo, S::Request)>,
     next_token: u64,
     /// The deadline of the most recently requested timer.
     timer: Instant,
@@ -86,6 +91,8 @@ impl<S: Shard> Coordinator<S> {
             has_led: false,
             phase: Phase::Stopped,
             early: Early::new(),
+            may_probe: false,
+            unconfirmed: BTreeMap::new(),
             next_token: 0,
             timer: Instant::NEVER,
             next_reload: Instant::ZERO,
@@ -112,9 +119,11 @@ impl<S: Shard> Coordinator<S> {
             Phase::Waiting { .. } | Phase::Loading(..) => {
                 Backlog { loading: !self.is_elsewhere(), ..Backlog::default() }
             }
-            Phase::Serving(_, serve) | Phase::Stopping(serve) => {
-                Backlog { waiting_requests: serve.waiting(), queued_bytes: serve.queued_bytes(), loading: false }
-            }
+            Phase::Serving(_, serve) | Phase::Stopping(serve) => Backlog {
+                waiting_requests: serve.waiting() + self.unconfirmed.len(),
+                queued_bytes: serve.queued_bytes(),
+                loading: false,
+            },
             Phase::Stopped => Backlog::default(),
         }
     }
@@ -182,7 +191,17 @@ impl<S: Shard> Coordinator<S> {
         serve.abandon(error, out);
     }
 
+    /// A deposed coordinator commits no write, but it would answer a read with the state before its successor's writes.
     fn request(&mut self, now: Now, from: ReplyTo, request: S::Request, out: &mut Effects<S>) {
+        if !(self.may_probe && matches!(self.phase, Phase::Serving(..)) && S::needs_confirmation(&request)) {
+            return self.admit(now, from, request, out);
+        }
+        let token = self.token();
+        self.unconfirmed.insert(token, (from, request));
+        out.push(CoordinatorEffect::Call { token, call: Call::Partition(self.view.partition, PartitionOp::Measure) });
+    }
+
+    fn admit(&mut self, now: Now, from: ReplyTo, request: S::Request, out: &mut Effects<S>) {
         let is_elsewhere = self.is_elsewhere();
         let error = match &mut self.phase {
             Phase::Serving(_, serve) => {
@@ -211,8 +230,8 @@ impl<S: Shard> Coordinator<S> {
         match &mut self.phase {
             Phase::Loading(..) => {}
             Phase::Waiting { .. } if !is_elsewhere => {}
-            Phase::Serving(_, serve) => {
-                self.early.take().into_iter().for_each(|(from, request)| serve.request(now, from, request, out));
+            Phase::Serving(..) => {
+                self.early.take().into_iter().for_each(|(from, request)| self.request(now, from, request, out));
             }
             Phase::Waiting { .. } | Phase::Stopping(_) | Phase::Stopped => {
                 out.extend(self.early.take().into_iter().map(|(from, _)| refuse(from, ErrorCode::NotCoordinator)));
@@ -221,6 +240,12 @@ impl<S: Shard> Coordinator<S> {
     }
 
     fn answer(&mut self, now: Now, token: u64, answer: Answer, out: &mut Effects<S>) {
+        if let Some((from, request)) = self.unconfirmed.remove(&token) {
+            return match answer {
+                Answer::Partition(PartitionAnswer::Point(_)) => self.admit(now, from, request, out),
+                answer => out.push(CoordinatorEffect::Answer { to: from, response: S::failed(failure(&answer)) }),
+            };
+        }
         match &mut self.phase {
             Phase::Loading(_, load) => {
                 let watched = load.resume(token);
@@ -275,6 +300,9 @@ impl<S: Shard> Coordinator<S> {
     }
 
     fn stop(&mut self, out: &mut Effects<S>) {
+        for (to, _) in std::mem::take(&mut self.unconfirmed).into_values() {
+            out.push(CoordinatorEffect::Answer { to, response: S::failed(ErrorCode::NotCoordinator) });
+        }
         match std::mem::replace(&mut self.phase, Phase::Stopped) {
             Phase::Serving(_, mut serve) => {
                 serve.drain(ErrorCode::CoordinatorNotAvailable, out);

@@ -34,6 +34,11 @@ pub trait Shard: Debug + Sized {
     /// Returns the response to a request that has failed as a whole.
     fn failed(error: ErrorCode) -> Self::Response;
 
+    /// Whether `request` is a read that must see every write of any coordinator of this partition.
+    fn needs_confirmation(_request: &Self::Request) -> bool {
+        false
+    }
+
     /// Takes over what the log does not store from the previous shard, if this broker has remained the leader.
     fn inherit(&mut self, _previous: &mut Self) {}
 

@@ -7,9 +7,11 @@ use std::sync::Arc;
 use bytes::Bytes;
 use millrace_cluster::calls::{RoutedAnswer, RoutedCall};
 use millrace_coordinator::{
-    Catalog, CheckpointCursor, DelayRoom, GroupConfig, GroupRequest, GroupResponse, GroupShard, Outcome, Written,
+    Catalog, CheckpointCursor, DelayRoom, FetchOffsets, GroupConfig, GroupRequest, GroupResponse, GroupShard, Outcome,
+    Written,
 };
 use millrace_metadata::{CONSUMER_OFFSETS, Image};
+use millrace_mutation::mutation;
 use millrace_protocol::Record;
 use millrace_replica::PartitionView;
 use millrace_types::{ErrorCode, Instant, LeaderEpoch, Now, ProducerId, TransactionOutcome};
@@ -43,6 +45,7 @@ impl GroupCoordinator {
     /// Gives the groups the current metadata, from which they learn of new, grown and deleted topics. The host calls
     /// this before each event.
     pub fn set_image(&mut self, image: Arc<Image>) {
+        self.may_probe = image.membership().has_level_2();
         let version = image.epoch().cast_signed();
         let ((_, catalog), shard) = self.config_and_shard();
         catalog.take_if(|catalog| catalog.version() != version);
@@ -56,6 +59,12 @@ impl GroupCoordinator {
     pub(crate) fn set_delay_room(&mut self, room: DelayRoom) {
         self.config_and_shard().1.into_iter().for_each(|shard| shard.set_delay_room(room));
     }
+}
+
+/// Consumers name their partitions. With an old offset they would repeat records, even in transactions.
+#[mutation(FetchFromDeposedCoordinator => false)]
+fn is_for_consumer(fetch: &FetchOffsets) -> bool {
+    fetch.require_stable || fetch.topics.is_some()
 }
 
 impl Shard for GroupShard {
@@ -72,6 +81,10 @@ impl Shard for GroupShard {
             shard.set_catalog(Arc::clone(catalog));
         }
         shard
+    }
+
+    fn needs_confirmation(request: &GroupRequest) -> bool {
+        matches!(request, GroupRequest::Fetch(fetch) if is_for_consumer(fetch))
     }
 
     fn failed(error: ErrorCode) -> GroupResponse {

@@ -23,16 +23,18 @@ use millrace_types::{ErrorCode, Instant, TopicPartition};
 
 use super::{GroupCoordinator, GroupEffect, GroupEvent};
 use crate::call::{Answer, Call};
-use crate::mutation::{Mutation, with_broken};
+use crate::mutation::{Mutation, assert_noticed, with_broken};
 use crate::testing::World;
 
-/// A failure that the test injects into the next append.
+/// A failure that the test injects into the next append or probe.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Fault {
     /// The append fails, and nothing is in the log.
     Refused(ErrorCode),
     /// The records are in the log, but the coordinator gets a timeout.
     TimedOut,
+    /// The probe shows that another broker leads.
+    Deposed,
 }
 
 /// A coordinator and the broker around it.
@@ -115,8 +117,11 @@ impl Host {
                     return self.step(GroupEvent::Answer { token, answer });
                 }
                 Some(Fault::TimedOut) => self.timed_out.push(token),
-                None => {}
+                Some(Fault::Deposed) | None => {}
             }
+        } else if matches!(op, PartitionOp::Measure) && self.fault == Some(Fault::Deposed) {
+            let answer = Answer::Partition(PartitionAnswer::Failed(ErrorCode::NotLeaderOrFollower));
+            return self.step(GroupEvent::Answer { token, answer });
         }
         self.world.call(partition, token, op);
     }
@@ -329,4 +334,18 @@ fn a_slow_disk_causes_rejections() {
     assert_eq!(host.core.stats().waiting_requests, 0);
     host.world.hold = false;
     assert!(is_committed(&host.answer(many(2))));
+}
+
+#[test]
+fn a_deposed_coordinator_tells_no_offsets() {
+    let story = || {
+        let mut host = Host::new();
+        host.core.may_probe = true;
+        assert!(is_committed(&host.answer(commit(&[(0, 5)], ""))));
+        assert_eq!(host.offset(0), 5);
+        host.fault = Some(Fault::Deposed);
+        assert_eq!(host.answer(fetch()), GroupResponse::Failed(ErrorCode::NotCoordinator));
+    };
+    story();
+    assert_noticed("a_deposed_coordinator_tells_no_offsets", &[(Mutation::FetchFromDeposedCoordinator, story)]);
 }
