@@ -1,8 +1,10 @@
 //! Starts and crashes broker processes, and checks which data has survived.
 
 use millrace_cluster::Contact;
+use millrace_raft::Status;
+use millrace_replica::PartitionView;
 use millrace_storage::CrashKind;
-use millrace_types::BrokerId;
+use millrace_types::{BrokerId, TopicPartition};
 
 use super::machine::Duty;
 use super::network::home;
@@ -152,6 +154,16 @@ impl World {
         self.start_backups(at);
     }
 
+    /// Checks the step in which a replica has stopped.
+    fn watch_last_step(&mut self, at: usize, partition: TopicPartition, status: &Status, view: &PartitionView) {
+        self.watch_recreated(at, view);
+        self.watch_last_commit(at, view);
+        let machine = &mut self.brokers[at];
+        if let (Some(key), Some(mirror)) = (machine.key, machine.mirrors.get_mut(&partition)) {
+            self.ghosts.entry(partition).or_default().record_acknowledged(key, mirror, status);
+        }
+    }
+
     /// Passes a notice from the process to the checkers.
     pub(super) fn notice(&mut self, at: usize, notice: &Notice) {
         match notice {
@@ -197,14 +209,7 @@ impl World {
                 machine.disk_fault = true;
                 machine.unflushable.insert(*partition);
             }
-            Notice::Stopped { partition, status, view } => {
-                self.watch_recreated(at, view);
-                self.watch_last_commit(at, view);
-                let machine = &mut self.brokers[at];
-                if let (Some(key), Some(mirror)) = (machine.key, machine.mirrors.get_mut(partition)) {
-                    self.ghosts.entry(*partition).or_default().record_acknowledged(key, mirror, status);
-                }
-            }
+            Notice::Stopped { partition, status, view } => self.watch_last_step(at, *partition, status, view),
             Notice::Left { partition, members } => {
                 let key = self.brokers[at].key.filter(|key| !self.gone.contains(key));
                 if let Some(key) = key {
