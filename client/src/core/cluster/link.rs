@@ -76,15 +76,15 @@ impl Link {
 
     /// Records why the connection closed.
     ///
-    /// `is_mute` means that the server accepted the connection but never responded. In that case an earlier `NotKafka`
-    /// error is kept: it names the server's protocol, so it is more useful than `reason`.
+    /// `is_mute` means that the server accepted the connection but never responded. In that case an earlier error is
+    /// kept if it names the server's protocol or its cluster, because it is more useful than `reason`.
     pub(super) fn failed(&mut self, reason: &ClientError, is_mute: bool) {
         if matches!(reason, ClientError::OtherCluster { .. }) && self.error.as_ref() != Some(reason) {
             tracing::warn!(%reason, "ignoring a broker of another cluster: check the advertised address");
         }
         let is_mute = is_mute && !reason.is_refusal();
         self.mute = is_mute;
-        if !is_mute || !matches!(self.error, Some(ClientError::NotKafka { .. })) {
+        if !is_mute || !matches!(self.error, Some(ClientError::NotKafka { .. } | ClientError::OtherCluster { .. })) {
             self.error = Some(reason.clone());
         }
     }
@@ -233,4 +233,21 @@ pub(super) fn take_expired(queue: &mut VecDeque<Queued>, now: Instant) -> Vec<Re
         queue.retain(|queued| queued.deadline() > now);
     }
     late
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_connection_that_is_closed_unanswered_does_not_hide_the_other_cluster() {
+        let other = ClientError::OtherCluster { address: "a:1".into(), expected: "x".into(), found: "y".into() };
+        let silent = ClientError::NoBroker { addresses: "a:1".into(), reason: "no response".into() };
+        let mut link = Link::new();
+        link.failed(&other, false);
+        link.failed(&silent, true);
+        assert_eq!(link.error, Some(other));
+        link.failed(&silent, false);
+        assert_eq!(link.error, Some(silent));
+    }
 }
