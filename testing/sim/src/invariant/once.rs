@@ -39,7 +39,8 @@ impl Compared {
             };
             self.input = next.offset + 1;
         }
-        self.output = end;
+        // A deleted transaction whose marker is lost counts as open again when its producer goes on.
+        self.output = self.output.max(end);
         Ok(())
     }
 
