@@ -221,20 +221,19 @@ fn metrics_and_descriptions_show_the_state_of_partitions() {
     let all = f64::from(PARTITIONS);
     let sum = |cluster: &Cluster, name| (1..=3).map(|id| cluster.metric(id, name)).sum::<f64>();
     (1..=3).for_each(|id| cluster.await_in_sync(id, TOPIC, 3));
-    // Leaderships may still move to their preferred brokers, and each metric is read at another time.
-    until("each partition has a leader and all its replicas", || {
-        let is_led = ["millrace_partitions_led", "millrace_elections_won_total"].map(|name| sum(&cluster, name) >= all);
-        let ill =
-            cluster.metric(1, "millrace_partitions_leaderless") + sum(&cluster, "millrace_partitions_under_replicated");
-        (is_led == [true; 2] && ill < 1.0).then_some(())
+    until("a partition is led once", || {
+        (sum(&cluster, "millrace_partitions_led") >= all && sum(&cluster, "millrace_elections_won_total") >= all)
+            .then_some(())
     });
+    assert!(cluster.metric(1, "millrace_partitions_leaderless") < 1.0);
+    assert!(sum(&cluster, "millrace_partitions_under_replicated") < 1.0);
     cluster.kill(3);
     let both = |cluster: &Cluster, name| cluster.metric(1, name) + cluster.metric(2, name);
     until("the other brokers lead all partitions, with one replica less", || {
         let at = ["millrace_partitions_under_replicated", "millrace_partitions_at_min_in_sync"];
-        let is_at_min = at.iter().all(|name| both(&cluster, name) >= all);
-        (is_at_min && both(&cluster, "millrace_partitions_under_min_in_sync") < 1.0).then_some(())
+        at.iter().all(|name| both(&cluster, name) >= all).then_some(())
     });
+    assert!(both(&cluster, "millrace_partitions_under_min_in_sync") < 1.0);
     // Without a leader, a broker shows the in-sync replicas that it has last heard of.
     until("broker 1 knows that it is in sync", || {
         let is_known = |row: &serde_json::Value| {
