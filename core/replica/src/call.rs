@@ -122,8 +122,8 @@ pub enum PartitionOp {
         /// The time at which the request times out.
         deadline: Instant,
     },
-    /// Tell the end of the log, for a restore point. Answered with [`PartitionAnswer::Point`] once that end is committed
-    /// and a majority has confirmed the leader.
+    /// Tell the end of the log, for a restore point or before a coordinator's read. Answered with
+    /// [`PartitionAnswer::Point`] once that end is committed and a majority has confirmed the leader.
     Measure,
     /// Upload the records of a restore point, and keep their manifest. Answered at once with [`PartitionAnswer::Point`].
     Anchor(Box<Want>),
