@@ -9,7 +9,7 @@ use crate::identity::{ReplicaInstance, ReplicaKey};
 use crate::message::FetchRequest;
 use crate::position::{Acknowledged, EpochStart, Position};
 use crate::raft::Raft;
-use crate::role::{ChangeBlocked, Role, RoleKind, fetch_request};
+use crate::role::{ChangeBlocked, Leader, Role, RoleKind, fetch_request};
 use crate::tiers::Tiers;
 
 /// The reason why a replica refuses an append.
@@ -250,6 +250,12 @@ impl Raft {
     pub fn latest(&self) -> Option<Offset> {
         let leader = self.role.as_leader()?;
         leader.knows_latest(&self.state).then(|| self.high_watermark())
+    }
+
+    /// Whether this replica leads, and has applied every deletion that an earlier leader has acknowledged (rule R21).
+    #[must_use]
+    pub fn knows_deletions(&self) -> bool {
+        self.role.as_leader().is_some_and(Leader::knows_deletions)
     }
 
     /// For a leader: the log start offset that all in-sync replicas and a majority of the voters hold durably.

@@ -1,6 +1,7 @@
 //! Publishes the partition's leader in `PartitionView`, where other threads read it. Also picks the successor for a
 //! handover.
 
+use millrace_mutation::mutation;
 use millrace_raft::{Event, Refusal, ReplicaKey};
 
 use crate::state::State;
@@ -25,7 +26,7 @@ pub(crate) fn publish(state: &State) -> Change {
     let leads = state.is_ready_to_lead();
     // Clients may ask for the latest offset as soon as they see the new leader. So the high watermark, and whether it
     // may be reported as the latest offset, must be published before `set_leadership` below (rule R19).
-    view.set_reports_latest(raft.latest().is_some());
+    view.set_reports_latest(raft.latest().is_some() && knows_last_stable_offset(state));
     view.set_held_by_all(raft.held_by_all());
     let me = raft.me().key;
     let leader = raft.leader().filter(|leader| leads || *leader != me).map(|leader| leader.broker);
@@ -35,6 +36,12 @@ pub(crate) fn publish(state: &State) -> Change {
         tracing::debug!(partition = %state.partition(), epoch, end = state.log.stored().log_end(), leads, "leadership changed");
     }
     Change { has_changed: view.changes() != changes, led, leads }
+}
+
+/// An earlier leader may have deleted the first batches of an open transaction, and reported a higher last stable offset.
+#[mutation(StableBeforeMajority => true)]
+fn knows_last_stable_offset(state: &State) -> bool {
+    state.raft.knows_deletions() || state.view.log.known_last_stable_offset() >= state.raft.latest()
 }
 
 /// Returns the event that makes a stopping leader transfer leadership, or resign if it has no successor.

@@ -49,6 +49,8 @@ pub enum Mutation {
     DeleteBeforeDurable,
     /// The last stable offset passes deleted batches of an open transaction before other replicas know of the deletion.
     StableBeforeDeletion,
+    /// A new leader reports the start of an open transaction before a majority has told it of their deletions.
+    StableBeforeMajority,
     /// A replica without a vote copies records although the disk has no room beside its reserve.
     CopyIntoReserve,
     /// A voter refuses records to keep the reserve of the disk.

@@ -192,3 +192,20 @@ fn a_leader_that_has_missed_a_deletion_applies_it_before_it_reports_the_last_sta
         &[(RaftMutation::LatestBeforeDeletions, story)],
     );
 }
+
+#[test]
+fn a_leader_whose_whole_log_is_committed_still_asks_a_majority_for_deletions() {
+    let story: fn() = || {
+        let (mut cluster, first) = with_open_transaction();
+        let next = usize::from(first == 0);
+        cluster.run_until("the high watermark", |cluster| cluster.view(next).log.high_watermark() == 3);
+        cluster.isolate(next, false);
+        answer(&mut cluster, first, delete(2));
+        assert_eq!(reported(&cluster, first), Some(3));
+        cluster.crash(first, CrashKind::Process);
+        cluster.link(next, 3 - first - next, true);
+        assert_eq!(first_reported(&mut cluster, next), Some(3));
+    };
+    story();
+    assert_noticed("a_leader_whose_whole_log_is_committed", &[(Mutation::StableBeforeMajority, story)]);
+}

@@ -78,6 +78,7 @@ pub(super) const REPLICA: &[(Replica, Catcher)] = &[
     (Replica::ResumeInTransaction, REPLICA_TESTS),
     (Replica::OverrateCleanPrefix, REPLICA_TESTS),
     (Replica::StableBeforeDeletion, REPLICA_TESTS),
+    (Replica::StableBeforeMajority, REPLICA_TESTS),
 ];
 
 pub(super) const STORAGE: &[(Storage, Catcher)] = &[

@@ -30,6 +30,14 @@ impl Leader {
     pub(super) fn settle_deletions(&mut self, state: &State) {
         self.has_settled_deletions =
             self.has_settled_deletions || (state.log.high_watermark() >= self.start && self.shares_log_start(state));
+        self.knows_deletions =
+            self.knows_deletions || (self.commit.is_some() && self.knows_latest(state) && self.shares_log_start(state));
+    }
+
+    /// Whether the settled deletions include those that only other voters know. A leader whose high watermark is at the
+    /// end of its log has reached the start of its epoch before any voter has fetched.
+    pub(crate) const fn knows_deletions(&self) -> bool {
+        self.knows_deletions
     }
 
     #[mutation(LatestBeforeDeletions => true)]
@@ -40,8 +48,8 @@ impl Leader {
     /// Returns the offset below which all in-sync replicas and a majority of the voters have durably deleted the
     /// records.
     ///
-    /// Any later leader reports its latest offset to clients only after a majority has fetched from it. At least one
-    /// voter of that majority has deleted the records, so the leader has learned of the deletion by then.
+    /// A later leader commits its epoch only after a majority has fetched from it. At least one voter of that majority
+    /// has deleted the records, so the leader has learned of the deletion by then.
     pub(crate) fn deleted_everywhere(&self, state: &State) -> Offset {
         self.deleted_by_majority(state).min(self.deleted_by_in_sync(state))
     }

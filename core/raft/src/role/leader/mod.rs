@@ -60,6 +60,8 @@ pub(crate) struct Leader {
     pauses: Pauses,
     /// Whether this leader and a majority have applied the deletions of earlier epochs.
     has_settled_deletions: bool,
+    /// Whether that has also held after a majority had acknowledged this epoch.
+    knows_deletions: bool,
     /// The greatest offset that was sent to the witness (a voter without records) in this epoch.
     sent_to_witness: Option<Offset>,
     /// The voters that elected this leader, with their incarnations. Empty unless the election was unanimous.
@@ -101,6 +103,7 @@ impl Leader {
             probes: Probes::default(),
             pauses: Pauses::default(),
             has_settled_deletions: false,
+            knows_deletions: false,
             sent_to_witness: None,
             electors,
             transfer: None,
