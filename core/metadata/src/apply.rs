@@ -105,7 +105,8 @@ fn advance(image: &mut Image, entry: &Entry, encoded: &[u8]) -> Result<(), Apply
 pub(crate) fn apply_change(image: &mut Image, change: &Change) -> Result<(), ApplyError> {
     match change {
         Change::Genesis { .. } if !image.cluster_id.is_empty() => Err(ApplyError::Genesis),
-        Change::Genesis { cluster_id, acceptors } => {
+        Change::Genesis { cluster_id, acceptors, level } => {
+            image.founding_level = *level;
             image.cluster_id.clone_from(cluster_id);
             if acceptors.is_empty() { Ok(()) } else { set_acceptors(image, acceptors) }
         }
@@ -371,7 +372,7 @@ mod tests {
             one(&mut image, change).unwrap_err()
         };
         assert!(matches!(
-            fails(Change::Genesis { cluster_id: "c".to_owned(), acceptors: Vec::new() }),
+            fails(Change::Genesis { cluster_id: "c".to_owned(), acceptors: Vec::new(), level: 0 }),
             ApplyError::Genesis
         ));
         assert!(matches!(fails(record("a", 2, &[&[1]])), ApplyError::TopicExists { .. }));

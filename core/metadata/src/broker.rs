@@ -47,7 +47,7 @@ pub struct Broker {
     pub policy: BTreeMap<String, String>,
 }
 
-fn is_zero(level: &u16) -> bool {
+pub(crate) fn is_zero(level: &u16) -> bool {
     *level == 0
 }
 

@@ -47,6 +47,8 @@ pub struct Image {
     pub(crate) epoch: u64,
     pub(crate) hash: ChainHash,
     pub(crate) cluster_id: String,
+    /// The feature level of the release that founded the cluster, or 0 if that is unknown.
+    pub(crate) founding_level: u16,
     pub(crate) acceptors: Arc<[Acceptor]>,
     pub(crate) proposal: Option<Proposal>,
     pub(crate) brokers: Arc<BTreeMap<BrokerId, Broker>>,
@@ -83,6 +85,7 @@ impl Image {
             epoch: 0,
             hash: ChainHash::default(),
             cluster_id: String::new(),
+            founding_level: 0,
             acceptors: Arc::default(),
             proposal: None,
             brokers: Arc::default(),
@@ -448,7 +451,7 @@ pub(crate) mod tests {
     pub(crate) fn image(brokers: i32, config: &[(&str, &str)]) -> Image {
         let config = BrokerConfig::new(config.iter().copied()).unwrap();
         let mut image = Image::new(Local { broker: Some(BrokerId(1)), config });
-        let mut changes = vec![Change::Genesis { cluster_id: "cluster".to_owned(), acceptors: Vec::new() }];
+        let mut changes = vec![Change::Genesis { cluster_id: "cluster".to_owned(), acceptors: Vec::new(), level: 0 }];
         changes.extend((1..=brokers).map(|id| Change::RegisterBroker(broker(id))));
         crate::apply(&mut image, &Entry::new(changes)).unwrap();
         image

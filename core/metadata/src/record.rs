@@ -243,8 +243,8 @@ fn snapshot_changes(image: &Image) -> impl Iterator<Item = Change> {
     let alone = image.brokers.len() == 1
         && image.acceptors.iter().all(|one| image.broker(one.broker).is_some_and(|b| b.directory == one.directory));
     let acceptors = if alone { Vec::new() } else { image.acceptors.to_vec() };
-    let genesis =
-        (!image.cluster_id.is_empty()).then(|| Change::Genesis { cluster_id: image.cluster_id.clone(), acceptors });
+    let genesis = Change::Genesis { cluster_id: image.cluster_id.clone(), acceptors, level: image.founding_level };
+    let genesis = (!image.cluster_id.is_empty()).then_some(genesis);
     let proposed = image.proposal.map(Change::Proposed);
     let brokers = image.brokers.values().cloned().map(Change::RegisterBroker);
     let counted = image.starts.iter().all(|(id, start)| image.broker(*id).is_some_and(|one| one.incarnation == *start));

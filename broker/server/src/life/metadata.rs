@@ -135,7 +135,8 @@ mod tests {
     fn the_cluster_file_is_needed_until_the_upgrade_is_finalized() {
         let acceptors = vec![Acceptor { broker: BrokerId(1), directory: DirectoryId(random::uuid()) }];
         let mut image = Image::new(Local::default());
-        apply(&mut image, &Entry::new(vec![Change::Genesis { cluster_id: "c".into(), acceptors }])).expect("founded");
+        apply(&mut image, &Entry::new(vec![Change::Genesis { cluster_id: "c".into(), acceptors, level: 0 }]))
+            .expect("founded");
         assert_eq!(deciders_without_address(&image, BrokerId(1)), None);
         assert_eq!(deciders_without_address(&image, BrokerId(2)), Some(vec![BrokerId(1)]));
         let level = Change::Membership(MembershipChange::SetFeature(FEATURE_LEVEL));

@@ -83,7 +83,7 @@ impl Side {
             feature_level: 0,
             policy: [].into(),
         };
-        let mut changes = vec![Change::Genesis { cluster_id: "test".to_owned(), acceptors: Vec::new() }];
+        let mut changes = vec![Change::Genesis { cluster_id: "test".to_owned(), acceptors: Vec::new(), level: 0 }];
         changes.extend([Change::RegisterBroker(broker), topic("t", DATA.topic), topic(TRANSACTION_STATE, STATE.topic)]);
         changes.push(topic(CONSUMER_OFFSETS, OFFSETS.topic));
         let mut image = Image::new(Local { broker: Some(BrokerId(me)), ..Local::default() });

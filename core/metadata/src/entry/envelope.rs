@@ -43,6 +43,8 @@ struct GenesisBody {
     cluster_id: String,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     acceptors: Vec<Acceptor>,
+    #[serde(default, skip_serializing_if = "crate::broker::is_zero")]
+    level: u16,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -133,8 +135,8 @@ impl Entry {
 impl Change {
     fn to_envelope(&self) -> Result<Envelope, EntryError> {
         let (kind, body) = match self {
-            Self::Genesis { cluster_id, acceptors } => {
-                let body = GenesisBody { cluster_id: cluster_id.clone(), acceptors: acceptors.clone() };
+            Self::Genesis { cluster_id, acceptors, level } => {
+                let body = GenesisBody { cluster_id: cluster_id.clone(), acceptors: acceptors.clone(), level: *level };
                 ("Genesis", to_raw_value(&body)?)
             }
             Self::Proposed(proposal) => ("Proposed", to_raw_value(proposal)?),
@@ -214,8 +216,8 @@ impl Change {
         }
         let change = match kind.as_str() {
             "Genesis" => {
-                let GenesisBody { cluster_id, acceptors } = read(&body)?;
-                Self::Genesis { cluster_id, acceptors }
+                let GenesisBody { cluster_id, acceptors, level } = read(&body)?;
+                Self::Genesis { cluster_id, acceptors, level }
             }
             "Proposed" => Self::Proposed(read(&body)?),
             "SetAcceptors" => Self::SetAcceptors { acceptors: read::<AcceptorsBody>(&body)?.acceptors },
@@ -300,8 +302,8 @@ mod tests {
         let by = Proposer { broker: BrokerId(1), directory: DirectoryId::from_u128(7), incarnation: 2 };
         let acceptor = by.acceptor();
         vec![
-            Change::Genesis { cluster_id: "c".to_owned(), acceptors: Vec::new() },
-            Change::Genesis { cluster_id: "c".to_owned(), acceptors: vec![acceptor] },
+            Change::Genesis { cluster_id: "c".to_owned(), acceptors: Vec::new(), level: 0 },
+            Change::Genesis { cluster_id: "c".to_owned(), acceptors: vec![acceptor], level: 3 },
             Change::Proposed(Proposal { by, number: 3 }),
             Change::SetAcceptors { acceptors: vec![acceptor] },
             Change::RegisterBroker(crate::image::tests::broker(1)),
@@ -384,7 +386,7 @@ mod tests {
         let hint = br#"[{"kind":"Hint","version":1,"minReader":1,"required":false,"body":{}},
                         {"kind":"Genesis","version":4,"minReader":1,"body":{"clusterId":"c","more":1}}]"#;
         let entry = Entry::decode(hint).unwrap();
-        assert_eq!(entry.changes, [Change::Genesis { cluster_id: "c".to_owned(), acceptors: Vec::new() }]);
+        assert_eq!(entry.changes, [Change::Genesis { cluster_id: "c".to_owned(), acceptors: Vec::new(), level: 0 }]);
     }
 
     #[test]

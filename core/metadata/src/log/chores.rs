@@ -14,9 +14,6 @@ pub(super) struct Upkeep {
     pub(super) is_submitted: bool,
     /// No command is submitted before this time, because the last one failed.
     pub(super) paused_until: Option<Instant>,
-    /// Whether this process saw empty logs on all founding brokers, which means that the cluster is new. A new cluster
-    /// never needs a downgrade, so its feature level is finalized without delay.
-    pub(super) has_founded: bool,
     /// The time of the next command, if the conditions stay as they are.
     pub(super) due: Option<Instant>,
     /// The time since which all brokers have supported this release's feature level.

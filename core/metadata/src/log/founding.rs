@@ -37,7 +37,6 @@ impl Log {
             self.found_at = None;
             return false;
         }
-        self.upkeep.has_founded = true;
         if voters.len() == 1 {
             self.found_alone();
             return true;
@@ -55,8 +54,8 @@ impl Log {
     /// Founds a cluster whose only acceptor is this broker. A single entry holds `Genesis` and the broker's
     /// registration.
     fn found_alone(&mut self) {
-        let genesis = Change::Genesis { cluster_id: self.cluster_id.clone(), acceptors: Vec::new() };
         let level = self.registration.feature_level;
+        let genesis = Change::Genesis { cluster_id: self.cluster_id.clone(), acceptors: Vec::new(), level };
         // A new cluster never needs a downgrade, so the founding broker sets the feature level at once. The exception
         // is a cluster file that lists other brokers, because they may run an older release. In that case `upkeep.rs`
         // sets the level after they have registered.
@@ -77,7 +76,8 @@ impl Log {
     /// Encodes the cluster's first entry, with `acceptors` as the initial acceptors. Returns `None` and halts the log
     /// if encoding fails.
     pub(super) fn genesis(&mut self, acceptors: Vec<Acceptor>) -> Option<Value> {
-        let genesis = Change::Genesis { cluster_id: self.cluster_id.clone(), acceptors };
+        let level = self.registration.feature_level;
+        let genesis = Change::Genesis { cluster_id: self.cluster_id.clone(), acceptors, level };
         self.encode(vec![genesis]).1
     }
 

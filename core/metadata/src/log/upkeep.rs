@@ -15,7 +15,7 @@ use crate::acceptor_choice::{Health, choose};
 use crate::command::Command;
 use crate::identity::Acceptor;
 use crate::image::Image;
-use crate::membership::{Founder, MembershipCommand};
+use crate::membership::{FEATURE_LEVEL, Founder, MembershipCommand};
 use crate::plan::outdated_brokers;
 use crate::redundancy::{ShortTopic, short_topics};
 
@@ -66,7 +66,12 @@ impl Log {
             return None;
         }
         let since = *self.upkeep.upgraded.get_or_insert(self.now);
-        let delay = if self.upkeep.has_founded { Some(Duration::ZERO) } else { self.settings.finalize_after };
+        // A cluster that this release has founded never needs a downgrade.
+        let delay = if self.durable.founding_level >= FEATURE_LEVEL {
+            Some(Duration::ZERO)
+        } else {
+            self.settings.finalize_after
+        };
         Some((since.after(delay?), Command::Membership(MembershipCommand::Finalize)))
     }
 

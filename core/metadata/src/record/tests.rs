@@ -17,7 +17,7 @@ fn journal() -> (Image, Vec<Vec<u8>>) {
     let mut records = Vec::new();
     let mut ids = TopicIds::new(3);
     let found = Entry::new(vec![
-        Change::Genesis { cluster_id: "c".to_owned(), acceptors: Vec::new() },
+        Change::Genesis { cluster_id: "c".to_owned(), acceptors: Vec::new(), level: 0 },
         Change::RegisterBroker(broker(1)),
     ]);
     apply(&mut image, &found).unwrap();
@@ -152,7 +152,7 @@ fn malformed_records_are_refused() {
 #[test]
 fn an_entry_that_cannot_be_applied_is_refused() {
     let (mut image, mut records) = journal();
-    let again = Entry::new(vec![Change::Genesis { cluster_id: "c".to_owned(), acceptors: Vec::new() }]);
+    let again = Entry::new(vec![Change::Genesis { cluster_id: "c".to_owned(), acceptors: Vec::new(), level: 0 }]);
     image.epoch += 1;
     records.push(entry_record(&again, &image).unwrap());
     let error = replay(&records).unwrap_err();

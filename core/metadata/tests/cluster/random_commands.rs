@@ -202,7 +202,7 @@ proptest! {
     ) {
         let mut image = Image::new(local());
         let mut ids = TopicIds::new(seed);
-        let genesis = Entry::new(vec![Change::Genesis { cluster_id: "c".to_owned(), acceptors: Vec::new() }]);
+        let genesis = Entry::new(vec![Change::Genesis { cluster_id: "c".to_owned(), acceptors: Vec::new(), level: 0 }]);
         apply(&mut image, &genesis).unwrap();
         let mut journal = vec![entry_record(&genesis, &image).unwrap()];
         for (number, command) in commands.into_iter().enumerate() {

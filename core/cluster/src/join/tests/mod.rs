@@ -49,7 +49,7 @@ fn registration(member: &Member) -> Change {
 
 /// The metadata of a cluster that `founder` has founded alone, at the current feature level.
 pub(crate) fn founded(founder: &Member) -> Image {
-    let genesis = Change::Genesis { cluster_id: founder.cluster_id.clone(), acceptors: Vec::new() };
+    let genesis = Change::Genesis { cluster_id: founder.cluster_id.clone(), acceptors: Vec::new(), level: 0 };
     let level = Change::Membership(MembershipChange::SetFeature(FEATURE_LEVEL));
     let mut image = Image::new(Local::default());
     apply(&mut image, &Entry::new(vec![genesis, registration(founder), level])).unwrap();

@@ -27,8 +27,11 @@ fn peer(at: usize) -> ReplicaInstance {
 
 fn image(at: usize) -> Image {
     let mut image = Image::new(Local { broker: Some(id(at)), config: BrokerConfig::default() });
-    apply(&mut image, &Record::new(vec![Change::Genesis { cluster_id: "test".to_owned(), acceptors: Vec::new() }]))
-        .expect("applies");
+    apply(
+        &mut image,
+        &Record::new(vec![Change::Genesis { cluster_id: "test".to_owned(), acceptors: Vec::new(), level: 0 }]),
+    )
+    .expect("applies");
     for of in 0..3 {
         let key = peer(of).key;
         let broker = Broker {

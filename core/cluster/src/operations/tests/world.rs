@@ -81,7 +81,7 @@ impl World {
         };
         let assigned = |number: i32| Assignment::new((0..3).map(|rank| BrokerId((number + rank) % 3 + 1)).collect());
         let partitions = (0..partitions).map(assigned).collect();
-        let mut changes = vec![Change::Genesis { cluster_id: "test".to_owned(), acceptors: Vec::new() }];
+        let mut changes = vec![Change::Genesis { cluster_id: "test".to_owned(), acceptors: Vec::new(), level: 0 }];
         changes.extend((1..).zip(racks).map(broker));
         changes.push(Change::Membership(MembershipChange::SetFeature(FEATURE_LEVEL)));
         changes.push(Change::CreateTopic(TopicRecord {

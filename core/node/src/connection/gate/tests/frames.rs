@@ -138,7 +138,7 @@ fn a_failure_is_answered_after_the_delay_and_no_frame_is_taken_meanwhile() {
 fn a_cluster_that_cannot_store_users_names_the_remedy() {
     let shared = World::with_config(1, &[("initial.users.file", "users.json")]).shared;
     let mut image = Image::new(shared.directory.image().local().clone());
-    let genesis = Change::Genesis { cluster_id: "c".to_owned(), acceptors: Vec::new() };
+    let genesis = Change::Genesis { cluster_id: "c".to_owned(), acceptors: Vec::new(), level: 0 };
     apply(&mut image, &Entry::new(vec![genesis])).unwrap();
     shared.directory.publish_image(Arc::new(image));
     let mut client = Client::new(&shared);
