@@ -74,6 +74,11 @@ impl Link {
         }
     }
 
+    /// Forgets that the broker's earlier address has led to another cluster.
+    pub(super) fn moved_to(&mut self, now_at: &str) {
+        self.error.take_if(|error| matches!(error, ClientError::OtherCluster { address, .. } if **address != *now_at));
+    }
+
     /// Records why the connection closed.
     ///
     /// `is_mute` means that the server accepted the connection but never responded. In that case an earlier error is
@@ -245,9 +250,14 @@ mod tests {
         let silent = ClientError::NoBroker { addresses: "a:1".into(), reason: "no response".into() };
         let mut link = Link::new();
         link.failed(&other, false);
+        link.moved_to("a:1");
         link.failed(&silent, true);
-        assert_eq!(link.error, Some(other));
+        assert_eq!(link.error.as_ref(), Some(&other));
         link.failed(&silent, false);
+        assert_eq!(link.error.as_ref(), Some(&silent));
+        link.failed(&other, false);
+        link.moved_to("b:1");
+        link.failed(&silent, true);
         assert_eq!(link.error, Some(silent));
     }
 }

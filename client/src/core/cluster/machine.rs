@@ -264,6 +264,7 @@ impl Cluster {
         if let Some(link) = self.links.get_mut(&key) {
             let (first, longest) = (self.config.reconnect_backoff, self.config.reconnect_backoff_max);
             link.connection = None;
+            link.moved_to(&connection.address);
             link.failed(reason, connection.is_negotiating());
             link.retry_at = now.after(self.random.backoff(first, longest, link.failures));
             link.failures = link.failures.saturating_add(1);
