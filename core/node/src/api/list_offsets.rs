@@ -317,6 +317,8 @@ fn find(
     let view = lookup::hosted(cx.directory, topic, wanted.partition_index)?;
     let epoch = lookup::led(&view, wanted.current_leader_epoch)?;
     let log = &view.log;
+    // The replica sets this flag after it has moved the offsets, so it is read before them.
+    let reports_latest = view.reports_latest();
     let latest = if committed_only { log.known_last_stable_offset() } else { Some(log.high_watermark()) };
     let end = latest.unwrap_or_else(|| log.log_start());
     let hidden = view.hides(end);
@@ -324,7 +326,7 @@ fn find(
     // The log start offset is always known. All other lookups depend on the high watermark. A new leader's high
     // watermark may be too low until the start of its epoch is committed (KIP-207). The last stable offset is also
     // unknown until a deletion of an open transaction's batches is replicated.
-    if (!view.reports_latest() || latest.is_none()) && !matches!(wanted.timestamp, EARLIEST | EARLIEST_LOCAL) {
+    if (!reports_latest || latest.is_none()) && !matches!(wanted.timestamp, EARLIEST | EARLIEST_LOCAL) {
         return Err(ErrorCode::OffsetNotAvailable);
     }
     let known = |offset: Option<Offset>| Ok(Lookup::Known(offset.map(|offset| (-1, offset, epoch_at(offset)))));
