@@ -243,6 +243,12 @@ impl<S: Shard> Coordinator<S> {
         if let Some((from, request)) = self.unconfirmed.remove(&token) {
             return match answer {
                 Answer::Partition(PartitionAnswer::Point(_)) => self.admit(now, from, request, out),
+                // Only a sole voter still leads after its log has failed, and it has no successor.
+                Answer::Partition(PartitionAnswer::Failed(ErrorCode::KafkaStorageError))
+                    if self.view.leader_epoch().is_some() =>
+                {
+                    self.admit(now, from, request, out);
+                }
                 answer => out.push(CoordinatorEffect::Answer { to: from, response: S::failed(failure(&answer)) }),
             };
         }

@@ -33,8 +33,8 @@ enum Fault {
     Refused(ErrorCode),
     /// The records are in the log, but the coordinator gets a timeout.
     TimedOut,
-    /// The probe shows that another broker leads.
-    Deposed,
+    /// The probe fails.
+    Unconfirmed(ErrorCode),
 }
 
 /// A coordinator and the broker around it.
@@ -117,10 +117,10 @@ impl Host {
                     return self.step(GroupEvent::Answer { token, answer });
                 }
                 Some(Fault::TimedOut) => self.timed_out.push(token),
-                Some(Fault::Deposed) | None => {}
+                Some(Fault::Unconfirmed(_)) | None => {}
             }
-        } else if matches!(op, PartitionOp::Measure) && self.fault == Some(Fault::Deposed) {
-            let answer = Answer::Partition(PartitionAnswer::Failed(ErrorCode::NotLeaderOrFollower));
+        } else if let (PartitionOp::Measure, Some(Fault::Unconfirmed(error))) = (&op, self.fault) {
+            let answer = Answer::Partition(PartitionAnswer::Failed(error));
             return self.step(GroupEvent::Answer { token, answer });
         }
         self.world.call(partition, token, op);
@@ -343,9 +343,18 @@ fn a_deposed_coordinator_tells_no_offsets() {
         host.core.may_probe = true;
         assert!(is_committed(&host.answer(commit(&[(0, 5)], ""))));
         assert_eq!(host.offset(0), 5);
-        host.fault = Some(Fault::Deposed);
+        host.fault = Some(Fault::Unconfirmed(ErrorCode::NotLeaderOrFollower));
         assert_eq!(host.answer(fetch()), GroupResponse::Failed(ErrorCode::NotCoordinator));
     };
     story();
     assert_noticed("a_deposed_coordinator_tells_no_offsets", &[(Mutation::FetchFromDeposedCoordinator, story)]);
+}
+
+#[test]
+fn a_sole_replica_tells_offsets_after_its_log_has_failed() {
+    let mut host = Host::new();
+    host.core.may_probe = true;
+    assert!(is_committed(&host.answer(commit(&[(0, 5)], ""))));
+    host.fault = Some(Fault::Unconfirmed(ErrorCode::KafkaStorageError));
+    assert_eq!(host.offset(0), 5);
 }
