@@ -167,6 +167,7 @@ fn set_acceptors(image: &mut Image, acceptors: &[Acceptor]) -> Result<(), ApplyE
 /// Registers a broker. If the broker is an acceptor and now has a different data directory, the acceptor list is
 /// updated to the new directory. The proposer has already checked that no process with the old directory is reachable.
 fn register(image: &mut Image, broker: &Broker) {
+    image.founding_level = image.founding_level.min(broker.feature_level);
     let own = Acceptor { broker: broker.id, directory: broker.directory };
     if image.acceptors.is_empty() {
         image.acceptors = Arc::new([own]);

@@ -32,7 +32,7 @@ pub enum Change {
         cluster_id: String,
         /// The acceptors from the next entry on. If there are none, the first registered broker becomes the acceptor.
         acceptors: Vec<Acceptor>,
-        /// The feature level of the founder's release. Releases before 0.1.3 neither write nor keep it, which gives 0.
+        /// The lowest feature level of any broker so far. Releases before 0.1.3 neither write nor keep it, which gives 0.
         level: u16,
     },
     /// Records which proposal this entry came from. The process that proposed it may skip the Paxos prepare phase for

@@ -47,7 +47,7 @@ pub struct Image {
     pub(crate) epoch: u64,
     pub(crate) hash: ChainHash,
     pub(crate) cluster_id: String,
-    /// The feature level of the release that founded the cluster, or 0 if that is unknown.
+    /// The lowest feature level of the founder and of all registrations since, or 0 if that is unknown.
     pub(crate) founding_level: u16,
     pub(crate) acceptors: Arc<[Acceptor]>,
     pub(crate) proposal: Option<Proposal>,

@@ -66,7 +66,7 @@ impl Log {
             return None;
         }
         let since = *self.upkeep.upgraded.get_or_insert(self.now);
-        // A cluster that this release has founded never needs a downgrade.
+        // A cluster in which no earlier release has run never needs a downgrade.
         let delay = if self.durable.founding_level >= FEATURE_LEVEL {
             Some(Duration::ZERO)
         } else {

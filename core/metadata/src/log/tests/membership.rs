@@ -310,18 +310,30 @@ fn an_upgrade_finalizes_itself_after_its_delay_and_a_new_cluster_at_once() {
 #[test]
 fn a_cluster_is_still_new_after_its_founders_have_restarted() {
     let mut fleet = Fleet::default();
-    fleet.start(old(3), file(3));
-    for _ in 0..2 {
-        (1..=2).for_each(|id| fleet.start(broker(id), file(3)));
-        fleet.pass(10);
-        assert_eq!((fleet.image(1).brokers().len(), fleet.image(1).membership().is_finalized()), (3, false));
-    }
+    fleet.start(broker(3), file(3));
+    fleet.logs.get_mut(&3).unwrap().register_at = millrace_types::Instant::NEVER;
+    (1..=2).for_each(|id| fleet.start(broker(id), file(3)));
+    fleet.pass(10);
+    fleet.stop(3);
+    (1..=2).for_each(|id| fleet.start(broker(id), file(3)));
+    fleet.pass(10);
+    assert_eq!((fleet.image(1).brokers().len(), fleet.image(1).membership().is_finalized()), (2, false));
     let mut replay = Replay::new(crate::Local::default());
     snapshot_records(fleet.image(1)).unwrap().iter().for_each(|record| replay.feed(record).unwrap());
     assert_eq!(replay.restore().unwrap().image.founding_level, broker(1).feature_level);
     fleet.start(broker(3), file(3));
     fleet.pass(10);
     assert!(fleet.image(3).membership().is_finalized());
+}
+
+#[test]
+fn a_cluster_keeps_its_way_back_once_an_earlier_release_has_registered() {
+    let mut fleet = Fleet::default();
+    [old(3), broker(1), broker(2)].into_iter().for_each(|one| fleet.start(one, file(3)));
+    fleet.pass(10);
+    fleet.start(broker(3), file(3));
+    fleet.pass(10);
+    assert_eq!((fleet.image(1).brokers().len(), fleet.image(1).membership().is_finalized()), (3, false));
 }
 
 #[test]
