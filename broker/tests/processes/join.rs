@@ -198,15 +198,49 @@ fn an_unnoticed_copy_that_has_only_accepted_the_other_broker_stops() {
     unnoticed_copy_stops(joined);
 }
 
-fn unnoticed_copy_stops(mut joined: Joined) {
+/// Removes the signs by which a broker notices that `directory` is a copy. The clone of a whole disk has none.
+fn hide_copy(directory: &Path) {
     let mut hide = Command::new("sh");
     assert!(
-        hide.args(["-ec", "rm origin.json; touch qstate/*"])
-            .current_dir(joined.directory(3))
-            .status()
-            .expect("sh")
-            .success()
+        hide.args(["-ec", "rm origin.json; touch qstate/*"]).current_dir(directory).status().expect("sh").success()
     );
+}
+
+#[test]
+fn an_unnoticed_copy_leaves_the_store_to_its_original() {
+    let folder = tempfile::tempdir().expect("a directory");
+    let [store, untouched, offered] = ["store", "untouched", "offered"].map(|name| folder.path().join(name));
+    std::fs::create_dir(&store).expect("created");
+    let [own, other] = [&store, &offered].map(|path| format!("remote.store.url={}", path.display()));
+    let mut joined = Joined::places(3, &[]);
+    joined.run(1, &[], &["--set", &own]);
+    joined.run(2, &[1], &["--set", &own]);
+    let tiered = [("remote.storage.enable", "true"), ("remote.segment.ms", "50"), ("local.retention.bytes", "0")];
+    assert_eq!(joined.broker(2).connect().create_replicated("t", 2, 1, &tiered), 0);
+    let upload = |broker: &Broker, end: i64| {
+        let is_written = |partition: &i32| broker.connect().produce("t", *partition, &["a"]).is_ok();
+        let partition = until("a record", || (0..2).find(is_written)) as usize;
+        let tiers = || broker.json("GET", "/api/v1/topics/t/partitions", "").1[partition]["tiers"].clone();
+        until("its upload", || (tiers()["local_start_offset"] == end).then_some(()));
+    };
+    upload(joined.broker(2), 1);
+    joined.take(2).kill();
+    copy(&joined.directory(2), &joined.directory(3));
+    hide_copy(&joined.directory(3));
+    // The copy gets a store of its own, in which only it can change anything.
+    copy(&store, &untouched);
+    copy(&store, &offered);
+    joined.run(2, &[], &["--set", &own]);
+    joined.await_sessions();
+    let copy = joined.begin(3, &[], &["--set", &other]);
+    copy.logged("one of the two is a copy");
+    upload(joined.broker(2), 2);
+    copy.logged("not changing the remote store");
+    assert!(Command::new("diff").arg("-r").args([untouched, offered]).status().expect("diff runs").success());
+}
+
+fn unnoticed_copy_stops(mut joined: Joined) {
+    hide_copy(&joined.directory(3));
     joined.broker(2).pause();
     joined.run(3, &[], &[]);
     joined.broker(2).resume();

@@ -1,4 +1,4 @@
-//! Keeps a copy of the only acceptor's data directory from serving clients.
+//! Keeps a copy of a data directory from changing the store, and a copy of the only acceptor's from serving clients.
 //!
 //! A copy of any other directory serves nothing, since it cannot register without the brokers that refuse it. The only
 //! acceptor needs no other broker to register, so its copy would acknowledge writes that the cluster never has.
@@ -13,7 +13,7 @@ use millrace_raft::ReplicaKey;
 use super::reminder::Reminder;
 use crate::state::{Expulsion, PeerState, ServerState};
 
-/// How long the only acceptor waits at startup for another broker to accept or refuse it. The others may be down.
+/// How long a broker waits at startup for another broker to accept or refuse it. The others may be down.
 const PATIENCE: Duration = Duration::from_secs(1);
 
 /// How often that wait checks the sessions.
@@ -46,6 +46,25 @@ pub(super) async fn until_accepted(shared: &Arc<ServerState>) {
         }
         tokio::time::sleep(INTERVAL).await;
     }
+}
+
+/// Lets the broker change the store once it has a session, or after [`PATIENCE`] without a refusal (tiered storage
+/// B16). A copy leads the partitions with a single replica, as its original does, and would overwrite their objects.
+pub(super) async fn release_store(shared: Arc<ServerState>) {
+    let start = shared.clock.instant();
+    let mut reminder = Reminder::new(start);
+    while !is_accepted(&shared.peers) {
+        let now = shared.clock.instant();
+        let is_refused = shared.life.was_refused_as_duplicate() || shared.life.expulsion().is_some();
+        if !is_refused && now >= start.after(PATIENCE) {
+            break;
+        }
+        if shared.store.has_held_changes() && reminder.is_due(now) {
+            tracing::warn!("not changing the remote store: another broker takes this data directory for a copy");
+        }
+        tokio::time::sleep(SERVING_INTERVAL).await;
+    }
+    shared.store.release_changes();
 }
 
 async fn stop_if_refused(shared: Arc<ServerState>) {

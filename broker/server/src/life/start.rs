@@ -122,6 +122,9 @@ impl Member {
         orphans::forget(&found, &*disk, &mut wal, &mut remembered)?;
         let core = core.with_left_behind(found.left_behind());
         let doubts = (core.is_restored(), duplicate::needs_acceptance(&core, me));
+        if core.started_with_others() {
+            remote.hold_changes();
+        }
         let audit = AuditLog::start(&config.broker, me.broker, clock)?;
         let mut node = front(config, wal.starts().current.incarnation, core.image(), contacts);
         node.tokens = Some(tokens);
@@ -226,6 +229,7 @@ async fn led(
     data_dir: &DataDir,
     (is_restored, needs_acceptance): (bool, bool),
 ) {
+    actix_rt::spawn(duplicate::release_store(Arc::clone(shared)));
     if is_restored {
         restored::until_registered(shared).await;
     }

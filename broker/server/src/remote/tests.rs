@@ -62,6 +62,22 @@ fn hung_calls_and_those_behind_them_fail_at_their_deadline() {
 }
 
 #[test]
+fn held_changes_are_bounded_and_wait_for_their_release_while_reads_go_on() {
+    let ((threads, _started, _hold), (sender, outcomes)) = (hanging(PATIENCE * 10), bounded(BOUND));
+    threads.hold_changes();
+    threads.call(Call { request: Request::Get("a".into(), None), ..call(Lane::Read, &sender, vec![]) });
+    assert_eq!((outcomes.recv_timeout(PATIENCE), threads.has_held_changes()), (Ok(Ok(Response::Done)), false));
+
+    (0..BOUND).for_each(|_| threads.call(call(Lane::Delete, &sender, vec![])));
+    threads.call(call(Lane::Upload, &sender, vec![]));
+    assert_eq!(outcomes.try_recv().unwrap().unwrap_err().failure, Failure::Unavailable);
+    assert!(outcomes.is_empty() && threads.has_held_changes());
+
+    threads.release_changes();
+    (0..BOUND).for_each(|_| assert_eq!(outcomes.recv_timeout(PATIENCE), Ok(Ok(Response::Done))));
+}
+
+#[test]
 fn a_backlog_does_not_expire_while_the_store_answers() {
     let (mut queue, (sender, _)) = (Queue::default(), bounded(0));
     let (at, timeout) = (Instant::from_micros, Duration::from_micros(10));

@@ -9,7 +9,7 @@ use std::time::Duration;
 use std::{fmt, io};
 
 use millrace_stores::{OpenError, Store, StoreOptions};
-use millrace_tier::{Call, Failure, Lane, Outcome, StoreError};
+use millrace_tier::{Call, Failure, Lane, Outcome, Request, StoreError};
 use parking_lot::{Condvar, Mutex, MutexGuard};
 
 use super::queue::{BOUND, Done, Queue};
@@ -42,6 +42,8 @@ struct Shared {
 struct State {
     queues: [Queue; LANES.len()],
     threads: [usize; LANES.len()],
+    /// The puts and deletions that wait for [`StoreThreads::release_changes`]. `None` if they need not wait.
+    held: Option<Vec<Call>>,
     has_watch: bool,
     is_stopped: bool,
 }
@@ -63,11 +65,27 @@ impl StoreThreads {
         self.0.submit(vec![call]);
     }
 
+    /// Makes puts and deletions wait, without a deadline.
+    pub(crate) fn hold_changes(&self) {
+        self.0.state.lock().held.get_or_insert_default();
+    }
+
+    /// Whether a put or a deletion is held.
+    pub(crate) fn has_held_changes(&self) -> bool {
+        self.0.state.lock().held.as_ref().is_some_and(|held| !held.is_empty())
+    }
+
+    /// Queues the held calls, and holds no more.
+    pub(crate) fn release_changes(&self) {
+        let held = self.0.state.lock().held.take();
+        self.0.submit(held.unwrap_or_default());
+    }
+
     /// Drops all calls, present and future, without an outcome.
     pub(crate) fn stop(&self) {
         let mut state = self.0.state.lock();
         state.is_stopped = true;
-        let _dropped_after_the_lock = std::mem::take(&mut state.queues);
+        let _dropped_after_the_lock = (std::mem::take(&mut state.queues), state.held.take());
         drop(state);
         for waiting in self.0.arrived.iter().chain([&self.0.stopped]) {
             waiting.notify_all();
@@ -101,9 +119,16 @@ impl Shared {
             if state.is_stopped {
                 return;
             }
+            let must_wait = state.held.is_some() && matches!(call.request, Request::Put(..) | Request::Delete(_));
+            if let Some(held) = state.held.as_mut().filter(|held| must_wait && held.len() < BOUND) {
+                held.push(call);
+                continue;
+            }
             let cause = match self.start_threads(&mut state, lane) {
                 Err(error) if state.threads[lane] == 0 => format!("cannot start a thread for the store: {error}"),
-                _ if state.queues[lane].waiting() >= BOUND => format!("{BOUND} calls already wait for the store"),
+                _ if must_wait || state.queues[lane].waiting() >= BOUND => {
+                    format!("{BOUND} calls already wait for the store")
+                }
                 _ => {
                     state.queues[lane].push(self.clock.instant(), call);
                     drop(state);
