@@ -8,6 +8,7 @@ use millrace_tier::{Call, Failure, Lane, Outcome, Request, Response, StoreError}
 use crate::broker::{Event, Happening};
 use crate::coverage::Case;
 use crate::queue::Micros;
+use crate::world::machine::Duty;
 use crate::world::{Phase, World};
 
 /// The longest time for which a call is held back, or the store is down.
@@ -37,6 +38,10 @@ impl World {
         let Some(own) = self.options.tiered else {
             return self.history.violated("stored", format!("a broker without a store calls it: {call:?}"));
         };
+        // The server holds the changes of a broker that others refuse (B16), and is tested with real processes.
+        if self.brokers[at].duty == Duty::Intruder && matches!(call.request, Request::Put(..) | Request::Delete(_)) {
+            return;
+        }
         let delay = self.tiering.dice.between(1, own.delay) + self.depose(at, &call.request);
         self.after(delay, Happening::StoreCall(process, call));
     }
