@@ -152,8 +152,10 @@ fn search(
     has_time: impl Fn() -> bool,
 ) -> Option<(Offset, Vec<Found>)> {
     let view = caller.node.directory.partition(partition)?;
+    // A high watermark that is read before this flag may be from before the leader knew it.
+    let is_known = view.leader_epoch().is_some() && view.reports_latest();
     let (now, start, end) = (caller.host.instant(), view.log.log_start(), view.log.high_watermark());
-    if view.leader_epoch().is_none() || !view.reports_latest() || view.hides(end) {
+    if !is_known || view.hides(end) {
         return None;
     }
     let log = (*partition, &view.log, view.compacts());
