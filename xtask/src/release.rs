@@ -23,6 +23,10 @@ const CODE: &[&str] = &["--", ".", ":!*.md", ":!docs", ":!bench/results"];
 /// The folders of [`CODE`] that no package contains. A mended check does not void the results of the others.
 const CHECKS: &[&str] = &[":!.ci", ":!bench", ":!testing/checks", ":!testing/sim", ":!xtask"];
 
+/// The folders of the product that neither the simulator nor the tests of mutations link.
+const HOSTS: &[&str] =
+    &[":!broker/cli", ":!broker/http", ":!broker/server", ":!broker/services", ":!broker/src", ":!broker/tests"];
+
 /// A part of the checks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, ValueEnum)]
 enum Part {
@@ -149,6 +153,8 @@ pub(crate) fn run(root: &Path, options: &Options) -> Result<(), String> {
 struct Subject {
     /// The last commit that has changed [`CODE`] outside [`CHECKS`]. None if any code has uncommitted changes.
     commit: Option<String>,
+    /// The same, but also outside [`HOSTS`].
+    cores: Option<String>,
     /// The hash of the file in `--binary`.
     binary: Option<String>,
 }
@@ -156,9 +162,13 @@ struct Subject {
 impl Subject {
     fn read(root: &Path, options: &Options) -> Result<Self, String> {
         let is_clean = git::output(root, &[&["status", "--porcelain"], CODE].concat())?.is_empty();
-        let commit = is_clean.then(|| git::output(root, &[&["log", "-1", "--format=%H"], CODE, CHECKS].concat()));
+        let last = |others: &[&str]| {
+            is_clean
+                .then(|| git::output(root, &[&["log", "-1", "--format=%H"], CODE, CHECKS, others].concat()))
+                .transpose()
+        };
         let hash = |file| git::output(root, &["hash-object", &package::program(root, Some(file))?.to_string_lossy()]);
-        Ok(Self { commit: commit.transpose()?, binary: options.binary.as_deref().map(hash).transpose()? })
+        Ok(Self { commit: last(&[])?, cores: last(HOSTS)?, binary: options.binary.as_deref().map(hash).transpose()? })
     }
 }
 
@@ -190,7 +200,8 @@ impl Step {
             }
             (Self::Whole(part), _) => (part.name(), String::new()),
         };
-        Check { step, commit: subject.commit.clone(), options }
+        let is_of_cores = matches!(self, Self::Mutate(_) | Self::Sweep(_) | Self::Whole(Part::Mutations));
+        Check { step, commit: if is_of_cores { &subject.cores } else { &subject.commit }.clone(), options }
     }
 
     fn run(self, root: &Path, options: &Options, binary: &dyn Fn() -> Result<PathBuf, String>) -> Result<(), String> {
