@@ -11,7 +11,9 @@ const NODE_TESTS: Catcher = Test("the tests of core/node/");
 pub(super) const COORDINATOR: &[(Coordinator, Catcher)] = &[
     (Coordinator::KeepDeliveryInMemory, Simulator),
     (Coordinator::AcknowledgeWithoutLock, Simulator),
-    (Coordinator::TakeOfferBehindPosition, Simulator),
+    // `Offer::read_end` also keeps records below an offer from their members. So this loses records only if the group
+    // goes back while a session keeps its position, and no simulated administrator resets offsets.
+    (Coordinator::TakeOfferBehindPosition, COORDINATOR_TESTS),
     (Coordinator::DeliverWithoutLimit, Simulator),
     (Coordinator::ForgetUnknownShareTopic, COORDINATOR_TESTS),
     (Coordinator::DeliverSuspectsTogether, Simulator),
