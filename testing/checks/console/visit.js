@@ -13,7 +13,8 @@ export const NARROW = { width: 390, height: 844 };
 function observe() {
   window.clicks = 0;
   // A key that activates a button also causes a click event, with the detail 0.
-  addEventListener("click", (event) => { window.clicks += Math.min(event.detail, 1); }, true);
+  // If the page moves under the pointer, Playwright stops its click at the window and repeats it.
+  document.addEventListener("click", (event) => { window.clicks += Math.min(event.detail, 1); }, true);
   addEventListener("securitypolicyviolation", (event) => window.fault(`CSP: ${event.violatedDirective}`));
 }
 
