@@ -197,3 +197,25 @@ fn an_operator_lets_restored_brokers_continue_without_one_that_is_lost() {
     write(&[&one, &two], "t", "late");
     assert_eq!(values(&one, "t"), ["early", "acknowledged", "late"]);
 }
+
+#[test]
+fn a_refused_copy_changes_the_store_once_it_has_taken_its_originals_place() {
+    let store = tempfile::tempdir().expect("a directory");
+    let url = format!("remote.store.url={}", store.path().display());
+    let mut joined = Joined::places(3, &[]);
+    joined.run(1, &[], &["--set", &url]);
+    let tiered = [("remote.storage.enable", "true"), ("remote.segment.ms", "50"), ("local.retention.bytes", "0")];
+    assert_eq!(joined.broker(1).connect().create_replicated("t", 1, 1, &tiered), 0);
+    joined.run(2, &[1], &["--set", &url]);
+    joined.take(1).kill();
+    shell(&joined.directory(1), "rm -rf 3; cp -a 1 3; $0 restore declare 3");
+    joined.run(1, &[], &["--set", &url]);
+    joined.await_sessions();
+    let copy = joined.begin(3, &[], &["--set", &url, "--set", "unclean.recovery.strategy=after:3000"]);
+    copy.logged("another broker refuses this one");
+    [1, 2].into_iter().for_each(|place| joined.take(place).kill());
+    let copy = copy.ready();
+    write(&[&copy], "t", "uploaded");
+    let tiers = || copy.json("GET", "/api/v1/topics/t/partitions", "").1[0]["tiers"].clone();
+    until("the upload", || (tiers()["local_start_offset"].as_i64() > Some(0)).then_some(()));
+}

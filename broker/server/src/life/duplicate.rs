@@ -13,8 +13,12 @@ use millrace_raft::ReplicaKey;
 use super::reminder::Reminder;
 use crate::state::{Expulsion, PeerState, ServerState};
 
-/// How long a broker waits at startup for another broker to accept or refuse it. The others may be down.
+/// How long the only acceptor waits at startup for another broker to accept or refuse it. The others may be down.
 const PATIENCE: Duration = Duration::from_secs(1);
+
+/// The same for changes of the store, which a late refusal cannot undo. The wait has an end since a leader must put
+/// its claim before it reads remote records.
+const STORE_PATIENCE: Duration = Duration::from_secs(10);
 
 /// How often that wait checks the sessions.
 const INTERVAL: Duration = Duration::from_millis(5);
@@ -48,18 +52,18 @@ pub(super) async fn until_accepted(shared: &Arc<ServerState>) {
     }
 }
 
-/// Lets the broker change the store once it has a session, or after [`PATIENCE`] without a refusal (tiered storage
-/// B16). A copy leads the partitions with a single replica, as its original does, and would overwrite their objects.
+/// Lets the broker change the store once it has a session, or after [`STORE_PATIENCE`] without a refusal (tiered
+/// storage B16). A copy leads the same partitions with one replica as its original, and would overwrite their objects.
 pub(super) async fn release_store(shared: Arc<ServerState>) {
     let start = shared.clock.instant();
     let mut reminder = Reminder::new(start);
     while !is_accepted(&shared.peers) {
         let now = shared.clock.instant();
         let is_refused = shared.life.was_refused_as_duplicate() || shared.life.expulsion().is_some();
-        if !is_refused && now >= start.after(PATIENCE) {
+        if !is_refused && now >= start.after(STORE_PATIENCE) {
             break;
         }
-        if shared.store.has_held_changes() && reminder.is_due(now) {
+        if is_refused && shared.store.has_held_changes() && reminder.is_due(now) {
             tracing::warn!("not changing the remote store: another broker takes this data directory for a copy");
         }
         tokio::time::sleep(SERVING_INTERVAL).await;

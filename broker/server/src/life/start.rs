@@ -229,9 +229,12 @@ async fn led(
     data_dir: &DataDir,
     (is_restored, needs_acceptance): (bool, bool),
 ) {
-    actix_rt::spawn(duplicate::release_store(Arc::clone(shared)));
     if is_restored {
         restored::until_registered(shared).await;
+        // It has taken its original's place, so an earlier refusal no longer counts.
+        shared.store.release_changes();
+    } else {
+        actix_rt::spawn(duplicate::release_store(Arc::clone(shared)));
     }
     if data_dir.identity().joined.is_some() {
         majority::until_open(shared).await;
