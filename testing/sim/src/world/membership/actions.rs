@@ -1,7 +1,7 @@
 //! The random actions of the fault phase: the operator's commands, and faults such as wiped, lost or cloned disks.
 
 use millrace_metadata::membership::{MembershipCommand, OperationKind};
-use millrace_metadata::{Image, TRANSACTION_STATE};
+use millrace_metadata::{CONSUMER_OFFSETS, Image, TRANSACTION_STATE};
 use millrace_types::BrokerId;
 
 use crate::broker::{Entry, Happening};
@@ -121,8 +121,9 @@ impl World {
     fn command(&mut self, action: Action, image: &Image) {
         let brokers: Vec<BrokerId> = image.brokers().keys().copied().collect();
         let (Some(broker), Some(other)) = (self.draw(&brokers), self.draw(&brokers)) else { return };
-        // The transaction log is created only with all its replicas.
-        let lacks_log = self.options.exactly_once.is_some() && image.topic(TRANSACTION_STATE).is_none();
+        // The logs of the coordinators are created only with all their replicas.
+        let lacks_log = self.options.exactly_once.is_some()
+            && [CONSUMER_OFFSETS, TRANSACTION_STATE].iter().any(|name| image.topic(name).is_none());
         let may_reduce = self.options.replicas_min() == 1 && self.options.moved_replicas_min() == 1 && !lacks_log;
         match action {
             Action::Drain => self.begin_operation(OperationKind::Drain { broker }),
