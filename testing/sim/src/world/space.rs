@@ -60,6 +60,6 @@ fn copies(process: &Process) -> Copies {
     process
         .views()
         .filter(|view| !has_vote(view.partition))
-        .map(|view| (view.partition, view.log.size_bytes()))
+        .map(|view| (view.partition, (view.log.log_end(), view.log.size_bytes())))
         .collect()
 }
