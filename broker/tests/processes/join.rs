@@ -7,6 +7,7 @@ use std::time::{Duration, SystemTime};
 
 use crate::common::cluster::Cluster;
 use crate::common::joined::{Joined, await_sessions, status};
+use crate::common::site::{PROMPT, TIERED};
 use crate::common::{Broker, Starting, until};
 use millrace_types::Random;
 use serde_json::json;
@@ -215,7 +216,7 @@ fn an_unnoticed_copy_leaves_the_store_to_its_original() {
     let mut joined = Joined::places(3, &[]);
     joined.run(1, &[], &["--set", &own]);
     joined.run(2, &[1], &["--set", &own]);
-    let tiered = [("remote.storage.enable", "true"), ("remote.segment.ms", "50"), ("local.retention.bytes", "0")];
+    let tiered = [TIERED, PROMPT, ("local.retention.bytes", "0")];
     assert_eq!(joined.broker(2).connect().create_replicated("t", 2, 1, &tiered), 0);
     let upload = |broker: &Broker, end: i64| {
         let is_written = |partition: &i32| broker.connect().produce("t", *partition, &["a"]).is_ok();

@@ -8,6 +8,7 @@ use kafka_protocol::messages::{CreateTopicsRequest, TopicName};
 
 use crate::common::cluster::{Cluster, SharedTopic};
 use crate::common::joined::Joined;
+use crate::common::site::{PROMPT, TIERED};
 use crate::common::{Broker, Starting, program, text, until};
 
 const TOPIC: SharedTopic<'static> = SharedTopic { name: "t", partitions: 1, configs: &[("min.insync.replicas", "2")] };
@@ -198,24 +199,29 @@ fn an_operator_lets_restored_brokers_continue_without_one_that_is_lost() {
     assert_eq!(values(&one, "t"), ["early", "acknowledged", "late"]);
 }
 
+/// The copy is of the only acceptor, so the timer lets it register alone.
 #[test]
-fn a_refused_copy_changes_the_store_once_it_has_taken_its_originals_place() {
+fn a_timer_lets_a_copy_take_the_place_of_a_lost_original_but_not_of_a_running_one() {
     let store = tempfile::tempdir().expect("a directory");
     let url = format!("remote.store.url={}", store.path().display());
     let mut joined = Joined::places(3, &[]);
     joined.run(1, &[], &["--set", &url]);
-    let tiered = [("remote.storage.enable", "true"), ("remote.segment.ms", "50"), ("local.retention.bytes", "0")];
-    assert_eq!(joined.broker(1).connect().create_replicated("t", 1, 1, &tiered), 0);
+    assert_eq!(joined.broker(1).connect().create_replicated("t", 1, 1, &[TIERED, PROMPT]), 0);
     joined.run(2, &[1], &["--set", &url]);
     joined.take(1).kill();
     shell(&joined.directory(1), "rm -rf 3; cp -a 1 3; $0 restore declare 3");
     joined.run(1, &[], &["--set", &url]);
     joined.await_sessions();
-    let copy = joined.begin(3, &[], &["--set", &url, "--set", "unclean.recovery.strategy=after:3000"]);
-    copy.logged("another broker refuses this one");
+    let impatient = ["--set", &url, "--set", "unclean.recovery.strategy=after:3000"];
+    let copy = joined.begin(3, &[], &impatient);
+    copy.logged("not serving clients: the other broker takes this data directory for a copy");
+    copy.logged("not changing the remote store");
+
+    drop(copy);
     [1, 2].into_iter().for_each(|place| joined.take(place).kill());
-    let copy = copy.ready();
+    shell(&joined.directory(3), "$0 restore declare 3");
+    let copy = joined.begin(3, &[], &impatient).ready();
     write(&[&copy], "t", "uploaded");
     let tiers = || copy.json("GET", "/api/v1/topics/t/partitions", "").1[0]["tiers"].clone();
-    until("the upload", || (tiers()["local_start_offset"].as_i64() > Some(0)).then_some(()));
+    until("the upload", || (tiers()["tiered_offset"].as_i64() > Some(0)).then_some(()));
 }

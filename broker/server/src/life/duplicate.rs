@@ -2,13 +2,14 @@
 //!
 //! A copy of any other directory serves nothing, since it cannot register without the brokers that refuse it. The only
 //! acceptor needs no other broker to register, so its copy would acknowledge writes that the cluster never has.
-//! This module is for a copy that does not know that it is one. `restored.rs` is for the others.
+//! A copy that knows that it is one first waits in `restored.rs`. A timer can end that wait, so it passes here too.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use millrace_node::metadata_core::MetadataCore;
 use millrace_raft::ReplicaKey;
+use millrace_types::Instant;
 
 use super::reminder::Reminder;
 use crate::state::{Expulsion, PeerState, ServerState};
@@ -16,12 +17,12 @@ use crate::state::{Expulsion, PeerState, ServerState};
 /// How long the only acceptor waits at startup for another broker to accept or refuse it. The others may be down.
 const PATIENCE: Duration = Duration::from_secs(1);
 
-/// The same for changes of the store, which a late refusal cannot undo. The wait has an end since a leader must put
-/// its claim before it reads remote records.
-const STORE_PATIENCE: Duration = Duration::from_secs(10);
-
 /// How often that wait checks the sessions.
 const INTERVAL: Duration = Duration::from_millis(5);
+
+/// How long changes of the store wait for an answer, since a late refusal cannot undo them. The wait has an end since
+/// a leader must put its claim before it reads remote records.
+const STORE_PATIENCE: Duration = Duration::from_secs(10);
 
 /// How often a broker checks the sessions if it has begun to serve without one.
 const SERVING_INTERVAL: Duration = Duration::from_millis(50);
@@ -52,10 +53,10 @@ pub(super) async fn until_accepted(shared: &Arc<ServerState>) {
     }
 }
 
-/// Lets the broker change the store once it has a session, or after [`STORE_PATIENCE`] without a refusal (tiered
-/// storage B16). A copy leads the same partitions with one replica as its original, and would overwrite their objects.
-pub(super) async fn release_store(shared: Arc<ServerState>) {
-    let start = shared.clock.instant();
+/// Lets the broker change the store once it has a session, or [`STORE_PATIENCE`] after its `start` without a refusal
+/// (tiered storage B16). A copy leads the same partitions with one replica as its original, and would overwrite their
+/// objects.
+pub(super) async fn release_store(shared: Arc<ServerState>, start: Instant) {
     let mut reminder = Reminder::new(start);
     while !is_accepted(&shared.peers) {
         let now = shared.clock.instant();

@@ -229,17 +229,15 @@ async fn led(
     data_dir: &DataDir,
     (is_restored, needs_acceptance): (bool, bool),
 ) {
+    let start = shared.clock.instant();
     if is_restored {
         restored::until_registered(shared).await;
-        // It has taken its original's place, so an earlier refusal no longer counts.
-        shared.store.release_changes();
-    } else {
-        actix_rt::spawn(duplicate::release_store(Arc::clone(shared)));
     }
+    actix_rt::spawn(duplicate::release_store(Arc::clone(shared), start));
     if data_dir.identity().joined.is_some() {
         majority::until_open(shared).await;
     }
-    if needs_acceptance && !is_restored {
+    if needs_acceptance {
         duplicate::until_accepted(shared).await;
     }
     let patience = if shared.peers.has_other_brokers() { CLUSTER_LEADERS } else { LEADERS };
