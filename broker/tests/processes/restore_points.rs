@@ -76,6 +76,26 @@ fn a_restore_passes_over_a_point_that_is_not_whole() {
 }
 
 #[test]
+fn a_check_fails_on_a_corrupt_point_and_on_a_mistyped_store() {
+    let site = Site::new();
+    let old = site.start("old", &[RARELY]);
+    create(&old, "t", 1, &[TIERED]);
+    for offset in 0..2 {
+        assert_eq!(old.connect().produce("t", 0, &["x"]), Ok(offset));
+        site.ok(&old, "backup create");
+    }
+    site.ends(&old, "remote check ./store --checksums", 0, "clusters: 1, restore points: ");
+    std::fs::write(&site.files("old/points")[0], "junk").expect("written");
+    site.ends(&old, "remote check ./store", 5, "corrupt old/points/");
+
+    for line in ["remote check ./typo --checksums", "remote check ./typo --no-probes", "restore --from ./typo"] {
+        site.ends(&old, line, 4, "the store has no ");
+    }
+    assert!(!site.path("typo").exists());
+    site.ends(&old, "remote check ./new", 0, "clusters: 0");
+}
+
+#[test]
 fn a_point_in_the_data_directory_is_called_no_backup() {
     let site = Site::new();
     let (own, other) = (Broker::start(&site.path("own"), &[RARELY]), site.start("other", &[RARELY]));

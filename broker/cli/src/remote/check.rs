@@ -5,8 +5,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use clap::Args;
 use indicatif::HumanBytes;
-use millrace_backup::Backup;
 use millrace_backup::restore::{RESTORES, newest_backup};
+use millrace_backup::{Backup, Shelf, taken_at};
 use millrace_metadata::tiering::{is_cluster_folder, topic_of_folder};
 use millrace_stores::contract;
 use millrace_tier::restore::{Archive, Flaw, RestoreError};
@@ -44,6 +44,8 @@ pub(super) struct CheckArgs {
 #[derive(Default, Serialize)]
 pub(super) struct Report {
     probes: usize,
+    clusters: usize,
+    points: usize,
     partitions: usize,
     objects: u64,
     bytes: u64,
@@ -86,11 +88,11 @@ impl Report {
     }
 
     fn lines(&self) -> Vec<String> {
-        let Self { probes, partitions, objects, errors, warnings, .. } = self;
+        let Self { probes, clusters, points, partitions, objects, errors, warnings, .. } = self;
         let size = HumanBytes(self.bytes);
         let summary = format!(
-            "probes: {probes}, partitions: {partitions}, objects: {objects} ({size}), errors: {errors}, warnings: \
-             {warnings}"
+            "probes: {probes}, clusters: {clusters}, restore points: {points}, partitions: {partitions}, objects: \
+             {objects} ({size}), errors: {errors}, warnings: {warnings}"
         );
         self.findings.iter().map(|one| format!("{} {}: {}", one.kind, one.path, one.detail)).chain([summary]).collect()
     }
@@ -99,6 +101,9 @@ impl Report {
 pub(super) fn run(args: &CheckArgs) -> Result<(), CliError> {
     let (store, mut report) = (args.store.open(&args.url)?, Report::default());
     let places = places(Archive(&|request| store.call(request)), &mut report)?;
+    if report.clusters == 0 && (args.no_probes || args.checksums) {
+        return Err(CliError::missing("the store has no folder of a cluster, so there is nothing to check"));
+    }
     let probes = if args.no_probes { &[] } else { contract::PROBES };
     for probe in bar("probes", probes.len()).wrap_iter(probes.iter()) {
         if let Err(reason) = probe.run(&*store) {
@@ -133,10 +138,10 @@ pub(super) fn places(archive: Archive<'_>, report: &mut Report) -> Result<Vec<Pl
             continue;
         }
         folders.extend(names.iter().filter(|name| !is_own(name)).map(|name| format!("{cluster}{name}")));
-        match newest_backup(&cluster, |folder| archive.list(folder))?
-            .map(|path| archive.decode(path, None, Backup::decode))
-            .transpose()
-        {
+        report.clusters += 1;
+        let newest = newest_backup(&cluster, |folder| archive.list(folder))?;
+        check_shelves(archive, &cluster, newest.as_deref(), report)?;
+        match newest.map(|path| archive.decode(path, None, Backup::decode)).transpose() {
             Err(RestoreError::Corrupt(path, error)) => report.flaw(path, Flaw::Corrupt(error)),
             backup => {
                 let backup = backup?.unwrap_or_default();
@@ -162,4 +167,27 @@ pub(super) fn places(archive: Archive<'_>, report: &mut Report) -> Result<Vec<Pl
         }
     }
     Ok(places)
+}
+
+/// Counts the restore points of `cluster`, and decodes them and its backups. The caller decodes the `newest`.
+fn check_shelves(
+    archive: Archive<'_>,
+    cluster: &str,
+    newest: Option<&str>,
+    report: &mut Report,
+) -> Result<(), RestoreError> {
+    for shelf in [Shelf::Backups, Shelf::Points] {
+        let mut objects = archive.list(&shelf.of(cluster))?;
+        objects.retain(|object| taken_at(&object.path).is_some());
+        report.points += if shelf == Shelf::Points { objects.len() } else { 0 };
+        for object in objects.into_iter().filter(|object| Some(object.path.as_str()) != newest) {
+            match archive.decode(object.path, None, Backup::decode) {
+                Err(RestoreError::Corrupt(path, error)) => report.flaw(path, Flaw::Corrupt(error)),
+                // A running cluster deletes its oldest ones.
+                Ok(_) | Err(RestoreError::Missing(_)) => {}
+                Err(error) => return Err(error),
+            }
+        }
+    }
+    Ok(())
 }
