@@ -56,6 +56,8 @@ fn any_broker_registers_and_decodes_also_after_the_leader_has_died() {
     assert_eq!(run(&cluster, "consume t -e --decode", ""), (0, "21\n".to_owned()));
     assert_eq!(run(&cluster, "consume t -e", ""), (0, "\0\0\0\0\x01*\n".to_owned()));
     assert_eq!(run(&cluster, "schema check t-value -", "\"string\"").0, 5);
+    assert!(run(&cluster, "schema check t-value -", "\"double\"").1.contains("is compatible"));
+    assert!(run(&cluster, "schema check typo -", "\"string\"").1.contains("typo has no version"));
     assert_eq!(run(&cluster, "schema delete t-value 3 --permanent", "").0, 0);
 
     cluster.kill(leader);
