@@ -22,11 +22,11 @@ pub(super) async fn sizes(connect: &Connect, admin: &Admin) -> Result<(), CliErr
     let heads = ["TOPIC", "SIZE", "BY BROKER"].map(str::to_owned).to_vec();
     connect
         .print(&json!(sizes), || table(&[heads].into_iter().chain(sizes.topics.iter().map(row)).collect::<Vec<_>>()))?;
-    let Some(first) = sizes.missing.first() else { return Ok(()) };
-    Err(CliError::with_code(
-        EXIT_UNREACHABLE,
-        format!("{} broker(s) are not counted: {}", sizes.missing.len(), first.reason),
-    ))
+    if sizes.missing.is_empty() {
+        return Ok(());
+    }
+    let reasons: Vec<&str> = sizes.missing.iter().map(|missing| missing.reason.as_str()).collect();
+    Err(CliError::with_code(EXIT_UNREACHABLE, format!("some replicas are not counted: {}", reasons.join("; "))))
 }
 
 pub(super) async fn delete_records(

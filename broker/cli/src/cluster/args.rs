@@ -51,7 +51,7 @@ pub(super) enum ClusterCommand {
     Drain {
         /// Id of the broker.
         broker: i32,
-        /// Drain it although its stop would cause an outage.
+        /// Drain it although its stop would cause an outage that waiting can avoid.
         #[arg(long)]
         force: bool,
         /// Begin the operation, and do not wait for it.

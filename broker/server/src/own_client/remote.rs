@@ -75,7 +75,7 @@ impl RemoteClient {
     fn takes_calls(&self, broker: BrokerId) -> Result<bool, RemoteError> {
         let report = self.shared.peers.report();
         let found = report.sessions.iter().find(|(id, status)| *id == broker && status.session.is_some());
-        let (_, status) = found.ok_or_else(|| RemoteError::Unreachable(broker, "it has no session".to_owned()))?;
+        let (_, status) = found.ok_or_else(|| RemoteError::Unreachable(broker, "it is not connected".to_owned()))?;
         Ok(status.protocol >= Plane::BrokerCalls.first_protocol())
     }
 
