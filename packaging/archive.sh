@@ -11,9 +11,8 @@ time=${SOURCE_DATE_EPOCH:-$(git -C "$root" log -1 --format=%ct 2>/dev/null || da
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 install -D -m 755 "$binary" "$work/$name/millrace"
-# The manual, at the paths that the README links to.
-(cd "$root" && find ./*.md LICENSE docs {bench,client}/README.md bench/results/*.svg -type f \
-  -exec install -D -m 644 {} "$work/$name/{}" ';')
+install -m 644 "$root/LICENSE" "$work/$name"
+"$root/packaging/manual.sh" "$work/$name"
 mkdir -p "$folder"
 tar -C "$work" --sort=name --owner=0 --group=0 --numeric-owner --mtime="@$time" -c "$name" | gzip -9n >"$folder/$name.tar.gz"
 echo "$folder/$name.tar.gz"

@@ -34,8 +34,8 @@ mkdir -p "$share"/{man/man1,bash-completion/completions,zsh/vendor-completions,f
 "$binary" completion bash >"$share/bash-completion/completions/millrace"
 "$binary" completion zsh >"$share/zsh/vendor-completions/_millrace"
 "$binary" completion fish >"$share/fish/vendor_completions.d/millrace.fish"
-install -D -m 644 -t "$doc" "$root/README.md" "$root/CHANGELOG.md" "$here/copyright"
-install -D -m 644 -t "$doc/docs/operating" "$root"/docs/operating/*.md
+"$root/packaging/manual.sh" "$doc"
+install -m 644 "$here/copyright" "$doc"
 printf 'millrace (%s) stable; urgency=medium\n\n  * See CHANGELOG.md.\n\n -- %s  %s\n' \
   "$version" "$maintainer" "$(date -u -R -d "@$SOURCE_DATE_EPOCH")" >"$doc/changelog"
 gzip -9n "$doc/changelog" "$share"/man/man1/*

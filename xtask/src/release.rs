@@ -24,8 +24,15 @@ const CODE: &[&str] = &["--", ".", ":!*.md", ":!docs", ":!bench/results"];
 const CHECKS: &[&str] = &[":!.ci", ":!bench", ":!testing/checks", ":!testing/sim", ":!xtask"];
 
 /// The folders of the product that neither the simulator nor the tests of mutations link.
-const HOSTS: &[&str] =
-    &[":!broker/cli", ":!broker/http", ":!broker/server", ":!broker/services", ":!broker/src", ":!broker/tests"];
+const HOSTS: &[&str] = &[
+    ":!broker/cli",
+    ":!broker/http",
+    ":!broker/server",
+    ":!broker/services",
+    ":!broker/src",
+    ":!broker/tests",
+    ":!packaging",
+];
 
 /// A part of the checks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, ValueEnum)]
