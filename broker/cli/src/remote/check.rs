@@ -100,8 +100,10 @@ impl Report {
 
 pub(super) fn run(args: &CheckArgs) -> Result<(), CliError> {
     let (store, mut report) = (args.store.open(&args.url)?, Report::default());
-    let places = places(Archive(&|request| store.call(request)), &mut report)?;
-    if report.clusters == 0 && (args.no_probes || args.checksums) {
+    let archive = Archive(&|request| store.call(request));
+    let (clusters, places) = places(archive, &mut report)?;
+    clusters.iter().try_for_each(|cluster| check_shelves(archive, cluster, &mut report))?;
+    if clusters.is_empty() && (args.no_probes || args.checksums) {
         return Err(CliError::missing("the store has no folder of a cluster, so there is nothing to check"));
     }
     let probes = if args.no_probes { &[] } else { contract::PROBES };
@@ -122,14 +124,14 @@ pub(super) fn run(args: &CheckArgs) -> Result<(), CliError> {
         audit.flaws.into_iter().for_each(|(path, flaw)| report.flaw(path, flaw));
     }
     drop(bar);
-    (report.probes, report.partitions) = (probes.len(), places.len());
+    (report.probes, report.clusters, report.partitions) = (probes.len(), clusters.len(), places.len());
     let printed = print(args.json, &json!(report), || report.lines());
     if report.errors > 0 { Err(CliError::with_code(EXIT_REFUSED, "")) } else { printed }
 }
 
-/// Returns the partitions of all folders that are not being purged.
-pub(super) fn places(archive: Archive<'_>, report: &mut Report) -> Result<Vec<Place>, RestoreError> {
-    let (mut folders, mut used, mut purged) = (Vec::new(), BTreeSet::new(), BTreeSet::new());
+/// Returns the folders of the clusters, and the partitions of all folders that are not being purged.
+pub(super) fn places(archive: Archive<'_>, report: &mut Report) -> Result<(Vec<String>, Vec<Place>), RestoreError> {
+    let (mut clusters, mut folders, mut used, mut purged) = (Vec::new(), Vec::new(), BTreeSet::new(), BTreeSet::new());
     for cluster in archive.children("")?.into_iter().filter(|name| name != contract::FOLDER && name != RESTORES) {
         let names = if is_cluster_folder(&cluster) { archive.children(&cluster)? } else { Vec::new() };
         let is_own = |name: &String| matches!(name.as_str(), "backups/" | "points/" | "ids/");
@@ -138,11 +140,11 @@ pub(super) fn places(archive: Archive<'_>, report: &mut Report) -> Result<Vec<Pl
             continue;
         }
         folders.extend(names.iter().filter(|name| !is_own(name)).map(|name| format!("{cluster}{name}")));
-        report.clusters += 1;
         let newest = newest_backup(&cluster, |folder| archive.list(folder))?;
-        check_shelves(archive, &cluster, newest.as_deref(), report)?;
+        clusters.push(cluster);
         match newest.map(|path| archive.decode(path, None, Backup::decode)).transpose() {
-            Err(RestoreError::Corrupt(path, error)) => report.flaw(path, Flaw::Corrupt(error)),
+            // `check_shelves` reports it.
+            Err(RestoreError::Corrupt(..)) => {}
             backup => {
                 let backup = backup?.unwrap_or_default();
                 used.extend(backup.topics.into_iter().filter_map(|topic| topic.folder));
@@ -166,21 +168,16 @@ pub(super) fn places(archive: Archive<'_>, report: &mut Report) -> Result<Vec<Pl
             }
         }
     }
-    Ok(places)
+    Ok((clusters, places))
 }
 
-/// Counts the restore points of `cluster`, and decodes them and its backups. The caller decodes the `newest`.
-fn check_shelves(
-    archive: Archive<'_>,
-    cluster: &str,
-    newest: Option<&str>,
-    report: &mut Report,
-) -> Result<(), RestoreError> {
+/// Counts the restore points of `cluster`, and decodes them and its backups.
+fn check_shelves(archive: Archive<'_>, cluster: &str, report: &mut Report) -> Result<(), RestoreError> {
     for shelf in [Shelf::Backups, Shelf::Points] {
         let mut objects = archive.list(&shelf.of(cluster))?;
         objects.retain(|object| taken_at(&object.path).is_some());
         report.points += if shelf == Shelf::Points { objects.len() } else { 0 };
-        for object in objects.into_iter().filter(|object| Some(object.path.as_str()) != newest) {
+        for object in objects {
             match archive.decode(object.path, None, Backup::decode) {
                 Err(RestoreError::Corrupt(path, error)) => report.flaw(path, Flaw::Corrupt(error)),
                 // A running cluster deletes its oldest ones.

@@ -33,7 +33,7 @@ pub(super) struct CleanArgs {
 pub(super) fn run(args: &CleanArgs) -> Result<(), CliError> {
     let store = args.store.open(&args.url)?;
     let archive = Archive(&|request| store.call(request));
-    let mut places = places(archive, &mut Report::default())?;
+    let (_, mut places) = places(archive, &mut Report::default())?;
     places.retain(|place| place.folder().starts_with(&args.below) || args.below.starts_with(place.folder()));
     let mut paths = Vec::new();
     for audit in each(&bar("partitions", places.len()), &places, |place| archive.audit(place, false))? {
