@@ -91,6 +91,15 @@ fn a_check_fails_on_a_corrupt_point_and_on_a_mistyped_store() {
     for line in ["remote check ./typo --checksums", "remote check ./typo --no-probes", "restore --from ./typo"] {
         site.ends(&old, line, 4, "the store has no ");
     }
+    for scheme in ["file:", "file://", "FILE://"] {
+        site.ends(
+            &old,
+            &format!("restore --from {scheme}{}/a%20b", site.path("typo").display()),
+            4,
+            "the store has no ",
+        );
+    }
+    site.ends(&old, "restore --from ./typo/a:b", 4, "the store has no ");
     assert!(!site.path("typo").exists());
     site.ends(&old, "remote check ./new", 0, "clusters: 0");
 }

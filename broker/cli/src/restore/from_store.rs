@@ -2,7 +2,6 @@
 //!
 //! All checks come before the first change. Each change is skipped if it is there, so the command keeps no state.
 
-use std::path::Path;
 use std::time::Duration;
 
 use clap::Args;
@@ -72,12 +71,13 @@ pub(super) struct FromStore {
 pub(super) fn run(args: &FromStore) -> Result<(), CliError> {
     let url = args.from.as_deref().unwrap_or_default();
     let store = args.store.open(url)?;
-    // The first probe would create a mistyped directory.
-    let path = url.strip_prefix("file://").filter(|path| path.starts_with('/')).unwrap_or(url);
-    if !path.contains([':', '%']) && matches!(Path::new(path).try_exists(), Ok(false)) {
-        return Err(CliError::missing(format!("the store has no backup: {path} does not exist")));
+    let archive = Archive(&|request| store.call(request));
+    // The first probe would create a mistyped directory. A bucket needs the probe, since its listing may lag.
+    let is_directory = url.split_once("://").is_none_or(|(scheme, _)| scheme.eq_ignore_ascii_case("file"));
+    if is_directory && archive.children("")?.is_empty() {
+        return Err(CliError::missing(format!("the store has no backup: {url} is empty or does not exist")));
     }
-    let (archive, target) = (Archive(&|request| store.call(request)), Target::connect(&args.connect)?);
+    let target = Target::connect(&args.connect)?;
     let is_whole = args.topic.is_empty();
     let scope = Scope { dry_run: args.dry_run, is_whole, has_users: is_whole && !args.without_users };
     let mut plan = plan(args, archive, &target, scope)?;
