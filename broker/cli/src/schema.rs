@@ -180,13 +180,14 @@ fn check(flags: &AdminFlags, args: &FileArgs) -> Result<(), CliError> {
     let verdict: Value = flags.ask("POST", &path, Some(&args.body()?))?;
     if verdict["is_compatible"] == true {
         // The first version of a subject must pass, but a mistyped subject must not look as if it had been compared.
-        let versions = flags.ask::<Value>("GET", &format!("{}/versions", self::path(&args.subject)), None);
-        let text = if versions.is_err_and(|error| error.code == EXIT_MISSING) {
-            format!("{} has no version to compare with, so the schema would be its first.", args.subject)
-        } else {
-            format!("The schema is compatible with {}.", args.subject)
-        };
-        return print(flags.json, &verdict, || text);
+        return print(flags.json, &verdict, || {
+            let versions = flags.ask::<Value>("GET", &format!("{}/versions", self::path(&args.subject)), None);
+            if versions.is_err_and(|error| error.code == EXIT_MISSING) {
+                format!("{} has no version to compare with, so the schema would be its first.", args.subject)
+            } else {
+                format!("The schema is compatible with {}.", args.subject)
+            }
+        });
     }
     let reasons = verdict["messages"].as_array().into_iter().flatten().filter_map(Value::as_str).map(str::to_owned);
     print(flags.json, &verdict, || reasons.collect::<Vec<_>>())?;
