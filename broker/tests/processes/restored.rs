@@ -206,7 +206,8 @@ fn a_timer_lets_a_copy_take_the_place_of_a_lost_original_but_not_of_a_running_on
     let url = format!("remote.store.url={}", store.path().display());
     let mut joined = Joined::places(3, &[]);
     joined.run(1, &[], &["--set", &url]);
-    assert_eq!(joined.broker(1).connect().create_replicated("t", 1, 1, &[TIERED, PROMPT]), 0);
+    let tiered = [TIERED, PROMPT, ("local.retention.bytes", "0")];
+    assert_eq!(joined.broker(1).connect().create_replicated("t", 1, 1, &tiered), 0);
     joined.run(2, &[1], &["--set", &url]);
     joined.take(1).kill();
     shell(&joined.directory(1), "rm -rf 3; cp -a 1 3; $0 restore declare 3");
@@ -223,5 +224,5 @@ fn a_timer_lets_a_copy_take_the_place_of_a_lost_original_but_not_of_a_running_on
     let copy = joined.begin(3, &[], &impatient).ready();
     write(&[&copy], "t", "uploaded");
     let tiers = || copy.json("GET", "/api/v1/topics/t/partitions", "").1[0]["tiers"].clone();
-    until("the upload", || (tiers()["tiered_offset"].as_i64() > Some(0)).then_some(()));
+    until("the upload", || (tiers()["local_start_offset"].as_i64() > Some(0)).then_some(()));
 }
