@@ -36,6 +36,8 @@ mkdir -p "$share"/{man/man1,bash-completion/completions,zsh/vendor-completions,f
 "$binary" completion fish >"$share/fish/vendor_completions.d/millrace.fish"
 "$root/packaging/manual.sh" "$doc"
 install -m 644 "$here/copyright" "$doc"
+# The README links to it.
+ln -s copyright "$doc/LICENSE"
 printf 'millrace (%s) stable; urgency=medium\n\n  * See CHANGELOG.md.\n\n -- %s  %s\n' \
   "$version" "$maintainer" "$(date -u -R -d "@$SOURCE_DATE_EPOCH")" >"$doc/changelog"
 gzip -9n "$doc/changelog" "$share"/man/man1/*
