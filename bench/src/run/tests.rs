@@ -54,7 +54,23 @@ fn a_request_carries_several_partitions_in_turn() {
         [67, 67, 66],
         "100 requests are due, with two records each"
     );
-    assert_eq!(result.records, 2 * result.latencies.get("ack").map_or(0, |latency| latency.count));
+    assert!(result.records.is_multiple_of(2), "{} records", result.records);
+    assert_eq!(result.latencies["ack"].count, 80, "each request that is due after the warm-up has a latency");
+}
+
+#[test]
+fn a_paced_run_reports_the_latency_of_a_broker_that_stalls_past_its_end() {
+    let (broker, address) = fake_broker();
+    broker.with(|kafka| kafka.holds_produce = true);
+    let result = std::thread::scope(|scope| {
+        scope.spawn(|| {
+            // The stall is twice as long as the run.
+            std::thread::sleep(std::time::Duration::from_secs(1));
+            broker.with(|kafka| kafka.holds_produce = false);
+        });
+        run_against(&address, "produce --rate 200 --batch-size 1").unwrap()
+    });
+    assert_eq!(result.latencies.get("ack").map(|latency| latency.count), Some(80));
 }
 
 #[test]

@@ -103,6 +103,8 @@ struct Pending {
     correlation: i32,
     /// When the request was sent, or, at a fixed rate, when it was scheduled to be sent.
     since: u64,
+    /// Whether it was scheduled. Its latency then counts even if the response comes after the end of the run.
+    is_paced: bool,
 }
 
 impl Worker<'_> {
@@ -114,7 +116,8 @@ impl Worker<'_> {
         let size = self.requests.size();
         while now_ns() < until {
             while pending.len() < self.in_flight {
-                pending.push_back(Pending { correlation: correlation(self.requests.sent), since: now_ns() });
+                let correlation = correlation(self.requests.sent);
+                pending.push_back(Pending { correlation, since: now_ns(), is_paced: false });
                 self.requests.send(&mut self.sender)?;
                 if self.acks == Acks::None {
                     pending.clear();
@@ -172,7 +175,7 @@ fn send_paced(
     sleep_precisely();
     while next < until {
         sleep_until(next);
-        let pending = Pending { correlation: correlation(requests.sent), since: next };
+        let pending = Pending { correlation: correlation(requests.sent), since: next, is_paced: true };
         if waiting.send(pending).is_err() {
             return Ok(());
         }
@@ -198,7 +201,7 @@ fn receive(
         return Ok(());
     }
     tally.add(now, records, bytes);
-    if tally.window.contains(now) {
+    if tally.window.contains(if pending.is_paced { pending.since } else { now }) {
         outcome.latency("ack", now.saturating_sub(pending.since));
     }
     Ok(())
