@@ -12,6 +12,10 @@ use millrace_sim::options::{Kinds, Profile};
 use millrace_sim::sweep::Sweep;
 use millrace_sim::{Case, Changes, Coverage, Guarded, Reached, Report, Shared};
 
+/// The allocator of the simulator's binary, for the same reason.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
 /// The number of seeds that the tests sweep. For longer sweeps, use `cargo run --profile sim -p millrace-sim`.
 const SWEPT_MOVES: u64 = 8;
 const SWEPT_MEMBERSHIPS: u64 = 24;
