@@ -1,7 +1,6 @@
 //! The command line. Each command defines its options in its own module.
 
 use clap::{Parser, Subcommand};
-use millrace_driver::error::BenchError;
 use millrace_histories::exactly_once::{Copier, ExactlyOnce};
 use millrace_histories::history::History;
 
@@ -104,24 +103,6 @@ enum Subcommands {
     Membership(Box<Membership>),
 }
 
-impl Command {
-    /// Checks that the broker's program exists, if the command starts brokers. A bare name is left to `PATH`.
-    pub(crate) fn find_broker(&self) -> Result<(), BenchError> {
-        let program = match self {
-            Self::Clients(options) => &options.millrace,
-            Self::Growth(options) => &options.millrace,
-            Self::Membership(options) => &options.millrace,
-            Self::Crash(options) if options.bootstrap.is_none() => &options.millrace,
-            _ => return Ok(()),
-        };
-        if program.is_file() || program.components().count() == 1 {
-            return Ok(());
-        }
-        let remedy = "build it with `cargo build --release`, or name it with --millrace";
-        Err(BenchError::Options(format!("the broker's program {} is missing: {remedy}", program.display())))
-    }
-}
-
 impl clap::FromArgMatches for Command {
     fn from_arg_matches(matches: &clap::ArgMatches) -> Result<Self, clap::Error> {
         Ok(match Subcommands::from_arg_matches(matches)? {
@@ -200,16 +181,6 @@ mod tests {
     fn the_usual_clients_are_measured_at_two_rates() {
         for (line, rates) in [("clients", vec![200, 1_000]), ("clients --rate 50", vec![50])] {
             assert!(matches!(parse(line), Ok(Command::Clients(clients)) if clients.rate == rates), "{line}");
-        }
-    }
-
-    #[test]
-    fn a_missing_program_of_the_broker_is_named() {
-        let find = |line: &str| parse(line).unwrap().find_broker().map_err(|error| error.to_string());
-        for (verb, rest) in [("clients", ""), ("growth", ""), ("membership", ""), ("crash", " compaction")] {
-            let error = find(&format!("{verb} --millrace no/such{rest}")).unwrap_err();
-            assert!(error.starts_with("the broker's program no/such is missing"), "{error}");
-            assert_eq!(find(&format!("{verb} --millrace ./Cargo.toml{rest}")), Ok(()));
         }
     }
 

@@ -22,7 +22,7 @@ use crate::workload::Workload;
 pub(crate) struct Crash {
     /// The broker's program.
     #[arg(long, value_name = "FILE", default_value = "target/release/millrace")]
-    pub(crate) millrace: PathBuf,
+    millrace: PathBuf,
     /// The number of brokers to start.
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u16).range(1..=9))]
     brokers: u16,
@@ -44,7 +44,7 @@ pub(crate) struct Crash {
     broker: Vec<String>,
     /// With `--broker`: the addresses of all brokers, separated by commas.
     #[arg(long, requires = "broker")]
-    pub(crate) bootstrap: Option<String>,
+    bootstrap: Option<String>,
     /// Where the results go.
     #[command(flatten)]
     pub(crate) output: Output,

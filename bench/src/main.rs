@@ -44,7 +44,6 @@ fn main() -> ExitCode {
 }
 
 fn run(cli: &Cli) -> Result<(), BenchError> {
-    cli.command.find_broker()?;
     let (runs, comparison, output) = match &cli.command {
         Command::Run(single) => {
             single.workload.validate()?;

@@ -21,7 +21,7 @@ const NOT_RUN: &[&str] = &["print_trace", "child_", "a_thread_panics", "seeds_no
 /// All files but documents and figures, as Git's paths. So a release can write down its results without voiding them.
 const CODE: &[&str] = &["--", ".", ":!*.md", ":!docs", ":!bench/results"];
 /// The folders of [`CODE`] that no package contains. A mended check does not void the results of the others.
-const CHECKS: &[&str] = &[":!.ci", ":!bench", ":!testing/checks", ":!testing/sim", ":!xtask"];
+const CHECKS: &[&str] = &[":!.ci", ":!bench", ":!testing/checks", ":!testing/driver", ":!testing/sim", ":!xtask"];
 
 /// The folders of the product that neither the simulator nor the tests of mutations link.
 const HOSTS: &[&str] = &[

@@ -37,7 +37,7 @@ enum Story {
 pub(crate) struct Membership {
     /// The broker's program.
     #[arg(long, value_name = "FILE", default_value = "target/release/millrace")]
-    pub(crate) millrace: PathBuf,
+    millrace: PathBuf,
     /// The program of the previous release, for the story `upgrade`.
     #[arg(long, value_name = "FILE")]
     previous: Option<PathBuf>,

@@ -72,7 +72,9 @@ impl Brokers {
         if let Some(log) = &launch.log {
             log_to(&mut launch.command, log).map_err(failed(launch.id, "open the log of"))?;
         }
-        let process = Process::start(&mut launch.command).map_err(failed(launch.id, "start"))?;
+        let address = format!("broker {}, program {}", launch.id, launch.command.get_program().display());
+        let process = Process::start(&mut launch.command);
+        let process = process.map_err(|source| BenchError::Io { address, operation: "start", source })?;
         self.0.insert(launch.id, (launch, process));
         Ok(())
     }
@@ -118,4 +120,16 @@ impl Brokers {
 
 fn unknown(id: i32) -> BenchError {
     BenchError::Options(format!("broker {id} does not run, or has no --broker"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_missing_program_is_named() {
+        let launches = Launch::parse_all(&["2=no/such serve".to_owned()]).unwrap();
+        let error = Brokers::start(launches).unwrap_err().to_string();
+        assert!(error.starts_with("broker 2, program no/such: start: "), "{error}");
+    }
 }
