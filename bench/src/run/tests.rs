@@ -60,17 +60,19 @@ fn a_request_carries_several_partitions_in_turn() {
 
 #[test]
 fn a_paced_run_reports_the_latency_of_a_broker_that_stalls_past_its_end() {
-    let (broker, address) = fake_broker();
-    broker.with(|kafka| kafka.holds_produce = true);
-    let result = std::thread::scope(|scope| {
-        scope.spawn(|| {
-            // The stall is twice as long as the run.
-            std::thread::sleep(std::time::Duration::from_secs(1));
-            broker.with(|kafka| kafka.holds_produce = false);
+    for client in ["raw", "library"] {
+        let (broker, address) = fake_broker();
+        broker.with(|kafka| kafka.holds_produce = true);
+        let result = std::thread::scope(|scope| {
+            scope.spawn(|| {
+                // The stall is twice as long as the run.
+                std::thread::sleep(std::time::Duration::from_secs(1));
+                broker.with(|kafka| kafka.holds_produce = false);
+            });
+            run_against(&address, &format!("produce --rate 200 --batch-size 1 --client {client}")).unwrap()
         });
-        run_against(&address, "produce --rate 200 --batch-size 1").unwrap()
-    });
-    assert_eq!(result.latencies.get("ack").map(|latency| latency.count), Some(80));
+        assert_eq!(result.latencies.get("ack").map(|latency| latency.count), Some(80), "{client}");
+    }
 }
 
 #[test]

@@ -79,7 +79,8 @@ async fn produce(
     let filler = Values::new(1).value(size);
     let topic = &bench_topic.topic;
     let (sent, deliveries) = mpsc::channel(DELIVERIES_MAX);
-    let awaiting = tokio::spawn(acknowledge(deliveries, size as u64, Arc::clone(&tally), Arc::clone(&account)));
+    let awaiting =
+        tokio::spawn(acknowledge(deliveries, size as u64, rate.is_some(), Arc::clone(&tally), Arc::clone(&account)));
     let partitions: Vec<i32> = bench_topic.leaders.iter().flat_map(|led| &led.partitions).copied().collect();
     let (start, until) = (tally.window.start, tally.window.until);
     let mut number = 0u64;
@@ -121,10 +122,12 @@ fn stamped(due: u64, number: u64, filler: &[u8]) -> Bytes {
     value.freeze()
 }
 
-/// Awaits the delivery of each record, in send order.
+/// Awaits the delivery of each record, in send order. If the run `is_paced`, a latency counts even if the response
+/// comes after its end.
 async fn acknowledge(
     mut deliveries: mpsc::Receiver<(u64, Delivery)>,
     bytes: u64,
+    is_paced: bool,
     tally: Arc<Tally>,
     account: Arc<Account>,
 ) -> Outcome {
@@ -135,7 +138,7 @@ async fn acknowledge(
                 let now = now_ns();
                 account.acknowledged.fetch_add(1, Ordering::SeqCst);
                 tally.add(now, 1, bytes);
-                if tally.window.contains(now) {
+                if tally.window.contains(if is_paced { due } else { now }) {
                     outcome.latency("ack", now.saturating_sub(due));
                 }
             }
