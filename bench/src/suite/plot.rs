@@ -24,7 +24,7 @@ pub(super) fn render(results: &Results, name: &str) -> Option<String> {
     let rows = rows(results, name);
     let is_overview = name == OVERVIEW;
     let first = rows.first()?;
-    let title = if is_overview { "Latency at a fixed rate, throughput at full speed" } else { first.measure.title };
+    let title = if is_overview { "The main figure of each shape" } else { first.measure.title };
     let height = TOP + ROW * rows.len() as f64;
     let mut out = format!(
         "<svg xmlns=\"http://www.w3.org/2000/svg\" viewBox=\"0 0 {WIDTH} {height}\" width=\"{WIDTH}\" role=\"img\" \
